@@ -1,4 +1,4 @@
-//! `millstream consume`: prints the records of topics, alone or as a member of a consumer group.
+//! `millstream consume`: prints the records of topics, alone or as a member of a consumer or share group.
 
 use std::time::Duration;
 
@@ -17,6 +17,7 @@ use printer::OutputFormat;
 use reader::{Reader, print_notice};
 use subscription::Subscription;
 use template::Template;
+use worker::{Queue, Worker};
 
 mod consumer;
 mod decoder;
@@ -24,13 +25,15 @@ mod printer;
 mod reader;
 mod subscription;
 mod template;
+mod worker;
 
 #[derive(clap::Args)]
 #[command(
     group = clap::ArgGroup::new("subscription").required(true).multiple(true),
     after_help = "Without -f or -J, each payload is printed on its own line. Format tokens: %t topic, %p \
          partition, %o offset, %k key, %s payload, %T timestamp in ms, %h headers, %K and %S length of \
-         key and payload (-1 for null), %R payload length as 4 binary bytes, %% and \\n \\t \
+         key and payload (-1 for null), %R payload length as 4 binary bytes, %d delivery count (with \
+         --share), %% and \\n \\t \
          \\x1f.\n\nA TIME is 2026-12-26, '2026-12-26 10:00' (local time), 2026-12-26T10:00:00Z, '10m ago', \
          -10m, now, or milliseconds or seconds since 1970.\n\nExamples:\n  \
          millstream consume orders -e                    # all existing records, then exit\n  \
@@ -38,6 +41,7 @@ mod template;
          millstream consume orders -o -10 -e             # the last ten of each partition\n  \
          millstream consume orders --since '10m ago' -e\n  \
          millstream consume orders refunds -g billing    # continue where the group stopped\n  \
+         millstream consume jobs --share workers         # take records from a queue\n  \
          millstream consume orders --decode              # Avro, Protobuf or JSON Schema as JSON\n  \
          millstream consume --include 'orders.*' -f '%t %p/%o %k = %s\\n'\n  \
          millstream consume orders -e -J | jq .payload"
@@ -60,6 +64,15 @@ pub struct Arguments {
     /// Join this consumer group, continue at its committed offsets and commit what is printed
     #[arg(short, long, short_alias = 'G', value_parser = clap::builder::NonEmptyStringValueParser::new())]
     group: Option<String>,
+    /// Work on a queue: join this share group, and accept each record once it is written out. The group's
+    /// settings choose the start position and the isolation level
+    #[arg(long, value_name = "GROUP", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(conflicts_with_all = ["group", "partitions", "isolation", "session_timeout"])]
+    share: Option<String>,
+    /// With --share, the most records to hold at a time
+    #[arg(long, value_name = "N", default_value = "500", requires = "share")]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..))]
+    prefetch: u16,
     /// Start position: beginning, end, OFFSET, -N (N before the end) or s@TIME; e@TIME sets the stop
     /// position; may be given twice
     #[arg(short, long = "offset", value_name = "OFFSET", allow_hyphen_values = true, value_parser = Bound::parse)]
@@ -73,7 +86,8 @@ pub struct Arguments {
     /// Stop before the first record of this time or later, or at the current end if there is none
     #[arg(long, alias = "to", value_name = "TIME", allow_hyphen_values = true, value_parser = time)]
     until: Option<i64>,
-    /// Exit on reaching the offsets at which the partitions ended when the command started
+    /// Exit on reaching the offsets at which the partitions ended when the command started; with --share,
+    /// when no record is left
     #[arg(short = 'e', long)]
     exit_at_end: bool,
     /// Exit after this many records
@@ -162,6 +176,12 @@ pub fn run(arguments: &Arguments) -> Result<(), Failure> {
         has_start_position: given.iter().any(|bound| matches!(bound, Bound::Start(_))),
         is_quiet: arguments.quiet,
     };
+    if let Some(share) = &arguments.share {
+        check_share_options(group.as_deref(), &given)?;
+        let (records_max, exits_at_end) = (arguments.prefetch, arguments.exit_at_end);
+        let queue = Queue { group: share.clone(), subscription, records_max, exits_at_end };
+        return Worker::new(brokers.connect()?, queue, settings)?.run();
+    }
     let group = group.map(|group| {
         GroupSession::new(MemberSettings {
             group,
@@ -181,6 +201,18 @@ fn group_name(arguments: &Arguments, brokers: &mut Brokers) -> Option<String> {
         return arguments.group.clone();
     }
     brokers.take_flagged("group.id").filter(|name| !name.is_empty())
+}
+
+fn check_share_options(group: Option<&str>, bounds: &[Bound]) -> Result<(), Failure> {
+    if group.is_some() {
+        return Err(Failure::usage("--share names the group, so it cannot be used with group.id"));
+    }
+    if !bounds.is_empty() {
+        return Err(Failure::usage("a member of a share group cannot choose its position").hint(
+            "move the group with `millstream group reset-offsets GROUP --share --topic TOPIC --to WHERE`",
+        ));
+    }
+    Ok(())
 }
 
 fn given_bounds(arguments: &Arguments) -> Vec<Bound> {

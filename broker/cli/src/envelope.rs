@@ -21,6 +21,9 @@ pub(crate) struct Envelope<'a> {
     pub(crate) ts: i64,
     /// The ID of the broker that served the record.
     pub(crate) broker: i32,
+    /// Present in a share group.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) delivery_count: Option<i16>,
     #[serde(skip_serializing_if = "Headers::is_empty")]
     pub(crate) headers: Headers<'a>,
     pub(crate) key: Text<'a>,
@@ -101,6 +104,8 @@ struct JsonRecord {
     _tstype: Value,
     #[serde(default, rename = "broker")]
     _broker: Value,
+    #[serde(default, rename = "delivery_count")]
+    _delivery_count: Value,
 }
 
 impl ProducerRecord {
@@ -171,6 +176,7 @@ mod tests {
             tstype: "create",
             ts: 1_700_000_000_000,
             broker: 1,
+            delivery_count: None,
             headers: Headers(Vec::new()),
             key: Text(key),
             payload: Text(payload),
@@ -189,6 +195,7 @@ mod tests {
         let binary: &[u8] = &[0xff, 0, b'x', 0xc3, 0x28];
         let pairs: [(&[u8], Option<&[u8]>); 3] = [(b"a", Some(b"1")), (b"a", None), (b"b", Some(binary))];
         let line = serde_json::to_vec(&Envelope {
+            delivery_count: Some(2),
             headers: Headers(pairs.to_vec()),
             ..envelope(Some("schlüssel".as_bytes()), Some(binary))
         });

@@ -1,4 +1,4 @@
-//! `millstream group`: manages consumer groups, their members and their offsets.
+//! `millstream group`: manages consumer, share and streams groups, their members and their offsets.
 
 use crate::failure::Failure;
 use crate::selection::distinct;
@@ -22,12 +22,12 @@ enum Command {
     /// List groups
     #[command(visible_alias = "ls")]
     List(list::Arguments),
-    /// Show a group's committed offsets, lag and members
+    /// Show a group's offsets, lag and members
     Describe(describe::Arguments),
-    /// Reset a group's committed offsets; the group must be empty
+    /// Reset a group's offsets; the group must be empty
     #[command(visible_alias = "seek")]
     ResetOffsets(reset_offsets::Arguments),
-    /// Delete a group's committed offsets for topics that it no longer consumes
+    /// Delete a group's offsets for topics that it no longer consumes
     #[command(visible_alias = "offset-delete")]
     DeleteOffsets(delete_offsets::Arguments),
     /// Remove members, such as static ones that were stopped, without waiting for their sessions to expire
@@ -52,10 +52,10 @@ pub fn run(arguments: &Arguments) -> Result<(), Failure> {
 #[derive(clap::Args)]
 #[group(required = true, multiple = false)]
 struct GroupName {
-    /// The consumer group
+    /// The group
     #[arg(value_name = "GROUP")]
     name: Option<String>,
-    /// The consumer group, as in Kafka's scripts
+    /// The group, as in Kafka's scripts
     #[arg(short, long)]
     group: Option<String>,
 }
@@ -63,10 +63,10 @@ struct GroupName {
 /// Any number of groups, as arguments or with `--group`.
 #[derive(clap::Args)]
 struct GroupNames {
-    /// The consumer groups
+    /// The groups
     #[arg(value_name = "GROUP")]
     names: Vec<String>,
-    /// A consumer group, as in Kafka's scripts; may be repeated
+    /// A group, as in Kafka's scripts; may be repeated
     #[arg(short, long)]
     group: Vec<String>,
 }

@@ -282,7 +282,11 @@ fn responds_to_tls(address: &str, timeout: Duration) -> bool {
 }
 
 fn nonce() -> String {
-    let mut bytes = [0; 24];
+    STANDARD_NO_PAD.encode(random_bytes::<24>())
+}
+
+pub(crate) fn random_bytes<const N: usize>() -> [u8; N] {
+    let mut bytes = [0; N];
     getrandom(&mut bytes, GetRandomFlags::empty()).expect("getrandom does not fail once Linux has booted");
-    STANDARD_NO_PAD.encode(bytes)
+    bytes
 }

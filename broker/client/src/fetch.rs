@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
+use bytes::Bytes;
 use protocol::error_code::ErrorCode;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::fetch_response::PartitionData;
@@ -60,6 +61,8 @@ pub struct Consumed<'a> {
     pub offset: i64,
     pub timestamp: i64,
     pub is_log_append_time: bool,
+    /// In a share group, 1 for the first delivery.
+    pub delivery_count: Option<i16>,
     pub record: &'a Record<'a>,
 }
 
@@ -121,6 +124,13 @@ impl Client {
 }
 
 impl Fetched {
+    /// Wraps batches that need no filtering of aborted transactions.
+    pub(crate) fn of_batches(topic: &str, partition: i32, leader: i32, offset: i64, batches: Bytes) -> Self {
+        let response =
+            PartitionData { partition_index: partition, records: Some(batches), ..Default::default() };
+        Self { topic: topic.to_owned(), leader, offset, isolation: Isolation::ReadUncommitted, response }
+    }
+
     pub fn partition(&self) -> i32 {
         self.response.partition_index
     }
@@ -159,6 +169,7 @@ impl Fetched {
                     offset: batch.offset_of(&record),
                     timestamp: batch.timestamp_of(&record),
                     is_log_append_time: batch.has_log_append_time(),
+                    delivery_count: None,
                     record: &record,
                 };
                 if (next..stop).contains(&consumed.offset)

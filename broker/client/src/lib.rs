@@ -6,6 +6,7 @@
 //! - [`blocking`] drives it on a blocking socket, and [`peer`] on a core's reactor.
 //! - [`admin`] routes requests over blocking connections to the brokers of a cluster, and retries them.
 //! - [`group`] is a member of a consumer group, and [`producer`] an idempotent producer.
+//! - [`share`] is a consumer in a share group.
 //! - [`fetch`] reads the records of partitions.
 //! - [`schemas`] calls the schema registry, and encodes and decodes records by their schemas.
 
@@ -19,3 +20,5 @@ pub mod peer;
 pub mod producer;
 pub mod schemas;
 pub mod settings;
+pub mod share;
+pub mod share_activity;

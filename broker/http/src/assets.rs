@@ -66,6 +66,7 @@ static FILES: &[(&str, &[u8])] = embed! {
     "pages/cores/stages.js",
     "pages/cores/tiles.js",
     "pages/group.js",
+    "pages/group/deliveries.js",
     "pages/group/members.js",
     "pages/group/reset.js",
     "pages/group/status.js",

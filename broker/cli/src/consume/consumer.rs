@@ -7,7 +7,6 @@
 use std::cell::Cell;
 use std::io::{self, IsTerminal, Write};
 use std::ops::ControlFlow;
-use std::os::fd::AsFd;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
@@ -45,8 +44,6 @@ pub(super) struct Consumer {
     active_at: Instant,
 }
 
-/// How long to try to complete a partly written record before giving up its partition.
-const COMPLETION_TIMEOUT: Duration = Duration::from_secs(1);
 /// Longer than the three seconds for which a new group waits by default.
 const JOIN_NOTICE_DELAY: Duration = Duration::from_secs(5);
 const REPRINTED: &str = "the group will receive the records since its last commit again";
@@ -57,9 +54,7 @@ impl Consumer {
         group: Option<GroupSession>,
         settings: Settings,
     ) -> Result<Self, Failure> {
-        let out =
-            io::stdout().as_fd().try_clone_to_owned().map_err(|error| Failure::from_output_error(&error))?;
-        let printer = Printer::new(out.into(), group.is_none());
+        let printer = Printer::stdout(group.is_none())?;
         let interrupt = if group.is_some() { Interrupt::watch()? } else { Interrupt::default() };
         Ok(Self { client, group, settings, printer, interrupt, active_at: Instant::now() })
     }
@@ -176,10 +171,8 @@ impl Consumer {
     fn print(&mut self, topic: &Rc<str>, consumed: &Consumed<'_>) -> Result<ControlFlow<()>, Failure> {
         match self.settings.decoder.decode(&mut self.client, topic, consumed)? {
             Some(replacements) => {
-                let mut record = *consumed.record;
-                record.key = replacements.key.as_deref().or(record.key);
-                record.value = replacements.value.as_deref().or(record.value);
-                self.printer.push(&self.settings.format, topic, &Consumed { record: &record, ..*consumed });
+                let record = &replacements.apply(consumed.record);
+                self.printer.push(&self.settings.format, topic, &Consumed { record, ..*consumed });
             }
             None => {
                 self.printer.skip_to(topic, consumed.partition, consumed.offset + 1);
@@ -194,10 +187,7 @@ impl Consumer {
     fn drain(&mut self) -> Result<bool, Failure> {
         while !self.printer.is_empty() {
             if self.interrupt.is_raised() || !self.owns_partitions()? {
-                let deadline = Instant::now() + COMPLETION_TIMEOUT;
-                while self.printer.is_inside_record() && Instant::now() < deadline {
-                    self.printer.write(CHECK_INTERVAL)?;
-                }
+                self.printer.complete_record()?;
                 return Ok(false);
             }
             self.printer.write(CHECK_INTERVAL)?;

@@ -2,6 +2,7 @@
 
 use client::admin::Client;
 use client::schemas::{Codec, RegistryError};
+use protocol::records::record::Record;
 use schema::framing::{Frame, Part, SchemaId};
 
 use super::reader::Consumed;
@@ -28,8 +29,17 @@ pub(super) struct Decoder {
 /// The JSON that replaces a record's bytes.
 #[derive(Default)]
 pub(super) struct Replacements {
-    pub(super) key: Option<Vec<u8>>,
-    pub(super) value: Option<Vec<u8>>,
+    key: Option<Vec<u8>>,
+    value: Option<Vec<u8>>,
+}
+
+impl Replacements {
+    pub(super) fn apply<'a>(&'a self, record: &Record<'a>) -> Record<'a> {
+        let mut record = *record;
+        record.key = self.key.as_deref().or(record.key);
+        record.value = self.value.as_deref().or(record.value);
+        record
+    }
 }
 
 impl Decoder {

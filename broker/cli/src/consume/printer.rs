@@ -1,11 +1,13 @@
 //! Writes records to standard output, and tracks up to which offsets they have been written.
+#![allow(clippy::disallowed_methods, reason = "commands run without a reactor and read the clock")]
 
 use std::collections::VecDeque;
 use std::fs::File;
-use std::io::{ErrorKind, Write};
+use std::io::{self, ErrorKind, Write};
 use std::mem;
+use std::os::fd::AsFd;
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use client::admin::groups::CommittedOffsets;
 use rustix::event::PollFlags;
@@ -14,7 +16,7 @@ use super::reader::Consumed;
 use super::template::Template;
 use crate::envelope::{Envelope, Headers, Text};
 use crate::failure::Failure;
-use crate::interrupt::becomes_ready;
+use crate::interrupt::{CHECK_INTERVAL, becomes_ready};
 
 pub(super) enum OutputFormat {
     Text { template: Template, shows_null: bool },
@@ -32,6 +34,7 @@ impl OutputFormat {
 
 pub(super) struct Printer {
     out: File,
+    is_file: bool,
     write_bytes_max: usize,
     buffer: Vec<u8>,
     /// How much of the buffer has been written.
@@ -56,13 +59,21 @@ struct Mark {
 /// A pipe that is ready takes this much at once without blocking.
 const PIPE_BUF: usize = 4096;
 const BUFFER_BYTES: usize = 64 << 10;
+const COMPLETION_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Printer {
     /// Unless it `may_block`, the printer writes only as much at a time as a pipe takes immediately.
-    pub(super) fn new(out: File, may_block: bool) -> Self {
+    pub(super) fn stdout(may_block: bool) -> Result<Self, Failure> {
+        let out =
+            io::stdout().as_fd().try_clone_to_owned().map_err(|error| Failure::from_output_error(&error))?;
+        Ok(Self::new(out.into(), may_block))
+    }
+
+    fn new(out: File, may_block: bool) -> Self {
         let is_file = out.metadata().is_ok_and(|metadata| metadata.is_file());
         Self {
             out,
+            is_file,
             write_bytes_max: if may_block || is_file { usize::MAX } else { PIPE_BUF },
             buffer: Vec::new(),
             written_bytes: 0,
@@ -97,6 +108,11 @@ impl Printer {
         self.records
     }
 
+    /// Includes a record that is partly written.
+    pub(super) fn unwritten_records(&self) -> usize {
+        self.marks.iter().filter(|mark| mark.is_record).count()
+    }
+
     pub(super) fn written(&self) -> &CommittedOffsets {
         &self.written
     }
@@ -114,7 +130,7 @@ impl Printer {
         self.buffer.len() >= BUFFER_BYTES || self.marks.len() >= BUFFER_BYTES
     }
 
-    pub(super) fn is_inside_record(&self) -> bool {
+    fn is_inside_record(&self) -> bool {
         self.written_bytes > self.record_start
     }
 
@@ -123,9 +139,13 @@ impl Printer {
         becomes_ready(&self.out, PollFlags::empty(), Duration::ZERO)
     }
 
+    pub(super) fn becomes_ready(&self, wait: Duration) -> bool {
+        becomes_ready(&self.out, PollFlags::OUT, wait)
+    }
+
     /// Writes once, if the output is ready within `wait`.
     pub(super) fn write(&mut self, wait: Duration) -> Result<(), Failure> {
-        if self.written_bytes < self.buffer.len() && becomes_ready(&self.out, PollFlags::OUT, wait) {
+        if self.written_bytes < self.buffer.len() && self.becomes_ready(wait) {
             let end = self.write_end();
             match self.out.write(&self.buffer[self.written_bytes..end]) {
                 Ok(bytes) => self.written_bytes += bytes,
@@ -145,6 +165,23 @@ impl Printer {
         if self.marks.is_empty() {
             self.buffer.clear();
             (self.written_bytes, self.record_start) = (0, 0);
+        }
+        Ok(())
+    }
+
+    /// Tries briefly to write the rest of a partly written record.
+    pub(super) fn complete_record(&mut self) -> Result<(), Failure> {
+        let deadline = Instant::now() + COMPLETION_TIMEOUT;
+        while self.is_inside_record() && Instant::now() < deadline {
+            self.write(CHECK_INTERVAL)?;
+        }
+        Ok(())
+    }
+
+    /// Makes what was written durable, if the output is a file.
+    pub(super) fn sync(&self) -> Result<(), Failure> {
+        if self.is_file {
+            self.out.sync_data().map_err(|error| Failure::from_output_error(&error))?;
         }
         Ok(())
     }
@@ -182,6 +219,7 @@ fn envelope<'a>(topic: &'a str, consumed: &Consumed<'a>) -> Envelope<'a> {
         tstype: if consumed.is_log_append_time { "logappend" } else { "create" },
         ts: consumed.timestamp,
         broker: consumed.leader,
+        delivery_count: consumed.delivery_count,
         headers: Headers(consumed.record.headers().map(|header| (header.key, header.value)).collect()),
         key: Text(consumed.record.key),
         payload: Text(consumed.record.value),
@@ -190,7 +228,7 @@ fn envelope<'a>(topic: &'a str, consumed: &Consumed<'a>) -> Envelope<'a> {
 
 #[cfg(test)]
 mod tests {
-    use std::io::{self, Read};
+    use std::io::Read;
     use std::os::fd::OwnedFd;
 
     use super::*;
@@ -210,6 +248,7 @@ mod tests {
         };
         assert_eq!(write(&mut printer), (1, false));
         assert_eq!(write(&mut printer), (1, true));
+        assert_eq!(printer.unwritten_records(), 2);
         printer.discard();
         assert_eq!(write(&mut printer), (1, false), "a revoked partition does not advance");
         assert_eq!((printer.records(), printer.is_empty(), printer.is_closed()), (2, true, false));

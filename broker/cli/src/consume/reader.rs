@@ -51,8 +51,7 @@ struct Source {
 const WAIT_MS: i32 = 500;
 const FETCH_BYTES_MAX: i32 = 32 << 20;
 const PARTITION_BYTES_MAX: i32 = 4 << 20;
-const CORRUPTION_HINT: &str = "run `millstream log verify DATA_DIR` on the broker's host to check whether the data \
-                               on disk is corrupt too";
+pub(super) const CORRUPTION_HINT: &str = "run `millstream log verify DATA_DIR` on the broker's host to check whether the data on disk is corrupt too";
 
 impl Reader {
     pub(super) fn open(
@@ -71,11 +70,8 @@ impl Reader {
             }
             Ok(sources)
         })?;
-        if sources.is_empty() && bounds.has_stop() {
-            return Err(Failure::failed(subscription.describe_no_match())
-                .hint("list the topics with `millstream topic list`; `.*` matches the rest of a name"));
-        } else if sources.is_empty() {
-            print_notice(&format!("{}; waiting for one", subscription.describe_no_match()));
+        if sources.is_empty() {
+            subscription.report_no_match(bounds.has_stop())?;
         }
         for (name, source) in &sources {
             subscription.check_partitions(&source.topic)?;

@@ -5,6 +5,7 @@ use client::error::ClientError;
 use cluster::groups::subscription::TopicPattern;
 
 use crate::failure::Failure;
+use crate::output::remark;
 
 pub(super) struct Subscription {
     names: Vec<String>,
@@ -57,9 +58,16 @@ impl Subscription {
         }
     }
 
-    pub(super) fn describe_no_match(&self) -> String {
+    /// Fails if the command would not wait for a topic.
+    pub(super) fn report_no_match(&self, has_stop: bool) -> Result<(), Failure> {
         let patterns: Vec<&str> = self.patterns.iter().map(|(text, _)| text.as_str()).collect();
-        format!("no topic matches `{}` with its whole name", patterns.join("` or `"))
+        let text = format!("no topic matches `{}` with its whole name", patterns.join("` or `"));
+        if has_stop {
+            return Err(Failure::failed(text)
+                .hint("list the topics with `millstream topic list`; `.*` matches the rest of a name"));
+        }
+        remark(&format!("{text}; waiting for one"));
+        Ok(())
     }
 
     fn matches(&self, topic: &str) -> bool {

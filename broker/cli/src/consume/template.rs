@@ -17,6 +17,8 @@ enum Part {
     Topic,
     Partition,
     Offset,
+    /// -1 outside a share group.
+    DeliveryCount,
     Timestamp,
     /// `CreateTime:` or `LogAppendTime:`.
     TimestampType,
@@ -71,6 +73,7 @@ impl Template {
             ("print.timestamp", false, vec![Part::TimestampType, Part::Timestamp]),
             ("print.partition", false, vec![label("Partition:"), Part::Partition]),
             ("print.offset", false, vec![label("Offset:"), Part::Offset]),
+            ("print.delivery", false, vec![label("Delivery:"), Part::DeliveryCount]),
             ("print.headers", false, vec![Part::ConsoleHeaders(properties.bytes("headers.separator", ",")?)]),
             ("print.key", false, vec![Part::Key]),
             ("print.value", true, vec![Part::Payload]),
@@ -103,6 +106,7 @@ impl Template {
             b't' => Part::Topic,
             b'p' => Part::Partition,
             b'o' => Part::Offset,
+            b'd' => Part::DeliveryCount,
             b'T' => Part::Timestamp,
             b'h' => Part::Headers,
             b'k' => Part::Key,
@@ -115,7 +119,7 @@ impl Template {
                 return Ok(());
             }
             other => {
-                let known = "%t %p %o %T %h %k %K %s %S %R %%";
+                let known = "%t %p %o %T %h %k %K %s %S %R %d %%";
                 return Err(format!("%{} is unknown; valid tokens are {known}", char::from(other)));
             }
         });
@@ -131,6 +135,9 @@ impl Template {
                 Part::Topic => out.extend_from_slice(topic.as_bytes()),
                 Part::Partition => out.extend_from_slice(consumed.partition.to_string().as_bytes()),
                 Part::Offset => out.extend_from_slice(consumed.offset.to_string().as_bytes()),
+                Part::DeliveryCount => {
+                    out.extend_from_slice(consumed.delivery_count.unwrap_or(-1).to_string().as_bytes())
+                }
                 Part::Timestamp => out.extend_from_slice(consumed.timestamp.to_string().as_bytes()),
                 Part::TimestampType if consumed.is_log_append_time => {
                     out.extend_from_slice(b"LogAppendTime:")
@@ -190,6 +197,7 @@ mod tests {
             offset: batch.offset_of(&record),
             timestamp: batch.timestamp_of(&record),
             is_log_append_time: false,
+            delivery_count: Some(2),
             record: &record,
         };
         let mut out = Vec::new();
@@ -209,6 +217,7 @@ mod tests {
         );
         is("%R%s", "\0\0\0\u{5}value");
         is(r"\x41\t", "A\t");
+        is("%o#%d", "7#2");
         is("", "");
     }
 

@@ -1,6 +1,7 @@
 //! `millstream group delete-offsets`.
 
 use client::admin::groups::CommittedOffsets;
+use client::admin::offset_kind::OffsetKind;
 use client::error::ClientError;
 use protocol::error_code::ErrorCode;
 use serde::Serialize;
@@ -13,11 +14,14 @@ use crate::output::{JSON_VERSION, Output, Table, count};
 use crate::selection::PartitionSelection;
 
 #[derive(clap::Args)]
-#[command(after_help = "The group may have members, but none that subscribes to these topics.
+#[command(
+    after_help = "The group may have members, but none that subscribes to these topics. A share group \
+    must be empty, and its offsets are deleted for whole topics.
 
 Examples:
   millstream group delete-offsets billing --topic old-orders
-  millstream group delete-offsets billing --topic orders:0,3 --yes")]
+  millstream group delete-offsets billing --topic orders:0,3 --yes"
+)]
 pub(crate) struct Arguments {
     #[command(flatten)]
     group: GroupName,
@@ -55,11 +59,16 @@ struct Row {
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let group = arguments.group.get();
     let mut client = arguments.brokers.connect()?;
-    let committed = client.retry(|client| client.committed(group))?;
+    let kind = OffsetKind::of(&mut client, group)?;
+    let committed = kind.read(&mut client, group)?.positions;
     if committed.is_empty() && client.retry(|client| client.group(group))?.is_none() {
         return Err(no_such_group(group));
     }
     let selected = select(arguments, &committed)?;
+    if kind == OffsetKind::Share && selected.iter().any(|(topic, offsets)| *offsets != committed[topic]) {
+        return Err(Failure::usage("a share group's offsets can be deleted only for whole topics")
+            .hint("move single partitions with `millstream group reset-offsets`"));
+    }
     let mut rows: Vec<Row> = Vec::new();
     for (topic, offsets) in &selected {
         rows.extend(offsets.iter().map(|(&index, &committed)| Row {
@@ -72,7 +81,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let executed = arguments.consent.confirm(&action, "delete")?;
     let mut failures = Vec::new();
     if executed {
-        let results = client.retry(|client| client.delete_offsets(group, &selected))?;
+        let results = kind.delete(&mut client, group, &selected).map_err(explain)?;
         rows.retain(|row| results.get(&(row.topic.clone(), row.index)).is_some_and(Result::is_ok));
         failures.extend(results.into_values().filter_map(Result::err).map(explain));
     }
@@ -102,6 +111,7 @@ fn explain(error: ClientError) -> Failure {
         Some(ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC) => {
             Failure::from(error).hint("stop the members that subscribe to the topic")
         }
+        Some(ErrorCode::NON_EMPTY_GROUP) => Failure::from(error).hint("stop the group's members"),
         _ => error.into(),
     }
 }

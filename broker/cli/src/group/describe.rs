@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use client::admin::groups::{CommittedOffsets, Group};
+use client::admin::groups::{Group, GroupOffsets, SHARE};
 use client::admin::lag::{records_behind, seconds_behind};
 use client::admin::log_offsets::{available_ranges, missing_coordinators};
+use client::admin::offset_kind::OffsetKind;
 use client::admin::{Client, IfMissing};
 use client::error::ClientError;
 use serde::Serialize;
@@ -12,14 +13,18 @@ use serde::Serialize;
 use super::{GroupNames, OFFSETS_TOPIC, format_partition, no_such_group};
 use crate::brokers::Brokers;
 use crate::failure::{Failure, report_all};
-use crate::output::{JSON_VERSION, Output, Table, cell, remark};
+use crate::output::{JSON_VERSION, Output, remark};
 use crate::time::now_ms;
+use description::{Deliveries, Description, Member, Partition, Tasks};
+
+mod description;
 
 #[derive(clap::Args)]
 #[command(group(clap::ArgGroup::new("groups").args(["names", "group", "all"]).multiple(true).required(true)))]
 #[command(
     after_help = "LAG SECONDS is the age of the oldest record that the group has not consumed; reading it \
-    requires READ on the topic. `?` marks a value that is unknown.
+    requires READ on the topic. `?` marks a value that is unknown. A share group's REDELIVERIES, \
+    DISCARDED and DEAD LETTERS count from when the partition's leader loaded the group.
 
 Examples:
   millstream group describe billing
@@ -48,47 +53,6 @@ struct Listing {
     groups: Vec<Description>,
 }
 
-#[derive(Serialize)]
-struct Description {
-    name: String,
-    #[serde(rename = "type")]
-    kind: &'static str,
-    state: String,
-    assignor: String,
-    coordinator: i32,
-    /// The sum over all partitions. Null if the lag of a partition that may have records is unknown.
-    lag: Option<i64>,
-    partitions: Vec<Partition>,
-    members: Vec<Member>,
-}
-
-#[derive(Default, Serialize)]
-struct Partition {
-    topic: String,
-    index: i32,
-    /// Null if no offset was committed.
-    committed: Option<i64>,
-    /// The partition's start offset. Null if it could not be queried.
-    start: Option<i64>,
-    end: Option<i64>,
-    /// Null if it is unknown.
-    lag: Option<i64>,
-    /// The age of the oldest unconsumed record. Null if it is unknown.
-    lag_seconds: Option<i64>,
-    /// The member that the partition is assigned to.
-    member: Option<String>,
-}
-
-#[derive(Serialize)]
-struct Member {
-    id: String,
-    instance: Option<String>,
-    client_id: String,
-    host: String,
-    /// The number of assigned partitions. Null if the group does not use the consumer protocol.
-    partitions: Option<usize>,
-}
-
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut client = arguments.brokers.connect()?;
     let (mut names, mut errors) = (arguments.groups.get(), Vec::new());
@@ -101,7 +65,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         match describe(&mut client, name, &mut errors) {
             Ok(Some(group)) => groups.push(group),
             Ok(None) if arguments.all => {
-                remark(&format!("group {name} was just deleted, or is not a consumer group"));
+                remark(&format!("group {name} was just deleted"));
             }
             Ok(None) => failures.push(no_such_group(name)),
             Err(error) => errors.push(error),
@@ -119,7 +83,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
             if count > 0 {
                 output.line("")?;
             }
-            print(&mut output, group)?;
+            description::print(&mut output, group)?;
         }
     }
     output.flush()?;
@@ -133,26 +97,32 @@ fn describe(
     errors: &mut Vec<ClientError>,
 ) -> Result<Option<Description>, ClientError> {
     let Some(group) = client.retry(|client| client.group(name))? else { return Ok(None) };
-    let mut partitions = partitions(&group, &client.retry(|client| client.committed(name))?);
+    let mut partitions = partitions(&group, &OffsetKind::of_type(group.kind).read(client, name)?);
     for of_topic in partitions.chunk_by_mut(|a, b| a.topic == b.topic) {
         measure(client, of_topic, errors);
+    }
+    if group.kind == SHARE {
+        count_deliveries(client, name, &mut partitions, errors);
     }
     Ok(Some(description(name, group, partitions)))
 }
 
-/// Returns the partitions that are assigned or have a committed offset, sorted, and without their lag.
-fn partitions(group: &Group, committed: &CommittedOffsets) -> Vec<Partition> {
+/// Returns the partitions that are assigned or have an offset, sorted. Only a share group's have a lag yet.
+fn partitions(group: &Group, offsets: &GroupOffsets) -> Vec<Partition> {
     let mut found: BTreeMap<(&str, i32), Partition> = BTreeMap::new();
     for member in &group.members {
         for (topic, indexes) in member.partitions.iter().flatten() {
             for index in indexes {
-                found.entry((topic, *index)).or_default().member = Some(member.id.clone());
+                let it = found.entry((topic, *index)).or_default();
+                it.member = (group.kind != SHARE).then(|| member.id.clone());
+                it.member_count += 1;
             }
         }
     }
-    for (topic, offsets) in committed {
-        for (index, offset) in offsets {
-            found.entry((topic, *index)).or_default().committed = (*offset >= 0).then_some(*offset);
+    for (topic, positions) in &offsets.positions {
+        for (index, offset) in positions {
+            let it = found.entry((topic, *index)).or_default();
+            (it.committed, it.lag) = ((*offset >= 0).then_some(*offset), offsets.share_lag(topic, *index));
         }
     }
     found.into_iter().map(|((topic, index), it)| Partition { topic: topic.to_owned(), index, ..it }).collect()
@@ -171,10 +141,12 @@ fn measure(client: &mut Client, partitions: &mut [Partition], errors: &mut Vec<C
         let Some(log) = ranges.get(&it.index) else { continue };
         (it.start, it.end) = (Some(log.start), Some(log.end));
         let Some(committed) = it.committed else { continue };
-        it.lag = records_behind(committed, log);
+        it.lag = it.lag.or(records_behind(committed, log));
         if it.lag.is_none() {
             let partition = format_partition(&it.topic, it.index);
             remark(&format!("the lag of {partition} is unknown: its committed offset is beyond its end"));
+        } else if it.lag == Some(0) {
+            it.lag_seconds = Some(0);
         } else if is_readable {
             match seconds_behind(client, &topic, it.index, committed.max(log.start)..log.end, now_ms()) {
                 Ok(seconds) => it.lag_seconds = seconds,
@@ -183,6 +155,31 @@ fn measure(client: &mut Client, partitions: &mut [Partition], errors: &mut Vec<C
                     remark(&format!("the lag in seconds of topic {} is unknown: {error}", it.topic));
                     is_readable = false;
                 }
+            }
+        }
+    }
+}
+
+fn count_deliveries(
+    client: &mut Client,
+    group: &str,
+    partitions: &mut [Partition],
+    errors: &mut Vec<ClientError>,
+) {
+    for node in client.broker_ids() {
+        for it in
+            client.share_activity_of(node, group).map_err(|error| errors.push(error)).unwrap_or_default()
+        {
+            if let Ok(at) =
+                partitions.binary_search_by_key(&(&it.topic, it.partition), |it| (&it.topic, it.index))
+            {
+                partitions[at].deliveries = Some(Deliveries {
+                    in_flight: it.in_flight,
+                    redeliveries: it.redeliveries,
+                    discarded: it.discarded,
+                    dead_letters: it.dead_letters,
+                    dead_letter_failures: it.dead_letter_failures,
+                });
             }
         }
     }
@@ -202,65 +199,14 @@ fn description(name: &str, group: Group, partitions: Vec<Partition>) -> Descript
         client_id: member.client_id.clone(),
         host: member.host.clone(),
         partitions: member.partitions.as_ref().map(|topics| topics.values().map(Vec::len).sum()),
+        tasks: member.tasks.clone().map(|it| Tasks {
+            process_id: it.process,
+            active: it.active,
+            standby: it.standby,
+        }),
     });
     let members = members.collect();
     let Group { kind, state, assignor, coordinator, .. } = group;
     let lag = total_lag(&partitions);
     Description { name: name.to_owned(), kind, state, assignor, coordinator, lag, partitions, members }
-}
-
-fn format_total_lag(group: &Description) -> String {
-    let known: i64 = group.partitions.iter().filter_map(|partition| partition.lag).sum();
-    match group.lag {
-        None if known > 0 => format!("at least {known}"),
-        lag => cell(lag, if group.partitions.is_empty() { "-" } else { "?" }),
-    }
-}
-
-fn print(output: &mut Output<'_>, group: &Description) -> Result<(), Failure> {
-    let mut facts = Table::new(&["GROUP", &group.name]);
-    for (fact, value) in [
-        ("type", group.kind.to_owned()),
-        ("state", group.state.clone()),
-        ("assignor", group.assignor.clone()),
-        ("coordinator", group.coordinator.to_string()),
-        ("members", group.members.len().to_string()),
-        ("lag", format_total_lag(group)),
-    ] {
-        facts.row(vec![fact.to_owned(), value]);
-    }
-    output.table(&facts)?;
-    output.line("")?;
-    if group.partitions.is_empty() {
-        output.line("The group has no committed offsets and no assigned partitions.")?;
-    } else {
-        let mut table = Table::new(&["PARTITION", "COMMITTED", "END", "LAG", "MEMBER", "LAG SECONDS"]);
-        for it in &group.partitions {
-            let no_lag = if it.committed.is_some() { "?" } else { "-" };
-            table.row(vec![
-                format_partition(&it.topic, it.index),
-                cell(it.committed, "-"),
-                cell(it.end, "?"),
-                cell(it.lag, no_lag),
-                cell(it.member.as_ref(), "-"),
-                cell(it.lag_seconds, no_lag),
-            ]);
-        }
-        output.table(&table)?;
-    }
-    if group.members.is_empty() {
-        return Ok(());
-    }
-    output.line("")?;
-    let mut table = Table::new(&["MEMBER", "INSTANCE", "CLIENT", "HOST", "PARTITIONS"]);
-    for member in &group.members {
-        table.row(vec![
-            member.id.clone(),
-            cell(member.instance.as_ref(), "-"),
-            member.client_id.clone(),
-            member.host.clone(),
-            cell(member.partitions, "-"),
-        ]);
-    }
-    output.table(&table)
 }

@@ -41,7 +41,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let is_selected = |it: &&Member| arguments.all || arguments.members.iter().any(|id| has_id(it, id));
     let (mut output, mut failures) = (Output::report(), Vec::new());
     for member in group.members.iter().filter(is_selected) {
-        match client.retry(|client| client.remove_member(name, member)) {
+        match client.retry(|client| client.remove_member(name, group.kind, member)) {
             Ok(()) => {
                 output.message(&format!("{} removed", member.instance.as_ref().unwrap_or(&member.id)))?
             }

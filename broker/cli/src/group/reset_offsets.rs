@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use client::admin::groups::CommittedOffsets;
+use client::admin::groups::{CommittedOffsets, SHARE};
 use client::admin::log_offsets::{missing_coordinators, ranges};
+use client::admin::offset_kind::OffsetKind;
 use client::admin::position::Position;
 use client::admin::{Client, IfMissing, Topic};
 use client::error::ClientError;
@@ -26,10 +27,14 @@ use crate::time::now_ms;
   millstream group reset-offsets billing --topic orders:0,3 --to 4711 --execute
   millstream group reset-offsets billing --to-current --export > billing.csv
   millstream group reset-offsets billing --from-file billing.csv --execute
+  millstream group reset-offsets workers --share --topic jobs --to beginning --execute
   millstream group reset-offsets --all-groups --to-current --export > groups.csv")]
 pub(crate) struct Arguments {
     #[command(flatten)]
     groups: Groups,
+    /// Create a missing group as a share group; with --all-groups, select share groups instead of the others
+    #[arg(long)]
+    share: bool,
     /// Reset this topic; may be repeated; defaults to all topics with committed offsets
     #[arg(short, long = "topic", alias = "topics", value_name = "TOPIC[:PARTITION,...]")]
     topics: Vec<PartitionSelection>,
@@ -60,10 +65,10 @@ pub(crate) struct Arguments {
 #[derive(clap::Args)]
 #[group(required = true, multiple = false)]
 struct Groups {
-    /// The consumer group
+    /// The group
     #[arg(value_name = "GROUP")]
     name: Option<String>,
-    /// The consumer group, as in Kafka's scripts
+    /// The group, as in Kafka's scripts
     #[arg(short, long)]
     group: Option<String>,
     /// Reset every group that has offsets for the topics, or every group in the file of --from-file
@@ -108,15 +113,18 @@ type TopicOffsets = BTreeMap<i32, i64>;
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let named = arguments.groups.name.as_deref().or(arguments.groups.group.as_deref());
     let file = arguments.target.file(named)?;
-    let position =
-        arguments.target.position(|other| required_offsets(&mut arguments.brokers.connect()?, other))?;
+    let position = arguments.target.position(|other| {
+        let mut client = arguments.brokers.connect()?;
+        let kind = OffsetKind::of(&mut client, other)?;
+        required_offsets(&mut client, other, kind)
+    })?;
     let mut client = arguments.brokers.connect()?;
     let mut failures = Vec::new();
     let groups: Vec<(String, Position)> = match (file, named) {
         (Some(file), _) => file.into_iter().map(|(group, it)| (group, Position::Listed(it))).collect(),
         (None, Some(group)) => vec![(group.to_owned(), position)],
         (None, None) => {
-            let groups = groups_with_offsets(&mut client, &arguments.topics, &mut failures)?;
+            let groups = groups_with_offsets(&mut client, arguments, &mut failures)?;
             groups.into_iter().map(|group| (group, position.clone())).collect()
         }
     };
@@ -135,14 +143,17 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 /// Returns the groups that have offsets for any of the topics, or for any topic if none is named.
 fn groups_with_offsets(
     client: &mut Client,
-    topics: &[PartitionSelection],
+    arguments: &Arguments,
     failures: &mut Vec<Failure>,
 ) -> Result<Vec<String>, Failure> {
+    let kind = if arguments.share { OffsetKind::Share } else { OffsetKind::Committed };
+    let topics = &arguments.topics;
     let is_wanted = |name: &String| topics.is_empty() || topics.iter().any(|it| it.topic == *name);
     let mut groups = Vec::new();
-    for group in client.retry(Client::groups)? {
-        match client.retry(|client| client.committed(&group.name)) {
-            Ok(committed) if committed.keys().any(is_wanted) => groups.push(group.name),
+    for group in client.retry(Client::groups)?.into_iter().filter(|it| (it.kind == SHARE) == arguments.share)
+    {
+        match kind.read(client, &group.name) {
+            Ok(offsets) if offsets.positions.keys().any(is_wanted) => groups.push(group.name),
             Ok(_) => {}
             Err(error) => failures.push(error.into()),
         }
@@ -166,15 +177,24 @@ fn reset(
         let failure = Failure::failed(format!("the name of group {group} cannot be written to the export"));
         return Err(failure.hint("export this group by itself"));
     }
+    let described = client.retry(|client| client.group(group))?;
+    let kind = match (described.as_ref().map(|it| it.kind), arguments.share) {
+        (Some(SHARE), _) | (None, true) => OffsetKind::Share,
+        (Some(other), true) => {
+            return Err(Failure::failed(format!("{group} is a {other} group, not a share group")));
+        }
+        (_, false) => OffsetKind::Committed,
+    };
     let is_from_committed = arguments.topics.is_empty() && !matches!(position, Position::Listed(_));
     let before = match is_from_committed {
-        true => required_offsets(client, group)?,
-        false => client.retry(|client| client.committed(group))?,
+        true => required_offsets(client, group, kind)?,
+        false => kind.read(client, group)?.positions,
     };
     let mut after = plan(client, arguments, group, position, &before)?;
-    match client.retry(|client| client.group(group))? {
+    match described {
         None if before.is_empty() => {
-            remark(&format!("there is no group {group} yet; committing these offsets creates it"));
+            let which = if arguments.share { "a share group" } else { "a consumer group" };
+            remark(&format!("there is no group {group} yet; committing these offsets creates it as {which}"));
         }
         Some(it) if !it.members.is_empty() && !arguments.execute && !arguments.export => {
             remark(&format!("group {group} has members; stop them before resetting its offsets"));
@@ -182,21 +202,21 @@ fn reset(
         _ => {}
     }
     if arguments.execute {
-        failures.extend(commit(client, group, &mut after)?.into_iter().map(Failure::from));
+        failures.extend(commit(client, group, kind, &mut after)?.into_iter().map(Failure::from));
     }
     let mut partitions = Vec::new();
     for (topic, offsets) in after {
         partitions.extend(offsets.into_iter().map(|(index, after)| {
             let before = before.get(&topic).and_then(|offsets| offsets.get(&index)).copied();
-            Row { topic: topic.clone(), index, before, after }
+            Row { topic: topic.clone(), index, before: before.filter(|it| *it >= 0), after }
         }));
     }
     Ok(Reset { group: group.to_owned(), executed: arguments.execute, partitions })
 }
 
 /// Returns a group's committed offsets, and fails if it has none.
-fn required_offsets(client: &mut Client, group: &str) -> Result<CommittedOffsets, Failure> {
-    let committed = client.retry(|client| client.committed(group))?;
+fn required_offsets(client: &mut Client, group: &str, kind: OffsetKind) -> Result<CommittedOffsets, Failure> {
+    let committed = kind.read(client, group)?.positions;
     if !committed.is_empty() {
         return Ok(committed);
     }
@@ -282,16 +302,17 @@ fn is_recent_time(number: i64) -> bool {
 fn commit(
     client: &mut Client,
     group: &str,
+    kind: OffsetKind,
     offsets: &mut CommittedOffsets,
 ) -> Result<Vec<ClientError>, Failure> {
-    let results = client.retry(|client| client.commit(group, offsets))?;
-    let is_active = |error: &ClientError| error.code() == Some(ErrorCode::UNKNOWN_MEMBER_ID);
-    if results.values().any(|result| result.as_ref().is_err_and(is_active)) {
+    let results = kind.reset(client, group, offsets);
+    if results.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::NON_EMPTY_GROUP)) {
         let described = client.group(group).ok().flatten();
         let members = described.map_or("members".to_owned(), |it| count(it.members.len() as u64, "member"));
         let hint = "stop its consumers; `millstream group remove-members` removes stopped ones immediately";
         return Err(Failure::failed(format!("group {group} has {members}; no offset was reset")).hint(hint));
     }
+    let results = results?;
     for (topic, of_topic) in offsets {
         of_topic.retain(|index, _| results.get(&(topic.clone(), *index)).is_some_and(Result::is_ok));
     }

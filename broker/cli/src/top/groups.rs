@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::admin::groups::CommittedOffsets;
+use client::admin::groups::{CommittedOffsets, GroupOffsets};
 use client::admin::lag::records_behind;
 use client::admin::{Client, LATEST, Target, Topic};
 use client::error::ClientError;
@@ -19,6 +19,8 @@ pub(super) struct ListedGroup {
     state: String,
     members: Option<usize>,
     committed: Option<CommittedOffsets>,
+    /// A share group's lag does not follow from its offsets, because later records may be settled too.
+    share_lag: Option<i64>,
 }
 
 /// Groups by name.
@@ -31,11 +33,13 @@ pub(super) fn of_coordinator(client: &mut Client, node: i32) -> Result<Groups, C
     for listings in client.groups_of(node)?.chunks(GROUPS_PER_REQUEST) {
         let names: Vec<String> = listings.iter().map(|it| it.name.clone()).collect();
         let mut described = client.describe_groups(node, &names)?;
-        let mut committed = client.committed_of(node, &names)?;
+        let mut offsets = client.offsets_of(node, listings)?;
         for (name, listing) in names.into_iter().zip(listings) {
             let members = described.remove(&name).and_then(Result::ok).map(|it| it.members.len());
-            let committed = committed.remove(&name).and_then(Result::ok);
-            groups.insert(name, ListedGroup { state: listing.state.clone(), members, committed });
+            let offsets = offsets.remove(&name).and_then(Result::ok);
+            let share_lag = offsets.as_ref().and_then(GroupOffsets::total_share_lag);
+            let (state, committed) = (listing.state.clone(), offsets.map(|it| it.positions));
+            groups.insert(name, ListedGroup { state, members, committed, share_lag });
         }
     }
     Ok(groups)
@@ -86,7 +90,7 @@ pub(super) fn find_missing_end(topics: &[Topic], ends: &LogEnds) -> Option<Strin
 /// Returns the groups with the largest lag first, and then by name.
 pub(super) fn with_lag(groups: Groups, ends: &LogEnds) -> Vec<GroupRow> {
     let row = |(name, group): (String, ListedGroup)| GroupRow {
-        lag: group.committed.as_ref().and_then(|committed| total_lag(committed, ends)),
+        lag: group.share_lag.or_else(|| total_lag(group.committed.as_ref()?, ends)),
         topics: group.committed.unwrap_or_default().into_keys().collect(),
         members: group.members,
         name,

@@ -7,6 +7,7 @@ use protocol::messages::{
 
 use super::{Client, Target};
 use crate::error::ClientError;
+use crate::share_activity::{ShareActivityRequest, ShareActivityResponse, SharePartitionActivity};
 
 /// With `core_nodes`, the node IDs of a broker's cores start at the broker's ID times this.
 pub const IDS_PER_BROKER: i32 = 10_000;
@@ -33,6 +34,19 @@ impl Client {
         let what = || format!("activity of node {node}");
         ClientError::check(response.error_code, response.error_message.as_deref(), what)?;
         Ok(response)
+    }
+
+    /// Returns a share group's delivery counts in the partitions that one broker leads. Apache Kafka has none.
+    pub fn share_activity_of(
+        &mut self,
+        node: i32,
+        group: &str,
+    ) -> Result<Vec<SharePartitionActivity>, ClientError> {
+        let request = ShareActivityRequest { group: Some(group.to_owned()) };
+        match self.request(Target::Node(node), &request, 0) {
+            Err(ClientError::Unsupported { .. }) => Ok(Vec::new()),
+            response => response.map(|it: ShareActivityResponse| it.partitions),
+        }
     }
 
     /// Moves the replica on `node` to another core; with `None`, back to its default core.

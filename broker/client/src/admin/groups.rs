@@ -44,6 +44,18 @@ pub struct Member {
     pub host: String,
     /// `None` if the assignment is not in the consumer protocol's format.
     pub partitions: Option<PartitionsByTopic>,
+    /// Present in a streams group, where `partitions` are the inputs of the active tasks.
+    pub tasks: Option<Tasks>,
+}
+
+/// Tasks are named as in Kafka Streams: `SUBTOPOLOGY_PARTITION`.
+#[derive(Clone, Debug)]
+pub struct Tasks {
+    /// The instance of the application that runs them.
+    pub process: String,
+    pub active: Vec<String>,
+    /// Includes warmup tasks.
+    pub standby: Vec<String>,
 }
 
 /// Partitions by topic.
@@ -52,9 +64,23 @@ pub type PartitionsByTopic = BTreeMap<String, Vec<i32>>;
 /// A group's committed offsets, by topic and partition.
 pub type CommittedOffsets = BTreeMap<String, BTreeMap<i32, i64>>;
 
+/// How far a group of any type has come.
+#[derive(Clone, Debug, Default)]
+pub struct GroupOffsets {
+    /// The committed offsets, or a share group's start offsets, which are -1 until its first fetch.
+    pub positions: CommittedOffsets,
+    pub(super) lags: BTreeMap<String, BTreeMap<i32, i64>>,
+}
+
 /// The results of one request for several groups, by name. Each group succeeds or fails independently.
 pub type GroupResults<T> = BTreeMap<String, Result<T, ClientError>>;
 
+/// Values of [`Group::kind`] and [`GroupListing::kind`].
+pub const SHARE: &str = "share";
+pub const STREAMS: &str = "streams";
+
+/// The member epoch of a heartbeat that leaves the group.
+pub(crate) const LEAVE_EPOCH: i32 = -1;
 const GROUP_KEY_TYPE: i8 = 0;
 
 /// The highest API versions that address a single group and identify topics by name.
@@ -65,6 +91,26 @@ pub const COMMIT_BY_NAME_MAX: i16 = 9;
 
 /// The generation for a commit by a non-member, which succeeds only if the group is empty.
 const NO_GENERATION: i32 = -1;
+
+impl GroupOffsets {
+    /// Returns the number of records that a share group has not settled, if it is known.
+    pub fn share_lag(&self, topic: &str, index: i32) -> Option<i64> {
+        self.lags.get(topic)?.get(&index).copied()
+    }
+
+    pub fn total_share_lag(&self) -> Option<i64> {
+        self.positions
+            .iter()
+            .flat_map(|(topic, it)| it.keys().map(|index| self.share_lag(topic, *index)))
+            .sum()
+    }
+}
+
+impl From<CommittedOffsets> for GroupOffsets {
+    fn from(positions: CommittedOffsets) -> Self {
+        Self { positions, lags: BTreeMap::new() }
+    }
+}
 
 impl Client {
     /// Returns the node ID of the group's coordinator.
@@ -110,25 +156,30 @@ impl Client {
         Ok(response.groups.into_iter().map(listing).collect())
     }
 
-    /// Describes a classic or consumer group. Returns `None` if it does not exist.
+    /// Describes a group of any type. Returns `None` if it does not exist.
     pub fn group(&mut self, name: &str) -> Result<Option<Group>, ClientError> {
         let coordinator = self.coordinator(name)?;
         self.describe_groups(coordinator, &[name.to_owned()])?.into_values().next().transpose()
     }
 
-    /// Describes groups of one coordinator, with at most two requests. Omits those that do not exist.
+    /// Describes groups of one coordinator, with a request per group type. Omits those that do not exist.
     pub fn describe_groups(
         &mut self,
         coordinator: i32,
         names: &[String],
     ) -> Result<GroupResults<Group>, ClientError> {
-        let mut groups = match self.consumer_groups(coordinator, names) {
-            Err(ClientError::Unsupported { .. }) => GroupResults::new(),
-            groups => groups?,
-        };
-        let others: Vec<String> = names.iter().filter(|name| !groups.contains_key(*name)).cloned().collect();
-        if !others.is_empty() {
-            groups.extend(self.classic_groups(coordinator, others)?);
+        let (mut groups, mut others) = (GroupResults::new(), names.to_vec());
+        for describe in
+            [Self::consumer_groups, Self::classic_groups, Self::share_groups, Self::streams_groups]
+        {
+            match describe(self, coordinator, &others) {
+                Err(ClientError::Unsupported { .. }) => {}
+                described => groups.extend(described?),
+            }
+            others.retain(|name| !groups.contains_key(name));
+            if others.is_empty() {
+                break;
+            }
         }
         Ok(groups)
     }
@@ -154,10 +205,11 @@ impl Client {
                     .map(|it| (it.topic_name, it.partitions))
                     .collect(),
             ),
+            tasks: None,
         };
         let mut groups = GroupResults::new();
         for group in response.groups {
-            if ErrorCode(group.error_code) == ErrorCode::GROUP_ID_NOT_FOUND {
+            if is_absent(group.error_code) {
                 continue;
             }
             let what = || format!("group {}", group.group_id);
@@ -177,9 +229,9 @@ impl Client {
     fn classic_groups(
         &mut self,
         coordinator: i32,
-        names: Vec<String>,
+        names: &[String],
     ) -> Result<GroupResults<Group>, ClientError> {
-        let request = DescribeGroupsRequest { groups: names, ..Default::default() };
+        let request = DescribeGroupsRequest { groups: names.to_vec(), ..Default::default() };
         let response: DescribeGroupsResponse = self.request(Target::Node(coordinator), &request, i16::MAX)?;
         let mut groups = GroupResults::new();
         for group in response.groups {
@@ -200,6 +252,7 @@ impl Client {
                 } else {
                     None
                 },
+                tasks: None,
             };
             let described = Group {
                 kind: "classic",
@@ -214,7 +267,7 @@ impl Client {
     }
 
     /// Fetches all committed offsets of groups of one coordinator with one request. Needs Kafka 3.0.
-    pub fn committed_of(
+    pub(super) fn committed_of(
         &mut self,
         coordinator: i32,
         names: &[String],
@@ -331,8 +384,18 @@ impl Client {
     }
 
     /// Removes a member without waiting for its session to expire. The group then rebalances.
-    pub fn remove_member(&mut self, group: &str, member: &Member) -> Result<(), ClientError> {
-        let coordinator = self.coordinator(group)?;
+    pub fn remove_member(&mut self, group: &str, kind: &str, member: &Member) -> Result<(), ClientError> {
+        let coordinator = Target::Node(self.coordinator(group)?);
+        let code = match kind {
+            SHARE => self.leave_share_group(coordinator, group, member)?,
+            STREAMS => self.leave_streams_group(coordinator, group, member)?,
+            _ => self.leave_group(coordinator, group, member)?,
+        };
+        ClientError::check(code, None, || format!("cannot remove member {} from group {group}", member.id))
+    }
+
+    /// Leaves the group on the member's behalf, and returns the error code.
+    fn leave_group(&mut self, coordinator: Target, group: &str, member: &Member) -> Result<i16, ClientError> {
         let identity = MemberIdentity {
             member_id: member.id.clone(),
             group_instance_id: member.instance.clone(),
@@ -340,10 +403,9 @@ impl Client {
         };
         let request =
             LeaveGroupRequest { group_id: group.to_owned(), members: vec![identity], ..Default::default() };
-        let response: LeaveGroupResponse = self.request(Target::Node(coordinator), &request, i16::MAX)?;
-        let what = || format!("cannot remove member {} from group {group}", member.id);
-        ClientError::check(response.error_code, None, what)?;
-        response.members.iter().try_for_each(|it| ClientError::check(it.error_code, None, what))
+        let response: LeaveGroupResponse = self.request(coordinator, &request, i16::MAX)?;
+        let of_member = response.members.first().filter(|_| response.error_code == 0);
+        Ok(of_member.map_or(response.error_code, |it| it.error_code))
     }
 
     /// Deletes an empty group and its offsets.
@@ -356,7 +418,12 @@ impl Client {
     }
 }
 
-fn is_coordinator_error(error: &ClientError) -> bool {
+/// Whether there is no group of the described type, or that type is disabled.
+pub(super) fn is_absent(code: i16) -> bool {
+    matches!(ErrorCode(code), ErrorCode::GROUP_ID_NOT_FOUND | ErrorCode::UNSUPPORTED_VERSION)
+}
+
+pub(super) fn is_coordinator_error(error: &ClientError) -> bool {
     error.is_retriable() && error.code() != Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
 }
 

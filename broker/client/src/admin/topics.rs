@@ -1,6 +1,6 @@
 //! Creates and deletes topics, and queries their metadata and partition offsets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use cluster::access::Operation;
@@ -175,6 +175,23 @@ impl Client {
             Topic::of(topic).map(|topic| (topic, operations)).ok_or(ClientError::NoSuchTopic(name))
         };
         Ok(response.topics.into_iter().map(result).collect())
+    }
+
+    /// Omits topics that do not exist or that this client may not describe, as Kafka's clients do.
+    pub(crate) fn partition_counts(
+        &mut self,
+        topics: BTreeSet<String>,
+    ) -> Result<BTreeMap<String, i32>, ClientError> {
+        let topics =
+            topics.into_iter().map(|name| MetadataRequestTopic { name: Some(name), ..Default::default() });
+        let request = MetadataRequest {
+            topics: Some(topics.collect()),
+            allow_auto_topic_creation: false,
+            ..Default::default()
+        };
+        let response: MetadataResponse = self.request(Target::Any, &request, i16::MAX)?;
+        let existing = response.topics.into_iter().filter(|topic| !topic.partitions.is_empty());
+        Ok(existing.filter_map(|topic| Some((topic.name?, topic.partitions.len() as i32))).collect())
     }
 
     pub fn create_topic(

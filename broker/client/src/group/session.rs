@@ -2,15 +2,11 @@
 //! [`GroupSession::keep_alive`] several times per second.
 #![allow(clippy::disallowed_methods, reason = "runs without a reactor, so it may block and read the clock")]
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use protocol::messages::metadata_request::MetadataRequestTopic;
-use protocol::messages::{
-    LeaveGroupResponse, Message, MetadataRequest, MetadataResponse, OffsetCommitRequest,
-};
+use protocol::messages::{LeaveGroupResponse, Message, OffsetCommitRequest};
 
-use super::assignor::PartitionCounts;
 use super::member::{Member, MemberSettings, Request, is_fenced};
 use crate::admin::groups::CommittedOffsets;
 use crate::admin::{Backoff, Client, Target};
@@ -131,7 +127,7 @@ impl GroupSession {
                 self.member.on_join(response)
             }
             Some(Request::Metadata(topics)) => {
-                self.member.on_metadata(partition_counts(client, topics)?);
+                self.member.on_metadata(client.partition_counts(topics)?);
                 Ok(())
             }
             Some(Request::Sync(request)) => {
@@ -191,18 +187,4 @@ impl GroupSession {
     fn now_ms(&self) -> u64 {
         self.started.elapsed().as_millis() as u64
     }
-}
-
-/// Omits topics that do not exist or that this client may not describe, as Kafka's clients do.
-fn partition_counts(client: &mut Client, topics: BTreeSet<String>) -> Result<PartitionCounts, ClientError> {
-    let topics =
-        topics.into_iter().map(|name| MetadataRequestTopic { name: Some(name), ..Default::default() });
-    let request = MetadataRequest {
-        topics: Some(topics.collect()),
-        allow_auto_topic_creation: false,
-        ..Default::default()
-    };
-    let response: MetadataResponse = client.request(Target::Any, &request, i16::MAX)?;
-    let existing = response.topics.into_iter().filter(|topic| !topic.partitions.is_empty());
-    Ok(existing.filter_map(|topic| Some((topic.name?, topic.partitions.len() as i32))).collect())
 }

@@ -1,4 +1,4 @@
-// One consumer group: how far behind it is, whether that improves, and where the lag is.
+// One group: how far behind it is, whether that improves, and where the lag is.
 
 import { numberColumn, partitionLink, partitionName } from '../components/cells.js';
 import { chart } from '../components/chart.js';
@@ -13,6 +13,7 @@ import { poll } from '../lib/poll.js';
 import { currentQuery, href, navigate, topicHref } from '../lib/router.js';
 import { canWrite } from '../lib/session.js';
 import { name, printable } from '../lib/text.js';
+import { DELIVERY_COLUMNS, deliveryTotals } from './group/deliveries.js';
 import { membersCard } from './group/members.js';
 import { openReset } from './group/reset.js';
 import { TREND_TONES, lag, stateBadge, timeLag } from './group/status.js';
@@ -40,6 +41,7 @@ export function groupPage() {
     loaded(state, () => [
       warnings(group.warnings),
       totals(group),
+      group.kind === 'share' && deliveryTotals(group),
       h('div.columns', lagCard(group), membersCard(group)),
       card({ title: 'Partitions', actions: filter('Filter by topic') }, partitions(group, state.isStale)),
     ]),
@@ -77,6 +79,7 @@ function lagCard({ history }) {
 }
 
 function partitions(group, isStale) {
+  const isShare = group.kind === 'share';
   const largest = Math.max(1, ...group.partitions.items.map((row) => row.lag));
   const lagCell = (row) =>
     outOfRange(row) ?? (row.lag == null ? UNKNOWN : meter(row.lag / largest, count(row.lag)));
@@ -89,9 +92,12 @@ function partitions(group, isStale) {
       isStale,
       columns: [
         { label: 'Partition', sort: 'partition', kind: 'wide', cell: partitionLink },
-        { label: 'Consumer', kind: 'optional', cell: consumer },
-        { label: 'Committed offset', kind: 'number optional', cell: committedOffset },
+        isShare
+          ? numberColumn('Members', 'member_count', count, { kind: 'optional' })
+          : { label: 'Consumer', kind: 'optional', cell: consumer },
+        { label: isShare ? 'Start offset' : 'Committed offset', kind: 'number optional', cell: committedOffset },
         numberColumn('End offset', 'end_offset', count, { kind: 'optional' }),
+        ...(isShare ? DELIVERY_COLUMNS : []),
         { label: 'Lag', sort: 'lag', kind: 'number', cell: lagCell },
         numberColumn('Time lag', 'lag_seconds', seconds, { isSortable: true }),
       ],

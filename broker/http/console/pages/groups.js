@@ -1,28 +1,37 @@
-// The list of consumer groups, for the cluster or for one topic.
+// The list of groups, for the cluster or for one topic.
 
 import { numberColumn } from '../components/cells.js';
 import { choiceFilter, list } from '../components/list.js';
 import { pageHeader } from '../components/panels.js';
 import { h } from '../lib/dom.js';
-import { count, seconds } from '../lib/format.js';
+import { count, seconds, words } from '../lib/format.js';
 import { currentQuery, groupHref, topicHref } from '../lib/router.js';
 import { name } from '../lib/text.js';
 import { lag, stateBadge, timeLag, trendBadge } from './group/status.js';
 
-const STATES = ['Stable', 'Empty', 'PreparingRebalance', 'CompletingRebalance', 'Assigning', 'Reconciling'];
+const STATES = [
+  'Stable',
+  'Empty',
+  'PreparingRebalance',
+  'CompletingRebalance',
+  'Assigning',
+  'Reconciling',
+  'NotReady',
+];
+const KINDS = ['classic', 'consumer', 'share', 'streams'];
 
 export function groupsPage() {
   return [pageHeader({ title: 'Groups' }), groupList()];
 }
 
 export function groupList(topic) {
-  const { state } = currentQuery();
+  const { state, kind } = currentQuery();
   return list({
     label: 'Groups',
     path: '/groups',
-    query: { topic, state },
+    query: { topic, state, kind },
     defaultSort: 'id',
-    controls: choiceFilter('state', STATES),
+    controls: [choiceFilter('kind', KINDS), choiceFilter('state', STATES)],
     columns: [
       {
         label: 'Group',
@@ -30,6 +39,7 @@ export function groupList(topic) {
         kind: 'wide',
         cell: ({ id }) => h('a', { href: groupHref(id) }, name(id)),
       },
+      { label: 'Kind', kind: 'optional', cell: (group) => words(group.kind) },
       { label: 'State', sort: 'state', kind: 'optional', cell: stateBadge },
       numberColumn('Members', 'member_count', count, { kind: 'optional' }),
       !topic && { label: 'Topics', kind: 'optional', cell: topics },
@@ -41,7 +51,7 @@ export function groupList(topic) {
     key: ({ id }) => id,
     whenEmpty: [
       'No groups',
-      state ? 'No group is in this state.' : 'A group appears once a consumer joins it.',
+      state || kind ? 'No group matches these filters.' : 'A group appears once a consumer joins it.',
     ],
   });
 }

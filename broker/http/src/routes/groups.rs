@@ -1,9 +1,10 @@
-//! Lists, describes and deletes consumer groups. Members, offsets and lag are collected only for one page.
+//! Lists, describes and deletes groups. Members, offsets and lag are collected only for one page.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use client::admin::groups::{Group, GroupListing};
+use client::admin::offset_kind::OffsetKind;
 use client::admin::transactions::now_ms;
 use client::error::ClientError;
 use protocol::error_code::ErrorCode;
@@ -17,12 +18,13 @@ use crate::route::Route;
 use lag::Ages;
 use model::{
     Assignment, DescribeGroup, GroupDetail, GroupMember, GroupPartition, GroupSummary, Groups, ListGroups,
-    NamedGroup,
+    MemberTasks, NamedGroup,
 };
 use snapshot::Snapshot;
 use trend::LagHistory;
 
 mod ages;
+mod deliveries;
 mod lag;
 mod model;
 mod reset;
@@ -31,7 +33,7 @@ mod trend;
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/v1/groups", "List consumer groups with their lag", list),
+        Route::get("/v1/groups", "List groups with their lag", list),
         Route::get("/v1/group", "Describe a group, its members and the lag of each partition", describe),
         Route::delete("/v1/group", "Delete a group that has no members, and its offsets", delete),
         Route::post("/v1/group/reset", "Reset a group's offsets, or preview that", reset::reset)
@@ -56,9 +58,12 @@ fn list(caller: &mut Caller<'_>, params: ListGroups) -> Result<Groups, ApiError>
         Some("lag") => all_lags(&mut brokers, &all, topic)?,
         _ => Arc::default(),
     };
-    let has_state =
-        |it: &GroupListing| params.state.as_ref().is_none_or(|state| state.eq_ignore_ascii_case(&it.state));
-    let wanted = all.iter().filter(|it| paging.matches(&it.name) && has_state(it));
+    let is = |wanted: &Option<String>, value: &str| {
+        wanted.as_ref().is_none_or(|it| it.eq_ignore_ascii_case(value))
+    };
+    let wanted = all
+        .iter()
+        .filter(|it| paging.matches(&it.name) && is(&params.state, &it.state) && is(&params.kind, &it.kind));
     let mut groups: Vec<Candidate<'_>> = wanted.map(|it| (it, lags.get(&it.name).copied())).collect();
     paging.sort(
         &mut groups,
@@ -84,7 +89,8 @@ fn describe(caller: &mut Caller<'_>, params: DescribeGroup) -> Result<GroupDetai
     let mut snapshots = [find_group(&mut brokers, &params.id)?];
     snapshot::hide_forbidden_topics(&mut brokers, &mut snapshots)?;
     lag::measure(&mut brokers, &mut snapshots, Ages::Measure)?;
-    let [snapshot] = snapshots;
+    let [mut snapshot] = snapshots;
+    let deliveries = deliveries::count(&mut brokers, &mut snapshot);
     let history = LagHistory::of(brokers.caller.cache);
     let summary = summary(&snapshot, None, &history, now_ms());
     let members =
@@ -96,6 +102,7 @@ fn describe(caller: &mut Caller<'_>, params: DescribeGroup) -> Result<GroupDetai
         summary,
         assignor: snapshot.group.map(|group| group.assignor).unwrap_or_default(),
         members,
+        deliveries,
         partitions: params.paging.page(partitions)?,
         history: history.samples(&params.id),
         warnings: brokers.into_warnings(),
@@ -153,20 +160,22 @@ fn all_lags(
 fn find_group(brokers: &mut Brokers<'_, '_>, id: &str) -> Result<Snapshot, ApiError> {
     snapshot::check_id(id)?;
     let (kind, state, coordinator, group) = match brokers.caller.client.retry(|client| client.group(id)) {
-        Ok(Some(group)) => (group.kind, group.state.clone(), group.coordinator, Some(group)),
+        Ok(Some(group)) => (group.kind.to_owned(), group.state.clone(), group.coordinator, Some(group)),
         Ok(None) => return Err(snapshot::no_such_group(id)),
-        // Kafka: a consumer group is not described if it has a topic that the caller may not describe.
+        // Kafka: a group is not described if it has a topic that the caller may not describe.
         Err(error @ ClientError::Rejected { code: ErrorCode::TOPIC_AUTHORIZATION_FAILED, .. }) => {
             brokers.report(error);
-            ("consumer", "Unknown".to_owned(), brokers.caller.client.coordinator(id)?, None)
+            let listed = all_groups(brokers)?.iter().find(|it| it.name == id).map(|it| it.kind.clone());
+            let kind = listed.unwrap_or_else(|| "consumer".to_owned());
+            (kind, "Unknown".to_owned(), brokers.caller.client.coordinator(id)?, None)
         }
         Err(error) => return Err(error.into()),
     };
-    let committed = brokers.caller.client.retry(|client| client.committed(id))?;
-    let (name, kind) = (id.to_owned(), kind.to_owned());
+    let offsets = OffsetKind::of_type(&kind).read(brokers.caller.client, id)?;
+    let name = id.to_owned();
     let mut snapshot =
         Snapshot::new(GroupListing { name, kind, protocol_type: String::new(), state, coordinator });
-    snapshot.fill(group, Some(&committed), None);
+    snapshot.fill(group, Some(&offsets), None);
     Ok(snapshot)
 }
 
@@ -201,12 +210,14 @@ fn summary(snapshot: &Snapshot, topic: Option<&str>, history: &LagHistory, now_m
 
 /// Takes the assignments from `partitions`, which lacks the topics that the caller may not describe.
 fn members(group: &Group, partitions: &[GroupPartition]) -> Vec<GroupMember> {
-    let mut assigned: BTreeMap<Option<&str>, Vec<&GroupPartition>> = BTreeMap::new();
-    for partition in partitions {
-        assigned.entry(partition.member_id.as_deref()).or_default().push(partition);
-    }
+    let find = |topic: &String, index: i32| {
+        partitions.binary_search_by_key(&(topic, index), |it| (&it.topic, it.partition)).ok()
+    };
     let members = group.members.iter().map(|member| {
-        let own = assigned.get(&Some(member.id.as_str())).map_or(&[][..], Vec::as_slice);
+        let assigned = member.partitions.iter().flatten();
+        let found: BTreeSet<usize> =
+            assigned.flat_map(|(topic, it)| it.iter().filter_map(|index| find(topic, *index))).collect();
+        let own: Vec<&GroupPartition> = found.into_iter().map(|at| &partitions[at]).collect();
         let topics = own.chunk_by(|a, b| a.topic == b.topic).map(|of_topic| Assignment {
             topic: of_topic[0].topic.clone(),
             partitions: of_topic.iter().map(|it| it.partition).collect(),
@@ -218,6 +229,11 @@ fn members(group: &Group, partitions: &[GroupPartition]) -> Vec<GroupMember> {
             host: member.host.clone(),
             assignment: member.partitions.is_some().then(|| topics.collect()),
             lag: own.iter().filter_map(|it| it.lag).reduce(i64::saturating_add),
+            tasks: member.tasks.clone().map(|it| MemberTasks {
+                process_id: it.process,
+                active: it.active,
+                standby: it.standby,
+            }),
         }
     });
     members.collect()

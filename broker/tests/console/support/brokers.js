@@ -28,6 +28,14 @@ export function millstream(args, input = '') {
   });
 }
 
+/** Starts a command whose output nobody reads. Returns a function that stops it. */
+export function spawnBlocked(args) {
+  const child = spawn(BINARY, args, { env, stdio: ['ignore', 'pipe', 'inherit'] });
+  const exited = new Promise((resolve) => child.once('exit', resolve));
+  processes.push(child);
+  return () => child.kill() && exited;
+}
+
 export function kafkaClient(broker, clientId, sasl) {
   return new Kafka({
     clientId,

@@ -8,19 +8,22 @@ import { h } from '../../lib/dom.js';
 import { UNKNOWN, count } from '../../lib/format.js';
 import { name, printable } from '../../lib/text.js';
 
-const COLUMNS = [
-  { label: 'Client', kind: 'wide', cell: client },
-  { label: 'Host', kind: 'optional', cell: ({ host }) => name(host.replace(/^\//, '')) },
-  { label: 'Assignment', cell: assignment },
-  numberColumn('Lag', 'lag', count),
-];
-
-export function membersCard({ members }) {
+export function membersCard({ kind, members }) {
+  const columns = [
+    { label: 'Client', kind: 'wide', cell: client },
+    { label: 'Host', kind: 'optional', cell: ({ host }) => name(host.replace(/^\//, '')) },
+    kind === 'streams'
+      ? { label: 'Active tasks', cell: ({ tasks }) => taskList(tasks.active) }
+      : { label: 'Assignment', cell: assignment },
+    kind === 'streams' && { label: 'Standby', kind: 'optional', cell: (it) => taskList(it.tasks.standby) },
+    // The members of a share group work on the same records.
+    kind !== 'share' && numberColumn('Lag', 'lag', count),
+  ];
   const rows = members.toSorted((a, b) => a.client_id.localeCompare(b.client_id) || a.id.localeCompare(b.id));
   return card(
     { title: 'Members', detail: count(members.length) },
     members.length > 0
-      ? h('div.bounded', table({ label: 'Members', columns: COLUMNS, rows, key: ({ id }) => id }))
+      ? h('div.bounded', table({ label: 'Members', columns, rows, key: ({ id }) => id }))
       : empty('No members', 'No consumer is in this group now.'),
   );
 }
@@ -32,6 +35,10 @@ function client({ id, client_id, instance_id }) {
     name(client_id),
     instance_id != null && badge(['static: ', name(instance_id)]),
   );
+}
+
+function taskList(tasks) {
+  return tasks.length === 0 ? h('span.absent', 'none') : name(tasks.join(', '));
 }
 
 function assignment(member) {

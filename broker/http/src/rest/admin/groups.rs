@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use client::admin::groups::{Group, GroupListing, Member};
+use client::admin::groups::{Group, GroupListing, Member, SHARE, STREAMS};
 use client::admin::{Client, Isolation, LATEST, Topic};
 use client::error::ClientError;
 use cluster::groups::consumer_protocol::PROTOCOL_TYPE;
@@ -154,6 +154,7 @@ impl NamedGroup {
     fn find(request: &mut Request<'_, '_>) -> Result<Self, RestError> {
         let name = request.path.group.clone().unwrap_or_default();
         let group = request.caller.client.retry(|it| it.group(&name))?;
+        let group = group.filter(|it| ![SHARE, STREAMS].contains(&it.kind));
         let mut group = group.ok_or_else(|| RestError::new(404, format!("there is no group {name}")))?;
         group.members.retain(|it| request.path.consumer.as_ref().is_none_or(|id| *id == it.id));
         group.members.sort_by(|a, b| a.id.cmp(&b.id));

@@ -40,7 +40,8 @@ pub(super) fn measure(
         let Some(range) = range else { continue };
         for it in &mut partitions {
             (it.start_offset, it.end_offset) = (Some(range.start), Some(range.end));
-            it.lag = it.committed_offset.and_then(|committed| records_behind(committed, &range));
+            // A share group's lag has come with its offsets.
+            it.lag = it.lag.or_else(|| records_behind(it.committed_offset?, &range));
             it.lag_seconds = (it.lag.is_some() && first_unread(it).is_none()).then_some(0.0);
         }
         let offsets: BTreeSet<i64> = partitions.iter().filter_map(|it| first_unread(it)).collect();
@@ -91,7 +92,7 @@ fn is_unused(it: &GroupPartition) -> bool {
 /// Retention may have deleted the record at the committed offset.
 fn first_unread(it: &GroupPartition) -> Option<i64> {
     let first = it.committed_offset?.max(it.start_offset?);
-    (first < it.end_offset?).then_some(first)
+    (first < it.end_offset? && it.lag != Some(0)).then_some(first)
 }
 
 /// Returns the groups' topics by name, and the names of those that the caller may not read.

@@ -1,4 +1,4 @@
-//! The parameters and responses of the routes for consumer groups.
+//! The parameters and responses of the routes for groups.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -12,6 +12,8 @@ pub(super) struct ListGroups {
     pub(super) topic: Option<String>,
     /// Returns only groups in this state, such as `Stable` or `Empty`.
     pub(super) state: Option<String>,
+    /// Returns only groups of this kind, such as `share`.
+    pub(super) kind: Option<String>,
     #[serde(flatten)]
     pub(super) paging: Paging,
 }
@@ -28,7 +30,7 @@ pub(super) struct Groups {
 #[derive(Serialize, JsonSchema)]
 pub(super) struct GroupSummary {
     pub(super) id: String,
-    /// `classic`, or `consumer` for the protocol of KIP-848.
+    /// `classic`, `consumer` for the protocol of KIP-848, `share` or `streams`.
     pub(super) kind: String,
     /// Such as `Stable`, `Empty`, `PreparingRebalance` or `Reconciling`.
     pub(super) state: String,
@@ -84,6 +86,8 @@ pub(super) struct GroupDetail {
     /// The protocol that the members selected, or the server-side assignor.
     pub(super) assignor: String,
     pub(super) members: Vec<GroupMember>,
+    /// The sums over the partitions that have counts.
+    pub(super) deliveries: Option<Deliveries>,
     pub(super) partitions: Page<GroupPartition>,
     /// The lag at the caller's recent requests, oldest first.
     pub(super) history: Vec<LagSample>,
@@ -102,6 +106,16 @@ pub(super) struct GroupMember {
     pub(super) assignment: Option<Vec<Assignment>>,
     /// The sum of the known lags of the member's partitions.
     pub(super) lag: Option<i64>,
+    /// Null unless this is a streams group, where `assignment` has the inputs of the active tasks.
+    pub(super) tasks: Option<MemberTasks>,
+}
+
+/// Tasks are named `SUBTOPOLOGY_PARTITION`.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct MemberTasks {
+    pub(super) process_id: String,
+    pub(super) active: Vec<String>,
+    pub(super) standby: Vec<String>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -115,16 +129,38 @@ pub(super) struct Assignment {
 pub(super) struct GroupPartition {
     pub(super) topic: String,
     pub(super) partition: i32,
+    /// In a share group, the offset before which all records are settled.
     pub(super) committed_offset: Option<i64>,
     pub(super) start_offset: Option<i64>,
     pub(super) end_offset: Option<i64>,
     /// The end offset minus the committed offset. Null if either is unknown, or the latter is beyond the end.
+    /// A share group's lag excludes the settled records in between.
     pub(super) lag: Option<i64>,
     /// The age of the first unconsumed record by its timestamp; 0 if there is none. Null if it is unknown, as
     /// when the caller may not read the topic.
     pub(super) lag_seconds: Option<f64>,
+    /// How many members the partition is assigned to.
+    pub(super) member_count: usize,
+    /// Null in a share group, as is `client_id`.
     pub(super) member_id: Option<String>,
     pub(super) client_id: Option<String>,
+    /// Null unless this is a share group that has recently fetched from a Millstream leader.
+    pub(super) deliveries: Option<Deliveries>,
+}
+
+/// The totals start when a partition's leader loads the group's state.
+#[derive(Clone, Copy, Debug, Serialize, JsonSchema)]
+pub(super) struct Deliveries {
+    /// The records that members hold now.
+    pub(super) in_flight: i64,
+    /// The deliveries that were not a record's first.
+    pub(super) redeliveries: i64,
+    /// The records that were rejected or reached the delivery limit.
+    pub(super) discarded: i64,
+    /// The discarded records that were written to the dead-letter queue.
+    pub(super) dead_letters: i64,
+    /// The discarded records that could not be written to it.
+    pub(super) dead_letter_failures: i64,
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize, JsonSchema)]

@@ -6,6 +6,7 @@ use client::admin::Client;
 use client::admin::groups::CommittedOffsets;
 use client::admin::lag::records_behind;
 use client::admin::log_offsets::ranges;
+use client::admin::offset_kind::OffsetKind;
 use client::admin::position::Position;
 use client::error::ClientError;
 use protocol::error_code::ErrorCode;
@@ -24,13 +25,21 @@ pub(super) fn reset(caller: &mut Caller<'_>, params: ResetOffsets) -> Result<Off
     if !params.preview && !group.members.is_empty() {
         return Err(has_members(id));
     }
-    let mut before = caller.client.retry(|client| client.committed(id))?;
-    before.values_mut().for_each(|offsets| offsets.retain(|_, offset| *offset >= 0));
+    let kind = OffsetKind::of_type(group.kind);
+    let offsets = kind.read(caller.client, id)?;
+    let mut before = offsets.positions.clone();
+    // A share group also has the partitions from which it has not fetched yet.
+    if kind == OffsetKind::Committed || params.to == ResetTarget::Shift {
+        before.values_mut().for_each(|offsets| offsets.retain(|_, offset| *offset >= 0));
+    }
     let names: Vec<&String> =
         params.topic.as_ref().map_or_else(|| before.keys().collect(), |topic| vec![topic]);
     let (mut partitions, none) = (Vec::new(), BTreeMap::new());
     for name in names {
         partitions.extend(plan(caller.client, &params, &position, name, before.get(name).unwrap_or(&none))?);
+    }
+    for it in &mut partitions {
+        it.lag_before = offsets.share_lag(&it.topic, it.partition).or(it.lag_before);
     }
     if partitions.is_empty() {
         return Err(ApiError::bad_request(format!(
@@ -38,7 +47,7 @@ pub(super) fn reset(caller: &mut Caller<'_>, params: ResetOffsets) -> Result<Off
         )));
     }
     if !params.preview {
-        commit(caller.client, id, &mut partitions)?;
+        commit(caller.client, id, kind, &mut partitions)?;
         LagHistory::of(caller.cache).forget(id);
     }
     Ok(OffsetReset {
@@ -86,7 +95,8 @@ fn plan(
     let logs = ranges(client, &topic, &indexes)?;
     let planned =
         position.offsets(client, &topic, &logs, before)?.into_iter().filter_map(|(partition, wanted)| {
-            let (log, before) = (logs.get(&partition)?, before.get(&partition).copied());
+            let (log, before) =
+                (logs.get(&partition)?, before.get(&partition).copied().filter(|it| *it >= 0));
             let after = wanted.clamp(log.start, log.end);
             Some(ResetPartition {
                 topic: name.to_owned(),
@@ -103,20 +113,27 @@ fn plan(
 }
 
 /// Fails if no offset was accepted. Otherwise, marks the partitions that were rejected.
-fn commit(client: &mut Client, id: &str, partitions: &mut [ResetPartition]) -> Result<(), ApiError> {
+fn commit(
+    client: &mut Client,
+    id: &str,
+    kind: OffsetKind,
+    partitions: &mut [ResetPartition],
+) -> Result<(), ApiError> {
     let mut offsets = CommittedOffsets::new();
     for it in partitions.iter() {
         offsets.entry(it.topic.clone()).or_default().insert(it.partition, it.after);
     }
-    let results = client.retry(|client| client.commit(id, &offsets))?;
+    let results = kind.reset(client, id, &offsets).map_err(|error| match error.code() {
+        // A member joined after the group was described.
+        Some(ErrorCode::NON_EMPTY_GROUP) => has_members(id),
+        _ => error.into(),
+    })?;
     for it in partitions.iter_mut() {
         let result = results.get(&(it.topic.clone(), it.partition));
         it.error = result.and_then(|result| result.as_ref().err()).map(ClientError::to_string);
     }
     let is_any_accepted = results.values().any(Result::is_ok);
     match results.into_values().find_map(Result::err).filter(|_| !is_any_accepted) {
-        // A member joined after the group was described.
-        Some(error) if error.code() == Some(ErrorCode::UNKNOWN_MEMBER_ID) => Err(has_members(id)),
         Some(error) => Err(error.into()),
         None => Ok(()),
     }

@@ -1,8 +1,8 @@
-//! What the coordinators know of groups: their members and their committed offsets.
+//! What the coordinators know of groups: their members and their offsets.
 
 use std::collections::BTreeMap;
 
-use client::admin::groups::{CommittedOffsets, Group, GroupListing, GroupResults};
+use client::admin::groups::{Group, GroupListing, GroupOffsets, GroupResults, SHARE};
 use client::error::ClientError;
 
 use super::model::GroupPartition;
@@ -28,25 +28,29 @@ impl Snapshot {
     }
 
     /// Collects the partitions that are assigned or have an offset, of all topics or only of one.
-    pub(super) fn fill(
-        &mut self,
-        group: Option<Group>,
-        committed: Option<&CommittedOffsets>,
-        only: Option<&str>,
-    ) {
+    pub(super) fn fill(&mut self, group: Option<Group>, offsets: Option<&GroupOffsets>, only: Option<&str>) {
         let is_wanted = |topic: &String| only.is_none_or(|only| only == topic);
         let mut found: BTreeMap<(&String, i32), GroupPartition> = BTreeMap::new();
         for member in group.iter().flat_map(|group| &group.members) {
             for (topic, indexes) in member.partitions.iter().flatten().filter(|(topic, _)| is_wanted(topic)) {
                 for index in indexes {
                     let it = found.entry((topic, *index)).or_default();
-                    (it.member_id, it.client_id) = (Some(member.id.clone()), Some(member.client_id.clone()));
+                    it.member_count += 1;
+                    if self.listing.kind != SHARE {
+                        (it.member_id, it.client_id) =
+                            (Some(member.id.clone()), Some(member.client_id.clone()));
+                    }
                 }
             }
         }
-        for (topic, offsets) in committed.into_iter().flatten().filter(|(topic, _)| is_wanted(topic)) {
-            for (index, offset) in offsets.iter().filter(|(_, offset)| **offset >= 0) {
-                found.entry((topic, *index)).or_default().committed_offset = Some(*offset);
+        for (topic, positions) in
+            offsets.iter().flat_map(|it| &it.positions).filter(|(topic, _)| is_wanted(topic))
+        {
+            for (index, offset) in positions.iter().filter(|(_, it)| **it >= 0 || self.listing.kind == SHARE)
+            {
+                let it = found.entry((topic, *index)).or_default();
+                it.committed_offset = (*offset >= 0).then_some(*offset);
+                it.lag = offsets.and_then(|offsets| offsets.share_lag(topic, *index));
             }
         }
         let named = found.into_iter().map(|((topic, partition), it)| GroupPartition {
@@ -59,7 +63,7 @@ impl Snapshot {
     }
 }
 
-/// Loads the offsets of all the groups and the members of some, with up to three requests per coordinator.
+/// Loads the offsets of all the groups and the members of some, with a few requests per coordinator.
 pub(super) fn load(
     brokers: &mut Brokers<'_, '_>,
     snapshots: &mut [Snapshot],
@@ -67,10 +71,10 @@ pub(super) fn load(
     needs_members: impl Fn(&GroupListing) -> bool,
 ) {
     for snapshots in snapshots.chunks_mut(GROUPS_PER_REQUEST) {
-        let mut names: BTreeMap<i32, (Vec<String>, Vec<String>)> = BTreeMap::new();
+        let mut names: BTreeMap<i32, (Vec<GroupListing>, Vec<String>)> = BTreeMap::new();
         for Snapshot { listing, .. } in snapshots.iter() {
             let (all, described) = names.entry(listing.coordinator).or_default();
-            all.push(listing.name.clone());
+            all.push(listing.clone());
             described.extend(needs_members(listing).then(|| listing.name.clone()));
         }
         let responses = brokers.query(names.keys().copied(), |client, node| {
@@ -79,14 +83,14 @@ pub(super) fn load(
                 true => GroupResults::new(),
                 false => client.describe_groups(node, described)?,
             };
-            Ok((groups, client.committed_of(node, all)?))
+            Ok((groups, client.offsets_of(node, all)?))
         });
         let mut responses: BTreeMap<i32, _> = responses.into_iter().collect();
         for snapshot in snapshots {
             let Some((groups, offsets)) = responses.get_mut(&snapshot.listing.coordinator) else { continue };
             let group = successful(brokers, groups.remove(&snapshot.listing.name));
-            let committed = successful(brokers, offsets.remove(&snapshot.listing.name));
-            snapshot.fill(group, committed.as_ref(), topic);
+            let offsets = successful(brokers, offsets.remove(&snapshot.listing.name));
+            snapshot.fill(group, offsets.as_ref(), topic);
         }
     }
 }

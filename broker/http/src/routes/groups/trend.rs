@@ -33,6 +33,7 @@ struct Sample {
     time_ms: i64,
     committed: i64,
     end: i64,
+    lag: i64,
     /// A hash of the set of partitions. Sums over different sets are not comparable.
     partitions: u64,
 }
@@ -86,7 +87,7 @@ impl LagHistory {
     pub(super) fn samples(&self, id: &str) -> Vec<LagSample> {
         let all = self.series();
         let samples = all.get(&(digest(id), None)).into_iter().flatten();
-        samples.map(|it| LagSample { timestamp_ms: it.time_ms, lag: it.end - it.committed }).collect()
+        samples.map(|it| LagSample { timestamp_ms: it.time_ms, lag: it.lag }).collect()
     }
 
     /// Drops a group's samples, so that a reset does not look like consumption.
@@ -130,7 +131,8 @@ impl Sample {
             end = end.saturating_add(it.end_offset?);
             (&it.topic, it.partition).hash(&mut hasher);
         }
-        Some(Self { time_ms, committed: committed?, end, partitions: hasher.finish() })
+        let lag = partitions.iter().filter_map(|it| it.lag).fold(0, i64::saturating_add);
+        Some(Self { time_ms, committed: committed?, end, lag, partitions: hasher.finish() })
     }
 
     /// False after a rewind of the offsets or of the clock.

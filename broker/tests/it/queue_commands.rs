@@ -1,0 +1,295 @@
+//! `consume --share`, and share and streams groups in `millstream group` and under `/v1`.
+
+use std::fs::File;
+use std::io::Read;
+use std::process::Child;
+use std::thread;
+use std::time::Duration;
+
+use protocol::messages::streams_group_heartbeat_request::{Subtopology, Topology};
+use protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
+use rdkafka::config::ClientConfig;
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
+use test_support::wire::Wire;
+
+use crate::console::{column, start};
+use crate::support::commands::{BINARY, Outcome, command, fails, offline};
+use crate::support::http::Http;
+use crate::support::polling::wait_until;
+use crate::support::server::Server;
+
+/// In these tests a queue's topic and its share group have the same name.
+struct Fixture {
+    broker: Server,
+    api: Http,
+}
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// Records of 100 bytes, several times as many as a pipe holds.
+const RECORDS: usize = 3000;
+const LOCK_MS: u64 = 6000;
+
+#[test]
+fn a_worker_accepts_only_what_it_has_written() {
+    let it = Fixture::start("queue-worker");
+    thread::scope(|scope| {
+        scope.spawn(|| a_blocked_worker_keeps_its_locks_and_releases_them_at_a_signal(&it));
+        a_killed_worker_and_a_closed_pipe_lose_nothing(&it);
+        a_failed_write_accepts_nothing(&it);
+        workers_share_partitions_and_take_no_surplus(&it);
+        markers_are_gaps_and_undecodable_records_are_dead_letters(&it);
+    });
+}
+
+fn a_blocked_worker_keeps_its_locks_and_releases_them_at_a_signal(it: &Fixture) {
+    it.ok(&format!("config set group blocked share.record.lock.duration.ms={LOCK_MS}"));
+    let worker = it.blocked_worker("blocked");
+    thread::sleep(Duration::from_millis(LOCK_MS + 1000));
+    let held = it.partition("blocked")["deliveries"]["in_flight"].as_u64().unwrap() as usize;
+    kill_process(Pid::from_child(&worker), Signal::TERM).unwrap();
+    let (code, printed) = output_after_exit(worker);
+    let written = printed.lines().count();
+    assert_eq!(code, Some(0));
+    assert!(held > 0, "the locks have expired");
+    assert_eq!(it.group("blocked")["lag"], RECORDS - written);
+    assert_eq!(it.group("blocked")["members"], json!([]));
+    assert!(printed + &it.ok("consume blocked --share blocked -e") == lines(RECORDS));
+    assert_eq!(it.partition("blocked")["deliveries"]["redeliveries"], held);
+}
+
+fn a_killed_worker_and_a_closed_pipe_lose_nothing(it: &Fixture) {
+    let mut worker = it.blocked_worker("killed");
+    worker.kill().unwrap();
+    let mut printed = output_after_exit(worker).1;
+    fails(&it.run("group reset-offsets killed --to end --execute"), 1, "has 1 member");
+    it.ok("group remove-members killed --all");
+    assert_eq!(it.group("killed")["state"], "Empty");
+    printed += &it.ok("consume killed --share killed -e");
+    let mut numbers = sorted(&printed);
+    numbers.dedup();
+    assert!(numbers.into_iter().eq(0..RECORDS));
+
+    let mut worker = it.blocked_worker("closed");
+    drop(worker.stdout.take());
+    assert_eq!(worker.wait().unwrap().code(), Some(0));
+    let accepted = RECORDS - it.group("closed")["lag"].as_u64().unwrap() as usize;
+    assert!(accepted <= (64 << 10) / 100, "{accepted} records do not fit into a pipe");
+}
+
+fn a_failed_write_accepts_nothing(it: &Fixture) {
+    it.fill("full", 1, "a\nb\n");
+    let run = |out: File| {
+        let arguments =
+            ["consume", "full", "--share", "full", "-e", "-f", "%s#%d ", "-b", &it.broker.bootstrap()];
+        command(BINARY).args(arguments).stdout(out).output().unwrap().status.code()
+    };
+    assert_eq!(run(File::options().write(true).open("/dev/full").unwrap()), Some(1));
+    let path = it.broker.data().with_file_name("printed");
+    assert_eq!(run(File::create(&path).unwrap()), Some(0));
+    assert_eq!(std::fs::read_to_string(path).unwrap(), "a#2 b#2 ");
+}
+
+fn workers_share_partitions_and_take_no_surplus(it: &Fixture) {
+    it.fill("wide", 3, &lines(300));
+    let mut printed = it.ok("consume wide --share wide -n 2");
+    assert_eq!((printed.lines().count(), &it.group("wide")["lag"]), (2, &json!(298)));
+    thread::scope(|scope| {
+        let workers =
+            [(); 2].map(|()| scope.spawn(|| it.ok("consume wide --share wide -n 149 --prefetch 20")));
+        printed.extend(workers.map(|worker| worker.join().unwrap()));
+    });
+    assert!(sorted(&printed).into_iter().eq(0..300));
+    assert_eq!(it.api.get("/v1/group?id=wide").json()["deliveries"]["redeliveries"], 0);
+}
+
+fn markers_are_gaps_and_undecodable_records_are_dead_letters(it: &Fixture) {
+    it.ok("cluster features upgrade --feature share.version=2");
+    it.ok("topic create dlq.mixed -c errors.deadletterqueue.group.enable=true");
+    it.ok("config set group mixed errors.deadletterqueue.topic.name=dlq.mixed share.isolation.level=read_committed");
+    it.fill("mixed", 1, "a\n\0\0\0\0\x07unknown schema\n");
+    let mut config = ClientConfig::new();
+    config.set("bootstrap.servers", it.broker.bootstrap()).set("transactional.id", "writer");
+    let producer: BaseProducer = config.create().unwrap();
+    producer.init_transactions(TIMEOUT).unwrap();
+    producer.begin_transaction().unwrap();
+    producer.send(BaseRecord::<(), str>::to("mixed").payload("b")).map_err(|it| it.0).unwrap();
+    producer.commit_transaction(TIMEOUT).unwrap();
+    wait_until(TIMEOUT, "the marker is written", || it.partition("mixed")["end"] == 4);
+
+    let stopped = it.run("consume mixed --share mixed -e --decode");
+    fails(&stopped, 1, "cannot decode the value at offset 1");
+    assert_eq!(stopped.out, "a\n");
+    assert_eq!(it.ok("consume mixed --share mixed -e --decode --skip-undecodable"), "b\n");
+    wait_until(TIMEOUT, "all records are settled", || it.group("mixed")["lag"] == 0);
+    let counts = it.api.get("/v1/group?id=mixed").json()["deliveries"].clone();
+    assert_eq!(["in_flight", "discarded", "dead_letters"].map(|name| counts[name].clone()), [0, 1, 1]);
+    assert_eq!(it.partition("mixed")["deliveries"], counts);
+    assert!(it.ok("consume dlq.mixed -e -f %h").contains("__dlq.errors.offset=1"));
+}
+
+#[test]
+fn share_and_streams_groups_are_administered_like_others() {
+    let mut it = Fixture::start("queue-groups");
+    share_offsets_are_reset_and_deleted(&it);
+    mistakes_are_explained(&it);
+    streams_groups_show_their_tasks(&it);
+    assert!(it.broker.stop().success());
+    for (decoder, directory, expected) in [
+        ("--share-group-state-decoder", "__share_group_state-0", "ShareUpdateKey { group_id: \"jobs\""),
+        ("--offsets-decoder", "__consumer_offsets-0", "ShareGroupMetadataKey { group_id: \"jobs\""),
+        ("--offsets-decoder", "__consumer_offsets-0", "StreamsGroupTopologyKey { group_id: \"app\""),
+    ] {
+        let dump = offline(&["log", "dump", decoder], &it.broker.data().join(directory)).out;
+        assert!(dump.contains(expected) && !dump.contains("unreadable"), "{dump}");
+    }
+}
+
+fn share_offsets_are_reset_and_deleted(it: &Fixture) {
+    it.fill("jobs", 2, &lines(10));
+    it.ok("group reset-offsets plain -t jobs --to 4 --execute");
+    assert_eq!(it.ok("consume jobs --share jobs -n 3").lines().count(), 3);
+    let listed = it.api.get("/v1/groups?kind=share&topic=jobs").json();
+    assert_eq!(
+        (column(&listed["items"], "id"), column(&listed["items"], "lag")),
+        (json!(["jobs"]), json!([7]))
+    );
+    assert!(it.ok("group list --type share").ends_with("\njobs\tshare\tshare\tEmpty\t1\n"));
+    assert!(it.ok("group describe jobs").contains("lag\t7\n\nPARTITION\tSTART\tEND\tLAG"));
+
+    it.ok("group reset-offsets jobs --to-group plain --execute");
+    let export = "group reset-offsets --all-groups --to-current --export";
+    assert_eq!(it.ok(export), "plain,jobs,0,4\nplain,jobs,1,4\n");
+    assert_eq!(it.ok(&format!("{export} --share")), "jobs,jobs,0,4\njobs,jobs,1,4\n");
+    assert_eq!(it.ok("consume jobs --share jobs -e -f %o#%d,"), "4#1,4#1,");
+    let reset =
+        it.api.send("POST", "/v1/group/reset", &json!({"id": "jobs", "to": "shift", "value": -2})).json();
+    assert_eq!(column(&reset["partitions"], "after"), json!([3, 3]));
+    assert_eq!(sorted(&it.ok("consume jobs --share jobs -e")), [6, 7, 8, 9]);
+
+    fails(&it.run("group delete-offsets jobs -t jobs:0 --yes"), 2, "only for whole topics");
+    it.ok("group delete-offsets jobs -t jobs --yes");
+    assert_eq!(it.group("jobs")["partitions"], json!([]));
+    it.ok("group delete jobs");
+    fails(&it.run("group describe jobs"), 1, "there is no group jobs");
+}
+
+fn mistakes_are_explained(it: &Fixture) {
+    for (line, code, why) in [
+        ("consume jobs --share new -e", 0, "starts with the records that arrive from now on"),
+        ("consume jobs --share plain", 1, "a group of another type has this name"),
+        ("consume jobs --share new --from-beginning", 2, "group reset-offsets"),
+        ("consume jobs --share new --isolation read_committed", 2, "cannot be used with"),
+        ("consume jobs --share new -X group.id=other", 2, "cannot be used with"),
+        ("consume missing --share new", 1, "there is no topic missing"),
+        ("group reset-offsets plain --share --to end", 1, "not a share group"),
+    ] {
+        fails(&it.run(line), code, why);
+    }
+}
+
+fn streams_groups_show_their_tasks(it: &Fixture) {
+    it.ok("topic create narrow");
+    let source_topics = vec!["jobs".to_owned(), "narrow".to_owned()];
+    let subtopology = Subtopology { subtopology_id: "0".to_owned(), source_topics, ..Default::default() };
+    let mut request = StreamsGroupHeartbeatRequest {
+        group_id: "app".to_owned(),
+        member_id: "thread".to_owned(),
+        rebalance_timeout_ms: 60_000,
+        topology: Some(Topology { epoch: 0, subtopologies: vec![subtopology] }),
+        active_tasks: Some(Vec::new()),
+        standby_tasks: Some(Vec::new()),
+        warmup_tasks: Some(Vec::new()),
+        process_id: Some("process".to_owned()),
+        ..Default::default()
+    };
+    let mut wire = Wire::connect(it.broker.address());
+    wait_until(TIMEOUT, "the member has tasks", || {
+        let response: StreamsGroupHeartbeatResponse = wire.call(0, &request);
+        assert_eq!(response.error_code, 0, "{response:?}");
+        (request.member_epoch, request.topology) = (response.member_epoch, None);
+        response.active_tasks.is_some_and(|tasks| !tasks.is_empty())
+    });
+    assert!(it.ok("group describe app").ends_with("thread\tprocess\t0_0,0_1\t-\n"));
+    let member = &it.api.get("/v1/group?id=app").json()["members"][0];
+    assert_eq!(member["tasks"], json!({"process_id": "process", "active": ["0_0", "0_1"], "standby": []}));
+    assert_eq!(column(&member["assignment"], "partitions"), json!([[0, 1], [0]]));
+    let reset = "group reset-offsets app -t jobs --to 1 --execute";
+    fails(&it.run(reset), 1, "has 1 member");
+    it.ok("group remove-members app --all");
+    it.ok(reset);
+    let group = it.group("app");
+    assert_eq!((&group["type"], &group["lag"]), (&json!("streams"), &json!(8)));
+}
+
+impl Fixture {
+    fn start(name: &str) -> Self {
+        let settings = [
+            "console_writes=true",
+            "schema_registry=true",
+            "offsets.topic.num.partitions=1",
+            "transaction.state.log.num.partitions=1",
+            "share.coordinator.state.topic.num.partitions=1",
+            "group.share.min.record.lock.duration.ms=1000",
+            "group.share.min.heartbeat.interval.ms=100",
+            "group.share.heartbeat.interval.ms=100",
+            "group.share.assignment.interval.ms=0",
+            "group.streams.initial.rebalance.delay.ms=0",
+        ];
+        let (broker, api) = start(name, &settings);
+        Self { broker, api }
+    }
+
+    fn run(&self, line: &str) -> Outcome {
+        self.broker.run(&Vec::from_iter(line.split(' ')), b"")
+    }
+
+    #[track_caller]
+    fn ok(&self, line: &str) -> String {
+        let outcome = self.run(line);
+        assert_eq!(outcome.code, 0, "{line}: {}", outcome.err);
+        outcome.out
+    }
+
+    fn fill(&self, queue: &str, partitions: u32, lines: &str) {
+        self.ok(&format!("topic create {queue} --partitions {partitions}"));
+        self.broker.stdout_of(&["produce", queue], lines);
+        self.ok(&format!("group reset-offsets {queue} --share -t {queue} --to beginning --execute"));
+    }
+
+    /// Starts a worker that holds more records than its pipe takes.
+    fn blocked_worker(&self, queue: &str) -> Child {
+        self.fill(queue, 1, &lines(RECORDS));
+        let worker = self.broker.spawn_command(&["consume", queue, "--share", queue, "--prefetch", "1000"]);
+        wait_until(TIMEOUT, "the first records are accepted", || self.group(queue)["lag"] != RECORDS);
+        worker
+    }
+
+    fn group(&self, name: &str) -> Value {
+        let listing: Value =
+            serde_json::from_str(&self.ok(&format!("group describe {name} --json"))).unwrap();
+        listing["groups"][0].clone()
+    }
+
+    fn partition(&self, queue: &str) -> Value {
+        self.group(queue)["partitions"][0].clone()
+    }
+}
+
+fn lines(count: usize) -> String {
+    (0..count).map(|it| format!("{it:099}\n")).collect()
+}
+
+fn sorted(printed: &str) -> Vec<usize> {
+    let mut numbers: Vec<usize> = printed.lines().map(|line| line.parse().unwrap()).collect();
+    numbers.sort_unstable();
+    numbers
+}
+
+/// Reading any earlier would unblock the worker.
+fn output_after_exit(mut worker: Child) -> (Option<i32>, String) {
+    let (code, mut printed) = (worker.wait().unwrap().code(), String::new());
+    worker.stdout.take().unwrap().read_to_string(&mut printed).unwrap();
+    (code, printed)
+}
