@@ -1,5 +1,6 @@
 //! `millstream log dump`: prints log files in the format of Kafka's `kafka-dump-log`.
 
+use std::fmt::{Debug, Display};
 use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -8,7 +9,9 @@ use cli::DECOMPRESSED_BYTES_MAX;
 use cli::failure::Failure;
 use cli::output::Output;
 use cli::progress::{Progress, Unit};
+use cluster::groups::CoordinatorRecord;
 use cluster::metadata::MetadataRecord;
+use cluster::share_state::ShareStateRecord;
 use protocol::primitives::DecodeError;
 use protocol::records::batch::{BatchView, NO_SEQUENCE, sequence_after};
 use protocol::records::compression::{Codec, Decompressor};
@@ -22,7 +25,7 @@ use crate::cli::batch_file::{BatchFile, Next};
 
 mod small_files;
 
-#[derive(clap::Args)]
+#[derive(clap::Args, Default)]
 #[command(
     after_help = "Directories are searched for segments (.log), indexes (.index, .timeindex, .txnindex), producer \
          snapshots (.snapshot), metadata snapshots (.checkpoint), leader epoch checkpoints and Kafka's \
@@ -37,14 +40,20 @@ pub(crate) struct Arguments {
     #[arg(required = true, value_name = "DIR_OR_FILE")]
     paths: Vec<PathBuf>,
     /// Print each record with key and payload
-    #[arg(long)]
+    #[arg(long, group = "decoder")]
     print_data_log: bool,
     /// Print each record without key and payload
     #[arg(long, visible_alias = "deep-iteration")]
     deep: bool,
     /// Decode and print the records of the metadata log
-    #[arg(long, conflicts_with = "print_data_log")]
+    #[arg(long, group = "decoder")]
     cluster_metadata_decoder: bool,
+    /// Decode and print the records of __consumer_offsets: offsets, and groups of all types
+    #[arg(long, group = "decoder")]
+    offsets_decoder: bool,
+    /// Decode and print the records of __share_group_state
+    #[arg(long, group = "decoder")]
+    share_group_state_decoder: bool,
 }
 
 /// How much of a record is printed.
@@ -54,12 +63,16 @@ enum Depth {
     Record,
     Payload,
     Metadata,
+    Groups,
+    ShareState,
 }
 
 impl Arguments {
     fn depth(&self) -> Depth {
         match () {
             () if self.cluster_metadata_decoder => Depth::Metadata,
+            () if self.offsets_decoder => Depth::Groups,
+            () if self.share_group_state_decoder => Depth::ShareState,
             () if self.print_data_log => Depth::Payload,
             () if self.deep => Depth::Record,
             () => Depth::Batch,
@@ -280,10 +293,13 @@ fn record_line(batch: &BatchView<'_>, record: &Record<'_>, depth: Depth) -> Stri
     if batch.is_control() {
         return line + &control(&ControlRecord::decode(record));
     }
+    let key = record.key.unwrap_or_default();
     match depth {
         Depth::Batch | Depth::Record => line,
         Depth::Payload => line + &text("key", record.key) + &text("payload", record.value),
-        Depth::Metadata => line + &metadata(record.value.unwrap_or_default()),
+        Depth::Metadata => line + &decoded(MetadataRecord::from_bytes(record.value.unwrap_or_default())),
+        Depth::Groups => line + &decoded(CoordinatorRecord::from_bytes(key, record.value)),
+        Depth::ShareState => line + &decoded(ShareStateRecord::from_bytes(key, record.value)),
     }
 }
 
@@ -291,8 +307,8 @@ fn text(name: &str, bytes: Option<&[u8]>) -> String {
     bytes.map_or_else(String::new, |bytes| format!(" {name}: {}", String::from_utf8_lossy(bytes)))
 }
 
-fn metadata(payload: &[u8]) -> String {
-    match MetadataRecord::from_bytes(payload) {
+fn decoded(record: Result<impl Debug, impl Display>) -> String {
+    match record {
         Ok(record) => format!(" payload: {record:?}"),
         Err(error) => format!(" payload: unreadable ({error})"),
     }

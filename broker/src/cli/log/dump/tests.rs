@@ -7,7 +7,7 @@ use crate::cli::scratch::{TempDir, kafka_files};
 
 fn of(path: &Path) -> Arguments {
     let paths = vec![path.to_owned()];
-    Arguments { paths, print_data_log: false, deep: false, cluster_metadata_decoder: false }
+    Arguments { paths, ..Default::default() }
 }
 
 fn dumped(path: &Path, print_data_log: bool, deep: bool) -> (Vec<String>, u32) {
@@ -95,6 +95,7 @@ fn records_are_printed_at_the_requested_depth() {
 
 #[test]
 fn metadata_records_are_decoded() {
+    let metadata = |bytes: &[u8]| decoded(MetadataRecord::from_bytes(bytes));
     let record = MetadataRecord::NoOp(protocol::messages::NoOpRecord {});
     assert_eq!(metadata(&record.to_bytes()), " payload: NoOp(NoOpRecord)");
     assert_eq!(metadata(b"\x07"), " payload: unreadable (metadata frame of unknown version 7)");
