@@ -1,8 +1,10 @@
 //! The group coordinator's state machine for one partition of `__consumer_offsets`.
 //!
-//! It holds groups, their members and their committed offsets. Membership is derived from the log. Parked
-//! requests, session deadlines and rebalances in progress exist only in memory.
+//! It holds classic, consumer, share and streams groups, their members and their committed offsets.
+//! Membership is derived from the log. Parked requests, session deadlines and rebalances in progress exist
+//! only in memory.
 
+mod apply;
 pub mod assignment;
 pub mod assignor;
 mod classic;
@@ -12,24 +14,28 @@ pub mod consumer_protocol;
 mod context;
 mod deletion;
 mod group;
+mod legacy;
 mod limits;
 mod listing;
+mod member_epoch;
+mod member_error;
 mod members;
 pub mod metadata_hash;
 mod name;
 mod offsets;
 mod record;
 mod settings;
+mod share;
+mod streams;
 mod string_limits;
 pub mod subscription;
 mod sweep;
-mod taken_names;
 #[cfg(test)]
 mod tests;
+mod tick;
 mod timers;
 mod transient;
 mod unreplicated;
-mod unserved;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -37,34 +43,39 @@ use std::sync::Arc;
 use protocol::error_code::ErrorCode;
 use protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use protocol::messages::{
-    OffsetCommitKey, OffsetCommitRequest, OffsetCommitResponse, OffsetCommitValue, OffsetDeleteRequest,
-    OffsetDeleteResponse,
+    OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse,
 };
 use protocol::primitives::EncodeError;
 
 pub use crate::compat::groups::*;
-use crate::machine::{Decision, KeyValue, Machine, Moment, ProducerEpoch, Uptime, Write};
+use crate::machine::{KeyValue, Machine, Moment, ProducerEpoch, Uptime, Write};
 use crate::metadata::Image;
-pub use command::{Client, Command, FetchOffsets, IncomingRequest, Reply, TicketReply, TransactionalCommit};
-use consumer::ConsumerGroup;
-use context::DecisionContext;
+pub use command::{
+    Client, Command, CoordinatorCommand, CoordinatorReply, FetchOffsets, IncomingRequest, Reply,
+    ShareCommand, ShareReply, StateAction, StateChange, StateChangeOutcome, StreamsCommand, StreamsReply,
+    TicketReply, TransactionalCommit,
+};
 pub use context::Tally;
+use context::{CoordinatorDecision, DecisionContext};
 use deletion::Deletions;
 use group::{Group, Kind};
+pub use legacy::Groups;
 use name::Name;
 use offsets::{commit, delete, fetch};
-pub use record::{GroupRecord, KeyedRecord, RecordError};
-pub use settings::{Bounds, ConsumerTimes, GroupSettings, MigrationPolicy};
+pub use record::{CoordinatorRecord, GroupRecord, KeyedRecord, RecordError, ShareRecord, StreamsRecord};
+pub use settings::{Bounds, ConsumerTimes, CoordinatorSettings, GroupSettings, MigrationPolicy};
+use share::admin::AdminRequest;
+use share::state_changes::StateChanges;
+pub use streams::status::StreamsHeartbeatReply;
 use sweep::Sweep;
-use timers::{Timer, Timers};
+use timers::Timers;
 use transient::TransientState;
 use unreplicated::Unreplicated;
-use unserved::UnservedGroups;
 
 /// The groups of one partition.
 #[derive(Debug)]
-pub struct Groups {
-    settings: Arc<GroupSettings>,
+pub struct GroupCoordinator {
+    settings: Arc<CoordinatorSettings>,
     groups: BTreeMap<Name, Group>,
     timers: Timers,
     transient: TransientState,
@@ -74,8 +85,10 @@ pub struct Groups {
     /// For each producer id with an open transaction, the groups in which it has pending offsets.
     in_transaction: BTreeMap<i64, BTreeSet<Name>>,
     tally: Tally,
+    /// Epoch bumps of share and streams groups.
+    rebalances: u64,
     unreplicated: Unreplicated,
-    unserved: UnservedGroups,
+    state_changes: StateChanges,
 }
 
 /// Gauges and counters for metrics.
@@ -88,7 +101,7 @@ pub struct Counts {
     pub tally: Tally,
 }
 
-/// An item of [`Groups::committed`].
+/// An item of [`GroupCoordinator::committed`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CommittedOffset<'a> {
     pub group: &'a str,
@@ -97,37 +110,35 @@ pub struct CommittedOffset<'a> {
     pub offset: i64,
 }
 
-/// A tick stops at this many records, so that they fit in one batch. The next tick continues.
-const TICK_RECORDS_MAX: usize = 500;
-
 /// Builds a `DecisionContext` that borrows the state machine's fields other than its groups.
 macro_rules! context {
     ($machine:ident, $image:expr, $now:expr) => {
         DecisionContext {
-            settings: &$machine.settings,
+            settings: &$machine.settings.groups,
+            defaults: &$machine.settings.defaults,
             image: $image,
             now: $now.uptime,
             wall: $now.wall,
             timers: &mut $machine.timers,
             transient: &mut $machine.transient,
             tally: &mut $machine.tally,
-            unserved: &$machine.unserved,
+            rebalances: &mut $machine.rebalances,
             records: Vec::new(),
             replies: Vec::new(),
         }
     };
 }
 
-impl Machine for Groups {
-    type Settings = GroupSettings;
-    type Command = Command;
-    type Record = GroupRecord;
-    type Reply = Reply;
+impl Machine for GroupCoordinator {
+    type Settings = CoordinatorSettings;
+    type Command = CoordinatorCommand;
+    type Record = CoordinatorRecord;
+    type Reply = CoordinatorReply;
     type Damage = RecordError;
 
     const SUBJECT: &'static str = "groups";
 
-    fn new(settings: Arc<GroupSettings>) -> Self {
+    fn new(settings: Arc<CoordinatorSettings>) -> Self {
         Self {
             settings,
             groups: BTreeMap::new(),
@@ -138,49 +149,41 @@ impl Machine for Groups {
             offsets: 0,
             in_transaction: BTreeMap::new(),
             tally: Tally::default(),
+            rebalances: 0,
             unreplicated: Unreplicated::default(),
-            unserved: UnservedGroups::default(),
+            state_changes: StateChanges::default(),
         }
     }
 
-    fn decide(
-        &mut self,
-        command: Command,
-        image: &Image,
-        now: Moment,
-    ) -> Decision<GroupRecord, Vec<TicketReply>> {
-        if let Some(rejection) = taken_names::rejection(&self.unserved, &command) {
-            return Decision::reply_only(vec![rejection]);
-        }
-        let released = if command == Command::Tick { self.deletions.release() } else { None };
+    fn decide(&mut self, command: CoordinatorCommand, image: &Image, now: Moment) -> CoordinatorDecision {
+        let is_tick = matches!(command, CoordinatorCommand::Group(Command::Tick));
+        let released = if is_tick { self.deletions.release() } else { None };
+        let mut ctx = context!(self, image, now);
         match released.or_else(|| self.deletions.hold(command)) {
-            Some(command) => self.decide_now(command, image, now),
-            None => Decision::reply_only(Vec::new()),
+            Some(CoordinatorCommand::Group(command)) => return self.decide_group(command, image, now),
+            Some(CoordinatorCommand::Share(command)) => {
+                share::dispatch::decide(&self.groups, &mut self.state_changes, command, &mut ctx);
+            }
+            Some(CoordinatorCommand::Streams(command)) => {
+                streams::dispatch::decide(&mut self.groups, command, &mut ctx);
+            }
+            None => (),
         }
+        ctx.finish()
     }
 
-    fn apply(&mut self, record: &GroupRecord) {
+    fn apply(&mut self, record: &CoordinatorRecord) {
         match record {
-            GroupRecord::OffsetCommit(entry) => self.apply_offset(&entry.key, entry.value.as_ref()),
-            GroupRecord::GroupMetadata(entry) => match &entry.value {
-                Some(value) => {
-                    // A group that took this name before names were protected continues to be served.
-                    self.unserved.release(&entry.key.group);
-                    let group = get_or_create(&mut self.groups, &entry.key.group);
-                    match &mut group.kind {
-                        Kind::Classic(classic) => classic.apply(value),
-                        // A consumer group's tombstones always precede the classic group's record.
-                        Kind::Consumer(_) => (),
-                    }
-                }
-                None => self.remove_classic(&entry.key.group),
-            },
-            record => self.apply_consumer(record),
+            CoordinatorRecord::Group(record) => self.apply_group(record),
+            CoordinatorRecord::Share(record) => self.apply_share(record),
+            CoordinatorRecord::Streams(record) => self.apply_streams(record),
         }
     }
 
-    fn apply_pending(&mut self, record: &GroupRecord, producer_id: i64) {
-        if let GroupRecord::OffsetCommit(KeyedRecord { key, value: Some(value) }) = record {
+    fn apply_pending(&mut self, record: &CoordinatorRecord, producer_id: i64) {
+        if let CoordinatorRecord::Group(GroupRecord::OffsetCommit(KeyedRecord { key, value: Some(value) })) =
+            record
+        {
             let group = get_or_create(&mut self.groups, &key.group);
             group.offsets.set_pending(producer_id, &key.topic, key.partition, value.clone());
             let groups = self.in_transaction.entry(producer_id).or_default();
@@ -198,15 +201,7 @@ impl Machine for Groups {
         }
     }
 
-    fn apply_unknown(&mut self, key: &[u8], is_tombstone: bool) {
-        self.unserved.apply(key, is_tombstone);
-    }
-
-    fn warning(&self) -> Option<String> {
-        self.unserved.warning()
-    }
-
-    fn note_unreplicated(&mut self, write: &Write<'_, GroupRecord>) {
+    fn note_unreplicated(&mut self, write: &Write<'_, CoordinatorRecord>) {
         self.track(write);
     }
 
@@ -214,26 +209,30 @@ impl Machine for Groups {
         self.unreplicated.advance(high_watermark);
     }
 
-    fn depends_on(&self, command: &Command) -> Option<i64> {
+    fn depends_on(&self, command: &CoordinatorCommand) -> Option<i64> {
         self.unreplicated.depends_on(command)
     }
 
-    fn needs_replicas(command: &Command) -> bool {
+    fn needs_replicas(command: &CoordinatorCommand) -> bool {
         match command {
-            // A heartbeat of an existing member must be processed, or its session would expire.
-            Command::ConsumerGroupHeartbeat(incoming) => incoming.request.member_epoch <= 0,
-            Command::TopicsDeleted(_) | Command::Tick => false,
-            command => Self::may_write(command),
+            CoordinatorCommand::Group(command) => command.needs_replicas(),
+            CoordinatorCommand::Share(command) => command.needs_replicas(),
+            CoordinatorCommand::Streams(command) => command.needs_replicas(),
         }
     }
 
-    fn loaded(&mut self, image: &Image, now: Moment) -> Decision<GroupRecord, Vec<TicketReply>> {
+    fn loaded(&mut self, image: &Image, now: Moment) -> CoordinatorDecision {
         let Self { groups, sweep, .. } = self;
         let mut ctx = context!(self, image, now);
         for group in groups.values_mut() {
             match &mut group.kind {
                 Kind::Classic(classic) => classic.loaded(&mut ctx),
                 Kind::Consumer(group) => group.loaded(&mut ctx),
+                Kind::Share(group) => {
+                    group.loaded(&mut ctx);
+                    self.state_changes.resume(group, &mut ctx);
+                }
+                Kind::Streams(group) => group.loaded(&mut ctx),
             }
         }
         sweep.schedule_next_round(&mut ctx);
@@ -244,72 +243,37 @@ impl Machine for Groups {
         self.timers.deadline().into_iter().chain(self.deletions.deadline()).min()
     }
 
-    fn tick() -> Command {
-        Command::Tick
+    fn tick() -> CoordinatorCommand {
+        Command::Tick.into()
     }
 
-    fn may_write(command: &Command) -> bool {
-        !matches!(
-            command,
-            Command::Heartbeat(_)
-                | Command::OffsetFetch(_)
-                | Command::ListGroups(_)
-                | Command::DescribeGroup(_)
-                | Command::DescribeConsumerGroup(_)
-        )
-    }
-
-    fn transaction_of(command: &Command) -> Option<ProducerEpoch> {
+    fn may_write(command: &CoordinatorCommand) -> bool {
         match command {
-            Command::TxnOffsetCommit(incoming) => Some(incoming.request.producer),
+            CoordinatorCommand::Group(command) => command.may_write(),
+            CoordinatorCommand::Share(command) => command.may_write(),
+            CoordinatorCommand::Streams(command) => command.may_write(),
+        }
+    }
+
+    fn transaction_of(command: &CoordinatorCommand) -> Option<ProducerEpoch> {
+        match command {
+            CoordinatorCommand::Group(command) => command.transaction(),
             _ => None,
         }
     }
 
-    fn to_bytes(record: &GroupRecord) -> Result<KeyValue, EncodeError> {
+    fn to_bytes(record: &CoordinatorRecord) -> Result<KeyValue, EncodeError> {
         record.to_bytes()
     }
 
-    fn from_bytes(key: &[u8], value: Option<&[u8]>) -> Result<Option<GroupRecord>, RecordError> {
-        match GroupRecord::from_bytes(key, value) {
-            Ok(record) => Ok(Some(record)),
-            Err(RecordError::Kind(_)) => Ok(None),
-            Err(corruption) => Err(corruption),
-        }
+    fn from_bytes(key: &[u8], value: Option<&[u8]>) -> Result<Option<CoordinatorRecord>, RecordError> {
+        record::if_known(CoordinatorRecord::from_bytes(key, value))
     }
 }
 
-/// These methods of [`Machine`] can also be called without importing the trait.
-impl Groups {
-    /// See [`Machine::apply_pending`].
-    pub fn apply_pending(&mut self, record: &GroupRecord, producer_id: i64) {
-        Machine::apply_pending(self, record, producer_id);
-    }
-
-    /// See [`Machine::end_transaction`].
-    pub fn end_transaction(&mut self, producer_id: i64, is_committed: bool) {
-        Machine::end_transaction(self, producer_id, is_committed);
-    }
-
-    /// See [`Machine::loaded`].
-    pub fn loaded(&mut self, image: &Image, now: Moment) -> Decision<GroupRecord, Vec<TicketReply>> {
-        Machine::loaded(self, image, now)
-    }
-
-    /// See [`Machine::deadline`].
-    pub fn deadline(&self) -> Option<Uptime> {
-        Machine::deadline(self)
-    }
-}
-
-impl Groups {
-    fn decide_now(
-        &mut self,
-        command: Command,
-        image: &Image,
-        now: Moment,
-    ) -> Decision<GroupRecord, Vec<TicketReply>> {
-        let Self { groups, sweep, deletions, .. } = self;
+impl GroupCoordinator {
+    fn decide_group(&mut self, command: Command, image: &Image, now: Moment) -> CoordinatorDecision {
+        let Self { groups, sweep, deletions, state_changes, .. } = self;
         let mut ctx = context!(self, image, now);
         if string_limits::reject_long_strings(&command, &mut ctx) {
             return ctx.finish();
@@ -328,7 +292,7 @@ impl Groups {
                 ctx.respond(incoming.ticket, Reply::OffsetCommit(response));
             }
             Command::TxnOffsetCommit(incoming) => {
-                let response = commit_in_transaction(groups, &incoming.request.offsets, &mut ctx);
+                let response = commit_in_transaction(groups, &incoming, &mut ctx);
                 ctx.respond(incoming.ticket, Reply::TxnOffsetCommit(response));
             }
             Command::OffsetFetch(incoming) => {
@@ -341,8 +305,7 @@ impl Groups {
             }
             Command::ListGroups(incoming) => {
                 let listed = |(id, group): (&Name, &Group)| listing::listed(id, group, &incoming.request);
-                let served = groups.iter().filter(|(id, _)| !ctx.unserved.contains(id));
-                let listed = served.filter_map(listed).collect();
+                let listed = groups.iter().filter_map(listed).collect();
                 ctx.respond(incoming.ticket, Reply::ListGroups(listed));
             }
             Command::DescribeGroup(incoming) => {
@@ -353,34 +316,41 @@ impl Groups {
             Command::DescribeConsumerGroup(incoming) => {
                 let id = &incoming.request;
                 let described = match groups.get(&**id) {
-                    Some(Group { kind: Kind::Consumer(group), .. }) => group.described(image, &self.settings),
+                    Some(Group { kind: Kind::Consumer(group), .. }) => group.described(image, ctx.settings),
                     other => listing::describe_consumer_error(id, other),
                 };
                 ctx.respond(incoming.ticket, Reply::DescribeConsumerGroup(described));
             }
             Command::DeleteGroup(incoming) => match listing::validate_delete(groups, &incoming.request) {
+                Ok((name, Group { kind: Kind::Share(_), .. })) => {
+                    state_changes.submit(name, groups, incoming.ticket, AdminRequest::DeleteGroup, &mut ctx);
+                }
                 Ok((name, group)) => deletions.start(name, group, incoming.ticket, &mut ctx),
                 Err(error) => ctx.respond(incoming.ticket, Reply::DeleteGroup(error)),
             },
             Command::TopicsDeleted(topics) => sweep.on_topics_deleted(topics, groups, &mut ctx),
-            Command::Tick => tick(groups, sweep, deletions, &mut ctx),
+            Command::Tick => tick::tick(groups, sweep, deletions, state_changes, &mut ctx),
         }
         ctx.finish()
     }
 
     pub fn counts(&self) -> Counts {
         let mut counts = Counts { offsets: self.offsets, tally: self.tally, ..Counts::default() };
-        for group_type in self.unserved.types() {
-            *counts.groups.entry((group_type, "Unserved")).or_default() += 1;
-        }
-        for (_, group) in self.groups.iter().filter(|(id, _)| !self.unserved.contains(id)) {
+        for group in self.groups.values() {
             *counts.groups.entry((group.type_name(), group.state_name())).or_default() += 1;
-            counts.members += match &group.kind {
-                Kind::Classic(classic) => classic.members().len(),
-                Kind::Consumer(group) => group.member_count(),
-            };
+            counts.members += group.member_count();
         }
         counts
+    }
+
+    /// Rebalances of all types of group since the state machine was created.
+    pub fn rebalances(&self) -> u64 {
+        self.tally.classic_rebalances + self.tally.consumer_rebalances + self.rebalances
+    }
+
+    /// Whether a [`ShareCommand::NextStateChanges`] is parked.
+    pub fn has_state_change_waiter(&self) -> bool {
+        self.state_changes.has_waiter()
     }
 
     pub fn committed(&self) -> impl Iterator<Item = CommittedOffset<'_>> {
@@ -392,59 +362,6 @@ impl Groups {
                 offset: offset.offset(),
             })
         })
-    }
-
-    fn apply_offset(&mut self, key: &OffsetCommitKey, value: Option<&OffsetCommitValue>) {
-        let group = match value {
-            // Kafka: committing an offset creates the group, even without members.
-            Some(_) => get_or_create(&mut self.groups, &key.group),
-            None => match self.groups.get_mut(&*key.group) {
-                Some(group) => group,
-                None => return,
-            },
-        };
-        let before = group.offsets.len();
-        match value {
-            Some(value) => group.offsets.set(&key.topic, key.partition, value),
-            None => group.offsets.remove(&key.topic, key.partition),
-        }
-        self.offsets = self.offsets + group.offsets.len() - before;
-    }
-
-    fn apply_consumer(&mut self, record: &GroupRecord) {
-        let Some((id, has_value)) = consumer::group_of_record(record) else { return };
-        if has_value {
-            self.unserved.release(id);
-        }
-        let kind = match self.groups.get_mut(id) {
-            Some(group) => &mut group.kind,
-            None if has_value => &mut get_or_create(&mut self.groups, id).kind,
-            None => return,
-        };
-        if has_value && matches!(kind, Kind::Classic(_)) {
-            *kind = Kind::Consumer(Box::new(ConsumerGroup::new(&Name::from(id))));
-        }
-        let Kind::Consumer(group) = kind else { return };
-        if matches!(record, GroupRecord::ConsumerGroupMetadata(KeyedRecord { value: None, .. })) {
-            self.remove(id);
-        } else {
-            group.apply(record);
-        }
-    }
-
-    fn remove_classic(&mut self, id: &str) {
-        if matches!(self.groups.get(id), Some(Group { kind: Kind::Classic(_), .. })) {
-            self.remove(id);
-        }
-    }
-
-    fn remove(&mut self, id: &str) {
-        let Some((name, group)) = self.groups.remove_entry(id) else { return };
-        // Offsets are removed by their own tombstones, so keep them.
-        if !group.offsets.is_empty() || group.offsets.has_pending() {
-            let group = Group { offsets: group.offsets, ..Group::new(&name) };
-            self.groups.insert(name, group);
-        }
     }
 }
 
@@ -478,22 +395,30 @@ fn commit_offsets(
 /// rebalance in progress is not an error.
 fn commit_in_transaction(
     groups: &mut BTreeMap<Name, Group>,
-    request: &OffsetCommitRequest,
+    incoming: &IncomingRequest<TransactionalCommit>,
     ctx: &mut DecisionContext<'_>,
 ) -> OffsetCommitResponse {
-    const WITH_EPOCHS: i16 = 9;
+    const STALE_EPOCH_ERROR_SINCE: i16 = 6;
+    let request = &incoming.request.offsets;
     let is_without_member = request.generation_id_or_member_epoch < 0
         && request.member_id.is_empty()
         && request.group_instance_id.is_none();
     let admitted = match groups.get_mut(&*request.group_id) {
+        Some(Group { kind: Kind::Share(_), .. }) => Err(ErrorCode::GROUP_ID_NOT_FOUND),
         _ if is_without_member => Ok(()),
-        Some(group) => group.validate_commit(request, WITH_EPOCHS, ctx),
+        Some(group) => group.validate_commit(request, member_epoch::IN_COMMITS_SINCE, ctx),
         None if request.generation_id_or_member_epoch < 0 => Ok(()),
         None => Err(ErrorCode::ILLEGAL_GENERATION),
     };
+    let reports_stale_epoch = || {
+        incoming.version >= STALE_EPOCH_ERROR_SINCE
+            && matches!(groups.get(&*request.group_id), Some(Group { kind: Kind::Streams(_), .. }))
+    };
     match admitted {
         Ok(()) | Err(ErrorCode::REBALANCE_IN_PROGRESS) => commit::write_offsets(request, ctx),
-        Err(ErrorCode::STALE_MEMBER_EPOCH) => commit::error_response(request, ErrorCode::ILLEGAL_GENERATION),
+        Err(ErrorCode::STALE_MEMBER_EPOCH) if !reports_stale_epoch() => {
+            commit::error_response(request, ErrorCode::ILLEGAL_GENERATION)
+        }
         Err(error) => commit::error_response(request, error),
     }
 }
@@ -527,56 +452,5 @@ fn delete_offsets(
     match group.validate_offset_delete() {
         Ok(()) => delete::delete_offsets(group, request, ctx),
         Err(error) => delete::error_response(error),
-    }
-}
-
-fn tick(
-    groups: &mut BTreeMap<Name, Group>,
-    sweep: &mut Sweep,
-    deletions: &mut Deletions,
-    ctx: &mut DecisionContext<'_>,
-) {
-    while ctx.records.len() < TICK_RECORDS_MAX {
-        let Some((at, timer)) = ctx.timers.pop(ctx.now) else { return };
-        match timer {
-            Timer::Session { group, member } => {
-                if let Some(Kind::Classic(group)) = groups.get_mut(&group).map(|group| &mut group.kind) {
-                    group.on_session_timer(&member, at, ctx);
-                }
-            }
-            Timer::Join(group) => {
-                if let Some(Kind::Classic(group)) = groups.get_mut(&group).map(|group| &mut group.kind) {
-                    group.on_join_timer(at, ctx);
-                }
-            }
-            Timer::Sync(group) => {
-                if let Some(Kind::Classic(group)) = groups.get_mut(&group).map(|group| &mut group.kind) {
-                    group.on_sync_timer(at, ctx);
-                }
-            }
-            Timer::Member { group, member, wait } => {
-                match groups.get(&group).map(|group| &group.kind) {
-                    Some(Kind::Consumer(group)) => group.on_timer(&member, wait, at, ctx),
-                    _ => ctx.transient.forget_group(&group),
-                }
-                // The next timer may concern the same group, to which these records have not been applied
-                // yet.
-                if !ctx.records.is_empty() {
-                    return;
-                }
-            }
-            Timer::Resolve(group) => {
-                if let Some(Kind::Consumer(group)) = groups.get(&group).map(|group| &group.kind) {
-                    return group.resolve_patterns(ctx);
-                }
-            }
-            Timer::Downgraded { group, rebalance } => {
-                if let Some(Kind::Classic(group)) = groups.get_mut(&group).map(|group| &mut group.kind) {
-                    group.on_downgraded(rebalance, ctx);
-                }
-            }
-            Timer::Delete(group) => return deletions.resume(&group, groups, ctx),
-            Timer::Sweep => return sweep.resume(groups, ctx),
-        }
     }
 }

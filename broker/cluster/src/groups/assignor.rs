@@ -9,6 +9,7 @@ mod properties;
 use protocol::ids::Uuid;
 
 use super::assignment::Assignment;
+use crate::machine::Timestamp;
 
 /// A strategy for assigning partitions to members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,6 +54,12 @@ impl Assignor {
             Self::Range => range::assign(topics, subscribers),
         }
     }
+}
+
+/// Whether the assignment interval still runs for a target computed at `computed_at`, where 0 means never.
+pub(super) fn is_too_soon(computed_at: i64, interval_ms: i32, now: Timestamp) -> bool {
+    // A range check, so that a clock set back does not delay the assignment.
+    computed_at != 0 && (computed_at..computed_at.saturating_add(interval_ms.into())).contains(&now.0)
 }
 
 /// The indexes of the subscribed topics in `topics`. Unknown topics are skipped.

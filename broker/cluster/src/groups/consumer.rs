@@ -27,13 +27,13 @@ mod target;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
-use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use protocol::messages::{ConsumerGroupRegularExpressionValue, ConsumerGroupTargetAssignmentMetadataValue};
 
 use super::assignment::Assignment;
+use super::member_error::MemberError;
 use super::name::Name;
-use super::record::GroupRecord;
+use super::record::{CoordinatorRecord, GroupRecord};
 use member::{Member, OwnedPartitions, epoch};
 
 #[derive(Debug)]
@@ -75,19 +75,6 @@ struct ResolvedPattern {
     /// The offset of the image that it was resolved against.
     version: i64,
     timestamp: i64,
-}
-
-/// The error code and message with which a member is rejected.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct MemberError {
-    error: ErrorCode,
-    text: String,
-}
-
-impl MemberError {
-    fn new(error: ErrorCode, text: impl Into<String>) -> Self {
-        Self { error, text: text.into() }
-    }
 }
 
 /// Epochs start at 1, because member epoch 0 means joining.
@@ -138,12 +125,12 @@ impl ConsumerGroup {
     }
 
     /// Appends the tombstones that delete the group. Its offsets have their own tombstones.
-    pub(super) fn push_tombstones(&self, records: &mut Vec<GroupRecord>) {
+    pub(super) fn push_tombstones(&self, records: &mut Vec<CoordinatorRecord>) {
         let members: Vec<&Name> = self.members.keys().collect();
         self.push_tombstones_for(&members, records);
     }
 
-    fn push_tombstones_for(&self, members: &[&Name], records: &mut Vec<GroupRecord>) {
+    fn push_tombstones_for(&self, members: &[&Name], records: &mut Vec<CoordinatorRecord>) {
         let id = &self.id;
         records.extend(members.iter().map(|member| records::assignment_tombstone(id, member)));
         records.extend(members.iter().map(|member| records::target_tombstone(id, member)));
@@ -293,21 +280,6 @@ impl ConsumerGroup {
         }
         self.classic_members -= usize::from(member.is_classic());
     }
-}
-
-/// Returns the group id of a consumer group record, and whether the record has a value (is not a tombstone).
-pub(super) fn group_of_record(record: &GroupRecord) -> Option<(&str, bool)> {
-    use GroupRecord as R;
-    Some(match record {
-        R::ConsumerGroupMetadata(entry) => (&entry.key.group_id, entry.value.is_some()),
-        R::ConsumerGroupPartitionMetadata(entry) => (&entry.key.group_id, entry.value.is_some()),
-        R::ConsumerGroupMember(entry) => (&entry.key.group_id, entry.value.is_some()),
-        R::TargetAssignmentEpoch(entry) => (&entry.key.group_id, entry.value.is_some()),
-        R::TargetAssignment(entry) => (&entry.key.group_id, entry.value.is_some()),
-        R::CurrentAssignment(entry) => (&entry.key.group_id, entry.value.is_some()),
-        R::RegularExpression(entry) => (&entry.key.group_id, entry.value.is_some()),
-        R::OffsetCommit(_) | R::GroupMetadata(_) => return None,
-    })
 }
 
 /// The partitions that a member owns, including those pending revocation.

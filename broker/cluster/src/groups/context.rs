@@ -3,23 +3,27 @@
 use super::settings::GroupSettings;
 use super::timers::Timers;
 use super::transient::TransientState;
-use super::unserved::UnservedGroups;
-use super::{GroupRecord, Reply, TicketReply};
-use crate::machine::{Decision, Ticket, Timestamp, Uptime};
+use super::{CoordinatorRecord, CoordinatorReply};
+use crate::group_settings::GroupDefaults;
+use crate::machine::{Decision, Ticket, TicketReply, Timestamp, Uptime};
 use crate::metadata::Image;
+
+pub(super) type CoordinatorDecision = Decision<CoordinatorRecord, Vec<TicketReply<CoordinatorReply>>>;
 
 /// The inputs of a decision, and the records and replies that it has produced so far.
 pub(super) struct DecisionContext<'a> {
     pub(super) settings: &'a GroupSettings,
+    pub(super) defaults: &'a GroupDefaults,
     pub(super) image: &'a Image,
     pub(super) now: Uptime,
     pub(super) wall: Timestamp,
     pub(super) timers: &'a mut Timers,
     pub(super) transient: &'a mut TransientState,
     pub(super) tally: &'a mut Tally,
-    pub(super) unserved: &'a UnservedGroups,
-    pub(super) records: Vec<GroupRecord>,
-    pub(super) replies: Vec<TicketReply>,
+    /// Epoch bumps of share and streams groups.
+    pub(super) rebalances: &'a mut u64,
+    pub(super) records: Vec<CoordinatorRecord>,
+    pub(super) replies: Vec<TicketReply<CoordinatorReply>>,
 }
 
 /// Event counts since the state machine was created.
@@ -34,19 +38,23 @@ pub struct Tally {
 }
 
 impl DecisionContext<'_> {
-    pub(super) fn record(&mut self, record: impl Into<GroupRecord>) {
+    pub(super) fn record(&mut self, record: impl Into<CoordinatorRecord>) {
         self.records.push(record.into());
     }
 
-    pub(super) fn respond(&mut self, ticket: Ticket, reply: Reply) {
-        self.replies.push(TicketReply { ticket, reply });
+    pub(super) fn record_all(&mut self, records: impl IntoIterator<Item: Into<CoordinatorRecord>>) {
+        self.records.extend(records.into_iter().map(Into::into));
+    }
+
+    pub(super) fn respond(&mut self, ticket: Ticket, reply: impl Into<CoordinatorReply>) {
+        self.replies.push(TicketReply { ticket, reply: reply.into() });
     }
 
     pub(super) fn after(&self, ms: i32) -> Uptime {
         Uptime(self.now.0.saturating_add(i64::from(ms.max(0))))
     }
 
-    pub(super) fn finish(self) -> Decision<GroupRecord, Vec<TicketReply>> {
+    pub(super) fn finish(self) -> CoordinatorDecision {
         Decision { records: self.records, reply: self.replies }
     }
 }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use protocol::error_code::ErrorCode;
 
-use super::command::{Command, Reply};
+use super::command::{CoordinatorCommand, Reply};
 use super::context::DecisionContext;
 use super::group::Group;
 use super::limits::RECORD_BYTES;
@@ -26,7 +26,7 @@ struct Deletion {
     /// When the deletion completed.
     completed_at: Option<Uptime>,
     /// The held commands, in arrival order.
-    waiting: VecDeque<Command>,
+    waiting: VecDeque<CoordinatorCommand>,
 }
 
 /// The record bytes per decision, about Kafka's maximum batch size.
@@ -34,7 +34,7 @@ const PART_BYTES: usize = 1 << 20;
 
 impl Deletions {
     /// Holds a command for a group that is being deleted, and returns any other command.
-    pub(super) fn hold(&mut self, command: Command) -> Option<Command> {
+    pub(super) fn hold(&mut self, command: CoordinatorCommand) -> Option<CoordinatorCommand> {
         let deletion = command.group().and_then(|group| self.0.get_mut(group));
         match deletion {
             Some(deletion) => {
@@ -47,7 +47,7 @@ impl Deletions {
 
     /// Releases the next held command of a completed deletion. It must be decided on its own, because it may
     /// depend on a group that the previous one creates.
-    pub(super) fn release(&mut self) -> Option<Command> {
+    pub(super) fn release(&mut self) -> Option<CoordinatorCommand> {
         let (name, deletion) = self.0.iter_mut().find(|(_, deletion)| deletion.completed_at.is_some())?;
         let command = deletion.waiting.pop_front();
         if deletion.waiting.is_empty() {
@@ -108,7 +108,7 @@ fn delete_part(name: &Name, group: &Group, ctx: &mut DecisionContext<'_>) -> boo
             return false;
         }
         left = left.saturating_sub(name.len() + topic.len() + RECORD_BYTES);
-        ctx.records.push(offset_tombstone(name, topic, offset.partition()));
+        ctx.record(offset_tombstone(name, topic, offset.partition()));
         ctx.tally.offsets_deleted += 1;
     }
     group.push_tombstones(&mut ctx.records);

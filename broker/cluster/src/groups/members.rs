@@ -28,8 +28,12 @@ pub(super) fn join(
     let sessions = ctx.settings.min_session_timeout_ms..=ctx.settings.max_session_timeout_ms;
     let known = groups.get(&*request.group_id).map(|group| &group.kind);
     // An empty group adopts the protocol of the next member that joins.
-    let is_empty_consumer_group = matches!(known, Some(Kind::Consumer(group)) if group.is_empty());
-    let is_new_group = is_empty_consumer_group || known.is_none();
+    let changes_type = match known {
+        Some(Kind::Consumer(group)) => group.is_empty(),
+        Some(Kind::Streams(group)) => group.is_empty(),
+        _ => false,
+    };
+    let is_new_group = changes_type || known.is_none();
     let rejection = if request.group_id.is_empty() {
         Some(ErrorCode::INVALID_GROUP_ID)
     } else if !sessions.contains(&request.session_timeout_ms) {
@@ -43,12 +47,15 @@ pub(super) fn join(
         return join::reject(incoming, &request.member_id, error, ctx);
     }
     let group = super::get_or_create(groups, &request.group_id);
-    if is_empty_consumer_group {
+    if changes_type {
         group.push_tombstones(&mut ctx.records);
         group.kind = Kind::Classic(Box::new(ClassicGroup::new(&(&*request.group_id).into())));
     }
     let before = ctx.records.len();
     match &mut group.kind {
+        Kind::Share(_) | Kind::Streams(_) => {
+            join::reject(incoming, "", ErrorCode::INCONSISTENT_GROUP_PROTOCOL, ctx);
+        }
         Kind::Consumer(group) => {
             let response = group.join(incoming, ctx);
             ctx.respond(incoming.ticket, Reply::JoinGroup(response));
@@ -79,7 +86,9 @@ pub(super) fn sync(
             sync::reject(incoming, ErrorCode::INCONSISTENT_GROUP_PROTOCOL, ctx);
         }
         _ if request.group_id.is_empty() => sync::reject(incoming, ErrorCode::INVALID_GROUP_ID, ctx),
-        None => sync::reject(incoming, ErrorCode::UNKNOWN_MEMBER_ID, ctx),
+        None | Some(Kind::Share(_) | Kind::Streams(_)) => {
+            sync::reject(incoming, ErrorCode::UNKNOWN_MEMBER_ID, ctx)
+        }
         Some(Kind::Classic(group)) => group.sync(incoming, ctx),
         Some(Kind::Consumer(group)) => {
             let response = group.sync(request, ctx);
@@ -96,7 +105,7 @@ pub(super) fn heartbeat(
     let request = &incoming.request;
     let result = match groups.get_mut(&*request.group_id).map(|group| &mut group.kind) {
         _ if request.group_id.is_empty() => Err(ErrorCode::INVALID_GROUP_ID),
-        None => Err(ErrorCode::UNKNOWN_MEMBER_ID),
+        None | Some(Kind::Share(_) | Kind::Streams(_)) => Err(ErrorCode::UNKNOWN_MEMBER_ID),
         Some(Kind::Classic(group)) => group.heartbeat(request, ctx),
         Some(Kind::Consumer(group)) => group.heartbeat(request, ctx),
     };
@@ -120,7 +129,9 @@ pub(super) fn leave(
             response.error_code = ErrorCode::INVALID_GROUP_ID.0;
             Vec::new()
         }
-        None => vec![Err(ErrorCode::UNKNOWN_MEMBER_ID); leaving.len()],
+        None | Some(Kind::Share(_) | Kind::Streams(_)) => {
+            vec![Err(ErrorCode::UNKNOWN_MEMBER_ID); leaving.len()]
+        }
         Some(Kind::Classic(group)) => group.leave(leaving, ctx),
         Some(Kind::Consumer(group)) => group.leave(leaving, ctx),
     };

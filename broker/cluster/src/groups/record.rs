@@ -25,21 +25,95 @@ impl<Key, Value> KeyedRecord<Key, Value> {
     }
 }
 
+/// Any record of `__consumer_offsets`.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub enum CoordinatorRecord {
+    Group(GroupRecord),
+    Share(ShareRecord),
+    Streams(StreamsRecord),
+}
+
+impl CoordinatorRecord {
+    /// Encodes the key and value of a log record.
+    ///
+    /// # Errors
+    /// If a string is too long for Kafka's format.
+    pub fn to_bytes(&self) -> Result<KeyValue, EncodeError> {
+        match self {
+            Self::Group(record) => record.to_bytes(),
+            Self::Share(record) => record.to_bytes(),
+            Self::Streams(record) => record.to_bytes(),
+        }
+    }
+
+    /// Reads a log record, in any version.
+    ///
+    /// # Errors
+    /// If the record is corrupt or of an unknown type.
+    pub fn from_bytes(key: &[u8], value: Option<&[u8]>) -> Result<Self, RecordError> {
+        if let Some(record) = if_known(GroupRecord::from_bytes(key, value))? {
+            return Ok(Self::Group(record));
+        }
+        if let Some(record) = if_known(ShareRecord::from_bytes(key, value))? {
+            return Ok(Self::Share(record));
+        }
+        StreamsRecord::from_bytes(key, value).map(Self::Streams)
+    }
+}
+
+/// Maps the error for an unknown record type to `None`.
+pub(super) fn if_known<Record>(read: Result<Record, RecordError>) -> Result<Option<Record>, RecordError> {
+    match read {
+        Err(RecordError::Kind(_)) => Ok(None),
+        read => read.map(Some),
+    }
+}
+
+/// Declares the enum in one variant of [`CoordinatorRecord`]. Each row names a record's key with the field
+/// that holds the group id, its value, its type, and the version to write.
 macro_rules! group_records {
-    ($($(#[$doc:meta])* $name:ident($key:ident, $value:ident) = $kind:literal, written in $version:expr;)*) => {
-        /// A record of `__consumer_offsets`.
+    (
+        $(#[$attribute:meta])* $family:ident($records:ident):
+        $($(#[$doc:meta])* $name:ident($key:ident.$group:ident, $value:ident) = $kind:literal, written in $version:expr;)*
+    ) => {
+        $(#[$attribute])*
         #[derive(Clone, Debug, PartialEq)]
-        pub enum GroupRecord {
+        pub enum $records {
             $($(#[$doc])* $name(KeyedRecord<$key, $value>),)*
         }
 
-        $(impl From<KeyedRecord<$key, $value>> for GroupRecord {
+        impl From<$records> for CoordinatorRecord {
+            fn from(record: $records) -> Self {
+                Self::$family(record)
+            }
+        }
+
+        $(impl From<KeyedRecord<$key, $value>> for $records {
             fn from(record: KeyedRecord<$key, $value>) -> Self {
                 Self::$name(record)
             }
+        }
+
+        impl From<KeyedRecord<$key, $value>> for CoordinatorRecord {
+            fn from(record: KeyedRecord<$key, $value>) -> Self {
+                Self::$family(record.into())
+            }
         })*
 
-        impl GroupRecord {
+        impl $records {
+            pub(super) fn group(&self) -> &str {
+                match self {
+                    $(Self::$name(record) => &record.key.$group,)*
+                }
+            }
+
+            pub(super) fn is_tombstone(&self) -> bool {
+                match self {
+                    $(Self::$name(record) => record.value.is_none(),)*
+                }
+            }
+
             /// Encodes the key and value of a log record.
             ///
             /// # Errors
@@ -70,17 +144,43 @@ macro_rules! group_records {
 }
 
 group_records! {
-    OffsetCommit(OffsetCommitKey, OffsetCommitValue) = 1, written in offset_version;
+    /// A committed offset, or a record of a classic or consumer group.
+    Group(GroupRecord):
+    OffsetCommit(OffsetCommitKey.group, OffsetCommitValue) = 1, written in offset_version;
     /// A classic group.
-    GroupMetadata(GroupMetadataKey, GroupMetadataValue) = 2, written in |_| 3;
-    ConsumerGroupMetadata(ConsumerGroupMetadataKey, ConsumerGroupMetadataValue) = 3, written in |_| 0;
+    GroupMetadata(GroupMetadataKey.group, GroupMetadataValue) = 2, written in |_| 3;
+    ConsumerGroupMetadata(ConsumerGroupMetadataKey.group_id, ConsumerGroupMetadataValue) = 3, written in |_| 0;
     /// Written by older Kafka versions; Millstream only deletes it.
-    ConsumerGroupPartitionMetadata(ConsumerGroupPartitionMetadataKey, ConsumerGroupPartitionMetadataValue) = 4, written in |_| 0;
-    ConsumerGroupMember(ConsumerGroupMemberMetadataKey, ConsumerGroupMemberMetadataValue) = 5, written in |_| 0;
-    TargetAssignmentEpoch(ConsumerGroupTargetAssignmentMetadataKey, ConsumerGroupTargetAssignmentMetadataValue) = 6, written in |_| 0;
-    TargetAssignment(ConsumerGroupTargetAssignmentMemberKey, ConsumerGroupTargetAssignmentMemberValue) = 7, written in |_| 0;
-    CurrentAssignment(ConsumerGroupCurrentMemberAssignmentKey, ConsumerGroupCurrentMemberAssignmentValue) = 8, written in |_| 0;
-    RegularExpression(ConsumerGroupRegularExpressionKey, ConsumerGroupRegularExpressionValue) = 16, written in |_| 0;
+    ConsumerGroupPartitionMetadata(ConsumerGroupPartitionMetadataKey.group_id, ConsumerGroupPartitionMetadataValue) = 4, written in |_| 0;
+    ConsumerGroupMember(ConsumerGroupMemberMetadataKey.group_id, ConsumerGroupMemberMetadataValue) = 5, written in |_| 0;
+    TargetAssignmentEpoch(ConsumerGroupTargetAssignmentMetadataKey.group_id, ConsumerGroupTargetAssignmentMetadataValue) = 6, written in |_| 0;
+    TargetAssignment(ConsumerGroupTargetAssignmentMemberKey.group_id, ConsumerGroupTargetAssignmentMemberValue) = 7, written in |_| 0;
+    CurrentAssignment(ConsumerGroupCurrentMemberAssignmentKey.group_id, ConsumerGroupCurrentMemberAssignmentValue) = 8, written in |_| 0;
+    RegularExpression(ConsumerGroupRegularExpressionKey.group_id, ConsumerGroupRegularExpressionValue) = 16, written in |_| 0;
+}
+
+group_records! {
+    /// A record of a share group.
+    #[non_exhaustive]
+    Share(ShareRecord):
+    Member(ShareGroupMemberMetadataKey.group_id, ShareGroupMemberMetadataValue) = 10, written in |_| 0;
+    Metadata(ShareGroupMetadataKey.group_id, ShareGroupMetadataValue) = 11, written in |_| 0;
+    TargetAssignmentEpoch(ShareGroupTargetAssignmentMetadataKey.group_id, ShareGroupTargetAssignmentMetadataValue) = 12, written in |_| 0;
+    TargetAssignment(ShareGroupTargetAssignmentMemberKey.group_id, ShareGroupTargetAssignmentMemberValue) = 13, written in |_| 0;
+    CurrentAssignment(ShareGroupCurrentMemberAssignmentKey.group_id, ShareGroupCurrentMemberAssignmentValue) = 14, written in |_| 0;
+    StatePartitions(ShareGroupStatePartitionMetadataKey.group_id, ShareGroupStatePartitionMetadataValue) = 15, written in |_| 0;
+}
+
+group_records! {
+    /// A record of a streams group.
+    #[non_exhaustive]
+    Streams(StreamsRecord):
+    Metadata(StreamsGroupMetadataKey.group_id, StreamsGroupMetadataValue) = 17, written in |_| 0;
+    Member(StreamsGroupMemberMetadataKey.group_id, StreamsGroupMemberMetadataValue) = 19, written in |_| 0;
+    TargetAssignmentEpoch(StreamsGroupTargetAssignmentMetadataKey.group_id, StreamsGroupTargetAssignmentMetadataValue) = 20, written in |_| 0;
+    TargetAssignment(StreamsGroupTargetAssignmentMemberKey.group_id, StreamsGroupTargetAssignmentMemberValue) = 21, written in |_| 0;
+    CurrentAssignment(StreamsGroupCurrentMemberAssignmentKey.group_id, StreamsGroupCurrentMemberAssignmentValue) = 22, written in |_| 0;
+    Topology(StreamsGroupTopologyKey.group_id, StreamsGroupTopologyValue) = 23, written in |_| 0;
 }
 
 // Kafka: only version 1 has an expiry time, which commits up to version 4 can request.
@@ -91,7 +191,7 @@ fn offset_version(offset: &OffsetCommitValue) -> i16 {
 /// Why a group record could not be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordError {
-    /// An unknown record type: of share or streams groups, or of a later Kafka.
+    /// A record type that the enum does not have, such as one of a later Kafka.
     Kind(i16),
     Message(DecodeError),
 }

@@ -4,8 +4,24 @@ use core::net::IpAddr;
 
 use super::Client;
 use crate::access::{Authorizer, Operation, RequestIdentity, Resource};
+use crate::group_settings::GroupDefaults;
 use crate::live_settings::ASSIGNMENT_INTERVAL_MS;
 use crate::metadata::{Image, Overrides, ResourceKind};
+
+/// The broker's settings for all types of group.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct CoordinatorSettings {
+    pub groups: GroupSettings,
+    /// For share groups and streams groups.
+    pub defaults: GroupDefaults,
+}
+
+impl CoordinatorSettings {
+    pub fn new(groups: GroupSettings, defaults: GroupDefaults) -> Self {
+        Self { groups, defaults }
+    }
+}
 
 /// The broker's settings, under Kafka's names with `_` for `.` and without the word `group`.
 #[derive(Clone, Debug, PartialEq)]

@@ -31,11 +31,11 @@ pub(super) fn reject_long_strings(command: &Command, ctx: &mut DecisionContext<'
     rejected
 }
 
-fn fits(text: &str) -> bool {
+pub(super) fn fits(text: &str) -> bool {
     text.len() <= TEXT_BYTES_MAX
 }
 
-fn all_fit<'a>(texts: impl IntoIterator<Item = &'a String>) -> bool {
+pub(super) fn all_fit<'a>(texts: impl IntoIterator<Item = &'a String>) -> bool {
     texts.into_iter().all(|text| fits(text))
 }
 

@@ -7,7 +7,7 @@ use std::ops::Bound;
 use protocol::ids::Uuid;
 
 use super::context::DecisionContext;
-use super::group::Group;
+use super::group::{Group, Kind};
 use super::name::Name;
 use super::offsets::Retention;
 use super::offsets::delete::offset_tombstone;
@@ -116,9 +116,14 @@ impl Sweep {
                     if ctx.records.len() >= RECORDS_MAX {
                         return;
                     }
-                    ctx.records.push(offset_tombstone(name, topic, offset.partition()));
+                    ctx.record(offset_tombstone(name, topic, offset.partition()));
                     ctx.tally.offsets_deleted += 1;
                 }
+            }
+            if let Kind::Share(group) = &group.kind {
+                ctx.record_all(
+                    group.forget_topics(|id| topic_cleanup.topics.iter().any(|(_, it)| *it == id)),
+                );
             }
             topic_cleanup.after = Some(name.clone());
         }
@@ -138,8 +143,11 @@ fn after<'a>(
 /// was reached first.
 fn expire(name: &Name, group: &Group, ctx: &mut DecisionContext<'_>) -> bool {
     let (offsets, retention) = (&group.offsets, group.retention());
-    // A streams group's offsets look like those of a group without members.
-    if retention == Retention::Never || ctx.unserved.contains(name) {
+    // A topic may have been deleted while no coordinator was loaded.
+    if let Kind::Share(group) = &group.kind {
+        ctx.record_all(group.forget_topics(|id| ctx.image.topics.by_id(id).is_none()));
+    }
+    if retention == Retention::Never {
         return true;
     }
     let before = ctx.records.len();
@@ -151,7 +159,7 @@ fn expire(name: &Name, group: &Group, ctx: &mut DecisionContext<'_>) -> bool {
                     ctx.tally.offsets_expired += (ctx.records.len() - before) as u64;
                     return false;
                 }
-                ctx.records.push(offset_tombstone(name, topic, offset.partition()));
+                ctx.record(offset_tombstone(name, topic, offset.partition()));
             }
         }
     }

@@ -28,14 +28,18 @@ pub(super) enum Timer {
     Join(Rc<str>),
     /// The timeout of a classic group's sync phase.
     Sync(Rc<str>),
-    /// A timeout of a consumer group's member.
+    /// A timeout of a member of a consumer, share or streams group.
     Member { group: Rc<str>, member: Rc<str>, wait: Wait },
     /// Resolve a consumer group's regexes.
     Resolve(Rc<str>),
     /// A consumer group has become a classic group.
     Downgraded { group: Rc<str>, rebalance: bool },
+    /// The end of a streams group's initial rebalance delay.
+    InitialDelay(Rc<str>),
     /// Delete the next part of a group that is being deleted.
     Delete(Rc<str>),
+    /// Start a share group's next state change, if it has one.
+    StateChange(Rc<str>),
     /// Clean up expired offsets and groups.
     Sweep,
 }

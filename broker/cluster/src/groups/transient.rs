@@ -1,5 +1,5 @@
-//! The state of consumer groups that is not logged: member deadlines, scheduled regex resolutions and cached
-//! topic hashes.
+//! The state of consumer, share and streams groups that is not logged: member deadlines, scheduled regex
+//! resolutions and cached topic hashes.
 
 use std::collections::BTreeMap;
 
@@ -184,4 +184,18 @@ impl Alarms {
             Wait::Sync => &mut self.classic.get_or_insert_default().1,
         }
     }
+}
+
+/// Whether the member may have missed the last response. Clients abandon a late response, and not all of them
+/// then send a full request as they should. Without the assignment from that response they would never revoke
+/// or receive partitions. Uses wall-clock time, because the members' clock is paused while responses are
+/// delayed.
+pub(super) fn may_have_missed(
+    last_heartbeat: Option<Timestamp>,
+    heartbeat_interval_ms: i32,
+    now: Timestamp,
+) -> bool {
+    let waits_ms = i64::from(heartbeat_interval_ms) * 3 / 2;
+    last_heartbeat
+        .is_none_or(|last_heartbeat| !(0..=waits_ms).contains(&now.0.saturating_sub(last_heartbeat.0)))
 }

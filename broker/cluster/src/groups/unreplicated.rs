@@ -6,7 +6,10 @@ use std::collections::VecDeque;
 use protocol::messages::OffsetCommitValue;
 
 use super::offsets::{OffsetView, Offsets};
-use super::{Command, GroupRecord, Groups, consumer};
+use super::{
+    Command, CoordinatorCommand, CoordinatorRecord, GroupCoordinator, GroupRecord, ShareCommand,
+    StreamsCommand,
+};
 use crate::machine::{Barriers, Change, Write};
 
 #[derive(Debug, Default)]
@@ -30,12 +33,13 @@ struct Undo {
     was_pending: bool,
 }
 
-impl Groups {
-    pub(super) fn track(&mut self, write: &Write<'_, GroupRecord>) {
+impl GroupCoordinator {
+    pub(super) fn track(&mut self, write: &Write<'_, CoordinatorRecord>) {
         let Self { groups, in_transaction, unreplicated, .. } = self;
         let offsets_of = |group: &str| groups.get(group).map(|group| &group.offsets);
+        let mut raise = |group| unreplicated.membership.raise(group, write.end_offset);
         match write.change {
-            Change::Record(GroupRecord::OffsetCommit(entry)) => {
+            Change::Record(CoordinatorRecord::Group(GroupRecord::OffsetCommit(entry))) => {
                 let key = &entry.key;
                 unreplicated.track_offset(
                     write,
@@ -44,14 +48,9 @@ impl Groups {
                     (&key.topic, key.partition),
                 );
             }
-            Change::Record(GroupRecord::GroupMetadata(entry)) => {
-                unreplicated.membership.raise(&entry.key.group, write.end_offset);
-            }
-            Change::Record(record) => {
-                if let Some((group, _)) = consumer::group_of_record(record) {
-                    unreplicated.membership.raise(group, write.end_offset);
-                }
-            }
+            Change::Record(CoordinatorRecord::Group(record)) => raise(record.group()),
+            Change::Record(CoordinatorRecord::Share(record)) => raise(record.group()),
+            Change::Record(CoordinatorRecord::Streams(record)) => raise(record.group()),
             Change::Marker { producer_id } => {
                 for group in in_transaction.get(&producer_id).into_iter().flatten() {
                     let offsets = offsets_of(group);
@@ -67,7 +66,7 @@ impl Groups {
 impl Unreplicated {
     fn track_offset(
         &mut self,
-        write: &Write<'_, GroupRecord>,
+        write: &Write<'_, CoordinatorRecord>,
         group: &str,
         offsets: Option<&Offsets>,
         (topic, partition): (&str, i32),
@@ -93,7 +92,16 @@ impl Unreplicated {
         }
     }
 
-    pub(super) fn depends_on(&self, command: &Command) -> Option<i64> {
+    pub(super) fn depends_on(&self, command: &CoordinatorCommand) -> Option<i64> {
+        match command {
+            CoordinatorCommand::Group(command) => self.group_command_depends_on(command),
+            CoordinatorCommand::Share(ShareCommand::Describe(_))
+            | CoordinatorCommand::Streams(StreamsCommand::Describe(_)) => Some(0),
+            _ => Some(self.membership.of(command.group()?)),
+        }
+    }
+
+    pub(super) fn group_command_depends_on(&self, command: &Command) -> Option<i64> {
         match command {
             Command::OffsetFetch(_) => Some(self.inherited_offsets.of(command.group()?)),
             Command::JoinGroup(_)

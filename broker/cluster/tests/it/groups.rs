@@ -8,7 +8,8 @@ use std::sync::Arc;
 use crate::support::groups_under_test::GroupsUnderTest;
 use crate::support::random::{Random, pick};
 use cluster::groups::{
-    Client, Command, FetchOffsets, GroupRecord, GroupSettings, Groups, IncomingRequest, Reply,
+    Client, Command, CoordinatorRecord, CoordinatorReply, FetchOffsets, GroupCoordinator, GroupRecord,
+    GroupSettings, Groups, IncomingRequest, Reply,
 };
 use cluster::machine::{Machine, Moment, Ticket};
 use cluster::metadata::Image;
@@ -50,7 +51,11 @@ fn random_command(random: &mut Random) -> String {
 
 /// The logged state of each group, as far as it is visible from outside: offsets always, members unless the
 /// group is rebalancing. Groups that never wrote a record are omitted.
-fn logged_state(groups: &mut Groups, image: &Image, now: Moment) -> BTreeMap<String, (String, String)> {
+fn logged_state(
+    groups: &mut GroupCoordinator,
+    image: &Image,
+    now: Moment,
+) -> BTreeMap<String, (String, String)> {
     let mut send = |command: fn(IncomingRequest<String>) -> Command, group: &str| {
         let incoming = IncomingRequest {
             ticket: Ticket(0),
@@ -59,9 +64,10 @@ fn logged_state(groups: &mut Groups, image: &Image, now: Moment) -> BTreeMap<Str
             fresh_id: Uuid::ZERO,
             request: group.to_owned(),
         };
-        let decision = groups.decide(command(incoming), image, now);
+        let decision = groups.decide(command(incoming).into(), image, now);
         assert_eq!(decision.records, []);
-        decision.reply.into_iter().next().unwrap().reply
+        let CoordinatorReply::Group(reply) = &decision.reply[0].reply else { panic!("{decision:?}") };
+        reply.clone()
     };
     let list = |it: IncomingRequest<String>| {
         let IncomingRequest { ticket, version, client, fresh_id, .. } = it;
@@ -95,8 +101,8 @@ fn logged_state(groups: &mut Groups, image: &Image, now: Moment) -> BTreeMap<Str
     logged_state
 }
 
-fn replayed(history: &[GroupRecord]) -> Groups {
-    let mut groups = Groups::new(Arc::new(GroupSettings::default()));
+fn replayed(history: &[CoordinatorRecord]) -> GroupCoordinator {
+    let mut groups = GroupCoordinator::new(Arc::default());
     history.iter().for_each(|record| groups.apply(record));
     groups
 }

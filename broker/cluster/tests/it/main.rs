@@ -8,5 +8,6 @@ mod leadership;
 mod metadata_log;
 mod properties;
 mod scripts;
+mod share_groups;
 mod support;
 mod transactions;

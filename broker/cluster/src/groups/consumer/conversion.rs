@@ -21,6 +21,7 @@ use crate::groups::consumer_protocol::{
 };
 use crate::groups::context::DecisionContext;
 use crate::groups::name::Name;
+use crate::groups::record::CoordinatorRecord;
 use crate::groups::record::KeyedRecord;
 use crate::groups::settings::GroupSettings;
 use crate::groups::timers::Timer;
@@ -61,7 +62,11 @@ pub(super) fn upgrade(
     let from = ctx.records.len();
     write_records(id, classic.generation(), &members, ctx);
     let mut group = ConsumerGroup::new(id);
-    ctx.records[from..].iter().for_each(|record| group.apply(record));
+    for record in &ctx.records[from..] {
+        if let CoordinatorRecord::Group(record) = record {
+            group.apply(record);
+        }
+    }
     for (member, _) in &members {
         let due = ctx.after(member.session_timeout_ms().unwrap_or_default());
         ctx.transient.set((id, &member.id), Wait::Session, due, ctx.timers);

@@ -18,10 +18,11 @@ use super::reconcile::{Step, UnknownState};
 use super::{ConsumerGroup, MemberError, conversion, leave, records, request};
 use crate::groups::context::DecisionContext;
 use crate::groups::group::{Group, Kind};
+use crate::groups::member_error::{fenced_instance, unknown_instance, unknown_member, unreleased_instance};
 use crate::groups::name::Name;
 use crate::groups::timers::Wait;
+use crate::groups::transient::may_have_missed;
 use crate::groups::{Client, IncomingRequest};
-use crate::machine::Timestamp;
 
 pub(in crate::groups) fn decide(
     groups: &mut BTreeMap<Name, Group>,
@@ -56,9 +57,8 @@ fn heartbeat_or_create_group(
     let new_group = match groups.get_mut(id) {
         Some(Group { kind: Kind::Consumer(group), .. }) => return handle_heartbeat(group, incoming, ctx),
         None if !joins => return not_found(format!("Consumer group {id} not found.")),
-        Some(_) if !joins => return not_found(format!("Group {id} is not a consumer group.")),
         None => ConsumerGroup::new(&id.into()),
-        Some(Group { kind: Kind::Classic(group), .. }) => {
+        Some(Group { kind: Kind::Classic(group), .. }) if joins => {
             if group.is_empty() {
                 ctx.record(group.tombstone());
                 ConsumerGroup::new(&id.into())
@@ -66,6 +66,7 @@ fn heartbeat_or_create_group(
                 conversion::upgrade(group, &id.into(), ctx)?
             }
         }
+        Some(_) => return not_found(format!("Group {id} is not a consumer group.")),
     };
     handle_heartbeat(&new_group, incoming, ctx)
 }
@@ -120,16 +121,6 @@ fn handle_heartbeat(
 fn is_full(request: &ConsumerGroupHeartbeatRequest) -> bool {
     let is_subscribed = request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some();
     request.rebalance_timeout_ms != -1 && is_subscribed && request.topic_partitions.is_some()
-}
-
-/// Whether the member may have missed the last response. Clients abandon a late response, and not all of them
-/// then send a full request as they should. Without the assignment from that response they would never revoke
-/// or receive partitions. Uses wall-clock time, because the members' clock is paused while responses are
-/// delayed.
-fn may_have_missed(last_heartbeat: Option<Timestamp>, heartbeat_interval_ms: i32, now: Timestamp) -> bool {
-    let waits_ms = i64::from(heartbeat_interval_ms) * 3 / 2;
-    last_heartbeat
-        .is_none_or(|last_heartbeat| !(0..=waits_ms).contains(&now.0.saturating_sub(last_heartbeat.0)))
 }
 
 fn assignment(member: &Member) -> Assignment {
@@ -231,10 +222,7 @@ impl ConsumerGroup {
         match self.members.get(id) {
             Some(member) => Ok(Cow::Borrowed(member)),
             None if joins => Ok(Cow::Owned(Member::new(id.into()))),
-            None => {
-                let text = format!("Member {id} is not a member of group {}.", self.id);
-                Err(MemberError::new(ErrorCode::UNKNOWN_MEMBER_ID, text))
-            }
+            None => Err(unknown_member(&self.id, id)),
         }
     }
 
@@ -255,12 +243,7 @@ impl ConsumerGroup {
             return self.dynamic_member(id, true);
         };
         if !is_classic && !current.is_classic() && current.epoch != epoch::LEAVE_STATIC {
-            let text = format!(
-                "Static member {id} with instance id {instance} cannot join the group because the instance id is owned by \
-                 {} member.",
-                current.id
-            );
-            return Err(MemberError::new(ErrorCode::UNRELEASED_INSTANCE_ID, text));
+            return Err(unreleased_instance(id, instance, &current.id));
         }
         let member =
             Member { id: id.into(), epoch: epoch::JOIN, previous_epoch: epoch::JOIN, ..current.clone() };
@@ -275,15 +258,10 @@ impl ConsumerGroup {
     /// Returns the member for an instance id, if it has this member id.
     pub(super) fn current_member(&self, id: &str, instance: &str) -> Result<&Member, MemberError> {
         let Some(current) = self.instance(instance) else {
-            let text = format!("Instance id {instance} is unknown.");
-            return Err(MemberError::new(ErrorCode::UNKNOWN_MEMBER_ID, text));
+            return Err(unknown_instance(instance));
         };
         if *current.id != *id {
-            let text = format!(
-                "Static member {id} with instance id {instance} was fenced by member {}.",
-                current.id
-            );
-            return Err(MemberError::new(ErrorCode::FENCED_INSTANCE_ID, text));
+            return Err(fenced_instance(id, instance, &current.id));
         }
         Ok(current)
     }

@@ -10,6 +10,7 @@ use super::member::{Member, OwnedPartitions, epoch};
 use super::{ConsumerGroup, MemberError, records};
 use crate::groups::context::DecisionContext;
 use crate::groups::group::{Group, Kind};
+use crate::groups::member_error::unknown_member;
 use crate::groups::name::Name;
 use crate::groups::timers::Wait;
 use crate::machine::Uptime;
@@ -23,7 +24,7 @@ pub(super) fn leave(
     let not_found = |text: String| Err(MemberError::new(ErrorCode::GROUP_ID_NOT_FOUND, text));
     let group = match groups.get(id).map(|group| &group.kind) {
         Some(Kind::Consumer(group)) => group,
-        Some(Kind::Classic(_)) => return not_found(format!("Group {id} is not a consumer group.")),
+        Some(_) => return not_found(format!("Group {id} is not a consumer group.")),
         None => return not_found(format!("Group {id} not found.")),
     };
     let member = match request.instance_id.as_deref() {
@@ -54,10 +55,7 @@ fn left_temporarily(member: &Member) -> Member {
 
 impl ConsumerGroup {
     pub(super) fn known_member(&self, id: &str) -> Result<&Member, MemberError> {
-        self.members.get(id).ok_or_else(|| {
-            let text = format!("Member {id} is not a member of group {}.", self.id);
-            MemberError::new(ErrorCode::UNKNOWN_MEMBER_ID, text)
-        })
+        self.members.get(id).ok_or_else(|| unknown_member(&self.id, id))
     }
 
     /// Removes members. If only classic members remain, the group is downgraded.

@@ -444,9 +444,9 @@ impl World {
     // Invariants.
 
     fn group(&self) -> Option<&super::ConsumerGroup> {
-        match &self.groups.groups.get(GROUP)?.kind {
+        match &self.groups.coordinator.groups.get(GROUP)?.kind {
             Kind::Consumer(group) => Some(group),
-            Kind::Classic(_) => None,
+            _ => None,
         }
     }
 
@@ -465,9 +465,9 @@ impl World {
     fn check_replay(&self) {
         let replayed = self.replayed();
         let logged = |groups: &Groups| {
-            let kinds = groups.groups.iter().map(|(id, group)| match &group.kind {
+            let kinds = groups.coordinator.groups.iter().map(|(id, group)| match &group.kind {
                 Kind::Consumer(group) => format!("{id} {}", group.logged()),
-                Kind::Classic(_) => id.to_string(),
+                _ => id.to_string(),
             });
             kinds.collect::<Vec<_>>()
         };

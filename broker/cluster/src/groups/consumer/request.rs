@@ -5,6 +5,7 @@ use protocol::messages::ConsumerGroupHeartbeatRequest;
 
 use super::MemberError;
 use super::member::epoch;
+use crate::groups::member_error::{invalid, not_blank};
 use crate::groups::settings::GroupSettings;
 
 pub(super) fn check(
@@ -50,16 +51,4 @@ fn check_join(request: &ConsumerGroupHeartbeatRequest) -> Result<(), MemberError
         return Err(invalid(text));
     }
     Ok(())
-}
-
-fn invalid(text: &str) -> MemberError {
-    MemberError::new(ErrorCode::INVALID_REQUEST, text)
-}
-
-// Kafka: a string is blank if all its characters are at most U+0020.
-fn not_blank(value: Option<&str>, message: &str) -> Result<(), MemberError> {
-    match value {
-        Some(value) if value.chars().all(|char| char <= ' ') => Err(invalid(message)),
-        _ => Ok(()),
-    }
 }

@@ -9,7 +9,7 @@ use protocol::ids::Uuid;
 use super::member::Member;
 use super::{ConsumerGroup, records};
 use crate::groups::assignment::Assignment;
-use crate::groups::assignor::{Assignor, Subscriber, TopicSize};
+use crate::groups::assignor::{Assignor, Subscriber, TopicSize, is_too_soon};
 use crate::groups::context::DecisionContext;
 use crate::groups::settings::GroupSettings;
 use crate::metadata::{Image, Topics};
@@ -24,12 +24,8 @@ impl ConsumerGroup {
         member: &Member,
         ctx: &mut DecisionContext<'_>,
     ) -> (i32, Cow<'_, Assignment>) {
-        let computed_at = self.target.timestamp;
-        // A range check, so that a clock set back does not delay the assignment.
-        let is_soon =
-            |interval_ms| (computed_at..computed_at.saturating_add(interval_ms)).contains(&ctx.wall.0);
-        let interval_ms = || ctx.settings.assignment_interval_ms(&self.id, ctx.image).into();
-        if self.target.epoch >= epoch || (computed_at != 0 && is_soon(interval_ms())) {
+        let interval_ms = || ctx.settings.assignment_interval_ms(&self.id, ctx.image);
+        if self.target.epoch >= epoch || is_too_soon(self.target.timestamp, interval_ms(), ctx.wall) {
             return (self.target.epoch, self.target_of(member).map_or_else(Cow::default, Cow::Borrowed));
         }
         let members = self.members_with(member);

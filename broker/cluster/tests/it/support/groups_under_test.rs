@@ -34,15 +34,17 @@
 
 mod format;
 mod parse;
+mod share;
+mod streams;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cluster::groups::{
-    Client, Command, GroupRecord, GroupSettings, Groups, IncomingRequest, KeyedRecord, MigrationPolicy,
-    Reply, TicketReply,
+    Client, Command, CoordinatorCommand, CoordinatorRecord, CoordinatorReply, CoordinatorSettings,
+    GroupCoordinator, GroupRecord, IncomingRequest, KeyedRecord, MigrationPolicy, Reply,
 };
-use cluster::machine::{Decision, Machine, Moment, Ticket, Timestamp, Uptime};
+use cluster::machine::{Decision, Machine, Moment, Ticket, TicketReply, Timestamp, Uptime};
 use cluster::metadata::{Image, MetadataRecord, ResourceKind};
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
@@ -51,8 +53,8 @@ use protocol::messages::*;
 use self::parse::{Line, list, offsets, topic};
 
 pub(crate) struct GroupsUnderTest {
-    pub(crate) groups: Groups,
-    settings: GroupSettings,
+    pub(crate) groups: GroupCoordinator,
+    settings: CoordinatorSettings,
     pub(crate) image: Image,
     now_ms: i64,
     /// How far the wall clock was set forward.
@@ -65,7 +67,8 @@ pub(crate) struct GroupsUnderTest {
     /// The client and version of each request that has no reply yet.
     pub(crate) pending: BTreeMap<Ticket, (String, i16)>,
     /// Every record so far.
-    pub(crate) history: Vec<GroupRecord>,
+    pub(crate) history: Vec<CoordinatorRecord>,
+    share_coordinator: share::ShareCoordinator,
 }
 
 /// Not 0, which as an assignment timestamp would mean "never".
@@ -73,9 +76,9 @@ const START: i64 = 1_000_000;
 
 impl GroupsUnderTest {
     pub(crate) fn new() -> Self {
-        let settings = GroupSettings::default();
+        let settings = CoordinatorSettings::default();
         let mut it = Self {
-            groups: Groups::new(Arc::new(settings.clone())),
+            groups: GroupCoordinator::new(Arc::new(settings.clone())),
             settings,
             image: Image::new("c"),
             now_ms: START,
@@ -85,6 +88,7 @@ impl GroupsUnderTest {
             tickets: 0,
             pending: BTreeMap::new(),
             history: Vec::new(),
+            share_coordinator: Default::default(),
         };
         it.restart(&[]);
         it
@@ -129,7 +133,7 @@ impl GroupsUnderTest {
                         ..Default::default()
                     };
                     let record = GroupRecord::from(KeyedRecord::put(key, value));
-                    self.groups.apply_pending(&record, producer_id);
+                    self.groups.apply_pending(&record.clone().into(), producer_id);
                     line.push(format!("({})", format::record(&record, &self.image)));
                 }
                 line
@@ -139,7 +143,11 @@ impl GroupsUnderTest {
                 Vec::new()
             }
             _ => {
-                let mut lines = self.send(line);
+                let mut lines = if words[0] == "state" {
+                    self.complete_state_change(&words[1..])
+                } else {
+                    self.send(line)
+                };
                 while self.groups.deadline().is_some_and(|at| at <= self.moment().uptime) {
                     lines.extend(self.decide(Command::Tick));
                 }
@@ -151,29 +159,53 @@ impl GroupsUnderTest {
     /// Runs a request without the timers that become due after it.
     pub(crate) fn send(&mut self, line: &str) -> Vec<String> {
         let words: Vec<&str> = line.split(' ').collect();
-        let command = self.parse(words[0], words[1], &words[2..]);
+        let command: CoordinatorCommand = match words[1].split_once('-') {
+            Some(("share", verb)) => self.parse_share(words[0], verb, &words[2..]).into(),
+            Some(("streams", verb)) => self.parse_streams(words[0], verb, &words[2..]).into(),
+            _ => self.parse(words[0], words[1], &words[2..]).into(),
+        };
         self.decide(command)
     }
 
-    fn decide(&mut self, command: Command) -> Vec<String> {
-        let decision = self.groups.decide(command, &self.image, self.moment());
+    fn decide(&mut self, command: impl Into<CoordinatorCommand>) -> Vec<String> {
+        let decision = self.groups.decide(command.into(), &self.image, self.moment());
         self.append(decision)
     }
 
-    fn append(&mut self, decision: Decision<GroupRecord, Vec<TicketReply>>) -> Vec<String> {
+    fn append(
+        &mut self,
+        decision: Decision<CoordinatorRecord, Vec<TicketReply<CoordinatorReply>>>,
+    ) -> Vec<String> {
         let mut lines = Vec::new();
         for record in decision.records {
             let bytes = record.to_bytes().unwrap();
-            assert_eq!(GroupRecord::from_bytes(&bytes.key, bytes.value.as_deref()).unwrap(), record);
+            assert_eq!(CoordinatorRecord::from_bytes(&bytes.key, bytes.value.as_deref()).unwrap(), record);
             self.groups.apply(&record);
-            lines.push(format!("+ {}", format::record(&record, &self.image)));
+            let text = match &record {
+                CoordinatorRecord::Group(record) => format::record(record, &self.image),
+                CoordinatorRecord::Share(record) => share::record(record, &self.image),
+                CoordinatorRecord::Streams(record) => streams::record(record),
+                other => panic!("no format for {other:?}"),
+            };
+            lines.push(format!("+ {text}"));
             self.history.push(record);
         }
         for ticket_reply in decision.reply {
+            if ticket_reply.ticket == share::BROKER {
+                lines.extend(self.receive_state_changes(ticket_reply.reply));
+                continue;
+            }
             let (client_id, version) =
                 self.pending.remove(&ticket_reply.ticket).expect("each request gets exactly one reply");
-            self.learn_id(&ticket_reply.reply);
-            let reply_lines = format::reply(&ticket_reply.reply, version, &client_id, &self.image);
+            let reply_lines = match &ticket_reply.reply {
+                CoordinatorReply::Group(reply) => {
+                    self.learn_id(reply);
+                    format::reply(reply, version, &client_id, &self.image)
+                }
+                CoordinatorReply::Share(reply) => share::reply(reply, &self.image),
+                CoordinatorReply::Streams(reply) => streams::reply(reply),
+                other => panic!("no format for {other:?}"),
+            };
             lines.extend(reply_lines.into_iter().map(|line| format!("{client_id} {line}")));
         }
         let shortened =
@@ -213,10 +245,13 @@ impl GroupsUnderTest {
     }
 
     fn delete_topics(&mut self, words: &[&str]) -> Vec<String> {
-        let topics: Vec<(String, Uuid)> = words.iter().map(|word| topic(word)).collect();
-        for (name, _) in &topics {
+        let mut topics: Vec<(String, Uuid)> = words.iter().map(|word| topic(word)).collect();
+        for (name, id) in &mut topics {
             if let Some(topic_id) = self.image.topics.by_name(name).map(|topic| topic.id) {
                 self.apply_metadata(MetadataRecord::RemoveTopic(RemoveTopicRecord { topic_id }));
+                if id.is_zero() {
+                    *id = topic_id;
+                }
             }
         }
         self.decide(Command::TopicsDeleted(topics))
@@ -264,19 +299,23 @@ impl GroupsUnderTest {
             self.set(name, value);
         }
         self.pending.clear();
-        self.groups = Groups::new(Arc::new(self.settings.clone()));
+        self.groups = GroupCoordinator::new(Arc::new(self.settings.clone()));
         self.history.iter().for_each(|record| self.groups.apply(record));
         let loaded = self.groups.loaded(&self.image, self.moment());
-        self.append(loaded)
+        let lines = self.append(loaded);
+        self.reconnect_share_coordinator();
+        lines
     }
 
     fn set(&mut self, name: &str, value: &str) {
-        let it = &mut self.settings;
+        let it = &mut self.settings.groups;
         let small = || value.parse::<i32>().unwrap();
         match name {
             "initial-delay" => it.initial_rebalance_delay_ms = small() * 1_000,
             "max-size" => it.max_size = small(),
             "consumer-max-size" => it.consumer_max_size = small(),
+            "share-max-size" => self.settings.defaults.share_max_size = small(),
+            "streams-max-size" => self.settings.defaults.streams_max_size = small(),
             "retention" => it.offsets_retention_ms = i64::from(small()) * 1_000,
             "check" => it.offsets_retention_check_interval_ms = i64::from(small()) * 1_000,
             "metadata-max" => it.offset_metadata_max = small(),

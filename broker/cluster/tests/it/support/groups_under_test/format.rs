@@ -65,7 +65,7 @@ fn assignment(raw: &[u8]) -> String {
     }
 }
 
-fn named_parts<'a>(parts: impl Iterator<Item = (String, &'a [i32])>) -> String {
+pub(super) fn named_parts<'a>(parts: impl Iterator<Item = (String, &'a [i32])>) -> String {
     let topic = |(topic, list): (String, &[i32])| {
         let list: Vec<String> = list.iter().map(i32::to_string).collect();
         format!("{topic}:{}", list.join(","))
@@ -73,11 +73,11 @@ fn named_parts<'a>(parts: impl Iterator<Item = (String, &'a [i32])>) -> String {
     parts.map(topic).collect::<Vec<_>>().join(";")
 }
 
-fn topic_name(id: Uuid, image: &Image) -> String {
+pub(super) fn topic_name(id: Uuid, image: &Image) -> String {
     image.topics.by_id(id).map_or_else(|| id.to_string(), |topic| topic.name.to_string())
 }
 
-fn parts<'a>(parts: impl Iterator<Item = (Uuid, &'a [i32])>, image: &Image) -> String {
+pub(super) fn parts<'a>(parts: impl Iterator<Item = (Uuid, &'a [i32])>, image: &Image) -> String {
     let text = named_parts(parts.map(|(id, list)| (topic_name(id, image), list)));
     if text.is_empty() { "-".to_owned() } else { text }
 }
@@ -95,7 +95,7 @@ pub(super) fn at(ms: i64) -> String {
     seconds(if ms > 0 { ms - START } else { -1 })
 }
 
-fn format_keyed<Value>(
+pub(super) fn format_keyed<Value>(
     kind: &str,
     key: &[&str],
     value: Option<&Value>,

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 
 use protocol::primitives::Reader;
 
-use super::name::Name;
+use crate::groups::name::Name;
 
 /// The group type by name, as in ListGroups.
 #[derive(Debug, Default)]
 pub(super) struct UnservedGroups(BTreeMap<Name, &'static str>);
 
-const SHARE: &str = "share";
+pub(super) const SHARE: &str = "share";
 pub(super) const STREAMS: &str = "streams";
 
 /// Record types whose tombstone deletes the group.
@@ -19,22 +19,24 @@ const SHARE_GROUP_METADATA: i16 = 11;
 const STREAMS_GROUP_METADATA: i16 = 17;
 
 impl UnservedGroups {
-    /// Applies the key of a record that is not a [`GroupRecord`](super::GroupRecord).
-    pub(super) fn apply(&mut self, key: &[u8], is_tombstone: bool) {
+    /// Applies the key of a record that is not a [`GroupRecord`](crate::groups::GroupRecord). Returns the
+    /// name of its group.
+    pub(super) fn apply(&mut self, key: &[u8], is_tombstone: bool) -> Option<String> {
         let mut reader = Reader::new(key);
-        let Ok(record_type) = reader.i16() else { return };
+        let record_type = reader.i16().ok()?;
         let group_type = match record_type {
             9..=15 => SHARE,
             17..=23 => STREAMS,
-            _ => return,
+            _ => return None,
         };
         // The keys of all these types begin with the group id.
-        let Ok(group_id) = reader.string(false) else { return };
+        let group_id = reader.string(false).ok()?;
         if !is_tombstone {
-            self.0.insert(group_id.into(), group_type);
+            self.0.insert(group_id.as_str().into(), group_type);
         } else if matches!(record_type, SHARE_GROUP_METADATA | STREAMS_GROUP_METADATA) {
             self.release(&group_id);
         }
+        Some(group_id)
     }
 
     pub(super) fn release(&mut self, name: &str) {

@@ -3,10 +3,10 @@
 use protocol::error_code::ErrorCode;
 use protocol::messages::ConsumerGroupHeartbeatResponse;
 
-use super::classic::join;
-use super::offsets::{commit, delete};
 use super::unserved::{STREAMS, UnservedGroups};
-use super::{Command, Reply, TicketReply, listing};
+use crate::groups::classic::join;
+use crate::groups::offsets::{commit, delete};
+use crate::groups::{Command, Reply, TicketReply, listing};
 
 /// The error reply for a command that would write under such a name or describe it as a classic group.
 pub(super) fn rejection(unserved: &UnservedGroups, command: &Command) -> Option<TicketReply> {
