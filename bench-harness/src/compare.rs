@@ -160,21 +160,7 @@ impl Comparison {
         text += &names.join(" and ");
         text += "\n\n";
         for target in &self.targets {
-            let version = target.version.as_deref().unwrap_or("of unknown version");
-            let fsync = match target.fsync.as_deref() {
-                Some("every-ack") => "fsyncs before it acknowledges",
-                Some("os") => "acknowledges without an fsync",
-                _ => "fsync policy unknown",
-            };
-            text += &format!("- {} {version}: {fsync}", target.name);
-            for limit in &target.limits {
-                let how = limit.applied.as_deref().unwrap_or("NOT enforced: unsupported on this host");
-                text += &format!("; {} {} ({how})", limit.of, limit.requested);
-            }
-            if let Some(warning) = target.build_warning() {
-                text += &format!("; WARNING: {warning}");
-            }
-            text += "\n";
+            text += &format!("- {}\n", target.conditions());
         }
         text += "\n";
         text += &self.table.markdown();

@@ -1,5 +1,7 @@
 //! Summary statistics of one metric over several runs, and its ratio to a baseline. All tables use these.
 
+use std::fmt::Write as _;
+
 use serde::{Deserialize, Serialize};
 
 use crate::number;
@@ -33,6 +35,19 @@ enum Verdict {
     Noise,
     /// There are too few runs to decide.
     Unknown,
+}
+
+/// One metric of several targets. The first target is the baseline.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub(crate) struct Row {
+    name: &'static str,
+    unit: &'static str,
+    /// `None` if neither direction is better.
+    lower_is_better: Option<bool>,
+    /// One entry per target; `None` if no counted run has this metric.
+    figures: Vec<Option<Figure>>,
+    /// One entry per target, except the baseline.
+    ratios: Vec<Option<Ratio>>,
 }
 
 impl Figure {
@@ -81,6 +96,55 @@ impl Ratio {
             Verdict::Higher | Verdict::Lower => format!("{ratio}×"),
         }
     }
+}
+
+impl Row {
+    pub(crate) fn new(
+        name: &'static str,
+        unit: &'static str,
+        lower_is_better: Option<bool>,
+        figures: Vec<Option<Figure>>,
+    ) -> Self {
+        let ratio = |other: &Option<Figure>| Some(other.as_ref()?.ratio_to(figures[0].as_ref()?));
+        let ratios = figures.iter().skip(1).map(ratio).collect();
+        Self { name, unit, lower_is_better, figures, ratios }
+    }
+
+    pub(crate) fn has_figures(&self) -> bool {
+        self.figures.iter().any(Option::is_some)
+    }
+}
+
+/// A table with a column for each target and each ratio, without a final newline.
+pub(crate) fn markdown(labels: &[String], rows: &[Row]) -> String {
+    let mut text = "| | |".to_owned();
+    for label in labels {
+        let _ = write!(text, " {label} |");
+    }
+    for label in labels.iter().skip(1) {
+        let _ = write!(text, " {label} / {} |", labels[0]);
+    }
+    text += "\n|--|--|";
+    text += &"--:|".repeat(labels.len() * 2 - 1);
+    for row in rows {
+        let _ = write!(text, "\n| {} | {} |", row.name, row.unit);
+        for figure in &row.figures {
+            let shown = figure.as_ref().map_or_else(|| "-".to_owned(), Figure::format);
+            let _ = write!(text, " {shown} |");
+        }
+        for ratio in &row.ratios {
+            let shown = ratio.as_ref().map_or_else(|| "-".to_owned(), Ratio::format);
+            let _ = write!(text, " {shown} |");
+        }
+    }
+    text
+}
+
+pub(crate) fn legend() -> String {
+    format!(
+        "Median [min … max] of the counted runs. A ratio is marked as noise if the two ranges overlap, and \
+         with ? if a target has fewer than {ROUNDS_MIN} runs."
+    )
 }
 
 #[cfg(test)]

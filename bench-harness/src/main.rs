@@ -27,6 +27,7 @@ mod omb;
 mod partitions;
 mod payload;
 mod quantity;
+mod queue;
 mod random;
 mod raw;
 mod recovery;
@@ -72,6 +73,8 @@ enum Command {
     Groups(groups::Args),
     /// Measure transaction throughput and latency with many producers
     Transactions(transactions::Args),
+    /// Measure how fast the workers of a share group settle records, on one target or several
+    Queue(queue::Args),
     /// Measure Metadata or DescribeConfigs requests from many clients that connect at once
     Lookups(lookups::Args),
     /// Measure startup time, both with no data and after a kill under load
@@ -108,6 +111,7 @@ fn run(command: Command) -> Result<(), Failure> {
             | Command::Start(_)
             | Command::Groups(_)
             | Command::Transactions(_)
+            | Command::Queue(_)
             | Command::Lookups(_)
             | Command::Run(_)
     ) {
@@ -121,6 +125,7 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Start(args) => start::main(&args),
         Command::Groups(args) => groups::main(args),
         Command::Transactions(args) => transactions::main(&args),
+        Command::Queue(args) => queue::main(&args),
         Command::Lookups(args) => lookups::main(&args),
         Command::Recovery(args) => recovery::main(&args),
         Command::Raw(args) => raw::main(args),

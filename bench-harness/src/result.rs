@@ -71,6 +71,25 @@ pub(crate) struct TargetFacts {
 }
 
 impl TargetFacts {
+    /// The version, durability and limits with which the target was measured.
+    pub(crate) fn conditions(&self) -> String {
+        let version = self.version.as_deref().unwrap_or("of unknown version");
+        let fsync = match self.fsync.as_deref() {
+            Some("every-ack") => "fsyncs before it acknowledges",
+            Some("os") => "acknowledges without an fsync",
+            _ => "fsync policy unknown",
+        };
+        let mut text = format!("{} {version}: {fsync}", self.name);
+        for limit in &self.limits {
+            let how = limit.applied.as_deref().unwrap_or("NOT enforced: unsupported on this host");
+            text += &format!("; {} {} ({how})", limit.of, limit.requested);
+        }
+        if let Some(warning) = self.build_warning() {
+            text += &format!("; WARNING: {warning}");
+        }
+        text
+    }
+
     /// The name, version and fsync policy, which distinguish targets of the same name.
     pub(crate) fn title(&self) -> String {
         let version = self.version.as_deref().map(|it| format!(" {it}")).unwrap_or_default();

@@ -197,7 +197,7 @@ impl Target {
     /// Rejects options that do not apply to commands that measure a broker only once.
     pub(crate) fn check_fresh(&self) -> Result<(), Failure> {
         if self.run_in_s.is_some() || !self.topic_config.is_empty() {
-            let why = "run-in and topic settings are only supported by compare, sweep and partitions";
+            let why = "run-in and topic settings are only supported by compare, sweep, partitions and queue";
             return Err(Failure::usage(format!("{}: {why}", self.label)));
         }
         Ok(())

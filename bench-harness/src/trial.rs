@@ -112,7 +112,12 @@ impl Session {
     ) -> Trial {
         let mut configured = workload.clone();
         configured.topics.config.extend(target.topic_config.clone());
-        let mut running = match self.broker(target, limits, &configured, name, load) {
+        let warm_up = |running: &RunningBroker| {
+            let mut progress = Progress::new(workload, &format!("{}, warming up (run-in)", target.label));
+            load(&configured, running.facts(), &Stop::default(), &mut progress).map_err(Failure::failed)?;
+            Ok(workload.warm_up_s + workload.duration_s)
+        };
+        let mut running = match self.broker(target, limits, name, warm_up) {
             Ok(running) => running,
             Err(failure) => return Trial { file: None, result: None, trouble: Some(failure.to_string()) },
         };
@@ -143,11 +148,7 @@ impl Session {
                 result.outcome = Outcome::Incomplete { why };
             }
         }
-        if target.run_in_s.is_some() && exit_reason.is_none() {
-            self.keep(running);
-        } else if let Err(failure) = running.stop() {
-            eprintln!("warning: {failure}");
-        }
+        self.keep_or_stop(target, running);
         let file = result.as_ref().map(|result| self.write(&format!("{name}.json"), result));
         let file =
             file.and_then(|written| written.map_err(|failure| trouble = Some(failure.to_string())).ok());
@@ -155,14 +156,23 @@ impl Session {
         Trial { file, result, trouble }
     }
 
-    /// Returns the broker for the next run: a fresh one, or with `run-in` a warmed-up one.
-    fn broker(
+    /// Ends a broker's run. With `run-in`, it is kept for the next one.
+    pub(crate) fn keep_or_stop(&self, target: &Target, mut running: RunningBroker) {
+        if target.run_in_s.is_some() && running.exit_reason().is_none() {
+            self.keep(running);
+        } else if let Err(failure) = running.stop() {
+            eprintln!("warning: {failure}");
+        }
+    }
+
+    /// Returns the broker for the next run: a fresh one, or with `run-in` a warmed-up one. `warm_up` runs the
+    /// load once and returns its duration in seconds.
+    pub(crate) fn broker(
         &self,
         target: &Target,
         limits: &Limits,
-        workload: &Workload,
         name: &str,
-        load: &mut LoadFn<'_>,
+        mut warm_up: impl FnMut(&RunningBroker) -> Result<f64, Failure>,
     ) -> Result<RunningBroker, Failure> {
         let Some(mut left_s) = target.run_in_s else { return self.start(target, limits, name) };
         if let Some(running) = self.take_kept(target) {
@@ -173,9 +183,7 @@ impl Session {
         // Warm up with complete runs, so that the disk holds at most one run's data and a JVM has also
         // compiled topic and client churn.
         while left_s > 0.0 && !stop::is_requested() {
-            let mut progress = Progress::new(workload, &format!("{}, warming up (run-in)", target.label));
-            load(workload, running.facts(), &Stop::default(), &mut progress).map_err(Failure::failed)?;
-            left_s -= (workload.warm_up_s + workload.duration_s).max(1.0);
+            left_s -= warm_up(&running)?.max(1.0);
         }
         self.settle();
         Ok(running)

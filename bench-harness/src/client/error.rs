@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use protocol::error_code::ErrorCode;
 
+use crate::failure::Failure;
+
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ClientError {
     #[error("cannot reach {address}: {source}")]
@@ -44,5 +46,11 @@ impl ClientError {
 
     pub(crate) fn closes_connection(&self) -> bool {
         matches!(self, Self::Disconnected { .. } | Self::TimedOut { .. } | Self::Malformed { .. })
+    }
+}
+
+impl From<ClientError> for Failure {
+    fn from(error: ClientError) -> Self {
+        Self::failed(error.to_string())
     }
 }

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use serde::Serialize;
 
-use crate::figure::{Figure, ROUNDS_MIN, Ratio};
+use crate::figure::{self, Figure, Row};
 use crate::number;
 use crate::quantity::{QUANTITIES, Quantity};
 use crate::result::{Outcome, RunResult};
@@ -30,56 +30,21 @@ struct RunCounts {
     corrupted: u64,
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize)]
-struct Row {
-    name: &'static str,
-    unit: &'static str,
-    /// `None` if neither direction is better.
-    lower_is_better: Option<bool>,
-    /// One entry per target; `None` if no counted run has this metric.
-    figures: Vec<Option<Figure>>,
-    /// One entry per target, except the baseline.
-    ratios: Vec<Option<Ratio>>,
-}
-
 impl Table {
     /// Builds the table. Each result comes with its target's index in `labels`.
     pub(crate) fn of(labels: &[String], results: &[(usize, &RunResult)]) -> Self {
         let runs = (0..labels.len()).map(|target| RunCounts::of(target, results)).collect();
         let counted: Vec<(usize, &RunResult)> =
             results.iter().filter(|(_, result)| is_counted(result)).copied().collect();
-        let rows = QUANTITIES.iter().map(|quantity| Row::of(quantity, labels.len(), &counted));
-        let rows = rows.filter(|row| row.figures.iter().any(Option::is_some)).collect();
+        let rows = QUANTITIES.iter().map(|quantity| row(quantity, labels.len(), &counted));
+        let rows = rows.filter(Row::has_figures).collect();
         Self { labels: labels.to_vec(), runs, rows }
     }
 
     pub(crate) fn markdown(&self) -> String {
-        let mut text = "| | |".to_owned();
-        for label in &self.labels {
-            let _ = write!(text, " {label} |");
-        }
-        for label in self.labels.iter().skip(1) {
-            let _ = write!(text, " {label} / {} |", self.labels[0]);
-        }
-        text += "\n|--|--|";
-        text += &"--:|".repeat(self.labels.len() * 2 - 1);
-        for row in &self.rows {
-            let _ = write!(text, "\n| {} | {} |", row.name, row.unit);
-            for figure in &row.figures {
-                let shown = figure.as_ref().map_or_else(|| "-".to_owned(), Figure::format);
-                let _ = write!(text, " {shown} |");
-            }
-            for ratio in &row.ratios {
-                let shown = ratio.as_ref().map_or_else(|| "-".to_owned(), Ratio::format);
-                let _ = write!(text, " {shown} |");
-            }
-        }
+        let mut text = figure::markdown(&self.labels, &self.rows);
         self.write_record_counts(&mut text);
-        let _ = writeln!(
-            text,
-            "\n\nMedian [min … max] of the counted runs. A ratio is marked as noise if the two ranges \
-             overlap, and with ? if a target has fewer than {ROUNDS_MIN} runs."
-        );
+        let _ = writeln!(text, "\n\n{}", figure::legend());
         text
     }
 
@@ -126,18 +91,10 @@ impl RunCounts {
     }
 }
 
-impl Row {
-    fn of(quantity: &Quantity, targets: usize, counted: &[(usize, &RunResult)]) -> Self {
-        let figures: Vec<Option<Figure>> = (0..targets)
-            .map(|target| {
-                let results = counted.iter().filter(|(of, _)| *of == target);
-                Figure::of(results.filter_map(|(_, result)| (quantity.of)(result)))
-            })
-            .collect();
-        let first = figures.first().cloned().flatten();
-        let ratio = |other: &Option<Figure>| Some(other.as_ref()?.ratio_to(first.as_ref()?));
-        let ratios = figures.iter().skip(1).map(ratio).collect();
-        let Quantity { name, unit, lower_is_better, .. } = *quantity;
-        Self { name, unit, lower_is_better, figures, ratios }
-    }
+fn row(quantity: &Quantity, targets: usize, counted: &[(usize, &RunResult)]) -> Row {
+    let figures = (0..targets).map(|target| {
+        let results = counted.iter().filter(|(of, _)| *of == target);
+        Figure::of(results.filter_map(|(_, result)| (quantity.of)(result)))
+    });
+    Row::new(quantity.name, quantity.unit, quantity.lower_is_better, figures.collect())
 }

@@ -20,3 +20,6 @@ status=0
   --output "$output" || status=$?
 [ "$status" -le 1 ] || { echo "compare ended with exit code $status"; exit 1; }
 python3 "$here/check.py" "$output" millstream kafka
+# This fails unless every record is accepted exactly once.
+"$bench" queue --target millstream --rounds 1 --records 200000 --max-records 30 --record-limit --releases 5 --live \
+  --settle 0s --output "$output/queue"

@@ -1,0 +1,183 @@
+//! One run of the queue workload, on a topic and a group of its own.
+
+use std::collections::BTreeMap;
+use std::thread::{self, ScopedJoinHandle};
+use std::time::{Duration, Instant};
+
+use protocol::ids::Uuid;
+use serde::Serialize;
+
+use super::group::Group;
+use super::ledger::Ledger;
+use super::load::{Load, TIMEOUT};
+use super::producer;
+use super::worker::Worker;
+use crate::client::admin::{Admin, Bound, TopicSet};
+use crate::client::error::ClientError;
+use crate::cost::ProcessMonitor;
+use crate::failure::Failure;
+use crate::machine::{CpuTimes, CpuUtilization, Root};
+use crate::result::{BrokerCost, Percentiles, RecordCounts};
+use crate::stop::Stop;
+use crate::target::RunningBroker;
+use crate::{clock, latency};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// The rate and the costs leave out the first tenth of the records, when sessions open, and the last tenth,
+/// when partitions run empty. The other fields cover the whole run.
+#[derive(Default, Serialize)]
+pub(super) struct Measurement {
+    pub(super) settled_per_s: f64,
+    pub(super) broker: Option<BrokerCost>,
+    pub(super) all_cpus: Option<CpuUtilization>,
+    pub(super) delivered: u64,
+    pub(super) redelivered: u64,
+    pub(super) acknowledge: Percentiles,
+}
+
+struct Run<'a> {
+    load: &'a Load,
+    name: &'a str,
+    topic_id: Uuid,
+    /// The address of each partition's leader.
+    leaders: Vec<String>,
+    ledger: Ledger,
+    /// Set at the end, and by the first thread that fails.
+    stop: Stop,
+}
+
+pub(super) fn measure(
+    load: &Load,
+    broker: &RunningBroker,
+    topic_config: &BTreeMap<String, String>,
+) -> Result<Measurement, Failure> {
+    let mut admin = Admin::new(&broker.facts().bootstrap, TIMEOUT);
+    let topics = TopicSet { names: vec![format!("queue-{}", clock::wall_ms())], partitions: load.partitions };
+    let warn = |error: ClientError| eprintln!("warning: {error}");
+    admin.retry(TIMEOUT, |admin| admin.create(&topics, 1, topic_config))?;
+    let measured = Run::new(&mut admin, &topics, load).and_then(|run| {
+        let mut group = admin.retry(TIMEOUT, |admin| Group::create(admin, run.name, load.partitions))?;
+        let measured = run.execute(&mut group, &broker.pids());
+        group.delete().unwrap_or_else(warn);
+        measured
+    });
+    admin.delete(&topics).unwrap_or_else(warn);
+    measured
+}
+
+impl<'a> Run<'a> {
+    fn new(admin: &mut Admin, topics: &'a TopicSet, load: &'a Load) -> Result<Self, Failure> {
+        // A leader appears in the metadata before it accepts requests.
+        admin.retry(TIMEOUT, |admin| admin.offsets(topics, Bound::Latest))?;
+        let nodes = admin.wait_for_leaders(topics, TIMEOUT)?.into_iter();
+        Ok(Self {
+            load,
+            name: &topics.names[0],
+            topic_id: admin.topic_ids(topics)?[0],
+            leaders: nodes.map(|node| admin.node(node).map(|it| it.0)).collect::<Result<_, _>>()?,
+            ledger: Ledger::new(load.partitions, load.records_per_partition()),
+            stop: Stop::default(),
+        })
+    }
+
+    fn execute(&self, group: &mut Group, pids: &[u32]) -> Result<Measurement, Failure> {
+        if !self.load.live {
+            self.produce()?;
+            // Otherwise a broker that does not fsync would be measured during its writeback.
+            rustix::fs::sync();
+        }
+        group.join(self.load)?;
+        let workers = self.connect_workers(group)?;
+        let (stats, measured) = thread::scope(|scope| {
+            let work = |it: Worker<'_>| it.run(&self.ledger, &self.stop).inspect_err(|_| self.stop.set());
+            let workers = workers.into_iter().map(|it| scope.spawn(move || work(it))).collect();
+            let producers = Vec::from_iter(self.load.live.then(|| scope.spawn(|| self.produce())));
+            let measured = self.observe(group, pids);
+            self.stop.set();
+            (join(producers).and(join(workers)), measured)
+        });
+        // Order: a thread's failure is the reason why the observation was interrupted.
+        let (stats, measured) = (stats?, measured?);
+        let mut acknowledge = latency::histogram();
+        stats.iter().for_each(|it| latency::merge(&mut acknowledge, &it.acknowledge));
+        Ok(Measurement {
+            delivered: stats.iter().map(|it| it.delivered).sum(),
+            redelivered: stats.iter().map(|it| it.redelivered).sum(),
+            acknowledge: latency::percentiles(&acknowledge),
+            ..measured
+        })
+    }
+
+    fn produce(&self) -> Result<(), Failure> {
+        let fill = |slot: u32| {
+            let filled = producer::fill(&self.leaders[slot as usize], self.name, slot, self.load, &self.stop);
+            filled.map_err(Failure::from).inspect_err(|_| self.stop.set())
+        };
+        let slots = 0..self.load.partitions;
+        thread::scope(|scope| join(slots.map(|slot| scope.spawn(move || fill(slot))).collect())).map(drop)
+    }
+
+    /// Connects each member to the leaders of its partitions.
+    fn connect_workers(&self, group: &Group) -> Result<Vec<Worker<'a>>, ClientError> {
+        let mut sessions: BTreeMap<(&str, &str), Vec<i32>> = BTreeMap::new();
+        for member in &group.members {
+            for &partition in &member.partitions {
+                sessions.entry((&member.id, &self.leaders[partition as usize])).or_default().push(partition);
+            }
+        }
+        let workers = sessions.into_iter().map(|((member, leader), partitions)| {
+            Worker::connect(leader, (self.name, member), (self.topic_id, &partitions), self.load)
+        });
+        workers.collect()
+    }
+
+    /// Measures the rate and the costs, and returns once all records are accepted.
+    fn observe(&self, group: &mut Group, pids: &[u32]) -> Result<Measurement, Failure> {
+        let (total, machine) = (self.ledger.total(), Root::of_this_machine());
+        let mut monitor = ProcessMonitor::start(pids, None);
+        let (started, before) = self.wait_for(total / 10, group)?;
+        monitor.start_measuring();
+        let cpus_before = CpuTimes::read(&machine);
+        let (ended, after) = self.wait_for(total - total / 10, group)?;
+        monitor.stop_measuring();
+        let all_cpus = CpuTimes::read(&machine).zip(cpus_before).and_then(|(now, before)| now.since(&before));
+        self.wait_for(total, group)?;
+        let measured_acked = after - before;
+        if measured_acked < total / 2 {
+            return Err(Failure::failed("the run was too short to measure; increase --records"));
+        }
+        let measured_acked_bytes = measured_acked * self.load.size as u64;
+        let counts = RecordCounts { measured_acked, measured_acked_bytes, ..RecordCounts::default() };
+        Ok(Measurement {
+            settled_per_s: measured_acked as f64 / (ended - started).as_secs_f64(),
+            broker: monitor.finish(&counts).filter(|_| !pids.is_empty()),
+            all_cpus,
+            ..Measurement::default()
+        })
+    }
+
+    /// Waits until at least `count` records are accepted. Returns the time and their actual number.
+    fn wait_for(&self, count: u64, group: &mut Group) -> Result<(Instant, u64), Failure> {
+        let (mut progressed, mut accepted) = (Instant::now(), self.ledger.accepted());
+        while accepted < count {
+            if self.stop.is_set() {
+                return Err(Failure::failed("interrupted"));
+            }
+            if progressed.elapsed() > TIMEOUT {
+                let missing = self.ledger.total() - accepted;
+                return Err(Failure::failed(format!("delivery stopped with {missing} records left")));
+            }
+            group.heartbeat_if_due()?;
+            thread::sleep(POLL_INTERVAL);
+            if self.ledger.accepted() > accepted {
+                (progressed, accepted) = (Instant::now(), self.ledger.accepted());
+            }
+        }
+        Ok((progressed, accepted))
+    }
+}
+
+fn join<T>(threads: Vec<ScopedJoinHandle<'_, Result<T, Failure>>>) -> Result<Vec<T>, Failure> {
+    threads.into_iter().map(|it| it.join().expect("the load's threads do not panic")).collect()
+}
