@@ -1,11 +1,12 @@
-//! Automatic topic creation on first use. Clients do not learn why such a creation failed, so the reason is
-//! logged.
+//! Automatic topic creation on first use. Most clients do not learn why such a creation failed, so the reason
+//! is logged.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use cluster::controller::{ApiError, CreateTopics, is_internal_topic};
+use cluster::share_state::SHARE_STATE_TOPIC;
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use protocol::messages::create_topics_request::CreatableTopic;
@@ -24,6 +25,9 @@ use crate::metadata::mutation_quota::MutationQuota;
 const TIMEOUT_MS: i32 = 5_000;
 /// The maximum number of topics that clients may have in creation at once on one core.
 const PENDING_MAX: usize = 1024;
+/// The maximum number of failures that one core remembers, and the length of each.
+const FAILURES_MAX: usize = 1024;
+const FAILURE_CHARS_MAX: usize = 500;
 
 /// One core's automatic topic creations.
 pub(crate) struct AutoCreation {
@@ -31,6 +35,8 @@ pub(crate) struct AutoCreation {
     controller: Rc<ControllerClient>,
     /// The topics being created. Each semaphore has no permits and is closed when its request completes.
     pending: RefCell<BTreeMap<String, Rc<Semaphore>>>,
+    /// Why the last creation of each topic failed.
+    failures: RefCell<BTreeMap<String, String>>,
     recently_logged: RecentlyLogged,
 }
 
@@ -89,6 +95,9 @@ fn creation_request(context: &CoreContext, mut topics: Vec<CreatableTopic>) -> C
         let brokers = context.image.borrow().brokers.len();
         // Without the registry, `_schemas` is a topic like any other, and those have no configs.
         for topic in topics.iter_mut().filter(|topic| !topic.configs.is_empty()) {
+            if topic.name == SHARE_STATE_TOPIC {
+                *topic = context.config.share_state_topic_in_cluster(brokers);
+            }
             let factor = context.config.replication_factor_in_cluster(&topic.name, brokers);
             topic.replication_factor = factor.unwrap_or(topic.replication_factor);
         }
@@ -98,7 +107,13 @@ fn creation_request(context: &CoreContext, mut topics: Vec<CreatableTopic>) -> C
 
 impl AutoCreation {
     pub(crate) fn new(context: Rc<CoreContext>, controller: Rc<ControllerClient>) -> Self {
-        Self { context, controller, pending: RefCell::default(), recently_logged: RecentlyLogged::default() }
+        Self {
+            context,
+            controller,
+            pending: RefCell::default(),
+            failures: RefCell::default(),
+            recently_logged: RecentlyLogged::default(),
+        }
     }
 
     /// Starts creating those topics that are not being created already. Kafka: the request is forwarded under
@@ -146,6 +161,11 @@ impl AutoCreation {
         }
     }
 
+    /// Why this core's last attempt to create the topic failed, if it did.
+    pub(crate) fn last_failure(&self, topic: &str) -> Option<String> {
+        self.failures.borrow().get(topic).cloned()
+    }
+
     fn decide_creation(
         self: &Rc<Self>,
         request: CreateTopicsRequest,
@@ -188,6 +208,7 @@ impl AutoCreation {
         let code = ErrorCode(topic.error_code);
         // TOPIC_ALREADY_EXISTS means that another request created the topic first.
         if code.is_none() || code == ErrorCode::TOPIC_ALREADY_EXISTS {
+            self.failures.borrow_mut().remove(&topic.name);
             return;
         }
         let mut why = topic.error_message.clone().unwrap_or_else(|| code.name().to_owned());
@@ -198,6 +219,11 @@ impl AutoCreation {
     }
 
     pub(crate) fn log_creation_failure(&self, topic: &str, why: &str) {
+        let mut failures = self.failures.borrow_mut();
+        if failures.len() >= FAILURES_MAX {
+            failures.clear();
+        }
+        failures.insert(topic.to_owned(), why.chars().take(FAILURE_CHARS_MAX).collect());
         if self.recently_logged.should_log(topic) {
             tracing::warn!(topic, "a topic that a client requested cannot be created: {why}");
         }
