@@ -7,7 +7,7 @@ from codec import ZERO_ID, printable
 from wire import CLOSED, SILENT, Wire
 
 # For these fields, only presence is compared.
-MESSAGES = {"ErrorMessage", "BatchIndexErrorMessage"}
+MESSAGES = {"ErrorMessage", "BatchIndexErrorMessage", "AcknowledgeErrorMessage"}
 TEXTS = {"ClusterId", "Host", "Port", "Documentation"}
 NODES = {"NodeId", "BrokerId", "LeaderId", "ControllerId", "ReplicaNodes", "IsrNodes", "PreferredReadReplica"}
 # Fields with broker-generated member ids, and the format of these ids.

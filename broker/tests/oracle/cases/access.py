@@ -7,6 +7,8 @@ import time
 from batches import batch, idempotent
 from cases.consumer_groups import _subscription
 from session import fetch_body, produce_body
+from shares import ACCEPT, Queue, group_requests, state_requests
+from streams import join_body, subtopology
 
 SETTINGS = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer allow.everyone.if.no.acl.found=true super.users=User:admin"
 
@@ -90,6 +92,9 @@ def invalid_acls(b):
 def _apis(b):
     topic, other = b.topic("t"), b.name("missing")
     group, transaction = b.new_group("g"), b.name("tx")
+    application = b.new_group("application")
+    b.call("StreamsGroupHeartbeat", 1, join_body(application, "m", [subtopology("0", [topic])]))
+    b.call("StreamsGroupHeartbeat", 1, {"GroupId": application, "MemberId": "m", "MemberEpoch": -1})
     b.producer_id()
     b.until(lambda: b.call("FindCoordinator", 3, {"Key": transaction, "KeyType": 1})["ErrorCode"] == 0)
     topic_id, unknown_id = b.topic_id(topic), "AAAAAAAAAAAAAAAAAAAABQ"
@@ -176,6 +181,9 @@ def _apis(b):
         ("ListTransactions", 0, same({}), [cluster(DESCRIBE), (DESCRIBE, TRANSACTION, transaction)]),
         ("ConsumerGroupHeartbeat", 1, same({"GroupId": group, "MemberId": "m", "MemberEpoch": 5, "SubscribedTopicNames": [topic]}), [(READ, GROUP, group), (DESCRIBE, TOPIC, topic)]),
         ("ConsumerGroupDescribe", 1, same({"GroupIds": [group], "IncludeAuthorizedOperations": True}), [(DESCRIBE, GROUP, group)]),
+        ("StreamsGroupHeartbeat", 1, same({**join_body(group, "m", [subtopology("0", [topic])]), "MemberEpoch": 5}), [(READ, GROUP, group), (DESCRIBE, TOPIC, topic)]),
+        ("StreamsGroupDescribe", 1, same({"GroupIds": [application], "IncludeAuthorizedOperations": True}), [(DESCRIBE, GROUP, application), (DESCRIBE, TOPIC, topic)]),
+        ("StreamsGroupTopologyDescriptionUpdate", 0, same({**member, "TopologyDescription": {}}), [(READ, GROUP, group)]),
         ("ListConfigResources", 1, same({"ResourceTypes": [16]}), [cluster(DESCRIBE_CONFIGS)]),
         ("DescribeTopicPartitions", 0, same({"Topics": [{"Name": topic}, {"Name": other}], "ResponsePartitionLimit": 10, "Cursor": None}), [(DESCRIBE, TOPIC, topic), (READ, TOPIC, other)]),
     ]
@@ -205,6 +213,35 @@ def every_api(b):
     _grant(b, *granted)
     for host, name, version, body, allowed in callers:
         b.check(name, version, body, f"with {allowed}", wire=b.connect(source=host), pick=_errors)
+
+
+def share_groups(b):
+    """The requests of a share session depend on each other, so each caller sends those of every API."""
+    _grant(b)
+    callers = []
+    for at, (on_group, on_topic) in enumerate(((None, READ), (DESCRIBE, None), (DESCRIBE, DESCRIBE), (READ, None), (READ, DESCRIBE), (READ, READ), (DELETE, DESCRIBE), (DELETE, READ))):
+        q, host = Queue(b, f"q{at}"), f"127.199.0.{1 + at}"
+        granted = [_acl(kind, name, operation, host) for kind, name, operation in ((GROUP, q.group, on_group), (TOPIC, q.topic, on_topic)) if operation]
+        callers.append((q, host, granted, f"with {on_group} on the group and {on_topic} on the topic"))
+    broker_host = "127.199.1.1"
+    _grant(b, _acl(CLUSTER, "kafka-cluster", CLUSTER_ACTION, broker_host), *(acl for _, _, granted, _ in callers for acl in granted))
+    for q, host, _, note in callers:
+        q.fill(2)
+        one = q.consumer()
+        one.wire = wire = b.connect(source=host)
+        one.acquire(note)
+        one.acknowledge(note, (0, 0, ACCEPT))
+        one.fetch(note, (1, 1, ACCEPT))
+        member = {"GroupId": q.group, "MemberId": "a"}
+        b.call("ShareGroupHeartbeat", 1, {**member, "SubscribedTopicNames": [q.topic]})
+        b.check("ShareGroupDescribe", 1, {"GroupIds": [q.group]}, f"a member, {note}", wire=wire, pick=_errors)
+        b.call("ShareGroupHeartbeat", 1, {**member, "MemberEpoch": -1})
+        named = {"Groups": [{"GroupId": q.group, "Topics": [{"TopicName": q.topic, "Partitions": [0]}]}]}
+        for request in (("DescribeShareGroupOffsets", 0, named), *group_requests(q.group, q.topic), ("DeleteGroups", 2, {"GroupsNames": [q.group]})):
+            b.check(*request, note, wire=wire, pick=_errors)
+    for note, source in (("as a consumer", host), ("as a broker", broker_host)):
+        for request in (("FindCoordinator", 6, {"KeyType": 2, "CoordinatorKeys": [f"{q.group}:{q.topic_id}:0"]}), *state_requests(q.group, q.topic_id)):
+            b.check(*request, note, wire=b.connect(source=source), pick=_errors)
 
 
 def patterns(b):

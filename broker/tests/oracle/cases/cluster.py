@@ -5,10 +5,12 @@ By default, broker 1 leads, broker 2 follows, and broker 3 has no replica.
 from batches import batch, idempotent, records
 from members import DEBUGGER, METADATA_LOG, NODES, TIMEOUT_S, FAKE_BROKER, Members
 from session import fetch_body, produce_body
+from shares import ACCEPT, UNKNOWN_TOPIC_ID, group_requests, only_acquired, state_requests
 
 # No session, ISR membership or leadership may be lost to a timeout.
 SETTINGS = ("brokers=3 broker.session.timeout.ms=3600000 replica.lag.time.max.ms=3600000 auto.leader.rebalance.enable=false replica.fetch.wait.max.ms=100 replica.fetch.backoff.ms=50 "
-            "offsets.topic.num.partitions=3 transaction.state.log.num.partitions=3 replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector")
+            "offsets.topic.num.partitions=3 transaction.state.log.num.partitions=3 share.coordinator.state.topic.num.partitions=3 "
+            "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector")
 
 THREE = batch(records((b"a", b"1"), (b"b", b"2"), (b"c", b"3")))
 LONG_MS = TIMEOUT_S * 1000
@@ -277,6 +279,41 @@ def groups(b):
             ("ConsumerGroupHeartbeat", 1, {"GroupId": group, "MemberId": "m", "MemberEpoch": 1}), ("ConsumerGroupDescribe", 1, {"GroupIds": [group]}),
         ):
             c.check(node, *request, "not the coordinator")
+
+
+def share_groups(b):
+    c = Members(b)
+    topic, group = c.topic([1, 2]), "queue"
+    others = _non_coordinators(c, "__consumer_offsets", group, 0)
+    for request in group_requests(group, topic):
+        c.check(others[0], *request, "not the coordinator")
+    c.create("__share_group_state", [[1, 2], [2, 3], [3, 1]])
+    c.await_metadata_applied()
+    found = c.check(1, "FindCoordinator", 6, {"KeyType": 2, "CoordinatorKeys": [f"{group}:{UNKNOWN_TOPIC_ID}:{at}" for at in range(12)]})
+    for request in state_requests(group, UNKNOWN_TOPIC_ID):
+        c.check(found["Coordinators"][0]["NodeId"] % 3 + 1, *request, "not the coordinator")
+
+    coordinator, = set(NODES) - set(others)
+    from_start = {"GroupId": group, "Topics": [{"TopicName": topic, "Partitions": [{"PartitionIndex": 0}]}]}
+    c.until(lambda: not c.call(coordinator, "AlterShareGroupOffsets", 0, from_start)["ErrorCode"])
+    c.fill(1, topic, THREE)
+
+    def body(epoch, *offsets, **more):
+        ranges = [{"FirstOffset": offset, "LastOffset": offset, "AcknowledgeTypes": [ACCEPT]} for offset in offsets]
+        return {"GroupId": group, "MemberId": "m", "ShareSessionEpoch": epoch, "Topics": [{"TopicId": b.topic_id(topic), "Partitions": [{"AcknowledgementBatches": ranges}]}], **more}
+
+    def open_sessions(leader):
+        for node in NODES:
+            # Kafka may delay an error for the whole wait.
+            limits = {"MaxWaitMs": LONG_MS // 2 if node == leader else 1000, "MinBytes": 1, "MaxRecords": 10, "BatchSize": 10}
+            c.check(node, "ShareFetch", 2, body(0, **limits), f"{leader} leads", pick=only_acquired)
+
+    open_sessions(1)
+    c.check_each("ShareAcknowledge", 2, body(1, 1), "the second record")
+    _move_leadership(c, topic, [2, 1])
+    c.check(1, "ShareAcknowledge", 2, body(2, 0), "the former leader")
+    open_sessions(2)
+    c.check(coordinator, "DescribeShareGroupOffsets", 1, {"Groups": [{"GroupId": group, "Topics": None}]})
 
 
 def transactions(b):

@@ -3,6 +3,7 @@ import time
 
 from batches import batch, record, records
 from session import fetch_body, produce_body
+from shares import set_share_version
 
 TOPIC, BROKER, LOGGER, CLIENT_METRICS, GROUP = 2, 4, 8, 16, 32
 SET, DELETE, APPEND, SUBTRACT = range(4)
@@ -282,11 +283,19 @@ def groups_of_other_protocols(b):
     _describe_later(b, GROUP, group, None)
 
 
-def groups_not_served(b):
-    for key, value in (("share.session.timeout.ms", "50000"), ("share.auto.offset.reset", "by_duration:PT1H"), ("share.isolation.level", "read_committed"), ("streams.num.standby.replicas", "1"),
-                       ("streams.heartbeat.interval.ms", "6000")):
-        _alter(b, 1, b.name("g"), (key, SET, value), kind=GROUP, note=f"{key}={value!r}")
-        _replace(b, 2, b.name("g"), (key, value), kind=GROUP, note=f"{key}={value!r}")
+def share_and_streams_groups(b):
+    set_share_version(b, 2)
+    group = b.name("g")
+    settings = {"share.session.timeout.ms": "50000", "share.auto.offset.reset": "by_duration:PT1H", "share.isolation.level": "read_committed", "share.record.lock.duration.ms": "15000",
+                "share.delivery.count.limit": "10", "share.partition.max.record.locks": "100", "share.renew.acknowledge.enable": "FALSE", "errors.deadletterqueue.topic.name": "dlq.orders",
+                "errors.deadletterqueue.copy.record.enable": "true", "streams.num.standby.replicas": "1", "streams.heartbeat.interval.ms": "6000"}
+    for key, value in settings.items():
+        _alter(b, 1, group, (key, SET, value), kind=GROUP, note=f"{key}={value!r}")
+    _describe_later(b, GROUP, group, None)
+    for key, values in (("errors.deadletterqueue.topic.name", ("", "orders", "__orders", "dlq.a b")),
+                        ("share.auto.offset.reset", ("by_duration", *(f"by_duration:{it}" for it in ("", "P", "PT", "P1D", "pt0.5s", "P1W", "PT0S", "P1DT-1H", "PT1M1H"))))):
+        for value in values:
+            _replace(b, 2, group, (key, value), kind=GROUP, note=f"{key}={value!r}")
 
 
 def brokers_changed(b):
