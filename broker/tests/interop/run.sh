@@ -28,17 +28,18 @@ pid=
 exclusive_suites=(cluster quorum schemas disk-replacement)
 # The next two lists run side by side, each in order. Suites that share one broker:
 shared_suites=(kcat confluent kafka-python aiokafka kafkajs platformatic java franz-go tools
-  groups-{java,confluent,kafka-python,aiokafka,kafkajs,franz-go,kcat,tools} streams transactions connect)
+  groups-{java,confluent,kafka-python,aiokafka,kafkajs,franz-go,kcat,tools} streams streams-groups transactions connect)
 # Suites that start their own brokers. The long, CPU-heavy ones come first, so that they overlap with the plain
 # clients, and the light ones with the timing-sensitive groups-*.
-standalone_suites=(transform swap mirror secure dump-log machine telemetry kerberos chaos exactly-once kill-nine)
+standalone_suites=(transform swap mirror shares secure dump-log machine telemetry kerberos chaos exactly-once kill-nine)
 suites=("$@")
 [ $# -gt 0 ] || suites=("${exclusive_suites[@]}" "${shared_suites[@]}" "${standalone_suites[@]}")
 
-# Groups form without delay, and KIP-848 members time out quickly.
+# Groups form without delay, and members of consumer and streams groups time out quickly.
 quick=(group.initial.rebalance.delay.ms=0 group.consumer.{min.,}heartbeat.interval.ms=500
   group.consumer.min.session.timeout.ms=6000 group.consumer.session.timeout.ms=10000
-  group.consumer.regex.refresh.interval.ms=10000)
+  group.streams.{min.,}heartbeat.interval.ms=500 group.streams.{min.,}session.timeout.ms=10000
+  group.streams.initial.rebalance.delay.ms=500 group.consumer.regex.refresh.interval.ms=10000)
 [[ " ${suites[*]} " =~ " "(groups-|platformatic|streams|transactions|connect|chaos|exactly-once|transform) ]] || quick=()
 
 start() {
@@ -106,6 +107,12 @@ has_go() {
   (cd "$here/go" && GOFLAGS=-mod=readonly go build -o "$cache/franz-go" .) > "$scratch/go" 2>&1 || { tail -3 "$scratch/go"; return 1; }
 }
 
+# franz-go's own tests, compiled from its module.
+has_go_tests() {
+  has_go || return 1
+  (cd "$here/go" && GOFLAGS=-mod=readonly go test -c -vet=off -o "$cache/franz-go-tests" github.com/twmb/franz-go/pkg/kgo) > "$scratch/go" 2>&1 || { tail -3 "$scratch/go"; return 1; }
+}
+
 has_java() {
   command -v java > /dev/null || { echo "no java"; return 1; }
   [ -n "${KAFKA_LIB:-}" ] || command -v mvn > /dev/null || { echo "no mvn"; return 1; }
@@ -132,6 +139,8 @@ needs() {
     groups-java) has_class Groups ;;
     groups-tools) has_class GroupTools ;;
     streams) has_class Streams ;;
+    streams-groups) has_class StreamsGroups ;;
+    shares) has_class Shares && has_go_tests && has_python ;;
     transactions) has_class Transactions ;;
     exactly-once | disk-replacement) has_class ExactlyOnce ;;
     transform) has_class Transform && has_go && has_python ;;
@@ -172,6 +181,33 @@ telemetry() {
   return $status
 }
 
+# Share consumers have their own broker, because dead letters need a feature level that `tools` changes.
+shares() {
+  local port pid status=0
+  port=$("$here/free_port.sh")
+  pid=$(start "$scratch/shares" "$port" group.share.{min.,}heartbeat.interval.ms=300 group.share.assignment.interval.ms=0 \
+    group.share.min.record.lock.duration.ms=1000) || return 1
+  jvm Shares "127.0.0.1:$port" || status=1
+  limited "$cache/python/bin/python" "$here/python/confluent_shares.py" "127.0.0.1:$port" || status=1
+  franz_go_tests "127.0.0.1:$port" TestShareGroup{,AckOnClose,OffsetsAdmin,ETL} TestConsumeRegexShareSkipsInternal || status=1
+  stop
+  return $status
+}
+
+# franz_go_tests ADDRESS TEST ...    A test that is skipped, or no longer exists, counts as failed.
+franz_go_tests() {
+  local client=franz-go-tests address=$1 name failed
+  source "$here/checks.sh"
+  passes() {
+    KGO_SEEDS=$address KGO_TEST_RF=1 KGO_TEST_RECORDS=20000 KGO_LOG_LEVEL=none \
+      limited "$cache/franz-go-tests" -test.v -test.run "^$1\$" > "$scratch/$1" 2>&1
+    grep -v 'NOT DELETING' "$scratch/$1"
+    grep -q "^--- PASS: $1 " "$scratch/$1"
+  }
+  for name in "${@:2}"; do check "$name" passes "$name"; done
+  [ "$failed" = 0 ]
+}
+
 # Sets `command` to the command that restarts a broker. Kafka's directory must be formatted first.
 prepare_restarts() {
   command=("$here/broker.sh" start)
@@ -206,7 +242,7 @@ exactly_once() {
   command+=("$scratch/exact" "$port")
   [ -z "${MILLSTREAM_BIN:-}" ] || command+=("${quick[@]}")
   pid=$("${command[@]}") || return 1
-  jvm ExactlyOnce "127.0.0.1:$port" "$scratch/exact-over" &
+  jvm ExactlyOnce "127.0.0.1:$port" "$scratch/exact-over" classic streams &
   program=$!
   for round in $(seq "${ROUNDS:-5}"); do
     sleep $((3 + round % 3))
@@ -391,10 +427,12 @@ run() {
     groups-kcat) limited "$here/kcat_groups.sh" "$BOOTSTRAP" ;;
     groups-tools) jvm GroupTools "$BOOTSTRAP" ;;
     streams) jvm Streams "$BOOTSTRAP" ;;
+    streams-groups) jvm StreamsGroups "$BOOTSTRAP" ;;
     transactions) jvm Transactions "$BOOTSTRAP" ;;
     exactly-once) exactly_once ;;
     transform) transform ;;
     connect) mkdir "$scratch/connect" && limited "$cache/python/bin/python" "$here/python/connect.py" "$BOOTSTRAP" "$(KAFKA_VERSION=$connect_version "$here/kafka.sh" jars)" "$scratch/connect" ;;
+    shares) shares ;;
     chaos) chaos ;;
     dump-log) dump_log ;;
     telemetry) telemetry ;;
