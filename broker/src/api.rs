@@ -24,6 +24,7 @@ mod alter_configs;
 mod alter_partition;
 mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
+mod alter_share_group_offsets;
 mod alter_user_scram_credentials;
 mod api_versions;
 mod assign_replicas_to_dirs;
@@ -40,6 +41,8 @@ mod create_topics;
 mod delete_acls;
 mod delete_groups;
 mod delete_records;
+mod delete_share_group_offsets;
+mod delete_share_group_state;
 mod delete_topics;
 mod describe_acls;
 mod describe_activity;
@@ -51,6 +54,7 @@ mod describe_groups;
 mod describe_log_dirs;
 mod describe_producers;
 mod describe_quorum;
+mod describe_share_group_offsets;
 mod describe_topic_partitions;
 mod describe_transactions;
 mod describe_user_scram_credentials;
@@ -66,6 +70,7 @@ mod get_telemetry_subscriptions;
 mod heartbeat;
 mod incremental_alter_configs;
 mod init_producer_id;
+mod initialize_share_group_state;
 mod join_group;
 mod leave_group;
 mod list_config_resources;
@@ -81,12 +86,21 @@ mod offset_fetch;
 mod offset_for_leader_epoch;
 mod produce;
 mod push_telemetry;
+mod read_share_group_state;
+mod read_share_group_state_summary;
 mod remove_raft_voter;
 mod renew_delegation_token;
 mod rest_consumer;
 mod sasl_authenticate;
 mod sasl_handshake;
 mod schema_registry;
+mod share_acknowledge;
+mod share_fetch;
+mod share_group_describe;
+mod share_group_heartbeat;
+mod streams_group_describe;
+mod streams_group_heartbeat;
+mod streams_group_topology_description_update;
 mod sync_group;
 mod txn_offset_commit;
 mod unregister_broker;
@@ -94,6 +108,7 @@ mod unregister_controller;
 mod update_features;
 mod update_raft_voter;
 mod vote;
+mod write_share_group_state;
 mod write_txn_markers;
 
 /// A Kafka API that is implemented in full, with its handler.
@@ -106,6 +121,8 @@ struct Api {
 const BROKER_APIS: &[Api] = &[
     Api { key: ApiKey::Produce, handle: produce::handle },
     Api { key: ApiKey::Fetch, handle: fetch::handle },
+    Api { key: ApiKey::ShareFetch, handle: |s, c, r| decoded(s, c, r, share_fetch::handle) },
+    Api { key: ApiKey::ShareAcknowledge, handle: |s, c, r| decoded(s, c, r, share_acknowledge::handle) },
     Api { key: ApiKey::ListOffsets, handle: |s, c, r| decoded(s, c, r, list_offsets::handle) },
     Api { key: ApiKey::Metadata, handle: |s, c, r| decoded(s, c, r, metadata::handle) },
     Api {
@@ -235,10 +252,59 @@ const BROKER_APIS: &[Api] = &[
         key: ApiKey::ConsumerGroupDescribe,
         handle: |s, c, r| decoded(s, c, r, consumer_group_describe::handle),
     },
+    Api {
+        key: ApiKey::ShareGroupHeartbeat,
+        handle: |s, c, r| decoded(s, c, r, share_group_heartbeat::handle),
+    },
+    Api { key: ApiKey::ShareGroupDescribe, handle: |s, c, r| decoded(s, c, r, share_group_describe::handle) },
+    Api {
+        key: ApiKey::DescribeShareGroupOffsets,
+        handle: |s, c, r| decoded(s, c, r, describe_share_group_offsets::handle),
+    },
+    Api {
+        key: ApiKey::AlterShareGroupOffsets,
+        handle: |s, c, r| decoded(s, c, r, alter_share_group_offsets::handle),
+    },
+    Api {
+        key: ApiKey::DeleteShareGroupOffsets,
+        handle: |s, c, r| decoded(s, c, r, delete_share_group_offsets::handle),
+    },
     Api { key: ApiKey::AddRaftVoter, handle: |s, c, r| decoded(s, c, r, add_raft_voter::handle) },
     Api { key: ApiKey::RemoveRaftVoter, handle: |s, c, r| decoded(s, c, r, remove_raft_voter::handle) },
+    Api {
+        key: ApiKey::InitializeShareGroupState,
+        handle: |s, c, r| decoded(s, c, r, initialize_share_group_state::handle),
+    },
+    Api {
+        key: ApiKey::ReadShareGroupState,
+        handle: |s, c, r| decoded(s, c, r, read_share_group_state::handle),
+    },
+    Api {
+        key: ApiKey::WriteShareGroupState,
+        handle: |s, c, r| decoded(s, c, r, write_share_group_state::handle),
+    },
+    Api {
+        key: ApiKey::DeleteShareGroupState,
+        handle: |s, c, r| decoded(s, c, r, delete_share_group_state::handle),
+    },
+    Api {
+        key: ApiKey::ReadShareGroupStateSummary,
+        handle: |s, c, r| decoded(s, c, r, read_share_group_state_summary::handle),
+    },
+    Api {
+        key: ApiKey::StreamsGroupHeartbeat,
+        handle: |s, c, r| decoded(s, c, r, streams_group_heartbeat::handle),
+    },
+    Api {
+        key: ApiKey::StreamsGroupDescribe,
+        handle: |s, c, r| decoded(s, c, r, streams_group_describe::handle),
+    },
+    Api {
+        key: ApiKey::StreamsGroupTopologyDescriptionUpdate,
+        handle: |s, c, r| decoded(s, c, r, streams_group_topology_description_update::handle),
+    },
     Api { key: ApiKey::RestConsumer, handle: |s, c, r| decoded(s, c, r, rest_consumer::handle) },
-    Api { key: ApiKey::DescribeActivity, handle: |s, c, r| decoded(s, c, r, describe_activity::handle) },
+    Api { key: ApiKey::DescribeActivity, handle: describe_activity::handle },
     Api {
         key: ApiKey::MovePartitionToCore,
         handle: |s, c, r| decoded(s, c, r, move_partition_to_core::handle),

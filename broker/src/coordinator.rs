@@ -1,5 +1,5 @@
-//! Routes requests to group and transaction coordinators. A coordinator's state is stored in one partition of
-//! an internal topic, and it runs on the core that owns that partition.
+//! Routes requests to group, transaction and share coordinators. A coordinator's state is stored in one
+//! partition of an internal topic, and it runs on the core that owns that partition.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,8 +10,10 @@ use std::time::Duration;
 
 use reactor::host;
 
-use cluster::groups::Groups;
+use cluster::controller::is_internal_topic;
+use cluster::groups::{CoordinatorSettings, GroupCoordinator};
 use cluster::machine::Machine;
+use cluster::share_state::{SHARE_STATE_TOPIC, ShareStates};
 use cluster::transactions::Transactions;
 use protocol::error_code::ErrorCode;
 use protocol::messages::create_topics_request::CreatableTopic;
@@ -27,13 +29,13 @@ use crate::context::CoreContext;
 use crate::metrics::coordinators::UnloadedTallies;
 use crate::partition::partitions::Partitions;
 use crate::placement::PartitionId;
-use reactor::log_limit::LogLimit;
 
 pub(crate) mod command;
 mod groups;
 pub(crate) mod lag;
 pub(crate) mod producer_ids;
 mod runtime;
+pub(crate) mod share_state;
 pub(crate) mod transactions;
 mod txn_watches;
 
@@ -41,18 +43,21 @@ use command::{Command, CommandResult};
 use lag::LagTracker;
 use producer_ids::ProducerIds;
 use runtime::{CommandBuilder, Coordinator, CoordinatorResult};
+use share_state::ShareStateClient;
 use transactions::MarkerHealth;
 use txn_watches::TxnEndWatches;
 
-/// One core's group and transaction coordinators.
+/// One core's group, transaction and share coordinators.
 pub(crate) struct Coordinators {
     context: Rc<CoreContext>,
     partitions: Rc<Partitions>,
     auto_creation: Rc<AutoCreation>,
     brokers: Rc<BrokerConnections>,
     pub(crate) producer_ids: Rc<ProducerIds>,
-    pub(crate) groups: CoordinatorSet<Groups>,
+    pub(crate) groups: CoordinatorSet<GroupCoordinator>,
     pub(crate) transactions: CoordinatorSet<Transactions>,
+    pub(crate) shares: CoordinatorSet<ShareStates>,
+    pub(crate) share_state: Rc<ShareStateClient>,
     pub(crate) txn_watches: TxnEndWatches,
     pub(crate) lag: LagTracker,
     marker_health: MarkerHealth,
@@ -61,7 +66,7 @@ pub(crate) struct Coordinators {
     slow_txn_coordinators: RefCell<BTreeSet<PartitionId>>,
 }
 
-/// A state machine that clients look up by a key: a group id or a transactional id.
+/// A state machine that clients look up by a key: a group id, a transactional id or a share partition.
 pub(crate) trait Coordinated: Machine<Reply: Send + 'static> + 'static {
     /// The internal topic that stores the state, with the settings to create it with.
     fn topic(config: &Config) -> &CreatableTopic;
@@ -70,7 +75,7 @@ pub(crate) trait Coordinated: Machine<Reply: Send + 'static> + 'static {
     fn of(coordinators: &Coordinators) -> &CoordinatorSet<Self>;
 
     /// Keeps what the state machine has counted, before it is dropped.
-    fn save_tally(&self, unloaded: &UnloadedTallies);
+    fn save_tally(&self, _unloaded: &UnloadedTallies) {}
 
     /// How long a response may wait for replication. With `None` it waits until the write is replicated or
     /// leadership is lost.
@@ -86,13 +91,11 @@ pub(crate) trait Coordinated: Machine<Reply: Send + 'static> + 'static {
 pub(crate) struct CoordinatorSet<M: Machine> {
     settings: Arc<M::Settings>,
     running: RefCell<BTreeMap<PartitionId, Rc<Coordinator<M>>>>,
-    /// Limits warnings about requests or state that these coordinators do not serve.
-    pub(crate) unserved_log: LogLimit,
 }
 
 impl<M: Machine + 'static> CoordinatorSet<M> {
     pub(crate) fn new(settings: M::Settings) -> Self {
-        Self { settings: Arc::new(settings), running: RefCell::default(), unserved_log: LogLimit::default() }
+        Self { settings: Arc::new(settings), running: RefCell::default() }
     }
 
     /// Returns the coordinator of a partition if it has been created.
@@ -139,8 +142,17 @@ impl Coordinators {
         producer_ids: Rc<ProducerIds>,
     ) -> Self {
         Self {
-            groups: CoordinatorSet::new(context.config.groups.clone()),
+            groups: CoordinatorSet::new(CoordinatorSettings::new(
+                context.config.groups.clone(),
+                context.config.group_defaults.clone(),
+            )),
             transactions: CoordinatorSet::new(context.config.transactions),
+            shares: CoordinatorSet::new(context.config.share_state.settings),
+            share_state: Rc::new(ShareStateClient::new(
+                context.clone(),
+                auto_creation.clone(),
+                brokers.clone(),
+            )),
             txn_watches: TxnEndWatches::default(),
             lag: LagTracker::new(context.clone(), partitions.clone(), brokers.clone()),
             marker_health: MarkerHealth::default(),
@@ -155,10 +167,7 @@ impl Coordinators {
 
     /// Returns the internal topic's partition for a group id or transactional id, if the topic exists.
     pub(crate) fn coordinator_partition<M: Coordinated>(&self, name: &str) -> Option<PartitionId> {
-        let image = self.context.image.borrow();
-        let topic = image.topics.by_name(&M::topic(&self.context.config).name)?;
-        let count = i32::try_from(topic.partitions().len()).ok().filter(|count| *count > 0)?;
-        Some(PartitionId { topic: topic.id, index: partition_of_coordinator(name, count) })
+        partition_for::<M>(&self.context, name)
     }
 
     /// Submits a command to the coordinator for `name`, on its core. Commands from one core are decided in
@@ -180,12 +189,7 @@ impl Coordinators {
         let Some(id) = self.coordinator_partition::<M>(name) else {
             return Box::pin(ready(Err(ErrorCode::NOT_COORDINATOR)));
         };
-        self.context.mailbox.on(self.context.owner(id), move |owner: &Rc<Self>| {
-            match owner.coordinator::<M>(id) {
-                Some(coordinator) => coordinator.submit(build_command),
-                None => Box::pin(ready(Err(ErrorCode::NOT_COORDINATOR))),
-            }
-        })
+        submit_on_owner::<M>(&self.context, id, build_command)
     }
 
     /// Submits the same command to all coordinators of its kind on all cores.
@@ -254,25 +258,43 @@ impl Coordinators {
     pub(crate) fn is_coordinator_partition(&self, id: PartitionId) -> bool {
         let image = self.context.image.borrow();
         let topic = image.topics.by_id(id.topic);
-        topic.is_some_and(|topic| [OFFSETS_TOPIC, TRANSACTIONS_TOPIC].contains(&&*topic.name))
+        topic.is_some_and(|topic| is_internal_topic(&topic.name))
     }
 
-    /// Loads or unloads the group or transaction coordinator of a partition, which runs on the partition's
-    /// leader.
+    /// Loads or unloads the coordinator of a partition, which runs on the partition's leader.
     pub(crate) fn update_coordinator(self: &Rc<Self>, id: PartitionId, is_leader: bool) {
-        if !self.is_coordinator_partition(id) {
-            return;
-        }
-        let is_groups = {
-            let image = self.context.image.borrow();
-            image.topics.by_id(id.topic).is_some_and(|topic| &*topic.name == OFFSETS_TOPIC)
-        };
-        match (is_leader, is_groups) {
-            (false, true) => self.groups.unload(|other| other == id),
-            (false, false) => self.transactions.unload(|other| other == id),
-            // Order: load before the first request, because the coordinator's state must expire on time.
-            (true, true) => drop(self.coordinator::<Groups>(id)),
-            (true, false) => drop(self.coordinator::<Transactions>(id)),
+        match self.context.topic_name(id.topic).as_deref() {
+            Some(OFFSETS_TOPIC) => self.set_loaded::<GroupCoordinator>(id, is_leader),
+            Some(TRANSACTIONS_TOPIC) => self.set_loaded::<Transactions>(id, is_leader),
+            Some(SHARE_STATE_TOPIC) => self.set_loaded::<ShareStates>(id, is_leader),
+            _ => {}
         }
     }
+
+    fn set_loaded<M: Coordinated>(self: &Rc<Self>, id: PartitionId, is_loaded: bool) {
+        match is_loaded {
+            // Order: load before the first request, because the coordinator's state must expire on time.
+            true => drop(self.coordinator::<M>(id)),
+            false => M::of(self).unload(|other| other == id),
+        }
+    }
+}
+
+fn partition_for<M: Coordinated>(context: &CoreContext, name: &str) -> Option<PartitionId> {
+    let image = context.image.borrow();
+    let topic = image.topics.by_name(&M::topic(&context.config).name)?;
+    let count = i32::try_from(topic.partitions().len()).ok().filter(|count| *count > 0)?;
+    Some(PartitionId { topic: topic.id, index: partition_of_coordinator(name, count) })
+}
+
+/// Submits a command to the coordinator of an internal topic's partition, on the core that owns it.
+fn submit_on_owner<M: Coordinated>(
+    context: &CoreContext,
+    id: PartitionId,
+    build_command: CommandBuilder<M>,
+) -> LocalFuture<'static, CoordinatorResult<M>> {
+    context.mailbox.on(context.owner(id), move |owner: &Rc<Coordinators>| match owner.coordinator::<M>(id) {
+        Some(coordinator) => coordinator.submit(build_command),
+        None => Box::pin(ready(Err(ErrorCode::NOT_COORDINATOR))),
+    })
 }

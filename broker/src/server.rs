@@ -13,7 +13,8 @@ use reactor::runtime::{Main, start_inspected};
 use reactor::{Handle, Plan, host};
 
 use cluster::data_dirs::{Assignment, DataDir};
-use cluster::groups::Groups;
+use cluster::groups::GroupCoordinator;
+use cluster::share_state::ShareStates;
 use cluster::transactions::Transactions;
 use protocol::ids::Uuid;
 use storage::disk::{Class, LocalFuture};
@@ -313,8 +314,9 @@ async fn start_single_node(
         .await
         .map_err(|(listener, source)| ServerError::Keys { listener, source })?;
     let open = |shard: &Rc<Shard>| -> LocalFuture<'static, ()> {
-        shard.coordinators.own_coordinators::<Groups>();
+        shard.coordinators.own_coordinators::<GroupCoordinator>();
         shard.coordinators.own_coordinators::<Transactions>();
+        shard.coordinators.own_coordinators::<ShareStates>();
         accept(shard);
         host().spawn(Class::Background, Box::pin(shard.replication.clone().resume_moves()));
         Box::pin(ready(()))

@@ -6,7 +6,7 @@
 use std::rc::Rc;
 
 use cluster::access::{Operation, Resource};
-use cluster::groups::Groups;
+use cluster::groups::GroupCoordinator;
 use cluster::machine::ProducerEpoch;
 use cluster::transactions::{AddPartitions, ClientVersion};
 use protocol::error_code::ErrorCode;
@@ -32,7 +32,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<AddOff
     if body.transactional_id.is_empty() {
         return header.reply(&response(ErrorCode::INVALID_REQUEST));
     }
-    let Some(partition) = shard.coordinators.coordinator_partition::<Groups>(&body.group_id) else {
+    let Some(partition) = shard.coordinators.coordinator_partition::<GroupCoordinator>(&body.group_id) else {
         return header.reply(&response(ErrorCode::COORDINATOR_NOT_AVAILABLE));
     };
     Reply::Later(Box::pin(async move {

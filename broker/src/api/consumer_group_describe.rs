@@ -14,7 +14,7 @@ use protocol::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResp
 use crate::auth::authorization::Permissions;
 use crate::connections::Caller;
 use crate::coordinator::command::DescribeConsumerGroup;
-use crate::request::group::Requester;
+use crate::request::group::{Requester, UNAUTHORIZED_TOPICS};
 use crate::request::{Reply, Request, check_group_count};
 use crate::shard::Shard;
 
@@ -69,9 +69,7 @@ fn redact_unauthorized(permissions: Permissions<'_>, group: DescribedGroup) -> D
     }
     DescribedGroup {
         error_code: ErrorCode::TOPIC_AUTHORIZATION_FAILED.0,
-        error_message: Some(
-            "The group has described topic(s) that the client is not authorized to describe.".to_owned(),
-        ),
+        error_message: Some(UNAUTHORIZED_TOPICS.to_owned()),
         members: Vec::new(),
         ..group
     }

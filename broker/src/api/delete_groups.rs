@@ -1,6 +1,6 @@
 //! DeleteGroups (42), versions 0-3.
 //!
-//! Deletes empty groups and their offsets (KIP-229). v2: flexible encoding. v3: error messages.
+//! Deletes empty groups and their offsets or share state (KIP-229). v2: flexible encoding. v3: error messages.
 
 use std::collections::HashSet;
 use std::future::ready;
@@ -13,9 +13,11 @@ use protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 
 use crate::connections::Caller;
 use crate::coordinator::command::DeleteGroup;
-use crate::request::group::Requester;
+use crate::mailbox;
+use crate::request::group::{Requester, error_text, with_share_state_timeout};
 use crate::request::{Reply, Request, check_group_count};
 use crate::shard::Shard;
+use crate::share::ShareService;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<DeleteGroupsRequest>) -> Reply {
     let requester = Requester::new(caller, &request);
@@ -31,7 +33,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Delete
             true => requester.clone().send(&shard.coordinators, &group, DeleteGroup(group.clone())),
             false => Box::pin(ready(Err(ErrorCode::GROUP_AUTHORIZATION_FAILED))),
         };
-        (group, pending)
+        (group, with_share_state_timeout(pending))
     });
     let pending: Vec<_> = pending.collect();
     Reply::Later(Box::pin(async move {
@@ -41,15 +43,8 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Delete
             let error_message = error.is_err().then(|| error_text(error).to_owned());
             results.push(DeletableGroupResult { group_id, error_code: error.0, error_message });
         }
+        let deleted = results.iter().filter(|it| it.error_code == ErrorCode::NONE.0);
+        mailbox::local::<ShareService>().invalidate(deleted.map(|it| it.group_id.clone()));
         header.reply(&DeleteGroupsResponse { results, ..DeleteGroupsResponse::default() })
     }))
-}
-
-fn error_text(error: ErrorCode) -> &'static str {
-    match error {
-        ErrorCode::NON_EMPTY_GROUP => "The group is not empty.",
-        ErrorCode::GROUP_ID_NOT_FOUND => "The group id does not exist.",
-        ErrorCode::GROUP_AUTHORIZATION_FAILED => "Group authorization failed.",
-        other => other.name(),
-    }
 }

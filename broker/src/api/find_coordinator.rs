@@ -1,14 +1,15 @@
 //! FindCoordinator (10), versions 0-6.
 //!
 //! Finds the broker that coordinates a group or transactional id. The internal topic is created on first use,
-//! and the response waits for that. v1: key types. v4: several keys (KIP-699). v6: share groups, whose
-//! coordinators are not implemented yet.
+//! and the response waits for that. v1: key types. v4: several keys (KIP-699). v6: share coordinators, which
+//! only brokers look up.
 
 use std::collections::HashSet;
 use std::rc::Rc;
 
 use cluster::access::{Operation, Resource, ResourceType};
-use cluster::groups::Groups;
+use cluster::groups::GroupCoordinator;
+use cluster::share_state::{ShareKey, ShareStates};
 use cluster::transactions::Transactions;
 use protocol::error_code::ErrorCode;
 use protocol::messages::find_coordinator_response::Coordinator;
@@ -25,6 +26,7 @@ const TRANSACTION: i8 = 1;
 const SHARE: i8 = 2;
 
 const SEVERAL_KEYS_FROM: i16 = 4;
+const SHARE_FROM: i16 = 6;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<FindCoordinatorRequest>) -> Reply {
     let (header, body) = (request.header, request.body);
@@ -38,26 +40,34 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<FindCo
             keys.iter().filter(|name| !permissions.allow(Operation::Describe, Resource { kind, name }));
         Denied { keys: denied.cloned().collect(), error }
     };
-    let message = match body.key_type {
+    let (error, error_message) = match body.key_type {
         GROUP => {
             let denied = denied(ResourceType::Group, ErrorCode::GROUP_AUTHORIZATION_FAILED);
-            return find::<Groups>(shard, caller, header, keys, denied);
+            return find::<GroupCoordinator>(shard, caller, header, keys, denied);
         }
         TRANSACTION => {
             let error = ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
             let denied = denied(ResourceType::TransactionalId, error);
             return find::<Transactions>(shard, caller, header, keys, denied);
         }
-        SHARE => "Coordinators of share groups are not supported yet.",
-        _ => "Unknown coordinator type.",
+        SHARE if header.version < SHARE_FROM => {
+            (ErrorCode::INVALID_REQUEST, Some("Share coordinators need version 6.".to_owned()))
+        }
+        SHARE if permissions.allow(Operation::ClusterAction, Resource::CLUSTER) => {
+            let malformed = keys.iter().filter(|key| ShareKey::parse(key).is_none());
+            let denied = Denied { keys: malformed.cloned().collect(), error: ErrorCode::INVALID_REQUEST };
+            return find::<ShareStates>(shard, caller, header, keys, denied);
+        }
+        SHARE => {
+            let error = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
+            (error, denial_message(error))
+        }
+        _ => (ErrorCode::INVALID_REQUEST, Some("Unknown coordinator type.".to_owned())),
     };
-    respond(&header, keys, |_| Coordinator {
-        error_message: Some(message.to_owned()),
-        ..error_response(ErrorCode::INVALID_REQUEST)
-    })
+    respond(&header, keys, |_| Coordinator { error_message: error_message.clone(), ..error_response(error) })
 }
 
-/// The keys that the caller is not authorized for, and the error that they get.
+/// The keys that are malformed or that the caller is not authorized for, and the error that they get.
 struct Denied {
     keys: HashSet<String>,
     error: ErrorCode,

@@ -13,8 +13,9 @@ use std::rc::Rc;
 use bytes::Bytes;
 use cluster::access::{Operation, Resource};
 use cluster::controller::{invalid_topic_name, is_internal_topic};
-use cluster::groups::Groups;
+use cluster::groups::GroupCoordinator;
 use cluster::metadata::{Image, NO_LEADER, Partition, Topic};
+use cluster::share_state::ShareStates;
 use cluster::transactions::Transactions;
 use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
@@ -339,15 +340,9 @@ fn auto_create(shard: &Rc<Shard>, caller: &Caller, client_id: &[u8], mut names: 
     names.truncate((CREATED_PARTITIONS_MAX / partitions).max(1));
     for internal in names.extract_if(.., |name| is_internal_topic(name)) {
         let topic = match &*internal {
-            OFFSETS_TOPIC => Groups::topic(config),
+            OFFSETS_TOPIC => GroupCoordinator::topic(config),
             TRANSACTIONS_TOPIC => Transactions::topic(config),
-            _ => {
-                shard.auto_creation.log_creation_failure(
-                    &internal,
-                    "the feature that uses this internal topic is not supported yet",
-                );
-                continue;
-            }
+            _ => ShareStates::topic(config),
         };
         shard.auto_creation.create_topics(
             vec![topic.clone()],

@@ -7,7 +7,7 @@
 use std::rc::Rc;
 
 use cluster::access::{Operation, Resource};
-use cluster::groups::{Groups, TransactionalCommit};
+use cluster::groups::{GroupCoordinator, TransactionalCommit};
 use cluster::machine::ProducerEpoch;
 use cluster::transactions::{AddPartitions, ClientVersion};
 use protocol::error_code::ErrorCode;
@@ -73,7 +73,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<TxnOff
         true => Err(ErrorCode::INVALID_GROUP_ID),
         false => shard
             .coordinators
-            .coordinator_partition::<Groups>(&offsets.group_id)
+            .coordinator_partition::<GroupCoordinator>(&offsets.group_id)
             .ok_or(ErrorCode::NOT_COORDINATOR),
     };
     let partition = match partition {

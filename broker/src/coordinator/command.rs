@@ -1,7 +1,10 @@
 //! Coordinator commands that name their reply type, and their translation to and from the enums of the group
 //! and transaction state machines.
 
-use cluster::groups::{self, Client, FetchOffsets, Groups, IncomingRequest, TransactionalCommit};
+use cluster::groups::{
+    self, Client, CoordinatorCommand, CoordinatorReply, FetchOffsets, GroupCoordinator, IncomingRequest,
+    TransactionalCommit,
+};
 use cluster::machine::{Machine, ProducerEpoch, Ticket};
 use cluster::transactions::{
     AddPartitions, Command as TxnCommand, DescribedTransaction, EndTxn, InitProducerId, ListFilter,
@@ -12,10 +15,13 @@ use protocol::ids::Uuid;
 use protocol::messages::list_groups_response::ListedGroup;
 use protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use protocol::messages::{
-    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, HeartbeatRequest, HeartbeatResponse,
-    JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse, ListGroupsRequest,
-    OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse, SyncGroupRequest,
-    SyncGroupResponse, consumer_group_describe_response, describe_groups_response,
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, ConsumerGroupHeartbeatRequest,
+    ConsumerGroupHeartbeatResponse, DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse,
+    HeartbeatRequest, HeartbeatResponse, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest,
+    LeaveGroupResponse, ListGroupsRequest, OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest,
+    OffsetDeleteResponse, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
+    StreamsGroupHeartbeatRequest, SyncGroupRequest, SyncGroupResponse, consumer_group_describe_response,
+    describe_groups_response, share_group_describe_response, streams_group_describe_response,
 };
 
 use super::Coordinated;
@@ -56,24 +62,36 @@ pub(crate) struct DeleteGroup(pub(crate) String);
 pub(crate) struct DescribeGroup(pub(crate) String);
 /// Describes the consumer group with this id.
 pub(crate) struct DescribeConsumerGroup(pub(crate) String);
+/// Describes the share group with this id.
+pub(crate) struct DescribeShareGroup(pub(crate) String);
+/// Describes the streams group with this id.
+pub(crate) struct DescribeStreamsGroup(pub(crate) String);
+/// Boxed, because this request is much larger than the others.
+pub(crate) struct StreamsHeartbeat(pub(crate) Box<StreamsGroupHeartbeatRequest>);
+/// Lists the partitions for which the share group with this id has state.
+pub(crate) struct InitializedPartitions(pub(crate) String);
 
-/// Each row names the variant of both enums, the request's type and its reply type. If the variant holds only
-/// a field of the request, the row names that too.
+/// The heading names a family of commands with its two enums. Each row names the variant of both enums, the
+/// request's type and its reply type. If the variant holds only a field of the request, the row names that
+/// too.
 macro_rules! group_commands {
-    ($($variant:ident($request:ident $(.$field:tt)?) -> $reply:ty;)*) => {$(
+    (
+        $family:ident($commands:ident, $replies:ident):
+        $($variant:ident($request:ident $(.$field:tt)?) -> $reply:ty;)*
+    ) => {$(
         impl Command for GroupCommand<$request> {
-            type Machine = Groups;
+            type Machine = GroupCoordinator;
             type Reply = $reply;
 
-            fn into_untyped(self, ticket: Ticket) -> groups::Command {
+            fn into_untyped(self, ticket: Ticket) -> CoordinatorCommand {
                 let Self { version, client, fresh_id, request } = self;
                 $(let request = request.$field;)?
-                groups::Command::$variant(IncomingRequest { ticket, version, client, fresh_id, request })
+                groups::$commands::$variant(IncomingRequest { ticket, version, client, fresh_id, request }).into()
             }
 
-            fn typed_reply(reply: groups::Reply) -> $reply {
+            fn typed_reply(reply: CoordinatorReply) -> $reply {
                 match reply {
-                    groups::Reply::$variant(reply) => reply,
+                    CoordinatorReply::$family(groups::$replies::$variant(reply)) => reply,
                     other => unreachable!("unexpected reply to {}: {other:?}", stringify!($variant)),
                 }
             }
@@ -82,6 +100,7 @@ macro_rules! group_commands {
 }
 
 group_commands! {
+    Group(Command, Reply):
     ConsumerGroupHeartbeat(ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse;
     DeleteGroup(DeleteGroup.0) -> ErrorCode;
     DescribeConsumerGroup(DescribeConsumerGroup.0) -> consumer_group_describe_response::DescribedGroup;
@@ -95,6 +114,21 @@ group_commands! {
     OffsetFetch(FetchOffsets) -> OffsetFetchResponseGroup;
     SyncGroup(SyncGroupRequest) -> SyncGroupResponse;
     TxnOffsetCommit(TransactionalCommit) -> OffsetCommitResponse;
+}
+
+group_commands! {
+    Share(ShareCommand, ShareReply):
+    AlterOffsets(AlterShareGroupOffsetsRequest) -> AlterShareGroupOffsetsResponse;
+    DeleteOffsets(DeleteShareGroupOffsetsRequest) -> DeleteShareGroupOffsetsResponse;
+    Describe(DescribeShareGroup.0) -> share_group_describe_response::DescribedGroup;
+    Heartbeat(ShareGroupHeartbeatRequest) -> ShareGroupHeartbeatResponse;
+    InitializedPartitions(InitializedPartitions.0) -> groups::assignment::Assignment;
+}
+
+group_commands! {
+    Streams(StreamsCommand, StreamsReply):
+    Describe(DescribeStreamsGroup.0) -> streams_group_describe_response::DescribedGroup;
+    Heartbeat(StreamsHeartbeat.0) -> groups::StreamsHeartbeatReply;
 }
 
 /// Verifies that partitions are part of a transaction, without adding them.

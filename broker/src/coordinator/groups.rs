@@ -3,11 +3,13 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::groups::{Command, Groups};
+use cluster::groups::{Command, GroupCoordinator};
 use protocol::ids::Uuid;
 use protocol::messages::create_topics_request::CreatableTopic;
 use reactor::host;
+use storage::disk::Class;
 
+use super::runtime::Coordinator;
 use super::{Coordinated, CoordinatorSet, Coordinators};
 use crate::config::Config;
 use crate::config::groups::OFFSETS_TOPIC;
@@ -15,9 +17,9 @@ use crate::metrics::coordinators::UnloadedTallies;
 use crate::metrics::groups::GroupMetrics;
 use crate::placement::PartitionId;
 
-const SHARE_STATE_TOPIC: &str = "__share_group_state";
+mod state_changes;
 
-impl Coordinated for Groups {
+impl Coordinated for GroupCoordinator {
     fn topic(config: &Config) -> &CreatableTopic {
         &config.offsets_topic
     }
@@ -28,12 +30,18 @@ impl Coordinated for Groups {
 
     fn save_tally(&self, unloaded: &UnloadedTallies) {
         let tally = self.counts().tally;
-        unloaded.rebalances.add(tally.classic_rebalances + tally.consumer_rebalances);
+        unloaded.rebalances.add(self.rebalances());
         unloaded.offsets_expired.add(tally.offsets_expired);
     }
 
     fn replication_timeout(config: &Config) -> Option<Duration> {
         Some(config.replication.commit_timeout)
+    }
+
+    fn on_created(coordinators: &Rc<Coordinators>, _id: PartitionId, coordinator: &Rc<Coordinator<Self>>) {
+        let sending =
+            state_changes::send_state_changes(coordinators.share_state.clone(), coordinator.clone());
+        host().spawn(Class::Append, Box::pin(sending));
     }
 }
 
@@ -45,27 +53,7 @@ impl Coordinators {
             return self.groups.unload(|_| true);
         }
         let command = || Command::TopicsDeleted(vec![(name.to_owned(), id)]);
-        self.groups.all().iter().for_each(|coordinator| coordinator.notify(command()));
-    }
-
-    /// Called when this broker becomes a partition's leader. In `__share_group_state` that would make it a
-    /// share coordinator, which Millstream does not implement.
-    pub(crate) fn warn_if_share_state(&self, id: PartitionId) {
-        let is_share_state = self
-            .context
-            .image
-            .borrow()
-            .topics
-            .by_id(id.topic)
-            .is_some_and(|topic| &*topic.name == SHARE_STATE_TOPIC);
-        if is_share_state && let Some(suppressed) = self.groups.unserved_log.admit(host().now_ns()) {
-            tracing::warn!(
-                partition = id.index,
-                suppressed,
-                "this broker leads a partition of {SHARE_STATE_TOPIC} but does not serve share groups, so those \
-                 with state in it get no records; move that topic's replicas to Apache Kafka brokers"
-            );
-        }
+        self.groups.all().iter().for_each(|coordinator| coordinator.notify(command().into()));
     }
 
     pub(crate) fn group_metrics(&self) -> GroupMetrics {
@@ -74,7 +62,9 @@ impl Coordinators {
         let mut metrics = GroupMetrics { rebalances, offsets_expired, ..GroupMetrics::default() };
         for coordinator in self.groups.all() {
             let stats = coordinator.stats();
-            metrics.parked += stats.parked;
+            // The broker's own wait for state changes is not a client's request.
+            let has_waiter = stats.machine.as_ref().is_some_and(|it| it.has_state_change_waiter());
+            metrics.parked += stats.parked.saturating_sub(has_waiter.into());
             metrics.loading += usize::from(stats.is_loading);
             stats.machine.iter().for_each(|groups| metrics.add(groups));
         }

@@ -19,6 +19,7 @@ use reactor::host;
 use reactor::timeout::with_deadline;
 use storage::log::ReadOutcome;
 
+use super::Coordinators;
 use crate::broker_connections::BrokerConnections;
 use crate::context::CoreContext;
 use crate::metrics::groups::{Lag, Position};
@@ -89,7 +90,8 @@ impl LagTracker {
             let id = self.context.partition_id(&it.topic, it.partition).ok();
             own.extend(id.filter(|id| self.context.owner(*id) == self.context.core).map(|id| (it, id)));
         }
-        let ends = self.end_offsets(own.iter().map(|(_, id)| *id).collect()).await;
+        let ids = own.iter().map(|(_, id)| *id).collect();
+        let ends = self.end_offsets(ids, |id| self.current_replica(id)).await;
         let known: Vec<_> = own.into_iter().filter_map(|(it, id)| Some((it, id, *ends.get(&id)?))).collect();
         let lagging = known.iter().filter(|(it, _, end_offset)| it.offset < *end_offset);
         let lagging = lagging.map(|&(it, id, end_offset)| Lagging { id, offset: it.offset, end_offset });
@@ -111,13 +113,39 @@ impl LagTracker {
         lags
     }
 
-    async fn end_offsets(&self, ids: BTreeSet<PartitionId>) -> BTreeMap<PartitionId, i64> {
+    /// Returns the high watermarks that the leaders of any partitions report in time.
+    pub(crate) async fn leader_end_offsets(
+        &self,
+        ids: impl Iterator<Item = PartitionId>,
+    ) -> BTreeMap<PartitionId, i64> {
+        let mut by_core = BTreeMap::<usize, BTreeSet<PartitionId>>::new();
+        for id in ids {
+            by_core.entry(self.context.owner(id)).or_default().insert(id);
+        }
+        let queries = by_core.into_iter().map(|(core, ids)| {
+            self.context.mailbox.on(core, |owner: &Rc<Coordinators>| {
+                let owner = owner.clone();
+                Box::pin(async move {
+                    let leader = |id| owner.partitions.get(id).ok().filter(|it| it.check_leader().is_ok());
+                    owner.lag.end_offsets(ids, leader).await
+                })
+            })
+        });
+        join_all(queries).await.into_iter().flatten().collect()
+    }
+
+    /// Queries the leaders of the partitions for which `local` returns no replica.
+    async fn end_offsets(
+        &self,
+        ids: BTreeSet<PartitionId>,
+        local: impl Fn(PartitionId) -> Option<Rc<Partition>>,
+    ) -> BTreeMap<PartitionId, i64> {
         let deadline_ns = host().now_ns() + END_TIMEOUT.as_nanos() as u64;
         let (mut ends, mut closed) = (BTreeMap::new(), Vec::new());
         let mut by_leader = BTreeMap::<i32, Vec<PartitionId>>::new();
         for (at, id) in ids.into_iter().enumerate() {
             pace(at).await;
-            if let Some(partition) = self.current_replica(id) {
+            if let Some(partition) = local(id) {
                 match partition.known_end_offset() {
                     Some(end_offset) => _ = ends.insert(id, end_offset),
                     None => closed.push((id, partition)),

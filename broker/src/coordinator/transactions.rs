@@ -5,7 +5,7 @@ use std::future::ready;
 use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::groups::Groups;
+use cluster::groups::GroupCoordinator;
 use cluster::machine::ProducerEpoch;
 use cluster::transactions::{AddPartitions, Counts, EndTxn, InitProducerId, Tally, Transactions};
 use protocol::error_code::ErrorCode;
@@ -72,7 +72,7 @@ pub(crate) fn write_marker(
         Err(error) => return Box::pin(ready(Err(error))),
     };
     let written = if &*partition.topic == OFFSETS_TOPIC {
-        match coordinators.coordinator::<Groups>(id) {
+        match coordinators.coordinator::<GroupCoordinator>(id) {
             Some(coordinator) => coordinator.end_transaction(marker),
             None => return Box::pin(ready(Err(ErrorCode::NOT_LEADER_OR_FOLLOWER))),
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster::groups::{Counts, Groups};
+use cluster::groups::{Counts, GroupCoordinator};
 
 /// Most committed offsets per core that are exported with their lag. Further ones are available only through
 /// the Kafka API.
@@ -49,14 +49,14 @@ pub(crate) struct Lag {
 
 impl GroupMetrics {
     /// Adds the groups of one coordinator.
-    pub(crate) fn add(&mut self, groups: &Groups) {
+    pub(crate) fn add(&mut self, groups: &GroupCoordinator) {
         let Counts { groups: by_state, members, offsets, tally } = groups.counts();
         for (kind, count) in by_state {
             *self.groups.entry(kind).or_default() += count;
         }
         self.members += members;
         self.offsets += offsets;
-        self.rebalances += tally.classic_rebalances + tally.consumer_rebalances;
+        self.rebalances += groups.rebalances();
         self.offsets_expired += tally.offsets_expired;
         let remaining = EXPORTED_MAX - self.committed.len();
         self.committed.extend(groups.committed().take(remaining).map(|it| CommittedOffset {

@@ -25,6 +25,7 @@ pub(super) const SECTIONS: &[(&str, &[Metric])] = &[
     ("Metadata quorum", QUORUM),
     ("Controller", CONTROLLER),
     ("Consumer groups", GROUPS),
+    ("Share groups", SHARE_GROUPS),
     ("Transactions", TRANSACTIONS),
     ("Group and transaction coordinators", COORDINATORS),
     ("Schema registry", SCHEMA_REGISTRY),
@@ -320,8 +321,7 @@ const CONTROLLER: &[Metric] = &[
 #[rustfmt::skip]
 const GROUPS: &[Metric] = &[
     gauge("groups", GroupState,
-        "Groups that this core coordinates. Types and states are named as in ListGroups; share and \
-         streams groups that Apache Kafka stored have the state `Unserved`."),
+        "Groups that this core coordinates. Types and states are named as in ListGroups."),
     gauge("group_members", Core(|it| it.state.groups.members as u64),
         "Members of the groups that this core coordinates."),
     counter("group_rebalances", Core(|it| it.state.groups.rebalances),
@@ -354,6 +354,31 @@ const SCHEMA_REGISTRY: &[Metric] = &[
         "Changes of the registry that this broker committed as the leader of `_schemas`."),
     counter("schema_registry_read_failures", Core(|it| it.metrics.schemas.read_failures.get()),
         "Failed attempts to catch up with the leader of `_schemas`."),
+];
+
+#[rustfmt::skip]
+const SHARE_GROUPS: &[Metric] = &[
+    gauge("share_sessions", Core(|it| it.state.share.sessions),
+        "Open share sessions. `group.share.max.share.sessions` limits their sum."),
+    gauge("share_fetches_waiting", Core(|it| it.state.share.fetches),
+        "Share fetches that wait for records, or for their acknowledgements to be stored."),
+    gauge("share_records_in_flight", Core(|it| it.state.share.in_flight),
+        "Records that share consumers have acquired and not yet acknowledged."),
+    counter("share_deliveries", Core(|it| it.metrics.share.borrow().deliveries),
+        "Offsets acquired by share consumers, including redeliveries and transaction markers."),
+    counter("share_redeliveries", Core(|it| it.metrics.share.borrow().redeliveries),
+        "Deliveries that were not a record's first."),
+    counter("share_accepted_records", Core(|it| it.metrics.share.borrow().accepted),
+        "Records that share consumers accepted."),
+    counter("share_discarded_records", Core(|it| it.metrics.share.borrow().discarded),
+        "Records that share consumers rejected, or that reached the delivery limit."),
+    counter("share_expired_locks", Core(|it| it.metrics.share.borrow().expired_locks),
+        "Deliveries that were not acknowledged within the lock duration."),
+    counter("share_dead_letters", Core(|it| it.metrics.share.borrow().dead_letters),
+        "Discarded records that were written to their group's dead-letter queue."),
+    counter("share_dead_letter_failures", Core(|it| it.metrics.share.borrow().dead_letter_failures),
+        "Discarded records that could not be written to their group's dead-letter queue. The log has the \
+         reason."),
 ];
 
 #[rustfmt::skip]

@@ -1,13 +1,29 @@
 //! Sends a client's request to its group coordinator.
 
+use std::time::Duration;
+
+use cluster::access::{Operation, Resource};
+use cluster::group_settings::ShareGroupConfig;
 use cluster::groups::Client;
+use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
+use reactor::host;
+use reactor::timeout::with_deadline;
 use storage::disk::LocalFuture;
 
 use super::{Request, random_ids};
+use crate::auth::authorization::Permissions;
 use crate::connections::Caller;
+use crate::context::CoreContext;
 use crate::coordinator::Coordinators;
 use crate::coordinator::command::{Command, CommandResult, GroupCommand};
+
+/// How long a request may wait for share coordinators. Clients give up after 30 s by default.
+pub(crate) const SHARE_STATE_TIMEOUT: Duration = Duration::from_secs(25);
+
+/// Kafka: the message for a group whose description would reveal a topic.
+pub(crate) const UNAUTHORIZED_TOPICS: &str =
+    "The group has described topic(s) that the client is not authorized to describe.";
 
 /// The client that sends a group request, and the request's API version.
 #[derive(Clone)]
@@ -40,5 +56,47 @@ impl Requester {
         GroupCommand<R>: Command,
     {
         Box::pin(coordinators.submit(group, self.command(random_ids(1)[0], request)))
+    }
+}
+
+/// Checks that share groups are enabled, and that the caller may perform the operation on this one.
+pub(crate) fn check_share_group(
+    context: &CoreContext,
+    permissions: Permissions<'_>,
+    operation: Operation,
+    group: &str,
+) -> Result<(), ErrorCode> {
+    if !ShareGroupConfig::is_enabled(&context.image.borrow()) {
+        return Err(ErrorCode::UNSUPPORTED_VERSION);
+    }
+    match permissions.allow(operation, Resource::group(group)) {
+        true => Ok(()),
+        false => Err(ErrorCode::GROUP_AUTHORIZATION_FAILED),
+    }
+}
+
+/// Kafka: at most as long as a UUID in its longest spelling.
+pub(crate) fn is_valid_share_member_id(id: &str) -> bool {
+    (1..=36).contains(&id.encode_utf16().count())
+}
+
+/// Limits the wait for a reply that depends on share coordinators, from now. The request may still take
+/// effect afterwards.
+pub(crate) fn with_share_state_timeout<T: 'static>(
+    pending: LocalFuture<'static, Result<T, ErrorCode>>,
+) -> LocalFuture<'static, Result<T, ErrorCode>> {
+    let limited = with_deadline(host().now_ns() + SHARE_STATE_TIMEOUT.as_nanos() as u64, pending);
+    Box::pin(async move { limited.await.unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)) })
+}
+
+/// The message for an error that has no more specific one.
+pub(crate) fn error_text(error: ErrorCode) -> &'static str {
+    match error {
+        ErrorCode::NON_EMPTY_GROUP => "The group is not empty.",
+        ErrorCode::GROUP_ID_NOT_FOUND => "The group id does not exist.",
+        ErrorCode::GROUP_AUTHORIZATION_FAILED => "Group authorization failed.",
+        ErrorCode::TOPIC_AUTHORIZATION_FAILED => "Topic authorization failed.",
+        ErrorCode::UNSUPPORTED_VERSION => "The version of API is not supported.",
+        other => other.name(),
     }
 }

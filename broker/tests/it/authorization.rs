@@ -5,6 +5,10 @@
 
 mod changing_metadata;
 mod requests;
+mod share_delivery;
+mod share_groups;
+mod share_state;
+mod streams;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -105,7 +109,12 @@ fn every_documented_permission_is_enforced() {
     let address = broker.address();
     let mut admin = Wire::connect(address);
     requests::prepare(&mut admin);
-    let (permissions, probes) = (permissions(), requests::all());
+    streams::prepare(&mut admin);
+    let (permissions, mut probes) = (permissions(), requests::all());
+    probes.extend(share_state::probes());
+    probes.extend(streams::probes());
+    probes.extend(share_groups::probes(&mut admin));
+    probes.extend(share_delivery::probes(&mut admin, address));
     let callers: Vec<Vec<Caller>> =
         probes.iter().enumerate().map(|(at, probe)| callers(at, &permissions[probe.api])).collect();
     let mut creations: Vec<AclCreation> =
