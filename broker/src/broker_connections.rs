@@ -39,6 +39,10 @@ pub(crate) enum Lane {
     Lag,
     /// Reads of the schema registry's topic.
     Schemas,
+    /// Requests to share coordinators.
+    ShareState,
+    SlowShareState,
+    DeadLetters,
 }
 
 /// The connections of one lane to one broker. Each carries one request at a time, and a request may wait for

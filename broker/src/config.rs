@@ -39,6 +39,7 @@ pub(crate) mod roles;
 pub(crate) mod sasl;
 pub(crate) mod schema_registry;
 pub(crate) mod secrets;
+mod share_state;
 pub(crate) mod transactions;
 mod upstream;
 pub(crate) mod values;
@@ -52,6 +53,7 @@ use std::time::Duration;
 pub(crate) use client::admin::activity::IDS_PER_BROKER;
 use cluster::access::Authorizer;
 use cluster::controller;
+use cluster::group_settings::GroupDefaults;
 use cluster::groups::GroupSettings;
 use cluster::metadata::{Image, Overrides, ResourceKind};
 use cluster::transactions::TransactionSettings;
@@ -128,11 +130,13 @@ pub(crate) struct Config {
     pub(crate) log_retention_check_interval_ms: u64,
     pub(crate) schema_registry: schema_registry::SchemaRegistry,
     pub(crate) groups: GroupSettings,
+    pub(crate) group_defaults: GroupDefaults,
     /// The definition from which `__consumer_offsets` is created.
     pub(crate) offsets_topic: CreatableTopic,
     pub(crate) transactions: TransactionSettings,
     /// The definition from which `__transaction_state` is created.
     pub(crate) transactions_topic: CreatableTopic,
+    pub(crate) share_state: share_state::ShareStateConfig,
     /// The dynamic settings as of startup; see [`Config::current_dynamic`].
     pub(crate) dynamic: DynamicSettings,
     pub(crate) connection_limits: connections::ConnectionLimits,
@@ -256,7 +260,12 @@ const REQUEST_WEIGHT_MAX: usize = 16 << 20;
 
 impl Config {
     pub(crate) fn load(sources: &Sources<'_>) -> Result<Self, ConfigError> {
-        build(Layers::read(sources)?, sources)
+        let mut layers = Layers::read(sources)?;
+        let parts = validate(&mut layers, sources);
+        if !layers.problems.is_empty() {
+            return Err(ConfigError(layers.problems));
+        }
+        Ok(build(layers, parts, sources))
     }
 
     pub(crate) fn has_broker_role(&self) -> bool {
@@ -423,6 +432,7 @@ fn validate(layers: &mut Layers, sources: &Sources<'_>) -> Parts {
     warnings.extend(log_dirs(values).iter().filter_map(|dir| literal_path_warning(&dir.to_string_lossy())));
     problems.extend(roles::check(values));
     problems.extend(groups::check(values));
+    warnings.extend(groups::warnings(values));
     problems.extend(replication::check(values));
     let (mut listeners, unopened) =
         or_record_all(listeners::read(values, cores, sources.host_name), problems);
@@ -504,15 +514,10 @@ fn cluster_parts(
     Ok(parts)
 }
 
-fn build(mut layers: Layers, sources: &Sources<'_>) -> Result<Config, ConfigError> {
-    let parts = validate(&mut layers, sources);
+fn build(layers: Layers, parts: Parts, sources: &Sources<'_>) -> Config {
     let Parts { listeners, sasl, cores, pins, membership, growth_obstacle, console, authorizer, .. } = parts;
-    let Layers { values, cores: tables, kafka_findings, problems, warnings, unresolved, provided, .. } =
-        layers;
-    if !problems.is_empty() {
-        return Err(ConfigError(problems));
-    }
-    Ok(Config {
+    let Layers { values, cores: tables, kafka_findings, warnings, unresolved, provided, .. } = layers;
+    Config {
         node_id: values.int("node.id"),
         rack: values.text("broker.rack"),
         cluster_id: values.text("cluster_id"),
@@ -560,10 +565,12 @@ fn build(mut layers: Layers, sources: &Sources<'_>) -> Result<Config, ConfigErro
         log_initial_task_delay_ms: values.size("log.initial.task.delay.ms") as u64,
         log_retention_check_interval_ms: values.size("log.retention.check.interval.ms") as u64,
         groups: GroupSettings { authorizer: authorizer.clone(), ..groups::settings(&values) },
+        group_defaults: groups::defaults(&values),
         schema_registry: schema_registry::SchemaRegistry::of(&values),
         offsets_topic: groups::offsets_topic(&values),
         transactions: transactions::settings(&values),
         transactions_topic: transactions::topic(&values),
+        share_state: share_state::ShareStateConfig::of(&values),
         dynamic: dynamic_settings(&values),
         statics: values.statics(),
         authorizer,
@@ -574,7 +581,7 @@ fn build(mut layers: Layers, sources: &Sources<'_>) -> Result<Config, ConfigErro
         warnings,
         unresolved,
         provided,
-    })
+    }
 }
 
 fn sasl_settings(

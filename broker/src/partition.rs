@@ -20,6 +20,7 @@ pub(crate) mod append;
 pub(crate) mod batch_headers;
 pub(crate) mod core_move;
 pub(crate) mod decision;
+mod delete_records;
 pub(crate) mod dir_move;
 mod flush;
 pub(crate) mod follower;

@@ -20,7 +20,10 @@ pub(crate) mod forward;
 pub(crate) mod group;
 pub(crate) mod offset_commit;
 pub(crate) mod quorum;
+pub(crate) mod records;
 pub(crate) mod response;
+pub(crate) mod share_session;
+pub(crate) mod share_state;
 
 use response::Response;
 

@@ -4,16 +4,25 @@
 //! may set.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 pub use crate::compat::group_settings::*;
-use crate::metadata::{DescribedConfig, Layers, Overrides, Source};
+use crate::metadata::features::{DEAD_LETTERS_SINCE, SHARE_VERSION};
+use crate::metadata::{DescribedConfig, Image, Layers, Overrides, Source};
 use crate::setting::Default::{self, Text};
 use crate::setting::Importance::Medium;
 use crate::setting::Kind::{self, Boolean, Int, List, Long, String};
-use crate::setting::SupportLevel::{self, Accepted, Honoured, NotYet};
-use crate::setting::Validator::{self, Any, AtLeast, OffsetReset, OneOf};
-use crate::setting::{InvalidValue, Setting};
+use crate::setting::SupportLevel::{self, Accepted, Honoured};
+use crate::setting::Validator::{self, Any, AtLeast, OneOf};
+use crate::setting::{InvalidValue, Setting, Value};
 use crate::topic_settings::Synonym;
+
+mod typed;
+
+pub use typed::{DeadLetterQueue, GroupDefaults, OffsetReset, ShareGroupConfig, StreamsGroupConfig};
+
+const RACK_TAGS: &str = "streams.rack.aware.assignment.tags";
+const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 
 /// A group config and the broker setting that it defaults to.
 #[derive(Clone, Copy, Debug)]
@@ -63,6 +72,13 @@ pub fn check(own: &Overrides, layers: &Layers<'_>) -> Result<(), InvalidValue> {
             return Err(InvalidValue(format!("{session} must be greater than {heartbeat}")));
         }
     }
+    let tags: Vec<&str> = own.get(RACK_TAGS).unwrap_or_default().split(',').map(str::trim).collect();
+    if tags.iter().collect::<BTreeSet<_>>().len() < tags.len() {
+        return Err(InvalidValue(format!("{RACK_TAGS} must not contain duplicate tag keys.")));
+    }
+    if own.get(DEAD_LETTER_TOPIC).is_some_and(|topic| topic.trim().starts_with("__")) {
+        return Err(InvalidValue(format!("{DEAD_LETTER_TOPIC}: DLQ topic name must not start with '__'")));
+    }
     Ok(())
 }
 
@@ -76,13 +92,24 @@ pub fn check_default(name: &str, layers: &Layers<'_>) -> Result<(), InvalidValue
         .try_for_each(|bound| bound.check(name, layers))
 }
 
-/// Returns an error for a value that Kafka accepts but that would have no effect in Millstream.
+/// Returns an error for a valid value that would have no effect in Millstream.
 pub fn unsupported_value_error(name: &str, text: &str) -> Option<InvalidValue> {
-    let group = find(name).filter(|group| group.setting.standing == NotYet)?;
-    let is_default = group.setting.parse(text).ok() == group.setting.default_value();
-    let kind = name.split('.').next().expect("a split has a first part");
-    (!is_default)
-        .then(|| InvalidValue(format!("{name} would have no effect: {kind} groups are not served yet")))
+    (name == "streams.assignor.name" && text.trim() != "sticky").then(|| {
+        InvalidValue(format!(
+            "{name} '{text}' is not a registered task assignor. Registered assignors are: [sticky]."
+        ))
+    })
+}
+
+/// Returns an error for a value that would have no effect at the cluster's feature levels.
+pub(crate) fn disabled_feature_error(name: &str, text: &str, image: &Image) -> Option<InvalidValue> {
+    let names_topic = name == DEAD_LETTER_TOPIC && !text.trim().is_empty();
+    (names_topic && image.feature(SHARE_VERSION) < DEAD_LETTERS_SINCE).then(|| {
+        InvalidValue(format!(
+            "{name} would have no effect: enable dead-letter queues with `millstream cluster features \
+             upgrade --feature {SHARE_VERSION}={DEAD_LETTERS_SINCE}`"
+        ))
+    })
 }
 
 /// The broker settings that bound group configs, with their defaults.
@@ -104,6 +131,12 @@ struct Limit {
 }
 
 impl Bound {
+    /// The maximum wins if the bounds contradict each other.
+    fn clamp(&self, value: i64, layers: &Layers<'_>) -> i64 {
+        let value = self.min.as_ref().map_or(value, |min| value.max(min.effective(layers)));
+        self.max.as_ref().map_or(value, |max| value.min(max.effective(layers)))
+    }
+
     /// `name` is the name to use in the error message.
     fn check(&self, name: &str, layers: &Layers<'_>) -> Result<(), InvalidValue> {
         let value = number(self.name, layers);
@@ -127,11 +160,15 @@ impl Limit {
 
 /// The effective value of an integer config.
 fn number(name: &str, layers: &Layers<'_>) -> i64 {
+    effective(name, layers).as_i64().expect("the config is an integer")
+}
+
+fn effective(name: &str, layers: &Layers<'_>) -> Value {
     let group = find(name).expect("the config is in GROUP_SETTINGS");
     let text = layers.resolve_group(group).0;
     let value =
         text.and_then(|text| group.setting.parse(&text).ok()).or_else(|| group.setting.default_value());
-    value.and_then(|value| value.as_i64()).expect("the config is an integer with a default")
+    value.expect("every group config has a default")
 }
 
 const fn bound(name: &'static str, min: Option<Limit>, max: Option<Limit>) -> Bound {
@@ -165,6 +202,7 @@ const fn from(name: &'static str, default: &'static str) -> Synonym {
 
 const ASSIGNED_INLINE: SupportLevel =
     Accepted("assignments are computed on the coordinator's core, too quickly to need another thread");
+const NO_WARMUP: SupportLevel = Accepted("the sticky assignor assigns no warmup tasks, as in Kafka");
 
 #[rustfmt::skip]
 pub const GROUP_SETTINGS: &[GroupSetting] = &[
@@ -176,51 +214,51 @@ pub const GROUP_SETTINGS: &[GroupSetting] = &[
         "The minimum time between two assignments of a consumer group."),
     internal(group("consumer.assignor.offload.enable", Boolean, Text("true"), Any, ASSIGNED_INLINE, &[from("group.consumer.assignor.offload.enable", "true")],
         "Whether a consumer group's assignment is computed outside the coordinator's thread.")),
-    group("share.session.timeout.ms", Int, Text("45000"), AtLeast(1), NotYet, &[from("group.share.session.timeout.ms", "45000")],
+    group("share.session.timeout.ms", Int, Text("45000"), AtLeast(1), Honoured, &[from("group.share.session.timeout.ms", "45000")],
         "How long a share group keeps a member that sends no heartbeats."),
-    group("share.heartbeat.interval.ms", Int, Text("5000"), AtLeast(1), NotYet, &[from("group.share.heartbeat.interval.ms", "5000")],
+    group("share.heartbeat.interval.ms", Int, Text("5000"), AtLeast(1), Honoured, &[from("group.share.heartbeat.interval.ms", "5000")],
         "The heartbeat interval given to members of a share group."),
-    group("share.record.lock.duration.ms", Int, Text("30000"), AtLeast(1000), NotYet, &[from("group.share.record.lock.duration.ms", "30000")],
+    group("share.record.lock.duration.ms", Int, Text("30000"), AtLeast(1000), Honoured, &[from("group.share.record.lock.duration.ms", "30000")],
         "How long a member of a share group may hold the lock on a record."),
-    group("share.delivery.count.limit", Int, Text("5"), AtLeast(2), NotYet, &[from("group.share.delivery.count.limit", "5")],
+    group("share.delivery.count.limit", Int, Text("5"), AtLeast(2), Honoured, &[from("group.share.delivery.count.limit", "5")],
         "The maximum number of delivery attempts for a record."),
-    group("share.partition.max.record.locks", Int, Text("2000"), AtLeast(100), NotYet, &[from("group.share.partition.max.record.locks", "2000")],
+    group("share.partition.max.record.locks", Int, Text("2000"), AtLeast(100), Honoured, &[from("group.share.partition.max.record.locks", "2000")],
         "The maximum number of records of a partition that a share group may have locked."),
-    group("share.auto.offset.reset", String, Text("latest"), OffsetReset, NotYet, &[from("share.auto.offset.reset", "latest")],
+    group("share.auto.offset.reset", String, Text("latest"), Validator::OffsetReset, Honoured, &[from("share.auto.offset.reset", "latest")],
         "Where a share group starts to read: at the latest offset, at the earliest, or a duration ago."),
-    group("share.isolation.level", String, Text("read_uncommitted"), OneOf(&["read_committed", "read_uncommitted"]), NotYet, &[from("share.isolation.level", "read_uncommitted")],
+    group("share.isolation.level", String, Text("read_uncommitted"), OneOf(&["read_committed", "read_uncommitted"]), Honoured, &[from("share.isolation.level", "read_uncommitted")],
         "Whether a share group gets records of transactions that are open or were aborted."),
-    group("share.renew.acknowledge.enable", Boolean, Text("true"), Any, NotYet, &[from("share.renew.acknowledge.enable", "true")],
+    group("share.renew.acknowledge.enable", Boolean, Text("true"), Any, Honoured, &[from("share.renew.acknowledge.enable", "true")],
         "Whether members of a share group may renew the lock on a record."),
-    group("share.assignment.interval.ms", Int, Text("1000"), AtLeast(0), NotYet, &[from("group.share.assignment.interval.ms", "1000")],
+    group("share.assignment.interval.ms", Int, Text("1000"), AtLeast(0), Honoured, &[from("group.share.assignment.interval.ms", "1000")],
         "The minimum time between two assignments of a share group."),
-    internal(group("share.assignor.offload.enable", Boolean, Text("true"), Any, NotYet, &[from("group.share.assignor.offload.enable", "true")],
+    internal(group("share.assignor.offload.enable", Boolean, Text("true"), Any, ASSIGNED_INLINE, &[from("group.share.assignor.offload.enable", "true")],
         "Whether a share group's assignment is computed outside the coordinator's thread.")),
-    group("errors.deadletterqueue.topic.name", String, Text(""), Any, NotYet, &[from("errors.deadletterqueue.topic.name", "")],
-        "The dead-letter topic for records that a share group could not process."),
-    group("errors.deadletterqueue.copy.record.enable", Boolean, Text("false"), Any, NotYet, &[from("errors.deadletterqueue.copy.record.enable", "false")],
+    group(DEAD_LETTER_TOPIC, String, Text(""), Any, Honoured, &[from(DEAD_LETTER_TOPIC, "")],
+        "The dead-letter topic for records that a share group could not process; needs share.version 2."),
+    group("errors.deadletterqueue.copy.record.enable", Boolean, Text("false"), Any, Honoured, &[from("errors.deadletterqueue.copy.record.enable", "false")],
         "Whether the record's content is also written to the dead-letter topic."),
-    group("streams.session.timeout.ms", Int, Text("45000"), AtLeast(1), NotYet, &[from("group.streams.session.timeout.ms", "45000")],
+    group("streams.session.timeout.ms", Int, Text("45000"), AtLeast(1), Honoured, &[from("group.streams.session.timeout.ms", "45000")],
         "How long a streams group keeps a member that sends no heartbeats."),
-    group("streams.heartbeat.interval.ms", Int, Text("5000"), AtLeast(1), NotYet, &[from("group.streams.heartbeat.interval.ms", "5000")],
+    group("streams.heartbeat.interval.ms", Int, Text("5000"), AtLeast(1), Honoured, &[from("group.streams.heartbeat.interval.ms", "5000")],
         "The heartbeat interval given to members of a streams group."),
-    group("streams.num.standby.replicas", Int, Text("0"), AtLeast(0), NotYet, &[from("group.streams.num.standby.replicas", "0")],
+    group("streams.num.standby.replicas", Int, Text("0"), AtLeast(0), Honoured, &[from("group.streams.num.standby.replicas", "0")],
         "The number of standby replicas of each task in a streams group."),
-    group("streams.initial.rebalance.delay.ms", Int, Text("3000"), AtLeast(0), NotYet, &[from("group.streams.initial.rebalance.delay.ms", "3000")],
+    group("streams.initial.rebalance.delay.ms", Int, Text("3000"), AtLeast(0), Honoured, &[from("group.streams.initial.rebalance.delay.ms", "3000")],
         "How long a new streams group waits for more members."),
-    group("streams.assignment.interval.ms", Int, Text("1000"), AtLeast(0), NotYet, &[from("group.streams.assignment.interval.ms", "1000")],
+    group("streams.assignment.interval.ms", Int, Text("1000"), AtLeast(0), Honoured, &[from("group.streams.assignment.interval.ms", "1000")],
         "The minimum time between two assignments of a streams group."),
-    group("streams.assignor.name", String, Text("sticky"), Any, NotYet, &[from("group.streams.assignors", "sticky")],
+    group("streams.assignor.name", String, Text("sticky"), Any, Honoured, &[from("group.streams.assignors", "sticky")],
         "Which of the broker's assignors distributes a streams group's tasks."),
-    internal(group("streams.assignor.offload.enable", Boolean, Text("true"), Any, NotYet, &[from("group.streams.assignor.offload.enable", "true")],
+    internal(group("streams.assignor.offload.enable", Boolean, Text("true"), Any, ASSIGNED_INLINE, &[from("group.streams.assignor.offload.enable", "true")],
         "Whether a streams group's assignment is computed outside the coordinator's thread.")),
-    internal(group("streams.num.warmup.replicas", Int, Text("2"), AtLeast(0), NotYet, &[from("group.streams.num.warmup.replicas", "2")],
+    internal(group("streams.num.warmup.replicas", Int, Text("2"), AtLeast(0), NO_WARMUP, &[from("group.streams.num.warmup.replicas", "2")],
         "The maximum number of warmup replicas, which restore a task's state before the task moves.")),
-    internal(group("streams.acceptable.recovery.lag", Long, Text("10000"), AtLeast(0), NotYet, &[from("group.streams.acceptable.recovery.lag", "10000")],
+    internal(group("streams.acceptable.recovery.lag", Long, Text("10000"), AtLeast(0), Honoured, &[from("group.streams.acceptable.recovery.lag", "10000")],
         "The maximum lag, in records, of a replica of a task's state for the task to move there.")),
-    internal(group("streams.task.offset.interval.ms", Int, Text("60000"), AtLeast(1), NotYet, &[from("group.streams.task.offset.interval.ms", "60000")],
+    internal(group("streams.task.offset.interval.ms", Int, Text("60000"), AtLeast(1), Honoured, &[from("group.streams.task.offset.interval.ms", "60000")],
         "How often members of a streams group report their task offsets.")),
-    group("streams.rack.aware.assignment.tags", List, Text(""), Any, NotYet, &[from("group.streams.rack.aware.assignment.tags", "")],
+    group(RACK_TAGS, List, Text(""), Any, Honoured, &[from("group.streams.rack.aware.assignment.tags", "")],
         "The client tags across which standby replicas are spread."),
 ];
 
@@ -240,6 +278,8 @@ const BOUNDS: &[Bound] = &[
     bound("streams.session.timeout.ms", limit("group.streams.min.session.timeout.ms", 45_000), limit("group.streams.max.session.timeout.ms", 60_000)),
     bound("streams.num.standby.replicas", None, limit("group.streams.max.standby.replicas", 2)),
     bound("streams.assignment.interval.ms", limit("group.streams.min.assignment.interval.ms", 0), limit("group.streams.max.assignment.interval.ms", 15_000)),
+    bound("streams.task.offset.interval.ms", limit("group.streams.min.task.offset.interval.ms", 15_000), None),
+    bound("streams.num.warmup.replicas", None, limit("group.streams.max.warmup.replicas", 20)),
 ];
 
 /// Pairs of session timeout and heartbeat interval. The timeout must be longer, or every member would expire.
@@ -301,11 +341,11 @@ mod tests {
     #[test]
     fn ineffective_values_are_rejected() {
         assert_eq!(unsupported_value_error("consumer.session.timeout.ms", "50000"), None);
-        assert_eq!(unsupported_value_error("share.session.timeout.ms", " 45000"), None);
-        let rejected = unsupported_value_error("streams.num.standby.replicas", "1").unwrap();
+        assert_eq!(unsupported_value_error("share.session.timeout.ms", "50000"), None);
+        let rejected = unsupported_value_error("streams.assignor.name", "mine").unwrap();
         assert_eq!(
             rejected.0,
-            "streams.num.standby.replicas would have no effect: streams groups are not served yet"
+            "streams.assignor.name 'mine' is not a registered task assignor. Registered assignors are: [sticky]."
         );
     }
 }

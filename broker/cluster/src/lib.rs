@@ -13,6 +13,8 @@
 //! - [`replication`]: follower progress, the high watermark and the ISR.
 //! - [`restart`]: whether a node can be stopped without a loss of availability.
 //! - [`sessions`]: broker heartbeats, sessions and failure detection.
+//! - [`share_state`]: the share coordinator, which stores the progress of share groups.
+//! - [`share_partition`]: the locks and delivery counts of a share group in one partition.
 //! - [`transactions`]: the transaction coordinator.
 //! - [`setting`]: parsing and validation of settings. [`topic_settings`] and [`group_settings`] list topic
 //!   and group configs, [`live_settings`] the dynamic broker settings, and [`client_metrics`] the metrics
@@ -36,6 +38,8 @@ pub mod replication;
 pub mod restart;
 pub mod sessions;
 pub mod setting;
+pub mod share_partition;
+pub mod share_state;
 pub mod topic_settings;
 pub mod transactions;
 pub mod units;

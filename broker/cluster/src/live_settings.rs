@@ -25,6 +25,10 @@ const fn live(
 
 pub const DEDUPE_BUFFER_SIZE: &str = "log.cleaner.dedupe.buffer.size";
 pub const ASSIGNMENT_INTERVAL_MS: &str = "group.consumer.assignment.interval.ms";
+const SHARE_ASSIGNMENT_INTERVAL_MS: &str = "group.share.assignment.interval.ms";
+const STREAMS_ASSIGNMENT_INTERVAL_MS: &str = "group.streams.assignment.interval.ms";
+pub const DEAD_LETTER_PREFIX: &str = "errors.deadletterqueue.topic.name.prefix";
+pub const DEAD_LETTER_AUTO_CREATE: &str = "errors.deadletterqueue.auto.create.topics.enable";
 
 /// The broker's own dynamic settings.
 #[rustfmt::skip]
@@ -39,6 +43,14 @@ pub const LIVE_SETTINGS: &[Setting] = &[
         "The maximum bytes per second that compaction reads and writes."),
     live(ASSIGNMENT_INTERVAL_MS, Int, "1000", AtLeast(0),
         "The minimum time between two assignments of a consumer group."),
+    live(SHARE_ASSIGNMENT_INTERVAL_MS, Int, "1000", AtLeast(0),
+        "The minimum time between two assignments of a share group."),
+    live(STREAMS_ASSIGNMENT_INTERVAL_MS, Int, "1000", AtLeast(0),
+        "The minimum time between two assignments of a streams group."),
+    live(DEAD_LETTER_PREFIX, Kind::String, "dlq.", Any,
+        "The prefix that the name of a share group's dead-letter topic must have."),
+    live(DEAD_LETTER_AUTO_CREATE, Boolean, "false", Any,
+        "Whether dead-letter topics are created automatically."),
     live("max.connections", Int, "2147483647", AtLeast(0),
         "The maximum number of connections. Further connections wait."),
     live("max.connections.per.ip", Int, "2147483647", AtLeast(0),
@@ -160,10 +172,10 @@ pub fn check(before: &Layers<'_>, after: &Layers<'_>) -> Result<(), InvalidValue
             )));
         }
     }
-    match changed(ASSIGNMENT_INTERVAL_MS) {
-        Some(_) => group_settings::check_default(ASSIGNMENT_INTERVAL_MS, after),
-        None => Ok(()),
-    }
+    [ASSIGNMENT_INTERVAL_MS, SHARE_ASSIGNMENT_INTERVAL_MS, STREAMS_ASSIGNMENT_INTERVAL_MS]
+        .into_iter()
+        .filter(|name| changed(*name).is_some())
+        .try_for_each(|name| group_settings::check_default(name, after))
 }
 
 #[cfg(test)]

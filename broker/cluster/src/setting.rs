@@ -262,33 +262,34 @@ pub fn address_limits(text: &str) -> Option<BTreeMap<IpAddr, usize>> {
 }
 
 fn is_offset_reset(text: &str) -> bool {
-    matches!(text, "latest" | "earliest") || text.strip_prefix("by_duration:").is_some_and(is_duration)
+    matches!(text, "latest" | "earliest") || reset_duration_ms(text).is_some()
 }
 
-/// `PnDTnHnMn.nS`, with at least one part.
-fn is_duration(text: &str) -> bool {
-    let Some(text) = text.strip_prefix(['P', 'p']) else { return false };
-    let (days, time) = match text.split_once(['T', 't']) {
-        Some((days, time)) => (days, Some(time)),
-        None => (text, None),
-    };
-    let is_time_valid = match time {
-        Some(time) => !time.is_empty() && after(after(after(time, 'H'), 'M'), 'S').is_empty(),
-        None => !days.is_empty(),
-    };
-    after(days, 'D').is_empty() && is_time_valid
+/// Parses `by_duration:PnDTnHnMn.nS`, with at least one part. The result saturates.
+pub(crate) fn reset_duration_ms(text: &str) -> Option<i64> {
+    let text = text.strip_prefix("by_duration:")?.strip_prefix(['P', 'p'])?;
+    let (mut days, mut time) = text.split_once(['T', 't']).unwrap_or((text, ""));
+    let parts = [
+        take_part_ms(&mut days, 'D', 86_400_000)?,
+        take_part_ms(&mut time, 'H', 3_600_000)?,
+        take_part_ms(&mut time, 'M', 60_000)?,
+        take_part_ms(&mut time, 'S', 1_000)?,
+    ];
+    let is_complete = days.is_empty() && time.is_empty() && !text.is_empty() && !text.ends_with(['T', 't']);
+    is_complete.then(|| parts.into_iter().fold(0, i64::saturating_add))
 }
 
-/// Returns the text after a leading number with this unit, or all of it if there is none. Seconds may have a
-/// fraction.
-fn after(text: &str, unit: char) -> &str {
-    let Some((number, rest)) = text.split_once([unit, unit.to_ascii_lowercase()]) else { return text };
+/// Removes a leading number with this unit from `text`; 0 if there is none. Seconds may have a fraction.
+fn take_part_ms(text: &mut &str, unit: char, unit_ms: i64) -> Option<i64> {
+    let Some((number, rest)) = text.split_once([unit, unit.to_ascii_lowercase()]) else { return Some(0) };
+    let (integer, fraction) = number.split_once(['.', ',']).filter(|_| unit == 'S').unwrap_or((number, ""));
     let digits = |text: &str| text.bytes().all(|b| b.is_ascii_digit());
-    let integer = match number.split_once(['.', ',']) {
-        Some((integer, fraction)) if unit == 'S' && fraction.len() <= 9 && digits(fraction) => integer,
-        _ => number,
-    };
-    if !integer.is_empty() && digits(integer) { rest } else { text }
+    if integer.is_empty() || fraction.len() > 9 || !digits(integer) || !digits(fraction) {
+        return None;
+    }
+    *text = rest;
+    let fraction_ms = format!("{fraction:0<3.3}").parse().ok()?;
+    Some(integer.parse().unwrap_or(i64::MAX).saturating_mul(unit_ms).saturating_add(fraction_ms))
 }
 
 fn without_repetition(mut list: Vec<String>) -> Vec<String> {

@@ -232,8 +232,7 @@ topic_table! {
         &[same("log.remote.copy.lag.bytes", "-1")],
         "How much of a partition stays on local disk alone before it is copied to the object store; -1 \
          leaves it to the time.");
-    topic("errors.deadletterqueue.group.enable", Boolean, Text("false"), Any, NotYet, &[],
-        "Whether share groups may use this topic as a dead-letter topic.");
+    ACCEPTS_DEAD_LETTERS;
     INTERNAL_SEGMENT_BYTES;
     KEY_VALIDATION.id;
     KEY_VALIDATION.payload;
@@ -253,6 +252,16 @@ impl TopicConfig {
         config
     }
 }
+
+pub const ACCEPTS_DEAD_LETTERS: TopicSetting = topic(
+    "errors.deadletterqueue.group.enable",
+    Boolean,
+    Text("false"),
+    Any,
+    Honoured,
+    &[],
+    "Whether share groups may use this topic as a dead-letter topic.",
+);
 
 /// Kafka: allows small segments in tests.
 const INTERNAL_SEGMENT_BYTES: TopicSetting = TopicSetting {

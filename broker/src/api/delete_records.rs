@@ -15,16 +15,14 @@ use protocol::messages::delete_records_request::DeleteRecordsPartition;
 use protocol::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
 use protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 use reactor::host;
-use storage::disk::{Class, LocalFuture};
+use storage::disk::LocalFuture;
 
 use crate::connections::Caller;
-use crate::partition::{Partition, error_code};
+use crate::partition::error_code;
 use crate::placement::PartitionId;
-use crate::promise::promise;
 use crate::request::{Reply, Request, check_partition_count};
 use crate::shard::Shard;
 
-const TO_HIGH_WATERMARK: i64 = -1;
 /// How often the low watermark is polled. A follower reports its new log start offset in its second fetch
 /// after the change.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -91,7 +89,7 @@ fn error_response(partition_index: i32, error: ErrorCode) -> DeleteRecordsPartit
 
 fn delete(shard: &Rc<Shard>, id: PartitionId, offset: i64) -> LocalFuture<'static, Result<i64, ErrorCode>> {
     let partition = shard.partitions.get(id);
-    Box::pin(async move { delete_before(&partition?, offset).await })
+    Box::pin(async move { partition?.delete_records(offset).await })
 }
 
 /// Waits until the followers have deleted the records too; otherwise a leader change would bring them back.
@@ -116,35 +114,4 @@ fn wait_for_replicas(
         }
     };
     Box::pin(async move { waiting.await.unwrap_or_else(|error| error_response(id.index, error)) })
-}
-
-/// Deletes the records before `offset`. Returns that offset, with -1 resolved to the high watermark.
-async fn delete_before(partition: &Rc<Partition>, offset: i64) -> Result<i64, ErrorCode> {
-    partition.check_leader()?;
-    if !partition.settings.borrow().config.cleanup_delete {
-        return Err(ErrorCode::POLICY_VIOLATION);
-    }
-    let guard = partition.stay();
-    let log = partition.opened().await.map_err(|error| error_code(&error))?;
-    let high_watermark = partition.high_watermark(&log);
-    let offset = if offset == TO_HIGH_WATERMARK { high_watermark } else { offset };
-    if offset < 0 || offset > high_watermark {
-        return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
-    }
-    log.delete_before(offset, host().wall_ms()).map_err(|error| error_code(&error))?;
-    partition.notify_offsets();
-    // Run in a separate task: saving may write a segment, which must not be cancelled when the client
-    // disconnects.
-    let ((promise, saved), saving) = (promise(), log.clone());
-    host().spawn(
-        Class::Append,
-        Box::pin(async move {
-            saving.save_start().await;
-            drop(guard);
-            promise.fulfil(());
-        }),
-    );
-    saved.await;
-    partition.maintain(&log);
-    Ok(offset)
 }

@@ -1,6 +1,8 @@
 //! The group coordinator's settings and the definition of the offsets topic.
 
+use cluster::group_settings::{self, GROUP_SETTINGS, GroupDefaults};
 use cluster::groups::{Bounds, GroupSettings, MigrationPolicy};
+use cluster::metadata::Image;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 
 use super::replication_factor;
@@ -14,9 +16,7 @@ pub(super) fn settings(values: &Values) -> GroupSettings {
     let between = |low, high| (values.int(low), values.int(high));
     GroupSettings {
         node_id: values.int("node.id"),
-        serves_consumer_protocol: names("group.coordinator.rebalance.protocols")
-            .iter()
-            .any(|protocol| protocol == "consumer"),
+        serves_consumer_protocol: serves_protocol(values, "consumer"),
         initial_rebalance_delay_ms: values.int("group.initial.rebalance.delay.ms"),
         min_session_timeout_ms: values.int("group.min.session.timeout.ms"),
         max_session_timeout_ms: values.int("group.max.session.timeout.ms"),
@@ -49,6 +49,21 @@ pub(super) fn settings(values: &Values) -> GroupSettings {
     }
 }
 
+/// Returns the settings of share groups and streams groups.
+pub(super) fn defaults(values: &Values) -> GroupDefaults {
+    let mut defaults = GroupDefaults::new(values.int("node.id"), &values.statics());
+    defaults.share_max_size = values.int("group.share.max.size");
+    defaults.share_max_sessions = values.size("group.share.max.share.sessions");
+    defaults.share_initialize_retry_interval_ms = values.int("group.share.initialize.retry.interval.ms");
+    defaults.streams_max_size = values.int("group.streams.max.size");
+    defaults.serves_streams_protocol = serves_protocol(values, "streams");
+    defaults
+}
+
+fn serves_protocol(values: &Values, protocol: &str) -> bool {
+    values.list("group.coordinator.rebalance.protocols").unwrap_or_default().iter().any(|it| it == protocol)
+}
+
 /// Checks that the consumer group settings are consistent with each other, as Kafka does at startup.
 pub(super) fn check(values: &Values) -> Vec<Problem> {
     let mut problems = Vec::new();
@@ -79,6 +94,26 @@ pub(super) fn check(values: &Values) -> Vec<Problem> {
         }
     }
     problems
+}
+
+/// Reports inconsistent settings of share groups and streams groups. Kafka would not start, but earlier
+/// versions of Millstream ignored these settings, and their configurations must keep working.
+pub(super) fn warnings(values: &Values) -> Vec<String> {
+    let (image, statics) = (Image::new(""), values.statics());
+    let layers = image.group_layers("", 0, &statics);
+    let mut warnings = Vec::new();
+    for prefix in ["group.share.", "group.streams."] {
+        let defaults =
+            GROUP_SETTINGS.iter().flat_map(|it| it.synonyms).filter(|it| it.name.starts_with(prefix));
+        let invalid = defaults.filter_map(|it| group_settings::check_default(it.name, &layers).err());
+        warnings.extend(invalid.map(|why| format!("{why}; that bound is used instead")));
+        let (heartbeat, session) =
+            (format!("{prefix}heartbeat.interval.ms"), format!("{prefix}session.timeout.ms"));
+        if values.int(&heartbeat) >= values.int(&session) {
+            warnings.push(format!("{heartbeat} must be less than {session}; a shorter interval is used"));
+        }
+    }
+    warnings
 }
 
 /// The built-in assignors.

@@ -493,6 +493,14 @@ fn another(name: &str, kind: SettingKind) -> &'static str {
         ("group.consumer.min.heartbeat.interval.ms", _) => "4000",
         ("group.consumer.session.timeout.ms", _) => "50000",
         ("group.consumer.min.session.timeout.ms", _) => "44000",
+        ("group.share.max.size" | "share.coordinator.state.topic.min.isr", _) => "7",
+        ("share.coordinator.snapshot.update.records.per.snapshot", _) => "7",
+        ("group.share.min.delivery.count.limit", _) => "3",
+        ("group.share.min.partition.max.record.locks", _) => "200",
+        ("group.share.min.record.lock.duration.ms", _) => "2000",
+        _ if name.ends_with("delivery.count.limit") => "7",
+        _ if name.ends_with("record.locks") => "3000",
+        _ if name.ends_with("lock.duration.ms") => "40000",
         ("auto_balance" | "http_tls" | "http_login", _) => "true",
         ("console" | "console_writes", _) => "true",
         ("max.connections.per.ip.overrides", _) => "'127.0.0.1:1'",
@@ -519,6 +527,7 @@ const OF_MEMBERS: &[&str] = &[
     "security.inter.broker.protocol",
     "offsets.topic.replication.factor",
     "transaction.state.log.replication.factor",
+    "share.coordinator.state.topic.replication.factor",
 ];
 
 /// A setting marked as honored must reach the code: changing its value must change the configuration.
@@ -589,12 +598,13 @@ fn honoured_settings_change_what_the_broker_starts_with() {
             // These have their own tests.
             ("config.providers" | "cordoned.log.dirs" | "default.replication.factor", _) => continue,
             (name, _) if name.starts_with("sasl.") || name.starts_with("delegation.token.") => continue,
+            (name, _) if name.starts_with("errors.deadletterqueue.") => continue,
             (name, _) if name.starts_with("gateway_") || name == "console_allow_anonymous" => continue,
             (_, kind) => another(name, kind),
         };
         assert_ne!(shown(&format!("{name} = {other}")), before, "{name}");
     }
-    assert_eq!(of_members.len(), 11, "{of_members:?}: see the next test");
+    assert_eq!(of_members.len(), 12, "{of_members:?}: see the next test");
 }
 
 #[test]
@@ -611,6 +621,7 @@ fn cluster_settings_change_the_configuration() {
         "initial.broker.registration.timeout.ms = 77",
         "offsets.topic.replication.factor = 2",
         "transaction.state.log.replication.factor = 2",
+        "share.coordinator.state.topic.replication.factor = 2",
         "listeners = 'A://:1'\nlistener.security.protocol.map = 'A:PLAINTEXT'\ninter.broker.listener.name = 'A'",
     ] {
         assert_ne!(shown(&format!("{MEMBER}\n{line}")), shown(MEMBER), "{line}");
@@ -646,6 +657,39 @@ fn broker_only_node_needs_a_node_id_and_controllers() {
 #[test]
 fn groups_use_kafkas_defaults() {
     assert_eq!(load("").groups, GroupSettings::default());
+    assert_eq!(load("").group_defaults, GroupDefaults::default());
+    assert_eq!(load("").share_state.settings, Default::default());
+}
+
+#[test]
+fn inconsistent_share_and_streams_settings_only_warn() {
+    for (line, warning) in [
+        ("group.share.record.lock.duration.ms = 2000", "group.share.min.record.lock.duration.ms"),
+        ("group.streams.num.standby.replicas = 3", "group.streams.max.standby.replicas"),
+        ("group.share.session.timeout.ms = 100", "a shorter interval is used"),
+    ] {
+        assert!(load(line).warnings.iter().any(|it| it.contains(warning)), "{line}");
+    }
+}
+
+#[test]
+fn the_share_state_topic_fits_the_cluster() {
+    let three = "share.coordinator.state.topic.replication.factor = 3";
+    assert_eq!(load(three).share_state.topic.replication_factor, 1, "on a single node");
+    let small = format!("{MEMBER}\noffsets.topic.replication.factor = 1");
+    for (file, brokers, factor, min_isr) in [
+        ("", 2, 2, "1"),
+        ("", 5, 3, "2"),
+        (MEMBER, 1, 3, "2"),
+        (&small, 1, 1, "1"),
+        (&small, 3, 3, "2"),
+        (&format!("{small}\n{three}"), 1, 3, "2"),
+        ("share.coordinator.state.topic.min.isr = 3", 3, 3, "3"),
+    ] {
+        let topic = load(file).share_state_topic_in_cluster(brokers);
+        let config = topic.configs.iter().find(|it| it.name == "min.insync.replicas").unwrap();
+        assert_eq!((topic.replication_factor, config.value.as_deref()), (factor, Some(min_isr)), "{file}");
+    }
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Runs the group or transaction state machine of one partition of an internal topic: decide a command,
+//! Runs a coordinator's state machine for one partition of an internal topic: decide a command,
 //! append and apply its records, and respond once they are durable.
 //!
 //! Records are applied as soon as they are appended, without yielding, so the next command sees them even if

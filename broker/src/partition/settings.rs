@@ -2,6 +2,7 @@
 
 use cluster::controller::is_internal_topic;
 use cluster::metadata::{CompressionType, Image, ResourceKind, TimestampType, TopicConfig};
+use cluster::share_state::SHARE_STATE_TOPIC;
 use protocol::records::compression::Codec;
 use protocol::records::produced::Rules;
 use storage::log::LogConfig;
@@ -33,6 +34,11 @@ impl TopicSettings {
         let mut config = image.topic_config(topic, config.node_id, &config.statics);
         // This stops both retention and DeleteRecords.
         config.cleanup_delete &= !is_protected;
+        if topic == SHARE_STATE_TOPIC {
+            // Only its coordinator knows which records are redundant. A broker's default must not delete any.
+            (config.retention_ms, config.retention_bytes) = (-1, -1);
+            (config.cleanup_delete, config.cleanup_compact) = (true, false);
+        }
         let rules = rules(&config);
         let validation =
             image.configs.of(ResourceKind::Topic, topic).and_then(|own| TopicValidation::of(topic, own));

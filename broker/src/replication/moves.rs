@@ -126,14 +126,19 @@ impl Replication {
         let switching = async move {
             let (groups, transactions) =
                 (replication.coordinators.groups.get(id), replication.coordinators.transactions.get(id));
+            let shares = replication.coordinators.shares.get(id);
             pause(groups.as_ref()).await;
             pause(transactions.as_ref()).await;
+            pause(shares.as_ref()).await;
             let changed = replication.switch_to_future(id, &partition, &log_move, future).await;
             if let Some(groups) = &groups {
                 groups.resume().await;
             }
             if let Some(transactions) = &transactions {
                 transactions.resume().await;
+            }
+            if let Some(shares) = &shares {
+                shares.resume().await;
             }
             promise.fulfil(changed);
         };

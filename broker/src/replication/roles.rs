@@ -76,9 +76,6 @@ impl Replication {
         self.place_new_replica(id, &partition_state);
         self.check_assignment(id);
         let is_leader = partition_state.leader == node_id;
-        if is_leader {
-            self.coordinators.warn_if_share_state(id);
-        }
         let existing = self.partitions.existing(id);
         let partition = match existing {
             Some(partition) => {

@@ -39,6 +39,7 @@ impl Shard {
                 if let Some(name) = name {
                     self.coordinators.notify_groups_of_deleted_topic(&name, removed.topic_id);
                     self.coordinators.notify_transactions_of_deleted_topic(&name);
+                    self.coordinators.notify_shares_of_deleted_topic(&name, removed.topic_id);
                 }
                 self.replication.detach_topic(removed.topic_id)
             }

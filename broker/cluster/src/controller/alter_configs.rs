@@ -211,7 +211,11 @@ impl Controller {
         };
         group_settings::check(after, &layers).map_err(|invalid| invalid_config(invalid.0))?;
         let mut changed = after.iter().filter(|(name, text)| before.get(name) != Some(text));
-        match changed.find_map(|(name, text)| group_settings::unsupported_value_error(name, text)) {
+        let ineffective = |(name, text)| {
+            group_settings::unsupported_value_error(name, text)
+                .or_else(|| group_settings::disabled_feature_error(name, text, &self.image))
+        };
+        match changed.find_map(ineffective) {
             Some(rejected) => Err(invalid_config(rejected.0)),
             None => Ok(()),
         }

@@ -16,14 +16,10 @@ const fn inert(name: &'static str, kind: Kind, default: Default, valid: Validato
 #[rustfmt::skip]
 const CLUSTER_WIDE: &[Setting] = &[
     inert("background.threads", Int, Text("10"), AtLeast(1)),
-    inert("errors.deadletterqueue.auto.create.topics.enable", Boolean, Text("false"), Any),
-    inert("errors.deadletterqueue.topic.name.prefix", Kind::String, Text("dlq."), Any),
     inert("follower.fetch.last.tiered.offset.enable", Boolean, Text("false"), Any),
     inert("group.consumer.assignor.offload.enable", Boolean, Text("true"), Any),
     inert("group.coordinator.cached.buffer.max.bytes", Int, Text("1048588"), AtLeast(524_288)),
-    inert("group.share.assignment.interval.ms", Int, Text("1000"), AtLeast(0)),
     inert("group.share.assignor.offload.enable", Boolean, Text("true"), Any),
-    inert("group.streams.assignment.interval.ms", Int, Text("1000"), AtLeast(0)),
     inert("group.streams.assignor.offload.enable", Boolean, Text("true"), Any),
     inert("log.cleaner.io.buffer.size", Int, Text("524288"), AtLeast(0)),
     inert("log.cleaner.threads", Int, Text("1"), AtLeast(0)),

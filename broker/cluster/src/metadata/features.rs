@@ -17,6 +17,11 @@ pub struct Feature {
 
 pub const METADATA_VERSION: &str = "metadata.version";
 pub const ELIGIBLE_LEADER_REPLICAS: &str = "eligible.leader.replicas.version";
+pub const SHARE_VERSION: &str = "share.version";
+pub const STREAMS_VERSION: &str = "streams.version";
+
+/// The level of [`SHARE_VERSION`] that adds dead-letter queues, and with them a stored delivery state.
+pub const DEAD_LETTERS_SINCE: i16 = 2;
 
 /// Kafka 4.4's features, in the order in which Kafka writes them. `kraft.version` is missing because it is
 /// stored in a control record.
@@ -24,8 +29,8 @@ pub const FEATURES: &[Feature] = &[
     Feature { name: METADATA_VERSION, min: 7, max: METADATA_VERSION_MAX, initial: 30 },
     Feature { name: ELIGIBLE_LEADER_REPLICAS, min: 0, max: 1, initial: 1 },
     Feature { name: "group.version", min: 0, max: 1, initial: 1 },
-    Feature { name: "share.version", min: 0, max: 2, initial: 1 },
-    Feature { name: "streams.version", min: 0, max: 1, initial: 1 },
+    Feature { name: SHARE_VERSION, min: 0, max: 2, initial: 1 },
+    Feature { name: STREAMS_VERSION, min: 0, max: 1, initial: 1 },
     Feature { name: "transaction.version", min: 0, max: 2, initial: 2 },
 ];
 

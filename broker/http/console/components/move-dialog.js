@@ -11,7 +11,7 @@ import { button } from './panels.js';
 
 /** `replica` is `{ topic, partition, broker, core, placement }`. Coordinators' partitions cannot move. */
 export function moveButton(replica) {
-  if (['__consumer_offsets', '__transaction_state'].includes(replica.topic)) return null;
+  if (['__consumer_offsets', '__transaction_state', '__share_group_state'].includes(replica.topic)) return null;
   const attributes = { kind: 'small', 'aria-label': `Move ${partitionName(replica)}` };
   return button('Move', () => openMoveDialog(replica), attributes);
 }

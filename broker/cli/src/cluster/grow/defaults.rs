@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use client::admin::survey::Survey;
 use client::admin::{Alteration, Client, Operation, Resource, ResourceKind};
 use client::error::ClientError;
+use cluster::share_state::SHARE_STATE_TOPIC;
 use cluster::transactions::TRANSACTIONS_TOPIC;
 use serde::Serialize;
 
@@ -18,18 +19,20 @@ const DEFAULT_FACTOR: &str = "default.replication.factor";
 const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
 const STATIC_VOTERS: &str = "controller.quorum.voters";
 /// Each applies only when its topic is created.
-const INTERNAL_FACTORS: [(&str, &str); 2] = [
+const INTERNAL_FACTORS: [(&str, &str); 3] = [
     ("offsets.topic.replication.factor", "__consumer_offsets"),
     ("transaction.state.log.replication.factor", TRANSACTIONS_TOPIC),
+    ("share.coordinator.state.topic.replication.factor", SHARE_STATE_TOPIC),
 ];
 
 #[derive(Serialize)]
 pub(super) struct MinIsrChange {
     value: usize,
     is_cluster_wide: bool,
-    /// The transaction state topic is created with a value of its own. Other topics' own values are their
-    /// owners' choice.
+    /// The transaction and share state topics are created with values of their own. Other topics' own values
+    /// are their owners' choice.
     includes_transaction_state: bool,
+    includes_share_state: bool,
 }
 
 /// A static setting that some brokers have to change.
@@ -60,11 +63,13 @@ impl MinIsrChange {
             is_cluster_wide |= current.is_some_and(|it| it < value);
             warn_if_overridden(client, id, current.unwrap_or(value).max(value))?;
         }
-        let topics = has_topic(survey, TRANSACTIONS_TOPIC).then(|| TRANSACTIONS_TOPIC.to_owned());
-        let current = client.retry(|client| client.min_insync_replicas(topics.iter().cloned()))?;
-        let includes_transaction_state = current.values().any(|it| *it < value);
-        let change = Self { value, is_cluster_wide, includes_transaction_state };
-        Ok((is_cluster_wide || includes_transaction_state).then_some(change))
+        let topics = [TRANSACTIONS_TOPIC, SHARE_STATE_TOPIC];
+        let existing = topics.into_iter().filter(|it| has_topic(survey, it)).map(str::to_owned);
+        let current = client.retry(|client| client.min_insync_replicas(existing.clone()))?;
+        let [includes_transaction_state, includes_share_state] =
+            topics.map(|topic| current.get(topic).is_some_and(|it| *it < value));
+        let change = Self { value, is_cluster_wide, includes_transaction_state, includes_share_state };
+        Ok((is_cluster_wide || includes_transaction_state || includes_share_state).then_some(change))
     }
 
     pub(super) fn describe(&self) -> String {
@@ -83,6 +88,7 @@ impl MinIsrChange {
         let all = [
             (self.is_cluster_wide, ResourceKind::Broker, ""),
             (self.includes_transaction_state, ResourceKind::Topic, TRANSACTIONS_TOPIC),
+            (self.includes_share_state, ResourceKind::Topic, SHARE_STATE_TOPIC),
         ];
         all.into_iter().filter(|it| it.0).map(|(_, kind, name)| Resource { kind, name: name.to_owned() })
     }

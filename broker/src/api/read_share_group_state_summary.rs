@@ -1,0 +1,19 @@
+//! ReadShareGroupStateSummary (87), versions 0-1.
+//!
+//! Returns the start offsets of share partitions. v1: the delivery complete count, for lag.
+
+use std::rc::Rc;
+
+use protocol::messages::ReadShareGroupStateSummaryRequest;
+
+use crate::connections::Caller;
+use crate::request::{Reply, Request, share_state};
+use crate::shard::Shard;
+
+pub(crate) fn handle(
+    shard: &Rc<Shard>,
+    caller: &Caller,
+    request: Request<ReadShareGroupStateSummaryRequest>,
+) -> Reply {
+    share_state::serve(&shard.auth, &shard.coordinators, caller, request)
+}

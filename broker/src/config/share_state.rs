@@ -1,0 +1,77 @@
+//! The share coordinator's settings and the definition of its topic.
+
+use std::time::Duration;
+
+use cluster::share_state::{SHARE_STATE_TOPIC, ShareStateSettings};
+use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+
+use super::groups::OFFSETS_TOPIC;
+use super::values::{Origin, Values};
+use super::{Config, replication_factor};
+
+#[derive(Clone, Debug)]
+pub(crate) struct ShareStateConfig {
+    pub(crate) settings: ShareStateSettings,
+    /// The definition from which `__share_group_state` is created.
+    pub(crate) topic: CreatableTopic,
+    pub(crate) write_timeout: Duration,
+    pub(crate) prune_interval: Duration,
+}
+
+const REPLICATION_FACTOR: &str = "share.coordinator.state.topic.replication.factor";
+const MIN_ISR: &str = "share.coordinator.state.topic.min.isr";
+
+impl ShareStateConfig {
+    pub(super) fn of(values: &Values) -> Self {
+        let duration = |name| Duration::from_millis(values.size(name) as u64);
+        let mut settings = ShareStateSettings::default();
+        settings.updates_per_snapshot = values.size("share.coordinator.snapshot.update.records.per.snapshot");
+        Self {
+            settings,
+            topic: topic(values, replication_factor(values, REPLICATION_FACTOR), values.size(MIN_ISR)),
+            write_timeout: duration("share.coordinator.write.timeout.ms"),
+            prune_interval: duration("share.coordinator.state.topic.prune.interval.ms"),
+        }
+    }
+}
+
+impl Config {
+    /// Returns `__share_group_state` as it is created in a cluster of `brokers`.
+    ///
+    /// Many configurations predate share groups, or the cluster's growth. Unless the replication factor is
+    /// set, it is therefore Kafka's default, or less in a smaller cluster if the offsets topic has less too.
+    pub(crate) fn share_state_topic_in_cluster(&self, brokers: usize) -> CreatableTopic {
+        let (values, defaults) = (&self.values, Values::default());
+        let explicit =
+            |name| values.given(name).filter(|it| it.origin != Origin::SingleNode).map(|_| values.size(name));
+        let of_offsets =
+            self.replication_factor_in_cluster(OFFSETS_TOPIC, brokers).unwrap_or(1).unsigned_abs();
+        let (factor, min_isr) = match explicit(REPLICATION_FACTOR) {
+            Some(factor) => (factor, defaults.size(MIN_ISR)),
+            None => {
+                let factor = defaults.size(REPLICATION_FACTOR).min(brokers.max(of_offsets.into()));
+                (factor, factor.div_ceil(2))
+            }
+        };
+        topic(values, i16::try_from(factor).unwrap_or(i16::MAX), explicit(MIN_ISR).unwrap_or(min_isr))
+    }
+}
+
+fn topic(values: &Values, replication_factor: i16, min_isr: usize) -> CreatableTopic {
+    let config =
+        |name: &str, value: String| CreatableTopicConfig { name: name.to_owned(), value: Some(value) };
+    let configs = vec![
+        config("cleanup.policy", "delete".to_owned()),
+        config("compression.type", "producer".to_owned()),
+        config("min.insync.replicas", min_isr.to_string()),
+        config("retention.ms", "-1".to_owned()),
+        config("segment.bytes", values.int("share.coordinator.state.topic.segment.bytes").to_string()),
+    ];
+    CreatableTopic {
+        name: SHARE_STATE_TOPIC.to_owned(),
+        num_partitions: values.int("share.coordinator.state.topic.num.partitions"),
+        replication_factor,
+        configs,
+        ..CreatableTopic::default()
+    }
+}

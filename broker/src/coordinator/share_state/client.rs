@@ -1,0 +1,154 @@
+//! The client of the share coordinators, on this broker or on others.
+//!
+//! An operation starts when it is called, and succeeds once it is durable and replicated. It is retried while
+//! its coordinator is unavailable, and then fails with COORDINATOR_NOT_AVAILABLE, but may still take effect.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use cluster::share_state::{
+    Command, Operation, Outcome, ShareKey, ShareStates, StateSummary, StateUpdate, StoredState,
+};
+use protocol::error_code::ErrorCode;
+use protocol::topic_key::TopicKey;
+use reactor::host;
+use reactor::log_limit::LogLimit;
+use reactor::timeout::with_deadline;
+
+use super::remote::RemoteCoordinators;
+use crate::auto_creation::AutoCreation;
+use crate::broker_connections::BrokerConnections;
+use crate::context::CoreContext;
+use crate::coordinator::{partition_for, submit_on_owner};
+use crate::promise::{Promised, spawn_task};
+
+pub(crate) struct ShareStateClient {
+    context: Rc<CoreContext>,
+    auto_creation: Rc<AutoCreation>,
+    remote: Rc<RemoteCoordinators>,
+    failure_log: LogLimit,
+}
+
+type Pending<T> = Promised<Result<T, ErrorCode>>;
+
+const TIMEOUT_NS: u64 = 10_000_000_000;
+const BACKOFF_MIN: Duration = Duration::from_millis(10);
+const BACKOFF_MAX: Duration = Duration::from_millis(500);
+
+impl ShareStateClient {
+    pub(crate) fn new(
+        context: Rc<CoreContext>,
+        auto_creation: Rc<AutoCreation>,
+        brokers: Rc<BrokerConnections>,
+    ) -> Self {
+        let remote = Rc::new(RemoteCoordinators::new(brokers));
+        Self { context, auto_creation, remote, failure_log: LogLimit::default() }
+    }
+
+    /// Creates or resets the state. With a `start_offset` of -1, the leader chooses the start.
+    pub(crate) fn initialize(
+        self: &Rc<Self>,
+        key: &ShareKey,
+        state_epoch: i32,
+        start_offset: i64,
+    ) -> Pending<()> {
+        self.start(key, Operation::Initialize { state_epoch, start_offset }, drop)
+    }
+
+    /// Reads the state, and fences leaders with a lower epoch. INVALID_REQUEST if there is no state.
+    pub(crate) fn read(self: &Rc<Self>, key: &ShareKey, leader_epoch: i32) -> Pending<StoredState> {
+        self.start(key, Operation::Read { leader_epoch }, |outcome| match outcome {
+            Outcome::State(state) => state,
+            other => unreachable!("unexpected outcome of a read: {other:?}"),
+        })
+    }
+
+    pub(crate) fn write(self: &Rc<Self>, key: &ShareKey, update: StateUpdate) -> Pending<()> {
+        self.start(key, Operation::Write(update), drop)
+    }
+
+    pub(crate) fn delete(self: &Rc<Self>, key: &ShareKey) -> Pending<()> {
+        self.start(key, Operation::Delete, drop)
+    }
+
+    pub(crate) fn read_summary(self: &Rc<Self>, key: &ShareKey) -> Pending<StateSummary> {
+        self.start(key, Operation::ReadSummary, |outcome| match outcome {
+            Outcome::Summary(summary) => summary,
+            other => unreachable!("unexpected outcome of a summary: {other:?}"),
+        })
+    }
+
+    fn start<T: 'static>(
+        self: &Rc<Self>,
+        key: &ShareKey,
+        operation: Operation,
+        typed: fn(Outcome) -> T,
+    ) -> Pending<T> {
+        let (this, key) = (self.clone(), key.clone());
+        spawn_task(async move { this.retry(&key, &operation).await.map(typed) })
+    }
+
+    async fn retry(&self, key: &ShareKey, operation: &Operation) -> Result<Outcome, ErrorCode> {
+        let (deadline_ns, mut backoff) = (host().now_ns() + TIMEOUT_NS, BACKOFF_MIN);
+        while !self.context.is_closing() {
+            let attempt = self.attempt(key.clone(), operation.clone(), deadline_ns);
+            let error = match with_deadline(deadline_ns, attempt).await {
+                Some(Err(error)) if !self.is_final(key, error) => error,
+                Some(result) => return result,
+                None => ErrorCode::REQUEST_TIMED_OUT,
+            };
+            if host().now_ns() + backoff.as_nanos() as u64 >= deadline_ns {
+                self.log_failure(key, error);
+                break;
+            }
+            host().sleep(backoff).await;
+            backoff = (backoff * 2).min(BACKOFF_MAX);
+        }
+        Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)
+    }
+
+    async fn attempt(
+        &self,
+        key: ShareKey,
+        operation: Operation,
+        deadline_ns: u64,
+    ) -> Result<Outcome, ErrorCode> {
+        let Some(id) = partition_for::<ShareStates>(&self.context, &key.to_string()) else {
+            // Merely describing a group creates no topic.
+            if operation == Operation::ReadSummary {
+                return Ok(Outcome::Summary(StateSummary::UNINITIALIZED));
+            }
+            self.auto_creation.create_internal_topic(&self.context.config.share_state.topic).await;
+            return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
+        };
+        if let Some(broker) = self.context.remote_leader(id) {
+            return self.remote.send((broker, id.index), key, operation, deadline_ns).await;
+        }
+        let command = Box::new(|ticket| Command::Operate(ticket, key, operation));
+        submit_on_owner::<ShareStates>(&self.context, id, command).await?.map_err(|error| error.code)
+    }
+
+    fn is_final(&self, key: &ShareKey, error: ErrorCode) -> bool {
+        match error {
+            ErrorCode::FENCED_LEADER_EPOCH | ErrorCode::FENCED_STATE_EPOCH | ErrorCode::INVALID_REQUEST => {
+                true
+            }
+            // The coordinator's metadata may be behind.
+            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
+                self.context.find_partition(TopicKey::Id(key.topic), key.partition).is_err()
+            }
+            _ => false,
+        }
+    }
+
+    fn log_failure(&self, key: &ShareKey, error: ErrorCode) {
+        let Some(suppressed) = self.failure_log.admit(host().now_ns()) else { return };
+        let (group, topic) = (&*key.group, self.context.topic_name(key.topic).unwrap_or_default());
+        let advice = match error {
+            ErrorCode::UNSUPPORTED_VERSION => "upgrade the brokers that lead __share_group_state",
+            ErrorCode::CLUSTER_AUTHORIZATION_FAILED => "allow this broker CLUSTER_ACTION on the cluster",
+            _ => "check the leaders and replicas of __share_group_state",
+        };
+        tracing::warn!(group, %topic, partition = key.partition, %error, suppressed, "the share coordinator is unavailable; {advice}");
+    }
+}

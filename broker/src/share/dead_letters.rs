@@ -1,0 +1,318 @@
+//! Writes dead letters (KIP-1191) to the leader of their topic's partition, on this broker or another.
+//!
+//! A letter is written with acks=all and without a producer id, so a retry or a failover can duplicate it.
+//! Its record holds up the share partition meanwhile, which is why retries end.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use cluster::group_settings::DeadLetterQueue;
+use cluster::live_settings::{self, DEAD_LETTER_AUTO_CREATE, DEAD_LETTER_PREFIX};
+use cluster::metadata::ResourceKind;
+use cluster::share_partition::DeadLetterRange;
+use cluster::share_state::ShareKey;
+use cluster::topic_settings::ACCEPTS_DEAD_LETTERS;
+use protocol::error_code::ErrorCode;
+use protocol::messages::create_topics_request::CreatableTopicConfig;
+use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use protocol::messages::{Message, ProduceRequest, ProduceResponse};
+use reactor::host;
+use reactor::log_limit::CauseLimit;
+use reactor::offload::offload_validation;
+use reactor::timeout::with_deadline;
+use storage::disk::LocalFuture;
+use storage::log::ReadOutcome;
+
+use crate::auto_creation::{AutoCreation, default_topic};
+use crate::broker_connections::{BrokerConnections, Lane};
+use crate::context::CoreContext;
+use crate::mailbox;
+use crate::partition::Partition;
+use crate::partition::append::ProducedRecords;
+use crate::partition::meter::Transit;
+use crate::partition::partitions::Partitions;
+use crate::placement::PartitionId;
+
+mod composer;
+
+use composer::{Composer, Template, offset_count};
+
+/// One core's writer of dead letters.
+pub(crate) struct DeadLetterWriter {
+    context: Rc<CoreContext>,
+    partitions: Rc<Partitions>,
+    auto_creation: Rc<AutoCreation>,
+    brokers: Rc<BrokerConnections>,
+    failure_log: CauseLimit,
+}
+
+/// How many records got a dead letter, and how many should have but did not.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct DeadLetterOutcome {
+    pub(crate) written: u64,
+    pub(crate) dropped: u64,
+}
+
+enum Failure {
+    Transient(String),
+    Permanent(String),
+    /// This core no longer serves the source partition.
+    Interrupted,
+}
+
+/// How long each step is retried. It outlasts a leader election, and a follower's removal from the ISR.
+const RETRY_NS: u64 = 60_000_000_000;
+const BACKOFF_MIN: Duration = Duration::from_millis(20);
+const BACKOFF_MAX: Duration = Duration::from_secs(5);
+/// Less than the timeout of a connection between brokers.
+const PRODUCE_TIMEOUT_MS: i32 = 4_000;
+const READ_BYTES: usize = 256 << 10;
+
+impl DeadLetterWriter {
+    pub(crate) fn new(
+        context: Rc<CoreContext>,
+        partitions: Rc<Partitions>,
+        auto_creation: Rc<AutoCreation>,
+        brokers: Rc<BrokerConnections>,
+    ) -> Rc<Self> {
+        let writer =
+            Rc::new(Self { context, partitions, auto_creation, brokers, failure_log: CauseLimit::default() });
+        mailbox::register(&writer);
+        writer
+    }
+
+    /// Writes a letter for each record in `ranges`, on the source partition's core. Returns `None` if this
+    /// core stops leading that partition; its next leader then writes the letters.
+    pub(crate) async fn write(
+        &self,
+        key: &ShareKey,
+        queue: &DeadLetterQueue,
+        ranges: &[DeadLetterRange],
+    ) -> Option<DeadLetterOutcome> {
+        let offsets = ranges.iter().map(offset_count).fold(0, u64::saturating_add);
+        let mut outcome = DeadLetterOutcome { written: 0, dropped: offsets };
+        let cause = match self.write_all(key, queue, ranges, &mut outcome).await {
+            Ok(()) if outcome.dropped == 0 => return Some(outcome),
+            Ok(()) => "the records were deleted or cannot be decompressed".to_owned(),
+            Err(Failure::Transient(cause) | Failure::Permanent(cause)) => cause,
+            Err(Failure::Interrupted) => return None,
+        };
+        self.warn(
+            key,
+            queue,
+            ranges,
+            outcome.dropped,
+            &format!("records are archived without a dead letter: {cause}"),
+        );
+        Some(outcome)
+    }
+
+    /// Every offset counts as dropped until its letter is written or it turns out to need none.
+    async fn write_all(
+        &self,
+        key: &ShareKey,
+        queue: &DeadLetterQueue,
+        ranges: &[DeadLetterRange],
+        outcome: &mut DeadLetterOutcome,
+    ) -> Result<(), Failure> {
+        let destination = self.retry(key, async || self.destination(key, &queue.topic).await).await?;
+        let mut composer = Composer::new(self.template(key, queue, destination)?, ranges);
+        while let Some(offset) = composer.next_offset() {
+            let (start_offset, parts) = self.retry(key, async || self.read(key, offset).await).await?;
+            composer.skip_to(start_offset);
+            let now_ms = host().wall_ms();
+            let letters;
+            // A batch may decompress to more than a core can process without delaying others.
+            (letters, composer) =
+                offload_validation(move || (composer.compose(&parts.concat(), now_ms), composer)).await;
+            outcome.dropped = outcome.dropped.saturating_sub(std::mem::take(&mut composer.gaps));
+            if let Some(letters) = letters {
+                self.retry(key, async || self.produce(destination, letters.batch.clone()).await).await?;
+                outcome.written += letters.count;
+                outcome.dropped = outcome.dropped.saturating_sub(letters.count);
+            } else if composer.next_offset() == Some(offset) {
+                // The log ends here.
+                break;
+            }
+        }
+        if composer.oversized > 0 {
+            let message = "dead letters lack their records' content: raise their topic's max.message.bytes";
+            self.warn(key, queue, ranges, composer.oversized, message);
+        }
+        Ok(())
+    }
+
+    async fn retry<T>(
+        &self,
+        key: &ShareKey,
+        attempt: impl AsyncFn() -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let (deadline_ns, mut backoff) = (host().now_ns() + RETRY_NS, BACKOFF_MIN);
+        loop {
+            self.source(key)?;
+            let timed_out = || Err(Failure::of(ErrorCode::REQUEST_TIMED_OUT));
+            match with_deadline(deadline_ns, attempt()).await.unwrap_or_else(timed_out) {
+                Err(Failure::Transient(_)) if host().now_ns() + (backoff.as_nanos() as u64) < deadline_ns => {
+                }
+                result => return result,
+            }
+            host().sleep(backoff).await;
+            backoff = (backoff * 2).min(BACKOFF_MAX);
+        }
+    }
+
+    fn source(&self, key: &ShareKey) -> Result<Rc<Partition>, Failure> {
+        let partition = self.partitions.existing(PartitionId { topic: key.topic, index: key.partition });
+        partition
+            .filter(|it| it.check_leader().is_ok() && !self.context.is_closing())
+            .ok_or(Failure::Interrupted)
+    }
+
+    /// Returns the partition that receives the letters, and creates its topic if necessary.
+    async fn destination(&self, key: &ShareKey, name: &str) -> Result<PartitionId, Failure> {
+        if let Some(id) = self.find_destination(key, name)? {
+            return Ok(id);
+        }
+        let config = |(name, value): (&str, &str)| CreatableTopicConfig {
+            name: name.to_owned(),
+            value: Some(value.to_owned()),
+        };
+        let mut topic = default_topic(&self.context, name.to_owned());
+        topic.configs =
+            [(ACCEPTS_DEAD_LETTERS.setting.name, "true"), ("message.timestamp.type", "CreateTime")]
+                .map(config)
+                .into();
+        self.auto_creation.try_create_topic(&topic).await.map_err(|error| Failure::of(error.code))?;
+        self.find_destination(key, name)?.ok_or_else(|| Failure::of(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION))
+    }
+
+    /// Returns `None` if the topic is to be created. Letters are written under the broker's principal, so
+    /// these checks are what keeps a group from writing to any topic.
+    fn find_destination(&self, key: &ShareKey, name: &str) -> Result<Option<PartitionId>, Failure> {
+        let (config, image) = (&self.context.config, self.context.image.borrow());
+        let layers = image.topic_layers(name, config.node_id, &config.statics);
+        let setting = |name| {
+            let value = live_settings::own(name).and_then(|setting| layers.of_broker(&setting));
+            value.expect("the setting is dynamic and has a default")
+        };
+        let refused = |why: String| Err(Failure::Permanent(format!("the dead-letter topic {why}")));
+        if name.starts_with("__") || name == config.schema_registry.topic.name {
+            return refused("is internal".to_owned());
+        }
+        if !name.starts_with(&setting(DEAD_LETTER_PREFIX).to_string()) {
+            return refused(format!("does not start with {DEAD_LETTER_PREFIX}"));
+        }
+        let Some(topic) = image.topics.by_name(name) else {
+            let may_create = setting(DEAD_LETTER_AUTO_CREATE).as_bool() == Some(true);
+            return if may_create { Ok(None) } else { refused("does not exist".to_owned()) };
+        };
+        let switch = ACCEPTS_DEAD_LETTERS.setting.name;
+        if !ACCEPTS_DEAD_LETTERS
+            .is_enabled_by(image.configs.of(ResourceKind::Topic, name).and_then(|it| it.get(switch)))
+        {
+            return refused(format!("does not have {switch}=true"));
+        }
+        let count = i32::try_from(topic.partitions().len()).unwrap_or(i32::MAX).max(1);
+        Ok(Some(PartitionId { topic: topic.id, index: key.partition % count }))
+    }
+
+    fn template(
+        &self,
+        key: &ShareKey,
+        queue: &DeadLetterQueue,
+        destination: PartitionId,
+    ) -> Result<Template, Failure> {
+        let settings = self.partitions.topic_settings(destination.topic);
+        let bytes_max = settings.map_or(0, |it| it.config.max_message_bytes.min(it.config.segment_bytes));
+        Ok(Template {
+            group: key.group.clone(),
+            topic: self.context.topic_name(key.topic).ok_or(Failure::Interrupted)?,
+            partition: key.partition,
+            copies_records: queue.copies_records,
+            batch_bytes_max: usize::try_from(bytes_max).unwrap_or(0),
+        })
+    }
+
+    /// Returns the source's log start offset, and its batches from there or from `offset`.
+    async fn read(&self, key: &ShareKey, offset: i64) -> Result<(i64, Vec<Bytes>), Failure> {
+        let unreadable = |error| Failure::Transient(format!("the records cannot be read: {error}"));
+        let log = self.source(key)?.opened().await.map_err(unreadable)?;
+        let (start, end) = (log.start_offset(), log.durable_offset());
+        if offset.max(start) >= end {
+            return Ok((start, Vec::new()));
+        }
+        let slices = match log.read(offset.max(start), READ_BYTES, end, true) {
+            ReadOutcome::Now(slices) => slices,
+            ReadOutcome::Later(slices) => slices.await,
+        };
+        Ok((start, slices.map_err(unreadable)?.parts))
+    }
+
+    async fn produce(&self, id: PartitionId, batch: Bytes) -> Result<(), Failure> {
+        let deleted = || Failure::Permanent("the dead-letter topic was deleted".to_owned());
+        let topic = self.context.topic_name(id.topic).ok_or_else(deleted)?;
+        let error = match self.context.remote_leader(id) {
+            Some(broker) => self.produce_remotely(broker, &topic, id, batch).await,
+            None => self.context.mailbox.scatter(vec![(id, batch)], Self::append).await[0],
+        };
+        if error.is_none() { Ok(()) } else { Err(Failure::of(error)) }
+    }
+
+    /// Runs on the core that owns the dead-letter partition.
+    fn append(self: &Rc<Self>, id: PartitionId, records: Bytes) -> LocalFuture<'static, ErrorCode> {
+        let transit = Transit { read_ns: host().now_ns(), hop_ns: 0 };
+        let produced =
+            ProducedRecords { records, version: *ProduceRequest::VERSIONS.end(), acks_all: true, transit };
+        let appended = self.partitions.get(id).map(|partition| partition.append(produced));
+        Box::pin(async move {
+            match appended {
+                Ok(appended) => appended.await.error,
+                Err(error) => error,
+            }
+        })
+    }
+
+    async fn produce_remotely(&self, broker: i32, topic: &str, id: PartitionId, batch: Bytes) -> ErrorCode {
+        let partition_data = vec![PartitionProduceData { index: id.index, records: Some(batch) }];
+        let topic_data =
+            vec![TopicProduceData { name: topic.to_owned(), topic_id: id.topic, partition_data }];
+        let request =
+            ProduceRequest { transactional_id: None, acks: -1, timeout_ms: PRODUCE_TIMEOUT_MS, topic_data };
+        let response =
+            self.brokers.send_to_broker::<_, ProduceResponse>(broker, Lane::DeadLetters, &request).await;
+        let code =
+            response.ok().and_then(|it| Some(it.responses.first()?.partition_responses.first()?.error_code));
+        code.map_or(ErrorCode::NETWORK_EXCEPTION, ErrorCode)
+    }
+
+    fn warn(
+        &self,
+        key: &ShareKey,
+        queue: &DeadLetterQueue,
+        ranges: &[DeadLetterRange],
+        records: u64,
+        message: &str,
+    ) {
+        if let Some(suppressed) = self.failure_log.admit(format!("{} {message}", key.group), host().now_ns())
+        {
+            tracing::warn!(
+                group = &*key.group,
+                topic = self.context.topic_name(key.topic).as_deref(),
+                partition = key.partition,
+                from_offset = ranges.iter().map(|range| range.first_offset).min(),
+                records,
+                dead_letter_topic = queue.topic,
+                suppressed,
+                "{message}"
+            );
+        }
+    }
+}
+
+impl Failure {
+    fn of(error: ErrorCode) -> Self {
+        let cause = format!("the dead-letter topic cannot be written: {error}");
+        if error.is_retriable() { Self::Transient(cause) } else { Self::Permanent(cause) }
+    }
+}
