@@ -22,6 +22,7 @@ use crate::fetch::ConnectionFetchState;
 use crate::metadata::client::forward::ForwardedClient;
 use crate::produce::retries::RetriableErrors;
 use crate::quota::{ConnectionQuota, QuotaClient};
+use crate::share::sessions::ConnectionId;
 use reactor::log_limit::CauseLimit;
 use reactor::timeout::Timer;
 use security::sasl::auth_state::AuthState;
@@ -111,6 +112,8 @@ pub(crate) struct ClientInfo {
     pub(crate) software: Option<Box<str>>,
     /// The client instance id under which it pushes its metrics.
     pub(crate) instance_id: Uuid,
+    /// Set once it has opened a share session.
+    pub(crate) share_connection: Option<ConnectionId>,
 }
 
 impl Caller {

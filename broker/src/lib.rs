@@ -35,6 +35,7 @@ mod rest_consumers;
 mod schemas;
 mod server;
 mod shard;
+mod share;
 mod telemetry;
 mod vec_pool;
 

@@ -4,6 +4,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
+use cluster::share_partition::Tally;
 use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
 use storage::log::Flushed;
@@ -107,6 +108,8 @@ pub(crate) struct Metrics {
     pub(crate) recent: RecentCounts,
     pub(crate) coordinators: CoordinatorMetrics,
     pub(crate) schemas: SchemaMetrics,
+    /// Deliveries to share groups.
+    pub(crate) share: RefCell<Tally>,
     pub(crate) auth: AuthMetrics,
     pub(crate) controller: ControllerMetrics,
     pub(crate) membership: MembershipMetrics,

@@ -14,6 +14,7 @@
 //! cores have the same image, and no checkpoint lists the partition twice or not at all.
 //!
 //! Fetches are not held. A watch on the old core reports where the partition has gone (`fetch/watch.rs`).
+//! The locks of share groups move with the replica, and share fetches visit it again after step 5.
 
 use std::cell::Cell;
 use std::future::ready;
@@ -32,6 +33,7 @@ use crate::partition::partitions::Partitions;
 use crate::placement::{PartitionId, PlacementReason};
 use crate::promise::{Promise, promise};
 use crate::replication::Replication;
+use crate::share::deliveries::Deliveries;
 
 mod error;
 mod steps;
@@ -49,6 +51,7 @@ pub(crate) struct Mover {
     partitions: Rc<Partitions>,
     maintenance: Rc<Maintenance>,
     replication: Rc<Replication>,
+    deliveries: Rc<Deliveries>,
     /// Core 0 only: held for the whole of a move.
     turn: Mutex<()>,
     pending: Cell<usize>,
@@ -76,8 +79,10 @@ impl Mover {
         partitions: Rc<Partitions>,
         maintenance: Rc<Maintenance>,
         replication: Rc<Replication>,
+        deliveries: Rc<Deliveries>,
     ) -> Self {
-        Self { context, partitions, maintenance, replication, turn: Mutex::default(), pending: Cell::new(0) }
+        let (turn, pending) = Default::default();
+        Self { context, partitions, maintenance, replication, deliveries, turn, pending }
     }
 
     /// Moves this broker's replica to `core` until the next restart. Can be called on any core. To undo a

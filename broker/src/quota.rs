@@ -160,17 +160,21 @@ impl Quotas {
 
     /// Records usage against a client's quota. Returns the throttle time in milliseconds.
     pub(crate) fn record_usage(&self, client: &QuotaClient<'_>, quota_type: QuotaType, amount: f64) -> i32 {
+        self.charge(client, quota_type, amount, false)
+    }
+
+    /// With `can_refuse`, a request that is throttled is not served, and so uses no quota.
+    fn charge(&self, client: &QuotaClient<'_>, quota_type: QuotaType, amount: f64, can_refuse: bool) -> i32 {
         let limits = self.limits(client);
         let Some((limit, meter)) = &limits.by_type[quota_type as usize] else { return 0 };
         let (window, now) = (self.windows.clients, now());
         let mut rate = meter.rate.borrow_mut();
-        let throttle_ms = match quota_type {
-            QuotaType::Fetch => rate.take_if_within(amount, limit.rate, window, now),
-            _ => rate.take(amount, limit.rate, window, now),
+        let throttle_ms = match can_refuse {
+            true => rate.take_if_within(amount, limit.rate, window, now),
+            false => rate.take(amount, limit.rate, window, now),
         };
         drop(rate);
-        // A throttled fetch returns no records, so it uses no quota.
-        if quota_type != QuotaType::Fetch || throttle_ms == 0 {
+        if !can_refuse || throttle_ms == 0 {
             self.share_usage(quota_type, limit, meter, amount);
         }
         // Kafka: the request quota never throttles for longer than one sample window.
@@ -190,7 +194,7 @@ impl Quotas {
     /// throttled fetch must return no records.
     pub(crate) fn record_fetch_usage(&self, client: &QuotaClient<'_>, bytes: usize) -> i32 {
         let time_ms = self.record_request_time(client);
-        let bytes_ms = self.record_usage(client, QuotaType::Fetch, bytes as f64);
+        let bytes_ms = self.charge(client, QuotaType::Fetch, bytes as f64, true);
         let (quota_type, throttle_ms) =
             if time_ms > bytes_ms { (QuotaType::Request, time_ms) } else { (QuotaType::Fetch, bytes_ms) };
         if throttle_ms > 0 {

@@ -29,6 +29,8 @@ use crate::produce::ProduceService;
 use crate::quota::Quotas;
 use crate::replication::Replication;
 use crate::schemas::Schemas;
+use crate::share::ShareService;
+use crate::share::dead_letters::DeadLetterWriter;
 use crate::telemetry::service::TelemetryService;
 
 mod apply;
@@ -96,7 +98,7 @@ impl Shard {
             controller.clone(),
             coordinators.clone(),
             maintenance.clone(),
-            brokers,
+            brokers.clone(),
         );
         let connections = Rc::new(Connections::new(context.clone()));
         let activity =
@@ -123,12 +125,12 @@ impl Shard {
             maintenance,
             replication,
         });
-        shard.register_components();
+        shard.register_components(brokers);
         shard
     }
 
     /// The most frequent recipients come first, because they are looked up in this order.
-    fn register_components(self: &Rc<Self>) {
+    fn register_components(self: &Rc<Self>, brokers: Rc<BrokerConnections>) {
         mailbox::register(&self.produce);
         mailbox::register(&self.fetch);
         mailbox::register(&self.context.mailbox);
@@ -145,7 +147,13 @@ impl Shard {
         mailbox::register(&self.telemetry);
         self.schemas.register_components();
         let (context, partitions) = (self.context.clone(), self.partitions.clone());
-        let mover = Mover::new(context, partitions, self.maintenance.clone(), self.replication.clone());
+        let dead_letters =
+            DeadLetterWriter::new(context.clone(), partitions.clone(), self.auto_creation.clone(), brokers);
+        let store = self.coordinators.share_state.clone();
+        let share = Rc::new(ShareService::new(context.clone(), partitions.clone(), store, dead_letters));
+        share.register_components();
+        let (maintenance, replication) = (self.maintenance.clone(), self.replication.clone());
+        let mover = Mover::new(context, partitions, maintenance, replication, share.deliveries.clone());
         mailbox::register(&Rc::new(mover));
     }
 
@@ -154,8 +162,10 @@ impl Shard {
         self.replication.readiness.start_shutdown();
         self.context.closing.set_with(|| {
             self.fetch.wake_all();
+            mailbox::local::<ShareService>().inboxes.wake_all();
             self.coordinators.groups.close_all();
             self.coordinators.transactions.close_all();
+            self.coordinators.shares.close_all();
             self.maintenance.log_cleaner.wake();
         });
     }

@@ -8,12 +8,15 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use client::share_activity::ShareActivityRequest;
 use cluster::access::{Operation, Resource};
 use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use protocol::messages::describe_activity_response::{ActivitySample, PartitionActivity, TopicActivity};
-use protocol::messages::{DescribeActivityRequest, DescribeActivityResponse};
+use protocol::messages::{DescribeActivityRequest, DescribeActivityResponse, Message};
+use protocol::primitives::Reader;
 use reactor::host;
 use reactor::timeout::with_timeout;
 
@@ -29,6 +32,7 @@ use crate::request::{Reply, Request};
 use crate::shard::Shard;
 
 mod reports;
+mod share_groups;
 
 use reports::{CoreReports, or_unknown};
 
@@ -36,7 +40,18 @@ use reports::{CoreReports, or_unknown};
 const TOPIC_NAMES_MAX: usize = 10_000;
 const HISTORY_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<DescribeActivityRequest>) -> Reply {
+pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>) -> Reply {
+    let budget = shard.context.config.request_weight_max(request.body.len());
+    match ShareActivityRequest::decode(
+        &mut Reader::with_budget(&request.body, budget),
+        request.header.version,
+    ) {
+        Ok(body) => share_groups::respond(shard, caller, request.header, body),
+        Err(_) => super::decoded(shard, caller, request, respond),
+    }
+}
+
+fn respond(shard: &Rc<Shard>, caller: &Caller, request: Request<DescribeActivityRequest>) -> Reply {
     let (header, body) = (request.header, request.body);
     if let Some(problem) = find_problem(&body) {
         return header.reply(&DescribeActivityResponse {

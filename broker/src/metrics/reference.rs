@@ -68,6 +68,7 @@ const TESTS: &[&str] = &[
     include_str!("../../tests/it/metrics/machine.rs"),
     include_str!("../../tests/it/metrics/security.rs"),
     include_str!("../../tests/it/schema_validation.rs"),
+    include_str!("../../tests/it/share_delivery.rs"),
     include_str!("../../simulator/src/three_brokers/tests/metrics.rs"),
     include_str!("../../tests/it/schema_registry.rs"),
     include_str!("../../simulator/src/three_brokers/tests/metrics/controllers.rs"),

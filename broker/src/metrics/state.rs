@@ -30,6 +30,7 @@ pub(crate) struct CoreState {
     pub(crate) cleaner: CleanerMetrics,
     pub(crate) transactions: TransactionMetrics,
     pub(crate) groups: GroupMetrics,
+    pub(crate) share: ShareGauges,
     pub(crate) clients: ClientMetrics,
     pub(crate) quotas: QuotaMetrics,
     /// `None` except on core 0 of a controller node.
@@ -67,6 +68,14 @@ pub(crate) struct CommitLogMetrics {
     pub(crate) flushes: u64,
     pub(crate) written_bytes: u64,
     pub(crate) unwritten_bytes: u64,
+}
+
+/// The state of a core's deliveries to share groups.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ShareGauges {
+    pub(crate) sessions: u64,
+    pub(crate) fetches: u64,
+    pub(crate) in_flight: u64,
 }
 
 /// The state of a core's log cleaner.

@@ -14,6 +14,7 @@ use crate::maintenance::commit_logs::files::write_move_marker;
 use crate::partition::Partition;
 use crate::partition::partitions::transfer::Transfer;
 use crate::placement::{PartitionId, PlacementReason};
+use crate::share::deliveries::DeliveryTransfer;
 
 /// How long to wait for the partition's work in progress: once before the pause, and once during it.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
@@ -45,7 +46,7 @@ impl Mover {
     }
 
     /// On the old core, which gets no more work for the partition: closes its log.
-    pub(super) async fn depart(&self, id: PartitionId) -> Result<Transfer, MoveError> {
+    pub(super) async fn depart(&self, id: PartitionId) -> Result<(Transfer, DeliveryTransfer), MoveError> {
         let partition = self.local_replica(id)?;
         // A directory move may be about to append in one of those directories, and rules this move out
         // anyway.
@@ -57,17 +58,24 @@ impl Mover {
         }
         // Order: no await since the drain, until the log is out of reach.
         self.replication.stop_fetching(id);
+        let deliveries = self.deliveries.export(id);
         match partition.close_for_core_move().await {
-            Ok(was_open) => Ok(self.partitions.export(id, &partition, was_open)),
+            Ok(was_open) => Ok((self.partitions.export(id, &partition, was_open), deliveries)),
             Err(error) => {
                 self.replication.resume_replica(id);
+                self.deliveries.import(&partition, deliveries);
                 Err(error.into())
             }
         }
     }
 
     /// On the new core.
-    pub(super) async fn arrive(&self, id: PartitionId, reason: PlacementReason, transfer: Transfer) {
+    pub(super) async fn arrive(
+        &self,
+        id: PartitionId,
+        reason: PlacementReason,
+        (transfer, deliveries): (Transfer, DeliveryTransfer),
+    ) {
         let was_open = transfer.was_open;
         self.context.placement.set_moved(id, self.context.core, reason);
         let partition = self.partitions.import(id, transfer);
@@ -76,6 +84,7 @@ impl Mover {
             let _ = partition.opened().await;
         }
         self.replication.resume_replica(id);
+        self.deliveries.import(&partition, deliveries);
     }
 
     /// On the old core, once the new one serves the partition.

@@ -106,6 +106,11 @@ impl MeteredRequest {
             ApiKey::Produce => (QuotaType::Produce, *throttle_ms),
             // The Fetch handler has already applied the quotas, once it knew the response's size.
             ApiKey::Fetch => return caller.quota_state.mute(response_throttle_ms),
+            // Unlike Kafka, send the records anyway: they are acquired, and would stay locked for nothing.
+            ApiKey::ShareFetch => {
+                let (client, bytes) = (caller.quota_client(client_id), response.bytes() as f64);
+                (QuotaType::Fetch, shard.quotas.record_usage(&client, QuotaType::Fetch, bytes))
+            }
             _ => (QuotaType::ControllerMutation, response_throttle_ms),
         };
         if caller.controller.is_some() {

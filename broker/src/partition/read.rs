@@ -322,7 +322,7 @@ fn read_log(log: &Rc<Log>, range: Range, is_follower: bool) -> Result<ReadOutcom
     Ok(reading)
 }
 
-fn read_ahead(log: &Rc<Log>) {
+pub(crate) fn read_ahead(log: &Rc<Log>) {
     if let Some(ahead) = log.read_ahead() {
         host().spawn(Class::Read, ahead);
     }

@@ -10,4 +10,5 @@ pub(crate) mod librdkafka;
 pub(crate) mod polling;
 pub(crate) mod ports;
 pub(crate) mod server;
+pub(crate) mod share_consumer;
 pub(crate) mod test_records;

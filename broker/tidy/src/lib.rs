@@ -24,7 +24,7 @@ const LAYERS: &[&[&str]] = &[
     &["shard", "request"],
     &["activity", "auth", "dynamic_config", "rest_consumers", "telemetry"],
     &["connections"],
-    &["fetch", "mover", "produce", "quota"],
+    &["fetch", "mover", "produce", "quota", "share"],
     &["replication"],
     &["coordinator", "maintenance", "schemas"],
     &["auto_creation", "broker_connections"],

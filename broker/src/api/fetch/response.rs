@@ -1,21 +1,17 @@
 //! Writes Fetch responses.
 
 use std::collections::BTreeMap;
-use std::rc::Rc;
 
-use bytes::{Bytes, BytesMut};
-use cluster::metadata::Image;
+use bytes::Bytes;
 use protocol::error_code::ErrorCode;
 use protocol::fetch::{EpochEndOffset, FetchPartitionResponse, FetchRequestView};
-use protocol::ids::Uuid;
-use protocol::leader_hint::NodeEndpoint;
 use protocol::primitives::EncodeError;
 
 use crate::connections::Caller;
 use crate::fetch::partitions::CachedPartitions;
-use crate::metrics::topics::TopicCounters;
 use crate::partition::batch_headers::count_records;
 use crate::partition::read::FetchedData;
+use crate::request::records::{self, coalesce, endpoint, is_leadership_error};
 use crate::request::response::Response;
 use crate::request::{Header, Reply};
 use crate::shard::Shard;
@@ -77,25 +73,9 @@ pub(super) fn partitions(
     }
 }
 
-/// Counts the records of a consumer's response by topic and partition. The owning cores cannot, because not
-/// all that they read is sent.
 pub(super) fn count_traffic(shard: &Shard, members: &CachedPartitions) {
-    let topics = &shard.context.metrics.topics;
-    let mut consumed_bytes = shard.context.metrics.recent.consumed_bytes.borrow_mut();
-    let mut current: Option<(Uuid, Option<Rc<TopicCounters>>)> = None;
-    for (id, fetched) in members.with_records() {
-        *consumed_bytes.entry(id).or_default() += fetched.bytes as u64;
-        // A topic's partitions are adjacent, so each topic is looked up once.
-        current.take_if(|(topic, _)| *topic != id.topic);
-        let (_, counters) = current.get_or_insert_with(|| {
-            let add = || shard.context.topic_name(id.topic).map(|_| topics.find_or_add(id.topic));
-            (id.topic, topics.find(id.topic).or_else(add))
-        });
-        if let Some(counters) = counters {
-            counters.fetched_bytes.add(fetched.bytes as u64);
-            counters.fetched_records.add(count_records(&fetched.parts));
-        }
-    }
+    let sent = members.with_records().map(|(id, fetched)| (id, fetched.bytes, count_records(&fetched.parts)));
+    records::count_traffic(&shard.context, sent);
 }
 
 fn write(
@@ -150,48 +130,8 @@ fn topic_runs(members: &CachedPartitions) -> Vec<usize> {
     runs
 }
 
-/// A response with at most this many slices is sent without coalescing.
-const SLICES_MAX: usize = 32;
-/// Copying a slice smaller than this is cheaper than its share of a system call.
-const SLICE_BYTES_MIN: usize = 2 << 10;
-
-/// Joins each run of small slices, such as partition headers and small batches from a log's tail.
-fn coalesce(parts: Vec<Bytes>) -> Vec<Bytes> {
-    if parts.len() <= SLICES_MAX {
-        return parts;
-    }
-    let is_small = |part: &Bytes| part.len() < SLICE_BYTES_MIN;
-    let mut run = BytesMut::with_capacity(parts.iter().filter(|part| is_small(part)).map(Bytes::len).sum());
-    let mut joined = Vec::new();
-    for part in parts {
-        if is_small(&part) {
-            run.extend_from_slice(&part);
-            continue;
-        }
-        joined.extend((!run.is_empty()).then(|| run.split().freeze()));
-        joined.push(part);
-    }
-    joined.extend((!run.is_empty()).then(|| run.freeze()));
-    joined
-}
-
 /// The first version that reports the current leader (KIP-951).
 const LEADERS_FROM: i16 = 16;
-
-fn is_leadership_error(error: ErrorCode) -> bool {
-    matches!(error, ErrorCode::NOT_LEADER_OR_FOLLOWER | ErrorCode::FENCED_LEADER_EPOCH)
-}
-
-fn endpoint<'a>(image: &'a Image, caller: &Caller, id: i32) -> Option<NodeEndpoint<'a>> {
-    let broker = image.brokers.get(&id).filter(|broker| !broker.is_fenced)?;
-    let endpoint = broker.endpoint(&caller.listener)?;
-    Some(NodeEndpoint {
-        node_id: id,
-        host: &endpoint.host,
-        port: endpoint.port.into(),
-        rack: broker.rack.as_deref(),
-    })
-}
 
 fn partition_response(index: i32, fetched: &FetchedData) -> FetchPartitionResponse<'_> {
     FetchPartitionResponse {
@@ -206,20 +146,5 @@ fn partition_response(index: i32, fetched: &FetchedData) -> FetchPartitionRespon
         // Kafka: an empty list if there was nothing to read, null if the log rejected the read.
         aborted_transactions: fetched.aborted.as_deref(),
         ..FetchPartitionResponse::error(index, fetched.error)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn small_slices_are_joined_and_large_ones_are_not_copied() {
-        let large = Bytes::from(vec![255; SLICE_BYTES_MIN]);
-        let mut parts: Vec<_> = (0..200).map(|byte| Bytes::from(vec![byte; 100])).collect();
-        parts.insert(150, large.clone());
-        let joined = coalesce(parts.clone());
-        assert_eq!((joined.len(), joined[1].as_ptr()), (3, large.as_ptr()));
-        assert_eq!(joined.concat(), parts.concat());
     }
 }

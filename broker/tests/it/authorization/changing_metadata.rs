@@ -19,6 +19,7 @@ use test_support::wire::{self, Received, Wire};
 
 use super::{RESOURCES, SETTINGS, allow};
 use crate::support::server::Server;
+use crate::support::share_consumer::{ShareConsumer, set_start_offsets};
 
 const APPLICATION: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 const DENY: i8 = 2;
@@ -27,7 +28,7 @@ const DENY: i8 = 2;
 struct Setup {
     admin: Wire,
     application: Wire,
-    _broker: Server,
+    broker: Server,
     _directory: TestDir,
 }
 
@@ -37,7 +38,7 @@ impl Setup {
         let broker = Server::with_config(&directory, SETTINGS);
         let address = broker.address();
         let (admin, application) = (Wire::connect(address), Wire::connect_from(APPLICATION, address));
-        let mut setup = Self { admin, application, _broker: broker, _directory: directory };
+        let mut setup = Self { admin, application, broker, _directory: directory };
         let of_admin = RESOURCES[2..].iter().map(|of| allow(Ipv4Addr::LOCALHOST, ("ALL", of)));
         let of_application = operations.iter().map(|operation| allow(APPLICATION, (operation, "TOPIC")));
         setup.create_acls(of_admin.chain(of_application).collect());
@@ -101,6 +102,20 @@ fn a_waiting_fetch_gets_no_records_after_its_permission_is_revoked() {
     let partition = setup.response::<FetchResponse>(12).responses.remove(0).partitions.remove(0);
     assert_eq!(ErrorCode(partition.error_code), ErrorCode::TOPIC_AUTHORIZATION_FAILED);
     assert!(partition.records.unwrap_or_default().is_empty());
+}
+
+#[test]
+fn a_waiting_share_fetch_gets_no_records_after_its_permission_is_revoked() {
+    let mut setup = Setup::new("access-waiting-share-fetch", &["READ"]);
+    setup.create_acls(vec![allow(APPLICATION, ("READ", "GROUP"))]);
+    setup.admin.create_topic("jobs", 1);
+    let topic = set_start_offsets(&mut setup.admin, "jobs", &[0]);
+    let wire = Wire::connect_from(APPLICATION, setup.broker.address());
+    let mut consumer = ShareConsumer::new(wire, "jobs", "worker", topic, 1);
+    consumer.start_waiting(&setup.broker);
+    setup.create_acls(vec![AclCreation { permission_type: DENY, ..allow(APPLICATION, ("READ", "TOPIC")) }]);
+    assert_eq!(setup.admin.produce("jobs", 0, &wire::batch_of(Codec::None, b"secret")).error_code, 0);
+    assert_eq!(consumer.receive(), "TOPIC_AUTHORIZATION_FAILED");
 }
 
 #[test]

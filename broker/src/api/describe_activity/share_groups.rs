@@ -1,0 +1,71 @@
+//! The form of DescribeActivity that reports deliveries to share groups ([`client::share_activity`]).
+
+use std::future::ready;
+use std::rc::Rc;
+use std::time::Duration;
+
+use client::share_activity::{ShareActivityRequest, ShareActivityResponse, SharePartitionActivity};
+use cluster::access::{Operation, Resource};
+use reactor::host;
+use reactor::timeout::with_deadline;
+
+use crate::activity::steps::Steps;
+use crate::auth::authorization::Permissions;
+use crate::connections::Caller;
+use crate::request::{Header, Reply};
+use crate::shard::Shard;
+use crate::share::deliveries::{Deliveries, DeliveryActivity};
+
+/// The partitions of a core that does not respond in this time are left out.
+const CORE_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(super) fn respond(
+    shard: &Rc<Shard>,
+    caller: &Caller,
+    header: Header,
+    request: ShareActivityRequest,
+) -> Reply {
+    let (shard, caller) = (shard.clone(), caller.clone());
+    Reply::Later(Box::pin(async move {
+        let query = |core| {
+            let group = request.group.clone();
+            shard
+                .context
+                .mailbox
+                .on(core, move |it: &Rc<Deliveries>| Box::pin(ready(it.activity(group.as_deref()))))
+        };
+        let deadline_ns = host().now_ns() + CORE_TIMEOUT.as_nanos() as u64;
+        let (mut partitions, mut steps) = (Vec::new(), Steps::default());
+        for report in Vec::from_iter((0..shard.context.cores).map(query)) {
+            for activity in with_deadline(deadline_ns, report).await.unwrap_or_default() {
+                partitions.extend(describe(&shard, shard.auth.permissions(&caller, header.key), activity));
+                steps.advance(1).await;
+            }
+        }
+        partitions.sort();
+        header.reply(&ShareActivityResponse { partitions })
+    }))
+}
+
+fn describe(
+    shard: &Shard,
+    permissions: Permissions<'_>,
+    activity: DeliveryActivity,
+) -> Option<SharePartitionActivity> {
+    let DeliveryActivity { key, in_flight, totals } = activity;
+    let topic = shard.context.topic_name(key.topic)?;
+    let is_visible = permissions.is_visible(Operation::Describe, Resource::group(&key.group))
+        && permissions.is_visible(Operation::Describe, Resource::topic(&topic));
+    is_visible.then(|| SharePartitionActivity {
+        group: key.group.to_string(),
+        topic: topic.to_string(),
+        partition: key.partition,
+        in_flight: in_flight.cast_signed(),
+        deliveries: totals.deliveries.cast_signed(),
+        redeliveries: totals.redeliveries.cast_signed(),
+        accepted: totals.accepted.cast_signed(),
+        discarded: totals.discarded.cast_signed(),
+        dead_letters: totals.dead_letters.cast_signed(),
+        dead_letter_failures: totals.dead_letter_failures.cast_signed(),
+    })
+}

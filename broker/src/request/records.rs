@@ -1,0 +1,90 @@
+//! What the responses that carry records have in common: those of Fetch and ShareFetch.
+
+use std::rc::Rc;
+
+use bytes::{Bytes, BytesMut};
+use cluster::metadata::Image;
+use protocol::error_code::ErrorCode;
+use protocol::ids::Uuid;
+use protocol::leader_hint::NodeEndpoint;
+
+use crate::connections::Caller;
+use crate::context::CoreContext;
+use crate::metrics::topics::TopicCounters;
+use crate::placement::PartitionId;
+
+/// A response with at most this many slices is sent without coalescing.
+const SLICES_MAX: usize = 32;
+/// Copying a slice smaller than this is cheaper than its share of a system call.
+const SLICE_BYTES_MIN: usize = 2 << 10;
+
+/// Joins each run of small slices, such as partition headers and small batches from a log's tail.
+pub(crate) fn coalesce(parts: Vec<Bytes>) -> Vec<Bytes> {
+    if parts.len() <= SLICES_MAX {
+        return parts;
+    }
+    let is_small = |part: &Bytes| part.len() < SLICE_BYTES_MIN;
+    let mut run = BytesMut::with_capacity(parts.iter().filter(|part| is_small(part)).map(Bytes::len).sum());
+    let mut joined = Vec::new();
+    for part in parts {
+        if is_small(&part) {
+            run.extend_from_slice(&part);
+            continue;
+        }
+        joined.extend((!run.is_empty()).then(|| run.split().freeze()));
+        joined.push(part);
+    }
+    joined.extend((!run.is_empty()).then(|| run.freeze()));
+    joined
+}
+
+/// Counts the bytes and records of a consumer's response by topic and partition. The owning cores cannot,
+/// because not all that they read is sent.
+pub(crate) fn count_traffic(context: &CoreContext, sent: impl Iterator<Item = (PartitionId, usize, u64)>) {
+    let topics = &context.metrics.topics;
+    let mut consumed_bytes = context.metrics.recent.consumed_bytes.borrow_mut();
+    let mut current: Option<(Uuid, Option<Rc<TopicCounters>>)> = None;
+    for (id, bytes, records) in sent {
+        *consumed_bytes.entry(id).or_default() += bytes as u64;
+        // A topic's partitions are adjacent, so each topic is looked up once.
+        current.take_if(|(topic, _)| *topic != id.topic);
+        let (_, counters) = current.get_or_insert_with(|| {
+            let add = || context.topic_name(id.topic).map(|_| topics.find_or_add(id.topic));
+            (id.topic, topics.find(id.topic).or_else(add))
+        });
+        if let Some(counters) = counters {
+            counters.fetched_bytes.add(bytes as u64);
+            counters.fetched_records.add(records);
+        }
+    }
+}
+
+pub(crate) fn is_leadership_error(error: ErrorCode) -> bool {
+    matches!(error, ErrorCode::NOT_LEADER_OR_FOLLOWER | ErrorCode::FENCED_LEADER_EPOCH)
+}
+
+pub(crate) fn endpoint<'a>(image: &'a Image, caller: &Caller, id: i32) -> Option<NodeEndpoint<'a>> {
+    let broker = image.brokers.get(&id).filter(|broker| !broker.is_fenced)?;
+    let endpoint = broker.endpoint(&caller.listener)?;
+    Some(NodeEndpoint {
+        node_id: id,
+        host: &endpoint.host,
+        port: endpoint.port.into(),
+        rack: broker.rack.as_deref(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn small_slices_are_joined_and_large_ones_are_not_copied() {
+        let large = Bytes::from(vec![255; SLICE_BYTES_MIN]);
+        let mut parts: Vec<_> = (0..200).map(|byte| Bytes::from(vec![byte; 100])).collect();
+        parts.insert(150, large.clone());
+        let joined = coalesce(parts.clone());
+        assert_eq!((joined.len(), joined[1].as_ptr()), (3, large.as_ptr()));
+        assert_eq!(joined.concat(), parts.concat());
+    }
+}

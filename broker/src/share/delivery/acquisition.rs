@@ -1,0 +1,113 @@
+//! A fetch's visit to one partition: reads the next deliverable batches and acquires their records.
+//!
+//! Nothing is reserved during the read. If another fetch takes the records meanwhile, this one reads again.
+
+use std::ops::Range;
+use std::rc::Rc;
+
+use cluster::machine::Uptime;
+use protocol::error_code::ErrorCode;
+use reactor::host;
+use reactor::timeout::now_ms;
+use storage::Error;
+use storage::log::Log;
+
+use super::Delivery;
+use crate::partition::error_code;
+use crate::share::reader::{Excerpt, ReadLimits};
+use crate::share::visit::{AcquiredRecords, Outcome, Turn, Visit};
+use crate::share::waiters::Wait;
+
+/// After this many reads without a record, the fetch goes to its other partitions before it continues here.
+const ATTEMPTS_MAX: usize = 8;
+
+enum Attempt {
+    Acquired(AcquiredRecords),
+    NotReady,
+    /// With the bytes that are there so far.
+    Wait(Wait, usize),
+    Retry,
+}
+
+impl Delivery {
+    pub(in crate::share) async fn visit(self: &Rc<Self>, visit: &Visit) -> Outcome {
+        let _guard = self.partition.stay();
+        self.visited_ns.set(host().now_ns());
+        self.persistence.request_read_since(visit.fresh_since_ns);
+        let mut attempt = self.attempt(visit).await;
+        for _ in 1..ATTEMPTS_MAX {
+            if matches!(attempt, Ok(Attempt::Retry)) {
+                host().breathe().await;
+                attempt = self.attempt(visit).await;
+            }
+        }
+        if !self.check_open() {
+            self.context.inboxes.wake(visit.fetch, self.id(), ErrorCode::NONE);
+            return Outcome::Loading;
+        }
+        let (outcome, wait) = match attempt {
+            Err(error) => (Outcome::Failed(error), None),
+            Ok(Attempt::Acquired(records)) => (Outcome::Acquired(records), None),
+            Ok(Attempt::NotReady) => {
+                let is_stalled = self.persistence.is_stalled();
+                let outcome = if is_stalled { Outcome::Waiting { bytes: 0 } } else { Outcome::Loading };
+                (outcome, Some(Wait::State { since_ns: visit.fresh_since_ns }))
+            }
+            Ok(_) if visit.has_records || visit.turn == Turn::Reserved => (Outcome::Skipped, None),
+            Ok(Attempt::Wait(wait, bytes)) => (Outcome::Waiting { bytes }, Some(wait)),
+            Ok(Attempt::Retry) => (Outcome::Waiting { bytes: 0 }, Some(Wait::Records)),
+        };
+        self.waiters.borrow_mut().set(visit.fetch, wait);
+        self.react();
+        outcome
+    }
+
+    async fn attempt(&self, visit: &Visit) -> Result<Attempt, ErrorCode> {
+        let is_ready = || self.ready_since_ns().is_some_and(|read_ns| read_ns >= visit.fresh_since_ns);
+        if !is_ready() {
+            return Ok(Attempt::NotReady);
+        }
+        let log = self.partition.opened().await.map_err(|error| error_code(&error))?;
+        self.catch_up();
+        let backlog = self.backlog(&log);
+        if backlog.is_empty() || visit.turn == Turn::Reserved {
+            return Ok(Attempt::Wait(Wait::Records, 0));
+        }
+        let excerpt = match self.read(&log, backlog.clone(), visit).await {
+            _ if self.partition.is_log_replaced(&log) || !is_ready() => return Ok(Attempt::Retry),
+            // Records were deleted during the read.
+            Err(Error::OutOfRange { .. }) => return Ok(Attempt::Retry),
+            Err(error) => return Err(self.partition.handle_read_error(&log, &error).await),
+            Ok(excerpt) => excerpt,
+        };
+        if visit.awaited_bytes.is_some() || excerpt.batches.is_empty() {
+            let bytes = visit.awaited_bytes.filter(|_| excerpt.is_limited).unwrap_or(excerpt.bytes());
+            return Ok(Attempt::Wait(Wait::Change(backlog), bytes));
+        }
+        Ok(self.acquire(backlog.start, excerpt, visit).map_or(Attempt::Retry, Attempt::Acquired))
+    }
+
+    async fn read(&self, log: &Rc<Log>, backlog: Range<i64>, visit: &Visit) -> Result<Excerpt, Error> {
+        let limits = ReadLimits {
+            end_offset: backlog.end,
+            bytes_max: visit.awaited_bytes.unwrap_or(visit.bytes_max),
+            at_least_one: !visit.has_records,
+            is_read_committed: self.config().is_read_committed,
+        };
+        let next =
+            self.with_state(|state, config| state.next_read(visit.limits.records_max, config)).flatten();
+        Excerpt::read(log, next.filter(|_| visit.awaited_bytes.is_none()).unwrap_or(backlog), limits).await
+    }
+
+    fn acquire(&self, from: i64, excerpt: Excerpt, visit: &Visit) -> Option<AcquiredRecords> {
+        self.catch_up();
+        let (read, now) = ((from, &excerpt.batches[..]), Uptime(now_ms()));
+        let ranges =
+            self.with_state(|state, config| state.acquire(visit.session, read, visit.limits, now, config))?;
+        let parts = excerpt.into_parts(ranges.first()?.offsets.start..ranges.last()?.offsets.end);
+        let records = AcquiredRecords { parts, ranges };
+        self.partition.count_read(records.bytes());
+        self.persistence.refresh_early();
+        Some(records)
+    }
+}
