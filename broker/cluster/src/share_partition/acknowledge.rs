@@ -48,7 +48,7 @@ impl Acknowledgements {
         };
         let mut previous_last = -1;
         let parse = |(first, last, codes): (i64, i64, &[i8])| {
-            // Kafka: a batch may start at the previous one's last offset. That fails later, with another code.
+            // Kafka: a batch may start at the previous one's last offset. That fails later, in `check`.
             let is_ordered = std::mem::replace(&mut previous_last, last) <= first && first <= last;
             if !is_ordered || (codes.len() != 1 && codes.len() as u64 != last.abs_diff(first) + 1) {
                 return None;

@@ -31,7 +31,7 @@ impl Checkpoint {
 pub struct PendingWrite(Checkpoint);
 
 impl SharePartition {
-    /// Resumes delivery at `start_offset`: the stored one, or the result of the offset reset if there is none.
+    /// Resumes delivery at `start_offset`: the stored one, or else the result of the offset reset.
     pub fn load(stored: &StoredState, start_offset: i64, config: &ShareGroupConfig) -> Self {
         let mut window = Window::new(start_offset.max(0));
         for batch in &stored.batches {
