@@ -137,7 +137,11 @@ fn share_and_streams_groups_are_administered_like_others() {
     streams_groups_show_their_tasks(&it);
     assert!(it.broker.stop().success());
     for (decoder, directory, expected) in [
-        ("--share-group-state-decoder", "__share_group_state-0", "ShareUpdateKey { group_id: \"jobs\""),
+        (
+            "--share-group-state-decoder",
+            "__share_group_state-0",
+            "payload: Update(ShareKey { group: \"jobs\"",
+        ),
         ("--offsets-decoder", "__consumer_offsets-0", "ShareGroupMetadataKey { group_id: \"jobs\""),
         ("--offsets-decoder", "__consumer_offsets-0", "StreamsGroupTopologyKey { group_id: \"app\""),
     ] {

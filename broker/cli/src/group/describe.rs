@@ -65,7 +65,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         match describe(&mut client, name, &mut errors) {
             Ok(Some(group)) => groups.push(group),
             Ok(None) if arguments.all => {
-                remark(&format!("group {name} was just deleted"));
+                remark(&format!("group {name} was just deleted, or groups of its type are disabled"));
             }
             Ok(None) => failures.push(no_such_group(name)),
             Err(error) => errors.push(error),

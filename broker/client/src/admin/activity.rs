@@ -36,7 +36,7 @@ impl Client {
         Ok(response)
     }
 
-    /// Returns a share group's delivery counts in the partitions that one broker leads. Apache Kafka has none.
+    /// Returns a share group's delivery counts in the partitions that `node` leads. Apache Kafka has none.
     pub fn share_activity_of(
         &mut self,
         node: i32,

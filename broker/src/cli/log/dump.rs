@@ -299,7 +299,10 @@ fn record_line(batch: &BatchView<'_>, record: &Record<'_>, depth: Depth) -> Stri
         Depth::Payload => line + &text("key", record.key) + &text("payload", record.value),
         Depth::Metadata => line + &decoded(MetadataRecord::from_bytes(record.value.unwrap_or_default())),
         Depth::Groups => line + &decoded(CoordinatorRecord::from_bytes(key, record.value)),
-        Depth::ShareState => line + &decoded(ShareStateRecord::from_bytes(key, record.value)),
+        Depth::ShareState => match ShareStateRecord::from_bytes(key, record.value).transpose() {
+            Some(record) => line + &decoded(record),
+            None => line + " payload: unreadable (unknown record type)",
+        },
     }
 }
 
