@@ -34,18 +34,18 @@ pub(crate) const ARCHIVE: &str = "archive";
 pub(crate) struct Clients {
     world: World,
     pub(crate) process: Rc<Process>,
-    brokers: Rc<[SocketAddr]>,
-    partitions: i32,
-    history: Rc<History>,
+    pub(crate) brokers: Rc<[SocketAddr]>,
+    pub(crate) partitions: i32,
+    pub(crate) history: Rc<History>,
     /// The idempotent producers, as (partition, producer number).
     idempotent: Vec<(i32, u32)>,
-    ledger: Rc<Ledger>,
+    pub(crate) ledger: Rc<Ledger>,
     /// The number of transactional producers.
     transactional: u32,
     events: Option<Rc<Events>>,
     users: Option<Rc<Users>>,
     /// Once set, clients start no new work.
-    is_stopping: Rc<Cell<bool>>,
+    pub(crate) is_stopping: Rc<Cell<bool>>,
     /// The number of client tasks that are still running.
     running_tasks: Rc<Cell<usize>>,
 }
@@ -203,7 +203,7 @@ impl Clients {
         });
     }
 
-    fn spawn(&self, work: impl Future<Output = ()> + 'static) {
+    pub(crate) fn spawn(&self, work: impl Future<Output = ()> + 'static) {
         let running_tasks = self.running_tasks.clone();
         running_tasks.set(running_tasks.get() + 1);
         self.process.spawn(0, async move {
@@ -247,15 +247,19 @@ impl Clients {
     /// Reads every log from the given broker and compares it with everything that clients have observed.
     pub(crate) fn check(&self, from: SocketAddr) {
         for partition in 0..self.partitions {
-            let history = self.history.clone();
-            let reading = retry_until_ok(async move || read_all(from, partition, &history).await);
-            let log = self.wait_for(&format!("{TOPIC}-{partition} at {from}"), reading);
+            let log = self.read_log(from, partition);
             let of_partition = self.idempotent.iter().filter(|(of, _)| *of == partition);
             let idempotent: Vec<u32> = of_partition.map(|(_, producer)| *producer).collect();
             self.history.check(partition, &log, &idempotent);
             self.world.trace(format_args!("partition {partition} has {} records at {from}", log.len()));
         }
         self.check_transactions(from);
+    }
+
+    pub(crate) fn read_log(&self, from: SocketAddr, partition: i32) -> Vec<Value> {
+        let history = self.history.clone();
+        let reading = retry_until_ok(async move || read_all(from, partition, &history).await);
+        self.wait_for(&format!("{TOPIC}-{partition} at {from}"), reading)
     }
 
     fn check_transactions(&self, from: SocketAddr) {

@@ -76,6 +76,11 @@ impl Ledger {
         assert_eq!(visible[count], entry, "consumers of partition {partition} read different records");
     }
 
+    /// The committed records that have been read, in order.
+    pub(crate) fn visible(&self, partition: i32) -> Vec<Entry> {
+        self.visible.borrow().get(&partition).cloned().unwrap_or_default()
+    }
+
     /// Checks the record count of a consumer that has reached the end of the partition.
     pub(crate) fn check_count(&self, partition: i32, count: usize) {
         let known = self.visible.borrow().get(&partition).map_or(0, Vec::len);

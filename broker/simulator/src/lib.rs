@@ -26,6 +26,7 @@ mod operator;
 mod process;
 mod producer;
 pub mod quorum;
+mod share;
 pub mod single_broker;
 mod slow_disk;
 mod stored_log;

@@ -8,6 +8,7 @@ use crate::clients::Clients;
 use crate::history::History;
 use crate::network::Teardown;
 use crate::node::{Crash, DISK_BYTES, Node};
+use crate::share::{self, Queue};
 use crate::world::World;
 use crate::{core_moves, trace};
 
@@ -19,6 +20,7 @@ struct Run {
     random: Random,
     node: Node,
     clients: Clients,
+    queue: Option<Queue>,
 }
 
 /// Runs one seed. Returns a digest of the run, which is always the same for the same seed.
@@ -26,20 +28,22 @@ struct Run {
 /// # Panics
 /// If an invariant is violated.
 pub fn run(seed: u64, is_verbose: bool) -> u64 {
-    if is_verbose { trace::with_logging(|| run_once(seed, true)) } else { run_once(seed, false) }
+    trace::with_logging_if(is_verbose, || {
+        let mut run = Run::new(World::new(seed, is_verbose));
+        run.start();
+        run.inject_faults_and_check()
+    })
 }
 
-fn run_once(seed: u64, is_verbose: bool) -> u64 {
-    let mut run = Run::new(World::new(seed, is_verbose));
-    run.start();
-    run.clients.create_topics(run.node.address, 1, &[]);
-    run.clients.start(&mut run.random);
-    for _ in 0..3 + run.random.below(12) {
-        run.inject_random_fault();
-        run.keep_running();
-    }
-    run.finish_and_check();
-    run.world.digest()
+/// Like [`run`], with the workers of a share group among the clients.
+pub fn run_with_queue(seed: u64, is_verbose: bool) -> u64 {
+    trace::with_logging_if(is_verbose, || {
+        let mut run = Run::new(World::new(seed, is_verbose));
+        run.node.settings.extend(share::SETTINGS.map(str::to_owned));
+        run.start();
+        run.queue = Some(Queue::create(&run.clients, 1, run.random.fork()));
+        run.inject_faults_and_check()
+    })
 }
 
 impl Run {
@@ -48,7 +52,19 @@ impl Run {
         let node = Node::new(&world, 1, &settings(&mut random));
         let partitions = 1 + random.below(3) as i32;
         let clients = Clients::new(&world, &[node.address], partitions, History::of_one_broker());
-        Self { world, random, node, clients }
+        Self { world, random, node, clients, queue: None }
+    }
+
+    fn inject_faults_and_check(mut self) -> u64 {
+        self.clients.create_topics(self.node.address, 1, &[]);
+        self.clients.start(&mut self.random);
+        self.queue.iter_mut().for_each(|queue| queue.start(&self.clients));
+        for _ in 0..3 + self.random.below(12) {
+            self.inject_random_fault();
+            self.keep_running();
+        }
+        self.finish_and_check();
+        self.world.digest()
     }
 
     fn start(&mut self) {
@@ -133,16 +149,21 @@ impl Run {
             self.keep_running();
             assert!(self.world.now_ns() < until_ns, "clients are stuck");
         }
-        self.clients.check(self.node.address);
+        self.check();
         match self.random.below(3) {
             0 => assert!(self.node.stop(TIMEOUT), "the broker did not stop in time"),
             1 => self.node.crash(Crash::PowerLoss),
             _ => self.node.crash(Crash::Killed),
         }
         self.start();
-        self.clients.check(self.node.address);
+        self.check();
         self.clients.process.kill(Teardown::Closed);
         self.node.crash(Crash::Killed);
+    }
+
+    fn check(&mut self) {
+        self.clients.check(self.node.address);
+        self.queue.iter_mut().for_each(|queue| queue.check(&self.clients));
     }
 }
 

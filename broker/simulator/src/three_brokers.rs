@@ -17,6 +17,7 @@ use crate::history::History;
 use crate::metadata::{Metadata, MetadataHistory};
 use crate::node::Node;
 use crate::operator::Operator;
+use crate::share::{self, Queue};
 use crate::single_broker::settings;
 use crate::topic_changes::TopicChanges;
 use crate::topology::{Layout, Topology, controller_address};
@@ -32,6 +33,7 @@ struct Run {
     /// The nodes that are only controllers.
     controllers: Vec<Node>,
     clients: Clients,
+    queue: Option<Queue>,
     operator: Operator,
     metadata_history: MetadataHistory,
     topic_changes: Rc<TopicChanges>,
@@ -51,8 +53,25 @@ const FREQUENT_SNAPSHOTS: [&str; 2] =
 /// # Panics
 /// If an invariant is violated.
 pub fn run(seed: u64, is_verbose: bool) -> u64 {
-    let run = if is_verbose { trace::with_logging(|| run_once(seed, true)) } else { run_once(seed, false) };
-    run.world.digest()
+    trace::with_logging_if(is_verbose, || run_once(seed, is_verbose)).world.digest()
+}
+
+/// Like [`run`], with the workers of a share group among the clients.
+pub fn run_with_queue(seed: u64, is_verbose: bool) -> u64 {
+    trace::with_logging_if(is_verbose, || {
+        let world = World::new(seed, is_verbose);
+        let mut random = world.fork_random();
+        // Kafka 3.x has no share groups.
+        let topology = Topology { is_kafka_3: false, ..Topology::any(&mut random) };
+        let settings = [&random_settings(&mut random, topology)[..], &share::SETTINGS].concat();
+        world.trace(format_args!("{topology:?} {settings:?}"));
+        let mut run = Run::of(world, topology, &settings);
+        let replicas = run.start_first_nodes();
+        run.queue = Some(Queue::create(&run.clients, replicas, random));
+        run.start_clients(replicas);
+        run.inject_faults_and_check();
+        run.world.digest()
+    })
 }
 
 fn run_once(seed: u64, is_verbose: bool) -> Run {
@@ -63,11 +82,7 @@ fn run_once(seed: u64, is_verbose: bool) -> Run {
     world.trace(format_args!("{topology:?} {settings:?}"));
     let mut run = Run::of(world, topology, &settings);
     run.start_workload();
-    for _ in 0..3 + run.random.below(10) {
-        run.inject_random_fault();
-        run.reap_all();
-    }
-    run.finish_and_check();
+    run.inject_faults_and_check();
     run
 }
 
@@ -109,6 +124,7 @@ impl Run {
         let partitions = 1 + random.below(3) as i32;
         Self {
             clients: Clients::new(&world, &brokers, partitions, History::of_a_cluster()),
+            queue: None,
             operator: Operator::new(&world),
             world,
             random,
@@ -137,10 +153,23 @@ impl Run {
 
     fn start_workload(&mut self) {
         let replicas = self.start_first_nodes();
+        self.start_clients(replicas);
+    }
+
+    fn start_clients(&mut self, replicas: i16) {
         let broker = self.nodes[0].address;
         self.clients.create_topics(broker, replicas, &[("min.insync.replicas", "2")]);
         self.clients.start_cleaned_topics(broker, replicas, &mut self.random);
         self.clients.start(&mut self.random);
+        self.queue.iter_mut().for_each(|queue| queue.start(&self.clients));
+    }
+
+    fn inject_faults_and_check(&mut self) {
+        for _ in 0..3 + self.random.below(10) {
+            self.inject_random_fault();
+            self.reap_all();
+        }
+        self.finish_and_check();
     }
 
     fn start(&mut self, at: usize) {

@@ -32,6 +32,11 @@ pub(crate) fn clock(now_ns: u64) -> String {
     format!("{:12.6}", now_ns as f64 / 1e9)
 }
 
+/// Runs `work`, with logging if `is_verbose`.
+pub(crate) fn with_logging_if<T>(is_verbose: bool, work: impl FnOnce() -> T) -> T {
+    if is_verbose { with_logging(work) } else { work() }
+}
+
 /// Runs `work` with logging to standard error.
 pub(crate) fn with_logging<T>(work: impl FnOnce() -> T) -> T {
     let lines = tracing_subscriber::fmt()

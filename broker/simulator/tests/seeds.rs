@@ -12,6 +12,8 @@ type Scenario = fn(u64, bool) -> u64;
 
 const SINGLE_BROKER_SEEDS: u64 = 1500;
 const THREE_BROKERS_SEEDS: u64 = 400;
+const SINGLE_BROKER_QUEUE_SEEDS: u64 = 200;
+const THREE_BROKERS_QUEUE_SEEDS: u64 = 60;
 const QUORUM_SEEDS: u64 = 2000;
 
 fn number(variable: &str) -> Option<u64> {
@@ -56,6 +58,16 @@ fn three_broker_invariants_hold_for_odd_seeds() {
 }
 
 #[test]
+fn share_group_invariants_hold_on_one_broker() {
+    (0..2).for_each(|half| run_seeds(single_broker::run_with_queue, SINGLE_BROKER_QUEUE_SEEDS, half));
+}
+
+#[test]
+fn share_group_invariants_hold_on_three_brokers() {
+    (0..2).for_each(|half| run_seeds(three_brokers::run_with_queue, THREE_BROKERS_QUEUE_SEEDS, half));
+}
+
+#[test]
 fn quorum_invariants_hold_for_even_seeds() {
     run_seeds(quorum::run, QUORUM_SEEDS, 0);
 }
@@ -78,5 +90,7 @@ fn runs_are_deterministic() {
         assert_eq!(quorum::run(seed, false), quorum::run(seed, false), "seed {seed}");
         assert_eq!(single_broker::run(seed, false), single_broker::run(seed, false), "seed {seed}");
         assert_eq!(three_brokers::run(seed, false), three_brokers::run(seed, false), "seed {seed}");
+        let with_queue = || three_brokers::run_with_queue(seed, false);
+        assert_eq!(with_queue(), with_queue(), "seed {seed}");
     }
 }

@@ -8,6 +8,7 @@ mod frames;
 mod large_requests;
 mod many_connections;
 mod records;
+mod share_ranges;
 mod tiny_elements;
 mod topics;
 
@@ -79,6 +80,11 @@ fn bad_batches_are_rejected_with_kafkas_codes() {
 #[test]
 fn compression_bombs_stay_within_the_budget() {
     under_attack("bombs", QUIET_BYTES_MAX + 256 * MIB, |server| records::bombs(server.address()));
+}
+
+#[test]
+fn huge_share_requests_are_rejected_quickly_and_change_nothing() {
+    under_attack("share", QUIET_BYTES_MAX + 128 * MIB, |server| share_ranges::check(server.address()));
 }
 
 #[test]

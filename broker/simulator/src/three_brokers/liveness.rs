@@ -5,6 +5,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use cluster::share_state::SHARE_STATE_TOPIC;
 use storage::data_dir::partition_dir_name;
 
 use super::Run;
@@ -66,6 +67,7 @@ impl Run {
         self.eventually(|run| run.difference_between_replicas());
         // An open transaction blocks these consumers.
         self.nodes.iter().for_each(|node| self.clients.check(node.address));
+        self.queue.iter_mut().for_each(|queue| queue.check(&self.clients));
         let unclean_epoch = |topic| self.unclean_epochs.get(topic).copied().unwrap_or(0);
         self.clients.check_events(unclean_epoch(EVENTS));
         let end_offset = StoredLog::read(&self.nodes[0].disk, &format!("{USERS}-0")).end_offset;
@@ -111,7 +113,7 @@ impl Run {
         self.metadata().partitions().find_map(|(topic, partition)| {
             let name = &partition_dir_name(&topic.name, partition.index);
             let cleanup = match &*topic.name {
-                EVENTS => Cleanup::Delete,
+                EVENTS | SHARE_STATE_TOPIC => Cleanup::Delete,
                 USERS => Cleanup::Compact,
                 _ => Cleanup::None,
             };

@@ -16,6 +16,8 @@ mod overlap;
 mod power_loss;
 mod schema_validation;
 mod schemas;
+mod share;
+mod streams;
 
 use std::cell::RefCell;
 use std::time::Duration;

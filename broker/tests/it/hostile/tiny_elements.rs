@@ -35,7 +35,10 @@ impl Heavy {
 }
 
 pub(crate) fn all() -> Vec<Heavy> {
-    [metadata_and_configs(), produce_and_fetch(), topics(), offsets()].into_iter().flatten().collect()
+    [metadata_and_configs(), produce_and_fetch(), topics(), offsets(), share_groups()]
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 fn heavy(
@@ -207,6 +210,49 @@ fn offsets() -> Vec<Heavy> {
             &[],
         ),
         heavy(ApiKey::InitProducerId, 2, "tags", &[0, 0, 0, 0, 1], &[7, 0], &[7, 0]),
+    ]
+}
+
+fn share_groups() -> Vec<Heavy> {
+    let (group, member, partition) = (&[2, b'g'][..], &[2, b'm'][..], &[0, 0, 0, 1][..]);
+    let (one_topic, one_topic_id) = ([&[2][..], &compact_topic()].concat(), [2; 17]);
+    let repeated = "one partition again and again";
+    vec![
+        heavy(ApiKey::ShareGroupHeartbeat, 1, "empty names", &[group, member, &[0; 5]].concat(), &[1], &[0]),
+        heavy(
+            ApiKey::AlterShareGroupOffsets,
+            0,
+            repeated,
+            &[&[2, b'h'][..], &one_topic].concat(),
+            &[partition, &[0; 9]].concat(),
+            &[0, 0],
+        ),
+        heavy(ApiKey::ShareGroupDescribe, 1, "one group again and again", &[], group, &[0, 0]),
+        heavy(ApiKey::DescribeShareGroupOffsets, 1, "one group again and again", &[], &[2, b'h', 0, 0], &[0]),
+        heavy(
+            ApiKey::DescribeShareGroupOffsets,
+            1,
+            repeated,
+            &[&[2, 2, b'h'][..], &one_topic].concat(),
+            partition,
+            &[0; 3],
+        ),
+        heavy(
+            ApiKey::ShareFetch,
+            1,
+            "forgotten partitions",
+            &[group, member, &[0; 24], &[1], &one_topic_id].concat(),
+            partition,
+            &[0, 0],
+        ),
+        heavy(
+            ApiKey::ReadShareGroupStateSummary,
+            0,
+            repeated,
+            &[group, &one_topic_id].concat(),
+            &[0; 9],
+            &[0, 0],
+        ),
     ]
 }
 

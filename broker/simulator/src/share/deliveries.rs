@@ -1,0 +1,237 @@
+//! Everything that the workers of the share group have observed, and its guarantees:
+//!
+//! - Every committed record is delivered until a worker settles it, and no other record is delivered.
+//! - No record is held by two workers at once.
+//! - No record is delivered after a confirmed accept or reject, and a confirmed release is counted.
+//!
+//! Kafka: locks are only in the leader's memory. They end with its epoch, and a deposed leader hands out
+//! records until it learns of its successor, although it can no longer confirm an acknowledgement.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::ops::Range;
+
+use super::session::{ACCEPT, Partition, REJECT, RELEASE};
+use crate::history::Value;
+use crate::ledger::Entry;
+
+/// High enough that a worker tries to settle every record before the broker archives it.
+pub(super) const DELIVERY_LIMIT: i16 = 25;
+
+/// A partition and an offset.
+pub(super) type RecordId = (Partition, i64);
+
+#[derive(Default)]
+pub(super) struct Deliveries(RefCell<BTreeMap<RecordId, RecordHistory>>);
+
+#[derive(Debug, Default)]
+struct RecordHistory {
+    deliveries: Vec<Delivery>,
+    holds: Vec<Hold>,
+    /// The types of the acknowledgements that may have taken effect.
+    attempts: Vec<i8>,
+    confirmations: Vec<Confirmation>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Delivery {
+    pub(super) broker: SocketAddr,
+    pub(super) leader_epoch_min: i32,
+    /// When the fetch was sent.
+    pub(super) requested_ns: u64,
+    /// `None` for a transaction marker.
+    pub(super) value: Option<Value>,
+    pub(super) count: i16,
+}
+
+/// A time during which a worker's lock, its session and the leader epoch were all provably intact.
+#[derive(Debug)]
+pub(super) struct Hold {
+    pub(super) member_id: String,
+    pub(super) leader_epoch: i32,
+    pub(super) during_ns: Range<u64>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Confirmation {
+    pub(super) broker: SocketAddr,
+    pub(super) leader_epoch_max: i32,
+    pub(super) received_ns: u64,
+    pub(super) acknowledge_type: i8,
+    /// The count of the acknowledged delivery.
+    pub(super) count: i16,
+}
+
+impl Deliveries {
+    pub(super) fn observe_delivery(&self, record: RecordId, delivery: Delivery) {
+        assert!(
+            (1..=DELIVERY_LIMIT).contains(&delivery.count),
+            "{record:?} has an invalid count: {delivery:?}"
+        );
+        self.with(record, |history| {
+            history.confirmations.iter().for_each(|it| it.check(record, &delivery));
+            history.deliveries.push(delivery);
+        });
+    }
+
+    pub(super) fn observe_hold(&self, record: RecordId, hold: Hold) {
+        self.with(record, |history| {
+            let other = history.holds.iter().find(|it| it.conflicts_with(&hold));
+            assert!(other.is_none(), "{record:?} was held twice at once: {hold:?}, {other:?}");
+            history.holds.push(hold);
+        });
+    }
+
+    pub(super) fn observe_attempt(&self, record: RecordId, acknowledge_type: i8) {
+        self.with(record, |history| history.attempts.push(acknowledge_type));
+    }
+
+    pub(super) fn observe_confirmation(&self, record: RecordId, confirmation: Confirmation) {
+        self.with(record, |history| {
+            history.deliveries.iter().for_each(|it| confirmation.check(record, it));
+            history.confirmations.push(confirmation);
+        });
+    }
+
+    /// No deposed leader is left, so all confirmations so far bind every broker.
+    pub(super) fn end_faults(&self) {
+        let mut records = self.0.borrow_mut();
+        records.values_mut().flat_map(|it| &mut it.confirmations).for_each(|it| it.leader_epoch_max = 0);
+    }
+
+    /// Compares the deliveries of a partition that has no lag with its committed records.
+    pub(super) fn check(&self, partition: Partition, log: &[Entry]) {
+        for &(offset, _) in log {
+            self.with((partition, offset), |history| {
+                let is_settled = history.attempts.iter().any(|it| [ACCEPT, REJECT].contains(it));
+                assert!(is_settled, "offset {offset} of {partition:?} was dropped unsettled: {history:?}");
+            });
+        }
+        for ((_, offset), history) in self.0.borrow().range((partition, 0)..(partition, i64::MAX)) {
+            for value in history.deliveries.iter().filter_map(|it| it.value) {
+                let is_committed = log.binary_search(&(*offset, value)).is_ok();
+                assert!(
+                    is_committed,
+                    "{value:?} was delivered, but is not committed at {offset} of {partition:?}"
+                );
+            }
+        }
+    }
+
+    pub(super) fn check_dead_letter(&self, record: RecordId, count: i16) {
+        self.with(record, |history| {
+            let is_dead = history.attempts.contains(&REJECT) || count == DELIVERY_LIMIT;
+            assert!(is_dead, "{record:?} has a dead letter for no reason: {history:?}");
+        });
+    }
+
+    fn with(&self, record: RecordId, visit: impl FnOnce(&mut RecordHistory)) {
+        visit(self.0.borrow_mut().entry(record).or_default());
+    }
+}
+
+impl Hold {
+    fn conflicts_with(&self, other: &Self) -> bool {
+        let (ours, theirs) = (&self.during_ns, &other.during_ns);
+        self.member_id != other.member_id
+            && self.leader_epoch == other.leader_epoch
+            && ours.start.max(theirs.start) < ours.end.min(theirs.end)
+    }
+}
+
+impl Confirmation {
+    fn check(&self, record: RecordId, delivery: &Delivery) {
+        let may_be_deposed =
+            delivery.broker != self.broker && delivery.leader_epoch_min < self.leader_epoch_max;
+        if delivery.requested_ns < self.received_ns || may_be_deposed {
+            return;
+        }
+        assert!(self.acknowledge_type == RELEASE, "{record:?} came again after {self:?}: {delivery:?}");
+        assert!(delivery.count > self.count, "{record:?} lost its count after {self:?}: {delivery:?}");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::ids::Uuid;
+
+    use super::*;
+    use crate::node::host_of;
+
+    const RECORD: RecordId = ((Uuid::ZERO, 0), 4);
+    const VALUE: Value = Value { producer: 1, number: 2 };
+
+    fn delivery(broker: i32, leader_epoch_min: i32, requested_ns: u64) -> Delivery {
+        Delivery {
+            broker: (host_of(broker), 0).into(),
+            leader_epoch_min,
+            requested_ns,
+            value: Some(VALUE),
+            count: 1,
+        }
+    }
+
+    fn hold(member_id: &str, leader_epoch: i32, during_ns: Range<u64>) -> Hold {
+        Hold { member_id: member_id.to_owned(), leader_epoch, during_ns }
+    }
+
+    /// Broker 1 delivered the record in epoch 5, and confirmed its acknowledgement at time 30.
+    fn acknowledged(acknowledge_type: i8) -> Deliveries {
+        let (deliveries, first) = (Deliveries::default(), delivery(1, 5, 0));
+        deliveries.observe_delivery(RECORD, first);
+        deliveries.observe_hold(RECORD, hold("a", 5, 10..20));
+        deliveries.observe_attempt(RECORD, acknowledge_type);
+        let Delivery { broker, count, .. } = first;
+        let confirmation =
+            Confirmation { broker, leader_epoch_max: 5, received_ns: 30, acknowledge_type, count };
+        deliveries.observe_confirmation(RECORD, confirmation);
+        deliveries
+    }
+
+    #[test]
+    fn earlier_fetches_and_deposed_leaders_may_deliver_an_accepted_record() {
+        let deliveries = acknowledged(ACCEPT);
+        deliveries.observe_delivery(RECORD, delivery(1, 5, 29));
+        deliveries.observe_delivery(RECORD, delivery(2, 4, 40));
+        deliveries.observe_hold(RECORD, hold("b", 4, 10..20));
+        deliveries.observe_hold(RECORD, hold("b", 5, 0..10));
+        deliveries.check(RECORD.0, &[(4, VALUE)]);
+    }
+
+    #[test]
+    #[should_panic(expected = "came again")]
+    fn a_delivery_after_an_accept_is_detected() {
+        acknowledged(ACCEPT).observe_delivery(RECORD, delivery(2, 6, 40));
+    }
+
+    #[test]
+    #[should_panic(expected = "lost its count")]
+    fn an_uncounted_release_is_detected() {
+        acknowledged(RELEASE).observe_delivery(RECORD, delivery(1, 5, 40));
+    }
+
+    #[test]
+    #[should_panic(expected = "held twice at once")]
+    fn a_second_holder_is_detected() {
+        acknowledged(ACCEPT).observe_hold(RECORD, hold("b", 5, 19..25));
+    }
+
+    #[test]
+    #[should_panic(expected = "dropped unsettled")]
+    fn a_dropped_record_is_detected() {
+        acknowledged(RELEASE).check(RECORD.0, &[(4, VALUE)]);
+    }
+
+    #[test]
+    #[should_panic(expected = "is not committed")]
+    fn a_delivered_aborted_record_is_detected() {
+        acknowledged(ACCEPT).check(RECORD.0, &[]);
+    }
+
+    #[test]
+    #[should_panic(expected = "dead letter for no reason")]
+    fn a_dead_letter_of_an_accepted_record_is_detected() {
+        acknowledged(ACCEPT).check_dead_letter(RECORD, 1);
+    }
+}
