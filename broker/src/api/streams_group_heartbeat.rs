@@ -1,7 +1,7 @@
 //! StreamsGroupHeartbeat (88), versions 0-1.
 //!
 //! The only membership request of the streams protocol (KIP-1071). It also starts the creation of the
-//! application's missing internal topics, with the caller's permissions. v1: a 64-bit acceptable recovery lag,
+//! application's missing internal topics, with the caller's permissions. v1: a 64-bit recovery lag,
 //! and a status for missing client tags. As in Kafka, source topic patterns and topology updates are
 //! unsupported.
 

@@ -244,6 +244,7 @@ exactly_once() {
   pid=$("${command[@]}") || return 1
   jvm ExactlyOnce "127.0.0.1:$port" "$scratch/exact-over" classic streams &
   program=$!
+  while [ ! -e "$scratch/exact-over.ready" ] && kill -0 "$program" 2> /dev/null; do sleep 0.2; done
   for round in $(seq "${ROUNDS:-5}"); do
     sleep $((3 + round % 3))
     kill -9 "$pid"

@@ -8,14 +8,16 @@ from batches import batch, idempotent, records, view
 from cases.transaction_scripts import _read, _Script
 from cases.transactions import _check_when_ready
 from session import fetch_body, produce_body
+from streams import NO_TASKS, Application, comparable
 
 # `fill`: this file writes to Kafka first, and the broker under test starts on a copy of the data.
-SETTINGS = "fill=taken_over offsets.topic.num.partitions=1 transaction.state.log.num.partitions=1"
+SETTINGS = "fill=taken_over group.streams.max.session.timeout.ms=3600000 offsets.topic.num.partitions=1 transaction.state.log.num.partitions=1"
 TOPIC = "payments"
 BOTH = ((0, "all records"), (1, "committed records"))
 
 
 def _fill(b):
+    _fill_streams_group(b)
     configs = [{"Name": "retention.ms", "Value": "-1"}, {"Name": "internal.segment.bytes", "Value": "700"}]
     b.call("CreateTopics", 5, {"Topics": [{"Name": TOPIC, "NumPartitions": 1, "ReplicationFactor": 1, "Configs": configs}], "timeoutMs": 30000})
     b.await_leaders(TOPIC, 1)
@@ -36,6 +38,15 @@ def _fill(b):
     for requested, _ in _read("exhausted"):
         if requested[0] == "epoch":
             _set_epoch(b, requested[1], int(requested[2]))
+
+
+def _fill_streams_group(b):
+    """Leaves a group in which one member revokes tasks and another waits for them."""
+    app = Application(b, "word-count", streams_num_standby_replicas=1, streams_session_timeout_ms=3600000).word_count(is_ready=True)
+    one, other = app.member("a"), app.member("b")
+    one.join(RebalanceTimeoutMs=3600000)
+    other.join()
+    one.heartbeat()
 
 
 def _set_epoch(b, name, epoch):
@@ -99,6 +110,15 @@ def offsets(b):
         for timestamp in (-1, -2, -3, -4, 0, 1_700_000_000_000, 1_700_000_000_001):
             requested = [{"PartitionIndex": 0, "Timestamp": timestamp}]
             b.check("ListOffsets", 9, {"ReplicaId": -1, "IsolationLevel": level, "Topics": [{"Name": TOPIC, "Partitions": requested}]}, f"{note} at {timestamp}", pick=_without_epochs)
+
+
+def streams_group(b):
+    """A rebalance continues at the same group epoch, so the metadata hash and the stored configs match."""
+    group = "word-count"
+    b.await_coordinator(group)
+    for member, epoch in (("a", 2), ("b", 3)):
+        b.call("StreamsGroupHeartbeat", 1, {"GroupId": group, "MemberId": member, "MemberEpoch": epoch, **NO_TASKS})
+        b.check("StreamsGroupDescribe", 1, {"GroupIds": [group]}, f"after a heartbeat of {member}", pick=comparable)
 
 
 def exhausted(b):

@@ -7,6 +7,7 @@ use protocol::messages::consumer_group_current_member_assignment_value::TopicPar
 use protocol::messages::consumer_group_member_metadata_value::ClassicProtocol;
 use protocol::messages::{ConsumerGroupCurrentMemberAssignmentValue, ConsumerGroupMemberMetadataValue};
 
+pub(super) use crate::groups::member_epoch as epoch;
 use crate::groups::name::Name;
 
 /// A member's reconciliation state.
@@ -20,16 +21,6 @@ pub(in crate::groups) enum State {
     UnreleasedPartitions,
     /// Written by a later version.
     Unknown,
-}
-
-/// Member epochs with a special meaning.
-pub(in crate::groups) mod epoch {
-    /// The member is joining.
-    pub(in crate::groups) const JOIN: i32 = 0;
-    /// The member is leaving permanently, or its epoch is unknown.
-    pub(in crate::groups) const LEAVE: i32 = -1;
-    /// A static member is leaving temporarily.
-    pub(in crate::groups) const LEAVE_STATIC: i32 = -2;
 }
 
 /// Cheap to clone, because the large fields are shared.

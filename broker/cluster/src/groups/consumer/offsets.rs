@@ -6,10 +6,8 @@ use protocol::messages::OffsetCommitRequest;
 
 use super::ConsumerGroup;
 use super::member::Member;
+use crate::groups::member_epoch;
 use crate::metadata::Topics;
-
-/// Before this version a commit carries a generation, not a member epoch.
-const FIRST_VERSION_WITH_EPOCHS: i16 = 9;
 
 impl ConsumerGroup {
     /// `will_be_kept` returns whether a partition's metadata is short enough. Partitions that fail it are not
@@ -26,7 +24,7 @@ impl ConsumerGroup {
             return Ok(());
         }
         let member = self.members.get(&*request.member_id).ok_or(ErrorCode::UNKNOWN_MEMBER_ID)?;
-        if !member.is_classic() && version < FIRST_VERSION_WITH_EPOCHS {
+        if !member.is_classic() && version < member_epoch::IN_COMMITS_SINCE {
             return Err(ErrorCode::UNSUPPORTED_VERSION);
         }
         if epoch == member.epoch {

@@ -1,4 +1,4 @@
-//! StreamsGroupHeartbeat: a member joins, updates its metadata, reports its tasks, or keeps its session alive.
+//! StreamsGroupHeartbeat: a member joins, updates its metadata, reports its tasks, or renews its session.
 
 use std::rc::Rc;
 

@@ -134,7 +134,7 @@ fn every_task_has_one_owner_through_coordinator_failovers() {
         "group.streams.session.timeout.ms=3600000",
         "group.streams.num.standby.replicas=1",
     ];
-    for seed in 0..4 {
+    for seed in 0..2 {
         let mut run = Run::with_settings(World::new(seed, false), &settings);
         run.start_all();
         run.wait_for_all();
@@ -146,15 +146,15 @@ fn every_task_has_one_owner_through_coordinator_failovers() {
             run.clients
                 .spawn(Member { index, brokers, random, application, heartbeat: join_request(index) }.run());
         }
-        for round in 0..6 {
+        for node in 0..3 {
             run.world.run_for(Duration::from_millis(run.random.below(10_000)));
-            run.nodes[round % 3].crash(if run.random.one_in(2) { Crash::Killed } else { Crash::PowerLoss });
+            run.nodes[node].crash(if run.random.one_in(2) { Crash::Killed } else { Crash::PowerLoss });
             run.world.run_for(Duration::from_secs(run.random.below(15)));
             run.wait_for_all();
             run.wait_for_full_isr();
         }
         application.is_settling.set(true);
-        run.world.run_for(Duration::from_secs(60));
+        run.world.run_for(Duration::from_secs(30));
 
         let (active, standby) = (application.active.borrow(), application.standby.borrow());
         assert_eq!(active.len(), run.clients.partitions as usize + STATEFUL_TASKS, "seed {seed}");

@@ -271,7 +271,7 @@ fn assignment_of(word: &str) -> Bytes {
 }
 
 /// `t:0,1;u:2`
-fn parts(word: &str) -> impl Iterator<Item = (&str, Vec<i32>)> {
+pub(super) fn parts(word: &str) -> impl Iterator<Item = (&str, Vec<i32>)> {
     let word = if word == "-" { "" } else { word };
     word.split(';').filter(|it| !it.is_empty()).map(|part| {
         let (topic, list) = part.split_once(':').unwrap();

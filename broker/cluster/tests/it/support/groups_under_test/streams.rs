@@ -4,10 +4,10 @@
 //! CLIENT streams-join GROUP SUBTOPOLOGY ... [topology-epoch=N] OPTIONS
 //! CLIENT streams-heartbeat GROUP EPOCH [owns=ACTIVE[/STANDBY]] OPTIONS     (epochs -1 and -2 leave)
 //! CLIENT streams-describe GROUP
-//! OPTIONS: [instance=I] [process=P] [endpoint=HOST] [endpoint-epoch=N] [zone=Z] [stored=TASKS] [shutdown=yes]
+//! OPTIONS: [instance=I] [process=P] [endpoint=H] [endpoint-epoch=N] [zone=Z] [stored=TASKS] [shutdown=yes]
 //! ```
 //! A client's name is its member id and, by default, its process id. Tasks are written `0:0,1;1:2`.
-//! Subtopologies are numbered from 0. Each is a list of topics: `t` is a source, `<r` reads a repartition topic
+//! Subtopologies are numbered from 0. Each lists topics: `t` is a source, `<r` reads a repartition topic
 //! (`<r*4` with four partitions), `>r` writes one and `+c` is a changelog. `join` copartitions the inputs.
 
 use std::collections::BTreeMap;
