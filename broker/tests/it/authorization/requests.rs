@@ -28,7 +28,7 @@ pub(crate) struct Probe {
     pub(crate) send: Box<SendProbe>,
 }
 
-fn probe<Q: Message + 'static, A: Message + Debug + 'static>(
+pub(crate) fn probe<Q: Message + 'static, A: Message + Debug + 'static>(
     version: i16,
     build_request: impl Fn(u8) -> Q + 'static,
 ) -> Probe {
