@@ -1,6 +1,7 @@
 //! DeleteGroups (42), versions 0-3.
 //!
-//! Deletes empty groups and their offsets or share state (KIP-229). v2: flexible encoding. v3: error messages.
+//! Deletes empty groups and their offsets or share state (KIP-229). v2: flexible encoding.
+//! v3: error messages.
 
 use std::collections::HashSet;
 use std::future::ready;
