@@ -16,7 +16,7 @@ use protocol::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRe
 use crate::connections::Caller;
 use crate::mailbox;
 use crate::request::group::{Requester, check_share_group, error_text, with_share_state_timeout};
-use crate::request::{Reply, Request};
+use crate::request::{Reply, Request, check_partition_count};
 use crate::shard::Shard;
 use crate::share::ShareService;
 
@@ -27,6 +27,9 @@ pub(crate) fn handle(
 ) -> Reply {
     let requester = Requester::new(caller, &request);
     let (header, AlterShareGroupOffsetsRequest { group_id, topics }) = (request.header, request.body);
+    if let Some(rejection) = check_partition_count(topics.iter().map(|topic| topic.partitions.len().max(1))) {
+        return rejection;
+    }
     let permissions = shard.auth.permissions(caller, header.key);
     if let Err(error) = check_share_group(&shard.context, permissions, Operation::Read, &group_id) {
         return header.reply(&error_response(error));

@@ -13,7 +13,7 @@ use protocol::messages::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsets
 use crate::connections::Caller;
 use crate::mailbox;
 use crate::request::group::{Requester, check_share_group, error_text, with_share_state_timeout};
-use crate::request::{Reply, Request};
+use crate::request::{Reply, Request, check_partition_count};
 use crate::shard::Shard;
 use crate::share::ShareService;
 
@@ -24,6 +24,9 @@ pub(crate) fn handle(
 ) -> Reply {
     let requester = Requester::new(caller, &request);
     let (header, DeleteShareGroupOffsetsRequest { group_id, topics }) = (request.header, request.body);
+    if let Some(rejection) = check_partition_count(topics.iter().map(|_| 1)) {
+        return rejection;
+    }
     let permissions = shard.auth.permissions(caller, header.key);
     if let Err(error) = check_share_group(&shard.context, permissions, Operation::Delete, &group_id) {
         return header.reply(&error_response(error));

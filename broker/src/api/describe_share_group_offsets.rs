@@ -20,19 +20,16 @@ use protocol::messages::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponseTopic as Topic,
 };
 use protocol::messages::{DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse};
-use protocol::primitives::DecodeError;
 use reactor::timeout::with_timeout;
 
 use crate::connections::Caller;
 use crate::coordinator::command::InitializedPartitions;
 use crate::placement::PartitionId;
 use crate::request::group::{Requester, SHARE_STATE_TIMEOUT, check_share_group, error_text};
-use crate::request::{CloseReason, Header, Reply, Request, check_group_count};
+use crate::request::{Header, Reply, Request, check_group_count, check_partition_count};
 use crate::shard::Shard;
 
 const FIRST_VERSION_WITH_LAG: i16 = 1;
-/// Bounds the response, because a few bytes request all partitions of a group.
-const PARTITIONS_MAX: usize = 500_000;
 const CONCURRENT_READS_MAX: usize = 4096;
 
 pub(crate) fn handle(
@@ -43,6 +40,10 @@ pub(crate) fn handle(
     let requester = Requester::new(caller, &request);
     let (header, requested) = (request.header, request.body.groups);
     if let Some(rejection) = check_group_count(requested.len()) {
+        return rejection;
+    }
+    let named = requested.iter().flat_map(|group| group.topics.iter().flatten());
+    if let Some(rejection) = check_partition_count(named.map(|topic| topic.partitions.len().max(1))) {
         return rejection;
     }
     let query = Query { shard: shard.clone(), caller: caller.clone(), header, requester };
@@ -68,8 +69,9 @@ impl Query {
         for it in requested {
             let group = group(it, self.topics(it).await);
             partitions += group.topics.iter().map(|topic| topic.partitions.len()).sum::<usize>();
-            if partitions > PARTITIONS_MAX {
-                return Reply::Close(CloseReason::Undecodable(DecodeError::TooHeavy));
+            // A few bytes request all partitions of a group.
+            if let Some(rejection) = check_partition_count([partitions].into_iter()) {
+                return rejection;
             }
             groups.push(group);
         }
