@@ -164,7 +164,12 @@ fn group(requested: &RequestedGroup, topics: Result<Vec<Topic>, ErrorCode>) -> G
     let group_id = requested.group_id.clone();
     match topics {
         Ok(topics) => Group { group_id, topics, ..Default::default() },
-        Err(error) => Group { group_id, error_code: error.0, ..Default::default() },
+        Err(error) => Group {
+            group_id,
+            error_code: error.0,
+            error_message: Some(error_text(error).to_owned()),
+            ..Default::default()
+        },
     }
 }
 

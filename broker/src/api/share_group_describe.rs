@@ -14,7 +14,7 @@ use protocol::messages::{ShareGroupDescribeRequest, ShareGroupDescribeResponse};
 use crate::auth::authorization::Permissions;
 use crate::connections::Caller;
 use crate::coordinator::command::DescribeShareGroup;
-use crate::request::group::{Requester, UNAUTHORIZED_TOPICS, check_share_group};
+use crate::request::group::{Requester, UNAUTHORIZED_TOPICS, check_share_group, error_text};
 use crate::request::{Reply, Request, check_group_count};
 use crate::shard::Shard;
 
@@ -51,7 +51,12 @@ pub(crate) fn handle(
             let permissions = shard.auth.permissions(&caller, header.key);
             let mut group = match described {
                 Ok(group) => redact_unauthorized(permissions, group),
-                Err(error) => DescribedGroup { group_id, error_code: error.0, ..Default::default() },
+                Err(error) => DescribedGroup {
+                    group_id,
+                    error_code: error.0,
+                    error_message: Some(error_text(error).to_owned()),
+                    ..Default::default()
+                },
             };
             if body.include_authorized_operations && group.error_code == ErrorCode::NONE.0 {
                 group.authorized_operations =
