@@ -42,6 +42,7 @@ pub(crate) mod secrets;
 mod share_state;
 pub(crate) mod transactions;
 mod upstream;
+mod validation;
 pub(crate) mod values;
 mod variables;
 
@@ -59,12 +60,11 @@ use cluster::metadata::{Image, Overrides, ResourceKind};
 use cluster::transactions::TransactionSettings;
 use protocol::messages::create_topics_request::CreatableTopic;
 use reactor::{CorePlan, Kind, Pin, Plan};
-use security::java_options::JavaOptions;
 
-use cores::planned_cores;
 pub(crate) use gateways::{Gateway, GatewayKind};
 use layers::Layers;
 pub(crate) use listeners::{HTTP, HttpListener, Listener};
+use validation::{Parts, validate};
 use values::{Origin, Problem, Values};
 
 /// The configuration that the broker was started with.
@@ -402,118 +402,6 @@ impl Config {
     }
 }
 
-/// The parts of a configuration that depend on several settings. They are incomplete if there is a problem.
-struct Parts {
-    listeners: Vec<Listener>,
-    sasl: BTreeMap<String, security::sasl::settings::Sasl>,
-    cores: Vec<Core>,
-    pins: pins::Pins,
-    membership: Option<membership::Membership>,
-    growth_obstacle: Option<String>,
-    http: Option<HttpListener>,
-    console: console::Console,
-    gateways: Vec<Gateway>,
-    authorizer: Option<Authorizer>,
-}
-
-/// What a node needs only to be part of a cluster.
-#[derive(Default)]
-struct ClusterParts {
-    controller_listeners: Vec<Listener>,
-    sasl: BTreeMap<String, security::sasl::settings::Sasl>,
-    membership: Option<membership::Membership>,
-}
-
-/// Validates the combinations of settings, and adds to the problems and warnings of `layers`.
-fn validate(layers: &mut Layers, sources: &Sources<'_>) -> Parts {
-    let Layers { values, cores, kafka_findings, problems, warnings, unresolved, .. } = layers;
-    warnings.extend(replication_factor_warnings(values, sources.host_name));
-    warnings.extend(kafka_findings.iter().flat_map(kafka_file::Findings::warnings));
-    warnings.extend(log_dirs(values).iter().filter_map(|dir| literal_path_warning(&dir.to_string_lossy())));
-    problems.extend(roles::check(values));
-    problems.extend(groups::check(values));
-    warnings.extend(groups::warnings(values));
-    problems.extend(replication::check(values));
-    let (mut listeners, unopened) =
-        or_record_all(listeners::read(values, cores, sources.host_name), problems);
-    warnings.extend(unopened);
-    let mut sasl = or_record_all(sasl_settings(values, sources, &mut listeners, warnings), problems);
-    let pins = pins::Pins::read(cores, problems);
-    let cores = planned_cores(values, cores, sources.cpus, &listeners, problems);
-    warnings.extend(cores::warnings(&cores, pinning(values)));
-    // After an error, listeners that merely failed to parse would be reported as missing.
-    let cluster = problems.is_empty().then(|| cluster_parts(values, sources, &listeners));
-    let (cluster, growth_obstacle) = match cluster.transpose() {
-        Err(found) if !roles::is_cluster_configuration(values) => {
-            (ClusterParts::default(), found.into_iter().next().map(|it| it.message))
-        }
-        cluster => (or_record_all(cluster, problems).unwrap_or_default(), None),
-    };
-    listeners.extend(cluster.controller_listeners);
-    sasl.extend(cluster.sasl);
-    let http = or_record(HttpListener::read(values, "http_listen"), problems);
-    let authorizer = or_record(access::authorizer(values, warnings), problems);
-    if roles::names_several_controllers(values) {
-        problems.extend(quorum_access::check(values, &listeners, authorizer.as_ref()).err());
-    }
-    let node = upstream::Node { values, listeners: &listeners, sasl: &sasl, http: http.as_ref() };
-    let console = console::read(&node, problems, warnings);
-    let gateways = gateways::read(&node, sources.command_line.dev, problems, warnings);
-    if !problems.is_empty() && !unresolved.is_empty() {
-        let names = unresolved.join(", ");
-        let message = format!(
-            "providers were not read for {names}; if that causes an error, pass the value with --set"
-        );
-        problems.push(Problem { origin: Origin::CommandLine("--offline".to_owned()), message });
-    }
-    Parts {
-        listeners,
-        sasl,
-        cores,
-        pins,
-        membership: cluster.membership,
-        growth_obstacle,
-        http,
-        console,
-        gateways,
-        authorizer,
-    }
-}
-
-/// `clients` are the client listeners.
-fn cluster_parts(
-    values: &Values,
-    sources: &Sources<'_>,
-    clients: &[Listener],
-) -> Result<ClusterParts, Vec<Problem>> {
-    let one = |problem| vec![problem];
-    let mut parts = ClusterParts::default();
-    if values.has_role("controller") {
-        let mut problems = Vec::new();
-        let quorum = quorum::read(values, &mut problems);
-        if !problems.is_empty() {
-            return Err(problems);
-        }
-        if !values.has_role("broker") {
-            controller_listeners::check_without_broker(values, clients).map_err(one)?;
-        }
-        let opened = controller_listeners::read(values, clients, &quorum, sources.host_name).map_err(one)?;
-        match roles::is_cluster_configuration(values) {
-            true => controller_listeners::check_required(values).map_err(one)?,
-            false => controller_listeners::check_optional(values, &opened, clients).map_err(one)?,
-        }
-        // One at a time, so that a misconfigured listener is an error rather than left out.
-        for listener in &opened {
-            parts.sasl.extend(sasl_settings(values, sources, &mut vec![listener.clone()], &mut Vec::new())?);
-        }
-        parts.controller_listeners = opened;
-    }
-    if values.has_role("broker") {
-        parts.membership = Some(membership::read(values, clients).map_err(one)?);
-    }
-    Ok(parts)
-}
-
 fn build(layers: Layers, parts: Parts, sources: &Sources<'_>) -> Config {
     let Parts { listeners, sasl, cores, pins, membership, growth_obstacle, console, authorizer, .. } = parts;
     let Layers { values, cores: tables, kafka_findings, warnings, unresolved, provided, .. } = layers;
@@ -584,23 +472,6 @@ fn build(layers: Layers, parts: Parts, sources: &Sources<'_>) -> Config {
     }
 }
 
-fn sasl_settings(
-    values: &Values,
-    sources: &Sources<'_>,
-    listeners: &mut Vec<Listener>,
-    warnings: &mut Vec<String>,
-) -> Result<BTreeMap<String, security::sasl::settings::Sasl>, Vec<Problem>> {
-    let java = JavaOptions::new(&sources.environment, sources.read);
-    if !sources.command_line.is_offline {
-        return sasl::read(values, &java, listeners, warnings);
-    }
-    let mut values = values.clone();
-    if java.property(sasl::JAAS_FILE).is_some() {
-        values.set_if_absent("sasl.jaas.config", sasl::JAAS_PLACEHOLDER);
-    }
-    sasl::read(&values, &JavaOptions::new(&[], sources.read), listeners, warnings)
-}
-
 fn notes(values: &Values, kafka_findings: &[kafka_file::Findings], obstacle: Option<&str>) -> Vec<String> {
     let closed = match obstacle {
         Some(why) => closed_listener_notes(values, why),
@@ -625,26 +496,6 @@ fn queued_max_request_bytes(values: &Values) -> usize {
 fn replication_factor(values: &Values, setting: &str) -> i16 {
     let configured = i16::try_from(values.int(setting)).unwrap_or(i16::MAX);
     if roles::is_cluster_configuration(values) { configured } else { STANDALONE_REPLICATION_FACTOR }
-}
-
-fn replication_factor_warnings(values: &Values, host_name: &str) -> Vec<String> {
-    let is_alone = !roles::is_cluster_configuration(values)
-        && roles::other_controllers(values, host_name) == roles::OtherControllers::None;
-    let factors = broker_settings::REPLICATION_FACTORS.map(|name| (name, values.int(name)));
-    let unused = factors.into_iter().filter(|it| is_alone && it.1 > i32::from(STANDALONE_REPLICATION_FACTOR));
-    unused
-        .map(|(name, factor)| {
-            format!("`{name}` is {factor}, but this is a single node: topics get one replica")
-        })
-        .collect()
-}
-
-/// Like [`or_record`], for a result with several problems.
-fn or_record_all<T: Default>(read: Result<T, Vec<Problem>>, problems: &mut Vec<Problem>) -> T {
-    read.unwrap_or_else(|found| {
-        problems.extend(found);
-        T::default()
-    })
 }
 
 /// Returns the value, or records the problem and returns `None`.
@@ -700,15 +551,6 @@ fn log_cleaner(values: &Values) -> LogCleaner {
 fn log_dirs(values: &Values) -> Vec<PathBuf> {
     let dirs = values.list("log.dirs").or_else(|| values.list("log.dir")).unwrap_or_default();
     dirs.into_iter().map(PathBuf::from).collect()
-}
-
-/// Warns about a directory name that a shell would expand, as its author may have expected. Apache Kafka also
-/// takes it literally.
-fn literal_path_warning(dir: &str) -> Option<String> {
-    let has_shell_syntax = dir.starts_with('~') || dir.contains('$') || dir.contains(" #");
-    has_shell_syntax.then(|| {
-        format!("the data directory `{dir}` is taken literally: `~`, `$` and `#` have no special meaning")
-    })
 }
 
 impl fmt::Display for ConfigError {
