@@ -348,6 +348,10 @@ impl GroupCoordinator {
         self.tally.classic_rebalances + self.tally.consumer_rebalances + self.rebalances
     }
 
+    pub fn is_share_group(&self, id: &str) -> bool {
+        matches!(self.groups.get(id), Some(Group { kind: Kind::Share(_), .. }))
+    }
+
     /// Whether a [`ShareCommand::NextStateChanges`] is parked.
     pub fn has_state_change_waiter(&self) -> bool {
         self.state_changes.has_waiter()
@@ -398,7 +402,9 @@ fn commit_in_transaction(
     incoming: &IncomingRequest<TransactionalCommit>,
     ctx: &mut DecisionContext<'_>,
 ) -> OffsetCommitResponse {
-    const STALE_EPOCH_ERROR_SINCE: i16 = 6;
+    /// Older clients know only ILLEGAL_GENERATION for a missing group or a stale member epoch.
+    const PRECISE_ERRORS_SINCE: i16 = 6;
+    let has_precise_errors = incoming.version >= PRECISE_ERRORS_SINCE;
     let request = &incoming.request.offsets;
     let is_without_member = request.generation_id_or_member_epoch < 0
         && request.member_id.is_empty()
@@ -408,15 +414,12 @@ fn commit_in_transaction(
         _ if is_without_member => Ok(()),
         Some(group) => group.validate_commit(request, member_epoch::IN_COMMITS_SINCE, ctx),
         None if request.generation_id_or_member_epoch < 0 => Ok(()),
+        None if has_precise_errors => Err(ErrorCode::GROUP_ID_NOT_FOUND),
         None => Err(ErrorCode::ILLEGAL_GENERATION),
-    };
-    let reports_stale_epoch = || {
-        incoming.version >= STALE_EPOCH_ERROR_SINCE
-            && matches!(groups.get(&*request.group_id), Some(Group { kind: Kind::Streams(_), .. }))
     };
     match admitted {
         Ok(()) | Err(ErrorCode::REBALANCE_IN_PROGRESS) => commit::write_offsets(request, ctx),
-        Err(ErrorCode::STALE_MEMBER_EPOCH) if !reports_stale_epoch() => {
+        Err(ErrorCode::STALE_MEMBER_EPOCH) if !has_precise_errors => {
             commit::error_response(request, ErrorCode::ILLEGAL_GENERATION)
         }
         Err(error) => commit::error_response(request, error),

@@ -161,14 +161,6 @@ pub trait Machine: Sized {
     /// Ends a transaction whose marker is in the log.
     fn end_transaction(&mut self, producer_id: i64, is_committed: bool);
 
-    /// Applies the key of a record that [`Machine::from_bytes`] does not know.
-    fn apply_unknown(&mut self, _key: &[u8], _is_tombstone: bool) {}
-
-    /// A warning for operators about the loaded log.
-    fn warning(&self) -> Option<String> {
-        None
-    }
-
     /// Called before a write to a replicated log is applied, in log order.
     fn note_unreplicated(&mut self, _write: &Write<'_, Self::Record>) {}
 

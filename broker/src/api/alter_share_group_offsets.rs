@@ -14,11 +14,9 @@ use protocol::messages::alter_share_group_offsets_response::{
 use protocol::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse};
 
 use crate::connections::Caller;
-use crate::mailbox;
 use crate::request::group::{Requester, check_share_group, error_text, with_share_state_timeout};
 use crate::request::{Reply, Request, check_partition_count};
 use crate::shard::Shard;
-use crate::share::ShareService;
 
 pub(crate) fn handle(
     shard: &Rc<Shard>,
@@ -39,10 +37,11 @@ pub(crate) fn handle(
         .partition(|it| permissions.allow(Operation::Read, Resource::topic(&it.topic_name)));
     let allowed = AlterShareGroupOffsetsRequest { group_id: group_id.clone(), topics };
     let pending = with_share_state_timeout(requester.send(&shard.coordinators, &group_id, allowed));
+    let share = shard.share.clone();
     Reply::Later(Box::pin(async move {
         let mut response = pending.await.unwrap_or_else(error_response);
         if response.error_code == ErrorCode::NONE.0 {
-            mailbox::local::<ShareService>().invalidate([group_id]);
+            share.invalidate([group_id]);
             response.responses.extend(denied.into_iter().map(unauthorized));
         }
         header.reply(&response)

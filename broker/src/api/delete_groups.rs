@@ -11,14 +11,14 @@ use cluster::access::{Operation, Resource};
 use protocol::error_code::ErrorCode;
 use protocol::messages::delete_groups_response::DeletableGroupResult;
 use protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
+use reactor::host;
+use reactor::timeout::with_deadline;
 
 use crate::connections::Caller;
 use crate::coordinator::command::DeleteGroup;
-use crate::mailbox;
-use crate::request::group::{Requester, error_text, with_share_state_timeout};
+use crate::request::group::{Requester, SHARE_STATE_TIMEOUT, error_text};
 use crate::request::{Reply, Request, check_group_count};
 use crate::shard::Shard;
-use crate::share::ShareService;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<DeleteGroupsRequest>) -> Reply {
     let requester = Requester::new(caller, &request);
@@ -34,18 +34,28 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Delete
             true => requester.clone().send(&shard.coordinators, &group, DeleteGroup(group.clone())),
             false => Box::pin(ready(Err(ErrorCode::GROUP_AUTHORIZATION_FAILED))),
         };
-        (group, with_share_state_timeout(pending))
+        (group, pending)
     });
     let pending: Vec<_> = pending.collect();
+    let coordinators = shard.coordinators.clone();
+    let deadline_ns = host().now_ns() + SHARE_STATE_TIMEOUT.as_nanos() as u64;
+    let share = shard.share.clone();
     Reply::Later(Box::pin(async move {
         let mut results = Vec::with_capacity(pending.len());
-        for (group_id, deleted) in pending {
-            let error = deleted.await.unwrap_or_else(|error| error);
+        for (group_id, mut deleted) in pending {
+            let (Ok(error) | Err(error)) = match with_deadline(deadline_ns, &mut deleted).await {
+                Some(result) => result,
+                None if coordinators.is_share_group(group_id.clone()).await => {
+                    Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)
+                }
+                // Other groups wait only for their own log, as long as an offset commit would.
+                None => deleted.await,
+            };
             let error_message = error.is_err().then(|| error_text(error).to_owned());
             results.push(DeletableGroupResult { group_id, error_code: error.0, error_message });
         }
         let deleted = results.iter().filter(|it| it.error_code == ErrorCode::NONE.0);
-        mailbox::local::<ShareService>().invalidate(deleted.map(|it| it.group_id.clone()));
+        share.invalidate(deleted.map(|it| it.group_id.clone()));
         header.reply(&DeleteGroupsResponse { results, ..DeleteGroupsResponse::default() })
     }))
 }

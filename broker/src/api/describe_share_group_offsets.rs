@@ -25,7 +25,9 @@ use reactor::timeout::with_timeout;
 use crate::connections::Caller;
 use crate::coordinator::command::InitializedPartitions;
 use crate::placement::PartitionId;
-use crate::request::group::{Requester, SHARE_STATE_TIMEOUT, check_share_group, error_text};
+use crate::request::group::{
+    Requester, SHARE_STATE_TIMEOUT, check_share_group, error_text, share_operation_weight,
+};
 use crate::request::{Header, Reply, Request, check_group_count, check_partition_count};
 use crate::shard::Shard;
 
@@ -68,7 +70,8 @@ impl Query {
         let (mut groups, mut partitions) = (Vec::with_capacity(requested.len()), 0);
         for it in requested {
             let group = group(it, self.topics(it).await);
-            partitions += group.topics.iter().map(|topic| topic.partitions.len()).sum::<usize>();
+            let count: usize = group.topics.iter().map(|topic| topic.partitions.len()).sum();
+            partitions += count * share_operation_weight(&group.group_id);
             // A few bytes request all partitions of a group.
             if let Some(rejection) = check_partition_count([partitions].into_iter()) {
                 return rejection;
@@ -150,7 +153,8 @@ fn settled_offsets(summary: &StateSummary) -> Option<i64> {
 
 fn readable_partitions(groups: &mut [Group]) -> Vec<(ShareKey, &mut Partition)> {
     let mut partitions = Vec::new();
-    for Group { group_id, topics, .. } in groups {
+    // Another broker's response for an empty group id has no results, and would be retried.
+    for Group { group_id, topics, .. } in groups.iter_mut().filter(|it| !it.group_id.is_empty()) {
         let group = Arc::<str>::from(&**group_id);
         for topic in topics.iter_mut().filter(|topic| !topic.topic_id.is_zero()) {
             let key = |partition| ShareKey { group: group.clone(), topic: topic.topic_id, partition };

@@ -1,5 +1,6 @@
 //! Group coordinators. Each group is coordinated on the core that owns its partition of `__consumer_offsets`.
 
+use std::future::ready;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -54,6 +55,16 @@ impl Coordinators {
         }
         let command = || Command::TopicsDeleted(vec![(name.to_owned(), id)]);
         self.groups.all().iter().for_each(|coordinator| coordinator.notify(command().into()));
+    }
+
+    /// Whether this broker coordinates a share group of this name. Does not wait for the coordinator's log.
+    pub(crate) async fn is_share_group(&self, group: String) -> bool {
+        let Some(id) = self.coordinator_partition::<GroupCoordinator>(&group) else { return false };
+        let found = self.context.mailbox.on(self.context.owner(id), move |owner: &Rc<Self>| {
+            let found = owner.groups.get(id).and_then(|it| Some(it.stats().machine?.is_share_group(&group)));
+            Box::pin(ready(found))
+        });
+        found.await == Some(true)
     }
 
     pub(crate) fn group_metrics(&self) -> GroupMetrics {

@@ -54,6 +54,10 @@ impl Coordinators {
         self.submit_untyped::<ShareStates>(&name, Box::new(|ticket| Command::Operate(ticket, key, operation)))
     }
 
+    pub(crate) fn share_state_loading(&self) -> u64 {
+        self.shares.all().iter().filter(|it| it.stats().is_loading).count() as u64
+    }
+
     /// Handles a deleted topic by removing its share state, or by unloading all share coordinators if it is
     /// `__share_group_state`.
     pub(crate) fn notify_shares_of_deleted_topic(&self, name: &str, id: Uuid) {

@@ -364,6 +364,8 @@ const SHARE_GROUPS: &[Metric] = &[
         "Share fetches that wait for records, or for their acknowledgements to be stored."),
     gauge("share_records_in_flight", Core(|it| it.state.share.in_flight),
         "Records that share consumers have acquired and not yet acknowledged."),
+    gauge("share_state_partitions_loading", Core(|it| it.state.share_state_loading),
+        "Partitions of `__share_group_state` that are being loaded. Their share groups wait meanwhile."),
     counter("share_deliveries", Core(|it| it.metrics.share.borrow().deliveries),
         "Offsets acquired by share consumers, including redeliveries and transaction markers."),
     counter("share_redeliveries", Core(|it| it.metrics.share.borrow().redeliveries),

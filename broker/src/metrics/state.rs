@@ -31,6 +31,8 @@ pub(crate) struct CoreState {
     pub(crate) transactions: TransactionMetrics,
     pub(crate) groups: GroupMetrics,
     pub(crate) share: ShareGauges,
+    /// `__share_group_state` partitions that are still loading.
+    pub(crate) share_state_loading: u64,
     pub(crate) clients: ClientMetrics,
     pub(crate) quotas: QuotaMetrics,
     /// `None` except on core 0 of a controller node.

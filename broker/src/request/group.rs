@@ -75,6 +75,13 @@ pub(crate) fn check_share_group(
     }
 }
 
+/// What an operation on a group's share state counts towards a request's limits. Every operation hashes and
+/// copies the group id.
+pub(crate) fn share_operation_weight(group: &str) -> usize {
+    const GROUP_ID_BYTES_PER_OPERATION: usize = 512;
+    1 + group.len() / GROUP_ID_BYTES_PER_OPERATION
+}
+
 /// Kafka: at most as long as a UUID in its longest spelling.
 pub(crate) fn is_valid_share_member_id(id: &str) -> bool {
     (1..=36).contains(&id.encode_utf16().count())

@@ -8,15 +8,13 @@ use cluster::controller::ApiError;
 use cluster::share_state::{Operation, ShareKey};
 use protocol::error_code::ErrorCode;
 
+use super::group::share_operation_weight;
 use super::{Reply, Request, check_group_count};
 use crate::auth::Auth;
 use crate::auth::authorization::denial_message;
 use crate::connections::Caller;
 use crate::coordinator::Coordinators;
 use crate::coordinator::share_state::wire::StateRequest;
-
-/// Every operation's record repeats the group id, so each so many bytes of it count as another operation.
-const GROUP_ID_BYTES_PER_OPERATION: usize = 512;
 
 pub(crate) fn serve<R: StateRequest>(
     auth: &Auth,
@@ -26,9 +24,7 @@ pub(crate) fn serve<R: StateRequest>(
 ) -> Reply {
     let (header, body) = (request.header, request.body);
     let (group, mut operations) = (Arc::<str>::from(body.group()), body.operations());
-    if let Some(rejection) =
-        check_group_count(operations.len() * (1 + group.len() / GROUP_ID_BYTES_PER_OPERATION))
-    {
+    if let Some(rejection) = check_group_count(operations.len() * share_operation_weight(&group)) {
         return rejection;
     }
     if !auth.permissions(caller, header.key).allow(access::Operation::ClusterAction, Resource::CLUSTER) {

@@ -7,13 +7,11 @@ use reactor::host;
 use storage::commit_log::CommitLog;
 
 use super::Shard;
-use crate::mailbox;
 use crate::metadata::Voter;
 use crate::metrics::Snapshot;
 use crate::metrics::controller::ControllerState;
 use crate::metrics::state::{CommitLogMetrics, CoreState, LogDirMetrics};
 use crate::partition::log_dir::LogDir;
-use crate::share::ShareService;
 
 /// Returns a core's metrics, including the gauges that are computed on demand.
 pub(crate) async fn collect_metrics(shard: Rc<Shard>) -> Snapshot {
@@ -43,7 +41,8 @@ pub(crate) async fn collect_metrics(shard: Rc<Shard>) -> Snapshot {
         cleaner: shard.maintenance.log_cleaner.metrics(),
         transactions: shard.coordinators.transaction_metrics(),
         groups,
-        share: mailbox::local::<ShareService>().gauges(),
+        share: shard.share.gauges(),
+        share_state_loading: shard.coordinators.share_state_loading(),
         clients: shard.telemetry.client_metrics(),
         quotas: shard.quotas.metrics(),
         controller: shard.controller.voter().ok().map(|voter| controller_state(voter)),

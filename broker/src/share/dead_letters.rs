@@ -10,6 +10,7 @@ use bytes::Bytes;
 use cluster::group_settings::DeadLetterQueue;
 use cluster::live_settings::{self, DEAD_LETTER_AUTO_CREATE, DEAD_LETTER_PREFIX};
 use cluster::metadata::ResourceKind;
+use cluster::metadata::features::{DEAD_LETTERS_SINCE, SHARE_VERSION};
 use cluster::share_partition::DeadLetterRange;
 use cluster::share_state::ShareKey;
 use cluster::topic_settings::ACCEPTS_DEAD_LETTERS;
@@ -284,6 +285,22 @@ impl DeadLetterWriter {
         let code =
             response.ok().and_then(|it| Some(it.responses.first()?.partition_responses.first()?.error_code));
         code.map_or(ErrorCode::NETWORK_EXCEPTION, ErrorCode)
+    }
+
+    /// Logs records that get no letter because of the feature level. It may have been lowered, or Apache
+    /// Kafka's controller may have accepted the group's config.
+    pub(crate) fn warn_disabled(&self, key: &ShareKey, records: u64) {
+        if let Some(suppressed) = self.failure_log.admit(key.group.to_string(), host().now_ns()) {
+            tracing::warn!(
+                group = &*key.group,
+                topic = self.context.topic_name(key.topic).as_deref(),
+                partition = key.partition,
+                records,
+                suppressed,
+                "records are archived without a dead letter: run `millstream cluster features upgrade \
+                 --feature {SHARE_VERSION}={DEAD_LETTERS_SINCE}`"
+            );
+        }
     }
 
     fn warn(

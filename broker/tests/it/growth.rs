@@ -125,9 +125,10 @@ fn send(producer: &ThreadedProducer<DefaultProducerContext>, text: &str) {
 
 #[test]
 fn a_single_node_grows_to_three_and_can_then_be_lost() {
-    let mut first = Node::single("");
+    let mut first = Node::single("share.coordinator.state.topic.num.partitions = 3\n");
     first.fill();
     first.ok("group reset-offsets billing --topic orders --to 1 --execute");
+    first.ok("group reset-offsets workers --share --to-group billing --execute");
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", first.server.bootstrap()).set("transactional.id", "open");
     let producer: ThreadedProducer<DefaultProducerContext> = config.create().unwrap();
@@ -135,20 +136,20 @@ fn a_single_node_grows_to_three_and_can_then_be_lost() {
     producer.begin_transaction().unwrap();
     send(&producer, "before");
     fails(&first.run("cluster grow --yes"), 1, "no other node has joined");
-    fails(&first.run("cluster restart-check 1"), 1, "9 partitions would have no leader");
+    fails(&first.run("cluster restart-check 1"), 1, "12 partitions would have no leader");
     assert_eq!((first.get("/readyz").0, first.get("/readyz?restart").0), (200, 503));
 
     let [second, third] = first.join_two();
     let plan = first.json("cluster grow --replicas 3");
-    assert_eq!((&plan["new_voters"], plan["moves"].as_array().unwrap().len()), (&json!([2, 3]), 9));
+    assert_eq!((&plan["new_voters"], plan["moves"].as_array().unwrap().len()), (&json!([2, 3]), 12));
     fails(&first.run("cluster grow"), 2, "add --yes");
     assert_eq!(first.voters(), [1]);
     let grown = first.ok("cluster grow --throttle 10MB/s --yes");
     assert!(grown.contains("nodes 1,2,3: default.replication.factor=3"), "{grown}");
     assert_eq!(first.voters(), [1, 2, 3]);
-    wait_until(TIMEOUT, "the leaders are spread", || second.brokers("leads") == json!([3, 3, 3]));
-    assert_eq!(second.brokers("holds"), json!([9, 9, 9]));
-    for topic in ["orders", "__transaction_state"] {
+    wait_until(TIMEOUT, "the leaders are spread", || second.brokers("leads") == json!([4, 4, 4]));
+    assert_eq!(second.brokers("holds"), json!([12, 12, 12]));
+    for topic in ["orders", "__transaction_state", "__share_group_state"] {
         let settings = || first.ok(&format!("config get topic {topic}"));
         wait_until(TIMEOUT, "the minimum is raised", || settings().contains("min.insync.replicas\t2"));
         assert!(!settings().contains("throttled"));
@@ -170,9 +171,10 @@ fn a_single_node_grows_to_three_and_can_then_be_lost() {
         wait_until(TIMEOUT, "all records are read", || second.committed_records() == expected.concat());
         let offsets = second.ok("group reset-offsets billing --to-current --export");
         assert_eq!(offsets, "orders,0,1\norders,1,1\norders,2,1\n");
+        assert_eq!(second.ok("group reset-offsets workers --to-current --export"), offsets);
         let (status, reason) = over_http.join().unwrap();
         assert!(status == 503 && reason.contains("1 of the 2 caught-up voters"), "{reason}");
-        assert!(reason.contains("9 partitions would be under min.insync.replicas"), "{reason}");
+        assert!(reason.contains("12 partitions would be under min.insync.replicas"), "{reason}");
         fails(&refused.join().unwrap(), 1, &reason);
         fails(&forced.join().unwrap(), 1, "too few voters are running");
     });

@@ -53,6 +53,7 @@ mod schema_commands;
 mod schema_registry;
 mod schema_validation;
 mod share_delivery;
+mod share_state;
 mod startup;
 mod status_outputs;
 mod stored_data;

@@ -36,6 +36,8 @@ pub struct ShareGroupConfig {
     pub allows_renewal: bool,
     /// `None` if the group names no topic, or `share.version` is too low.
     pub dead_letter_queue: Option<DeadLetterQueue>,
+    /// Whether the group names a topic while `share.version` is too low.
+    pub drops_dead_letters: bool,
 }
 
 /// Where a share group starts in a partition that it has not read before.
@@ -122,6 +124,7 @@ impl ShareGroupConfig {
             offset_reset: OffsetReset::of(&text("share.auto.offset.reset")),
             is_read_committed: text("share.isolation.level") == "read_committed",
             allows_renewal: is_set("share.renew.acknowledge.enable"),
+            drops_dead_letters: !topic.is_empty() && !has_queue,
             dead_letter_queue: has_queue.then(|| DeadLetterQueue {
                 topic,
                 copies_records: is_set("errors.deadletterqueue.copy.record.enable"),
@@ -252,6 +255,6 @@ mod tests {
         assert_eq!(share(&[], &topic).dead_letter_queue, Some(queue));
         assert_eq!(share(&[], &[]).dead_letter_queue, None);
         let downgraded = ShareGroupConfig::of(&GroupDefaults::default(), &image_with(1, &topic), "g");
-        assert_eq!(downgraded.dead_letter_queue, None);
+        assert_eq!((downgraded.dead_letter_queue, downgraded.drops_dead_letters), (None, true));
     }
 }

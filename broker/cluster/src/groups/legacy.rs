@@ -1,30 +1,23 @@
 //! [`Groups`], which is kept for users of this crate. The broker runs [`GroupCoordinator`].
 
-mod taken_names;
-mod unserved;
-
 use std::sync::Arc;
 
-use protocol::messages::{ShareGroupMetadataKey, ShareGroupMetadataValue};
 use protocol::primitives::EncodeError;
 
 use super::context::CoordinatorDecision;
 use super::record::if_known;
 use super::{
     Command, CommittedOffset, CoordinatorRecord, CoordinatorReply, CoordinatorSettings, Counts,
-    GroupCoordinator, GroupRecord, GroupSettings, KeyedRecord, RecordError, Reply, TicketReply,
+    GroupCoordinator, GroupRecord, GroupSettings, RecordError, Reply, TicketReply,
 };
 use crate::machine::{Change, Decision, KeyValue, Machine, Moment, ProducerEpoch, Uptime, Write};
 use crate::metadata::Image;
-use unserved::{SHARE, UnservedGroups};
 
 /// A [`GroupCoordinator`] that serves only classic and consumer groups, because its commands, replies and
-/// records are exhaustive enums. It keeps the names and offsets of other groups intact.
+/// records are exhaustive enums. It skips the records of other groups.
 #[derive(Debug)]
 pub struct Groups {
-    /// Holds an empty share group for each unserved group, which keeps its offsets from expiring.
     pub(super) coordinator: GroupCoordinator,
-    unserved: UnservedGroups,
 }
 
 impl Machine for Groups {
@@ -38,7 +31,7 @@ impl Machine for Groups {
 
     fn new(settings: Arc<GroupSettings>) -> Self {
         let settings = CoordinatorSettings { groups: Arc::unwrap_or_clone(settings), ..Default::default() };
-        Self { coordinator: GroupCoordinator::new(Arc::new(settings)), unserved: UnservedGroups::default() }
+        Self { coordinator: GroupCoordinator::new(Arc::new(settings)) }
     }
 
     fn decide(
@@ -47,17 +40,10 @@ impl Machine for Groups {
         image: &Image,
         now: Moment,
     ) -> Decision<GroupRecord, Vec<TicketReply>> {
-        match taken_names::rejection(&self.unserved, &command) {
-            Some(rejection) => Decision::reply_only(vec![rejection]),
-            None => narrowed(self.coordinator.decide(command.into(), image, now)),
-        }
+        narrowed(self.coordinator.decide(command.into(), image, now))
     }
 
     fn apply(&mut self, record: &GroupRecord) {
-        // A group that took this name before names were protected continues to be served.
-        if !record.is_tombstone() && !matches!(record, GroupRecord::OffsetCommit(_)) {
-            self.unserved.release(record.group());
-        }
         self.coordinator.apply_group(record);
     }
 
@@ -67,16 +53,6 @@ impl Machine for Groups {
 
     fn end_transaction(&mut self, producer_id: i64, is_committed: bool) {
         self.coordinator.end_transaction(producer_id, is_committed);
-    }
-
-    fn apply_unknown(&mut self, key: &[u8], is_tombstone: bool) {
-        let Some(group_id) = self.unserved.apply(key, is_tombstone) else { return };
-        let value = self.unserved.contains(&group_id).then(ShareGroupMetadataValue::default);
-        self.coordinator.apply(&KeyedRecord { key: ShareGroupMetadataKey { group_id }, value }.into());
-    }
-
-    fn warning(&self) -> Option<String> {
-        self.unserved.warning()
     }
 
     fn note_unreplicated(&mut self, write: &Write<'_, GroupRecord>) {
@@ -154,12 +130,7 @@ impl Groups {
 
 impl Groups {
     pub fn counts(&self) -> Counts {
-        let mut counts = self.coordinator.counts();
-        counts.groups.retain(|(group_type, _), _| *group_type != SHARE);
-        for group_type in self.unserved.types() {
-            *counts.groups.entry((group_type, "Unserved")).or_default() += 1;
-        }
-        counts
+        self.coordinator.counts()
     }
 
     pub fn committed(&self) -> impl Iterator<Item = CommittedOffset<'_>> {
@@ -173,10 +144,7 @@ fn narrowed(decision: CoordinatorDecision) -> Decision<GroupRecord, Vec<TicketRe
         _ => None,
     });
     let replies = decision.reply.into_iter().filter_map(|it| {
-        let CoordinatorReply::Group(mut reply) = it.reply else { return None };
-        if let Reply::ListGroups(listed) = &mut reply {
-            listed.retain(|group| group.group_type != SHARE);
-        }
+        let CoordinatorReply::Group(reply) = it.reply else { return None };
         Some(TicketReply { ticket: it.ticket, reply })
     });
     Decision { records: records.collect(), reply: replies.collect() }

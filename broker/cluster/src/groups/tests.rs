@@ -107,11 +107,6 @@ fn a_read_waits_only_for_its_own_group() {
     assert_eq!(needs(&groups), [0; 4]);
 }
 
-/// The key of a record of the group `g`.
-fn key(record_type: u8) -> [u8; 5] {
-    [0, record_type, 0, 1, b'g']
-}
-
 fn commands_that_write() -> Vec<Command> {
     let group_id = || "g".to_owned();
     let partitions = vec![OffsetCommitRequestPartition::default()];
@@ -133,39 +128,49 @@ fn commands_that_write() -> Vec<Command> {
         Command::OffsetCommit(incoming(offsets.clone())),
         Command::TxnOffsetCommit(incoming(TransactionalCommit { producer, offsets })),
         Command::OffsetDelete(incoming(OffsetDeleteRequest { group_id: group_id(), topics })),
-        Command::DeleteGroup(incoming(group_id())),
         Command::Tick,
     ]
 }
 
 #[test]
-fn nothing_is_written_under_the_name_of_a_share_or_streams_group_until_it_is_deleted() {
-    let (image, years_later) = (Image::new("c"), at(1 << 40));
-    for (member, group) in [(10, 11), (19, 17)] {
-        for command in commands_that_write() {
-            let writes = |is_deleted| {
-                let mut groups = groups();
-                groups.apply(&offset("g", Some(5)));
-                groups.apply_unknown(&key(group), false);
-                groups.apply_unknown(&key(member), true);
-                groups.apply_unknown(&key(group), is_deleted);
-                groups.loaded(&image, at(0));
-                assert_eq!(groups.warning().is_none(), is_deleted);
-                !groups.decide(command.clone(), &image, years_later).records.is_empty()
-            };
-            assert_eq!([writes(false), writes(true)], [false, true], "{command:?}");
-        }
-    }
+fn transactional_commits_get_precise_errors_from_version_6() {
+    let (mut groups, image, commands) = (groups(), Image::new("c"), commands_that_write());
+    let [join, _, Command::TxnOffsetCommit(commit), ..] = &commands[..] else { panic!("{commands:?}") };
+    let errors = |groups: &mut Groups| {
+        [5, 6].map(|version| {
+            let mut commit = IncomingRequest { version, ..commit.clone() };
+            commit.request.offsets.member_id = "m".to_owned();
+            commit.request.offsets.generation_id_or_member_epoch = 9;
+            match &groups.decide(Command::TxnOffsetCommit(commit), &image, at(0)).reply[0].reply {
+                Reply::TxnOffsetCommit(it) => ErrorCode(it.topics[0].partitions[0].error_code),
+                other => panic!("{other:?}"),
+            }
+        })
+    };
+    assert_eq!(errors(&mut groups), [ErrorCode::ILLEGAL_GENERATION, ErrorCode::GROUP_ID_NOT_FOUND]);
+    let records = groups.decide(join.clone(), &image, at(0)).records;
+    records.iter().for_each(|record| groups.apply(record));
+    assert_eq!(errors(&mut groups), [ErrorCode::ILLEGAL_GENERATION, ErrorCode::STALE_MEMBER_EPOCH]);
 }
 
 #[test]
-fn a_classic_member_cannot_join_a_share_group() {
-    let mut groups = groups();
-    groups.apply_unknown(&key(11), false);
-    let join =
-        JoinGroupRequest { group_id: "g".to_owned(), session_timeout_ms: 10_000, ..Default::default() };
-    let decision = groups.decide(Command::JoinGroup(incoming(join)), &Image::new("c"), at(0));
-    let Reply::JoinGroup(response) = &decision.reply[0].reply else { panic!("{decision:?}") };
-    assert_eq!(ErrorCode(response.error_code), ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
-    assert_eq!(decision.records, []);
+fn nothing_is_written_under_the_name_of_a_share_group_until_it_is_deleted() {
+    let (image, years_later) = (Image::new("c"), at(1 << 40));
+    let metadata = |value: Option<ShareGroupMetadataValue>| {
+        CoordinatorRecord::from(KeyedRecord {
+            key: ShareGroupMetadataKey { group_id: "g".to_owned() },
+            value,
+        })
+    };
+    for command in commands_that_write() {
+        let writes = |is_deleted: bool| {
+            let mut groups = groups();
+            groups.apply(&offset("g", Some(5)));
+            groups.coordinator.apply(&metadata(Some(Default::default())));
+            groups.coordinator.apply(&metadata((!is_deleted).then(Default::default)));
+            groups.loaded(&image, at(0));
+            !groups.coordinator.decide(command.clone().into(), &image, years_later).records.is_empty()
+        };
+        assert_eq!([writes(false), writes(true)], [false, true], "{command:?}");
+    }
 }

@@ -7,8 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::groups::{
-    CoordinatorReply, GroupCoordinator, ShareCommand, ShareReply, StateAction, StateChange,
-    StateChangeOutcome,
+    CoordinatorReply, GroupCoordinator, ShareCommand, ShareReply, StateChange, StateChangeOutcome,
 };
 use cluster::share_state::{SHARE_STATE_TOPIC, ShareKey};
 use futures_util::future::join_all;
@@ -83,18 +82,13 @@ impl StateChangeSender {
         let (shared_name, mut errors) = (Arc::<str>::from(&*group), BTreeMap::new());
         for part in Vec::from_iter(actions).chunks(CONCURRENT_ACTIONS_MAX) {
             // A failure takes a timeout, which the remaining parts would multiply.
-            if !errors.is_empty() || !self.is_current() {
+            if !errors.is_empty() {
                 errors.extend(part.iter().map(|(id, _)| (*id, ErrorCode::COORDINATOR_NOT_AVAILABLE)));
                 continue;
             }
             let sending = part.iter().map(async |&((topic, partition), action)| {
                 let key = ShareKey { group: shared_name.clone(), topic, partition };
-                let result = match action {
-                    StateAction::Initialize { state_epoch, start_offset } => {
-                        self.client.initialize(&key, state_epoch, start_offset).await
-                    }
-                    StateAction::Delete => self.client.delete(&key).await,
-                };
+                let result = self.client.change(&key, action, || self.is_current()).await;
                 Some(((topic, partition), result.err()?))
             });
             errors.extend(join_all(sending).await.into_iter().flatten());

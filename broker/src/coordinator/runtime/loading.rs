@@ -95,9 +95,6 @@ impl<M: Machine + 'static> Coordinator<M> {
     fn activate(&self, mut machine: M, log: Rc<Log>) -> Result<Ready<M>, LoadError<M::Damage>> {
         let now = self.now(&log);
         let records = machine.loaded(&self.image.borrow(), now).records;
-        if let Some(warning) = machine.warning() {
-            tracing::warn!(partition = %self.partition.dir(), "{warning}");
-        }
         let mut ready = Ready::new(machine, log, self.on_unload.clone());
         ready.write(&self.partition, &records, None, now.wall)?;
         Ok(ready)
@@ -130,7 +127,7 @@ fn replay_record<M: Machine>(
             track_inherited_write(machine, Change::Record(&record), placed.offset, high_watermark);
             machine.apply(&record);
         }
-        (None, _) => machine.apply_unknown(key, placed.record.value.is_none()),
+        (None, _) => {}
     }
     Ok(())
 }

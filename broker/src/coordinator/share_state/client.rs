@@ -1,11 +1,12 @@
 //! The client of the share coordinators, on this broker or on others.
 //!
-//! An operation starts when it is called, and succeeds once it is durable and replicated. It is retried while
-//! its coordinator is unavailable, and then fails with COORDINATOR_NOT_AVAILABLE, but may still take effect.
+//! An operation succeeds once it is durable and replicated. It is retried while its coordinator is
+//! unavailable, and then fails with COORDINATOR_NOT_AVAILABLE, but may still take effect.
 
 use std::rc::Rc;
 use std::time::Duration;
 
+use cluster::groups::StateAction;
 use cluster::share_state::{
     Command, Operation, Outcome, ShareKey, ShareStates, StateSummary, StateUpdate, StoredState,
 };
@@ -45,14 +46,25 @@ impl ShareStateClient {
         Self { context, auto_creation, remote, failure_log: LogLimit::default() }
     }
 
-    /// Creates or resets the state. With a `start_offset` of -1, the leader chooses the start.
-    pub(crate) fn initialize(
-        self: &Rc<Self>,
+    /// Initializes or deletes the state, but makes no attempt unless `is_wanted`. A deletion has no epoch,
+    /// so the retry of a former group coordinator would erase what its successor has initialized.
+    pub(crate) async fn change(
+        &self,
         key: &ShareKey,
-        state_epoch: i32,
-        start_offset: i64,
-    ) -> Pending<()> {
-        self.start(key, Operation::Initialize { state_epoch, start_offset }, drop)
+        action: StateAction,
+        is_wanted: impl Fn() -> bool,
+    ) -> Result<(), ErrorCode> {
+        let operation = match action {
+            StateAction::Initialize { state_epoch, start_offset } => {
+                Operation::Initialize { state_epoch, start_offset }
+            }
+            StateAction::Delete => Operation::Delete,
+        };
+        match self.retry(key, &operation, is_wanted).await {
+            // The state was deleted with its topic.
+            Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) if action == StateAction::Delete => Ok(()),
+            result => result.map(drop),
+        }
     }
 
     /// Reads the state, and fences leaders with a lower epoch. INVALID_REQUEST if there is no state.
@@ -65,10 +77,6 @@ impl ShareStateClient {
 
     pub(crate) fn write(self: &Rc<Self>, key: &ShareKey, update: StateUpdate) -> Pending<()> {
         self.start(key, Operation::Write(update), drop)
-    }
-
-    pub(crate) fn delete(self: &Rc<Self>, key: &ShareKey) -> Pending<()> {
-        self.start(key, Operation::Delete, drop)
     }
 
     pub(crate) fn read_summary(self: &Rc<Self>, key: &ShareKey) -> Pending<StateSummary> {
@@ -85,12 +93,17 @@ impl ShareStateClient {
         typed: fn(Outcome) -> T,
     ) -> Pending<T> {
         let (this, key) = (self.clone(), key.clone());
-        spawn_task(async move { this.retry(&key, &operation).await.map(typed) })
+        spawn_task(async move { this.retry(&key, &operation, || true).await.map(typed) })
     }
 
-    async fn retry(&self, key: &ShareKey, operation: &Operation) -> Result<Outcome, ErrorCode> {
+    async fn retry(
+        &self,
+        key: &ShareKey,
+        operation: &Operation,
+        is_wanted: impl Fn() -> bool,
+    ) -> Result<Outcome, ErrorCode> {
         let (deadline_ns, mut backoff) = (host().now_ns() + TIMEOUT_NS, BACKOFF_MIN);
-        while !self.context.is_closing() {
+        while is_wanted() && !self.context.is_closing() {
             let attempt = self.attempt(key.clone(), operation.clone(), deadline_ns);
             let error = match with_deadline(deadline_ns, attempt).await {
                 Some(Err(error)) if !self.is_final(key, error) => error,

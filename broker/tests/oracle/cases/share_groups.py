@@ -200,7 +200,7 @@ def described_offsets(b):
 def altered_offsets(b):
     q, group = Queue(b, partitions=2), b.name("new")
     q.fill(10, 10)
-    for note, topics in (("creates the group", [(q.topic, {0: 5})]), ("backwards, and another partition", [(q.topic, {0: 2, 1: 0})]), ("beyond the end", [(q.topic, {0: 1000})]),
+    for note, topics in (("creates the group", [(q.topic, {0: 5, 1: -1})]), ("backwards, and another partition", [(q.topic, {0: 2, 1: 0})]), ("beyond the end", [(q.topic, {0: 1000})]),
                          ("to no offset", [(q.topic, {0: -1})]), ("an unknown partition", [(q.topic, {0: 3, 2: 0})]), ("an unknown topic", [(b.name("missing"), {0: 0}), (q.topic, {0: 4})]),
                          ("only an unknown topic", [(b.name("missing"), {0: 0})]), ("no topics", [])):
         _alter(b, group, note, *topics)

@@ -15,7 +15,7 @@ use protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOff
 use protocol::messages::{AlterShareGroupOffsetsResponse, DeleteShareGroupOffsetsResponse};
 
 use super::lookup::{Groups, existing, find};
-use super::state_partitions::{Actions, StatePartitions, deletions};
+use super::state_partitions::{Actions, StatePartitions, UNKNOWN_START_OFFSET, deletions};
 use super::{ShareGroup, records};
 use crate::groups::context::DecisionContext;
 use crate::groups::member_error::MemberError;
@@ -133,13 +133,22 @@ impl Plan {
                     error_message: Some(UNKNOWN_PARTITION.to_owned()),
                 };
             };
-            self.state.start_initializing(topic, partition_index);
-            let action = StateAction::Initialize { state_epoch, start_offset: it.start_offset };
-            self.actions.insert((topic.id, partition_index), action);
+            // Otherwise the topic's other partitions would be mistaken for added ones, and start at 0.
+            if self.state.is_new(topic.id) && !self.actions.contains_key(&(topic.id, 0)) {
+                for other in topic.partitions() {
+                    self.initialize(topic, other.index, state_epoch, UNKNOWN_START_OFFSET);
+                }
+            }
+            self.initialize(topic, partition_index, state_epoch, it.start_offset);
             AlteredPartition { partition_index, ..Default::default() }
         });
         let topic_id = topic.map_or(Uuid::ZERO, |topic| topic.id);
         AlteredTopic { topic_name: request.topic_name, topic_id, partitions: partitions.collect() }
+    }
+
+    fn initialize(&mut self, topic: &Topic, partition: i32, state_epoch: i32, start_offset: i64) {
+        self.state.start_initializing(topic, partition);
+        self.actions.insert((topic.id, partition), StateAction::Initialize { state_epoch, start_offset });
     }
 
     fn delete_offsets(
@@ -180,8 +189,10 @@ impl PendingReply {
         match self {
             Self::AlterOffsets(mut responses) => {
                 for topic in &mut responses {
-                    for it in &mut topic.partitions {
-                        if let Some(error) = errors.get(&(topic.topic_id, it.partition_index)) {
+                    for it in topic.partitions.iter_mut().filter(|it| it.error_code == ErrorCode::NONE.0) {
+                        if let Some(error) =
+                            initialization_error(group, errors, topic.topic_id, it.partition_index)
+                        {
                             (it.error_code, it.error_message) = failure(error);
                         }
                     }
@@ -207,6 +218,16 @@ impl PendingReply {
             }
         }
     }
+}
+
+/// The partitions of a new topic fail together, or a retry would start the rest at offset 0.
+pub(super) fn initialization_error<'a>(
+    group: &ShareGroup,
+    errors: &'a Errors,
+    topic: Uuid,
+    partition: i32,
+) -> Option<&'a ErrorCode> {
+    if group.state.is_new(topic) { topic_error(errors, topic) } else { errors.get(&(topic, partition)) }
 }
 
 /// The error of the topic's first partition that has one.

@@ -12,7 +12,9 @@ use std::mem::take;
 
 use protocol::error_code::ErrorCode;
 
-use super::admin::{AdminRequest, Errors, PendingReply, STATE_CHANGE_FAILED, topic_error};
+use super::admin::{
+    AdminRequest, Errors, PendingReply, STATE_CHANGE_FAILED, initialization_error, topic_error,
+};
 use super::lookup::{Groups, existing};
 use super::state_partitions::Actions;
 use super::{ShareGroup, records};
@@ -49,6 +51,9 @@ struct InFlight {
 
 const QUEUED_REQUESTS_MAX: usize = 64;
 const BACKOFF_MIN_MS: i32 = 500;
+/// How fast and how far a group's epoch is raised when its initialization is fenced.
+const FENCED_EPOCH_FACTOR: i32 = 16;
+const FENCED_EPOCH_MAX: i32 = i32::MAX / 2;
 
 impl StateChanges {
     /// Continues what an earlier coordinator left unfinished.
@@ -197,19 +202,22 @@ impl InFlight {
     fn complete(self, group: &ShareGroup, errors: &Errors, ctx: &mut DecisionContext<'_>) {
         let mut state = group.state.clone();
         for ((topic, partition), action) in self.actions {
-            let is_topic_complete = topic_error(errors, topic).is_none();
-            // An altered offset is confirmed on its own. Other partitions are confirmed with their topic, or
-            // a retry would mistake the rest for added partitions and start them at offset 0.
-            let is_altered = self.reply.is_some() && !errors.contains_key(&(topic, partition));
             match action {
-                StateAction::Initialize { .. } if is_topic_complete || is_altered => {
+                StateAction::Initialize { .. }
+                    if initialization_error(group, errors, topic, partition).is_none() =>
+                {
                     state.finish_initializing(topic, partition);
                 }
-                StateAction::Delete if is_topic_complete => state.forget(topic),
+                StateAction::Delete if topic_error(errors, topic).is_none() => state.forget(topic),
                 _ => (),
             }
         }
         ctx.record_all(group.state_record(&state));
+        // An earlier group of this name has left state behind. Retries could take days to pass its epoch.
+        if group.epoch < FENCED_EPOCH_MAX && errors.values().any(|it| *it == ErrorCode::FENCED_STATE_EPOCH) {
+            let epoch = group.epoch.saturating_mul(FENCED_EPOCH_FACTOR).min(FENCED_EPOCH_MAX);
+            ctx.record(records::epoch(&group.id, epoch, group.metadata_hash));
+        }
         if let Some((ticket, reply)) = self.reply {
             reply.complete(ticket, group, errors, ctx);
         }

@@ -25,7 +25,7 @@ struct TopicState {
 }
 
 /// Leaves the start offset to `share.auto.offset.reset`.
-const UNKNOWN_START_OFFSET: i64 = -1;
+pub(super) const UNKNOWN_START_OFFSET: i64 = -1;
 
 impl TopicState {
     fn is_deleting(&self) -> bool {
@@ -82,6 +82,11 @@ impl StatePartitions {
         self.0.get(&topic).into_iter().flat_map(|topic| topic.initialized.iter().copied())
     }
 
+    /// Whether none of the topic's partitions is initialized.
+    pub(super) fn is_new(&self, topic: Uuid) -> bool {
+        self.initialized(topic).next().is_none()
+    }
+
     pub(super) fn is_deleting(&self, topic: Uuid) -> bool {
         self.0.get(&topic).is_some_and(TopicState::is_deleting)
     }
@@ -99,7 +104,7 @@ impl StatePartitions {
                 actions.extend(deletions(topic));
             }
             // Every record in a partition that was added to a consumed topic is new to the group.
-            let start_offset = if state.initialized.is_empty() { UNKNOWN_START_OFFSET } else { 0 };
+            let start_offset = if self.is_new(*id) { UNKNOWN_START_OFFSET } else { 0 };
             let action = StateAction::Initialize { state_epoch, start_offset };
             actions.extend(state.initializing.iter().map(|index| ((*id, *index), action)));
         }

@@ -1,6 +1,8 @@
 //! The metrics of groups, their lag, and transactions.
 
+use cluster::share_state::SHARE_STATE_TOPIC;
 use protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
+use protocol::messages::initialize_share_group_state_request::InitializeStateData;
 use protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use protocol::messages::*;
 use reactor::host;
@@ -235,4 +237,15 @@ fn writes_that_wait_for_replicas_are_counted() {
     cluster
         .scrape(1)
         .assert_values(&[("coordinator_timeouts_total", 1), ("coordinator_writes_refused_total", 2)]);
+}
+
+#[test]
+fn a_share_coordinator_is_counted_while_it_loads() {
+    let mut cluster = Cluster::new(&[]);
+    [TOPIC, SHARE_STATE_TOPIC].into_iter().for_each(|name| cluster.create(name, &[&[1, 2]], MIN_ISR));
+    let topic_id = cluster.0.metadata().image().topics.by_name(TOPIC).unwrap().id;
+    let topics = vec![InitializeStateData { topic_id, partitions: vec![Default::default()] }];
+    let _: InitializeShareGroupStateResponse =
+        cluster.0.call(0, 0, InitializeShareGroupStateRequest { group_id: "g".to_owned(), topics });
+    cluster.move_coordinator(SHARE_STATE_TOPIC, "share_state_partitions_loading");
 }
