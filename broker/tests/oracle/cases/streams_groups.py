@@ -107,17 +107,17 @@ def topic_creation_fails(b):
 
 def partition_counts(b):
     """Either broker must accept the internal topics that the other created, whatever the topology."""
-    sources = {f"in{count}": count for count in (1, 2, 3)}
-    first = Application(b, "sources")
-    first.create_topics(**sources)
     for seed, size in enumerate((3, 5, 8, 12, 14)):
-        app, choice = Application(b, f"r{seed}"), random.Random(seed)
+        app, choice, sources = Application(b, f"r{seed}"), random.Random(seed), {}
         for at, id in enumerate(choice.sample(range(size), size)):
             is_joined = at > 0 and choice.random() < 0.3
             fixed = 2 if not is_joined and choice.random() < 0.2 else 0
-            reads = [first.name(choice.choice(list(sources)))] if at == 0 or is_joined or choice.random() < 0.5 else []
+            if at == 0 or is_joined or choice.random() < 0.5:
+                sources[f"in{at}"] = choice.choice((1, 2, 3))
+            reads = [app.name(f"in{at}")] if f"in{at}" in sources else []
             app.subtopologies.append(subtopology(str(id), reads, [internal(app.name(f"t{at}"), Partitions=fixed)] if at else [], [app.name(f"t{at + 1}")] if at + 1 < size else [],
                                                  CopartitionGroups=[{"SourceTopics": [0], "RepartitionSourceTopics": [0]}] if is_joined else []))
+        app.create_topics(**sources)
         app.subtopologies.sort(key=lambda it: it["SubtopologyId"])
         one = app.member("a")
         one.join()
@@ -206,6 +206,10 @@ def offsets(b):
         for version in (5, 6):
             _check_when_ready(b, "TxnOffsetCommit", version, producer.me(**body), note)
         b.check("OffsetFetch", 9, {"Groups": [{"GroupId": app.group, "MemberId": member or None, "MemberEpoch": epoch, "Topics": None}]}, note)
+    b.call("ConsumerGroupHeartbeat", 1, {"GroupId": app.name("consumer"), "MemberId": "c", "RebalanceTimeoutMs": 60000, "TopicPartitions": [], "SubscribedTopicNames": [topic]})
+    for kind in ("consumer", "missing"):
+        for version in (5, 6):
+            _check_when_ready(b, "TxnOffsetCommit", version, producer.me(GroupId=app.name(kind), MemberId="c", GenerationIdOrMemberEpoch=9, Topics=body["Topics"]), f"a {kind} group")
     deletion = {"GroupId": app.group, "Topics": [{"Name": app.name(name), "Partitions": [{"PartitionIndex": 0}]} for name in ("input", "through", "store")]}
     b.check("OffsetDelete", 0, deletion, "with members")
     one.leave()

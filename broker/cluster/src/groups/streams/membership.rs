@@ -81,10 +81,7 @@ impl StreamsGroup {
         if request.member_epoch == epoch::LEAVE_STATIC {
             ctx.record(records::assigned(&self.id, &member.id, Some(&member.left_temporarily())));
             ctx.transient.stop(&self.id, &member.id, Wait::Revoke);
-            // The shutdown is complete, and must not hit the members when they are started again.
-            if self.members.values().all(|it| it.id == member.id || it.epoch == epoch::LEAVE_STATIC) {
-                self.transient.shutdown_requested_by = None;
-            }
+            self.end_shutdown_if_last(&member);
         } else {
             self.fence(&member, ctx);
         }
@@ -96,8 +93,18 @@ impl StreamsGroup {
         })
     }
 
+    /// A shutdown must not hit static members when they are started again.
+    fn end_shutdown_if_last(&mut self, leaving: &Member) {
+        if self.transient.shutdown_requested_by.is_some()
+            && self.members.values().all(|it| it.id == leaving.id || it.epoch == epoch::LEAVE_STATIC)
+        {
+            self.transient.shutdown_requested_by = None;
+        }
+    }
+
     fn fence(&mut self, member: &Member, ctx: &mut DecisionContext<'_>) {
         self.remove(&member.id, ctx);
+        self.end_shutdown_if_last(member);
         let epoch = self.bump_epoch(self.metadata.clone(), ctx);
         if member.metadata.user_endpoint.is_some() {
             self.bump_endpoint_epoch();

@@ -82,6 +82,20 @@ fn check_topology(topology: &Topology) -> Result<(), MemberError> {
         check_subtopology(subtopology)
             .map_err(|why| invalid_topology(format!("Subtopology {id}: {why}.")))?;
     }
+    check_readers(&topology.subtopologies)
+}
+
+/// A partition has one committed offset, so only one task can read it; Kafka Streams ensures that too.
+/// Otherwise a small request could also create far more tasks than the cluster has partitions.
+fn check_readers(subtopologies: &[Subtopology]) -> Result<(), MemberError> {
+    let mut readers = BTreeMap::new();
+    for (index, it) in subtopologies.iter().enumerate() {
+        for topic in it.source_topics.iter().chain(it.repartition_source_topics.iter().map(|it| &it.name)) {
+            if *readers.entry(topic).or_insert(index) != index {
+                return Err(invalid_topology(format!("Topic {topic} is read by two subtopologies.")));
+            }
+        }
+    }
     Ok(())
 }
 
