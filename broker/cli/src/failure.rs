@@ -192,7 +192,9 @@ fn hint_for(code: ErrorCode) -> Option<&'static str> {
             "the ISR is too small for acks=all; restart the missing brokers or check the topic's \
              min.insync.replicas"
         }
-        ErrorCode::TOPIC_AUTHORIZATION_FAILED | ErrorCode::CLUSTER_AUTHORIZATION_FAILED => {
+        ErrorCode::TOPIC_AUTHORIZATION_FAILED
+        | ErrorCode::GROUP_AUTHORIZATION_FAILED
+        | ErrorCode::CLUSTER_AUTHORIZATION_FAILED => {
             "an administrator must add an ACL that allows this operation"
         }
         ErrorCode::UNSUPPORTED_SASL_MECHANISM => "set `sasl.mechanism` to one that the broker offers",

@@ -78,7 +78,7 @@ impl ClientError {
         match ErrorCode(code) {
             ErrorCode::NONE => Ok(()),
             code => {
-                let message = message.filter(|it| !it.is_empty()).map(str::to_owned);
+                let message = message.filter(|it| !it.is_empty() && *it != code.name()).map(str::to_owned);
                 Err(Self::Rejected { what: what(), code, message })
             }
         }

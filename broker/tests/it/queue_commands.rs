@@ -7,7 +7,10 @@ use std::thread;
 use std::time::Duration;
 
 use protocol::messages::streams_group_heartbeat_request::{Subtopology, Topology};
-use protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
+use protocol::messages::{
+    ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, StreamsGroupHeartbeatRequest,
+    StreamsGroupHeartbeatResponse,
+};
 use rdkafka::config::ClientConfig;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rustix::process::{Pid, Signal, kill_process};
@@ -134,7 +137,9 @@ fn share_and_streams_groups_are_administered_like_others() {
     let mut it = Fixture::start("queue-groups");
     share_offsets_are_reset_and_deleted(&it);
     mistakes_are_explained(&it);
+    partitions_without_a_start_offset_are_not_moved_to_the_end(&it);
     streams_groups_show_their_tasks(&it);
+    commands_need_only_the_permissions_of_their_requests(&it);
     assert!(it.broker.stop().success());
     for (decoder, directory, expected) in [
         (
@@ -182,6 +187,7 @@ fn share_offsets_are_reset_and_deleted(it: &Fixture) {
 fn mistakes_are_explained(it: &Fixture) {
     for (line, code, why) in [
         ("consume jobs --share new -e", 0, "starts with the records that arrive from now on"),
+        ("consume jobs --group new", 1, "use --share for a share group"),
         ("consume jobs --share plain", 1, "a group of another type has this name"),
         ("consume jobs --share new --from-beginning", 2, "group reset-offsets"),
         ("consume jobs --share new --isolation read_committed", 2, "cannot be used with"),
@@ -191,6 +197,62 @@ fn mistakes_are_explained(it: &Fixture) {
     ] {
         fails(&it.run(line), code, why);
     }
+}
+
+fn partitions_without_a_start_offset_are_not_moved_to_the_end(it: &Fixture) {
+    let request = ShareGroupHeartbeatRequest {
+        group_id: "idle".to_owned(),
+        member_id: "member".to_owned(),
+        subscribed_topic_names: Some(vec!["jobs".to_owned()]),
+        ..Default::default()
+    };
+    let _: ShareGroupHeartbeatResponse = Wire::connect(it.broker.address()).call(1, &request);
+    wait_until(TIMEOUT, "the group has partitions", || it.group("idle")["partitions"][1].is_object());
+    it.ok("group remove-members idle --all");
+    fails(&it.run("group reset-offsets idle --shift -1"), 1, "has no committed offsets");
+    it.ok("group reset-offsets idle -t jobs:0 --to 2 --execute");
+    for (line, expected) in [
+        ("idle --to-current", "jobs,0,2\n"),
+        ("idle --shift -1", "jobs,0,1\n"),
+        ("copy --to-group idle", "jobs,0,2\n"),
+        ("idle --to beginning", "jobs,0,0\njobs,1,0\n"),
+    ] {
+        assert_eq!(it.ok(&format!("group reset-offsets {line} --export")), expected, "{line}");
+    }
+}
+
+fn commands_need_only_the_permissions_of_their_requests(it: &Fixture) {
+    it.fill("guarded", 1, "a\n");
+    it.ok("acl add --allow-principal User:other --operation all --topic guarded --group guarded --group app");
+    let allow = |what| it.ok(&format!("acl add --allow-principal User:ANONYMOUS --operation {what}"));
+    let is_denied = |line, resource| {
+        let outcome = it.run(line);
+        fails(&outcome, 1, &format!("{resource}_AUTHORIZATION_FAILED"));
+        fails(&outcome, 1, "an administrator must");
+        assert_eq!(outcome.err.matches("AUTHORIZATION_FAILED").count(), 1, "{}", outcome.err);
+    };
+    let consume = "consume guarded --share guarded -e";
+    let reset = "group reset-offsets guarded --to beginning --execute";
+    let deletions =
+        ["group delete-offsets guarded -t guarded --yes", "group delete guarded", "group delete app"];
+
+    is_denied("group describe guarded", "GROUP");
+    is_denied("group describe app", "GROUP");
+    allow("describe --group guarded --group app");
+    assert_eq!(it.group("app")["type"], "streams");
+    assert_eq!(it.group("guarded")["partitions"], json!([]));
+    allow("describe --topic guarded");
+    assert_eq!(it.group("guarded")["lag"], 1);
+    for (resource, permission) in [("GROUP", "read --group guarded"), ("TOPIC", "read --topic guarded")] {
+        is_denied(consume, resource);
+        is_denied(reset, resource);
+        allow(permission);
+    }
+    assert_eq!(it.ok(consume), "a\n");
+    it.ok(reset);
+    deletions.into_iter().for_each(|line| is_denied(line, "GROUP"));
+    allow("delete --group guarded --group app");
+    deletions.into_iter().for_each(|line| drop(it.ok(line)));
 }
 
 fn streams_groups_show_their_tasks(it: &Fixture) {
@@ -232,6 +294,8 @@ impl Fixture {
         let settings = [
             "console_writes=true",
             "schema_registry=true",
+            "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            "allow.everyone.if.no.acl.found=true",
             "offsets.topic.num.partitions=1",
             "transaction.state.log.num.partitions=1",
             "share.coordinator.state.topic.num.partitions=1",

@@ -259,7 +259,7 @@ fn group_failure(error: ClientError) -> Failure {
     let hint = match error.code() {
         Some(ErrorCode::INCONSISTENT_GROUP_PROTOCOL) => {
             "its members offer neither the range nor the roundrobin assignor, or are not consumers; see \
-             `millstream group describe`"
+             `millstream group describe`, and use --share for a share group"
         }
         Some(ErrorCode::INVALID_SESSION_TIMEOUT) => {
             "choose a --session-timeout between the broker's group.min.session.timeout.ms and \

@@ -116,7 +116,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let position = arguments.target.position(|other| {
         let mut client = arguments.brokers.connect()?;
         let kind = OffsetKind::of(&mut client, other)?;
-        required_offsets(&mut client, other, kind)
+        let offsets = started(kind, kind.read(&mut client, other)?.positions);
+        required(&mut client, other, offsets)
     })?;
     let mut client = arguments.brokers.connect()?;
     let mut failures = Vec::new();
@@ -185,11 +186,13 @@ fn reset(
         }
         (_, false) => OffsetKind::Committed,
     };
-    let is_from_committed = arguments.topics.is_empty() && !matches!(position, Position::Listed(_));
-    let before = match is_from_committed {
-        true => required_offsets(client, group, kind)?,
-        false => kind.read(client, group)?.positions,
-    };
+    let mut before = kind.read(client, group)?.positions;
+    if matches!(position, Position::Current | Position::Shift(_)) {
+        before = started(kind, before);
+    }
+    if arguments.topics.is_empty() && !matches!(position, Position::Listed(_)) {
+        before = required(client, group, before)?;
+    }
     let mut after = plan(client, arguments, group, position, &before)?;
     match described {
         None if before.is_empty() => {
@@ -214,9 +217,22 @@ fn reset(
     Ok(Reset { group: group.to_owned(), executed: arguments.execute, partitions })
 }
 
-/// Returns a group's committed offsets, and fails if it has none.
-fn required_offsets(client: &mut Client, group: &str, kind: OffsetKind) -> Result<CommittedOffsets, Failure> {
-    let committed = kind.read(client, group)?.positions;
+/// Omits the partitions from which a share group has not fetched yet. They have no offset to keep, shift or
+/// copy, and taking their end instead would skip their records.
+fn started(kind: OffsetKind, mut offsets: CommittedOffsets) -> CommittedOffsets {
+    if kind == OffsetKind::Share {
+        offsets.values_mut().for_each(|of_topic| of_topic.retain(|_, offset| *offset >= 0));
+        offsets.retain(|_, of_topic| !of_topic.is_empty());
+    }
+    offsets
+}
+
+/// Fails if the group has no offsets.
+fn required(
+    client: &mut Client,
+    group: &str,
+    committed: CommittedOffsets,
+) -> Result<CommittedOffsets, Failure> {
     if !committed.is_empty() {
         return Ok(committed);
     }
