@@ -9,8 +9,8 @@ controller.
 An idempotent producer (acks=all) writes to partitions with three replicas, copiers copy records in
 transactions, and a group member reads everything. Meanwhile brokers are killed, frozen, shut down, swapped
 for the other implementation and partitioned from the network. No acknowledged record may be lost, duplicated
-or reordered, groups must keep their offsets, a share group its member and delivery state, and all replicas
-must end up identical.
+or reordered, groups must keep their offsets, a share group its member and delivery state, a streams group
+its tasks, and all replicas must end up identical.
 
 SEED repeats the random choices. Network partitions are skipped where namespaces are not allowed.
 """
@@ -33,6 +33,7 @@ from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
 import cluster_shares
+import cluster_streams
 import cluster_tools
 from kill_nine import PARTITIONS, QUIET, Writer, verify, read
 from nodes import CONTROLLER, LAG_S, QUICK, SESSION_S, Cluster, network
@@ -370,7 +371,7 @@ def main():
     directory, rounds, kafka, ours, kinds = sys.argv[1], int(sys.argv[2]), sys.argv[3], sys.argv[4], sys.argv[5].split(",")
     seed = int(os.environ.get("SEED", random.randrange(1 << 30)))
     rng, report = random.Random(seed), Report(f"cluster of {'+'.join(kinds)}, controller {sys.argv[6]}")
-    cluster = Cluster(directory, kafka, ours, kinds, net, QUICK + cluster_shares.SETTINGS, controllers={CONTROLLER: sys.argv[6]})
+    cluster = Cluster(directory, kafka, ours, kinds, net, QUICK + cluster_shares.SETTINGS + cluster_streams.SETTINGS, controllers={CONTROLLER: sys.argv[6]})
     topic = f"replicated-{seed}"
     try:
         report.check("starts", cluster.start_all)
@@ -383,10 +384,12 @@ def main():
                 made.result(30)
             await_full_isr(cluster)
         report.check("replicas join the ISR", replicates)
-        share_group = cluster_shares.ShareGroup(cluster)
+        share_group, streams_group = cluster_shares.ShareGroup(cluster), cluster_streams.StreamsGroup(cluster)
         report.check("a share group starts", share_group.create)
+        report.check("a streams group starts", streams_group.create)
         if "kafka" in kinds:
             share_group.check_handovers(report)
+            streams_group.check_handovers(report)
         # After a retriable error, Kafka rejects the following batch as out of order. librdkafka then resends,
         # under a new epoch, records that may already be in the log.
         in_flight = 1 if "kafka" in kinds else 5
@@ -409,6 +412,7 @@ def main():
             reader.poll_for(1)
             reader.check()
             share_group.work()
+            streams_group.work()
         for what, event in faults(cluster, topic, reader, rounds, rng):
             report.check(what, lambda event=event: happens(event))
 

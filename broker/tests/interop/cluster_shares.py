@@ -1,23 +1,13 @@
-"""A share group whose state must survive the faults of cluster.py, and moves between implementations.
-
-Uses the oracle's raw requests, because a client library would hide a lost member epoch by joining again.
-"""
-import contextlib
-import pathlib
-import sys
+"""A share group whose state must survive the faults of cluster.py, and moves between implementations."""
 import time
-
-HERE = pathlib.Path(__file__).resolve().parent
-sys.path.append(str(HERE.parent / "oracle"))
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 
-import codec
+from cluster_requests import TIMEOUT_S, RawClient, checked, retried
 from kill_nine import QUIET
 from members import round_trip
 from scenario import assert_equal, eventually
 from shares import ACCEPT, REJECT, RELEASE, assigned, partitions_of
-from wire import Wire
 
 # The member sends no heartbeats during a fault. Snapshots are frequent, so that loading needs both record types.
 SETTINGS = ["group.share.session.timeout.ms=3600000", "group.share.max.session.timeout.ms=3600000", "group.share.delivery.count.limit=10",
@@ -26,12 +16,11 @@ GROUP, TOPIC, DEAD_LETTERS = "workers", "jobs", "dlq.jobs"
 ROLES = {"__consumer_offsets": "group coordinator", "__share_group_state": "share coordinator", TOPIC: "leader"}
 # The acknowledgements of each round's new records. They leave settled records behind open ones.
 FIRST_OUTCOMES = (RELEASE, ACCEPT, REJECT, RELEASE, ACCEPT)
-TIMEOUT_S = 90
 
 
-class ShareGroup:
+class ShareGroup(RawClient):
     def __init__(self, cluster):
-        self.cluster, self.schemas = cluster, codec.load(HERE.parents[2] / "protocol" / "schemas")
+        super().__init__(cluster)
         self.topic_id, self.epoch, self.end = None, 0, 0
         # `due` maps the offsets that must be delivered to their deliveries so far.
         self.due, self.settled = {}, set()
@@ -135,54 +124,3 @@ class ShareGroup:
     def configure(self, settings):
         configs = [{"Name": name, "Value": value} for name, value in settings.items()]
         retried(lambda: self.call(1, "AlterConfigs", 2, {"Resources": [{"ResourceType": 32, "ResourceName": GROUP, "Configs": configs}]}))
-
-    def move(self, topic, leader):
-        self.assign(topic, {at: sorted(nodes, key=lambda node: node != leader) for at, nodes in self.replicas(topic).items()})
-
-    def assign(self, topic, replicas):
-        """Reorders the replicas of each partition, and waits until every broker reports the first as leader."""
-        def attempt():
-            self.call(1, "AlterPartitionReassignments", 0, {"Topics": [{"Name": topic, "Partitions": [{"PartitionIndex": at, "Replicas": nodes} for at, nodes in replicas.items()]}]})
-            with self.connect(1) as wire:
-                round_trip(wire, "ElectLeaders", 2, {"TopicPartitions": [{"Topic": topic, "Partitions": list(replicas)}]})
-            return all(it["LeaderId"] == replicas[it["PartitionIndex"]][0] for node in self.cluster.kinds for it in self.metadata(topic, node)["Partitions"])
-        eventually(lambda: retried(attempt), True, f"the leaders of {topic} have moved")
-
-    def replicas(self, topic):
-        return {it["PartitionIndex"]: it["ReplicaNodes"] for it in retried(lambda: self.metadata(topic))["Partitions"]}
-
-    def metadata(self, topic, node=1):
-        return self.call(node, "Metadata", 12, {"Topics": [{"Name": topic}], "AllowAutoTopicCreation": False})["Topics"][0]
-
-    def call_coordinator(self, group, *request):
-        return retried(lambda: self.call(self.call(1, "FindCoordinator", 3, {"Key": group})["NodeId"], *request))
-
-    def call(self, node, *request):
-        with self.connect(node) as wire:
-            return checked(round_trip(wire, *request))
-
-    def connect(self, node):
-        return contextlib.closing(Wire(self.cluster.addresses[node], self.schemas, 40))
-
-
-def checked(response):
-    """Raises if any part of the response has an error code."""
-    if response.get("ErrorCode"):
-        raise RuntimeError(response)
-    for items in response.values():
-        for item in items if isinstance(items, list) else ():
-            if isinstance(item, dict):
-                checked(item)
-    return response
-
-
-def retried(attempt):
-    """Retries after an error response or a lost connection, but not after a failed assertion."""
-    deadline = time.monotonic() + TIMEOUT_S
-    while True:
-        try:
-            return attempt()
-        except (RuntimeError, OSError):
-            if time.monotonic() > deadline:
-                raise
-            time.sleep(0.1)
