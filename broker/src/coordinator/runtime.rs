@@ -192,6 +192,7 @@ impl<M: Machine + 'static> Coordinator<M> {
     }
 
     fn append_marker(self: &Rc<Self>, marker: Marker) -> LocalFuture<'static, Result<(), ErrorCode>> {
+        self.reload_if_rolled_back();
         let mut state = self.state.borrow_mut();
         let State::Ready(ready) = &mut *state else { return Box::pin(ready_now(Err(LEADERSHIP_LOST))) };
         let replication = match self.partition.append_marker(&ready.log, &marker) {
@@ -258,6 +259,7 @@ impl<M: Machine + 'static> Coordinator<M> {
         if self.partition.log_dir().is_full.get() && M::may_write(&command) {
             return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
         }
+        self.reload_if_rolled_back();
         let mut state = self.state.borrow_mut();
         let State::Ready(ready) = &mut *state else { return Err(COORDINATOR_LOST) };
         if M::needs_replicas(&command) && !self.partition.has_min_isr() {
@@ -337,6 +339,15 @@ impl<M: Machine + 'static> Coordinator<M> {
                 }
             }
         })
+    }
+
+    /// A full disk may roll back a write for which no request waits, such as a tick's.
+    fn reload_if_rolled_back(self: &Rc<Self>) {
+        let log = match &*self.state.borrow() {
+            State::Ready(ready) if ready.is_ahead_of_log() => ready.log.clone(),
+            _ => return,
+        };
+        self.handle_write_failure(&log, &WriteError::RolledBack);
     }
 
     /// Handles a failed write. The applied state may be ahead of the log, so it is dropped and reloaded.

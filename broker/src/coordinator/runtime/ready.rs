@@ -23,6 +23,8 @@ pub(super) struct Ready<M> {
     /// The end offset of the last write made while the partition had no other replica. Such writes need only
     /// one fsync, so the state machine does not track them and every response waits for them.
     untracked_end: i64,
+    /// The end offset of the last write that the state machine has applied.
+    applied_end: i64,
 }
 
 impl<M> Drop for Ready<M> {
@@ -38,6 +40,8 @@ pub(super) enum WriteError {
     Log(#[from] AppendError),
     #[error("{0}")]
     Lost(#[from] Error),
+    #[error("an earlier write was rolled back")]
+    RolledBack,
     /// The state machines' size limits should prevent this, but it must not crash the broker.
     #[error("failed to encode a record: {0}")]
     Record(#[from] EncodeError),
@@ -47,7 +51,11 @@ pub(super) enum WriteError {
 
 impl<M: Machine> Ready<M> {
     pub(super) fn new(machine: M, log: Rc<Log>, on_unload: UnloadHook<M>) -> Self {
-        Self { on_unload, machine, log, untracked_end: 0 }
+        Self { on_unload, machine, log, untracked_end: 0, applied_end: 0 }
+    }
+
+    pub(super) fn is_ahead_of_log(&self) -> bool {
+        self.applied_end > self.log.end_offset()
     }
 
     /// Returns the high watermark at which it is safe to respond to a command that writes no records.
@@ -86,6 +94,7 @@ impl<M: Machine> Ready<M> {
             batch.append(now.0, Some(&record.key), record.value.as_deref(), &[])?;
         }
         partition.append_internal(&self.log, &batch.build()?)?;
+        self.applied_end = self.log.end_offset();
         for record in records {
             if let Some(producer) = transaction {
                 self.machine.apply_pending(record, producer.producer_id);
@@ -100,6 +109,7 @@ impl<M: Machine> Ready<M> {
     /// Applies a transaction marker that was just appended.
     pub(super) fn end_transaction(&mut self, partition: &Partition, marker: &Marker) {
         let producer_id = marker.producer.producer_id;
+        self.applied_end = self.log.end_offset();
         self.track_write(partition, Change::Marker { producer_id });
         self.machine.end_transaction(producer_id, marker.is_commit);
     }
