@@ -17,7 +17,10 @@ use crate::promise::{Promise, promise};
 
 pub(crate) mod core_nodes;
 mod lookups;
+pub(crate) mod metadata_cache;
 mod pins;
+
+use metadata_cache::MetadataResponseCache;
 
 /// The state that all components of one core share.
 pub(crate) struct CoreContext {
@@ -28,6 +31,7 @@ pub(crate) struct CoreContext {
     pub(crate) live: Cell<DynamicSettings>,
     /// This core's metadata image. Every core applies the same records.
     pub(crate) image: Rc<RefCell<Image>>,
+    pub(crate) metadata_cache: MetadataResponseCache,
     /// Core 0 only: held while the cores apply metadata, and while a partition changes its core.
     pub(crate) metadata_lock: Mutex<()>,
     /// The level of the `kraft.version` feature; 0 with a static quorum.
@@ -53,6 +57,7 @@ impl CoreContext {
             cores,
             live: Cell::new(config.dynamic),
             image: Rc::new(RefCell::new(Image::new(cluster_id))),
+            metadata_cache: MetadataResponseCache::default(),
             metadata_lock: Mutex::default(),
             kraft_version: Cell::new(0),
             is_single_node: Cell::new(config.may_be_single_node()),

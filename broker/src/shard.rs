@@ -30,17 +30,13 @@ use crate::quota::Quotas;
 use crate::replication::Replication;
 use crate::schemas::Schemas;
 use crate::share::ShareService;
-use crate::share::dead_letters::DeadLetterWriter;
 use crate::telemetry::service::TelemetryService;
 
 mod apply;
 mod core_balancer;
 pub(crate) mod gauges;
-pub(crate) mod metadata_cache;
 pub(crate) mod periodic;
 pub(crate) mod publisher;
-
-use metadata_cache::MetadataResponseCache;
 
 /// One core's components. Each may hold only those that are listed before it.
 pub(crate) struct Shard {
@@ -55,11 +51,11 @@ pub(crate) struct Shard {
     pub(crate) replication: Rc<Replication>,
     pub(crate) produce: Rc<ProduceService>,
     pub(crate) fetch: Rc<FetchService>,
+    pub(crate) share: Rc<ShareService>,
     pub(crate) connections: Rc<Connections>,
     pub(crate) activity: Rc<Activity>,
     pub(crate) auth: Rc<Auth>,
     pub(crate) telemetry: Rc<TelemetryService>,
-    pub(crate) metadata_cache: MetadataResponseCache,
 }
 
 impl Shard {
@@ -100,6 +96,9 @@ impl Shard {
             maintenance.clone(),
             brokers.clone(),
         );
+        let store = coordinators.share_state.clone();
+        let share =
+            ShareService::new(context.clone(), partitions.clone(), store, auto_creation.clone(), brokers);
         let connections = Rc::new(Connections::new(context.clone()));
         let activity =
             Activity::new(context.clone(), partitions.clone(), maintenance.clone(), connections.clone());
@@ -115,7 +114,7 @@ impl Shard {
             activity: Rc::new(activity),
             auth: Rc::new(auth),
             telemetry: Rc::new(TelemetryService::new(context.clone())),
-            metadata_cache: MetadataResponseCache::default(),
+            share: Rc::new(share),
             context,
             partitions,
             controller,
@@ -125,12 +124,12 @@ impl Shard {
             maintenance,
             replication,
         });
-        shard.register_components(brokers);
+        shard.register_components();
         shard
     }
 
     /// The most frequent recipients come first, because they are looked up in this order.
-    fn register_components(self: &Rc<Self>, brokers: Rc<BrokerConnections>) {
+    fn register_components(self: &Rc<Self>) {
         mailbox::register(&self.produce);
         mailbox::register(&self.fetch);
         mailbox::register(&self.context.mailbox);
@@ -146,14 +145,10 @@ impl Shard {
         mailbox::register(&self.auth);
         mailbox::register(&self.telemetry);
         self.schemas.register_components();
+        self.share.register_components();
         let (context, partitions) = (self.context.clone(), self.partitions.clone());
-        let dead_letters =
-            DeadLetterWriter::new(context.clone(), partitions.clone(), self.auto_creation.clone(), brokers);
-        let store = self.coordinators.share_state.clone();
-        let share = Rc::new(ShareService::new(context.clone(), partitions.clone(), store, dead_letters));
-        share.register_components();
         let (maintenance, replication) = (self.maintenance.clone(), self.replication.clone());
-        let mover = Mover::new(context, partitions, maintenance, replication, share.deliveries.clone());
+        let mover = Mover::new(context, partitions, maintenance, replication, self.share.deliveries.clone());
         mailbox::register(&Rc::new(mover));
     }
 
@@ -162,7 +157,7 @@ impl Shard {
         self.replication.readiness.start_shutdown();
         self.context.closing.set_with(|| {
             self.fetch.wake_all();
-            mailbox::local::<ShareService>().inboxes.wake_all();
+            self.share.inboxes.wake_all();
             self.coordinators.groups.close_all();
             self.coordinators.transactions.close_all();
             self.coordinators.shares.close_all();

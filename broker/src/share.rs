@@ -10,13 +10,15 @@ use std::sync::Arc;
 
 use reactor::host;
 
+use crate::auto_creation::AutoCreation;
+use crate::broker_connections::BrokerConnections;
 use crate::context::CoreContext;
 use crate::coordinator::share_state::ShareStateClient;
 use crate::mailbox;
 use crate::metrics::state::ShareGauges;
 use crate::partition::partitions::Partitions;
 
-pub(crate) mod dead_letters;
+mod dead_letters;
 pub(crate) mod deliveries;
 mod delivery;
 pub(crate) mod fetch;
@@ -32,7 +34,7 @@ use delivery::DeliveryContext;
 use inbox::Inboxes;
 use sessions::Sessions;
 
-/// One core's part in serving share consumers. Get it with `mailbox::local`.
+/// One core's part in serving share consumers.
 pub(crate) struct ShareService {
     context: Rc<CoreContext>,
     pub(crate) inboxes: Rc<Inboxes>,
@@ -45,8 +47,10 @@ impl ShareService {
         context: Rc<CoreContext>,
         partitions: Rc<Partitions>,
         store: Rc<ShareStateClient>,
-        dead_letters: Rc<DeadLetterWriter>,
+        auto_creation: Rc<AutoCreation>,
+        brokers: Rc<BrokerConnections>,
     ) -> Self {
+        let dead_letters = DeadLetterWriter::new(context.clone(), partitions.clone(), auto_creation, brokers);
         let inboxes = Rc::new(Inboxes::new(context.core));
         let deliveries = Rc::new(Deliveries::new(DeliveryContext {
             core: context.clone(),
@@ -60,8 +64,7 @@ impl ShareService {
         Self { context, inboxes, deliveries, sessions }
     }
 
-    pub(crate) fn register_components(self: &Rc<Self>) {
-        mailbox::register(self);
+    pub(crate) fn register_components(&self) {
         mailbox::register(&self.deliveries);
         mailbox::register(&self.inboxes);
         mailbox::register(&self.sessions);

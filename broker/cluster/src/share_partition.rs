@@ -88,6 +88,11 @@ impl SharePartition {
         self.window.start()
     }
 
+    /// The offset after the last one that has a state.
+    pub fn end_offset(&self) -> i64 {
+        self.window.end()
+    }
+
     /// The number of offsets that are locked.
     pub fn in_flight(&self) -> u64 {
         self.window.count(|state| matches!(state, State::Acquired { .. }))

@@ -69,7 +69,6 @@ impl Queue {
     /// Has one worker accept what is left, and compares all deliveries with the logs, which the other clients
     /// must have read by now.
     pub(crate) fn check(&mut self, clients: &Clients) {
-        self.deliveries.end_faults();
         let (mut worker, brokers) = (self.worker(clients), clients.brokers.clone());
         let partition_count = worker::TOPICS.len() * clients.partitions as usize;
         let draining = retry_until_ok(async move || {

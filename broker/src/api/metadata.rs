@@ -33,11 +33,11 @@ use crate::config::groups::OFFSETS_TOPIC;
 use crate::config::transactions::TRANSACTIONS_TOPIC;
 use crate::connections::Caller;
 use crate::context::core_nodes::CoreNodes;
+use crate::context::metadata_cache::{CachedResponse, MetadataCacheKey};
 use crate::coordinator::Coordinated;
 use crate::placement::PartitionId;
 use crate::request::{Header, Reply, Request};
 use crate::shard::Shard;
-use crate::shard::metadata_cache::{CachedResponse, MetadataCacheKey};
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<MetadataRequest>) -> Reply {
     let (header, body) = (request.header, request.body);
@@ -90,7 +90,7 @@ fn encode_all_topics(
         includes_cluster_operations: operations.of_cluster,
         placement_version: shard.context.placement.version(),
     };
-    let cached = shard.metadata_cache.cached_response(image.offset, cache_key, || {
+    let cached = shard.context.metadata_cache.cached_response(image.offset, cache_key, || {
         let topics = image.topics.iter().map(|topic| describe_topic(image, caller, topic)).collect();
         let response = response(shard, caller, image, topics, operations, header.version);
         let mut errors = Vec::new();

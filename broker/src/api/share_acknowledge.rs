@@ -39,7 +39,7 @@ async fn acknowledge(
     request: &SessionRequest,
     body: &ShareAcknowledgeRequest,
 ) -> Result<ShareAcknowledgeResponse, ErrorCode> {
-    let (sessions, epoch) = (&request.service.sessions, body.share_session_epoch);
+    let (sessions, epoch) = (&request.shard.share.sessions, body.share_session_epoch);
     if epoch == INITIAL_EPOCH {
         return Err(ErrorCode::INVALID_SHARE_SESSION_EPOCH);
     }

@@ -6,6 +6,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use cluster::quota::QuotaType;
 use cluster::share_partition::{Acknowledgements, AcquireLimits, AcquireMode};
 use protocol::error_code::ErrorCode;
 use protocol::messages::ShareFetchRequest;
@@ -30,6 +31,8 @@ use response::PartitionResponses;
 const REJECTED_PARTITIONS_MAX: usize = 1024;
 /// Clients retry at once after they are refused a session, so the refusal is delayed.
 const REFUSAL_DELAY_MAX: Duration = Duration::from_millis(500);
+/// Above 0, because the empty responses of other consumers also use the quota.
+const TOLERATED_THROTTLE_MS: i32 = 1000;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ShareFetchRequest>) -> Reply {
     let Request { header, client_id, body } = request;
@@ -53,7 +56,7 @@ async fn serve(
     body: &ShareFetchRequest,
     client_id: &[u8],
 ) -> Result<PartitionResponses, ErrorCode> {
-    let (service, epoch) = (&request.service, body.share_session_epoch);
+    let (service, epoch) = (&request.shard.share, body.share_session_epoch);
     let limits = limits(request, body, client_id)?;
     let acknowledges = partitions(body).any(|(_, it)| !it.acknowledgement_batches.is_empty());
     match epoch {
@@ -75,7 +78,7 @@ async fn serve(
         service.sessions.close(&request.key).await;
         return Ok(responses);
     }
-    for (id, result) in fetch(request, inbox, &session, limits).await {
+    for (id, result) in fetch(request, client_id, inbox, &session, limits).await {
         let response = responses.entry(id).or_default();
         match result {
             Ok(records) => response.records = records,
@@ -100,6 +103,7 @@ fn limits(
     if shard.quotas.are_set() {
         bytes_max = bytes_max.min(shard.quotas.fetch_bytes_max(&request.caller.quota_client(client_id)));
     }
+    let received_ns = host().now_ns();
     Ok(ShareFetchLimits {
         acquire: AcquireLimits {
             mode,
@@ -108,12 +112,13 @@ fn limits(
         },
         bytes_min: usize::try_from(body.min_bytes).unwrap_or(0),
         bytes_max,
-        deadline_ns: host().now_ns() + wait(body).as_nanos() as u64,
+        received_ns,
+        deadline_ns: received_ns + wait(body).as_nanos() as u64,
     })
 }
 
 async fn open_session(request: &SessionRequest, body: &ShareFetchRequest) -> Result<(), ErrorCode> {
-    let (caller, sessions) = (&request.caller, &request.service.sessions);
+    let (caller, sessions) = (&request.caller, &request.shard.share.sessions);
     // The connection may have closed its sessions already, and nothing would close this one.
     if caller.fetch_state.is_disconnected() {
         return Err(ErrorCode::SHARE_SESSION_NOT_FOUND);
@@ -130,6 +135,7 @@ async fn open_session(request: &SessionRequest, body: &ShareFetchRequest) -> Res
 /// Rejected partitions do not end the wait for the others, or the client would poll in a tight loop.
 async fn fetch(
     request: &SessionRequest,
+    client_id: &[u8],
     inbox: Inbox,
     session: &SessionView,
     limits: ShareFetchLimits,
@@ -141,13 +147,32 @@ async fn fetch(
             Err(error) => _ = results.insert(id, Err(error)),
         }
     }
-    let SessionRequest { service, caller, key, .. } = request;
+    let SessionRequest { shard, caller, key, .. } = request;
     if results.len() > REJECTED_PARTITIONS_MAX {
-        service.sessions.forget(key, results.keys().copied().collect()).await;
+        shard.share.sessions.forget(key, results.keys().copied().collect()).await;
     }
-    let fetch = ShareFetch::new(service, &caller.fetch_state, inbox, key.group.clone(), session, limits);
-    results.append(&mut fetch.run(readable, |id| request.check_partition(id)).await);
+    if check_quota(request, client_id).is_err() {
+        readable.clear();
+    }
+    let fetch = ShareFetch::new(&shard.share, &caller.fetch_state, inbox, key.group.clone(), session, limits);
+    let check = |id| request.check_partition(id).and_then(|()| check_quota(request, client_id));
+    results.append(&mut fetch.run(readable, check).await);
+    // Clients do not expect these for a partition. They get a throttle time, or their next request fails.
+    results.retain(|_, it| {
+        !matches!(it, Err(ErrorCode::THROTTLING_QUOTA_EXCEEDED | ErrorCode::GROUP_AUTHORIZATION_FAILED))
+    });
     results
+}
+
+/// A throttled consumer cannot acknowledge. If all that share a quota kept acquiring records, their throttle
+/// times would add up to more than the lock duration, and the records would use up their deliveries.
+fn check_quota(request: &SessionRequest, client_id: &[u8]) -> Result<(), ErrorCode> {
+    let quotas = &request.shard.quotas;
+    let throttle_ms = || quotas.record_usage(&request.caller.quota_client(client_id), QuotaType::Fetch, 0.0);
+    match quotas.are_set() && throttle_ms() > TOLERATED_THROTTLE_MS {
+        true => Err(ErrorCode::THROTTLING_QUOTA_EXCEEDED),
+        false => Ok(()),
+    }
 }
 
 fn wait(body: &ShareFetchRequest) -> Duration {

@@ -19,10 +19,8 @@ use super::connection::{ConnectionTask, Migration};
 use crate::config;
 use crate::connections::balancer::{Admission, NewConnection};
 use crate::connections::{Caller, ClientInfo, Connection, Identity};
-use crate::mailbox;
 use crate::produce::retries::RetriableErrors;
 use crate::shard::{Shard, current_shard};
-use crate::share::ShareService;
 use reactor::timeout::with_timeout;
 use security::tls::conn::{Session, Tls};
 use security::tls::subject;
@@ -191,7 +189,7 @@ fn start(shard: &Rc<Shard>, arrival: Arrival) {
         Ok(conn) => conn,
         Err(error) => {
             tracing::warn!(%peer, %error, "failed to register a connection with the reactor");
-            close_share_sessions(&client.info);
+            close_share_sessions(shard, &client.info);
             return report_closed(shard.context.core, client.listener, peer.ip());
         }
     };
@@ -284,16 +282,16 @@ fn on_connection_end(shard: &Rc<Shard>, connection: &Connection, number: u64, mi
     match migration {
         None => {
             shard.telemetry.on_disconnect(caller);
-            close_share_sessions(&caller.client_info.borrow());
+            close_share_sessions(shard, &caller.client_info.borrow());
             report_closed(shard.context.core, caller.listener.clone(), caller.peer.ip());
         }
         Some(migration) => migrate(shard, migration, caller),
     }
 }
 
-fn close_share_sessions(client: &ClientInfo) {
+fn close_share_sessions(shard: &Shard, client: &ClientInfo) {
     if let Some(connection) = client.share_connection {
-        mailbox::local::<ShareService>().sessions.on_disconnect(connection);
+        shard.share.sessions.on_disconnect(connection);
     }
 }
 

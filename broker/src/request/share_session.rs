@@ -16,12 +16,10 @@ use super::group::{check_share_group, is_valid_share_member_id};
 use super::records::is_leadership_error;
 use super::{Header, Reply};
 use crate::connections::Caller;
-use crate::mailbox;
 use crate::mailbox::timed::timed;
 use crate::placement::PartitionId;
 use crate::promise::spawn_task;
 use crate::shard::Shard;
-use crate::share::ShareService;
 use crate::share::sessions::SessionKey;
 
 /// Each partition of a request with its acknowledgements, or with the reason why they are malformed.
@@ -32,7 +30,6 @@ pub(crate) struct SessionRequest {
     pub(crate) shard: Rc<Shard>,
     pub(crate) caller: Caller,
     pub(crate) header: Header,
-    pub(crate) service: Rc<ShareService>,
     pub(crate) key: SessionKey,
     /// The metadata version at which the group was authorized.
     authorized_version: Cell<u64>,
@@ -59,7 +56,6 @@ impl SessionRequest {
             shard: shard.clone(),
             caller: caller.clone(),
             header: header.clone(),
-            service: mailbox::local(),
             key: SessionKey { member: member.into(), group: group.into(), core_node },
             authorized_version: Cell::new(shard.fetch.metadata_version()),
             last_topic: Cell::new(None),
@@ -118,7 +114,7 @@ impl SessionRequest {
             }
         }
         let ids = Vec::from_iter(valid.iter().map(|(id, _)| *id));
-        let stored = self.service.deliveries.acknowledge(&self.key.group, session, valid).await;
+        let stored = self.shard.share.deliveries.acknowledge(&self.key.group, session, valid).await;
         results.extend(ids.into_iter().zip(stored));
         results
     }

@@ -67,7 +67,7 @@ pub(crate) fn start_without_broker(shard: &Rc<Shard>) {
     every(shard, STALL_CHECK_INTERVAL, async |it| it.connections.close_stalled());
     every(shard, CACHE_AGING_INTERVAL, async |it| {
         it.partitions.log_dirs[0].cache.age();
-        it.metadata_cache.clear();
+        it.context.metadata_cache.clear();
     });
     every(shard, QUOTA_EXPIRY_INTERVAL, async |it| {
         it.quotas.remove_idle();

@@ -33,6 +33,7 @@ use crate::placement::PartitionId;
 use crate::promise::{Notifier, either};
 
 mod acquisition;
+mod lease;
 mod persistence;
 
 use persistence::Persistence;
@@ -64,6 +65,7 @@ pub(super) struct Delivery {
     state: RefCell<Option<SharePartition>>,
     totals: RefCell<Tally>,
     persistence: Persistence,
+    leased_until_ns: Cell<u64>,
     waiters: RefCell<Waiters>,
     /// Armed only while fetches wait, so that appends otherwise wake nothing.
     subscription: Subscription,
@@ -91,6 +93,7 @@ impl Delivery {
             state: RefCell::default(),
             totals: RefCell::default(),
             persistence: Persistence::default(),
+            leased_until_ns: Cell::new(0),
             waiters: RefCell::default(),
             subscription: partition.subscribe(&log_changes, 0, false),
             log_changes,
@@ -194,7 +197,11 @@ impl Delivery {
             return;
         }
         self.catch_up();
-        if let Some(tally) = self.with_state(|state, _| state.take_tally()) {
+        if let Some(mut tally) = self.with_state(|state, _| state.take_tally()) {
+            if tally.discarded > 0 && self.config().drops_dead_letters {
+                tally.dead_letter_failures += tally.discarded;
+                self.context.dead_letters.warn_disabled(&self.key, tally.discarded);
+            }
             self.totals.borrow_mut().add(tally);
             self.context.core.metrics.share.borrow_mut().add(tally);
         }
@@ -223,7 +230,7 @@ impl Delivery {
             // Without a log, a visit opens it or gets the error.
             let backlog = self.partition.log().map_or(0..i64::MAX, |log| self.backlog(&log));
             let wake = |fetch| self.context.inboxes.wake(fetch, self.id(), ErrorCode::NONE);
-            self.waiters.borrow_mut().wake(read_ns, &backlog, wake);
+            self.waiters.borrow_mut().wake(read_ns, self.lease_end_ns(), &backlog, wake);
         }
     }
 

@@ -32,6 +32,7 @@ pub(crate) struct ShareFetchLimits {
     pub(crate) acquire: AcquireLimits,
     pub(crate) bytes_min: usize,
     pub(crate) bytes_max: usize,
+    pub(crate) received_ns: u64,
     pub(crate) deadline_ns: u64,
 }
 
@@ -66,6 +67,7 @@ impl<'a> ShareFetch<'a> {
             group,
             session: session.id,
             fresh_since_ns: session.extended_ns,
+            received_ns: limits.received_ns,
             limits: limits.acquire,
             bytes_max: limits.bytes_max,
             has_records: false,
@@ -89,9 +91,13 @@ impl<'a> ShareFetch<'a> {
         let first = self.rotation % ids.len().max(1);
         ids.rotate_left(first);
         self.visit_cores(&ids).await;
-        if std::mem::replace(&mut self.visit.turn, Turn::Over) == Turn::Reserved {
-            self.wait_until_loaded().await;
-            self.visit_again(ids.clone(), &mut check).await;
+        let turn_end_ns = host().now_ns() + TURN_TIMEOUT.as_nanos() as u64;
+        // A partition may need two waits: for its state, and then for its lease.
+        for next_turn in [Turn::Open, Turn::Over] {
+            if std::mem::replace(&mut self.visit.turn, next_turn) == Turn::Reserved {
+                self.wait_until_loaded(turn_end_ns).await;
+                self.visit_again(ids.clone(), &mut check).await;
+            }
         }
         while self.results.is_empty() && !self.waiting.is_empty() && !self.must_end() {
             let until_ns = if self.loading.is_empty() { self.deadline_ns } else { load_deadline_ns };
@@ -154,8 +160,7 @@ impl<'a> ShareFetch<'a> {
         }
     }
 
-    async fn wait_until_loaded(&mut self) {
-        let until_ns = host().now_ns() + TURN_TIMEOUT.as_nanos() as u64;
+    async fn wait_until_loaded(&mut self, until_ns: u64) {
         while !self.loading.is_empty() && !self.must_end() && host().now_ns() < until_ns {
             for id in self.wait(until_ns).await {
                 self.loading.remove(&id);

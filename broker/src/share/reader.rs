@@ -46,6 +46,9 @@ impl Excerpt {
                 // The next batch reaches beyond the wanted offsets or the byte limit.
                 slices = complete(log, log.read(next, 0, limits.end_offset, true)).await?;
             }
+            if slices.bytes == 0 && is_first {
+                return Self::gap(log, next..limits.end_offset).await;
+            }
             excerpt.is_limited = slices.bytes > bytes_left && !(is_first && limits.at_least_one);
             if slices.bytes == 0 || excerpt.is_limited {
                 break;
@@ -62,6 +65,16 @@ impl Excerpt {
             excerpt.extend(slices.parts, &aborted);
         }
         Ok(excerpt)
+    }
+
+    /// For offsets in which no batch ends: a placeholder for them, unless a batch begins there.
+    async fn gap(log: &Rc<Log>, offsets: Range<i64>) -> Result<Self, Error> {
+        let next = complete(log, log.read(offsets.start, 0, i64::MAX, true)).await?;
+        let gap_end = if next.bytes > 0 { next.first_offset } else { log.durable_offset() };
+        if gap_end < offsets.end {
+            return Ok(Self::default());
+        }
+        Ok(Self { batches: vec![LogBatch { offsets, is_skipped: true }], ends: vec![0], ..Self::default() })
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -93,7 +106,8 @@ impl Excerpt {
             let batch = entry.batch();
             let is_aborted =
                 batch.is_transactional() && aborted.contains(batch.producer_id(), batch.base_offset());
-            self.batches.push(LogBatch { offsets: batch.base_offset()..batch.next_offset(), is_aborted });
+            let is_skipped = is_aborted || batch.count() == 0;
+            self.batches.push(LogBatch { offsets: batch.base_offset()..batch.next_offset(), is_skipped });
             self.ends.push(self.bytes() + entry.stored().len());
         }
         self.parts.extend(parts);
@@ -122,5 +136,40 @@ impl AbortedTransactions {
     fn contains(&self, producer_id: i64, offset: i64) -> bool {
         let mut started = self.0.range((producer_id, i64::MIN)..=(producer_id, offset));
         started.next_back().is_some_and(|(_, marker)| offset < *marker)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::ids::Uuid;
+    use protocol::records::batch::BatchHeader;
+    use protocol::records::builder::BatchBuilder;
+    use storage::cache::TailCache;
+    use storage::disk::memory::{Executor, MemoryDisk};
+    use storage::log::{LogConfig, LogIdentity, Offsets, Stamp};
+
+    use super::*;
+
+    #[test]
+    fn a_gap_up_to_the_readable_end_is_skipped_but_part_of_a_batch_is_not() {
+        let executor = Executor::new(1);
+        let dir = LogIdentity { topic: "t".to_owned(), partition: 0, topic_id: Uuid([7; 16]) };
+        let (disk, cache) = (Rc::new(MemoryDisk::new(1)), Rc::new(TailCache::new(1 << 20)));
+        let log = executor.block_on(Log::open(disk, dir, LogConfig::default(), None, cache, 0)).unwrap();
+        for base_offset in [0, 10] {
+            let mut batch = BatchBuilder::new(BatchHeader { base_offset, ..BatchHeader::default() });
+            (0..2).for_each(|_| _ = batch.append(0, None, Some(b"x"), &[]).unwrap());
+            let stamp = Stamp { leader_epoch: 0, log_append_time: None, offsets: Offsets::Keep };
+            log.append(&batch.build().unwrap(), stamp, 0).unwrap();
+        }
+        executor.block_on(log.flush());
+        let read = |end_offset| {
+            let limits =
+                ReadLimits { end_offset, bytes_max: 1000, at_least_one: true, is_read_committed: false };
+            executor.block_on(Excerpt::read(&log, 2..5, limits)).unwrap().batches
+        };
+        assert_eq!(read(10), [LogBatch { offsets: 2..10, is_skipped: true }]);
+        assert_eq!(read(11), []);
+        assert_eq!(read(12), [LogBatch { offsets: 10..12, is_skipped: false }]);
     }
 }

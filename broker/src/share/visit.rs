@@ -16,6 +16,8 @@ pub(super) struct Visit {
     pub(super) session: SessionId,
     /// The group's state must have been read from the coordinator after this time.
     pub(super) fresh_since_ns: u64,
+    /// The leader's lease must reach this time, at which the broker received the fetch.
+    pub(super) received_ns: u64,
     pub(super) limits: AcquireLimits,
     pub(super) bytes_max: usize,
     /// Until the fetch has records, it takes a batch of any size.
@@ -63,7 +65,7 @@ pub(super) enum Outcome {
     Waiting {
         bytes: usize,
     },
-    /// The fetch will be woken shortly: the state is being read, or the partition is changing its core.
+    /// The fetch will be woken shortly: the coordinator is being called, or the partition is changing cores.
     Loading,
 }
 

@@ -14,6 +14,10 @@ pub(super) enum Wait {
     State {
         since_ns: u64,
     },
+    /// A lease that reaches this time. The fetch has found records, and keeps its turn.
+    Lease {
+        until_ns: u64,
+    },
     Records,
     /// Any change of this backlog, which was not enough for the fetch.
     Change(Range<i64>),
@@ -41,11 +45,22 @@ impl Waiters {
 
     /// Chooses the fetches to wake on a partition whose state was read at `read_ns`. `backlog` reaches from
     /// the first deliverable offset to the end of what the group may read.
-    pub(super) fn wake(&mut self, read_ns: u64, backlog: &Range<i64>, mut wake: impl FnMut(FetchId)) {
-        let mut is_claimed = self.0.iter().any(|waiter| waiter.is_woken && waiter.wait == Wait::Records);
+    pub(super) fn wake(
+        &mut self,
+        read_ns: u64,
+        lease_end_ns: u64,
+        backlog: &Range<i64>,
+        mut wake: impl FnMut(FetchId),
+    ) {
+        let mut is_claimed = self.0.iter().any(|waiter| match waiter.wait {
+            Wait::Lease { .. } => true,
+            Wait::Records => waiter.is_woken,
+            Wait::State { .. } | Wait::Change(_) => false,
+        });
         for waiter in self.0.iter_mut().filter(|waiter| !waiter.is_woken) {
             waiter.is_woken = match &waiter.wait {
                 Wait::State { since_ns } => read_ns >= *since_ns,
+                Wait::Lease { until_ns } => lease_end_ns >= *until_ns,
                 _ if backlog.is_empty() => false,
                 Wait::Records => !std::mem::replace(&mut is_claimed, true),
                 Wait::Change(seen) => seen != backlog,
@@ -67,7 +82,7 @@ mod tests {
 
     fn woken(waiters: &mut Waiters, backlog: Range<i64>) -> Vec<u64> {
         let mut numbers = Vec::new();
-        waiters.wake(7, &backlog, |fetch| numbers.push(fetch.number));
+        waiters.wake(7, 7, &backlog, |fetch| numbers.push(fetch.number));
         numbers
     }
 

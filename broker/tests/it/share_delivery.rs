@@ -207,6 +207,10 @@ fn limits_cover_the_partitions_of_all_cores() {
 
     queue.run("quota set --client-defaults consumer_byte_rate=10");
     assert!(consumer.fetch().starts_with("50-59#1") && consumer.response.throttle_time_ms > 0);
+    // Another consumer under this quota could not acknowledge in time, so it gets no records.
+    queue.produce(0, 1);
+    let mut other = queue.consumer("b", 0);
+    assert_eq!((other.fetch().as_str(), other.response.throttle_time_ms > 0), ("", true));
 }
 
 #[test]

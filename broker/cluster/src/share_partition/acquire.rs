@@ -41,8 +41,8 @@ pub struct AcquireLimits {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogBatch {
     pub offsets: Range<i64>,
-    /// Its transaction was aborted, and the group reads only committed records.
-    pub is_aborted: bool,
+    /// It has nothing to deliver: compaction has emptied it, or it is aborted under `read_committed`.
+    pub is_skipped: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -116,7 +116,7 @@ impl SharePartition {
             if selection.left <= 0 || gap.start >= selection.window_limit.max(window_end) {
                 break;
             }
-            if batch.is_aborted {
+            if batch.is_skipped {
                 selection.skipped.push(gap.start..batch.offsets.end);
                 continue;
             }

@@ -67,6 +67,11 @@ impl SharePartition {
         self.stored.start_offset >= 0
     }
 
+    /// Makes a further write due, even if nothing changes.
+    pub fn request_write(&mut self) {
+        self.version = self.version.next();
+    }
+
     pub fn needs_write(&self) -> bool {
         !self.is_stored(self.version)
     }

@@ -107,7 +107,7 @@ impl Run {
         while end < LOG_END_MIN {
             let start = end + if random.one_in(6) { random.below(12) as i64 } else { 0 };
             end = start + 1 + random.below(BATCH_LEN_MAX as u64) as i64;
-            log.push(LogBatch { offsets: start..end, is_aborted: random.one_in(8) });
+            log.push(LogBatch { offsets: start..end, is_skipped: random.one_in(8) });
         }
         let (store, write, unconfirmed, confirmed, delivered) = Default::default();
         let partition = SharePartition::load(&Store::read(&store), 0, &config);
@@ -192,7 +192,7 @@ impl Run {
         assert_eq!(self.entry(offset), (State::Available, count - 1), "offset {offset}");
         assert!(count <= self.config.delivery_count_limit);
         assert!(offset >= self.log_start && !self.confirmed.contains(&offset));
-        assert!(!self.log.iter().any(|batch| batch.is_aborted && batch.offsets.contains(&offset)));
+        assert!(!self.log.iter().any(|batch| batch.is_skipped && batch.offsets.contains(&offset)));
         self.model[offset as usize] = (self.lock(session), count);
         self.delivered.insert(offset);
     }
@@ -365,7 +365,7 @@ impl Run {
     }
 
     fn has_record(&self, offset: i64) -> bool {
-        self.log.iter().any(|batch| !batch.is_aborted && batch.offsets.contains(&offset))
+        self.log.iter().any(|batch| !batch.is_skipped && batch.offsets.contains(&offset))
     }
 
     fn start(&self) -> i64 {

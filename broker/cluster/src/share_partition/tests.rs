@@ -31,7 +31,7 @@ struct Queue {
 
 impl Queue {
     fn of(batches: impl IntoIterator<Item = Range<i64>>) -> Self {
-        let (config, batch) = (default_config(), |offsets| LogBatch { offsets, is_aborted: false });
+        let (config, batch) = (default_config(), |offsets| LogBatch { offsets, is_skipped: false });
         let log = batches.into_iter().map(batch).collect();
         Self { partition: SharePartition::load(&stored(1, 0), 0, &config), config, log, range_len: 500 }
     }
@@ -108,7 +108,7 @@ fn small_gaps_are_acquired_and_large_ones_archived() {
 #[test]
 fn aborted_and_deleted_records_are_not_acquired() {
     let mut queue = Queue::of([0..3, 3..4, 4..7, 7..8, 8..11, 11..12, 12..20]);
-    queue.log[2].is_aborted = true;
+    queue.log[2].is_skipped = true;
     assert_eq!(queue.fetch(BatchOptimized, 9), "0-3#1 7-11#1");
     queue.partition.skip_deleted(15);
     assert_eq!(queue.fetch(BatchOptimized, 500), "15-19#1");

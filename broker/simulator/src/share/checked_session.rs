@@ -146,8 +146,8 @@ impl CheckedSession {
         for (record, lock) in &self.locks {
             let Some(&leader_epoch) = exchange.unchanged.get(&record.0) else { continue };
             let during_ns = lock.received_ns..lock.expires_ns.min(exchange.sent_ns);
-            self.deliveries
-                .observe_hold(*record, Hold { member_id: self.member_id.clone(), leader_epoch, during_ns });
+            let (member_id, requested_ns) = (self.member_id.clone(), lock.delivery.requested_ns);
+            self.deliveries.observe_hold(*record, Hold { member_id, leader_epoch, requested_ns, during_ns });
         }
     }
 
@@ -173,8 +173,6 @@ impl CheckedSession {
             }
             if acknowledge_type != RENEW {
                 let confirmation = Confirmation {
-                    broker: self.broker,
-                    leader_epoch_max: exchange.unchanged.get(&record.0).copied().unwrap_or(i32::MAX),
                     received_ns: exchange.received_ns,
                     acknowledge_type,
                     count: lock.delivery.count,
@@ -195,8 +193,6 @@ impl CheckedSession {
             for range in &found.acquired_records {
                 for offset in range.first_offset..=range.last_offset {
                     let delivery = Delivery {
-                        broker: self.broker,
-                        leader_epoch_min: self.leader_epochs[&partition],
                         requested_ns: exchange.sent_ns,
                         value: sent.get(&offset).copied(),
                         count: range.delivery_count,

@@ -4,12 +4,12 @@
 //! - No record is held by two workers at once.
 //! - No record is delivered after a confirmed accept or reject, and a confirmed release is counted.
 //!
-//! Kafka: locks are only in the leader's memory. They end with its epoch, and a deposed leader hands out
-//! records until it learns of its successor, although it can no longer confirm an acknowledgement.
+//! Kafka: locks are only in the leader's memory, so they end when a later leader delivers the record. From
+//! then on, the former leader must not deliver it.
 
 use std::cell::RefCell;
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::ops::Range;
 
 use super::session::{ACCEPT, Partition, REJECT, RELEASE};
@@ -36,8 +36,6 @@ struct RecordHistory {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Delivery {
-    pub(super) broker: SocketAddr,
-    pub(super) leader_epoch_min: i32,
     /// When the fetch was sent.
     pub(super) requested_ns: u64,
     /// `None` for a transaction marker.
@@ -50,13 +48,13 @@ pub(super) struct Delivery {
 pub(super) struct Hold {
     pub(super) member_id: String,
     pub(super) leader_epoch: i32,
+    /// When the fetch was sent.
+    pub(super) requested_ns: u64,
     pub(super) during_ns: Range<u64>,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Confirmation {
-    pub(super) broker: SocketAddr,
-    pub(super) leader_epoch_max: i32,
     pub(super) received_ns: u64,
     pub(super) acknowledge_type: i8,
     /// The count of the acknowledged delivery.
@@ -94,12 +92,6 @@ impl Deliveries {
         });
     }
 
-    /// No deposed leader is left, so all confirmations so far bind every broker.
-    pub(super) fn end_faults(&self) {
-        let mut records = self.0.borrow_mut();
-        records.values_mut().flat_map(|it| &mut it.confirmations).for_each(|it| it.leader_epoch_max = 0);
-    }
-
     /// Compares the deliveries of a partition that has no lag with its committed records.
     pub(super) fn check(&self, partition: Partition, log: &[Entry]) {
         for &(offset, _) in log {
@@ -134,17 +126,19 @@ impl Deliveries {
 impl Hold {
     fn conflicts_with(&self, other: &Self) -> bool {
         let (ours, theirs) = (&self.during_ns, &other.during_ns);
-        self.member_id != other.member_id
-            && self.leader_epoch == other.leader_epoch
-            && ours.start.max(theirs.start) < ours.end.min(theirs.end)
+        match self.leader_epoch.cmp(&other.leader_epoch) {
+            Ordering::Less => self.requested_ns >= theirs.start,
+            Ordering::Equal => {
+                self.member_id != other.member_id && ours.start.max(theirs.start) < ours.end.min(theirs.end)
+            }
+            Ordering::Greater => other.conflicts_with(self),
+        }
     }
 }
 
 impl Confirmation {
     fn check(&self, record: RecordId, delivery: &Delivery) {
-        let may_be_deposed =
-            delivery.broker != self.broker && delivery.leader_epoch_min < self.leader_epoch_max;
-        if delivery.requested_ns < self.received_ns || may_be_deposed {
+        if delivery.requested_ns < self.received_ns {
             return;
         }
         assert!(self.acknowledge_type == RELEASE, "{record:?} came again after {self:?}: {delivery:?}");
@@ -157,64 +151,60 @@ mod tests {
     use protocol::ids::Uuid;
 
     use super::*;
-    use crate::node::host_of;
 
     const RECORD: RecordId = ((Uuid::ZERO, 0), 4);
     const VALUE: Value = Value { producer: 1, number: 2 };
 
-    fn delivery(broker: i32, leader_epoch_min: i32, requested_ns: u64) -> Delivery {
-        Delivery {
-            broker: (host_of(broker), 0).into(),
-            leader_epoch_min,
-            requested_ns,
-            value: Some(VALUE),
-            count: 1,
-        }
+    fn delivery(requested_ns: u64) -> Delivery {
+        Delivery { requested_ns, value: Some(VALUE), count: 1 }
     }
 
     fn hold(member_id: &str, leader_epoch: i32, during_ns: Range<u64>) -> Hold {
-        Hold { member_id: member_id.to_owned(), leader_epoch, during_ns }
+        Hold { member_id: member_id.to_owned(), leader_epoch, requested_ns: during_ns.start, during_ns }
     }
 
-    /// Broker 1 delivered the record in epoch 5, and confirmed its acknowledgement at time 30.
+    /// The record was delivered in epoch 5, and its acknowledgement confirmed at time 30.
     fn acknowledged(acknowledge_type: i8) -> Deliveries {
-        let (deliveries, first) = (Deliveries::default(), delivery(1, 5, 0));
+        let (deliveries, first) = (Deliveries::default(), delivery(0));
         deliveries.observe_delivery(RECORD, first);
         deliveries.observe_hold(RECORD, hold("a", 5, 10..20));
         deliveries.observe_attempt(RECORD, acknowledge_type);
-        let Delivery { broker, count, .. } = first;
-        let confirmation =
-            Confirmation { broker, leader_epoch_max: 5, received_ns: 30, acknowledge_type, count };
+        let confirmation = Confirmation { received_ns: 30, acknowledge_type, count: first.count };
         deliveries.observe_confirmation(RECORD, confirmation);
         deliveries
     }
 
     #[test]
-    fn earlier_fetches_and_deposed_leaders_may_deliver_an_accepted_record() {
+    fn earlier_fetches_and_earlier_locks_are_allowed() {
         let deliveries = acknowledged(ACCEPT);
-        deliveries.observe_delivery(RECORD, delivery(1, 5, 29));
-        deliveries.observe_delivery(RECORD, delivery(2, 4, 40));
-        deliveries.observe_hold(RECORD, hold("b", 4, 10..20));
-        deliveries.observe_hold(RECORD, hold("b", 5, 0..10));
+        deliveries.observe_delivery(RECORD, delivery(29));
+        deliveries.observe_hold(RECORD, hold("b", 4, 0..20));
+        deliveries.observe_hold(RECORD, hold("b", 5, 5..10));
         deliveries.check(RECORD.0, &[(4, VALUE)]);
     }
 
     #[test]
     #[should_panic(expected = "came again")]
     fn a_delivery_after_an_accept_is_detected() {
-        acknowledged(ACCEPT).observe_delivery(RECORD, delivery(2, 6, 40));
+        acknowledged(ACCEPT).observe_delivery(RECORD, delivery(40));
     }
 
     #[test]
     #[should_panic(expected = "lost its count")]
     fn an_uncounted_release_is_detected() {
-        acknowledged(RELEASE).observe_delivery(RECORD, delivery(1, 5, 40));
+        acknowledged(RELEASE).observe_delivery(RECORD, delivery(40));
     }
 
     #[test]
     #[should_panic(expected = "held twice at once")]
     fn a_second_holder_is_detected() {
         acknowledged(ACCEPT).observe_hold(RECORD, hold("b", 5, 19..25));
+    }
+
+    #[test]
+    #[should_panic(expected = "held twice at once")]
+    fn a_lock_from_a_deposed_leader_is_detected() {
+        acknowledged(ACCEPT).observe_hold(RECORD, hold("b", 4, 11..25));
     }
 
     #[test]

@@ -23,7 +23,8 @@ const ATTEMPTS_MAX: usize = 8;
 
 enum Attempt {
     Acquired(AcquiredRecords),
-    NotReady,
+    /// The coordinator has to respond first.
+    NotReady(Wait),
     /// With the bytes that are there so far.
     Wait(Wait, usize),
     Retry,
@@ -48,10 +49,10 @@ impl Delivery {
         let (outcome, wait) = match attempt {
             Err(error) => (Outcome::Failed(error), None),
             Ok(Attempt::Acquired(records)) => (Outcome::Acquired(records), None),
-            Ok(Attempt::NotReady) => {
+            Ok(Attempt::NotReady(wait)) => {
                 let is_stalled = self.persistence.is_stalled();
                 let outcome = if is_stalled { Outcome::Waiting { bytes: 0 } } else { Outcome::Loading };
-                (outcome, Some(Wait::State { since_ns: visit.fresh_since_ns }))
+                (outcome, Some(wait))
             }
             Ok(_) if visit.has_records || visit.turn == Turn::Reserved => (Outcome::Skipped, None),
             Ok(Attempt::Wait(wait, bytes)) => (Outcome::Waiting { bytes }, Some(wait)),
@@ -65,11 +66,17 @@ impl Delivery {
     async fn attempt(&self, visit: &Visit) -> Result<Attempt, ErrorCode> {
         let is_ready = || self.ready_since_ns().is_some_and(|read_ns| read_ns >= visit.fresh_since_ns);
         if !is_ready() {
-            return Ok(Attempt::NotReady);
+            return Ok(Attempt::NotReady(Wait::State { since_ns: visit.fresh_since_ns }));
         }
         let log = self.partition.opened().await.map_err(|error| error_code(&error))?;
         self.catch_up();
         let backlog = self.backlog(&log);
+        if !backlog.is_empty() && self.lease_end_ns() < visit.received_ns {
+            // The read recognizes a group that was created again, which may not fence the write.
+            self.persistence.request_read_since(visit.received_ns);
+            self.with_state(|state, _| state.request_write());
+            return Ok(Attempt::NotReady(Wait::Lease { until_ns: visit.received_ns }));
+        }
         if backlog.is_empty() || visit.turn == Turn::Reserved {
             return Ok(Attempt::Wait(Wait::Records, 0));
         }

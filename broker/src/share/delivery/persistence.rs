@@ -5,7 +5,8 @@
 //!
 //! Kafka's protocol does not notify a leader when a group's offsets are reset or deleted. But that needs an
 //! empty group, so the state is read again before it is used for a session that has gained partitions. In
-//! case a session outlives the reset, it is also read again after [`FRESHNESS`].
+//! case a session outlives the reset, it is also read again after [`FRESHNESS`], and the reset ends the
+//! renewal of the lease (`lease.rs`).
 
 use std::cell::{Cell, RefCell};
 use std::future::ready;
@@ -158,7 +159,9 @@ impl Delivery {
         }
         let write = self.with_state(|state, _| state.next_write(self.leader_epoch)).flatten();
         let Some((update, pending)) = write else { return Ok(()) };
+        let started_ns = host().now_ns();
         self.context.store.write(&self.key, update).await.map_err(|error| self.classify(error))?;
+        self.renew_lease(started_ns);
         self.with_state(|state, _| {
             state.complete_write(pending);
             let mut confirmations = self.persistence.confirmations.borrow_mut();
@@ -182,13 +185,24 @@ impl Delivery {
     }
 
     async fn load(&self, stored: &StoredState) -> Result<(), Failure> {
+        self.wait_for_former_leases(stored).await;
         let log = self.partition.opened().await.map_err(|error| Failure::Final(error_code(&error)))?;
         let start_offset =
             if stored.start_offset == -1 { self.reset_offset(&log).await? } else { stored.start_offset };
         if self.check_open() {
-            self.state.replace(Some(SharePartition::load(stored, start_offset, &self.config())));
+            let state = SharePartition::load(stored, start_offset, &self.config());
+            self.warn_if_ahead(state.end_offset(), log.end_offset());
+            self.state.replace(Some(state));
         }
         Ok(())
+    }
+
+    /// The leader cannot repair this: only the group coordinator moves a start offset back.
+    fn warn_if_ahead(&self, group_offset: i64, log_end_offset: i64) {
+        if group_offset > log_end_offset {
+            let (group, partition) = (&self.key.group, self.partition.dir());
+            tracing::warn!(?group, %partition, group_offset, log_end_offset, "a share group is ahead of the log, and skips new records at offsets that it has settled; if the log has lost records, reset the group's offsets");
+        }
     }
 
     /// Applies `share.auto.offset.reset`.

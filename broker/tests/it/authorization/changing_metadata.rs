@@ -106,16 +106,22 @@ fn a_waiting_fetch_gets_no_records_after_its_permission_is_revoked() {
 
 #[test]
 fn a_waiting_share_fetch_gets_no_records_after_its_permission_is_revoked() {
-    let mut setup = Setup::new("access-waiting-share-fetch", &["READ"]);
-    setup.create_acls(vec![allow(APPLICATION, ("READ", "GROUP"))]);
-    setup.admin.create_topic("jobs", 1);
-    let topic = set_start_offsets(&mut setup.admin, "jobs", &[0]);
-    let wire = Wire::connect_from(APPLICATION, setup.broker.address());
-    let mut consumer = ShareConsumer::new(wire, "jobs", "worker", topic, 1);
-    consumer.start_waiting(&setup.broker);
-    setup.create_acls(vec![AclCreation { permission_type: DENY, ..allow(APPLICATION, ("READ", "TOPIC")) }]);
-    assert_eq!(setup.admin.produce("jobs", 0, &wire::batch_of(Codec::None, b"secret")).error_code, 0);
-    assert_eq!(consumer.receive(), "TOPIC_AUTHORIZATION_FAILED");
+    for (resource, error) in [("TOPIC", "TOPIC_AUTHORIZATION_FAILED"), ("GROUP", "")] {
+        let mut setup = Setup::new(&format!("access-waiting-share-fetch-{resource}"), &["READ"]);
+        setup.create_acls(vec![allow(APPLICATION, ("READ", "GROUP"))]);
+        setup.admin.create_topic("jobs", 1);
+        let topic = set_start_offsets(&mut setup.admin, "jobs", &[0]);
+        let wire = Wire::connect_from(APPLICATION, setup.broker.address());
+        let mut consumer = ShareConsumer::new(wire, "jobs", "worker", topic, 1);
+        consumer.start_waiting(&setup.broker);
+        setup.create_acls(vec![AclCreation {
+            permission_type: DENY,
+            ..allow(APPLICATION, ("READ", resource))
+        }]);
+        assert_eq!(setup.admin.produce("jobs", 0, &wire::batch_of(Codec::None, b"secret")).error_code, 0);
+        assert_eq!(consumer.receive(), error);
+        assert_eq!(consumer.fetch(), format!("{resource}_AUTHORIZATION_FAILED"));
+    }
 }
 
 #[test]

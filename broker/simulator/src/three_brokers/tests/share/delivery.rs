@@ -25,6 +25,14 @@ impl Cluster {
         acquired(&response)
     }
 
+    fn reset_offset(&self, start_offset: i64) {
+        let partitions = vec![AlterShareGroupOffsetsRequestPartition { partition_index: 0, start_offset }];
+        let topics = vec![AlterShareGroupOffsetsRequestTopic { topic_name: TOPIC.to_owned(), partitions }];
+        let request = AlterShareGroupOffsetsRequest { group_id: GROUP.to_owned(), topics };
+        let response: AlterShareGroupOffsetsResponse = self.run.call(0, 0, request);
+        assert_eq!(response.error_code, 0);
+    }
+
     fn move_to_core(&self, core: i32) {
         let response: MovePartitionToCoreResponse =
             self.run.call(0, 0, crate::core_moves::request((TOPIC, 0), core));
@@ -209,17 +217,26 @@ fn the_leader_serves_the_new_state_after_a_reset_and_after_the_group_is_recreate
     };
     cluster.produce(2);
     accept_from(&cluster, 0);
-    let partitions = vec![AlterShareGroupOffsetsRequestPartition { partition_index: 0, start_offset: 5 }];
-    let topics = vec![AlterShareGroupOffsetsRequestTopic { topic_name: TOPIC.to_owned(), partitions }];
-    let request = AlterShareGroupOffsetsRequest { group_id: GROUP.to_owned(), topics };
-    let response: AlterShareGroupOffsetsResponse = cluster.run.call(0, 0, request);
-    assert_eq!((response.error_code, cluster.lag()), (0, 15));
+    cluster.reset_offset(5);
+    assert_eq!(cluster.lag(), 15);
     accept_from(&cluster, 5);
     let response: DeleteGroupsResponse =
         cluster.run.call(0, 2, DeleteGroupsRequest { groups_names: vec![GROUP.to_owned()] });
     assert_eq!(response.results[0].error_code, 0);
     cluster.join_and_leave();
     accept_from(&cluster, 0);
+}
+
+#[test]
+fn a_session_on_another_broker_gets_the_new_state_half_a_second_after_a_reset() {
+    let cluster = Cluster::new(&[EARLIEST]);
+    cluster.produce(3);
+    cluster.elect(TOPIC, 3);
+    let mut consumer = cluster.consumer_at(3, "a");
+    assert_eq!(cluster.fetch(&mut consumer, 10), "0-9#1");
+    cluster.reset_offset(20);
+    cluster.run.world.run_for(Duration::from_millis(500));
+    assert_eq!(cluster.fetch(&mut consumer, 10), "20-29#1");
 }
 
 #[test]

@@ -68,6 +68,31 @@ fn a_deposed_leader_confirms_nothing_and_stops_delivering() {
 }
 
 #[test]
+fn a_deposed_leader_delivers_nothing_after_its_successor_has_even_if_it_was_the_coordinator() {
+    for (coordinator, expected) in [(2, "NOT_LEADER_OR_FOLLOWER"), (1, "")] {
+        let (cluster, mut first) = holding(&[EARLIEST]);
+        cluster.elect(SHARE_STATE_TOPIC, coordinator);
+        cluster.produce(1);
+        cluster.acknowledge(&mut first, &[(0, 9, &[ACCEPT])]);
+        cluster.run.world.separate(CONTROLLER.ip(), cluster.run.nodes[0].address.ip());
+        let change = PartitionChangeRecord { leader: 2, isr: Some(vec![2, 3]), ..Default::default() };
+        cluster.run.change_all(&change);
+        cluster.run.world.run_for(Duration::from_millis(100));
+        assert_eq!(cluster.fetch(&mut cluster.consumer_at(2, "b"), 10), "10-19#1");
+        assert_eq!(cluster.fetch(&mut first, 10), expected);
+    }
+}
+
+#[test]
+fn records_are_delivered_although_a_write_takes_longer_than_the_lease() {
+    let (cluster, mut consumer) = holding(&[EARLIEST]);
+    cluster.produce(1);
+    cluster.run.nodes.iter().for_each(|node| node.sync_delay.set(Duration::from_millis(700)));
+    cluster.run_seconds(1);
+    assert_eq!(cluster.fetch(&mut consumer, 10), "10-19#1");
+}
+
+#[test]
 fn an_acknowledgement_is_not_confirmed_without_the_coordinator_but_stored_once_it_is_back() {
     let (mut cluster, mut consumer) = holding(&[EARLIEST]);
     cluster.elect(SHARE_STATE_TOPIC, -1);
