@@ -33,6 +33,9 @@ pub(super) struct Load {
     /// Records that a worker requests at a time; the broker rounds up to the end of a batch
     #[arg(long, default_value_t = 100, value_name = "N", value_parser = value_parser!(i32).range(1..))]
     pub(super) max_records: i32,
+    /// Size limit of a fetch; the default is that of Kafka's consumer
+    #[arg(long, default_value = "50MiB", value_name = "BYTES", value_parser = fetch_size)]
+    pub(super) max_bytes: i32,
     /// Acquire no more than --max-records, like share.acquire.mode=record_limit
     #[arg(long)]
     pub(super) record_limit: bool,
@@ -59,7 +62,8 @@ impl fmt::Display for Load {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{}, {}, {} records of {} bytes produced {} in batches of {}, {} {} per fetch, {}% released",
+            "{}, {}, {} records of {} bytes produced {} in batches of {}, {} {} per fetch of up to {} bytes, \
+             {}% released",
             number::with_noun(self.workers, "worker"),
             number::with_noun(self.partitions, "partition"),
             number::integer(self.records.into()),
@@ -68,9 +72,14 @@ impl fmt::Display for Load {
             self.batch,
             if self.record_limit { "at most" } else { "about" },
             self.max_records,
+            number::integer(self.max_bytes.unsigned_abs().into()),
             self.releases
         )
     }
+}
+
+fn fetch_size(text: &str) -> Result<i32, String> {
+    i32::try_from(number::bytes(text)?).map_err(|_| format!("{text} is not below 2 GiB"))
 }
 
 fn record_size(text: &str) -> Result<usize, String> {

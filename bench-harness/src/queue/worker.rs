@@ -20,8 +20,6 @@ use crate::stop::Stop;
 
 const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;
-/// The default of Kafka's consumer.
-const FETCH_BYTES: i32 = 50 << 20;
 /// Short, because the acknowledgements of a partition's last records are confirmed only after this wait.
 const FETCH_WAIT_MS: i32 = 50;
 
@@ -56,7 +54,7 @@ impl<'a> Worker<'a> {
             member_id: Some(member.to_owned()),
             max_wait_ms: FETCH_WAIT_MS,
             min_bytes: 1,
-            max_bytes: FETCH_BYTES,
+            max_bytes: load.max_bytes,
             max_records: load.max_records,
             batch_size: load.max_records,
             share_acquire_mode: load.record_limit.into(),
