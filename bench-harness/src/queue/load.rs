@@ -34,7 +34,7 @@ pub(super) struct Load {
     #[arg(long, default_value_t = 100, value_name = "N", value_parser = value_parser!(i32).range(1..))]
     pub(super) max_records: i32,
     /// Size limit of a fetch; the default is that of Kafka's consumer
-    #[arg(long, default_value = "50MiB", value_name = "BYTES", value_parser = fetch_size)]
+    #[arg(long, default_value = "50MiB", value_name = "BYTES", value_parser = number::bytes::<i32>)]
     pub(super) max_bytes: i32,
     /// Acquire no more than --max-records, like share.acquire.mode=record_limit
     #[arg(long)]
@@ -76,10 +76,6 @@ impl fmt::Display for Load {
             self.releases
         )
     }
-}
-
-fn fetch_size(text: &str) -> Result<i32, String> {
-    i32::try_from(number::bytes(text)?).map_err(|_| format!("{text} is not below 2 GiB"))
 }
 
 fn record_size(text: &str) -> Result<usize, String> {
