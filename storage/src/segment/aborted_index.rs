@@ -9,7 +9,7 @@ pub struct AbortedTransaction {
     pub first_offset: i64,
     /// The offset of the abort marker.
     pub last_offset: i64,
-    /// The last stable offset after the marker was written. No transaction below it was still open.
+    /// The last stable offset after the marker was written. Apache Kafka may overstate it.
     pub last_stable_offset: i64,
 }
 
@@ -83,7 +83,9 @@ impl AbortedIndex {
             if entry.last_offset >= from && entry.first_offset < before {
                 found.push(*entry);
             }
-            if entry.last_stable_offset >= before {
+            // Kafka: a follower that appends many batches at once may store the start of a later transaction
+            // as the last stable offset. The true one is never beyond the end of the marker.
+            if entry.last_stable_offset.min(entry.last_offset.saturating_add(1)) >= before {
                 return true;
             }
         }
@@ -133,6 +135,19 @@ mod tests {
         assert_eq!(find(11, 31), (vec![20, 40], true));
         assert_eq!(find(21, 30), (vec![], true));
         assert_eq!(find(35, 100), (vec![40], false));
+    }
+
+    /// Kafka 4.4 wrote these entries as a follower, from one fetch in which another producer started at 1206.
+    #[test]
+    fn overstated_last_stable_offset_hides_no_transaction() {
+        let entries = [aborted(0, 200, 1206), aborted(402, 602, 1206)];
+        let index = index_of(&entries);
+        for (from, expected) in [(0, &entries[..]), (402, &entries[1..])] {
+            let mut found = Vec::new();
+            let is_complete = index.collect(from, 804, &mut found);
+            assert_eq!(found, expected);
+            assert!(!is_complete, "the next segment may hold more");
+        }
     }
 
     #[test]
