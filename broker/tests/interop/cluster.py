@@ -14,6 +14,7 @@ its tasks, and all replicas must end up identical.
 
 SEED repeats the random choices. Network partitions are skipped where namespaces are not allowed.
 """
+import contextlib
 import json
 import multiprocessing
 import os
@@ -32,6 +33,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).parent / "python"))
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
+import cluster_evidence
 import cluster_shares
 import cluster_streams
 import cluster_tools
@@ -66,13 +68,27 @@ def await_full_isr(cluster, seconds=60):
     raise AssertionError(f"not all replicas are in sync after {seconds} s: {late}")
 
 
+@contextlib.contextmanager
+def evidence(cluster, misplaced):
+    """Adds to a failure what is stored around the first misplaced copy: (partition, offset, number, expected)."""
+    try:
+        yield
+    except AssertionError as failure:
+        try:
+            failure.__notes__ = [cluster_evidence.describe(cluster, "copiers", INPUT, OUTPUT, *it) for it in misplaced[:1]]
+            failure.__notes__ += [f"leader: {partitions(cluster.address, OUTPUT)[OUTPUT, it[0]][0]}" for it in misplaced[:1]]
+        except Exception as error:
+            failure.__notes__ = [*getattr(failure, "__notes__", ()), f"the evidence is incomplete: {error!r}"]
+        raise
+
+
 class Reader:
     """A group member that must see every record, in order on first delivery."""
 
-    def __init__(self, address, topics):
+    def __init__(self, cluster, topics):
         self.last = {(topic, partition): (-1, -1) for topic in topics for partition in range(PARTITIONS)}
-        self.wrong = []
-        self.consumer = Consumer({"bootstrap.servers": address, "group.id": "readers", "auto.offset.reset": "earliest", "enable.auto.commit": True, "auto.commit.interval.ms": 500, "session.timeout.ms": 6000}, logger=QUIET)
+        self.cluster, self.wrong, self.misplaced = cluster, [], []
+        self.consumer = Consumer({"bootstrap.servers": cluster.address, "group.id": "readers", "auto.offset.reset": "earliest", "enable.auto.commit": True, "auto.commit.interval.ms": 500, "session.timeout.ms": 6000}, logger=QUIET)
         self.consumer.subscribe(topics)
 
     def poll_for(self, seconds):
@@ -86,12 +102,16 @@ class Reader:
                 if message.offset() > offset:
                     if number != before + 1:
                         self.wrong.append(f"{place}: {before} at {offset} is followed by {number} at {message.offset()}")
+                        if message.topic() == OUTPUT:
+                            self.misplaced.append((message.partition(), message.offset(), number, before + 1))
                     self.last[place] = message.offset(), number
 
     def check(self):
         """Called between faults, because aborting one halfway would leave brokers down for the rest."""
         wrong, self.wrong = self.wrong, []
-        assert_equal(wrong[:3], [], "what was read out of order")
+        misplaced, self.misplaced = self.misplaced, []
+        with evidence(self.cluster, misplaced):
+            assert_equal(wrong[:3], [], "what was read out of order")
 
     def seen(self, topic):
         return [self.last[topic, partition][1] + 1 for partition in range(PARTITIONS)]
@@ -394,7 +414,7 @@ def main():
         # under a new epoch, records that may already be in the log.
         in_flight = 1 if "kafka" in kinds else 5
         writer, source = Writer(cluster.address, topic, in_flight=in_flight), Writer(cluster.address, INPUT, pause=0.05, in_flight=in_flight)
-        reader = Reader(cluster.address, [topic, OUTPUT])
+        reader = Reader(cluster, [topic, OUTPUT])
         copiers = [Copier(cluster.address, f"copier-{at}", rng.random()) for at in range(COPIERS)]
         for thread in (writer, source, *copiers):
             thread.start()
@@ -441,7 +461,8 @@ def main():
                 time.sleep(0.2)
             assert_equal(stands, source.sent, "where the copiers are")
             for partition, records in enumerate(read(cluster.address, OUTPUT)):
-                assert_equal([number for _, number in records], list(range(source.sent[partition])), f"copies in partition {partition}")
+                with evidence(cluster, [(partition, offset, number, at) for at, (offset, number) in enumerate(records) if number != at]):
+                    assert_equal([number for _, number in records], list(range(source.sent[partition])), f"copies in partition {partition}")
             until_read(OUTPUT, source.sent)
             assert_equal([copier.id for copier in copiers if not copier.aborted.value], [], "copiers that aborted no transaction")
         report.check("what was copied in transactions is there once, in order, and nothing of those that were aborted", copied)

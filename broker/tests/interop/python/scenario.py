@@ -38,7 +38,8 @@ class Report:
         except Exception as error:
             self.failed += 1
             where = traceback.extract_tb(error.__traceback__)[-1]
-            print(f"FAIL {self.client}: {what}: {type(error).__name__} {str(error)[:500]} ({os.path.basename(where.filename)}:{where.lineno})", flush=True)
+            notes = "".join(f"; {note}" for note in getattr(error, "__notes__", ()))
+            print(f"FAIL {self.client}: {what}: {type(error).__name__} {str(error)[:500]} ({os.path.basename(where.filename)}:{where.lineno}){notes}", flush=True)
 
 
 def assert_equal(found, wanted, what="content"):
