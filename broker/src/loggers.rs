@@ -32,6 +32,7 @@ const MODULES: &[&str] = &[
     "millstream::security",
     "millstream::server",
     "millstream::shard",
+    "millstream::share",
     "reactor",
 ];
 /// The audit log. It does not inherit a level: `audit_log` controls its content, regardless of the other

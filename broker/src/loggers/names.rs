@@ -17,7 +17,7 @@ pub(super) const LOGGER_NAMES: &[(&str, &str)] = &[
     ("millstream::broker_connections", "millstream::shard::brokers"),
     ("millstream::connections::balancer", "millstream::shard::dealt"),
     ("millstream::connections::expiry", "millstream::shard::chores"),
-    ("millstream::coordinator::groups", "millstream::shard::groups"),
+    ("millstream::coordinator::groups::state_changes", "millstream::shard::groups"),
     ("millstream::coordinator::producer_ids", "millstream::shard::producer_ids"),
     ("millstream::coordinator::runtime", "millstream::coordinator"),
     ("millstream::coordinator::runtime::loading", "millstream::coordinator::loading"),
@@ -142,7 +142,7 @@ mod tests {
 
     #[test]
     fn module_path_applies_only_if_it_is_more_specific() {
-        let groups = "millstream::coordinator::groups";
+        let groups = "millstream::coordinator::groups::state_changes";
         assert!(logs("info,millstream::shard=debug,millstream::coordinator=off", groups, Level::DEBUG));
         assert!(logs(
             "info,millstream::shard=off,millstream::coordinator::groups=debug",
