@@ -376,7 +376,8 @@ fn sizes_are_right_after_a_crash() {
 
 #[test]
 fn client_ids_are_limited_in_length_and_number() {
-    const CLIENTS: usize = 2200;
+    // Enough to fill the tables of both cores, which do not get exactly half each.
+    const CLIENTS: usize = 2600;
     let run = Run::new(1);
     let address = run.node.address;
     run.wait_for_tick();
