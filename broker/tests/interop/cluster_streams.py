@@ -17,6 +17,8 @@ class StreamsGroup(RawClient):
         super().__init__(cluster)
         # Members are numbered in the order of joining. `state` is the description at the end of the last round.
         self.newest, self.state = 0, None
+        # Each broker sees this client at another address, and a member's new address raises the group epoch.
+        self.hosts, self.host_changes = {}, 0
 
     def create(self):
         self.call(1, "CreateTopics", 7, {"Topics": [{"Name": SOURCE, "NumPartitions": len(TASKS), "ReplicationFactor": 3}], "timeoutMs": 30000})
@@ -32,7 +34,7 @@ class StreamsGroup(RawClient):
         self.heartbeat(newer)
         assert_equal(tasks(self.described()["Members"][newer]), [], "active tasks before their revocation")
         group = self.settle()
-        assert_equal(group["GroupEpoch"], self.state["GroupEpoch"], "the group epoch")
+        assert_equal(group["GroupEpoch"], self.state["GroupEpoch"] + self.host_changes, "the group epoch")
         for role in ("ActiveTasks", "StandbyTasks"):
             assert_equal(sorted(tasks(it, role) for it in group["Members"].values()), [[task] for task in TASKS], role)
         # An older epoch is accepted only if the coordinator knows since when the member has had the task.
@@ -48,6 +50,7 @@ class StreamsGroup(RawClient):
         self.join(GROUP)
         self.call_coordinator(GROUP, "StreamsGroupHeartbeat", 1, {"GroupId": GROUP, "MemberId": owner["MemberId"], "MemberEpoch": owner["MemberEpoch"]})
         self.state = self.described()
+        self.host_changes = 0
         assert_equal(len(tasks(self.state["Members"][owner["MemberId"]])), 1, "tasks that the owner keeps")
 
     def check_handovers(self, report):
@@ -96,6 +99,9 @@ class StreamsGroup(RawClient):
     def described(self, group=GROUP):
         """Omits the topology, which Kafka resolves only at a heartbeat. Every join is checked against it."""
         [it] = comparable(self.call_coordinator(group, "StreamsGroupDescribe", 0, {"GroupIds": [group]})["Groups"])
+        if group == GROUP:
+            before, self.hosts = self.hosts, {member["MemberId"]: member["ClientHost"] for member in it["Members"]}
+            self.host_changes += sum(before.get(id, host) != host for id, host in self.hosts.items())
         return {**it, "Topology": None, "Members": {member["MemberId"]: member for member in it["Members"]}}
 
 

@@ -148,6 +148,10 @@ def features(operator):
     eventually(lambda: re.findall(r"streams.version.*FinalizedVersionLevel: (\d+)", operator.kafka("FeatureCommand", "describe")), ["0"], "the level")
 
 
+def restores_the_feature(operator):
+    assert_matches(operator.kafka("FeatureCommand", "upgrade", "--feature", "streams.version=1"), "streams.version was upgraded to 1")
+
+
 def election(operator):
     with operator.topic("elected", [[1, 2]]) as topic:
         # Reordering the replicas does not change the leader.
@@ -370,5 +374,6 @@ def check(cluster, report):
                    ("cluster reassign executes an exported plan and its rollback", reassigns_from_json), ("cluster reassign reports what a signal left undone", reports_a_stopped_reassignment),
                    ("cluster quorum, api-versions and features", describes_the_cluster), ("a broker with a new disk replicates its partitions", replaces_a_disk),
                    ("a restarted broker is ready once it is in sync", is_ready_once_in_sync), ("a group's lag covers partitions on other brokers", exports_lag)]
+    checks.append(("kafka-features enables streams groups again", restores_the_feature))
     for what, function in checks:
         report.check(what, lambda: function(operator))
