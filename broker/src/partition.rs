@@ -201,6 +201,11 @@ impl Partition {
 
     async fn open(self: Rc<Self>, known: Option<catalogue::Entry>) {
         let opened = self.open_log(known).await;
+        if self.log_dir().is_closing.get() {
+            // Nothing would close this log, and a late marker would invalidate its clean catalogue entry.
+            let error = Error::Fenced("the broker is shutting down".to_owned());
+            return self.finish_opening(State::Offline(error.clone()), &Err(error));
+        }
         let state = match &opened {
             Ok(log) => {
                 log.set_disk_full_flag(self.log_dir().is_full.clone());

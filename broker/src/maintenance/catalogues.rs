@@ -366,6 +366,7 @@ impl Maintenance {
     /// must have finished.
     pub(crate) async fn close_logs(self: &Rc<Self>) -> Vec<ClosedLog> {
         self.recover_unopened_logs().await;
+        self.partitions.log_dirs.iter().for_each(|log_dir| log_dir.is_closing.set(true));
         let partitions: Vec<_> = self.partitions.created().values().cloned().collect();
         for log_dir in &self.partitions.log_dirs {
             self.collect_high_watermarks(log_dir).await;

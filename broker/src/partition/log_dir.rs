@@ -110,6 +110,8 @@ pub(crate) struct LogDir {
     probe_lock: Mutex<()>,
     /// All cores know that the directory has failed. Nothing is served from it until the next start.
     pub(crate) is_offline: Cell<bool>,
+    /// The shutdown is closing the open logs, so no other may come into use.
+    pub(crate) is_closing: Cell<bool>,
     /// `None` until the catalogues are read, and if the commit log is disabled.
     pub(crate) commit_log: RefCell<Option<Rc<CommitLog>>>,
     pub(super) commit_log_lines: LogLimit,
@@ -162,6 +164,7 @@ impl LogDir {
             has_failed: Cell::new(false),
             probe_lock: Mutex::default(),
             is_offline: Cell::new(false),
+            is_closing: Cell::new(false),
             commit_log: RefCell::default(),
             commit_log_lines: LogLimit::default(),
             group_commit: OnceCell::new(),

@@ -4,6 +4,7 @@
 use protocol::records::batch::{self, BatchError};
 use protocol::records::legacy::Entry;
 
+use super::activity::{Activity, closing_error};
 use super::{Log, State, Undo, has_timestamp};
 use crate::Error;
 use crate::batch_info::{BatchInfo, BatchOrigin};
@@ -135,6 +136,10 @@ impl Log {
     fn check_writable(&self) -> Result<(), Error> {
         if let Some(fence) = &self.state.borrow().fence {
             return Err(fence.clone());
+        }
+        // A later write would extend a file that the clean catalogue entry describes as trimmed.
+        if self.is_running(Activity::Close) {
+            return Err(closing_error());
         }
         if self.is_disk_full() || self.is_stalled() { Err(Error::Full) } else { Ok(()) }
     }

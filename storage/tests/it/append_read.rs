@@ -392,6 +392,29 @@ fn cleanly_closed_log_opens_without_disk_access() {
 }
 
 #[test]
+fn append_at_any_step_of_a_close_leaves_a_usable_log() {
+    for steps in 0.. {
+        let world = World::new(steps);
+        let log = world.open(None);
+        world.append(&log, &batch(1, 100, 0));
+        let entry = Rc::new(RefCell::new(None));
+        let (closing, result) = (log.close(), entry.clone());
+        world.executor.spawn(async move { _ = result.replace(Some(closing.await.unwrap())) });
+        world.executor.run_for(steps);
+        let was_closed = entry.borrow().is_some();
+        let is_accepted = log.append(&batch(1, 100, 1), stamp(), NOW_MS).is_ok();
+        world.executor.spawn(log.flush());
+        world.executor.run();
+        let log = world.open(Some(entry.take().unwrap()));
+        let appended = world.append(&log, &batch(1, 100, 2));
+        assert_eq!(appended.base_offset, 1 + i64::from(is_accepted), "after {steps} steps");
+        if was_closed {
+            break;
+        }
+    }
+}
+
+#[test]
 fn files_of_a_closed_log_are_truncated_to_their_content() {
     let world = World::with(1, small_segments());
     let log = world.open(None);
