@@ -201,7 +201,8 @@ impl Partition {
 
     async fn open(self: Rc<Self>, known: Option<catalogue::Entry>) {
         let opened = self.open_log(known).await;
-        if self.log_dir().is_closing.get() {
+        // The shutdown waits only for a log that a move has paused.
+        if self.log_dir().is_closing.get() && !self.move_state.is_paused.get() {
             // Nothing would close this log, and a late marker would invalidate its clean catalogue entry.
             let error = Error::Fenced("the broker is shutting down".to_owned());
             return self.finish_opening(State::Offline(error.clone()), &Err(error));
