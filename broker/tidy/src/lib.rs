@@ -28,6 +28,7 @@ const LAYERS: &[&[&str]] = &[
     &["replication"],
     &["coordinator", "maintenance", "schemas"],
     &["tier"],
+    &["topic_client"],
     &["auto_creation", "broker_connections"],
     &["metadata"],
     &["partition"],
