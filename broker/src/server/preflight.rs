@@ -16,6 +16,7 @@ use security::jaas::JaasFile;
 use security::java_options::JavaOptions;
 use security::sasl::jwt::Jwks;
 use security::web;
+use tiering::store::service::StoreService;
 
 use super::ServerError;
 use super::data_dirs::{Access, Survey};
@@ -70,6 +71,7 @@ pub(crate) fn check(config: &mut Config, findings: &mut Findings) -> Result<Envi
 fn run(config: &mut Config, access: Access, findings: &mut Findings) -> Result<Preflight, ServerError> {
     let keys = check_listeners(config, findings)?;
     check_other_files(config, &mut findings.warnings);
+    config.tiering.iter().try_for_each(|tiering| StoreService::check(&tiering.store))?;
     let host = reactor::runtime::inspect_host(&Plan { data_dirs: Vec::new(), ..config.runtime_plan() })?;
     cores::check(config, &host, findings);
     let dirs = Survey::of(config, access, founder::is_only_controller(config))?;

@@ -1,8 +1,16 @@
 //! The interface to an object store.
 //!
 //! An operation starts when its method is called, runs on the store's own threads, and ends by a deadline
-//! after bounded retries. Dropping its future does not undo it, and a write that failed may have taken effect.
+//! after bounded retries. Dropping its future does not undo it, and a failed write may have taken effect.
 //! Keys are relative to the configured prefix.
+
+mod backend;
+pub mod config;
+mod directory;
+mod key;
+pub mod memory;
+mod s3;
+pub mod service;
 
 use std::ops::Range;
 
