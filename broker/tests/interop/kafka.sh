@@ -2,6 +2,7 @@
 # Downloads and runs Apache Kafka for the test suites.
 #
 #   kafka.sh jars                            downloads the jars once, with Maven, and prints their directory
+#   kafka.sh aiven                           the same for Aiven's tiered storage plug-in
 #   kafka.sh classes NAME                    compiles java/NAME.java and prints its class path
 #   kafka.sh start DIR PORT [key=value ...]  wipes DIR, starts one KRaft node on PORT and PORT+1, and prints
 #                                            its pid once it responds
@@ -30,6 +31,18 @@ jars() {
     rm -rf "$lib" && mv "$lib.part" "$lib"
   fi
   (cd "$lib" && pwd)
+}
+
+aiven() {
+  local dir=$cache/aiven
+  if ! diff -r "$here/aiven" "$dir/source" > /dev/null 2>&1; then
+    rm -rf "$dir" && mkdir -p "$dir" && cp "$here/aiven/pom.xml" "$dir/"
+    mvn -q -B -f "$dir/pom.xml" dependency:copy-dependencies -DexcludeGroupIds=org.slf4j,org.apache.kafka -DoutputDirectory="$dir" >&2
+    javac -d "$dir/classes" "$here"/aiven/*.java >&2
+    jar cf "$dir/moved-classes.jar" -C "$dir/classes" .
+    cp -r "$here/aiven" "$dir/source"
+  fi
+  (cd "$dir" && pwd)
 }
 
 # Archives the classes that a broker and a tool load, which saves over a third of a JVM's startup CPU time.
@@ -100,11 +113,12 @@ resume() {
   echo "$pid"
 }
 
-command=${1:?jars, classes, start, resume or tool}
+command=${1:?jars, aiven, classes, start, resume or tool}
 shift
 lib=$(jars)
 case $command in
   jars) archive_classes > /dev/null 2>&1 || true; echo "$lib" ;;
+  aiven) aiven ;;
   classes) classes "$1" ;;
   start) start "$@" ;;
   resume) resume "$@" ;;
