@@ -18,6 +18,7 @@ use storage::data_dir::partition_dir_name;
 use storage::disk::LocalFuture;
 use storage::disk::memory::{MemoryDisk, Random};
 use storage::format::{META_PROPERTIES, PARTITION_METADATA};
+use tiering::store::Store;
 
 use super::initial_quorum::InitialQuorum;
 use super::keys::AllKeys;
@@ -69,9 +70,9 @@ impl Broker {
         Ok(Self { start: Arc::new(start), reports })
     }
 
-    /// The main future of each core.
-    pub fn core(&self) -> LocalFuture<'static, ()> {
-        Box::pin(run_core(self.start.clone()))
+    /// The main future of each core. `store` replaces the configured object store, if there is one.
+    pub fn core(&self, store: Option<Rc<dyn Store>>) -> LocalFuture<'static, ()> {
+        Box::pin(run_core(self.start.clone(), store.filter(|_| self.start.config.tiering.is_some())))
     }
 
     /// Whether the cores have their state, which the functions that run on a core need.
