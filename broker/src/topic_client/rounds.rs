@@ -75,8 +75,8 @@ impl Rounds {
         None
     }
 
-    /// Runs rounds until the shutdown. The argument of `refresh` is whether a caller waits for the round, which
-    /// must then confirm the leader.
+    /// Runs rounds until the shutdown. The argument of `refresh` is whether a caller waits for the round,
+    /// which must then confirm the leader.
     pub(crate) async fn run(
         &self,
         refresh: impl AsyncFn(bool) -> Result<(), ApiError>,
