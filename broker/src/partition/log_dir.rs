@@ -22,6 +22,7 @@ use tokio::sync::Mutex;
 
 use super::Partition;
 use super::kafka_checkpoints::CheckpointedOffsets;
+use super::remote::TierHooks;
 use super::validation::SchemaValidator;
 use crate::config::{self, Config};
 use crate::metrics::Metrics;
@@ -125,6 +126,7 @@ pub(crate) struct LogDir {
     pub(crate) metrics: Rc<Metrics>,
     /// Weak, because the implementation owns the log directories.
     cluster: OnceCell<Weak<dyn ClusterHooks>>,
+    tier: OnceCell<Weak<dyn TierHooks>>,
     validator: OnceCell<Rc<SchemaValidator>>,
     /// Decompresses produced batches for validation. Never borrowed across an await.
     pub(crate) decompressor: RefCell<Decompressor>,
@@ -177,6 +179,7 @@ impl LogDir {
             },
             metrics: metrics.clone(),
             cluster: OnceCell::new(),
+            tier: OnceCell::new(),
             validator: OnceCell::new(),
             decompressor: RefCell::default(),
         };
@@ -196,6 +199,15 @@ impl LogDir {
 
     pub(super) fn cluster(&self) -> Rc<dyn ClusterHooks> {
         self.cluster.get().and_then(Weak::upgrade).expect("the cluster hooks exist as long as the core runs")
+    }
+
+    pub(crate) fn set_tier(&self, hooks: Weak<dyn TierHooks>) {
+        assert!(self.tier.set(hooks).is_ok(), "the tier's hooks are installed only once");
+    }
+
+    /// `None` on a broker without tiered storage.
+    pub(super) fn tier(&self) -> Option<Rc<dyn TierHooks>> {
+        self.tier.get()?.upgrade()
     }
 
     /// Installs the core's validator. Called once, before any partition is created.
