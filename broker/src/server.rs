@@ -365,6 +365,9 @@ async fn register(
     // Order: assign before registering. The old registration lists the missing directories, and the new one
     // does not.
     shard.replication.assign_to_dirs(assignments).await?;
+    // A log that was removed or replaced by an older one reuses offsets. In the same leader epoch, its new
+    // records would count as copied, and be deleted.
+    let new_leader_epochs = new_leader_epochs || shard.context.config.tiering.is_some();
     shard.controller.register_locally(node, new_leader_epochs).await
 }
 
