@@ -217,6 +217,10 @@ impl Replication {
             fetcher.mark_unreported();
         }
         self.context.metrics.replication.stuck_replicas.set(stuck as u64);
+        self.warn_of_tiered_topics();
+    }
+
+    pub(crate) fn warn_of_tiered_topics(&self) {
         if self.context.core == 0 && self.tier.is_none() {
             self.replica_fetchers.tiered.warn(
                 &self.context.image.borrow(),

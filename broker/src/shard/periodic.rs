@@ -50,6 +50,7 @@ pub(crate) async fn start(shard: &Rc<Shard>) {
     }
     if context.core == 0 {
         log_unmatched_pins(context);
+        shard.replication.warn_of_tiered_topics();
         core_balancer::start(context);
         shard.schemas.preload();
         every(shard, DISK_CHECK_INTERVAL, async |it| it.replication.report_cordoned_dirs().await);
