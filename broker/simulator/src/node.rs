@@ -108,7 +108,8 @@ impl Node {
         let process = Process::start(&self.world, &name, self.address.ip(), cores, &[disk]);
         process.set_clock_offset_ms(self.clock_offset_ms);
         for core in 0..cores {
-            process.run(core, broker.core(self.bucket.as_ref().map(|bucket| bucket.store_of(self.id))));
+            let store = self.bucket.as_ref().map(|bucket| bucket.store_of(self.id));
+            process.run(core, broker.core_with_store(store));
         }
         self.running = Some((process, broker));
     }

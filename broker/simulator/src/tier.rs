@@ -80,6 +80,7 @@ impl Tier {
 
     /// Enables tiering for the clients' topics, for some only once they have segments.
     pub(crate) fn start(&mut self, clients: &Clients) {
+        clients.history.is_tiered.set(true);
         let topics = [(TOPIC, "65536"), (LEDGER, "2000"), (EVENTS, "2000")];
         // A single broker has no `events`.
         for (name, segment_bytes) in topics.into_iter().take(if clients.brokers.len() > 1 { 3 } else { 2 }) {

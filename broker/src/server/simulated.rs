@@ -70,8 +70,13 @@ impl Broker {
         Ok(Self { start: Arc::new(start), reports })
     }
 
-    /// The main future of each core. `store` replaces the configured object store, if there is one.
-    pub fn core(&self, store: Option<Rc<dyn Store>>) -> LocalFuture<'static, ()> {
+    /// The main future of each core.
+    pub fn core(&self) -> LocalFuture<'static, ()> {
+        self.core_with_store(None)
+    }
+
+    /// Like [`Self::core`]. `store` replaces the configured object store, if there is one.
+    pub fn core_with_store(&self, store: Option<Rc<dyn Store>>) -> LocalFuture<'static, ()> {
         Box::pin(run_core(self.start.clone(), store.filter(|_| self.start.config.tiering.is_some())))
     }
 

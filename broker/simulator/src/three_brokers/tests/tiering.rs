@@ -4,10 +4,10 @@ mod backups;
 mod copying;
 mod crashes;
 mod expiry;
+mod metadata_topic;
 mod reads;
 mod replicas;
 mod status;
-mod metadata_topic;
 
 use std::ops::Range;
 

@@ -20,6 +20,7 @@ fn crash_at_every_step(replicas: &[i32], begin: fn(&Cluster), expected: Option<&
         let mut cluster = tiered_cluster(replicas);
         begin(&cluster);
         if !run_to_step(&cluster, step) {
+            assert_eq!(cluster.tier_state().problem(), None, "some steps were not reached");
             return assert!(step > 6, "there are only {step} steps");
         }
         cluster.node(1).crash(if step % 4 == 3 { Crash::Killed } else { Crash::PowerLoss });
@@ -48,7 +49,8 @@ fn run_to_step(cluster: &Cluster, step: usize) -> bool {
         let of_bucket = writes.map(|it| (cluster.request_count(it, ""), bucket.objects.count(it)));
         (of_bucket, (cluster.run.nodes.len() == 1).then(of_disk))
     };
-    let until_ms = world.wall_ms() + 2500;
+    // In a cluster, a deletion also waits for the controller and the followers.
+    let until_ms = world.wall_ms() + if cluster.run.nodes.len() == 1 { 2500 } else { 8000 };
     (0..step).all(|_| {
         let (before, left_ms) = (progress(), (until_ms - world.wall_ms()).max(0));
         world.run_until(Duration::from_millis(left_ms as u64), || progress() != before)
