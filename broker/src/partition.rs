@@ -105,6 +105,8 @@ pub(crate) struct Partition {
     subscribers: subscribers::Subscribers,
     flush_started_ns: Cell<u64>,
     sweeping: Cell<bool>,
+    /// When tiering may last have been enabled again. Local retention pauses until it has cleared this.
+    pub(crate) reenabled_ns: Cell<Option<u64>>,
 }
 
 impl Partition {
@@ -129,6 +131,7 @@ impl Partition {
             is_awaiting_repair: Cell::new(false),
             needs_replication_check: Cell::new(true),
             replica: RefCell::default(),
+            reenabled_ns: Cell::new(settings.tiering.deletes_on_disable.then(|| host().now_ns())),
             settings: RefCell::new(settings),
             dir,
             log_dir: RefCell::new(log_dir),
@@ -211,7 +214,9 @@ impl Partition {
         }
         let state = match &opened {
             Ok(log) => {
-                log.set_disk_full_flag(self.log_dir().is_full.clone());
+                if !self.settings.borrow().is_tier_metadata {
+                    log.set_disk_full_flag(self.log_dir().is_full.clone());
+                }
                 self.report_when_fenced(log);
                 self.lower_checkpoints(log.end_offset());
                 self.apply_tiering(log);
@@ -400,6 +405,7 @@ impl Partition {
         // The config that disabled tiering may have been removed before this replica saw it.
         self.end_tiering(&log);
         let limits = self.settings.borrow().untiered_retention_limits();
+        self.expire_unreachable_records(&log, &limits);
         let expired = log.expire_below(self.high_watermark(&log), limits, host().wall_ms()).await;
         self.notify_offsets();
         match expired {
@@ -437,7 +443,10 @@ impl Partition {
 
     /// Applies changed topic settings.
     pub(crate) fn apply_settings(self: &Rc<Self>, settings: Rc<TopicSettings>) {
-        *self.settings.borrow_mut() = settings;
+        let (after, before) = (settings.tiering, self.settings.replace(settings).tiering);
+        if before != after && (before.deletes_on_disable || after.deletes_on_disable) {
+            self.reenabled_ns.set(Some(host().now_ns()));
+        }
         self.configure_log();
         if let Some(log) = self.log() {
             self.apply_tiering(&log);

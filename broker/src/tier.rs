@@ -25,9 +25,11 @@ mod monitor;
 mod ownership;
 mod quota;
 mod reader;
+mod reenabling;
 pub(crate) mod remote_prefix;
 mod remote_storage;
 pub(crate) mod status;
+mod store_probe;
 mod sweeper;
 mod topic_deletion;
 
@@ -41,6 +43,7 @@ use reader::TierReader;
 use remote_prefix::PrefixLoader;
 use remote_storage::RemoteStorage;
 use status::TierStatus;
+use store_probe::StoreProbe;
 
 /// Exists only on a broker that has tiered storage enabled.
 pub(crate) struct Tier {
@@ -72,7 +75,8 @@ impl Tier {
         let reader = TierReader::install(context, partitions, &store, &metadata, &status);
         let monitor = TierMonitor::new(context, partitions, &metadata, &status);
         let prefixes = PrefixLoader::new(&store, &metadata);
-        let local_retention = LocalRetention::new(context, partitions, &metadata, &prefixes, &status);
+        let probe = StoreProbe::new(context.config.node_id, &store, &status);
+        let local_retention = LocalRetention::new(context, partitions, &metadata, &prefixes, probe, &status);
         Rc::new(Self { status, metadata, reader, prefixes, local_retention, leader_tasks, backup, monitor })
     }
 

@@ -100,6 +100,8 @@ pub(crate) struct LogDir {
     pub(crate) sequence: Cell<u64>,
     /// Free space is below the reserve. Appends are rejected; everything else continues.
     pub(crate) is_full: Rc<Cell<bool>>,
+    /// The reserve is used up too.
+    pub(crate) is_exhausted: Cell<bool>,
     /// Since when free space has been too low to lead partitions.
     pub(crate) full_since_ns: Cell<Option<u64>>,
     /// Follower partitions for which the leader has sent records since the disk became full.
@@ -160,6 +162,7 @@ impl LogDir {
             checkpoint_lines: LogLimit::default(),
             sequence: Cell::new(0),
             is_full: Rc::default(),
+            is_exhausted: Cell::new(false),
             full_since_ns: Cell::new(None),
             fetched_while_full: RefCell::default(),
             discarded: RefCell::default(),

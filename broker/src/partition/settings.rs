@@ -6,7 +6,7 @@ use cluster::share_state::SHARE_STATE_TOPIC;
 use cluster::tiering_settings::TieringSettings;
 use protocol::records::compression::Codec;
 use protocol::records::produced::Rules;
-use storage::log::LogConfig;
+use storage::log::{Durability, LogConfig};
 use storage::retention::Limits;
 use tiering::metadata::METADATA_TOPIC;
 
@@ -25,6 +25,9 @@ pub(crate) struct TopicSettings {
     /// The topic is tiered, and this broker copies its segments.
     is_copied: bool,
     is_internal: bool,
+    /// The topic lists the remote segments. Local segments are deleted on the strength of its records, so
+    /// these are always fsynced, and may use the free space reserve.
+    pub(crate) is_tier_metadata: bool,
     /// Whether consumers may be redirected to followers (KIP-392).
     allows_follower_fetch: bool,
     /// The rules by which produced batches are validated.
@@ -61,7 +64,16 @@ impl TopicSettings {
         let rules = rules(&config);
         let validation =
             image.configs.of(ResourceKind::Topic, topic).and_then(|own| TopicValidation::of(topic, own));
-        Self { config, tiering, is_copied, is_internal, allows_follower_fetch, rules, validation }
+        Self {
+            config,
+            tiering,
+            is_copied,
+            is_internal,
+            is_tier_metadata,
+            allows_follower_fetch,
+            rules,
+            validation,
+        }
     }
 
     /// Whether consumers or followers are expected to read the log's tail. Caching the tails of other logs
@@ -78,7 +90,7 @@ impl TopicSettings {
             segment_index_bytes: self.config.segment_index_bytes as u32,
             index_interval_bytes: self.config.index_interval_bytes as u32,
             is_compacted: self.config.cleanup_compact,
-            durability: log_dir.durability,
+            durability: if self.is_tier_metadata { Durability::Synced } else { log_dir.durability },
             producer_expiry_ms: log_dir.producer_expiry_ms.get(),
             file_delete_delay_ms: self.config.file_delete_delay_ms,
             keeps_tail,

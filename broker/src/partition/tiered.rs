@@ -5,6 +5,7 @@ use std::rc::Rc;
 use reactor::host;
 use storage::Error;
 use storage::log::Log;
+use storage::retention::{Limits, deletable_segments};
 use tiering::segment::RemotePartition;
 
 use super::Partition;
@@ -38,6 +39,23 @@ impl Partition {
             tracing::info!(partition = %self.dir, log_start_offset = log.start_offset(), "the log is no longer tiered");
             self.notify_offsets();
             self.maintain(log);
+        }
+    }
+
+    /// A leader without tiered storage cannot date its remote records. They expire with the first local
+    /// segment, so that they do not suspend retention forever.
+    pub(super) fn expire_unreachable_records(&self, log: &Log, limits: &Limits) {
+        if !log.is_remote(log.start_offset())
+            || self.log_dir().tier().is_some()
+            || self.check_leader().is_err()
+        {
+            return;
+        }
+        let (mut segments, offset, now_ms) = (log.segments(), log.local_start_offset(), host().wall_ms());
+        segments.iter_mut().filter(|it| it.max_timestamp < 0).for_each(|it| it.max_timestamp = now_ms);
+        let due = deletable_segments(&segments, offset, self.high_watermark(log), limits, now_ms);
+        if due.start_offset > offset && !self.is_truncating.get() {
+            log.delete_before(offset, now_ms).expect("the offset is below the high watermark");
         }
     }
 

@@ -85,6 +85,7 @@ impl Copier {
             attempt.take_if(|it| !it.can_continue(&info, &remote_log));
             remote_log = self.copy(led, &info, attempt).await?;
             *attempt = None;
+            led.has_copied.set(true);
             self.remote.status.reduce_copy_backlog(led.id, info.bytes.into());
             self.remote.status.succeeded(led.id, Operation::Copy);
         }

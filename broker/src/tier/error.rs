@@ -2,7 +2,7 @@
 
 use protocol::error_code::ErrorCode;
 use tiering::metadata::METADATA_TOPIC;
-use tiering::owner::OWNER_KEY;
+use tiering::owner::{OWNER_KEY, RESERVED_PREFIX};
 use tiering::store::StoreError;
 
 use super::metadata::MetadataError;
@@ -33,8 +33,11 @@ pub(crate) enum TaskError {
          cluster that uses it, delete {OWNER_KEY}"
     )]
     OtherMetadataTopic,
-    #[error("the object store is empty although segments were copied; check its location and key prefix")]
-    EmptyStore,
+    #[error(
+        "the object store lacks the segments that were copied; check its location and key prefix, or, if they \
+         are lost, create any object under {RESERVED_PREFIX}"
+    )]
+    WrongStore,
 }
 
 impl From<ErrorCode> for TaskError {

@@ -24,6 +24,8 @@ use crate::placement::PartitionId;
 const SCAN_INTERVAL_MAX: Duration = Duration::from_secs(5);
 /// How long a task with a long interval outlives its leadership.
 const SLEEP_MAX: Duration = Duration::from_secs(60);
+/// The status and the alerts take a failure that does not recur for ten minutes to be over.
+const SWEEP_BACKOFF_MAX: Duration = Duration::from_secs(300);
 const PARTITIONS_PER_STEP: usize = 16;
 
 pub(super) struct LeaderTasks {
@@ -105,7 +107,7 @@ impl LeaderTasks {
             config(&self.remote);
         let (interval, backoff_max) = match (operation, sweep_interval) {
             (Operation::Sweep, None) => return,
-            (Operation::Sweep, Some(interval)) => (interval, interval),
+            (Operation::Sweep, Some(interval)) => (interval, interval.min(SWEEP_BACKOFF_MAX)),
             _ => (task_interval, retry_backoff_max),
         };
         let (this, led) = (self.clone(), led.cloned());
@@ -116,6 +118,10 @@ impl LeaderTasks {
                 // Boxed, so that a sleeping task is small.
                 let result = Box::pin(task(&this)).await;
                 this.report(led, operation, &result);
+                if operation == Operation::Copy && led.is_some_and(|it| it.has_copied.take()) {
+                    // Occasional failures must not slow down a long backlog more and more.
+                    backoff = retry_backoff;
+                }
                 (delay, backoff) = match result {
                     Ok(()) => (interval, retry_backoff),
                     Err(_) => {

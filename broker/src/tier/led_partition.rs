@@ -36,6 +36,8 @@ pub(super) struct LedPartition {
     pub(super) name: RemotePartition,
     leader_epoch: i32,
     has_ended: Cell<bool>,
+    /// A segment was copied since the copy task last reset its backoff.
+    pub(super) has_copied: Cell<bool>,
     /// What this leader last stored for a restore.
     saved_state: Mutex<Option<PartitionState>>,
 }
@@ -57,6 +59,7 @@ impl LedPartition {
             },
             leader_epoch: context.partition_state(id)?.leader_epoch,
             has_ended: Cell::new(false),
+            has_copied: Cell::new(false),
             saved_state: Mutex::default(),
         })
     }

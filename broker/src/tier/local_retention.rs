@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use cluster::metadata::ResourceKind;
 use cluster::tiering_settings::is_tiered;
+use futures_util::future::join_all;
 use reactor::host;
 use storage::Error;
 use storage::disk::Class;
@@ -15,8 +16,10 @@ use storage::log::{Log, SegmentInfo};
 use storage::retention::deletable_segments;
 
 use super::metadata::TierMetadata;
+use super::reenabling;
 use super::remote_prefix::{PrefixError, PrefixLoader, restart_segments};
 use super::status::{Operation, TierStatus};
+use super::store_probe::StoreProbe;
 use crate::context::CoreContext;
 use crate::partition::Partition;
 use crate::partition::partitions::Partitions;
@@ -27,8 +30,10 @@ pub(super) struct LocalRetention {
     partitions: Rc<Partitions>,
     metadata: Rc<TierMetadata>,
     prefixes: Rc<PrefixLoader>,
+    probe: Rc<StoreProbe>,
     status: Rc<TierStatus>,
     is_restoring_epochs: Cell<bool>,
+    is_settling: Cell<bool>,
 }
 
 impl LocalRetention {
@@ -37,6 +42,7 @@ impl LocalRetention {
         partitions: &Rc<Partitions>,
         metadata: &Rc<TierMetadata>,
         prefixes: &Rc<PrefixLoader>,
+        probe: Rc<StoreProbe>,
         status: &Rc<TierStatus>,
     ) -> Rc<Self> {
         Rc::new(Self {
@@ -44,8 +50,10 @@ impl LocalRetention {
             partitions: partitions.clone(),
             metadata: metadata.clone(),
             prefixes: prefixes.clone(),
+            probe,
             status: status.clone(),
             is_restoring_epochs: Cell::new(false),
+            is_settling: Cell::new(false),
         })
     }
 
@@ -59,14 +67,20 @@ impl LocalRetention {
         let interval = Duration::from_millis(config.log_retention_check_interval_ms);
         let interval = config.tiering.as_ref().map_or(interval, |it| it.task_interval.min(interval));
         while !self.context.is_closing() {
-            let mut without_epochs = Vec::new();
+            let (mut reenabled, mut without_epochs) = (Vec::new(), Vec::new());
             for id in self.tiered_replicas().into_iter().take_while(|_| !self.context.is_closing()) {
                 let Ok(partition) = self.partitions.get(id) else { continue };
                 self.enforce(id, &partition).await;
+                if partition.reenabled_ns.get().is_some() {
+                    reenabled.push((id, partition.clone()));
+                }
                 if partition.log().is_some_and(|log| log.lost_epochs_end().is_some()) {
                     without_epochs.push((id, partition));
                 }
                 host().breathe().await;
+            }
+            if !reenabled.is_empty() && !self.is_settling.replace(true) {
+                host().spawn(Class::Background, Box::pin(self.clone().settle_all(reenabled)));
             }
             if !without_epochs.is_empty() && !self.is_restoring_epochs.replace(true) {
                 // In a task of its own, so that local retention never waits for the store.
@@ -95,7 +109,10 @@ impl LocalRetention {
         }
         let _guard = partition.stay();
         let Ok(log) = partition.opened().await else { return };
-        if partition.generation().is_none() || !partition.is_tiered() {
+        if partition.generation().is_none()
+            || !partition.is_tiered()
+            || partition.reenabled_ns.get().is_some()
+        {
             return;
         }
         match partition.enforce_local_retention(&log, self.copied_offset(id, partition, &log)).await {
@@ -108,8 +125,11 @@ impl LocalRetention {
     /// Whether a segment may have to be deleted or rolled.
     fn is_overdue(&self, id: PartitionId, partition: &Partition) -> bool {
         let limits = partition.settings.borrow().local_retention_limits();
-        let check = |segments: Vec<SegmentInfo>, copied_offset: &dyn Fn() -> i64| {
-            let due = deletable_segments(&segments, 0, i64::MAX, &limits, host().wall_ms()).segments;
+        let check = |mut segments: Vec<SegmentInfo>, copied_offset: &dyn Fn() -> i64| {
+            let now_ms = host().wall_ms();
+            // Only their files show the age of segments with future timestamps.
+            segments.iter_mut().filter(|it| it.max_timestamp > now_ms).for_each(|it| it.max_timestamp = -1);
+            let due = deletable_segments(&segments, 0, i64::MAX, &limits, now_ms).segments;
             due > 0 && (due == segments.len() || segments[0].next_offset <= copied_offset())
         };
         if let Some(log) = partition.log() {
@@ -120,14 +140,26 @@ impl LocalRetention {
         let Some(entry) = entries.get(&partition.dir().directory()) else { return false };
         let copied_offset = || {
             let start_offset = entry.log_start_offset.max(entry.segments[0].base_offset);
-            self.copied_end(id, start_offset, entry.recovery.offset, &LeaderEpochs::new(entry.epochs()))
+            self.copied_end(
+                id,
+                partition,
+                start_offset,
+                entry.recovery.offset,
+                &LeaderEpochs::new(entry.epochs()),
+            )
         };
         // After a crash, the log may have segments that the entry lacks.
         !entry.is_clean || check(entry.segment_infos().collect(), &copied_offset)
     }
 
     fn copied_offset(&self, id: PartitionId, partition: &Partition, log: &Log) -> i64 {
-        self.copied_end(id, log.local_start_offset(), partition.high_watermark(log), &log.leader_epochs())
+        self.copied_end(
+            id,
+            partition,
+            log.local_start_offset(),
+            partition.high_watermark(log),
+            &log.leader_epochs(),
+        )
     }
 
     /// How far the records from `start_offset` on may be deleted. A copy that reaches beyond the replica's
@@ -135,13 +167,26 @@ impl LocalRetention {
     fn copied_end(
         &self,
         id: PartitionId,
+        partition: &Partition,
         start_offset: i64,
         high_watermark: i64,
         epochs: &LeaderEpochs,
     ) -> i64 {
         let remote = self.metadata.get(id).unwrap_or_default();
-        let ends = restart_segments(&remote, start_offset, epochs).map(|it| it.last_offset + 1);
-        ends.take_while(|end| *end <= high_watermark).last().unwrap_or(start_offset)
+        restart_segments(&remote, start_offset, epochs)
+            .take_while(|it| it.last_offset < high_watermark && self.probe.check(partition, it))
+            .last()
+            .map_or(start_offset, |it| it.last_offset + 1)
+    }
+
+    async fn settle_all(self: Rc<Self>, partitions: Vec<(PartitionId, Rc<Partition>)>) {
+        let settling = partitions.iter().map(async |(id, partition)| {
+            if let Err(error) = reenabling::settle(&self.metadata, *id, partition).await {
+                self.status.failed(&partition.remote_id(), Operation::Delete, &error);
+            }
+        });
+        join_all(settling).await;
+        self.is_settling.set(false);
     }
 
     async fn restore_all_epochs(self: Rc<Self>, partitions: Vec<(PartitionId, Rc<Partition>)>) {

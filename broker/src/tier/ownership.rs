@@ -2,13 +2,16 @@
 
 use std::rc::Rc;
 
+use tiering::layout::partition_prefix;
 use tiering::metadata::RemoteMetadata;
-use tiering::owner::Owner;
+use tiering::owner::{Owner, RESERVED_PREFIX};
 use tiering::store::Store;
 
 use super::error::TaskError;
 use super::metadata::TierMetadata;
 use crate::context::CoreContext;
+
+const SAMPLED_PARTITIONS_MAX: usize = 8;
 
 pub(crate) struct Ownership {
     context: Rc<CoreContext>,
@@ -38,13 +41,26 @@ impl Ownership {
 
     /// A broker with a wrong bucket or prefix must not start a second tier that no other broker can read.
     async fn claim(&self, own: &Owner) -> Result<Owner, TaskError> {
-        let has_copies = |it: &RemoteMetadata| it.iter().any(|(_, log)| log.totals().segments > 0);
-        if self.metadata.catch_up_all().await?.iter().any(has_copies) {
-            let page = self.store.list("", None).await?;
-            if page.objects.is_empty() && page.next.is_none() {
-                return Err(TaskError::EmptyStore);
+        let metadata = self.metadata.catch_up_all().await?;
+        let copied =
+            metadata.iter().flat_map(RemoteMetadata::iter).filter(|(_, log)| log.totals().segments > 0);
+        let prefixes: Vec<_> =
+            copied.take(SAMPLED_PARTITIONS_MAX).map(|(it, _)| partition_prefix(it)).collect();
+        if prefixes.is_empty() || self.has_objects(&prefixes).await? {
+            Ok(own.claim(&*self.store).await?)
+        } else {
+            Err(TaskError::WrongStore)
+        }
+    }
+
+    /// Whether the store has an object under one of `prefixes`, or under [`RESERVED_PREFIX`].
+    async fn has_objects(&self, prefixes: &[String]) -> Result<bool, TaskError> {
+        for prefix in prefixes.iter().map(String::as_str).chain([RESERVED_PREFIX]) {
+            let page = self.store.list(prefix, None).await?;
+            if !page.objects.is_empty() || page.next.is_some() {
+                return Ok(true);
             }
         }
-        Ok(own.claim(&*self.store).await?)
+        Ok(false)
     }
 }

@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::store::{ErrorKind, Store, StoreError};
 
+/// The prefix of all objects that belong to no segment.
+pub const RESERVED_PREFIX: &str = "_millstream/";
 pub const OWNER_KEY: &str = "_millstream/owner.json";
 const VERSION: u32 = 1;
 const BYTES_MAX: u64 = 64 << 10;

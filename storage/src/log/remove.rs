@@ -65,13 +65,13 @@ impl Log {
     ) -> LocalFuture<'static, Result<DeletableSegments, Error>> {
         let (log, end_offset) = (Rc::clone(self), self.end_offset());
         Box::pin(async move {
-            let times = log.modification_times(&limits).await?;
+            let times = log.modification_times(&limits, has_timestamp).await?;
             // A truncation invalidates the high watermark.
             let is_truncated = log.is_running(Activity::Truncate) || log.end_offset() < end_offset;
             if is_truncated || log.is_remote(log.start_offset()) {
                 return Ok(DeletableSegments { segments: 0, bytes: 0, start_offset: log.start_offset() });
             }
-            let segments = log.dated_segments(&times, now_ms);
+            let segments = log.dated_segments(&times, has_timestamp, now_ms);
             let bound = log.durable_offset().min(high_watermark);
             let due = deletable_segments(&segments, log.start_offset(), bound, &limits, now_ms);
             if due.segments > 0 {
@@ -81,20 +81,29 @@ impl Log {
         })
     }
 
-    /// Kafka: if no record of a segment has a timestamp, retention uses the file's modification time.
-    pub(super) fn dated_segments(&self, times: &BTreeMap<i64, i64>, now_ms: i64) -> Vec<SegmentInfo> {
+    /// Kafka: if a segment's largest timestamp is not usable, retention uses the file's modification time.
+    pub(super) fn dated_segments(
+        &self,
+        times: &BTreeMap<i64, i64>,
+        is_usable: impl Fn(i64) -> bool,
+        now_ms: i64,
+    ) -> Vec<SegmentInfo> {
         let mut segments = self.segments();
-        for segment in segments.iter_mut().filter(|segment| !has_timestamp(segment.max_timestamp)) {
+        for segment in segments.iter_mut().filter(|segment| !is_usable(segment.max_timestamp)) {
             segment.max_timestamp = times.get(&segment.base_offset).copied().unwrap_or(now_ms);
         }
         segments
     }
 
     /// The modification times of the segment files, if time-based retention needs them.
-    pub(super) async fn modification_times(&self, limits: &Limits) -> Result<BTreeMap<i64, i64>, Error> {
+    pub(super) async fn modification_times(
+        &self,
+        limits: &Limits,
+        is_usable: impl Fn(i64) -> bool,
+    ) -> Result<BTreeMap<i64, i64>, Error> {
         let lacks_timestamps = {
             let state = self.state.borrow();
-            state.segments.iter().any(|segment| segment.bytes > 0 && !has_timestamp(segment.latest.timestamp))
+            state.segments.iter().any(|segment| segment.bytes > 0 && !is_usable(segment.latest.timestamp))
         };
         if limits.ms.is_none() || !lacks_timestamps {
             return Ok(BTreeMap::new());

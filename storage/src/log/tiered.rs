@@ -5,7 +5,7 @@
 //! raise that offset. The file [`TIERED`] marks such a log for those who open it without the topic's config.
 
 use super::activity::Activity;
-use super::{Log, State};
+use super::{Log, State, has_timestamp};
 use crate::Error;
 use crate::checkpoint::write_atomically;
 use crate::format::{TIERED, TIERED_VERSION};
@@ -78,7 +78,9 @@ impl Log {
     ) -> Result<DeletableSegments, Error> {
         let swaps = self.swap_count();
         let _running = self.start(Activity::Maintenance).await?;
-        let times = self.modification_times(&limits).await?;
+        // Kafka: one record from the future must not keep all later segments on the disk.
+        let is_usable = |timestamp| has_timestamp(timestamp) && timestamp <= now_ms;
+        let times = self.modification_times(&limits, is_usable).await?;
         self.fenced().map_or(Ok(()), Err)?;
         let none = DeletableSegments { segments: 0, bytes: 0, start_offset: self.local_start_offset() };
         // A truncation invalidates `copied_offset`.
@@ -87,7 +89,7 @@ impl Log {
         if !is_valid() {
             return Ok(none);
         }
-        let segments = self.dated_segments(&times, now_ms);
+        let segments = self.dated_segments(&times, is_usable, now_ms);
         let due_below = |bound| deletable_segments(&segments, none.start_offset, bound, &limits, now_ms);
         let due = due_below(copied_offset.min(self.sealed_offset()));
         let is_active_due = due_below(self.durable_offset()).segments == segments.len();

@@ -22,10 +22,8 @@ type Key = (i64, Uuid);
 #[derive(Clone, Debug, Default)]
 pub struct RemoteLog {
     segments: Map<Key, Arc<RemoteSegment>>,
-    /// Those of `segments` that are being copied or deleted.
-    unfinished: Map<Key, Arc<RemoteSegment>>,
     last_offsets: Map<Uuid, i64>,
-    finished_bytes: u64,
+    finished: Totals,
     /// No segment starts further before its last offset, which bounds the search for one that fills a gap.
     span_max: i64,
 }
@@ -61,17 +59,9 @@ impl RemoteLog {
         self.segments.iter().map(|(_, segment)| segment)
     }
 
-    /// The segments whose copy or deletion has started but not finished, by last offset.
-    pub fn unfinished(&self) -> impl Iterator<Item = &Arc<RemoteSegment>> {
-        self.unfinished.values()
-    }
-
     /// Counts the finished copies of every history, in constant time.
     pub fn totals(&self) -> Totals {
-        Totals {
-            segments: (self.segments.size() - self.unfinished.size()) as u64,
-            bytes: self.finished_bytes,
-        }
+        self.finished
     }
 
     /// Every finished copy that has records of `history` at or after `offset`, by last offset.
@@ -103,14 +93,6 @@ impl RemoteLog {
     /// The copies that a reader passes from `offset` on. Each is to be read from its predecessor's end.
     pub fn extents<'a>(&'a self, offset: i64, history: &LeaderEpochs) -> impl Iterator<Item = Extent<'a>> {
         successors(self.find_from(offset, history), |it| self.find_from(it.end_offset, history))
-    }
-
-    /// The first offset at or after `offset` that no finished copy contains.
-    pub fn contiguous_end(&self, mut offset: i64, history: &LeaderEpochs) -> i64 {
-        while let Some(extent) = self.find(offset, history) {
-            offset = extent.end_offset;
-        }
-        offset
     }
 
     /// The highest offset of `history` in a finished copy. It may be beyond the end of the replica's log.
@@ -153,11 +135,10 @@ impl RemoteLog {
         match segment.state {
             SegmentState::DeleteFinished => return Ok(()),
             SegmentState::CopyFinished => {
-                self.finished_bytes = self.finished_bytes.wrapping_add(segment.bytes)
+                self.finished.segments += 1;
+                self.finished.bytes = self.finished.bytes.wrapping_add(segment.bytes);
             }
-            SegmentState::CopyStarted | SegmentState::DeleteStarted => {
-                self.unfinished.insert_mut(key, segment.clone());
-            }
+            SegmentState::CopyStarted | SegmentState::DeleteStarted => {}
         }
         self.span_max = self.span_max.max(segment.last_offset - segment.start_offset);
         self.last_offsets.insert_mut(segment.id, segment.last_offset);
@@ -173,11 +154,12 @@ impl RemoteLog {
     }
 
     fn remove(&mut self, id: Uuid) {
-        let Some((key, bytes)) = self.get(id).map(|it| ((it.last_offset, id), it.bytes)) else { return };
-        if !self.unfinished.remove_mut(&key) {
-            self.finished_bytes = self.finished_bytes.wrapping_sub(bytes);
+        let Some(segment) = self.get(id).cloned() else { return };
+        if segment.state == SegmentState::CopyFinished {
+            self.finished.segments -= 1;
+            self.finished.bytes = self.finished.bytes.wrapping_sub(segment.bytes);
         }
-        self.segments.remove_mut(&key);
+        self.segments.remove_mut(&(segment.last_offset, id));
         self.last_offsets.remove_mut(&id);
     }
 }

@@ -70,7 +70,6 @@ fn states_only_move_forward() {
             assert_eq!(log.get(before.id).map_or(DeleteFinished, |it| it.state), state);
             let finished = u64::from(state == CopyFinished);
             assert_eq!(log.totals(), Totals { segments: finished, bytes: 1000 * finished });
-            assert_eq!(log.unfinished().count(), usize::from(matches!(state, CopyStarted | DeleteStarted)));
         }
     }
 }
@@ -106,7 +105,6 @@ fn an_unclean_election_leaves_the_start_of_a_segment_readable() {
     // Kafka lists epochs that have no records.
     log.insert(segment(3, &[(0, 100), (1, 150), (2, 150)], 249, CopyFinished)).unwrap();
     assert_eq!([99, 100, 200].map(|it| found(&log, it)), [Some((1, 150)), Some((3, 250)), Some((3, 250))]);
-    assert_eq!(log.contiguous_end(0, &history), 250);
     assert_eq!(log.last_tiered_offset(&LeaderEpochs::default()), None);
 }
 
@@ -141,7 +139,6 @@ fn lookups_agree_with_a_comparison_of_each_record() {
         assert_eq!(log.last_tiered_offset(own), (0..60).rfind(is_copied));
         for offset in 0..60 {
             assert_eq!(log.find(offset, own).is_some(), is_copied(&offset));
-            assert_eq!(Some(log.contiguous_end(offset, own)), (offset..).find(|it| !is_copied(it)));
             let (mut read, mut next) = (Vec::new(), offset);
             for Extent { segment, end_offset } in log.extents(offset, own) {
                 let offsets = segment.start_offset.max(next)..end_offset;

@@ -160,7 +160,9 @@ fn nothing_is_written_to_the_prefix_of_another_owner_or_to_a_wrong_one() {
     objects.remove(OWNER_KEY);
     let removed: Vec<_> =
         objects.keys().into_iter().map(|key| (objects.remove(&key).unwrap(), key)).collect();
+    objects.insert(&format!("another-prefix/{OWNER_KEY}"), own.clone());
     cluster.run_seconds(10);
+    objects.remove(&format!("another-prefix/{OWNER_KEY}"));
     assert_eq!(writes(), before);
 
     removed.into_iter().for_each(|(bytes, key)| objects.insert(&key, bytes));
@@ -204,4 +206,47 @@ fn offsets_that_are_reused_after_a_lost_directory_are_copied_again() {
     cluster.produce(ORDERS, 4);
     cluster.wait_for_local_start(1, ORDERS, offset + 4);
     cluster.check_records(1, ORDERS, offset..offset + 5);
+}
+
+#[test]
+fn a_copied_segment_resets_the_backoff() {
+    let cluster = Cluster::of_one(&["remote.log.manager.task.retry.backoff.max.ms=30000"]);
+    let mut fails = [true, false].into_iter().cycle();
+    cluster.bucket.fail_with(move |it| {
+        (it.key.ends_with(".log") && fails.next()?).then_some(StoreFault::Refuse(ErrorKind::Unavailable))
+    });
+    cluster.create(TOPIC, &[&[1]], &[]);
+    cluster.produce(ORDERS, 33);
+    cluster.run_seconds(5);
+    check_copies(&cluster, 8);
+}
+
+#[test]
+fn a_backlog_that_has_filled_every_disk_is_copied_and_deleted() {
+    let settings = ["reserve_bytes=268435456"];
+    for start in [Cluster::of_one, Cluster::of_three] {
+        let cluster = start(&settings);
+        let brokers: Vec<_> = cluster.run.nodes.iter().map(|node| node.id).collect();
+        cluster.stop_store();
+        cluster.create(TOPIC, &[&brokers], &[]);
+        cluster.produce(ORDERS, 13);
+        cluster.run.nodes.iter().for_each(|node| node.disk.set_capacity(200 << 20));
+        cluster.run_seconds(10);
+        assert_eq!(cluster.produce_batch(ORDERS, BatchHeader::default(), None, 0).ok(), None);
+        cluster.bucket.heal();
+        brokers.iter().for_each(|broker| cluster.wait_for_local_start(*broker, ORDERS, 12));
+    }
+}
+
+#[test]
+fn copies_stay_listed_after_a_power_loss_although_appends_are_not_fsynced() {
+    let mut cluster = Cluster::of_one(&["durability=written"]);
+    cluster.create(TOPIC, &[&[1]], &[]);
+    for _ in 0..3 {
+        cluster.produce(ORDERS, 13);
+        cluster.check_tier();
+        cluster.node(1).crash(Crash::PowerLoss);
+        cluster.start(1);
+        assert_eq!(cluster.tier_state().violation(), None);
+    }
 }

@@ -125,3 +125,48 @@ fn the_sweep_deletes_only_old_unlisted_segments_of_known_topics() {
     assert_eq!(cluster.keys(TOPIC, ""), kept);
     cluster.metrics(1).assert_values(&[("tier_swept_objects_total", 1)]);
 }
+
+#[test]
+fn enabling_again_during_the_deletion_loses_no_local_record() {
+    let cluster = three_brokers(&[]);
+    cluster.create(TOPIC, &[&[1, 2]], &[("local.retention.bytes", "-2")]);
+    cluster.produce(ORDERS, 13);
+    cluster.check_tier();
+    // The leader has decided to delete the copies, but cannot record that yet.
+    cluster.bucket.fail_with(|_| Some(StoreFault::Hold));
+    cluster.configure(TOPIC, &tier::DISABLE);
+    cluster.run_seconds(3);
+    cluster.run.world.separate(cluster.run.nodes[0].address.ip(), cluster.run.nodes[2].address.ip());
+    cluster.bucket.heal();
+    cluster.run_seconds(2);
+    let enable = [
+        ("remote.storage.enable", "true"),
+        ("remote.log.delete.on.disable", "false"),
+        ("local.retention.bytes", "1"),
+    ];
+    cluster.configure(TOPIC, &enable);
+    cluster.run_seconds(3);
+    cluster.run.world.heal_network();
+    (1..=2).for_each(|broker| cluster.wait_for_local_start(broker, ORDERS, 12));
+    cluster
+        .wait_until("the old copies are deleted", || cluster.request_count(Operation::Delete, ".log") == 3);
+    cluster.check_tier();
+    cluster.check_records(1, ORDERS, 0..13);
+}
+
+#[test]
+fn segments_whose_metadata_is_lost_are_neither_swept_nor_skipped() {
+    let mut cluster = Cluster::of_one(&tier::FREQUENT_SWEEPS);
+    fill(&cluster, &[1], &[]);
+    let node = cluster.node(1);
+    assert!(node.stop(TIMEOUT));
+    let mut lost = node.disk.paths();
+    lost.retain(|path| path.contains("catalogue") || path.ends_with("checkpoint"));
+    lost.extend((0..2).map(|index| partition_dir_name(METADATA_TOPIC, index)));
+    lost.iter().for_each(|name| node.remove_directory(name));
+    cluster.start(1);
+    cluster.produce(ORDERS, 4);
+    cluster.run_seconds(20);
+    assert_eq!((cluster.list_offset(ORDERS, EARLIEST), cluster.keys(TOPIC, "").len()), (Ok(0), 12));
+    assert!(cluster.tier_state().violation().unwrap().contains("is copied up to 0, but broker 1 has only"));
+}

@@ -158,3 +158,43 @@ fn lost_leader_epochs_are_restored_from_the_tier() {
     cluster.check_tier();
     assert_eq!(cluster.remote_segments(ORDERS).len(), 2);
 }
+
+#[test]
+fn a_segment_with_a_future_timestamp_ages_by_its_file() {
+    let cluster = Cluster::of_one(&[]);
+    cluster.create(TOPIC, &[&[1]], &[("local.retention.ms", "10000"), ("local.retention.bytes", "-2")]);
+    let now_ms = cluster.run.world.wall_ms();
+    cluster.any_broker().disk.set_modified_ms(now_ms);
+    cluster.produce_at(ORDERS, now_ms + 3_000_000);
+    cluster.produce(ORDERS, 5);
+    cluster.run_seconds(5);
+    assert_eq!(cluster.local_start_offset(1, ORDERS), 0);
+    cluster.wait_for_local_start(1, ORDERS, 6);
+    cluster.check_records(1, ORDERS, 0..6);
+}
+
+#[test]
+fn a_follower_with_another_store_keeps_its_segments() {
+    let mut cluster = without_third_replica(&[], &[]);
+    cluster.node(3).bucket = Some(Bucket::new(&cluster.run.world));
+    cluster.start(3);
+    cluster.run.wait_for_full_isr();
+    cluster.produce(ORDERS, 10);
+    cluster.wait_for_local_start(2, ORDERS, 8);
+    cluster.run_seconds(5);
+    assert_eq!(cluster.local_start_offset(3, ORDERS), 0);
+}
+
+#[test]
+fn a_leader_without_tiered_storage_keeps_the_log_start_until_a_local_segment_expires() {
+    let mut cluster = Cluster::of_one(&[]);
+    cluster.create(TOPIC, &[&[1]], &[("retention.ms", "30000")]);
+    cluster.produce(ORDERS, 10);
+    cluster.wait_for_local_start(1, ORDERS, 8);
+    stop(&mut cluster, 1);
+    cluster.node(1).settings.push("remote.log.storage.system.enable=false".to_owned());
+    cluster.start(1);
+    cluster.run_seconds(5);
+    assert_eq!(cluster.list_offset(ORDERS, EARLIEST), Ok(0));
+    cluster.wait_for_local_start(1, ORDERS, 10);
+}
