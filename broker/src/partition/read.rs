@@ -205,7 +205,8 @@ impl Partition {
         range: Range,
         fetched: FetchedData,
     ) -> ReadResult {
-        ReadResult::Now(match self.poll_source(&log, range.offset, fetch.committed) {
+        let bytes_max = range.bytes_max.unwrap_or(0);
+        ReadResult::Now(match self.poll_source(&log, range.offset, bytes_max, fetch.committed) {
             Poll::Pending => {
                 FetchedData { is_downloading: true, aborted: fetch.committed.then(Vec::new), ..fetched }
             }
@@ -214,7 +215,7 @@ impl Partition {
                 return self.read_local(log, fetch, Range { offset, ..range }, fetched);
             }
             Poll::Ready(Ok(Source::Remote(batches))) => {
-                let slices = batches.read(range.offset, range.bytes_max.unwrap_or(0), range.end, range.first);
+                let slices = batches.read(range.offset, bytes_max, range.end, range.first);
                 let aborted = batches.aborted_in(range.offset..slices.next_offset).map(for_consumer);
                 fetched.with_records(slices, fetch.committed.then(|| aborted.collect()), range)
             }

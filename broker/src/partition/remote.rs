@@ -31,6 +31,7 @@ pub(crate) trait TierHooks {
         self: Rc<Self>,
         log: TieredLog,
         offset: i64,
+        bytes_max: usize,
         committed: bool,
     ) -> Poll<Result<Source, ErrorCode>>;
 
@@ -96,12 +97,13 @@ impl Partition {
         self: &Rc<Self>,
         log: &Rc<Log>,
         offset: i64,
+        bytes_max: usize,
         committed: bool,
     ) -> Poll<Result<Source, ErrorCode>> {
         if !log.is_remote(offset) {
             return Poll::Ready(Ok(Source::Local(offset)));
         }
-        self.tier()?.poll_read(self.tiered(log), offset, committed)
+        self.tier()?.poll_read(self.tiered(log), offset, bytes_max, committed)
     }
 
     /// Reads at least one durable batch from either tier, if there is one at or after `offset`.

@@ -18,7 +18,7 @@ use crate::config::schema_registry::SCHEMAS_TOPIC;
 use crate::context::CoreContext;
 use crate::topic_client::leader::LeaderClient;
 use crate::topic_client::local_log::{Leader, Position};
-use crate::topic_client::rounds::Rounds;
+use crate::topic_client::rounds::{REFRESH_INTERVAL, Rounds};
 
 pub(super) struct Loader {
     context: Rc<CoreContext>,
@@ -33,7 +33,7 @@ pub(super) struct Loader {
 impl Loader {
     pub(super) fn new(context: Rc<CoreContext>, leader: LeaderClient, current: Rc<CurrentSnapshot>) -> Self {
         Self {
-            rounds: Rounds::new(context.clone(), SCHEMAS_TOPIC),
+            rounds: Rounds::new(context.clone(), SCHEMAS_TOPIC, REFRESH_INTERVAL),
             context,
             leader,
             current,

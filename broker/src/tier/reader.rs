@@ -13,7 +13,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use protocol::error_code::ErrorCode;
 use reactor::host;
-use reactor::timeout::with_deadline;
+use reactor::timeout::{with_deadline, with_timeout};
 use storage::disk::Class;
 use storage::log::{Slices, TimestampAndOffset};
 use tiering::store::Store;
@@ -41,8 +41,9 @@ use view::{Found, ReadError, View};
 /// Further reads are not started until their fetches come again.
 const PENDING_READS_MAX: usize = 16_384;
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long a result waits for its fetch.
-const RESULT_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a result, or a read that competes for the cache, waits for its fetch's next visit.
+const VISIT_TIMEOUT: Duration = Duration::from_secs(3);
+const VISIT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// An error ends a fetch at once, and some clients send the next without a backoff.
 const ERROR_DELAY: Duration = Duration::from_millis(200);
 
@@ -51,8 +52,7 @@ pub(crate) struct TierReader {
     metadata: Rc<TierMetadata>,
     status: Rc<TierStatus>,
     downloads: Rc<Downloads>,
-    /// `None` until the read has finished.
-    pending: RefCell<BTreeMap<ReadKey, Option<FinishedRead>>>,
+    pending: RefCell<BTreeMap<ReadKey, PendingRead>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -65,15 +65,16 @@ struct ReadKey {
     committed: bool,
 }
 
-struct FinishedRead {
-    result: Result<Source, ErrorCode>,
-    taken: Promise<()>,
+enum PendingRead {
+    Running { visited_ns: u64 },
+    Finished { result: Result<Source, ErrorCode>, taken: Promise<()> },
 }
 
 #[derive(Clone, Copy)]
 enum Purpose {
     Fetch {
         committed: bool,
+        prefetches: bool,
     },
     /// A few records are wanted, and none after them.
     Lookup,
@@ -103,14 +104,36 @@ impl TierReader {
     }
 
     /// Completes a read that has missed the caches.
-    async fn finish_read(self: Rc<Self>, key: ReadKey, log: TieredLog, reading: RemoteFuture<Source>) {
-        let (result, (taken, is_taken)) = (reading.await, promise());
-        self.pending.borrow_mut().insert(key, Some(FinishedRead { result, taken }));
+    async fn finish_read(self: Rc<Self>, key: ReadKey, log: TieredLog, mut reading: RemoteFuture<Source>) {
+        let result = loop {
+            if let Some(result) = with_timeout(VISIT_CHECK_INTERVAL, &mut reading).await {
+                break result;
+            }
+            // The reads of a consumer that has left would each take a turn in the cache, ahead of all others.
+            if self.downloads.is_saturated() && !self.check_wanted(key, &log) {
+                self.pending.borrow_mut().remove(&key);
+                return;
+            }
+        };
+        let (taken, is_taken) = promise();
+        self.pending.borrow_mut().insert(key, PendingRead::Finished { result, taken });
         log.partition.notify_download();
         drop(log);
-        if with_deadline(deadline_after(RESULT_TIMEOUT), is_taken).await.is_none() {
+        if with_timeout(VISIT_TIMEOUT, is_taken).await.is_none() {
             self.pending.borrow_mut().remove(&key);
         }
+    }
+
+    /// Whether a fetch has visited a running read lately. One that is waiting is woken, so that it does.
+    fn check_wanted(&self, key: ReadKey, log: &TieredLog) -> bool {
+        let Some(&PendingRead::Running { visited_ns }) = self.pending.borrow().get(&key) else {
+            return false;
+        };
+        let unvisited = Duration::from_nanos(host().now_ns().saturating_sub(visited_ns));
+        if unvisited >= VISIT_CHECK_INTERVAL {
+            log.partition.notify_download();
+        }
+        unvisited < VISIT_TIMEOUT
     }
 
     async fn read_for(
@@ -143,10 +166,11 @@ impl TierReader {
         let (mut end_offset, mut aborted) =
             (found.section.offsets.end.min(found.chunk.offsets().end), Vec::new());
         match purpose {
-            Purpose::Fetch { .. } => prefetch_after(view, &found),
+            Purpose::Fetch { prefetches: true, .. } => prefetch_after(view, &found),
+            Purpose::Fetch { .. } => {}
             Purpose::Lookup => found.download.unread_since_ns.set(None),
         }
-        if let Purpose::Fetch { committed: true } = purpose {
+        if let Purpose::Fetch { committed: true, .. } = purpose {
             end_offset =
                 end_offset.min(log.partition.readable_end(&log.local, Reader::Consumer { committed: true }));
             aborted = view.aborted(&found, end_offset).await?;
@@ -194,16 +218,18 @@ impl TierHooks for TierReader {
         self: Rc<Self>,
         log: TieredLog,
         offset: i64,
+        bytes_max: usize,
         committed: bool,
     ) -> Poll<Result<Source, ErrorCode>> {
         let partition = PartitionId { topic: log.partition.dir().topic_id, index: log.partition.index };
         let (leader_epoch, generation) = (log.partition.leader_epoch.get(), log.partition.generation());
         let key = ReadKey { partition, leader_epoch, generation, offset, committed };
-        if self.pending.borrow().get(&key).is_some_and(Option::is_none) {
+        if let Some(PendingRead::Running { visited_ns }) = self.pending.borrow_mut().get_mut(&key) {
+            *visited_ns = host().now_ns();
             return Poll::Pending;
         }
-        let finished = self.pending.borrow_mut().remove(&key).flatten();
-        if let Some(FinishedRead { result, taken }) = finished {
+        let finished = self.pending.borrow_mut().remove(&key);
+        if let Some(PendingRead::Finished { result, taken }) = finished {
             taken.fulfil(());
             if !matches!(result, Ok(Source::Local(next)) if log.local.is_remote(next)) {
                 return Poll::Ready(result);
@@ -212,11 +238,13 @@ impl TierHooks for TierReader {
         if self.pending.borrow().len() >= PENDING_READS_MAX {
             return Poll::Pending;
         }
-        let mut reading = Box::pin(self.clone().read_for(Purpose::Fetch { committed }, log.clone(), offset));
+        // A limit of one byte requests a single batch, as another broker does to measure a group's lag.
+        let purpose = Purpose::Fetch { committed, prefetches: bytes_max > 1 };
+        let mut reading = Box::pin(self.clone().read_for(purpose, log.clone(), offset));
         if let Some(result) = reading.as_mut().now_or_never() {
             return Poll::Ready(result);
         }
-        self.pending.borrow_mut().insert(key, None);
+        self.pending.borrow_mut().insert(key, PendingRead::Running { visited_ns: host().now_ns() });
         host().spawn(Class::Read, Box::pin(self.finish_read(key, log, reading)));
         Poll::Pending
     }

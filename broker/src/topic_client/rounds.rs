@@ -13,13 +13,15 @@ use reactor::timeout::{with_deadline, with_timeout};
 use crate::context::CoreContext;
 use crate::promise::Notifier;
 
-/// How long a record can stay unknown to those who do not catch up.
-const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
+/// The usual time between rounds that nobody requests.
+pub(crate) const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
 pub(crate) struct Rounds {
     context: Rc<CoreContext>,
     topic: &'static str,
+    /// How long a record can stay unknown to those who do not catch up.
+    interval: Duration,
     /// The numbers of the last round that a caller requested, that began, and that ended.
     requested_round: Cell<u64>,
     started_round: Cell<u64>,
@@ -33,10 +35,11 @@ pub(crate) struct Rounds {
 }
 
 impl Rounds {
-    pub(crate) fn new(context: Rc<CoreContext>, topic: &'static str) -> Self {
+    pub(crate) fn new(context: Rc<CoreContext>, topic: &'static str, interval: Duration) -> Self {
         Self {
             context,
             topic,
+            interval,
             requested_round: Cell::default(),
             started_round: Cell::default(),
             ended_round: Cell::default(),
@@ -99,7 +102,7 @@ impl Rounds {
                 host().sleep(RETRY_BACKOFF).await;
             }
             let requested = self.requests.until(|| (self.requested_round.get() > round).then_some(()));
-            with_timeout(REFRESH_INTERVAL, requested).await;
+            with_timeout(if has_failed { REFRESH_INTERVAL } else { self.interval }, requested).await;
         }
         self.results.notify_all();
     }

@@ -82,8 +82,12 @@ impl Delivery {
         if backlog.is_empty() || visit.turn == Turn::Reserved {
             return Ok(Attempt::Wait(Wait::Records, 0));
         }
-        let Poll::Ready(source) =
-            self.partition.poll_source(&log, backlog.start, self.config().is_read_committed)?
+        let Poll::Ready(source) = self.partition.poll_source(
+            &log,
+            backlog.start,
+            visit.bytes_max,
+            self.config().is_read_committed,
+        )?
         else {
             return Ok(Attempt::Wait(Wait::Download, 0));
         };

@@ -18,13 +18,14 @@ use crate::context::CoreContext;
 use crate::partition::log_dir::LogDir;
 use crate::partition::partitions::Partitions;
 use crate::topic_client::leader::LeaderClient;
-use crate::topic_client::rounds::Rounds;
+use crate::topic_client::rounds::{REFRESH_INTERVAL, Rounds};
 
 /// In the first log directory. Kafka ignores unknown files there, but not unknown directories.
 const FILE: &str = "millstream-remote-log-metadata";
 /// About ten million segments.
 const FILE_BYTES_MAX: usize = 1 << 30;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const REFRESH_INTERVAL_MAX: Duration = Duration::from_secs(10);
 const SAVE_BACKOFF: Duration = Duration::from_secs(60);
 /// The file is written after this many records, or after a quarter as many as it has segments if that is
 /// more. So the cost per record is constant, and a startup's is proportional to the segments.
@@ -52,7 +53,11 @@ impl Loaders {
         let threads = Semaphore::new(THREADS_MAX);
         let context =
             Rc::new(LoaderContext { topic, client, threads, failure_log, skip_log, unsaved_records });
-        let loader = |index| Loader::new(context.clone(), index, Rounds::new(core.clone(), METADATA_TOPIC));
+        // A round costs a request for each partition, and only the periodic tasks depend on unrequested ones.
+        let task_interval = core.config.tiering.as_ref().map_or(Duration::ZERO, |it| it.task_interval);
+        let interval = task_interval.clamp(REFRESH_INTERVAL, REFRESH_INTERVAL_MAX);
+        let loader =
+            |index| Loader::new(context.clone(), index, Rounds::new(core.clone(), METADATA_TOPIC, interval));
         let loaders = (0..context.topic.partitions()).map(loader).map(Rc::new).collect();
         Self { core, partitions, context, loaders, may_start, saved_segments }
     }

@@ -3,7 +3,9 @@
 use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
+use reactor::timeout::with_timeout;
 use storage::leader_epochs::LeaderEpochs;
 use storage::log::Log;
 use storage::segment::aborted_index::AbortedTransaction;
@@ -19,6 +21,8 @@ use crate::tier::metadata::{MetadataError, TierMetadata};
 /// The number of segments whose metadata is examined before other tasks run.
 pub(super) const SEGMENTS_PER_STEP: usize = 64;
 const PREFETCHED_SEGMENTS_MAX: usize = 8;
+/// After this time, a lookup uses the metadata that is already loaded.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ReadError {
@@ -76,7 +80,10 @@ impl View {
 
     pub(super) async fn last_tiered_offset(&self) -> Result<Option<i64>, ReadError> {
         let remote = match self.metadata.get(self.id()) {
-            Some(remote) => remote,
+            // A new leader may not have read its predecessor's last copies yet.
+            Some(loaded) => {
+                with_timeout(CATCH_UP_TIMEOUT, self.catch_up()).await.and_then(Result::ok).unwrap_or(loaded)
+            }
             None => self.catch_up().await?,
         };
         Ok(remote.last_tiered_offset(&self.history))

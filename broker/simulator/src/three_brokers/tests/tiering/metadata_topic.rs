@@ -59,6 +59,25 @@ fn a_snapshot_that_is_corrupt_or_of_another_log_is_ignored() {
 }
 
 #[test]
+fn idle_brokers_poll_rarely_and_a_new_leader_still_knows_the_last_copy() {
+    let cluster = Cluster::of_three(&[ONE_PARTITION, "remote.log.manager.task.interval.ms=10000"]);
+    cluster.create(TOPIC, &[&[1, 2]], &[]);
+    cluster.produce(ORDERS, 1);
+    for (last_offset, leader) in [(3, 2), (7, 1)] {
+        cluster.produce(ORDERS, 4);
+        cluster.wait_until("the segment is copied", || cluster.list_offset(ORDERS, -5) == Ok(last_offset));
+        cluster.elect(TOPIC, leader);
+        assert_eq!(cluster.list_offset(ORDERS, -5), Ok(last_offset));
+    }
+    cluster.run_seconds(30);
+    let polls =
+        || cluster.metrics(cluster.leader((METADATA_TOPIC, 0))).get("requests_total request=ListOffsets");
+    let before = polls();
+    cluster.run_seconds(30);
+    assert!(polls() - before <= 20.0, "{} requests", polls() - before);
+}
+
+#[test]
 fn an_unreadable_record_is_skipped() {
     let cluster = with_remote_records(4);
     let response: ProduceResponse =

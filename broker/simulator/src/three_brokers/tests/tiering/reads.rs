@@ -47,7 +47,7 @@ fn read_concurrently(cluster: &Cluster, ranges: impl Iterator<Item = Range<i64>>
         cluster.run.clients.spawn(async move {
             let mut client = Client::connect(address, "reader").await.unwrap();
             for offset in range {
-                let request = FetchRequest { max_bytes: 1, ..fetch_request(ORDERS, offset, 30_000) };
+                let request = FetchRequest { max_bytes: 100, ..fetch_request(ORDERS, offset, 30_000) };
                 client.send(12, &request).await.unwrap();
                 let response: FetchResponse = client.receive(TIMEOUT).await.unwrap();
                 assert_eq!(offsets(&response.responses[0].partitions[0]), [offset]);
@@ -81,6 +81,26 @@ fn more_readers_than_fit_in_the_caches_take_turns() {
     read_concurrently(&cluster, (0..12).map(|reader| reader * 4..reader * 4 + 4));
     assert_eq!(downloads(&cluster)[0], 24, "each chunk is downloaded once");
     cluster.metrics(1).assert_within("tier_cache_bytes", 1.0..=15_000.0);
+}
+
+#[test]
+fn reads_keep_their_turns_only_while_a_fetch_wants_them() {
+    let cluster = with_remote_records(&[&TINY_CACHES[..], &["remote.fetch.max.wait.ms=1"]].concat(), 48);
+    for offset in (0..44).step_by(4) {
+        timed_fetch(&cluster, fetch_request(ORDERS, offset, 0));
+    }
+    let (found, elapsed_ms) = timed_fetch(&cluster, fetch_request(ORDERS, 44, 15_000));
+    assert_eq!(offsets(&found[0]).first(), Some(&44));
+    assert!(elapsed_ms < 10_000 && downloads(&cluster)[0] <= 4, "{elapsed_ms} ms, {:?}", downloads(&cluster));
+}
+
+#[test]
+fn a_fetch_of_a_single_batch_prefetches_nothing() {
+    let cluster = with_remote_records(&[], 16);
+    let request = FetchRequest { max_bytes: 1, ..fetch_request(ORDERS, 0, 5000) };
+    assert_eq!(offsets(&timed_fetch(&cluster, request).0[0]), [0]);
+    cluster.run_seconds(1);
+    assert_eq!(downloads(&cluster), [1, 1]);
 }
 
 #[test]
