@@ -132,6 +132,7 @@ fn disabling_moves_the_log_start_to_the_local_one_on_every_replica() {
     let mut cluster = without_third_replica(&[], &[]);
     cluster.produce(ORDERS, 10);
     cluster.wait_for_local_start(1, ORDERS, 8);
+    cluster.wait_for_local_start(2, ORDERS, 8);
     cluster.configure(TOPIC, &tier::DISABLE);
     cluster.start(3);
     cluster.run.wait_for_full_isr();
