@@ -27,6 +27,7 @@ pub trait Store {
     /// Writes an object atomically and durably.
     fn put(&self, key: &str, parts: Vec<Bytes>) -> StoreFuture<()>;
     /// Like [`Store::put`], but fails with [`ErrorKind::AlreadyExists`] instead of replacing an object.
+    /// On a store without conditional writes, concurrent calls may all succeed.
     fn create(&self, key: &str, bytes: Bytes) -> StoreFuture<()>;
     /// Starts to write a large object in parts.
     fn upload(&self, key: &str) -> StoreFuture<Box<dyn Upload>>;

@@ -73,6 +73,15 @@ impl StoreConfig {
     pub fn parse(values: &BTreeMap<String, String>, default_root: &Path) -> Result<Self, ConfigError> {
         Settings { values, environment: &|name| std::env::var(name).ok() }.parse(default_root)
     }
+
+    /// Like [`Self::parse`], to check the settings of a machine whose environment is unknown.
+    pub fn parse_offline(
+        values: &BTreeMap<String, String>,
+        default_root: &Path,
+    ) -> Result<Self, ConfigError> {
+        let environment = &|name: &str| (!name.contains("ENDPOINT")).then(|| "unknown".to_owned());
+        Settings { values, environment }.parse(default_root)
+    }
 }
 
 impl fmt::Display for Location {

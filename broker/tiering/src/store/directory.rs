@@ -14,11 +14,12 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use rustix::io::Errno;
 use tokio::sync::Semaphore;
 
 use super::backend::{Attempt, Backend, Failure, Part, Selection, WriteMode};
 use super::{ErrorKind, Page};
-use files::{if_present, sync_dir, write_durably};
+use files::{create_dirs, if_present, sync_dir, write_durably};
 use root::Root;
 
 pub(super) struct Directory {
@@ -105,16 +106,19 @@ impl Backend for Directory {
 /// Gives a staged file its key, durably.
 fn publish(root: &Path, staged: &Path, key: &str, mode: WriteMode) -> Attempt<()> {
     let path = root.join(key);
-    fs::create_dir_all(path.parent().unwrap_or(root))?;
+    create_dirs(path.parent().unwrap_or(root))?;
     let named = match mode {
         WriteMode::Replace => fs::rename(staged, &path),
         // NFS has no RENAME_NOREPLACE.
         WriteMode::Create => fs::hard_link(staged, &path),
     };
-    if named.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::AlreadyExists) {
-        return Err(Failure::permanent(ErrorKind::AlreadyExists, "the object exists"));
-    }
-    named?;
+    named.map_err(|error| match (mode, Errno::from_io_error(&error)) {
+        (_, Some(Errno::EXIST)) => Failure::permanent(ErrorKind::AlreadyExists, "the object exists"),
+        (WriteMode::Create, Some(Errno::PERM | Errno::OPNOTSUPP | Errno::NOSYS)) => {
+            Failure::permanent(ErrorKind::Unsupported, "the file system has no hard links")
+        }
+        _ => error.into(),
+    })?;
     // All of them, because another writer may have created one and not yet fsynced its parent.
     Ok(Path::new(key).ancestors().skip(1).try_for_each(|dir| sync_dir(&root.join(dir)))?)
 }

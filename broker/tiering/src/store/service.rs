@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::backend::{Backend, Failure, Selection, WriteMode};
+use super::backend::{Attempt, Backend, Failure, Selection, WriteMode};
 use super::config::{Location, StoreConfig};
 use super::directory::Directory;
 use super::s3::S3;
@@ -73,6 +73,17 @@ fn backends(config: &StoreConfig, state_dir: Option<&Path>) -> Result<[Box<dyn B
     }
 }
 
+/// For servers without conditional writes, and file systems without hard links.
+async fn put_if_absent(lane: &Lane, key: &str, content: Vec<Bytes>) -> Attempt<()> {
+    match lane.retry(|| lane.backend.get(key, Selection::Range(0..1))).await {
+        Ok(_) => Err(Failure::permanent(ErrorKind::AlreadyExists, "the object exists")),
+        Err(failure) if failure.kind == ErrorKind::NotFound => {
+            lane.retry(|| lane.backend.put(key, content.clone(), WriteMode::Replace)).await
+        }
+        Err(failure) => Err(failure),
+    }
+}
+
 struct StoreHandle {
     service: StoreService,
     sender: Option<CoreSender>,
@@ -82,7 +93,12 @@ impl StoreHandle {
     fn write(&self, key: &str, content: Vec<Bytes>, mode: WriteMode) -> StoreFuture<()> {
         self.service.background.spawn(&self.sender, "write", key, async move |lane, key| {
             let key = lane.full_key(&key)?;
-            lane.retry(|| lane.backend.put(&key, content.clone(), mode)).await
+            match (mode, lane.retry(|| lane.backend.put(&key, content.clone(), mode)).await) {
+                (WriteMode::Create, Err(failure)) if failure.kind == ErrorKind::Unsupported => {
+                    put_if_absent(&lane, &key, content).await
+                }
+                (_, result) => result,
+            }
         })
     }
 

@@ -75,3 +75,12 @@ fn credentials_are_never_found_implicitly() {
     assert!(with(WEB_IDENTITY_CLASS).unwrap_err().reason.contains("AWS_WEB_IDENTITY_TOKEN_FILE"));
     assert_eq!(with(ENVIRONMENT_CLASS), parse(&format!("{BUCKET_AND_REGION} {KEY_ID}=a {SECRET}=b")));
 }
+
+#[test]
+fn an_offline_check_needs_no_environment() {
+    for class in [ENVIRONMENT_CLASS, WEB_IDENTITY_CLASS] {
+        let values = [(BUCKET, "b"), (ENDPOINT, "http://127.0.0.1:1"), (PROVIDER, class)];
+        let values = values.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        assert_eq!(StoreConfig::parse_offline(&values, Path::new("")).err(), None);
+    }
+}

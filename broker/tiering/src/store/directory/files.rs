@@ -1,12 +1,12 @@
 //! Durable writes, and the meaning of the file system's errors.
 
-use std::fs::File;
+use std::fs::{DirBuilder, File};
 use std::io;
 use std::io::ErrorKind::{
     InvalidFilename, NotADirectory, NotFound, PermissionDenied, StaleNetworkFileHandle,
 };
 use std::num::NonZeroU64;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{DirBuilderExt, FileExt};
 use std::path::Path;
 
 use bytes::Bytes;
@@ -27,6 +27,12 @@ pub(super) fn write_durably(path: &Path, start: u64, content: &[Bytes]) -> io::R
     // Readers use the local segment for a long time yet.
     let _ = fadvise(&file, start, NonZeroU64::new(end - start), Advice::DontNeed);
     Ok(())
+}
+
+/// Other users get no access, because objects contain records and SCRAM credentials. The group's depends on
+/// the umask.
+pub(super) fn create_dirs(path: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o770).create(path)
 }
 
 pub(super) fn sync_dir(dir: &Path) -> io::Result<()> {

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use super::files::{if_present, sync_dir};
+use super::files::{create_dirs, if_present, sync_dir};
 use crate::store::ErrorKind;
 use crate::store::backend::{Attempt, Failure, random};
 use crate::store::key::STAGING_DIR;
@@ -85,7 +85,7 @@ impl Root {
     }
 
     fn initialize(&self) -> io::Result<()> {
-        fs::create_dir_all(&self.staging_dir)?;
+        create_dirs(&self.staging_dir)?;
         if self.is_default {
             sync_dir(&self.path.join(".."))?;
         }

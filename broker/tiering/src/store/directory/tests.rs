@@ -1,3 +1,4 @@
+use std::os::unix::fs::MetadataExt;
 use std::rc::Rc;
 use std::time::{Duration, SystemTime};
 
@@ -55,6 +56,15 @@ fn objects_are_written_read_and_deleted_below_the_prefix() {
 
     assert_eq!([outcome(store.delete("t/a")), outcome(store.delete("t/a"))], [Ok(()); 2]);
     assert!(!dir.join("root/p/q-t").exists() && dir.join("root/p/other").exists());
+}
+
+#[test]
+fn other_users_cannot_reach_the_objects() {
+    let dir = TestDir::new("store-modes");
+    block_on(open(&dir, true, "").put("t/0/a", Vec::new())).unwrap();
+    for created in ["root", "root/.millstream", "root/t", "root/t/0"] {
+        assert_eq!(fs::metadata(dir.join(created)).unwrap().mode() & 0o007, 0, "{created}");
+    }
 }
 
 #[test]

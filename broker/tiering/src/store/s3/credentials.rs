@@ -8,9 +8,12 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use object_store::aws::AmazonS3ConfigKey::{MetadataEndpoint, RoleArn, StsEndpoint, WebIdentityTokenFile};
 use object_store::aws::{AwsCredential, AwsCredentialProvider};
+use object_store::client::{HttpClient, HttpError, HttpRequest, HttpResponse, HttpService};
 use object_store::{CredentialProvider, StaticCredentialProvider};
 
 use super::client;
+use super::errors::rejection;
+use super::signer::{http_error, read_document};
 use crate::store::ErrorKind;
 use crate::store::backend::{Attempt, Failure};
 use crate::store::config::{AccessKey, CredentialSource, S3Config};
@@ -28,13 +31,31 @@ pub(super) fn provider(config: &S3Config) -> Attempt<AwsCredentialProvider> {
         }
     };
     // `object_store` exposes its providers only through a store that uses them.
-    let mut builder = client::s3_builder(config, client::for_credentials(config)?);
+    let identity = IdentityClient(client::for_credentials(config)?);
+    let mut builder = client::s3_builder(config, HttpClient::new(identity));
     for (name, value) in options {
         if let Some(value) = value {
             builder = builder.with_config(name, value);
         }
     }
     Ok(builder.build()?.credentials().clone())
+}
+
+/// Keeps error pages from `object_store`, which would quote them. One may repeat the request's URL, which has
+/// the web identity token.
+#[derive(Debug)]
+struct IdentityClient(HttpClient);
+
+#[async_trait]
+impl HttpService for IdentityClient {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let (head, body) = self.0.execute(request).await?.into_parts();
+        let document = read_document(body).await?;
+        if !head.status.is_success() {
+            return Err(http_error(rejection(head.status, &document)));
+        }
+        Ok(HttpResponse::from_parts(head, document.into()))
+    }
 }
 
 /// A properties file that is read for every request, so that a rotation takes effect at once.

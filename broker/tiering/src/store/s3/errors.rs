@@ -9,10 +9,9 @@ use crate::store::backend::Failure;
 
 /// Quotes only the code and the message, because the rest of the body may repeat the session token.
 pub(super) fn rejection(status: StatusCode, body: &str) -> Failure {
-    let element = |name| Some(body.split_once(&format!("<{name}>"))?.1.split_once('<')?.0);
-    let (status_text, code) = (format!("HTTP {status}"), element("Code"));
+    let (status_text, code) = (format!("HTTP {status}"), element(body, "Code"));
     let pieces: Vec<_> =
-        [Some(status_text.as_str()), code, element("Message")].into_iter().flatten().collect();
+        [Some(status_text.as_str()), code, element(body, "Message")].into_iter().flatten().collect();
     let reason = pieces.join(": ");
     match (status.as_u16(), code.unwrap_or_default()) {
         // The 404 of a missing bucket or of a proxy does not show that the object is gone.
@@ -31,6 +30,11 @@ pub(super) fn rejection(status: StatusCode, body: &str) -> Failure {
         }
         _ => Failure::permanent(ErrorKind::Unavailable, reason),
     }
+}
+
+/// The text of the first XML element with this name.
+pub(super) fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
+    Some(xml.split_once(&format!("<{name}>"))?.1.split_once('<')?.0)
 }
 
 impl From<object_store::Error> for Failure {

@@ -13,9 +13,10 @@ use object_store::client::{
     HttpClient, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody, HttpResponse, HttpResponseBody,
     HttpService,
 };
+use object_store::path::Path;
 use reqwest::Method;
 
-use super::errors::{rejection, root_cause};
+use super::errors::{element, rejection, root_cause};
 use crate::store::ErrorKind;
 use crate::store::backend::{Attempt, Failure};
 
@@ -71,6 +72,7 @@ impl HttpService for Signer {
             let reason = "the response is not that of ListObjectsV2";
             return Err(http_error(Failure::permanent(ErrorKind::Unavailable, reason)));
         }
+        let document = if is_listing { without_foreign_keys(&document) } else { document };
         Ok(HttpResponse::from_parts(head, document.into()))
     }
 }
@@ -90,7 +92,7 @@ async fn content_md5(body: HttpRequestBody) -> Result<HeaderValue, HttpError> {
 }
 
 /// Reads a response that is not an object. `object_store` would allocate whatever length it announces.
-async fn read_document(body: HttpResponseBody) -> Result<String, HttpError> {
+pub(super) async fn read_document(body: HttpResponseBody) -> Result<String, HttpError> {
     let (mut pieces, mut document) = (body.bytes_stream(), Vec::new());
     while let Some(piece) = pieces.try_next().await? {
         if document.len() + piece.len() > DOCUMENT_BYTES_MAX {
@@ -108,8 +110,17 @@ fn is_usable_listing(document: &str) -> bool {
         && (!document.contains("<IsTruncated>true<") || document.contains("<NextContinuationToken>"))
 }
 
+/// `object_store` rejects a whole listing for one key like `a//b`, which another program may have written.
+fn without_foreign_keys(listing: &str) -> String {
+    let pieces = listing.split_inclusive("</Contents>").map(|piece| match piece.split_once("<Contents>") {
+        Some((before, entry)) if element(entry, "Key").is_some_and(|key| Path::parse(key).is_err()) => before,
+        _ => piece,
+    });
+    pieces.collect()
+}
+
 /// Carries a failure through `object_store`, as the root cause of its error.
-fn http_error(failure: Failure) -> HttpError {
+pub(super) fn http_error(failure: Failure) -> HttpError {
     HttpError::new(HttpErrorKind::Unknown, failure)
 }
 

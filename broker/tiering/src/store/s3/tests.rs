@@ -88,6 +88,21 @@ fn a_write_has_a_signed_checksum_and_is_retried() {
 }
 
 #[test]
+fn a_server_without_conditional_writes_can_create_objects() {
+    let (store, s3, _identity) = open(KEYS);
+    let create = store.create("k", "abc".into());
+    s3.serve(&["if-none-match: *"], "501", &error("NotImplemented"));
+    s3.serve(&["GET /b/p/k "], "404", &error("NoSuchKey"));
+    s3.serve(&["PUT /b/p/k "], OK, "");
+    block_on(create).unwrap();
+
+    let create = store.create("k", "def".into());
+    s3.serve(&[], "501", "");
+    s3.serve(&["GET /b/p/k "], "206\r\ncontent-range: bytes 0-0/3", "a");
+    assert_eq!(block_on(create).unwrap_err().kind, ErrorKind::AlreadyExists);
+}
+
+#[test]
 fn rejections_are_classified_and_lead_to_no_other_server() {
     let (store, s3, identity) = open(KEYS);
     assert!(s3.is_idle());
@@ -146,7 +161,9 @@ fn a_silent_server_times_out() {
 #[test]
 fn a_listing_is_paged_and_relative_to_the_prefix() {
     let (store, s3, _identity) = open(KEYS);
-    let body = "<ListBucketResult><Contents><Key>p/t/k</Key><Size>3</Size>\
+    let body = "<ListBucketResult><Contents><Key>p/t//foreign</Key><Size>1</Size>\
+                <LastModified>1970-01-01T00:00:01Z</LastModified></Contents>\
+                <Contents><Key>p/t/k</Key><Size>3</Size>\
                 <LastModified>1970-01-01T00:00:02Z</LastModified></Contents>\
                 <NextContinuationToken>n</NextContinuationToken></ListBucketResult>";
     let list = store.list("t/", None);
@@ -237,6 +254,13 @@ fn a_web_identity_is_used_if_a_setting_names_it() {
          AWS_WEB_IDENTITY_TOKEN_FILE={}",
         dir.join("token").display()
     ));
+    let delete = store.delete("k");
+    (0..4).for_each(|_| identity.serve(&[], "404", "Cannot POST /?WebIdentityToken=hunter2"));
+    assert_eq!(
+        block_on(delete).unwrap_err().message,
+        "cannot delete \"k\": no credentials: HTTP 404 Not Found"
+    );
+
     let delete = store.delete("k");
     let key = "<Response><AssumeRoleWithWebIdentityResult><Credentials><AccessKeyId>WEB</AccessKeyId>\
                <SecretAccessKey>s</SecretAccessKey><SessionToken>t</SessionToken>\
