@@ -8,7 +8,7 @@ use cluster::tiering_settings::SYSTEM_ENABLE;
 use super::broker_settings::{self, REPLICATION_FACTORS};
 use super::file::Entry;
 use super::restrictions::Restrictions;
-use super::values::{Origin, Problem, SettingError, Values, did_you_mean, names, nearest};
+use super::values::{Origin, Problem, SettingError, Values, names, nearest};
 use super::{secrets, tiering};
 
 /// The unsupported settings found in a file or in `KAFKA_` variables.
@@ -123,13 +123,7 @@ impl Findings {
     }
 
     fn protect_object_store(&mut self, entry: &Entry) {
-        if tiering::may_affect_objects(&entry.name) {
-            let name = if secrets::is_name(&entry.name) { entry.name.as_str() } else { "this setting" };
-            let hint = did_you_mean(name, names().filter(|it| *it != name));
-            let message = format!(
-                "`{name}` is not supported, and ignoring it could change where or how objects are stored{hint}"
-            );
-            let problem = Problem { origin: entry.name_at.clone(), message };
+        if let Some(problem) = tiering::unsupported(&entry.name, &entry.name_at) {
             self.blockers.push(Blocker { unless: Unless::TieringDisabled, problem });
         }
     }

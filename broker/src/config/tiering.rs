@@ -1,6 +1,6 @@
 //! The broker's settings for tiered storage, and the definition of its metadata topic.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf, absolute};
 use std::time::Duration;
 
 use cluster::metadata::Image;
@@ -10,9 +10,10 @@ use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicCo
 use tiering::metadata::METADATA_TOPIC;
 use tiering::store::config::{Location, StoreConfig};
 
+use super::own_settings::PLUGIN_SETTINGS;
 use super::quotas::window;
-use super::values::{Problem, Values};
-use super::{Config, Sources, kafka_variables, log_dirs, roles};
+use super::values::{Origin, Problem, Values, did_you_mean, names};
+use super::{Config, Sources, kafka_variables, log_dirs, roles, secrets};
 
 /// The memory limits apply to all cores together.
 #[derive(Clone, Debug)]
@@ -131,9 +132,26 @@ impl Config {
     }
 }
 
-/// Whether an unsupported setting in Kafka's file must not be ignored. A misspelled endpoint, for example,
-/// would send the records to Amazon.
-pub(super) fn may_affect_objects(name: &str) -> bool {
+/// Whether a setting names or configures one of Kafka's plug-ins for tiered storage.
+pub(super) fn is_for_plugin(name: &str) -> bool {
+    [STORAGE_MANAGER, METADATA_MANAGER].contains(&name)
+        || PLUGIN_SETTINGS.iter().any(|it| it.setting.name == name)
+}
+
+/// The error for an unsupported setting that must not be ignored. A misspelled endpoint, for example, would
+/// send the records to Amazon.
+pub(super) fn unsupported(name: &str, origin: &Origin) -> Option<Problem> {
+    may_affect_objects(name).then(|| {
+        let name = if secrets::is_name(name) { name } else { "this setting" };
+        let hint = did_you_mean(name, names().filter(|it| *it != name));
+        let message = format!(
+            "`{name}` is not supported, and ignoring it could change where or how objects are stored{hint}"
+        );
+        Problem { origin: origin.clone(), message }
+    })
+}
+
+fn may_affect_objects(name: &str) -> bool {
     let is_harmless = |rest: &str| HARMLESS.iter().any(|start| rest.starts_with(start));
     name.strip_prefix(STORE_PREFIX).is_some_and(|rest| !is_harmless(rest))
         || (name.starts_with("remote.log.") && name.ends_with(".impl.prefix"))
@@ -141,7 +159,7 @@ pub(super) fn may_affect_objects(name: &str) -> bool {
 
 fn check_plugins(values: &Values) -> Result<(), Problem> {
     for (name, supported) in [
-        ("remote.log.storage.manager.class.name", Some(AIVEN_CLASS.to_owned())),
+        (STORAGE_MANAGER, Some(AIVEN_CLASS.to_owned())),
         (METADATA_MANAGER, Values::default().text(METADATA_MANAGER)),
     ] {
         if let Some((_, supported)) = values.text(name).zip(supported).filter(|(set, ours)| set != ours) {
@@ -158,7 +176,8 @@ fn store(values: &Values, sources: &Sources<'_>) -> Result<StoreConfig, Problem>
     };
     let given = values.iter().filter_map(|(name, it)| Some((name.strip_prefix(STORE_PREFIX)?, &it.text)));
     let given = given.map(|(name, text)| (name.to_owned(), text.clone())).collect();
-    let store = StoreConfig::parse(&given, &default_root(values))
+    let parse = if sources.command_line.is_offline { StoreConfig::parse_offline } else { StoreConfig::parse };
+    let store = parse(&given, &default_root(values))
         .map_err(|error| problem(&format!("{STORE_PREFIX}{}", error.name), error.to_string()))?;
     let Location::Directory { root, is_default } = &store.location else { return Ok(store) };
     let needed = if *is_default && roles::is_cluster_configuration(values) {
@@ -166,12 +185,17 @@ fn store(values: &Values, sources: &Sources<'_>) -> Result<StoreConfig, Problem>
     } else if *is_default && kafka_variables::are_read(&sources.environment) {
         // The default would be lost with the container.
         "on a volume"
-    } else if log_dirs(values).iter().any(|dir| root.starts_with(dir) || dir.starts_with(root)) {
+    } else if log_dirs(values).iter().any(|dir| are_nested(root, dir)) {
         "apart from the log directories"
     } else {
         return Ok(store);
     };
     Err(problem(ROOT, format!("tiered storage needs a bucket, or `{ROOT}` with a directory {needed}")))
+}
+
+fn are_nested(one: &Path, other: &Path) -> bool {
+    let [one, other] = [one, other].map(|path| absolute(path).unwrap_or_else(|_| path.to_owned()));
+    one.starts_with(&other) || other.starts_with(&one)
 }
 
 /// Next to the first log directory, because Apache Kafka tolerates only partitions inside it.
@@ -203,6 +227,7 @@ fn duration(values: &Values, name: &str) -> Duration {
 
 const STORE_PREFIX: &str = "rsm.config.";
 const ROOT: &str = "rsm.config.storage.root";
+const STORAGE_MANAGER: &str = "remote.log.storage.manager.class.name";
 const METADATA_MANAGER: &str = "remote.log.metadata.manager.class.name";
 const AIVEN_CLASS: &str = "io.aiven.kafka.tieredstorage.RemoteStorageManager";
 /// Ten years, so that deadlines in nanoseconds do not overflow.

@@ -16,6 +16,7 @@ use security::jaas::JaasFile;
 use security::java_options::JavaOptions;
 use security::sasl::jwt::Jwks;
 use security::web;
+use tiering::store::config::{CredentialSource, Location};
 use tiering::store::service::StoreService;
 
 use super::ServerError;
@@ -131,6 +132,13 @@ fn check_other_files(config: &Config, warnings: &mut Vec<String>) {
         if let Err(error) = File::open(path) {
             warnings.push(format!("`{setting}`: cannot read {path}: {error}"));
         }
+    }
+    // A directory store is not touched, because its file system may hang.
+    if let Some(Location::S3(s3)) = config.tiering.as_ref().map(|it| &it.store.location)
+        && let CredentialSource::File(path) = &s3.credentials
+        && let Err(error) = File::open(path)
+    {
+        warnings.push(format!("cannot read the object store's credentials in {}: {error}", path.display()));
     }
     if let Err(why) = JaasFile::read(&JavaOptions::of_process())
         && !config.warnings.iter().any(|warning| warning.contains(&why))

@@ -40,6 +40,11 @@ fn what_could_lose_or_expose_records_is_refused_unless_tiering_is_off() {
         ("rsm.config.encryption.enabled=true", "server.properties:3:"),
         ("rsm.config.storage.root=/data/tier", "apart from"),
         ("log.retention.ms=5 log.local.retention.ms=6", "more than retention.ms"),
+        ("log.dirs=data rsm.config.storage.root=./data/tier", "apart from"),
+        ("rsm.config.chunk.size=", "Not a number"),
+        ("rlmm.config.remote.log.metadata.topic.replication.factor=-1", "at least 1"),
+        ("rsm.config.storage.aws.secret.access.key=${env:KEY}", "no provider resolves"),
+        ("remote.log.storage.manager.class.name='a.B'", "quotation marks"),
         (S3, "no default credentials"),
     ] {
         let error = load(settings, &[]).unwrap_err();
@@ -47,6 +52,12 @@ fn what_could_lose_or_expose_records_is_refused_unless_tiering_is_off() {
         let off = load(settings, &[("MILLSTREAM_REMOTE_LOG_STORAGE_SYSTEM_ENABLE", "false")]).unwrap();
         assert!(off.tiering.is_none());
     }
+}
+
+#[test]
+fn a_misspelled_variable_for_the_store_is_refused() {
+    let error = load("", &[("MILLSTREAM_RSM_CONFIG_STORAGE_S3_ENDPOINT", "http://127.0.0.1:1")]).unwrap_err();
+    assert!(error.contains("mean `rsm.config.storage.s3.endpoint.url`"), "{error}");
 }
 
 #[test]
