@@ -291,7 +291,7 @@ groups:
           summary: "{{ $labels.instance }}: the copy backlog keeps growing, and is at least {{ $value | humanize1024 }}B"
 
       - alert: MillstreamTierMaintenanceFailing
-        expr: sum by (instance, operation) (increase(millstream_tier_errors_total{operation=~"backup|follow|sweep"}[15m])) > 0
+        expr: sum by (instance, operation) (increase(millstream_tier_errors_total{operation=~"backup|delete|follow|sweep"}[15m])) > 0
         for: 30m
         labels: {severity: warning}
         annotations:

@@ -136,6 +136,7 @@ tests:
       - {series: 'millstream_tier_copy_backlog_bytes{instance="b", core="0"}', values: 0x60 1024+1024x170 175104x250}
       - {series: 'millstream_tier_errors_total{instance="a", core="0", operation="backup"}', values: 0x89 2x390}
       - {series: 'millstream_tier_errors_total{instance="b", core="0", operation="backup"}', values: 0x59 1+1x420}
+      - {series: 'millstream_tier_errors_total{instance="b", core="0", operation="delete"}', values: 0x59 1+1x420}
     alert_rule_test:
       - {alertname: MillstreamDown, eval_time: 60m, exp_alerts: []}
       - alertname: MillstreamDown
@@ -359,6 +360,8 @@ tests:
         exp_alerts:
           - exp_labels: {instance: b, severity: warning, operation: backup}
             exp_annotations: {summary: "b: the tiered storage operation backup keeps failing"}
+          - exp_labels: {instance: b, severity: warning, operation: delete}
+            exp_annotations: {summary: "b: the tiered storage operation delete keeps failing"}
       - {alertname: MillstreamConnectionsRefused, eval_time: 61m, exp_alerts: []}
       - alertname: MillstreamConnectionsRefused
         eval_time: 70m

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use client::admin::cluster::Node;
-use client::admin::{Client, EARLIEST, Isolation, LATEST, Target, Topic, TopicOperations};
+use client::admin::{Client, EARLIEST, EARLIEST_LOCAL, Isolation, LATEST, Target, Topic, TopicOperations};
 use client::error::ClientError;
 use protocol::error_code::ErrorCode;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -55,8 +55,6 @@ type Led<'t> = Vec<(&'t str, Vec<(i32, usize)>)>;
 pub(crate) const FETCH_BYTES_MAX: i32 = 4 << 20;
 /// The last Fetch version that identifies topics by name.
 const FETCH_BY_NAME: i16 = 12;
-/// The ListOffsets timestamp for the local log start offset.
-const EARLIEST_LOCAL: i64 = -4;
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(5);
 const WARNINGS_MAX: usize = 20;
 /// A result is cached for this many times as long as it took, so a small cluster's is always fresh.

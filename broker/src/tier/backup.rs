@@ -10,6 +10,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use cluster::tiering_settings::is_tiered;
 use reactor::host;
 use reactor::offload::offload;
 use storage::disk::Class;
@@ -73,7 +74,7 @@ impl BackupWriter {
         let (mut progress, mut due_ns) = (Progress::default(), 0);
         while !self.context.is_closing() {
             host().sleep(period).await;
-            if self.context.is_closing() || self.context.partition_id(METADATA_TOPIC, 0).is_err() {
+            if self.context.is_closing() || !self.ensure_metadata_topic().await {
                 continue;
             }
             let is_due = host().now_ns() >= due_ns;
@@ -90,6 +91,21 @@ impl BackupWriter {
                 _ => {}
             }
         }
+    }
+
+    /// Returns whether the topic exists. The first copy would create it too, but that may be days away.
+    async fn ensure_metadata_topic(&self) -> bool {
+        let exists = || self.context.partition_id(METADATA_TOPIC, 0).is_ok();
+        let is_needed = || self.context.image.borrow().configs.iter().any(|(.., it)| is_tiered(Some(it)));
+        if !exists()
+            && self.context.core == 0
+            && is_needed()
+            && let Err(error) = self.ownership.confirm().await
+            && !self.context.is_closing()
+        {
+            self.status.broker_failed(Operation::Backup, &error);
+        }
+        exists()
     }
 
     /// A log that cannot be read does not hold up the others. A failure of the store ends the round.

@@ -163,6 +163,8 @@ fn a_cluster_is_restored_with_everything_that_was_copied_or_backed_up() {
     let new = Node::new(7, &bucket, AUTHORIZER);
     old.ok(&format!("topic create orders gone -p 2 {TIERED}"));
     old.ok("topic create plain");
+    // Backups start before the first copy.
+    new.await_plan(&["3 topics"]);
     old.produce("gone", "x y");
     old.produce("orders", "deleted a b");
     old.commit_transaction("unfinished");
@@ -173,6 +175,7 @@ fn a_cluster_is_restored_with_everything_that_was_copied_or_backed_up() {
     old.ok("group reset-offsets ahead --topic orders:0 --to 5 --execute");
     old.feed("schema register orders-value -", r#"{"type":"record","name":"Order","fields":[]}"#);
     old.feed("user add alice", "alice-secret");
+    old.ok("quota set --user alice producer_byte_rate=1000");
     old.ok("acl add --allow-principal User:alice --operation read --topic orders");
     new.await_plan(&["orders\t0\t1\t4\t", "2 topics, 2 committed offsets, 1 schema", "1 user, 1 ACL"]);
     assert_eq!(old.verify("--deep").0, json!([]));
@@ -185,9 +188,10 @@ fn a_cluster_is_restored_with_everything_that_was_copied_or_backed_up() {
     for text in ["not tiered: plain\n", "1 transaction open at END", "1 committed offset beyond END"] {
         assert!(report.contains(text) && !report.contains("gone"), "{report}");
     }
+    assert!(!report.contains("ALREADY") && new.tier("restore --dry-run").out.contains("ALREADY RESTORED"));
     let mut new = new.started();
     assert_eq!(old.verify("orders").0, json!(["owner"]));
-    for command in ["acl list", "user list", "schema list", "topic list"] {
+    for command in ["acl list", "user list", "quota list", "schema list", "topic list"] {
         assert_eq!(new.ok(command), old.ok(command));
     }
     new.produce("orders", "c d");
@@ -270,7 +274,23 @@ fn a_restored_node_grows_to_the_old_replicas() {
             replicas
         );
     }
+    new.ok("config set topic __remote_log_metadata min.insync.replicas=1");
+    wait_until(TIMEOUT, "growing raises it", || {
+        new.ok("cluster grow --dry-run").contains("__remote_log_metadata")
+    });
     drop(new);
     second.produce("orders", "c");
     assert_eq!(second.committed_values("orders"), "a b c ");
+}
+
+#[test]
+fn a_missing_credentials_file_is_reported_before_the_start() {
+    let dir = TestDir::new("store-check");
+    let flags = ["s3.bucket.name=b", "s3.endpoint.url=http://127.0.0.1:1", "aws.credentials.file=absent"]
+        .map(|it| format!("--set=rsm.config.storage.{it}"));
+    let mut words = vec!["config", "check", "--dev", "--set=remote.log.storage.system.enable=true", "--json"];
+    words.extend(["--data-dir", dir.path().to_str().unwrap()]);
+    words.extend(flags.iter().map(String::as_str));
+    let outcome = run(&words, b"");
+    assert!(outcome.out.contains("credentials in absent"), "{outcome:?}");
 }

@@ -11,6 +11,7 @@ use cli::failure::Failure;
 use cli::output::{JSON_VERSION, Output, count};
 use cli::progress::{Progress, Unit};
 use client::admin::{EARLIEST, EARLIEST_LOCAL};
+use client::error::ClientError;
 use futures_util::{StreamExt, stream};
 use protocol::ids::Uuid;
 use serde::Serialize;
@@ -141,7 +142,11 @@ impl Verification<'_> {
     fn offsets(&mut self, timestamp: i64) -> Result<BTreeMap<RemotePartition, i64>, Failure> {
         let (named, mut offsets) = (&self.arguments.topics, BTreeMap::new());
         for topic in if named.is_empty() { self.cluster.topic_names()? } else { named.clone() } {
-            offsets.extend(self.cluster.offsets(&topic, timestamp)?);
+            match self.cluster.offsets(&topic, timestamp) {
+                // It was deleted meanwhile.
+                Err(ClientError::NoSuchTopic(_)) if named.is_empty() => {}
+                found => offsets.extend(found?),
+            }
         }
         Ok(offsets)
     }

@@ -9,6 +9,8 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use protocol::ids::Uuid;
 use tiering::backup::Subject;
 use tiering::inventory::Inventory;
+use tiering::metadata::METADATA_TOPIC;
+use tiering::owner::Owner;
 use tiering::restore::RestoredPartition;
 use tiering::segment::RemotePartition;
 use tiering::store::{ErrorKind, Store, StoreError};
@@ -23,6 +25,7 @@ const CONCURRENT_PARTITIONS: usize = 8;
 #[derive(Default)]
 pub(super) struct Bucket {
     pub(super) inventory: Inventory,
+    pub(super) owner: Option<Owner>,
     pub(super) backup: Option<ClusterBackup>,
     /// Those with objects, except of deleted topics. Sorted by topic id and index.
     pub(super) partitions: Vec<RestoredPartition>,
@@ -56,7 +59,19 @@ impl Bucket {
         partitions.retain(|it| !inventory.is_deleted(it.topic_id));
         let reads = stream::iter(partitions).map(|it| RestoredPartition::read(store, &inventory, it));
         let partitions = reads.buffered(CONCURRENT_PARTITIONS).try_collect().await.map_err(read_failure)?;
-        Ok(Self { inventory, backup, partitions, logs })
+        let owner = match Owner::fetch(store).await {
+            // The restore replaces it.
+            Err(error) if error.kind == ErrorKind::Corrupt => None,
+            fetched => fetched.map_err(store_failure)?,
+        };
+        Ok(Self { inventory, owner, backup, partitions, logs })
+    }
+
+    /// The id of a cluster that has taken the objects over since the backup.
+    pub(super) fn successor(&self) -> Option<String> {
+        let (owner, topic) =
+            (self.owner.as_ref()?, self.backup.as_ref()?.image.topics.by_name(METADATA_TOPIC)?);
+        (owner.metadata_topic_id != topic.id).then(|| owner.cluster_id.clone())
     }
 
     /// The highest leader epoch that the old cluster is known to have used.

@@ -41,6 +41,8 @@ pub(super) type Records = Vec<(Option<Bytes>, Bytes)>;
 
 pub(super) struct Plan {
     pub(super) owner: Owner,
+    /// See [`Bucket::successor`].
+    pub(super) successor: Option<String>,
     pub(super) image: Image,
     pub(super) backup: Option<ClusterBackup>,
     pub(super) selection: Selection,
@@ -53,7 +55,7 @@ pub(super) struct Plan {
 
 impl Plan {
     pub(super) fn new(bucket: Bucket, target: &Target<'_>) -> Result<Self, String> {
-        let selection = Selection::of(&bucket)?;
+        let (selection, successor) = (Selection::of(&bucket)?, bucket.successor());
         let epoch = recovery_epoch(bucket.highest_epoch(), (target.now_ms / 1000).unsigned_abs());
         let image = image::build(&bucket, &selection, target, epoch).map_err(|error| error.reason)?;
         let keyed = bucket.partitions.into_iter().map(|it| ((it.partition.topic_id, it.partition.index), it));
@@ -63,6 +65,7 @@ impl Plan {
                 metadata_topic_id: target.metadata_topic_id,
             },
             partitions: keyed.filter(|((id, _), _)| image.topics.by_id(*id).is_some()).collect(),
+            successor,
             image,
             backup: bucket.backup,
             selection,

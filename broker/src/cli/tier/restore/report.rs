@@ -19,6 +19,8 @@ use crate::tier::backup::cluster_backup::Authorization;
 
 /// A cluster that has written more recently may still be running.
 const RECENT_MS: i64 = 600_000;
+/// A backup that is this much older than a segment shows that backups failed or were disabled.
+const OUTDATED_MS: i64 = 3_600_000;
 
 pub(super) fn print(plan: &Plan, target: &Target<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     output.table(&table(plan))?;
@@ -29,7 +31,9 @@ pub(super) fn print(plan: &Plan, target: &Target<'_>, output: &mut Output<'_>) -
         output.message(&format!("  {}", contents(plan)))?;
     }
     output.line("Not restored:")?;
-    let warnings = [warnings(plan, target), topic_warnings(plan, target)].concat();
+    let warnings =
+        [warnings(plan, target), activity_warnings(plan, target.now_ms), topic_warnings(plan, target)]
+            .concat();
     for (prefix, lines) in [("  ", missing(plan)), ("WARNING: ", warnings), ("ERROR: ", errors(plan, target))]
     {
         lines.iter().try_for_each(|line| output.message(&format!("{prefix}{line}")))?;
@@ -141,9 +145,29 @@ fn warnings(plan: &Plan, target: &Target<'_>) -> Vec<String> {
             lines.push(format!("there is no backup of {} of {topic}", count(lacking, "partition")));
         }
     }
+    lines
+}
+
+/// What has happened in the bucket since the backup.
+pub(super) fn activity_warnings(plan: &Plan, now_ms: i64) -> Vec<String> {
+    let mut lines = Vec::new();
+    if let Some(cluster) = &plan.successor {
+        lines.push(format!(
+            "this backup was ALREADY RESTORED, as cluster {cluster}, which will lose the objects; restore only \
+             one node, and let the others join it"
+        ));
+    }
     let copied_ms = plan.selection.topics.values().filter_map(|it| Some(it.copied_ms?.1)).max();
-    let written_ms = copied_ms.max(plan.backup.as_ref().map(|it| it.header.created_ms));
-    if let Some(ms) = written_ms.filter(|ms| *ms > target.now_ms - RECENT_MS) {
+    let backup_ms = plan.backup.as_ref().map(|it| it.header.created_ms);
+    if let Some((copied_ms, backup_ms)) = copied_ms.zip(backup_ms)
+        && copied_ms.saturating_sub(backup_ms) > OUTDATED_MS
+    {
+        lines.push(format!(
+            "the backup is OUTDATED, as segments were copied until {}; check retention, users and ACLs",
+            format_time(copied_ms)
+        ));
+    }
+    if let Some(ms) = copied_ms.max(backup_ms).filter(|ms| *ms > now_ms - RECENT_MS) {
         lines.push(format!(
             "the old cluster was still running at {}; make sure that it has stopped",
             format_time(ms)

@@ -9,6 +9,7 @@ use tiering::segment::{RemotePartition, SegmentEpoch};
 
 use super::*;
 use crate::cli::start::load_config;
+use crate::cli::tier::restore::report::activity_warnings;
 use crate::config::CommandLine;
 use crate::tier::backup::cluster_backup::{Authorization, Header};
 
@@ -139,5 +140,14 @@ fn the_new_nodes_defaults_expire_nothing() {
         };
         let config = plan(bucket, is_unlimited).image.topic_config("t", 1, &Default::default());
         assert_eq!((config.retention_ms, config.cleanup_compact), (expected, false), "{old}");
+    }
+}
+
+#[test]
+fn a_backup_that_is_much_older_than_the_segments_is_reported() {
+    for (hour, is_outdated) in [(BACKUP_HOUR, false), (BACKUP_HOUR + 2, true)] {
+        let (backup, partitions) = (backup(&[("t", 1, "")]), vec![copied("t", 1, hour)]);
+        let plan = plan(Bucket { backup, partitions, ..Bucket::default() }, false);
+        assert_eq!(activity_warnings(&plan, 0).concat().contains("OUTDATED"), is_outdated);
     }
 }
