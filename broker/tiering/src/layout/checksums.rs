@@ -1,7 +1,8 @@
 //! The CRC32Cs of a segment's bytes. Unlike those of its batches, they also cover offsets and lengths, and
 //! can verify a range that starts inside a batch.
 
-use crc32c::{crc32c, crc32c_append};
+use crc32c::crc32c_append;
+use protocol::crc32c::crc32c;
 
 /// Part of the stored format.
 pub const CHECKSUM_CHUNK_BYTES: u64 = 64 << 10;
