@@ -2,8 +2,8 @@
 //! and the rules for copying and deleting them. Only the implementations in `store/` have threads or a clock.
 
 pub mod backup;
-pub mod inventory;
 pub mod copy;
+pub mod inventory;
 pub mod layout;
 pub mod leader_log;
 pub mod metadata;
