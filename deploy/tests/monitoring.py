@@ -107,9 +107,8 @@ def load(broker, done):
 
 def queries_find_something():
     """Every query of dashboards and alerts finds series of a real broker, and no alert fires."""
-    tiering = ["--set", "remote.log.storage.system.enable=true", "--set", "remote.log.manager.task.interval.ms=500"]
-    with Broker("--shards", "2", *tiering) as broker:
-        broker.run("topic", "create", "orders", "--partitions", "4", "--config", "remote.storage.enable=true")
+    with Broker("--shards", "2") as broker:
+        broker.run("topic", "create", "orders", "--partitions", "4")
         broker.run("topic", "create", "users", "--partitions", "4", "--config", "cleanup.policy=compact")
         # The broker responds with TOPIC_ALREADY_EXISTS, so that there is an error to count.
         broker.run("topic", "create", "orders", "--if-not-exists")

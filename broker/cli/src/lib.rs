@@ -6,7 +6,7 @@
 
 pub mod acl;
 mod bounds;
-pub mod brokers;
+mod brokers;
 pub mod cluster;
 pub mod config;
 pub mod consent;

@@ -94,7 +94,6 @@ static FILES: &[(&str, &[u8])] = embed! {
     "pages/topic/health.js",
     "pages/topic/partitions.js",
     "pages/topic/settings.js",
-    "pages/topic/tiering.js",
     "pages/topics.js",
     "pages/transactions.js",
     "styles/controls.css",

@@ -7,7 +7,6 @@
 
 #[cfg(test)]
 mod activity;
-mod bucket;
 mod client;
 mod clients;
 mod committed;
@@ -32,7 +31,6 @@ pub mod single_broker;
 mod slow_disk;
 mod stored_log;
 pub mod three_brokers;
-mod tier;
 mod topic_changes;
 mod topology;
 mod trace;

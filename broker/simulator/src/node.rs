@@ -13,7 +13,6 @@ use storage::disk::Disk;
 use storage::disk::memory::{MemoryDisk, Random};
 use storage::format::{META_PROPERTIES, METADATA_LOG};
 
-use crate::bucket::Bucket;
 use crate::network::Teardown;
 use crate::process::Process;
 use crate::slow_disk::{Latency, SlowDisk};
@@ -31,8 +30,6 @@ pub(crate) struct Node {
     pub(crate) sync_delay: Rc<Cell<Duration>>,
     /// `name=value` pairs for the next start. The last value of a name counts.
     pub(crate) settings: Vec<String>,
-    /// The object store, if the settings enable tiered storage.
-    pub(crate) bucket: Option<Rc<Bucket>>,
     random: Random,
     running: Option<(Rc<Process>, Broker)>,
     pub(crate) is_stopping: bool,
@@ -78,7 +75,6 @@ impl Node {
             disk_us_max,
             sync_delay: Rc::default(),
             settings,
-            bucket: None,
             random,
             running: None,
             is_stopping: false,
@@ -108,8 +104,7 @@ impl Node {
         let process = Process::start(&self.world, &name, self.address.ip(), cores, &[disk]);
         process.set_clock_offset_ms(self.clock_offset_ms);
         for core in 0..cores {
-            let store = self.bucket.as_ref().map(|bucket| bucket.store_of(self.id));
-            process.run(core, broker.core_with_store(store));
+            process.run(core, broker.core());
         }
         self.running = Some((process, broker));
     }

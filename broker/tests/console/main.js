@@ -20,7 +20,6 @@ const CASES = [
   'long-lists',
   'schemas',
   'queues',
-  'tiering',
 ];
 
 process.on('exit', stopBrokers);

@@ -8,7 +8,6 @@ mod guards;
 mod messages;
 mod outage;
 mod restricted;
-mod tiering;
 mod topics;
 
 use std::time::Duration;

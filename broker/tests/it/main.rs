@@ -60,8 +60,6 @@ mod stored_data;
 mod support;
 mod systemd;
 mod telemetry;
-mod tier_restore;
-mod tiered_reads;
 mod tls;
 mod top;
 mod transaction_costs;

@@ -206,7 +206,7 @@ impl Log {
     }
 
     /// Loads a segment's indexes from their files, or rebuilds them from its batches.
-    pub(super) async fn indexes(
+    async fn indexes(
         &self,
         file: &Rc<dyn File>,
         path: &str,

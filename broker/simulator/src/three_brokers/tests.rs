@@ -18,7 +18,6 @@ mod schema_validation;
 mod schemas;
 mod share;
 mod streams;
-mod tiering;
 
 use std::cell::RefCell;
 use std::time::Duration;

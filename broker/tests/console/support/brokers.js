@@ -46,12 +46,8 @@ export function kafkaClient(broker, clientId, sasl) {
   });
 }
 
-export function scratchPath(name) {
-  return path.join(scratch, name);
-}
-
 export function scratchFile(name, settings) {
-  const file = scratchPath(name);
+  const file = path.join(scratch, name);
   fs.writeFileSync(
     file,
     Object.entries(settings)

@@ -113,8 +113,6 @@ pub(crate) const MESSAGES: &[Codec] = &[
     codec::<DescribeQuorumResponse>(),
     codec::<DescribeShareGroupOffsetsRequest>(),
     codec::<DescribeShareGroupOffsetsResponse>(),
-    codec::<DescribeTieringRequest>(),
-    codec::<DescribeTieringResponse>(),
     codec::<DescribeTopicPartitionsRequest>(),
     codec::<DescribeTopicPartitionsResponse>(),
     codec::<DescribeTransactionsRequest>(),
