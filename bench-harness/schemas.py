@@ -28,7 +28,9 @@ from pathlib import Path
 from statistics import median
 from typing import NamedTuple
 
-HOST, TOPIC, TIMEOUT_S = "127.0.0.1", "orders", 60
+from scripting import HOST, TIMEOUT_S, record_batch, require, sized, varint, wait_until
+
+TOPIC = "orders"
 PARTITIONS, BATCH_RECORDS, IN_FLIGHT = 4, 64, 32
 REQUEST_RECORDS = PARTITIONS * BATCH_RECORDS
 # Enough different records that the branch predictor cannot learn them.
@@ -56,18 +58,6 @@ class Sample(NamedTuple):
     records_per_s: float
     broker_cpus: float
     generator_cpus: float
-
-
-def require(condition, problem):
-    if not condition:
-        sys.exit(f"the run is invalid: {problem}")
-
-
-def wait_until(what, condition):
-    deadline = time.monotonic() + TIMEOUT_S
-    while not condition():
-        require(time.monotonic() < deadline, f"timed out waiting until {what}")
-        time.sleep(0.005)
 
 
 def compact(value):
@@ -98,18 +88,6 @@ ORDER = record_type(
 )
 
 
-def varint(number):
-    rest, out = (number << 1) ^ (number >> 63), bytearray()
-    while rest >= 0x80:
-        out.append(rest & 0x7F | 0x80)
-        rest >>= 7
-    return bytes(out + bytes([rest]))
-
-
-def sized(data):
-    return varint(len(data)) + data
-
-
 def random_order(rng):
     """A value of ORDER, with about 40 scalars."""
 
@@ -135,29 +113,6 @@ def framed(schema_id, payload):
 
 
 # The Kafka protocol
-
-
-def crc_entry(value):
-    for _ in range(8):
-        value = value >> 1 ^ (0x82F63B78 if value & 1 else 0)
-    return value
-
-
-CRC_TABLE = [crc_entry(byte) for byte in range(256)]
-
-
-def crc32c(data):
-    crc = 0xFFFFFFFF
-    for byte in data:
-        crc = CRC_TABLE[(crc ^ byte) & 0xFF] ^ crc >> 8
-    return crc ^ 0xFFFFFFFF
-
-
-def record_batch(values):
-    now_ms = int(time.time() * 1000)
-    body = struct.pack(">hiqqqhii", 0, len(values) - 1, now_ms, now_ms, -1, -1, -1, len(values))
-    body += b"".join(sized(b"\0\0" + varint(i) + varint(-1) + sized(v) + b"\0") for i, v in enumerate(values))
-    return struct.pack(">qiibI", 0, len(body) + 9, -1, 2, crc32c(body)) + body
 
 
 def produce_request(values):

@@ -55,6 +55,7 @@ mod describe_log_dirs;
 mod describe_producers;
 mod describe_quorum;
 mod describe_share_group_offsets;
+mod describe_tiering;
 mod describe_topic_partitions;
 mod describe_transactions;
 mod describe_user_scram_credentials;
@@ -305,6 +306,7 @@ const BROKER_APIS: &[Api] = &[
     },
     Api { key: ApiKey::RestConsumer, handle: |s, c, r| decoded(s, c, r, rest_consumer::handle) },
     Api { key: ApiKey::DescribeActivity, handle: describe_activity::handle },
+    Api { key: ApiKey::DescribeTiering, handle: |s, c, r| decoded(s, c, r, describe_tiering::handle) },
     Api {
         key: ApiKey::MovePartitionToCore,
         handle: |s, c, r| decoded(s, c, r, move_partition_to_core::handle),
@@ -469,7 +471,7 @@ mod tests {
         text.push_str(&table(ApiKey::is_for_controller, controller_api));
         text.push_str("\nFetch reads only the metadata log here, and needs version 13 or newer.\n");
         text.push_str(
-            "\n## Private APIs\n\nBroker listeners also serve four APIs that Apache Kafka does not have, for the \
+            "\n## Private APIs\n\nBroker listeners also serve five APIs that Apache Kafka does not have, for the \
              console and the commands.\nApiVersions lists them only for Millstream's own client, which it \
              recognizes by its software name. They are\nauthenticated, [authorized](permissions.md) and \
              throttled like any other. `protocol/schemas/millstream.txt`\ndefines their fields.\n\n\
@@ -480,6 +482,7 @@ mod tests {
             (ApiKey::MovePartitionToCore, "Moves a replica to another core of its broker"),
             (ApiKey::SchemaRegistry, "Carries one request of the [schema registry](schemas.md)'s HTTP API"),
             (ApiKey::RestConsumer, "Forwards a request to a consumer instance of the [REST proxy](rest.md)"),
+            (ApiKey::DescribeTiering, "Reports the backlog and errors of [tiered topics](tiering.md)"),
         ] {
             let (min, max) = key.versions();
             text.push_str(&format!("| {} | {} | {min}-{max} | {purpose} |\n", key.name(), key as i16));

@@ -14,6 +14,7 @@ use protocol::messages::create_topics_response::CreatableTopicResult;
 use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use reactor::host;
 use storage::disk::{Class, LocalFuture};
+use tiering::metadata::METADATA_TOPIC;
 use tokio::sync::Semaphore;
 
 use crate::context::CoreContext;
@@ -76,6 +77,9 @@ pub(crate) fn default_topic(context: &CoreContext, name: String) -> CreatableTop
     let registry = &context.config.schema_registry;
     if registry.is_configured && name == registry.topic.name {
         return registry.topic.clone();
+    }
+    if context.config.tiering.is_some() && name == METADATA_TOPIC {
+        return context.config.remote_metadata_topic(context.image.borrow().brokers.len());
     }
     let configured = |setting| {
         let given = context.config.values.given(setting).filter(|_| context.is_cluster_member());

@@ -43,6 +43,9 @@ pub(crate) enum Lane {
     ShareState,
     SlowShareState,
     DeadLetters,
+    /// Reads and writes of the metadata of remote segments. Only the writes wait for replication.
+    TierReads,
+    TierWrites,
 }
 
 /// The connections of one lane to one broker. Each carries one request at a time, and a request may wait for

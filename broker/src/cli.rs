@@ -28,6 +28,7 @@ mod recover_quorum;
 #[cfg(test)]
 mod scratch;
 mod start;
+mod tier;
 mod tune;
 
 #[derive(Parser)]
@@ -97,6 +98,8 @@ enum Command {
     Recover(recover::Arguments),
     /// Make a stopped controller the only voter, after a majority of the controllers is lost for good
     RecoverQuorum(recover_quorum::Arguments),
+    /// Verify the object store of tiered storage, or restore a cluster from it
+    Tier(tier::Arguments),
     /// Format data directories with a cluster ID and node ID before the first start
     Format(format::Arguments),
     /// Print a shell completion script
@@ -144,6 +147,7 @@ pub(crate) fn run(arguments: Vec<OsString>) -> ExitCode {
         Command::CheckDataDir(arguments) => check_data_dir::run(&arguments),
         Command::Recover(arguments) => recover::run(&arguments),
         Command::RecoverQuorum(arguments) => recover_quorum::run(&arguments),
+        Command::Tier(arguments) => tier::run(&arguments),
         Command::Format(arguments) => format::run(&arguments),
         Command::Completions { shell } => completions(shell),
         Command::ManPages(arguments) => man_pages::run(Arguments::command(), &arguments),
@@ -235,7 +239,7 @@ mod tests {
     fn every_listing_accepts_json() {
         const ACTIONS: &str = "abort add add-controller add-partitions check commit create delete disable \
             downgrade expire format move recover remove remove-controller remove-members renew set start \
-            recover-quorum unregister unset upgrade use verify";
+            recover-quorum restore unregister unset upgrade use verify";
         // Their output has a format that others defined.
         const OTHER_FORMATS: &str = "completions dump man-pages";
         fn without_json(command: &clap::Command, path: &str) -> Vec<String> {

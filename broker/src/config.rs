@@ -40,6 +40,7 @@ pub(crate) mod sasl;
 pub(crate) mod schema_registry;
 pub(crate) mod secrets;
 mod share_state;
+pub(crate) mod tiering;
 pub(crate) mod transactions;
 mod upstream;
 mod validation;
@@ -137,6 +138,7 @@ pub(crate) struct Config {
     /// The definition from which `__transaction_state` is created.
     pub(crate) transactions_topic: CreatableTopic,
     pub(crate) share_state: share_state::ShareStateConfig,
+    pub(crate) tiering: Option<tiering::TieringConfig>,
     /// The dynamic settings as of startup; see [`Config::current_dynamic`].
     pub(crate) dynamic: DynamicSettings,
     pub(crate) connection_limits: connections::ConnectionLimits,
@@ -163,6 +165,7 @@ pub(crate) struct DynamicSettings {
     pub(crate) producer_id_expiration_ms: i64,
     /// transaction.partition.verification.enable
     pub(crate) verifies_transactions: bool,
+    pub(crate) tiering: tiering::DynamicTiering,
 }
 
 /// The `log.cleaner.*` settings. The limits apply to all cores together.
@@ -325,6 +328,26 @@ impl Config {
         i16::try_from(factor).ok()
     }
 
+    /// Returns an internal topic's replication factor and minimum ISR, given the names of their settings.
+    ///
+    /// Many configurations predate the topic, or the cluster's growth. Unless the replication factor is set,
+    /// it is therefore Kafka's default, or less in a smaller cluster if the offsets topic has less too.
+    fn replication_in_cluster(&self, factor_name: &str, min_isr_name: &str, brokers: usize) -> (i16, usize) {
+        let (values, defaults) = (&self.values, Values::default());
+        let explicit =
+            |name| values.given(name).filter(|it| it.origin != Origin::SingleNode).map(|_| values.size(name));
+        let of_offsets =
+            self.replication_factor_in_cluster(groups::OFFSETS_TOPIC, brokers).unwrap_or(1).unsigned_abs();
+        let (factor, min_isr) = match explicit(factor_name) {
+            Some(factor) => (factor, defaults.size(min_isr_name)),
+            None => {
+                let factor = defaults.size(factor_name).min(brokers.max(of_offsets.into()));
+                (factor, factor.div_ceil(2))
+            }
+        };
+        (i16::try_from(factor).unwrap_or(i16::MAX), explicit(min_isr_name).unwrap_or(min_isr))
+    }
+
     pub(crate) fn runtime_plan(&self) -> Plan {
         Plan {
             kind: self.reactor,
@@ -459,6 +482,7 @@ fn build(layers: Layers, parts: Parts, sources: &Sources<'_>) -> Config {
         transactions: transactions::settings(&values),
         transactions_topic: transactions::topic(&values),
         share_state: share_state::ShareStateConfig::of(&values),
+        tiering: parts.tiering,
         dynamic: dynamic_settings(&values),
         statics: values.statics(),
         authorizer,
@@ -534,6 +558,7 @@ fn dynamic_settings(values: &Values) -> DynamicSettings {
         log_cleaner: log_cleaner(values),
         producer_id_expiration_ms: values.long("producer.id.expiration.ms"),
         verifies_transactions: values.boolean("transaction.partition.verification.enable"),
+        tiering: tiering::DynamicTiering::of(values),
     }
 }
 

@@ -46,10 +46,12 @@ impl ConfigEditor {
         permissions: Permissions<'_>,
         mut command: AlterConfigs,
     ) -> LocalFuture<'static, Vec<AlterConfigResult>> {
-        let refused = permissions.topic_protection().refuse_retention(&mut command);
+        let refused = permissions.topic_protection().refuse_configs(&mut command);
         let mut denied = remove_unauthorized(permissions, caller.controller.is_some(), &mut command);
         denied.extend(
-            refused.map(|(it, why)| AlterConfigResult::new((it.kind, it.name), why.code, why.message)),
+            refused
+                .into_iter()
+                .map(|(it, why)| AlterConfigResult::new((it.kind, it.name), why.code, why.message)),
         );
         if caller.controller.as_ref().is_some_and(|it| !it.is_forwarded) {
             denied.extend(remove_new_cordons(&caller.image(&self.context), &mut command));

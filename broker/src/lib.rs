@@ -37,6 +37,8 @@ mod server;
 mod shard;
 mod share;
 mod telemetry;
+mod tier;
+mod topic_client;
 mod vec_pool;
 
 use std::ffi::OsString;

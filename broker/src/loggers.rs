@@ -33,6 +33,7 @@ const MODULES: &[&str] = &[
     "millstream::server",
     "millstream::shard",
     "millstream::share",
+    "millstream::tier",
     "reactor",
 ];
 /// The audit log. It does not inherit a level: `audit_log` controls its content, regardless of the other

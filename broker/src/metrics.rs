@@ -28,6 +28,7 @@ pub(crate) mod registry;
 pub(crate) mod replication;
 pub(crate) mod schemas;
 pub(crate) mod state;
+pub(crate) mod tier;
 pub(crate) mod topics;
 
 use auth::AuthMetrics;
@@ -40,6 +41,7 @@ use recent::RecentCounts;
 use replication::ReplicationMetrics;
 use schemas::SchemaMetrics;
 use state::CoreState;
+use tier::TierMetrics;
 use topics::TopicTable;
 
 /// The key under which requests with an unknown API key are counted.
@@ -108,6 +110,7 @@ pub(crate) struct Metrics {
     pub(crate) recent: RecentCounts,
     pub(crate) coordinators: CoordinatorMetrics,
     pub(crate) schemas: SchemaMetrics,
+    pub(crate) tier: TierMetrics,
     /// Deliveries to share groups.
     pub(crate) share: RefCell<Tally>,
     pub(crate) auth: AuthMetrics,
@@ -204,6 +207,10 @@ impl Metrics {
         let values = registry::all().filter_map(|metric| match metric.source {
             Source::Core(read) => Some((metric.name, Number::Integer(read(&core)))),
             Source::CoreIfKnown(read) => Some((metric.name, read(&core)?)),
+            Source::Tier(read) if state.tier.is_some() => {
+                Some((metric.name, Number::Integer(read(&self.tier))))
+            }
+            Source::TierSum(read) => Some((metric.name, Number::Integer(state.tier.as_ref()?.sum(read)?))),
             _ => None,
         });
         let values = values.collect();

@@ -34,9 +34,11 @@ pub(crate) mod partitions;
 pub(crate) mod read;
 pub(crate) mod records;
 pub(crate) mod recovery_report;
+pub(crate) mod remote;
 pub(crate) mod replica;
 pub(crate) mod settings;
 pub(crate) mod subscribers;
+mod tiered;
 pub(crate) mod transactions;
 pub(crate) mod truncation;
 pub(crate) mod validation;
@@ -103,6 +105,8 @@ pub(crate) struct Partition {
     subscribers: subscribers::Subscribers,
     flush_started_ns: Cell<u64>,
     sweeping: Cell<bool>,
+    /// When tiering may last have been enabled again. Local retention pauses until it has cleared this.
+    pub(crate) reenabled_ns: Cell<Option<u64>>,
 }
 
 impl Partition {
@@ -127,6 +131,7 @@ impl Partition {
             is_awaiting_repair: Cell::new(false),
             needs_replication_check: Cell::new(true),
             replica: RefCell::default(),
+            reenabled_ns: Cell::new(settings.tiering.deletes_on_disable.then(|| host().now_ns())),
             settings: RefCell::new(settings),
             dir,
             log_dir: RefCell::new(log_dir),
@@ -209,9 +214,12 @@ impl Partition {
         }
         let state = match &opened {
             Ok(log) => {
-                log.set_disk_full_flag(self.log_dir().is_full.clone());
+                if !self.settings.borrow().is_tier_metadata {
+                    log.set_disk_full_flag(self.log_dir().is_full.clone());
+                }
                 self.report_when_fenced(log);
                 self.lower_checkpoints(log.end_offset());
+                self.apply_tiering(log);
                 State::Open(log.clone())
             }
             Err(error) if error.is_transient() => {
@@ -260,7 +268,8 @@ impl Partition {
         }
         let is_trusted = known.as_ref().is_some_and(|known| known.is_clean);
         let start_max = known.as_ref().and_then(|known| self.start_after_retention(known));
-        let log = Log::open(disk, self.dir.clone(), config, known, cache, host().wall_ms()).await?;
+        let open = if self.is_tiered() { Log::open_tiered } else { Log::open };
+        let log = open(disk, self.dir.clone(), config, known, cache, host().wall_ms()).await?;
         if is_trusted && !self.is_sole_replica() {
             // A replica that is never read never touches its files, and would claim records whose files are
             // gone.
@@ -393,7 +402,10 @@ impl Partition {
     pub(crate) async fn enforce_retention(self: &Rc<Self>) {
         let _guard = self.stay();
         let Ok(log) = self.opened().await else { return };
-        let limits = self.settings.borrow().retention_limits();
+        // The config that disabled tiering may have been removed before this replica saw it.
+        self.end_tiering(&log);
+        let limits = self.settings.borrow().untiered_retention_limits();
+        self.expire_unreachable_records(&log, &limits);
         let expired = log.expire_below(self.high_watermark(&log), limits, host().wall_ms()).await;
         self.notify_offsets();
         match expired {
@@ -430,9 +442,15 @@ impl Partition {
     }
 
     /// Applies changed topic settings.
-    pub(crate) fn apply_settings(&self, settings: Rc<TopicSettings>) {
-        *self.settings.borrow_mut() = settings;
+    pub(crate) fn apply_settings(self: &Rc<Self>, settings: Rc<TopicSettings>) {
+        let (after, before) = (settings.tiering, self.settings.replace(settings).tiering);
+        if before != after && (before.deletes_on_disable || after.deletes_on_disable) {
+            self.reenabled_ns.set(Some(host().now_ns()));
+        }
         self.configure_log();
+        if let Some(log) = self.log() {
+            self.apply_tiering(&log);
+        }
     }
 
     fn configure_log(&self) {

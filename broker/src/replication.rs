@@ -17,6 +17,7 @@ use crate::metadata::ControllerClient;
 use crate::partition::Partition;
 use crate::partition::log_dir::ClusterHooks;
 use crate::partition::partitions::Partitions;
+use crate::tier::Tier;
 
 mod assignments;
 mod cordons;
@@ -47,6 +48,7 @@ pub(crate) struct Replication {
     coordinators: Rc<Coordinators>,
     maintenance: Rc<Maintenance>,
     brokers: Rc<BrokerConnections>,
+    tier: Option<Rc<Tier>>,
     pub(crate) throttles: Rc<Throttles>,
     pub(crate) readiness: Readiness,
     /// Replication has started: followers are fetching, and it is known which partitions this core leads.
@@ -66,6 +68,7 @@ impl Replication {
         coordinators: Rc<Coordinators>,
         maintenance: Rc<Maintenance>,
         brokers: Rc<BrokerConnections>,
+        tier: Option<Rc<Tier>>,
     ) -> Rc<Self> {
         let replication = Rc::new(Self {
             throttles: Rc::new(Throttles::new(context.clone())),
@@ -81,6 +84,7 @@ impl Replication {
             coordinators,
             maintenance,
             brokers,
+            tier,
         });
         for log_dir in &replication.partitions.log_dirs {
             log_dir.set_cluster_hooks(Rc::<Self>::downgrade(&replication));

@@ -10,23 +10,21 @@ use registry::Registry;
 use storage::disk::LocalFuture;
 
 use crate::auto_creation::AutoCreation;
-use crate::broker_connections::BrokerConnections;
+use crate::broker_connections::{BrokerConnections, Lane};
+use crate::config::schema_registry::SCHEMAS_TOPIC;
 use crate::context::CoreContext;
 use crate::mailbox;
 use crate::metadata::ControllerClient;
-use crate::partition::partitions::Partitions;
 use crate::partition::validation::RegistryHooks;
+use crate::topic_client::leader::LeaderClient;
+use crate::topic_client::local_log::LocalLog;
 
 mod access;
-mod leader;
 mod loader;
-mod local_log;
 mod service;
 mod snapshot;
 
-use leader::LeaderClient;
 use loader::Loader;
-use local_log::LocalLog;
 use service::RegistryService;
 pub(crate) use service::{Call, Outcome};
 use snapshot::CurrentSnapshot;
@@ -35,7 +33,6 @@ use snapshot::CurrentSnapshot;
 pub(crate) struct Schemas {
     context: Rc<CoreContext>,
     current: Rc<CurrentSnapshot>,
-    local_log: Rc<LocalLog>,
     /// Used only on core 0, as is `service`.
     loader: Rc<Loader>,
     service: RegistryService,
@@ -44,23 +41,21 @@ pub(crate) struct Schemas {
 impl Schemas {
     pub(crate) fn new(
         context: Rc<CoreContext>,
-        partitions: Rc<Partitions>,
         controller: Rc<ControllerClient>,
         auto_creation: Rc<AutoCreation>,
         brokers: Rc<BrokerConnections>,
     ) -> Self {
         let current = Rc::new(CurrentSnapshot::default());
-        let local_log = Rc::new(LocalLog::new(context.clone(), partitions));
-        let leader = LeaderClient::new(context.clone(), controller, brokers, local_log.clone());
+        let local_log = LocalLog::new(context.clone());
+        let leader = LeaderClient::new(context.clone(), controller, brokers, SCHEMAS_TOPIC, Lane::Schemas);
         let loader = Rc::new(Loader::new(context.clone(), leader, current.clone()));
-        let service = RegistryService::new(context.clone(), loader.clone(), local_log.clone(), auto_creation);
-        Self { context, current, local_log, loader, service }
+        let service = RegistryService::new(context.clone(), loader.clone(), local_log, auto_creation);
+        Self { context, current, loader, service }
     }
 
     pub(crate) fn register_components(self: &Rc<Self>) {
         mailbox::register(self);
         mailbox::register(&self.current);
-        mailbox::register(&self.local_log);
     }
 
     /// Core 0 only: loads a configured registry before its first use, so that ids can be served even if there

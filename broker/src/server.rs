@@ -18,6 +18,7 @@ use cluster::share_state::ShareStates;
 use cluster::transactions::Transactions;
 use protocol::ids::Uuid;
 use storage::disk::{Class, LocalFuture};
+use tiering::store::Store;
 
 use crate::admin::gateways::Gateways;
 use crate::admin::{self, systemd};
@@ -48,6 +49,8 @@ pub(crate) mod initial_quorum;
 mod keys;
 mod listeners;
 mod membership;
+mod object_store;
+pub(crate) mod offline;
 mod placement;
 pub(crate) mod preflight;
 pub(crate) mod recover;
@@ -77,6 +80,8 @@ pub(crate) enum ServerError {
     Metadata(String),
     #[error("{0}")]
     Membership(String),
+    #[error("object store: {0}")]
+    ObjectStore(#[from] tiering::store::StoreError),
 }
 
 impl From<ControllerError> for ServerError {
@@ -148,8 +153,7 @@ pub(crate) fn run(mut config: Config) -> Result<(), ServerError> {
     // accept clients.
     let cores = Arc::new(OnceLock::new());
     signals::stop_on_signal(cores.clone(), is_open, config.shutdown_timeout())?;
-    let main: Main = Arc::new(move || Box::pin(run_core(start.clone())));
-    let runtime = start_inspected(plan, inspected, main)?;
+    let runtime = start_inspected(plan, inspected, core_main(start, cores.clone())?)?;
     cores.get_or_init(|| runtime.handle());
     let mut early_control = None;
     let listening = loop {
@@ -180,6 +184,15 @@ pub(crate) fn run(mut config: Config) -> Result<(), ServerError> {
     control.stop();
     drop(dirs);
     joined.map_err(ServerError::from)
+}
+
+/// Starts the transfer threads from the main thread, which is not pinned, and returns what each core runs.
+fn core_main(start: Arc<Startup>, cores: Arc<OnceLock<Handle>>) -> Result<Main, ServerError> {
+    let service = object_store::start(&start.config, &start.locations[start.metadata_log].path)?;
+    Ok(Arc::new(move || {
+        let store = service.as_ref().map(|service| object_store::connect(service, cores.clone()));
+        Box::pin(run_core(start.clone(), store))
+    }))
 }
 
 /// Signals every core to stop serving. May be called from any thread, any number of times.
@@ -216,12 +229,12 @@ fn start_closing(shard: &Rc<Shard>) {
 }
 
 /// The main function of a core, from startup to shutdown.
-async fn run_core(start: Arc<Startup>) {
+async fn run_core(start: Arc<Startup>, store: Option<Rc<dyn Store>>) {
     let metrics = Rc::new(Metrics::default());
     let log_dirs = LogDir::for_all_dirs(&start.config, &start.locations, &metrics);
     let context = Rc::new(CoreContext::new(start.config.clone(), &start.cluster_id, metrics));
     let auth = Auth::new(context.clone(), start.keys.of_listeners.clone(), start.keys.client_keys());
-    let shard = Shard::install(context, log_dirs, auth, start.keys.to_brokers.clone());
+    let shard = Shard::install(context, log_dirs, auth, start.keys.to_brokers.clone(), store);
     // Order: no job may reach a core before its components are registered.
     start.cores_ready.fetch_add(1, Ordering::AcqRel);
     while start.cores_ready.load(Ordering::Acquire) < shard.context.cores {
@@ -352,6 +365,9 @@ async fn register(
     // Order: assign before registering. The old registration lists the missing directories, and the new one
     // does not.
     shard.replication.assign_to_dirs(assignments).await?;
+    // A log that was removed or replaced by an older one reuses offsets. In the same leader epoch, its new
+    // records would count as copied, and be deleted.
+    let new_leader_epochs = new_leader_epochs || shard.context.config.tiering.is_some();
     shard.controller.register_locally(node, new_leader_epochs).await
 }
 

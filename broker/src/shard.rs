@@ -7,6 +7,7 @@
 use std::rc::Rc;
 
 use client::peer::Credentials;
+use tiering::store::Store;
 
 use crate::activity::Activity;
 use crate::auth::Auth;
@@ -31,6 +32,7 @@ use crate::replication::Replication;
 use crate::schemas::Schemas;
 use crate::share::ShareService;
 use crate::telemetry::service::TelemetryService;
+use crate::tier::Tier;
 
 mod apply;
 mod core_balancer;
@@ -44,6 +46,7 @@ pub(crate) struct Shard {
     pub(crate) partitions: Rc<Partitions>,
     pub(crate) controller: Rc<ControllerClient>,
     pub(crate) auto_creation: Rc<AutoCreation>,
+    pub(crate) tier: Option<Rc<Tier>>,
     pub(crate) quotas: Rc<Quotas>,
     pub(crate) coordinators: Rc<Coordinators>,
     pub(crate) schemas: Rc<Schemas>,
@@ -53,8 +56,13 @@ pub(crate) struct Shard {
     pub(crate) fetch: Rc<FetchService>,
     pub(crate) share: Rc<ShareService>,
     pub(crate) connections: Rc<Connections>,
-    pub(crate) activity: Rc<Activity>,
     pub(crate) auth: Rc<Auth>,
+    pub(crate) monitoring: Monitoring,
+}
+
+/// The components that observe clients: the load that they cause, and the metrics that they push.
+pub(crate) struct Monitoring {
+    pub(crate) activity: Rc<Activity>,
     pub(crate) telemetry: Rc<TelemetryService>,
 }
 
@@ -66,6 +74,7 @@ impl Shard {
         log_dirs: Vec<Rc<LogDir>>,
         auth: Auth,
         credentials: Credentials,
+        store: Option<Rc<dyn Store>>,
     ) -> Rc<Self> {
         let partitions = Rc::new(Partitions::new(context.clone(), log_dirs));
         let controller = Rc::new(ControllerClient::new(context.clone()));
@@ -78,9 +87,10 @@ impl Shard {
             brokers.clone(),
             Rc::new(ProducerIds::new(context.clone(), controller.clone())),
         ));
+        let tier =
+            store.map(|store| Tier::new(&context, &partitions, &controller, &auto_creation, &brokers, store));
         let schemas = Rc::new(Schemas::new(
             context.clone(),
-            partitions.clone(),
             controller.clone(),
             auto_creation.clone(),
             brokers.clone(),
@@ -95,6 +105,7 @@ impl Shard {
             coordinators.clone(),
             maintenance.clone(),
             brokers.clone(),
+            tier.clone(),
         );
         let store = coordinators.share_state.clone();
         let share =
@@ -102,6 +113,7 @@ impl Shard {
         let connections = Rc::new(Connections::new(context.clone()));
         let activity =
             Activity::new(context.clone(), partitions.clone(), maintenance.clone(), connections.clone());
+        let telemetry = Rc::new(TelemetryService::new(context.clone()));
         let shard = Rc::new(Self {
             quotas: Rc::new(Quotas::new(context.clone())),
             produce: Rc::new(ProduceService::new(context.clone(), partitions.clone(), coordinators.clone())),
@@ -111,14 +123,14 @@ impl Shard {
                 replication.throttles.clone(),
             )),
             connections,
-            activity: Rc::new(activity),
             auth: Rc::new(auth),
-            telemetry: Rc::new(TelemetryService::new(context.clone())),
+            monitoring: Monitoring { activity: Rc::new(activity), telemetry },
             share: Rc::new(share),
             context,
             partitions,
             controller,
             auto_creation,
+            tier,
             coordinators,
             schemas,
             maintenance,
@@ -141,9 +153,11 @@ impl Shard {
         mailbox::register(&self.coordinators.producer_ids);
         mailbox::register(&self.maintenance);
         mailbox::register(&self.replication);
-        mailbox::register(&self.activity);
+        mailbox::register(&self.monitoring.activity);
         mailbox::register(&self.auth);
-        mailbox::register(&self.telemetry);
+        mailbox::register(&self.monitoring.telemetry);
+        mailbox::register(&self.partitions);
+        self.tier.iter().for_each(Tier::register_components);
         self.schemas.register_components();
         self.share.register_components();
         let (context, partitions) = (self.context.clone(), self.partitions.clone());
@@ -162,6 +176,7 @@ impl Shard {
             self.coordinators.transactions.close_all();
             self.coordinators.shares.close_all();
             self.maintenance.log_cleaner.wake();
+            self.tier.iter().for_each(|tier| tier.start_closing());
         });
     }
 

@@ -274,6 +274,29 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: {{ $value }} % of a compacted log have not been compacted"
 
+      - alert: MillstreamTieringFailing
+        expr: sum by (instance, topic) (millstream_tier_partition_failing) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: tiered storage fails for {{ $value }} partitions of {{ $labels.topic }}"
+
+      - alert: MillstreamTieringBehind
+        expr: |
+          sum by (instance) (min_over_time(millstream_tier_copy_backlog_bytes[30m]))
+            > sum by (instance) (max_over_time(millstream_tier_copy_backlog_bytes[30m] offset 1h))
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: the copy backlog keeps growing, and is at least {{ $value | humanize1024 }}B"
+
+      - alert: MillstreamTierMaintenanceFailing
+        expr: sum by (instance, operation) (increase(millstream_tier_errors_total{operation=~"backup|delete|follow|sweep"}[15m])) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: the tiered storage operation {{ $labels.operation }} keeps failing"
+
       - alert: MillstreamConnectionsRefused
         expr: sum by (instance) (increase(millstream_connections_refused_total[5m])) > 0
         for: 5m

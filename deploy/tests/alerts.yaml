@@ -130,6 +130,13 @@ tests:
       - {series: 'millstream_controller_session_expirations_total{instance="b"}', values: 0x69 3x410}
       - {series: 'millstream_controller_unclean_elections_total{instance="a"}', values: 4x480}
       - {series: 'millstream_controller_unclean_elections_total{instance="b"}', values: 0x59 1x420}
+      - {series: 'millstream_tier_partition_failing{instance="a", core="0", topic="t", partition="0"}', values: 0x69 1x10 0x400}
+      - {series: 'millstream_tier_partition_failing{instance="b", core="0", topic="t", partition="0"}', values: 0x59 1x420}
+      - {series: 'millstream_tier_copy_backlog_bytes{instance="a", core="0"}', values: 0x149 9999x330}
+      - {series: 'millstream_tier_copy_backlog_bytes{instance="b", core="0"}', values: 0x60 1024+1024x170 175104x250}
+      - {series: 'millstream_tier_errors_total{instance="a", core="0", operation="backup"}', values: 0x89 2x390}
+      - {series: 'millstream_tier_errors_total{instance="b", core="0", operation="backup"}', values: 0x59 1+1x420}
+      - {series: 'millstream_tier_errors_total{instance="b", core="0", operation="delete"}', values: 0x59 1+1x420}
     alert_rule_test:
       - {alertname: MillstreamDown, eval_time: 60m, exp_alerts: []}
       - alertname: MillstreamDown
@@ -335,6 +342,26 @@ tests:
         exp_alerts:
           - exp_labels: {instance: b, severity: warning}
             exp_annotations: {summary: "b: 95 % of a compacted log have not been compacted"}
+      - {alertname: MillstreamTieringFailing, eval_time: 70m, exp_alerts: []}
+      - alertname: MillstreamTieringFailing
+        eval_time: 80m
+        exp_alerts:
+          - exp_labels: {instance: b, severity: warning, topic: t}
+            exp_annotations: {summary: "b: tiered storage fails for 1 partitions of t"}
+      - {alertname: MillstreamTieringBehind, eval_time: 140m, exp_alerts: []}
+      - alertname: MillstreamTieringBehind
+        eval_time: 270m
+        exp_alerts:
+          - exp_labels: {instance: b, severity: warning}
+            exp_annotations: {summary: "b: the copy backlog keeps growing, and is at least 171kiB"}
+      - {alertname: MillstreamTierMaintenanceFailing, eval_time: 80m, exp_alerts: []}
+      - alertname: MillstreamTierMaintenanceFailing
+        eval_time: 100m
+        exp_alerts:
+          - exp_labels: {instance: b, severity: warning, operation: backup}
+            exp_annotations: {summary: "b: the tiered storage operation backup keeps failing"}
+          - exp_labels: {instance: b, severity: warning, operation: delete}
+            exp_annotations: {summary: "b: the tiered storage operation delete keeps failing"}
       - {alertname: MillstreamConnectionsRefused, eval_time: 61m, exp_alerts: []}
       - alertname: MillstreamConnectionsRefused
         eval_time: 70m

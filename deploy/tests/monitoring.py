@@ -107,8 +107,9 @@ def load(broker, done):
 
 def queries_find_something():
     """Every query of dashboards and alerts finds series of a real broker, and no alert fires."""
-    with Broker("--shards", "2") as broker:
-        broker.run("topic", "create", "orders", "--partitions", "4")
+    tiering = ["--set", "remote.log.storage.system.enable=true", "--set", "remote.log.manager.task.interval.ms=500"]
+    with Broker("--shards", "2", *tiering) as broker:
+        broker.run("topic", "create", "orders", "--partitions", "4", "--config", "remote.storage.enable=true")
         broker.run("topic", "create", "users", "--partitions", "4", "--config", "cleanup.policy=compact")
         # The broker responds with TOPIC_ALREADY_EXISTS, so that there is an error to count.
         broker.run("topic", "create", "orders", "--if-not-exists")

@@ -225,6 +225,7 @@ api_keys! {
     MovePartitionToCore = 32001, 0 - 0, Some(0), Broker;
     SchemaRegistry = 32002, 0 - 0, Some(0), Broker;
     RestConsumer = 32003, 0 - 0, Some(0), Broker;
+    DescribeTiering = 32004, 0 - 0, Some(0), Broker;
 }
 
 #[cfg(test)]

@@ -22,6 +22,8 @@ pub const SNAPSHOT_VERSION: i16 = 1;
 /// Version, CRC and count.
 pub const SNAPSHOT_HEADER_BYTES: usize = 10;
 pub const SNAPSHOT_ENTRY_BYTES: usize = 46;
+/// Size limit of a snapshot file, far above what the maximum number of producers needs.
+pub(crate) const SNAPSHOT_BYTES_MAX: usize = 64 << 20;
 
 /// The version of all `*-checkpoint` files.
 pub const CHECKPOINT_VERSION: u32 = 0;
@@ -48,6 +50,9 @@ pub(crate) const COMPACTED_BYTES_MAX: usize = 16 << 20;
 pub const TRUNCATED: &str = "millstream-truncated";
 /// Millstream only: the log start offset that DeleteRecords has acknowledged.
 pub const LOG_START: &str = "millstream-log-start";
+/// Millstream only: the log may start before its first segment. The file holds only its version.
+pub const TIERED: &str = "millstream-tiered";
+pub const TIERED_VERSION: u32 = 0;
 
 /// This and the following files are at the top of the data directory.
 pub const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";

@@ -16,6 +16,7 @@ mod append;
 mod commit;
 mod compact;
 mod deferred;
+mod export;
 mod files;
 mod flush;
 mod lifecycle;
@@ -29,6 +30,7 @@ mod rejected;
 mod remove;
 mod replay;
 mod start;
+mod tiered;
 mod truncate;
 mod waiters;
 mod write;
@@ -44,12 +46,14 @@ use self::activity::{Activities, Activity};
 pub use self::append::{AppendError, Appended, Offsets, Stamp};
 use self::commit::Committer;
 use self::deferred::DeferredJob;
-pub use self::lookup::TimestampAndOffset;
+pub use self::export::ExportedSegment;
+pub use self::lookup::{TimestampAndOffset, TimestampQuery, max_timestamp_in, record_in};
 pub use self::read::{ReadOutcome, Slices};
 use self::read_ahead::ReadAhead;
 use self::rejected::RejectedProducers;
 use self::remove::{PendingDeletion, RenamedSegment, UnsyncedDeletion};
 pub use self::replay::{DiscardReason, DiscardedRange};
+pub use self::truncate::RemotePrefix;
 pub use self::waiters::Durable;
 use self::waiters::Waiters;
 use crate::Error;
@@ -97,7 +101,12 @@ struct State {
     /// No segment before this index is open.
     first_open: usize,
     start_offset: i64,
-    /// When the log start offset last changed.
+    /// Equals `start_offset`, except that a tiered log's may be higher.
+    local_start_offset: i64,
+    is_tiered: bool,
+    /// The marker file may not match `is_tiered`, or the log start offset that it relies on is not saved.
+    is_tiered_marker_stale: bool,
+    /// When the local log start offset last changed.
     start_moved_ms: i64,
     /// The log start offset is at least this after any crash.
     saved_start_offset: i64,
@@ -159,7 +168,7 @@ struct Undo {
 }
 
 impl Log {
-    /// The first offset that may be read.
+    /// The log start offset. Reads start at [`Self::local_start_offset`], which is higher in a tiered log.
     pub fn start_offset(&self) -> i64 {
         self.state.borrow().start_offset
     }

@@ -66,7 +66,9 @@ use crate::catalogue::{self, Entry};
 use crate::checkpoint::{parse_epochs, parse_partition_metadata, read_small_file};
 use crate::config::LogConfig;
 use crate::disk::Disk;
-use crate::format::{Corruption, LEADER_EPOCHS, PARTITION_METADATA, SegmentFile, segment_file_name};
+use crate::format::{
+    Corruption, LEADER_EPOCHS, PARTITION_METADATA, SNAPSHOT_BYTES_MAX, SegmentFile, segment_file_name,
+};
 use crate::leader_epochs::LeaderEpochs;
 use crate::log_identity::LogIdentity;
 use crate::producers::{Producers, decode_snapshot};
@@ -79,6 +81,7 @@ pub(crate) struct Recovered {
     pub(crate) segments: Vec<Segment>,
     pub(crate) start_offset: i64,
     pub(crate) end_offset: i64,
+    pub(crate) has_tiered_marker: bool,
     pub(crate) producers: Producers,
     pub(crate) epochs: LeaderEpochs,
     /// Segments entirely below the log start offset, which are pending deletion.
@@ -93,10 +96,11 @@ pub(crate) async fn recover(
     dir: &LogIdentity,
     config: &LogConfig,
     known: Option<&Entry>,
+    is_tiered: bool,
     now_ms: i64,
 ) -> Result<Option<Recovered>, Error> {
     let directory = dir.directory();
-    let Some(listing) = Listing::read(disk, &directory, known).await? else { return Ok(None) };
+    let Some(listing) = Listing::read(disk, &directory, known, is_tiered).await? else { return Ok(None) };
     check_identity(disk, dir, &directory).await?;
     let known = listing.known.as_deref();
     let mut recovery = Recovery {
@@ -198,11 +202,14 @@ impl Recovery<'_> {
             self.saved_epochs = LeaderEpochs::new(known.epochs());
             return Ok(());
         }
-        let path = format!("{}/{LEADER_EPOCHS}", self.directory);
-        let Some(bytes) = read_small_file(self.disk, &path, TEXT_BYTES_MAX).await? else { return Ok(()) };
-        self.saved_epochs =
-            LeaderEpochs::new(parse_epochs(&bytes).map_err(|corruption| corruption.at(&path))?);
+        self.saved_epochs = self.read_epochs().await?;
         Ok(())
+    }
+
+    async fn read_epochs(&self) -> Result<LeaderEpochs, Error> {
+        let path = format!("{}/{LEADER_EPOCHS}", self.directory);
+        let bytes = read_small_file(self.disk, &path, TEXT_BYTES_MAX).await?.unwrap_or_default();
+        Ok(LeaderEpochs::new(parse_epochs(&bytes).map_err(|corruption| corruption.at(&path))?))
     }
 
     /// Loads the newest producer state not tried yet. Returns the snapshot's offset if it came from a
@@ -238,8 +245,8 @@ impl Recovery<'_> {
     async fn finish(mut self, listing: &Listing<'_>) -> Result<Recovered, Error> {
         let end_offset = self.end_offset();
         let first = self.segments.first().map_or(end_offset, |segment| segment.base_offset);
+        let start_offset = self.start_offset(listing, first).await?;
         // A start offset beyond the end dates from when the log was longer.
-        let start_offset = self.known.map_or(first, |known| known.log_start_offset.max(first));
         let start_offset = if start_offset > end_offset { first } else { start_offset };
         self.epochs.extend_from(&self.saved_epochs, self.scanned_offset, end_offset);
         self.epochs.truncate_start(start_offset);
@@ -253,11 +260,27 @@ impl Recovery<'_> {
             segments: self.segments,
             start_offset,
             end_offset,
+            has_tiered_marker: listing.has_tiered_marker,
             producers: self.producers,
             epochs: self.epochs,
             pending_deletion: listing.pending_deletion.clone(),
             truncations: self.truncations,
         })
+    }
+
+    /// The log start offset, given the first segment's base offset.
+    async fn start_offset(&self, listing: &Listing<'_>, first: i64) -> Result<i64, Error> {
+        let known = self.known.map_or(0, |known| known.log_start_offset);
+        if !listing.is_tiered || known >= first {
+            return Ok(known.max(first));
+        }
+        if listing.has_tiered_marker {
+            return Ok(known);
+        }
+        // Either Apache Kafka has tiered the missing segments, or retention deleted them before the topic was
+        // tiered. Only the latter removes their epochs.
+        let epochs = self.read_epochs().await?;
+        Ok(epochs.entries().first().map_or(known, |oldest| oldest.start_offset.clamp(known, first)))
     }
 
     /// Kafka: of the snapshots that match no segment's base offset, only the newest is kept.
@@ -277,5 +300,3 @@ impl Recovery<'_> {
 
 /// Size limit of a partition's text files, which have one line per leader epoch.
 const TEXT_BYTES_MAX: usize = 16 << 20;
-/// Size limit of a snapshot file, far above what the maximum number of producers needs.
-const SNAPSHOT_BYTES_MAX: usize = 64 << 20;

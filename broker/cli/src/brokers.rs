@@ -15,7 +15,7 @@ use crate::profile_store::ProfileStore;
 
 /// Connection options shared by all commands that talk to brokers.
 #[derive(clap::Args, Clone)]
-pub(crate) struct Brokers {
+pub struct Brokers {
     #[command(flatten)]
     flags: ClientFlags,
     /// The profile with the address and credentials [env: MILLSTREAM_PROFILE] [default: the current profile]
@@ -60,7 +60,7 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(86_400);
 
 impl Brokers {
     /// Connects to the first bootstrap broker that responds.
-    pub(crate) fn connect(&self) -> Result<Client, ClientError> {
+    pub fn connect(&self) -> Result<Client, ClientError> {
         let mut layers = self.layers()?;
         let connected = layers.connect(self.timeout);
         if let (Err(_), Some(name)) = (&connected, &layers.implicit_profile) {

@@ -16,7 +16,7 @@ pub struct Consent {
 }
 
 /// The last line of a dry run's output.
-pub(crate) const DRY_RUN: &str = "Nothing was changed, because of --dry-run.";
+pub const DRY_RUN: &str = "Nothing was changed, because of --dry-run.";
 
 impl Consent {
     /// Returns whether to make the change, which is false for a dry run. Without `--yes`, the user must type

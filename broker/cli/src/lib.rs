@@ -6,7 +6,7 @@
 
 pub mod acl;
 mod bounds;
-mod brokers;
+pub mod brokers;
 pub mod cluster;
 pub mod config;
 pub mod consent;

@@ -138,12 +138,12 @@ pub(crate) fn cell(value: Option<impl ToString>, absent: &str) -> String {
 }
 
 /// Formats a number with a noun that has a regular plural.
-pub(crate) fn count(number: u64, noun: &str) -> String {
+pub fn count(number: u64, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
 /// Formats milliseconds since 1970 as RFC 3339 in UTC, to the second.
-pub(crate) fn format_time(ms: i64) -> String {
+pub fn format_time(ms: i64) -> String {
     let time = DateTime::from_timestamp(ms / 1_000, 0).filter(|_| ms >= 0);
     time.map_or_else(|| "-".to_owned(), |time| format!("{time:?}"))
 }

@@ -15,7 +15,9 @@ use crate::error::ClientError;
 use crate::settings::ClientSettings;
 
 pub use configs::{Alteration, Operation, Resource, ResourceKind, Setting};
-pub use topics::{EARLIEST, IfMissing, Isolation, LATEST, Offsets, Partition, Topic, TopicOperations};
+pub use topics::{
+    EARLIEST, EARLIEST_LOCAL, IfMissing, Isolation, LATEST, Offsets, Partition, Topic, TopicOperations,
+};
 
 pub mod acls;
 pub mod activity;
@@ -39,6 +41,7 @@ mod registry;
 pub mod share_groups;
 mod streams_groups;
 pub mod survey;
+pub mod tiering;
 mod tokens;
 mod topics;
 pub mod transactions;

@@ -135,6 +135,11 @@ impl Fetched {
         self.response.partition_index
     }
 
+    /// The last one may be incomplete.
+    pub fn batches(&self) -> &[u8] {
+        self.response.records.as_deref().unwrap_or_default()
+    }
+
     /// Passes the records before `stop` to `handler`. Unless it breaks, returns the partition's next offset.
     pub fn read<B>(
         &self,
@@ -143,7 +148,7 @@ impl Fetched {
         decompressed_bytes_max: usize,
         mut handler: impl FnMut(&Consumed<'_>) -> ControlFlow<B>,
     ) -> Result<ControlFlow<B, i64>, UnreadableBatch> {
-        let bytes = self.response.records.as_deref().unwrap_or_default();
+        let bytes = self.batches();
         let mut aborted =
             AbortedFilter::new(self.response.aborted_transactions.as_deref().unwrap_or_default());
         let mut next = self.offset;

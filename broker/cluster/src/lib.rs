@@ -40,6 +40,7 @@ pub mod sessions;
 pub mod setting;
 pub mod share_partition;
 pub mod share_state;
+pub mod tiering_settings;
 pub mod topic_settings;
 pub mod transactions;
 pub mod units;

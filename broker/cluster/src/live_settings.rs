@@ -11,6 +11,7 @@ use crate::setting::Kind::{self, Boolean, Double, Int, Long, Password};
 use crate::setting::SupportLevel::Honoured;
 use crate::setting::Validator::{self, AddressLimits, Any, AtLeast, Elements};
 use crate::setting::{InvalidValue, Setting};
+use crate::tiering_settings;
 use crate::topic_settings::dynamic_default;
 
 const fn live(
@@ -63,6 +64,16 @@ pub const LIVE_SETTINGS: &[Setting] = &[
         "How long an idle producer's sequence numbers are remembered.") },
     Setting { importance: Low, ..live("transaction.partition.verification.enable", Boolean, "true", Any,
         "Whether to verify that an older client's transactional produce belongs to an open transaction.") },
+    live("follower.fetch.last.tiered.offset.enable", Boolean, "false", Any,
+        "Whether a new follower of a tiered topic starts where the object store ends."),
+    live("remote.fetch.max.wait.ms", Int, "500", AtLeast(1),
+        "How long a fetch waits for the object store. The download continues afterwards."),
+    live("remote.list.offsets.request.timeout.ms", Long, "30000", AtLeast(1),
+        "How long a ListOffsets request without a timeout of its own waits for the object store."),
+    live("remote.log.manager.copy.max.bytes.per.second", Long, "9223372036854775807", AtLeast(1),
+        "The maximum bytes per second that a broker copies to the object store."),
+    live("remote.log.manager.fetch.max.bytes.per.second", Long, "9223372036854775807", AtLeast(1),
+        "The maximum bytes per second that a broker reads from the object store."),
 ];
 
 pub const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
@@ -171,6 +182,10 @@ pub fn check(before: &Layers<'_>, after: &Layers<'_>) -> Result<(), InvalidValue
                 "{DEDUPE_BUFFER_SIZE} must be at least 1MB per cleaner thread."
             )));
         }
+    }
+    // Defaults that were stored while they had no effect must not block other changes.
+    if tiering_settings::check_defaults(before).is_ok() {
+        tiering_settings::check_defaults(after)?;
     }
     [ASSIGNMENT_INTERVAL_MS, SHARE_ASSIGNMENT_INTERVAL_MS, STREAMS_ASSIGNMENT_INTERVAL_MS]
         .into_iter()

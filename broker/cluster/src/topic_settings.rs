@@ -8,7 +8,7 @@ pub use crate::compat::topic_settings::*;
 use crate::setting::Default::{Null, Text};
 use crate::setting::Importance::Medium;
 use crate::setting::Kind::{self, Boolean, Double, Int, List, Long, String};
-use crate::setting::SupportLevel::{self, Accepted, Honoured, NotYet};
+use crate::setting::SupportLevel::{self, Accepted, Honoured};
 use crate::setting::Validator::{
     Any, AtLeast, Between, ElementsOneOf, GzipLevel, OneOf, ThrottledReplicas, UpTo,
 };
@@ -212,26 +212,27 @@ topic_table! {
         "Replicas to throttle on the leader side, as partition:broker pairs, or * for all.");
     topic("follower.replication.throttled.replicas", List, Text(""), ThrottledReplicas, Honoured, &[],
         "Replicas to throttle on the follower side, as partition:broker pairs, or * for all.");
-    topic("remote.storage.enable", Boolean, Text("false"), Any, NotYet, &[],
-        "Whether closed segments move to an object store.");
-    topic("local.retention.ms", Long, Text("-2"), AtLeast(-2), NotYet,
+    topic("remote.storage.enable", Boolean, Text("false"), Any, Honoured, &[],
+        "Whether sealed segments are copied to the object store, and can then be deleted locally.");
+    topic("local.retention.ms", Long, Text("-2"), AtLeast(-2), Honoured,
         &[same("log.local.retention.ms", "-2")],
-        "How long a segment stays on local disk once it is in the object store; -2 follows retention.ms.");
-    topic("local.retention.bytes", Long, Text("-2"), AtLeast(-2), NotYet,
+        "How long a copied segment stays on local disk after its newest record; -2 follows retention.ms.");
+    topic("local.retention.bytes", Long, Text("-2"), AtLeast(-2), Honoured,
         &[same("log.local.retention.bytes", "-2")],
         "How much of a partition stays on local disk once it is in the object store; -2 follows \
          retention.bytes.");
-    topic("remote.log.copy.disable", Boolean, Text("false"), Any, NotYet, &[],
+    topic("remote.log.copy.disable", Boolean, Text("false"), Any, Honoured, &[],
         "Whether a tiered topic stops copying new segments to the object store.");
-    topic("remote.log.delete.on.disable", Boolean, Text("false"), Any, NotYet, &[],
-        "Whether turning tiering off deletes what was moved.");
-    topic("remote.copy.lag.ms", Long, Text("0"), AtLeast(-1), NotYet, &[same("log.remote.copy.lag.ms", "0")],
-        "How long a closed segment stays on local disk alone before it is copied to the object store; -1 \
-         waits as long as it may.");
-    topic("remote.copy.lag.bytes", Long, Text("-1"), AtLeast(-1), NotYet,
+    topic("remote.log.delete.on.disable", Boolean, Text("false"), Any, Honoured, &[],
+        "Whether remote.storage.enable may be turned off, which deletes the remote segments.");
+    topic("remote.copy.lag.ms", Long, Text("0"), AtLeast(-1), Honoured,
+        &[same("log.remote.copy.lag.ms", "0")],
+        "The age at which a sealed segment is copied, unless remote.copy.lag.bytes is reached first; -1 \
+         follows local.retention.ms.");
+    topic("remote.copy.lag.bytes", Long, Text("-1"), AtLeast(-1), Honoured,
         &[same("log.remote.copy.lag.bytes", "-1")],
-        "How much of a partition stays on local disk alone before it is copied to the object store; -1 \
-         leaves it to the time.");
+        "The bytes after a sealed segment at which it is copied, unless remote.copy.lag.ms is reached first; \
+         -1 follows local.retention.bytes.");
     ACCEPTS_DEAD_LETTERS;
     INTERNAL_SEGMENT_BYTES;
     KEY_VALIDATION.id;

@@ -119,8 +119,10 @@ impl Unit {
         if ends_with_any(&["bytes.per.second", "throttled.rate", "_byte_rate"]) {
             return Some(Self::BytesPerSecond);
         }
+        let sizes =
+            ["buffer.size", "receive.size", "cache.size", "chunk.size", "part.size", "prefetch.max.size"];
         let mut words = name.split(['.', '_']);
-        if words.clone().any(|word| word == "bytes") || ends_with_any(&["buffer.size", "receive.size"]) {
+        if words.clone().any(|word| word == "bytes") || ends_with_any(&sizes) {
             return Some(Self::Bytes);
         }
         match words.next_back()? {

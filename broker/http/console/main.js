@@ -28,7 +28,12 @@ const ROUTES = [
   [/^\/brokers\/(\d+)$/, 'Overview', brokerPage, (id) => `Broker ${id}`],
   [/^\/cores$/, 'Cores', coresPage],
   [/^\/topics$/, 'Topics', topicsPage],
-  [/^\/topics\/(?!\.\.?(?:\/|$))([\w.-]+)(?:\/(partitions|groups|settings))?$/, 'Topics', topicPage, String],
+  [
+    /^\/topics\/(?!\.\.?(?:\/|$))([\w.-]+)(?:\/(partitions|tiering|groups|settings))?$/,
+    'Topics',
+    topicPage,
+    String,
+  ],
   [/^\/groups$/, 'Groups', groupsPage],
   [/^\/group$/, 'Groups', groupPage, () => printable(currentQuery().id ?? '')],
   [/^\/subjects$/, 'Schemas', subjectsPage],

@@ -94,6 +94,7 @@ static FILES: &[(&str, &[u8])] = embed! {
     "pages/topic/health.js",
     "pages/topic/partitions.js",
     "pages/topic/settings.js",
+    "pages/topic/tiering.js",
     "pages/topics.js",
     "pages/transactions.js",
     "styles/controls.css",

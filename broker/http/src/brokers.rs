@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use client::admin::cluster::Node;
-use client::admin::{Client, EARLIEST, Isolation, LATEST, Target, Topic, TopicOperations};
+use client::admin::{Client, EARLIEST, EARLIEST_LOCAL, Isolation, LATEST, Target, Topic, TopicOperations};
 use client::error::ClientError;
 use protocol::error_code::ErrorCode;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -27,6 +27,8 @@ pub(crate) struct Brokers<'c, 'a> {
     failed: BTreeMap<i32, String>,
     warnings: BTreeSet<String>,
     first_error: Option<ApiError>,
+    /// When a fetch first found that its records were still on their way from the object store.
+    downloading_since: Option<Instant>,
 }
 
 /// A topic and the index of one of its partitions.
@@ -42,7 +44,7 @@ pub(crate) struct Read {
 pub(crate) struct Fetched {
     pub(crate) partition: PartitionData,
     /// Whether the broker had no batch at or after the offset. Otherwise, a response without a batch means
-    /// that the batch did not fit.
+    /// that the batch did not fit, or is still being downloaded.
     pub(crate) is_exhausted: bool,
 }
 
@@ -53,6 +55,7 @@ type Led<'t> = Vec<(&'t str, Vec<(i32, usize)>)>;
 pub(crate) const FETCH_BYTES_MAX: i32 = 4 << 20;
 /// The last Fetch version that identifies topics by name.
 const FETCH_BY_NAME: i16 = 12;
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(5);
 const WARNINGS_MAX: usize = 20;
 /// A result is cached for this many times as long as it took, so a small cluster's is always fresh.
 const LIFETIME_PER_COST: u32 = 30;
@@ -71,7 +74,14 @@ pub(crate) fn find_topic(client: &mut Client, name: &str) -> Result<(Topic, Topi
 impl<'c, 'a> Brokers<'c, 'a> {
     pub(crate) fn new(caller: &'c mut Caller<'a>) -> Result<Self, ApiError> {
         let (_, nodes) = caller.client.retry(Client::nodes)?;
-        Ok(Self { caller, nodes, failed: BTreeMap::new(), warnings: BTreeSet::new(), first_error: None })
+        Ok(Self {
+            caller,
+            nodes,
+            failed: BTreeMap::new(),
+            warnings: BTreeSet::new(),
+            first_error: None,
+            downloading_since: None,
+        })
     }
 
     pub(crate) fn ids(&self) -> Vec<i32> {
@@ -233,7 +243,44 @@ impl<'c, 'a> Brokers<'c, 'a> {
                 }
             }
         }
+        self.detect_downloads(logs, reads, &mut fetched);
         fetched
+    }
+
+    /// A response that is empty because the object store is slow must not be taken for a gap in the log.
+    fn detect_downloads(&mut self, logs: &[Log<'_>], reads: &[Read], fetched: &mut [Option<Fetched>]) {
+        let is_gap = |at: &usize| {
+            fetched[*at]
+                .as_ref()
+                .is_some_and(|it| it.is_exhausted && reads[*at].offset < it.partition.high_watermark)
+        };
+        let (gaps, their_logs): (Vec<usize>, Vec<Log<'_>>) =
+            (0..logs.len()).filter(is_gap).map(|at| (at, logs[at])).unzip();
+        if gaps.is_empty() {
+            return;
+        }
+        for (at, local_start) in
+            gaps.into_iter().zip(self.offsets(&their_logs, EARLIEST_LOCAL, Isolation::ReadUncommitted))
+        {
+            match local_start {
+                None => fetched[at] = None,
+                Some(start) if reads[at].offset >= start => {}
+                Some(_)
+                    if self.downloading_since.get_or_insert_with(Instant::now).elapsed()
+                        < DOWNLOAD_TIMEOUT =>
+                {
+                    fetched[at].iter_mut().for_each(|it| it.is_exhausted = false);
+                }
+                Some(_) => {
+                    let (topic, index) = logs[at];
+                    let why =
+                        format!("{} [{index}] is still being downloaded from the object store", topic.name);
+                    self.first_error.get_or_insert_with(|| ApiError::unavailable(why.clone()));
+                    self.warn(why);
+                    fetched[at] = None;
+                }
+            }
+        }
     }
 
     fn by_leader<'t>(&mut self, logs: &[Log<'t>]) -> BTreeMap<i32, Led<'t>> {

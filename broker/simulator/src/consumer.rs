@@ -9,11 +9,12 @@ use std::time::Duration;
 
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::fetch_response::PartitionData;
+use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use protocol::messages::{
-    FetchRequest, FetchResponse, OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest,
-    OffsetFetchResponse,
+    FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse, OffsetCommitRequest,
+    OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse,
 };
 use protocol::records::batch::{BatchView, batches};
 use protocol::records::record::records;
@@ -46,6 +47,8 @@ struct ExpectedOffsets {
 }
 
 const FETCH: i16 = 12;
+const LIST_OFFSETS: i16 = 6;
+const EARLIEST: i64 = -2;
 const OFFSET_COMMIT: i16 = 8;
 const OFFSET_FETCH: i16 = 7;
 
@@ -162,6 +165,19 @@ pub(crate) async fn stable_offset(
     let partition = &response.topics[0].partitions[0];
     check_error_code(partition.error_code)?;
     Ok(partition.committed_offset)
+}
+
+pub(crate) async fn log_start_offset(
+    client: &mut Client,
+    (topic, partition_index): (&str, i32),
+) -> io::Result<i64> {
+    let partitions =
+        vec![ListOffsetsPartition { partition_index, timestamp: EARLIEST, ..Default::default() }];
+    let topics = vec![ListOffsetsTopic { name: topic.to_owned(), partitions }];
+    let request = ListOffsetsRequest { replica_id: -1, topics, ..ListOffsetsRequest::default() };
+    let response: ListOffsetsResponse = client.call(LIST_OFFSETS, &request).await?;
+    let earliest = &response.topics[0].partitions[0];
+    check_error_code(earliest.error_code).map(|()| earliest.offset)
 }
 
 /// Fetches the records at and after offset `from`, and checks that they have no gap.

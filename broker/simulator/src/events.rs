@@ -8,15 +8,12 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
-use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use protocol::messages::{
-    DeleteRecordsRequest, DeleteRecordsResponse, ListOffsetsRequest, ListOffsetsResponse,
-};
+use protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 use protocol::records::batch::batches;
 use storage::disk::memory::Random;
 
-use crate::client::{Client, check_error_code, maybe_pause};
-use crate::consumer::{fetch_once, fetch_request, values};
+use crate::client::{Client, maybe_pause};
+use crate::consumer::{fetch_once, fetch_request, log_start_offset, values};
 use crate::history::Value;
 use crate::leader_client::{ACKS_ALL, LeaderClient, Record};
 
@@ -41,8 +38,6 @@ pub(crate) struct EventLog {
 }
 
 const DELETE_RECORDS: i16 = 2;
-const LIST_OFFSETS: i16 = 6;
-const EARLIEST: i64 = -2;
 
 impl Events {
     pub(crate) fn new(has_retention: bool) -> Self {
@@ -110,13 +105,8 @@ impl EventLog {
     /// Reads from the leader's log start offset to its high watermark.
     pub(crate) async fn read(brokers: &[SocketAddr]) -> io::Result<Self> {
         let mut client = Client::connect_to_leader(brokers, (EVENTS, 0), &mut 0, "reader").await?;
-        let partitions = vec![ListOffsetsPartition { timestamp: EARLIEST, ..Default::default() }];
-        let topics = vec![ListOffsetsTopic { name: EVENTS.to_owned(), partitions }];
-        let request = ListOffsetsRequest { replica_id: -1, topics, ..ListOffsetsRequest::default() };
-        let response: ListOffsetsResponse = client.call(LIST_OFFSETS, &request).await?;
-        let earliest = &response.topics[0].partitions[0];
-        check_error_code(earliest.error_code)?;
-        let mut log = Self { start_offset: earliest.offset, records: BTreeMap::new() };
+        let start_offset = log_start_offset(&mut client, (EVENTS, 0)).await?;
+        let mut log = Self { start_offset, records: BTreeMap::new() };
         let mut position = log.start_offset;
         loop {
             let found = fetch_once(&mut client, &fetch_request((EVENTS, 0), position, 0)).await?;

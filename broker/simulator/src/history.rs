@@ -1,6 +1,6 @@
 //! Everything that clients have observed. An observation that contradicts an earlier one fails the run.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
 /// A record's unique value: the producer that wrote it and its sequence number.
@@ -36,6 +36,8 @@ pub(crate) struct History {
     observed: RefCell<BTreeMap<i32, Observed>>,
     /// Whether the high watermark must never decrease. Kafka: in a cluster, a new leader's may lag briefly.
     pub(crate) is_end_monotonic: bool,
+    /// Whether a replica may know a producer only from a snapshot, because its batches are remote.
+    pub(crate) is_tiered: Cell<bool>,
 }
 
 #[derive(Default)]

@@ -7,6 +7,7 @@
 
 #[cfg(test)]
 mod activity;
+mod bucket;
 mod client;
 mod clients;
 mod committed;
@@ -31,6 +32,7 @@ pub mod single_broker;
 mod slow_disk;
 mod stored_log;
 pub mod three_brokers;
+mod tier;
 mod topic_changes;
 mod topology;
 mod trace;

@@ -13,6 +13,7 @@ use storage::disk::Disk;
 use storage::disk::memory::{MemoryDisk, Random};
 use storage::format::{META_PROPERTIES, METADATA_LOG};
 
+use crate::bucket::Bucket;
 use crate::network::Teardown;
 use crate::process::Process;
 use crate::slow_disk::{Latency, SlowDisk};
@@ -30,6 +31,8 @@ pub(crate) struct Node {
     pub(crate) sync_delay: Rc<Cell<Duration>>,
     /// `name=value` pairs for the next start. The last value of a name counts.
     pub(crate) settings: Vec<String>,
+    /// The object store, if the settings enable tiered storage.
+    pub(crate) bucket: Option<Rc<Bucket>>,
     random: Random,
     running: Option<(Rc<Process>, Broker)>,
     pub(crate) is_stopping: bool,
@@ -75,6 +78,7 @@ impl Node {
             disk_us_max,
             sync_delay: Rc::default(),
             settings,
+            bucket: None,
             random,
             running: None,
             is_stopping: false,
@@ -104,7 +108,8 @@ impl Node {
         let process = Process::start(&self.world, &name, self.address.ip(), cores, &[disk]);
         process.set_clock_offset_ms(self.clock_offset_ms);
         for core in 0..cores {
-            process.run(core, broker.core());
+            let store = self.bucket.as_ref().map(|bucket| bucket.store_of(self.id));
+            process.run(core, broker.core_with_store(store));
         }
         self.running = Some((process, broker));
     }

@@ -20,9 +20,6 @@ use crate::network::Teardown;
 use crate::trace;
 use crate::world::World;
 
-/// The wall clock at the start of every simulation: a day in 2026.
-const START_MS: i64 = 1_780_000_000_000;
-
 pub(crate) struct Process {
     name: Rc<str>,
     pub(crate) address: IpAddr,
@@ -231,7 +228,7 @@ impl Host for CoreHost {
     }
 
     fn wall_ms(&self) -> i64 {
-        START_MS + (self.world.now_ns() / 1_000_000) as i64 + self.process().clock_offset_ms.get()
+        self.world.wall_ms() + self.process().clock_offset_ms.get()
     }
 
     fn random(&self) -> u64 {

@@ -97,6 +97,7 @@ impl Producer {
         let mut client =
             Client::connect_to_leader(&self.brokers, topic_partition, &mut self.leader_epoch, "producer")
                 .await?;
+        let last_resent = waiting.back().map(|batch| batch.first);
         for batch in waiting.iter() {
             client.send(PRODUCE, &self.request(batch)).await?;
         }
@@ -123,6 +124,10 @@ impl Producer {
             match error {
                 ErrorCode::NONE => self.observe_acknowledgement(first, response.base_offset),
                 ErrorCode::DUPLICATE_SEQUENCE_NUMBER => {}
+                // Kafka: a snapshot has only a producer's last batch, so retries of earlier ones are not
+                // recognized. The final check still requires each of them in the log exactly once.
+                ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER
+                    if self.history.is_tiered.get() && Some(first.first) < last_resent => {}
                 error if error.is_retriable() => {
                     receive_remaining(&mut client, error, waiting.len() - 1).await?;
                     return Err(io::Error::other(error.to_string()));

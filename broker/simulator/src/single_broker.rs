@@ -1,5 +1,6 @@
 //! Simulates one broker and its clients under random faults.
 
+use std::slice;
 use std::time::Duration;
 
 use storage::disk::memory::Random;
@@ -9,6 +10,7 @@ use crate::history::History;
 use crate::network::Teardown;
 use crate::node::{Crash, DISK_BYTES, Node};
 use crate::share::{self, Queue};
+use crate::tier::{self, Tier};
 use crate::world::World;
 use crate::{core_moves, trace};
 
@@ -21,6 +23,7 @@ struct Run {
     node: Node,
     clients: Clients,
     queue: Option<Queue>,
+    tier: Option<Tier>,
 }
 
 /// Runs one seed. Returns a digest of the run, which is always the same for the same seed.
@@ -46,21 +49,36 @@ pub fn run_with_queue(seed: u64, is_verbose: bool) -> u64 {
     })
 }
 
+/// Like [`run`], with tiered topics and a faulty object store. Some seeds have a share group too.
+pub fn run_with_tier(seed: u64, is_verbose: bool) -> u64 {
+    trace::with_logging_if(is_verbose, || {
+        let mut run = Run::new(World::new(seed, is_verbose));
+        run.node.settings.extend([tier::SETTINGS, &share::SETTINGS].concat().into_iter().map(str::to_owned));
+        run.tier = Some(Tier::new(&run.world, slice::from_mut(&mut run.node)));
+        run.start();
+        run.queue = run.random.one_in(4).then(|| Queue::create(&run.clients, 1, run.random.fork()));
+        run.inject_faults_and_check()
+    })
+}
+
 impl Run {
     fn new(world: World) -> Self {
         let mut random = world.fork_random();
         let node = Node::new(&world, 1, &settings(&mut random));
         let partitions = 1 + random.below(3) as i32;
         let clients = Clients::new(&world, &[node.address], partitions, History::of_one_broker());
-        Self { world, random, node, clients, queue: None }
+        Self { world, random, node, clients, queue: None, tier: None }
     }
 
     fn inject_faults_and_check(mut self) -> u64 {
         self.clients.create_topics(self.node.address, 1, &[]);
         self.clients.start(&mut self.random);
         self.queue.iter_mut().for_each(|queue| queue.start(&self.clients));
+        self.tier.iter_mut().for_each(|tier| tier.start(&self.clients));
         for _ in 0..3 + self.random.below(12) {
+            self.tier.iter_mut().for_each(|tier| tier.inject_random_fault(&self.clients));
             self.inject_random_fault();
+            self.tier.iter().for_each(|tier| tier.check_objects(&self.clients, slice::from_ref(&self.node)));
             self.keep_running();
         }
         self.finish_and_check();
@@ -142,6 +160,7 @@ impl Run {
     /// Clears all faults, then checks that the clients finish and that the logs match what they observed.
     fn finish_and_check(&mut self) {
         self.heal();
+        self.tier.iter().for_each(|tier| tier.end_faults(slice::from_mut(&mut self.node)));
         self.clients.finish();
         self.world.trace(format_args!("all faults are cleared"));
         let until_ns = self.world.now_ns() + TIMEOUT.as_nanos() as u64;
@@ -164,6 +183,7 @@ impl Run {
     fn check(&mut self) {
         self.clients.check(self.node.address);
         self.queue.iter_mut().for_each(|queue| queue.check(&self.clients));
+        self.tier.iter().for_each(|tier| tier.check(&self.clients, slice::from_ref(&self.node)));
     }
 }
 

@@ -30,10 +30,8 @@ impl StoredLog {
     /// A directory that does not exist is an empty log.
     pub(crate) fn read(disk: &MemoryDisk, directory: &str) -> Self {
         let mut log = Self::default();
-        for path in disk.paths() {
-            let name = path.strip_prefix(directory).and_then(|rest| rest.strip_prefix('/'));
-            let base_offset = name.and_then(|name| name.strip_suffix(".log")?.parse::<i64>().ok());
-            let (Some(base_offset), Some(bytes)) = (base_offset, disk.contents(&path)) else { continue };
+        for base_offset in base_offsets(disk, directory) {
+            let Some(bytes) = disk.contents(&format!("{directory}/{base_offset:020}.log")) else { continue };
             log.end_offset = log.end_offset.max(base_offset);
             // The active segment ends with padding.
             for batch in batches(&bytes).map_while(Result::ok).take_while(|it| it.verify_crc().is_ok()) {
@@ -61,6 +59,13 @@ impl StoredLog {
     fn first_offset(&self) -> i64 {
         self.batches.keys().next().copied().unwrap_or(self.end_offset)
     }
+}
+
+/// The base offsets of a replica's segment files, in ascending order.
+pub(crate) fn base_offsets(disk: &MemoryDisk, directory: &str) -> Vec<i64> {
+    let parse =
+        |path: &String| path.strip_prefix(directory)?.strip_prefix('/')?.strip_suffix(".log")?.parse().ok();
+    disk.paths().iter().filter_map(parse).collect()
 }
 
 #[cfg(test)]

@@ -19,6 +19,7 @@ use crate::node::Node;
 use crate::operator::Operator;
 use crate::share::{self, Queue};
 use crate::single_broker::settings;
+use crate::tier::{self, Tier};
 use crate::topic_changes::TopicChanges;
 use crate::topology::{Layout, Topology, controller_address};
 use crate::world::World;
@@ -34,6 +35,7 @@ struct Run {
     controllers: Vec<Node>,
     clients: Clients,
     queue: Option<Queue>,
+    tier: Option<Tier>,
     operator: Operator,
     metadata_history: MetadataHistory,
     topic_changes: Rc<TopicChanges>,
@@ -59,15 +61,22 @@ pub fn run(seed: u64, is_verbose: bool) -> u64 {
 /// Like [`run`], with the workers of a share group among the clients.
 pub fn run_with_queue(seed: u64, is_verbose: bool) -> u64 {
     trace::with_logging_if(is_verbose, || {
-        let world = World::new(seed, is_verbose);
-        let mut random = world.fork_random();
-        // Kafka 3.x has no share groups.
-        let topology = Topology { is_kafka_3: false, ..Topology::any(&mut random) };
-        let settings = [&random_settings(&mut random, topology)[..], &share::SETTINGS].concat();
-        world.trace(format_args!("{topology:?} {settings:?}"));
-        let mut run = Run::of(world, topology, &settings);
+        let (mut run, random) = Run::with_share_groups(World::new(seed, is_verbose), &[]);
         let replicas = run.start_first_nodes();
         run.queue = Some(Queue::create(&run.clients, replicas, random));
+        run.start_clients(replicas);
+        run.inject_faults_and_check();
+        run.world.digest()
+    })
+}
+
+/// Like [`run`], with tiered topics and a faulty object store. Some seeds have a share group too.
+pub fn run_with_tier(seed: u64, is_verbose: bool) -> u64 {
+    trace::with_logging_if(is_verbose, || {
+        let (mut run, mut random) = Run::with_share_groups(World::new(seed, is_verbose), tier::SETTINGS);
+        run.tier = Some(Tier::new(&run.world, &mut run.nodes));
+        let replicas = run.start_first_nodes();
+        run.queue = random.one_in(6).then(|| Queue::create(&run.clients, replicas, random));
         run.start_clients(replicas);
         run.inject_faults_and_check();
         run.world.digest()
@@ -125,6 +134,7 @@ impl Run {
         Self {
             clients: Clients::new(&world, &brokers, partitions, History::of_a_cluster()),
             queue: None,
+            tier: None,
             operator: Operator::new(&world),
             world,
             random,
@@ -136,6 +146,16 @@ impl Run {
             unclean_epochs: BTreeMap::new(),
             lost_tails: 0,
         }
+    }
+
+    /// Creates a random cluster that supports share groups. Also returns the generator that chose it.
+    fn with_share_groups(world: World, more: &[&str]) -> (Self, Random) {
+        let mut random = world.fork_random();
+        // Kafka 3.x has no share groups.
+        let topology = Topology { is_kafka_3: false, ..Topology::any(&mut random) };
+        let settings = [&random_settings(&mut random, topology)[..], &share::SETTINGS, more].concat();
+        world.trace(format_args!("{topology:?} {settings:?}"));
+        (Self::of(world, topology, &settings), random)
     }
 
     /// Starts the cluster, or only the first node of one that grows. Returns the number of brokers.
@@ -162,11 +182,14 @@ impl Run {
         self.clients.start_cleaned_topics(broker, replicas, &mut self.random);
         self.clients.start(&mut self.random);
         self.queue.iter_mut().for_each(|queue| queue.start(&self.clients));
+        self.tier.iter_mut().for_each(|tier| tier.start(&self.clients));
     }
 
     fn inject_faults_and_check(&mut self) {
         for _ in 0..3 + self.random.below(10) {
+            self.tier.iter_mut().for_each(|tier| tier.inject_random_fault(&self.clients));
             self.inject_random_fault();
+            self.tier.iter().for_each(|tier| tier.check_objects(&self.clients, &self.nodes));
             self.reap_all();
         }
         self.finish_and_check();

@@ -49,11 +49,7 @@ impl TopicChanges {
         let topic_id = created.topic_id;
         set(TopicState::Created(topic_id));
 
-        let (setting, value) = (SETTING.0.to_owned(), Some(SETTING.1.to_owned()));
-        let configs = vec![AlterableConfig { name: setting, config_operation: 0, value }];
-        let resource_type = ResourceKind::Topic.code();
-        let resources = vec![AlterConfigsResource { resource_type, resource_name: name, configs }];
-        let change = IncrementalAlterConfigsRequest { resources, validate_only: false };
+        let change = config_request(ResourceKind::Topic, &name, &[SETTING]);
         succeeded(
             request::<_, IncrementalAlterConfigsResponse>(at, 1, change).await?.responses[0].error_code,
         )?;
@@ -83,6 +79,21 @@ impl TopicChanges {
             assert!(holds, "an acknowledged change of {name} is lost: {state:?}");
         }
     }
+}
+
+pub(crate) fn config_request(
+    kind: ResourceKind,
+    name: &str,
+    settings: &[(&str, &str)],
+) -> IncrementalAlterConfigsRequest {
+    let config = |(name, value): &(&str, &str)| AlterableConfig {
+        name: (*name).to_owned(),
+        config_operation: 0,
+        value: Some((*value).to_owned()),
+    };
+    let (resource_name, configs) = (name.to_owned(), settings.iter().map(config).collect());
+    let resources = vec![AlterConfigsResource { resource_type: kind.code(), resource_name, configs }];
+    IncrementalAlterConfigsRequest { resources, validate_only: false }
 }
 
 fn name_of(number: usize) -> String {

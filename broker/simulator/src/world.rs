@@ -39,6 +39,8 @@ struct State {
 type Due = (u64, u64);
 type Event = Box<dyn FnOnce()>;
 
+/// The wall clock at the start of every simulation: a day in 2026.
+const START_MS: i64 = 1_780_000_000_000;
 /// The maximum virtual time that one step of a core takes.
 const STEP_NS_MAX: u64 = 2000;
 
@@ -59,6 +61,11 @@ impl World {
 
     pub(crate) fn now_ns(&self) -> u64 {
         self.0.now_ns.get()
+    }
+
+    /// The true time, from which the clock of a process may differ.
+    pub(crate) fn wall_ms(&self) -> i64 {
+        START_MS + (self.now_ns() / 1_000_000) as i64
     }
 
     /// A number in `0..bound`.

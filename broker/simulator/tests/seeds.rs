@@ -14,6 +14,8 @@ const SINGLE_BROKER_SEEDS: u64 = 1500;
 const THREE_BROKERS_SEEDS: u64 = 400;
 const SINGLE_BROKER_QUEUE_SEEDS: u64 = 200;
 const THREE_BROKERS_QUEUE_SEEDS: u64 = 60;
+const SINGLE_BROKER_TIER_SEEDS: u64 = 26;
+const THREE_BROKERS_TIER_SEEDS: u64 = 14;
 const QUORUM_SEEDS: u64 = 2000;
 
 fn number(variable: &str) -> Option<u64> {
@@ -68,6 +70,16 @@ fn share_group_invariants_hold_on_three_brokers() {
 }
 
 #[test]
+fn tiering_invariants_hold_on_one_broker() {
+    (0..2).for_each(|half| run_seeds(single_broker::run_with_tier, SINGLE_BROKER_TIER_SEEDS, half));
+}
+
+#[test]
+fn tiering_invariants_hold_on_three_brokers() {
+    (0..2).for_each(|half| run_seeds(three_brokers::run_with_tier, THREE_BROKERS_TIER_SEEDS, half));
+}
+
+#[test]
 fn quorum_invariants_hold_for_even_seeds() {
     run_seeds(quorum::run, QUORUM_SEEDS, 0);
 }
@@ -93,4 +105,5 @@ fn runs_are_deterministic() {
         let with_queue = || three_brokers::run_with_queue(seed, false);
         assert_eq!(with_queue(), with_queue(), "seed {seed}");
     }
+    assert_eq!(three_brokers::run_with_tier(1, false), three_brokers::run_with_tier(1, false));
 }

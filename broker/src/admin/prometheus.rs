@@ -142,6 +142,17 @@ impl FamilyWriter<'_> {
                     self.write_sample(&[core, group_type, state], Some(Integer(count as u64)));
                 }
             }
+            Source::TierPartition(read) => {
+                for it in snapshot.state.tier.iter().flat_map(|tier| tier.exported()) {
+                    let value = u64::try_from(read(it)).ok().map(Integer);
+                    self.write_sample(&[core, &it.topic, &it.partition.to_string()], value);
+                }
+            }
+            Source::TierErrors => {
+                for &(operation, count) in snapshot.state.tier.iter().flat_map(|tier| &tier.errors) {
+                    self.write_sample(&[core, operation], Some(Integer(count)));
+                }
+            }
             Source::Quota(read) => {
                 for ((quota, holder), throttled) in &snapshot.state.quotas.throttled {
                     let labels = [core, quota.name(), &*holder.user, &*holder.client_id];

@@ -27,9 +27,8 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Create
         request.header.version >= STRICT_QUOTA_FROM,
     );
     let (header, mut body) = (request.header, request.body);
-    let mut denied = Vec::from_iter(
-        shard.auth.permissions(caller, header.key).topic_protection().refuse_partitions(&mut body),
-    );
+    let mut denied =
+        shard.auth.permissions(caller, header.key).topic_protection().refuse_partitions(&mut body);
     denied.extend(remove_unauthorized(shard.auth.permissions(caller, header.key), &mut body));
     let names: Vec<_> = body.topics.iter().map(|topic| topic.name.clone()).collect();
     let command = CreatePartitions { request: body, random: host().random() };

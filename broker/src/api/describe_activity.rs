@@ -88,8 +88,8 @@ async fn describe(
         node_id: shard.context.config.node_id,
         version: env!("CARGO_PKG_VERSION").to_owned(),
         timestamp_ms: host().wall_ms(),
-        uptime_ms: shard.activity.uptime_ms() as i64,
-        window_ms: i32::try_from((shard.activity.window().duration_ns + 500_000) / 1_000_000)
+        uptime_ms: shard.monitoring.activity.uptime_ms() as i64,
+        window_ms: i32::try_from((shard.monitoring.activity.window().duration_ns + 500_000) / 1_000_000)
             .unwrap_or(i32::MAX),
         topics: describe_topics(&reports, &mut visible, &topics).await,
         partitions: describe_partitions(&reports, &mut visible, request).await,

@@ -17,7 +17,6 @@ use reactor::host;
 
 use crate::auth::authorization::Permissions;
 use crate::connections::Caller;
-use crate::coordinator::lag::DEBUGGING_REPLICA_ID;
 use crate::fetch::fetcher::{FetchLimits, Fetcher, RoutingContext};
 use crate::fetch::partitions::{CachedPartitions, FetchMode, PartitionKey, Rejection, Route, TopicRef};
 use crate::fetch::sessions::{FINAL_EPOCH, INITIAL_EPOCH, NewSession};
@@ -26,6 +25,7 @@ use crate::placement::PartitionId;
 use crate::replication::throttles::ThrottleSide;
 use crate::request::{CloseReason, Header, Reply, Request};
 use crate::shard::Shard;
+use crate::topic_client::leader::DEBUGGING_REPLICA_ID;
 
 pub(crate) mod metadata_log;
 mod response;

@@ -20,7 +20,7 @@ pub(crate) fn handle(
     let (header, requested_id) = (request.header, request.body.client_instance_id);
     let client_instance_id = if requested_id.is_zero() { random_ids(1)[0] } else { requested_id };
     let telemetry_max_bytes = shard.context.config.telemetry_max_bytes as i32;
-    let pending = shard.telemetry.subscription(caller, &request.client_id, client_instance_id);
+    let pending = shard.monitoring.telemetry.subscription(caller, &request.client_id, client_instance_id);
     Reply::Later(Box::pin(async move {
         let response = match pending.await {
             Ok(subscription) => GetTelemetrySubscriptionsResponse {

@@ -2,9 +2,8 @@
 //!
 //! Looks up an offset by timestamp. A timestamp of 0 or more finds the first record at or after that time.
 //! Special values: -1 latest, -2 earliest, -3 max timestamp (v7, KIP-734), -4 earliest local (v8, KIP-405),
-//! -5 latest tiered (v9), -6 earliest pending upload (v11). There is no tiered storage, so -5 and -6 return
-//! -1. v2: isolation level; `read_committed` sees only offsets below the last stable offset. v4: leader
-//! epochs.
+//! -5 latest tiered (v9), -6 earliest pending upload (v11). v2: isolation level; `read_committed` sees only
+//! offsets below the last stable offset. v4: leader epochs. v10: a timeout for lookups in the object store.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -14,13 +13,16 @@ use protocol::error_code::ErrorCode;
 use protocol::messages::list_offsets_request::ListOffsetsPartition;
 use protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
+use reactor::host;
+use reactor::timeout::with_deadline;
 use storage::disk::LocalFuture;
-use storage::log::Log;
+use storage::log::{Log, TimestampAndOffset};
 
 use crate::connections::Caller;
 use crate::partition::read::Reader;
 use crate::partition::{Partition, error_code};
 use crate::placement::PartitionId;
+use crate::promise::spawn_task;
 use crate::request::{Reply, Request};
 use crate::shard::Shard;
 
@@ -45,6 +47,8 @@ struct OffsetLookup {
     partition: ListOffsetsPartition,
     reader: Reader,
     needs_leader: bool,
+    /// Applies only to tiered topics.
+    deadline_ns: Option<u64>,
 }
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ListOffsetsRequest>) -> Reply {
@@ -58,6 +62,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ListOf
         _ => Reader::Follower,
     };
     let needs_leader = body.replica_id != DEBUGGER;
+    let deadline_ns = (body.timeout_ms > 0).then(|| host().now_ns() + body.timeout_ms as u64 * 1_000_000);
     let permissions = shard.auth.permissions(caller, header.key);
     let mut response = ListOffsetsResponse::default();
     let (mut work_items, mut positions) = (Vec::new(), Vec::new());
@@ -74,7 +79,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ListOf
                 Some(partition) => shard
                     .context
                     .partition_id(&name, index)
-                    .map(|id| (id, OffsetLookup { partition, reader, needs_leader })),
+                    .map(|id| (id, OffsetLookup { partition, reader, needs_leader, deadline_ns })),
             };
             let error = found.map(|work| {
                 work_items.push(work);
@@ -147,13 +152,23 @@ fn look_up(
     lookup: OffsetLookup,
 ) -> LocalFuture<'static, ListOffsetsPartitionResponse> {
     let partition = shard.partitions.get(id);
-    Box::pin(async move {
+    let is_tiered = partition.as_ref().is_ok_and(|it| it.settings.borrow().tiering.is_enabled);
+    let (index, deadline_ns) = (lookup.partition.partition_index, lookup.deadline_ns);
+    let finding = async move {
         let found = match partition {
             Ok(partition) => find(&partition, &lookup).await,
             Err(error) => Err(error),
         };
-        found.unwrap_or_else(|error| error_response(lookup.partition.partition_index, error))
-    })
+        found.unwrap_or_else(|error| error_response(index, error))
+    };
+    if !is_tiered {
+        return Box::pin(finding);
+    }
+    // A core's results are awaited one after another, but their downloads must overlap.
+    let finding = spawn_task(finding);
+    let Some(deadline_ns) = deadline_ns else { return Box::pin(finding) };
+    let timed_out = error_response(index, ErrorCode::REQUEST_TIMED_OUT);
+    Box::pin(async move { with_deadline(deadline_ns, finding).await.unwrap_or(timed_out) })
 }
 
 async fn find(
@@ -173,26 +188,21 @@ async fn find(
         return Err(ErrorCode::OFFSET_NOT_AVAILABLE);
     }
     let latest_epoch = log.latest_epoch().unwrap_or(partition.leader_epoch.get());
+    let at = |offset| (-1, offset, log.epoch_at(offset).unwrap_or(latest_epoch));
     let (timestamp, offset, leader_epoch) = match request.timestamp {
         LATEST => (-1, end, latest_epoch),
-        EARLIEST | EARLIEST_LOCAL => earliest(&log, latest_epoch),
-        LATEST_TIERED | EARLIEST_PENDING_UPLOAD => (-1, -1, -1),
+        EARLIEST => at(log.start_offset()),
+        EARLIEST_LOCAL => at(log.local_start_offset()),
+        LATEST_TIERED | EARLIEST_PENDING_UPLOAD if !log.is_tiered() => (-1, -1, -1),
         timestamp => {
-            let found = match timestamp {
-                MAX_TIMESTAMP => log.max_timestamp().await,
-                _ => log.offset_for_timestamp(timestamp).await,
-            };
+            let found = search(partition, &log, timestamp).await;
             if partition.is_log_replaced(&log) {
                 return Box::pin(find(partition, lookup)).await;
             }
-            let found = match found {
-                Ok(found) => found,
-                Err(error) => return Err(partition.handle_read_error(&log, &error).await),
-            };
-            match found {
+            match found? {
                 // Kafka: if no record has a timestamp, the first record counts as having the greatest.
                 None if request.timestamp == MAX_TIMESTAMP && log.start_offset() < end => {
-                    earliest(&log, latest_epoch)
+                    at(log.start_offset())
                 }
                 Some(found) if found.offset < end => (found.timestamp, found.offset, found.leader_epoch),
                 _ if may_be_stale => return Err(ErrorCode::OFFSET_NOT_AVAILABLE),
@@ -204,7 +214,22 @@ async fn find(
     Ok(ListOffsetsPartitionResponse { partition_index, error_code: 0, timestamp, offset, leader_epoch })
 }
 
-fn earliest(log: &Log, latest_epoch: i32) -> (i64, i64, i32) {
-    let start = log.start_offset();
-    (-1, start, log.epoch_at(start).unwrap_or(latest_epoch))
+/// The lookups that may need the disk, the object store or the metadata of remote segments.
+async fn search(
+    partition: &Rc<Partition>,
+    log: &Rc<Log>,
+    timestamp: i64,
+) -> Result<Option<TimestampAndOffset>, ErrorCode> {
+    let offset = match timestamp {
+        LATEST_TIERED => partition.last_tiered_offset(log).await?,
+        EARLIEST_PENDING_UPLOAD => match partition.last_tiered_offset(log).await? {
+            Some(last) => Some(log.start_offset().max(last + 1)),
+            // Kafka: if there are remote records nevertheless, the offset is not known yet.
+            None => Some(log.start_offset()).filter(|start| !log.is_remote(*start)),
+        },
+        MAX_TIMESTAMP => return partition.max_timestamp(log).await,
+        _ => return partition.offset_for_timestamp(log, timestamp).await,
+    };
+    let leader_epoch = offset.and_then(|offset| log.epoch_at(offset)).unwrap_or(-1);
+    Ok(offset.map(|offset| TimestampAndOffset { timestamp: -1, offset, leader_epoch }))
 }

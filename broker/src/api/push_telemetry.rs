@@ -19,6 +19,6 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<PushTe
     if [Uuid::ZERO, Uuid::ONE].contains(&push.client_instance_id) {
         return header.reply(&response(ErrorCode::INVALID_REQUEST));
     }
-    let pushing = shard.telemetry.push_metrics(caller, &request.client_id, push);
+    let pushing = shard.monitoring.telemetry.push_metrics(caller, &request.client_id, push);
     Reply::Later(Box::pin(async move { header.reply(&response(pushing.await)) }))
 }

@@ -4,7 +4,7 @@
 use cli::config::{alter, get};
 use cli::failure::Failure;
 
-use crate::config::broker_settings;
+use crate::config::secrets::is_secret;
 
 mod check;
 mod explain;
@@ -37,9 +37,4 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         Command::Set(arguments) => alter::set(arguments, is_secret),
         Command::Unset(arguments) => alter::unset(arguments, is_secret),
     }
-}
-
-/// Whether the value of a setting must not be printed. Its name may have a listener prefix.
-fn is_secret(name: &str) -> bool {
-    broker_settings::all().any(|row| row.setting.kind.is_sensitive() && name.ends_with(row.setting.name))
 }

@@ -21,6 +21,7 @@ mod bootstrap_snapshot;
 mod plan;
 
 use plan::Plan;
+pub(super) use plan::all_dirs;
 
 #[derive(clap::Args, Default)]
 #[command(after_help = "\
@@ -152,7 +153,7 @@ fn survey(plan: &Plan, ignores_formatted: bool) -> Result<(Vec<&PathBuf>, Option
 }
 
 /// Writes `meta.properties` atomically and durably.
-fn write(dir: &Path, content: &[u8]) -> io::Result<()> {
+pub(super) fn write(dir: &Path, content: &[u8]) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(OWNER_ONLY).create(dir)?;
     let path = dir.join(META_PROPERTIES);
     let temp_path = dir.join(format!("{META_PROPERTIES}{TEMP_SUFFIX}"));
@@ -163,7 +164,7 @@ fn write(dir: &Path, content: &[u8]) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
-fn random_id() -> Result<Uuid, Failure> {
+pub(super) fn random_id() -> Result<Uuid, Failure> {
     let mut bytes = [0; 16];
     let result = File::open("/dev/urandom").and_then(|mut file| file.read_exact(&mut bytes));
     result.map_err(|error| Failure::failed(format!("cannot generate a random ID: {error}")))?;

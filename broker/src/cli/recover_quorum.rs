@@ -118,7 +118,7 @@ fn read_metadata(dir: &Path, node_id: i32) -> Result<Metadata, Failure> {
     Ok(metadata)
 }
 
-fn check_can_lead(config: &Config) -> Result<(), Failure> {
+pub(super) fn check_can_lead(config: &Config) -> Result<(), Failure> {
     if !config.has_controller_role() {
         let failure = Failure::usage("a broker-only node cannot become a voter");
         return Err(
@@ -135,7 +135,7 @@ fn check_can_lead(config: &Config) -> Result<(), Failure> {
 /// The lost quorum may have reached epochs that this log knows nothing of, and no epoch may have two leaders.
 /// Elections are rarer than seconds, so the clock also exceeds the epochs of an earlier restore of the same
 /// backup. A wrong clock must not use up the range.
-fn recovery_epoch(known: i32, now_s: u64) -> i32 {
+pub(super) fn recovery_epoch(known: i32, now_s: u64) -> i32 {
     let by_clock = i32::try_from(now_s.saturating_sub(YEAR_2025_S)).ok().filter(|it| *it < i32::MAX / 2);
     known.saturating_add(RECOVERY_EPOCH_GAP_MIN).max(by_clock.unwrap_or(0))
 }

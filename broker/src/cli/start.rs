@@ -48,7 +48,7 @@ pub(crate) struct Arguments {
     flags: SettingFlags,
 }
 
-/// The flags that `start` and `recover` share.
+/// The flags that `start` and the offline commands share.
 #[derive(clap::Args, Default)]
 pub(super) struct SettingFlags {
     /// Set a setting, overriding the file and the environment; may be repeated

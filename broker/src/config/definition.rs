@@ -7,7 +7,7 @@ use cluster::setting::{Setting, SupportLevel};
 use cluster::topic_settings::{self, Synonym, TOPIC_SETTINGS};
 
 use super::kafka_file::{NO_ZOOKEEPER, REPLACED};
-use super::own_settings::{self, OWN_SETTINGS};
+use super::own_settings;
 use super::values::{MECHANISMS, SYNONYMS, edit_distance, is_per_listener};
 use super::variables::to_variable_form;
 use super::{broker_settings, secrets};
@@ -170,7 +170,7 @@ pub(crate) fn suggestions(key: &str) -> Vec<&'static str> {
     if !secrets::is_name(&key.to_lowercase()) {
         return Vec::new();
     }
-    let own = OWN_SETTINGS.iter().map(|it| it.setting.name);
+    let own = own_settings::all().map(|it| it.setting.name);
     let of_broker = broker_settings::all().filter(|it| !it.is_internal).map(|it| it.setting.name);
     let names = own.chain(of_broker).chain(TOPIC_SETTINGS.iter().map(|it| it.setting.name));
     let rank = |name: &'static str| {

@@ -3,12 +3,13 @@
 //! to start.
 
 use cluster::setting::SupportLevel;
+use cluster::tiering_settings::SYSTEM_ENABLE;
 
 use super::broker_settings::{self, REPLICATION_FACTORS};
 use super::file::Entry;
 use super::restrictions::Restrictions;
-use super::secrets;
 use super::values::{Origin, Problem, SettingError, Values, names, nearest};
+use super::{secrets, tiering};
 
 /// The unsupported settings found in a file or in `KAFKA_` variables.
 #[derive(Default)]
@@ -35,6 +36,7 @@ enum Unless {
     Overridden(String),
     /// Like `Overridden`, or nothing depends on the identity of clients.
     OverriddenOrAnonymous(String),
+    TieringDisabled,
 }
 
 /// Settings that must not be ignored, each with the value that disables it and the reason.
@@ -42,11 +44,6 @@ const PROTECTED: &[(&str, &str, &str)] = &[
     ("create.topic.policy.class.name", "", NO_POLICY),
     ("alter.config.policy.class.name", "", NO_POLICY),
     ("client.quota.callback.class", "", NO_POLICY),
-    (
-        "remote.log.storage.system.enable",
-        "false",
-        "tiered storage is not supported yet, so the records in object stores would be missing",
-    ),
 ];
 const NO_POLICY: &str = "plug-ins are not supported, so this one's rules would not be enforced";
 
@@ -125,7 +122,14 @@ impl Findings {
         }
     }
 
+    fn protect_object_store(&mut self, entry: &Entry) {
+        if let Some(problem) = tiering::unsupported(&entry.name, &entry.name_at) {
+            self.blockers.push(Blocker { unless: Unless::TieringDisabled, problem });
+        }
+    }
+
     fn not_yet(&mut self, entry: Entry) {
+        self.protect_object_store(&entry);
         let name = entry.name.strip_prefix("kafka.").unwrap_or(&entry.name).to_owned();
         let mut block = |unless, message| {
             self.blockers
@@ -143,6 +147,7 @@ impl Findings {
     }
 
     fn unknown(&mut self, entry: Entry) {
+        self.protect_object_store(&entry);
         let name = &*entry.name;
         if name == "zookeeper.connect" {
             let message = "this file is for Kafka in ZooKeeper mode, and Millstream cannot read metadata from \
@@ -166,6 +171,7 @@ impl Findings {
                 |name: &str| values.given_as(name).is_some_and(|it| it.origin.layer() > layer);
             match &blocker.unless {
                 Unless::Given(name) => values.given(name).is_none(),
+                Unless::TieringDisabled => values.boolean(SYSTEM_ENABLE),
                 Unless::Overridden(name) => !is_overridden(name),
                 Unless::OverriddenOrAnonymous(name) => {
                     !is_overridden(name) && restrictions.identify_clients()

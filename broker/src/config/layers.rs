@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use cluster::tiering_settings::SYSTEM_ENABLE;
 use security::java_options::JavaOptions;
 
 use super::file::{self, Entry};
@@ -12,6 +13,7 @@ use super::values::{self, Origin, Problem, SettingError, Values};
 use super::variables::{self, VariableTarget};
 use super::{
     CommandLine, ConfigError, Sources, bitnami, broker_settings, kafka_variables, listeners, roles, secrets,
+    tiering,
 };
 
 /// The result of applying all layers.
@@ -66,6 +68,8 @@ impl Layers {
         for entry in entries.into_iter().flatten() {
             layers.problems.extend(providers.substitute(entry, &external).err());
         }
+        let for_plugins = all.iter().flat_map(|it| &it.entries).filter(|it| tiering::is_for_plugin(&it.name));
+        let for_plugins: Vec<_> = for_plugins.map(|it| it.value_at.clone()).collect();
         for mut source in all {
             if external.is_offline {
                 layers.unresolved.extend(providers.skip_placeholders(&mut source.entries));
@@ -77,6 +81,7 @@ impl Layers {
             layers.add_bitnami_settings(&external);
         }
         layers.problems.extend(providers.unresolved_secrets(&layers.values));
+        layers.check_tiering(&for_plugins);
         layers.check_restrictions(&JavaOptions::new(&sources.environment, sources.read));
         if !layers.problems.is_empty() {
             layers.problems.iter_mut().for_each(|problem| providers.hide_value(problem));
@@ -241,6 +246,17 @@ impl Layers {
         additions.entries.into_iter().for_each(|entry| self.set(entry));
         self.problems.extend(additions.problems);
         self.warnings.extend(additions.warnings);
+    }
+
+    /// Kafka loads the plug-ins only for tiered storage, so without it their settings may have any value.
+    fn check_tiering(&mut self, for_plugins: &[Origin]) {
+        if self.values.boolean(SYSTEM_ENABLE) {
+            let check = |it: &Entry| tiering::unsupported(&variables::dotted(&it.name), &it.name_at);
+            return self.problems.extend(self.unknown_variables.iter().filter_map(check));
+        }
+        for Problem { origin, .. } in self.problems.extract_if(.., |it| for_plugins.contains(&it.origin)) {
+            self.warnings.push(format!("{origin}: the value is invalid, and unused without tiered storage"));
+        }
     }
 
     fn check_restrictions(&mut self, java: &JavaOptions) {

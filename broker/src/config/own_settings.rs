@@ -8,6 +8,10 @@ use cluster::setting::SupportLevel::Honoured;
 use cluster::setting::Validator::{Any, AtLeast, Between, Elements, OneOf};
 use cluster::setting::{Default, Importance, Kind, Setting, SupportLevel, Validator};
 
+mod plugins;
+
+pub(crate) use plugins::PLUGIN_SETTINGS;
+
 /// One Millstream setting.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct OwnSetting {
@@ -106,6 +110,15 @@ pub(crate) const OWN_SETTINGS: &[OwnSetting] = &[
     node("console_allow_anonymous", Boolean, Text("false"), Any, Low, Honoured,
         "Whether the console may be served on an address other than loopback although its listener has no \
          authentication. Whoever reaches it can then do what anonymous clients can."),
+    node("tier_upload_bytes", Long, Text("67108864"), AtLeast(1), Low, Honoured,
+        "Memory for segments that are being copied to the object store, for all cores together."),
+    node("tier_backup_interval_ms", Long, Text("300000"), AtLeast(0), Low, Honoured,
+        "How often committed offsets are backed up to the object store. Changes of topics, schemas, users and \
+         ACLs follow within `remote.log.manager.task.interval.ms`. 0 disables the backup."),
+    node("tier_sweep_interval_ms", Long, Text("21600000"), AtLeast(0), Low, Honoured,
+        "How often the object store is searched for orphaned objects; 0 disables the sweep."),
+    node("tier_sweep_min_age_ms", Long, Text("86400000"), AtLeast(0), Low, Honoured,
+        "The age from which an orphaned object is deleted."),
     core("tail_cache_bytes", Long, Text("33554432"), AtLeast(1 << 20), High, Honoured,
         "Memory per core for caching the newest records, from which consumers at the end of a log are served."),
     core("commit_log_bytes", Long, Text("134217728"), AtLeast(0), High, Honoured,
@@ -139,8 +152,12 @@ pub(crate) const OWN_SETTINGS: &[OwnSetting] = &[
          partition of the topic `orders`."),
 ];
 
+pub(crate) fn all() -> impl Iterator<Item = &'static OwnSetting> {
+    OWN_SETTINGS.iter().chain(PLUGIN_SETTINGS)
+}
+
 pub(crate) fn find(name: &str) -> Option<&'static OwnSetting> {
-    OWN_SETTINGS.iter().find(|own| own.setting.name == name)
+    all().find(|own| own.setting.name == name)
 }
 
 const fn node(

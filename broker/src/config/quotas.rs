@@ -13,13 +13,11 @@ pub(crate) struct Windows {
 
 impl Windows {
     pub(super) fn of(values: &Values) -> Self {
-        let window = |samples: &str, seconds: &str| Window {
-            samples: values.long(samples),
-            sample_ms: values.long(seconds) * 1000,
-        };
-        Self {
-            clients: window("quota.window.num", "quota.window.size.seconds"),
-            mutations: window("controller.quota.window.num", "controller.quota.window.size.seconds"),
-        }
+        Self { clients: window(values, "quota"), mutations: window(values, "controller.quota") }
     }
+}
+
+pub(super) fn window(values: &Values, prefix: &str) -> Window {
+    let setting = |name| values.long(&format!("{prefix}.window.{name}"));
+    Window { samples: setting("num"), sample_ms: setting("size.seconds") * 1000 }
 }

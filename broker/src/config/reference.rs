@@ -8,7 +8,7 @@ use cluster::setting::{Setting, SupportLevel};
 use cluster::topic_settings::TOPIC_SETTINGS;
 
 use super::broker_settings::{self, AREAS, BrokerSetting, SINGLE_NODE};
-use super::own_settings::{OWN_SETTINGS, OwnSetting};
+use super::own_settings::{OWN_SETTINGS, OwnSetting, PLUGIN_SETTINGS};
 use super::presentation::{humanized, valid_values};
 use super::variables::to_variable_form;
 
@@ -148,7 +148,7 @@ and contains nothing quoted. It may also contain Millstream's own settings.
 
 - Settings that have no effect here, are not supported yet, or are unknown are ignored and logged at startup. A line
   that does not look like a setting is reported by its number only, because it may be part of a secret.
-- Settings that protect data or restrict access are never ignored. With an authorizer, policy or quota plug-in, or with tiered storage, the broker does not start until
+- Settings that protect data or restrict access are never ignored. With an authorizer, policy or quota plug-in, the broker does not start until
   the setting is overridden on the command line. Kafka's standard authorizer is built in.
 - Listeners with TLS or SASL keep their settings: see [security.md](security.md). One that cannot be served (no key, a JCEKS store, a
   plug-in that checks passwords) stays closed. If it is the only listener or the inter-broker listener, the broker refuses to start. A plug-in that builds principals,
@@ -188,6 +188,11 @@ pub(super) fn document() -> String {
         let shown = settings.iter().filter(|row| !row.is_internal);
         table(&mut out, "Update mode", shown.map(|row| (&row.setting, update_mode(row).to_owned())));
     }
+    out.push_str(
+        "\n## Object store\n\nThese have the names of Kafka's plug-ins for [tiered storage](tiering.md), and are \
+         read at startup.\n\n",
+    );
+    table(&mut out, "Scope", PLUGIN_SETTINGS.iter().map(|own| (&own.setting, own_scope(own))));
     out.push_str(
         "\n## Topic configs\n\nThe last column names the broker setting that applies if the topic \
          does not override it.\n\n",

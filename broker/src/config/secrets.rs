@@ -1,7 +1,7 @@
 //! Keeps secrets out of messages. A stray line break turns part of a secret into the name of a setting, and
 //! a missing one turns a secret into part of another setting's value.
 
-use super::broker_settings;
+use super::{broker_settings, own_settings};
 
 /// Longer than any setting's name, including a listener and a mechanism prefix.
 const NAME_BYTES_MAX: usize = 128;
@@ -32,5 +32,7 @@ pub(super) fn found_in(text: &str) -> Option<String> {
 }
 
 fn names() -> impl Iterator<Item = &'static str> {
-    broker_settings::all().filter(|row| row.setting.kind.is_sensitive()).map(|row| row.setting.name)
+    let all =
+        broker_settings::all().map(|row| &row.setting).chain(own_settings::all().map(|own| &own.setting));
+    all.filter(|setting| setting.kind.is_sensitive()).map(|setting| setting.name)
 }

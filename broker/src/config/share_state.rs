@@ -5,8 +5,7 @@ use std::time::Duration;
 use cluster::share_state::{SHARE_STATE_TOPIC, ShareStateSettings};
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 
-use super::groups::OFFSETS_TOPIC;
-use super::values::{Origin, Values};
+use super::values::Values;
 use super::{Config, replication_factor};
 
 #[derive(Clone, Debug)]
@@ -37,23 +36,9 @@ impl ShareStateConfig {
 
 impl Config {
     /// Returns `__share_group_state` as it is created in a cluster of `brokers`.
-    ///
-    /// Many configurations predate share groups, or the cluster's growth. Unless the replication factor is
-    /// set, it is therefore Kafka's default, or less in a smaller cluster if the offsets topic has less too.
     pub(crate) fn share_state_topic_in_cluster(&self, brokers: usize) -> CreatableTopic {
-        let (values, defaults) = (&self.values, Values::default());
-        let explicit =
-            |name| values.given(name).filter(|it| it.origin != Origin::SingleNode).map(|_| values.size(name));
-        let of_offsets =
-            self.replication_factor_in_cluster(OFFSETS_TOPIC, brokers).unwrap_or(1).unsigned_abs();
-        let (factor, min_isr) = match explicit(REPLICATION_FACTOR) {
-            Some(factor) => (factor, defaults.size(MIN_ISR)),
-            None => {
-                let factor = defaults.size(REPLICATION_FACTOR).min(brokers.max(of_offsets.into()));
-                (factor, factor.div_ceil(2))
-            }
-        };
-        topic(values, i16::try_from(factor).unwrap_or(i16::MAX), explicit(MIN_ISR).unwrap_or(min_isr))
+        let (factor, min_isr) = self.replication_in_cluster(REPLICATION_FACTOR, MIN_ISR, brokers);
+        topic(&self.values, factor, min_isr)
     }
 }
 

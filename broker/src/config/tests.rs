@@ -340,7 +340,7 @@ fn table_matches_kafka() {
 #[test]
 fn tables_are_consistent() {
     let mut spellings = BTreeSet::new();
-    let own = OWN_SETTINGS.iter().map(|own| &own.setting);
+    let own = own_settings::all().map(|own| &own.setting);
     for setting in broker_settings::all().map(|row| &row.setting).chain(own) {
         let Setting { name, doc, .. } = setting;
         assert!(
@@ -502,6 +502,7 @@ fn another(name: &str, kind: SettingKind) -> &'static str {
         _ if name.ends_with("record.locks") => "3000",
         _ if name.ends_with("lock.duration.ms") => "40000",
         ("auto_balance" | "http_tls" | "http_login", _) => "true",
+        ("remote.log.storage.system.enable" | "follower.fetch.last.tiered.offset.enable", _) => "true",
         ("console" | "console_writes", _) => "true",
         ("max.connections.per.ip.overrides", _) => "'127.0.0.1:1'",
         ("http_listen" | "schema_registry_listen" | "rest_listen", _) => "'127.0.0.1:1'",
@@ -598,13 +599,28 @@ fn honoured_settings_change_what_the_broker_starts_with() {
             // These have their own tests.
             ("config.providers" | "cordoned.log.dirs" | "default.replication.factor", _) => continue,
             (name, _) if name.starts_with("sasl.") || name.starts_with("delegation.token.") => continue,
-            (name, _) if name.starts_with("errors.deadletterqueue.") => continue,
+            (name, _) if name.starts_with("errors.deadletterqueue.") || needs_tiering(name) => continue,
             (name, _) if name.starts_with("gateway_") || name == "console_allow_anonymous" => continue,
             (_, kind) => another(name, kind),
         };
         assert_ne!(shown(&format!("{name} = {other}")), before, "{name}");
     }
     assert_eq!(of_members.len(), 12, "{of_members:?}: see the next test");
+}
+
+fn needs_tiering(name: &str) -> bool {
+    name.starts_with("tier_") || (name.starts_with("remote.log.") && name.contains(".manager."))
+}
+
+#[test]
+fn tiering_settings_change_the_configuration() {
+    let enabled = "remote.log.storage.system.enable = true";
+    let all =
+        OWN_SETTINGS.iter().map(|own| &own.setting).chain(broker_settings::all().map(|row| &row.setting));
+    let numbers = all.filter(|it| it.standing == SupportLevel::Honoured && it.kind != SettingKind::String);
+    for Setting { name, .. } in numbers.filter(|it| needs_tiering(it.name)) {
+        assert_ne!(shown(&format!("{enabled}\n{name} = 7")), shown(enabled), "{name}");
+    }
 }
 
 #[test]

@@ -9,6 +9,7 @@ use super::cores::{self, planned_cores};
 use super::gateways::{self, Gateway};
 use super::layers::Layers;
 use super::listeners::{self, HttpListener, Listener};
+use super::tiering::TieringConfig;
 use super::values::{Origin, Problem, Values};
 use super::{
     Core, STANDALONE_REPLICATION_FACTOR, Sources, access, broker_settings, console, controller_listeners,
@@ -28,6 +29,7 @@ pub(super) struct Parts {
     pub(super) console: console::Console,
     pub(super) gateways: Vec<Gateway>,
     pub(super) authorizer: Option<Authorizer>,
+    pub(super) tiering: Option<TieringConfig>,
 }
 
 /// What a node needs only to be part of a cluster.
@@ -73,6 +75,7 @@ pub(super) fn validate(layers: &mut Layers, sources: &Sources<'_>) -> Parts {
     let node = upstream::Node { values, listeners: &listeners, sasl: &sasl, http: http.as_ref() };
     let console = console::read(&node, problems, warnings);
     let gateways = gateways::read(&node, sources.command_line.dev, problems, warnings);
+    let tiering = or_record(TieringConfig::read(values, sources, warnings), problems);
     if !problems.is_empty() && !unresolved.is_empty() {
         let names = unresolved.join(", ");
         let message = format!(
@@ -91,6 +94,7 @@ pub(super) fn validate(layers: &mut Layers, sources: &Sources<'_>) -> Parts {
         console,
         gateways,
         authorizer,
+        tiering,
     }
 }
 

@@ -320,7 +320,7 @@ pub(super) fn is_per_listener(name: &str) -> bool {
 
 /// Returns the names of all top-level settings.
 pub(super) fn names() -> impl Iterator<Item = &'static str> {
-    let own = OWN_SETTINGS.iter().filter(|own| !own.only_per_core).map(|own| own.setting.name);
+    let own = own_settings::all().filter(|own| !own.only_per_core).map(|own| own.setting.name);
     own.chain(broker_settings::all().map(|row| row.setting.name))
 }
 

@@ -30,8 +30,6 @@ use crate::promise::spawn_task;
 
 mod leader;
 
-pub(crate) use leader::DEBUGGING_REPLICA_ID;
-
 /// How long a scrape waits for end offsets, and then for timestamps.
 const END_TIMEOUT: Duration = Duration::from_secs(2);
 const TIMESTAMP_TIMEOUT: Duration = Duration::from_secs(1);
@@ -40,6 +38,8 @@ const CONCURRENT_READS_MAX: usize = 8;
 /// `READ_BYTES_MIN`.
 const BUDGET_BYTES: usize = 32 << 20;
 const READ_BYTES_MIN: usize = 64 << 10;
+/// What a remote record costs with the default chunk size.
+const DOWNLOAD_BYTES: usize = 4 << 20;
 /// The most batches without records, such as transaction markers, that are skipped for one position.
 const SKIPPED_BATCHES_MAX: usize = 8;
 /// The search for a record gives up after this many decompressed bytes of its batch.
@@ -235,13 +235,17 @@ impl LagTracker {
             let log = partition.opened().await.ok()?;
             let from = offset.max(log.start_offset());
             let slices = match log.read(from, 1, i64::MAX, true) {
-                ReadOutcome::Now(slices) => slices,
+                _ if log.is_remote(from) => {
+                    charge(DOWNLOAD_BYTES);
+                    spawn_task(async move { partition.read_batches(&log, from, 1).await }).await.ok()
+                }
+                ReadOutcome::Now(slices) => slices.ok(),
                 ReadOutcome::Later(reading) => {
                     charge(READ_BYTES_MIN);
-                    spawn_task(reading).await
+                    spawn_task(reading).await.ok()
                 }
             };
-            (from, slices.ok()?.parts.concat().into())
+            (from, slices?.parts.concat().into())
         } else {
             charge(READ_BYTES_MIN);
             spawn_task(leader::batch(self.context.clone(), self.brokers.clone(), id, offset)).await?

@@ -98,8 +98,9 @@ impl Fetcher {
             }
             let partitions = &mut fetch.fetcher.partitions;
             partitions.trim_to(limits.bytes_max);
-            if !is_over && !partitions.has_enough(limits.bytes_min) {
-                is_over = !fetch.wait(connection, timer).await;
+            let awaits_download = service.context.config.tiering.is_some() && partitions.awaits_download();
+            if !is_over && (awaits_download || !partitions.has_enough(limits.bytes_min)) {
+                is_over = !fetch.wait(fetch.deadline_ns(awaits_download), connection, timer).await;
             } else if partitions.bytes() > 0 || !fetch.read_skipped() {
                 break;
             }
@@ -190,9 +191,18 @@ impl ActiveFetch<'_> {
         .await;
     }
 
+    /// Kafka: a fetch waits `remote.fetch.max.wait.ms` for remote records, however short its own wait is.
+    fn deadline_ns(&self, awaits_download: bool) -> u64 {
+        if !awaits_download {
+            return self.limits.deadline_ns;
+        }
+        let wait = self.service.context.live.get().tiering.fetch_wait;
+        self.limits.deadline_ns.max(self.started_ns + wait.as_nanos() as u64)
+    }
+
     /// Waits for a push. Returns false if the fetch has to end instead.
-    async fn wait(&mut self, connection: &ConnectionFetchState, timer: &Timer) -> bool {
-        if host().now_ns() >= self.limits.deadline_ns {
+    async fn wait(&mut self, deadline_ns: u64, connection: &ConnectionFetchState, timer: &Timer) -> bool {
+        if host().now_ns() >= deadline_ns {
             return false;
         }
         for (core, link) in self.fetcher.partitions.links.0.iter_mut().enumerate() {
@@ -209,7 +219,7 @@ impl ActiveFetch<'_> {
                 self.receive(report);
                 return Poll::Ready(true);
             }
-            timer.poll_until(self.limits.deadline_ns, context).map(|()| false)
+            timer.poll_until(deadline_ns, context).map(|()| false)
         })
         .await
     }

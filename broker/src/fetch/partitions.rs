@@ -344,6 +344,11 @@ impl CachedPartitions {
             || self.changed().any(|it| it.result.is_limited || it.result.is_urgent())
     }
 
+    /// Whether the fetch has nothing to return but remote records that have not arrived yet.
+    pub(super) fn awaits_download(&self) -> bool {
+        self.changed().any(|it| it.result.is_downloading) && !self.has_enough(1)
+    }
+
     /// The record bytes that the current fetch has found.
     pub(crate) fn bytes(&self) -> usize {
         self.changed().map(|entry| entry.result.bytes).sum()

@@ -76,6 +76,7 @@ pub(super) const LOGGER_NAMES: &[(&str, &str)] = &[
     ("millstream::replication::replica_fetcher::failures", "millstream::shard::following::failures"),
     ("millstream::replication::replica_fetcher::next_fetch", "millstream::shard::following::next_fetch"),
     ("millstream::replication::replica_fetcher::out_of_range", "millstream::shard::following::out_of_range"),
+    ("millstream::replication::replica_fetcher::remote_start", "millstream::shard::following::remote_start"),
     ("millstream::replication::replica_fetcher::tiered", "millstream::shard::following::tiered"),
     ("millstream::replication::roles", "millstream::shard::replicas"),
     ("millstream::request", "millstream::api"),

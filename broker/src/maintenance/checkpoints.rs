@@ -18,13 +18,13 @@ use crate::partition::log_dir::LogDir;
 /// A size limit far above that of a checkpoint file for any number of partitions that a broker can hold.
 const FILE_BYTES_MAX: usize = 64 << 20;
 
-/// Returns the log start offset if DeleteRecords has advanced it. Otherwise it follows from the first
-/// segment.
+/// Returns the log start offset unless it follows from the first segment: if DeleteRecords has advanced it,
+/// or if it is in the object store.
 fn advanced_start_offset(entry: &Entry) -> Option<PartitionOffset> {
     let first = entry.segments.first().map_or(0, |segment| segment.base_offset);
     let offset = entry.log_start_offset;
     let (topic, partition) = (entry.topic.clone(), entry.partition);
-    (offset > first).then_some(PartitionOffset { topic, partition, offset })
+    (offset != first).then_some(PartitionOffset { topic, partition, offset })
 }
 
 impl Maintenance {

@@ -17,8 +17,10 @@ impl Maintenance {
                     // Some filesystems report no size at all, which means unknown rather than full.
                     let is_full =
                         space.total_bytes > 0 && space.free_bytes < self.context.config.reserve_bytes;
-                    let is_short =
-                        is_full || (space.total_bytes > 0 && space.free_bytes < WRITABLE_FREE_BYTES_MIN);
+                    log_dir
+                        .is_exhausted
+                        .set(space.total_bytes > 0 && space.free_bytes < WRITABLE_FREE_BYTES_MIN);
+                    let is_short = is_full || log_dir.is_exhausted.get();
                     log_dir
                         .full_since_ns
                         .set(is_short.then(|| log_dir.full_since_ns.get().unwrap_or(host().now_ns())));

@@ -102,6 +102,9 @@ fn overdue_after(
 fn is_overdue(maintenance: &Maintenance, id: PartitionId, entry: &Entry) -> bool {
     let Some(settings) = maintenance.partitions.topic_settings(id.topic) else { return false };
     let open = maintenance.partitions.created().get(&id).and_then(|it| Some((it.log()?, it.clone())));
+    if !settings.tiering.is_enabled && open.as_ref().is_some_and(|(log, _)| log.is_tiered()) {
+        return true;
+    }
     let (segments, start_offset, high_watermark) = match open {
         Some((log, partition)) => (log.segments(), log.start_offset(), partition.high_watermark(&log)),
         None => {
@@ -113,7 +116,7 @@ fn is_overdue(maintenance: &Maintenance, id: PartitionId, entry: &Entry) -> bool
         &segments,
         start_offset,
         high_watermark,
-        &settings.retention_limits(),
+        &settings.untiered_retention_limits(),
         host().wall_ms(),
     )
     .segments

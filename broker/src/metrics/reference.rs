@@ -74,6 +74,8 @@ const TESTS: &[&str] = &[
     include_str!("../../simulator/src/three_brokers/tests/metrics/controllers.rs"),
     include_str!("../../simulator/src/three_brokers/tests/metrics/coordinators.rs"),
     include_str!("../../simulator/src/three_brokers/tests/metrics/logs.rs"),
+    include_str!("../../simulator/src/three_brokers/tests/tiering/expiry.rs"),
+    include_str!("../../simulator/src/three_brokers/tests/tiering/status.rs"),
     include_str!("../admin/prometheus/tests/load.rs"),
 ];
 

@@ -7,7 +7,8 @@ use super::histogram::{BATCHES, BYTES, LATENCY};
 use super::metric::Number::{Float, Integer, Signed};
 use super::metric::Source::{
     self, Api, ApiErrors, ApiHistogram, Controller, ControllerHistogram, Core, CoreHistogram, CoreIfKnown,
-    GroupState, LogDir, Offset, Process, QuorumRole, Quota, Readiness, Topic, VoterLag,
+    GroupState, LogDir, Offset, Process, QuorumRole, Quota, Readiness, Tier, TierErrors, TierPartition,
+    TierSum, Topic, VoterLag,
 };
 use super::metric::{Kind, Metric, PREFIX};
 
@@ -20,6 +21,7 @@ pub(super) const SECTIONS: &[(&str, &[Metric])] = &[
     ("Storage", STORAGE),
     ("Data directories", LOG_DIRS),
     ("Retention and compaction", CLEANUP),
+    ("Tiered storage", TIER),
     ("Replication", REPLICATION),
     ("Cluster membership", MEMBERSHIP),
     ("Metadata quorum", QUORUM),
@@ -342,6 +344,48 @@ const GROUPS: &[Metric] = &[
     gauge("group_lag_seconds", Offset(|_, lag| Some(Float(lag?.age_ms? as f64 / 1000.0))),
         "Age of the first record that the group has not consumed, by the record's timestamp; 0 if there is \
          none. Absent while it is unknown."),
+];
+
+#[rustfmt::skip]
+const TIER: &[Metric] = &[
+    gauge("tier_remote_segments", TierSum(|it| it.remote_segments),
+        "Segments in the object store, of the tiered partitions that this broker leads."),
+    gauge("tier_remote_bytes", TierSum(|it| it.remote_bytes),
+        "Bytes of records in those segments."),
+    gauge("tier_copy_backlog_segments", TierSum(|it| it.copy_backlog_segments),
+        "Sealed segments that wait to be copied. Local retention cannot delete them."),
+    gauge("tier_copy_backlog_bytes", TierSum(|it| it.copy_backlog_bytes),
+        "Size of the segments that wait to be copied."),
+    gauge("tier_delete_backlog_segments", TierSum(|it| it.delete_backlog_segments),
+        "Expired remote segments that wait to be deleted."),
+    gauge("tier_failing_partitions", TierSum(|it| it.is_failing.into()),
+        "Partitions led here with an operation that failed in the last ten minutes and has not succeeded since."),
+    gauge("tier_partition_failing", TierPartition(|it| it.is_failing.into()),
+        "1 for such a partition; `millstream topic describe` shows the error. Up to 500 partitions per core \
+         have series: first those that fail, then those with the largest backlog."),
+    gauge("tier_partition_copy_backlog_bytes", TierPartition(|it| it.copy_backlog_bytes),
+        "Size of a partition's segments that wait to be copied."),
+    gauge("tier_partition_last_error_time_seconds", TierPartition(|it| it.last_error_ms.div_euclid(1000)),
+        "When an operation of the partition last failed, in seconds since the Unix epoch."),
+    counter("tier_errors", TierErrors,
+        "Failed operations: `copy`, `delete`, `read`, `follow` (starting a replica from the tier), \
+         `backup` and `sweep`."),
+    counter("tier_copied_segments", Tier(|it| it.copied_segments.get()),
+        "Segments whose copy is confirmed."),
+    counter("tier_copied_bytes", Tier(|it| it.copied_bytes.get()),
+        "Bytes of records in the segments whose copy is confirmed."),
+    counter("tier_deleted_segments", Tier(|it| it.deleted_segments.get()),
+        "Remote segments deleted."),
+    counter("tier_swept_objects", Tier(|it| it.swept_objects.get()),
+        "Orphaned objects deleted."),
+    counter("tier_downloaded_bytes", Tier(|it| it.downloaded_bytes.get()),
+        "Bytes of records downloaded, including prefetched ones."),
+    counter("tier_fetched_bytes", Tier(|it| it.fetched_bytes.get()),
+        "Bytes of remote records returned to readers."),
+    gauge("tier_cache_bytes", Tier(|it| it.cache_bytes.get()),
+        "Memory that holds downloaded records and indexes."),
+    counter("tier_backups", Tier(|it| it.backups.get()),
+        "Backups written, each of the cluster's metadata or of one internal partition."),
 ];
 
 #[rustfmt::skip]

@@ -8,6 +8,7 @@ use super::clients::ClientMetrics;
 use super::controller::ControllerState;
 use super::groups::GroupMetrics;
 use super::quotas::QuotaMetrics;
+use super::tier::TierGauges;
 use super::topics::{TopicIdentity, TopicUsage};
 
 /// One core's state at the time of a scrape. The [registry](super::registry) explains each value.
@@ -35,6 +36,8 @@ pub(crate) struct CoreState {
     pub(crate) share_state_loading: u64,
     pub(crate) clients: ClientMetrics,
     pub(crate) quotas: QuotaMetrics,
+    /// `None` without tiered storage.
+    pub(crate) tier: Option<TierGauges>,
     /// `None` except on core 0 of a controller node.
     pub(crate) controller: Option<ControllerState>,
 }

@@ -281,7 +281,7 @@ fn on_connection_end(shard: &Rc<Shard>, connection: &Connection, number: u64, mi
     caller.fetch_state.release();
     match migration {
         None => {
-            shard.telemetry.on_disconnect(caller);
+            shard.monitoring.telemetry.on_disconnect(caller);
             close_share_sessions(shard, &caller.client_info.borrow());
             report_closed(shard.context.core, caller.listener.clone(), caller.peer.ip());
         }

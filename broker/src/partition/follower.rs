@@ -132,12 +132,9 @@ impl Partition {
     /// Whether the leader may have records below this log's start. A fetch would wrongly claim them, because
     /// an empty log has no leader epoch by which the leader could detect divergence.
     pub(crate) fn has_doubtful_start(&self) -> bool {
-        let is_blank = |log: Rc<Log>| {
-            log.latest_epoch().is_none() && log.start_offset() > 0 && log.start_offset() == log.end_offset()
-        };
         self.follower.start_checked_in.get() != Some(self.leader_epoch.get())
             && (self.follower.lacks_segments.get()
-                || (!self.is_electable() && self.log().is_some_and(is_blank)))
+                || (!self.is_electable() && self.log().is_some_and(|log| is_blank(&log))))
     }
 
     /// Resolves [`Self::has_doubtful_start`], given the log start offset of this epoch's leader.
@@ -147,7 +144,8 @@ impl Partition {
         leader_epoch: i32,
         leader_start: i64,
     ) -> Result<(), Error> {
-        let (partition, start) = (&self.dir, log.start_offset());
+        let (partition, start) =
+            (&self.dir, if is_blank(log) { log.end_offset() } else { log.start_offset() });
         if leader_start < start && !self.is_electable() {
             tracing::info!(%partition, start, leader_start, "the leader has older records; fetching the entire log again");
             self.truncate(log, Truncation::RestartAt(leader_start)).await?;
@@ -232,6 +230,11 @@ impl Partition {
         self.advance_high_watermark();
         Ok(())
     }
+}
+
+/// Whether the log continues at a later offset than 0, and knows nothing of the records before it.
+fn is_blank(log: &Log) -> bool {
+    log.latest_epoch().is_none() && log.end_offset() > 0 && log.local_start_offset() == log.end_offset()
 }
 
 fn append_fetched(

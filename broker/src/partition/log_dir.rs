@@ -22,6 +22,7 @@ use tokio::sync::Mutex;
 
 use super::Partition;
 use super::kafka_checkpoints::CheckpointedOffsets;
+use super::remote::TierHooks;
 use super::validation::SchemaValidator;
 use crate::config::{self, Config};
 use crate::metrics::Metrics;
@@ -99,6 +100,8 @@ pub(crate) struct LogDir {
     pub(crate) sequence: Cell<u64>,
     /// Free space is below the reserve. Appends are rejected; everything else continues.
     pub(crate) is_full: Rc<Cell<bool>>,
+    /// The reserve is used up too.
+    pub(crate) is_exhausted: Cell<bool>,
     /// Since when free space has been too low to lead partitions.
     pub(crate) full_since_ns: Cell<Option<u64>>,
     /// Follower partitions for which the leader has sent records since the disk became full.
@@ -125,6 +128,7 @@ pub(crate) struct LogDir {
     pub(crate) metrics: Rc<Metrics>,
     /// Weak, because the implementation owns the log directories.
     cluster: OnceCell<Weak<dyn ClusterHooks>>,
+    tier: OnceCell<Weak<dyn TierHooks>>,
     validator: OnceCell<Rc<SchemaValidator>>,
     /// Decompresses produced batches for validation. Never borrowed across an await.
     pub(crate) decompressor: RefCell<Decompressor>,
@@ -158,6 +162,7 @@ impl LogDir {
             checkpoint_lines: LogLimit::default(),
             sequence: Cell::new(0),
             is_full: Rc::default(),
+            is_exhausted: Cell::new(false),
             full_since_ns: Cell::new(None),
             fetched_while_full: RefCell::default(),
             discarded: RefCell::default(),
@@ -177,6 +182,7 @@ impl LogDir {
             },
             metrics: metrics.clone(),
             cluster: OnceCell::new(),
+            tier: OnceCell::new(),
             validator: OnceCell::new(),
             decompressor: RefCell::default(),
         };
@@ -196,6 +202,15 @@ impl LogDir {
 
     pub(super) fn cluster(&self) -> Rc<dyn ClusterHooks> {
         self.cluster.get().and_then(Weak::upgrade).expect("the cluster hooks exist as long as the core runs")
+    }
+
+    pub(crate) fn set_tier(&self, hooks: Weak<dyn TierHooks>) {
+        assert!(self.tier.set(hooks).is_ok(), "the tier's hooks are installed only once");
+    }
+
+    /// `None` on a broker without tiered storage.
+    pub(super) fn tier(&self) -> Option<Rc<dyn TierHooks>> {
+        self.tier.get()?.upgrade()
     }
 
     /// Installs the core's validator. Called once, before any partition is created.

@@ -1,6 +1,7 @@
 //! The leader's side of Fetch: reads what a consumer or follower may see of a partition.
 
 use std::rc::Rc;
+use std::task::Poll;
 
 use bytes::Bytes;
 use cluster::replication::FollowerFetch;
@@ -11,7 +12,9 @@ use reactor::host;
 use storage::Error;
 use storage::disk::{Class, LocalFuture};
 use storage::log::{Log, ReadOutcome, Slices};
+use storage::segment::aborted_index;
 
+use super::remote::Source;
 use super::{Partition, error_code};
 
 /// The parameters of a fetch for one partition.
@@ -66,6 +69,8 @@ pub(crate) struct FetchedData {
     pub(crate) bytes: usize,
     /// More records are available than the size limits allow, so waiting would add nothing.
     pub(crate) is_limited: bool,
+    /// The records are on their way from the object store. The subscribers are notified when they arrive.
+    pub(crate) is_downloading: bool,
     /// The partition has left this core for that one, where the read has to be repeated.
     pub(crate) moved_to: Option<usize>,
 }
@@ -101,6 +106,7 @@ impl FetchedData {
             parts: Vec::new(),
             bytes: 0,
             is_limited: false,
+            is_downloading: false,
             moved_to: None,
         }
     }
@@ -186,6 +192,43 @@ impl Partition {
         }
         let end = if fetch.is_throttled { fetch.offset } else { fetched.end_for(&fetch) };
         let range = Range { offset: fetch.offset, end, bytes_max, first };
+        if log.is_remote(range.offset) && range.offset < end && bytes_max.is_some_and(|it| it > 0 || first) {
+            return self.read_remote(log, fetch, range, fetched);
+        }
+        self.read_local(log, fetch, range, fetched)
+    }
+
+    fn read_remote(
+        self: &Rc<Self>,
+        log: Rc<Log>,
+        fetch: PartitionFetch,
+        range: Range,
+        fetched: FetchedData,
+    ) -> ReadResult {
+        let bytes_max = range.bytes_max.unwrap_or(0);
+        ReadResult::Now(match self.poll_source(&log, range.offset, bytes_max, fetch.committed) {
+            Poll::Pending => {
+                FetchedData { is_downloading: true, aborted: fetch.committed.then(Vec::new), ..fetched }
+            }
+            Poll::Ready(Err(error)) => FetchedData::from_error(error),
+            Poll::Ready(Ok(Source::Local(offset))) => {
+                return self.read_local(log, fetch, Range { offset, ..range }, fetched);
+            }
+            Poll::Ready(Ok(Source::Remote(batches))) => {
+                let slices = batches.read(range.offset, bytes_max, range.end, range.first);
+                let aborted = batches.aborted_in(range.offset..slices.next_offset).map(for_consumer);
+                fetched.with_records(slices, fetch.committed.then(|| aborted.collect()), range)
+            }
+        })
+    }
+
+    fn read_local(
+        self: &Rc<Self>,
+        log: Rc<Log>,
+        fetch: PartitionFetch,
+        range: Range,
+        fetched: FetchedData,
+    ) -> ReadResult {
         match read_log(&log, range, fetch.follower.is_some()) {
             Err(error) => ReadResult::Now(FetchedData::from_error(error)),
             Ok(ReadOutcome::Now(Ok(slices))) if !fetch.committed || slices.bytes == 0 => {
@@ -231,6 +274,11 @@ impl Partition {
             let is_unknown_replica = error == ErrorCode::UNKNOWN_LEADER_EPOCH && fetch.leader_epoch < 0;
             return Err(if is_unknown_replica { ErrorCode::NOT_LEADER_OR_FOLLOWER } else { error });
         }
+        if fetch.follower.is_some() && log.is_remote(fetch.offset) {
+            // Kafka: its followers take the log start offset from this response.
+            let error = ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE;
+            return Ok(FetchedData { error, ..FetchedData::without_records(self, log) });
+        }
         let is_nearer = fetch.nearer_replica >= 0 && self.has_follower_at(fetch.nearer_replica, fetch.offset);
         Ok(FetchedData {
             preferred_replica: if is_nearer { fetch.nearer_replica } else { -1 },
@@ -252,10 +300,14 @@ impl Partition {
                 ReadOutcome::Later(read) => read.await.inspect(|_| read_ahead(&log))?,
             };
             let aborted =
-                if fetch.committed { Some(aborted_in(&log, fetch.offset, &slices).await?) } else { None };
+                if fetch.committed { Some(aborted_in(&log, range.offset, &slices).await?) } else { None };
             Ok((slices, aborted))
         };
         let fetched = match read.await {
+            // Local retention has deleted the segment meanwhile, and with it the aborted transaction index.
+            _ if log.is_remote(range.offset) => {
+                return self.open_and_read(fetch, range.bytes_max, range.first).await;
+            }
             Ok((slices, aborted)) => fetched.with_records(slices, aborted, range),
             Err(error) => FetchedData::from_error(self.handle_read_error(&log, &error).await),
         };
@@ -334,10 +386,11 @@ async fn aborted_in(log: &Rc<Log>, offset: i64, slices: &Slices) -> Result<Vec<A
         return Ok(Vec::new());
     }
     let aborted = log.aborted_transactions(offset, slices.next_offset).await?;
-    Ok(aborted
-        .into_iter()
-        .map(|one| AbortedTransaction { producer_id: one.producer_id, first_offset: one.first_offset })
-        .collect())
+    Ok(aborted.iter().map(for_consumer).collect())
+}
+
+fn for_consumer(aborted: &aborted_index::AbortedTransaction) -> AbortedTransaction {
+    AbortedTransaction { producer_id: aborted.producer_id, first_offset: aborted.first_offset }
 }
 
 /// Truncates `parts` to the leading complete batches that fit in `bytes_max`, and returns their size.

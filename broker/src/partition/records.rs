@@ -92,7 +92,7 @@ pub(crate) async fn for_each_batch<E: From<ReadError>>(
     Ok(())
 }
 
-fn for_each_in_batch<E: From<ReadError>>(
+pub(crate) fn for_each_in_batch<E: From<ReadError>>(
     batch: &BatchView<'_>,
     decompressor: &mut Decompressor,
     each: &mut impl FnMut(LogItem<'_>) -> Result<(), E>,

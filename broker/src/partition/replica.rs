@@ -177,7 +177,7 @@ impl Partition {
         let checkpointed =
             self.log_dir().high_watermarks.borrow().get(&self.dir.directory()).copied().unwrap_or(0);
         let known = replica.high_watermark.get().max(checkpointed);
-        replica.high_watermark.set(known.clamp(log.start_offset(), log.durable_offset()));
+        replica.high_watermark.set(known.clamp(log.local_start_offset(), log.durable_offset()));
         let has_started = !matches!(&*replica.role.borrow(), Role::Leader(None));
         if !has_started {
             self.start_leadership(log);
@@ -200,7 +200,9 @@ impl Partition {
     pub(crate) fn high_watermark(&self, log: &Log) -> i64 {
         match &*self.replica.borrow() {
             None => log.durable_offset(),
-            Some(replica) => replica.high_watermark.get().max(log.start_offset()).min(log.durable_offset()),
+            Some(replica) => {
+                replica.high_watermark.get().max(log.local_start_offset()).min(log.durable_offset())
+            }
         }
     }
 
@@ -211,6 +213,15 @@ impl Partition {
         let Role::Leader(Some(leadership)) = &*role else { return -1 };
         let is_live = |id| image.brokers.get(&id).is_some_and(|broker| !broker.is_fenced);
         leadership.low_watermark(log.saved_start_offset(), is_live)
+    }
+
+    /// The lowest durable log start offset in the ISR, or -1 if it is unknown.
+    pub(crate) fn isr_start_offset(&self, log: &Log) -> i64 {
+        let Some(replica) = &*self.replica.borrow() else { return log.saved_start_offset() };
+        let Role::Leader(Some(leadership)) = &*replica.role.borrow() else { return -1 };
+        let proposed = leadership.proposed().unwrap_or_default();
+        let is_member = |id| leadership.isr().contains(&id) || proposed.contains(&id);
+        leadership.low_watermark(log.saved_start_offset(), is_member)
     }
 
     /// Whether this follower has reached the high watermark that its leader last reported.
@@ -380,7 +391,7 @@ impl Partition {
     /// Adjusts the high watermark after the log was truncated or restarted at another offset.
     pub(super) fn lower_high_watermark(&self, end_offset: i64) {
         if let Some(replica) = &*self.replica.borrow() {
-            let start_offset = self.log().map_or(0, |log| log.start_offset());
+            let start_offset = self.log().map_or(0, |log| log.local_start_offset());
             replica.high_watermark.set(replica.high_watermark.get().min(end_offset).max(start_offset));
             if let Role::Follower { leader_high_watermark } = &mut *replica.role.borrow_mut() {
                 // Without an open log the follower must not count as caught up.

@@ -156,6 +156,11 @@ impl Partition {
         self.notify(true);
     }
 
+    /// Call when a read of remote records has finished.
+    pub(crate) fn notify_download(&self) {
+        self.notify(true);
+    }
+
     fn offsets(&self) -> Option<Offsets> {
         let log = self.log()?;
         let high_watermark = self.high_watermark(&log);

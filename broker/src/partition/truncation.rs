@@ -9,17 +9,19 @@ use std::io::ErrorKind;
 use std::rc::Rc;
 
 use storage::Error;
-use storage::log::Log;
+use storage::log::{Log, RemotePrefix};
 
 use super::Partition;
 
 /// How a follower's log is truncated.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(crate) enum Truncation {
     /// Removes all records from this offset on.
     To(i64),
     /// Removes all records and restarts the log at this offset.
     RestartAt(i64),
+    /// Removes all records and continues after those in the object store.
+    RestartAfter(RemotePrefix),
 }
 
 impl Partition {
@@ -32,9 +34,11 @@ impl Partition {
         let result = match truncate {
             Truncation::To(offset) => log.truncate(offset).await,
             Truncation::RestartAt(offset) => log.restart_at(offset).await,
+            Truncation::RestartAfter(prefix) => log.restart_after(prefix).await,
         };
         self.is_truncating.set(false);
         self.forget_offsets_from(log.end_offset());
+        self.apply_tiering(log);
         // Have the catalogue and the log start offset checkpoint rewritten promptly.
         self.log_dir().recovered.set(true);
         if self.is_leader.get() {

@@ -171,12 +171,16 @@ impl Replication {
         };
         let stored = ReplicaLocation {
             directory: log_dir.directory_id.get(),
-            is_full: log_dir.stays_full(),
+            is_full: log_dir.stays_full() && (log_dir.is_exhausted.get() || !self.may_use_reserve(id)),
             refuses_records: self.assignments.out_of_space.borrow().contains(&id),
         };
         let next =
             next_assignment(&image, partition_state, node_id, stored).filter(|_| !log_dir.is_offline.get());
         next.map_or(Action::Keep, Action::Assign)
+    }
+
+    fn may_use_reserve(&self, id: PartitionId) -> bool {
+        self.partitions.topic_settings(id.topic).is_some_and(|it| it.is_tier_metadata)
     }
 
     /// Whether the assigned directory is not among `log.dirs`. Kafka: while one of those is unreadable, it

@@ -28,11 +28,13 @@ mod failures;
 mod handover;
 mod next_fetch;
 mod out_of_range;
+mod remote_start;
 mod session;
 mod tiered;
 
 use failures::{FailureReporter, FetchError, FollowerHealth};
 use handover::Handover;
+use remote_start::RemoteStarts;
 use session::Session;
 use tiered::TieredTopics;
 
@@ -43,6 +45,7 @@ pub(crate) struct ReplicaFetchers {
     /// The number of fetch responses that are being processed.
     responses_in_progress: Cell<usize>,
     reporter: FailureReporter,
+    remote_starts: RemoteStarts,
     tiered: TieredTopics,
 }
 
@@ -192,10 +195,13 @@ impl Replication {
         let address = self.context.broker_address(fetcher.leader_id).ok_or(FetchError::NoEndpoint)?;
         connection.take_if(|(peer, _)| *peer.address() != address);
         let (peer, session) = connection.get_or_insert_with(|| {
-            let client_id = format!("broker-{}-fetcher-{}", self.context.config.node_id, self.context.core);
-            (self.brokers.new_peer(address, client_id), Session::default())
+            (self.brokers.new_peer(address, self.fetcher_client_id()), Session::default())
         });
         self.fetch_once(fetcher, session, peer).await
+    }
+
+    fn fetcher_client_id(&self) -> String {
+        format!("broker-{}-fetcher-{}", self.context.config.node_id, self.context.core)
     }
 
     /// Updates the gauge of stuck replicas and warns about tiered topics. Called periodically.
@@ -211,7 +217,11 @@ impl Replication {
             fetcher.mark_unreported();
         }
         self.context.metrics.replication.stuck_replicas.set(stuck as u64);
-        if self.context.core == 0 {
+        self.warn_of_tiered_topics();
+    }
+
+    pub(crate) fn warn_of_tiered_topics(&self) {
+        if self.context.core == 0 && self.tier.is_none() {
             self.replica_fetchers.tiered.warn(
                 &self.context.image.borrow(),
                 self.context.config.node_id,
@@ -310,7 +320,7 @@ impl Replication {
                     continue;
                 };
                 let result =
-                    self.process_fetched_partition(&follower.partition, position, &fetched, peer).await;
+                    self.process_fetched_partition(fetcher, &follower, position, &fetched, peer).await;
                 self.resume_leading(&follower.partition);
                 self.back_off_after(result, fetcher, &follower)?;
             }
@@ -321,19 +331,27 @@ impl Replication {
     /// Processes the fetch response for one partition.
     async fn process_fetched_partition(
         self: &Rc<Self>,
-        partition: &Rc<Partition>,
+        fetcher: &ReplicaFetcher,
+        follower: &Rc<FollowerState>,
         position: FetchPosition,
         fetched: &FetchedPartition<'_>,
         peer: &mut Peer,
     ) -> Result<(), FetchError> {
+        let partition = &follower.partition;
         let Some(log) = partition.log_if_at(position).filter(|_| !self.context.is_closing()) else {
             return Ok(());
         };
         match fetched.error_code {
             ErrorCode::NONE => Ok(partition.apply_fetched(log, position, fetched).await?),
             ErrorCode::OFFSET_OUT_OF_RANGE => {
-                self.handle_offset_out_of_range(partition, position, peer).await
+                self.handle_offset_out_of_range(partition, position, peer).await?;
+                if self.skips_tiered_records(partition) {
+                    self.start_from_tier(fetcher, follower)
+                } else {
+                    Ok(())
+                }
             }
+            ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE => self.start_from_tier(fetcher, follower),
             error => Err(FetchError::of_partition(error)),
         }
     }

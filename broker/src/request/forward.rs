@@ -37,7 +37,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
         };
         return forwarded.fail(error);
     }
-    let (frame, refusal) = match forwarded.remove_protected_topic(shard, caller) {
+    let (frame, refusal) = match forwarded.remove_protected_topics(shard, caller) {
         Some((body, refusal)) => {
             let head = &frame[..frame.len() - forwarded.request.body.len()];
             ([head, &body].concat().into(), Some(refusal))
@@ -111,10 +111,10 @@ fn error_counter(key: ApiKey) -> Option<fn(&Header, &mut Reader<'_>)> {
     })
 }
 
-/// The result of a topic that was removed from the request before it was forwarded.
+/// The results of the topics that were removed from the request before it was forwarded.
 enum Refusal {
-    Deletion(m::delete_topics_response::DeletableTopicResult),
-    Partitions(m::create_partitions_response::CreatePartitionsTopicResult),
+    Deletion(Vec<m::delete_topics_response::DeletableTopicResult>),
+    Partitions(Vec<m::create_partitions_response::CreatePartitionsTopicResult>),
 }
 
 impl Refusal {
@@ -122,14 +122,14 @@ impl Refusal {
         let mut reader = Reader::new(response);
         decode_response_head(&mut reader, header.key, header.version)?;
         Ok(match self {
-            Self::Deletion(result) => {
+            Self::Deletion(results) => {
                 let mut response = m::DeleteTopicsResponse::decode(&mut reader, header.version)?;
-                response.responses.push(result);
+                response.responses.extend(results);
                 header.reply(&response)
             }
-            Self::Partitions(result) => {
+            Self::Partitions(results) => {
                 let mut response = m::CreatePartitionsResponse::decode(&mut reader, header.version)?;
-                response.results.push(result);
+                response.results.extend(results);
                 header.reply(&response)
             }
         })
@@ -147,21 +147,21 @@ impl Forwarded {
         Q::decode(&mut Reader::with_budget(&self.request.body, self.budget), self.request.header.version)
     }
 
-    /// Returns the body without the schema registry's topic, if it has that. Controllers may not know that
-    /// the registry is enabled.
-    fn remove_protected_topic(&self, shard: &Shard, caller: &Caller) -> Option<(Bytes, Refusal)> {
+    /// Returns the body without the protected topics, if it has any. Controllers may not know that the
+    /// schema registry or tiered storage is enabled.
+    fn remove_protected_topics(&self, shard: &Shard, caller: &Caller) -> Option<(Bytes, Refusal)> {
         let Header { key, version, .. } = self.request.header;
         let protection = shard.auth.permissions(caller, key).topic_protection();
         match key {
             ApiKey::DeleteTopics => {
                 let mut request = self.decode().ok()?;
-                let result = protection.refuse_deletion(&mut request)?;
-                Some((request.to_bytes(version).ok()?, Refusal::Deletion(result)))
+                let results = Some(protection.refuse_deletion(&mut request)).filter(|it| !it.is_empty())?;
+                Some((request.to_bytes(version).ok()?, Refusal::Deletion(results)))
             }
             ApiKey::CreatePartitions => {
                 let mut request = self.decode().ok()?;
-                let result = protection.refuse_partitions(&mut request)?;
-                Some((request.to_bytes(version).ok()?, Refusal::Partitions(result)))
+                let results = Some(protection.refuse_partitions(&mut request)).filter(|it| !it.is_empty())?;
+                Some((request.to_bytes(version).ok()?, Refusal::Partitions(results)))
             }
             _ => None,
         }

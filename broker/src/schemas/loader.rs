@@ -1,11 +1,9 @@
-//! Keeps this broker's snapshot up to date. One task on core 0 works in rounds: each reads `_schemas-0` up to
-//! the leader's high watermark, and serves all callers that were waiting when it began.
+//! Keeps this broker's snapshot up to date. One task on core 0 follows `_schemas-0`.
 
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::future::ready;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
 
 use cluster::controller::ApiError;
 use futures_util::future::join;
@@ -13,34 +11,21 @@ use protocol::error_code::ErrorCode;
 use reactor::host;
 use reactor::log_limit::{FailureStreak, LogLimit};
 use reactor::offload::offload_lookup;
-use reactor::timeout::{with_deadline, with_timeout};
 use storage::disk::Class;
 
-use super::leader::LeaderClient;
-use super::snapshot::{Chunk, CurrentSnapshot, Leader, Position, Snapshot};
+use super::snapshot::{Chunk, CurrentSnapshot, Snapshot};
 use crate::config::schema_registry::SCHEMAS_TOPIC;
 use crate::context::CoreContext;
-use crate::promise::Notifier;
-
-/// How long a deletion can stay unknown to those who use the snapshot without catching up.
-const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
-const RETRY_BACKOFF: Duration = Duration::from_millis(50);
+use crate::topic_client::leader::LeaderClient;
+use crate::topic_client::local_log::{Leader, Position};
+use crate::topic_client::rounds::{REFRESH_INTERVAL, Rounds};
 
 pub(super) struct Loader {
     context: Rc<CoreContext>,
     leader: LeaderClient,
     current: Rc<CurrentSnapshot>,
     is_started: Cell<bool>,
-    /// The numbers of the last round that a caller requested, that began, and that ended.
-    requested_round: Cell<u64>,
-    started_round: Cell<u64>,
-    ended_round: Cell<u64>,
-    /// The last round that succeeded with a confirmed leader.
-    confirmed_round: Cell<u64>,
-    /// Why the last round failed.
-    error: RefCell<Option<ApiError>>,
-    requests: Notifier,
-    results: Notifier,
+    rounds: Rounds,
     failures: FailureStreak,
     unreadable_log: LogLimit,
 }
@@ -48,17 +33,11 @@ pub(super) struct Loader {
 impl Loader {
     pub(super) fn new(context: Rc<CoreContext>, leader: LeaderClient, current: Rc<CurrentSnapshot>) -> Self {
         Self {
+            rounds: Rounds::new(context.clone(), SCHEMAS_TOPIC, REFRESH_INTERVAL),
             context,
             leader,
             current,
             is_started: Cell::default(),
-            requested_round: Cell::default(),
-            started_round: Cell::default(),
-            ended_round: Cell::default(),
-            confirmed_round: Cell::default(),
-            error: RefCell::default(),
-            requests: Notifier::default(),
-            results: Notifier::default(),
             failures: FailureStreak::default(),
             unreadable_log: LogLimit::default(),
         }
@@ -78,57 +57,19 @@ impl Loader {
     /// Returns a snapshot with everything that was acknowledged before this call.
     pub(super) async fn catch_up(self: &Rc<Self>, deadline_ns: u64) -> Result<Arc<Snapshot>, ApiError> {
         self.start();
-        // The round in progress may have queried the leader before this call.
-        let round = self.started_round.get() + 1;
-        let result = with_deadline(deadline_ns, self.results.until(|| self.poll_round(round))).await;
-        result.unwrap_or_else(|| {
-            let message = format!("this broker has not caught up with {SCHEMAS_TOPIC} in time");
-            Err(self.error.borrow().clone().unwrap_or(ApiError::new(ErrorCode::REQUEST_TIMED_OUT, message)))
-        })
-    }
-
-    /// Returns the result of `round` or a later one, or else requests another.
-    fn poll_round(&self, round: u64) -> Option<Result<Arc<Snapshot>, ApiError>> {
-        if self.confirmed_round.get() >= round {
-            return self.current.get().map(Ok);
-        }
-        if self.context.is_closing() {
-            return Some(Err(ApiError::new(ErrorCode::LEADER_NOT_AVAILABLE, "the broker is shutting down")));
-        }
-        let lasting_error = self.error.borrow().clone().filter(|it| it.code == ErrorCode::INVALID_CONFIG);
-        if self.ended_round.get() >= round && lasting_error.is_some() {
-            return lasting_error.map(Err);
-        }
-        self.requested_round.set(self.requested_round.get().max(round).max(self.ended_round.get() + 1));
-        self.requests.notify_all();
-        None
+        self.rounds.catch_up(deadline_ns).await?;
+        Ok(self.current.get().expect("a successful round leaves a snapshot"))
     }
 
     async fn run(self: Rc<Self>) {
-        while !self.context.is_closing() {
-            let round = self.started_round.get() + 1;
-            self.started_round.set(round);
-            let is_requested = self.requested_round.get() >= round;
-            let error = self.refresh(is_requested).await.err();
-            let has_failed = error.is_some();
-            if is_requested && !has_failed {
-                self.confirmed_round.set(round);
-            }
-            self.report(error);
-            self.ended_round.set(round);
-            self.results.notify_all();
-            if has_failed {
-                host().sleep(RETRY_BACKOFF).await;
-            }
-            let requested = self.requests.until(|| (self.requested_round.get() > round).then_some(()));
-            with_timeout(REFRESH_INTERVAL, requested).await;
-        }
-        self.results.notify_all();
+        self.rounds
+            .run(async |is_requested| self.refresh(is_requested).await, |error| self.report(error))
+            .await;
     }
 
-    fn report(&self, error: Option<ApiError>) {
+    fn report(&self, error: Option<&ApiError>) {
         let now_ns = host().now_ns();
-        if let Some(error) = &error {
+        if let Some(error) = error {
             self.context.metrics.schemas.read_failures.add(1);
             if let Some(lasted) = self.failures.failed(now_ns) {
                 let (cause, seconds) = (error.message.as_deref(), lasted.as_secs());
@@ -141,13 +82,13 @@ impl Loader {
         } else if self.failures.succeeded(now_ns).is_some() {
             tracing::info!("the schema registry has caught up");
         }
-        self.error.replace(error);
     }
 
     async fn refresh(&self, confirms_leader: bool) -> Result<(), ApiError> {
-        let leader = self.leader.find()?;
+        self.check_partition_count()?;
+        let leader = self.leader.find(0)?;
         if confirms_leader {
-            self.leader.confirm(leader).await?;
+            self.leader.confirm(0, leader).await?;
         }
         let latest = self.latest();
         let Some(leader) = leader else {
@@ -167,6 +108,19 @@ impl Loader {
             None => self.load(leader, end_offset).await?,
         }
         Ok(())
+    }
+
+    fn check_partition_count(&self) -> Result<(), ApiError> {
+        let count =
+            self.context.image.borrow().topics.by_name(SCHEMAS_TOPIC).map_or(0, |it| it.partitions().len());
+        if count <= 1 {
+            return Ok(());
+        }
+        let message = format!(
+            "the topic {SCHEMAS_TOPIC} has {count} partitions, but the schema registry needs exactly one; if it \
+             holds no schemas, delete it"
+        );
+        Err(ApiError::new(ErrorCode::INVALID_CONFIG, message))
     }
 
     /// Returns `None` if the log must be read from its start: it was truncated, or compaction has removed

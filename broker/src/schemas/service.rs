@@ -13,6 +13,8 @@ use bytes::Bytes;
 use cluster::access::{Principal, RequestIdentity};
 use cluster::controller::ApiError;
 use protocol::error_code::ErrorCode;
+use protocol::records::batch::BatchHeader;
+use protocol::records::builder::BatchBuilder;
 use reactor::host;
 use reactor::log_limit::FailureStreak;
 use reactor::offload::offload_lookup;
@@ -22,11 +24,11 @@ use tokio::sync::{Mutex, Semaphore};
 
 use super::access::{AclCache, Authorization, RegistryAcls};
 use super::loader::Loader;
-use super::local_log::{AppendOutcome, LocalLog};
 use super::snapshot::Snapshot;
 use crate::auto_creation::AutoCreation;
 use crate::config::schema_registry::SCHEMAS_TOPIC;
 use crate::context::CoreContext;
+use crate::topic_client::local_log::{AppendOutcome, LocalLog};
 
 /// The requests that a queue admits. A large one counts once per `BYTES_PER_SLOT`.
 const QUEUE_SLOTS: usize = 1024;
@@ -63,7 +65,7 @@ pub(crate) struct Trace {
 pub(super) struct RegistryService {
     context: Rc<CoreContext>,
     loader: Rc<Loader>,
-    local_log: Rc<LocalLog>,
+    local_log: LocalLog,
     auto_creation: Rc<AutoCreation>,
     pub(super) acls: AclCache,
     /// Consumers wait for these, so they queue behind no other request.
@@ -82,7 +84,7 @@ impl RegistryService {
     pub(super) fn new(
         context: Rc<CoreContext>,
         loader: Rc<Loader>,
-        local_log: Rc<LocalLog>,
+        local_log: LocalLog,
         auto_creation: Rc<AutoCreation>,
     ) -> Self {
         let queue =
@@ -179,7 +181,8 @@ impl RegistryService {
             return Err(write_error(ErrorCode::NOT_LEADER_OR_FOLLOWER));
         }
         self.check_cleanup_policy()?;
-        let appending = self.local_log.append(leader, snapshot.position.offset, records, deadline_ns);
+        let batch = encode(&records).ok_or_else(|| write_error(ErrorCode::MESSAGE_TOO_LARGE))?;
+        let appending = self.local_log.append(leader, snapshot.position.offset, batch, deadline_ns);
         let appended =
             with_deadline(deadline_ns, appending).await.unwrap_or(Err(ErrorCode::REQUEST_TIMED_OUT));
         trace.has_written = !matches!(
@@ -272,4 +275,12 @@ fn write_error(code: ErrorCode) -> ApiError {
         _ => code.name(),
     };
     ApiError::new(code, format!("cannot write to the topic {SCHEMAS_TOPIC}: {why}"))
+}
+
+fn encode(records: &[Record]) -> Option<Vec<u8>> {
+    let (mut batch, now_ms) = (BatchBuilder::new(BatchHeader::default()), host().wall_ms());
+    for Record { key, value } in records {
+        batch.append(now_ms, Some(key), value.as_deref(), &[]).ok()?;
+    }
+    batch.build().ok()
 }

@@ -10,22 +10,7 @@ use registry::{Change, Registry};
 
 use crate::partition::records::{BATCH_BYTES_MAX, ReadError};
 use crate::placement::PartitionId;
-
-/// One leadership of `_schemas-0`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Leader {
-    pub(super) partition: PartitionId,
-    pub(super) broker: i32,
-    pub(super) epoch: i32,
-}
-
-/// Where a reader of the log continues.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Position {
-    pub(super) offset: i64,
-    /// The leader epoch of the last batch read, by which the leader detects a truncation.
-    pub(super) last_epoch: Option<i32>,
-}
+use crate::topic_client::local_log::{Leader, Position};
 
 #[derive(Clone, Default)]
 pub(crate) struct Snapshot {

@@ -9,6 +9,7 @@ use indicatif::HumanBytes;
 use reactor::{Kind, Layout, Runtime};
 
 use super::BoundListener;
+use crate::config::tiering::TieringConfig;
 use crate::config::{Config, Durability};
 
 /// Where the parts of the HTTP server are served.
@@ -40,6 +41,7 @@ fn settings(config: &Config, layout: &Layout) -> String {
     let reserve = size(config.reserve_bytes);
     let mut lines = vec![format!("settings  durability {durability}, reserve_bytes {reserve}")];
     lines.extend(config.describe_roles().map(|roles| format!("node      {roles}")));
+    lines.extend(config.tiering.iter().map(tier_settings));
     let cores = (0..config.cores.len()).map(|core| (core, core_settings(config, layout.kind, core)));
     for run in cores.collect::<Vec<_>>().chunk_by(|a, b| a.1 == b.1) {
         let (first, last, settings) = (run[0].0, run[run.len() - 1].0, &run[0].1);
@@ -51,6 +53,15 @@ fn settings(config: &Config, layout: &Layout) -> String {
         lines.push(format!("{label:<9} {}{settings}", cpus.unwrap_or_default()));
     }
     lines.join("\n") + "\n"
+}
+
+fn tier_settings(tiering: &TieringConfig) -> String {
+    let memory = [tiering.chunk_cache_bytes, tiering.index_cache_bytes, tiering.upload_bytes];
+    let [chunks, indexes, uploads] = memory.map(|bytes| size(bytes as u64));
+    format!(
+        "tier      {}, chunk cache {chunks}, index cache {indexes}, uploads {uploads}",
+        tiering.store.location
+    )
 }
 
 fn core_settings(config: &Config, kind: Kind, core: usize) -> String {

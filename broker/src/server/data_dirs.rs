@@ -238,6 +238,9 @@ fn dir_error(path: &Path, what: &str, error: &dyn std::fmt::Display) -> DirError
 /// Data directories hold records and credentials, so only their owner may access them.
 pub(crate) const OWNER_ONLY: u32 = 0o700;
 
+/// How `meta.properties` starts while `tier restore` writes to its directory.
+pub(crate) const RESTORE_MARKER: &str = "version=incomplete restore of the directories ";
+
 /// Opens data directories and keeps their locks.
 struct Opener {
     access: Access,
@@ -314,6 +317,10 @@ fn list(path: &Path) -> Result<OpenedDir, DirError> {
 fn read(dir: &Path) -> Result<Option<MetaProperties>, DirError> {
     let path = dir.join(META_PROPERTIES);
     match fs::read(&path) {
+        Ok(bytes) if bytes.starts_with(RESTORE_MARKER.as_bytes()) => {
+            let remedy = "run `millstream tier restore` again";
+            Err(DirError { is_tolerable: false, ..dir_error(dir, "a restore was interrupted in", &remedy) })
+        }
         Ok(bytes) => match parse_meta_properties(&bytes) {
             Ok(found) => Ok(Some(found)),
             Err(error) => Err(DirError { is_tolerable: false, ..dir_error(&path, "cannot parse", &error) }),

@@ -13,6 +13,8 @@ use protocol::records::builder::BatchBuilder;
 use crate::config::listeners::controller_names;
 use crate::config::{Config, quorum};
 
+const BATCH_RECORDS_MAX: usize = 1000;
+
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum InitialQuorum {
     /// The voters come from the configuration.
@@ -62,29 +64,38 @@ impl InitialQuorum {
 
     /// Returns the bootstrap snapshot, with the default feature levels and then `records`.
     pub(crate) fn snapshot(&self, records: &[MetadataRecord], now_ms: i64) -> Vec<u8> {
+        let present = FEATURES.iter().filter(|feature| feature.initial > 0);
+        let version = FEATURES.iter().find(|it| it.name == METADATA_VERSION).map_or(0, |it| it.initial);
+        let levels = present.map(|feature| level_record(feature.name, feature.initial));
+        self.snapshot_of(levels.chain(records.iter().cloned()), version, 0, now_ms)
+    }
+
+    /// Returns a snapshot with exactly these records.
+    pub(crate) fn snapshot_of(
+        &self,
+        records: impl Iterator<Item = MetadataRecord>,
+        metadata_version: i16,
+        leader_epoch: i32,
+        now_ms: i64,
+    ) -> Vec<u8> {
         let quorum = match self {
             Self::Static => Quorum::default(),
             Self::Voters(voters) => Quorum::dynamic(voters),
             Self::Existing => Quorum::dynamic(&[]),
         };
-        let present = FEATURES.iter().filter(|feature| feature.initial > 0);
-        let version = FEATURES.iter().find(|it| it.name == METADATA_VERSION).map_or(0, |it| it.initial);
-        let levels: Vec<_> = present.map(|feature| level_record(feature.name, feature.initial)).collect();
-        let values = levels.iter().chain(records).map(|record| (None, record.to_bytes_of(version))).collect();
+        let values: Vec<_> = records.map(|record| (None, record.to_bytes_of(metadata_version))).collect();
         let control = |records: Vec<ControlRecord>| -> Vec<(Option<Bytes>, Bytes)> {
             records.into_iter().map(|it| (Some(it.key), it.value)).collect()
         };
-        let batches = [
-            (true, control(snapshot_header(now_ms, &quorum))),
-            (false, values),
-            (true, control(vec![snapshot_footer()])),
-        ];
+        let mut batches = vec![(true, control(snapshot_header(now_ms, &quorum)))];
+        batches.extend(values.chunks(BATCH_RECORDS_MAX).map(|chunk| (false, chunk.to_vec())));
+        batches.push((true, control(vec![snapshot_footer()])));
         let (mut bytes, mut base_offset) = (Vec::new(), 0);
         for (control, records) in batches {
             let mut batch = BatchBuilder::new(BatchHeader {
                 base_offset,
                 control,
-                leader_epoch: 0,
+                leader_epoch,
                 ..BatchHeader::default()
             });
             for (key, value) in &records {

@@ -16,6 +16,8 @@ use security::jaas::JaasFile;
 use security::java_options::JavaOptions;
 use security::sasl::jwt::Jwks;
 use security::web;
+use tiering::store::config::{CredentialSource, Location};
+use tiering::store::service::StoreService;
 
 use super::ServerError;
 use super::data_dirs::{Access, Survey};
@@ -70,6 +72,7 @@ pub(crate) fn check(config: &mut Config, findings: &mut Findings) -> Result<Envi
 fn run(config: &mut Config, access: Access, findings: &mut Findings) -> Result<Preflight, ServerError> {
     let keys = check_listeners(config, findings)?;
     check_other_files(config, &mut findings.warnings);
+    config.tiering.iter().try_for_each(|tiering| StoreService::check(&tiering.store))?;
     let host = reactor::runtime::inspect_host(&Plan { data_dirs: Vec::new(), ..config.runtime_plan() })?;
     cores::check(config, &host, findings);
     let dirs = Survey::of(config, access, founder::is_only_controller(config))?;
@@ -129,6 +132,13 @@ fn check_other_files(config: &Config, warnings: &mut Vec<String>) {
         if let Err(error) = File::open(path) {
             warnings.push(format!("`{setting}`: cannot read {path}: {error}"));
         }
+    }
+    // A directory store is not touched, because its file system may hang.
+    if let Some(Location::S3(s3)) = config.tiering.as_ref().map(|it| &it.store.location)
+        && let CredentialSource::File(path) = &s3.credentials
+        && let Err(error) = File::open(path)
+    {
+        warnings.push(format!("cannot read the object store's credentials in {}: {error}", path.display()));
     }
     if let Err(why) = JaasFile::read(&JavaOptions::of_process())
         && !config.warnings.iter().any(|warning| warning.contains(&why))

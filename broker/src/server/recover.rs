@@ -7,11 +7,10 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::rc::Rc;
-use std::sync::{Arc, mpsc};
 
 use futures_util::{StreamExt, stream};
 use protocol::ids::Uuid;
-use reactor::{Kind, Pin, Plan, host};
+use reactor::{Kind, host};
 use storage::Error;
 use storage::cache::TailCache;
 use storage::catalogue::{self, Entry, MergedCatalogue, RecoveryPoint};
@@ -22,7 +21,8 @@ use storage::format::UNSYNCED;
 use storage::log::{DiscardedRange, Log, LogIdentity};
 use tokio::sync::OnceCell;
 
-use super::{ServerError, signals};
+use super::ServerError;
+use super::offline::run_on_core;
 use crate::maintenance::catalogues::LastShutdown;
 use crate::maintenance::commit_logs::files::{LeftoverFiles, PartitionFrames};
 use crate::partition::recovery_report;
@@ -87,16 +87,8 @@ struct OpenDir {
 
 impl Recovery {
     pub(crate) fn run(self) -> Result<Report, ServerError> {
-        signals::survive_incidental_signals()?;
         let paths = self.dirs.iter().map(|dir| dir.0.clone()).collect();
-        let plan = Plan { kind: self.reactor, pin: Pin::Off, ..Plan::new(1, paths) };
-        let (recovery, (sender, receiver)) = (Arc::new(self), mpsc::channel());
-        let main = move || -> storage::disk::LocalFuture<'static, ()> {
-            let (recovery, sender) = (recovery.clone(), sender.clone());
-            Box::pin(async move { _ = sender.send(recovery.recover(&host().disks()).await) })
-        };
-        reactor::start(plan, Arc::new(main))?.join()?;
-        receiver.recv().expect("the core exited without a panic")
+        run_on_core(self.reactor, paths, async move |disks| self.recover(disks).await)?
     }
 
     async fn recover(&self, disks: &[Rc<dyn Disk>]) -> Result<Report, ServerError> {

@@ -79,7 +79,7 @@ impl Shard {
         }
         let image = self.context.image.borrow();
         if changed.client_metrics {
-            self.telemetry.reload_subscriptions(&image);
+            self.monitoring.telemetry.reload_subscriptions(&image);
         }
         if changed.brokers {
             return self.apply_broker_configs(&image, changed);

@@ -42,7 +42,7 @@ pub(super) fn start(context: &Rc<CoreContext>) {
 }
 
 fn sample(shard: &Shard) -> CoreSample {
-    let measured = shard.activity.core_load();
+    let measured = shard.monitoring.activity.core_load();
     let busiest = measured.partitions.into_iter().take(PARTITIONS_PER_CORE);
     let partition = |(id, load)| PartitionSample { id, load, is_movable: is_movable(&shard.context, id) };
     CoreSample { load: measured.load, partitions: busiest.map(partition).collect() }

@@ -24,6 +24,10 @@ pub(crate) async fn collect_metrics(shard: Rc<Shard>) -> Snapshot {
     host().breathe().await;
     let groups = shard.coordinators.group_metrics();
     host().breathe().await;
+    let tier = match &shard.tier {
+        Some(tier) => Some(tier.monitor.gauges().await),
+        None => None,
+    };
     let log_dir = |it: &Rc<LogDir>| log_dir_metrics(it, shard.context.config.reserve_bytes);
     shard.context.metrics.snapshot(CoreState {
         load: host().load(),
@@ -43,8 +47,9 @@ pub(crate) async fn collect_metrics(shard: Rc<Shard>) -> Snapshot {
         groups,
         share: shard.share.gauges(),
         share_state_loading: shard.coordinators.share_state_loading(),
-        clients: shard.telemetry.client_metrics(),
+        clients: shard.monitoring.telemetry.client_metrics(),
         quotas: shard.quotas.metrics(),
+        tier,
         controller: shard.controller.voter().ok().map(|voter| controller_state(voter)),
     })
 }

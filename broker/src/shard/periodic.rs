@@ -30,7 +30,7 @@ const QUOTA_EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
 /// Starts the tasks, which run until the shard closes. Some of them open logs, so catalogues and commit logs
 /// must be loaded first.
 pub(crate) async fn start(shard: &Rc<Shard>) {
-    shard.activity.start();
+    shard.monitoring.activity.start();
     shard.maintenance.check_free_space().await;
     every(shard, DISK_CHECK_INTERVAL, async |it| it.maintenance.check_free_space().await);
     every(shard, DISK_CHECK_INTERVAL, async |it| it.replication.report_log_dir_failures().await);
@@ -38,7 +38,7 @@ pub(crate) async fn start(shard: &Rc<Shard>) {
     every(shard, PRODUCER_EXPIRY_INTERVAL, async |it| it.partitions.expire_producers());
     every(shard, MAINTENANCE_RETRY_INTERVAL, async |it| it.maintenance.retry_maintenance());
     start_without_broker(shard);
-    every(shard, TELEMETRY_EXPIRY_INTERVAL, async |it| it.telemetry.expire_inactive_clients());
+    every(shard, TELEMETRY_EXPIRY_INTERVAL, async |it| it.monitoring.telemetry.expire_inactive_clients());
     let context = &shard.context;
     if let Some(tokens) = context.config.delegation_tokens.as_ref().filter(|_| context.core == 0) {
         // In a cluster, the active controller does this.
@@ -50,6 +50,7 @@ pub(crate) async fn start(shard: &Rc<Shard>) {
     }
     if context.core == 0 {
         log_unmatched_pins(context);
+        shard.replication.warn_of_tiered_topics();
         core_balancer::start(context);
         shard.schemas.preload();
         every(shard, DISK_CHECK_INTERVAL, async |it| it.replication.report_cordoned_dirs().await);
@@ -58,6 +59,7 @@ pub(crate) async fn start(shard: &Rc<Shard>) {
         start_for_member(shard);
     }
     shard.maintenance.start();
+    shard.tier.iter().for_each(|tier| tier.start());
     every(shard, RECOVERY_CHECKPOINT_INTERVAL, async |it| it.maintenance.checkpoint_if_due().await);
 }
 

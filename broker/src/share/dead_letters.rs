@@ -3,6 +3,7 @@
 //! A letter is written with acks=all and without a producer id, so a retry or a failover can duplicate it.
 //! Its record holds up the share partition meanwhile, which is why retries end.
 
+use std::fmt::Display;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -16,24 +17,18 @@ use cluster::share_state::ShareKey;
 use cluster::topic_settings::ACCEPTS_DEAD_LETTERS;
 use protocol::error_code::ErrorCode;
 use protocol::messages::create_topics_request::CreatableTopicConfig;
-use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use protocol::messages::{Message, ProduceRequest, ProduceResponse};
 use reactor::host;
 use reactor::log_limit::CauseLimit;
 use reactor::offload::offload_validation;
 use reactor::timeout::with_deadline;
-use storage::disk::LocalFuture;
-use storage::log::ReadOutcome;
 
 use crate::auto_creation::{AutoCreation, default_topic};
 use crate::broker_connections::{BrokerConnections, Lane};
 use crate::context::CoreContext;
-use crate::mailbox;
 use crate::partition::Partition;
-use crate::partition::append::ProducedRecords;
-use crate::partition::meter::Transit;
 use crate::partition::partitions::Partitions;
 use crate::placement::PartitionId;
+use crate::topic_client::producer::Producer;
 
 mod composer;
 
@@ -44,7 +39,7 @@ pub(crate) struct DeadLetterWriter {
     context: Rc<CoreContext>,
     partitions: Rc<Partitions>,
     auto_creation: Rc<AutoCreation>,
-    brokers: Rc<BrokerConnections>,
+    producer: Producer,
     failure_log: CauseLimit,
 }
 
@@ -66,8 +61,6 @@ enum Failure {
 const RETRY_NS: u64 = 60_000_000_000;
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_secs(5);
-/// Less than the timeout of a connection between brokers.
-const PRODUCE_TIMEOUT_MS: i32 = 4_000;
 const READ_BYTES: usize = 256 << 10;
 
 impl DeadLetterWriter {
@@ -77,10 +70,8 @@ impl DeadLetterWriter {
         auto_creation: Rc<AutoCreation>,
         brokers: Rc<BrokerConnections>,
     ) -> Rc<Self> {
-        let writer =
-            Rc::new(Self { context, partitions, auto_creation, brokers, failure_log: CauseLimit::default() });
-        mailbox::register(&writer);
-        writer
+        let producer = Producer::new(context.clone(), brokers, Lane::DeadLetters);
+        Rc::new(Self { context, partitions, auto_creation, producer, failure_log: CauseLimit::default() })
     }
 
     /// Writes a letter for each record in `ranges`, on the source partition's core. Returns `None` if this
@@ -237,54 +228,22 @@ impl DeadLetterWriter {
 
     /// Returns the source's log start offset, and its batches from there or from `offset`.
     async fn read(&self, key: &ShareKey, offset: i64) -> Result<(i64, Vec<Bytes>), Failure> {
-        let unreadable = |error| Failure::Transient(format!("the records cannot be read: {error}"));
-        let log = self.source(key)?.opened().await.map_err(unreadable)?;
+        let unreadable =
+            |error: &dyn Display| Failure::Transient(format!("the records cannot be read: {error}"));
+        let partition = self.source(key)?;
+        let log = partition.opened().await.map_err(|error| unreadable(&error))?;
         let (start, end) = (log.start_offset(), log.durable_offset());
         if offset.max(start) >= end {
             return Ok((start, Vec::new()));
         }
-        let slices = match log.read(offset.max(start), READ_BYTES, end, true) {
-            ReadOutcome::Now(slices) => slices,
-            ReadOutcome::Later(slices) => slices.await,
-        };
-        Ok((start, slices.map_err(unreadable)?.parts))
+        let slices = partition.read_batches(&log, offset.max(start), READ_BYTES).await;
+        Ok((start, slices.map_err(|error| unreadable(&error))?.parts))
     }
 
     async fn produce(&self, id: PartitionId, batch: Bytes) -> Result<(), Failure> {
         let deleted = || Failure::Permanent("the dead-letter topic was deleted".to_owned());
         let topic = self.context.topic_name(id.topic).ok_or_else(deleted)?;
-        let error = match self.context.remote_leader(id) {
-            Some(broker) => self.produce_remotely(broker, &topic, id, batch).await,
-            None => self.context.mailbox.scatter(vec![(id, batch)], Self::append).await[0],
-        };
-        if error.is_none() { Ok(()) } else { Err(Failure::of(error)) }
-    }
-
-    /// Runs on the core that owns the dead-letter partition.
-    fn append(self: &Rc<Self>, id: PartitionId, records: Bytes) -> LocalFuture<'static, ErrorCode> {
-        let transit = Transit { read_ns: host().now_ns(), hop_ns: 0 };
-        let produced =
-            ProducedRecords { records, version: *ProduceRequest::VERSIONS.end(), acks_all: true, transit };
-        let appended = self.partitions.get(id).map(|partition| partition.append(produced));
-        Box::pin(async move {
-            match appended {
-                Ok(appended) => appended.await.error,
-                Err(error) => error,
-            }
-        })
-    }
-
-    async fn produce_remotely(&self, broker: i32, topic: &str, id: PartitionId, batch: Bytes) -> ErrorCode {
-        let partition_data = vec![PartitionProduceData { index: id.index, records: Some(batch) }];
-        let topic_data =
-            vec![TopicProduceData { name: topic.to_owned(), topic_id: id.topic, partition_data }];
-        let request =
-            ProduceRequest { transactional_id: None, acks: -1, timeout_ms: PRODUCE_TIMEOUT_MS, topic_data };
-        let response =
-            self.brokers.send_to_broker::<_, ProduceResponse>(broker, Lane::DeadLetters, &request).await;
-        let code =
-            response.ok().and_then(|it| Some(it.responses.first()?.partition_responses.first()?.error_code));
-        code.map_or(ErrorCode::NETWORK_EXCEPTION, ErrorCode)
+        self.producer.produce(&topic, id, batch).await.map_err(Failure::of)
     }
 
     /// Logs records that get no letter because of the feature level. It may have been lowered, or Apache

@@ -185,6 +185,7 @@ impl Delivery {
                     poll_fn(|context| self.log_changes.poll_ready(context)).await;
                     self.log_changes.drain_into(&mut slots);
                     slots.clear();
+                    self.waiters.borrow_mut().end_download_waits();
                     self.react();
                 }
             };

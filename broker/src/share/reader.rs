@@ -11,8 +11,10 @@ use cluster::share_partition::LogBatch;
 use protocol::records::legacy::entries;
 use storage::Error;
 use storage::log::{Log, ReadOutcome, Slices};
+use storage::segment::aborted_index::AbortedTransaction;
 
 use crate::partition::read::read_ahead;
+use crate::partition::remote::RemoteBatches;
 
 pub(super) struct ReadLimits {
     /// The end of what the group may read.
@@ -30,7 +32,7 @@ pub(super) struct Excerpt {
     pub(super) batches: Vec<LogBatch>,
     /// The byte position after each batch.
     ends: Vec<usize>,
-    /// A further batch was wanted, but exceeds the byte limit.
+    /// A further batch was wanted, but exceeds the byte limit or is in another chunk.
     pub(super) is_limited: bool,
 }
 
@@ -74,7 +76,36 @@ impl Excerpt {
         if gap_end < offsets.end {
             return Ok(Self::default());
         }
-        Ok(Self { batches: vec![LogBatch { offsets, is_skipped: true }], ends: vec![0], ..Self::default() })
+        Ok(Self::skipping(offsets))
+    }
+
+    /// A placeholder for offsets without records.
+    pub(super) fn skipping(offsets: Range<i64>) -> Self {
+        Self { batches: vec![LogBatch { offsets, is_skipped: true }], ends: vec![0], ..Self::default() }
+    }
+
+    /// Like [`Self::read`], within one chunk of a remote segment.
+    pub(super) fn of_remote(batches: &RemoteBatches, wanted: Range<i64>, limits: ReadLimits) -> Self {
+        let first_offset =
+            batches.chunk.batch_from(wanted.start).map_or(wanted.start, |it| it.start.max(wanted.start));
+        if first_offset >= limits.end_offset {
+            return Self::skipping(wanted.start..limits.end_offset);
+        }
+        let end = wanted.end.saturating_add(first_offset - wanted.start);
+        // The batch that holds the last wanted offset is read whole.
+        let end = batches
+            .chunk
+            .batch_from(end - 1)
+            .filter(|it| it.start < end)
+            .map_or(end, |it| it.end)
+            .min(limits.end_offset);
+        let slices = batches.read(wanted.start, limits.bytes_max, end, limits.at_least_one);
+        let mut excerpt = Self { is_limited: slices.next_offset < end, ..Self::default() };
+        excerpt.extend(
+            slices.parts,
+            &AbortedTransactions::of(batches.aborted_in(wanted.start..slices.next_offset)),
+        );
+        excerpt
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -128,8 +159,11 @@ struct AbortedTransactions(BTreeMap<(i64, i64), i64>);
 
 impl AbortedTransactions {
     async fn read(log: &Rc<Log>, offsets: Range<i64>) -> Result<Self, Error> {
-        let found = log.aborted_transactions(offsets.start, offsets.end).await?;
-        Ok(Self(found.iter().map(|it| ((it.producer_id, it.first_offset), it.last_offset)).collect()))
+        Ok(Self::of(log.aborted_transactions(offsets.start, offsets.end).await?.iter()))
+    }
+
+    fn of<'a>(found: impl Iterator<Item = &'a AbortedTransaction>) -> Self {
+        Self(found.map(|it| ((it.producer_id, it.first_offset), it.last_offset)).collect())
     }
 
     /// Kafka: the marker itself is delivered, and the client reports it as a gap.

@@ -19,6 +19,8 @@ pub(super) enum Wait {
         until_ns: u64,
     },
     Records,
+    /// Records from the object store.
+    Download,
     /// Any change of this backlog, which was not enough for the fetch.
     Change(Range<i64>),
 }
@@ -43,6 +45,14 @@ impl Waiters {
         self.0.extend(wait.map(|wait| Waiter { fetch, wait, is_woken: false }));
     }
 
+    /// Call at each notification of the partition, which may be that of a download.
+    pub(super) fn end_download_waits(&mut self) {
+        self.0
+            .iter_mut()
+            .filter(|waiter| waiter.wait == Wait::Download)
+            .for_each(|it| it.wait = Wait::Records);
+    }
+
     /// Chooses the fetches to wake on a partition whose state was read at `read_ns`. `backlog` reaches from
     /// the first deliverable offset to the end of what the group may read.
     pub(super) fn wake(
@@ -55,12 +65,13 @@ impl Waiters {
         let mut is_claimed = self.0.iter().any(|waiter| match waiter.wait {
             Wait::Lease { .. } => true,
             Wait::Records => waiter.is_woken,
-            Wait::State { .. } | Wait::Change(_) => false,
+            Wait::State { .. } | Wait::Download | Wait::Change(_) => false,
         });
         for waiter in self.0.iter_mut().filter(|waiter| !waiter.is_woken) {
             waiter.is_woken = match &waiter.wait {
                 Wait::State { since_ns } => read_ns >= *since_ns,
                 Wait::Lease { until_ns } => lease_end_ns >= *until_ns,
+                Wait::Download => false,
                 _ if backlog.is_empty() => false,
                 Wait::Records => !std::mem::replace(&mut is_claimed, true),
                 Wait::Change(seen) => seen != backlog,

@@ -20,6 +20,7 @@ const CASES = [
   'long-lists',
   'schemas',
   'queues',
+  'tiering',
 ];
 
 process.on('exit', stopBrokers);

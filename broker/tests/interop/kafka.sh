@@ -2,6 +2,7 @@
 # Downloads and runs Apache Kafka for the test suites.
 #
 #   kafka.sh jars                            downloads the jars once, with Maven, and prints their directory
+#   kafka.sh aiven                           the same for Aiven's tiered storage plug-in
 #   kafka.sh classes NAME                    compiles java/NAME.java and prints its class path
 #   kafka.sh start DIR PORT [key=value ...]  wipes DIR, starts one KRaft node on PORT and PORT+1, and prints
 #                                            its pid once it responds
@@ -16,6 +17,8 @@ here=$(cd "$(dirname "$0")" && pwd)
 version=${KAFKA_VERSION:-4.4.0}
 cache=${INTEROP_CACHE:-$here/../../../target/interop}
 lib=${KAFKA_LIB:-$cache/kafka-$version}
+# The suites start hundreds of short-lived JVMs. A missing or outdated class archive is ignored.
+quick=(-XX:+UseSerialGC -XX:TieredStopAtLevel=1 "-XX:SharedArchiveFile=$lib/classes.jsa" -Xlog:disable)
 
 jars() {
   # The POM is kept with the jars, so that a changed one triggers a new download.
@@ -30,6 +33,32 @@ jars() {
   (cd "$lib" && pwd)
 }
 
+aiven() {
+  local dir=$cache/aiven
+  if ! diff -r "$here/aiven" "$dir/source" > /dev/null 2>&1; then
+    rm -rf "$dir" && mkdir -p "$dir" && cp "$here/aiven/pom.xml" "$dir/"
+    mvn -q -B -f "$dir/pom.xml" dependency:copy-dependencies -DexcludeGroupIds=org.slf4j,org.apache.kafka -DoutputDirectory="$dir" >&2
+    javac -d "$dir/classes" "$here"/aiven/*.java >&2
+    jar cf "$dir/moved-classes.jar" -C "$dir/classes" .
+    cp -r "$here/aiven" "$dir/source"
+  fi
+  (cd "$dir" && pwd)
+}
+
+# Archives the classes that a broker and a tool load, which saves over a third of a JVM's startup CPU time.
+archive_classes() (
+  [ -z "${KAFKA_LIB:-}" ] && [ ! -f "$lib/classes.jsa" ] || exit 0
+  dir=$(mktemp -d "$lib/archive.XXXXXX") port=$("$here/free_port.sh") pid=
+  trap '[ -z "$pid" ] || kill -9 "$pid"; rm -rf "$dir"' EXIT
+  pid=$(JVM_OPTIONS="-Xmx512m -XX:DumpLoadedClassList=$dir/broker" start "$dir/node" "$port")
+  java "-XX:DumpLoadedClassList=$dir/tool" -cp "$lib/*" org.apache.kafka.tools.TopicCommand \
+    --create --topic first --bootstrap-server "127.0.0.1:$port"
+  # Newer JVMs number the classes of each list.
+  sed 's/ id: [0-9]*$//' "$dir/broker" "$dir/tool" | awk '!seen[$0]++' > "$dir/all"
+  java -Xshare:dump "-XX:SharedClassListFile=$dir/all" "-XX:SharedArchiveFile=$dir/classes.jsa" -cp "$lib/*" &&
+    mv -f "$dir/classes.jsa" "$lib/"
+)
+
 classes() {
   local classes_dir=$cache/classes-$version
   if [ ! -f "$classes_dir/$1.class" ] || [ -n "$(find "$here/java" -newer "$classes_dir/$1.class" -name '*.java')" ]; then
@@ -39,7 +68,7 @@ classes() {
 }
 
 start() {
-  local dir=$1 port=$2 properties voters=bootstrap.servers=127.0.0.1 format=(--standalone)
+  local dir=$1 port=$2 id properties voters=bootstrap.servers=127.0.0.1 format=(--standalone)
   shift 2
   # Old metadata versions support only a static quorum.
   [ -z "${METADATA_VERSION:-}" ] || { voters=voters=1@127.0.0.1 format=(--release-version "$METADATA_VERSION"); }
@@ -62,7 +91,9 @@ share.coordinator.state.topic.min.isr=1
 group.initial.rebalance.delay.ms=0
 PROPERTIES
   printf '%s\n' "$@" >> "$properties"
-  java -cp "$lib/*" kafka.tools.StorageTool format "${format[@]}" -t "$(java -cp "$lib/*" kafka.tools.StorageTool random-uuid)" -c "$properties" > "$dir/format.log" 2>&1 ||
+  # A random UUID in Kafka's notation. The fixed first byte keeps it from starting with a dash.
+  id=$({ printf k; head -c 15 /dev/urandom; } | base64 | tr '+/' '_-' | tr -d =)
+  java "${quick[@]}" -cp "$lib/*" kafka.tools.StorageTool format "${format[@]}" -t "$id" -c "$properties" > "$dir/format.log" 2>&1 ||
     { cat "$dir/format.log" >&2; exit 2; }
   resume "$dir" "$port"
 }
@@ -76,24 +107,25 @@ resume() {
     sleep 0.1
   done
   # shellcheck disable=SC2086
-  nohup java ${JVM_OPTIONS:--Xmx${HEAP:-512m} -XX:+UseSerialGC -XX:TieredStopAtLevel=1} -cp "$lib/*" kafka.Kafka "$dir/server.properties" >> "$dir/server.log" 2>&1 < /dev/null &
+  nohup java ${JVM_OPTIONS:--Xmx${HEAP:-512m} "${quick[@]}"} -cp "$lib/*" kafka.Kafka "$dir/server.properties" >> "$dir/server.log" 2>&1 < /dev/null &
   local pid=$!
   "$here/wait_for_broker.sh" "127.0.0.1:$port" 110 "$pid" || { kill -9 "$pid" 2> /dev/null || true; tail -20 "$dir/server.log" >&2; exit 2; }
   echo "$pid"
 }
 
-command=${1:?jars, classes, start, resume or tool}
+command=${1:?jars, aiven, classes, start, resume or tool}
 shift
 lib=$(jars)
 case $command in
-  jars) echo "$lib" ;;
+  jars) archive_classes > /dev/null 2>&1 || true; echo "$lib" ;;
+  aiven) aiven ;;
   classes) classes "$1" ;;
   start) start "$@" ;;
   resume) resume "$@" ;;
   tool)
     # ConfigCommand was in another package before 4.4.
     [[ "$version $1" != 4.[0-3].*" org.apache.kafka.tools.ConfigCommand" ]] || set -- kafka.admin.ConfigCommand "${@:2}"
-    exec java -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "$lib/*" "$@"
+    exec java -Xmx256m "${quick[@]}" -cp "$lib/*" "$@"
     ;;
   *) echo "unknown: $command" >&2; exit 2 ;;
 esac

@@ -8,6 +8,7 @@
 # ROUNDS         how often kill-nine, exactly-once, transform, chaos and schemas kill brokers; cluster's faults
 # SEED           the seed of their random choices
 # RELEASED_BIN   a binary of the last release; quorum then also tests a rolling upgrade from it
+# WEED_BIN       a SeaweedFS binary for tiering; otherwise micromamba installs one, or its S3 part is skipped
 # REQUIRE=1      a suite whose client cannot be installed fails instead of being skipped
 # SERIAL=1       run one suite at a time
 # INTEROP_CACHE  where clients are kept between runs (target/interop). All are pinned and come from their
@@ -31,7 +32,7 @@ shared_suites=(kcat confluent kafka-python aiokafka kafkajs platformatic java fr
   groups-{java,confluent,kafka-python,aiokafka,kafkajs,franz-go,kcat,tools} streams streams-groups transactions connect)
 # Suites that start their own brokers. The long, CPU-heavy ones come first, so that they overlap with the plain
 # clients, and the light ones with the timing-sensitive groups-*.
-standalone_suites=(transform swap mirror shares secure dump-log machine telemetry kerberos chaos exactly-once kill-nine)
+standalone_suites=(transform swap tiering mirror shares secure dump-log machine telemetry kerberos chaos exactly-once kill-nine)
 suites=("$@")
 [ $# -gt 0 ] || suites=("${exclusive_suites[@]}" "${shared_suites[@]}" "${standalone_suites[@]}")
 
@@ -122,6 +123,17 @@ has_java() {
 # Compiles a program in java/.
 has_class() { has_java && { "$here/kafka.sh" classes "$1" > "$scratch/javac" 2>&1 || { tail -3 "$scratch/javac"; return 1; }; }; }
 
+has_aiven() { has_java && { "$here/kafka.sh" aiven > "$scratch/mvn" 2>&1 || { tail -3 "$scratch/mvn"; return 1; }; }; }
+
+seaweedfs_version=4.18
+weed=${WEED_BIN:-$cache/seaweedfs-$seaweedfs_version/bin/weed}
+
+has_seaweedfs() {
+  [ -x "$weed" ] && return
+  command -v micromamba > /dev/null || { echo "no micromamba to install SeaweedFS with, and no WEED_BIN"; return 1; }
+  micromamba create -q -y -p "$cache/seaweedfs-$seaweedfs_version" --override-channels -c conda-forge "seaweedfs=$seaweedfs_version" 2>&1
+}
+
 # The newest Kafka version for which the file and mirror connectors are published.
 connect_version=4.3.1
 
@@ -149,6 +161,7 @@ needs() {
     kill-nine | chaos) has_python && { has_java > /dev/null || true; } ;;
     schemas) has_python && has_node && has_go ;;
     machine) has_python ;;
+    tiering) has_python && has_aiven && { has_seaweedfs > "$scratch/seaweedfs" || true; } ;;
     swap | cluster | quorum) has_python && has_java ;;
     mirror) KAFKA_VERSION=$connect_version has_java && has_python ;;
     secure) has_kcat && has_python && has_node && has_go && has_class Interop ;;
@@ -315,6 +328,19 @@ quorum() {
   return $status
 }
 
+# The scenarios mostly wait, so they run at once.
+tiering() {
+  local scenarios=(swap followers) scenario pids=() status=0 pid
+  [ -n "${MILLSTREAM_BIN:-}" ] || { echo "skip tiering: it tests Millstream's remote segments"; return; }
+  if [ -x "$weed" ]; then scenarios+=(s3); else echo "skip tiering: s3: $(tail -3 "$scratch/seaweedfs" | tr '\n' ' ')"; fi
+  for scenario in "${scenarios[@]}"; do
+    limited "$cache/python/bin/python" "$here/tiering.py" "$scratch/tiering-$scenario" "$scenario" "$weed" &
+    pids+=($!)
+  done
+  for pid in "${pids[@]}"; do wait "$pid" || status=1; done
+  return $status
+}
+
 mirror() {
   [ -n "${MILLSTREAM_BIN:-}" ] || { echo "skip mirror: it runs between Millstream clusters"; return; }
   KAFKA_VERSION=$connect_version limited "$cache/python/bin/python" "$here/mirror.py" "$scratch/mirror" "$here/kafka.sh" "$here/broker.sh"
@@ -440,6 +466,7 @@ run() {
     kerberos) if [ -n "${MILLSTREAM_BIN:-}" ]; then limited "$here/kerberos.sh"; else echo "skip kerberos: it reads Millstream's log"; fi ;;
     kill-nine) kill_nine ;;
     swap) swap ;;
+    tiering) tiering ;;
     cluster) cluster ;;
     quorum) quorum ;;
     mirror) mirror ;;

@@ -69,10 +69,10 @@ class Client:
         assert_equal((left, errors[:1]), (0, []), f"{topic}: not acknowledged")
         return places
 
-    def read(self, topic, partitions, isolation="read_committed"):
+    def read(self, topic, partitions, isolation="read_committed", start=-2):
         """Returns each partition's records as (offset, key, value)."""
         consumer = Consumer({**self.address, "group.id": "assigned-by-hand", "enable.auto.commit": False, "enable.partition.eof": True, "auto.offset.reset": "earliest", "isolation.level": isolation, "check.crcs": True}, logger=QUIET)
-        consumer.assign([TopicPartition(topic, partition, -2) for partition in range(partitions)])
+        consumer.assign([TopicPartition(topic, partition, start) for partition in range(partitions)])
         found, ended, deadline = [[] for _ in range(partitions)], set(), time.monotonic() + 60
         while len(ended) < partitions and time.monotonic() < deadline:
             for message in consumer.consume(500, 0.2):

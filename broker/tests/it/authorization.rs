@@ -30,6 +30,10 @@ http_listen = '127.0.0.1:0'
 'allow.everyone.if.no.acl.found' = true
 audit_log = 'all'
 ";
+const TIERING: &str = "
+'remote.log.storage.system.enable' = true
+'rlmm.config.remote.log.metadata.topic.num.partitions' = 1
+";
 
 /// An operation and a resource type, by Kafka's names.
 type Permission = (String, String);
@@ -105,7 +109,8 @@ fn callers(probe: usize, permissions: &[Permission]) -> Vec<Caller> {
 #[test]
 fn every_documented_permission_is_enforced() {
     let directory = TestDir::new("access");
-    let broker = Server::with_config(&directory, SETTINGS);
+    let broker = Server::with_config(&directory, &[SETTINGS, TIERING].concat());
+    broker.stdout_of(&["topic", "create", "tiered", "--config", "remote.storage.enable=true"], "");
     let address = broker.address();
     let mut admin = Wire::connect(address);
     requests::prepare(&mut admin);
@@ -129,6 +134,8 @@ fn every_documented_permission_is_enforced() {
     for (api, permissions) in &permissions {
         without_effect.extend(permissions.iter().map(|permission| (api.as_str(), permission.clone())));
     }
+    // It only reveals the text of errors, which console/tiering.rs checks.
+    without_effect.remove(&("DescribeTiering", ("DESCRIBE_CONFIGS".to_owned(), "CLUSTER".to_owned())));
     let probed: BTreeSet<&str> = probes.iter().map(|probe| probe.api).collect();
     for (probe, callers) in probes.iter().zip(&callers) {
         let responses: Vec<String> =

@@ -8,6 +8,7 @@ mod guards;
 mod messages;
 mod outage;
 mod restricted;
+mod tiering;
 mod topics;
 
 use std::time::Duration;

@@ -60,6 +60,8 @@ mod stored_data;
 mod support;
 mod systemd;
 mod telemetry;
+mod tier_restore;
+mod tiered_reads;
 mod tls;
 mod top;
 mod transaction_costs;

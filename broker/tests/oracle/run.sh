@@ -97,6 +97,7 @@ compare() {
 listing=$(python3 "$here/compare.py" --settings "$@")
 [ -n "$listing" ] || { echo "no case matches: $*" >&2; exit 2; }
 mapfile -t configurations <<< "$listing"
+[ -n "${ORACLE:-}" ] || "$here/../interop/kafka.sh" jars > /dev/null
 jobs_max=3 pids=() status=0
 [ -z "${SERIAL:-}" ] || jobs_max=1
 for configuration in "${configurations[@]}"; do

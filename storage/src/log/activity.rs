@@ -62,7 +62,7 @@ impl Activity {
 pub(super) struct Activities {
     running: u16,
     /// How many times [`Activity::Swap`] has started or finished.
-    swap_count: u64,
+    swap_count: u32,
 }
 
 impl Activities {
@@ -79,19 +79,19 @@ impl Activities {
     }
 
     pub(super) fn swap_count(&self) -> u64 {
-        self.swap_count
+        self.swap_count.into()
     }
 
     pub(super) fn start(&mut self, activity: Activity) {
         assert!(self.allows(activity), "{activity:?} must not start during {self:?}");
         self.running |= activity.bit();
-        self.swap_count += u64::from(activity == Activity::Swap);
+        self.swap_count = self.swap_count.wrapping_add(u32::from(activity == Activity::Swap));
     }
 
     fn finish(&mut self, activity: Activity) {
         assert!(self.has(activity), "{activity:?} finished without having started");
         self.running &= !activity.bit();
-        self.swap_count += u64::from(activity == Activity::Swap);
+        self.swap_count = self.swap_count.wrapping_add(u32::from(activity == Activity::Swap));
     }
 }
 

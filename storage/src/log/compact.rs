@@ -37,7 +37,7 @@ impl Log {
         let (start_offset, stable_offset) = {
             let state = self.state.borrow();
             let first_unstable = state.producers.first_unstable_offset().unwrap_or(i64::MAX);
-            (state.start_offset, first_unstable.min(state.durable_offset).min(state.sealed_end()))
+            (state.local_start_offset, first_unstable.min(state.durable_offset).min(state.sealed_end()))
         };
         CompactionSummary { segments: self.segments(), start_offset, stable_offset }
     }
@@ -358,7 +358,7 @@ impl Compaction<'_> {
 
 impl State {
     /// The base offset of the first unsealed segment.
-    fn sealed_end(&self) -> i64 {
+    pub(super) fn sealed_end(&self) -> i64 {
         let open = self.segments.iter().find(|segment| segment.open.is_some());
         open.map_or(self.end_offset, |open| open.base_offset)
     }

@@ -206,7 +206,7 @@ impl Log {
     }
 
     /// Loads a segment's indexes from their files, or rebuilds them from its batches.
-    async fn indexes(
+    pub(super) async fn indexes(
         &self,
         file: &Rc<dyn File>,
         path: &str,

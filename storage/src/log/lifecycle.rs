@@ -33,13 +33,12 @@ impl Log {
         if offset <= start {
             return Ok(start);
         }
-        (state.start_offset, state.start_moved_ms) = (offset, now_ms);
-        state.epochs_changed |= state.epochs.truncate_start(offset);
+        state.advance_start(offset);
         if offset == state.end_offset && state.active().bytes > 0 {
             // Kafka: the active segment is deleted too, and an empty one preserves the log end offset.
             state.roll(offset, &config, now_ms);
         }
-        state.evict_segments_below_start(now_ms);
+        state.advance_local_start(offset, now_ms);
         Ok(offset)
     }
 
@@ -87,6 +86,7 @@ impl Log {
             }
         }
         self.save_last_snapshot().await?;
+        self.save_tiered_marker().await?;
         if self.state.borrow().epochs_changed {
             let epochs = print_epochs(self.state.borrow().epochs.entries());
             write_atomically(&*self.disk, &format!("{}/{LEADER_EPOCHS}", self.dir.directory()), epochs)
@@ -122,7 +122,7 @@ impl Log {
             let state = self.state.borrow();
             (state.end_offset, state.producers.to_snapshot(), state.stray_snapshot.map(NonZero::get))
         };
-        write_atomically(&*self.disk, &self.path(end_offset, SegmentFile::Snapshot), snapshot).await?;
+        self.write_snapshot(end_offset, snapshot).await?;
         let Some(stray) = stray.filter(|stray| *stray != end_offset) else { return Ok(()) };
         if self.state.borrow().segment(stray).is_some() {
             return Ok(());
@@ -173,7 +173,7 @@ impl Log {
         };
         if !state.is_on_disk() {
             if state.unsynced_deletions.is_empty() {
-                entry.recovery.offset = state.start_offset;
+                entry.recovery.offset = state.local_start_offset;
             } else {
                 // None of the log's data is known to be durable.
                 entry.log_start_offset = 0;
@@ -197,14 +197,26 @@ impl Log {
 }
 
 impl State {
-    /// Removes the segments entirely below the log start offset from the log. While compaction is replacing
-    /// segments this does nothing, and compaction calls it afterwards. A segment with a tail stays until the
-    /// tail is written, so that a crash leaves no gap after its file.
+    pub(super) fn advance_start(&mut self, offset: i64) {
+        self.start_offset = offset;
+        self.epochs_changed |= self.epochs.truncate_start(offset);
+        // A tiered log's segments do not imply its start.
+        self.needs_start_checkpoint |= self.is_tiered;
+    }
+
+    pub(super) fn advance_local_start(&mut self, offset: i64, now_ms: i64) {
+        (self.local_start_offset, self.start_moved_ms) = (offset.max(self.local_start_offset), now_ms);
+        self.evict_segments_below_start(now_ms);
+    }
+
+    /// Removes the segments entirely below the local log start offset. While compaction is replacing segments
+    /// this does nothing, and compaction calls it afterwards. A segment with a tail stays until the tail is
+    /// written, so that a crash leaves no gap after its file.
     pub(super) fn evict_segments_below_start(&mut self, now_ms: i64) {
         if self.activities.has(Activity::Replace) {
             return;
         }
-        let start_offset = self.start_offset;
+        let start_offset = self.local_start_offset;
         let is_removable = |pair: &&[Segment]| {
             pair[1].base_offset <= start_offset && pair[0].written_bytes() == pair[0].bytes
         };

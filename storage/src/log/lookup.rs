@@ -27,8 +27,8 @@ pub struct TimestampAndOffset {
 }
 
 /// The record to search for in a segment.
-#[derive(Clone, Copy)]
-enum TimestampQuery {
+#[derive(Clone, Copy, Debug)]
+pub enum TimestampQuery {
     /// The first record with this timestamp or a later one.
     AtLeast(i64),
     /// The first record with exactly this timestamp.
@@ -46,9 +46,9 @@ impl Log {
     }
 
     async fn find_by_timestamp(&self, timestamp: i64) -> Result<Option<TimestampAndOffset>, Error> {
-        let mut from = self.start_offset();
+        let mut from = self.local_start_offset();
         while let Some(extent) = self.find_segment(from, |latest| latest >= timestamp) {
-            let offset = self.offset_before(extent, timestamp).await?.max(self.start_offset());
+            let offset = self.offset_before(extent, timestamp).await?.max(self.local_start_offset());
             if let Some(found) = self.search(extent, offset, TimestampQuery::AtLeast(timestamp)).await? {
                 return Ok(Some(found));
             }
@@ -66,7 +66,7 @@ impl Log {
     }
 
     async fn find_max_timestamp(&self) -> Result<Option<TimestampAndOffset>, Error> {
-        let start = self.start_offset();
+        let start = self.local_start_offset();
         let Some((extent, largest)) = self.largest_from(start) else { return Ok(None) };
         let offset = self.offset_before(extent, largest).await?.max(start);
         if let Some(found) = self.search(extent, offset, TimestampQuery::Exactly(largest)).await? {
@@ -83,6 +83,7 @@ impl Log {
     }
 
     /// The aborted transactions that overlap `[from, before)`. Their markers may be beyond that range.
+    /// Those whose markers are below the local log start offset are not found.
     pub fn aborted_transactions(
         self: &Rc<Self>,
         from: i64,
@@ -94,12 +95,17 @@ impl Log {
 
     async fn find_aborted(&self, from: i64, before: i64) -> Result<Vec<AbortedTransaction>, Error> {
         let mut found = Vec::new();
-        let mut next = Some(from.max(self.start_offset()));
+        let first = from.max(self.local_start_offset());
+        let mut next = Some(first);
         while let Some(extent) = next.map(|offset| self.extent_of(offset)).transpose()?.flatten() {
             if self.collect_aborted(extent.base_offset, from, before, &mut found).await? {
                 break;
             }
             next = extent.next;
+        }
+        if self.is_remote(first) {
+            // An index may have been deleted before it was read, and its records are still in the log.
+            self.extent_of(first)?;
         }
         Ok(found)
     }
@@ -330,7 +336,8 @@ impl TimestampQuery {
     }
 }
 
-fn record_in(
+/// The first of a batch's records from `from` on that matches `query`.
+pub fn record_in(
     bytes: &[u8],
     from: i64,
     query: TimestampQuery,
@@ -356,7 +363,7 @@ fn record_in(
 }
 
 /// The largest timestamp among a batch's records from `from` on.
-fn max_timestamp_in(bytes: &[u8], from: i64, decompressor: &mut Decompressor) -> Result<i64, String> {
+pub fn max_timestamp_in(bytes: &[u8], from: i64, decompressor: &mut Decompressor) -> Result<i64, String> {
     let entry = Entry::parse(bytes).map_err(|error| error.to_string())?;
     let batch = entry.batch();
     if batch.has_log_append_time() {

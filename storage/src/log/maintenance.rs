@@ -23,6 +23,7 @@ use crate::segment::{
 pub(super) enum MaintenanceJob {
     Preallocate(i64),
     SaveStart,
+    SaveTieredMarker,
     SaveEpochs,
     SaveSnapshot(i64),
     FillIndexes(i64),
@@ -46,9 +47,12 @@ impl MaintenanceJob {
             | Self::SaveAborted(base_offset)
             | Self::Seal(base_offset)
             | Self::SaveIndexes(base_offset) => Some(base_offset),
-            Self::SaveStart | Self::SaveEpochs | Self::RenameDeleted | Self::WriteLastTail | Self::Sync => {
-                None
-            }
+            Self::SaveStart
+            | Self::SaveTieredMarker
+            | Self::SaveEpochs
+            | Self::RenameDeleted
+            | Self::WriteLastTail
+            | Self::Sync => None,
         }
     }
 }
@@ -109,6 +113,7 @@ impl Log {
         match job {
             MaintenanceJob::Preallocate(base_offset) => self.preallocate(base_offset).await,
             MaintenanceJob::SaveStart => self.write_start().await,
+            MaintenanceJob::SaveTieredMarker => self.save_tiered_marker().await,
             MaintenanceJob::SaveEpochs => self.save_epochs().await,
             MaintenanceJob::SaveSnapshot(base_offset) => self.save_snapshot(base_offset).await,
             MaintenanceJob::FillIndexes(base_offset) => self.fill_indexes(base_offset).await,
@@ -116,7 +121,7 @@ impl Log {
             MaintenanceJob::Seal(base_offset) => self.seal(base_offset).await,
             MaintenanceJob::SaveIndexes(base_offset) => self.save_indexes(base_offset).await,
             MaintenanceJob::RenameDeleted => self.rename_deleted_segments().await,
-            MaintenanceJob::WriteLastTail => self.write_below(self.start_offset()).await,
+            MaintenanceJob::WriteLastTail => self.write_below(self.local_start_offset()).await,
             MaintenanceJob::Sync => self.sync_durable().await,
         }
     }
@@ -168,7 +173,7 @@ impl Log {
             open.and_then(|open| open.snapshot.clone())
         };
         let Some(snapshot) = snapshot else { return Ok(()) };
-        write_atomically(&*self.disk, &self.path(base_offset, SegmentFile::Snapshot), snapshot).await?;
+        self.write_snapshot(base_offset, snapshot).await?;
         if let Some(open) = self.state.borrow_mut().open_mut(base_offset) {
             open.snapshot = None;
         }
@@ -295,7 +300,8 @@ impl State {
         if !self.pending_deletion.is_empty() {
             return Some(MaintenanceJob::RenameDeleted);
         }
-        let is_below_start = self.segments.get(1).is_some_and(|next| next.base_offset <= self.start_offset);
+        let is_below_start =
+            self.segments.get(1).is_some_and(|next| next.base_offset <= self.local_start_offset);
         let has_tail = self.segments[0].open.as_ref().is_some_and(|open| open.unwritten_bytes() > 0);
         (is_below_start && has_tail).then_some(MaintenanceJob::WriteLastTail)
     }
@@ -311,6 +317,9 @@ impl State {
         let is_rolled =
             |segment: &Segment| segment.base_offset != active.base_offset && segment.can_be_sealed();
         job(MaintenanceJob::Preallocate(active.base_offset), active.needs_preallocation(config))
+            .or_else(|| {
+                job(MaintenanceJob::SaveTieredMarker, self.is_tiered_marker_stale && self.is_on_disk())
+            })
             .or_else(|| job(MaintenanceJob::SaveStart, self.needs_start_checkpoint))
             .or_else(|| job(MaintenanceJob::Sync, self.unsynced_bytes() >= UNSYNCED_BYTES_MAX))
             .or_else(|| job(MaintenanceJob::SaveEpochs, self.epochs_changed && self.is_on_disk()))

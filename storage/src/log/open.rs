@@ -12,7 +12,9 @@ use super::{Log, LogConfig, LogIdentity, RareState, State, files};
 use crate::Error;
 use crate::cache::{ChunkList, TailCache};
 use crate::catalogue::{self, Entry};
-use crate::disk::{Disk, LocalFuture};
+use crate::checkpoint::read_small_file;
+use crate::disk::{BLOCK_BYTES, Disk, LocalFuture};
+use crate::format::TIERED;
 use crate::leader_epochs::LeaderEpochs;
 use crate::producers::Producers;
 use crate::recovery::{Recovered, recover, truncation};
@@ -35,7 +37,31 @@ impl Log {
         cache: Rc<TailCache>,
         now_ms: i64,
     ) -> LocalFuture<'static, Result<Rc<Self>, Error>> {
-        let config = config.into();
+        Self::open_as(false, disk, dir, config.into(), known, cache, now_ms)
+    }
+
+    /// As [`Self::open`], for a tiered topic: the log may start before its first segment. A log that has been
+    /// tiered stays so, however it is opened, until [`Self::disable_tiering`].
+    pub fn open_tiered(
+        disk: Rc<dyn Disk>,
+        dir: LogIdentity,
+        config: impl Into<Rc<LogConfig>>,
+        known: Option<Entry>,
+        cache: Rc<TailCache>,
+        now_ms: i64,
+    ) -> LocalFuture<'static, Result<Rc<Self>, Error>> {
+        Self::open_as(true, disk, dir, config.into(), known, cache, now_ms)
+    }
+
+    fn open_as(
+        is_tiered: bool,
+        disk: Rc<dyn Disk>,
+        dir: LogIdentity,
+        config: Rc<LogConfig>,
+        known: Option<Entry>,
+        cache: Rc<TailCache>,
+        now_ms: i64,
+    ) -> LocalFuture<'static, Result<Rc<Self>, Error>> {
         Box::pin(async move {
             // Ignore the entry of a deleted topic that had the same name.
             let is_same_topic = |known: &Entry| dir.topic_id.is_zero() || known.topic_id == dir.topic_id.0;
@@ -49,13 +75,17 @@ impl Log {
             let mut state = match &known {
                 Some(known) if known.is_clean => State::from_clean(known, &config, now_ms),
                 known => {
-                    let recovered = recover(&*disk, &dir, &config, known.as_ref(), now_ms).await?;
+                    let recovered = recover(&*disk, &dir, &config, known.as_ref(), is_tiered, now_ms).await?;
                     match recovered {
                         Some(recovered) => State::from_recovered(recovered),
                         None => State::empty(known.as_ref().map_or(0, first_offset), &config, now_ms),
                     }
                 }
             };
+            if let Some(known) = known.as_ref().filter(|known| known.is_clean || !state.has_directory) {
+                state.restore_remote_range(&*disk, &dir, known, is_tiered).await?;
+            }
+            state.set_tiered(is_tiered || state.is_tiered);
             state.producers.reset_idle_times(now_ms);
             state.mark_start_saved();
             let is_recovered = state.has_directory && known.is_none_or(|known| !known.is_clean);
@@ -93,6 +123,9 @@ impl State {
             segments: vec![Segment::fresh(offset, config, now_ms)],
             first_open: 0,
             start_offset: offset,
+            local_start_offset: offset,
+            is_tiered: false,
+            is_tiered_marker_stale: false,
             start_moved_ms: i64::MIN,
             saved_start_offset: offset,
             needs_start_checkpoint: false,
@@ -136,6 +169,7 @@ impl State {
             first_open: segments.len() - 1,
             segments,
             start_offset: known.log_start_offset,
+            local_start_offset: known.log_start_offset,
             end_offset: active.next_offset,
             durable_offset: active.next_offset,
             last_write_offset: active.next_offset,
@@ -148,8 +182,29 @@ impl State {
         }
     }
 
+    /// Lets a tiered log that was opened from `known` alone start before its first segment.
+    async fn restore_remote_range(
+        &mut self,
+        disk: &dyn Disk,
+        dir: &LogIdentity,
+        known: &Entry,
+        is_tiered: bool,
+    ) -> Result<(), Error> {
+        let first = self.segments[0].base_offset;
+        if known.log_start_offset < first {
+            let path = format!("{}/{TIERED}", dir.directory());
+            self.is_tiered = read_small_file(disk, &path, BLOCK_BYTES).await?.is_some();
+            if is_tiered || self.is_tiered {
+                (self.start_offset, self.local_start_offset) = (known.log_start_offset, first);
+            }
+        }
+        Ok(())
+    }
+
     pub(super) fn from_recovered(recovered: Recovered) -> Self {
         let mut state = Self {
+            local_start_offset: recovered.start_offset.max(recovered.segments[0].base_offset),
+            is_tiered: recovered.has_tiered_marker,
             segments: recovered.segments,
             start_offset: recovered.start_offset,
             end_offset: recovered.end_offset,

@@ -96,7 +96,7 @@ impl Log {
 
     fn read_range(self: &Rc<Self>, request: ReadRequest) -> ReadOutcome {
         let ReadRequest { from, bytes_max, before, at_least_one } = request;
-        let (start, end) = (self.start_offset(), self.end_offset());
+        let (start, end) = (self.local_start_offset(), self.end_offset());
         if from < start || from > end {
             return ReadOutcome::Now(Err(Error::OutOfRange { offset: from, start, end }));
         }
@@ -303,7 +303,7 @@ impl Log {
     /// The segment that holds or would hold `offset`.
     pub(super) fn extent_of(&self, offset: i64) -> Result<Option<SegmentExtent>, Error> {
         let state = self.state.borrow();
-        let (start, end) = (state.start_offset, state.end_offset);
+        let (start, end) = (state.local_start_offset, state.end_offset);
         if offset < start {
             return Err(Error::OutOfRange { offset, start, end });
         }

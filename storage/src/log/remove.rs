@@ -8,7 +8,7 @@ use std::io;
 use std::rc::Rc;
 
 use super::activity::Activity;
-use super::{Log, State, has_timestamp};
+use super::{Log, SegmentInfo, State, has_timestamp};
 use crate::Error;
 use crate::disk::{File, LocalFuture};
 use crate::format::{DELETED, FileState, SegmentFile, parse_segment_file_name};
@@ -56,6 +56,7 @@ impl Log {
     }
 
     /// As [`Self::expire`], for a replicated log. A segment that extends beyond the high watermark is kept.
+    /// Nothing is deleted while the oldest records are in an object store.
     pub fn expire_below(
         self: &Rc<Self>,
         high_watermark: i64,
@@ -64,16 +65,13 @@ impl Log {
     ) -> LocalFuture<'static, Result<DeletableSegments, Error>> {
         let (log, end_offset) = (Rc::clone(self), self.end_offset());
         Box::pin(async move {
-            let times = log.modification_times(&limits).await?;
+            let times = log.modification_times(&limits, has_timestamp).await?;
             // A truncation invalidates the high watermark.
-            if log.is_running(Activity::Truncate) || log.end_offset() < end_offset {
+            let is_truncated = log.is_running(Activity::Truncate) || log.end_offset() < end_offset;
+            if is_truncated || log.is_remote(log.start_offset()) {
                 return Ok(DeletableSegments { segments: 0, bytes: 0, start_offset: log.start_offset() });
             }
-            let mut segments = log.segments();
-            for segment in segments.iter_mut().filter(|segment| !has_timestamp(segment.max_timestamp)) {
-                // Kafka: if no record has a timestamp, the file's modification time is used.
-                segment.max_timestamp = times.get(&segment.base_offset).copied().unwrap_or(now_ms);
-            }
+            let segments = log.dated_segments(&times, has_timestamp, now_ms);
             let bound = log.durable_offset().min(high_watermark);
             let due = deletable_segments(&segments, log.start_offset(), bound, &limits, now_ms);
             if due.segments > 0 {
@@ -83,15 +81,37 @@ impl Log {
         })
     }
 
+    /// Kafka: if a segment's largest timestamp is not usable, retention uses the file's modification time.
+    pub(super) fn dated_segments(
+        &self,
+        times: &BTreeMap<i64, i64>,
+        is_usable: impl Fn(i64) -> bool,
+        now_ms: i64,
+    ) -> Vec<SegmentInfo> {
+        let mut segments = self.segments();
+        for segment in segments.iter_mut().filter(|segment| !is_usable(segment.max_timestamp)) {
+            segment.max_timestamp = times.get(&segment.base_offset).copied().unwrap_or(now_ms);
+        }
+        segments
+    }
+
     /// The modification times of the segment files, if time-based retention needs them.
-    async fn modification_times(&self, limits: &Limits) -> Result<BTreeMap<i64, i64>, Error> {
+    pub(super) async fn modification_times(
+        &self,
+        limits: &Limits,
+        is_usable: impl Fn(i64) -> bool,
+    ) -> Result<BTreeMap<i64, i64>, Error> {
         let lacks_timestamps = {
             let state = self.state.borrow();
-            state.segments.iter().any(|segment| segment.bytes > 0 && !has_timestamp(segment.latest.timestamp))
+            state.segments.iter().any(|segment| segment.bytes > 0 && !is_usable(segment.latest.timestamp))
         };
         if limits.ms.is_none() || !lacks_timestamps {
             return Ok(BTreeMap::new());
         }
+        self.list_modification_times().await
+    }
+
+    pub(super) async fn list_modification_times(&self) -> Result<BTreeMap<i64, i64>, Error> {
         let directory = self.dir.directory();
         let entries = match self.disk.list(&directory).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),

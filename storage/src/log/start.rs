@@ -40,6 +40,11 @@ impl Log {
         let offset = self.start_offset();
         // Order: fsync the segments first, because recovery discards a start offset beyond the recovered end.
         self.sync_durable().await?;
+        if !self.state.borrow().has_directory {
+            // A tiered log has a start offset even if it has lost all its files.
+            let _files = self.start(Activity::Open).await?;
+            self.ensure_directory(&self.dir.directory()).await?;
+        }
         write_atomically(&*self.disk, &self.start_path(), print_log_start(offset)).await?;
         let mut state = self.state.borrow_mut();
         state.saved_start_offset = offset;
@@ -54,13 +59,13 @@ impl Log {
         };
         match parse_log_start(&bytes) {
             Ok(Some(offset)) if offset <= self.durable_offset() => {
-                let start_offset = self.delete_before(offset, now_ms)?;
-                self.state.borrow_mut().saved_start_offset = start_offset;
+                self.delete_before(offset, now_ms)?;
+                self.state.borrow_mut().mark_start_saved();
                 Ok(())
             }
             // The file is invalid or from a longer log. It must not hide the records that get those offsets
             // next.
-            _ => self.remove_start().await,
+            _ => self.remove_durably(LOG_START).await,
         }
     }
 
@@ -68,13 +73,15 @@ impl Log {
     pub(super) async fn invalidate_saved_start(&self, offset: i64) -> Result<(), Error> {
         if offset < self.start_offset() {
             self.state.borrow_mut().saved_start_offset = 0;
-            self.remove_start().await?;
+            self.remove_durably(LOG_START).await?;
         }
         Ok(())
     }
 
-    async fn remove_start(&self) -> Result<(), Error> {
-        let (path, directory) = (self.start_path(), self.dir.directory());
+    /// Removes a file of the log's directory, if it exists.
+    pub(super) async fn remove_durably(&self, name: &str) -> Result<(), Error> {
+        let directory = self.dir.directory();
+        let path = format!("{directory}/{name}");
         match self.disk.remove(&path).await {
             Ok(()) => self.disk.sync_dir(&directory).await.map_err(|error| Error::io(&directory, error)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -82,7 +89,7 @@ impl Log {
         }
     }
 
-    fn start_path(&self) -> String {
+    pub(super) fn start_path(&self) -> String {
         format!("{}/{LOG_START}", self.dir.directory())
     }
 }

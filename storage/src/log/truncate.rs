@@ -7,6 +7,7 @@
 use std::cmp::Reverse;
 use std::future::Future;
 use std::io;
+use std::ops::Range;
 use std::rc::Rc;
 
 use super::activity::{Activity, ActivityGuard};
@@ -14,10 +15,23 @@ use super::read::BatchValidator;
 use super::{Log, State};
 use crate::Error;
 use crate::catalogue::Entry;
-use crate::checkpoint::Truncation;
+use crate::checkpoint::{Truncation, print_epochs, print_log_start, write_atomically};
 use crate::disk::{LocalFuture, Mode};
 use crate::format::{Corruption, FileState, LEADER_EPOCHS, SegmentFile, parse_segment_file_name};
+use crate::leader_epochs::LeaderEpochs;
+use crate::producers::{SnapshotEntry, encode_snapshot};
 use crate::recovery::{Recovered, recover, truncation};
+
+/// The records of a log that are in an object store, as far as a replica must know them to continue.
+#[derive(Clone, Debug)]
+pub struct RemotePrefix {
+    /// From the log start offset to the end of a remote segment.
+    pub offsets: Range<i64>,
+    /// Epochs outside of `offsets` are ignored.
+    pub epochs: LeaderEpochs,
+    /// The producer state at the end of `offsets`.
+    pub producers: Vec<SnapshotEntry>,
+}
 
 /// The point at which a log is truncated.
 struct TruncationPoint {
@@ -31,15 +45,16 @@ struct TruncationPoint {
 impl Log {
     /// Kafka's `truncateTo`: removes every batch that contains an offset at or above `offset`, and all state
     /// derived from it. The log then ends at `offset`, or at the end of the last remaining batch. Below the
-    /// log start offset this is [`Self::restart_at`].
+    /// log start offset this is [`Self::restart_at`]. The producer state at a remote offset is unknown, so
+    /// the log then restarts at its start offset.
     ///
     /// Once this returns `Ok`, the removed data never comes back; do not append before then. After an error
     /// it may be retried, unless the log is fenced.
     pub fn truncate(self: &Rc<Self>, offset: i64) -> LocalFuture<'static, Result<(), Error>> {
         let log = Rc::clone(self);
         Box::pin(async move {
-            if offset < log.start_offset() {
-                return log.restart_at(offset).await;
+            if offset < log.local_start_offset() {
+                return log.restart_at(offset.min(log.start_offset())).await;
             }
             let _running = log.start_truncation(offset).await?;
             if offset < log.end_offset() {
@@ -62,14 +77,51 @@ impl Log {
                 return Err(Error::OutOfRange { offset, start, end });
             }
             let _running = log.start_truncation(i64::MIN).await?;
-            let first = log.first_file(offset).await?;
-            log.record_truncation(first.min(offset)).await?;
-            log.invalidate_saved_start(offset).await?;
-            log.change_files_and_reload(log.replace_files(first, offset)).await?;
-            log.state.borrow_mut().mark_start_saved();
-            log.state.borrow_mut().epochs.clear();
-            log.truncate_epochs().await
+            log.clear(offset).await
         })
+    }
+
+    /// Removes all records and continues as a tiered log after `prefix`. A crash leaves a part of the old
+    /// log, an empty log at the start of `prefix`, or the result. Otherwise as [`Self::truncate`].
+    pub async fn restart_after(&self, prefix: RemotePrefix) -> Result<(), Error> {
+        let RemotePrefix { offsets: Range { start, end }, mut epochs, producers } = prefix;
+        if !(0..=end).contains(&start) {
+            return Err(Error::OutOfRange { offset: start, start: 0, end });
+        }
+        epochs.truncate_start(start);
+        epochs.truncate_end(end);
+        let _running = self.start_truncation(i64::MIN).await?;
+        self.clear(start).await?;
+        let file_changes = async {
+            write_atomically(&*self.disk, &self.start_path(), print_log_start(start)).await?;
+            self.write_tiered_marker().await?;
+            let path = format!("{}/{LEADER_EPOCHS}", self.dir.directory());
+            write_atomically(&*self.disk, &path, print_epochs(epochs.entries())).await?;
+            self.write_snapshot(end, encode_snapshot(&producers)).await?;
+            // Order: last, because recovery ignores epochs and snapshots beyond the log's end.
+            self.rename_segment(start, end).await
+        };
+        self.change_files_and_reload(file_changes).await?;
+        let mut state = self.state.borrow_mut();
+        (state.epochs, state.epochs_changed) = (epochs, false);
+        (state.is_tiered, state.is_tiered_marker_stale) = (true, false);
+        Ok(())
+    }
+
+    /// Leaves an empty log that starts at `offset`.
+    async fn clear(&self, offset: i64) -> Result<(), Error> {
+        let first = self.first_file(offset).await?;
+        self.record_truncation(first.min(offset)).await?;
+        self.invalidate_saved_start(offset).await?;
+        self.change_files_and_reload(self.replace_files(first, offset)).await?;
+        {
+            let mut state = self.state.borrow_mut();
+            state.start_offset = offset;
+            state.mark_start_saved();
+            state.epochs.clear();
+        }
+        self.save_tiered_marker().await?;
+        self.truncate_epochs().await
     }
 
     /// Waits for running activities, then fsyncs everything in the log's own files. Waiters for appends
@@ -157,16 +209,26 @@ impl Log {
     /// Empties the first segment and renames it to `offset`, so that some file always records where the log
     /// continues.
     async fn replace_files(&self, first: i64, offset: i64) -> Result<(), Error> {
-        self.remove_all_but(|base_offset, file| base_offset == first && file == SegmentFile::Log).await?;
+        let is_kept_type = |file| matches!(file, SegmentFile::Log | SegmentFile::Snapshot);
+        self.remove_all_but(|base_offset, file| base_offset == first && is_kept_type(file)).await?;
         self.truncate_segment(first, 0).await?;
+        // Order: a tiered log that still has its epochs may continue from here, and needs its producers.
+        let epochs = format!("{}/{LEADER_EPOCHS}", self.dir.directory());
+        for path in [epochs, self.path(first, SegmentFile::Snapshot)] {
+            match self.disk.remove(&path).await {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(Error::io(&path, error)),
+                _ => {}
+            }
+        }
+        self.rename_segment(first, offset).await
+    }
+
+    /// Durably gives an empty segment another base offset.
+    async fn rename_segment(&self, from: i64, to: i64) -> Result<(), Error> {
         let directory = self.dir.directory();
         let failed = |error| Error::io(&directory, error);
-        match self.disk.remove(&format!("{directory}/{LEADER_EPOCHS}")).await {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(failed(error)),
-            _ => {}
-        }
-        if first != offset {
-            let (from, to) = (self.path(first, SegmentFile::Log), self.path(offset, SegmentFile::Log));
+        if from != to {
+            let (from, to) = (self.path(from, SegmentFile::Log), self.path(to, SegmentFile::Log));
             self.disk.rename(&from, &to).await.map_err(failed)?;
         }
         self.disk.sync_dir(&directory).await.map_err(failed)
@@ -209,7 +271,9 @@ impl Log {
             (state.start_offset, state.active().open.as_ref().map_or(0, |open| open.created_ms))
         };
         let known = Entry { log_start_offset, ..Entry::default() };
-        let recovered = recover(&*self.disk, &self.dir, &self.config(), Some(&known), created_ms).await?;
+        let recovered =
+            recover(&*self.disk, &self.dir, &self.config(), Some(&known), self.is_tiered(), created_ms)
+                .await?;
         let recovered =
             recovered.ok_or_else(|| Corruption::new(0, "no segment is left").at(&self.dir.directory()))?;
         let end_offset = recovered.end_offset;
@@ -243,6 +307,8 @@ impl State {
         self.segments = read.segments;
         self.first_open = read.first_open;
         self.start_offset = read.start_offset;
+        self.local_start_offset = read.local_start_offset;
+        self.is_tiered_marker_stale |= self.is_tiered || read.is_tiered;
         self.end_offset = read.end_offset;
         self.durable_offset = read.durable_offset;
         self.replicated_offset = 0;

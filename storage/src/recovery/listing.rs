@@ -9,7 +9,7 @@ use crate::Error;
 use crate::catalogue::{self, Entry};
 use crate::disk::{self, Disk};
 use crate::format::{
-    Corruption, FileState, SegmentFile, TEMP_SUFFIX, parse_segment_file_name, segment_file_name,
+    Corruption, FileState, SegmentFile, TEMP_SUFFIX, TIERED, parse_segment_file_name, segment_file_name,
 };
 
 pub(super) struct Listing<'a> {
@@ -22,6 +22,8 @@ pub(super) struct Listing<'a> {
     pub(super) snapshots: BTreeSet<i64>,
     /// Segments entirely below the log start offset, which are pending deletion.
     pub(super) pending_deletion: VecDeque<i64>,
+    pub(super) has_tiered_marker: bool,
+    pub(super) is_tiered: bool,
 }
 
 impl<'a> Listing<'a> {
@@ -30,12 +32,15 @@ impl<'a> Listing<'a> {
         disk: &dyn Disk,
         directory: &str,
         known: Option<&'a Entry>,
+        is_tiered: bool,
     ) -> Result<Option<Self>, Error> {
         let mut entries = list(disk, directory).await?;
         let settled = swaps::complete_swaps(disk, directory, &entries).await?;
         if settled.has_changed {
             entries = list(disk, directory).await?;
         }
+        let has_tiered_marker = entries.iter().any(|entry| entry.name == TIERED);
+        let is_tiered = is_tiered || has_tiered_marker;
         let (mut logs, mut snapshots, mut indexed) = (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
         let (mut leftovers, mut indexes) = (Vec::new(), Vec::new());
         for entry in entries.into_iter().filter(|entry| !entry.is_dir) {
@@ -70,7 +75,15 @@ impl<'a> Listing<'a> {
             }
         }
         let known = known.map(|known| swaps::apply_compactions(known, &settled.compacted));
-        let mut listing = Self { known, logs, indexed, snapshots, pending_deletion: VecDeque::new() };
+        let mut listing = Self {
+            known,
+            logs,
+            indexed,
+            snapshots,
+            pending_deletion: VecDeque::new(),
+            has_tiered_marker,
+            is_tiered,
+        };
         listing.find_pending_deletions();
         listing.compare_with_catalogue(directory)?;
         Ok((!listing.logs.is_empty()).then_some(listing))
@@ -105,7 +118,14 @@ impl<'a> Listing<'a> {
         };
         // All catalogued segments may have been deleted, once a later one existed.
         if *first > last.base_offset {
-            return if *first < known.recovery.offset { missing(last.base_offset) } else { Ok(()) };
+            if *first < known.recovery.offset {
+                return missing(last.base_offset);
+            }
+            if self.is_tiered {
+                // The entry lacks the epochs and producers of records that are still in the log.
+                self.forget_segments();
+            }
+            return Ok(());
         }
         let mut before = None;
         for segment in known.segments.iter().filter(|known| (*first..*newest.0).contains(&known.base_offset))

@@ -15,5 +15,6 @@ mod random_compaction;
 mod random_operations;
 mod retention;
 mod support;
+mod tiering;
 mod torn_tail;
 mod truncation;

@@ -6,12 +6,17 @@ use std::ops::Range;
 use client::admin::log_offsets::available_ranges;
 use client::admin::{self, Client, Resource, ResourceKind, Setting, Topic};
 use client::error::ClientError;
+use cluster::tiering_settings::TOPIC_ENABLE;
 use serde::Serialize;
 
 use crate::brokers::Brokers;
 use crate::failure::{Failure, report_all};
 use crate::output::{JSON_VERSION, Output, Table, cell, remark};
 use crate::selection::TopicSelection;
+
+mod tiering;
+
+use tiering::Tiering;
 
 #[derive(clap::Args)]
 #[command(
@@ -90,6 +95,9 @@ struct Partition {
     /// The log start offset. Null if it could not be queried.
     start: Option<i64>,
     end: Option<i64>,
+    /// Absent unless the topic is tiered and the leader is Millstream.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tiering: Option<Tiering>,
 }
 
 #[derive(Serialize)]
@@ -119,7 +127,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
             continue;
         }
         let ranges = available_ranges(&mut client, &topic, &indexes, &mut errors);
-        topics.push(description(&topic, &indexes, &ranges, configs));
+        let mut description = description(&topic, &indexes, &ranges, configs);
+        add_tiering(&mut client, &mut description, &mut errors);
+        topics.push(description);
     }
     let mut output = Output::report();
     if arguments.json {
@@ -197,6 +207,7 @@ fn description(
         offline: partition.offline.clone(),
         start: ranges.get(&partition.index).map(|range| range.start),
         end: ranges.get(&partition.index).map(|range| range.end),
+        tiering: None,
     });
     Description {
         name: topic.name.clone(),
@@ -207,6 +218,16 @@ fn description(
         partitions: partitions.collect(),
         configs,
     }
+}
+
+fn add_tiering(client: &mut Client, topic: &mut Description, errors: &mut Vec<ClientError>) {
+    if !topic.configs.iter().flatten().any(|it| it.name == TOPIC_ENABLE && it.shown == "true") {
+        return;
+    }
+    // A leader that has not reported its offsets would time out again.
+    let leaders = topic.partitions.iter().filter_map(|it| it.start.and(it.leader)).collect();
+    let mut reported = tiering::query(client, &topic.name, leaders, errors);
+    topic.partitions.iter_mut().for_each(|it| it.tiering = reported.remove(&it.index));
 }
 
 fn print(output: &mut Output<'_>, topic: &Description) -> Result<(), Failure> {
@@ -230,6 +251,11 @@ fn print(output: &mut Output<'_>, topic: &Description) -> Result<(), Failure> {
     }
     output.table(&table)?;
     output.line("")?;
+    let tiered: Vec<_> =
+        topic.partitions.iter().filter_map(|it| Some((it.index, it.tiering.as_ref()?))).collect();
+    if !tiered.is_empty() {
+        tiering::print(output, &tiered)?;
+    }
     let Some(configs) = &topic.configs else {
         return output.line("The broker does not support describing the topic's configuration.");
     };

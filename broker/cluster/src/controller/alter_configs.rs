@@ -20,7 +20,7 @@ use crate::metadata::features::ELIGIBLE_LEADER_REPLICAS;
 use crate::metadata::metadata_version::CORDONED_SINCE;
 use crate::metadata::{Image, Layers, MetadataRecord, NO_LEADER, Overrides, ResourceKind};
 use crate::setting::{Kind, Setting, has_reference};
-use crate::{group_settings, live_settings, topic_settings};
+use crate::{group_settings, live_settings, tiering_settings, topic_settings};
 
 /// The resources to change. The reply has one result per resource, in the same order.
 #[derive(Clone, Debug)]
@@ -195,6 +195,8 @@ impl Controller {
         self.check_overrides(
             &after.iter().filter(|(name, _)| topic_settings::find(name).is_some()).collect(),
         )?;
+        tiering_settings::check_change(before, after)
+            .map_err(|invalid| ApiError::new(ErrorCode::INVALID_CONFIG, invalid.0))?;
         match self.image.topics.by_name(name) {
             Some(_) => self.check_new_validation(before, after),
             None => {

@@ -19,6 +19,7 @@ use crate::metadata::features::ELIGIBLE_LEADER_REPLICAS;
 use crate::metadata::{Layers, MetadataRecord, Overrides, ResourceKind, Source};
 use crate::quota::Mutations;
 use crate::setting::Value;
+use crate::tiering_settings;
 use crate::topic_settings::{self, TOPIC_SETTINGS};
 
 /// The topics to create. Each succeeds or fails on its own.
@@ -218,12 +219,8 @@ impl Controller {
             );
             return Err(ApiError::new(ErrorCode::INVALID_CONFIG, message));
         }
-        if value("remote.storage.enable") == Some(Value::Boolean(true)) {
-            let message = "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with \
-                           remote log storage.";
-            return Err(ApiError::new(ErrorCode::INVALID_CONFIG, message));
-        }
-        Ok(())
+        tiering_settings::check(&layers)
+            .map_err(|invalid| ApiError::new(ErrorCode::INVALID_CONFIG, invalid.0))
     }
 
     fn layers<'a>(&'a self, overrides: &'a Overrides) -> Layers<'a> {

@@ -16,7 +16,6 @@ const fn inert(name: &'static str, kind: Kind, default: Default, valid: Validato
 #[rustfmt::skip]
 const CLUSTER_WIDE: &[Setting] = &[
     inert("background.threads", Int, Text("10"), AtLeast(1)),
-    inert("follower.fetch.last.tiered.offset.enable", Boolean, Text("false"), Any),
     inert("group.consumer.assignor.offload.enable", Boolean, Text("true"), Any),
     inert("group.coordinator.cached.buffer.max.bytes", Int, Text("1048588"), AtLeast(524_288)),
     inert("group.share.assignor.offload.enable", Boolean, Text("true"), Any),
@@ -28,13 +27,9 @@ const CLUSTER_WIDE: &[Setting] = &[
     inert("num.network.threads", Int, Text("3"), AtLeast(1)),
     inert("num.recovery.threads.per.data.dir", Int, Text("2"), AtLeast(1)),
     inert("num.replica.fetchers", Int, Text("1"), AtLeast(1)),
-    inert("remote.fetch.max.wait.ms", Int, Text("500"), AtLeast(1)),
-    inert("remote.list.offsets.request.timeout.ms", Long, Text("30000"), AtLeast(1)),
     inert("remote.log.index.file.cache.total.size.bytes", Long, Text("1073741824"), AtLeast(1)),
     inert("remote.log.manager.copier.thread.pool.size", Int, Text("10"), AtLeast(1)),
-    inert("remote.log.manager.copy.max.bytes.per.second", Long, Text("9223372036854775807"), AtLeast(1)),
     inert("remote.log.manager.expiration.thread.pool.size", Int, Text("10"), AtLeast(1)),
-    inert("remote.log.manager.fetch.max.bytes.per.second", Long, Text("9223372036854775807"), AtLeast(1)),
     inert("remote.log.manager.follower.thread.pool.size", Int, Text("2"), AtLeast(1)),
     inert("remote.log.reader.threads", Int, Text("10"), AtLeast(1)),
     inert("share.coordinator.cached.buffer.max.bytes", Int, Text("1048588"), AtLeast(524_288)),

@@ -192,6 +192,13 @@ impl<'a> Layers<'a> {
         self.look_up(&topic.setting, topic.synonyms)
     }
 
+    /// The effective value of a topic config. Values are validated before they are recorded. One that a later
+    /// version wrote and this one cannot parse is replaced by the default.
+    pub(crate) fn of_topic(&self, topic: &TopicSetting) -> Option<Value> {
+        let value = self.resolve(topic).0.and_then(|text| topic.setting.parse(&text).ok());
+        value.or_else(|| topic.setting.default_value())
+    }
+
     /// The effective value of a broker setting. `own` is ignored.
     pub fn of_broker(&self, setting: &Setting) -> Option<Value> {
         let mut texts = self.broker_layers().filter_map(|(set, _)| set.get(setting.name));

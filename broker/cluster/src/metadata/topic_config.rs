@@ -4,13 +4,8 @@ use super::configs::Layers;
 pub use crate::topic_settings::{CompressionType, TimestampType, TopicConfig};
 
 impl TopicConfig {
-    /// Values are validated before they are recorded. One that a later version wrote and this one cannot
-    /// parse is replaced by the default.
     pub fn resolve(layers: &Layers<'_>) -> Self {
-        Self::from_values(|topic| {
-            let value = layers.resolve(topic).0.and_then(|text| topic.setting.parse(&text).ok());
-            value.or_else(|| topic.setting.default_value())
-        })
+        Self::from_values(|topic| layers.of_topic(topic))
     }
 }
 

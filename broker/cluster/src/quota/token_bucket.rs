@@ -26,12 +26,12 @@ impl TokenBucket {
     }
 
     /// The balance may become negative; refills then repay the debt.
-    pub(super) fn take(&mut self, tokens: f64) {
+    pub fn take(&mut self, tokens: f64) {
         self.tokens -= tokens;
     }
 
     /// The time until the balance is no longer negative.
-    pub(super) fn debt_ms(&self) -> i64 {
+    pub fn debt_ms(&self) -> i64 {
         if self.tokens < 0.0 { (-self.tokens / self.rate * 1000.0).round() as i64 } else { 0 }
     }
 

@@ -1,4 +1,4 @@
-// One topic: its figures, and a tab each for messages, partitions, groups and settings.
+// One topic: its figures, and a tab each for messages, partitions, tiering, groups and settings.
 
 import { button, card, figures, pageHeader, tabs } from '../components/panels.js';
 import { loaded } from '../components/states.js';
@@ -16,10 +16,12 @@ import { confirmDeleteTopic } from './topic/dialogs.js';
 import { healthBadges, size } from './topic/health.js';
 import { partitionsTab } from './topic/partitions.js';
 import { settingsTab } from './topic/settings.js';
+import { tieringBadge, tieringTab } from './topic/tiering.js';
 
 const TABS = [
   ['', 'Messages', messagesTab],
   ['partitions', 'Partitions', partitionsTab],
+  ['tiering', 'Tiering', tieringTab],
   ['groups', 'Groups', (topic) => groupList(topic.name)],
   ['settings', 'Settings', settingsTab],
 ];
@@ -32,7 +34,7 @@ export function topicPage(topicName, tab = '') {
   };
   const header = pageHeader({
     parent: ['Topics', href('/topics')],
-    title: h('span.labelled', name(topicName), topic && healthBadges(topic)),
+    title: h('span.labelled', name(topicName), topic && [healthBadges(topic), tieringBadge(topic)]),
     actions: topic &&
       !topic.is_internal && [
         topic.allows('write') && button('Produce', () => openProduce(topic), { symbol: 'plus' }),
@@ -41,13 +43,14 @@ export function topicPage(topicName, tab = '') {
   });
   if (!topic) return [header, card({}, loaded(state))];
   const [, , view] = TABS.find(([path]) => path === tab);
+  const isShown = ([path]) => path !== 'tiering' || path === tab || topic.failing_tiered_partitions != null;
   return [
     header,
     loaded(state, () => [
       totals(topic),
       tabs(
         'Topic',
-        TABS.map(([path, label]) => [label, topicHref(topicName, path), path === tab]),
+        TABS.filter(isShown).map(([path, label]) => [label, topicHref(topicName, path), path === tab]),
       ),
       h('div', { key: tab }, view(topic)),
     ]),

@@ -18,6 +18,7 @@ pub(super) mod listing;
 mod model;
 mod partitions;
 mod settings;
+mod tiering;
 mod usage;
 
 pub(crate) fn routes() -> Vec<Route> {
@@ -28,6 +29,11 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::delete("/v1/topics/{topic}", "Delete a topic and all its messages", delete),
         Route::get("/v1/topics/{topic}/partitions", "List a topic's partitions", partitions::list),
         Route::post("/v1/topics/{topic}/partitions", "Add partitions to a topic", partitions::add),
+        Route::get(
+            "/v1/topics/{topic}/tiering",
+            "List the state of a tiered topic's partitions",
+            tiering::list,
+        ),
         Route::get(
             "/v1/topics/{topic}/configs",
             "List a topic's settings with their sources",
@@ -70,8 +76,15 @@ fn describe(caller: &mut Caller<'_>, params: NamedTopic) -> Result<TopicDetail, 
         let ranges = brokers.ranges(&logs, Isolation::ReadUncommitted);
         records = ranges.into_iter().map(|range| range.map(|it| it.end - it.start)).sum();
     }
+    let tiered = tiering::query(&mut brokers, &topic);
+    let failing = tiered.values().filter(|it| it.is_failing == Some(true)).count();
     let allowed = OPERATIONS.iter().filter(|(operation, _)| operations.allow(*operation));
-    Ok(TopicDetail { summary: listed.summary, records, operations: allowed.map(|(_, name)| *name).collect() })
+    Ok(TopicDetail {
+        summary: listed.summary,
+        records,
+        failing_tiered_partitions: (!tiered.is_empty()).then_some(failing),
+        operations: allowed.map(|(_, name)| *name).collect(),
+    })
 }
 
 fn create(caller: &mut Caller<'_>, params: CreateTopic) -> Result<ChangedTopic, ApiError> {

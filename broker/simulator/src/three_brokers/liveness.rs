@@ -14,6 +14,7 @@ use crate::network::Teardown;
 use crate::node::{Crash, Node};
 use crate::process::Process;
 use crate::stored_log::{Cleanup, SEGMENT_WRITE_DELAY, StoredLog};
+use crate::tier::TIERED_TOPICS;
 use crate::users::USERS;
 
 /// The timeout for each condition. Long enough for sessions, backoffs and TCP retransmissions to expire.
@@ -25,6 +26,7 @@ impl Run {
         self.heal();
         // A node that is shutting down would exit in the middle of the checks.
         self.all_nodes_mut().filter(|node| node.is_stopping).for_each(|node| node.crash(Crash::Killed));
+        self.tier.iter().for_each(|tier| tier.end_faults(&mut self.nodes));
         self.clients.finish();
         self.world.trace(format_args!("all faults are cleared"));
         self.eventually(|run| {
@@ -68,6 +70,7 @@ impl Run {
         // An open transaction blocks these consumers.
         self.nodes.iter().for_each(|node| self.clients.check(node.address));
         self.queue.iter_mut().for_each(|queue| queue.check(&self.clients));
+        self.tier.iter().for_each(|tier| tier.check(&self.clients, &self.nodes));
         let unclean_epoch = |topic| self.unclean_epochs.get(topic).copied().unwrap_or(0);
         self.clients.check_events(unclean_epoch(EVENTS));
         let end_offset = StoredLog::read(&self.nodes[0].disk, &format!("{USERS}-0")).end_offset;
@@ -115,6 +118,7 @@ impl Run {
             let cleanup = match &*topic.name {
                 EVENTS | SHARE_STATE_TOPIC => Cleanup::Delete,
                 USERS => Cleanup::Compact,
+                name if self.tier.is_some() && TIERED_TOPICS.contains(&name) => Cleanup::Delete,
                 _ => Cleanup::None,
             };
             let read = |id: &i32| (*id, StoredLog::read(&self.nodes[*id as usize - 1].disk, name));

@@ -18,6 +18,7 @@ mod schema_validation;
 mod schemas;
 mod share;
 mod streams;
+mod tiering;
 
 use std::cell::RefCell;
 use std::time::Duration;

@@ -3,6 +3,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cluster::quota::{Holder, QuotaType};
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
+use protocol::messages::describe_tiering_response::TieredPartition;
 use storage::disk::Space;
 use storage::log::Flushed;
 
@@ -11,6 +12,7 @@ use crate::metrics::Metrics;
 use crate::metrics::groups::{Lag, Position};
 use crate::metrics::quotas::Throttled;
 use crate::metrics::state::{CoreState, LogDirMetrics};
+use crate::metrics::tier::TierGauges;
 use crate::metrics::topics::{TopicSeries, TopicUsage, Traffic};
 
 mod load;
@@ -153,7 +155,17 @@ fn busy_snapshot() -> Snapshot {
     let log_dirs = vec![LogDirMetrics { path, space, reserve_bytes: 1, is_offline: false, is_full: false }];
     let topics =
         vec![(("t".into(), Uuid::ZERO), TopicUsage { traffic: Traffic::default(), log_bytes: Some(5) })];
-    metrics.snapshot(CoreState { log_bytes: Some(5), log_dirs, topics, ..CoreState::default() })
+    let tiered = TieredPartition {
+        remote_segments: 1,
+        remote_bytes: 2,
+        copy_backlog_segments: 3,
+        copy_backlog_bytes: 4,
+        delete_backlog_segments: 5,
+        last_error_ms: 6,
+        ..TieredPartition::default()
+    };
+    let tier = Some(TierGauges::new(vec![tiered], vec![("copy", 1)]));
+    metrics.snapshot(CoreState { log_bytes: Some(5), log_dirs, topics, tier, ..CoreState::default() })
 }
 
 fn scrape_of(cores: Vec<Option<Snapshot>>) -> Scrape {

@@ -41,7 +41,7 @@ impl CoreReports {
     pub(super) async fn collect(context: &CoreContext, needs_sizes: bool) -> Self {
         let (mailbox, started_ns) = (&context.mailbox, host().now_ns());
         let report = move |shard: &Rc<Shard>| -> LocalFuture<'static, CoreReport> {
-            let (activity, connections) = (shard.activity.clone(), shard.connections.len());
+            let (activity, connections) = (shard.monitoring.activity.clone(), shard.connections.len());
             activity.census.refresh(needs_sizes);
             Box::pin(async move {
                 let census = activity.census.get(started_ns + CENSUS_TIMEOUT_NS).await;

@@ -144,6 +144,9 @@ pub(crate) const REQUIRED_PERMISSIONS: &[(ApiKey, Operation, ResourceType)] = &[
     (ApiKey::DescribeActivity, Describe, Cluster),
     (ApiKey::DescribeActivity, Describe, Topic),
     (ApiKey::DescribeActivity, Describe, Group),
+    // For each topic; and for the text of errors.
+    (ApiKey::DescribeTiering, Describe, Topic),
+    (ApiKey::DescribeTiering, DescribeConfigs, Cluster),
     // On `_schemas/<subject>`, or on `_schemas` for global operations.
     (ApiKey::SchemaRegistry, Read, Topic),
     (ApiKey::SchemaRegistry, Write, Topic),

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cluster::data_dirs::{self, DataDir, MetadataLog, Owner};
 use cluster::metadata::features::FEATURES;
 use cluster::metadata::{Image, ResourceKind};
+use cluster::tiering_settings::is_tiered;
 use protocol::ids::Uuid;
 
 use super::directory::{Directory, Identity, PartitionDir};
@@ -216,10 +217,7 @@ impl Findings {
                 self.problems.push(text);
             }
         }
-        let remote = |name: &str| {
-            let set = image.configs.of(ResourceKind::Topic, name);
-            set.and_then(|set| set.get("remote.storage.enable")) == Some("true")
-        };
+        let remote = |name: &str| is_tiered(image.configs.of(ResourceKind::Topic, name));
         let remote: BTreeSet<String> = image
             .topics
             .iter()
@@ -228,8 +226,9 @@ impl Findings {
             .collect();
         if !remote.is_empty() {
             let names: Vec<_> = remote.into_iter().collect();
-            self.problems.push(format!(
-                "records in tiered storage (an object store) cannot be served; affected topics: {}",
+            self.notes.push(format!(
+                "tiered topics need `remote.log.storage.system.enable=true` and objects that Millstream or \
+                 Aiven's plug-in wrote without compression or encryption; the object store was not checked: {}",
                 abbreviate(&names)
             ));
         }

@@ -60,7 +60,7 @@ impl Plan {
 }
 
 /// Returns the metadata log's directory, followed by the other log directories.
-fn all_dirs(log_dirs: &[PathBuf], config: &Config) -> Vec<PathBuf> {
+pub(crate) fn all_dirs(log_dirs: &[PathBuf], config: &Config) -> Vec<PathBuf> {
     let others = log_dirs.iter().filter(|dir| Some(*dir) != config.metadata_log_dir.as_ref());
     config.metadata_log_dir.iter().chain(others).cloned().collect()
 }

@@ -19,6 +19,7 @@ use protocol::records::control::ControlRecord;
 use protocol::records::legacy::Entry;
 use protocol::records::record::Record;
 use storage::format::{self, SegmentFile, parse_segment_file_name};
+use tiering::metadata::Record as TierRecord;
 
 use super::{commit_log_notices, file_name, list_dir, unreadable};
 use crate::cli::batch_file::{BatchFile, Next};
@@ -54,6 +55,9 @@ pub(crate) struct Arguments {
     /// Decode and print the records of __share_group_state
     #[arg(long, group = "decoder")]
     share_group_state_decoder: bool,
+    /// Decode and print the records of __remote_log_metadata
+    #[arg(long, group = "decoder")]
+    remote_log_metadata_decoder: bool,
 }
 
 /// How much of a record is printed.
@@ -65,6 +69,7 @@ enum Depth {
     Metadata,
     Groups,
     ShareState,
+    RemoteLogMetadata,
 }
 
 impl Arguments {
@@ -73,6 +78,7 @@ impl Arguments {
             () if self.cluster_metadata_decoder => Depth::Metadata,
             () if self.offsets_decoder => Depth::Groups,
             () if self.share_group_state_decoder => Depth::ShareState,
+            () if self.remote_log_metadata_decoder => Depth::RemoteLogMetadata,
             () if self.print_data_log => Depth::Payload,
             () if self.deep => Depth::Record,
             () => Depth::Batch,
@@ -299,6 +305,7 @@ fn record_line(batch: &BatchView<'_>, record: &Record<'_>, depth: Depth) -> Stri
         Depth::Payload => line + &text("key", record.key) + &text("payload", record.value),
         Depth::Metadata => line + &decoded(MetadataRecord::from_bytes(record.value.unwrap_or_default())),
         Depth::Groups => line + &decoded(CoordinatorRecord::from_bytes(key, record.value)),
+        Depth::RemoteLogMetadata => line + &decoded(TierRecord::decode(record.value.unwrap_or_default())),
         Depth::ShareState => match ShareStateRecord::from_bytes(key, record.value).transpose() {
             Some(record) => line + &decoded(record),
             None => line + " payload: unreadable (unknown record type)",

@@ -42,6 +42,5 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
         "Number of samples for replication quotas."),
     row("replication.quota.window.size.seconds", Int, Text("1"), AtLeast(1), Low, ReadOnly, Accepted(PER_SECOND_THROTTLE),
         "Duration of each sample for replication quotas."),
-    row("follower.fetch.last.tiered.offset.enable", Boolean, Text("false"), Any, Medium, ClusterWide, NotYet,
-        "Whether a new follower of a tiered topic starts where the object store ends."),
+    live("follower.fetch.last.tiered.offset.enable"),
 ];

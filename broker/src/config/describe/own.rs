@@ -8,7 +8,7 @@ use reactor::{Kind, Layout};
 
 use crate::config::Config;
 use crate::config::broker_settings::AUTHORIZER_SETTINGS;
-use crate::config::own_settings::{self, OWN_SETTINGS};
+use crate::config::own_settings::{self, OWN_SETTINGS, PLUGIN_SETTINGS};
 use crate::config::values::Values;
 
 /// Whether `name` is the described name of one of Millstream's own settings.
@@ -19,19 +19,24 @@ pub(crate) fn is_own(name: &str) -> bool {
 }
 
 pub(super) fn describe(config: &Config, layout: &Layout, cluster_id: &str) -> Vec<DescribedConfig> {
-    let of_node = node_settings().map(|it| node_setting(it, config, layout, cluster_id));
+    let of_plugins = plugin_settings().filter(|_| config.tiering.is_some());
+    let of_node = node_settings().chain(of_plugins).map(|it| node_setting(it, config, layout, cluster_id));
     let of_cores = core_settings(config).map(|(core, it)| core_setting(it, config, layout, core));
     of_node.chain(of_cores).collect()
 }
 
 /// Describes the values as they were configured, whatever a broker would make of them.
 pub(super) fn describe_configured(config: &Config) -> Vec<DescribedConfig> {
-    let of_node = node_settings().map(|it| configured_for_node(it, config));
+    let of_node = node_settings().chain(plugin_settings()).map(|it| configured_for_node(it, config));
     of_node.chain(core_settings(config).map(|(core, it)| configured_for_core(it, config, core))).collect()
 }
 
 fn node_settings() -> impl Iterator<Item = &'static Setting> {
     OWN_SETTINGS.iter().filter(|own| !own.only_per_core && is_own(own.setting.name)).map(|own| &own.setting)
+}
+
+fn plugin_settings() -> impl Iterator<Item = &'static Setting> {
+    PLUGIN_SETTINGS.iter().map(|own| &own.setting)
 }
 
 fn core_settings(config: &Config) -> impl Iterator<Item = (usize, &'static Setting)> {

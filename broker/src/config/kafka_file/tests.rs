@@ -64,7 +64,7 @@ fn file_is_read_however_it_was_saved() {
 fn protective_settings_are_not_ignored() {
     for (line, off) in [
         ("create.topic.policy.class.name=com.example.Policy", "create.topic.policy.class.name="),
-        ("remote.log.storage.system.enable=true", "remote.log.storage.system.enable=false"),
+        ("client.quota.callback.class=com.example.Quotas", "client.quota.callback.class="),
     ] {
         let rejected = rejected(line);
         assert!(

@@ -12,9 +12,8 @@ use protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest, ListOf
 use crate::broker_connections::{BrokerConnections, Lane};
 use crate::context::CoreContext;
 use crate::placement::PartitionId;
+use crate::topic_client::leader::DEBUGGING_REPLICA_ID;
 
-/// The replica id of a fetch that is neither a follower's nor a consumer's, and is not client traffic.
-pub(crate) const DEBUGGING_REPLICA_ID: i32 = -2;
 const CONSUMER_REPLICA_ID: i32 = -1;
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;

@@ -8,6 +8,7 @@ use protocol::error_code::ErrorCode;
 
 use crate::partition::Partition;
 use crate::partition::follower::{ApplyFetchError, FetchPosition};
+use crate::tier::remote_prefix::PrefixError;
 use client::peer::PeerError;
 use reactor::log_limit::{FailureStreak, LogBudget};
 
@@ -28,10 +29,12 @@ pub(super) enum FetchError {
     )]
     Unauthorized(ErrorCode),
     #[error(
-        "the leader responded with OFFSET_MOVED_TO_TIERED_STORAGE, and Millstream cannot read tiered storage; \
-         move this replica to an Apache Kafka broker"
+        "the leader responded with OFFSET_MOVED_TO_TIERED_STORAGE, but tiered storage is disabled on this \
+         broker; set remote.log.storage.system.enable=true"
     )]
     Tiered,
+    #[error("cannot start from the object store: {0}")]
+    Prefix(#[from] PrefixError),
     #[error("the leader responded with OFFSET_OUT_OF_RANGE although its log spans {start} to {end}")]
     OutOfRange { start: i64, end: i64 },
     #[error(transparent)]
@@ -49,10 +52,6 @@ pub(super) enum FetchError {
 impl FetchError {
     pub(super) fn of_partition(error: ErrorCode) -> Self {
         match error {
-            // Fetching from the leader's local start offset is not safe: if elected, this replica would
-            // announce that offset as the log start offset, and the other replicas would delete everything
-            // below it.
-            ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE => Self::Tiered,
             ErrorCode::TOPIC_AUTHORIZATION_FAILED | ErrorCode::CLUSTER_AUTHORIZATION_FAILED => {
                 Self::Unauthorized(error)
             }

@@ -15,7 +15,7 @@ use crate::partition::truncation::Truncation;
 use crate::replication::Replication;
 
 const LATEST: i64 = -1;
-const EARLIEST: i64 = -2;
+pub(super) const EARLIEST: i64 = -2;
 
 impl Replication {
     /// Kafka: a log that is longer than the leader's is truncated to the leader's end. A log that ends before
@@ -67,7 +67,7 @@ impl Replication {
         Ok(checked?)
     }
 
-    async fn query_leader_offset(
+    pub(super) async fn query_leader_offset(
         &self,
         partition: &Partition,
         position: FetchPosition,

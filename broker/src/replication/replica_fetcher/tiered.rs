@@ -1,10 +1,10 @@
-//! Warns about topics with tiered storage that have a replica on this broker, because Millstream has no
-//! remote tier.
+//! Warns about tiered topics that have a replica on a broker without tiered storage.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 
 use cluster::metadata::{Image, ResourceKind};
+use cluster::tiering_settings::is_tiered;
 use protocol::ids::Uuid;
 use reactor::log_limit::LogBudget;
 
@@ -24,9 +24,7 @@ impl TieredTopics {
         }
         let warned = self.warned.take();
         for (kind, name, overrides) in image.configs.iter() {
-            let is_enabled = |value: &str| value.trim().eq_ignore_ascii_case("true");
-            if kind != ResourceKind::Topic || !overrides.get("remote.storage.enable").is_some_and(is_enabled)
-            {
+            if kind != ResourceKind::Topic || !is_tiered(Some(overrides)) {
                 continue;
             }
             let Some(topic) = image.topics.by_name(name) else { continue };
@@ -40,8 +38,8 @@ impl TieredTopics {
                 tracing::warn!(
                     topic = name,
                     suppressed,
-                    "the topic has remote.storage.enable=true, but Millstream neither writes nor reads tiered \
-                     storage, and ignores local.retention.*; move its replicas to Apache Kafka brokers"
+                    "the topic has remote.storage.enable=true, but this broker neither writes nor reads tiered \
+                     storage, and ignores local.retention.*; set remote.log.storage.system.enable=true"
                 );
             }
         }

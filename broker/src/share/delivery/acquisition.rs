@@ -4,6 +4,7 @@
 
 use std::ops::Range;
 use std::rc::Rc;
+use std::task::Poll;
 
 use cluster::machine::Uptime;
 use protocol::error_code::ErrorCode;
@@ -14,6 +15,7 @@ use storage::log::Log;
 
 use super::Delivery;
 use crate::partition::error_code;
+use crate::partition::remote::Source;
 use crate::share::reader::{Excerpt, ReadLimits};
 use crate::share::visit::{AcquiredRecords, Outcome, Turn, Visit};
 use crate::share::waiters::Wait;
@@ -80,7 +82,20 @@ impl Delivery {
         if backlog.is_empty() || visit.turn == Turn::Reserved {
             return Ok(Attempt::Wait(Wait::Records, 0));
         }
-        let excerpt = match self.read(&log, backlog.clone(), visit).await {
+        let Poll::Ready(source) = self.partition.poll_source(
+            &log,
+            backlog.start,
+            visit.bytes_max,
+            self.config().is_read_committed,
+        )?
+        else {
+            return Ok(Attempt::Wait(Wait::Download, 0));
+        };
+        let excerpt = match self.read(&log, &source, backlog.clone(), visit).await {
+            // Local retention has deleted the segment, and with it the aborted transaction index.
+            _ if matches!(source, Source::Local(offset) if log.is_remote(offset)) => {
+                return Ok(Attempt::Retry);
+            }
             _ if self.partition.is_log_replaced(&log) || !is_ready() => return Ok(Attempt::Retry),
             // Records were deleted during the read.
             Err(Error::OutOfRange { .. }) => return Ok(Attempt::Retry),
@@ -94,7 +109,13 @@ impl Delivery {
         Ok(self.acquire(backlog.start, excerpt, visit).map_or(Attempt::Retry, Attempt::Acquired))
     }
 
-    async fn read(&self, log: &Rc<Log>, backlog: Range<i64>, visit: &Visit) -> Result<Excerpt, Error> {
+    async fn read(
+        &self,
+        log: &Rc<Log>,
+        source: &Source,
+        backlog: Range<i64>,
+        visit: &Visit,
+    ) -> Result<Excerpt, Error> {
         let limits = ReadLimits {
             end_offset: backlog.end,
             bytes_max: visit.awaited_bytes.unwrap_or(visit.bytes_max),
@@ -103,7 +124,14 @@ impl Delivery {
         };
         let next =
             self.with_state(|state, config| state.next_read(visit.limits.records_max, config)).flatten();
-        Excerpt::read(log, next.filter(|_| visit.awaited_bytes.is_none()).unwrap_or(backlog), limits).await
+        let wanted = next.filter(|_| visit.awaited_bytes.is_none()).unwrap_or(backlog);
+        match source {
+            Source::Local(offset) if *offset > wanted.start => {
+                Ok(Excerpt::skipping(wanted.start..limits.end_offset.min(*offset)))
+            }
+            Source::Local(_) => Excerpt::read(log, wanted, limits).await,
+            Source::Remote(batches) => Ok(Excerpt::of_remote(batches, wanted, limits)),
+        }
     }
 
     fn acquire(&self, from: i64, excerpt: Excerpt, visit: &Visit) -> Option<AcquiredRecords> {

@@ -215,12 +215,10 @@ impl Delivery {
             }
             OffsetReset::Latest => Ok(end),
             OffsetReset::ByDuration { duration_ms } => {
-                match log.offset_for_timestamp(host().wall_ms().saturating_sub(duration_ms).max(0)).await {
-                    Ok(found) => Ok(found.map_or(end, |found| found.offset.min(end))),
-                    Err(error) => {
-                        Err(Failure::Retriable(self.partition.handle_read_error(log, &error).await))
-                    }
-                }
+                let since_ms = host().wall_ms().saturating_sub(duration_ms).max(0);
+                let found =
+                    self.partition.offset_for_timestamp(log, since_ms).await.map_err(Failure::Retriable)?;
+                Ok(found.map_or(end, |found| found.offset.min(end)))
             }
         }
     }

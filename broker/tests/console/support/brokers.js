@@ -46,8 +46,12 @@ export function kafkaClient(broker, clientId, sasl) {
   });
 }
 
+export function scratchPath(name) {
+  return path.join(scratch, name);
+}
+
 export function scratchFile(name, settings) {
-  const file = path.join(scratch, name);
+  const file = scratchPath(name);
   fs.writeFileSync(
     file,
     Object.entries(settings)

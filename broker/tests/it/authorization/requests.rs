@@ -462,6 +462,7 @@ fn admin_probes() -> Vec<Probe> {
         probe::<_, DescribeUserScramCredentialsResponse>(0, passwords),
         probe::<_, AlterUserScramCredentialsResponse>(0, password),
         probe::<_, DescribeActivityResponse>(0, activity),
+        probe::<_, DescribeTieringResponse>(0, |_| DescribeTieringRequest { topics: None }),
         probe::<_, DescribeQuorumResponse>(0, |_| DescribeQuorumRequest::default()),
         probe::<_, UpdateFeaturesResponse>(1, features),
         probe::<_, DescribeClusterResponse>(0, cluster),

@@ -143,7 +143,7 @@ impl State {
     /// Fails if one of these segments is no longer in the log.
     fn check_present(&self, group: &[SourceSegment]) -> Result<(), Error> {
         if let Some(gone) = group.iter().find(|source| self.segment(source.base_offset).is_none()) {
-            let (start, end) = (self.start_offset, self.end_offset);
+            let (start, end) = (self.local_start_offset, self.end_offset);
             return Err(Error::OutOfRange { offset: gone.base_offset, start, end });
         }
         Ok(())

@@ -15,6 +15,7 @@ use crate::failure::Failure;
 use crate::output::Output;
 
 const MIN_ISR: &str = "min.insync.replicas";
+const REMOTE_METADATA_TOPIC: &str = "__remote_log_metadata";
 const DEFAULT_FACTOR: &str = "default.replication.factor";
 const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
 const STATIC_VOTERS: &str = "controller.quorum.voters";
@@ -29,10 +30,10 @@ const INTERNAL_FACTORS: [(&str, &str); 3] = [
 pub(super) struct MinIsrChange {
     value: usize,
     is_cluster_wide: bool,
-    /// The transaction and share state topics are created with values of their own. Other topics' own values
-    /// are their owners' choice.
+    /// These topics are created with values of their own. Other topics' own values are their owners' choice.
     includes_transaction_state: bool,
     includes_share_state: bool,
+    includes_remote_log_metadata: bool,
 }
 
 /// A static setting that some brokers have to change.
@@ -63,13 +64,19 @@ impl MinIsrChange {
             is_cluster_wide |= current.is_some_and(|it| it < value);
             warn_if_overridden(client, id, current.unwrap_or(value).max(value))?;
         }
-        let topics = [TRANSACTIONS_TOPIC, SHARE_STATE_TOPIC];
+        let topics = [TRANSACTIONS_TOPIC, SHARE_STATE_TOPIC, REMOTE_METADATA_TOPIC];
         let existing = topics.into_iter().filter(|it| has_topic(survey, it)).map(str::to_owned);
         let current = client.retry(|client| client.min_insync_replicas(existing.clone()))?;
-        let [includes_transaction_state, includes_share_state] =
+        let [includes_transaction_state, includes_share_state, includes_remote_log_metadata] =
             topics.map(|topic| current.get(topic).is_some_and(|it| *it < value));
-        let change = Self { value, is_cluster_wide, includes_transaction_state, includes_share_state };
-        Ok((is_cluster_wide || includes_transaction_state || includes_share_state).then_some(change))
+        let change = Self {
+            value,
+            is_cluster_wide,
+            includes_transaction_state,
+            includes_share_state,
+            includes_remote_log_metadata,
+        };
+        Ok(Some(change).filter(|it| it.resources().next().is_some()))
     }
 
     pub(super) fn describe(&self) -> String {
@@ -89,6 +96,7 @@ impl MinIsrChange {
             (self.is_cluster_wide, ResourceKind::Broker, ""),
             (self.includes_transaction_state, ResourceKind::Topic, TRANSACTIONS_TOPIC),
             (self.includes_share_state, ResourceKind::Topic, SHARE_STATE_TOPIC),
+            (self.includes_remote_log_metadata, ResourceKind::Topic, REMOTE_METADATA_TOPIC),
         ];
         all.into_iter().filter(|it| it.0).map(|(_, kind, name)| Resource { kind, name: name.to_owned() })
     }

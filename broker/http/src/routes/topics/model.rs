@@ -54,6 +54,8 @@ pub(super) struct TopicDetail {
     /// The sum of end offset minus start offset, which includes transaction markers and compacted records.
     /// Null if a leader did not respond, or the topic has more than 2,000 partitions.
     pub(super) records: Option<i64>,
+    /// Partitions whose tiered storage operations fail. Null unless a leader reports the topic as tiered.
+    pub(super) failing_tiered_partitions: Option<usize>,
     /// What the caller's ACLs allow on the topic, such as `read`, `write`, `delete`, `alter`,
     /// `describe_configs` and `alter_configs`.
     pub(super) operations: Vec<&'static str>,
@@ -114,6 +116,38 @@ pub(super) struct PartitionDetail {
     pub(super) records_in_rate: Option<f64>,
     pub(super) bytes_in_rate: Option<f64>,
     pub(super) bytes_out_rate: Option<f64>,
+}
+
+/// `sort` is `partition`, `local_bytes`, `remote_bytes`, `copy_backlog_bytes` or `last_error_ms`.
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct ListTiering {
+    pub(super) topic: String,
+    #[serde(flatten)]
+    pub(super) paging: Paging,
+}
+
+/// A value is null if the leader does not know it yet, is down, or is Apache Kafka.
+#[derive(Default, Serialize, JsonSchema)]
+pub(super) struct PartitionTiering {
+    pub(super) partition: i32,
+    pub(super) start_offset: Option<u64>,
+    /// Older records are read from the object store.
+    pub(super) local_start_offset: Option<u64>,
+    /// The last offset in the object store. Also null if nothing has been copied.
+    pub(super) last_tiered_offset: Option<u64>,
+    /// The size of the leader's replica.
+    pub(super) local_bytes: Option<u64>,
+    pub(super) remote_segments: Option<u64>,
+    pub(super) remote_bytes: Option<u64>,
+    /// Sealed segments that are not copied yet.
+    pub(super) copy_backlog_segments: Option<u64>,
+    pub(super) copy_backlog_bytes: Option<u64>,
+    /// Expired remote segments that are not deleted yet.
+    pub(super) delete_backlog_segments: Option<u64>,
+    pub(super) last_error: Option<String>,
+    pub(super) last_error_ms: Option<u64>,
+    /// Whether the operation of `last_error` still fails.
+    pub(super) is_failing: Option<bool>,
 }
 
 /// The body of `POST /v1/topics/{topic}/partitions`.

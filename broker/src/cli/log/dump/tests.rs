@@ -138,3 +138,17 @@ fn unknown_files_are_rejected() {
     assert!(is_rejected(kafka_files().join("README.md")) && is_rejected(kafka_files().join("nothing")));
     assert_eq!(metadata_snapshot("00000000000000000190-0000000001.checkpoint"), Some((190, 1)));
 }
+
+#[test]
+fn remote_log_metadata_is_decoded() {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tiering/tests/fixtures/kafka-4.4/metadata-1.log");
+    let depth = Arguments { remote_log_metadata_decoder: true, ..Default::default() }.depth();
+    let (mut bytes, mut progress) = (Vec::new(), Progress::beside_output(Unit::Bytes));
+    let mut output = Output::to(&mut bytes, false);
+    assert_eq!(dump_batches(&path, depth, &mut progress, &mut output).unwrap(), None);
+    output.flush().unwrap();
+    drop(output);
+    let text = String::from_utf8(bytes).unwrap();
+    assert!(text.contains("state: CopyStarted, start_offset: 10, last_offset: 19"), "{text}");
+    assert!(text.contains("state: CopyFinished") && !text.contains("unreadable"), "{text}");
+}

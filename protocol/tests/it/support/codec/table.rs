@@ -113,6 +113,8 @@ pub(crate) const MESSAGES: &[Codec] = &[
     codec::<DescribeQuorumResponse>(),
     codec::<DescribeShareGroupOffsetsRequest>(),
     codec::<DescribeShareGroupOffsetsResponse>(),
+    codec::<DescribeTieringRequest>(),
+    codec::<DescribeTieringResponse>(),
     codec::<DescribeTopicPartitionsRequest>(),
     codec::<DescribeTopicPartitionsResponse>(),
     codec::<DescribeTransactionsRequest>(),

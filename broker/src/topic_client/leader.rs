@@ -1,4 +1,4 @@
-//! Queries the leader of `_schemas-0`. Another broker gets a consumer's requests, so it may be Apache Kafka.
+//! Queries the leaders of a topic. Another broker gets a consumer's requests, so it may be Apache Kafka.
 
 use std::future::pending;
 use std::rc::Rc;
@@ -15,64 +15,55 @@ use protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest, ListOf
 use reactor::host;
 use reactor::timeout::with_timeout;
 
-use super::local_log::{FETCH_BYTES, LocalLog};
-use super::snapshot::{Leader, Position};
+use super::local_log::{FETCH_BYTES, Leader, LocalLog, Position};
 use crate::broker_connections::{BrokerConnections, Lane};
-use crate::config::schema_registry::SCHEMAS_TOPIC;
 use crate::context::CoreContext;
-use crate::coordinator::lag::DEBUGGING_REPLICA_ID;
 use crate::metadata::ControllerClient;
 use crate::placement::PartitionId;
 use crate::promise::either;
 
+/// The replica id of a fetch that is neither a follower's nor a consumer's, and is not client traffic.
+pub(crate) const DEBUGGING_REPLICA_ID: i32 = -2;
 const CONSUMER_REPLICA_ID: i32 = -1;
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(5);
 const METADATA_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-pub(super) struct LeaderClient {
+pub(crate) struct LeaderClient {
     context: Rc<CoreContext>,
     controller: Rc<ControllerClient>,
     brokers: Rc<BrokerConnections>,
-    local_log: Rc<LocalLog>,
+    local_log: LocalLog,
+    topic: &'static str,
+    lane: Lane,
 }
 
 impl LeaderClient {
-    pub(super) fn new(
+    pub(crate) fn new(
         context: Rc<CoreContext>,
         controller: Rc<ControllerClient>,
         brokers: Rc<BrokerConnections>,
-        local_log: Rc<LocalLog>,
+        topic: &'static str,
+        lane: Lane,
     ) -> Self {
-        Self { context, controller, brokers, local_log }
+        Self { local_log: LocalLog::new(context.clone()), context, controller, brokers, topic, lane }
     }
 
     /// Returns the leader according to this broker's metadata, or `None` if that lacks the topic.
-    pub(super) fn find(&self) -> Result<Option<Leader>, ApiError> {
+    pub(crate) fn find(&self, index: i32) -> Result<Option<Leader>, ApiError> {
         let image = self.context.image.borrow();
-        let Some(topic) = image.topics.by_name(SCHEMAS_TOPIC) else { return Ok(None) };
-        match topic.partitions() {
-            [state] if state.leader != NO_LEADER => {
-                let partition = PartitionId { topic: topic.id, index: 0 };
-                Ok(Some(Leader { partition, broker: state.leader, epoch: state.leader_epoch }))
-            }
-            [] | [_] => Err(unavailable(format!("the topic {SCHEMAS_TOPIC} has no leader"))),
-            partitions => {
-                let message = format!(
-                    "the topic {SCHEMAS_TOPIC} has {} partitions, but the schema registry needs exactly one; \
-                     if it holds no schemas, delete it",
-                    partitions.len()
-                );
-                Err(ApiError::new(ErrorCode::INVALID_CONFIG, message))
-            }
-        }
+        let Some(topic) = image.topics.by_name(self.topic) else { return Ok(None) };
+        let state = topic.partition(index).filter(|state| state.leader != NO_LEADER);
+        let state = state.ok_or_else(|| unavailable(format!("{}-{index} has no leader", self.topic)))?;
+        let partition = PartitionId { topic: topic.id, index };
+        Ok(Some(Leader { partition, broker: state.leader, epoch: state.leader_epoch }))
     }
 
     /// Checks that no later leader has acknowledged anything before this call. An isolated broker may not
     /// know that it was replaced, or that the topic was created.
     ///
     /// The ISR proves that within a round trip. Otherwise the next fetch of the metadata log does.
-    pub(super) async fn confirm(&self, leader: Option<Leader>) -> Result<(), ApiError> {
-        let started_ns = host().now_ns();
+    pub(crate) async fn confirm(&self, index: i32, leader: Option<Leader>) -> Result<(), ApiError> {
+        let (topic, started_ns) = (self.topic, host().now_ns());
         let by_metadata = async {
             while !self.controller.has_metadata_as_of(started_ns) {
                 host().sleep(METADATA_POLL_INTERVAL).await;
@@ -85,10 +76,10 @@ impl LeaderClient {
             }
         };
         match with_timeout(CONFIRMATION_TIMEOUT, either(by_metadata, by_isr)).await {
-            Some(()) if self.find()? == leader => Ok(()),
-            Some(()) => Err(unavailable(format!("the leader of {SCHEMAS_TOPIC} is changing"))),
+            Some(()) if self.find(index)? == leader => Ok(()),
+            Some(()) => Err(unavailable(format!("the leader of {topic} is changing"))),
             None => Err(unavailable(format!(
-                "this broker reaches neither the replicas of {SCHEMAS_TOPIC} nor the active controller"
+                "this broker reaches neither the replicas of {topic} nor the active controller"
             ))),
         }
     }
@@ -100,39 +91,44 @@ impl LeaderClient {
         for &broker in
             state.isr.iter().filter(|id| ![leader.broker, self.context.config.node_id].contains(id))
         {
-            if self.list_offset(broker, leader.epoch, DEBUGGING_REPLICA_ID, EARLIEST).await.is_err() {
+            if self.list_offset(broker, leader, DEBUGGING_REPLICA_ID, EARLIEST).await.is_err() {
                 return false;
             }
         }
         true
     }
 
-    pub(super) async fn start_offset(&self, leader: Leader) -> Result<i64, ApiError> {
+    pub(crate) async fn start_offset(&self, leader: Leader) -> Result<i64, ApiError> {
         if self.is_local(leader) {
-            return self.local_log.start_offset(leader).await.map_err(|code| read_error(leader.broker, code));
+            return self
+                .local_log
+                .start_offset(leader)
+                .await
+                .map_err(|code| self.read_error(leader.broker, code));
         }
-        self.list_offset(leader.broker, leader.epoch, CONSUMER_REPLICA_ID, EARLIEST).await
+        self.list_offset(leader.broker, leader, CONSUMER_REPLICA_ID, EARLIEST).await
     }
 
     /// Fails while a new leader's high watermark may be below its predecessor's, which Fetch would not show.
-    pub(super) async fn high_watermark(&self, leader: Leader) -> Result<i64, ApiError> {
+    pub(crate) async fn high_watermark(&self, leader: Leader) -> Result<i64, ApiError> {
         if self.is_local(leader) {
             return self
                 .local_log
                 .high_watermark(leader)
                 .await
-                .map_err(|code| read_error(leader.broker, code));
+                .map_err(|code| self.read_error(leader.broker, code));
         }
-        self.list_offset(leader.broker, leader.epoch, CONSUMER_REPLICA_ID, LATEST).await
+        self.list_offset(leader.broker, leader, CONSUMER_REPLICA_ID, LATEST).await
     }
 
     /// Fails with OFFSET_OUT_OF_RANGE if the log does not continue at `position`.
-    pub(super) async fn fetch(&self, leader: Leader, position: Position) -> Result<Vec<Bytes>, ApiError> {
-        let failed = |code| read_error(leader.broker, code);
+    pub(crate) async fn fetch(&self, leader: Leader, position: Position) -> Result<Vec<Bytes>, ApiError> {
+        let failed = |code| self.read_error(leader.broker, code);
         if self.is_local(leader) {
             return self.local_log.fetch(leader, position).await.map_err(failed);
         }
         let partitions = vec![FetchPartition {
+            partition: leader.partition.index,
             current_leader_epoch: leader.epoch,
             fetch_offset: position.offset,
             last_fetched_epoch: position.last_epoch.unwrap_or(-1),
@@ -160,42 +156,44 @@ impl LeaderClient {
     async fn list_offset(
         &self,
         broker: i32,
-        epoch: i32,
+        leader: Leader,
         replica_id: i32,
         timestamp: i64,
     ) -> Result<i64, ApiError> {
-        let partitions =
-            vec![ListOffsetsPartition { partition_index: 0, current_leader_epoch: epoch, timestamp }];
-        let topics = vec![ListOffsetsTopic { name: SCHEMAS_TOPIC.to_owned(), partitions }];
+        let partitions = vec![ListOffsetsPartition {
+            partition_index: leader.partition.index,
+            current_leader_epoch: leader.epoch,
+            timestamp,
+        }];
+        let topics = vec![ListOffsetsTopic { name: self.topic.to_owned(), partitions }];
         let request = ListOffsetsRequest { replica_id, topics, ..Default::default() };
         let response: ListOffsetsResponse = self.send(broker, &request).await?;
         match response.topics.iter().flat_map(|topic| &topic.partitions).next() {
             Some(found) if found.error_code == 0 => Ok(found.offset),
-            Some(found) => Err(read_error(broker, ErrorCode(found.error_code))),
-            None => Err(read_error(broker, ErrorCode::UNKNOWN_SERVER_ERROR)),
+            Some(found) => Err(self.read_error(broker, ErrorCode(found.error_code))),
+            None => Err(self.read_error(broker, ErrorCode::UNKNOWN_SERVER_ERROR)),
         }
     }
 
     async fn send<Q: Message, A: Message>(&self, broker: i32, request: &Q) -> Result<A, ApiError> {
-        let response = self.brokers.send_to_broker(broker, Lane::Schemas, request).await;
-        response.map_err(|error| {
-            unavailable(format!("cannot read {SCHEMAS_TOPIC} from broker {broker}: {error}"))
-        })
+        let response = self.brokers.send_to_broker(broker, self.lane, request).await;
+        response
+            .map_err(|error| unavailable(format!("cannot read {} from broker {broker}: {error}", self.topic)))
     }
 
     fn is_local(&self, leader: Leader) -> bool {
         leader.broker == self.context.config.node_id
     }
-}
 
-fn read_error(broker: i32, code: ErrorCode) -> ApiError {
-    let message = format!("cannot read {SCHEMAS_TOPIC} from broker {broker}: {code}");
-    match code {
-        ErrorCode::OFFSET_OUT_OF_RANGE | ErrorCode::KAFKA_STORAGE_ERROR => ApiError::new(code, message),
-        ErrorCode::TOPIC_AUTHORIZATION_FAILED => {
-            ApiError::new(ErrorCode::INVALID_CONFIG, message + "; allow the brokers READ on the topic")
+    fn read_error(&self, broker: i32, code: ErrorCode) -> ApiError {
+        let message = format!("cannot read {} from broker {broker}: {code}", self.topic);
+        match code {
+            ErrorCode::OFFSET_OUT_OF_RANGE | ErrorCode::KAFKA_STORAGE_ERROR => ApiError::new(code, message),
+            ErrorCode::TOPIC_AUTHORIZATION_FAILED => {
+                ApiError::new(ErrorCode::INVALID_CONFIG, message + "; allow the brokers READ on the topic")
+            }
+            _ => unavailable(message),
         }
-        _ => unavailable(message),
     }
 }
 

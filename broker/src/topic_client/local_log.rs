@@ -1,47 +1,58 @@
-//! Reads and appends to `_schemas-0` while this broker leads it, on whichever core owns the partition.
+//! Reads and appends to a partition that this broker leads, on whichever core owns it.
 
 use std::rc::Rc;
 
 use bytes::Bytes;
 use protocol::error_code::ErrorCode;
-use protocol::records::batch::BatchHeader;
-use protocol::records::builder::BatchBuilder;
-use reactor::host;
 use reactor::timeout::with_deadline;
-use registry::Record;
 use storage::log::Log;
 
-use super::snapshot::{Leader, Position};
 use crate::context::CoreContext;
 use crate::partition::append::append_error_code;
 use crate::partition::partitions::Partitions;
 use crate::partition::read::{PartitionFetch, ReadResult};
 use crate::partition::{Partition, error_code};
+use crate::placement::PartitionId;
 
 pub(super) const FETCH_BYTES: usize = 1 << 20;
 
-pub(super) struct LocalLog {
+/// One leadership of a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Leader {
+    pub(crate) partition: PartitionId,
+    pub(crate) broker: i32,
+    pub(crate) epoch: i32,
+}
+
+/// Where a reader of the log continues.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Position {
+    pub(crate) offset: i64,
+    /// The leader epoch of the last batch read, by which the leader detects a truncation.
+    pub(crate) last_epoch: Option<i32>,
+}
+
+pub(crate) struct LocalLog {
     context: Rc<CoreContext>,
-    partitions: Rc<Partitions>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum AppendOutcome {
+pub(crate) enum AppendOutcome {
     Committed,
     /// Nothing was appended, because the log has records that the decision did not see.
     Conflict,
 }
 
 impl LocalLog {
-    pub(super) fn new(context: Rc<CoreContext>, partitions: Rc<Partitions>) -> Self {
-        Self { context, partitions }
+    pub(crate) fn new(context: Rc<CoreContext>) -> Self {
+        Self { context }
     }
 
-    pub(super) async fn start_offset(&self, leader: Leader) -> Result<i64, ErrorCode> {
+    pub(crate) async fn start_offset(&self, leader: Leader) -> Result<i64, ErrorCode> {
         self.on_owner(leader, async |_, log| Ok(log.start_offset())).await
     }
 
-    pub(super) async fn high_watermark(&self, leader: Leader) -> Result<i64, ErrorCode> {
+    pub(crate) async fn high_watermark(&self, leader: Leader) -> Result<i64, ErrorCode> {
         self.on_owner(leader, async |partition, log| match partition.is_high_watermark_current(&log) {
             true => Ok(partition.high_watermark(&log)),
             false => Err(ErrorCode::OFFSET_NOT_AVAILABLE),
@@ -50,7 +61,7 @@ impl LocalLog {
     }
 
     /// Fails with OFFSET_OUT_OF_RANGE if the log does not continue at `position`.
-    pub(super) async fn fetch(&self, leader: Leader, position: Position) -> Result<Vec<Bytes>, ErrorCode> {
+    pub(crate) async fn fetch(&self, leader: Leader, position: Position) -> Result<Vec<Bytes>, ErrorCode> {
         let fetch = PartitionFetch {
             offset: position.offset,
             leader_epoch: leader.epoch,
@@ -74,13 +85,13 @@ impl LocalLog {
         .await
     }
 
-    /// Appends `records` if the log still ends at `end_offset`. In both cases, waits until the whole log is
+    /// Appends `batch` if the log still ends at `end_offset`. In both cases, waits until the whole log is
     /// committed.
-    pub(super) async fn append(
+    pub(crate) async fn append(
         &self,
         leader: Leader,
         end_offset: i64,
-        records: Vec<Record>,
+        batch: Vec<u8>,
         deadline_ns: u64,
     ) -> Result<AppendOutcome, ErrorCode> {
         self.on_owner(leader, async move |partition, log| {
@@ -90,9 +101,9 @@ impl LocalLog {
             // Order: no await from the check of the leader epoch until the wait is registered.
             let mut outcome = AppendOutcome::Conflict;
             if log.end_offset() == end_offset {
-                let bytes_max = partition.settings.borrow().rules.message_bytes_max;
-                let batch = encode(&records).filter(|batch| batch.len() <= bytes_max);
-                let batch = batch.ok_or(ErrorCode::MESSAGE_TOO_LARGE)?;
+                if batch.len() > partition.settings.borrow().rules.message_bytes_max {
+                    return Err(ErrorCode::MESSAGE_TOO_LARGE);
+                }
                 partition.append_internal(&log, &batch).map_err(|error| append_error_code(&error))?;
                 outcome = AppendOutcome::Committed;
             }
@@ -112,16 +123,18 @@ impl LocalLog {
         W: AsyncFnOnce(Rc<Partition>, Rc<Log>) -> Result<R, ErrorCode> + Send + 'static,
     {
         let items = vec![(leader.partition, (leader, work))];
-        let running =
-            self.context.mailbox.scatter(items, |this: &Rc<Self>, id, (leader, work): (Leader, W)| {
-                let partition = this.partitions.get(id);
+        let running = self.context.mailbox.scatter(
+            items,
+            |partitions: &Rc<Partitions>, id, (leader, work): (Leader, W)| {
+                let partition = partitions.get(id);
                 Box::pin(async move {
                     let partition = partition?;
                     let log = partition.opened().await.map_err(|error| error_code(&error))?;
                     check_leader(&partition, leader)?;
                     work(partition, log).await
                 })
-            });
+            },
+        );
         running.await.pop().expect("each partition has a result")
     }
 }
@@ -129,12 +142,4 @@ impl LocalLog {
 fn check_leader(partition: &Partition, leader: Leader) -> Result<(), ErrorCode> {
     partition.check_leader_epoch(leader.epoch).or(Err(ErrorCode::NOT_LEADER_OR_FOLLOWER))?;
     partition.check_leader()
-}
-
-fn encode(records: &[Record]) -> Option<Vec<u8>> {
-    let (mut batch, now_ms) = (BatchBuilder::new(BatchHeader::default()), host().wall_ms());
-    for Record { key, value } in records {
-        batch.append(now_ms, Some(key), value.as_deref(), &[]).ok()?;
-    }
-    batch.build().ok()
 }

@@ -1,0 +1,69 @@
+//! The periodic backup of the cluster's metadata.
+
+use ::tiering::backup::{PREFIX, Revision, Subject};
+use ::tiering::metadata::METADATA_TOPIC;
+use ::tiering::owner::OWNER_KEY;
+
+use super::*;
+
+impl Cluster {
+    fn backup_keys(&self) -> Vec<String> {
+        let mut keys = self.bucket.objects.keys();
+        keys.retain(|key| key.starts_with(&format!("{PREFIX}cluster/")));
+        keys
+    }
+
+    fn has_backup_of(&self, topic: &str) -> bool {
+        let newest = self.backup_keys().iter().max().and_then(|key| self.bucket.objects.contents(key));
+        newest.is_some_and(|bytes| String::from_utf8_lossy(&bytes).contains(topic))
+    }
+
+    fn await_first_backup(&self) {
+        self.create(TOPIC, &[&[1]], &[]);
+        self.produce(ORDERS, 5);
+        self.wait_until("there is a backup", || self.has_backup_of(TOPIC));
+    }
+}
+
+#[test]
+fn a_change_is_backed_up_promptly_after_an_outage_and_by_a_new_leader() {
+    let cluster = Cluster::of_three(&["tier_backup_interval_ms=3600000"]);
+    cluster.await_first_backup();
+    cluster.stop_store();
+    cluster.create("during-outage", &[&[2]], &[]);
+    cluster.run_seconds(3);
+    cluster.bucket.heal();
+    cluster.wait_until("the backup is retried", || cluster.has_backup_of("during-outage"));
+
+    cluster.elect(METADATA_TOPIC, cluster.leader((METADATA_TOPIC, 0)) % 3 + 1);
+    cluster.create("after-election", &[&[2]], &[]);
+    cluster.wait_until("the new leader writes", || cluster.has_backup_of("after-election"));
+    cluster.run_seconds(3);
+    let keys = cluster.backup_keys();
+    cluster.run_seconds(5);
+    assert_eq!((keys.len(), cluster.backup_keys()), (2, keys));
+}
+
+#[test]
+fn a_cluster_that_has_lost_the_prefix_writes_no_backup() {
+    let cluster = Cluster::of_one(&["tier_backup_interval_ms=1000"]);
+    cluster.await_first_backup();
+    let owner = r#"{"version":1,"cluster_id":"restored","metadata_topic_id":"MkU3OEVBNTcwNTJENDM2Qg"}"#;
+    cluster.bucket.objects.insert(OWNER_KEY, owner);
+    cluster.create("too-late", &[&[1]], &[]);
+    cluster.run_seconds(5);
+    assert!(!cluster.has_backup_of("too-late"));
+}
+
+#[test]
+fn a_backup_that_a_restore_would_not_use_is_an_error() {
+    let cluster = Cluster::of_one(&["tier_backup_interval_ms=1000"]);
+    cluster.await_first_backup();
+    let before = cluster.metrics(1);
+    cluster
+        .bucket
+        .objects
+        .insert(&Subject::Cluster.key(Revision { epoch: 99, offset: 0 }), "of an earlier owner");
+    cluster.run_seconds(3);
+    assert!(cluster.metrics(1).since(&before).get("tier_errors_total operation=backup") > 0.0);
+}

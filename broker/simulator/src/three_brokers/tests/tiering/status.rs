@@ -1,0 +1,114 @@
+//! What an operator sets and sees: defaults, metrics, DescribeTiering and log lines.
+
+use protocol::messages::describe_tiering_response::TieredPartition;
+use protocol::messages::{DescribeTieringRequest, DescribeTieringResponse};
+
+use super::*;
+use crate::three_brokers::tests::followers::logged;
+
+fn describe(cluster: &Cluster, broker: i32) -> Vec<TieredPartition> {
+    cluster.call::<_, DescribeTieringResponse>(broker, 0, DescribeTieringRequest { topics: None }).partitions
+}
+
+#[test]
+fn metrics_follow_segments_from_the_backlog_to_their_deletion() {
+    let cluster = Cluster::of_one(&[]);
+    cluster.stop_store();
+    cluster.create(TOPIC, &[&[1]], &[]);
+    cluster.produce(ORDERS, 9);
+    cluster.run_seconds(10);
+    let bytes = 8 * cluster.fetch(1, ORDERS, 8).records.unwrap().len();
+    let (page, now_s) = (cluster.metrics(1), cluster.run.world.wall_ms() as f64 / 1000.0);
+    page.assert_values(&[
+        ("tier_copy_backlog_segments", 2),
+        ("tier_copy_backlog_bytes", bytes),
+        ("tier_partition_copy_backlog_bytes partition=0", bytes),
+        ("tier_failing_partitions", 1),
+        ("tier_partition_failing partition=0", 1),
+        ("tier_errors_total operation=read", 0),
+    ]);
+    page.assert_within("tier_partition_last_error_time_seconds", now_s - 5.0..=now_s);
+    page.assert_within("tier_errors_total operation=copy", 3.0..=20.0);
+
+    cluster.bucket.heal();
+    cluster.wait_for_local_start(1, ORDERS, 8);
+    (0..2).for_each(|_| cluster.check_records(1, ORDERS, 0..9));
+    let page = cluster.metrics(1);
+    page.assert_values(&[
+        ("tier_copy_backlog_bytes", 0),
+        ("tier_failing_partitions", 0),
+        ("tier_remote_segments", 2),
+        ("tier_remote_bytes", bytes),
+        ("tier_copied_segments_total", 2),
+        ("tier_copied_bytes_total", bytes),
+        ("tier_downloaded_bytes_total", bytes),
+        ("tier_fetched_bytes_total", 2 * bytes),
+    ]);
+    page.assert_within("tier_cache_bytes", bytes as f64..=2.0 * bytes as f64);
+
+    cluster.stop_store();
+    assert_eq!(cluster.delete_records(ORDERS, 4), ErrorCode::NONE);
+    cluster.run_seconds(10);
+    cluster.metrics(1).assert_values(&[("tier_delete_backlog_segments", 1), ("tier_failing_partitions", 1)]);
+    cluster.bucket.heal();
+    cluster.run_seconds(10);
+    cluster.metrics(1).assert_values(&[
+        ("tier_delete_backlog_segments", 0),
+        ("tier_deleted_segments_total", 1),
+        ("tier_failing_partitions", 0),
+        ("tier_remote_bytes", bytes / 2),
+    ]);
+}
+
+#[test]
+fn only_the_leader_describes_a_partition() {
+    let cluster = Cluster::of_three(&[]);
+    cluster.create(TOPIC, &[&[1, 2]], &[]);
+    cluster.produce(ORDERS, 9);
+    for (leader, follower) in [(1, 2), (2, 1)] {
+        cluster.elect(TOPIC, leader);
+        cluster.wait_for_local_start(leader, ORDERS, 8);
+        let it = describe(&cluster, leader).remove(0);
+        assert_eq!((it.log_start_offset, it.last_tiered_offset, it.local_start_offset), (0, 7, 8));
+        assert_eq!(it.remote_bytes, 8 * it.local_bytes);
+        assert_eq!(describe(&cluster, follower), []);
+    }
+}
+
+#[test]
+fn an_outage_is_logged_at_intervals_and_its_end_once() {
+    let lines = logged(|| {
+        let cluster = Cluster::of_one(&[]);
+        cluster.stop_store();
+        cluster.create(TOPIC, &[&[1]], &[]);
+        cluster.produce(ORDERS, 5);
+        cluster.run_seconds(45);
+        cluster.bucket.heal();
+        cluster.wait_for_local_start(1, ORDERS, 4);
+    });
+    let count = |text| lines.lines().filter(|it| it.contains(text) && it.contains("\"copy\"")).count();
+    assert_eq!([count("operation failed"), count("succeeds again")], [2, 1], "{lines}");
+}
+
+#[test]
+fn a_brokers_default_does_not_compact_a_tiered_topic() {
+    let cluster = Cluster::of_one(&[]);
+    cluster.create(TOPIC, &[&[1]], &[]);
+    let changed = |setting| cluster.alter_configs(ResourceKind::Broker, "1", &[setting]);
+    assert_ne!(changed(("log.local.retention.ms", "-1")), ErrorCode::NONE);
+    assert_eq!(changed(("log.cleanup.policy", "compact")), ErrorCode::NONE);
+    // A compacted topic would reject these records, which have no keys.
+    cluster.produce(ORDERS, 5);
+    cluster.wait_for_local_start(1, ORDERS, 4);
+}
+
+#[test]
+fn backups_are_counted() {
+    let cluster = Cluster::of_one(&["tier_backup_interval_ms=60000"]);
+    cluster.create(TOPIC, &[&[1]], &[]);
+    cluster.produce(ORDERS, 5);
+    cluster.run_seconds(30);
+    let before = cluster.metrics(1);
+    cluster.run_seconds(120);
+    cluster.metrics(1).since(&before).assert_values(&[("tier_backups_total", 2)]);
+}

@@ -1,0 +1,87 @@
+//! The local side of a tiered replica: enabling and disabling tiering, and local retention.
+
+use std::rc::Rc;
+
+use reactor::host;
+use storage::Error;
+use storage::log::Log;
+use storage::retention::{Limits, deletable_segments};
+use tiering::segment::RemotePartition;
+
+use super::Partition;
+
+impl Partition {
+    /// The partition as object keys and metadata records name it.
+    pub(crate) fn remote_id(&self) -> RemotePartition {
+        RemotePartition { topic_id: self.dir.topic_id, index: self.index, topic: (*self.topic).into() }
+    }
+
+    pub(crate) fn is_tiered(&self) -> bool {
+        self.settings.borrow().tiering.is_enabled
+    }
+
+    /// Brings the log in line with the topic's config. Remote records are given up only with the consent of
+    /// `remote.log.delete.on.disable`, because a config that is merely absent may not have been applied yet.
+    pub(super) fn apply_tiering(self: &Rc<Self>, log: &Rc<Log>) {
+        let tiering = self.settings.borrow().tiering;
+        if tiering.is_enabled {
+            log.enable_tiering();
+            self.maintain(log);
+        } else if tiering.deletes_on_disable {
+            self.end_tiering(log);
+        }
+    }
+
+    /// If the topic is no longer tiered, advances the log start offset to the local one.
+    pub(super) fn end_tiering(self: &Rc<Self>, log: &Rc<Log>) {
+        if log.is_tiered() && !self.is_tiered() && !self.is_truncating.get() {
+            log.disable_tiering();
+            tracing::info!(partition = %self.dir, log_start_offset = log.start_offset(), "the log is no longer tiered");
+            self.notify_offsets();
+            self.maintain(log);
+        }
+    }
+
+    /// A leader without tiered storage cannot date its remote records. They expire with the first local
+    /// segment, so that they do not suspend retention forever.
+    pub(super) fn expire_unreachable_records(&self, log: &Log, limits: &Limits) {
+        if !log.is_remote(log.start_offset())
+            || self.log_dir().tier().is_some()
+            || self.check_leader().is_err()
+        {
+            return;
+        }
+        let (mut segments, offset, now_ms) = (log.segments(), log.local_start_offset(), host().wall_ms());
+        segments.iter_mut().filter(|it| it.max_timestamp < 0).for_each(|it| it.max_timestamp = now_ms);
+        let due = deletable_segments(&segments, offset, self.high_watermark(log), limits, now_ms);
+        if due.start_offset > offset && !self.is_truncating.get() {
+            log.delete_before(offset, now_ms).expect("the offset is below the high watermark");
+        }
+    }
+
+    /// Deletes the segments below `copied_offset` that are past the local retention limits.
+    pub(crate) async fn enforce_local_retention(
+        self: &Rc<Self>,
+        log: &Rc<Log>,
+        copied_offset: i64,
+    ) -> Result<(), Error> {
+        // The config may have changed while a move had paused the log.
+        self.apply_tiering(log);
+        let limits = self.settings.borrow().local_retention_limits();
+        let expired = log.expire_local(copied_offset, limits, host().wall_ms()).await;
+        self.maintain(log);
+        let due = expired?;
+        if due.segments > 0 {
+            tracing::info!(
+                partition = %self.dir,
+                segments = due.segments,
+                bytes = due.bytes,
+                local_log_start_offset = due.start_offset,
+                "deleted local segments that are in the object store"
+            );
+            self.log_dir().metrics.deleted_segments.add(due.segments as u64);
+            self.log_dir().metrics.deleted_bytes.add(due.bytes);
+        }
+        Ok(())
+    }
+}

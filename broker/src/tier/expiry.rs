@@ -1,0 +1,145 @@
+//! Applies total retention on a leader, and deletes the remote segments that its log no longer needs. The
+//! rules are in `tiering::retention`.
+//!
+//! The log start offset moves first: on the whole ISR's disks, and then in the store, for a restore. The
+//! controller confirms the leadership and the settings before each step that cannot be undone.
+
+use std::rc::Rc;
+
+use reactor::host;
+use reactor::offload::offload;
+use storage::retention::Limits;
+use tiering::layout::{ObjectKind, SegmentKey, partition_prefix};
+use tiering::leader_log::LeaderLog;
+use tiering::retention::{self, Plan, Policy};
+use tiering::segment::SegmentState;
+use tiering::store::Object;
+use tokio::sync::Semaphore;
+
+use super::error::TaskError;
+use super::led_partition::LedPartition;
+use super::remote_storage::{DELETION_SEGMENTS_MAX, RemoteStorage};
+
+/// Per core.
+const CONCURRENT_PARTITIONS_MAX: usize = 16;
+/// A longer remote log is planned on a helper thread.
+const INLINE_SEGMENTS_MAX: usize = 128;
+
+pub(super) struct Expiry {
+    remote: Rc<RemoteStorage>,
+    turns: Semaphore,
+}
+
+impl Expiry {
+    pub(super) fn new(remote: &Rc<RemoteStorage>) -> Self {
+        Self { remote: remote.clone(), turns: Semaphore::new(CONCURRENT_PARTITIONS_MAX) }
+    }
+
+    pub(super) async fn run(&self, led: &LedPartition) -> Result<(), TaskError> {
+        let skipped = self.skip_deleted_records(led).await;
+        skipped.and(self.expire(led).await)
+    }
+
+    /// A leader may have missed that its predecessor deleted records, as after an unclean election. Its
+    /// consumers would wait for them forever. Only the store shows that the records are gone, and not just
+    /// their metadata.
+    async fn skip_deleted_records(&self, led: &LedPartition) -> Result<(), TaskError> {
+        let RemoteStorage { metadata, ownership, .. } = &*self.remote;
+        if metadata.get(led.id).and_then(|it| led.peek(it)?.leading_gap_end()).is_none() {
+            return Ok(());
+        }
+        let _turn = self.turns.acquire().await;
+        let log = led.describe(metadata.catch_up(led.id).await?).await?;
+        let Some(offset) = log.leading_gap_end() else { return Ok(()) };
+        ownership.confirm().await?;
+        let is_unlisted = |key: SegmentKey| {
+            let is_unfinished =
+                log.remote.get(key.segment_id).is_none_or(|it| it.state == SegmentState::CopyStarted);
+            is_unfinished && key.kind == ObjectKind::Manifest && key.start_offset < offset
+        };
+        let mut has_unlisted = false;
+        let visit = |object: Object| has_unlisted |= SegmentKey::parse(&object.key).is_some_and(is_unlisted);
+        self.remote.list(&partition_prefix(&led.name), visit).await?;
+        if has_unlisted {
+            return Err(TaskError::UnlistedSegments(offset));
+        }
+        led.confirm().await?;
+        let (partition, _) = led.open().await?;
+        partition.delete_records(offset).await?;
+        tracing::warn!(partition = %partition.dir(), from = log.start_offset, to = offset, "moved the log start offset past records that are in neither tier");
+        Ok(())
+    }
+
+    async fn expire(&self, led: &LedPartition) -> Result<(), TaskError> {
+        let RemoteStorage { store, status, metadata, ownership, .. } = &*self.remote;
+        loop {
+            let remote_log = match metadata.get(led.id) {
+                Some(remote_log) => remote_log,
+                None => metadata.catch_up(led.id).await?,
+            };
+            if remote_log.is_empty() {
+                status.set_delete_backlog(led.id, 0);
+                return Ok(());
+            }
+            if let Some(log) = led.peek(remote_log)
+                && self.plan(led, &log, policy(led)?).await.is_none()
+            {
+                let _turn = self.turns.acquire().await;
+                return led.save_state(&log, &**store, ownership).await;
+            }
+            let (log, policy) = (led.describe(metadata.catch_up(led.id).await?).await?, policy(led)?);
+            let Some(plan) = self.plan(led, &log, policy).await else { return Ok(()) };
+            self.execute(led, log, policy, plan).await?;
+        }
+    }
+
+    /// Returns `None` if there is nothing to do.
+    async fn plan(&self, led: &LedPartition, log: &LeaderLog, policy: Policy) -> Option<Plan> {
+        let (owned, now_ms) = (log.clone(), host().wall_ms());
+        let plan = move || retention::plan(owned, policy, now_ms);
+        let plan =
+            if log.remote.segments().len() > INLINE_SEGMENTS_MAX { offload(plan).await } else { plan() };
+        self.remote.status.set_delete_backlog(led.id, plan.obsolete.len() as u64);
+        (plan.start_offset > log.start_offset || !plan.obsolete.is_empty()).then_some(plan)
+    }
+
+    async fn execute(
+        &self,
+        led: &LedPartition,
+        log: LeaderLog,
+        planned_by: Policy,
+        mut plan: Plan,
+    ) -> Result<(), TaskError> {
+        let confirm = async || {
+            led.confirm().await?;
+            if policy(led)? == planned_by { Ok(()) } else { Err(TaskError::Interrupted) }
+        };
+        if plan.start_offset > log.start_offset {
+            confirm().await?;
+            led.open().await?.0.delete_records(plan.start_offset).await?;
+        }
+        // Disabling raises the log start offset to the local one.
+        let start_offset = match planned_by {
+            Policy::Retain(_) => plan.start_offset,
+            Policy::DeleteAll => led.open().await?.1.local_start_offset(),
+        };
+        led.await_durable_start(start_offset).await?;
+        let _turn = self.turns.acquire().await;
+        let RemoteStorage { store, ownership, .. } = &*self.remote;
+        led.save_state(&led.describe(log.remote).await?, &**store, ownership).await?;
+        ownership.confirm().await?;
+        confirm().await?;
+        plan.obsolete.truncate(DELETION_SEGMENTS_MAX);
+        self.remote.delete(&led.name, &plan.obsolete).await
+    }
+}
+
+fn policy(led: &LedPartition) -> Result<Policy, TaskError> {
+    let settings = led.settings()?;
+    Ok(match (settings.tiering.is_enabled, settings.tiering.deletes_on_disable) {
+        (true, _) => Policy::Retain(settings.retention_limits()),
+        (false, true) => Policy::DeleteAll,
+        // Ordinary retention moves the log start offset.
+        (false, false) => Policy::Retain(Limits::default()),
+    })
+}

@@ -1,0 +1,227 @@
+//! Local retention: every replica deletes the segments that are past `local.retention.*`, as far as the
+//! metadata confirms copies of its own records. A closed log is opened only if it has something to do.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use cluster::metadata::ResourceKind;
+use cluster::tiering_settings::is_tiered;
+use futures_util::future::join_all;
+use reactor::host;
+use storage::Error;
+use storage::disk::Class;
+use storage::leader_epochs::LeaderEpochs;
+use storage::log::{Log, SegmentInfo};
+use storage::retention::deletable_segments;
+
+use super::metadata::TierMetadata;
+use super::reenabling;
+use super::remote_prefix::{PrefixError, PrefixLoader, restart_segments};
+use super::status::{Operation, TierStatus};
+use super::store_probe::StoreProbe;
+use crate::context::CoreContext;
+use crate::partition::Partition;
+use crate::partition::partitions::Partitions;
+use crate::placement::PartitionId;
+
+pub(super) struct LocalRetention {
+    context: Rc<CoreContext>,
+    partitions: Rc<Partitions>,
+    metadata: Rc<TierMetadata>,
+    prefixes: Rc<PrefixLoader>,
+    probe: Rc<StoreProbe>,
+    status: Rc<TierStatus>,
+    is_restoring_epochs: Cell<bool>,
+    is_settling: Cell<bool>,
+}
+
+impl LocalRetention {
+    pub(super) fn new(
+        context: &Rc<CoreContext>,
+        partitions: &Rc<Partitions>,
+        metadata: &Rc<TierMetadata>,
+        prefixes: &Rc<PrefixLoader>,
+        probe: Rc<StoreProbe>,
+        status: &Rc<TierStatus>,
+    ) -> Rc<Self> {
+        Rc::new(Self {
+            context: context.clone(),
+            partitions: partitions.clone(),
+            metadata: metadata.clone(),
+            prefixes: prefixes.clone(),
+            probe,
+            status: status.clone(),
+            is_restoring_epochs: Cell::new(false),
+            is_settling: Cell::new(false),
+        })
+    }
+
+    pub(super) fn start(self: &Rc<Self>) {
+        host().spawn(Class::Background, Box::pin(self.clone().run()));
+    }
+
+    async fn run(self: Rc<Self>) {
+        // Kafka waits for the next retention check, by default five minutes in which a small disk can fill.
+        let config = &self.context.config;
+        let interval = Duration::from_millis(config.log_retention_check_interval_ms);
+        let interval = config.tiering.as_ref().map_or(interval, |it| it.task_interval.min(interval));
+        while !self.context.is_closing() {
+            let (mut reenabled, mut without_epochs) = (Vec::new(), Vec::new());
+            for id in self.tiered_replicas().into_iter().take_while(|_| !self.context.is_closing()) {
+                let Ok(partition) = self.partitions.get(id) else { continue };
+                self.enforce(id, &partition).await;
+                if partition.reenabled_ns.get().is_some() {
+                    reenabled.push((id, partition.clone()));
+                }
+                if partition.log().is_some_and(|log| log.lost_epochs_end().is_some()) {
+                    without_epochs.push((id, partition));
+                }
+                host().breathe().await;
+            }
+            if !reenabled.is_empty() && !self.is_settling.replace(true) {
+                host().spawn(Class::Background, Box::pin(self.clone().settle_all(reenabled)));
+            }
+            if !without_epochs.is_empty() && !self.is_restoring_epochs.replace(true) {
+                // In a task of its own, so that local retention never waits for the store.
+                host().spawn(Class::Background, Box::pin(self.clone().restore_all_epochs(without_epochs)));
+            }
+            host().sleep(interval).await;
+        }
+    }
+
+    fn tiered_replicas(&self) -> Vec<PartitionId> {
+        let (image, node_id) = (self.context.image.borrow(), self.context.config.node_id);
+        let tiered = image
+            .configs
+            .iter()
+            .filter(|(kind, _, own)| *kind == ResourceKind::Topic && is_tiered(Some(own)));
+        let replicas = tiered.filter_map(|(_, name, _)| image.topics.by_name(name)).flat_map(|topic| {
+            let hosted = topic.partitions().iter().filter(|it| it.replicas.contains(&node_id));
+            hosted.map(|it| PartitionId { topic: topic.id, index: it.index })
+        });
+        replicas.filter(|id| self.context.owner(*id) == self.context.core).collect()
+    }
+
+    async fn enforce(&self, id: PartitionId, partition: &Rc<Partition>) {
+        if !self.is_overdue(id, partition) {
+            return;
+        }
+        let _guard = partition.stay();
+        let Ok(log) = partition.opened().await else { return };
+        if partition.generation().is_none()
+            || !partition.is_tiered()
+            || partition.reenabled_ns.get().is_some()
+        {
+            return;
+        }
+        match partition.enforce_local_retention(&log, self.copied_offset(id, partition, &log)).await {
+            // The log is closing, or its failure has been logged.
+            Ok(()) | Err(Error::Fenced(_)) => {}
+            Err(error) => self.status.failed(&partition.remote_id(), Operation::Delete, &error),
+        }
+    }
+
+    /// Whether a segment may have to be deleted or rolled.
+    fn is_overdue(&self, id: PartitionId, partition: &Partition) -> bool {
+        let limits = partition.settings.borrow().local_retention_limits();
+        let check = |mut segments: Vec<SegmentInfo>, copied_offset: &dyn Fn() -> i64| {
+            let now_ms = host().wall_ms();
+            // Only their files show the age of segments with future timestamps.
+            segments.iter_mut().filter(|it| it.max_timestamp > now_ms).for_each(|it| it.max_timestamp = -1);
+            let due = deletable_segments(&segments, 0, i64::MAX, &limits, now_ms).segments;
+            due > 0 && (due == segments.len() || segments[0].next_offset <= copied_offset())
+        };
+        if let Some(log) = partition.log() {
+            return check(log.segments(), &|| self.copied_offset(id, partition, &log));
+        }
+        let log_dir = partition.log_dir();
+        let entries = log_dir.entries.borrow();
+        let Some(entry) = entries.get(&partition.dir().directory()) else { return false };
+        let copied_offset = || {
+            let start_offset = entry.log_start_offset.max(entry.segments[0].base_offset);
+            self.copied_end(
+                id,
+                partition,
+                start_offset,
+                entry.recovery.offset,
+                &LeaderEpochs::new(entry.epochs()),
+            )
+        };
+        // After a crash, the log may have segments that the entry lacks.
+        !entry.is_clean || check(entry.segment_infos().collect(), &copied_offset)
+    }
+
+    fn copied_offset(&self, id: PartitionId, partition: &Partition, log: &Log) -> i64 {
+        self.copied_end(
+            id,
+            partition,
+            log.local_start_offset(),
+            partition.high_watermark(log),
+            &log.leader_epochs(),
+        )
+    }
+
+    /// How far the records from `start_offset` on may be deleted. A copy that reaches beyond the replica's
+    /// high watermark does not count: if the replica were elected now, no follower could restart after it.
+    fn copied_end(
+        &self,
+        id: PartitionId,
+        partition: &Partition,
+        start_offset: i64,
+        high_watermark: i64,
+        epochs: &LeaderEpochs,
+    ) -> i64 {
+        let remote = self.metadata.get(id).unwrap_or_default();
+        restart_segments(&remote, start_offset, epochs)
+            .take_while(|it| it.last_offset < high_watermark && self.probe.check(partition, it))
+            .last()
+            .map_or(start_offset, |it| it.last_offset + 1)
+    }
+
+    async fn settle_all(self: Rc<Self>, partitions: Vec<(PartitionId, Rc<Partition>)>) {
+        let settling = partitions.iter().map(async |(id, partition)| {
+            if let Err(error) = reenabling::settle(&self.metadata, *id, partition).await {
+                self.status.failed(&partition.remote_id(), Operation::Delete, &error);
+            }
+        });
+        join_all(settling).await;
+        self.is_settling.set(false);
+    }
+
+    async fn restore_all_epochs(self: Rc<Self>, partitions: Vec<(PartitionId, Rc<Partition>)>) {
+        for (id, partition) in partitions.into_iter().take_while(|_| !self.context.is_closing()) {
+            match self.restore_epochs(id, &partition).await {
+                Ok(()) => self.status.succeeded(id, Operation::Follow),
+                Err(error) => self.status.failed(&partition.remote_id(), Operation::Follow, &error),
+            }
+        }
+        self.is_restoring_epochs.set(false);
+    }
+
+    /// Without their epochs, a replica cannot recognize its remote segments.
+    async fn restore_epochs(&self, id: PartitionId, partition: &Rc<Partition>) -> Result<(), PrefixError> {
+        let current = || Some((partition.generation()?, partition.log()?.lost_epochs_end()?));
+        let Some(before @ (_, end_offset)) = current() else { return Ok(()) };
+        let unchanged_log = || partition.log().filter(|_| current() == Some(before));
+        let remote = self.metadata.catch_up(id).await?;
+        let Some(log) = unchanged_log() else { return Ok(()) };
+        if log.is_remote(end_offset) && remote.segments().map(|it| it.start_offset).min() >= Some(end_offset)
+        {
+            // Neither the epochs nor the tier reach back further, so it is the log start offset that is out
+            // of date.
+            log.delete_before(end_offset, host().wall_ms()).expect("a remote offset is durable");
+            partition.maintain(&log);
+            return Ok(());
+        }
+        let epochs = self.prefixes.load_epochs(&partition.remote_id(), &remote, end_offset).await?;
+        let Some(log) = unchanged_log() else { return Ok(()) };
+        log.restore_epochs(&epochs);
+        partition.maintain(&log);
+        if unchanged_log().is_some() {
+            return Err(PrefixError::LostEpochs(end_offset));
+        }
+        tracing::info!(partition = %partition.dir(), end_offset, "restored lost leader epochs from the object store");
+        Ok(())
+    }
+}

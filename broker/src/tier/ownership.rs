@@ -1,0 +1,66 @@
+//! Keeps a cluster from writing or deleting objects under a key prefix that another one has claimed.
+
+use std::rc::Rc;
+
+use tiering::layout::partition_prefix;
+use tiering::metadata::RemoteMetadata;
+use tiering::owner::{Owner, RESERVED_PREFIX};
+use tiering::store::Store;
+
+use super::error::TaskError;
+use super::metadata::TierMetadata;
+use crate::context::CoreContext;
+
+const SAMPLED_PARTITIONS_MAX: usize = 8;
+
+pub(crate) struct Ownership {
+    context: Rc<CoreContext>,
+    store: Rc<dyn Store>,
+    metadata: Rc<TierMetadata>,
+}
+
+impl Ownership {
+    pub(super) fn new(context: &Rc<CoreContext>, store: &Rc<dyn Store>, metadata: &Rc<TierMetadata>) -> Self {
+        Self { context: context.clone(), store: store.clone(), metadata: metadata.clone() }
+    }
+
+    /// Succeeds if this cluster owns the prefix, which it claims if nobody has. The result is never cached,
+    /// so it also shows that the store is up.
+    pub(crate) async fn confirm(&self) -> Result<(), TaskError> {
+        let metadata_topic_id = self.metadata.create_topic().await?;
+        let own = Owner { cluster_id: self.context.image.borrow().cluster_id.clone(), metadata_topic_id };
+        let owner = match Owner::fetch(&*self.store).await? {
+            Some(owner) => owner,
+            None => self.claim(&own).await?,
+        };
+        if owner.cluster_id != own.cluster_id {
+            return Err(TaskError::OtherCluster(owner.cluster_id));
+        }
+        if owner == own { Ok(()) } else { Err(TaskError::OtherMetadataTopic) }
+    }
+
+    /// A broker with a wrong bucket or prefix must not start a second tier that no other broker can read.
+    async fn claim(&self, own: &Owner) -> Result<Owner, TaskError> {
+        let metadata = self.metadata.catch_up_all().await?;
+        let copied =
+            metadata.iter().flat_map(RemoteMetadata::iter).filter(|(_, log)| log.totals().segments > 0);
+        let prefixes: Vec<_> =
+            copied.take(SAMPLED_PARTITIONS_MAX).map(|(it, _)| partition_prefix(it)).collect();
+        if prefixes.is_empty() || self.has_objects(&prefixes).await? {
+            Ok(own.claim(&*self.store).await?)
+        } else {
+            Err(TaskError::WrongStore)
+        }
+    }
+
+    /// Whether the store has an object under one of `prefixes`, or under [`RESERVED_PREFIX`].
+    async fn has_objects(&self, prefixes: &[String]) -> Result<bool, TaskError> {
+        for prefix in prefixes.iter().map(String::as_str).chain([RESERVED_PREFIX]) {
+            let page = self.store.list(prefix, None).await?;
+            if !page.objects.is_empty() || page.next.is_some() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}

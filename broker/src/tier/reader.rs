@@ -1,0 +1,284 @@
+//! Serves remote records to this core's partitions.
+//!
+//! A fetch never waits here. A read that misses the caches continues as a task, which keeps its result for
+//! the fetch's next visit and notifies the partition. That result holds all that the response needs, so
+//! eviction cannot keep a reader from advancing.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::task::Poll;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use protocol::error_code::ErrorCode;
+use reactor::host;
+use reactor::timeout::{with_deadline, with_timeout};
+use storage::disk::Class;
+use storage::log::{Slices, TimestampAndOffset};
+use tiering::store::Store;
+
+use super::metadata::TierMetadata;
+use super::status::{Operation, TierStatus};
+use crate::context::CoreContext;
+use crate::mailbox;
+use crate::partition::partitions::Partitions;
+use crate::partition::read::Reader;
+use crate::partition::remote::{
+    RemoteBatches, RemoteFuture, Source, TierHooks, TieredLog, TimeSearch, UNAVAILABLE,
+};
+use crate::placement::PartitionId;
+use crate::promise::{Promise, promise};
+
+mod cache;
+mod downloads;
+mod timestamps;
+mod view;
+
+use downloads::Downloads;
+use view::{Found, ReadError, View};
+
+/// Further reads are not started until their fetches come again.
+const PENDING_READS_MAX: usize = 16_384;
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a result, or a read that competes for the cache, waits for its fetch's next visit.
+const VISIT_TIMEOUT: Duration = Duration::from_secs(3);
+const VISIT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// An error ends a fetch at once, and some clients send the next without a backoff.
+const ERROR_DELAY: Duration = Duration::from_millis(200);
+
+pub(crate) struct TierReader {
+    context: Rc<CoreContext>,
+    metadata: Rc<TierMetadata>,
+    status: Rc<TierStatus>,
+    downloads: Rc<Downloads>,
+    pending: RefCell<BTreeMap<ReadKey, PendingRead>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct ReadKey {
+    partition: PartitionId,
+    /// A result does not outlast the history for which it was read.
+    leader_epoch: i32,
+    generation: Option<u64>,
+    offset: i64,
+    committed: bool,
+}
+
+enum PendingRead {
+    Running { visited_ns: u64 },
+    Finished { result: Result<Source, ErrorCode>, taken: Promise<()> },
+}
+
+#[derive(Clone, Copy)]
+enum Purpose {
+    Fetch {
+        committed: bool,
+        prefetches: bool,
+    },
+    /// A few records are wanted, and none after them.
+    Lookup,
+}
+
+impl TierReader {
+    pub(super) fn install(
+        context: &Rc<CoreContext>,
+        partitions: &Partitions,
+        store: &Rc<dyn Store>,
+        metadata: &Rc<TierMetadata>,
+        status: &Rc<TierStatus>,
+    ) -> Rc<Self> {
+        let reader = Rc::new(Self {
+            context: context.clone(),
+            metadata: metadata.clone(),
+            status: status.clone(),
+            downloads: Rc::new(Downloads::new(context.clone(), store.clone())),
+            pending: RefCell::default(),
+        });
+        partitions.log_dirs.iter().for_each(|log_dir| log_dir.set_tier(Rc::<Self>::downgrade(&reader)));
+        reader
+    }
+
+    pub(super) fn register_components(&self) {
+        mailbox::register(&self.downloads);
+    }
+
+    /// Completes a read that has missed the caches.
+    async fn finish_read(self: Rc<Self>, key: ReadKey, log: TieredLog, mut reading: RemoteFuture<Source>) {
+        let result = loop {
+            if let Some(result) = with_timeout(VISIT_CHECK_INTERVAL, &mut reading).await {
+                break result;
+            }
+            // The reads of a consumer that has left would each take a turn in the cache, ahead of all others.
+            if self.downloads.is_saturated() && !self.check_wanted(key, &log) {
+                self.pending.borrow_mut().remove(&key);
+                return;
+            }
+        };
+        let (taken, is_taken) = promise();
+        self.pending.borrow_mut().insert(key, PendingRead::Finished { result, taken });
+        log.partition.notify_download();
+        drop(log);
+        if with_timeout(VISIT_TIMEOUT, is_taken).await.is_none() {
+            self.pending.borrow_mut().remove(&key);
+        }
+    }
+
+    /// Whether a fetch has visited a running read lately. One that is waiting is woken, so that it does.
+    fn check_wanted(&self, key: ReadKey, log: &TieredLog) -> bool {
+        let Some(&PendingRead::Running { visited_ns }) = self.pending.borrow().get(&key) else {
+            return false;
+        };
+        let unvisited = Duration::from_nanos(host().now_ns().saturating_sub(visited_ns));
+        if unvisited >= VISIT_CHECK_INTERVAL {
+            log.partition.notify_download();
+        }
+        unvisited < VISIT_TIMEOUT
+    }
+
+    async fn read_for(
+        self: Rc<Self>,
+        purpose: Purpose,
+        log: TieredLog,
+        offset: i64,
+    ) -> Result<Source, ErrorCode> {
+        let view = Rc::new(self.view(&log));
+        let source = self.run(&view, READ_TIMEOUT, self.find_source(purpose, &log, &view, offset)).await;
+        if source.is_ok() {
+            self.status.succeeded(view.id(), Operation::Read);
+        } else {
+            host().sleep(ERROR_DELAY).await;
+        }
+        // Java's consumer does not retry a fetch after REQUEST_TIMED_OUT.
+        source.map_err(|_| UNAVAILABLE)
+    }
+
+    async fn find_source(
+        &self,
+        purpose: Purpose,
+        log: &TieredLog,
+        view: &Rc<View>,
+        offset: i64,
+    ) -> Result<Source, ReadError> {
+        let Some(found) = view.next_chunk(offset).await? else {
+            return Ok(Source::Local(log.local.local_start_offset().max(offset)));
+        };
+        let (mut end_offset, mut aborted) =
+            (found.section.offsets.end.min(found.chunk.offsets().end), Vec::new());
+        match purpose {
+            Purpose::Fetch { prefetches: true, .. } => prefetch_after(view, &found),
+            Purpose::Fetch { .. } => {}
+            Purpose::Lookup => found.download.unread_since_ns.set(None),
+        }
+        if let Purpose::Fetch { committed: true, .. } = purpose {
+            end_offset =
+                end_offset.min(log.partition.readable_end(&log.local, Reader::Consumer { committed: true }));
+            aborted = view.aborted(&found, end_offset).await?;
+        }
+        let (Found { chunk, download, .. }, metrics) = (found, self.context.metrics.clone());
+        let on_read = move |slices: &Slices| {
+            metrics.tier.fetched_bytes.add(slices.bytes as u64);
+            if slices.next_offset >= end_offset {
+                download.unread_since_ns.set(None);
+            }
+        };
+        Ok(Source::Remote(RemoteBatches { chunk, end_offset, aborted, on_read: Box::new(on_read) }))
+    }
+
+    /// Applies the timeout, and reports a failure.
+    async fn run<T>(
+        &self,
+        view: &View,
+        timeout: Duration,
+        work: impl Future<Output = Result<T, ReadError>>,
+    ) -> Result<T, ErrorCode> {
+        let start_offset = view.local.start_offset();
+        let result = with_deadline(deadline_after(timeout), work).await.unwrap_or(Err(ReadError::TimedOut));
+        result.map_err(|error| {
+            // Segments are expected to vanish below a new log start offset, and with their topic.
+            if view.local.start_offset() == start_offset && self.context.partition_state(view.id()).is_some()
+            {
+                self.status.failed(&view.partition, Operation::Read, &error);
+            }
+            if matches!(error, ReadError::TimedOut) { ErrorCode::REQUEST_TIMED_OUT } else { UNAVAILABLE }
+        })
+    }
+
+    fn view(&self, log: &TieredLog) -> View {
+        View::new(self.downloads.clone(), self.metadata.clone(), log.local.clone())
+    }
+
+    fn lookup_timeout(&self) -> Duration {
+        self.context.live.get().tiering.list_offsets_timeout
+    }
+}
+
+impl TierHooks for TierReader {
+    fn poll_read(
+        self: Rc<Self>,
+        log: TieredLog,
+        offset: i64,
+        bytes_max: usize,
+        committed: bool,
+    ) -> Poll<Result<Source, ErrorCode>> {
+        let partition = PartitionId { topic: log.partition.dir().topic_id, index: log.partition.index };
+        let (leader_epoch, generation) = (log.partition.leader_epoch.get(), log.partition.generation());
+        let key = ReadKey { partition, leader_epoch, generation, offset, committed };
+        if let Some(PendingRead::Running { visited_ns }) = self.pending.borrow_mut().get_mut(&key) {
+            *visited_ns = host().now_ns();
+            return Poll::Pending;
+        }
+        let finished = self.pending.borrow_mut().remove(&key);
+        if let Some(PendingRead::Finished { result, taken }) = finished {
+            taken.fulfil(());
+            if !matches!(result, Ok(Source::Local(next)) if log.local.is_remote(next)) {
+                return Poll::Ready(result);
+            }
+        }
+        if self.pending.borrow().len() >= PENDING_READS_MAX {
+            return Poll::Pending;
+        }
+        // A limit of one byte requests a single batch, as another broker does to measure a group's lag.
+        let purpose = Purpose::Fetch { committed, prefetches: bytes_max > 1 };
+        let mut reading = Box::pin(self.clone().read_for(purpose, log.clone(), offset));
+        if let Some(result) = reading.as_mut().now_or_never() {
+            return Poll::Ready(result);
+        }
+        self.pending.borrow_mut().insert(key, PendingRead::Running { visited_ns: host().now_ns() });
+        host().spawn(Class::Read, Box::pin(self.finish_read(key, log, reading)));
+        Poll::Pending
+    }
+
+    fn read(self: Rc<Self>, log: TieredLog, offset: i64) -> RemoteFuture<Source> {
+        Box::pin(self.read_for(Purpose::Lookup, log, offset))
+    }
+
+    fn search(
+        self: Rc<Self>,
+        log: TieredLog,
+        search: TimeSearch,
+    ) -> RemoteFuture<Option<TimestampAndOffset>> {
+        let view = self.view(&log);
+        Box::pin(
+            async move { self.run(&view, self.lookup_timeout(), timestamps::search(&view, search)).await },
+        )
+    }
+
+    fn last_tiered_offset(self: Rc<Self>, log: TieredLog) -> RemoteFuture<Option<i64>> {
+        let view = self.view(&log);
+        Box::pin(async move { self.run(&view, self.lookup_timeout(), view.last_tiered_offset()).await })
+    }
+}
+
+fn prefetch_after(view: &Rc<View>, found: &Found) {
+    if found.download.has_prefetched.replace(true) {
+        return;
+    }
+    let (view, section, map, position) =
+        (view.clone(), found.section.clone(), found.map.clone(), found.chunk.positions().end);
+    host().spawn(Class::Read, Box::pin(async move { _ = view.prefetch(&section, &map, position).await }));
+}
+
+fn deadline_after(timeout: Duration) -> u64 {
+    host().now_ns().saturating_add(u64::try_from(timeout.as_nanos()).unwrap_or(u64::MAX))
+}

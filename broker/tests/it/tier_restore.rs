@@ -1,0 +1,296 @@
+//! `millstream tier restore` and `tier verify`, on the directory store.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::thread::sleep;
+use std::time::Duration;
+
+use rdkafka::config::ClientConfig;
+use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer, ThreadedProducer};
+use serde_json::{Value, json};
+use test_support::test_dir::{TestDir, copy_dir};
+
+use crate::support::commands::{BINARY, Outcome, fails, run};
+use crate::support::polling::wait_until;
+use crate::support::ports::free_address;
+use crate::support::server::Server;
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// Every batch starts a segment, so all but the last are copied.
+const TIERED: &str = "-c remote.storage.enable=true -c segment.ms=1";
+const AUTHORIZER: &str = "authorizer.class.name = 'org.apache.kafka.metadata.authorizer.StandardAuthorizer'\n\
+    super.users = 'User:ANONYMOUS'\n";
+
+struct Node {
+    server: Server,
+    controller: SocketAddr,
+}
+
+impl Node {
+    /// Configures a node with two log directories.
+    fn new(id: i32, bucket: &TestDir, settings: &str) -> Self {
+        let (dir, clients, controller) = (TestDir::new("restore"), free_address(), free_address());
+        let (root, data) = (bucket.path().display(), dir.path().display());
+        let settings = format!(
+            "node.id = {id}\nlisteners = 'PLAINTEXT://{clients},CONTROLLER://{controller}'\ncores = 2\n\
+             http_listen = '127.0.0.1:0'\nlog.dirs = '{data}/a,{data}/b'\noffsets.topic.num.partitions = 2\n\
+             transaction.state.log.num.partitions = 1\nremote.log.storage.system.enable = true\n\
+             rsm.config.storage.root = '{root}'\nrlmm.config.remote.log.metadata.topic.num.partitions = 2\n\
+             remote.log.manager.task.interval.ms = 100\ntier_backup_interval_ms = 200\n{settings}"
+        );
+        Self { server: Server::prepare_config(BINARY.as_ref(), &dir, &settings), controller }
+    }
+
+    fn started(self) -> Self {
+        Self { server: self.server.started(), ..self }
+    }
+
+    /// Starts the nodes 2 and 3 next to this one.
+    fn join_two(&self, bucket: &TestDir) -> [Self; 2] {
+        let settings = format!(
+            "process.roles = 'broker,controller'\ncluster_id = {}\ncontroller.quorum.bootstrap.servers = '{}'\n",
+            self.json("cluster status")["cluster_id"],
+            self.controller
+        );
+        let mut nodes = [2, 3].map(|id| Self::new(id, bucket, &settings));
+        nodes.iter_mut().for_each(|node| node.server.spawn());
+        nodes.iter_mut().for_each(|node| node.server.until_ready());
+        nodes
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.server.directory().join(name)
+    }
+
+    fn tier(&self, command: &str) -> Outcome {
+        let config = self.path("broker.toml");
+        let words = ["tier"].into_iter().chain(command.split_whitespace());
+        run(&Vec::from_iter(words.chain(["--dev", "--config", config.to_str().unwrap()])), b"")
+    }
+
+    #[track_caller]
+    fn restore(&self, flags: &str) -> String {
+        let outcome = self.tier(&format!("restore --yes {flags}"));
+        assert_eq!(outcome.code, 0, "{outcome:?}");
+        outcome.out
+    }
+
+    /// Waits until a dry run prints all of `texts`.
+    fn await_plan(&self, texts: &[&str]) {
+        wait_until(TIMEOUT, &format!("the plan has {texts:?}"), || {
+            let plan = self.tier("restore --dry-run").out;
+            texts.iter().all(|text| plan.contains(text))
+        });
+    }
+
+    /// Returns the kinds of the problems, and the number of orphans.
+    #[track_caller]
+    fn verify(&self, flags: &str) -> (Value, usize) {
+        let outcome = self.tier(&format!("verify --json -b {} {flags}", self.server.bootstrap()));
+        let report: Value = serde_json::from_str(&outcome.out).unwrap_or_else(|_| panic!("{outcome:?}"));
+        let [problems, orphans] = ["problems", "orphans"].map(|key| report[key].as_array().unwrap());
+        assert_eq!(outcome.code, i32::from(!problems.is_empty()));
+        (problems.iter().map(|it| it["kind"].clone()).collect(), orphans.len())
+    }
+
+    #[track_caller]
+    fn feed(&self, command: &str, input: &str) -> String {
+        self.server.stdout_of(&Vec::from_iter(command.split(' ')), input)
+    }
+
+    #[track_caller]
+    fn ok(&self, command: &str) -> String {
+        self.feed(command, "")
+    }
+
+    #[track_caller]
+    fn json(&self, command: &str) -> Value {
+        serde_json::from_str(&self.ok(&format!("{command} --json"))).unwrap()
+    }
+
+    fn produce(&self, topic: &str, values: &str) {
+        for value in values.split(' ') {
+            pass_segment_ms();
+            self.feed(&format!("produce {topic} -p 0"), value);
+        }
+    }
+
+    #[track_caller]
+    fn committed_values(&self, source: &str) -> String {
+        self.ok(&format!("consume {source} -o beginning -e --isolation read_committed")).replace('\n', " ")
+    }
+
+    fn commit_transaction(&self, value: &str) {
+        let mut config = ClientConfig::new();
+        config.set("bootstrap.servers", self.server.bootstrap()).set("transactional.id", "t");
+        let producer: ThreadedProducer<DefaultProducerContext> = config.create().unwrap();
+        producer.init_transactions(TIMEOUT).unwrap();
+        producer.begin_transaction().unwrap();
+        producer.send(BaseRecord::<(), str>::to("orders").partition(0).payload(value)).unwrap();
+        producer.flush(TIMEOUT).unwrap();
+        pass_segment_ms();
+        producer.commit_transaction(TIMEOUT).unwrap();
+    }
+}
+
+fn pass_segment_ms() {
+    sleep(Duration::from_millis(3));
+}
+
+fn bucket_of_kafka() -> TestDir {
+    let bucket = TestDir::new("bucket");
+    copy_dir(
+        &Path::new(env!("CARGO_MANIFEST_DIR")).join("tiering/tests/fixtures/kafka-4.4/tier"),
+        bucket.path(),
+    );
+    bucket
+}
+
+/// An object of the segment of `orders-0` that starts at `offset`.
+fn object(bucket: &TestDir, offset: i64, suffix: &str) -> PathBuf {
+    let find = |dir: &Path, prefix: &str| {
+        let mut entries = fs::read_dir(dir).unwrap().map(Result::unwrap);
+        entries.find(|it| it.file_name().to_string_lossy().starts_with(prefix)).unwrap().path()
+    };
+    find(&find(bucket.path(), "orders").join("0"), &format!("{offset:020}")).with_extension(suffix)
+}
+
+#[test]
+fn a_cluster_is_restored_with_everything_that_was_copied_or_backed_up() {
+    let bucket = TestDir::new("bucket");
+    let old = Node::new(1, &bucket, AUTHORIZER).started();
+    let new = Node::new(7, &bucket, AUTHORIZER);
+    old.ok(&format!("topic create orders gone -p 2 {TIERED}"));
+    old.ok("topic create plain");
+    // Backups start before the first copy.
+    new.await_plan(&["3 topics"]);
+    old.produce("gone", "x y");
+    old.produce("orders", "deleted a b");
+    old.commit_transaction("unfinished");
+    new.await_plan(&["gone\t0\t0\t1\t", "orders\t0\t0\t4\t"]);
+    old.ok("topic delete gone --yes");
+    old.ok("topic delete-records orders:0 --before-offset 1 --yes");
+    old.ok("group reset-offsets behind --topic orders:0 --to 2 --execute");
+    old.ok("group reset-offsets ahead --topic orders:0 --to 5 --execute");
+    old.feed("schema register orders-value -", r#"{"type":"record","name":"Order","fields":[]}"#);
+    old.feed("user add alice", "alice-secret");
+    old.ok("quota set --user alice producer_byte_rate=1000");
+    old.ok("acl add --allow-principal User:alice --operation read --topic orders");
+    new.await_plan(&["orders\t0\t1\t4\t", "2 topics, 2 committed offsets, 1 schema", "1 user, 1 ACL"]);
+    assert_eq!(old.verify("--deep").0, json!([]));
+    fails(&old.tier("restore --yes"), 1, "is the data directory of a cluster");
+    fails(&new.tier("restore"), 2, "add --yes");
+    fails(&new.tier("restore --yes --set allow.everyone.if.no.acl.found=true"), 1, "--force");
+    assert!(!new.path("a").exists());
+
+    let report = new.restore("");
+    for text in ["not tiered: plain\n", "1 transaction open at END", "1 committed offset beyond END"] {
+        assert!(report.contains(text) && !report.contains("gone"), "{report}");
+    }
+    assert!(!report.contains("ALREADY") && new.tier("restore --dry-run").out.contains("ALREADY RESTORED"));
+    let mut new = new.started();
+    assert_eq!(old.verify("orders").0, json!(["owner"]));
+    for command in ["acl list", "user list", "quota list", "schema list", "topic list"] {
+        assert_eq!(new.ok(command), old.ok(command));
+    }
+    new.produce("orders", "c d");
+    for (group, first) in [("behind", "b\n"), ("ahead", "c\n")] {
+        assert_eq!(new.ok(&format!("consume orders -g {group} -n 1 --isolation read_committed")), first);
+    }
+    new.server.kill();
+    new.server.start_again();
+    assert_eq!(new.committed_values("orders"), "a b c d ");
+
+    let third = Node::new(1, &bucket, AUTHORIZER);
+    third.await_plan(&["orders\t0\t1\t6\t"]);
+    new.server.kill();
+    third.restore("");
+    assert_eq!(third.started().committed_values("orders"), "a b c ");
+}
+
+#[test]
+fn a_bucket_of_kafka_is_restored_and_verified() {
+    let bucket = bucket_of_kafka();
+    let node = Node::new(1, &bucket, "");
+    let report = node.restore("");
+    for text in ["orders\t0\t0\t30\t3\t", "orders\t1\t10\t30\t2\t", "NO BACKUP", "NO ACLs"] {
+        assert!(report.contains(text), "{report}");
+    }
+    let node = node.started();
+    assert_eq!(node.committed_values("orders"), "committed ".repeat(32));
+    assert_eq!(node.verify("--deep"), (json!([]), 0));
+
+    let log = object(&bucket, 0, "log");
+    let mut bytes = fs::read(&log).unwrap();
+    bytes[70] ^= 1;
+    fs::write(&log, bytes).unwrap();
+    fs::write(log.with_file_name("00000000000000000030-MkU3OEVBNTcwNTJENDM2Qg.log"), "x").unwrap();
+    fs::remove_file(object(&bucket, 10, "indexes")).unwrap();
+    assert_eq!(node.verify(""), (json!(["missing"]), 1));
+    assert_eq!(node.verify("--deep"), (json!(["corrupt", "missing"]), 1));
+}
+
+#[test]
+fn a_gap_must_be_accepted_and_an_interrupted_restore_repeated() {
+    let bucket = bucket_of_kafka();
+    fs::remove_file(object(&bucket, 10, "rsm-manifest")).unwrap();
+    let mut node = Node::new(1, &bucket, "");
+    fails(&node.tier("restore --yes --set rsm.config.key.prefix=other/"), 1, "neither segments nor a backup");
+    let refused = node.tier("restore --yes");
+    assert!(refused.code == 1 && refused.out.contains("no segment has the offsets 10 to 19"), "{refused:?}");
+
+    // A file in this place makes the takeover fail, after all logs are written.
+    fs::write(bucket.join("_millstream"), "").unwrap();
+    assert_eq!(node.tier("restore --yes --force").code, 1);
+    assert!(node.server.expect_refusal().contains("a restore was interrupted"));
+    fs::remove_file(bucket.join("_millstream")).unwrap();
+    node.restore("--force");
+    let node = node.started();
+    assert_eq!(node.verify(""), (json!(["gap"]), 2));
+    node.ok("topic delete-records orders:0 --before-offset 20 --yes");
+    assert_eq!(node.committed_values("orders -p 0"), "committed ".repeat(8));
+}
+
+#[test]
+fn a_restored_node_grows_to_the_old_replicas() {
+    let bucket = TestDir::new("bucket");
+    let (old, new) = (Node::new(1, &bucket, "").started(), Node::new(1, &bucket, ""));
+    let old_peers = old.join_two(&bucket);
+    old.ok(&format!("topic create orders --replica-assignment 2:3:1 -c min.insync.replicas=2 {TIERED}"));
+    old.ok("topic create plain --replica-assignment 3:1");
+    old.produce("orders", "a b lost");
+    new.await_plan(&["orders\t0\t0\t2\t", "2 topics"]);
+    drop((old, old_peers));
+
+    assert!(new.restore("").contains("add the nodes [2, 3]"));
+    let new = new.started();
+    let [second, _third] = new.join_two(&bucket);
+    new.ok("cluster grow --replicas 1 --yes");
+    new.ok(&format!("cluster reassign --file {} --yes", new.path("a/restored-assignment.json").display()));
+    for (topic, replicas) in [("orders", json!([2, 3, 1])), ("plain", json!([3, 1]))] {
+        assert_eq!(
+            new.json(&format!("topic describe {topic}"))["topics"][0]["partitions"][0]["replicas"],
+            replicas
+        );
+    }
+    new.ok("config set topic __remote_log_metadata min.insync.replicas=1");
+    wait_until(TIMEOUT, "growing raises it", || {
+        new.ok("cluster grow --dry-run").contains("__remote_log_metadata")
+    });
+    drop(new);
+    second.produce("orders", "c");
+    assert_eq!(second.committed_values("orders"), "a b c ");
+}
+
+#[test]
+fn a_missing_credentials_file_is_reported_before_the_start() {
+    let dir = TestDir::new("store-check");
+    let flags = ["s3.bucket.name=b", "s3.endpoint.url=http://127.0.0.1:1", "aws.credentials.file=absent"]
+        .map(|it| format!("--set=rsm.config.storage.{it}"));
+    let mut words = vec!["config", "check", "--dev", "--set=remote.log.storage.system.enable=true", "--json"];
+    words.extend(["--data-dir", dir.path().to_str().unwrap()]);
+    words.extend(flags.iter().map(String::as_str));
+    let outcome = run(&words, b"");
+    assert!(outcome.out.contains("credentials in absent"), "{outcome:?}");
+}
