@@ -112,10 +112,17 @@ impl Disks {
         let name = topic.to_owned();
         let named = MetadataRequestTopic { name: Some(name.clone()), ..Default::default() };
         let request = MetadataRequest { topics: Some(vec![named]), ..Default::default() };
-        let response: MetadataResponse = self.wire().call(12, &request);
-        let request =
+        let describe =
             DescribeTopicPartitionsRequest { topics: vec![TopicRequest { name }], ..Default::default() };
-        let described: DescribeTopicPartitionsResponse = self.wire().call(0, &request);
+        // The two responses agree only if they come from one core, and no leader changes between them.
+        let mut wire = self.wire();
+        let read_both = |_| {
+            let before: MetadataResponse = wire.call(12, &request);
+            let described: DescribeTopicPartitionsResponse = wire.call(0, &describe);
+            let after: MetadataResponse = wire.call(12, &request);
+            (before.topics == after.topics).then_some((after, described))
+        };
+        let (response, described) = (0..=PARTITIONS).find_map(read_both).expect("the leaders keep changing");
         let partitions = response.topics[0].partitions.iter().zip(&described.topics[0].partitions);
         let epoch = |(it, also): (&MetadataResponsePartition, &DescribeTopicPartitionsResponsePartition)| {
             let (node, has_leader) = (it.replica_nodes[0], it.leader_id != NO_LEADER);
