@@ -120,8 +120,11 @@ fn an_idle_broker_is_small_and_its_partitions_cost_little() {
     let broker = Server::with_config(&directory, "listeners = 'PLAINTEXT://127.0.0.1:0'\n");
     let mut wire = Wire::connect(broker.listening()[0]);
     wire.create_topic("one", 1);
-    let idle = broker.resident_bytes();
-    assert!(idle <= 40 << 20, "{} MiB when idle", idle >> 20);
+    let (idle, anonymous) = (broker.resident_bytes(), broker.anonymous_bytes());
+    assert!(anonymous <= 10 << 20, "{} MiB of anonymous memory when idle", anonymous >> 20);
+    // The rest is the executable, of which a debug build maps 10 MiB more.
+    let idle_mib_max = if cfg!(debug_assertions) { 50 } else { 40 };
+    assert!(idle <= idle_mib_max << 20, "{} MiB when idle", idle >> 20);
     let started = Instant::now();
     wire.create_topic("many", PARTITIONS);
     let took = started.elapsed();

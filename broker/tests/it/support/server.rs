@@ -339,6 +339,11 @@ impl Server {
         self.memory("VmRSS:")
     }
 
+    /// The resident memory that no file backs.
+    pub(crate) fn anonymous_bytes(&self) -> u64 {
+        self.memory("RssAnon:")
+    }
+
     /// The peak resident set size since the start or the last `reset_peak`.
     pub(crate) fn peak_bytes(&self) -> u64 {
         self.memory("VmHWM:")
