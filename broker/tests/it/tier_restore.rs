@@ -181,7 +181,9 @@ fn a_cluster_is_restored_with_everything_that_was_copied_or_backed_up() {
     assert_eq!(old.verify("--deep").0, json!([]));
     fails(&old.tier("restore --yes"), 1, "is the data directory of a cluster");
     fails(&new.tier("restore"), 2, "add --yes");
-    fails(&new.tier("restore --yes --set allow.everyone.if.no.acl.found=true"), 1, "--force");
+    let permissive = "restore --set allow.everyone.if.no.acl.found=true";
+    fails(&new.tier(&format!("{permissive} --yes --force")), 1, "--allow-weaker-authorization");
+    assert_eq!(new.tier(&format!("{permissive} --dry-run --allow-weaker-authorization")).code, 0);
     assert!(!new.path("a").exists());
 
     let report = new.restore("");

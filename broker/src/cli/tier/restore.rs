@@ -42,9 +42,12 @@ pub(super) struct Arguments {
     /// Set retention.ms and retention.bytes of all tiered topics to -1, so that nothing expires at the start
     #[arg(long)]
     unlimited_retention: bool,
-    /// Restore although segments are missing or corrupt, or authorization is weaker than in the old cluster
+    /// Restore although segments are missing or corrupt
     #[arg(long)]
     force: bool,
+    /// Restore although this node would allow requests that the old cluster denied
+    #[arg(long)]
+    allow_weaker_authorization: bool,
     #[command(flatten)]
     consent: Consent,
 }
@@ -68,7 +71,11 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let plan = Arc::new(Plan::new(bucket, &target).map_err(Failure::failed)?);
     let mut output = Output::report();
     report::print(&plan, &target, &mut output)?;
-    if !arguments.force && !report::errors(&plan, &target).is_empty() {
+    if !arguments.allow_weaker_authorization && report::weakens_authorization(&plan, &target) {
+        return Err(Failure::failed("nothing was restored, because authorization would be weaker")
+            .hint("correct the settings, or accept that with --allow-weaker-authorization"));
+    }
+    if !arguments.force && !report::segment_errors(&plan).is_empty() {
         return Err(Failure::failed("nothing was restored, because of the errors above")
             .hint("correct them, or accept them with --force"));
     }

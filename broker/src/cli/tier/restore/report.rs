@@ -42,15 +42,25 @@ pub(super) fn print(plan: &Plan, target: &Target<'_>, output: &mut Output<'_>) -
 }
 
 /// What the operator has to correct, or accept explicitly.
-pub(super) fn errors(plan: &Plan, target: &Target<'_>) -> Vec<String> {
+fn errors(plan: &Plan, target: &Target<'_>) -> Vec<String> {
     let mut errors = Vec::new();
-    if plan.backup.as_ref().is_some_and(|it| it.header.authorization > Authorization::of(target.config)) {
+    if weakens_authorization(plan, target) {
         errors.push(
             "this node would allow what the old cluster denied; set authorizer.class.name and \
              allow.everyone.if.no.acl.found as they were"
                 .to_owned(),
         );
     }
+    errors.extend(segment_errors(plan));
+    errors
+}
+
+pub(super) fn weakens_authorization(plan: &Plan, target: &Target<'_>) -> bool {
+    plan.backup.as_ref().is_some_and(|it| it.header.authorization > Authorization::of(target.config))
+}
+
+pub(super) fn segment_errors(plan: &Plan) -> Vec<String> {
+    let mut errors = Vec::new();
     for restored in plan.partitions.values() {
         let name = name_of(&restored.partition);
         errors.extend(restored.errors.iter().map(ToString::to_string));
