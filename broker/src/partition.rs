@@ -105,8 +105,6 @@ pub(crate) struct Partition {
     subscribers: subscribers::Subscribers,
     flush_started_ns: Cell<u64>,
     sweeping: Cell<bool>,
-    /// When tiering may last have been enabled again. Local retention pauses until it has cleared this.
-    pub(crate) reenabled_ns: Cell<Option<u64>>,
 }
 
 impl Partition {
@@ -131,7 +129,6 @@ impl Partition {
             is_awaiting_repair: Cell::new(false),
             needs_replication_check: Cell::new(true),
             replica: RefCell::default(),
-            reenabled_ns: Cell::new(settings.tiering.deletes_on_disable.then(|| host().now_ns())),
             settings: RefCell::new(settings),
             dir,
             log_dir: RefCell::new(log_dir),
@@ -443,10 +440,7 @@ impl Partition {
 
     /// Applies changed topic settings.
     pub(crate) fn apply_settings(self: &Rc<Self>, settings: Rc<TopicSettings>) {
-        let (after, before) = (settings.tiering, self.settings.replace(settings).tiering);
-        if before != after && (before.deletes_on_disable || after.deletes_on_disable) {
-            self.reenabled_ns.set(Some(host().now_ns()));
-        }
+        self.settings.replace(settings);
         self.configure_log();
         if let Some(log) = self.log() {
             self.apply_tiering(&log);

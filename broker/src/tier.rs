@@ -25,7 +25,6 @@ mod monitor;
 mod ownership;
 mod quota;
 mod reader;
-mod reenabling;
 pub(crate) mod remote_prefix;
 mod remote_storage;
 pub(crate) mod status;

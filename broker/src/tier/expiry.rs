@@ -5,14 +5,16 @@
 //! controller confirms the leadership and the settings before each step that cannot be undone.
 
 use std::rc::Rc;
+use std::sync::Arc;
 
 use reactor::host;
 use reactor::offload::offload;
 use storage::retention::Limits;
 use tiering::layout::{ObjectKind, SegmentKey, partition_prefix};
 use tiering::leader_log::LeaderLog;
+use tiering::metadata::{Event, deletion_intent};
 use tiering::retention::{self, Plan, Policy};
-use tiering::segment::SegmentState;
+use tiering::segment::{RemoteSegment, SegmentState};
 use tiering::store::Object;
 use tokio::sync::Semaphore;
 
@@ -110,12 +112,8 @@ impl Expiry {
         planned_by: Policy,
         mut plan: Plan,
     ) -> Result<(), TaskError> {
-        let confirm = async || {
-            led.confirm().await?;
-            if policy(led)? == planned_by { Ok(()) } else { Err(TaskError::Interrupted) }
-        };
         if plan.start_offset > log.start_offset {
-            confirm().await?;
+            confirm_policy(led, planned_by).await?;
             led.open().await?.0.delete_records(plan.start_offset).await?;
         }
         // Disabling raises the log start offset to the local one.
@@ -128,10 +126,36 @@ impl Expiry {
         let RemoteStorage { store, ownership, .. } = &*self.remote;
         led.save_state(&led.describe(log.remote).await?, &**store, ownership).await?;
         ownership.confirm().await?;
-        confirm().await?;
         plan.obsolete.truncate(DELETION_SEGMENTS_MAX);
+        match planned_by {
+            Policy::Retain(_) => confirm_policy(led, planned_by).await?,
+            Policy::DeleteAll => plan.obsolete = self.unlist(led, &plan.obsolete).await?,
+        }
         self.remote.delete(&led.name, &plan.obsolete).await
     }
+
+    /// Starts to delete the copies of a disabled topic. Returns those for which no replica has cancelled it.
+    async fn unlist(
+        &self,
+        led: &LedPartition,
+        segments: &[Arc<RemoteSegment>],
+    ) -> Result<Vec<Arc<RemoteSegment>>, TaskError> {
+        let append = |event: fn(&RemoteSegment) -> Option<Event>| {
+            self.remote.metadata.append(&led.name, segments.iter().filter_map(|it| event(it)).collect())
+        };
+        append(deletion_intent::declare).await?;
+        confirm_policy(led, Policy::DeleteAll).await?;
+        let remote_log = append(deletion_intent::commit).await?;
+        let current = segments.iter().filter_map(|it| remote_log.get(it.id));
+        let unlisted: Vec<_> =
+            current.filter(|it| it.state == SegmentState::DeleteStarted).cloned().collect();
+        if unlisted.is_empty() { Err(TaskError::Interrupted) } else { Ok(unlisted) }
+    }
+}
+
+async fn confirm_policy(led: &LedPartition, expected: Policy) -> Result<(), TaskError> {
+    led.confirm().await?;
+    if policy(led)? == expected { Ok(()) } else { Err(TaskError::Interrupted) }
 }
 
 fn policy(led: &LedPartition) -> Result<Policy, TaskError> {

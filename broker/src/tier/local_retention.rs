@@ -1,22 +1,23 @@
 //! Local retention: every replica deletes the segments that are past `local.retention.*`, as far as the
 //! metadata confirms copies of its own records. A closed log is opened only if it has something to do.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
 use cluster::metadata::ResourceKind;
 use cluster::tiering_settings::is_tiered;
-use futures_util::future::join_all;
 use reactor::host;
 use storage::Error;
 use storage::disk::Class;
 use storage::leader_epochs::LeaderEpochs;
 use storage::log::{Log, SegmentInfo};
 use storage::retention::deletable_segments;
+use tiering::metadata::{Event, RemoteLog, deletion_intent};
+use tokio::sync::Mutex;
 
-use super::metadata::TierMetadata;
-use super::reenabling;
+use super::metadata::{MetadataError, TierMetadata};
 use super::remote_prefix::{PrefixError, PrefixLoader, restart_segments};
 use super::status::{Operation, TierStatus};
 use super::store_probe::StoreProbe;
@@ -33,7 +34,10 @@ pub(super) struct LocalRetention {
     probe: Rc<StoreProbe>,
     status: Rc<TierStatus>,
     is_restoring_epochs: Cell<bool>,
-    is_settling: Cell<bool>,
+    /// The partitions that have a task, so that an unavailable metadata partition delays no other.
+    in_progress: RefCell<BTreeSet<PartitionId>>,
+    /// Held while a task opens or changes its log.
+    disk_access: Mutex<()>,
 }
 
 impl LocalRetention {
@@ -53,7 +57,8 @@ impl LocalRetention {
             probe,
             status: status.clone(),
             is_restoring_epochs: Cell::new(false),
-            is_settling: Cell::new(false),
+            in_progress: RefCell::default(),
+            disk_access: Mutex::default(),
         })
     }
 
@@ -67,20 +72,16 @@ impl LocalRetention {
         let interval = Duration::from_millis(config.log_retention_check_interval_ms);
         let interval = config.tiering.as_ref().map_or(interval, |it| it.task_interval.min(interval));
         while !self.context.is_closing() {
-            let (mut reenabled, mut without_epochs) = (Vec::new(), Vec::new());
+            let mut without_epochs = Vec::new();
             for id in self.tiered_replicas().into_iter().take_while(|_| !self.context.is_closing()) {
                 let Ok(partition) = self.partitions.get(id) else { continue };
-                self.enforce(id, &partition).await;
-                if partition.reenabled_ns.get().is_some() {
-                    reenabled.push((id, partition.clone()));
+                if self.is_overdue(id, &partition) && self.in_progress.borrow_mut().insert(id) {
+                    host().spawn(Class::Background, Box::pin(self.clone().enforce(id, partition.clone())));
                 }
                 if partition.log().is_some_and(|log| log.lost_epochs_end().is_some()) {
                     without_epochs.push((id, partition));
                 }
                 host().breathe().await;
-            }
-            if !reenabled.is_empty() && !self.is_settling.replace(true) {
-                host().spawn(Class::Background, Box::pin(self.clone().settle_all(reenabled)));
             }
             if !without_epochs.is_empty() && !self.is_restoring_epochs.replace(true) {
                 // In a task of its own, so that local retention never waits for the store.
@@ -103,19 +104,49 @@ impl LocalRetention {
         replicas.filter(|id| self.context.owner(*id) == self.context.core).collect()
     }
 
-    async fn enforce(&self, id: PartitionId, partition: &Rc<Partition>) {
-        if !self.is_overdue(id, partition) {
+    async fn enforce(self: Rc<Self>, id: PartitionId, partition: Rc<Partition>) {
+        match self.cancel_deletion_intents(id, &partition).await {
+            Ok(()) => self.delete_segments(id, &partition).await,
+            Err(_) if self.context.is_closing() => {}
+            Err(error) => self.status.failed(&partition.remote_id(), Operation::Delete, &error),
+        }
+        self.in_progress.borrow_mut().remove(&id);
+    }
+
+    /// Tiering may have been disabled for a while, which only the latest metadata shows.
+    async fn cancel_deletion_intents(
+        &self,
+        id: PartitionId,
+        partition: &Partition,
+    ) -> Result<(), MetadataError> {
+        let remote = self.metadata.catch_up(id).await?;
+        let log = partition.log().filter(|_| partition.is_tiered());
+        let events: Vec<_> = log.map(|log| cancellations(&remote, &log).collect()).unwrap_or_default();
+        if !events.is_empty() {
+            self.metadata.append(&partition.remote_id(), events).await?;
+        }
+        Ok(())
+    }
+
+    async fn delete_segments(&self, id: PartitionId, partition: &Rc<Partition>) {
+        let _access = self.disk_access.lock().await;
+        let is_hosted = self.partitions.existing(id).is_some_and(|it| Rc::ptr_eq(&it, partition));
+        if !is_hosted || self.context.is_closing() {
             return;
         }
         let _guard = partition.stay();
         let Ok(log) = partition.opened().await else { return };
-        if partition.generation().is_none()
-            || !partition.is_tiered()
-            || partition.reenabled_ns.get().is_some()
-        {
+        if partition.generation().is_none() || !partition.is_tiered() {
+            return;
+        }
+        let remote = self.metadata.get(id).unwrap_or_default();
+        if cancellations(&remote, &log).next().is_some() {
+            // The log was closed a moment ago, or the intent is new. The next round cancels it.
             return;
         }
         match partition.enforce_local_retention(&log, self.copied_offset(id, partition, &log)).await {
+            // On a leader, the expiry task reports for the same operation.
+            Ok(()) if !self.context.leads(id) => self.status.succeeded(id, Operation::Delete),
             // The log is closing, or its failure has been logged.
             Ok(()) | Err(Error::Fenced(_)) => {}
             Err(error) => self.status.failed(&partition.remote_id(), Operation::Delete, &error),
@@ -179,16 +210,6 @@ impl LocalRetention {
             .map_or(start_offset, |it| it.last_offset + 1)
     }
 
-    async fn settle_all(self: Rc<Self>, partitions: Vec<(PartitionId, Rc<Partition>)>) {
-        let settling = partitions.iter().map(async |(id, partition)| {
-            if let Err(error) = reenabling::settle(&self.metadata, *id, partition).await {
-                self.status.failed(&partition.remote_id(), Operation::Delete, &error);
-            }
-        });
-        join_all(settling).await;
-        self.is_settling.set(false);
-    }
-
     async fn restore_all_epochs(self: Rc<Self>, partitions: Vec<(PartitionId, Rc<Partition>)>) {
         for (id, partition) in partitions.into_iter().take_while(|_| !self.context.is_closing()) {
             match self.restore_epochs(id, &partition).await {
@@ -224,4 +245,10 @@ impl LocalRetention {
         tracing::info!(partition = %partition.dir(), end_offset, "restored lost leader epochs from the object store");
         Ok(())
     }
+}
+
+/// The events that cancel the pending deletions of copies of local records.
+fn cancellations(remote: &RemoteLog, log: &Log) -> impl Iterator<Item = Event> {
+    let copies = remote.segments().rev().take_while(|it| it.last_offset >= log.local_start_offset());
+    copies.filter_map(|it| deletion_intent::cancel(it))
 }

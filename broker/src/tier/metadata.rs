@@ -40,7 +40,7 @@ use loaders::Loaders;
 use topic::MetadataTopic;
 
 /// How long each step of an operation may take. It outlasts a leader election.
-pub(super) const TIMEOUT_NS: u64 = 15_000_000_000;
+const TIMEOUT_NS: u64 = 15_000_000_000;
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// Keeps a batch far below the default of `max.message.bytes`.

@@ -9,6 +9,7 @@ use rpds::RedBlackTreeMapSync as Map;
 
 use crate::segment::RemotePartition;
 
+pub mod deletion_intent;
 mod extent;
 mod record;
 mod remote_log;

@@ -41,7 +41,7 @@ pub struct RemoteSegment {
     /// Ascending, and never empty.
     pub epochs: Box<[SegmentEpoch]>,
     pub is_txn_index_empty: bool,
-    /// The broker and the time of the last change of state.
+    /// The broker and the time of the last change of state, unless a deletion intent has altered them.
     pub broker_id: i32,
     pub event_ms: i64,
     /// What the plug-in of an Apache Kafka broker has attached.

@@ -11,6 +11,7 @@ use protocol::ids::Uuid;
 use rpds::RedBlackTreeMapSync as Map;
 use storage::leader_epochs::LeaderEpochs;
 
+use super::deletion_intent;
 use super::extent::Extent;
 use super::record::{Event, PartitionDeletion, SegmentUpdate};
 use crate::segment::{RemoteSegment, SegmentState};
@@ -34,13 +35,16 @@ pub struct Totals {
     pub bytes: u64,
 }
 
-/// Why an event is ignored, as it is by Kafka. Retries and deposed leaders cause all but `Malformed`.
+/// Why an event is ignored. Retries and deposed leaders cause all but `Malformed`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Rejection {
     #[error("the segment is unknown")]
     UnknownSegment,
     #[error("a segment cannot go from {from:?} to {to:?}")]
     Transition { from: SegmentState, to: SegmentState },
+    /// The only case in which Kafka applies the event. See [`deletion_intent`].
+    #[error("the event is for an earlier version of the segment")]
+    Stale,
     #[error("the segment has an invalid state, offsets or leader epochs")]
     Malformed,
 }
@@ -147,9 +151,12 @@ impl RemoteLog {
     }
 
     fn update(&mut self, update: SegmentUpdate) -> Result<(), Rejection> {
-        let SegmentUpdate { id, state, broker_id, event_ms, custom_metadata } = update;
-        let segment = RemoteSegment::clone(self.get(id).ok_or(Rejection::UnknownSegment)?);
-        check_transition(segment.state, state)?;
+        let segment = RemoteSegment::clone(self.get(update.id).ok_or(Rejection::UnknownSegment)?);
+        check_transition(segment.state, update.state)?;
+        if deletion_intent::is_stale(&segment, &update) {
+            return Err(Rejection::Stale);
+        }
+        let SegmentUpdate { state, broker_id, event_ms, custom_metadata, .. } = update;
         self.insert(RemoteSegment { state, broker_id, event_ms, custom_metadata, ..segment })
     }
 

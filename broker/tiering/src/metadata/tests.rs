@@ -65,7 +65,7 @@ fn states_only_move_forward() {
         for to in [CopyStarted, CopyFinished, DeleteStarted, DeleteFinished] {
             let before = segment(1, &[(0, 0)], 9, from);
             let mut log = log_of([before.clone()]);
-            assert_eq!(log.apply(Event::update(&before, to, 1, 7)).is_ok(), valid.contains(&to));
+            assert_eq!(log.apply(Event::update(&before, to, 1, 8)).is_ok(), valid.contains(&to));
             let state = if valid.contains(&to) { to } else { from };
             assert_eq!(log.get(before.id).map_or(DeleteFinished, |it| it.state), state);
             let finished = u64::from(state == CopyFinished);

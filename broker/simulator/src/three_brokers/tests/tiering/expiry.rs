@@ -128,16 +128,24 @@ fn the_sweep_deletes_only_old_unlisted_segments_of_known_topics() {
 
 #[test]
 fn enabling_again_during_the_deletion_loses_no_local_record() {
-    let cluster = three_brokers(&[]);
+    for leader in [1, 2] {
+        let delays = (0..10_000).step_by(150).map(Duration::from_millis);
+        let runs = delays.map(|delay| enable_again(delay, leader)).position(|were_deleted| were_deleted);
+        assert!(runs.is_some_and(|runs| runs > 1), "{runs:?} runs preceded the deletion");
+    }
+}
+
+/// Disables tiering. From `delay` later on, the writes of broker 1 to the metadata topic are held until
+/// `leader` has had time to rely on the copies again. Returns whether those had been deleted by `delay`.
+fn enable_again(delay: Duration, leader: i32) -> bool {
+    let mut cluster = three_brokers(&[]);
     cluster.create(TOPIC, &[&[1, 2]], &[("local.retention.bytes", "-2")]);
     cluster.produce(ORDERS, 13);
     cluster.check_tier();
-    // The leader has decided to delete the copies, but cannot record that yet.
-    cluster.bucket.fail_with(|_| Some(StoreFault::Hold));
     cluster.configure(TOPIC, &tier::DISABLE);
-    cluster.run_seconds(3);
+    cluster.run.world.run_for(delay);
+    let were_deleted = cluster.keys(TOPIC, "").is_empty();
     cluster.run.world.separate(cluster.run.nodes[0].address.ip(), cluster.run.nodes[2].address.ip());
-    cluster.bucket.heal();
     cluster.run_seconds(2);
     let enable = [
         ("remote.storage.enable", "true"),
@@ -145,13 +153,22 @@ fn enabling_again_during_the_deletion_loses_no_local_record() {
         ("local.retention.bytes", "1"),
     ];
     cluster.configure(TOPIC, &enable);
+    // After a restart, nothing in the config shows that tiering was ever disabled.
+    assert!(cluster.node(2).stop(TIMEOUT));
+    cluster.start(2);
+    cluster.run.wait_for_full_isr();
+    if leader != 1 {
+        cluster.elect(TOPIC, leader);
+    }
     cluster.run_seconds(3);
     cluster.run.world.heal_network();
+    cluster.run_seconds(15);
     (1..=2).for_each(|broker| cluster.wait_for_local_start(broker, ORDERS, 12));
-    cluster
-        .wait_until("the old copies are deleted", || cluster.request_count(Operation::Delete, ".log") == 3);
+    assert_eq!(cluster.list_offset(ORDERS, EARLIEST), Ok(0), "after {delay:?}");
     cluster.check_tier();
-    cluster.check_records(1, ORDERS, 0..13);
+    cluster.check_records(leader, ORDERS, 0..13);
+    cluster.run.all_nodes_mut().for_each(|node| node.crash(Crash::Killed));
+    were_deleted
 }
 
 #[test]
