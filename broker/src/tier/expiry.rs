@@ -84,12 +84,18 @@ impl Expiry {
                 return Ok(());
             }
             if let Some(log) = led.peek(remote_log)
+                && !has_pending_deletions(&log)
                 && self.plan(led, &log, policy(led)?).await.is_none()
             {
                 let _turn = self.turns.acquire().await;
                 return led.save_state(&log, &**store, ownership).await;
             }
             let (log, policy) = (led.describe(metadata.catch_up(led.id).await?).await?, policy(led)?);
+            if policy != Policy::DeleteAll && has_pending_deletions(&log) {
+                // First, because no other segment may count as redundant on account of these copies.
+                metadata.cancel_deletions(&led.name, log.local_start_offset()).await?;
+                return Ok(());
+            }
             let Some(plan) = self.plan(led, &log, policy).await else { return Ok(()) };
             self.execute(led, log, policy, plan).await?;
         }
@@ -151,6 +157,10 @@ impl Expiry {
             current.filter(|it| it.state == SegmentState::DeleteStarted).cloned().collect();
         if unlisted.is_empty() { Err(TaskError::Interrupted) } else { Ok(unlisted) }
     }
+}
+
+fn has_pending_deletions(log: &LeaderLog) -> bool {
+    log.remote.pending_deletions(log.local_start_offset()).next().is_some()
 }
 
 async fn confirm_policy(led: &LedPartition, expected: Policy) -> Result<(), TaskError> {

@@ -14,16 +14,16 @@ use storage::disk::Class;
 use storage::leader_epochs::LeaderEpochs;
 use storage::log::{Log, SegmentInfo};
 use storage::retention::deletable_segments;
-use tiering::metadata::{Event, RemoteLog, deletion_intent};
 use tokio::sync::Mutex;
 
-use super::metadata::{MetadataError, TierMetadata};
+use super::metadata::TierMetadata;
 use super::remote_prefix::{PrefixError, PrefixLoader, restart_segments};
 use super::status::{Operation, TierStatus};
 use super::store_probe::StoreProbe;
 use crate::context::CoreContext;
 use crate::partition::Partition;
 use crate::partition::partitions::Partitions;
+use crate::partition::settings::TopicSettings;
 use crate::placement::PartitionId;
 
 pub(super) struct LocalRetention {
@@ -105,30 +105,24 @@ impl LocalRetention {
     }
 
     async fn enforce(self: Rc<Self>, id: PartitionId, partition: Rc<Partition>) {
-        match self.cancel_deletion_intents(id, &partition).await {
-            Ok(()) => self.delete_segments(id, &partition).await,
+        let settings = partition.settings.borrow().clone();
+        let log = partition.log().filter(|_| settings.tiering.is_enabled);
+        let offset = log.map_or(i64::MAX, |log| log.local_start_offset());
+        match self.metadata.cancel_deletions(&partition.remote_id(), offset).await {
+            Ok(_) => self.delete_segments(id, &partition, &settings).await,
             Err(_) if self.context.is_closing() => {}
             Err(error) => self.status.failed(&partition.remote_id(), Operation::Delete, &error),
         }
         self.in_progress.borrow_mut().remove(&id);
     }
 
-    /// Tiering may have been disabled for a while, which only the latest metadata shows.
-    async fn cancel_deletion_intents(
+    /// `settings` are those from before the catch-up, which says nothing about a later disabling.
+    async fn delete_segments(
         &self,
         id: PartitionId,
-        partition: &Partition,
-    ) -> Result<(), MetadataError> {
-        let remote = self.metadata.catch_up(id).await?;
-        let log = partition.log().filter(|_| partition.is_tiered());
-        let events: Vec<_> = log.map(|log| cancellations(&remote, &log).collect()).unwrap_or_default();
-        if !events.is_empty() {
-            self.metadata.append(&partition.remote_id(), events).await?;
-        }
-        Ok(())
-    }
-
-    async fn delete_segments(&self, id: PartitionId, partition: &Rc<Partition>) {
+        partition: &Rc<Partition>,
+        settings: &Rc<TopicSettings>,
+    ) {
         let _access = self.disk_access.lock().await;
         let is_hosted = self.partitions.existing(id).is_some_and(|it| Rc::ptr_eq(&it, partition));
         if !is_hosted || self.context.is_closing() {
@@ -136,11 +130,12 @@ impl LocalRetention {
         }
         let _guard = partition.stay();
         let Ok(log) = partition.opened().await else { return };
-        if partition.generation().is_none() || !partition.is_tiered() {
+        let is_unchanged = Rc::ptr_eq(settings, &partition.settings.borrow());
+        if partition.generation().is_none() || !partition.is_tiered() || !is_unchanged {
             return;
         }
         let remote = self.metadata.get(id).unwrap_or_default();
-        if cancellations(&remote, &log).next().is_some() {
+        if remote.pending_deletions(log.local_start_offset()).next().is_some() {
             // The log was closed a moment ago, or the intent is new. The next round cancels it.
             return;
         }
@@ -245,10 +240,4 @@ impl LocalRetention {
         tracing::info!(partition = %partition.dir(), end_offset, "restored lost leader epochs from the object store");
         Ok(())
     }
-}
-
-/// The events that cancel the pending deletions of copies of local records.
-fn cancellations(remote: &RemoteLog, log: &Log) -> impl Iterator<Item = Event> {
-    let copies = remote.segments().rev().take_while(|it| it.last_offset >= log.local_start_offset());
-    copies.filter_map(|it| deletion_intent::cancel(it))
 }

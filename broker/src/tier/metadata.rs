@@ -17,7 +17,7 @@ use protocol::records::builder::BatchBuilder;
 use reactor::host;
 use reactor::timeout::with_deadline;
 use tiering::metadata::{
-    Event, METADATA_TOPIC, Record, RemoteLog, RemoteMetadata, Snapshot, metadata_partition,
+    Event, METADATA_TOPIC, Record, RemoteLog, RemoteMetadata, Snapshot, deletion_intent, metadata_partition,
 };
 use tiering::segment::RemotePartition;
 use tokio::sync::Mutex;
@@ -152,6 +152,18 @@ impl TierMetadata {
             ))),
             None => Ok(snapshots.iter().map(|it| it.metadata.clone()).collect()),
         }
+    }
+
+    /// Like [`Self::catch_up`], for a caller that will rely on the copies from `offset` on. Tiering may have
+    /// been disabled for a while, and a leader may still be about to delete them.
+    pub(super) async fn cancel_deletions(
+        &self,
+        partition: &RemotePartition,
+        offset: i64,
+    ) -> Result<RemoteLog, MetadataError> {
+        let remote = self.catch_up(PartitionId { topic: partition.topic_id, index: partition.index }).await?;
+        let events: Vec<_> = remote.pending_deletions(offset).filter_map(deletion_intent::cancel).collect();
+        if events.is_empty() { Ok(remote) } else { self.append(partition, events).await }
     }
 
     /// Commits `events` in order, and returns the remote log once every core sees them. An event that is no

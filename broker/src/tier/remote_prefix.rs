@@ -17,7 +17,6 @@ use tiering::segment::{RemotePartition, RemoteSegment, SegmentState};
 use tiering::store::{ErrorKind, Store, StoreError};
 
 use super::metadata::{MetadataError, TierMetadata};
-use crate::placement::PartitionId;
 
 pub(crate) struct PrefixLoader {
     store: Rc<dyn Store>,
@@ -60,8 +59,7 @@ impl PrefixLoader {
         leader: &PrefixQuery,
         wants_longest: bool,
     ) -> Result<RemotePrefix, PrefixError> {
-        let id = PartitionId { topic: partition.topic_id, index: partition.index };
-        let remote = self.metadata.catch_up(id).await?;
+        let remote = self.metadata.cancel_deletions(partition, leader.required_offset).await?;
         let mut segments = restart_segments(&remote, leader.required_offset, &leader.epochs);
         let segment = if wants_longest { segments.last() } else { segments.next() };
         let segment = segment.ok_or(PrefixError::NoSegment(leader.required_offset))?;

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use reactor::host;
 use storage::disk::Class;
 use tiering::layout::{ObjectKind, fetch_manifest, object_key};
+use tiering::metadata::deletion_intent::plain_broker_id;
 use tiering::segment::{RemotePartition, RemoteSegment};
 use tiering::store::{ErrorKind, Store};
 
@@ -33,7 +34,7 @@ impl StoreProbe {
 
     /// Whether the broker that copied `segment` is known to use this store. If not, starts to find out.
     pub(super) fn check(self: &Rc<Self>, partition: &Partition, segment: &Arc<RemoteSegment>) -> bool {
-        if self.sharing.borrow().contains(&segment.broker_id) {
+        if self.sharing.borrow().contains(&plain_broker_id(segment)) {
             return true;
         }
         self.pending.borrow_mut().insert(partition.remote_id(), segment.clone());
@@ -55,7 +56,7 @@ impl StoreProbe {
     }
 
     async fn probe(&self, partition: &RemotePartition, segment: &RemoteSegment) -> Result<(), String> {
-        let (broker, key) = (segment.broker_id, object_key(partition, segment, ObjectKind::Manifest));
+        let (broker, key) = (plain_broker_id(segment), object_key(partition, segment, ObjectKind::Manifest));
         let is_known = self.sharing.borrow().contains(&broker);
         if !is_known && let Err(error) = fetch_manifest(&*self.store, &key).await {
             return Err(match error.kind {

@@ -52,7 +52,7 @@ impl LeaderLog {
         (offset > self.start_offset && !self.has_lost_epochs()).then_some(offset)
     }
 
-    fn local_start_offset(&self) -> i64 {
+    pub fn local_start_offset(&self) -> i64 {
         self.local.first().map_or(self.start_offset, |first| first.base_offset)
     }
 }

@@ -125,6 +125,7 @@ impl State {
             start_offset: offset,
             local_start_offset: offset,
             is_tiered: false,
+            tiering_changes: 0,
             is_tiered_marker_stale: false,
             start_moved_ms: i64::MIN,
             saved_start_offset: offset,

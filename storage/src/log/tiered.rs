@@ -76,16 +76,17 @@ impl Log {
         limits: Limits,
         now_ms: i64,
     ) -> Result<DeletableSegments, Error> {
-        let swaps = self.swap_count();
+        // A truncation invalidates `copied_offset`, and so does disabling tiering, which deletes the copies.
+        let version = || (self.swap_count(), self.state.borrow().tiering_changes);
+        let first_version = version();
         let _running = self.start(Activity::Maintenance).await?;
         // Kafka: one record from the future must not keep all later segments on the disk.
         let is_usable = |timestamp| has_timestamp(timestamp) && timestamp <= now_ms;
         let times = self.modification_times(&limits, is_usable).await?;
         self.fenced().map_or(Ok(()), Err)?;
         let none = DeletableSegments { segments: 0, bytes: 0, start_offset: self.local_start_offset() };
-        // A truncation invalidates `copied_offset`.
         let is_valid =
-            || self.is_tiered() && self.swap_count() == swaps && !self.is_running(Activity::Truncate);
+            || self.is_tiered() && version() == first_version && !self.is_running(Activity::Truncate);
         if !is_valid() {
             return Ok(none);
         }
@@ -164,6 +165,7 @@ impl Log {
 impl State {
     pub(super) fn set_tiered(&mut self, is_tiered: bool) {
         self.is_tiered_marker_stale |= self.is_tiered != is_tiered;
+        self.tiering_changes += u32::from(self.is_tiered != is_tiered);
         self.is_tiered = is_tiered;
     }
 }

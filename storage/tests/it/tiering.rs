@@ -1,6 +1,8 @@
 //! A tiered log keeps its start offset, leader epochs and producers without its oldest segments.
 
+use std::pin::pin;
 use std::rc::Rc;
+use std::task::{Context, Waker};
 
 use protocol::records::batch::BatchHeader;
 use storage::Error;
@@ -179,6 +181,19 @@ fn disabling_moves_the_start_to_the_local_one() {
     assert_eq!(log.saved_start_offset(), 6);
     let log = world.crashed(1).open(Some(stale));
     assert_eq!((offsets(&log), log.is_tiered()), ([6, 6, 11], false));
+}
+
+#[test]
+fn disabling_cancels_a_running_local_retention_for_good() {
+    let world = world(1);
+    let log = open_tiered(&world, None);
+    fill(&world, &log, 11);
+    let mut expiring = pin!(log.expire_local(7, KEEP_ACTIVE, NOW_MS));
+    assert!(expiring.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+    log.disable_tiering();
+    log.enable_tiering();
+    world.executor.block_on(expiring).unwrap();
+    assert_eq!(offsets(&log), [0, 0, 11]);
 }
 
 #[test]

@@ -19,7 +19,12 @@ use crate::segment::SegmentState::{CopyFinished, DeleteStarted};
 /// Broker `n` is written as `FLAGGED_ID_MAX - n`.
 const FLAGGED_ID_MAX: i32 = -2;
 
-pub fn is_pending(segment: &RemoteSegment) -> bool {
+/// The segment's broker id without the flag of an intent.
+pub fn plain_broker_id(segment: &RemoteSegment) -> i32 {
+    if is_pending(segment) { FLAGGED_ID_MAX - segment.broker_id } else { segment.broker_id }
+}
+
+pub(super) fn is_pending(segment: &RemoteSegment) -> bool {
     segment.state == CopyFinished && segment.broker_id <= FLAGGED_ID_MAX
 }
 
@@ -38,8 +43,7 @@ pub fn commit(segment: &RemoteSegment) -> Option<Event> {
 /// Returns `None` if no intent is pending.
 pub fn cancel(segment: &RemoteSegment) -> Option<Event> {
     let version = segment.event_ms.saturating_add(1);
-    is_pending(segment)
-        .then(|| Event::update(segment, CopyFinished, FLAGGED_ID_MAX - segment.broker_id, version))
+    is_pending(segment).then(|| Event::update(segment, CopyFinished, plain_broker_id(segment), version))
 }
 
 /// Whether `update` was written for an earlier version of a finished copy.

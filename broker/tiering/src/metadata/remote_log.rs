@@ -63,6 +63,13 @@ impl RemoteLog {
         self.segments.iter().map(|(_, segment)| segment)
     }
 
+    /// The copies with a pending [`deletion_intent`] that end at or after `offset`. They ascend, because of
+    /// two with one start offset, Kafka reads the one that was updated last.
+    pub fn pending_deletions(&self, offset: i64) -> impl Iterator<Item = &RemoteSegment> {
+        let later = self.segments.range((offset, Uuid::ZERO)..).map(|(_, it)| &**it);
+        later.filter(|it| deletion_intent::is_pending(it))
+    }
+
     /// Counts the finished copies of every history, in constant time.
     pub fn totals(&self) -> Totals {
         self.finished

@@ -128,17 +128,19 @@ fn the_sweep_deletes_only_old_unlisted_segments_of_known_topics() {
 
 #[test]
 fn enabling_again_during_the_deletion_loses_no_local_record() {
-    for leader in [1, 2] {
+    for (leader, has_new_disk) in [(1, false), (2, false), (2, true)] {
         let delays = (0..10_000).step_by(150).map(Duration::from_millis);
-        let runs = delays.map(|delay| enable_again(delay, leader)).position(|were_deleted| were_deleted);
+        let runs = delays
+            .map(|delay| enable_again(delay, leader, has_new_disk))
+            .position(|were_deleted| were_deleted);
         assert!(runs.is_some_and(|runs| runs > 1), "{runs:?} runs preceded the deletion");
     }
 }
 
 /// Disables tiering. From `delay` later on, the writes of broker 1 to the metadata topic are held until
 /// `leader` has had time to rely on the copies again. Returns whether those had been deleted by `delay`.
-fn enable_again(delay: Duration, leader: i32) -> bool {
-    let mut cluster = three_brokers(&[]);
+fn enable_again(delay: Duration, leader: i32, has_new_disk: bool) -> bool {
+    let mut cluster = three_brokers(&["follower.fetch.last.tiered.offset.enable=true"]);
     cluster.create(TOPIC, &[&[1, 2]], &[("local.retention.bytes", "-2")]);
     cluster.produce(ORDERS, 13);
     cluster.check_tier();
@@ -155,6 +157,9 @@ fn enable_again(delay: Duration, leader: i32) -> bool {
     cluster.configure(TOPIC, &enable);
     // After a restart, nothing in the config shows that tiering was ever disabled.
     assert!(cluster.node(2).stop(TIMEOUT));
+    if has_new_disk {
+        cluster.node(2).replace_disk();
+    }
     cluster.start(2);
     cluster.run.wait_for_full_isr();
     if leader != 1 {
