@@ -116,7 +116,7 @@ impl LocalRetention {
         self.in_progress.borrow_mut().remove(&id);
     }
 
-    /// `settings` are those from before the catch-up, which says nothing about a later disabling.
+    /// `settings` are those from before the catch-up, which does not cover a later disabling.
     async fn delete_segments(
         &self,
         id: PartitionId,
