@@ -126,6 +126,8 @@ def run_page(page, scratch):
     with socket.socket() as any_socket:
         set_flags, up = 0x8914, 1
         fcntl.ioctl(any_socket, set_flags, struct.pack("16sH22x", b"lo", up))
+    # These nodes' ports are in the ephemeral range, so a client connection could take one first.
+    pathlib.Path("/proc/sys/net/ipv4/ip_local_reserved_ports").write_text("39092-39093,49092")
     shell = Shell(scratch)
     broker = "millstream start --data-dir {state}/data --listen 127.0.0.1:9092 --http 127.0.0.1:9644"
     broker += " --set schema_registry=true"

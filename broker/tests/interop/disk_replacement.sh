@@ -39,7 +39,10 @@ assert len(voters) == 3 and sys.argv[1] in voters, voters' "$(sed -n 's/^directo
 
 is_gone() { ! kill -0 "$1"; }
 
-await "the cluster starts" grep -q 'brokers are there' "$dir/cluster.log"
+# On failure, prints what the script and the nodes have logged.
+has_started() { grep -q 'brokers are there' "$dir/cluster.log" || { tail -q -n 2 "$dir"/*.log; false; }; }
+
+await "the cluster starts" has_started
 "$@" $bootstrap "$dir/over" &
 program=$!
 await "Streams deletes records" is_purged

@@ -24,8 +24,7 @@ mkdir "$scratch/ports"
 export MILLSTREAM_PROFILE= INTEROP_CACHE=$cache PORT_CLAIMS=$scratch/ports PYTHONDONTWRITEBYTECODE=1
 pid=
 
-# These run alone: they need both CPUs to meet short session timeouts, and disk-replacement listens on fixed
-# ports, one of them in the ephemeral range.
+# These run alone: they need both CPUs to meet short session timeouts, and disk-replacement listens on fixed ports.
 exclusive_suites=(cluster quorum schemas disk-replacement)
 # The next two lists run side by side, each in order. Suites that share one broker:
 shared_suites=(kcat confluent kafka-python aiokafka kafkajs platformatic java franz-go tools
@@ -352,9 +351,14 @@ schemas() {
     "kafkajs=node '$here/node/schemas.js'" "franz-go='$cache/franz-go' schemas"
 }
 
+# Node 3's ports are in the ephemeral range, where a client connection can hold one until a minute after it has
+# closed. Where that is allowed, the suite therefore gets a network namespace in which they are reserved.
 disk_replacement() {
+  local reserve='ip link set lo up && echo 39092-39093 > /proc/sys/net/ipv4/ip_local_reserved_ports && exec "$@"'
+  local isolated=(unshare --net sh -c "$reserve" sh)
   [ -n "${MILLSTREAM_BIN:-}" ] || { echo "skip disk-replacement: it runs deploy/cluster.sh"; return; }
-  limited "$here/disk_replacement.sh" "$scratch/replaced" \
+  "${isolated[@]}" true 2> /dev/null || isolated=()
+  limited "${isolated[@]}" "$here/disk_replacement.sh" "$scratch/replaced" \
     java -Xmx384m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "$("$here/kafka.sh" classes ExactlyOnce)" ExactlyOnce
 }
 
