@@ -40,7 +40,11 @@ pub fn plan(mut log: LeaderLog, policy: Policy, now_ms: i64) -> Plan {
         (SegmentState::CopyFinished, Some(extent)) => extent.end_offset <= log.start_offset,
         // A deposed leader may finish its copy at any moment, after which replicas delete their files.
         (_, Some(_)) => is_redundant(&log, segment),
-        // After an unclean election, these are the only copies of acknowledged records.
+        // Another unclean election may return to this branch, whose replicas have deleted their files.
+        (SegmentState::CopyFinished, None) => {
+            (segment.last_offset < log.start_offset || is_expired(segment))
+                && !is_of_later_leader(&log, segment)
+        }
         (_, None) => is_redundant(&log, segment) || is_expired(segment) && !is_of_later_leader(&log, segment),
     };
     Plan {
@@ -171,14 +175,15 @@ mod tests {
     }
 
     #[test]
-    fn abandoned_branch_stays_until_it_is_replaced_or_expires() {
+    fn abandoned_branch_stays_until_it_expires() {
         let history = history(&[(0, 0), (1, 15)]);
         let mut log = LeaderLog { leader_epoch: 1, history, ..log(&[0, 10, 20, 30, 40], &[15, 35, 36]) };
         check(&log, FOREVER, 0, &[]);
         check(&log, bytes(36), 0, &[]);
         check(&log, since(500), 15, &[0, 10, 20, 30]);
         log.remote.insert(segment(15..35, 1, CopyFinished)).unwrap();
-        check(&log, FOREVER, 0, &[20]);
+        check(&log, FOREVER, 0, &[]);
+        check(&LeaderLog { start_offset: 30, ..log }, FOREVER, 30, &[0, 10, 20]);
     }
 
     #[test]
