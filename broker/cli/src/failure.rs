@@ -203,7 +203,9 @@ fn hint_for(code: ErrorCode) -> Option<&'static str> {
         }
         ErrorCode::SASL_AUTHENTICATION_FAILED => "check the credentials; the broker's log has the cause",
         ErrorCode::MISMATCHED_ENDPOINT_TYPE => BROKER_LISTENER,
-        ErrorCode::KAFKA_STORAGE_ERROR => "the disk has failed or is full; see the broker's log",
+        ErrorCode::KAFKA_STORAGE_ERROR => {
+            "the disk has failed or is full, or the object store fails; see the broker's log"
+        }
         ErrorCode::LEADER_NOT_AVAILABLE => {
             "`millstream cluster status` shows which brokers and disks are down"
         }

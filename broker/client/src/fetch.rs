@@ -140,6 +140,16 @@ impl Fetched {
         self.response.records.as_deref().unwrap_or_default()
     }
 
+    /// Whether the partition has records at the offset, but the broker has not sent any. It may be waiting
+    /// for its object store.
+    pub fn is_delayed(&self) -> bool {
+        let end = match self.isolation {
+            Isolation::ReadCommitted => self.response.last_stable_offset,
+            Isolation::ReadUncommitted => self.response.high_watermark,
+        };
+        self.batches().is_empty() && self.offset < end
+    }
+
     /// Passes the records before `stop` to `handler`. Unless it breaks, returns the partition's next offset.
     pub fn read<B>(
         &self,

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use crate::support::commands::fails;
 use crate::support::http::Http;
 use crate::support::polling::wait_until;
+use crate::support::ports::free_address;
 use crate::support::server::Server;
 
 const SETTINGS: [&str; 9] = [
@@ -54,5 +56,21 @@ fn the_console_does_not_take_a_slow_download_for_a_gap() {
     let response = Http::of(&mut server).get("/v1/topics/slow/partitions/0/messages/7");
     assert_eq!(response.status, 503, "{}", response.text());
     assert!(response.text().contains("slow [0] is still being downloaded"), "{}", response.text());
+    server.shut_down();
+}
+
+#[test]
+fn consume_fails_while_the_store_is_down() {
+    let mut server = start(&[]);
+    fill(&server, "remote", 4096);
+    assert!(server.stop().success());
+    let endpoint = format!("s3.endpoint.url=http://{}", free_address());
+    let store = [&*endpoint, "s3.bucket.name=b", "aws.access.key.id=k", "aws.secret.access.key=s"];
+    let store = store.map(|it| format!("rsm.config.storage.{it}"));
+    let settings = SETTINGS.into_iter().chain(store.iter().map(String::as_str));
+    let server =
+        Server::start_in(&server.directory(), &Vec::from_iter(settings.flat_map(|it| ["--set", it])));
+    let outcome = server.run(&["consume", "remote", "-e", "--timeout", "6s", "--idle-timeout", "5s"], b"");
+    fails(&outcome, 1, "the object store fails");
     server.shut_down();
 }

@@ -182,7 +182,10 @@ impl Reader {
             errors.extend(ranges.get_mut(&index).and_then(|range| reset(client, topic, index, range).err()));
         }
         let Some(error) = errors.into_iter().min_by_key(ClientError::is_retriable) else {
-            self.backoff = None;
+            // Between two errors, a broker that retries a download responds without records.
+            if fetched.iter().any(|it| !it.batches().is_empty()) || !fetched.iter().any(Fetched::is_delayed) {
+                self.backoff = None;
+            }
             return Ok(fetched);
         };
         self.refreshed_at = None;
