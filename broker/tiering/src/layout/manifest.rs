@@ -35,7 +35,10 @@ impl Manifest {
             return Err(StoreError::new(ErrorKind::Unsupported, message));
         }
         let Document { chunk_index, segment_indexes, remote_log_segment_metadata: metadata, .. } = document;
+        // Under the prefix `cluster1`, the topic `a` of the prefix `cluster10` is listed as `0a`.
+        let topic = metadata.remote_log_segment_id.topic_id_partition["topicPartition"]["topic"].as_str();
         let named = SegmentKey::parse(key)
+            .filter(|it| topic == Some(&*it.partition.topic))
             .filter(|it| it.start_offset == metadata.start_offset)
             .filter(|it| metadata.remote_log_segment_id.id.parse() == Ok(it.segment_id))
             .ok_or_else(|| corrupt(key, "it describes another segment"))?;

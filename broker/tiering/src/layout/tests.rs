@@ -101,6 +101,7 @@ fn transformed_and_foreign_manifests_are_refused() {
         (":false", r#":false,"encryption":{}"#, ErrorKind::Unsupported, "encryption"),
         (r#""version":"1""#, r#""version":"2""#, ErrorKind::Unsupported, "version"),
         (r#""startOffset":7"#, r#""startOffset":8"#, ErrorKind::Corrupt, "another segment"),
+        (r#""topic":"a.b-c""#, r#""topic":".b-c""#, ErrorKind::Corrupt, "another segment"),
         (":150000", ":150001", ErrorKind::Corrupt, "contradicts"),
         (r#""size":9"#, r#""size":18446744073709551615"#, ErrorKind::Corrupt, "shorter"),
         (r#""size":9"#, r#""size":8"#, ErrorKind::Corrupt, "checksum"),
