@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use cli::failure::Failure;
 use tiering::segment::RemotePartition;
 use tiering::store::StoreError;
+use tiering::store::config::StoreConfig;
 use tiering::store::service::StoreService;
 
 use super::start::{SettingFlags, load_config};
@@ -12,6 +13,9 @@ use crate::config::{CommandLine, Config};
 
 mod restore;
 mod verify;
+
+/// About ten seconds, because a command starts over after a failure, and S3 throttles bursts of requests.
+const RETRIES: u32 = 7;
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
@@ -60,7 +64,8 @@ impl NodeFlags {
                 "pass a broker's file with --config; it must set remote.log.storage.system.enable=true",
             ));
         };
-        let service = StoreService::start(&tiering.store, None).map_err(store_failure)?;
+        let store = StoreConfig { retries: RETRIES, ..tiering.store.clone() };
+        let service = StoreService::start(&store, None).map_err(store_failure)?;
         Ok((config, service))
     }
 }

@@ -20,6 +20,8 @@ pub struct StoreConfig {
     /// For an operation with all its retries.
     pub timeout: Duration,
     pub attempt_timeout: Duration,
+    /// How often a transient failure is retried.
+    pub retries: u32,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -126,6 +128,7 @@ impl Settings<'_> {
             part_bytes: part_bytes.map_or(PART_BYTES, |bytes| bytes as usize),
             timeout: timeout("storage.s3.api.call.timeout")?.unwrap_or(attempt_timeout * 2),
             attempt_timeout,
+            retries: RETRIES,
         })
     }
 
@@ -309,6 +312,8 @@ const STORAGE_CLASS: &str = "storage.s3.storage.class";
 
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
 const PART_BYTES: usize = 8 << 20;
+/// About a second. A broker reports a longer outage, and tries again later.
+const RETRIES: u32 = 3;
 const URL_BYTES_MAX: usize = 2048;
 const URL_RULE: &str = "must be an http:// or https:// URL without a user or a query";
 

@@ -113,10 +113,20 @@ fn is_usable_listing(document: &str) -> bool {
 /// `object_store` rejects a whole listing for one key like `a//b`, which another program may have written.
 fn without_foreign_keys(listing: &str) -> String {
     let pieces = listing.split_inclusive("</Contents>").map(|piece| match piece.split_once("<Contents>") {
-        Some((before, entry)) if element(entry, "Key").is_some_and(|key| Path::parse(key).is_err()) => before,
+        Some((before, entry)) if element(entry, "Key").is_some_and(is_foreign_key) => before,
         _ => piece,
     });
     pieces.collect()
+}
+
+/// A control character arrives as a character reference.
+fn is_foreign_key(escaped: &str) -> bool {
+    let code = |reference: &str| match reference.split_once(';')?.0 {
+        hex if hex.starts_with('x') => u8::from_str_radix(&hex[1..], 16).ok(),
+        decimal => decimal.parse().ok(),
+    };
+    Path::parse(escaped).is_err()
+        || escaped.split("&#").skip(1).filter_map(code).any(|it| it.is_ascii_control())
 }
 
 /// Carries a failure through `object_store`, as the root cause of its error.

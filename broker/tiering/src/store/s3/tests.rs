@@ -9,6 +9,7 @@ use std::rc::Rc;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use test_support::test_dir::TestDir;
 
+use crate::store::config::StoreConfig;
 use crate::store::config::tests::{KEYS, parse};
 use crate::store::service::{StoreService, block_on};
 use crate::store::{ErrorKind, Object, Store};
@@ -148,6 +149,16 @@ fn a_truncated_response_is_retried_and_a_truncated_object_is_corrupt() {
 }
 
 #[test]
+fn the_number_of_retries_is_configurable() {
+    let s3 = Mock::new();
+    let config = parse(&format!("s3.bucket.name=b s3.endpoint.url={} {KEYS}", s3.url())).unwrap();
+    let store = StoreService::start(&StoreConfig { retries: 4, ..config }, None).unwrap().store();
+    let read = store.get("k", 9);
+    (0..5).for_each(|_| s3.serve(&["GET /b/k"], "503 Slow Down", &error("SlowDown")));
+    assert!(block_on(read).unwrap_err().message.contains("SlowDown") && s3.is_idle());
+}
+
+#[test]
 fn a_silent_server_times_out() {
     for setting in ["s3.api.call.timeout=50", "s3.api.call.attempt.timeout=50 s3.api.call.timeout=60000"] {
         let (store, _s3, _identity) = open(&format!("{KEYS} {setting}"));
@@ -162,6 +173,8 @@ fn a_silent_server_times_out() {
 fn a_listing_is_paged_and_relative_to_the_prefix() {
     let (store, s3, _identity) = open(KEYS);
     let body = "<ListBucketResult><Contents><Key>p/t//foreign</Key><Size>1</Size>\
+                <LastModified>1970-01-01T00:00:01Z</LastModified></Contents>\
+                <Contents><Key>p/t/Icon&#xD;</Key><Size>1</Size>\
                 <LastModified>1970-01-01T00:00:01Z</LastModified></Contents>\
                 <Contents><Key>p/t/k</Key><Size>3</Size>\
                 <LastModified>1970-01-01T00:00:02Z</LastModified></Contents>\

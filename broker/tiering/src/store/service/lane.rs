@@ -19,6 +19,7 @@ pub(super) struct Lane {
     key_prefix: String,
     timeout: Duration,
     attempt_timeout: Duration,
+    retries: u32,
 }
 
 pub(super) enum Priority {
@@ -63,6 +64,7 @@ impl Lane {
             key_prefix: config.key_prefix.clone(),
             timeout: config.timeout,
             attempt_timeout: config.attempt_timeout,
+            retries: config.retries,
         };
         Ok((Arc::new(lane), Threads(Some(runtime))))
     }
@@ -92,7 +94,8 @@ impl Lane {
     ) -> Attempt<T> {
         let attempts = async {
             let _permit = self.requests.acquire().await;
-            for backoff_ms in BACKOFFS_MS {
+            for retry in 0..self.retries as usize {
+                let backoff_ms = BACKOFFS_MS[retry.min(BACKOFFS_MS.len() - 1)];
                 match within(self.attempt_timeout, attempt()).await {
                     Err(failure) if failure.is_transient => {}
                     result => return result,
@@ -129,8 +132,8 @@ fn printable(reason: &str) -> String {
     reason.chars().take(REASON_CHARS_MAX).map(|it| if it.is_control() { ' ' } else { it }).collect()
 }
 
-/// The shortest wait before each retry. Jitter adds up to as much again.
-const BACKOFFS_MS: [u64; 3] = [25, 100, 400];
+/// The shortest wait before each retry; the last repeats. Jitter adds up to as much again.
+const BACKOFFS_MS: [u64; 4] = [25, 100, 400, 1600];
 /// Not the lowest priority, at which busy cores would starve the uploads until the disk is full.
 const NICE: i32 = 10;
 const REASON_CHARS_MAX: usize = 500;
