@@ -13,7 +13,8 @@ use crate::mailbox;
 use crate::metadata::ControllerClient;
 use crate::partition::partitions::Partitions;
 
-pub(crate) mod backup;
+mod backup;
+pub(crate) mod cluster_backup;
 mod copier;
 mod error;
 mod expiry;

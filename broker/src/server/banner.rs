@@ -58,8 +58,10 @@ fn settings(config: &Config, layout: &Layout) -> String {
 fn tier_settings(tiering: &TieringConfig) -> String {
     let memory = [tiering.chunk_cache_bytes, tiering.index_cache_bytes, tiering.upload_bytes];
     let [chunks, indexes, uploads] = memory.map(|bytes| size(bytes as u64));
+    let prefix = &tiering.store.key_prefix;
+    let prefix = if prefix.is_empty() { String::new() } else { format!(", key prefix {prefix}") };
     format!(
-        "tier      {}, chunk cache {chunks}, index cache {indexes}, uploads {uploads}",
+        "tier      {}{prefix}, chunk cache {chunks}, index cache {indexes}, uploads {uploads}",
         tiering.store.location
     )
 }

@@ -14,10 +14,11 @@ use cluster::tiering_settings::is_tiered;
 use reactor::host;
 use reactor::offload::offload;
 use storage::disk::Class;
-use tiering::backup::{Revision, Subject};
+use tiering::backup::{PREFIX, Revision, Subject};
 use tiering::metadata::METADATA_TOPIC;
 use tiering::store::Store;
 
+use super::cluster_backup::{self, Header};
 use super::ownership::Ownership;
 use super::status::{Operation, TierStatus};
 use crate::config::groups::OFFSETS_TOPIC;
@@ -26,10 +27,8 @@ use crate::context::CoreContext;
 use crate::placement::PartitionId;
 use crate::topic_client::local_log::{Leader, LocalLog};
 
-pub(crate) mod cluster_backup;
 mod log_follower;
 
-use cluster_backup::Header;
 use log_follower::LogFollower;
 
 /// Writes the backups of the internal partitions that this core leads.
@@ -126,10 +125,15 @@ impl BackupWriter {
                 continue;
             }
             match log.catch_up(&local_log).await {
-                Ok(revision) if log.stored == Some(revision) => {}
                 Ok(revision) => {
-                    self.write(Subject::Log(id.topic, id.index), revision, log.encode().await).await?;
-                    log.stored = Some(revision);
+                    let subject = Subject::Log(id.topic, id.index);
+                    // An operator may have removed a corrupt object, and an idle log has no next revision.
+                    let is_stored = log.stored == Some(revision)
+                        && (!is_due || subject.revisions(&*self.store).await?.contains(&revision));
+                    if !is_stored {
+                        self.write(subject, revision, log.encode().await).await?;
+                        log.stored = Some(revision);
+                    }
                 }
                 Err(error) => {
                     progress.logs.remove(&id);
@@ -164,7 +168,7 @@ impl BackupWriter {
             {
                 let key = Subject::Cluster.key(later);
                 return Err(
-                    format!("{key} supersedes this backup; remove it if it is another cluster's").into()
+                    format!("{key} supersedes this backup; if it is another cluster's, move all of {PREFIX} away and restart the brokers").into()
                 );
             }
         }

@@ -1,6 +1,7 @@
 //! Why a background task of the tier has stopped.
 
 use protocol::error_code::ErrorCode;
+use tiering::backup::PREFIX as BACKUP_PREFIX;
 use tiering::metadata::METADATA_TOPIC;
 use tiering::owner::{OWNER_KEY, RESERVED_PREFIX};
 use tiering::store::StoreError;
@@ -26,13 +27,21 @@ pub(crate) enum TaskError {
     UnknownEpochs(i64),
     #[error("{METADATA_TOPIC} lacks the stored segments below offset {0}; run `millstream tier verify`")]
     UnlistedSegments(i64),
-    #[error("the key prefix belongs to cluster {0:?}; give each cluster its own rsm.config.key.prefix")]
+    #[error(
+        "the key prefix belongs to cluster {0:?}; give each cluster its own rsm.config.key.prefix, or, to replace \
+         a lost one, run `millstream tier restore` on empty data directories"
+    )]
     OtherCluster(String),
     #[error(
-        "the key prefix belongs to another {METADATA_TOPIC} topic, as after a restore; if this is the only \
-         cluster that uses it, delete {OWNER_KEY}"
+        "the key prefix belongs to another {METADATA_TOPIC} topic, as after a restore; to replace a lost \
+         cluster, run `millstream tier restore` on empty data directories; to take the prefix back, delete {OWNER_KEY}"
     )]
     OtherMetadataTopic,
+    #[error(
+        "the object store has another cluster's backups; run `millstream tier restore` on empty data directories \
+         to recover that cluster, or move all of {BACKUP_PREFIX} away and restart the brokers"
+    )]
+    ForeignBackups,
     #[error(
         "the object store lacks the segments that were copied; check its location and key prefix, or, if they \
          are lost, create any object under {RESERVED_PREFIX}"

@@ -2,11 +2,14 @@
 
 use std::rc::Rc;
 
+use reactor::offload::offload;
+use tiering::backup::Subject;
 use tiering::layout::partition_prefix;
-use tiering::metadata::RemoteMetadata;
+use tiering::metadata::{METADATA_TOPIC, RemoteMetadata};
 use tiering::owner::{Owner, RESERVED_PREFIX};
 use tiering::store::Store;
 
+use super::cluster_backup::ClusterBackup;
 use super::error::TaskError;
 use super::metadata::TierMetadata;
 use crate::context::CoreContext;
@@ -41,6 +44,9 @@ impl Ownership {
 
     /// A broker with a wrong bucket or prefix must not start a second tier that no other broker can read.
     async fn claim(&self, own: &Owner) -> Result<Owner, TaskError> {
+        if self.has_foreign_backups(own).await? {
+            return Err(TaskError::ForeignBackups);
+        }
         let metadata = self.metadata.catch_up_all().await?;
         let copied =
             metadata.iter().flat_map(RemoteMetadata::iter).filter(|(_, log)| log.totals().segments > 0);
@@ -51,6 +57,16 @@ impl Ownership {
         } else {
             Err(TaskError::WrongStore)
         }
+    }
+
+    /// They may be all that is left of a lost cluster, and ours would replace them. Or they would outrank
+    /// ours, and a restore would lack what we copy.
+    async fn has_foreign_backups(&self, own: &Owner) -> Result<bool, TaskError> {
+        let Some(newest) = Subject::Cluster.revisions(&*self.store).await?.pop() else { return Ok(false) };
+        let backup = Subject::Cluster.read(&*self.store, newest).await?;
+        let topic_id =
+            move || Some(ClusterBackup::decode(&backup).ok()?.image.topics.by_name(METADATA_TOPIC)?.id);
+        Ok(offload(topic_id).await != Some(own.metadata_topic_id))
     }
 
     /// Whether the store has an object under one of `prefixes`, or under [`RESERVED_PREFIX`].

@@ -183,6 +183,8 @@ fn a_cluster_is_restored_with_everything_that_was_copied_or_backed_up() {
     fails(&new.tier("restore"), 2, "add --yes");
     let permissive = "restore --set allow.everyone.if.no.acl.found=true";
     fails(&new.tier(&format!("{permissive} --yes --force")), 1, "--allow-weaker-authorization");
+    let more_users = new.tier("restore --yes --set super.users=User:ANONYMOUS;User:alice");
+    fails(&more_users, 1, "--allow-weaker-authorization");
     assert_eq!(new.tier(&format!("{permissive} --dry-run --allow-weaker-authorization")).code, 0);
     assert!(!new.path("a").exists());
 

@@ -94,7 +94,8 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     ))?;
     if let Some(brokers) = plan.old_brokers() {
         output.message(&format!(
-            "For the old replicas, add the nodes {brokers:?} and run: millstream cluster reassign --file {}",
+            "For the old replicas, add the nodes {brokers:?} and run: millstream cluster grow --replicas 1 && \
+             millstream cluster reassign --file {}",
             directories.assignment_path().display()
         ))?;
     }

@@ -18,7 +18,7 @@ use tiering::store::{ErrorKind, Store, StoreError};
 use crate::cli::tier::store_failure;
 use crate::config::groups::OFFSETS_TOPIC;
 use crate::config::schema_registry::SCHEMAS_TOPIC;
-use crate::tier::backup::cluster_backup::ClusterBackup;
+use crate::tier::cluster_backup::ClusterBackup;
 
 const CONCURRENT_PARTITIONS: usize = 8;
 
@@ -99,7 +99,8 @@ fn partitions_of(topic: &Topic) -> impl Iterator<Item = RemotePartition> {
 fn read_failure(error: StoreError) -> Failure {
     match error.kind {
         ErrorKind::Corrupt => {
-            store_failure(error).hint("remove that object to restore from the one before it")
+            store_failure(error).hint("remove that object to restore from the one before it, which may have users, ACLs and records that \
+ were removed since")
         }
         _ => store_failure(error),
     }

@@ -16,7 +16,7 @@ use super::bucket::Bucket;
 use crate::cli::recover_quorum::recovery_epoch;
 use crate::config::Config;
 use crate::config::groups::OFFSETS_TOPIC;
-use crate::tier::backup::cluster_backup::ClusterBackup;
+use crate::tier::cluster_backup::ClusterBackup;
 
 mod image;
 mod selection;

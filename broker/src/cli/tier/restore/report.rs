@@ -15,7 +15,7 @@ use super::plan::{Plan, Target};
 use crate::cli::tier::name_of;
 use crate::config::groups::OFFSETS_TOPIC;
 use crate::config::schema_registry::SCHEMAS_TOPIC;
-use crate::tier::backup::cluster_backup::Authorization;
+use crate::tier::cluster_backup::Authorization;
 
 /// A cluster that has written more recently may still be running.
 const RECENT_MS: i64 = 600_000;
@@ -46,7 +46,7 @@ fn errors(plan: &Plan, target: &Target<'_>) -> Vec<String> {
     let mut errors = Vec::new();
     if weakens_authorization(plan, target) {
         errors.push(
-            "this node would allow what the old cluster denied; set authorizer.class.name and \
+            "this node would allow what the old cluster denied; set authorizer.class.name, super.users and \
              allow.everyone.if.no.acl.found as they were"
                 .to_owned(),
         );
@@ -56,7 +56,7 @@ fn errors(plan: &Plan, target: &Target<'_>) -> Vec<String> {
 }
 
 pub(super) fn weakens_authorization(plan: &Plan, target: &Target<'_>) -> bool {
-    plan.backup.as_ref().is_some_and(|it| it.header.authorization > Authorization::of(target.config))
+    plan.backup.as_ref().is_some_and(|it| it.header.is_stricter_than(target.config))
 }
 
 pub(super) fn segment_errors(plan: &Plan) -> Vec<String> {

@@ -67,3 +67,35 @@ fn a_backup_that_a_restore_would_not_use_is_an_error() {
     cluster.run_seconds(3);
     assert!(cluster.metrics(1).since(&before).get("tier_errors_total operation=backup") > 0.0);
 }
+
+#[test]
+fn a_prefix_with_the_backups_of_another_cluster_is_not_claimed() {
+    let mut cluster = Cluster::of_one(&["tier_backup_interval_ms=1000"]);
+    cluster.await_first_backup();
+    cluster.node(1).crash(Crash::Killed);
+    cluster.node(1).replace_disk();
+    cluster.bucket.objects.remove(OWNER_KEY).unwrap();
+    let before = cluster.bucket.objects.keys();
+    cluster.start(1);
+    cluster.create("new", &[&[1]], &[]);
+    cluster.run_seconds(10);
+    assert_eq!(cluster.bucket.objects.keys(), before);
+
+    before
+        .iter()
+        .filter(|key| key.starts_with(PREFIX))
+        .for_each(|key| _ = cluster.bucket.objects.remove(key));
+    cluster.wait_until("the new cluster has the prefix", || cluster.has_backup_of("new"));
+}
+
+#[test]
+fn a_removed_backup_of_an_idle_partition_is_written_again() {
+    let cluster = Cluster::of_one(&["tier_backup_interval_ms=1000"]);
+    cluster.await_first_backup();
+    cluster.create("_schemas", &[&[1]], &[("remote.storage.enable", "false"), ("cleanup.policy", "compact")]);
+    let key =
+        || cluster.bucket.objects.keys().into_iter().find(|it| it.starts_with(&format!("{PREFIX}logs/")));
+    cluster.wait_until("the partition is backed up", || key().is_some());
+    cluster.bucket.objects.remove(&key().unwrap());
+    cluster.wait_until("it is backed up again", || key().is_some());
+}

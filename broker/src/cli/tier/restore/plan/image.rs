@@ -11,7 +11,7 @@ use protocol::messages::{
 use super::Target;
 use super::selection::{Candidate, Selection};
 use crate::cli::tier::restore::bucket::Bucket;
-use crate::tier::backup::cluster_backup::ClusterBackup;
+use crate::tier::cluster_backup::ClusterBackup;
 
 /// The epoch counts seconds, so this also exceeds what an earlier restore of the same bucket has issued.
 const PRODUCER_IDS_PER_EPOCH: i64 = 1_000_000;

@@ -11,7 +11,7 @@ use super::*;
 use crate::cli::start::load_config;
 use crate::cli::tier::restore::report::activity_warnings;
 use crate::config::CommandLine;
-use crate::tier::backup::cluster_backup::{Authorization, Header};
+use crate::tier::cluster_backup::{Authorization, Header};
 
 const HOUR_MS: i64 = 3_600_000;
 const BACKUP_HOUR: i64 = 10;
@@ -50,6 +50,7 @@ fn backup(topics: &[(&str, u64, &str)]) -> Option<ClusterBackup> {
         retention_ms: 99,
         retention_bytes: -1,
         authorization,
+        super_users: Default::default(),
     };
     Some(ClusterBackup { header, image })
 }

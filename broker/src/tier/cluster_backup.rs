@@ -1,6 +1,7 @@
 //! The backup of a cluster's metadata. The first entry's value is a header in JSON, and the others are KRaft
 //! records. Keys are empty.
 
+use std::collections::BTreeSet;
 use std::iter::once;
 
 use bytes::Bytes;
@@ -27,6 +28,7 @@ pub(crate) struct Header {
     pub(crate) retention_ms: i64,
     pub(crate) retention_bytes: i64,
     pub(crate) authorization: Authorization,
+    pub(crate) super_users: BTreeSet<String>,
 }
 
 /// Ordered by strictness.
@@ -47,8 +49,20 @@ impl Header {
             retention_ms: defaults.retention_ms,
             retention_bytes: defaults.retention_bytes,
             authorization: Authorization::of(config),
+            super_users: super_users(config),
         }
     }
+
+    /// Whether a node with `config` would allow requests that this cluster denied.
+    pub(crate) fn is_stricter_than(&self, config: &Config) -> bool {
+        self.authorization > Authorization::of(config)
+            || (self.authorization != Authorization::Disabled
+                && !super_users(config).is_subset(&self.super_users))
+    }
+}
+
+fn super_users(config: &Config) -> BTreeSet<String> {
+    config.authorizer.iter().flat_map(|it| &it.super_users).map(ToString::to_string).collect()
 }
 
 impl Authorization {
