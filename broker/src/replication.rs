@@ -6,8 +6,9 @@ use std::rc::Rc;
 
 use cluster::metadata::MetadataRecord;
 use cluster::replication::IsrProposal;
+use reactor::host;
 use storage::Error;
-use storage::disk::LocalFuture;
+use storage::disk::{Class, LocalFuture};
 
 use crate::broker_connections::BrokerConnections;
 use crate::context::CoreContext;
@@ -17,7 +18,7 @@ use crate::metadata::ControllerClient;
 use crate::partition::Partition;
 use crate::partition::log_dir::ClusterHooks;
 use crate::partition::partitions::Partitions;
-use crate::tier::Tier;
+use crate::tier::{Tier, await_current_image};
 
 mod assignments;
 mod cordons;
@@ -113,5 +114,24 @@ impl ClusterHooks for Replication {
 
     fn repair(self: Rc<Self>, partition: Rc<Partition>) {
         repair::start(self, partition);
+    }
+
+    /// A broker that catches up may apply a disabling long after tiering was enabled again.
+    fn confirm_end_of_tiering(&self, partition: Rc<Partition>) {
+        let (context, settings) = (self.context.clone(), partition.settings.borrow().clone());
+        let confirming = async move {
+            // After a timeout, the next retention check tries again.
+            let is_current = await_current_image(&context).await.is_ok();
+            let is_unchanged = Rc::ptr_eq(&settings, &partition.settings.borrow());
+            if is_current
+                && is_unchanged
+                && partition.check_leader().is_ok()
+                && !context.is_closing()
+                && let Some(log) = partition.log()
+            {
+                partition.give_up_remote_records(&log);
+            }
+        };
+        host().spawn(Class::Background, Box::pin(confirming));
     }
 }

@@ -18,6 +18,7 @@ pub(crate) mod cluster_backup;
 mod copier;
 mod error;
 mod expiry;
+mod gaps;
 mod leader_tasks;
 mod led_partition;
 mod local_retention;
@@ -34,7 +35,9 @@ mod sweeper;
 mod topic_deletion;
 
 use backup::BackupWriter;
+use gaps::GapChecker;
 use leader_tasks::LeaderTasks;
+pub(crate) use led_partition::await_current_image;
 use local_retention::LocalRetention;
 use metadata::TierMetadata;
 use monitor::TierMonitor;
@@ -70,13 +73,15 @@ impl Tier {
         let metadata = Rc::new(TierMetadata::new(context, partitions, controller, auto_creation, brokers));
         let ownership = Rc::new(Ownership::new(context, &store, &metadata));
         let remote = RemoteStorage::new(context, &store, &status, &metadata, &ownership);
-        let leader_tasks = Rc::new(LeaderTasks::new(remote, partitions));
+        let gaps = GapChecker::new(context, brokers, &metadata, &status);
+        let leader_tasks = Rc::new(LeaderTasks::new(remote, partitions, &gaps));
         let backup = BackupWriter::new(context, &store, &ownership, &status);
         let reader = TierReader::install(context, partitions, &store, &metadata, &status);
         let monitor = TierMonitor::new(context, partitions, &metadata, &status);
         let prefixes = PrefixLoader::new(&store, &metadata);
         let probe = StoreProbe::new(context.config.node_id, &store, &status);
-        let local_retention = LocalRetention::new(context, partitions, &metadata, &prefixes, probe, &status);
+        let local_retention =
+            LocalRetention::new(context, partitions, &metadata, &prefixes, probe, gaps, &status);
         Rc::new(Self { status, metadata, reader, prefixes, local_retention, leader_tasks, backup, monitor })
     }
 

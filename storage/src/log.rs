@@ -104,7 +104,7 @@ struct State {
     /// Equals `start_offset`, except that a tiered log's may be higher.
     local_start_offset: i64,
     is_tiered: bool,
-    /// How often `is_tiered` has changed.
+    /// How often `is_tiered` has changed, or local retention was cancelled.
     tiering_changes: u32,
     /// The marker file may not match `is_tiered`, or the log start offset that it relies on is not saved.
     is_tiered_marker_stale: bool,

@@ -237,7 +237,7 @@ impl Node {
         self.keep_only(|path| path.split('/').next() != Some(name));
     }
 
-    fn keep_only(&mut self, is_kept: impl Fn(&str) -> bool) {
+    pub(crate) fn keep_only(&mut self, is_kept: impl Fn(&str) -> bool) {
         assert!(self.running.is_none(), "the broker must be stopped first");
         let disk = MemoryDisk::new(self.random.any());
         disk.set_capacity(DISK_BYTES);

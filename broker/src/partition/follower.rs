@@ -51,6 +51,8 @@ pub(super) struct FollowerState {
     leader_start: Cell<i64>,
     /// The oldest segments were missing when the log was opened, and retention does not explain it.
     lacks_segments: Cell<bool>,
+    /// Since the log was opened, nothing has checked that its remote records have copies.
+    needs_gap_check: Cell<bool>,
     /// The leader epoch in which the log start offset was last compared with the leader's.
     start_checked_in: Cell<Option<i32>>,
 }
@@ -66,6 +68,7 @@ impl FollowerState {
 
     pub(super) fn on_open(&self, lacks_segments: bool) {
         self.lacks_segments.set(lacks_segments);
+        self.needs_gap_check.set(true);
     }
 
     pub(super) fn on_truncate(&self) {
@@ -91,7 +94,7 @@ impl Partition {
             leader_epoch: self.leader_epoch.get(),
             offset: log.end_offset(),
             last_epoch: log.latest_epoch().unwrap_or(-1),
-            log_start_offset: log.saved_start_offset(),
+            log_start_offset: self.reported_start_offset(&log),
         })
     }
 
@@ -123,6 +126,10 @@ impl Partition {
             State::Open(log) => log.durable_offset() < log.end_offset() && log.fenced().is_none(),
             State::Closed(_) | State::Offline(_) => false,
         }
+    }
+
+    pub(crate) fn needs_gap_check(&self) -> &Cell<bool> {
+        &self.follower.needs_gap_check
     }
 
     pub(crate) fn is_electable(&self) -> bool {

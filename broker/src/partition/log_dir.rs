@@ -51,6 +51,9 @@ pub(crate) trait ClusterHooks {
 
     /// Discards a corrupt log and replicates it again, once another broker can supply the records.
     fn repair(self: Rc<Self>, partition: Rc<Partition>);
+
+    /// Has a leader give up its remote records, if the controller's latest metadata still disables tiering.
+    fn confirm_end_of_tiering(&self, partition: Rc<Partition>);
 }
 
 /// The path and role of a data directory.

@@ -90,6 +90,9 @@ impl Partition {
         {
             // Kafka: a leader epoch starts with the leadership, not with its first batch.
             log.assign_epoch(metadata.leader_epoch);
+            if self.settings.borrow().tiering.deletes_on_disable {
+                self.end_tiering(&log);
+            }
         }
         let replica = self.replica.borrow().clone();
         let Some(replica) = replica else {

@@ -32,14 +32,37 @@ impl Partition {
         }
     }
 
-    /// If the topic is no longer tiered, advances the log start offset to the local one.
+    /// If the topic is no longer tiered, ends the log's tiering. Remote records are given up only by the
+    /// leader, whose log start offset the followers adopt. Theirs could pass records that the leader keeps.
     pub(super) fn end_tiering(self: &Rc<Self>, log: &Rc<Log>) {
+        if !log.is_tiered() || self.is_tiered() {
+            return;
+        }
+        if !log.is_remote(log.start_offset()) {
+            return self.give_up_remote_records(log);
+        }
+        log.cancel_local_retention();
+        self.notify_offsets();
+        if self.is_leader.get() {
+            self.log_dir().cluster().confirm_end_of_tiering(self.clone());
+        }
+    }
+
+    /// Advances the log start offset to the local one.
+    pub(crate) fn give_up_remote_records(self: &Rc<Self>, log: &Rc<Log>) {
         if log.is_tiered() && !self.is_tiered() && !self.is_truncating.get() {
             log.disable_tiering();
             tracing::info!(partition = %self.dir, log_start_offset = log.start_offset(), "the log is no longer tiered");
             self.notify_offsets();
             self.maintain(log);
         }
+    }
+
+    /// The log start offset that a follower reports. Once tiering is disabled, its remote records are being
+    /// deleted, and the leader must not redirect consumers to it for them.
+    pub(super) fn reported_start_offset(&self, log: &Log) -> i64 {
+        let is_ending = log.is_tiered() && !self.is_tiered() && log.is_remote(log.start_offset());
+        if is_ending { log.local_start_offset() } else { log.saved_start_offset() }
     }
 
     /// A leader without tiered storage cannot date its remote records. They expire with the first local

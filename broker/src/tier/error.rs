@@ -21,10 +21,20 @@ pub(crate) enum TaskError {
     Log(#[from] storage::Error),
     #[error("the partition is unavailable: {0}")]
     Partition(ErrorCode),
+    #[error(
+        "records below offset {offset} are in neither tier, and broker {broker} may have them, but: {reason}; bring \
+         its replica back, or delete the records below that offset"
+    )]
+    Gap { offset: i64, broker: i32, reason: String },
     #[error("timed out waiting for {0}")]
     Timeout(&'static str),
     #[error("the leader epochs of the records from offset {0} are unknown")]
     UnknownEpochs(i64),
+    #[error(
+        "local retention stops at offset {0}, which is in no remote segment of this replica's leader epochs; make \
+         the replica the leader, so that it copies its segments"
+    )]
+    Uncopied(i64),
     #[error("{METADATA_TOPIC} lacks the stored segments below offset {0}; run `millstream tier verify`")]
     UnlistedSegments(i64),
     #[error(
@@ -47,6 +57,12 @@ pub(crate) enum TaskError {
          are lost, create any object under {RESERVED_PREFIX}"
     )]
     WrongStore,
+}
+
+impl TaskError {
+    pub(super) fn gap(offset: i64, broker: i32, reason: &str) -> Self {
+        Self::Gap { offset, broker, reason: reason.to_owned() }
+    }
 }
 
 impl From<ErrorCode> for TaskError {

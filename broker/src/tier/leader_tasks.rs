@@ -11,6 +11,7 @@ use storage::disk::Class;
 use super::copier::Copier;
 use super::error::TaskError;
 use super::expiry::Expiry;
+use super::gaps::GapChecker;
 use super::led_partition::LedPartition;
 use super::remote_storage::RemoteStorage;
 use super::status::Operation;
@@ -31,15 +32,17 @@ const PARTITIONS_PER_STEP: usize = 16;
 pub(super) struct LeaderTasks {
     remote: Rc<RemoteStorage>,
     partitions: Rc<Partitions>,
+    gaps: Rc<GapChecker>,
     copier: Copier,
     expiry: Expiry,
     sweeper: Sweeper,
 }
 
 impl LeaderTasks {
-    pub(super) fn new(remote: RemoteStorage, partitions: &Rc<Partitions>) -> Self {
+    pub(super) fn new(remote: RemoteStorage, partitions: &Rc<Partitions>, gaps: &Rc<GapChecker>) -> Self {
         let remote = Rc::new(remote);
         Self {
+            gaps: gaps.clone(),
             copier: Copier::new(&remote, config(&remote)),
             expiry: Expiry::new(&remote),
             sweeper: Sweeper::new(&remote, config(&remote).sweep_min_age),
@@ -88,9 +91,15 @@ impl LeaderTasks {
     fn start_partition(self: &Rc<Self>, id: PartitionId) -> Option<Rc<LedPartition>> {
         let led = Rc::new(LedPartition::new(&self.remote.context, &self.partitions, id)?);
         let (own, mut attempt) = (led.clone(), None);
-        self.repeat(Some(&led), Operation::Copy, async move |it| it.copier.run(&own, &mut attempt).await);
+        self.repeat(Some(&led), Operation::Copy, async move |it| {
+            it.gaps.check_leader(&own).await?;
+            it.copier.run(&own, &mut attempt).await
+        });
         let own = led.clone();
-        self.repeat(Some(&led), Operation::Delete, async move |it| it.expiry.run(&own).await);
+        self.repeat(Some(&led), Operation::Delete, async move |it| {
+            it.gaps.check_leader(&own).await?;
+            it.expiry.run(&own).await
+        });
         let own = led.clone();
         self.repeat(Some(&led), Operation::Sweep, async move |it| it.sweeper.sweep_partition(&own).await);
         Some(led)

@@ -38,6 +38,7 @@ pub(super) struct LedPartition {
     has_ended: Cell<bool>,
     /// A segment was copied since the copy task last reset its backoff.
     pub(super) has_copied: Cell<bool>,
+    pub(super) has_checked_gap: Cell<bool>,
     /// What this leader last stored for a restore.
     saved_state: Mutex<Option<PartitionState>>,
 }
@@ -60,6 +61,7 @@ impl LedPartition {
             leader_epoch: context.partition_state(id)?.leader_epoch,
             has_ended: Cell::new(false),
             has_copied: Cell::new(false),
+            has_checked_gap: Cell::new(false),
             saved_state: Mutex::default(),
         })
     }
@@ -186,7 +188,7 @@ impl LedPartition {
 }
 
 /// Waits until the image has all that the controller committed before this call.
-pub(super) async fn await_current_image(context: &CoreContext) -> Result<(), TaskError> {
+pub(crate) async fn await_current_image(context: &CoreContext) -> Result<(), TaskError> {
     let called_ns = host().now_ns();
     let is_current = async || {
         if context.is_closing() {

@@ -16,6 +16,8 @@ use storage::log::{Log, SegmentInfo};
 use storage::retention::deletable_segments;
 use tokio::sync::Mutex;
 
+use super::error::TaskError;
+use super::gaps::GapChecker;
 use super::metadata::TierMetadata;
 use super::remote_prefix::{PrefixError, PrefixLoader, restart_segments};
 use super::status::{Operation, TierStatus};
@@ -32,6 +34,7 @@ pub(super) struct LocalRetention {
     metadata: Rc<TierMetadata>,
     prefixes: Rc<PrefixLoader>,
     probe: Rc<StoreProbe>,
+    gaps: Rc<GapChecker>,
     status: Rc<TierStatus>,
     is_restoring_epochs: Cell<bool>,
     /// The partitions that have a task, so that an unavailable metadata partition delays no other.
@@ -47,6 +50,7 @@ impl LocalRetention {
         metadata: &Rc<TierMetadata>,
         prefixes: &Rc<PrefixLoader>,
         probe: Rc<StoreProbe>,
+        gaps: Rc<GapChecker>,
         status: &Rc<TierStatus>,
     ) -> Rc<Self> {
         Rc::new(Self {
@@ -55,6 +59,7 @@ impl LocalRetention {
             metadata: metadata.clone(),
             prefixes: prefixes.clone(),
             probe,
+            gaps,
             status: status.clone(),
             is_restoring_epochs: Cell::new(false),
             in_progress: RefCell::default(),
@@ -77,6 +82,10 @@ impl LocalRetention {
                 let Ok(partition) = self.partitions.get(id) else { continue };
                 if self.is_overdue(id, &partition) && self.in_progress.borrow_mut().insert(id) {
                     host().spawn(Class::Background, Box::pin(self.clone().enforce(id, partition.clone())));
+                }
+                if !self.context.leads(id) {
+                    self.gaps.check_follower(id, &partition);
+                    self.report_if_stalled(id, &partition);
                 }
                 if partition.log().is_some_and(|log| log.lost_epochs_end().is_some()) {
                     without_epochs.push((id, partition));
@@ -145,6 +154,22 @@ impl LocalRetention {
             // The log is closing, or its failure has been logged.
             Ok(()) | Err(Error::Fenced(_)) => {}
             Err(error) => self.status.failed(&partition.remote_id(), Operation::Delete, &error),
+        }
+    }
+
+    /// A leader copies what the tier lacks of its log, but a follower would keep its segments in silence. One
+    /// that fetched a compacted log may start a leader epoch later than the copies do.
+    fn report_if_stalled(&self, id: PartitionId, partition: &Partition) {
+        let (Some(log), Some(remote)) = (partition.log(), self.metadata.get(id)) else { return };
+        let (start_offset, epochs) = (log.local_start_offset(), log.leader_epochs());
+        let copied = restart_segments(&remote, start_offset, &epochs).last();
+        let offset = copied.map_or(start_offset, |it| it.last_offset + 1);
+        let limits = partition.settings.borrow().local_retention_limits();
+        let is_due = || {
+            deletable_segments(&log.segments(), 0, i64::MAX, &limits, host().wall_ms()).start_offset > offset
+        };
+        if partition.has_caught_up() && remote.readable(offset, &epochs).any(|it| it.is_whole()) && is_due() {
+            self.status.failed(&partition.remote_id(), Operation::Delete, &TaskError::Uncopied(offset));
         }
     }
 

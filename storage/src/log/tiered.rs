@@ -49,6 +49,11 @@ impl Log {
         state.set_tiered(false);
     }
 
+    /// Keeps a running [`Self::expire_local`] from deleting, because the copies that it relies on may go.
+    pub fn cancel_local_retention(&self) {
+        self.state.borrow_mut().tiering_changes += 1;
+    }
+
     /// The offset below which the epochs of remote records are unknown, because their file was lost.
     pub fn lost_epochs_end(&self) -> Option<i64> {
         let state = self.state.borrow();

@@ -185,15 +185,17 @@ fn disabling_moves_the_start_to_the_local_one() {
 
 #[test]
 fn disabling_cancels_a_running_local_retention_for_good() {
-    let world = world(1);
-    let log = open_tiered(&world, None);
-    fill(&world, &log, 11);
-    let mut expiring = pin!(log.expire_local(7, KEEP_ACTIVE, NOW_MS));
-    assert!(expiring.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
-    log.disable_tiering();
-    log.enable_tiering();
-    world.executor.block_on(expiring).unwrap();
-    assert_eq!(offsets(&log), [0, 0, 11]);
+    for cancel in [Log::disable_tiering, Log::cancel_local_retention] {
+        let world = world(1);
+        let log = open_tiered(&world, None);
+        fill(&world, &log, 11);
+        let mut expiring = pin!(log.expire_local(7, KEEP_ACTIVE, NOW_MS));
+        assert!(expiring.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        cancel(&log);
+        log.enable_tiering();
+        world.executor.block_on(expiring).unwrap();
+        assert_eq!(offsets(&log), [0, 0, 11]);
+    }
 }
 
 #[test]

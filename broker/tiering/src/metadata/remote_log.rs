@@ -106,6 +106,12 @@ impl RemoteLog {
         successors(self.find_from(offset, history), |it| self.find_from(it.end_offset, history))
     }
 
+    /// The first offset from `offset` on that is in no finished copy of `history`.
+    pub fn contiguous_end(&self, offset: i64, history: &LeaderEpochs) -> i64 {
+        let extents = successors(self.find(offset, history), |it| self.find(it.end_offset, history));
+        extents.last().map_or(offset, |it| it.end_offset)
+    }
+
     /// The highest offset of `history` in a finished copy. It may be beyond the end of the replica's log.
     pub fn last_tiered_offset(&self, history: &LeaderEpochs) -> Option<i64> {
         let mut highest = None;

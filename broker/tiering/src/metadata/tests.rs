@@ -109,6 +109,17 @@ fn an_unclean_election_leaves_the_start_of_a_segment_readable() {
 }
 
 #[test]
+fn contiguous_copies_end_at_the_first_gap() {
+    let copies = [(0, 9, CopyFinished), (5, 19, CopyFinished), (20, 29, CopyStarted), (30, 39, CopyFinished)];
+    let log =
+        log_of((1..).zip(copies).map(|(id, (start, last, state))| segment(id, &[(0, start)], last, state)));
+    assert_eq!(
+        [0, 19, 25, 30].map(|offset| log.contiguous_end(offset, &history(&[(0, 0)]))),
+        [20, 20, 25, 40]
+    );
+}
+
+#[test]
 fn a_segment_may_start_before_the_history() {
     let log = log_of([segment(1, &[(0, 0), (1, 50)], 99, CopyFinished)]);
     assert!(log.find(70, &history(&[(1, 70)])).unwrap().is_whole());

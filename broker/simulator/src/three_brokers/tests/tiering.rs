@@ -4,6 +4,7 @@ mod backups;
 mod copying;
 mod crashes;
 mod expiry;
+mod gaps;
 mod metadata_topic;
 mod reads;
 mod replicas;
