@@ -54,7 +54,8 @@ fn a_broker_that_is_down_is_named_and_the_rest_is_shown() {
     assert_eq!(messages["items"].as_array().unwrap().len(), 8);
     assert!(messages["warnings"][0].as_str().unwrap().contains("spread [2]"), "{messages}");
     api.fails("GET", "/v1/topics/spread/messages?partitions=2", &Value::Null, 503, "spread [2]");
-    let groups = until(&api, "/v1/groups", |it| items(it, "lag") == json!([6]));
+    // The list of groups and their lag are cached separately.
+    let is_named = |groups: &Value| groups["warnings"].to_string().contains("broker 3 is down");
+    let groups = until(&api, "/v1/groups", |it| items(it, "lag") == json!([6]) && is_named(it));
     assert_eq!(items(&groups, "is_lag_partial"), json!([true]));
-    assert!(groups["warnings"].to_string().contains("broker 3 is down"), "{groups}");
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::Semaphore;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::completion::{self, CoreSender};
 use crate::store::backend::{Attempt, Backend, Failure, random};
@@ -92,15 +92,19 @@ impl Lane {
         &self,
         attempt: impl Fn() -> F,
     ) -> Attempt<T> {
+        let started = Instant::now();
         let attempts = async {
             let _permit = self.requests.acquire().await;
             for retry in 0..self.retries as usize {
                 let backoff_ms = BACKOFFS_MS[retry.min(BACKOFFS_MS.len() - 1)];
+                let backoff = Duration::from_millis(backoff_ms + random() % backoff_ms);
                 match within(self.attempt_timeout, attempt()).await {
-                    Err(failure) if failure.is_transient => {}
+                    // A retry that reaches the deadline would hide the cause behind a timeout.
+                    Err(failure)
+                        if failure.is_transient && started.elapsed() + 2 * backoff < self.timeout => {}
                     result => return result,
                 }
-                sleep(Duration::from_millis(backoff_ms + random() % backoff_ms)).await;
+                sleep(backoff).await;
             }
             within(self.attempt_timeout, attempt()).await
         };
