@@ -37,6 +37,7 @@ import cluster_evidence
 import cluster_shares
 import cluster_streams
 import cluster_tools
+from cluster_hidden_aborts import HiddenAborts
 from kill_nine import PARTITIONS, QUIET, Writer, verify, read
 from nodes import CONTROLLER, LAG_S, QUICK, SESSION_S, Cluster, network
 from scenario import Report, assert_equal
@@ -88,14 +89,17 @@ class Reader:
     def __init__(self, cluster, topics):
         self.last = {(topic, partition): (-1, -1) for topic in topics for partition in range(PARTITIONS)}
         self.cluster, self.wrong, self.misplaced = cluster, [], []
+        self.hidden = HiddenAborts(cluster, OUTPUT)
         self.consumer = Consumer({"bootstrap.servers": cluster.address, "group.id": "readers", "auto.offset.reset": "earliest", "enable.auto.commit": True, "auto.commit.interval.ms": 500, "session.timeout.ms": 6000}, logger=QUIET)
         self.consumer.subscribe(topics)
 
     def poll_for(self, seconds):
         deadline = time.monotonic() + seconds
         while time.monotonic() < deadline:
-            for message in self.consumer.consume(1000, 0.1):
-                if message.error():
+            messages = self.consumer.consume(1000, 0.1)
+            self.hidden.update()
+            for message in messages:
+                if message.error() or (message.topic() == OUTPUT and (message.partition(), message.offset()) in self.hidden):
                     continue
                 place, number = (message.topic(), message.partition()), int(message.value().split(b"/")[1])
                 offset, before = self.last[place]
@@ -460,7 +464,10 @@ def main():
             while (stands := committed(cluster.address)) != source.sent and time.monotonic() < deadline:
                 time.sleep(0.2)
             assert_equal(stands, source.sent, "where the copiers are")
-            for partition, records in enumerate(read(cluster.address, OUTPUT)):
+            output = read(cluster.address, OUTPUT)
+            reader.hidden.update()
+            for partition, records in enumerate(output):
+                records = [(offset, number) for offset, number in records if (partition, offset) not in reader.hidden]
                 with evidence(cluster, [(partition, offset, number, at) for at, (offset, number) in enumerate(records) if number != at]):
                     assert_equal([number for _, number in records], list(range(source.sent[partition])), f"copies in partition {partition}")
             until_read(OUTPUT, source.sent)

@@ -17,6 +17,7 @@ from batches import FIELDS, HEADER, parse_records
 CONTROL = 0x20
 NEARBY_BATCHES = 4
 COMMITS_MAX = 12
+ABORTED = struct.Struct(">hqqqq")
 
 Batch = collections.namedtuple("Batch", [*FIELDS, "body"])
 Aborted = collections.namedtuple("Aborted", "version producer first last stable")
@@ -64,17 +65,24 @@ def describe_batch(batch):
     return f"records {first}..{last} {origin(batch)}"
 
 
-def index_entries(replica, first, last):
-    """Apache Kafka stops searching at the first entry whose last stable offset reaches the end of the fetch. As
-    a follower it can store one that is too high, which hides later entries.
+def index(replica):
+    """Yields each entry of the transaction index, and whether it is hidden from some of Apache Kafka's fetches.
+
+    Kafka stops searching at the first entry whose last stable offset reaches the end of the fetch. As a follower
+    it can store one that is too high, which hides later entries.
     """
     stable = 0
     for file in sorted(replica.glob("*.txnindex")):
-        for it in map(Aborted._make, struct.iter_unpack(">hqqqq", file.read_bytes())):
-            if it.last >= first and it.first <= last:
-                hidden = f" HIDDEN from Kafka's fetches that end by {stable}" if stable > it.first else ""
-                yield f"producer {it.producer} {it.first}..{it.last} stable {it.stable}{hidden}"
+        raw = file.read_bytes()
+        for it in map(Aborted._make, ABORTED.iter_unpack(raw[:len(raw) - len(raw) % ABORTED.size])):
+            yield it, stable > it.first
             stable = max(stable, it.stable)
+
+
+def index_entries(replica, first, last):
+    for it, is_hidden in index(replica):
+        if it.last >= first and it.first <= last:
+            yield f"producer {it.producer} {it.first}..{it.last} stable {it.stable}{' HIDDEN' * is_hidden}"
 
 
 def commits(replica, key):
