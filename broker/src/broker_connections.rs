@@ -43,8 +43,9 @@ pub(crate) enum Lane {
     ShareState,
     SlowShareState,
     DeadLetters,
-    /// Reads and writes of the metadata of remote segments. Only the writes wait for replication.
+    /// Reads of the metadata of remote segments, and of other replicas' offsets.
     TierReads,
+    /// Writes of that metadata, which wait for replication.
     TierWrites,
 }
 

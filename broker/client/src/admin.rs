@@ -15,9 +15,9 @@ use crate::error::ClientError;
 use crate::settings::ClientSettings;
 
 pub use configs::{Alteration, Operation, Resource, ResourceKind, Setting};
-pub use topics::{
-    EARLIEST, EARLIEST_LOCAL, IfMissing, Isolation, LATEST, Offsets, Partition, Topic, TopicOperations,
-};
+pub use topics::{IfMissing, Isolation, Offsets, Partition, Topic, TopicOperations};
+
+pub use crate::list_offsets::{EARLIEST, EARLIEST_LOCAL, LATEST};
 
 pub mod acls;
 pub mod activity;

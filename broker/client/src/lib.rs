@@ -7,7 +7,7 @@
 //! - [`admin`] routes requests over blocking connections to the brokers of a cluster, and retries them.
 //! - [`group`] is a member of a consumer group, and [`producer`] an idempotent producer.
 //! - [`share`] is a consumer in a share group.
-//! - [`fetch`] reads the records of partitions.
+//! - [`fetch`] reads the records of partitions, and [`list_offsets`] looks up offsets.
 //! - [`schemas`] calls the schema registry, and encodes and decodes records by their schemas.
 
 pub mod admin;
@@ -16,6 +16,7 @@ pub mod connection;
 pub mod error;
 pub mod fetch;
 pub mod group;
+pub mod list_offsets;
 pub mod peer;
 pub mod producer;
 pub mod schemas;

@@ -9,6 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use client::list_offsets::DEBUGGING_REPLICA_ID;
 use cluster::access::{Operation, Resource};
 use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
@@ -25,7 +26,6 @@ use crate::placement::PartitionId;
 use crate::replication::throttles::ThrottleSide;
 use crate::request::{CloseReason, Header, Reply, Request};
 use crate::shard::Shard;
-use crate::topic_client::leader::DEBUGGING_REPLICA_ID;
 
 pub(crate) mod metadata_log;
 mod response;

@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use client::list_offsets::{CONSUMER_REPLICA_ID, DEBUGGING_REPLICA_ID, EARLIEST, EARLIEST_LOCAL, LATEST};
 use cluster::access::{Operation, Resource};
 use protocol::error_code::ErrorCode;
 use protocol::messages::list_offsets_request::ListOffsetsPartition;
@@ -26,17 +27,9 @@ use crate::promise::spawn_task;
 use crate::request::{Reply, Request};
 use crate::shard::Shard;
 
-const LATEST: i64 = -1;
-const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
-const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
-
-/// The replica id that consumers send.
-const CONSUMER: i32 = -1;
-/// The replica id of debugging tools, which may query any replica and not only the leader.
-const DEBUGGER: i32 = -2;
 
 const LEADER_EPOCHS_FROM: i16 = 4;
 const OFFSET_NOT_AVAILABLE_FROM: i16 = 5;
@@ -54,14 +47,14 @@ struct OffsetLookup {
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ListOffsetsRequest>) -> Reply {
     let (header, body) = (request.header, request.body);
     let version = header.version;
-    if body.replica_id == CONSUMER && !matches!(body.isolation_level, 0 | 1) {
+    if body.replica_id == CONSUMER_REPLICA_ID && !matches!(body.isolation_level, 0 | 1) {
         return header.reply(&invalid_isolation_response(&body));
     }
     let reader = match body.replica_id {
-        CONSUMER => Reader::Consumer { committed: body.isolation_level == 1 },
+        CONSUMER_REPLICA_ID => Reader::Consumer { committed: body.isolation_level == 1 },
         _ => Reader::Follower,
     };
-    let needs_leader = body.replica_id != DEBUGGER;
+    let needs_leader = body.replica_id != DEBUGGING_REPLICA_ID;
     let deadline_ns = (body.timeout_ms > 0).then(|| host().now_ns() + body.timeout_ms as u64 * 1_000_000);
     let permissions = shard.auth.permissions(caller, header.key);
     let mut response = ListOffsetsResponse::default();

@@ -5,13 +5,14 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::admin::{EARLIEST, LATEST};
+use client::list_offsets::{
+    CONSUMER_REPLICA_ID, DEBUGGING_REPLICA_ID, EARLIEST, LATEST, OffsetQuery, found_offset,
+};
 use cluster::controller::ApiError;
 use cluster::metadata::NO_LEADER;
 use protocol::error_code::ErrorCode;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
-use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse, Message};
+use protocol::messages::{FetchRequest, FetchResponse, Message};
 use reactor::host;
 use reactor::timeout::with_timeout;
 
@@ -22,9 +23,6 @@ use crate::metadata::ControllerClient;
 use crate::placement::PartitionId;
 use crate::promise::either;
 
-/// The replica id of a fetch that is neither a follower's nor a consumer's, and is not client traffic.
-pub(crate) const DEBUGGING_REPLICA_ID: i32 = -2;
-const CONSUMER_REPLICA_ID: i32 = -1;
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(5);
 const METADATA_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -160,19 +158,12 @@ impl LeaderClient {
         replica_id: i32,
         timestamp: i64,
     ) -> Result<i64, ApiError> {
-        let partitions = vec![ListOffsetsPartition {
-            partition_index: leader.partition.index,
-            current_leader_epoch: leader.epoch,
-            timestamp,
-        }];
-        let topics = vec![ListOffsetsTopic { name: self.topic.to_owned(), partitions }];
-        let request = ListOffsetsRequest { replica_id, topics, ..Default::default() };
-        let response: ListOffsetsResponse = self.send(broker, &request).await?;
-        match response.topics.iter().flat_map(|topic| &topic.partitions).next() {
-            Some(found) if found.error_code == 0 => Ok(found.offset),
-            Some(found) => Err(self.read_error(broker, ErrorCode(found.error_code))),
-            None => Err(self.read_error(broker, ErrorCode::UNKNOWN_SERVER_ERROR)),
-        }
+        let (partition, leader_epoch) = (leader.partition.index, leader.epoch);
+        let request =
+            OffsetQuery { topic: self.topic, partition, leader_epoch, timestamp }.request(replica_id);
+        found_offset(&self.send(broker, &request).await?)
+            .and_then(|offset| offset.ok_or(ErrorCode::UNKNOWN_SERVER_ERROR))
+            .map_err(|code| self.read_error(broker, code))
     }
 
     async fn send<Q: Message, A: Message>(&self, broker: i32, request: &Q) -> Result<A, ApiError> {

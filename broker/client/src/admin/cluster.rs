@@ -16,6 +16,7 @@ use protocol::messages::{
 
 use super::{Client, LATEST, ResourceKind, Target, address_of};
 use crate::error::ClientError;
+use crate::list_offsets::DEBUGGING_REPLICA_ID;
 
 /// A topic name and a partition index.
 pub type TopicPartition = (String, i32);
@@ -70,8 +71,6 @@ const BROKER_ENDPOINT_TYPE: i8 = 1;
 const CONTROLLER_ENDPOINT_TYPE: i8 = 2;
 /// The last DescribeCluster version that cannot include fenced brokers.
 const WITHOUT_FENCED: i16 = 1;
-// Kafka: followers also respond to a ListOffsets request with this replica ID.
-const DEBUGGING_REPLICA_ID: i32 = -2;
 
 impl Client {
     /// Returns the cluster ID and the brokers sorted by ID, including fenced brokers if the cluster reports

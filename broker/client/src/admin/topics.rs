@@ -21,12 +21,6 @@ use protocol::messages::{
 use super::{Client, Target, address_of};
 use crate::error::ClientError;
 
-/// The special ListOffsets timestamps for the end and the start of the log.
-pub const LATEST: i64 = -1;
-pub const EARLIEST: i64 = -2;
-/// The ListOffsets timestamp for the local log start offset.
-pub const EARLIEST_LOCAL: i64 = -4;
-
 /// How long to wait for the metadata of a newly created topic to reach the broker.
 const METADATA_PROPAGATION_TIMEOUT: Duration = Duration::from_millis(500);
 const AUTO_CREATE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use client::list_offsets::{CONSUMER_REPLICA_ID, DEBUGGING_REPLICA_ID, EARLIEST, LATEST};
 use protocol::error_code::ErrorCode;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -12,11 +13,6 @@ use protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest, ListOf
 use crate::broker_connections::{BrokerConnections, Lane};
 use crate::context::CoreContext;
 use crate::placement::PartitionId;
-use crate::topic_client::leader::DEBUGGING_REPLICA_ID;
-
-const CONSUMER_REPLICA_ID: i32 = -1;
-const LATEST: i64 = -1;
-const EARLIEST: i64 = -2;
 
 /// Returns the high watermarks that the leader reports.
 pub(super) async fn end_offsets(

@@ -3,19 +3,14 @@
 
 use std::rc::Rc;
 
+use client::list_offsets::{EARLIEST, LATEST, OffsetQuery, found_offset};
 use client::peer::Peer;
-use protocol::error_code::ErrorCode;
-use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 
 use super::failures::FetchError;
 use crate::partition::Partition;
 use crate::partition::follower::FetchPosition;
 use crate::partition::truncation::Truncation;
 use crate::replication::Replication;
-
-const LATEST: i64 = -1;
-pub(super) const EARLIEST: i64 = -2;
 
 impl Replication {
     /// Kafka: a log that is longer than the leader's is truncated to the leader's end. A log that ends before
@@ -74,25 +69,11 @@ impl Replication {
         timestamp: i64,
         peer: &mut Peer,
     ) -> Result<i64, FetchError> {
-        let position = ListOffsetsPartition {
-            partition_index: partition.index,
-            current_leader_epoch: position.leader_epoch,
-            timestamp,
-        };
-        let topic = ListOffsetsTopic { name: partition.topic.to_string(), partitions: vec![position] };
-        let request = ListOffsetsRequest {
-            replica_id: self.context.config.node_id,
-            topics: vec![topic],
-            ..ListOffsetsRequest::default()
-        };
-        let response: ListOffsetsResponse =
-            peer.send(&request, self.context.config.replication.socket_timeout).await?;
-        match response.topics.first().and_then(|topic| topic.partitions.first()) {
-            Some(result) if result.error_code != 0 => {
-                Err(FetchError::of_partition(ErrorCode(result.error_code)))
-            }
-            Some(result) if result.offset >= 0 => Ok(result.offset),
-            _ => Err(FetchError::Malformed("ListOffsets returned no offset".to_owned())),
-        }
+        let (topic, leader_epoch, config) = (&*partition.topic, position.leader_epoch, &self.context.config);
+        let query = OffsetQuery { topic, partition: partition.index, leader_epoch, timestamp };
+        let response = peer.send(&query.request(config.node_id), config.replication.socket_timeout).await?;
+        found_offset(&response)
+            .map_err(FetchError::of_partition)?
+            .ok_or_else(|| FetchError::Malformed("ListOffsets returned no offset".to_owned()))
     }
 }

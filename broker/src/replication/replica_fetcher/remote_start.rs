@@ -6,6 +6,7 @@
 
 use std::rc::Rc;
 
+use client::list_offsets::{EARLIEST, EARLIEST_LOCAL};
 use client::peer::Peer;
 use protocol::error_code::ErrorCode;
 use protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
@@ -17,7 +18,6 @@ use storage::leader_epochs::LeaderEpochs;
 use tokio::sync::Semaphore;
 
 use super::failures::FetchError;
-use super::out_of_range::EARLIEST;
 use super::{FollowerState, ReplicaFetcher};
 use crate::partition::Partition;
 use crate::partition::follower::FetchPosition;
@@ -164,5 +164,4 @@ impl Replication {
     }
 }
 
-const EARLIEST_LOCAL: i64 = -4;
 const CONCURRENT_STARTS: usize = 8;
