@@ -160,6 +160,12 @@ impl Leadership {
         self.isr.contains(&id) && self.follower(id).is_some_and(|follower| follower.end_offset >= offset)
     }
 
+    /// Whether a follower is in the ISR and a consumer can fetch `offset` from it.
+    pub fn isr_member_can_serve(&self, id: i32, offset: i64) -> bool {
+        self.isr_member_has_reached(id, offset)
+            && self.follower(id).is_some_and(|it| it.start_offset <= offset)
+    }
+
     pub fn isr(&self) -> &[i32] {
         &self.isr
     }

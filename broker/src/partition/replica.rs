@@ -469,7 +469,7 @@ impl Partition {
     pub(crate) fn has_follower_at(&self, replica_id: i32, offset: i64) -> bool {
         let Some(replica) = self.replica.borrow().clone() else { return false };
         let role = replica.role.borrow();
-        matches!(&*role, Role::Leader(Some(leadership)) if leadership.isr_member_has_reached(replica_id, offset))
+        matches!(&*role, Role::Leader(Some(leadership)) if leadership.isr_member_can_serve(replica_id, offset))
     }
 
     /// Returns an ISR shrink to propose if followers have lagged for too long.
