@@ -67,7 +67,7 @@ impl Sweeper {
 
     /// Only the leader of the first metadata partition does anything.
     pub(super) async fn sweep_deleted_topics(&self) -> Result<(), TaskError> {
-        let RemoteStorage { context, metadata, .. } = &*self.remote;
+        let RemoteStorage { context, metadata, store, .. } = &*self.remote;
         if !metadata.topic_id().is_some_and(|topic| context.leads(PartitionId { topic, index: 0 })) {
             return Ok(());
         }
@@ -79,8 +79,15 @@ impl Sweeper {
         };
         self.remote.list(backup::PREFIX, add_tombstone).await?;
         deleted.retain(|id| context.topic_name(*id).is_none());
-        if !deleted.is_empty() {
-            for orphan in self.find_orphans("", |id| deleted.contains(&id)).await? {
+        if deleted.is_empty() {
+            return Ok(());
+        }
+        for orphan in self.find_orphans("", |id| deleted.contains(&id)).await? {
+            // A restored copy under the prefix `cluster10` has the same ids, and `cluster1` lists its topic
+            // `a` as `0a`.
+            let partition = &orphan.first_key.partition;
+            let name = backup::deleted_topic_name(&**store, partition.topic_id).await?;
+            if name.is_some_and(|it| it == *partition.topic) {
                 self.delete(orphan).await?;
             }
         }

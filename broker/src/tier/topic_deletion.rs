@@ -25,7 +25,7 @@ pub(super) async fn run(remote: &RemoteStorage) -> Result<(), TaskError> {
     let mut outcome = Ok(());
     for (partition, log) in unknown.into_iter().filter(|(partition, _)| is_unknown(partition)) {
         remote.ownership.confirm().await?;
-        mark_deleted(&*remote.store, partition.topic_id, partition.index).await?;
+        mark_deleted(&*remote.store, partition).await?;
         outcome = outcome.and(delete_log(remote, partition, log).await);
     }
     outcome

@@ -7,6 +7,7 @@
 use bytes::Bytes;
 use protocol::ids::Uuid;
 
+use crate::segment::RemotePartition;
 use crate::store::{ErrorKind, Object, Store, StoreError};
 
 mod compacted_log;
@@ -22,6 +23,7 @@ pub const PREFIX: &str = "_millstream/backup/";
 pub const BYTES_MAX: usize = 512 << 20;
 /// The second one is for an operator who finds the newest corrupt.
 const REVISIONS_KEPT: usize = 2;
+const NAME_KEY: &str = "name";
 
 /// What a backup is of. Partitions are named by topic id and index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -105,8 +107,16 @@ impl Subject {
 }
 
 /// Keeps a restore from reviving a deleted topic. Call it before deleting the segments of each partition.
-pub async fn mark_deleted(store: &dyn Store, topic_id: Uuid, index: i32) -> Result<(), StoreError> {
-    let tombstone = Backup::default();
-    store.put(&Subject::DeletedTopic(topic_id).key(tombstone.revision), vec![tombstone.encode()]).await?;
-    Subject::Partition(topic_id, index).prune(store, 0).await
+pub async fn mark_deleted(store: &dyn Store, partition: &RemotePartition) -> Result<(), StoreError> {
+    let name = Bytes::copy_from_slice(partition.topic.as_bytes());
+    let tombstone = Backup { revision: Revision::default(), entries: vec![(NAME_KEY.into(), name)] };
+    let key = Subject::DeletedTopic(partition.topic_id).key(tombstone.revision);
+    store.put(&key, vec![tombstone.encode()]).await?;
+    Subject::Partition(partition.topic_id, partition.index).prune(store, 0).await
+}
+
+/// The name in a topic's tombstone.
+pub async fn deleted_topic_name(store: &dyn Store, topic_id: Uuid) -> Result<Option<Bytes>, StoreError> {
+    let tombstone = Subject::DeletedTopic(topic_id).read(store, Revision::default()).await?;
+    Ok(tombstone.entries.into_iter().find(|(key, _)| key == NAME_KEY).map(|(_, name)| name))
 }

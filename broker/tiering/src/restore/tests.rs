@@ -154,7 +154,7 @@ fn a_corrupt_state_is_not_replaced_by_an_older_one() {
     bucket.store.insert(bucket.store.keys().iter().max().unwrap(), "");
     assert_eq!(bucket.restore().unwrap_err().kind, ErrorKind::Corrupt);
 
-    now(backup::mark_deleted(&bucket.store, bucket.partition.topic_id, 0)).unwrap();
+    now(backup::mark_deleted(&bucket.store, &bucket.partition)).unwrap();
     assert!(now(Inventory::list(&bucket.store)).unwrap().is_deleted(bucket.partition.topic_id));
     assert_eq!(bucket.store.keys().len(), 1);
 }

@@ -104,6 +104,19 @@ fn an_object_that_cannot_be_deleted_keeps_only_its_own_segment() {
 }
 
 #[test]
+fn the_sweep_spares_a_copy_of_a_deleted_topic_under_a_longer_prefix() {
+    let cluster = Cluster::of_one(&tier::FREQUENT_SWEEPS);
+    fill(&cluster, &[1], &[]);
+    let (objects, key) = (&cluster.bucket.objects, cluster.keys(TOPIC, ".log").remove(0));
+    assert_eq!(cluster.delete_topic(TOPIC), ErrorCode::NONE);
+    cluster.check_tier();
+    let copy = format!("0{key}");
+    [&key, &copy].into_iter().for_each(|key| objects.insert(key, ""));
+    cluster.run_seconds(15);
+    assert_eq!([&key, &copy].map(|key| objects.contents(key).is_some()), [false, true]);
+}
+
+#[test]
 fn the_sweep_deletes_only_old_unlisted_segments_of_known_topics() {
     let cluster = Cluster::of_one(&["tier_sweep_interval_ms=2000", "tier_sweep_min_age_ms=10000"]);
     // Its tombstone makes the sweep list the whole bucket.
