@@ -16,6 +16,7 @@ use security::jaas::JaasFile;
 use security::java_options::JavaOptions;
 use security::sasl::jwt::Jwks;
 use security::web;
+use tiering::store::check_credentials_file;
 use tiering::store::config::{CredentialSource, Location};
 use tiering::store::service::StoreService;
 
@@ -136,7 +137,7 @@ fn check_other_files(config: &Config, warnings: &mut Vec<String>) {
     // A directory store is not touched, because its file system may hang.
     if let Some(Location::S3(s3)) = config.tiering.as_ref().map(|it| &it.store.location)
         && let CredentialSource::File(path) = &s3.credentials
-        && let Err(error) = File::open(path)
+        && let Err(error) = check_credentials_file(path)
     {
         warnings.push(format!("cannot read the object store's credentials in {}: {error}", path.display()));
     }

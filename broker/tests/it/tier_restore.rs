@@ -288,13 +288,33 @@ fn a_restored_node_grows_to_the_old_replicas() {
 }
 
 #[test]
-fn a_missing_credentials_file_is_reported_before_the_start() {
+fn an_offline_partition_without_remote_segments_does_not_stop_a_verification() {
+    let bucket = TestDir::new("bucket");
+    let node = Node::new(1, &bucket, "").started();
+    node.ok(&format!("topic create orders {TIERED}"));
+    node.produce("orders", "a b");
+    node.await_plan(&["orders\t0\t0\t1\t"]);
+    let [_second, third] = node.join_two(&bucket);
+    node.ok("topic create plain --replica-assignment 3");
+    third.server.shut_down();
+    fs::remove_file(object(&bucket, 0, "log")).unwrap();
+    assert_eq!(node.verify("").0, json!(["missing"]));
+}
+
+#[test]
+fn an_unusable_credentials_file_is_reported_before_the_start() {
     let dir = TestDir::new("store-check");
-    let flags = ["s3.bucket.name=b", "s3.endpoint.url=http://127.0.0.1:1", "aws.credentials.file=absent"]
-        .map(|it| format!("--set=rsm.config.storage.{it}"));
-    let mut words = vec!["config", "check", "--dev", "--set=remote.log.storage.system.enable=true", "--json"];
-    words.extend(["--data-dir", dir.path().to_str().unwrap()]);
-    words.extend(flags.iter().map(String::as_str));
-    let outcome = run(&words, b"");
-    assert!(outcome.out.contains("credentials in absent"), "{outcome:?}");
+    fs::write(dir.path().join("empty"), "").unwrap();
+    for (name, reason) in [("absent", "No such file"), ("empty", "`aws.access.key.id` is missing")] {
+        let file = format!("aws.credentials.file={}", dir.path().join(name).display());
+        let flags = ["s3.bucket.name=b", "s3.endpoint.url=http://127.0.0.1:1", &file]
+            .map(|it| format!("--set=rsm.config.storage.{it}"));
+        let data = dir.path().join("data");
+        let mut words =
+            vec!["config", "check", "--dev", "--set=remote.log.storage.system.enable=true", "--json"];
+        words.extend(["--data-dir", data.to_str().unwrap()]);
+        words.extend(flags.iter().map(String::as_str));
+        let outcome = run(&words, b"");
+        assert!(outcome.out.contains(&format!("{name}: {reason}")), "{outcome:?}");
+    }
 }

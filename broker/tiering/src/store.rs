@@ -17,6 +17,8 @@ use std::ops::Range;
 use bytes::Bytes;
 use storage::disk::LocalFuture;
 
+pub use s3::check_credentials_file;
+
 pub type StoreFuture<T> = LocalFuture<'static, Result<T, StoreError>>;
 
 /// Checks downloaded bytes on the store's thread, so that a core does not have to.

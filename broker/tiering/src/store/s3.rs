@@ -23,6 +23,8 @@ use super::config::S3Config;
 use super::{ErrorKind, Object, Page};
 use signer::Signer;
 
+pub use credentials::check_credentials_file;
+
 pub(super) struct S3 {
     bucket: AmazonS3,
     /// Of new objects.

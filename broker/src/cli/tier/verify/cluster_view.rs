@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use cli::failure::Failure;
-use client::admin::{Client, EARLIEST, IfMissing, Isolation, LATEST};
+use client::admin::{Client, EARLIEST, IfMissing, Isolation, LATEST, Partition};
 use client::error::ClientError;
 use client::fetch::{FetchPosition, FetchSettings};
 use protocol::ids::Uuid;
@@ -76,16 +76,24 @@ impl ClusterView {
         Ok(self.client.retry(Client::topics)?.into_iter().map(|topic| topic.name).collect())
     }
 
-    /// Sends ListOffsets for all partitions of a topic.
+    /// Sends ListOffsets for the partitions of a topic, except offline ones that have no remote segments.
     pub(super) fn offsets(
         &mut self,
         name: &str,
         timestamp: i64,
     ) -> Result<BTreeMap<RemotePartition, i64>, ClientError> {
+        let snapshots = &self.snapshots;
         self.client.retry(|client| {
             let topic = client.topic(name, IfMissing::Fail)?;
             let partition = |index| RemotePartition { topic_id: topic.id, index, topic: name.into() };
-            let offsets = client.offsets_at(&topic, &topic.indexes(), timestamp);
+            let is_needed = |it: &&Partition| {
+                let mut logs = snapshots.iter().filter_map(|of| of.metadata.get(topic.id, it.index));
+                it.leader.is_some()
+                    || name == METADATA_TOPIC
+                    || logs.any(|log| log.segments().next().is_some())
+            };
+            let indexes: Vec<i32> = topic.partitions.iter().filter(is_needed).map(|it| it.index).collect();
+            let offsets = client.offsets_at(&topic, &indexes, timestamp);
             offsets.into_iter().map(|(index, offset)| Ok((partition(index), offset?))).collect()
         })
     }

@@ -76,6 +76,11 @@ impl CredentialProvider for CredentialsFile {
     }
 }
 
+/// Fails as a request would if the file were its source of credentials.
+pub fn check_credentials_file(path: &Path) -> io::Result<()> {
+    read(path).map(drop)
+}
+
 fn read(path: &Path) -> io::Result<AwsCredential> {
     let mut bytes = Vec::new();
     if File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > FILE_BYTES_MAX {
