@@ -96,15 +96,11 @@ impl Lane {
         let attempts = async {
             let _permit = self.requests.acquire().await;
             for retry in 0..self.retries as usize {
-                let backoff_ms = BACKOFFS_MS[retry.min(BACKOFFS_MS.len() - 1)];
-                let backoff = Duration::from_millis(backoff_ms + random() % backoff_ms);
-                match within(self.attempt_timeout, attempt()).await {
-                    // A retry that reaches the deadline would hide the cause behind a timeout.
-                    Err(failure)
-                        if failure.is_transient && started.elapsed() + 2 * backoff < self.timeout => {}
+                let failure = match within(self.attempt_timeout, attempt()).await {
+                    Err(failure) if failure.is_transient => failure,
                     result => return result,
-                }
-                sleep(backoff).await;
+                };
+                sleep(backoff(retry, self.timeout.saturating_sub(started.elapsed())).ok_or(failure)?).await;
             }
             within(self.attempt_timeout, attempt()).await
         };
@@ -126,6 +122,12 @@ impl Lane {
     }
 }
 
+/// The wait before a retry. None if the retry might reach the deadline, whose timeout would hide the cause.
+fn backoff(retry: usize, time_left: Duration) -> Option<Duration> {
+    let shortest_ms = BACKOFFS_MS[retry.min(BACKOFFS_MS.len() - 1)];
+    Some(Duration::from_millis(shortest_ms + random() % shortest_ms)).filter(|it| 2 * *it < time_left)
+}
+
 async fn within<T>(limit: Duration, attempt: impl Future<Output = Attempt<T>>) -> Attempt<T> {
     let timed_out = |_| Failure::transient(ErrorKind::Unavailable, format!("timed out after {limit:?}"));
     timeout(limit, attempt).await.map_err(timed_out)?
@@ -144,3 +146,19 @@ const REASON_CHARS_MAX: usize = 500;
 /// Also limits a lane's connections.
 const REQUESTS_MAX: usize = 64;
 const THREADS_MAX: usize = 8;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_retry_needs_as_much_time_after_its_backoff_as_for_it() {
+        let backoff_ms =
+            |retry, left_ms| backoff(retry, Duration::from_millis(left_ms)).map(|it| it.as_millis());
+        for (retry, shortest_ms) in [(0, 25), (1, 100), (2, 400), (3, 1600), (100, 1600)] {
+            assert_eq!(backoff_ms(retry, 2 * shortest_ms), None);
+            let found = backoff_ms(retry, 4 * shortest_ms).unwrap() as u64;
+            assert!((shortest_ms..2 * shortest_ms).contains(&found), "{found} ms before retry {retry}");
+        }
+    }
+}
