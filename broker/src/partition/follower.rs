@@ -128,8 +128,12 @@ impl Partition {
         }
     }
 
-    pub(crate) fn needs_gap_check(&self) -> &Cell<bool> {
-        &self.follower.needs_gap_check
+    pub(crate) fn needs_gap_check(&self) -> bool {
+        self.follower.needs_gap_check.get()
+    }
+
+    pub(crate) fn finish_gap_check(&self) {
+        self.follower.needs_gap_check.set(false);
     }
 
     pub(crate) fn is_electable(&self) -> bool {

@@ -1,5 +1,7 @@
 //! Why a background task of the tier has stopped.
 
+use std::ops::Range;
+
 use protocol::error_code::ErrorCode;
 use tiering::backup::PREFIX as BACKUP_PREFIX;
 use tiering::metadata::METADATA_TOPIC;
@@ -22,10 +24,10 @@ pub(crate) enum TaskError {
     #[error("the partition is unavailable: {0}")]
     Partition(ErrorCode),
     #[error(
-        "records below offset {offset} are in neither tier, and broker {broker} may have them, but: {reason}; bring \
-         its replica back, or delete the records below that offset"
+        "the offsets {} to {} are in neither tier, and broker {broker} may have them, but: {reason}; bring its \
+         replica back, or delete the records below offset {}", .offsets.start, .offsets.end - 1, .offsets.end
     )]
-    Gap { offset: i64, broker: i32, reason: String },
+    Gap { offsets: Range<i64>, broker: i32, reason: String },
     #[error("timed out waiting for {0}")]
     Timeout(&'static str),
     #[error("the leader epochs of the records from offset {0} are unknown")]
@@ -57,12 +59,6 @@ pub(crate) enum TaskError {
          are lost, create any object under {RESERVED_PREFIX}"
     )]
     WrongStore,
-}
-
-impl TaskError {
-    pub(super) fn gap(offset: i64, broker: i32, reason: &str) -> Self {
-        Self::Gap { offset, broker, reason: reason.to_owned() }
-    }
 }
 
 impl From<ErrorCode> for TaskError {

@@ -9,14 +9,16 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::rc::Rc;
 
+use client::list_offsets::{
+    DEBUGGING_REPLICA_ID, EARLIEST, EARLIEST_LOCAL, LATEST, OffsetQuery, found_offset,
+};
 use cluster::metadata::NO_LEADER;
 use protocol::error_code::ErrorCode;
-use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use reactor::host;
 use reactor::offload::offload;
 use storage::disk::Class;
 use storage::leader_epochs::LeaderEpochs;
+use tiering::metadata::RemoteLog;
 use tiering::segment::RemotePartition;
 
 use super::error::TaskError;
@@ -28,18 +30,39 @@ use crate::context::CoreContext;
 use crate::partition::Partition;
 use crate::placement::PartitionId;
 
-/// The replica id with which a follower responds to ListOffsets too.
-const DEBUGGER: i32 = -2;
-const LATEST: i64 = -1;
-const EARLIEST: i64 = -2;
-const EARLIEST_LOCAL: i64 = -4;
-
 pub(super) struct GapChecker {
     context: Rc<CoreContext>,
     brokers: Rc<BrokerConnections>,
     metadata: Rc<TierMetadata>,
     status: Rc<TierStatus>,
     followers_in_progress: RefCell<BTreeSet<PartitionId>>,
+}
+
+/// The local replica, as far as the check needs it.
+#[derive(Clone)]
+struct Replica {
+    /// From the log start offset to the local one.
+    remote_offsets: Range<i64>,
+    history: LeaderEpochs,
+    is_leader: bool,
+}
+
+impl Replica {
+    /// The first run of remote offsets without a copy, from `offset` on.
+    fn first_gap(&self, remote: &RemoteLog, offset: i64) -> Option<Range<i64>> {
+        let start = remote.contiguous_end(offset.max(self.remote_offsets.start), &self.history);
+        let next_copy = remote.find_from(start, &self.history).map_or(i64::MAX, |it| it.segment.start_offset);
+        Some(start..next_copy.min(self.remote_offsets.end)).filter(|gap| !gap.is_empty())
+    }
+
+    /// Whether a repair from a peer, which has the `local` offsets, saves records of `gap`.
+    fn gains_from(&self, gap: &Range<i64>, peer_start_offset: i64, local: Range<i64>) -> bool {
+        // Nobody can restart from a peer with a gap of its own, unless it takes over and skips that gap.
+        let is_skippable = self.is_leader && gap.start <= peer_start_offset.max(self.remote_offsets.start);
+        let has_records = local.start <= gap.start || is_skippable && local.start < gap.end;
+        // A peer whose log ends earlier could not catch up.
+        has_records && local.end >= self.remote_offsets.end
+    }
 }
 
 impl GapChecker {
@@ -82,10 +105,11 @@ impl GapChecker {
             peers.extend(state.replicas.iter().filter(|id| !state.isr.contains(id)));
         }
         peers.retain(|id| *id != self.context.config.node_id);
-        let offsets = log.start_offset..log.local_start_offset();
-        if let Some(peer) = self.find_complete_peer(&led.name, offsets.clone(), &log.history, &peers).await? {
+        let remote_offsets = log.start_offset..log.local_start_offset();
+        let replica = Replica { remote_offsets, history: log.history.clone(), is_leader: true };
+        if let Some((peer, offsets)) = self.find_source(&led.name, &replica, &peers).await? {
             if !state.isr.contains(&peer) {
-                return Err(TaskError::gap(offsets.end, peer, "it is not in sync"));
+                return Err(TaskError::Gap { offsets, broker: peer, reason: "it is not in sync".to_owned() });
             }
             let (partition, _) = led.open().await?;
             repair(&partition, peer);
@@ -99,7 +123,7 @@ impl GapChecker {
     /// Starts to compare a follower with its leader, once after its log is opened. It replicates meanwhile,
     /// so that the ISR does not depend on the metadata topic.
     pub(super) fn check_follower(self: &Rc<Self>, id: PartitionId, partition: &Rc<Partition>) {
-        if !partition.needs_gap_check().get() || !self.followers_in_progress.borrow_mut().insert(id) {
+        if !partition.needs_gap_check() || !self.followers_in_progress.borrow_mut().insert(id) {
             return;
         }
         let (this, partition) = (self.clone(), partition.clone());
@@ -120,63 +144,61 @@ impl GapChecker {
         let is_following = ![NO_LEADER, self.context.config.node_id].contains(&leader);
         let log = partition.log().filter(|log| is_following && log.lost_epochs_end().is_none());
         let (log, generation) = log.zip(partition.generation()).ok_or(TaskError::Interrupted)?;
-        let (offsets, history) = (log.start_offset()..log.local_start_offset(), log.leader_epochs());
-        let peer = self.find_complete_peer(&partition.remote_id(), offsets, &history, &[leader]).await?;
+        let remote_offsets = log.start_offset()..log.local_start_offset();
+        let replica = Replica { remote_offsets, history: log.leader_epochs(), is_leader: false };
+        let source = self.find_source(&partition.remote_id(), &replica, &[leader]).await?;
         let is_unchanged = partition.generation() == Some(generation) && !partition.is_log_replaced(&log);
         if !is_unchanged || !partition.is_tiered() {
             return Err(TaskError::Interrupted);
         }
-        partition.needs_gap_check().set(false);
-        peer.into_iter().for_each(|peer| repair(partition, peer));
+        partition.finish_gap_check();
+        source.into_iter().for_each(|(peer, _)| repair(partition, peer));
         Ok(())
     }
 
-    /// If the remote `offsets` of a replica have a gap, returns one of `peers` that can fill it. A peer with
-    /// a gap of its own does not count, because a replica that restarted from it would be repaired again.
-    async fn find_complete_peer(
+    /// If the replica has a gap, returns one of `peers` to repair it from, and the gap.
+    async fn find_source(
         &self,
         partition: &RemotePartition,
-        offsets: Range<i64>,
-        history: &LeaderEpochs,
+        replica: &Replica,
         peers: &[i32],
-    ) -> Result<Option<i32>, TaskError> {
-        if offsets.is_empty() {
+    ) -> Result<Option<(i32, Range<i64>)>, TaskError> {
+        if replica.remote_offsets.is_empty() {
             return Ok(None);
         }
-        let remote = self.metadata.cancel_deletions(partition, offsets.start).await?;
-        let copied_end = |offset: i64| {
-            let (remote, history) = (remote.clone(), history.clone());
-            offload(move || remote.contiguous_end(offset, &history))
+        let remote = self.metadata.cancel_deletions(partition, replica.remote_offsets.start).await?;
+        let first_gap = |offset: i64| {
+            let (remote, replica) = (remote.clone(), replica.clone());
+            offload(move || replica.first_gap(&remote, offset))
         };
-        if copied_end(offsets.start).await >= offsets.end {
-            return Ok(None);
-        }
-        for &peer in peers {
+        let Some(offsets) = first_gap(0).await else { return Ok(None) };
+        for &broker in peers {
             let query = async |timestamp: i64| {
-                let offset = self.list_offset(peer, partition, timestamp).await;
-                offset.map_err(|reason| TaskError::gap(offsets.end, peer, &reason))
+                let offset = self.list_offset(broker, partition, timestamp).await;
+                offset.map_err(|reason| TaskError::Gap { offsets: offsets.clone(), broker, reason })
             };
             let local = query(EARLIEST_LOCAL).await?..query(LATEST).await?;
             // This replica may not have learned the latest log start offset yet.
-            let gap_start = copied_end(query(EARLIEST).await?.max(offsets.start)).await;
-            if gap_start < offsets.end && local.contains(&gap_start) {
-                return Ok(Some(peer));
+            let start_offset = query(EARLIEST).await?;
+            if let Some(gap) = first_gap(start_offset).await
+                && replica.gains_from(&gap, start_offset, local)
+            {
+                return Ok(Some((broker, gap)));
             }
         }
         Ok(None)
     }
 
     async fn list_offset(&self, broker: i32, id: &RemotePartition, timestamp: i64) -> Result<i64, String> {
-        let query = ListOffsetsPartition { partition_index: id.index, current_leader_epoch: -1, timestamp };
-        let topics = vec![ListOffsetsTopic { name: id.topic.to_string(), partitions: vec![query] }];
-        let request = ListOffsetsRequest { replica_id: DEBUGGER, topics, ..Default::default() };
+        let query = OffsetQuery { topic: &id.topic, partition: id.index, leader_epoch: -1, timestamp };
+        let request = query.request(DEBUGGING_REPLICA_ID);
         let response = self.brokers.send_to_broker(broker, Lane::TierReads, &request).await;
-        let response: ListOffsetsResponse = response.map_err(|error| error.to_string())?;
-        match response.topics.first().and_then(|topic| topic.partitions.first()) {
-            Some(found) if found.error_code != 0 => Err(ErrorCode(found.error_code).to_string()),
-            Some(found) if found.offset >= 0 => Ok(found.offset),
-            _ => Err("ListOffsets returned no offset".to_owned()),
-        }
+        found_offset(&response.map_err(|error| error.to_string())?)
+            .map_err(|code| match code {
+                ErrorCode::TOPIC_AUTHORIZATION_FAILED => "the brokers need DESCRIBE on the topic".to_owned(),
+                _ => code.to_string(),
+            })?
+            .ok_or_else(|| "ListOffsets returned no offset".to_owned())
     }
 }
 

@@ -102,6 +102,48 @@ fn a_brokers_default_does_not_compact_a_tiered_topic() {
     cluster.wait_for_local_start(1, ORDERS, 4);
 }
 
+/// The follower fetches a compacted log, so its first leader epoch starts later than that of the copies.
+#[test]
+fn a_follower_whose_local_retention_stalls_reports_it() {
+    let mut cluster = Cluster::of_three(&[]);
+    let compacted = [
+        ("remote.storage.enable", "false"),
+        ("cleanup.policy", "compact"),
+        ("min.cleanable.dirty.ratio", "0"),
+        ("min.insync.replicas", "1"),
+    ];
+    cluster.create(TOPIC, &[&[1, 2]], &compacted);
+    assert!(cluster.node(2).stop(TIMEOUT));
+    for key in [0; 6].into_iter().chain(1..8) {
+        let mut batch = BatchBuilder::new(BatchHeader::default());
+        batch.append(cluster.run.world.wall_ms(), Some(&[key]), Some(&[0; VALUE_BYTES]), &[]).unwrap();
+        let request = produce_request(ORDERS, batch.build().unwrap().into());
+        assert_eq!(
+            cluster.call::<_, ProduceResponse>(1, 12, request).responses[0].partition_responses[0].error_code,
+            0
+        );
+    }
+    cluster.wait_until("the first records are compacted away", || {
+        let records = cluster.fetch(1, ORDERS, 0).records.unwrap();
+        batches(&records).next().unwrap().unwrap().base_offset() == 5
+    });
+    cluster.start(2);
+    cluster.run.wait_for_full_isr();
+    cluster.configure(TOPIC, &[("cleanup.policy", "delete"), ("remote.storage.enable", "true")]);
+    cluster.run_seconds(1);
+    cluster.produce(ORDERS, 8);
+    cluster.wait_for_local_start(1, ORDERS, 20);
+    let lines = logged(|| cluster.run_seconds(120));
+    assert_eq!(cluster.local_start_offset(2, ORDERS), 0);
+    assert!(lines.contains("local retention stops at offset 0"), "{lines}");
+
+    cluster.elect(TOPIC, 2);
+    cluster.produce(ORDERS, 4);
+    cluster.wait_for_local_start(2, ORDERS, 9);
+    cluster.run_seconds(10);
+    cluster.metrics(2).assert_values(&[("tier_failing_partitions", 0)]);
+}
+
 #[test]
 fn backups_are_counted() {
     let cluster = Cluster::of_one(&["tier_backup_interval_ms=60000"]);
