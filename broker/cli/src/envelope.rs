@@ -3,6 +3,7 @@
 //!
 //! Bytes that are not valid UTF-8 become `{"base64": "..."}`, so that the round trip is lossless.
 
+use json::Literal;
 use serde::ser::{SerializeMap, SerializeSeq};
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
@@ -91,21 +92,21 @@ struct JsonRecord {
     #[serde(default, alias = "timestamp")]
     ts: Option<i64>,
     #[serde(default)]
-    key: Value,
+    key: Literal,
     #[serde(default, alias = "value")]
-    payload: Value,
+    payload: Literal,
     #[serde(default)]
     headers: headers::JsonHeaders,
     #[serde(default, rename = "topic")]
-    _topic: Value,
+    _topic: Literal,
     #[serde(default)]
-    offset: Value,
+    offset: Literal,
     #[serde(default, rename = "tstype")]
-    _tstype: Value,
+    _tstype: Literal,
     #[serde(default, rename = "broker")]
-    _broker: Value,
+    _broker: Literal,
     #[serde(default, rename = "delivery_count")]
-    _delivery_count: Value,
+    _delivery_count: Literal,
 }
 
 impl ProducerRecord {
@@ -115,17 +116,17 @@ impl ProducerRecord {
             return Err("expected a JSON object on each line, as `consume -J` writes them".to_owned());
         }
         let parsed: JsonRecord =
-            serde_json::from_slice(line).map_err(|error| describe_parse_error(line, &error))?;
+            json::from_slice(line).map_err(|error| describe_parse_error(line, &error))?;
         let headers = parsed.headers.0.iter().map(|(name, value)| {
             let name = name.as_str().ok_or("headers: a name is not a string")?;
             Ok((name.as_bytes().to_vec(), bytes(value, "headers")?))
         });
         Ok(Self {
             partition: parsed.partition,
-            is_copy: !parsed.offset.is_null(),
+            is_copy: !parsed.offset.0.is_null(),
             timestamp: parsed.ts.filter(|timestamp| *timestamp >= 0),
-            key: bytes(&parsed.key, "key")?,
-            payload: bytes(&parsed.payload, "payload")?,
+            key: bytes(&parsed.key.0, "key")?,
+            payload: bytes(&parsed.payload.0, "payload")?,
             headers: headers.collect::<Result<_, String>>()?,
         })
     }

@@ -7,7 +7,6 @@ use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use security::Secret;
 use security::sasl::Mechanism;
 use security::sasl::credentials::ClientCredentials;
-use serde_json::Value;
 
 use crate::error::ApiError;
 use crate::user::{Connector, User};
@@ -92,13 +91,15 @@ pub(crate) fn methods(mechanisms: &[Mechanism]) -> Vec<&'static str> {
 /// Reads a claim of a JWT, without validating it.
 fn claim(token: &str, name: &str) -> Option<String> {
     let payload = URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?;
-    let claims: Value = serde_json::from_slice(&payload).ok()?;
+    let claims = json::value(&payload).ok()?;
     // Kafka: trims only ASCII. This must be the name that the listener finds.
     Some(claims.get(name)?.as_str()?.trim_matches(|it| it <= ' ').to_owned())
 }
 
 #[cfg(test)]
 mod tests {
+    use json::testing::{RESERVED_KEY, stack_overflow};
+
     use super::*;
 
     #[test]
@@ -120,5 +121,12 @@ mod tests {
     fn the_user_of_a_token_is_its_claim() {
         let token = format!("e30.{}.c2ln", URL_SAFE_NO_PAD.encode(r#"{"sub":" alice\u00a0"}"#));
         assert_eq!((claim(&token, "sub").as_deref(), claim(&token, "email")), (Some("alice\u{a0}"), None));
+    }
+
+    #[test]
+    fn claims_are_not_read_from_a_string() {
+        let user = |claims: String| claim(&format!("e30.{}.c2ln", URL_SAFE_NO_PAD.encode(claims)), "sub");
+        assert_eq!(user(format!(r#"{{"{RESERVED_KEY}":"{{\"sub\":\"alice\"}}"}}"#)), None);
+        assert_eq!(user(stack_overflow()), None);
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use json::Literal;
 use serde::de::{IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
@@ -19,7 +20,7 @@ enum Field {
 
 /// Converts the array `rows` of the JSON object. `None` if it has no such array of objects.
 pub(crate) fn from_json(json: &[u8], rows: &str) -> Option<Vec<u8>> {
-    let mut response: BTreeMap<String, Field> = serde_json::from_slice(json).ok()?;
+    let mut response: BTreeMap<String, Field> = json::from_slice(json).ok()?;
     let Field::Rows(rows) = response.remove(rows)? else { return None };
     let mut columns: Vec<&str> = Vec::new();
     for (name, _) in rows.iter().flat_map(|row| &row.0) {
@@ -67,8 +68,8 @@ impl<'de> Visitor<'de> for Row {
     }
 
     fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {
-        while let Some(field) = map.next_entry()? {
-            self.0.push(field);
+        while let Some((name, Literal(value))) = map.next_entry()? {
+            self.0.push((name, value));
         }
         Ok(self)
     }

@@ -1,6 +1,5 @@
 //! The error of a request: an HTTP status, and a code and a message for the JSON body.
 
-use axum::Json;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use client::error::ClientError;
@@ -10,6 +9,8 @@ use protocol::error_code::ErrorCode;
 use protocol::primitives::EncodeError;
 use schemars::JsonSchema;
 use serde::Serialize;
+
+use crate::json_response::json_response;
 
 pub(crate) const REGISTRY_DISABLED: &str = "registry_disabled";
 
@@ -70,7 +71,7 @@ impl IntoResponse for ApiError {
             StatusCode::SERVICE_UNAVAILABLE => Some([(header::RETRY_AFTER, "1")]),
             _ => None,
         };
-        (self.status, header, Json(ErrorBody { error: self })).into_response()
+        (self.status, header, json_response(&ErrorBody { error: self })).into_response()
     }
 }
 

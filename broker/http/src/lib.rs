@@ -17,6 +17,7 @@ mod csv;
 mod delivery;
 mod error;
 mod guards;
+mod json_response;
 mod openapi;
 mod page;
 mod params;

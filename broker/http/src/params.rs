@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use json::Literal;
 use serde_json::{Map, Value};
 
 use crate::error::ApiError;
@@ -56,9 +57,9 @@ impl Fields {
         if body.is_empty() {
             return Ok(params);
         }
-        let body: Map<String, Value> = serde_json::from_slice(body)
+        let body: BTreeMap<String, Literal> = json::from_slice(body)
             .map_err(|error| ApiError::bad_request(format!("the body is not a JSON object: {error}")))?;
-        for (name, value) in body {
+        for (name, Literal(value)) in body {
             self.schema(&name)?;
             if params.contains_key(&name) {
                 return Err(repeated(&name));

@@ -145,6 +145,6 @@ impl Route {
 type Text = &'static str;
 
 fn parse<P: Params>(params: Map<String, Value>) -> Result<P, ApiError> {
-    serde_json::from_value(Value::Object(params))
+    json::from_value(Value::Object(params))
         .map_err(|error| ApiError::bad_request(format!("invalid parameters: {error}")))
 }

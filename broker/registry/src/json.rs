@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use json::Literal;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
@@ -19,8 +20,8 @@ pub(crate) fn nullable<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>
 
 /// Reads a map of strings, converting numbers and booleans.
 pub(crate) fn strings<'de, D: Deserializer<'de>>(input: D) -> Result<BTreeMap<String, String>, D::Error> {
-    let values: BTreeMap<String, Value> = nullable(input)?;
-    let converted = values.into_iter().filter_map(|(key, value)| match value {
+    let values: BTreeMap<String, Literal> = nullable(input)?;
+    let converted = values.into_iter().filter_map(|(key, Literal(value))| match value {
         Value::Null => None,
         Value::String(text) => Some(Ok((key, text))),
         Value::Bool(_) | Value::Number(_) => Some(Ok((key, value.to_string()))),
@@ -31,5 +32,5 @@ pub(crate) fn strings<'de, D: Deserializer<'de>>(input: D) -> Result<BTreeMap<St
 
 /// Parses the upper-case name of an enum's variant, given in any case.
 pub(crate) fn variant<T: serde::de::DeserializeOwned>(name: &str) -> Option<T> {
-    serde_json::from_value(name.to_ascii_uppercase().into()).ok()
+    json::from_value(name.to_ascii_uppercase().into()).ok()
 }

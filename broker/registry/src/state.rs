@@ -231,5 +231,5 @@ fn scopes(subject: &Subject) -> [Subject; 3] {
 }
 
 fn decode<T: DeserializeOwned>(value: &[u8]) -> Option<T> {
-    serde_json::from_slice(value).ok()
+    json::from_slice(value).ok()
 }

@@ -70,7 +70,7 @@ impl JsonSchema {
         if payload.len() > 2 * JSON_VALUES_MAX {
             parse_payload(payload)?;
         }
-        let value = serde_json::from_slice(payload.strip_prefix("\u{feff}".as_bytes()).unwrap_or(payload))
+        let value = json::value(payload.strip_prefix("\u{feff}".as_bytes()).unwrap_or(payload))
             .map_err(|error| PayloadError::new(format!("invalid JSON: {error}")))?;
         if values::depth(&value) > PAYLOAD_DEPTH_MAX {
             return Err(PayloadError::new(format!("nested more than {PAYLOAD_DEPTH_MAX} levels deep")));

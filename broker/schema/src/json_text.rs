@@ -321,7 +321,7 @@ mod tests {
     #[test]
     fn every_edit_of_one_character_agrees_with_serde_json() {
         let sample = r#"{"a":[-0.5e-1,10,true,null,[]],"é":"\n\ud83d\ude00"}"#;
-        let read = |text: &str| serde_json::from_str::<serde_json::Value>(text).ok();
+        let read = |text: &str| json::value(text.as_bytes()).ok();
         for (index, old) in sample.char_indices() {
             for new in "\"\\/,:[]{}+-.0eau \né".split("") {
                 for end in [index, index + old.len_utf8()] {

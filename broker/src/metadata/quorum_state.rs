@@ -135,9 +135,9 @@ impl QuorumState {
 
     fn parse(file: Option<&[u8]>, known: KnownEpoch) -> Result<Self, Corruption> {
         let Some(bytes) = file else { return Ok(Self::from_log(known)) };
-        match serde_json::from_slice(bytes) {
-            Ok(fields) => Self::from_fields(&fields, known),
-            Err(_) => Ok(Self { writer: Writer::Unknown, ..Self::from_log(known) }),
+        match json::value(bytes) {
+            Ok(Value::Object(fields)) => Self::from_fields(&fields, known),
+            _ => Ok(Self { writer: Writer::Unknown, ..Self::from_log(known) }),
         }
     }
 
@@ -407,7 +407,7 @@ mod tests {
             assert_eq!(read(&disk, log).unwrap().writer, Writer::Voter);
             let later = read(&disk, KnownEpoch { epoch: 5, ..log }).unwrap();
             assert_eq!(later.election(), Election { epoch: 5, ..Election::default() }, "not in this epoch");
-            let written: Value = serde_json::from_slice(&disk.contents(&path()).unwrap()).unwrap();
+            let written = json::value(&disk.contents(&path()).unwrap()).unwrap();
             assert_eq!(written["currentVoters"].as_array().map(Vec::len), (kraft_version == 0).then_some(3));
         }
     }
@@ -418,7 +418,7 @@ mod tests {
         let old = r#"{"clusterId":"","leaderId":1,"leaderEpoch":2,"votedId":-1,"appliedOffset":0,"currentVoters":[{"voterId":1}],"data_version":0}"#;
         disk.put(&path(), old.as_bytes());
         assert_eq!(lead(&disk, known(2, false)), (3, 3));
-        let written: Value = serde_json::from_slice(&disk.contents(&path()).unwrap()).unwrap();
+        let written = json::value(&disk.contents(&path()).unwrap()).unwrap();
         assert_eq!(written[VERSION], 0);
         assert_eq!(written["currentVoters"][0]["voterId"], 1);
         disk.put(&path(), b"");

@@ -78,7 +78,7 @@ impl Authorization {
 impl ClusterBackup {
     pub(crate) fn decode(backup: &Backup) -> Result<Self, Box<dyn std::error::Error>> {
         let ((_, header), records) = backup.entries.split_first().ok_or("it has no header")?;
-        let header: Header = serde_json::from_slice(header)?;
+        let header: Header = json::from_slice(header)?;
         let mut image = Image::new(&header.cluster_id);
         for (_, record) in records {
             image.apply(&MetadataRecord::from_bytes(record)?, backup.revision.offset)?;

@@ -44,20 +44,21 @@ const CRATES: &[(&str, &str, &[&str])] = &[
     ("storage", "storage", &["protocol"]),
     ("broker/cluster", "cluster", &["protocol"]),
     ("broker/reactor", "reactor", &["storage"]),
-    ("broker/security", "security", &["protocol", "storage", "cluster", "reactor"]),
-    ("broker/schema", "schema", &[]),
-    ("broker/registry", "registry", &["schema"]),
-    ("broker/client", "client", &["protocol", "cluster", "reactor", "security", "schema"]),
-    ("broker/tiering", "tiering", &["protocol", "storage"]),
-    ("broker/tuning", "tuning", &["storage", "reactor"]),
-    ("broker/cli", "cli", &["protocol", "cluster", "security", "schema", "client", "tuning"]),
-    ("broker/http", "http-api", &["protocol", "cluster", "security", "schema", "client"]),
+    ("broker/json", "json", &[]),
+    ("broker/security", "security", &["protocol", "storage", "cluster", "reactor", "json"]),
+    ("broker/schema", "schema", &["json"]),
+    ("broker/registry", "registry", &["json", "schema"]),
+    ("broker/client", "client", &["protocol", "cluster", "reactor", "json", "security", "schema"]),
+    ("broker/tiering", "tiering", &["protocol", "storage", "json"]),
+    ("broker/tuning", "tuning", &["storage", "reactor", "json"]),
+    ("broker/cli", "cli", &["protocol", "cluster", "json", "security", "schema", "client", "tuning"]),
+    ("broker/http", "http-api", &["protocol", "cluster", "json", "security", "schema", "client"]),
     (
         "broker",
         "broker",
         &[
-            "protocol", "storage", "cluster", "reactor", "security", "schema", "registry", "client", "cli",
-            "http-api", "tiering", "tuning",
+            "protocol", "storage", "cluster", "reactor", "json", "security", "schema", "registry", "client",
+            "cli", "http-api", "tiering", "tuning",
         ],
     ),
     ("broker/simulator", "simulator", &["broker", "protocol", "storage", "cluster", "reactor", "tiering"]),
@@ -71,6 +72,16 @@ const CRATES: &[(&str, &str, &[&str])] = &[
 const WORDS: &[(&str, &[&str])] = &[
     ("glommio::", &["broker/reactor/", "bench-harness/"]),
     ("io_uring::", &["broker/reactor/", "bench-harness/"]),
+    // Clippy bans these too, but not in the many modules that it allows to use files or the clock.
+    ("serde_json::from_reader", JSON_PARSERS),
+    ("serde_json::from_slice", JSON_PARSERS),
+    ("serde_json::from_str", JSON_PARSERS),
+    ("serde_json::from_value", JSON_PARSERS),
+    // Clippy cannot ban one implementation of a trait.
+    ("Value::deserialize", JSON_PARSERS),
+    ("Value::from_str", JSON_PARSERS),
+    ("parse::<Value>", JSON_PARSERS),
+    ("parse::<serde_json::Value>", JSON_PARSERS),
     ("dbg!", &[]),
     ("todo!", &[]),
     ("unimplemented!", &[]),
@@ -79,6 +90,7 @@ const WORDS: &[(&str, &[&str])] = &[
     ("print!", PRINTERS),
     ("eprint!", PRINTERS),
 ];
+const JSON_PARSERS: &[&str] = &["broker/json/", "bench-harness/", "/tests/"];
 const PRINTERS: &[&str] = &[
     "broker/build.rs",
     "broker/cli/",

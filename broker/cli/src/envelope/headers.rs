@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use json::Literal;
 use serde::de::{Error, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
@@ -13,9 +14,9 @@ pub(super) struct JsonHeaders(pub(super) Vec<(Value, Value)>);
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct RpkHeader {
-    key: Value,
+    key: Literal,
     #[serde(default)]
-    value: Value,
+    value: Literal,
 }
 
 // Not derived, because a map would lose the order of the headers and those with a repeated name.
@@ -37,20 +38,20 @@ impl<'de> Visitor<'de> for JsonHeaders {
     }
 
     fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {
-        while let Some((name, value)) = map.next_entry()? {
+        while let Some((name, Literal(value))) = map.next_entry()? {
             self.0.push((Value::String(name), value));
         }
         Ok(self)
     }
 
     fn visit_seq<A: SeqAccess<'de>>(mut self, mut items: A) -> Result<Self, A::Error> {
-        while let Some(item) = items.next_element::<Value>()? {
+        while let Some(Literal(item)) = items.next_element()? {
             if item.is_object() {
-                let header = RpkHeader::deserialize(item);
+                let header = json::from_value::<RpkHeader>(item);
                 let header = header.map_err(|error| A::Error::custom(format!("headers: {error}")))?;
-                self.0.push((header.key, header.value));
+                self.0.push((header.key.0, header.value.0));
             } else {
-                let value = items.next_element()?;
+                let value = items.next_element()?.map(|Literal(value)| value);
                 self.0
                     .push((item, value.ok_or_else(|| A::Error::custom("headers: a name without a value"))?));
             }

@@ -9,7 +9,6 @@ use client::admin::Client;
 use client::schemas::{Reference, SchemaText, Version};
 use schema::Format;
 use schema::limits::SCHEMA_BYTES_MAX;
-use serde_json::Value;
 
 use crate::failure::Failure;
 use crate::printable::printable;
@@ -92,7 +91,7 @@ fn read_text(path: &Path) -> io::Result<String> {
 
 /// As a JSON Schema, such a wrapper would be valid and accept everything.
 fn is_wrapped(text: &str) -> bool {
-    serde_json::from_str::<Value>(text).is_ok_and(|json| {
+    json::value(text.as_bytes()).is_ok_and(|json| {
         (json["schema"].is_string() || json["schema"]["text"].is_string())
             && ["type", "$schema", "$ref", "properties"].iter().all(|key| json.get(key).is_none())
     })
@@ -108,7 +107,7 @@ fn infer_format(path: &Path, text: &str) -> Result<Format, String> {
     if has_extension("proto") || text.lines().any(is_statement) {
         return Ok(Format::Protobuf);
     }
-    let json: Value = serde_json::from_str(text).map_err(|error| format!("as JSON, {error}"))?;
+    let json = json::value(text.as_bytes()).map_err(|error| format!("as JSON, {error}"))?;
     match json["type"].as_str() {
         Some("record" | "enum" | "fixed" | "map") => Ok(Format::Avro),
         Some("object" | "integer" | "number") => Ok(Format::Json),

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use json::Literal;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use schema::Format;
 use schema::framing::SchemaId;
@@ -181,7 +182,7 @@ impl Client {
 
     /// The level that applies to a subject, or the default level.
     pub fn compatibility_level(&mut self, subject: Option<&str>) -> Result<String, RegistryError> {
-        let config: Value = self.registry_get(&format!("{}?defaultToGlobal=true", config_path(subject)))?;
+        let Literal(config) = self.registry_get(&format!("{}?defaultToGlobal=true", config_path(subject)))?;
         Ok(String::deserialize(&config["compatibilityLevel"])?)
     }
 
@@ -218,9 +219,9 @@ impl Client {
         let body = body.map(|it| it.to_string()).unwrap_or_default();
         let response = self.registry_request(method, target, body.into())?;
         if response.status == 200 {
-            return Ok(serde_json::from_slice(&response.body)?);
+            return Ok(json::from_slice(&response.body)?);
         }
-        let Rejection { error_code: code, message } = serde_json::from_slice(&response.body)?;
+        let Rejection { error_code: code, message } = json::from_slice(&response.body)?;
         Err(RegistryError::Rejected { status: response.status.unsigned_abs(), code, message })
     }
 }

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use json::Literal;
 use schema::framing::{self, Frame, SchemaId};
 use schema::{Format, Origin, PayloadError, Schema, SchemaError};
-use serde_json::Value;
 
 use super::calls::{RegisteredSchema, SchemaText, Version};
 use super::error::RegistryError;
@@ -179,7 +179,7 @@ fn fetch(client: &mut Client, subject: &str, id: SchemaId) -> Result<RegisteredS
     let mut found = client.schema_by_id(id, Some(subject))?;
     if matches!(id, SchemaId::Guid(_)) && !found.schema.references.is_empty() {
         // References are relative to a context, which a GUID does not name.
-        let uses: Value = client.registry_get(&format!("/schemas/guids/{id}/ids"))?;
+        let Literal(uses) = client.registry_get(&format!("/schemas/guids/{id}/ids"))?;
         found.subject = format!(":{}:", uses[0]["context"].as_str().unwrap_or("."));
     }
     Ok(found)

@@ -42,8 +42,7 @@ pub(super) fn token(properties: &ClientProperties) -> Result<String, String> {
     form.extend(find("scope", "scope").map(|scope| ("scope", scope)));
     let response = web::post_form(url, &entry.https_settings(&java)?, (&id, &secret), &form, TIMEOUT)?;
     let url = web::without_secrets(url);
-    let response: serde_json::Value =
-        serde_json::from_slice(&response).map_err(|error| format!("{url}: {error}"))?;
+    let response = json::value(&response).map_err(|error| format!("{url}: {error}"))?;
     let token = response.get("access_token").and_then(serde_json::Value::as_str);
     token.map(str::to_owned).ok_or_else(|| format!("{url}: the response contains no access_token"))
 }

@@ -2,14 +2,15 @@
 
 use std::fmt::Display;
 
+use axum::Extension;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use axum::{Extension, Json};
 use client::error::ClientError;
 use serde::Serialize;
 
 use crate::authentication::{FailedSignIn, INVALID_CREDENTIALS};
 use crate::error::ApiError;
+use crate::json_response::json_response;
 
 const KAFKA_REFUSED: u32 = 40002;
 const UNAUTHENTICATED: u32 = 40101;
@@ -63,7 +64,8 @@ impl IntoResponse for RestError {
     fn into_response(self) -> Response {
         let status = self.status();
         let retry = (status == StatusCode::SERVICE_UNAVAILABLE).then_some([(header::RETRY_AFTER, "1")]);
-        (status, retry, self.is_failed_sign_in.then_some(Extension(FailedSignIn)), Json(self)).into_response()
+        let failed = self.is_failed_sign_in.then_some(Extension(FailedSignIn));
+        (status, retry, failed, json_response(&self)).into_response()
     }
 }
 

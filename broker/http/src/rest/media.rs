@@ -86,7 +86,7 @@ pub(super) fn negotiate(headers: &HeaderMap, offered: &[&'static str]) -> Option
 pub(super) fn parse<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, RestError> {
     let body = body.strip_prefix(BYTE_ORDER_MARK).unwrap_or(body);
     let body = if body.trim_ascii().is_empty() { b"{}" } else { body };
-    serde_json::from_slice(body).map_err(|error| match error.is_data() {
+    json::from_slice(body).map_err(|error| match error.is_data() {
         true => RestError::new(422, error.to_string()),
         false => RestError::bad_request(error),
     })

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use axum::Extension;
 use axum::body::Body;
 use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use axum::{Extension, Json};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -14,6 +14,7 @@ use super::{Backend, Server, read_body};
 use crate::authentication::{self, Credentials, FailedSignIn, INVALID_CREDENTIALS};
 use crate::error::ApiError;
 use crate::guards;
+use crate::json_response::json_response;
 use crate::route::{Action, Empty, Route};
 use crate::sessions::{Key, new_token};
 use crate::user::User;
@@ -104,7 +105,7 @@ impl Server {
         headers: &HeaderMap,
     ) -> Result<Response, ApiError> {
         match self.verified_user(backend, headers).await {
-            Ok(user) => Ok(self.describe(backend, Some(&user)).into_response()),
+            Ok(user) => Ok(self.describe(backend, Some(&user))),
             Err(error) if error.status == StatusCode::UNAUTHORIZED => {
                 let failed = (error.code == INVALID_CREDENTIALS).then_some(Extension(FailedSignIn));
                 Ok((failed, self.describe(backend, None)).into_response())
@@ -135,7 +136,7 @@ impl Server {
                 "the listener has no authentication, so there is no signing in",
             ));
         }
-        let credentials = match serde_json::from_slice(&read_body(headers, body, BODY_BYTES_MAX).await?) {
+        let credentials = match json::from_slice(&read_body(headers, body, BODY_BYTES_MAX).await?) {
             Ok(SignIn { user: Some(user), password: Some(password), token: None }) => {
                 Credentials::Password { user, password }
             }
@@ -173,8 +174,8 @@ impl Server {
         }
     }
 
-    fn describe(&self, backend: &Backend, user: Option<&User>) -> Json<Session> {
-        Json(Session {
+    fn describe(&self, backend: &Backend, user: Option<&User>) -> Response {
+        json_response(&Session {
             user: user.map(|user| user.name.clone().unwrap_or_default()),
             needs_sign_in: user.is_none(),
             sign_in_methods: authentication::methods(&backend.connector.upstream.mechanisms),

@@ -32,7 +32,7 @@ impl<'a> Call<'a> {
             return Err(Code::TooLarge.with(format!("The request body exceeds {BODY_BYTES_MAX} bytes")));
         }
         let body = self.body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(self.body);
-        serde_json::from_slice(body)
+        json::from_slice(body)
             .map_err(|error| Code::BadRequest.with(format!("Invalid request body: {error}")))
     }
 

@@ -1,5 +1,7 @@
 //! Records that other registries wrote.
 
+use json::testing::{RESERVED_KEY, stack_overflow};
+
 use crate::node::Node;
 
 #[test]
@@ -105,6 +107,18 @@ fn unreadable_records_are_skipped_but_their_ids_stay_used() {
         POST /subjects/b/versions {<int>} => {"id":10}
         "#,
     );
+}
+
+#[test]
+fn an_object_is_no_property_of_metadata_whatever_its_key() {
+    for object in [format!(r#"{{"{RESERVED_KEY}":"1"}}"#), stack_overflow()] {
+        let config =
+            format!(r#"{{"compatibilityLevel":"NONE","defaultMetadata":{{"properties":{{"a":{object}}}}}}}"#);
+        let mut node =
+            Node::after(&format!(r#"RECORD {{"keytype":"CONFIG","subject":"a","magic":0}} {config}"#));
+        assert_eq!(node.send("PUT", "/config/a", config.as_bytes()).status, 400);
+        node.run("GET /config/a => 40408");
+    }
 }
 
 #[test]

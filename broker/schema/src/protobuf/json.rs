@@ -14,12 +14,10 @@ pub(super) fn encode(descriptor: MessageDescriptor, json: &str) -> Result<Vec<u8
     let mut json = Json::parse(json, DEPTH_MAX).map_err(PayloadError::new)?;
     normalize(&descriptor, &mut json);
     let text = json.to_string();
-    let mut parser = serde_json::Deserializer::from_str(&text);
     let mut track = serde_path_to_error::Track::new();
-    let message = DynamicMessage::deserialize(
-        descriptor,
-        serde_path_to_error::Deserializer::new(&mut parser, &mut track),
-    );
+    let message = json::from_str_with(&text, |parser| {
+        DynamicMessage::deserialize(descriptor, serde_path_to_error::Deserializer::new(parser, &mut track))
+    });
     message.map(|message| message.encode_to_vec()).map_err(|error| {
         // The root is printed as a dot.
         let (path, reason) = (track.path().to_string(), error.to_string());

@@ -149,7 +149,7 @@ fn the_official_test_suite_passes() {
         for (file, text) in
             files.iter().filter(|it| !it.0.contains("optional") && !it.0.contains("vocabulary"))
         {
-            for mut group in serde_json::from_str::<Vec<Value>>(text).unwrap() {
+            for mut group in json::from_str::<Vec<Value>>(text).unwrap() {
                 if let Some(schema) = group["schema"].as_object_mut() {
                     schema.entry("$schema").or_insert(uri.into());
                 }

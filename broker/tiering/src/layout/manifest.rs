@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use json::Literal;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use super::corrupt;
 use super::indexes::{IndexRanges, end_of};
@@ -27,7 +27,7 @@ pub struct Manifest {
 impl Manifest {
     /// Decodes the object at `key`, which must be the key of the segment that it describes.
     pub fn decode(key: &str, bytes: &[u8]) -> Result<Self, StoreError> {
-        let document: Document = serde_json::from_slice(bytes).map_err(|error| {
+        let document: Document = json::from_slice(bytes).map_err(|error| {
             corrupt(key, &format!("invalid manifest at line {}, column {}", error.line(), error.column()))
         })?;
         if let Some(feature) = document.unsupported_feature() {
@@ -36,7 +36,7 @@ impl Manifest {
         }
         let Document { chunk_index, segment_indexes, remote_log_segment_metadata: metadata, .. } = document;
         // Under the prefix `cluster1`, the topic `a` of the prefix `cluster10` is listed as `0a`.
-        let topic = metadata.remote_log_segment_id.topic_id_partition["topicPartition"]["topic"].as_str();
+        let topic = metadata.remote_log_segment_id.topic_id_partition.0["topicPartition"]["topic"].as_str();
         let named = SegmentKey::parse(key)
             .filter(|it| topic == Some(&*it.partition.topic))
             .filter(|it| it.start_offset == metadata.start_offset)
@@ -95,7 +95,7 @@ struct Document {
     segment_indexes: IndexLocations,
     compression: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
-    encryption: Option<Value>,
+    encryption: Option<Literal>,
     remote_log_segment_metadata: SegmentMetadata,
 }
 
@@ -140,7 +140,7 @@ struct SegmentMetadata {
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct SegmentId {
-    topic_id_partition: Value,
+    topic_id_partition: Literal,
     id: String,
 }
 
@@ -173,10 +173,10 @@ impl IndexLocations {
 
 impl SegmentMetadata {
     fn new(partition: &RemotePartition, segment: &RemoteSegment) -> Self {
-        let topic_id_partition = serde_json::json!({
+        let topic_id_partition = Literal(serde_json::json!({
             "topicId": partition.topic_id.to_string(),
             "topicPartition": { "topic": partition.topic, "partition": partition.index },
-        });
+        }));
         Self {
             remote_log_segment_id: SegmentId { topic_id_partition, id: segment.id.to_string() },
             start_offset: segment.start_offset,

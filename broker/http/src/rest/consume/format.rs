@@ -116,7 +116,7 @@ fn write_headers(record: &Record<'_>, line: &mut String) {
 fn embed_json(bytes: &[u8]) -> Result<String, RestError> {
     let bytes = if bytes.is_empty() { b"null" } else { bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(bytes) };
     let json: &RawValue =
-        serde_json::from_slice(bytes).map_err(|why| undecodable(format!("invalid JSON: {why}")))?;
+        json::from_slice(bytes).map_err(|why| undecodable(format!("invalid JSON: {why}")))?;
     // Valid JSON has line breaks only between tokens.
     Ok(json.get().replace(['\r', '\n'], ""))
 }

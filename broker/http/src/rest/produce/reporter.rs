@@ -169,7 +169,7 @@ impl<'a> Reporter<'a> {
             return Err(RestError::bad_request("records are JSON objects, with no commas between them"));
         }
         let json = str::from_utf8(json).map_err(RestError::bad_request)?;
-        let record: Record<'_> = serde_json::from_str(json).map_err(RestError::bad_request)?;
+        let record: Record<'_> = json::from_str(json).map_err(RestError::bad_request)?;
         self.writer.check_partition(record.partition_id)?;
         let timestamp_ms = record.timestamp.map_or_else(|| Ok(now_ms()), parse_time)?;
         let headers = encode_headers(record.headers)?;
@@ -255,7 +255,7 @@ pub(super) fn write_line(lines: &mut Vec<u8>, report: &impl Serialize) {
 }
 
 fn parse_time(json: &RawValue) -> Result<i64, RestError> {
-    let time_ms = match serde_json::from_str::<Text<'_>>(json.get()) {
+    let time_ms = match json::from_str::<Text<'_>>(json.get()) {
         Ok(text) => DateTime::parse_from_rfc3339(&text.0).ok().map(|time| time.timestamp_millis()),
         Err(_) => None,
     };

@@ -67,7 +67,7 @@ impl Filter {
 
 /// A string may be given without its quotes.
 fn is_decoded_key(json: &str, key: &[u8]) -> bool {
-    json.as_bytes() == key || serde_json::from_str::<String>(json).is_ok_and(|text| text.as_bytes() == key)
+    json.as_bytes() == key || json::from_str::<String>(json).is_ok_and(|text| text.as_bytes() == key)
 }
 
 /// The lower case of a Greek sigma depends on whether it ends a word, which a part of a word does not show.

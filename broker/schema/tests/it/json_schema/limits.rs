@@ -1,5 +1,6 @@
 //! Schemas and payloads that are built to exhaust the stack, the time or the memory.
 
+use json::testing::{RESERVED_KEY, stack_overflow};
 use schema::limits::{PAYLOAD_DEPTH_MAX, SCHEMA_DEPTH_MAX};
 use schema::{Format, Schema};
 use serde_json::{Value, json};
@@ -113,4 +114,16 @@ fn backtracking_counts_as_work() {
     let strings = |count| json!(vec!["a".repeat(13); count]);
     assert_eq!(violation(&schema, &strings(1)), "");
     assert!(violation(&schema, &strings(100)).contains("work limit"));
+}
+
+#[test]
+fn the_key_that_serde_json_reserves_is_an_ordinary_property() {
+    let (order, disguised) = (parse(&json!({"required": ["id"]})), json!({RESERVED_KEY: r#"{"id":1}"#}));
+    let missing = violation(&order, &json!({}));
+    assert_ne!(missing, "");
+    assert_eq!(violation(&order, &disguised), missing);
+    assert_eq!(order.validate(&[], stack_overflow().as_bytes()).unwrap_err().to_string(), missing);
+    let holder = parse(&json!({"required": [RESERVED_KEY], "additionalProperties": {"type": "string"}}));
+    assert_eq!(violation(&holder, &disguised), "");
+    holder.validate(&[], stack_overflow().as_bytes()).unwrap();
 }

@@ -1,6 +1,7 @@
 //! A JOSE JSON object: a header, a claim set or a key. A member of the wrong type is an error and never
 //! counts as absent, because absence often means that nothing is restricted.
 
+use json::Literal;
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, Visitor};
 use serde_json::{Map, Value};
 
@@ -45,7 +46,7 @@ impl<'de> Visitor<'de> for Object {
     }
 
     fn visit_map<A: MapAccess<'de>>(mut self, mut members: A) -> Result<Self, A::Error> {
-        while let Some((name, value)) = members.next_entry()? {
+        while let Some((name, Literal(value))) = members.next_entry()? {
             if self.0.insert(name, value).is_some() {
                 return Err(A::Error::custom("a member occurs twice"));
             }

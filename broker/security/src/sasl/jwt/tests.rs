@@ -7,6 +7,7 @@ use aws_lc_rs::signature::{
     EcdsaKeyPair, Ed25519KeyPair, KeyPair,
 };
 use base64::engine::general_purpose::STANDARD;
+use json::testing::{RESERVED_KEY, stack_overflow};
 use serde_json::json;
 
 use super::*;
@@ -60,6 +61,16 @@ fn clock_skew_is_tolerated_and_tampering_is_detected() {
     for bad in ["", ".", "..", "a.b.c", "....", "e30.e30."] {
         assert!(validated(bad, 1500).is_err(), "{bad}");
     }
+}
+
+#[test]
+fn an_object_is_no_algorithm_whatever_its_key() {
+    let error = |object: &str| {
+        let header = URL_SAFE_NO_PAD.encode(format!(r#"{{"alg":{object}}}"#));
+        validated(&format!("{header}.e30.c2ln"), 1500).unwrap_err()
+    };
+    assert_eq!(error(&json!({RESERVED_KEY: r#""RS256""#}).to_string()), TokenError::Invalid("alg"));
+    assert_eq!(error(&stack_overflow()), TokenError::Malformed);
 }
 
 #[test]
@@ -121,13 +132,13 @@ fn keys_headers_and_claims_are_validated_as_in_kafka() {
         let keys = Jwks::parse(format!(r#"{{"keys":[{}]}}"#, changed(public, key)).as_bytes()).unwrap();
         let token = format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature));
         let user = validate(&token, &keys, &config, 1_800_000_000_000).ok().map(|bearer| bearer.user);
-        assert_eq!(user, serde_json::from_str::<Option<String>>(expected).unwrap(), "{row}");
+        assert_eq!(user, json::from_str::<Option<String>>(expected).unwrap(), "{row}");
     }
 }
 
 #[test]
 fn numbers_of_keys_may_have_leading_zeros_and_padding() {
-    let mut set: Value = serde_json::from_slice(JWKS).unwrap();
+    let mut set: Value = json::from_slice(JWKS).unwrap();
     for key in set["keys"].as_array_mut().unwrap() {
         for name in ["n", "e", "x", "y"] {
             let Some(number) = key[name].as_str() else { continue };
