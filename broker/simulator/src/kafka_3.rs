@@ -76,8 +76,7 @@ async fn pass_requests(
                 // Kafka: the session of the running broker keeps out the delayed request of an earlier run.
                 if *registrations.borrow_mut().entry(request.broker_id).or_default() <= number {
                     registrations.borrow_mut().insert(request.broker_id, number);
-                    let registering =
-                        millstream::simulated::commit(|it, offset| register(it, request, offset));
+                    let registering = server::simulated::commit(|it, offset| register(it, request, offset));
                     registering.await.map_err(io::Error::other)?;
                 }
             }

@@ -6,8 +6,8 @@ use std::rc::Rc;
 
 use cluster::metadata::topics::LeaderRecovery;
 use cluster::metadata::{Image, MetadataRecord, NO_LEADER, Partition, Topic};
-use millstream::simulated::{with_committed, with_image};
 use protocol::records::batch::BatchView;
+use server::simulated::{with_committed, with_image};
 use storage::data_dir::partition_dir_name;
 use storage::format::METADATA_LOG;
 

@@ -6,8 +6,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::rc::Rc;
 use std::time::Duration;
 
-use millstream::simulated::{Broker, begin_closing};
 use protocol::ids::Uuid;
+use server::simulated::{Broker, begin_closing};
 use storage::checkpoint::parse_meta_properties;
 use storage::disk::Disk;
 use storage::disk::memory::{MemoryDisk, Random};

@@ -9,9 +9,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
-use millstream::simulated::Here;
 use reactor::host::set_host;
 use reactor::{Conn, Host, Job, Listener, Load, Socket, Stream};
+use server::simulated::Here;
 use storage::disk::memory::{Executor, Random, pause};
 use storage::disk::{Class, Disk, LocalFuture};
 

@@ -243,7 +243,7 @@ impl Run {
 
     /// The index in [`Self::quorum`] of the node that believes it is active, in the highest epoch.
     fn active_controller(&self) -> Option<usize> {
-        let epoch = |node: &Node| node.inspect(millstream::simulated::active_epoch).flatten();
+        let epoch = |node: &Node| node.inspect(server::simulated::active_epoch).flatten();
         let active = self.quorum().iter().enumerate().filter_map(|(at, node)| Some((epoch(node)?, at)));
         active.max().map(|(_, at)| at)
     }

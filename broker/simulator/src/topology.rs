@@ -138,7 +138,7 @@ impl Topology {
             format!("{id}@{}:{directory_id}", controller_address(id))
         };
         let voters = self.controller_ids().map(voter).collect::<Vec<_>>().join(",");
-        let formatted = millstream::simulated::format(node.settings.clone(), &node.disk, &voters);
+        let formatted = server::simulated::format(node.settings.clone(), &node.disk, &voters);
         formatted.unwrap_or_else(|error| panic!("node {} cannot be formatted: {error}", node.id));
     }
 }

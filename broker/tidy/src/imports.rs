@@ -1,4 +1,4 @@
-//! Checks of what may use what: the layers of the broker, and import cycles in every crate.
+//! Checks of what may use what: the layers of the server, and import cycles in every crate.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -7,16 +7,16 @@ use crate::source::{imports, line_of, occurrences, use_paths};
 use crate::tree::Tree;
 use crate::{ALLOWED_CYCLES, LAYERS};
 
+const SERVER: &str = "broker/server/src/";
+
 /// Pairs of a module and a module that it uses.
 type Uses = BTreeSet<(String, String)>;
 
 pub(crate) fn layers(tree: &Tree) -> Vec<String> {
     let mut found = Vec::new();
     let mut uses = Uses::new();
-    for (path, code) in
-        tree.sources().filter(|(path, _)| path.starts_with("broker/src/") && !path.ends_with("/compat.rs"))
-    {
-        let own: Vec<&str> = path["broker/src/".len()..].trim_end_matches(".rs").split('/').collect();
+    for (path, code) in tree.sources().filter(|(path, _)| path.starts_with(SERVER)) {
+        let own: Vec<&str> = path[SERVER.len()..].trim_end_matches(".rs").split('/').collect();
         if rank(own[0]).is_none() {
             found.push(format!("{path}: `{}` has no layer; name one in broker/tidy/src/lib.rs", own[0]));
         }
@@ -47,11 +47,8 @@ fn misuse(tree: &Tree, own: &[&str], used: &[String]) -> Option<String> {
     if rank(module)? < rank(own[0])? {
         return Some(format!("`{}` is in a lower layer than `{module}` and may not use it", own[0]));
     }
-    if own[0] == "cli" && ["shard", "api", "net"].contains(&module) {
-        return Some(format!("cli works offline and may not use `{module}`"));
-    }
     let name = used.get(1).filter(|_| own[0] == "api" && module == "api" && own.len() > 1)?;
-    let is_other = name != own[1] && tree.code.contains_key(&format!("broker/src/api/{name}.rs"));
+    let is_other = name != own[1] && tree.code.contains_key(&format!("{SERVER}api/{name}.rs"));
     is_other.then(|| "an API file may not use another; move shared code to a lower layer".to_owned())
 }
 
@@ -121,12 +118,12 @@ mod tests {
     #[test]
     fn an_import_from_a_higher_layer_is_found() {
         let tree = Tree::of(&[
-            ("broker/src/shard.rs", "use crate::api::Reply;"),
-            ("broker/src/api.rs", "use crate::shard::Shard;"),
+            ("broker/server/src/shard.rs", "use crate::api::Reply;"),
+            ("broker/server/src/api.rs", "use crate::shard::Shard;"),
         ]);
         assert_eq!(
             layers(&tree),
-            ["broker/src/shard.rs:1: `shard` is in a lower layer than `api` and may not use it"]
+            ["broker/server/src/shard.rs:1: `shard` is in a lower layer than `api` and may not use it"]
         );
     }
 

@@ -15,16 +15,17 @@ mod words;
 
 use tree::Tree;
 
-/// The layers of broker/src, from the top. A layer may use those below it, never one above. Modules of one
+/// The layers of the server, from the top. A layer may use those below it, never one above. Modules of one
 /// row may use each other as long as they form no cycle.
 const LAYERS: &[&[&str]] = &[
-    &["main", "lib", "cli", "server"],
-    &["net", "admin"],
+    &["lib", "simulated"],
+    &["queries", "recovery", "startup"],
+    &["error", "net"],
     &["api"],
     &["shard", "request"],
     &["activity", "auth", "dynamic_config", "rest_consumers", "telemetry"],
     &["connections"],
-    &["fetch", "mover", "produce", "quota", "share"],
+    &["core_moves", "fetch", "produce", "quota", "share"],
     &["replication"],
     &["coordinator", "maintenance", "schemas"],
     &["tier"],
@@ -34,7 +35,7 @@ const LAYERS: &[&[&str]] = &[
     &["partition"],
     &["context"],
     &["mailbox"],
-    &["compat", "config", "generated_docs", "loggers", "metrics", "placement", "promise", "vec_pool"],
+    &["loggers", "metrics", "placement", "promise", "vec_pool"],
 ];
 
 /// The workspace's crates: directory, package, and the workspace crates that it may depend on.
@@ -54,16 +55,30 @@ const CRATES: &[(&str, &str, &[&str])] = &[
     ("broker/cli", "cli", &["protocol", "cluster", "json", "security", "schema", "client", "tuning"]),
     ("broker/http", "http-api", &["protocol", "cluster", "json", "security", "schema", "client"]),
     (
+        "broker/config",
+        "config",
+        &["protocol", "storage", "cluster", "reactor", "security", "client", "tiering"],
+    ),
+    (
+        "broker/server",
+        "server",
+        &[
+            "protocol", "storage", "cluster", "reactor", "security", "schema", "registry", "client",
+            "json", "tiering", "config", "features",
+        ],
+    ),
+    (
         "broker",
         "broker",
         &[
-            "protocol", "storage", "cluster", "reactor", "json", "security", "schema", "registry", "client",
-            "cli", "http-api", "tiering", "tuning",
+            "protocol", "storage", "cluster", "reactor", "security", "client", "cli", "http-api", "tiering",
+            "json", "tuning", "config", "server",
         ],
     ),
-    ("broker/simulator", "simulator", &["broker", "protocol", "storage", "cluster", "reactor", "tiering"]),
+    ("broker/simulator", "simulator", &["server", "protocol", "storage", "cluster", "reactor", "tiering"]),
+    ("broker/features", "features", &[]),
     ("broker/tidy", "tidy", &[]),
-    ("test-support", "test-support", &["protocol", "client"]),
+    ("broker/test-support", "test-support", &["protocol", "client"]),
     ("bench-harness", "bench-harness", &["protocol"]),
 ];
 
@@ -92,11 +107,13 @@ const WORDS: &[(&str, &[&str])] = &[
 ];
 const JSON_PARSERS: &[&str] = &["broker/json/", "bench-harness/", "/tests/"];
 const PRINTERS: &[&str] = &[
-    "broker/build.rs",
+    "/build.rs",
     "broker/cli/",
-    "broker/src/cli",
+    "broker/src/commands",
+    "broker/src/offline",
+    "broker/src/process/command.rs",
     "broker/src/main.rs",
-    "broker/src/server/banner.rs",
+    "broker/src/process/banner.rs",
     "broker/simulator/",
     "bench-harness/",
     "protocol/generator/",

@@ -47,10 +47,10 @@ pub(crate) fn comment_width(tree: &Tree) -> Vec<String> {
 
 /// `Shard` only holds a core's components. State and logic belong to a component.
 pub(crate) fn shard(tree: &Tree) -> Vec<String> {
-    let broker = || tree.sources().filter(|(path, _)| path.starts_with("broker/src/"));
+    let broker = || tree.sources().filter(|(path, _)| path.starts_with("broker/server/src/"));
     let mut found = Vec::new();
     match broker().find_map(|(_, code)| shard_fields(code)) {
-        None => found.push("`struct Shard` was not found in broker/src".to_owned()),
+        None => found.push("`struct Shard` was not found in broker/server/src".to_owned()),
         Some(0..=SHARD_FIELDS_MAX) => {}
         Some(fields) => found.push(format!("`Shard` has {fields} fields, {SHARD_FIELDS_MAX} at most")),
     }
@@ -77,7 +77,7 @@ pub(crate) fn api_files(tree: &Tree) -> Vec<String> {
     let mut found = Vec::new();
     let known = tree.code.get("protocol/src/api_key.rs").map_or("", String::as_str);
     for (path, code) in tree.sources() {
-        let Some(api) = path.strip_prefix("broker/src/api/").filter(|rest| !rest.contains('/')) else {
+        let Some(api) = path.strip_prefix("broker/server/src/api/").filter(|rest| !rest.contains('/')) else {
             continue;
         };
         let camel: String = api
@@ -132,15 +132,15 @@ mod tests {
                 "pub(crate) a: b::Map<C, D>,\n".repeat(fields)
             );
             shard(&Tree::of(&[
-                ("broker/src/a.rs", &own),
-                ("broker/src/b.rs", "impl Shard {}"),
-                ("broker/src/c.rs", third),
+                ("broker/server/src/a.rs", &own),
+                ("broker/server/src/b.rs", "impl Shard {}"),
+                ("broker/server/src/c.rs", third),
             ]))
         };
         assert!(found(16, "impl ShardId {}").is_empty());
         assert_eq!(found(17, ""), ["`Shard` has 17 fields, 16 at most"]);
         assert_eq!(found(16, "impl Drop for super::Shard {}").len(), 1);
-        assert_eq!(shard(&Tree::of(&[])), ["`struct Shard` was not found in broker/src"]);
+        assert_eq!(shard(&Tree::of(&[])), ["`struct Shard` was not found in broker/server/src"]);
     }
 
     #[test]
@@ -148,8 +148,9 @@ mod tests {
         let found =
             |path, text| api_files(&Tree::of(&[("protocol/src/api_key.rs", "ListOffsets"), (path, text)]));
         assert!(
-            found("broker/src/api/list_offsets.rs", "//! (2), versions 1-9.\npub fn handle() {}").is_empty()
+            found("broker/server/src/api/list_offsets.rs", "//! (2), versions 1-9.\npub fn handle() {}")
+                .is_empty()
         );
-        assert_eq!(found("broker/src/api/framing.rs", "").len(), 3);
+        assert_eq!(found("broker/server/src/api/framing.rs", "").len(), 3);
     }
 }

@@ -61,7 +61,7 @@ const EXCEPTIONS: &[(&str, &[&str])] = &[
 
 /// Parts of the paths of files that are generated, recorded or written by others, or that list old names.
 const EXEMPT: &[&str] = &[
-    "broker/src/loggers/names.rs",
+    "broker/server/src/loggers/names.rs",
     GENERATED,
     "protocol/schemas/",
     "/results/",

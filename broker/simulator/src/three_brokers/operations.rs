@@ -63,7 +63,7 @@ impl Run {
                 applied.is_some_and(|it| it.partition_epoch == partition.partition_epoch)
             };
             let node = &self.nodes[id as usize - 1];
-            node.is_open() && node.inspect(|| millstream::simulated::with_image(is_current)) == Some(true)
+            node.is_open() && node.inspect(|| server::simulated::with_image(is_current)) == Some(true)
         };
         self.reassign(|metadata, topic, partition| {
             let missing =

@@ -6,9 +6,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use cluster::metadata::{Image, ResourceKind, Topic};
-use millstream::simulated::with_image;
 use protocol::records::batch::batches;
 use protocol::records::record::records;
+use server::simulated::with_image;
 use storage::data_dir::partition_dir_name;
 use tiering::metadata::{METADATA_TOPIC, Record, RemoteMetadata};
 use tiering::segment::{RemotePartition, RemoteSegment, SegmentState};

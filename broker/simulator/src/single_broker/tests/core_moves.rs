@@ -214,7 +214,7 @@ fn a_log_that_is_not_open_moves_without_being_opened() {
     run.move_to(core);
     let page = Rc::new(Cell::new(String::new()));
     let scraped = page.clone();
-    run.node.spawn(async move { scraped.set(millstream::simulated::metrics().await) });
+    run.node.spawn(async move { scraped.set(server::simulated::metrics().await) });
     run.world.run_for(Duration::from_secs(1));
     let page = test_support::metrics_page::MetricsPage::parse(&page.take());
     page.assert_values(&[("open_logs", 0), ("partitions_moved_total", 1)]);

@@ -168,7 +168,7 @@ fn auto_creation_is_forwarded_once() {
     let _: Vec<MetadataResponse> = run.pipeline(9, vec![auto_create_request("new"); 20]);
     run.recover();
     assert!(run.shape_of("new").is_some());
-    let page = MetricsPage::parse(&run.on(&run.controllers[0], millstream::simulated::metrics()));
+    let page = MetricsPage::parse(&run.on(&run.controllers[0], server::simulated::metrics()));
     page.assert_values(&[("requests_total request=Envelope", 1)]);
 }
 

@@ -307,7 +307,7 @@ fn the_end_of_a_partition_without_a_local_replica_comes_from_its_leader_or_is_un
         let found = Rc::new(RefCell::new(None));
         let result = found.clone();
         run.nodes[THIRD].spawn(async move {
-            let end = millstream::simulated::end_at_leader(TOPIC, 0).await;
+            let end = server::simulated::end_at_leader(TOPIC, 0).await;
             *result.borrow_mut() = Some(end);
         });
         run.run_seconds(3);

@@ -18,7 +18,7 @@ impl Run {
     /// Has the active controller commit records as they are.
     pub(super) fn commit(&self, records: Vec<MetadataRecord>) {
         let active = &self.quorum()[self.active_controller().unwrap()];
-        self.on(active, millstream::simulated::commit(|_, _| records)).unwrap();
+        self.on(active, server::simulated::commit(|_, _| records)).unwrap();
     }
 
     pub(super) fn change_all(&self, change: &PartitionChangeRecord) {

@@ -52,7 +52,7 @@ fn leader(seed: u64, topics: usize, partitions: i32, replicas: &[i32]) -> Run {
 fn counts(run: &Run) -> (u64, usize) {
     let counts = Rc::new(Cell::new(None));
     let result = counts.clone();
-    run.nodes[0].spawn(async move { result.set(Some(millstream::simulated::fetch_counts().await)) });
+    run.nodes[0].spawn(async move { result.set(Some(server::simulated::fetch_counts().await)) });
     assert!(run.world.run_until(TIMEOUT, || counts.get().is_some()));
     counts.get().unwrap()
 }

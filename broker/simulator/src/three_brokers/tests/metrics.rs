@@ -90,11 +90,11 @@ impl Cluster {
     }
 
     fn scrape(&self, broker: usize) -> MetricsPage {
-        MetricsPage::parse(&self.on(broker, millstream::simulated::metrics()))
+        MetricsPage::parse(&self.on(broker, server::simulated::metrics()))
     }
 
     fn readiness(&self, broker: usize) -> String {
-        self.on(broker, millstream::simulated::why_not_ready()).unwrap_or_else(|| "ok".to_owned())
+        self.on(broker, server::simulated::why_not_ready()).unwrap_or_else(|| "ok".to_owned())
     }
 }
 

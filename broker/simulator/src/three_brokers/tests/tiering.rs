@@ -345,7 +345,7 @@ impl Cluster {
 
     fn metrics(&self, broker: i32) -> MetricsPage {
         let node = &self.run.nodes[broker as usize - 1];
-        MetricsPage::parse(&self.run.on(node, millstream::simulated::metrics()))
+        MetricsPage::parse(&self.run.on(node, server::simulated::metrics()))
     }
 }
 

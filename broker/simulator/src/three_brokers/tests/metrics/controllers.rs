@@ -43,7 +43,7 @@ fn quorum_metrics_follow_commits_and_an_election() {
     let mut cluster = Cluster::combined(&["metadata.max.idle.interval.ms=0"]);
     let [leader, follower, other] = cluster.by_role();
     let epoch = |cluster: &Cluster, id: usize| {
-        cluster.0.nodes[id - 1].inspect(millstream::simulated::active_epoch).flatten().unwrap() as usize
+        cluster.0.nodes[id - 1].inspect(server::simulated::active_epoch).flatten().unwrap() as usize
     };
     let common = [
         ("quorum_leader_id", leader),

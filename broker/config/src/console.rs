@@ -1,0 +1,168 @@
+//! The settings of the console and its API.
+
+use super::listeners::Listener;
+use super::upstream::{Node, SettingNames};
+use super::values::{Origin, Problem};
+
+const ENABLED: &str = "console";
+const NAMES: SettingNames = SettingNames {
+    address: "http_listen",
+    listener: "console_listener",
+    allow_anonymous: "console_allow_anonymous",
+};
+
+#[derive(Clone, Debug, Default)]
+pub struct Console {
+    /// Whether this node serves the console. `listener` then names one of its listeners.
+    pub is_served: bool,
+    /// Whether only `--dev` enabled it. It then never keeps a broker from starting.
+    pub is_implied: bool,
+    pub listener: Option<String>,
+    pub allows_writes: bool,
+    /// The setting `console_hosts`.
+    pub hosts: Vec<String>,
+    /// This node's names in other settings.
+    pub own_hosts: Vec<String>,
+}
+
+pub(crate) fn read(node: &Node<'_>, problems: &mut Vec<Problem>, warnings: &mut Vec<String>) -> Console {
+    let values = node.values;
+    let mut console = Console {
+        is_served: false,
+        is_implied: values.given(ENABLED).is_some_and(|given| given.origin == Origin::Dev),
+        listener: node.listener_name(NAMES.listener),
+        allows_writes: values.boolean("console_writes"),
+        hosts: node.host_names("console_hosts", problems),
+        own_hosts: Vec::new(),
+    };
+    // After an error, listeners that merely failed to parse would be reported as missing.
+    if !values.boolean(ENABLED) || !problems.is_empty() {
+        return console;
+    }
+    if !values.has_role("broker") {
+        let warning = "the console is not served: this node is only a controller, and has no listener for \
+                       clients; open a broker's console, which shows the controllers too";
+        warnings.extend((!console.is_implied).then(|| warning.to_owned()));
+        return console;
+    }
+    match choose_listener(node, console.is_implied) {
+        Ok(listener) => {
+            if listener.protocol.uses_sasl() && is_public(node) && !values.boolean("http_tls") {
+                warnings.push("the console receives passwords in clear text: set `http_tls=true`".to_owned());
+            }
+            console.own_hosts.push(listener.advertised_host.clone());
+            console
+                .own_hosts
+                .extend(node.http.map(|http| http.host().to_owned()).filter(|it| !it.is_empty()));
+            Console { is_served: true, listener: Some(listener.name.clone()), ..console }
+        }
+        Err(why) if console.is_implied => {
+            warnings.push(format!("the console is not served: {why}"));
+            console
+        }
+        Err(why) => {
+            problems.push(values.problem(ENABLED, format!("the console cannot be served: {why}")));
+            console
+        }
+    }
+}
+
+fn choose_listener<'a>(node: &'a Node<'_>, is_implied: bool) -> Result<&'a Listener, String> {
+    node.check_default_port(NAMES.address)?;
+    let listener = node.upstream(&NAMES, is_public(node))?;
+    if listener.protocol.uses_sasl() && is_public(node) && is_implied {
+        return Err(
+            "`http_listen` is not a loopback address; set `console=true` to serve it there".to_owned()
+        );
+    }
+    Ok(listener)
+}
+
+fn is_public(node: &Node<'_>) -> bool {
+    node.http.is_some_and(|http| !http.is_loopback())
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use crate::{CommandLine, Config, ConfigError, Sources};
+
+    pub const SASL: &str =
+        "listeners=PLAINTEXT://:1,SASL_PLAINTEXT://:2 sasl.enabled.mechanisms=SCRAM-SHA-256";
+    pub(crate) const MUTUAL_TLS: &str = "listeners=SSL://:1 ssl.keystore.location=/k ssl.truststore.location=/t \
+                              ssl.client.auth=required";
+    pub const CONTROLLER: &str = "process.roles=controller node.id=1 controller.listener.names=CONTROLLER \
+                              listeners=CONTROLLER://127.0.0.1:1 controller.quorum.voters=1@127.0.0.1:1";
+
+    pub fn load(dev: bool, settings: &str) -> Result<Config, ConfigError> {
+        let settings = settings.split_whitespace().map(str::to_owned).collect();
+        let sources = Sources {
+            file: None,
+            environment: Vec::new(),
+            command_line: &CommandLine { dev, settings, ..CommandLine::default() },
+            cpus: 2,
+            host_name: "here",
+            read: |_| Err("there are no files".to_owned()),
+            resolve: |_| None,
+        };
+        Config::load(&sources)
+    }
+
+    /// Returns the console's listener or `off`, followed by its warnings; or the error.
+    fn outcome(dev: bool, settings: &str) -> String {
+        load(dev, settings).map_or_else(
+            |error| format!("error: {error}"),
+            |config| {
+                let listener = config.console.listener.filter(|_| config.console.is_served);
+                let warnings = config.warnings.into_iter().filter(|it| it.contains("console"));
+                [listener.unwrap_or("off".to_owned())]
+                    .into_iter()
+                    .chain(warnings)
+                    .collect::<Vec<_>>()
+                    .join(": ")
+            },
+        )
+    }
+
+    #[test]
+    fn the_console_prefers_a_listener_with_authentication() {
+        assert_eq!(outcome(false, ""), "off");
+        assert_eq!(outcome(true, "console=false"), "off");
+        assert_eq!(outcome(true, ""), "PLAINTEXT");
+        assert_eq!(outcome(true, SASL), "SASL_PLAINTEXT");
+        assert_eq!(outcome(true, &format!("{SASL} console_listener=plaintext")), "PLAINTEXT");
+        assert_eq!(outcome(true, "http_listen=:3 console_allow_anonymous=true"), "PLAINTEXT");
+        let public = outcome(false, &format!("{SASL} console=true http_listen=:3"));
+        assert!(
+            public.starts_with("SASL_PLAINTEXT: the console receives passwords in clear text"),
+            "{public}"
+        );
+    }
+
+    #[test]
+    fn wider_access_is_an_error_unless_only_dev_enabled_the_console() {
+        for (settings, reason) in [
+            ("http_listen=0.0.0.0:3", "whoever reaches `http_listen`"),
+            ("http_listen=127.0.0.1:3 http_login=true", "`http_login` is set"),
+            ("http_tls=true", "it needs `http_listen`"),
+            ("console_listener=OTHER", "that all cores share: PLAINTEXT"),
+            (MUTUAL_TLS, "requires client certificates"),
+        ] {
+            let (implied, explicit) =
+                (outcome(true, settings), outcome(true, &format!("{settings} console=true")));
+            assert!(implied.starts_with("off: ") && implied.contains(reason), "{implied}");
+            assert!(explicit.starts_with("error: ") && explicit.contains(reason), "{explicit}");
+        }
+        assert!(outcome(true, &format!("{SASL} http_listen=:3")).starts_with("off: "));
+        assert!(outcome(false, "console_hosts=a.example:80").contains("is not a host name"));
+    }
+
+    #[test]
+    fn a_controller_explains_why_it_has_no_console() {
+        assert_eq!(outcome(true, CONTROLLER), "off");
+        let explicit = outcome(false, &format!("{CONTROLLER} console=true"));
+        assert!(
+            explicit.starts_with("off: the console is not served: this node is only a controller"),
+            "{explicit}"
+        );
+    }
+}

@@ -1,0 +1,119 @@
+//! Determines the number of cores and the settings of each.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use reactor::{CorePlan, Pin, Shares};
+use storage::commit_log::Limits;
+
+use super::values::{Problem, Values};
+use super::{Core, CoreCountSource, IDS_PER_BROKER, Listener, or_record};
+
+/// A larger number of cores is assumed to be a mistake.
+pub(crate) const CORES_MAX: usize = 1024;
+
+pub(crate) fn planned_cores(
+    values: &Values,
+    own: &[Values],
+    cpus: usize,
+    listeners: &[Listener],
+    problems: &mut Vec<Problem>,
+) -> Vec<Core> {
+    let count = or_record(core_count(values, own.len(), cpus).map(Some), problems);
+    let cores = count.map(|count| plan_cores(values, own, count)).unwrap_or_default();
+    // Skip this check after an error, or it would report listeners that merely failed to parse as missing.
+    if problems.is_empty() {
+        problems.extend(check_core_nodes(values, listeners, cores.len()).err());
+    }
+    cores
+}
+
+pub(crate) fn count_source(values: &Values, tables: usize) -> CoreCountSource {
+    match values.text("cores").filter(|text| text != "auto") {
+        Some(_) => CoreCountSource::Setting,
+        None if tables > 0 => CoreCountSource::Tables,
+        None => CoreCountSource::Cpus,
+    }
+}
+
+pub(crate) fn balance_threshold(values: &Values) -> Option<f64> {
+    values.boolean("balance_cores").then(|| f64::from(values.int("balance_cores_load_percent")) / 100.0)
+}
+
+/// Returns the warnings about `cpu` settings that hold on any machine.
+pub(crate) fn warnings(cores: &[Core], pinning: Pin) -> Vec<String> {
+    let mut by_cpu: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
+    for (index, cpu) in cores.iter().enumerate().filter_map(|(index, core)| Some((index, core.plan.cpu?))) {
+        by_cpu.entry(cpu).or_default().push(index);
+    }
+    let shared = by_cpu.iter().filter(|(_, cores)| cores.len() > 1).map(|(cpu, cores)| {
+        format!("cores {cores:?} have the same CPU {cpu} and would compete for it: give each its own `cpu`")
+    });
+    let is_unpinned = pinning == Pin::Off && !by_cpu.is_empty();
+    shared.chain(is_unpinned.then(|| "`cpu` has no effect, because `pinning` is off".to_owned())).collect()
+}
+
+fn core_count(values: &Values, described: usize, cpus: usize) -> Result<usize, Problem> {
+    let wanted = values.text("cores").filter(|text| text != "auto");
+    let count = match wanted {
+        None if described > 0 => described,
+        None => cpus.max(1),
+        Some(text) => match text.parse::<usize>() {
+            Ok(count) if described > 0 && count != described => {
+                let message = format!("{count} cores, but {described} `[[core]]` tables");
+                return Err(values.problem("cores", message));
+            }
+            Ok(count) => count,
+            Err(_) => return Err(values.problem("cores", format!("`{text}` is neither `auto` nor a number"))),
+        },
+    };
+    if (1..=CORES_MAX).contains(&count) {
+        return Ok(count);
+    }
+    Err(values.problem("cores", format!("{count} is not a number of cores from 1 to {CORES_MAX}")))
+}
+
+/// Validates `core_nodes`: every core needs a listener, and the cores' node IDs must fit in an `i32`.
+fn check_core_nodes(values: &Values, listeners: &[Listener], cores: usize) -> Result<(), Problem> {
+    let own = listeners.iter().filter(|listener| listener.core.is_some()).count();
+    let fits =
+        values.int("node.id").checked_mul(IDS_PER_BROKER).and_then(|id| id.checked_add(IDS_PER_BROKER));
+    let message = match fits {
+        _ if !values.boolean("core_nodes") => return Ok(()),
+        _ if own < cores => format!(
+            "only {own} of {cores} cores have a `listener`, but `core_nodes` requires one for every core"
+        ),
+        None => "`node.id` is too large for `core_nodes`".to_owned(),
+        Some(_) => return Ok(()),
+    };
+    Err(values.problem("core_nodes", message))
+}
+
+/// Builds each core's settings from its `[[core]]` table, falling back to the node-wide values.
+fn plan_cores(values: &Values, cores: &[Values], count: usize) -> Vec<Core> {
+    let empty = Values::default();
+    (0..count)
+        .map(|at| {
+            let own = cores.get(at).unwrap_or(&empty);
+            let size =
+                |name: &str| if own.given(name).is_some() { own.size(name) } else { values.size(name) };
+            let shares = Shares {
+                append: size("append_shares"),
+                read: size("read_shares"),
+                background: size("background_shares"),
+            };
+            let plan = CorePlan {
+                cpu: own.given("cpu").map(|_| own.size("cpu")),
+                registered_bytes: size("registered_buffer_bytes"),
+                spin: Duration::from_micros(size("spin_us") as u64),
+                shares,
+            };
+            let commit_log = Limits {
+                file_bytes: size("commit_log_bytes") as u64,
+                unwritten_bytes: size("unwritten_bytes"),
+                segment_write_bytes: size("segment_write_bytes"),
+            };
+            Core { plan, tail_cache_bytes: size("tail_cache_bytes"), commit_log, values: own.clone() }
+        })
+        .collect()
+}

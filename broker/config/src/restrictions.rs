@@ -1,0 +1,328 @@
+//! Detects restrictive settings that would have no effect: misspelled ones, and those for a listener that
+//! does not exist or cannot apply them. The broker refuses to start if that leaves a listener more open than
+//! configured. Otherwise it logs a warning.
+
+use std::collections::BTreeMap;
+
+use cluster::metadata::SecurityProtocol;
+use security::java_options::JavaOptions;
+
+use super::access::AUTHORIZER;
+use super::listeners::{self, Declared, HTTP};
+use super::values::{Origin, Problem, Scoped, Values, edit_distance};
+use super::{broker_settings, roles};
+
+/// The listeners that a setting applies to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Subject {
+    All,
+    Tls,
+    /// Listeners that verify the certificates of their peers.
+    Verifying,
+    Sasl,
+    Mechanism(&'static str),
+}
+
+/// How to decide whether one value of a setting is stricter than another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Strictness {
+    /// Any value other than the default may be stricter.
+    Unknown,
+    Only(&'static str),
+    Lower,
+    /// A list is stricter if it lacks an element of the other. An empty list allows everything.
+    Fewer,
+}
+
+const CLIENT_AUTH: &str = "ssl.client.auth";
+const MECHANISMS: &str = "sasl.enabled.mechanisms";
+const REAUTH: &str = "connections.max.reauth.ms";
+const RECEIVE_SIZE: &str = "sasl.server.max.receive.size";
+const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
+const CHECK_REVOCATION: &str = "com.sun.net.ssl.checkRevocation";
+const TRUST_MANAGER: &str = "ssl.trustmanager.algorithm";
+/// Java's names for the standard certificate validation.
+const TRUST_MANAGERS: &[&str] = &["PKIX", "SunPKIX", "SunX509", "X509", "X.509", ""];
+
+const RESTRICTING: &[(&str, Subject, Strictness)] = &[
+    (AUTHORIZER, Subject::All, Strictness::Unknown),
+    (ALLOW_EVERYONE, Subject::All, Strictness::Only("false")),
+    ("delete.topic.enable", Subject::All, Strictness::Only("false")),
+    ("listeners", Subject::All, Strictness::Unknown),
+    (listeners::PROTOCOLS, Subject::All, Strictness::Unknown),
+    ("principal.builder.class", Subject::All, Strictness::Unknown),
+    ("create.topic.policy.class.name", Subject::All, Strictness::Unknown),
+    ("alter.config.policy.class.name", Subject::All, Strictness::Unknown),
+    ("max.connections", Subject::All, Strictness::Lower),
+    ("max.connections.per.ip", Subject::All, Strictness::Lower),
+    ("max.connections.per.ip.overrides", Subject::All, Strictness::Unknown),
+    ("max.connection.creation.rate", Subject::All, Strictness::Lower),
+    ("http_tls", Subject::All, Strictness::Only("true")),
+    ("http_login", Subject::All, Strictness::Only("true")),
+    (CLIENT_AUTH, Subject::Tls, Strictness::Only("required")),
+    ("ssl.cipher.suites", Subject::Tls, Strictness::Fewer),
+    ("ssl.enabled.protocols", Subject::Tls, Strictness::Only("TLSv1.3")),
+    ("ssl.engine.factory.class", Subject::Tls, Strictness::Unknown),
+    ("ssl.principal.mapping.rules", Subject::Verifying, Strictness::Unknown),
+    ("ssl.truststore.certificates", Subject::Verifying, Strictness::Unknown),
+    ("ssl.truststore.location", Subject::Verifying, Strictness::Unknown),
+    (MECHANISMS, Subject::Sasl, Strictness::Fewer),
+    (REAUTH, Subject::Sasl, Strictness::Unknown),
+    ("sasl.kerberos.principal.to.local.rules", Subject::Mechanism("GSSAPI"), Strictness::Unknown),
+    ("sasl.oauthbearer.expected.audience", Subject::Mechanism("OAUTHBEARER"), Strictness::Unknown),
+    ("sasl.oauthbearer.expected.issuer", Subject::Mechanism("OAUTHBEARER"), Strictness::Unknown),
+    ("sasl.oauthbearer.jwt.validator.class", Subject::Mechanism("OAUTHBEARER"), Strictness::Unknown),
+    ("sasl.server.callback.handler.class", Subject::Sasl, Strictness::Unknown),
+];
+
+impl Strictness {
+    /// Whether the value `wanted` of setting `name` rejects a client that `in_force` admits.
+    fn is_stricter(self, name: &str, wanted: &str, in_force: &str) -> bool {
+        if wanted.is_empty() || wanted.eq_ignore_ascii_case(in_force) {
+            return false;
+        }
+        match self {
+            Self::Unknown => {
+                !Values::default().value(name).is_some_and(|it| it.to_string().eq_ignore_ascii_case(wanted))
+            }
+            Self::Only(strict) => wanted.eq_ignore_ascii_case(strict),
+            Self::Lower => wanted.parse::<i64>().ok() < in_force.parse().ok(),
+            Self::Fewer => !in_force.split(',').all(|element| contains(wanted, element)),
+        }
+    }
+}
+
+fn contains(list: &str, element: &str) -> bool {
+    list.split(',').any(|it| it.trim().eq_ignore_ascii_case(element.trim()))
+}
+
+/// Whether a setting restricts access.
+fn restricts(name: &str) -> bool {
+    RESTRICTING.iter().any(|(restricting, ..)| *restricting == name)
+}
+
+/// Checks the configured values against the listeners that they apply to.
+pub(crate) struct Restrictions<'a> {
+    values: &'a Values,
+    listeners: Vec<Declared>,
+}
+
+impl<'a> Restrictions<'a> {
+    pub(crate) fn new(values: &'a Values, cores: &[Values]) -> Self {
+        Self { values, listeners: listeners::declared(values, cores) }
+    }
+
+    /// Whether the identity of clients matters, because an authorizer or a secured listener is configured.
+    pub(crate) fn identify_clients(&self) -> bool {
+        self.values.text(AUTHORIZER).is_some_and(|class| !class.is_empty())
+            || self.listeners.iter().any(|it| it.protocol != SecurityProtocol::Plaintext)
+    }
+
+    /// Returns an error for an unknown name that looks like a typo of a restrictive setting which is not in
+    /// force.
+    pub(crate) fn misspelt(&self, name: &str, text: &str, origin: &Origin) -> Option<Problem> {
+        let name = name.to_lowercase().replace('_', ".");
+        // Under other prefixes, the same names configure the clients inside plug-ins.
+        let is_scoped = name.starts_with("listener");
+        let suffixes = name.match_indices('.').filter(|_| is_scoped).map(|(at, _)| &name[at + 1..]);
+        let (intended, is_unprefixed) = std::iter::once(name.as_str()).chain(suffixes).find_map(|wrong| {
+            let near =
+                RESTRICTING.iter().map(|(it, ..)| (edit_distance(wrong, &it.replace('_', ".")), *it)).min();
+            let (_, intended) = near.filter(|(edits, it)| *edits <= if it.len() < 12 { 1 } else { 2 })?;
+            Some((intended, wrong == name))
+        })?;
+        // The correct spelling wins, unless the other value is known to be stricter.
+        let is_ordered = RESTRICTING.iter().any(|it| it.0 == intended && it.2 != Strictness::Unknown);
+        if is_unprefixed && !is_ordered && self.values.given(intended).is_some() {
+            return None;
+        }
+        self.listener_without(intended, None, text)?;
+        let message = format!(
+            "unknown setting that looks like `{intended}`, which would not be enforced; correct or remove it"
+        );
+        Some(Problem { origin: origin.clone(), message })
+    }
+
+    /// Returns a client listener that this value would restrict and that has no value of its own.
+    fn listener_without(&self, name: &str, mechanism: Option<&str>, text: &str) -> Option<&Declared> {
+        let (_, subject, stricter) = RESTRICTING.iter().find(|(restricting, ..)| *restricting == name)?;
+        let subject_listeners = self.listeners.iter().filter(|it| {
+            self.is_checked(it)
+                && self.includes(*subject, it)
+                && mechanism.is_none_or(|own| self.offers(it, own))
+        });
+        subject_listeners.filter(|it| !self.values.is_given_for(&it.name, name)).find(|it| {
+            stricter.is_stricter(name, text.trim(), &self.in_force(it, mechanism, name).unwrap_or_default())
+        })
+    }
+
+    fn includes(&self, subject: Subject, listener: &Declared) -> bool {
+        match subject {
+            Subject::All => true,
+            Subject::Tls => listener.protocol.is_encrypted(),
+            // A node of a cluster also verifies the other nodes.
+            Subject::Verifying => {
+                let requests_certificates =
+                    self.in_force(listener, None, CLIENT_AUTH).is_some_and(|it| it != "none");
+                listener.protocol.is_encrypted() && (requests_certificates || self.is_member())
+            }
+            Subject::Sasl => listener.protocol.uses_sasl(),
+            Subject::Mechanism(mechanism) => self.offers(listener, mechanism),
+        }
+    }
+
+    fn offers(&self, listener: &Declared, mechanism: &str) -> bool {
+        listener.protocol.uses_sasl()
+            && self.in_force(listener, None, MECHANISMS).is_some_and(|all| contains(&all, mechanism))
+    }
+
+    fn is_member(&self) -> bool {
+        roles::is_cluster_configuration(self.values)
+    }
+
+    /// A broker-only node does not open a controller listener, and a single node opens it only if it admits
+    /// no more than a client listener does.
+    fn is_checked(&self, listener: &Declared) -> bool {
+        !listener.is_controller || (self.is_member() && self.values.has_role("controller"))
+    }
+
+    fn in_force(&self, listener: &Declared, mechanism: Option<&str>, name: &str) -> Option<String> {
+        // Kafka: a SASL listener requests client certificates only if the setting has its listener prefix.
+        if name == CLIENT_AUTH
+            && listener.protocol.uses_sasl()
+            && !self.values.is_given_for(&listener.name, name)
+        {
+            return None;
+        }
+        let own = self.values.narrowed_to(&listener.name).narrowed_to(mechanism.unwrap_or_default());
+        own.value(name).map(|value| value.to_string())
+    }
+
+    pub(crate) fn check(&self, problems: &mut Vec<Problem>, warnings: &mut Vec<String>) {
+        let mut ignored: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for scoped in self.values.scoped() {
+            let Some((why, is_open)) = self.without_effect(&scoped) else { continue };
+            if is_open {
+                let message = format!("`{scoped}` would not be enforced: {why}; correct or remove it");
+                problems.push(Problem { origin: scoped.given.origin.clone(), message });
+            } else {
+                ignored.entry(why).or_default().push(scoped.to_string());
+            }
+        }
+        warnings.extend(ignored.iter().map(|(why, names)| format!("ignored, {why}: {}", names.join(", "))));
+        problems.extend(self.trust_manager());
+        self.check_general(problems, warnings);
+        self.check_controller_protocol(problems, warnings);
+    }
+
+    /// Returns why a listener's setting has no effect, and whether that leaves a listener more open than
+    /// configured.
+    fn without_effect(&self, scoped: &Scoped<'_>) -> Option<(String, bool)> {
+        let Scoped { listener, mechanism, name, given } = *scoped;
+        let upper = listener.to_uppercase();
+        let Some(declared) = self.listeners.iter().find(|it| it.name == upper) else {
+            let is_open = self.listener_without(name, mechanism, &given.text).is_some();
+            // HTTP is disabled, so its settings are irrelevant.
+            return (upper != HTTP).then(|| (format!("there is no listener {upper}"), is_open));
+        };
+        let is_sasl_setting = name.starts_with("sasl.") || name == REAUTH;
+        let default = broker_settings::find(name).and_then(|row| row.setting.default_value());
+        let restricts = restricts(name) && default.as_ref() != Some(&given.value);
+        if !self.is_checked(declared) {
+            None
+        } else if name == RECEIVE_SIZE {
+            let is_lower = given.value.as_i64() < Some(self.values.long(name));
+            Some(("this limit applies to all listeners and cannot be set for one".to_owned(), is_lower))
+        } else if mechanism.is_some() && (!is_sasl_setting || name == MECHANISMS) {
+            let is_in_force = self.in_force(declared, None, name) == Some(given.value.to_string());
+            Some(("this setting cannot be set per SASL mechanism".to_owned(), restricts && !is_in_force))
+        } else if name.starts_with("ssl.") && !declared.protocol.is_encrypted() {
+            let why = match declared.is_http {
+                true => "`http_tls` is not set".to_owned(),
+                false => format!("listener {upper} does not use TLS"),
+            };
+            Some((why, name == CLIENT_AUTH && given.text == "required"))
+        } else if declared.is_http && !name.starts_with("ssl.") {
+            let why = "HTTP supports only `ssl.` settings, and `http_login` for authentication".to_owned();
+            Some((why, restricts && !is_sasl_setting))
+        } else if is_sasl_setting && !declared.protocol.uses_sasl() {
+            Some((format!("listener {upper} does not use SASL"), false))
+        } else {
+            None
+        }
+    }
+
+    /// Rejects a non-standard trust manager algorithm, which would be a plug-in with its own trust decisions.
+    fn trust_manager(&self) -> Option<Problem> {
+        let encrypted = self.listeners.iter().filter(|it| it.protocol.is_encrypted());
+        let own = encrypted.map(|it| self.values.narrowed_to(&it.name)).find(|own| {
+            let algorithm = own.text(TRUST_MANAGER).unwrap_or_default();
+            !TRUST_MANAGERS.iter().any(|it| it.eq_ignore_ascii_case(&algorithm))
+        })?;
+        let message = format!("`{TRUST_MANAGER}`: only PKIX validation is supported; remove the setting");
+        Some(own.problem(TRUST_MANAGER, message))
+    }
+
+    /// Rejects the JVM property with which Kafka's users enable certificate revocation checks, because it is
+    /// not supported.
+    pub(crate) fn revocation(&self, java: &JavaOptions) -> Option<Problem> {
+        java.property(CHECK_REVOCATION).filter(|it| it.eq_ignore_ascii_case("true"))?;
+        let Declared { name, .. } = self.listeners.iter().find(|it| self.includes(Subject::Verifying, it))?;
+        let message = format!(
+            "`-D{CHECK_REVOCATION}` would not be enforced: listener {name} does not check certificates for \
+             revocation; remove it"
+        );
+        Some(Problem { origin: Origin::Environment("KAFKA_OPTS".to_owned()), message })
+    }
+
+    /// A broker connects to its controllers in plaintext if the controller listener has no security protocol.
+    fn check_controller_protocol(&self, problems: &mut Vec<Problem>, warnings: &mut Vec<String>) {
+        let values = self.values;
+        let Some(name) = listeners::controller_names(values).into_iter().next() else { return };
+        if !self.is_member() || listeners::protocols(values).unwrap_or_default().contains_key(&name) {
+            return;
+        }
+        let message = format!(
+            "controllers would be reached in plaintext: give listener {name} a protocol in `{}`",
+            listeners::PROTOCOLS
+        );
+        let is_secured = values.given("sasl.mechanism.controller.protocol").is_some()
+            || values.scoped().iter().any(|it| it.listener.eq_ignore_ascii_case(&name));
+        if is_secured {
+            problems.push(values.problem("controller.listener.names", message));
+        } else if self.listeners.iter().any(|it| it.protocol != SecurityProtocol::Plaintext) {
+            warnings.push(message);
+        }
+    }
+
+    /// Checks the settings without a listener prefix that no listener can apply.
+    fn check_general(&self, problems: &mut Vec<Problem>, warnings: &mut Vec<String>) {
+        let values = self.values;
+        let none_is = |subject: Subject| !self.listeners.iter().any(|it| self.includes(subject, it));
+        if none_is(Subject::Tls) && values.text(CLIENT_AUTH).as_deref() != Some("none") {
+            warnings.push(format!("ignored, no listener uses TLS: {CLIENT_AUTH}"));
+        }
+        for name in [MECHANISMS, "sasl.jaas.config"] {
+            if none_is(Subject::Sasl) && values.given(name).is_some_and(|given| !given.text.is_empty()) {
+                warnings.push(format!("ignored, no listener uses SASL: {name}"));
+            }
+        }
+        if values.given(AUTHORIZER).is_none() {
+            if values.given(ALLOW_EVERYONE).is_some() && !values.boolean(ALLOW_EVERYONE) {
+                let message = format!(
+                    "`{ALLOW_EVERYONE}` would not be enforced without an authorizer; set `{AUTHORIZER}`, or \
+                     remove it"
+                );
+                problems.push(values.problem(ALLOW_EVERYONE, message));
+            } else if values.given("super.users").is_some() {
+                warnings.push(format!(
+                    "ignored, `{AUTHORIZER}` is not set and everything is allowed: super.users"
+                ));
+            }
+        }
+        let is_plain_http = |it: &Declared| it.is_http && !it.protocol.is_encrypted();
+        if values.boolean("http_login") && self.listeners.iter().any(is_plain_http) {
+            warnings.push("`http_login` receives passwords in clear text: set `http_tls=true`".to_owned());
+        }
+    }
+}

@@ -1,0 +1,249 @@
+//! The broker's settings for tiered storage, and the definition of its metadata topic.
+
+use std::path::{Path, PathBuf, absolute};
+use std::time::Duration;
+
+use cluster::metadata::Image;
+use cluster::quota::Window;
+use cluster::tiering_settings::{self, SYSTEM_ENABLE, TOPIC_ENABLE};
+use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use tiering::metadata::METADATA_TOPIC;
+use tiering::store::config::{Location, StoreConfig};
+
+use super::own_settings::PLUGIN_SETTINGS;
+use super::quotas::window;
+use super::values::{Origin, Problem, Values, did_you_mean, names};
+use super::{Config, Sources, kafka_variables, log_dirs, roles, secrets};
+
+/// The memory limits apply to all cores together.
+#[derive(Clone, Debug)]
+pub struct TieringConfig {
+    pub store: StoreConfig,
+    pub task_interval: Duration,
+    pub retry_backoff: Duration,
+    pub retry_backoff_max: Duration,
+    pub sweep_interval: Option<Duration>,
+    pub sweep_min_age: Duration,
+    pub backup_interval: Option<Duration>,
+    pub copy_window: Window,
+    pub fetch_window: Window,
+    pub chunk_bytes: usize,
+    pub chunk_cache_bytes: usize,
+    pub index_cache_bytes: usize,
+    /// For each reader.
+    pub prefetch_bytes: usize,
+    pub upload_bytes: usize,
+}
+
+/// The settings that can change at runtime. The rates apply to all cores together.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DynamicTiering {
+    pub copy_bytes_per_second: Option<u64>,
+    pub fetch_bytes_per_second: Option<u64>,
+    pub fetch_wait: Duration,
+    pub list_offsets_timeout: Duration,
+    pub follower_starts_at_last_tiered: bool,
+}
+
+impl TieringConfig {
+    /// `None` also on a controller-only node, which only admits tiered topics.
+    pub fn read(
+        values: &Values,
+        sources: &Sources<'_>,
+        warnings: &mut Vec<String>,
+    ) -> Result<Option<Self>, Problem> {
+        if !values.boolean(SYSTEM_ENABLE) {
+            if values.iter().any(|(name, _)| name.starts_with(STORE_PREFIX)) {
+                warnings.push(format!("ignored, `{SYSTEM_ENABLE}` is false: {STORE_PREFIX}*"));
+            }
+            return Ok(None);
+        }
+        if !values.has_role("broker") {
+            return Ok(None);
+        }
+        check_plugins(values)?;
+        tiering_settings::check_defaults(&Image::new("").topic_layers("", 0, &values.statics())).map_err(
+            |invalid| values.problem(SYSTEM_ENABLE, format!("the defaults of topics: {}", invalid.0)),
+        )?;
+        let interval = |name| Some(duration(values, name)).filter(|it| !it.is_zero());
+        Ok(Some(Self {
+            store: store(values, sources)?,
+            task_interval: duration(values, "remote.log.manager.task.interval.ms"),
+            retry_backoff: duration(values, "remote.log.manager.task.retry.backoff.ms"),
+            retry_backoff_max: duration(values, "remote.log.manager.task.retry.backoff.max.ms"),
+            sweep_interval: interval("tier_sweep_interval_ms"),
+            sweep_min_age: duration(values, "tier_sweep_min_age_ms"),
+            backup_interval: interval("tier_backup_interval_ms"),
+            copy_window: window(values, "remote.log.manager.copy.quota"),
+            fetch_window: window(values, "remote.log.manager.fetch.quota"),
+            chunk_bytes: values.size("rsm.config.chunk.size"),
+            chunk_cache_bytes: chunk_cache_bytes(values, warnings),
+            index_cache_bytes: cache_bytes(values, "rsm.config.fetch.indexes.cache.size"),
+            prefetch_bytes: values.size("rsm.config.fetch.chunk.cache.prefetch.max.size"),
+            upload_bytes: values.size("tier_upload_bytes"),
+        }))
+    }
+}
+
+impl DynamicTiering {
+    pub fn of(values: &Values) -> Self {
+        let rate = |name| values.value(name)?.as_i64().filter(|it| *it < i64::MAX).map(i64::unsigned_abs);
+        let copy_rates =
+            ["remote.log.manager.copy.max.bytes.per.second", "rsm.config.upload.rate.limit.bytes.per.second"];
+        Self {
+            copy_bytes_per_second: copy_rates.into_iter().filter_map(rate).min(),
+            fetch_bytes_per_second: rate("remote.log.manager.fetch.max.bytes.per.second"),
+            fetch_wait: duration(values, "remote.fetch.max.wait.ms"),
+            list_offsets_timeout: duration(values, "remote.list.offsets.request.timeout.ms"),
+            follower_starts_at_last_tiered: values.boolean("follower.fetch.last.tiered.offset.enable"),
+        }
+    }
+}
+
+impl Config {
+    /// Returns `__remote_log_metadata` as it is created in a cluster of `brokers`.
+    pub fn remote_metadata_topic(&self, brokers: usize) -> CreatableTopic {
+        let setting = |name| format!("rlmm.config.remote.log.metadata.topic.{name}");
+        let (replication_factor, min_isr) = match self.may_be_single_node() && brokers <= 1 {
+            true => (1, 1),
+            false => {
+                self.replication_in_cluster(&setting("replication.factor"), &setting("min.isr"), brokers)
+            }
+        };
+        let config = |name: &str, value: &str| CreatableTopicConfig {
+            name: name.to_owned(),
+            value: Some(value.to_owned()),
+        };
+        let configs = vec![
+            config("cleanup.policy", "delete"),
+            config("min.insync.replicas", &min_isr.to_string()),
+            config(TOPIC_ENABLE, "false"),
+            config("retention.bytes", "-1"),
+            config("retention.ms", "-1"),
+            config("unclean.leader.election.enable", "false"),
+        ];
+        CreatableTopic {
+            name: METADATA_TOPIC.to_owned(),
+            num_partitions: self.values.int(&setting("num.partitions")),
+            replication_factor,
+            configs,
+            ..CreatableTopic::default()
+        }
+    }
+}
+
+/// Whether a setting names or configures one of Kafka's plug-ins for tiered storage.
+pub(crate) fn is_for_plugin(name: &str) -> bool {
+    [STORAGE_MANAGER, METADATA_MANAGER].contains(&name)
+        || PLUGIN_SETTINGS.iter().any(|it| it.setting.name == name)
+}
+
+/// The error for an unsupported setting that must not be ignored. A misspelled endpoint, for example, would
+/// send the records to Amazon.
+pub fn unsupported(name: &str, origin: &Origin) -> Option<Problem> {
+    may_affect_objects(name).then(|| {
+        let name = if secrets::is_name(name) { name } else { "this setting" };
+        let hint = did_you_mean(name, names().filter(|it| *it != name));
+        let message = format!(
+            "`{name}` is not supported, and ignoring it could change where or how objects are stored{hint}"
+        );
+        Problem { origin: origin.clone(), message }
+    })
+}
+
+fn may_affect_objects(name: &str) -> bool {
+    let is_harmless = |rest: &str| HARMLESS.iter().any(|start| rest.starts_with(start));
+    name.strip_prefix(STORE_PREFIX).is_some_and(|rest| !is_harmless(rest))
+        || (name.starts_with("remote.log.") && name.ends_with(".impl.prefix"))
+}
+
+fn check_plugins(values: &Values) -> Result<(), Problem> {
+    for (name, supported) in [
+        (STORAGE_MANAGER, Some(AIVEN_CLASS.to_owned())),
+        (METADATA_MANAGER, Values::default().text(METADATA_MANAGER)),
+    ] {
+        if let Some((_, supported)) = values.text(name).zip(supported).filter(|(set, ours)| set != ours) {
+            let message = format!("`{name}`: Millstream reads only what {supported} has stored");
+            return Err(values.problem(name, message));
+        }
+    }
+    Ok(())
+}
+
+fn store(values: &Values, sources: &Sources<'_>) -> Result<StoreConfig, Problem> {
+    let problem = |name: &str, message: String| {
+        values.problem(if values.given(name).is_some() { name } else { SYSTEM_ENABLE }, message)
+    };
+    let given = values.iter().filter_map(|(name, it)| Some((name.strip_prefix(STORE_PREFIX)?, &it.text)));
+    let given = given.map(|(name, text)| (name.to_owned(), text.clone())).collect();
+    let parse = if sources.command_line.is_offline { StoreConfig::parse_offline } else { StoreConfig::parse };
+    let store = parse(&given, &default_root(values))
+        .map_err(|error| problem(&format!("{STORE_PREFIX}{}", error.name), error.to_string()))?;
+    let Location::Directory { root, is_default } = &store.location else { return Ok(store) };
+    let needed = if *is_default && roles::is_cluster_configuration(values) {
+        "that all brokers share"
+    } else if *is_default && kafka_variables::are_read(&sources.environment) {
+        // The default would be lost with the container.
+        "on a volume"
+    } else if log_dirs(values).iter().any(|dir| are_nested(root, dir)) {
+        "apart from the log directories"
+    } else {
+        return Ok(store);
+    };
+    Err(problem(ROOT, format!("tiered storage needs a bucket, or `{ROOT}` with a directory {needed}")))
+}
+
+fn are_nested(one: &Path, other: &Path) -> bool {
+    let [one, other] = [one, other].map(|path| absolute(path).unwrap_or_else(|_| path.to_owned()));
+    one.starts_with(&other) || other.starts_with(&one)
+}
+
+/// Next to the first log directory, because Apache Kafka tolerates only partitions inside it.
+fn default_root(values: &Values) -> PathBuf {
+    let first: PathBuf = log_dirs(values).iter().take(1).flat_map(|dir| dir.components()).collect();
+    let mut root = first.into_os_string();
+    root.push("-tier");
+    root.into()
+}
+
+/// A size that was chosen for a disk could exceed the machine's memory.
+fn chunk_cache_bytes(values: &Values, warnings: &mut Vec<String>) -> usize {
+    let name = "rsm.config.fetch.chunk.cache.size";
+    if values.text("rsm.config.fetch.chunk.cache.class").is_some_and(|class| class.contains("Disk")) {
+        warnings.push(format!("ignored, chunks are cached in memory and not on disk: {name}"));
+        return Values::default().size(name);
+    }
+    cache_bytes(values, name)
+}
+
+/// For Aiven's plug-in, -1 is no limit.
+fn cache_bytes(values: &Values, name: &str) -> usize {
+    usize::try_from(values.long(name)).unwrap_or_else(|_| Values::default().size(name))
+}
+
+fn duration(values: &Values, name: &str) -> Duration {
+    Duration::from_millis(values.size(name) as u64).min(DURATION_MAX)
+}
+
+const STORE_PREFIX: &str = "rsm.config.";
+const ROOT: &str = "rsm.config.storage.root";
+const STORAGE_MANAGER: &str = "remote.log.storage.manager.class.name";
+const METADATA_MANAGER: &str = "remote.log.metadata.manager.class.name";
+const AIVEN_CLASS: &str = "io.aiven.kafka.tieredstorage.RemoteStorageManager";
+/// Ten years, so that deadlines in nanoseconds do not overflow.
+const DURATION_MAX: Duration = Duration::from_secs(10 * 365 * 86_400);
+/// The starts of those names of Aiven's plug-in that only tune it, or belong to a feature that is refused.
+const HARMLESS: &[&str] = &[
+    "compression.heuristic.",
+    "custom.metadata.",
+    "encryption.key.",
+    "fetch.",
+    "key.prefix.mask",
+    "metrics.",
+    "storage.aws.checksum.",
+    "storage.overwrite.",
+    "storage.s3.legacy.",
+];
+
+#[cfg(test)]
+mod tests;

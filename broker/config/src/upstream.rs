@@ -1,0 +1,99 @@
+//! The Kafka listener that the console or a gateway is a client of. These checks keep an HTTP port from
+//! admitting anybody whom that listener would keep out.
+
+use std::collections::BTreeMap;
+
+use security::sasl::Mechanism;
+use security::sasl::settings::Sasl;
+
+use super::listeners::{HttpListener, Listener};
+use super::values::{Problem, Values};
+
+const CLIENT_AUTH: &str = "ssl.client.auth";
+
+/// What the settings are checked against.
+pub(crate) struct Node<'a> {
+    pub values: &'a Values,
+    pub listeners: &'a [Listener],
+    pub sasl: &'a BTreeMap<String, Sasl>,
+    pub http: Option<&'a HttpListener>,
+}
+
+/// The names of the settings of one HTTP port.
+pub(crate) struct SettingNames {
+    pub address: &'static str,
+    pub listener: &'static str,
+    pub(crate) allow_anonymous: &'static str,
+}
+
+impl Node<'_> {
+    /// Returns the listener for a port, which `is_public` unless it is on a loopback address.
+    pub(crate) fn upstream(&self, names: &SettingNames, is_public: bool) -> Result<&Listener, String> {
+        let listener = self.choose_listener(names.listener)?;
+        self.check_access(names, listener, is_public).map(|()| listener)
+    }
+
+    pub(crate) fn listener_name(&self, setting: &str) -> Option<String> {
+        self.values.text(setting).filter(|name| !name.is_empty()).map(|name| name.to_uppercase())
+    }
+
+    pub(crate) fn host_names(&self, setting: &str, problems: &mut Vec<Problem>) -> Vec<String> {
+        let hosts = self.values.list(setting).unwrap_or_default();
+        if let Some(host) = hosts.iter().find(|host| host.contains([':', '/', '*'])) {
+            let message =
+                format!("`{host}` is not a host name: leave out the scheme and the port, and use no `*`");
+            problems.push(self.values.problem(setting, message));
+        }
+        hosts
+    }
+
+    /// The key of `http_tls` is validated only if a port is configured, so a default port needs one too.
+    pub(crate) fn check_default_port(&self, address_setting: &str) -> Result<(), String> {
+        if self.http.is_none() && (self.values.boolean("http_tls") || self.values.boolean("http_login")) {
+            return Err(format!("with `http_tls` or `http_login`, it needs `{address_setting}`"));
+        }
+        Ok(())
+    }
+
+    /// A per-core listener is unsuitable, because its clients may be shown cores instead of brokers.
+    fn choose_listener(&self, setting: &str) -> Result<&Listener, String> {
+        let candidates = || self.listeners.iter().filter(|it| !it.is_controller && it.core.is_none());
+        let chosen = match self.listener_name(setting) {
+            Some(name) => candidates().find(|it| it.name == name),
+            None => candidates().find(|it| it.protocol.uses_sasl()).or_else(|| candidates().next()),
+        };
+        chosen.ok_or_else(|| {
+            let names: Vec<&str> = candidates().map(|it| it.name.as_str()).collect();
+            format!("`{setting}` must be a client listener that all cores share: {}", names.join(", "))
+        })
+    }
+
+    fn check_access(&self, names: &SettingNames, listener: &Listener, is_public: bool) -> Result<(), String> {
+        let (values, name, uses_sasl) = (self.values, &listener.name, listener.protocol.uses_sasl());
+        // Kafka: a SASL listener requests client certificates only if that is set for the listener.
+        let requires_certificate = listener.protocol.is_encrypted()
+            && (!uses_sasl || values.is_given_for(name, CLIENT_AUTH))
+            && values
+                .narrowed_to(name)
+                .text(CLIENT_AUTH)
+                .is_some_and(|it| it.eq_ignore_ascii_case("required"));
+        let is_kerberos_only =
+            self.sasl.get(name).is_some_and(|sasl| sasl.mechanisms.iter().all(|it| *it == Mechanism::Gssapi));
+        let SettingNames { address, listener: setting, allow_anonymous } = names;
+        let other_listener = format!("set `{setting}` to a listener with SCRAM, PLAIN or OAUTHBEARER");
+        Err(if requires_certificate {
+            format!("listener {name} requires client certificates, which it cannot pass on; {other_listener}")
+        } else if uses_sasl && is_kerberos_only {
+            format!("listener {name} offers only Kerberos, which it cannot pass on; {other_listener}")
+        } else if !uses_sasl && values.boolean("http_login") {
+            format!("`http_login` is set, but listener {name} has no authentication; {other_listener}")
+        } else if !uses_sasl && is_public && !values.boolean(allow_anonymous) {
+            format!(
+                "listener {name} has no authentication, so whoever reaches `{address}` could act as one of \
+                 its clients; listen on 127.0.0.1, set `{allow_anonymous}=true`, or {other_listener}"
+            )
+        } else {
+            return Ok(());
+        })
+    }
+}

@@ -1,0 +1,399 @@
+//! Metadata (3), versions 0-13.
+//!
+//! v1: a null topic list selects all topics, an empty list none. v4: the client can decline auto-creation.
+//! v8: authorized operations (KIP-430). v10: topic ids (KIP-516). v12: lookup by topic id. v13: top-level
+//! error.
+//!
+//! A request that triggers auto-creation always gets UNKNOWN_TOPIC_OR_PARTITION, and the client retries. If
+//! any topic is requested by id, topics requested by name are ignored, as in Kafka.
+
+use std::collections::HashSet;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use cluster::access::{Operation, Resource};
+use cluster::controller::{invalid_topic_name, is_internal_topic};
+use cluster::groups::GroupCoordinator;
+use cluster::metadata::{Image, NO_LEADER, Partition, Topic};
+use cluster::share_state::ShareStates;
+use cluster::transactions::Transactions;
+use config::groups::OFFSETS_TOPIC;
+use config::transactions::TRANSACTIONS_TOPIC;
+use protocol::api_key::ApiKey;
+use protocol::error_code::ErrorCode;
+use protocol::ids::Uuid;
+use protocol::messages::metadata_request::MetadataRequestTopic;
+use protocol::messages::metadata_response::{
+    MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
+};
+use protocol::messages::{Message, MetadataRequest, MetadataResponse};
+use protocol::primitives::EncodeError;
+
+use crate::auth::authorization::Permissions;
+use crate::auto_creation::{Creator, default_topic};
+use crate::connections::Caller;
+use crate::context::core_nodes::CoreNodes;
+use crate::context::metadata_cache::{CachedResponse, MetadataCacheKey};
+use crate::coordinator::Coordinated;
+use crate::placement::PartitionId;
+use crate::request::{Header, Reply, Request};
+use crate::shard::Shard;
+
+pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<MetadataRequest>) -> Reply {
+    let (header, body) = (request.header, request.body);
+    if let Some(error) = validation_error(&body, header.version) {
+        return header.reply(&error_response(&body, error));
+    }
+    let (image, permissions) = (shard.context.image.borrow(), shard.auth.permissions(caller, header.key));
+    let operations = operations(&header, &body);
+    let topics = match &body.topics {
+        // Version 0 has no null list, so an empty list selects all topics.
+        Some(topics) if !topics.is_empty() || header.version > 0 => topics,
+        _ if permissions.is_unrestricted() => {
+            return header.reply_shared(encode_all_topics(shard, caller, &image, &header, operations));
+        }
+        _ => {
+            let seen = image
+                .topics
+                .iter()
+                .filter(|it| permissions.is_visible(Operation::Describe, Resource::topic(&it.name)));
+            let topics = seen.map(|topic| describe_topic(&image, caller, topic)).collect();
+            return header.reply(&response(shard, caller, &image, topics, operations, header.version));
+        }
+    };
+    let creates = shard.context.config.auto_create_topics_enable && body.allow_auto_topic_creation;
+    let mut missing = Vec::new();
+    let topics = deduplicate(topics)
+        .into_iter()
+        .map(|topic| look_up_topic(&image, caller, permissions, topic, &mut missing));
+    let mut response = response(shard, caller, &image, topics.collect(), operations, header.version);
+    drop(image);
+    if creates {
+        let create = creatable(permissions, missing, &mut response.topics);
+        auto_create(shard, caller, &request.client_id, create);
+    }
+    header.reply(&response)
+}
+
+/// The encoded response body for all topics, cached per metadata offset.
+fn encode_all_topics(
+    shard: &Shard,
+    caller: &Caller,
+    image: &Image,
+    header: &Header,
+    operations: IncludedOperations,
+) -> Result<Bytes, EncodeError> {
+    let cache_key = MetadataCacheKey {
+        version: header.version,
+        listener: caller.listener.clone(),
+        includes_topic_operations: operations.of_topics,
+        includes_cluster_operations: operations.of_cluster,
+        placement_version: shard.context.placement.version(),
+    };
+    let cached = shard.context.metadata_cache.cached_response(image.offset, cache_key, || {
+        let topics = image.topics.iter().map(|topic| describe_topic(image, caller, topic)).collect();
+        let response = response(shard, caller, image, topics, operations, header.version);
+        let mut errors = Vec::new();
+        response.for_each_error_code(header.version, |code| {
+            errors.extend((code != 0).then_some(ErrorCode(code)))
+        });
+        response.to_bytes(header.version).map(|body| CachedResponse { body, errors: errors.into() })
+    })?;
+    cached.errors.iter().for_each(|error| header.count_error(*error));
+    Ok(cached.body)
+}
+
+/// Which authorized operations the request wants included.
+#[derive(Clone, Copy)]
+struct IncludedOperations {
+    of_topics: bool,
+    of_cluster: bool,
+}
+
+fn operations(header: &Header, request: &MetadataRequest) -> IncludedOperations {
+    IncludedOperations {
+        of_topics: header.version >= 8 && request.include_topic_authorized_operations,
+        of_cluster: (8..=10).contains(&header.version) && request.include_cluster_authorized_operations,
+    }
+}
+
+fn response(
+    shard: &Shard,
+    caller: &Caller,
+    image: &Image,
+    topics: Vec<MetadataResponseTopic>,
+    operations: IncludedOperations,
+    version: i16,
+) -> MetadataResponse {
+    let brokers = image.brokers.values().filter(|broker| !broker.is_fenced);
+    let brokers = brokers.filter_map(|broker| {
+        let endpoint = broker.endpoint(&caller.listener)?;
+        Some(MetadataResponseBroker {
+            node_id: broker.id,
+            host: endpoint.host.clone(),
+            port: i32::from(endpoint.port),
+            rack: broker.rack.clone(),
+        })
+    });
+    let mut response = MetadataResponse {
+        brokers: brokers.collect(),
+        cluster_id: Some(image.cluster_id.clone()),
+        controller_id: shard.context.advertised_controller_id(),
+        topics,
+        ..MetadataResponse::default()
+    };
+    if version == 0 {
+        omit_unlisted_replicas(&mut response);
+    }
+    if let Some(cores) = shard.context.core_nodes(&caller.listener) {
+        advertise_cores(&cores, image, shard.context.config.node_id, &mut response);
+    }
+    let permissions = shard.auth.permissions(caller, ApiKey::Metadata);
+    if operations.of_topics {
+        for topic in response.topics.iter_mut().filter(|topic| topic.error_code != DENIED.0) {
+            if let Some(name) = &topic.name {
+                topic.topic_authorized_operations = permissions.authorized_operations(Resource::topic(name));
+            }
+        }
+    }
+    if operations.of_cluster {
+        response.cluster_authorized_operations = permissions.cluster_operations();
+    }
+    response
+}
+
+/// Replaces this broker with one node per core.
+fn advertise_cores(cores: &CoreNodes<'_>, image: &Image, broker_id: i32, response: &mut MetadataResponse) {
+    let rack =
+        response.brokers.iter().find(|broker| broker.node_id == broker_id).and_then(|it| it.rack.clone());
+    response.brokers.retain(|broker| broker.node_id != broker_id);
+    response.brokers.extend(cores.endpoints(image).map(|(node_id, endpoint)| MetadataResponseBroker {
+        node_id,
+        host: endpoint.host.clone(),
+        port: i32::from(endpoint.port),
+        rack: rack.clone(),
+    }));
+    response.controller_id = cores.id(0);
+    for topic in &mut response.topics {
+        for partition in &mut topic.partitions {
+            let id = PartitionId { topic: topic.topic_id, index: partition.partition_index };
+            let replicas = partition.replica_nodes.iter_mut().chain(&mut partition.isr_nodes);
+            cores.replace(
+                id,
+                replicas.chain(&mut partition.offline_replicas).chain([&mut partition.leader_id]),
+            );
+        }
+    }
+}
+
+/// Kafka: version 0 clients fail on a replica that is not in the broker list, so such replicas are omitted.
+fn omit_unlisted_replicas(response: &mut MetadataResponse) {
+    let is_listed = |id: &i32| response.brokers.iter().any(|broker| broker.node_id == *id);
+    for partition in response.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+        if partition.error_code == 0 && !partition.replica_nodes.iter().all(is_listed) {
+            partition.error_code = ErrorCode::REPLICA_NOT_AVAILABLE.0;
+        }
+        partition.replica_nodes.retain(is_listed);
+        partition.isr_nodes.retain(is_listed);
+    }
+}
+
+/// Returns the error for an invalid request: one with topic ids before version 12, or with neither an id nor
+/// a name.
+fn validation_error(request: &MetadataRequest, version: i16) -> Option<ErrorCode> {
+    let topics = request.topics.as_deref().unwrap_or_default();
+    let by_id = topics.iter().any(|topic| !topic.topic_id.is_zero());
+    let is_nameless = topics.iter().any(|topic| topic.name.is_none());
+    match version {
+        ..12 => (by_id || is_nameless).then_some(ErrorCode::INVALID_REQUEST),
+        _ => (is_nameless && !by_id).then_some(ErrorCode::UNKNOWN_SERVER_ERROR),
+    }
+}
+
+fn error_response(request: &MetadataRequest, error: ErrorCode) -> MetadataResponse {
+    let topics = request.topics.iter().flatten().map(|topic| MetadataResponseTopic {
+        error_code: error.0,
+        name: Some(topic.name.clone().unwrap_or_default()),
+        topic_id: topic.topic_id,
+        ..MetadataResponseTopic::default()
+    });
+    MetadataResponse { topics: topics.collect(), error_code: error.0, ..MetadataResponse::default() }
+}
+
+/// Removes duplicates, so that a small request cannot cause a huge response.
+fn deduplicate(topics: &[MetadataRequestTopic]) -> Vec<&MetadataRequestTopic> {
+    let by_id = topics.iter().any(|topic| !topic.topic_id.is_zero());
+    let mut seen = HashSet::with_capacity(topics.len());
+    let dedup_key = |topic: &MetadataRequestTopic| match by_id {
+        true => (topic.topic_id, None),
+        false => (Uuid::default(), topic.name.clone()),
+    };
+    let topics = topics.iter().filter(|topic| !by_id || !topic.topic_id.is_zero());
+    topics.filter(|topic| seen.insert(dedup_key(topic))).collect()
+}
+
+/// Describes one topic, requested by name or id. An unauthorized caller cannot learn whether a topic name
+/// exists, but can learn whether an id does.
+fn look_up_topic(
+    image: &Image,
+    caller: &Caller,
+    permissions: Permissions<'_>,
+    request: &MetadataRequestTopic,
+    absent: &mut Vec<String>,
+) -> MetadataResponseTopic {
+    let may_describe = |name: &str| permissions.allow(Operation::Describe, Resource::topic(name));
+    let unknown = |error: ErrorCode, name: Option<String>| MetadataResponseTopic {
+        error_code: error.0,
+        name,
+        topic_id: request.topic_id,
+        ..MetadataResponseTopic::default()
+    };
+    // For a topic requested by id, the Java client sends an empty name instead of null.
+    let Some(name) = request.name.as_ref().filter(|_| request.topic_id.is_zero()) else {
+        return match image.topics.by_id(request.topic_id) {
+            Some(topic) if may_describe(&topic.name) => describe_topic(image, caller, topic),
+            Some(_) => unknown(DENIED, None),
+            None => unknown(ErrorCode::UNKNOWN_TOPIC_ID, None),
+        };
+    };
+    if !may_describe(name) {
+        return unknown(DENIED, Some(name.clone()));
+    }
+    if let Some(topic) = image.topics.by_name(name) {
+        return describe_topic(image, caller, topic);
+    }
+    let mut missing = unknown(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, Some(name.clone()));
+    absent.push(name.clone());
+    if invalid_topic_name(name).is_some() {
+        missing.error_code = ErrorCode::INVALID_TOPIC_EXCEPTION.0;
+    }
+    missing
+}
+
+const DENIED: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
+
+/// Returns the missing topics that the caller may auto-create. Those that it may not create get
+/// TOPIC_AUTHORIZATION_FAILED in `results`.
+fn creatable(
+    permissions: Permissions<'_>,
+    mut absent: Vec<String>,
+    results: &mut [MetadataResponseTopic],
+) -> Vec<String> {
+    if !absent.is_empty() && !permissions.is_visible(Operation::Create, Resource::CLUSTER) {
+        let is_denied = |name: &mut String| !permissions.allow(Operation::Create, Resource::topic(name));
+        let denied: HashSet<String> = absent.extract_if(.., is_denied).collect();
+        let is_denied = |topic: &&mut MetadataResponseTopic| {
+            topic.name.as_ref().is_some_and(|name| denied.contains(name))
+        };
+        for topic in results.iter_mut().filter(is_denied) {
+            *topic = MetadataResponseTopic {
+                error_code: DENIED.0,
+                is_internal: topic.name.as_deref().is_some_and(is_internal_topic),
+                name: topic.name.take(),
+                ..MetadataResponseTopic::default()
+            };
+        }
+    }
+    absent.retain(|name| invalid_topic_name(name).is_none());
+    absent
+}
+
+fn describe_topic(image: &Image, caller: &Caller, topic: &Topic) -> MetadataResponseTopic {
+    MetadataResponseTopic {
+        error_code: ErrorCode::NONE.0,
+        name: Some(topic.name.to_string()),
+        topic_id: topic.id,
+        is_internal: is_internal_topic(&topic.name),
+        partitions: topic
+            .partitions()
+            .iter()
+            .map(|partition| describe_partition(image, caller, partition))
+            .collect(),
+        ..MetadataResponseTopic::default()
+    }
+}
+
+fn describe_partition(image: &Image, caller: &Caller, partition: &Partition) -> MetadataResponsePartition {
+    let leader = image.brokers.get(&partition.leader).filter(|broker| !broker.is_fenced);
+    let error = match leader {
+        None => ErrorCode::LEADER_NOT_AVAILABLE,
+        Some(leader) if leader.endpoint(&caller.listener).is_none() => ErrorCode::LISTENER_NOT_FOUND,
+        Some(_) => ErrorCode::NONE,
+    };
+    let is_online = |id| image.is_online(partition, id, &caller.listener);
+    MetadataResponsePartition {
+        error_code: error.0,
+        partition_index: partition.index,
+        leader_id: if error.is_none() { partition.leader } else { NO_LEADER },
+        leader_epoch: partition.leader_epoch,
+        replica_nodes: partition.replicas.to_vec(),
+        isr_nodes: partition.isr.to_vec(),
+        offline_replicas: partition.replicas.iter().copied().filter(|&id| !is_online(id)).collect(),
+    }
+}
+
+/// Creates missing topics in the background, as Kafka does; the client retries. One command creates at most
+/// `CREATED_PARTITIONS_MAX` partitions, and the remaining topics are created on later retries.
+fn auto_create(shard: &Rc<Shard>, caller: &Caller, client_id: &[u8], mut names: Vec<String>) {
+    let config = &shard.context.config;
+    let partitions = usize::try_from(config.num_partitions).unwrap_or(1).max(1);
+    names.truncate((CREATED_PARTITIONS_MAX / partitions).max(1));
+    for internal in names.extract_if(.., |name| is_internal_topic(name)) {
+        let topic = match &*internal {
+            OFFSETS_TOPIC => GroupCoordinator::topic(config),
+            TRANSACTIONS_TOPIC => Transactions::topic(config),
+            _ => ShareStates::topic(config),
+        };
+        shard.auto_creation.create_topics(
+            vec![topic.clone()],
+            Creator { client: caller.forwarded_client(), client_id, mutation_quota: None },
+        );
+    }
+    if names.is_empty() {
+        return;
+    }
+    let topics = names.into_iter().map(|name| default_topic(&shard.context, name)).collect();
+    let mutation_quota = shard.quotas.mutation_quota(&caller.quota_client(client_id), true);
+    shard
+        .auto_creation
+        .create_topics(topics, Creator { client: caller.forwarded_client(), client_id, mutation_quota });
+}
+
+/// Most partitions that one request may auto-create.
+const CREATED_PARTITIONS_MAX: usize = 256;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn topic(id: u8, name: Option<&str>) -> MetadataRequestTopic {
+        MetadataRequestTopic { topic_id: Uuid([id; 16]), name: name.map(str::to_owned) }
+    }
+
+    fn request_for(topics: &[MetadataRequestTopic]) -> MetadataRequest {
+        MetadataRequest { topics: Some(topics.to_vec()), ..MetadataRequest::default() }
+    }
+
+    #[test]
+    fn duplicate_topics_are_removed() {
+        let names = [topic(0, Some("a")), topic(0, Some("b")), topic(0, Some("a"))];
+        assert_eq!(deduplicate(&names), [&names[0], &names[1]]);
+        let mixed = [topic(1, None), topic(0, Some("a")), topic(2, Some("")), topic(1, Some("b"))];
+        assert_eq!(deduplicate(&mixed), [&mixed[0], &mixed[2]], "names are ignored if any topic has an id");
+    }
+
+    #[test]
+    fn invalid_topic_references_fail_the_request() {
+        let by_id = request_for(&[topic(1, None)]);
+        let nameless = request_for(&[topic(0, Some("a")), topic(0, None)]);
+        for version in [10, 11] {
+            assert_eq!(validation_error(&by_id, version), Some(ErrorCode::INVALID_REQUEST));
+            assert_eq!(validation_error(&nameless, version), Some(ErrorCode::INVALID_REQUEST));
+        }
+        assert_eq!(validation_error(&by_id, 12), None);
+        assert_eq!(validation_error(&nameless, 12), Some(ErrorCode::UNKNOWN_SERVER_ERROR));
+        assert_eq!(validation_error(&request_for(&[topic(0, Some(""))]), 9), None);
+        let response = error_response(&nameless, ErrorCode::INVALID_REQUEST);
+        assert_eq!((response.topics.len(), response.brokers.len(), response.error_code), (2, 0, 42));
+    }
+}

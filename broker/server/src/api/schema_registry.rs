@@ -1,0 +1,86 @@
+//! SchemaRegistry (32002), version 0.
+//!
+//! Millstream's own: carries one request of the schema registry's HTTP API. Only the leader of `_schemas-0`
+//! makes changes; other brokers name it.
+
+use std::rc::Rc;
+
+use cluster::access::{RequestIdentity, Resource};
+use cluster::controller::ApiError;
+use config::schema_registry::SCHEMAS_TOPIC;
+use protocol::api_key::ApiKey;
+use protocol::error_code::ErrorCode;
+use protocol::messages::{SchemaRegistryRequest, SchemaRegistryResponse};
+use reactor::host;
+use registry::{BODY_BYTES_MAX, Response};
+
+use crate::auth::authorization::audit;
+use crate::connections::Caller;
+use crate::promise::spawn_task;
+use crate::request::{Reply, Request};
+use crate::schemas::{Call, Outcome};
+use crate::shard::Shard;
+
+const TIMEOUT_MS_MAX: i32 = 60_000;
+const TOO_LARGE: u32 = 42209;
+
+pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<SchemaRegistryRequest>) -> Reply {
+    let (shard, caller, header) = (shard.clone(), caller.clone(), request.header);
+    // A task of its own, so that a change completes and is audited even if the client disconnects.
+    Reply::Later(Box::pin(spawn_task(async move {
+        header.reply(&match execute(&shard, &caller, request.body).await {
+            Ok(Response { status, body }) => {
+                SchemaRegistryResponse { status: status as i16, body: body.into(), ..Default::default() }
+            }
+            Err(ApiError { code, message }) => {
+                let id = shard.context.partition_id(SCHEMAS_TOPIC, 0).ok();
+                let leader_id = id.and_then(|id| shard.context.remote_leader(id)).unwrap_or(-1);
+                SchemaRegistryResponse {
+                    error_code: code.0,
+                    error_message: message,
+                    leader_id,
+                    ..Default::default()
+                }
+            }
+        })
+    })))
+}
+
+async fn execute(
+    shard: &Shard,
+    caller: &Caller,
+    request: SchemaRegistryRequest,
+) -> Result<Response, ApiError> {
+    let config = &shard.context.config;
+    if !config.schema_registry.is_enabled {
+        let message = format!(
+            "the schema registry is not enabled on broker {}; set `schema_registry=true` on every broker",
+            config.node_id
+        );
+        return Err(ApiError::new(ErrorCode::POLICY_VIOLATION, message));
+    }
+    let SchemaRegistryRequest { method, target, body, timeout_ms } = request;
+    if body.len() > BODY_BYTES_MAX {
+        return Ok(Response::error(TOO_LARGE, &format!("The request is larger than {BODY_BYTES_MAX} bytes")));
+    }
+    let request = match registry::Request::parse(&method, &target) {
+        Ok(request) => request,
+        Err(response) => return Ok(response),
+    };
+    let deadline_ns =
+        host().now_ns() + u64::from(timeout_ms.clamp(0, TIMEOUT_MS_MAX).unsigned_abs()) * 1_000_000;
+    let (principal, address) = (caller.principal(), caller.peer.ip().to_canonical());
+    let call = Call { request, body, principal: principal.clone(), address, deadline_ns };
+    let Outcome { result, trace } = shard.schemas.execute(call).await;
+    caller.quota_state.add_cpu_time(trace.helper_time_ns + shard.context.mailbox.take_spent_ns());
+
+    let (requester, api) =
+        (RequestIdentity { principal: &principal, address }, ApiKey::SchemaRegistry.name());
+    for it in trace.authorizations.iter().filter(|it| config.audit_log.logs(it.rule.allows(), true)) {
+        audit::record(&shard.auth, requester, api, it.operation, Resource::topic(&it.resource), it.rule);
+    }
+    if trace.has_written {
+        audit::record_registry_change(&shard.auth, requester, &format!("{method} {target}"), result.is_ok());
+    }
+    result
+}

@@ -1,0 +1,121 @@
+//! What every component of a core needs: the configuration, the metadata image, metrics, the mailbox and the
+//! shutdown signals.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use cluster::metadata::Image;
+use config::{Config, DynamicSettings};
+use reactor::host;
+use tokio::sync::Mutex;
+
+use crate::mailbox::Mailbox;
+use crate::metrics::Metrics;
+use crate::placement::Placement;
+use crate::promise::{Promise, promise};
+
+pub(crate) mod core_nodes;
+mod lookups;
+pub(crate) mod metadata_cache;
+mod pins;
+
+use metadata_cache::MetadataResponseCache;
+
+/// The state that all components of one core share.
+pub(crate) struct CoreContext {
+    pub(crate) core: usize,
+    pub(crate) cores: usize,
+    pub(crate) config: Arc<Config>,
+    /// The current values of the broker settings that can change at runtime.
+    pub(crate) live: Cell<DynamicSettings>,
+    /// This core's metadata image. Every core applies the same records.
+    pub(crate) image: Rc<RefCell<Image>>,
+    pub(crate) metadata_cache: MetadataResponseCache,
+    /// Core 0 only: held while the cores apply metadata, and while a partition changes its core.
+    pub(crate) metadata_lock: Mutex<()>,
+    /// The level of the `kraft.version` feature; 0 with a static quorum.
+    pub(crate) kraft_version: Cell<i16>,
+    is_single_node: Cell<bool>,
+    pub(crate) metrics: Rc<Metrics>,
+    pub(crate) placement: Rc<Placement>,
+    pub(crate) mailbox: Rc<Mailbox>,
+    /// The shutdown has started: no new connections are accepted, and requests in flight complete.
+    pub(crate) closing: Signal,
+    /// Everything is closed and the core may exit.
+    pub(crate) released: Signal,
+}
+
+impl CoreContext {
+    pub(crate) fn new(config: Arc<Config>, cluster_id: &str, metrics: Rc<Metrics>) -> Self {
+        let (core, cores) = (host().core(), host().cores());
+        let observer = metrics.clone();
+        reactor::fsyncs::observe(move |duration_ns| observer.record_fsync(duration_ns));
+        let placement = Rc::new(Placement::new(cores));
+        Self {
+            core,
+            cores,
+            live: Cell::new(config.dynamic),
+            image: Rc::new(RefCell::new(Image::new(cluster_id))),
+            metadata_cache: MetadataResponseCache::default(),
+            metadata_lock: Mutex::default(),
+            kraft_version: Cell::new(0),
+            is_single_node: Cell::new(config.may_be_single_node()),
+            mailbox: Rc::new(Mailbox::new(core, cores, metrics.clone(), placement.clone())),
+            placement,
+            metrics,
+            closing: Signal::default(),
+            released: Signal::default(),
+            config,
+        }
+    }
+
+    pub(crate) fn is_closing(&self) -> bool {
+        self.closing.is_set.get()
+    }
+
+    /// Whether this node belongs to a cluster with other nodes.
+    pub(crate) fn is_cluster_member(&self) -> bool {
+        !self.is_single_node()
+    }
+
+    /// Whether this broker is a cluster of its own, and the only voter of its metadata quorum.
+    pub(crate) fn is_single_node(&self) -> bool {
+        self.is_single_node.get()
+    }
+
+    /// Makes this core follow the rules of a cluster. There is no way back until a restart.
+    pub(crate) fn become_cluster_member(&self) {
+        self.is_single_node.set(false);
+    }
+}
+
+/// A flag that is never cleared, and for which one task can wait.
+#[derive(Default)]
+pub(crate) struct Signal {
+    is_set: Cell<bool>,
+    waiter: RefCell<Option<Promise<()>>>,
+}
+
+impl Signal {
+    pub(crate) fn set(&self) {
+        self.set_with(|| {});
+    }
+
+    /// Sets the flag, and runs `before_waking` before the waiting task is woken.
+    pub(crate) fn set_with(&self, before_waking: impl FnOnce()) {
+        self.is_set.set(true);
+        before_waking();
+        if let Some(waiter) = self.waiter.take() {
+            waiter.fulfil(());
+        }
+    }
+
+    pub(crate) async fn wait(&self) {
+        if !self.is_set.get() {
+            let (promise, promised) = promise();
+            *self.waiter.borrow_mut() = Some(promise);
+            promised.await;
+        }
+    }
+}

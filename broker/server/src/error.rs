@@ -1,0 +1,38 @@
+//! The error that ends a startup.
+
+use std::io;
+
+use security::tls::stores::StoreError;
+
+use crate::metadata::ControllerError;
+
+/// Why the broker failed to start, or stopped.
+#[derive(Debug, thiserror::Error)]
+pub enum ServerError {
+    #[error("{0}")]
+    DataDir(String),
+    #[error("cannot listen on {address}: {source}")]
+    Listen { address: String, source: io::Error },
+    #[error("listener {listener}: {source}")]
+    Keys { listener: String, source: StoreError },
+    #[error("{0}")]
+    Runtime(#[from] io::Error),
+    #[error("metadata log: {0}")]
+    Metadata(String),
+    #[error("{0}")]
+    Membership(String),
+    #[error("object store: {0}")]
+    ObjectStore(#[from] tiering::store::StoreError),
+}
+
+impl From<ControllerError> for ServerError {
+    fn from(error: ControllerError) -> Self {
+        Self::Metadata(error.to_string())
+    }
+}
+
+impl From<storage::Error> for ServerError {
+    fn from(error: storage::Error) -> Self {
+        Self::DataDir(error.to_string())
+    }
+}

@@ -1,0 +1,137 @@
+//! Keeps this core's replicas in line with the metadata and their leaders: roles, replica fetchers, ISR
+//! changes, directory assignments, moves between log directories and repair.
+
+use std::cell::Cell;
+use std::rc::Rc;
+
+use cluster::metadata::MetadataRecord;
+use cluster::replication::IsrProposal;
+use reactor::host;
+use storage::Error;
+use storage::disk::{Class, LocalFuture};
+
+use crate::broker_connections::BrokerConnections;
+use crate::context::CoreContext;
+use crate::coordinator::Coordinators;
+use crate::maintenance::Maintenance;
+use crate::metadata::ControllerClient;
+use crate::partition::Partition;
+use crate::partition::log_dir::ClusterHooks;
+use crate::partition::partitions::Partitions;
+use crate::tier::{Tier, await_current_image};
+
+mod assignments;
+mod cordons;
+mod decisions;
+mod isr;
+mod log_dir_failures;
+mod log_dir_moves;
+mod new_replicas;
+pub(crate) mod readiness;
+mod repair;
+mod replica_counts;
+mod replica_fetcher;
+mod roles;
+pub(crate) mod throttles;
+
+use assignments::DirectoryAssignments;
+use log_dir_moves::LogMoves;
+use new_replicas::NewReplicas;
+use readiness::Readiness;
+use replica_fetcher::ReplicaFetchers;
+use throttles::Throttles;
+
+/// One core's replication state.
+pub(crate) struct Replication {
+    context: Rc<CoreContext>,
+    partitions: Rc<Partitions>,
+    controller: Rc<ControllerClient>,
+    coordinators: Rc<Coordinators>,
+    maintenance: Rc<Maintenance>,
+    brokers: Rc<BrokerConnections>,
+    tier: Option<Rc<Tier>>,
+    pub(crate) throttles: Rc<Throttles>,
+    pub(crate) readiness: Readiness,
+    /// Replication has started: followers are fetching, and it is known which partitions this core leads.
+    is_started: Cell<bool>,
+    replica_fetchers: ReplicaFetchers,
+    assignments: DirectoryAssignments,
+    moves: LogMoves,
+    new_replicas: NewReplicas,
+}
+
+impl Replication {
+    /// Also installs itself as the cluster hooks of the log directories.
+    pub(crate) fn new(
+        context: Rc<CoreContext>,
+        partitions: Rc<Partitions>,
+        controller: Rc<ControllerClient>,
+        coordinators: Rc<Coordinators>,
+        maintenance: Rc<Maintenance>,
+        brokers: Rc<BrokerConnections>,
+        tier: Option<Rc<Tier>>,
+    ) -> Rc<Self> {
+        let replication = Rc::new(Self {
+            throttles: Rc::new(Throttles::new(context.clone())),
+            readiness: Readiness::new(context.clone()),
+            is_started: Cell::new(false),
+            replica_fetchers: ReplicaFetchers::default(),
+            assignments: DirectoryAssignments::default(),
+            moves: LogMoves::default(),
+            new_replicas: NewReplicas::default(),
+            context,
+            partitions,
+            controller,
+            coordinators,
+            maintenance,
+            brokers,
+            tier,
+        });
+        for log_dir in &replication.partitions.log_dirs {
+            log_dir.set_cluster_hooks(Rc::<Self>::downgrade(&replication));
+        }
+        replication
+    }
+
+    /// Updates the replicas that a record affects. Call after the record is applied to the image.
+    pub(crate) fn on_metadata_record(self: &Rc<Self>, record: &MetadataRecord) {
+        self.update_replica_for_record(record);
+        self.new_replicas.on_record(self, record);
+    }
+}
+
+impl ClusterHooks for Replication {
+    fn start_leader_epoch(
+        self: Rc<Self>,
+        partition: Rc<Partition>,
+    ) -> LocalFuture<'static, Result<(), Error>> {
+        Box::pin(async move { self.request_leader_epoch(&partition).await })
+    }
+
+    fn propose_isr(&self, partition: Rc<Partition>, proposal: IsrProposal) {
+        self.send_isr_proposal(partition, proposal);
+    }
+
+    fn repair(self: Rc<Self>, partition: Rc<Partition>) {
+        repair::start(self, partition);
+    }
+
+    /// A broker that catches up may apply a disabling long after tiering was enabled again.
+    fn confirm_end_of_tiering(&self, partition: Rc<Partition>) {
+        let (context, settings) = (self.context.clone(), partition.settings.borrow().clone());
+        let confirming = async move {
+            // After a timeout, the next retention check tries again.
+            let is_current = await_current_image(&context).await.is_ok();
+            let is_unchanged = Rc::ptr_eq(&settings, &partition.settings.borrow());
+            if is_current
+                && is_unchanged
+                && partition.check_leader().is_ok()
+                && !context.is_closing()
+                && let Some(log) = partition.log()
+            {
+                partition.give_up_remote_records(&log);
+            }
+        };
+        host().spawn(Class::Background, Box::pin(confirming));
+    }
+}

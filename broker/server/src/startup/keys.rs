@@ -1,0 +1,138 @@
+//! Loads all keys and credentials at the very start: those of the listeners, and those for connecting to
+//! other nodes.
+
+use client::peer::{ClientKey, Credentials};
+use cluster::metadata::SecurityProtocol;
+use config::sasl::node_credentials;
+use config::values::Values;
+use config::{Config, HTTP, Listener};
+use security::sasl::gssapi;
+use security::tls::configs;
+use security::tls::key::TlsKey;
+use security::tls::stores::StoreError;
+use security::web;
+
+use crate::ServerError;
+use crate::auth::tls_keys::{TlsKeys, server_ssl_settings, ssl_settings};
+
+#[derive(Clone, Default)]
+pub struct AllKeys {
+    pub(super) of_listeners: TlsKeys,
+    pub(super) to_brokers: Credentials,
+    pub(super) to_controllers: Credentials,
+}
+
+impl AllKeys {
+    /// The TLS client keys for connections to other nodes.
+    pub(super) fn client_keys(&self) -> Vec<ClientKey> {
+        [&self.to_brokers, &self.to_controllers].iter().filter_map(|it| it.tls.clone()).collect()
+    }
+
+    /// Loads the keys. An unusable key fails the start.
+    pub fn read(config: &mut Config, warnings: &mut Vec<String>) -> Result<Self, ServerError> {
+        let of_listeners = of_listeners(config, warnings)?;
+        for (listener, sasl) in &config.sasl {
+            let checked = sasl.gssapi.as_ref().map_or(Ok(()), |settings| gssapi::check(settings));
+            let key_error = |why| ServerError::Keys {
+                listener: listener.clone(),
+                source: StoreError::Setting("sasl.jaas.config", why),
+            };
+            checked.map_err(key_error)?;
+            if let Some(settings) = &sasl.oauthbearer {
+                web::check(&settings.jwks_url, &settings.https).map_err(key_error)?;
+            }
+        }
+        let to_brokers = match &config.membership {
+            Some(membership) => {
+                let listener = config.listeners.iter().find(|it| it.name == membership.inter_broker_listener);
+                let Listener { name, protocol, .. } =
+                    listener.expect("the inter-broker listener is never skipped");
+                credentials(config, name, *protocol, "sasl.mechanism.inter.broker.protocol")?
+            }
+            None => Credentials::default(),
+        };
+        let own =
+            config.listeners.iter().find(|it| it.is_controller).map(|it| (it.name.clone(), it.protocol));
+        let to_controllers =
+            match own.or_else(|| Some(config.membership.as_ref()?.controller_listener.clone())) {
+                Some((name, protocol)) => {
+                    credentials(config, &name, protocol, "sasl.mechanism.controller.protocol")?
+                }
+                None => Credentials::default(),
+            };
+        Ok(Self { of_listeners, to_brokers, to_controllers })
+    }
+}
+
+/// Opens the static key of the HTTP server.
+pub fn check_http(config: &Config) -> Result<(), ServerError> {
+    if config.serves_https() {
+        let key = ssl_settings(&config.values, HTTP).and_then(TlsKey::for_server);
+        key.map_err(|source| ServerError::Keys { listener: HTTP.to_owned(), source })?;
+    }
+    Ok(())
+}
+
+/// Loads the listeners' keys. A listener with a JCEKS key is skipped if a plaintext listener exists and
+/// other nodes do not need it.
+fn of_listeners(config: &mut Config, warnings: &mut Vec<String>) -> Result<TlsKeys, ServerError> {
+    let has_plaintext =
+        config.listeners.iter().any(|it| !it.is_controller && it.protocol == SecurityProtocol::Plaintext);
+    let between_brokers = config.membership.as_ref().map(|it| &it.inter_broker_listener);
+    let mut keys = TlsKeys::new();
+    let mut index = 0;
+    while let Some(listener) = config.listeners.get(index) {
+        let key =
+            listener.protocol.is_encrypted().then(|| load_listener_key(&config.values, listener, warnings));
+        match key.transpose() {
+            Ok(key) => {
+                keys.extend(key.map(|key| (index, key)));
+                index += 1;
+            }
+            Err(error @ StoreError::Jceks(..))
+                if has_plaintext && !listener.is_controller && between_brokers != Some(&listener.name) =>
+            {
+                warnings.push(format!("listener {} is not opened: {error}", listener.name));
+                config.listeners.remove(index);
+            }
+            Err(source) => return Err(ServerError::Keys { listener: listener.name.clone(), source }),
+        }
+    }
+    Ok(keys)
+}
+
+fn load_listener_key(
+    values: &Values,
+    listener: &Listener,
+    warnings: &mut Vec<String>,
+) -> Result<TlsKey, StoreError> {
+    let key = TlsKey::for_server(server_ssl_settings(values, listener)?)?;
+    let name = &listener.name;
+    if ssl_settings(values, name)?.client_auth != key.settings.client_auth {
+        let name = name.to_lowercase();
+        warnings.push(format!(
+            "SASL clients need no certificate unless `listener.name.{name}.ssl.client.auth` is set"
+        ));
+    }
+    let trust_warnings = configs::trust_warnings(&key.settings)?;
+    warnings
+        .extend(trust_warnings.iter().map(|warning| format!("trust store of listener {name}: {warning}")));
+    Ok(key)
+}
+
+/// Kafka: a connection to another node uses the settings of the listener that it connects to.
+fn credentials(
+    config: &Config,
+    listener: &str,
+    protocol: SecurityProtocol,
+    mechanism: &'static str,
+) -> Result<Credentials, ServerError> {
+    let tls = protocol.is_encrypted().then(|| {
+        let settings = ssl_settings(&config.values, listener)?;
+        ClientKey::read(listener, settings)
+    });
+    let key_error = |source| ServerError::Keys { listener: listener.to_owned(), source };
+    let sasl = protocol.uses_sasl().then(|| node_credentials(&config.values, listener, mechanism));
+    let sasl = sasl.transpose().map_err(|why| StoreError::Setting(mechanism, why));
+    Ok(Credentials { tls: tls.transpose().map_err(key_error)?, sasl: sasl.map_err(key_error)? })
+}

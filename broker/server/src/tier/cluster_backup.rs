@@ -1,0 +1,139 @@
+//! The backup of a cluster's metadata. The first entry's value is a header in JSON, and the others are KRaft
+//! records. Keys are empty.
+
+use std::collections::BTreeSet;
+use std::iter::once;
+
+use bytes::Bytes;
+use cluster::balance::{THROTTLED_RATES, THROTTLED_REPLICAS};
+use cluster::live_settings;
+use cluster::metadata::{Image, MetadataRecord, ResourceKind};
+use config::Config;
+use protocol::messages::ConfigRecord;
+use serde::{Deserialize, Serialize};
+use tiering::backup::{Backup, Revision};
+
+pub struct ClusterBackup {
+    pub header: Header,
+    pub image: Image,
+}
+
+/// Has the static settings whose loss would delete or expose records.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Header {
+    pub cluster_id: String,
+    pub created_ms: i64,
+    /// The defaults for topics.
+    pub retention_ms: i64,
+    pub retention_bytes: i64,
+    pub authorization: Authorization,
+    pub super_users: BTreeSet<String>,
+}
+
+/// Ordered by strictness.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Authorization {
+    Disabled,
+    AllowWithoutAcl,
+    DenyWithoutAcl,
+}
+
+impl Header {
+    pub fn new(image: &Image, config: &Config, created_ms: i64) -> Self {
+        let defaults = image.topic_config("", config.node_id, &config.statics);
+        Self {
+            cluster_id: image.cluster_id.clone(),
+            created_ms,
+            retention_ms: defaults.retention_ms,
+            retention_bytes: defaults.retention_bytes,
+            authorization: Authorization::of(config),
+            super_users: super_users(config),
+        }
+    }
+
+    /// Whether a node with `config` would allow requests that this cluster denied.
+    pub fn is_stricter_than(&self, config: &Config) -> bool {
+        self.authorization > Authorization::of(config)
+            || (self.authorization != Authorization::Disabled
+                && !super_users(config).is_subset(&self.super_users))
+    }
+}
+
+fn super_users(config: &Config) -> BTreeSet<String> {
+    config.authorizer.iter().flat_map(|it| &it.super_users).map(ToString::to_string).collect()
+}
+
+impl Authorization {
+    pub fn of(config: &Config) -> Self {
+        match &config.authorizer {
+            None => Self::Disabled,
+            Some(authorizer) if authorizer.allow_everyone_if_no_acl_found => Self::AllowWithoutAcl,
+            Some(_) => Self::DenyWithoutAcl,
+        }
+    }
+}
+
+impl ClusterBackup {
+    pub fn decode(backup: &Backup) -> Result<Self, Box<dyn std::error::Error>> {
+        let ((_, header), records) = backup.entries.split_first().ok_or("it has no header")?;
+        let header: Header = json::from_slice(header)?;
+        let mut image = Image::new(&header.cluster_id);
+        for (_, record) in records {
+            image.apply(&MetadataRecord::from_bytes(record)?, backup.revision.offset)?;
+        }
+        Ok(Self { header, image })
+    }
+}
+
+/// Encodes the records that are of use to a cluster with other nodes.
+pub(super) fn records(image: &Image) -> Vec<Bytes> {
+    let portable = image.records().filter(|record| match record {
+        MetadataRecord::RegisterBroker(_)
+        | MetadataRecord::RegisterController(_)
+        | MetadataRecord::DelegationToken(_) => false,
+        MetadataRecord::Config(config) => is_portable(config),
+        _ => true,
+    });
+    portable.map(|record| record.to_bytes()).collect()
+}
+
+pub(super) fn encode(revision: Revision, header: &Header, records: Vec<Bytes>) -> Bytes {
+    let header = serde_json::to_vec(header).expect("the header has only plain values");
+    let entries = once(header.into()).chain(records).map(|value| (Bytes::new(), value)).collect();
+    Backup { revision, entries }.encode()
+}
+
+/// Excludes the state of reassignments, the settings of single brokers, and any that may be secret.
+fn is_portable(config: &ConfigRecord) -> bool {
+    let name = config.name.as_str();
+    if config.resource_type != ResourceKind::Broker.code() {
+        return !THROTTLED_REPLICAS.contains(&name);
+    }
+    config.resource_name.is_empty()
+        && !THROTTLED_RATES.contains(&name)
+        && live_settings::find(name).is_some_and(|setting| !setting.kind.is_sensitive())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn secrets_and_the_state_of_single_nodes_stay_out_of_the_bucket() {
+        for (kind, resource, name, expected) in [
+            (ResourceKind::Broker, "", "log.retention.ms", true),
+            (ResourceKind::Broker, "", "min.insync.replicas", true),
+            (ResourceKind::Broker, "1", "log.retention.ms", false),
+            (ResourceKind::Broker, "", "listener.name.tls.ssl.key.password", false),
+            (ResourceKind::Broker, "", "of.a.plug.in", false),
+            (ResourceKind::Broker, "", "auto_balance_batch", false),
+            (ResourceKind::Topic, "t", "retention.ms", true),
+            (ResourceKind::Topic, "t", THROTTLED_REPLICAS[0], false),
+        ] {
+            let (resource_type, resource_name) = (kind.code(), resource.to_owned());
+            let record = ConfigRecord { resource_type, resource_name, name: name.to_owned(), value: None };
+            assert_eq!(is_portable(&record), expected, "{name}");
+        }
+    }
+}

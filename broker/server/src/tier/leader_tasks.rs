@@ -1,0 +1,176 @@
+//! Runs the periodic tasks that change the store. Each partition that this core leads has its own, so that a
+//! slow or failing one delays no other.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use config::tiering::TieringConfig;
+use reactor::host;
+use storage::disk::Class;
+
+use super::copier::Copier;
+use super::error::TaskError;
+use super::expiry::Expiry;
+use super::gaps::GapChecker;
+use super::led_partition::LedPartition;
+use super::remote_storage::RemoteStorage;
+use super::status::Operation;
+use super::sweeper::Sweeper;
+use super::topic_deletion;
+use crate::partition::partitions::Partitions;
+use crate::placement::PartitionId;
+
+/// How soon a new leader starts its tasks, if the task interval is longer.
+const SCAN_INTERVAL_MAX: Duration = Duration::from_secs(5);
+/// How long a task with a long interval outlives its leadership.
+const SLEEP_MAX: Duration = Duration::from_secs(60);
+/// The status and the alerts take a failure that does not recur for ten minutes to be over.
+const SWEEP_BACKOFF_MAX: Duration = Duration::from_secs(300);
+const PARTITIONS_PER_STEP: usize = 16;
+
+pub(super) struct LeaderTasks {
+    remote: Rc<RemoteStorage>,
+    partitions: Rc<Partitions>,
+    gaps: Rc<GapChecker>,
+    copier: Copier,
+    expiry: Expiry,
+    sweeper: Sweeper,
+}
+
+impl LeaderTasks {
+    pub(super) fn new(remote: RemoteStorage, partitions: &Rc<Partitions>, gaps: &Rc<GapChecker>) -> Self {
+        let remote = Rc::new(remote);
+        Self {
+            gaps: gaps.clone(),
+            copier: Copier::new(&remote, config(&remote)),
+            expiry: Expiry::new(&remote),
+            sweeper: Sweeper::new(&remote, config(&remote).sweep_min_age),
+            partitions: partitions.clone(),
+            remote,
+        }
+    }
+
+    pub(super) fn register_components(&self) {
+        self.copier.register_components();
+    }
+
+    pub(super) fn start(self: &Rc<Self>) {
+        host().spawn(Class::Background, Box::pin(self.clone().follow_leaderships()));
+        if self.remote.context.core == 0 {
+            self.repeat(None, Operation::Delete, async |it| topic_deletion::run(&it.remote).await);
+            self.repeat(None, Operation::Sweep, async |it| it.sweeper.sweep_deleted_topics().await);
+        }
+    }
+
+    async fn follow_leaderships(self: Rc<Self>) {
+        let (context, mut all) = (&self.remote.context, BTreeMap::<PartitionId, Rc<LedPartition>>::new());
+        while !context.is_closing() {
+            let mut former = std::mem::take(&mut all);
+            for ids in context.own_replicas().chunks(PARTITIONS_PER_STEP) {
+                for id in ids.iter().copied().filter(|id| context.leads(*id) && self.needs_tasks(*id)) {
+                    let running = former.remove(&id).filter(|led| led.is_current());
+                    // The backlog also grows while the copier waits for the store.
+                    let running = running.inspect(|led| _ = self.copier.check_backlog(led));
+                    all.extend(running.or_else(|| self.start_partition(id)).map(|led| (id, led)));
+                }
+                host().breathe().await;
+            }
+            former.into_values().for_each(|led| led.end());
+            host().sleep(config(&self.remote).task_interval.min(SCAN_INTERVAL_MAX)).await;
+        }
+    }
+
+    /// Whether a partition is tiered, or may have objects from when it was.
+    fn needs_tasks(&self, id: PartitionId) -> bool {
+        let settings = self.partitions.topic_settings(id.topic);
+        settings.is_some_and(|it| it.tiering.is_enabled || it.tiering.deletes_on_disable)
+            || self.remote.metadata.get(id).is_some_and(|log| !log.is_empty())
+    }
+
+    fn start_partition(self: &Rc<Self>, id: PartitionId) -> Option<Rc<LedPartition>> {
+        let led = Rc::new(LedPartition::new(&self.remote.context, &self.partitions, id)?);
+        let (own, mut attempt) = (led.clone(), None);
+        self.repeat(Some(&led), Operation::Copy, async move |it| {
+            it.gaps.check_leader(&own).await?;
+            it.copier.run(&own, &mut attempt).await
+        });
+        let own = led.clone();
+        self.repeat(Some(&led), Operation::Delete, async move |it| {
+            it.gaps.check_leader(&own).await?;
+            it.expiry.run(&own).await
+        });
+        let own = led.clone();
+        self.repeat(Some(&led), Operation::Sweep, async move |it| it.sweeper.sweep_partition(&own).await);
+        Some(led)
+    }
+
+    /// Repeats a partition's task until its leadership ends, or the broker's until the shutdown.
+    fn repeat(
+        self: &Rc<Self>,
+        led: Option<&Rc<LedPartition>>,
+        operation: Operation,
+        mut task: impl AsyncFnMut(&Self) -> Result<(), TaskError> + 'static,
+    ) {
+        let &TieringConfig { task_interval, sweep_interval, retry_backoff, retry_backoff_max, .. } =
+            config(&self.remote);
+        let (interval, backoff_max) = match (operation, sweep_interval) {
+            (Operation::Sweep, None) => return,
+            (Operation::Sweep, Some(interval)) => (interval, interval.min(SWEEP_BACKOFF_MAX)),
+            _ => (task_interval, retry_backoff_max),
+        };
+        let (this, led) = (self.clone(), led.cloned());
+        let repeating = async move {
+            // The random start spreads the tasks of many partitions over the interval.
+            let (led, mut delay, mut backoff) = (led.as_deref(), random_up_to(interval), retry_backoff);
+            while this.sleep(led, delay).await {
+                // Boxed, so that a sleeping task is small.
+                let result = Box::pin(task(&this)).await;
+                this.report(led, operation, &result);
+                if operation == Operation::Copy && led.is_some_and(|it| it.has_copied.take()) {
+                    // Occasional failures must not slow down a long backlog more and more.
+                    backoff = retry_backoff;
+                }
+                (delay, backoff) = match result {
+                    Ok(()) => (interval, retry_backoff),
+                    Err(_) => {
+                        (backoff - random_up_to(backoff / 5), backoff.saturating_mul(2).min(backoff_max))
+                    }
+                };
+            }
+        };
+        host().spawn(Class::Background, Box::pin(repeating));
+    }
+
+    /// Returns whether the task continues.
+    async fn sleep(&self, led: Option<&LedPartition>, mut delay: Duration) -> bool {
+        while !delay.is_zero() && self.continues(led) {
+            host().sleep(delay.min(SLEEP_MAX)).await;
+            delay = delay.saturating_sub(SLEEP_MAX);
+        }
+        self.continues(led)
+    }
+
+    fn continues(&self, led: Option<&LedPartition>) -> bool {
+        !self.remote.context.is_closing() && led.is_none_or(LedPartition::is_current)
+    }
+
+    fn report(&self, led: Option<&LedPartition>, operation: Operation, result: &Result<(), TaskError>) {
+        let status = &self.remote.status;
+        match (led, result) {
+            (_, Err(error)) if matches!(error, TaskError::Interrupted) || !self.continues(led) => {}
+            (Some(led), Ok(())) => status.succeeded(led.id, operation),
+            (Some(led), Err(error)) => status.failed(&led.name, operation, error),
+            (None, Ok(())) => status.broker_succeeded(operation),
+            (None, Err(error)) => status.broker_failed(operation, error),
+        }
+    }
+}
+
+fn config(remote: &RemoteStorage) -> &TieringConfig {
+    remote.context.config.tiering.as_ref().expect("only a broker with tiered storage has a tier")
+}
+
+fn random_up_to(limit: Duration) -> Duration {
+    limit / 1000 * (host().random() % 1000) as u32
+}

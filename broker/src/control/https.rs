@@ -1,0 +1,149 @@
+//! The HTTPS listener. Handshakes run concurrently, so a stalled one does not block other clients.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use reactor::Handle;
+
+use axum::serve::Listener;
+use config::HTTP;
+use config::values::Values;
+use rustls::server::Acceptor;
+use server::queries;
+use server::ssl_settings;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, sleep, timeout};
+use tokio_rustls::LazyConfigAcceptor;
+use tokio_rustls::server::TlsStream;
+
+use super::connection_limit::{LimitedListener, LimitedStream};
+use security::tls::configs::ServerConfigs;
+use security::tls::failure::{HandshakeLog, explain_io};
+use security::tls::key::TlsKey;
+
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+const KEY_RELOAD_INTERVAL: Duration = Duration::from_secs(5);
+/// Attempts to read the settings at startup. Recovery can keep core 0 busy for longer than one query's
+/// timeout.
+const STARTUP_ATTEMPTS: usize = 12;
+/// Most connections that have completed the handshake and wait for the HTTP server to accept them.
+const BACKLOG_MAX: usize = 16;
+
+type Established = (TlsStream<LimitedStream>, SocketAddr);
+
+pub(super) struct HttpsListener {
+    established: mpsc::Receiver<Established>,
+    address: SocketAddr,
+}
+
+/// Performs handshakes with the current key.
+#[derive(Clone)]
+pub(super) struct TlsAcceptor {
+    key: watch::Receiver<TlsKey>,
+    log: Arc<Mutex<HandshakeLog>>,
+    started: Instant,
+}
+
+/// Loads the TLS key from the current settings, including dynamic ones. Blocks on file I/O.
+pub(super) async fn load_key(handle: &Handle) -> io::Result<TlsKey> {
+    let failed = |why: String| io::Error::other(format!("cannot serve HTTP: {why}"));
+    for _ in 0..STARTUP_ATTEMPTS {
+        if let Some(values) = current_settings(handle).await {
+            return ssl_settings(&values, HTTP)
+                .and_then(TlsKey::for_server)
+                .map_err(|error| failed(error.to_string()));
+        }
+    }
+    Err(failed("core 0 does not respond".to_owned()))
+}
+
+async fn current_settings(handle: &Handle) -> Option<Values> {
+    super::query_cores(handle, [0].into_iter(), queries::current_settings).await.pop().flatten()
+}
+
+impl HttpsListener {
+    pub(super) fn new(listener: LimitedListener, key: TlsKey, handle: Handle) -> io::Result<Self> {
+        let address = listener.local_addr()?;
+        let (sender, established) = mpsc::channel(BACKLOG_MAX);
+        tokio::spawn(accept(listener, TlsAcceptor::new(key, handle), sender));
+        Ok(Self { established, address })
+    }
+}
+
+impl Listener for HttpsListener {
+    type Io = TlsStream<LimitedStream>;
+    type Addr = SocketAddr;
+
+    async fn accept(&mut self) -> Established {
+        self.established.recv().await.expect("the accept task runs as long as this receiver exists")
+    }
+
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        Ok(self.address)
+    }
+}
+
+impl TlsAcceptor {
+    pub(super) fn new(key: TlsKey, handle: Handle) -> Self {
+        let (reloaded, current) = watch::channel(key.clone());
+        tokio::spawn(reload_keys(key, handle, reloaded));
+        Self { key: current, log: Arc::default(), started: Instant::now() }
+    }
+
+    /// Logs a failed handshake.
+    pub(super) async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        stream: S,
+        peer: SocketAddr,
+    ) -> Option<TlsStream<S>> {
+        let side = self.key.borrow().config.clone();
+        let established = timeout(HANDSHAKE_TIMEOUT, handshake(stream, &side)).await;
+        let report = |error| {
+            let log = self.log.lock().expect("no holder of this lock panics");
+            log.failed(HTTP, peer, &explain_io(error), self.started.elapsed().as_nanos() as u64);
+        };
+        established.unwrap_or_else(|elapsed| Err(elapsed.into())).map_err(report).ok()
+    }
+}
+
+async fn accept(mut listener: LimitedListener, acceptor: TlsAcceptor, sender: mpsc::Sender<Established>) {
+    loop {
+        let (stream, peer) = listener.accept().await;
+        let (acceptor, sender) = (acceptor.clone(), sender.clone());
+        tokio::spawn(async move {
+            if let Some(stream) = acceptor.accept(stream, peer).await {
+                let _ = sender.send((stream, peer)).await;
+            }
+        });
+    }
+}
+
+async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
+    stream: S,
+    side: &ServerConfigs,
+) -> io::Result<TlsStream<S>> {
+    let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
+    let config = side.config_for(&start.client_hello());
+    start.into_stream(config).await
+}
+
+/// Reloads the TLS key periodically. Runs in its own task, so that a stuck core does not delay health checks.
+async fn reload_keys(mut key: TlsKey, handle: Handle, reloaded: watch::Sender<TlsKey>) {
+    loop {
+        sleep(KEY_RELOAD_INTERVAL).await;
+        let Some(values) = current_settings(&handle).await else { continue };
+        match ssl_settings(&values, HTTP).and_then(|settings| key.reload(settings)) {
+            Ok(false) => {}
+            Ok(true) => {
+                reloaded.send_replace(key.clone());
+                tracing::info!("reloaded the TLS keys of the HTTP listener");
+            }
+            Err(error) => {
+                tracing::error!(%error, "failed to reload the TLS keys of the HTTP listener; keeping the previous keys")
+            }
+        }
+    }
+}

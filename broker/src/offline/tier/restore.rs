@@ -1,0 +1,111 @@
+//! `millstream tier restore`: writes the data directories of a new cluster's first node from a bucket.
+//!
+//! It reads the bucket (`bucket.rs`), decides what the cluster has (`plan.rs`) and shows that (`report.rs`).
+//! Only then does it write (`directories.rs`, `logs.rs`). Records stay in the bucket.
+
+use std::sync::Arc;
+
+use cli::consent::{Consent, DRY_RUN};
+use cli::failure::Failure;
+use cli::output::Output;
+use cli::time::now_ms;
+use config::Config;
+use tiering::store::service::block_on;
+
+use super::{NodeFlags, store_failure};
+use crate::offline::format::random_id;
+
+mod bucket;
+mod directories;
+mod logs;
+mod plan;
+mod report;
+
+use bucket::Bucket;
+use directories::Directories;
+use plan::{Plan, Target};
+
+#[derive(clap::Args)]
+#[command(after_help = "\
+Stop the old cluster first. Run this as the broker's user, with the new node's configuration and empty data \
+directories. It shows what it will restore and what will be missing, and prompts for confirmation. The new \
+cluster then owns the objects: the old one can no longer copy or delete any. After an interruption, run the \
+command again.
+
+Examples:
+  millstream tier restore --config /etc/millstream/broker.toml --dry-run
+  millstream tier restore --config /etc/millstream/broker.toml --yes")]
+#[group(id = "restore")]
+pub(super) struct Arguments {
+    #[command(flatten)]
+    node: NodeFlags,
+    /// Set retention.ms and retention.bytes of all tiered topics to -1, so that nothing expires at the start
+    #[arg(long)]
+    unlimited_retention: bool,
+    /// Restore although segments are missing or corrupt
+    #[arg(long)]
+    force: bool,
+    /// Restore although this node would allow requests that the old cluster denied
+    #[arg(long)]
+    allow_weaker_authorization: bool,
+    #[command(flatten)]
+    consent: Consent,
+}
+
+pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let (config, service) = arguments.node.open_store()?;
+    let (store, directories) = (service.store(), Directories::of(&config)?);
+    if !arguments.consent.dry_run {
+        check_can_lead(&config)?;
+        directories.check_unused()?;
+    }
+    let bucket = block_on(Bucket::read(&*store))?;
+    let target = Target {
+        config: &config,
+        cluster_id: config.cluster_id.clone().unwrap_or(random_id()?.to_string()),
+        metadata_topic_id: random_id()?,
+        log_dirs: directories.log_dir_ids(),
+        has_unlimited_retention: arguments.unlimited_retention,
+        now_ms: now_ms(),
+    };
+    let plan = Arc::new(Plan::new(bucket, &target).map_err(Failure::failed)?);
+    let mut output = Output::report();
+    report::print(&plan, &target, &mut output)?;
+    if !arguments.allow_weaker_authorization && report::weakens_authorization(&plan, &target) {
+        return Err(Failure::failed("nothing was restored, because authorization would be weaker")
+            .hint("correct the settings, or accept that with --allow-weaker-authorization"));
+    }
+    if !arguments.force && !report::segment_errors(&plan).is_empty() {
+        return Err(Failure::failed("nothing was restored, because of the errors above")
+            .hint("correct them, or accept them with --force"));
+    }
+    if !arguments.consent.confirm("taking the object store over from the old cluster", "yes")? {
+        output.line(DRY_RUN)?;
+        return output.flush();
+    }
+    let _locks = directories.begin()?;
+    directories.write(&plan, &target)?;
+    // Order: the old cluster keeps the bucket if writing fails, and the new one cannot start without it.
+    block_on(plan.owner.take_over(&*store)).map_err(store_failure)?;
+    directories.commit(&target)?;
+    output.message(&format!(
+        "Restored node {} of the new cluster {}. Start it now.",
+        config.node_id, target.cluster_id
+    ))?;
+    if let Some(brokers) = plan.old_brokers() {
+        output.message(&format!(
+            "For the old replicas, add the nodes {brokers:?} and run: millstream cluster grow --replicas 1 && \
+             millstream cluster reassign --file {}",
+            directories.assignment_path().display()
+        ))?;
+    }
+    output.flush()
+}
+
+fn check_can_lead(config: &Config) -> Result<(), Failure> {
+    if !config.has_broker_role() || !config.has_controller_role() {
+        return Err(Failure::usage("the first node must be a broker and a controller")
+            .hint("set process.roles=broker,controller; other nodes can join it afterwards"));
+    }
+    crate::offline::recover_quorum::check_can_lead(config)
+}

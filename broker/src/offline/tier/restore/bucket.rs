@@ -1,0 +1,107 @@
+//! Reads everything that a restore needs from the object store.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use cli::failure::Failure;
+use cluster::metadata::Topic;
+use config::groups::OFFSETS_TOPIC;
+use config::schema_registry::SCHEMAS_TOPIC;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use protocol::ids::Uuid;
+use server::tier::cluster_backup::ClusterBackup;
+use tiering::backup::Subject;
+use tiering::inventory::Inventory;
+use tiering::metadata::METADATA_TOPIC;
+use tiering::owner::Owner;
+use tiering::restore::RestoredPartition;
+use tiering::segment::RemotePartition;
+use tiering::store::{ErrorKind, Store, StoreError};
+
+use crate::offline::tier::store_failure;
+
+const CONCURRENT_PARTITIONS: usize = 8;
+
+#[derive(Default)]
+pub(super) struct Bucket {
+    pub(super) inventory: Inventory,
+    pub(super) owner: Option<Owner>,
+    pub(super) backup: Option<ClusterBackup>,
+    /// Those with objects, except of deleted topics. Sorted by topic id and index.
+    pub(super) partitions: Vec<RestoredPartition>,
+    /// The keys and values of the internal partitions that have a backup, by topic id and index.
+    pub(super) logs: BTreeMap<(Uuid, i32), Vec<(Bytes, Bytes)>>,
+}
+
+impl Bucket {
+    pub(super) async fn read(store: &dyn Store) -> Result<Self, Failure> {
+        let inventory = Inventory::list(store).await.map_err(store_failure)?;
+        let backup = inventory.backup(store, Subject::Cluster).await.map_err(read_failure)?;
+        let backup = backup.as_ref().map(ClusterBackup::decode).transpose();
+        let backup =
+            backup.map_err(|why| Failure::failed(format!("cannot read the cluster's backup: {why}")))?;
+        if backup.is_none() && inventory.partitions.is_empty() {
+            return Err(Failure::failed("the object store has neither segments nor a backup")
+                .hint("check the bucket or the directory, and rsm.config.key.prefix"));
+        }
+        let mut partitions: BTreeSet<_> = inventory.partitions.keys().cloned().collect();
+        let mut logs = BTreeMap::new();
+        for partition in backup.iter().flat_map(|it| it.image.topics.iter()).flat_map(partitions_of) {
+            let (topic_id, index) = (partition.topic_id, partition.index);
+            if [OFFSETS_TOPIC, SCHEMAS_TOPIC].contains(&&*partition.topic) {
+                let log =
+                    inventory.backup(store, Subject::Log(topic_id, index)).await.map_err(read_failure)?;
+                logs.extend(log.map(|log| ((topic_id, index), log.entries)));
+            } else if inventory.backups.contains_key(&Subject::Partition(topic_id, index)) {
+                partitions.insert(partition);
+            }
+        }
+        partitions.retain(|it| !inventory.is_deleted(it.topic_id));
+        let reads = stream::iter(partitions).map(|it| RestoredPartition::read(store, &inventory, it));
+        let partitions = reads.buffered(CONCURRENT_PARTITIONS).try_collect().await.map_err(read_failure)?;
+        let owner = match Owner::fetch(store).await {
+            // The restore replaces it.
+            Err(error) if error.kind == ErrorKind::Corrupt => None,
+            fetched => fetched.map_err(store_failure)?,
+        };
+        Ok(Self { inventory, owner, backup, partitions, logs })
+    }
+
+    /// The id of a cluster that has taken the objects over since the backup.
+    pub(super) fn successor(&self) -> Option<String> {
+        let (owner, topic) =
+            (self.owner.as_ref()?, self.backup.as_ref()?.image.topics.by_name(METADATA_TOPIC)?);
+        (owner.metadata_topic_id != topic.id).then(|| owner.cluster_id.clone())
+    }
+
+    /// The highest leader epoch that the old cluster is known to have used.
+    pub(super) fn highest_epoch(&self) -> i32 {
+        let topics = self.backup.iter().flat_map(|it| it.image.topics.iter());
+        let of_metadata = topics.flat_map(Topic::partitions).map(|it| it.leader_epoch);
+        let of_backups = self.inventory.backups.values().map(|it| it.epoch);
+        of_metadata
+            .chain(of_backups)
+            .chain(self.partitions.iter().map(|it| it.highest_epoch))
+            .max()
+            .unwrap_or(0)
+    }
+}
+
+fn partitions_of(topic: &Topic) -> impl Iterator<Item = RemotePartition> {
+    topic.partitions().iter().map(|it| RemotePartition {
+        topic_id: topic.id,
+        index: it.index,
+        topic: topic.name.clone(),
+    })
+}
+
+/// Corrupt segments are part of the result, so only a backup fails as corrupt.
+fn read_failure(error: StoreError) -> Failure {
+    match error.kind {
+        ErrorKind::Corrupt => {
+            store_failure(error).hint("remove that object to restore from the one before it, which may have users, ACLs and records that \
+ were removed since")
+        }
+        _ => store_failure(error),
+    }
+}

@@ -1,0 +1,112 @@
+//! Compares the per-core settings with the host's CPUs and memory.
+
+use config::{Config, CoreCountSource};
+use indicatif::HumanBytes;
+use reactor::runtime::Memory;
+use reactor::{Environment, Pin};
+
+use super::Findings;
+
+/// The share of the memory above which too little is left for requests, connections and the kernel.
+const MEMORY_PERCENT_MAX: u128 = 90;
+
+pub(super) fn check(config: &Config, host: &Environment, findings: &mut Findings) {
+    findings.warnings.extend(memory_warning(config, host.memory));
+    // With pinning, a missing CPU has already failed the start.
+    if !host.pinned {
+        findings.warnings.extend(cpu_warnings(config, &host.allowed.cpus, &host.pinning));
+    }
+    let (cores, cpus) = (config.cores.len(), host.allowed.cores());
+    if cores < cpus && config.core_count_source == CoreCountSource::Tables {
+        findings.notes.push(format!(
+            "the broker uses {cores} of {cpus} CPUs, because it has one core per `[[core]]` table; an empty \
+             table adds a core with the default settings"
+        ));
+    }
+}
+
+fn memory_warning(config: &Config, memory: Memory) -> Option<String> {
+    let (mut caches, mut buffers) = (0_u64, 0_u64);
+    for (index, core) in config.cores.iter().enumerate() {
+        let unwritten = config.commit_log_limits(index).map_or(0, |limits| limits.unwritten_bytes);
+        caches = caches.saturating_add(core.tail_cache_bytes as u64);
+        buffers = buffers.saturating_add(core.plan.registered_bytes as u64).saturating_add(unwritten as u64);
+    }
+    let (available, owner) = match memory.limit_bytes {
+        Some(limit) => (limit, "the cgroup's memory limit is"),
+        None => (memory.total_bytes, "this machine's memory is"),
+    };
+    let needed = caches.saturating_add(buffers);
+    (available > 0 && u128::from(needed) * 100 > u128::from(available) * MEMORY_PERCENT_MAX).then(|| {
+        format!(
+            "the cores may use {} of memory, but {owner} {}: lower `tail_cache_bytes` ({} for all cores), or \
+             `registered_buffer_bytes` and `unwritten_bytes` ({}). Each applies per core, and `cores` is {}",
+            HumanBytes(needed),
+            HumanBytes(available),
+            HumanBytes(caches),
+            HumanBytes(buffers),
+            config.cores.len()
+        )
+    })
+}
+
+/// Returns the warnings about `cpu` settings on a host that does not pin, for the given reason.
+fn cpu_warnings(config: &Config, allowed: &[usize], reason: &str) -> Vec<String> {
+    let cpus: Vec<usize> = config.cores.iter().filter_map(|core| core.plan.cpu).collect();
+    let mut warnings = Vec::new();
+    if !cpus.is_empty() && config.pinning == Pin::Auto {
+        warnings.push(format!("`cpu` has no effect without `pinning = \"on\"`, because {reason}"));
+    }
+    let missing: Vec<usize> = cpus.into_iter().filter(|cpu| !allowed.contains(cpu)).collect();
+    if !missing.is_empty() {
+        warnings.push(format!("`cpu` names the CPUs {missing:?}, but the allowed CPUs are {allowed:?}"));
+    }
+    warnings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use config::{CommandLine, Sources};
+
+    fn load(file: &str) -> Config {
+        let sources = Sources {
+            file: Some(("broker.toml", file.as_bytes())),
+            environment: Vec::new(),
+            command_line: &CommandLine::default(),
+            cpus: 2,
+            host_name: "here",
+            read: |_| Err("there are no files".to_owned()),
+            resolve: |_| None,
+        };
+        Config::load(&sources).unwrap()
+    }
+
+    #[test]
+    fn memory_of_all_cores_is_compared_with_the_host_and_the_cgroup() {
+        let config = load("tail_cache_bytes = '1G'\n[[core]]\n[[core]]\ntail_cache_bytes = '2G'");
+        let warning = |total_bytes, limit_bytes| memory_warning(&config, Memory { total_bytes, limit_bytes });
+        assert_eq!((warning(4 << 30, None), warning(0, None)), (None, None));
+        assert_eq!(
+            warning(4 << 30, Some(3 << 30)).unwrap(),
+            "the cores may use 3.17 GiB of memory, but the cgroup's memory limit is 3.00 GiB: lower \
+             `tail_cache_bytes` (3.00 GiB for all cores), or `registered_buffer_bytes` and `unwritten_bytes` \
+             (176.00 MiB). Each applies per core, and `cores` is 2"
+        );
+        assert!(warning(3400 << 20, None).unwrap().contains("this machine's memory is 3.32 GiB"));
+        let huge = load("cores = 9\ntail_cache_bytes = '8000 PiB'");
+        assert!(memory_warning(&huge, Memory { total_bytes: 1 << 40, limit_bytes: None }).is_some());
+    }
+
+    #[test]
+    fn cpu_settings_without_pinning_are_reported() {
+        assert_eq!(cpu_warnings(&load(""), &[0, 1], "why"), [""; 0]);
+        assert_eq!(
+            cpu_warnings(&load("core = [{ cpu = 1 }, { cpu = 7 }]"), &[0, 1], "why"),
+            [
+                "`cpu` has no effect without `pinning = \"on\"`, because why",
+                "`cpu` names the CPUs [7], but the allowed CPUs are [0, 1]"
+            ]
+        );
+    }
+}

@@ -1,0 +1,11 @@
+//! Code that the tests of several crates share.
+#![allow(clippy::disallowed_methods, reason = "tests use real files and sockets")]
+
+pub mod allocations;
+pub mod archive;
+pub mod generated_docs;
+pub mod isolation;
+pub mod metrics_page;
+pub mod test_dir;
+#[cfg(feature = "wire")]
+pub mod wire;
