@@ -25,6 +25,12 @@ pub enum ServerError {
     ObjectStore(#[from] tiering::store::StoreError),
 }
 
+impl ServerError {
+    pub(crate) fn membership(error: impl std::fmt::Display) -> Self {
+        Self::Membership(error.to_string())
+    }
+}
+
 impl From<ControllerError> for ServerError {
     fn from(error: ControllerError) -> Self {
         Self::Metadata(error.to_string())

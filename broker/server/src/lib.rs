@@ -32,6 +32,7 @@ pub mod rest_consumers;
 mod schemas;
 mod shard;
 mod share;
+mod shutdown;
 pub mod simulated;
 pub mod startup;
 mod telemetry;
@@ -41,4 +42,4 @@ mod vec_pool;
 
 pub use auth::tls_keys::ssl_settings;
 pub use error::ServerError;
-pub use startup::stop;
+pub use shutdown::stop;

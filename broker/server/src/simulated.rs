@@ -30,10 +30,11 @@ use crate::metrics::topics::TopicSeries;
 use crate::queries;
 use crate::replication::readiness::explain;
 use crate::shard::{Shard, current_shard};
+use crate::shutdown::start_closing;
 use crate::startup::data_dirs::{self, DataDirs};
 use crate::startup::initial_quorum::InitialQuorum;
 use crate::startup::keys::AllKeys;
-use crate::startup::{Launch, Progress, start_closing};
+use crate::startup::{Launch, Progress};
 
 /// One run of a simulated broker.
 pub struct Broker {

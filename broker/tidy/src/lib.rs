@@ -20,7 +20,7 @@ use tree::Tree;
 const LAYERS: &[&[&str]] = &[
     &["lib", "simulated"],
     &["queries", "recovery", "startup"],
-    &["error", "net"],
+    &["error", "net", "shutdown"],
     &["api"],
     &["shard", "request"],
     &["activity", "auth", "dynamic_config", "rest_consumers", "telemetry"],
@@ -63,8 +63,8 @@ const CRATES: &[(&str, &str, &[&str])] = &[
         "broker/server",
         "server",
         &[
-            "protocol", "storage", "cluster", "reactor", "security", "schema", "registry", "client",
-            "json", "tiering", "config", "features",
+            "protocol", "storage", "cluster", "reactor", "security", "schema", "registry", "client", "json",
+            "tiering", "config", "features",
         ],
     ),
     (

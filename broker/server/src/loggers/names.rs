@@ -17,6 +17,8 @@ const PUBLIC_PATHS: &[(&str, &str)] = &[
     ("server::core_moves", "millstream::mover"),
     ("server::recovery", "millstream::server::recover"),
     ("server::replication::log_dir_moves", "millstream::replication::moves"),
+    ("server::shutdown", "millstream::server"),
+    ("server::startup::single_node", "millstream::server"),
     ("server::startup", "millstream::server"),
     ("server", "millstream"),
 ];
@@ -151,6 +153,8 @@ mod tests {
     fn logger_name_does_not_depend_on_the_crate() {
         for (target, name) in [
             ("server::net::listener", "millstream::net::listener"),
+            ("server::shutdown", "millstream::server"),
+            ("server::startup::single_node", "millstream::server"),
             ("server::startup", "millstream::server"),
             ("server::startup::placement", "millstream::server::judgement"),
             ("server::core_moves", "millstream::shard::core_moves"),

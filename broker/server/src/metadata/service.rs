@@ -19,6 +19,7 @@ use crate::context::CoreContext;
 pub(crate) type Subscriber = Box<dyn Fn(CommittedRecords) -> LocalFuture<'static, ()>>;
 
 /// This node's part in the metadata quorum.
+#[derive(Clone)]
 pub(crate) enum Role {
     /// It is a controller.
     Voter(Rc<Voter>),

@@ -6,14 +6,13 @@ use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use cluster::data_dirs::DataDir;
-use cluster::metadata::Broker;
 use reactor::host;
-use reactor::timeout::with_timeout;
 use storage::disk::{Class, LocalFuture};
 
-use super::membership::{self, delete_catalogues};
-use super::{EXIT_FAILURE, Launch, Progress, ServerError, exit_on_failure, growth, placement};
+use super::{
+    EXIT_FAILURE, Launch, Progress, Source, Startup, exit_on_failure, growth, logs, membership, placement,
+};
+use crate::ServerError;
 use crate::metadata::service::Role;
 use crate::metadata::{MetadataService, Node, ReplayedMetadata, Voter, start_controller};
 use crate::net::controller_listener;
@@ -21,40 +20,35 @@ use crate::shard::{Shard, periodic, publisher};
 
 /// How long a new controller waits for a leader before it logs what to check.
 const HINT_DELAY: Duration = Duration::from_secs(5);
-/// How long a node waits for a controlled shutdown, its own or another's, while the whole cluster stops.
-const LINGER_MAX: Duration = Duration::from_secs(1);
-/// How long the leader waits for a successor that no broker needs.
-const IDLE_HANDOVER_MAX: Duration = Duration::from_millis(200);
 
-/// Starts the controller on core 0, and then the broker if the node has one.
+/// Starts the controller, and waits for the quorum if the node also has a broker.
 pub(super) async fn start(
-    shard: &Rc<Shard>,
-    start: &Launch,
+    startup: &mut Startup<'_>,
     found: ReplayedMetadata,
-    node: Node,
-    mut dirs: Vec<DataDir>,
-) -> Result<(), ServerError> {
-    check_can_join(start, &found, &node)?;
+) -> Result<Option<Source>, ServerError> {
+    let (shard, launch) = (startup.shard, startup.launch);
+    check_can_join(launch, &found, &startup.node)?;
     let become_member = |shard: &Rc<Shard>| -> LocalFuture<'static, ()> {
         shard.context.become_cluster_member();
         Box::pin(ready(()))
     };
     shard.context.mailbox.on_every_core(become_member).await;
-    prepare_directory(shard, start, &found, &mut dirs[start.metadata_log]).await?;
+    prepare_directory(startup, &found).await?;
+    let node = &startup.node;
     if !found.is_sole_voter() {
-        growth::warn_if_founder(&node);
+        growth::warn_if_founder(node);
     }
-    let voter = Voter::start(found, &node, start.keys.to_controllers.clone()).await?;
+    let voter = Voter::start(found, node, launch.keys.to_controllers.clone()).await?;
     exit_on_failure(voter.failed());
-    serve(shard, &voter, &node);
+    serve(shard, &voter, node);
     host().spawn(Class::Background, Box::pin(explain_missing_quorum(voter.clone(), node.clone())));
-    if !start.config.has_broker_role() {
-        run_without_broker(shard, start, voter);
-        return Ok(());
+    if !launch.config.has_broker_role() {
+        run_without_broker(shard, launch, voter);
+        return Ok(None);
     }
-    let _ = start.progress.send(Progress::AwaitingQuorum);
+    let _ = launch.progress.send(Progress::AwaitingQuorum);
     let replayed = membership::catch_up(&shard.context, voter.feed(), 0).await?;
-    membership::join(shard, start, Role::Voter(voter), node, dirs, replayed).await
+    Ok(Some(Source::Quorum(Role::Voter(voter), replayed)))
 }
 
 /// Serves other nodes on the controller listeners.
@@ -64,9 +58,9 @@ pub(super) fn serve(shard: &Rc<Shard>, voter: &Rc<Voter>, node: &Node) {
     controller_listener::accept(shard, voter);
 }
 
-fn check_can_join(start: &Launch, found: &ReplayedMetadata, node: &Node) -> Result<(), ServerError> {
+fn check_can_join(launch: &Launch, found: &ReplayedMetadata, node: &Node) -> Result<(), ServerError> {
     let text = if node.controller_endpoints.is_empty() {
-        let why = start.config.growth_obstacle.as_deref().unwrap_or("its address cannot be bound");
+        let why = launch.config.growth_obstacle.as_deref().unwrap_or("its address cannot be bound");
         format!(
             "the metadata log belongs to a quorum with other controllers, but this node's controller \
              listener is not opened: {why}"
@@ -83,15 +77,11 @@ fn check_can_join(start: &Launch, found: &ReplayedMetadata, node: &Node) -> Resu
 }
 
 /// Makes the changes that must precede the first write to the metadata log.
-async fn prepare_directory(
-    shard: &Rc<Shard>,
-    start: &Launch,
-    found: &ReplayedMetadata,
-    dir: &mut DataDir,
-) -> Result<(), ServerError> {
-    let (log_dir, has_broker) =
-        (&shard.partitions.log_dirs[start.metadata_log], start.config.has_broker_role());
-    (start.ballast)(&log_dir.location.path);
+async fn prepare_directory(startup: &mut Startup<'_>, found: &ReplayedMetadata) -> Result<(), ServerError> {
+    let (shard, log_dir, has_broker) =
+        (startup.shard, startup.metadata_dir(), startup.launch.config.has_broker_role());
+    startup.maintain_ballast();
+    let dir = &mut startup.dirs[startup.launch.metadata_log];
     // Order: the directory id identifies a voter, so it is durable before the first vote. A broker's
     // directory that has a log gets its id with the placement, which may know an earlier one.
     if dir.id.is_none() && !(has_broker && dir.has_metadata_log) {
@@ -100,7 +90,7 @@ async fn prepare_directory(
     }
     // Order: before the voter starts, after which `quorum-state` records that Millstream ran last.
     if !found.millstream_ran_last() {
-        delete_catalogues(shard).await?;
+        logs::delete_catalogues(shard).await?;
     }
     Ok(())
 }
@@ -120,7 +110,7 @@ async fn explain_missing_quorum(voter: Rc<Voter>, node: Node) {
 }
 
 /// A controller-only node has started once it listens, and is ready once it has the committed metadata.
-fn run_without_broker(shard: &Rc<Shard>, start: &Launch, voter: Rc<Voter>) {
+fn run_without_broker(shard: &Rc<Shard>, launch: &Launch, voter: Rc<Voter>) {
     let (feed, subscriber) = (voter.feed().clone(), publisher::subscriber(shard));
     shard.controller.connect_local(MetadataService::new(
         shard.context.clone(),
@@ -128,7 +118,7 @@ fn run_without_broker(shard: &Rc<Shard>, start: &Launch, voter: Rc<Voter>) {
         subscriber,
     ));
     periodic::start_without_broker(shard);
-    start.is_open.store(true, Ordering::Release);
+    launch.is_open.store(true, Ordering::Release);
     let shard = shard.clone();
     let becoming_ready = async move {
         while feed.first_high_watermark().is_none_or(|offset| feed.applied_offset() < offset - 1) {
@@ -146,39 +136,4 @@ fn run_without_broker(shard: &Rc<Shard>, start: &Launch, voter: Rc<Voter>) {
         shard.context.mailbox.on_every_core(open).await;
     };
     host().spawn(Class::Background, Box::pin(becoming_ready));
-}
-
-/// At shutdown: hands over the broker's partitions, and then the quorum. Neither takes long if no other
-/// broker is active, because then the whole cluster is stopping and the quorum may be gone already.
-pub(super) async fn leave(shard: &Shard, voter: &Voter, timeout: Duration) {
-    let is_any_other_broker = |check: fn(&Broker) -> bool| {
-        voter.state().image().brokers.values().any(|it| it.id != shard.context.config.node_id && check(it))
-    };
-    let alone_for = async |duration| {
-        while is_any_other_broker(Broker::is_active) {
-            voter.changed().await;
-        }
-        host().sleep(duration).await;
-    };
-    if let Some(lifecycle) = shard.controller.lifecycle() {
-        tokio::select! {
-            biased;
-            () = lifecycle.controlled_shutdown(timeout) => {}
-            () = alone_for(LINGER_MAX) => tracing::info!("no other broker is active; stopping without a handover"),
-        }
-    }
-    // Other brokers that are stopping too need a majority for their controlled shutdown.
-    let lingering = async {
-        while is_any_other_broker(|it| it.is_in_controlled_shutdown && !it.is_fenced)
-            && voter.status().leadership.leader_id.is_some()
-        {
-            voter.changed().await;
-        }
-    };
-    with_timeout(LINGER_MAX, lingering).await;
-    tokio::select! {
-        biased;
-        () = voter.resign() => {}
-        () = alone_for(IDLE_HANDOVER_MAX) => {}
-    }
 }
