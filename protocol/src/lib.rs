@@ -6,6 +6,7 @@
 //! hand-written codecs for those two APIs, for brokers. `api_key` and `error_code` are Kafka's tables.
 
 pub mod api_key;
+pub mod backoff;
 mod compat;
 pub mod crc32c;
 pub mod error_code;

@@ -3,10 +3,12 @@
 #![allow(clippy::disallowed_methods, reason = "runs without a reactor, so it may block and read the clock")]
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, RandomState};
 use std::thread;
 use std::time::{Duration, Instant};
 use std::{fmt, io};
 
+use protocol::backoff::Backoff;
 use protocol::messages::Message;
 
 use crate::blocking::BlockingConnection;
@@ -76,8 +78,7 @@ impl fmt::Display for Target {
     }
 }
 
-const BACKOFF_INITIAL: Duration = Duration::from_millis(50);
-const BACKOFF_MAX: Duration = Duration::from_secs(1);
+const BACKOFF: Backoff = Backoff::from_millis(50, 1_000);
 /// The TCP connect timeout for an advertised address, which may be one whose packets are dropped.
 const ADVERTISED_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A broker holds a fetch that finds no records, which must not count as a timeout.
@@ -183,10 +184,10 @@ impl Client {
         &mut self,
         mut attempt: impl FnMut(&mut Self) -> Result<T, ClientError>,
     ) -> Result<T, ClientError> {
-        let mut backoff = Backoff::new(self.timeout);
+        let mut retries = Retries::new(self.timeout);
         loop {
             match attempt(self) {
-                Err(error) if error.is_retriable() && backoff.wait() => {}
+                Err(error) if error.is_retriable() && retries.wait() => {}
                 result => return result,
             }
         }
@@ -274,25 +275,24 @@ impl Client {
     }
 }
 
-/// Exponential backoff between retries, with a deadline.
-pub struct Backoff {
+/// The waits between a thread's attempts at an operation that has a timeout.
+pub struct Retries {
     deadline: Instant,
-    delay: Duration,
+    count: u32,
 }
 
-impl Backoff {
+impl Retries {
     pub fn new(timeout: Duration) -> Self {
-        Self { deadline: Instant::now() + timeout, delay: BACKOFF_INITIAL }
+        Self { deadline: Instant::now() + timeout, count: 0 }
     }
 
-    /// Sleeps before the next attempt. Returns false if there is no time left for another one.
+    /// Sleeps before the next attempt. Returns false at once if there is no time left for one.
     pub fn wait(&mut self) -> bool {
-        if Instant::now() + self.delay >= self.deadline {
-            return false;
-        }
-        thread::sleep(self.delay);
-        self.delay = (self.delay * 2).min(BACKOFF_MAX);
-        true
+        let time_left = self.deadline.saturating_duration_since(Instant::now());
+        let random = RandomState::new().hash_one(self.count);
+        let delay = BACKOFF.delay_within(time_left, self.count, random);
+        self.count += 1;
+        delay.inspect(|delay| thread::sleep(*delay)).is_some()
     }
 }
 

@@ -29,6 +29,7 @@ pub mod recovery;
 mod replication;
 mod request;
 pub mod rest_consumers;
+mod retries;
 mod schemas;
 mod shard;
 mod share;

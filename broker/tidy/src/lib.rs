@@ -35,7 +35,7 @@ const LAYERS: &[&[&str]] = &[
     &["partition"],
     &["context"],
     &["mailbox"],
-    &["loggers", "metrics", "placement", "promise", "vec_pool"],
+    &["loggers", "metrics", "placement", "promise", "retries", "vec_pool"],
 ];
 
 /// The workspace's crates: directory, package, and the workspace crates that it may depend on.

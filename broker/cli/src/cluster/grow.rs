@@ -4,7 +4,7 @@
 
 use client::admin::cluster::{Quorum, TopicPartition};
 use client::admin::survey::Survey;
-use client::admin::{Backoff, Client, address_of};
+use client::admin::{Client, Retries, address_of};
 use protocol::messages::add_raft_voter_request::Listener;
 use serde::Serialize;
 
@@ -127,7 +127,7 @@ fn controller(text: &str) -> Result<(i32, Listener), &'static str> {
 
 /// Waits for brokers that have just been started. They register as fenced.
 fn await_brokers(client: &mut Client, wanted: usize) -> Result<(), Failure> {
-    let mut backoff = Backoff::new(client.timeout());
+    let mut retries = Retries::new(client.timeout());
     loop {
         let (_, nodes) = client.retry(Client::nodes)?;
         let failure = match nodes.iter().find(|it| it.is_fenced) {
@@ -140,7 +140,7 @@ fn await_brokers(client: &mut Client, wanted: usize) -> Result<(), Failure> {
             ))
             .hint("start more brokers, or lower --replicas"),
         };
-        if !backoff.wait() {
+        if !retries.wait() {
             return Err(failure);
         }
     }

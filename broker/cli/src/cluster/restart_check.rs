@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use client::admin::{Backoff, Client};
+use client::admin::{Client, Retries};
 use cluster::restart::{self, PartitionState, Verdict};
 use cluster::units::parse_duration;
 use serde::Serialize;
@@ -64,11 +64,11 @@ const WAIT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let (id, mut client) = (arguments.id, arguments.brokers.connect()?);
     check_exists(&mut client, id)?;
-    let (mut backoff, mut is_noted) = (Backoff::new(arguments.wait.unwrap_or_default()), false);
+    let (mut retries, mut is_noted) = (Retries::new(arguments.wait.unwrap_or_default()), false);
     let (verdict, problems) = loop {
         let verdict = check(&mut client, id)?;
         let problems = verdict.problems();
-        if problems.is_empty() || !backoff.wait() {
+        if problems.is_empty() || !retries.wait() {
             break (verdict, problems);
         }
         if !std::mem::replace(&mut is_noted, true) {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use client::admin::cluster::TopicPartition;
 use client::admin::survey::Survey;
-use client::admin::{Backoff, Client, Topic};
+use client::admin::{Client, Retries, Topic};
 use client::error::ClientError;
 use protocol::error_code::ErrorCode;
 
@@ -106,7 +106,7 @@ pub(super) fn await_reassignments(client: &mut Client, throttle: Option<u64>) ->
         survey.reassignments = in_progress;
     }
     // The broker's metadata may still show the old and the new replicas together.
-    let mut backoff = Backoff::new(METADATA_PROPAGATION_TIMEOUT);
+    let mut retries = Retries::new(METADATA_PROPAGATION_TIMEOUT);
     loop {
         let survey = Survey::collect(client, BTreeMap::new())?;
         let is_behind = |it: &Move| {
@@ -115,7 +115,7 @@ pub(super) fn await_reassignments(client: &mut Client, throttle: Option<u64>) ->
                 .get(&it.topic_partition())
                 .is_some_and(|now| now.replicas.len() > it.before.len().max(it.after.len()))
         };
-        if !ended.iter().any(is_behind) || !backoff.wait() {
+        if !ended.iter().any(is_behind) || !retries.wait() {
             return Ok(survey);
         }
     }
@@ -282,13 +282,13 @@ impl<'a> Mover<'a> {
     /// Records how moves that are no longer in progress ended, because another client may have canceled them.
     /// Returns whether all reached their targets.
     fn verify(&mut self, ended: &[Move]) -> Result<bool, ClientError> {
-        let mut backoff = Backoff::new(METADATA_PROPAGATION_TIMEOUT);
+        let mut retries = Retries::new(METADATA_PROPAGATION_TIMEOUT);
         let mismatches = loop {
             let topics = self.client.retry(Client::topics)?;
             let directories = Directories::query(self.client, ended)?;
             let mismatches: Vec<Option<String>> =
                 ended.iter().map(|it| mismatch(&topics, it).or_else(|| directories.mismatch(it))).collect();
-            if mismatches.iter().all(Option::is_none) || !backoff.wait() {
+            if mismatches.iter().all(Option::is_none) || !retries.wait() {
                 break mismatches;
             }
         };

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use client::admin::cluster::{Quorum, QuorumReplica};
 use client::admin::health::FETCH_AGE_MAX_MS;
-use client::admin::{Backoff, Client};
+use client::admin::{Client, Retries};
 use client::error::ClientError;
 use cluster::restart::{OBSERVATION_TIME_MAX, QuorumObservation};
 use protocol::error_code::ErrorCode;
@@ -42,12 +42,12 @@ pub(super) fn running_observers(quorum: &Quorum) -> impl Iterator<Item = &Quorum
 
 /// Describes the quorum, after waiting briefly for a disk that has just been replaced to fall silent.
 pub(super) fn settled_quorum(client: &mut Client) -> Result<Quorum, ClientError> {
-    let mut backoff = Backoff::new(REPLACED_WAIT);
+    let mut retries = Retries::new(REPLACED_WAIT);
     loop {
         let quorum = client.retry(Client::quorum)?;
         let mut ids = BTreeSet::new();
         let is_settled = running_observers(&quorum).all(|it| ids.insert(it.id));
-        if is_settled || !backoff.wait() {
+        if is_settled || !retries.wait() {
             return Ok(quorum);
         }
     }
@@ -151,8 +151,8 @@ pub(super) fn observe(
 ) -> Result<QuorumObservation, ClientError> {
     let mut observation = QuorumObservation::default();
     observation.add(&client.retry(Client::quorum_progress)?);
-    let mut backoff = Backoff::new(OBSERVATION_TIME_MAX);
-    while !is_sufficient(&observation) && !observation.is_complete() && backoff.wait() {
+    let mut retries = Retries::new(OBSERVATION_TIME_MAX);
+    while !is_sufficient(&observation) && !observation.is_complete() && retries.wait() {
         observation.add(&client.retry(Client::quorum_progress)?);
     }
     Ok(observation)

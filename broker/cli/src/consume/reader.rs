@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use std::{mem, thread};
 
 use client::admin::groups::CommittedOffsets;
-use client::admin::{Backoff, Client, EARLIEST, Isolation, LATEST, Topic};
+use client::admin::{Client, EARLIEST, Isolation, LATEST, Retries, Topic};
 use client::error::ClientError;
 pub(super) use client::fetch::Consumed;
 use client::fetch::{FetchPosition, FetchSettings, Fetched, Round};
@@ -36,7 +36,7 @@ pub(super) struct Reader {
     refreshed_at: Option<Instant>,
     decompressor: Decompressor,
     /// Present from the first of consecutive failed rounds.
-    backoff: Option<Backoff>,
+    retries: Option<Retries>,
 }
 
 /// A topic that is being read.
@@ -83,7 +83,7 @@ impl Reader {
             }
         }
         let (refreshed_at, decompressor) = (Some(Instant::now()), Decompressor::new());
-        let (is_assigned, backoff) = (false, None);
+        let (is_assigned, retries) = (false, None);
         Ok(Self {
             subscription,
             bounds,
@@ -92,7 +92,7 @@ impl Reader {
             is_assigned,
             refreshed_at,
             decompressor,
-            backoff,
+            retries,
         })
     }
 
@@ -107,7 +107,7 @@ impl Reader {
 
     /// Whether the last round failed for some partition.
     pub(super) fn is_retrying(&self) -> bool {
-        self.backoff.is_some()
+        self.retries.is_some()
     }
 
     /// Returns the number of offsets before the stop position, or `None` if there is no stop position.
@@ -184,13 +184,13 @@ impl Reader {
         let Some(error) = errors.into_iter().min_by_key(ClientError::is_retriable) else {
             // Between two errors, a broker that retries a download responds without records.
             if fetched.iter().any(|it| !it.batches().is_empty()) || !fetched.iter().any(Fetched::is_delayed) {
-                self.backoff = None;
+                self.retries = None;
             }
             return Ok(fetched);
         };
         self.refreshed_at = None;
-        let backoff = self.backoff.get_or_insert_with(|| Backoff::new(client.timeout()));
-        if error.is_retriable() && backoff.wait() { Ok(fetched) } else { Err(error) }
+        let retries = self.retries.get_or_insert_with(|| Retries::new(client.timeout()));
+        if error.is_retriable() && retries.wait() { Ok(fetched) } else { Err(error) }
     }
 
     /// Passes the records to `handler`. Unless it stops early, returns the partition's next offset.

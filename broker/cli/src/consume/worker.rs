@@ -10,7 +10,7 @@ use std::rc::Rc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use client::admin::{Backoff, Client, Resource, ResourceKind};
+use client::admin::{Client, Resource, ResourceKind, Retries};
 use client::error::ClientError;
 use client::share::{AcknowledgeType, Acquired, Delivery, PartitionId, ShareConsumer, ShareRound};
 use protocol::error_code::ErrorCode;
@@ -49,7 +49,7 @@ pub(super) struct Worker {
     /// When records were last acquired, or partitions were assigned.
     active_at: Instant,
     /// Present from the first of consecutive failed rounds.
-    backoff: Option<Backoff>,
+    retries: Option<Retries>,
 }
 
 /// How long `--exit-at-end` waits for records that other members hold, or if the lag is unknown.
@@ -70,7 +70,7 @@ impl Worker {
             is_unconfirmed: false,
             refreshed_at: None,
             active_at: Instant::now(),
-            backoff: None,
+            retries: None,
         })
     }
 
@@ -269,12 +269,12 @@ impl Worker {
     /// Retriable errors are returned only after they have lasted for the client's timeout.
     fn tolerate(&mut self, errors: Vec<ClientError>) -> Result<(), Failure> {
         let Some(error) = errors.into_iter().min_by_key(ClientError::is_retriable) else {
-            self.backoff = None;
+            self.retries = None;
             return Ok(());
         };
         self.refreshed_at = None;
-        let backoff = self.backoff.get_or_insert_with(|| Backoff::new(self.client.timeout()));
-        if error.is_retriable() && backoff.wait() { Ok(()) } else { Err(explain(error)) }
+        let retries = self.retries.get_or_insert_with(|| Retries::new(self.client.timeout()));
+        if error.is_retriable() && retries.wait() { Ok(()) } else { Err(explain(error)) }
     }
 
     /// An empty fetch alone does not show the end: the leader may be loading the group's state.

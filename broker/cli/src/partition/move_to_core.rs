@@ -1,6 +1,6 @@
 //! `millstream partition move`.
 
-use client::admin::{Backoff, Client, IfMissing};
+use client::admin::{Client, IfMissing, Retries};
 use client::error::ClientError;
 use protocol::error_code::ErrorCode;
 use protocol::messages::MovePartitionToCoreResponse;
@@ -101,11 +101,11 @@ fn request_move(client: &mut Client, arguments: &Arguments) -> Result<MovePartit
         },
         None => topic.leader(index)?,
     };
-    let mut backoff = Backoff::new(client.timeout());
+    let mut retries = Retries::new(client.timeout());
     loop {
         match client.move_to_core(node, name, index, arguments.core.0) {
             // The partition is busy, for example with compaction.
-            Err(error) if error.code() == Some(ErrorCode::REASSIGNMENT_IN_PROGRESS) && backoff.wait() => {}
+            Err(error) if error.code() == Some(ErrorCode::REASSIGNMENT_IN_PROGRESS) && retries.wait() => {}
             Err(ClientError::Unsupported { .. }) => return Err(without_cores(node)),
             result => return Ok(result?),
         }

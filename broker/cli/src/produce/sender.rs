@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use bytes::Bytes;
-use client::admin::{Backoff, Client, IfMissing, Resource, ResourceKind, Topic};
+use client::admin::{Client, IfMissing, Resource, ResourceKind, Retries, Topic};
 use client::error::ClientError;
 use client::producer::{NewRecord, may_be_written};
 use protocol::error_code::ErrorCode;
@@ -186,11 +186,11 @@ impl Sender {
     /// Sends the buffered records and waits until they are acknowledged.
     pub(super) fn flush(&mut self) -> Result<(), Failure> {
         let mut waiting = self.close_batches();
-        let mut backoff = Backoff::new(self.client.timeout());
+        let mut retries = Retries::new(self.client.timeout());
         while !waiting.is_empty() {
             let failed = self.deliver(waiting);
             let is_retriable = !failed.is_empty() && failed.iter().all(|(_, error)| error.is_retriable());
-            if !is_retriable || self.interrupt.is_raised() || !backoff.wait() {
+            if !is_retriable || self.interrupt.is_raised() || !retries.wait() {
                 return self.give_up(failed).map_or(Ok(()), |error| Err(error.into()));
             }
             match self.client.topic(&self.topic.name, IfMissing::Fail) {

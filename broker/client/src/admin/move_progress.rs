@@ -8,10 +8,10 @@ use cluster::balance::THROTTLED_REPLICAS;
 
 use crate::admin::cluster::TopicPartition;
 use crate::admin::survey::Survey;
-use crate::admin::{Backoff, Client};
+use crate::admin::{Client, Retries};
 use crate::error::ClientError;
 
-/// Several rounds of a follower's fetch and its backoff. Only a move without progress takes this long.
+/// Several rounds of a follower's fetch and its retries. Only a move without progress takes this long.
 pub const WATCH_MAX: Duration = Duration::from_secs(6);
 
 /// From best to worst.
@@ -70,10 +70,10 @@ pub fn watch(
     survey: &Survey,
 ) -> Result<BTreeMap<TopicPartition, Progress>, ClientError> {
     let mut watched = new_replicas(survey, &throttled_topics(client, survey));
-    let mut backoff = Backoff::new(WATCH_MAX);
+    let mut retries = Retries::new(WATCH_MAX);
     loop {
         sample(client, survey, &mut watched);
-        if watched.iter().all(|it| it.has_advanced) || !backoff.wait() {
+        if watched.iter().all(|it| it.has_advanced) || !retries.wait() {
             return Ok(classify(&watched));
         }
         let in_progress = client.retry(Client::reassignments)?;

@@ -12,7 +12,7 @@ use protocol::messages::elect_leaders_request::TopicPartitions;
 use protocol::messages::*;
 
 use super::cluster::TopicPartition;
-use super::{Backoff, Client, IfMissing, Isolation, Offsets, Target, Topic};
+use super::{Client, IfMissing, Isolation, Offsets, Retries, Target, Topic};
 use crate::error::ClientError;
 
 /// The results of one request for several partitions. Each partition succeeds or fails independently.
@@ -39,9 +39,9 @@ impl Client {
     /// were just created or whose leader is changing.
     pub fn offsets_at(&mut self, topic: &Topic, indexes: &[i32], timestamp: i64) -> Offsets {
         let requested: Vec<(i32, i64)> = indexes.iter().map(|index| (*index, timestamp)).collect();
-        let mut backoff = Backoff::new(LEADER_CHANGE_TIMEOUT.min(self.timeout()));
+        let mut retries = Retries::new(LEADER_CHANGE_TIMEOUT.min(self.timeout()));
         let mut found = self.offsets(topic, &requested, Isolation::ReadUncommitted);
-        while found.values().any(|it| it.as_ref().is_err_and(is_leader_changing)) && backoff.wait() {
+        while found.values().any(|it| it.as_ref().is_err_and(is_leader_changing)) && retries.wait() {
             let Ok(topic) = self.topic(&topic.name, IfMissing::Fail) else { break };
             found = self.offsets(&topic, &requested, Isolation::ReadUncommitted);
         }

@@ -9,7 +9,7 @@ use protocol::messages::{LeaveGroupResponse, Message, OffsetCommitRequest};
 
 use super::member::{Member, MemberSettings, Request, is_fenced};
 use crate::admin::groups::CommittedOffsets;
-use crate::admin::{Backoff, Client, Target};
+use crate::admin::{Client, Retries, Target};
 use crate::error::ClientError;
 
 /// A member's partitions by topic, each with the group's committed offset if there is one.
@@ -83,7 +83,7 @@ impl GroupSession {
         is_cancelled: &dyn Fn() -> bool,
     ) -> Result<Option<Assignment>, ClientError> {
         self.committed.clear();
-        let mut backoff = None;
+        let mut retries = None;
         while !is_cancelled() {
             if let Some(partitions) = self.member.assignment() {
                 let committed = client.retry(|client| client.committed(self.member.group()))?;
@@ -96,10 +96,10 @@ impl GroupSession {
                 return Ok(Some(partitions.iter().map(with_offsets).collect()));
             }
             let Err(error) = self.advance(client, is_cancelled) else {
-                backoff = None;
+                retries = None;
                 continue;
             };
-            if !error.is_retriable() || !backoff.get_or_insert_with(|| Backoff::new(client.timeout())).wait()
+            if !error.is_retriable() || !retries.get_or_insert_with(|| Retries::new(client.timeout())).wait()
             {
                 return Err(error);
             }

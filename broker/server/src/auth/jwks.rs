@@ -7,6 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use protocol::backoff::Backoff;
 use reactor::host;
 
 use super::Auth;
@@ -30,7 +31,7 @@ pub(crate) struct JwksCache {
 #[derive(Clone, Copy, Default)]
 struct RefreshSchedule {
     at_ns: u64,
-    backoff_ms: u64,
+    retries: u32,
     /// The earliest time of the next fetch, even if a token requests a refresh.
     earliest_ns: u64,
 }
@@ -105,11 +106,14 @@ impl Auth {
 
 impl RefreshSchedule {
     fn after(self, succeeded: bool, oauth: &OauthBearer, now_ns: u64) -> Self {
-        let longer_ms = (self.backoff_ms * 2).clamp(oauth.retry_ms, oauth.retry_max_ms.max(oauth.retry_ms));
-        let (wait_ms, backoff_ms) = if succeeded { (oauth.refresh_ms, 0) } else { (longer_ms, longer_ms) };
+        let backoff = Backoff::from_millis(oauth.retry_ms, oauth.retry_max_ms.max(oauth.retry_ms));
+        let (wait_ms, retries) = match succeeded {
+            true => (oauth.refresh_ms, 0),
+            false => (backoff.delay(self.retries, 0).as_millis() as u64, self.retries.saturating_add(1)),
+        };
         Self {
             at_ns: now_ns.saturating_add(wait_ms.saturating_mul(1_000_000)),
-            backoff_ms,
+            retries,
             earliest_ns: now_ns.saturating_add(oauth.retry_max_ms.saturating_mul(1_000_000)),
         }
     }

@@ -15,6 +15,7 @@ use cluster::metadata::features::{DEAD_LETTERS_SINCE, SHARE_VERSION};
 use cluster::share_partition::DeadLetterRange;
 use cluster::share_state::ShareKey;
 use cluster::topic_settings::ACCEPTS_DEAD_LETTERS;
+use protocol::backoff::Backoff;
 use protocol::error_code::ErrorCode;
 use protocol::messages::create_topics_request::CreatableTopicConfig;
 use reactor::host;
@@ -28,6 +29,7 @@ use crate::context::CoreContext;
 use crate::partition::Partition;
 use crate::partition::partitions::Partitions;
 use crate::placement::PartitionId;
+use crate::retries::Retries;
 use crate::topic_client::producer::Producer;
 
 mod composer;
@@ -59,8 +61,7 @@ enum Failure {
 
 /// How long each step is retried. It outlasts a leader election, and a follower's removal from the ISR.
 const RETRY_NS: u64 = 60_000_000_000;
-const BACKOFF_MIN: Duration = Duration::from_millis(20);
-const BACKOFF_MAX: Duration = Duration::from_secs(5);
+const BACKOFF: Backoff = Backoff::from_millis(20, 5_000);
 const READ_BYTES: usize = 256 << 10;
 
 impl DeadLetterWriter {
@@ -140,17 +141,15 @@ impl DeadLetterWriter {
         key: &ShareKey,
         attempt: impl AsyncFn() -> Result<T, Failure>,
     ) -> Result<T, Failure> {
-        let (deadline_ns, mut backoff) = (host().now_ns() + RETRY_NS, BACKOFF_MIN);
+        let deadline_ns = host().now_ns() + RETRY_NS;
+        let mut retries = Retries::until(deadline_ns, BACKOFF);
         loop {
             self.source(key)?;
             let timed_out = || Err(Failure::of(ErrorCode::REQUEST_TIMED_OUT));
-            match with_deadline(deadline_ns, attempt()).await.unwrap_or_else(timed_out) {
-                Err(Failure::Transient(_)) if host().now_ns() + (backoff.as_nanos() as u64) < deadline_ns => {
-                }
-                result => return result,
+            let result = with_deadline(deadline_ns, attempt()).await.unwrap_or_else(timed_out);
+            if !matches!(result, Err(Failure::Transient(_))) || !retries.wait().await {
+                return result;
             }
-            host().sleep(backoff).await;
-            backoff = (backoff * 2).min(BACKOFF_MAX);
         }
     }
 

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use config::tiering::TieringConfig;
+use protocol::backoff::Backoff;
 use reactor::host;
 use storage::disk::Class;
 
@@ -119,23 +120,21 @@ impl LeaderTasks {
             (Operation::Sweep, Some(interval)) => (interval, interval.min(SWEEP_BACKOFF_MAX)),
             _ => (task_interval, retry_backoff_max),
         };
-        let (this, led) = (self.clone(), led.cloned());
+        let (this, led, backoff) = (self.clone(), led.cloned(), Backoff::new(retry_backoff, backoff_max));
         let repeating = async move {
             // The random start spreads the tasks of many partitions over the interval.
-            let (led, mut delay, mut backoff) = (led.as_deref(), random_up_to(interval), retry_backoff);
+            let (led, mut delay, mut retries) = (led.as_deref(), random_up_to(interval), 0);
             while this.sleep(led, delay).await {
                 // Boxed, so that a sleeping task is small.
                 let result = Box::pin(task(&this)).await;
                 this.report(led, operation, &result);
                 if operation == Operation::Copy && led.is_some_and(|it| it.has_copied.take()) {
                     // Occasional failures must not slow down a long backlog more and more.
-                    backoff = retry_backoff;
+                    retries = 0;
                 }
-                (delay, backoff) = match result {
-                    Ok(()) => (interval, retry_backoff),
-                    Err(_) => {
-                        (backoff - random_up_to(backoff / 5), backoff.saturating_mul(2).min(backoff_max))
-                    }
+                (delay, retries) = match result {
+                    Ok(()) => (interval, 0),
+                    Err(_) => (backoff.delay(retries, host().random()), retries.saturating_add(1)),
                 };
             }
         };

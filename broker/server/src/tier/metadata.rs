@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use cluster::controller::ApiError;
 use futures_util::future::try_join_all;
+use protocol::backoff::Backoff;
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use protocol::records::batch::BatchHeader;
@@ -29,6 +30,7 @@ use crate::mailbox;
 use crate::metadata::ControllerClient;
 use crate::partition::partitions::Partitions;
 use crate::placement::PartitionId;
+use crate::retries::Retries;
 use crate::topic_client::leader::LeaderClient;
 use crate::topic_client::producer::Producer;
 
@@ -41,8 +43,7 @@ use topic::MetadataTopic;
 
 /// How long each step of an operation may take. It outlasts a leader election.
 const TIMEOUT_NS: u64 = 15_000_000_000;
-const BACKOFF_MIN: Duration = Duration::from_millis(20);
-const BACKOFF_MAX: Duration = Duration::from_secs(1);
+const BACKOFF: Backoff = Backoff::from_millis(20, 1_000);
 /// Keeps a batch far below the default of `max.message.bytes`.
 const BATCH_RECORDS_MAX: usize = 500;
 
@@ -204,15 +205,15 @@ impl TierMetadata {
     }
 
     async fn retry<T>(&self, attempt: impl AsyncFn() -> Result<T, ApiError>) -> Result<T, MetadataError> {
-        let (deadline_ns, mut backoff) = (host().now_ns() + TIMEOUT_NS, BACKOFF_MIN);
+        let deadline_ns = host().now_ns() + TIMEOUT_NS;
+        let mut retries = Retries::until(deadline_ns, BACKOFF);
         while !self.context.is_closing() {
             let result = with_deadline(deadline_ns, attempt()).await;
-            let has_time = host().now_ns() + (backoff.as_nanos() as u64) < deadline_ns;
-            match result.unwrap_or(Err(ApiError { code: ErrorCode::REQUEST_TIMED_OUT, message: None })) {
-                Err(error) if error.code.is_retriable() && has_time => host().sleep(backoff).await,
-                result => return Ok(result?),
+            let result =
+                result.unwrap_or(Err(ApiError { code: ErrorCode::REQUEST_TIMED_OUT, message: None }));
+            if !result.as_ref().is_err_and(|error| error.code.is_retriable()) || !retries.wait().await {
+                return Ok(result?);
             }
-            backoff = (backoff * 2).min(BACKOFF_MAX);
         }
         Err(MetadataError("the broker is shutting down".to_owned()))
     }

@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::mem::take;
 
+use protocol::backoff::Backoff;
 use protocol::error_code::ErrorCode;
 
 use super::admin::{
@@ -40,7 +41,7 @@ struct Queue {
     requests: VecDeque<(Ticket, AdminRequest)>,
     /// Set after an attempt that failed or whose outcome is unknown.
     retry_at: Option<Uptime>,
-    backoff_ms: i32,
+    retries: u32,
 }
 
 #[derive(Debug)]
@@ -50,7 +51,7 @@ struct InFlight {
 }
 
 const QUEUED_REQUESTS_MAX: usize = 64;
-const BACKOFF_MIN_MS: i32 = 500;
+const BACKOFF_FIRST_MS: u64 = 500;
 /// How fast and how far a group's epoch is raised when its initialization is fenced.
 const FENCED_EPOCH_FACTOR: i32 = 16;
 const FENCED_EPOCH_MAX: i32 = i32::MAX / 2;
@@ -154,9 +155,10 @@ impl StateChanges {
                 let error = MemberError::new(ErrorCode::COORDINATOR_NOT_AVAILABLE, STATE_CHANGE_FAILED);
                 ctx.respond(ticket, request.rejection(error));
             }
-            let doubled_ms = queue.backoff_ms.saturating_mul(2).max(BACKOFF_MIN_MS);
-            queue.backoff_ms = doubled_ms.min(ctx.defaults.share_initialize_retry_interval_ms);
-            next_at = ctx.after(queue.backoff_ms);
+            let max_ms = ctx.defaults.share_initialize_retry_interval_ms as u64;
+            let delay = Backoff::from_millis(BACKOFF_FIRST_MS, max_ms).delay(queue.retries, 0);
+            queue.retries = queue.retries.saturating_add(1);
+            next_at = ctx.after(delay.as_millis() as i32);
             queue.retry_at = Some(next_at);
         }
         ctx.timers.push(next_at, Timer::StateChange(group.id.clone()));

@@ -10,6 +10,7 @@ use cluster::groups::StateAction;
 use cluster::share_state::{
     Command, Operation, Outcome, ShareKey, ShareStates, StateSummary, StateUpdate, StoredState,
 };
+use protocol::backoff::Backoff;
 use protocol::error_code::ErrorCode;
 use protocol::topic_key::TopicKey;
 use reactor::host;
@@ -22,6 +23,7 @@ use crate::broker_connections::BrokerConnections;
 use crate::context::CoreContext;
 use crate::coordinator::{partition_for, submit_on_owner};
 use crate::promise::{Promised, spawn_task};
+use crate::retries::Retries;
 
 pub(crate) struct ShareStateClient {
     context: Rc<CoreContext>,
@@ -33,8 +35,7 @@ pub(crate) struct ShareStateClient {
 type Pending<T> = Promised<Result<T, ErrorCode>>;
 
 const TIMEOUT_NS: u64 = 10_000_000_000;
-const BACKOFF_MIN: Duration = Duration::from_millis(10);
-const BACKOFF_MAX: Duration = Duration::from_millis(500);
+const BACKOFF: Backoff = Backoff::from_millis(10, 500);
 
 impl ShareStateClient {
     pub(crate) fn new(
@@ -102,7 +103,8 @@ impl ShareStateClient {
         operation: &Operation,
         is_wanted: impl Fn() -> bool,
     ) -> Result<Outcome, ErrorCode> {
-        let (deadline_ns, mut backoff) = (host().now_ns() + TIMEOUT_NS, BACKOFF_MIN);
+        let deadline_ns = host().now_ns() + TIMEOUT_NS;
+        let mut retries = Retries::until(deadline_ns, BACKOFF);
         while is_wanted() && !self.context.is_closing() {
             let attempt = self.attempt(key.clone(), operation.clone(), deadline_ns);
             let error = match with_deadline(deadline_ns, attempt).await {
@@ -110,12 +112,10 @@ impl ShareStateClient {
                 Some(result) => return result,
                 None => ErrorCode::REQUEST_TIMED_OUT,
             };
-            if host().now_ns() + backoff.as_nanos() as u64 >= deadline_ns {
+            if !retries.wait().await {
                 self.log_failure(key, error);
                 break;
             }
-            host().sleep(backoff).await;
-            backoff = (backoff * 2).min(BACKOFF_MAX);
         }
         Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)
     }

@@ -12,6 +12,7 @@ use std::time::Duration;
 use cluster::transactions::{
     ClientVersion, Command as TxnCommand, DecidedTransaction, Markers, Transactions,
 };
+use protocol::backoff::Backoff;
 use protocol::error_code::ErrorCode;
 use protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
@@ -27,8 +28,7 @@ use crate::coordinator::runtime::Coordinator;
 use crate::partition::transactions::Marker;
 use crate::placement::PartitionId;
 
-const BACKOFF_MIN: Duration = Duration::from_millis(100);
-const BACKOFF_MAX: Duration = Duration::from_millis(800);
+const BACKOFF: Backoff = Backoff::from_millis(100, 800);
 /// The maximum number of transactions reported to the coordinator at once; it writes them as one batch.
 const COMPLETED_PER_BATCH_MAX: usize = 500;
 /// The `transaction.version` in which each transaction has its own producer epoch.
@@ -80,7 +80,7 @@ pub(super) async fn write_markers(
             }
 
             // The coordinator is reloading its log.
-            Err(_) => host().sleep(BACKOFF_MIN).await,
+            Err(_) => host().sleep(BACKOFF.delay(0, host().random())).await,
         }
     }
 }
@@ -109,7 +109,7 @@ impl MarkerSender {
                 complete.push(transaction.ended.clone());
             }
         }
-        self.dispatch(deliveries, BACKOFF_MIN);
+        self.dispatch(deliveries, 0);
         self.complete(complete);
     }
 
@@ -121,8 +121,8 @@ impl MarkerSender {
         if self.coordinators.marker_health.is_slow(id) { Lane::SlowMarkers } else { Lane::Markers }
     }
 
-    /// Spawns one delivery task per destination. Failed deliveries are retried after `backoff`.
-    fn dispatch(&self, deliveries: Vec<Delivery>, backoff: Duration) {
+    /// Spawns one delivery task per destination. `retries` is how often these deliveries have failed.
+    fn dispatch(&self, deliveries: Vec<Delivery>, retries: u32) {
         let coordinator_epoch = self.coordinator.leader_epoch();
         let mut by_destination: BTreeMap<(Option<i32>, Lane), Vec<Delivery>> = BTreeMap::new();
         for mut delivery in deliveries {
@@ -132,11 +132,11 @@ impl MarkerSender {
             by_destination.entry(destination).or_default().push(delivery);
         }
         for ((broker, lane), deliveries) in by_destination {
-            host().spawn(Class::Append, Box::pin(self.clone().deliver(broker, lane, deliveries, backoff)));
+            host().spawn(Class::Append, Box::pin(self.clone().deliver(broker, lane, deliveries, retries)));
         }
     }
 
-    async fn deliver(self, broker: Option<i32>, lane: Lane, deliveries: Vec<Delivery>, backoff: Duration) {
+    async fn deliver(self, broker: Option<i32>, lane: Lane, deliveries: Vec<Delivery>, retries: u32) {
         let outcomes = match broker {
             // Boxed because the future takes several KiB, which local markers would otherwise carry too.
             Some(broker) => Box::pin(self.send(broker, lane, &deliveries)).await,
@@ -158,9 +158,9 @@ impl MarkerSender {
         if failed.is_empty() {
             return;
         }
-        host().sleep(backoff).await;
+        host().sleep(BACKOFF.delay(retries, host().random())).await;
         if self.is_current() {
-            self.dispatch(failed, (backoff * 2).min(BACKOFF_MAX));
+            self.dispatch(failed, retries.saturating_add(1));
         }
     }
 
@@ -237,7 +237,7 @@ impl MarkerSender {
                     if this.coordinator.submit_without_deadline(build_command).await.is_ok() {
                         break;
                     }
-                    host().sleep(BACKOFF_MIN).await;
+                    host().sleep(BACKOFF.delay(0, host().random())).await;
                 }
             }
         };

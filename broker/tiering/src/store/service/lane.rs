@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use protocol::backoff::Backoff;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
@@ -95,7 +96,7 @@ impl Lane {
         let started = Instant::now();
         let attempts = async {
             let _permit = self.requests.acquire().await;
-            for retry in 0..self.retries as usize {
+            for retry in 0..self.retries {
                 let failure = match within(self.attempt_timeout, attempt()).await {
                     Err(failure) if failure.is_transient => failure,
                     result => return result,
@@ -123,9 +124,8 @@ impl Lane {
 }
 
 /// The wait before a retry. None if the retry might reach the deadline, whose timeout would hide the cause.
-fn backoff(retry: usize, time_left: Duration) -> Option<Duration> {
-    let shortest_ms = BACKOFFS_MS[retry.min(BACKOFFS_MS.len() - 1)];
-    Some(Duration::from_millis(shortest_ms + random() % shortest_ms)).filter(|it| 2 * *it < time_left)
+fn backoff(retry: u32, time_left: Duration) -> Option<Duration> {
+    BACKOFF.delay_within(time_left / 2, retry, random())
 }
 
 async fn within<T>(limit: Duration, attempt: impl Future<Output = Attempt<T>>) -> Attempt<T> {
@@ -138,8 +138,7 @@ fn printable(reason: &str) -> String {
     reason.chars().take(REASON_CHARS_MAX).map(|it| if it.is_control() { ' ' } else { it }).collect()
 }
 
-/// The shortest wait before each retry; the last repeats. Jitter adds up to as much again.
-const BACKOFFS_MS: [u64; 4] = [25, 100, 400, 1600];
+const BACKOFF: Backoff = Backoff::from_millis(45, 2_880).with_factor(4);
 /// Not the lowest priority, at which busy cores would starve the uploads until the disk is full.
 const NICE: i32 = 10;
 const REASON_CHARS_MAX: usize = 500;
