@@ -1,6 +1,6 @@
 //! Runs work on a helper thread, so that the core does not block.
 
-use std::sync::mpsc;
+use std::sync::{Arc, Mutex};
 
 use storage::disk::LocalFuture;
 
@@ -35,15 +35,16 @@ async fn run_offloaded<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
     submit: impl FnOnce(Job) -> LocalFuture<'static, ()>,
 ) -> T {
-    let (sender, receiver) = mpsc::channel();
-    // The receiver is gone if the caller has timed out.
-    submit(Box::new(move || _ = sender.send(work()))).await;
-    receiver.try_recv().expect("the work has completed")
+    // Not a channel, whose code is large and would be compiled for every type of result.
+    let slot = Arc::new(Mutex::new(None));
+    let filled = slot.clone();
+    submit(Box::new(move || *filled.lock().expect("the lock is not poisoned") = Some(work()))).await;
+    slot.lock().expect("the lock is not poisoned").take().expect("the work has completed")
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
+    use std::sync::mpsc;
     use std::task::{Context, Waker};
     use std::time::Duration;
 

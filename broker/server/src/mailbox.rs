@@ -172,35 +172,9 @@ impl Mailbox {
             return work(&local());
         }
         let (id, promised) = self.expect_result();
-        let from = self.core;
-        let is_timed = self.is_timed();
-        self.post(
-            core,
-            Box::new(move || {
-                let started_ns = if is_timed { host().now_ns() } else { 0 };
-                let running = work(&local());
-                let spent_ns = Cell::new(if is_timed { host().now_ns() - started_ns } else { 0 });
-                host().spawn(
-                    Class::Append,
-                    Box::pin(async move {
-                        let output = if is_timed {
-                            timed(running, |time_ns| spent_ns.set(spent_ns.get() + time_ns)).await
-                        } else {
-                            running.await
-                        };
-                        let result: WorkResult = (Box::new(output), spent_ns.get());
-                        host().send(from, Box::new(move || local::<Self>().deliver(id, result)));
-                    }),
-                );
-            }),
-        );
-        Box::pin(async move {
-            let (output, spent_ns) = promised.await;
-            if spent_ns > 0 {
-                local::<Self>().add_spent_ns(spent_ns);
-            }
-            *output.downcast::<R>().expect("the result has the work's return type")
-        })
+        let sender = Sender { core: self.core, id, is_timed: self.is_timed() };
+        self.post(core, Box::new(move || sender.reply(sender.clock_ns(), work(&local()))));
+        result_of(promised)
     }
 
     /// Sends a job to another core and counts the hop.
@@ -228,13 +202,64 @@ impl Mailbox {
         R: Send + 'static,
         F: Fn(&Rc<T>) -> LocalFuture<'static, R> + Clone + Send + 'static,
     {
-        let running: Vec<_> = (0..self.cores).map(|core| self.on(core, work.clone())).collect();
-        let mut results = Vec::with_capacity(running.len());
-        for result in running {
-            results.push(result.await);
-        }
-        results
+        in_order(self.cores, &mut move |core| self.on(core, work.clone())).await
     }
+}
+
+// These are compiled once for each type of result, whereas their callers are compiled for each closure.
+
+/// The core that waits for a result.
+#[derive(Clone, Copy)]
+struct Sender {
+    core: usize,
+    id: u64,
+    is_timed: bool,
+}
+
+impl Sender {
+    /// Stands still unless the work is timed.
+    fn clock_ns(self) -> u64 {
+        if self.is_timed { host().now_ns() } else { 0 }
+    }
+
+    /// Completes the work that started at `started_ns`, and sends its result.
+    #[inline(never)]
+    fn reply<R: Send + 'static>(self, started_ns: u64, running: LocalFuture<'static, R>) {
+        let spent_ns = Cell::new(self.clock_ns() - started_ns);
+        let completing = async move {
+            let output = if self.is_timed {
+                timed(running, |time_ns| spent_ns.set(spent_ns.get() + time_ns)).await
+            } else {
+                running.await
+            };
+            self.send((Box::new(output), spent_ns.get()));
+        };
+        host().spawn(Class::Append, Box::pin(completing));
+    }
+
+    fn send(self, result: WorkResult) {
+        host().send(self.core, Box::new(move || local::<Mailbox>().deliver(self.id, result)));
+    }
+}
+
+fn result_of<R: 'static>(promised: Promised<WorkResult>) -> LocalFuture<'static, R> {
+    Box::pin(async move {
+        let (output, spent_ns) = promised.await;
+        if spent_ns > 0 {
+            local::<Mailbox>().add_spent_ns(spent_ns);
+        }
+        *output.downcast::<R>().expect("the result has the work's return type")
+    })
+}
+
+/// Starts the work of every core, and then collects the results.
+async fn in_order<R>(cores: usize, start: &mut dyn FnMut(usize) -> LocalFuture<'static, R>) -> Vec<R> {
+    let running: Vec<_> = (0..cores).map(start).collect();
+    let mut results = Vec::with_capacity(cores);
+    for result in running {
+        results.push(result.await);
+    }
+    results
 }
 
 #[cfg(test)]

@@ -5,7 +5,6 @@
 
 use std::fmt::Display;
 use std::rc::Rc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use cluster::group_settings::DeadLetterQueue;

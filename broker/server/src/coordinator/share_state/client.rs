@@ -4,7 +4,6 @@
 //! unavailable, and then fails with COORDINATOR_NOT_AVAILABLE, but may still take effect.
 
 use std::rc::Rc;
-use std::time::Duration;
 
 use cluster::groups::StateAction;
 use cluster::share_state::{

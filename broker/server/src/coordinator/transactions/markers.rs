@@ -7,7 +7,6 @@
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::time::Duration;
 
 use cluster::transactions::{
     ClientVersion, Command as TxnCommand, DecidedTransaction, Markers, Transactions,
