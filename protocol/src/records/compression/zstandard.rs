@@ -77,6 +77,9 @@ fn check_frames(mut input: &[u8]) -> Result<(), DecompressError> {
         return Err(CORRUPT);
     }
     while !input.is_empty() {
+        if is_before_version_1(input) {
+            return Err(CORRUPT);
+        }
         if let Some([descriptor, window, ..]) = input.strip_prefix(&MAGIC) {
             let window_log = 10 + (window >> 3) + u8::from(window & 7 != 0);
             if descriptor & SINGLE_SEGMENT == 0 && window_log > WINDOW_LOG_MAX {
@@ -87,6 +90,12 @@ fn check_frames(mut input: &[u8]) -> Result<(), DecompressError> {
         input = input.get(bytes.max(1)..).ok_or(CORRUPT)?;
     }
     Ok(())
+}
+
+/// Whether a frame has one of the formats from before zstd 1.0. The library is built with their decoders,
+/// because the tests' Kafka clients enable them, but they obey no window limit, and most consumers lack them.
+fn is_before_version_1(frame: &[u8]) -> bool {
+    matches!(frame, [0x22..=0x27, 0xb5, 0x2f, 0xfd, ..] | [0xfd, 0x2f, 0xb5, 0x1e, ..])
 }
 
 #[cfg(test)]
@@ -107,6 +116,15 @@ mod tests {
         }
         encoder.write_all(input).unwrap();
         encoder.finish().unwrap()
+    }
+
+    #[test]
+    fn frames_from_before_version_1_are_refused() {
+        // Version 0.7: a header with the content's size, a raw block, and the end mark.
+        let old = b"\x27\xb5\x2f\xfd\x20\x02\x40\x00\x02hi\xc0\x00\x00";
+        assert_eq!(zstd::bulk::decompress(old, 16).unwrap(), b"hi");
+        assert_eq!(decode(old), Err(CORRUPT));
+        assert_eq!(decode(&[&stream(3, None, b"new")[..], old].concat()), Err(CORRUPT));
     }
 
     #[test]
