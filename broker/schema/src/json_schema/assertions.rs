@@ -1,4 +1,5 @@
-//! The keywords that constrain a value without a subschema. The `jsonschema` crate evaluates most of them.
+//! The keywords that constrain a value without a subschema. The `jsonschema` crate evaluates the rare
+//! cases, and words the violations.
 
 use std::collections::HashSet;
 use std::sync::OnceLock;
@@ -9,10 +10,15 @@ use serde_json::{Map, Number, Value};
 use super::budget::{Abort, BYTES_PER_STEP};
 use super::values;
 
+mod rule;
+
+use rule::Rule;
+
 #[derive(Debug, Default)]
 pub(super) struct Assertions {
     /// A schema in the syntax of 2020-12, or null if there are no assertions.
     pub keywords: Value,
+    rules: Vec<Rule>,
     /// Compiled on first use, because most schemas are only stored and compared.
     validator: OnceLock<Result<Box<Validator>, Abort>>,
 }
@@ -51,10 +57,13 @@ impl Assertions {
                 keywords[exclusive] = keywords[bound].clone();
             }
         }
+        let members = keywords.as_object().into_iter().flatten();
+        let mut rules: Vec<Rule> = members.filter_map(|(keyword, it)| Rule::of(keyword, it)).collect();
         if let Some(types) = types {
+            rules.push(Rule::Types(types.iter().map(|it| it.as_str()).collect()));
             keywords["type"] = types.iter().map(|it| it.as_str()).collect();
         }
-        Ok(Self { keywords, validator: OnceLock::new() })
+        Ok(Self { keywords, rules, validator: OnceLock::new() })
     }
 
     /// The part of the cost of [`Self::accept`] that depends on the value.
@@ -69,7 +78,14 @@ impl Assertions {
     }
 
     pub(super) fn accept(&self, value: &Value) -> Result<bool, Abort> {
-        Ok(self.keywords.is_null() || self.validator()?.is_valid(value) && !self.has_forbidden_repeat(value))
+        let mut is_decided = true;
+        for rule in &self.rules {
+            match rule.accepts(value) {
+                Some(false) => return Ok(false),
+                verdict => is_decided &= verdict.is_some(),
+            }
+        }
+        Ok((is_decided || self.validator()?.is_valid(value)) && !self.has_forbidden_repeat(value))
     }
 
     /// Why the value is not accepted. The value is left out, since the reason may be logged.
@@ -111,6 +127,44 @@ fn with_plain_integers(value: &Value) -> Value {
         _ => {
             let whole = value.as_f64().filter(|it| value.is_f64() && it.fract() == 0.0);
             whole.and_then(|it| Number::from_i128(it as i128)).map_or_else(|| value.clone(), Value::Number)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use jsonschema::JsonType;
+
+    use super::*;
+
+    const VALUES: &str = r#"[null, true, false, "", "a", "\u00e9\ud83d\ude00", "abc", [], [1], [1.0], [1, 2, 3], {},
+        {"a": 1}, {"a": 1.0}, {"a": 1, "b": 2, "c": 3}, 0, -0.0, 1, 1.0, 1.5, 2, 2.0, 3, -4, 0.1, 0.3, 1e300,
+        9007199254740992, 9007199254740993, 9007199254740992.0, 18446744073709551615, 18446744073709551616,
+        -9223372036854775808, -9223372036854775809]"#;
+
+    #[test]
+    fn rules_agree_with_the_library() {
+        use JsonType::{Array, Boolean, Integer, Null, Number, Object, String};
+        let values = json::value(VALUES.as_bytes()).unwrap();
+        let values = values.as_array().unwrap();
+        let keywords = "minLength maxLength minItems maxItems minProperties maxProperties minimum maximum \
+                        exclusiveMinimum exclusiveMaximum multipleOf enum const";
+        let mut all = Vec::new();
+        for (keyword, argument) in
+            keywords.split(' ').flat_map(|name| values.iter().map(move |it| (name, it)))
+        {
+            let schema = Map::from_iter([(keyword.to_owned(), argument.clone())]);
+            all.extend(Assertions::parse(&schema, None, Draft::Draft202012));
+        }
+        for kind in [Array, Boolean, Integer, Null, Number, Object, String] {
+            all.push(Assertions::parse(&Map::new(), Some(kind.into()), Draft::Draft202012).unwrap());
+        }
+        assert!(all.len() > 200, "only {} schemas are valid", all.len());
+        for assertions in all.iter().filter(|it| !it.keywords.is_null()) {
+            for value in values {
+                let expected = assertions.validator().unwrap().is_valid(value);
+                assert_eq!(assertions.accept(value).unwrap(), expected, "{value} in {}", assertions.keywords);
+            }
         }
     }
 }
