@@ -23,9 +23,6 @@ mod exchanges;
 mod flow;
 mod layout;
 mod leaders;
-#[cfg(test)]
-mod tests;
-
 /// A broker that may host replicas.
 #[derive(Clone, Debug)]
 pub struct Broker {

@@ -1,6 +1,7 @@
 //! Integration tests of `cluster`, built as one test binary.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests read and write their scripts")]
 
+mod balance_plan;
 mod compat;
 mod groups;
 mod groups_log;

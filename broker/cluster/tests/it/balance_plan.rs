@@ -1,10 +1,10 @@
-//! Examples of plans. `properties` checks the guarantees on random clusters.
+//! Examples of plans. `properties` checks the guarantees on random clusters. They are not unit
+//! tests, because they limit the CPU time of the optimized planner.
 
 use std::collections::BTreeSet;
 
+use cluster::balance::plan::{Broker, Partition, TooFewBrokers, UNASSIGNED, drain, plan};
 use rustix::time::{ClockId, clock_gettime};
-
-use super::*;
 
 mod properties;
 
