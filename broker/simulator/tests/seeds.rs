@@ -1,4 +1,4 @@
-//! Runs thousands of simulation seeds.
+//! Runs hundreds of simulation seeds. CI runs ten times as many.
 //!
 //! `MILLSTREAM_SEED=n` reruns one seed and prints its trace. `MILLSTREAM_SEEDS_TIMES=n` multiplies the number
 //! of seeds.
@@ -10,13 +10,13 @@ use simulator::{quorum, single_broker, three_brokers};
 /// Takes a seed and whether to print a trace; returns the run's digest.
 type Scenario = fn(u64, bool) -> u64;
 
-const SINGLE_BROKER_SEEDS: u64 = 1500;
-const THREE_BROKERS_SEEDS: u64 = 400;
-const SINGLE_BROKER_QUEUE_SEEDS: u64 = 200;
-const THREE_BROKERS_QUEUE_SEEDS: u64 = 60;
-const SINGLE_BROKER_TIER_SEEDS: u64 = 26;
-const THREE_BROKERS_TIER_SEEDS: u64 = 14;
-const QUORUM_SEEDS: u64 = 2000;
+const SINGLE_BROKER_SEEDS: u64 = 150;
+const THREE_BROKERS_SEEDS: u64 = 40;
+const SINGLE_BROKER_QUEUE_SEEDS: u64 = 20;
+const THREE_BROKERS_QUEUE_SEEDS: u64 = 6;
+const SINGLE_BROKER_TIER_SEEDS: u64 = 3;
+const THREE_BROKERS_TIER_SEEDS: u64 = 2;
+const QUORUM_SEEDS: u64 = 200;
 
 fn number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok().and_then(|text| text.parse().ok())

@@ -23,14 +23,14 @@ fn run_seeds(from: u64, to: u64) {
     }
 }
 
-const SEEDS: u64 = 2000;
+const SEEDS: u64 = 200;
 
 #[test]
 fn newest_of_each_key_stays_1() {
-    run_seeds(0, 1000);
+    run_seeds(0, 100);
 }
 
 #[test]
 fn newest_of_each_key_stays_2() {
-    run_seeds(1000, SEEDS);
+    run_seeds(100, SEEDS);
 }

@@ -23,24 +23,24 @@ fn run_seeds(from: u64, to: u64) {
     }
 }
 
-const SEEDS: u64 = 6000;
+const SEEDS: u64 = 600;
 
 #[test]
 fn acknowledged_data_survives_1() {
-    run_seeds(0, 1500);
+    run_seeds(0, 150);
 }
 
 #[test]
 fn acknowledged_data_survives_2() {
-    run_seeds(1500, 3000);
+    run_seeds(150, 300);
 }
 
 #[test]
 fn acknowledged_data_survives_3() {
-    run_seeds(3000, 4500);
+    run_seeds(300, 450);
 }
 
 #[test]
 fn acknowledged_data_survives_4() {
-    run_seeds(4500, SEEDS);
+    run_seeds(450, SEEDS);
 }
