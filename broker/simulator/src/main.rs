@@ -3,10 +3,8 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
 
+use allocator as _;
 use simulator::{quorum, single_broker, three_brokers};
-
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const USAGE: &str = "usage: simulator single[-queue|-tier]|three[-queue|-tier]|quorum COUNT [FIRST_SEED]
   cargo run -p simulator -- single 1000     # a thousand runs of a single broker
