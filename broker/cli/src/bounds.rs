@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use client::admin::{Client, EARLIEST, Isolation, LATEST, Topic};
+use client::Client;
+use client::admin::{EARLIEST, Isolation, LATEST, Topic};
 use client::error::ClientError;
 
 use crate::time::{now_ms, parse_time};

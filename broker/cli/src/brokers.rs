@@ -5,7 +5,7 @@ use std::env;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use client::admin::Client;
+use client::Client;
 use client::error::ClientError;
 use client::settings::{ClientProperties, ClientSettings};
 use cluster::units::parse_duration;

@@ -2,7 +2,8 @@
 
 use std::fmt;
 
-use client::admin::{Client, Resource, ResourceKind};
+use client::Client;
+use client::admin::{Resource, ResourceKind};
 use client::error::ClientError;
 
 use crate::brokers::Brokers;

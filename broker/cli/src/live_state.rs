@@ -1,6 +1,7 @@
 //! The state of a running cluster, for `millstream doctor --bundle`.
 
-use client::admin::{Client, Resource, ResourceKind, Setting};
+use client::Client;
+use client::admin::{Resource, ResourceKind, Setting};
 use client::error::ClientError;
 use protocol::messages::{DescribeActivityRequest, DescribeActivityResponse};
 use serde_json::{Value, json};

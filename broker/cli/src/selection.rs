@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::str::FromStr;
 
+use client::Client;
 use client::admin::activity::IDS_PER_BROKER;
-use client::admin::{Client, IfMissing, Topic};
+use client::admin::{IfMissing, Topic};
 use regex::bytes::RegexBuilder;
 
 use crate::failure::Failure;

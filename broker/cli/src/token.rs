@@ -5,7 +5,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use client::admin::Client;
+use client::Client;
 use client::error::ClientError;
 use cluster::access::Principal;
 use cluster::units::parse_duration;

@@ -2,7 +2,6 @@
 //! add the admin operations, such as describing topics, groups and ACLs.
 #![allow(clippy::disallowed_methods, reason = "runs without a reactor, so it may block and read the clock")]
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -11,6 +10,7 @@ use std::{fmt, io};
 use protocol::backoff::Backoff;
 use protocol::messages::Message;
 
+use crate::Client;
 use crate::blocking::BlockingConnection;
 use crate::connection::Pending;
 use crate::error::ClientError;
@@ -48,19 +48,6 @@ mod tokens;
 mod topics;
 pub mod transactions;
 mod users;
-
-/// A client with at most one connection to each broker.
-pub struct Client {
-    bootstrap: Vec<String>,
-    timeout: Duration,
-    settings: ClientSettings,
-    /// Broker addresses by node ID, from the latest Metadata response.
-    brokers: BTreeMap<i32, String>,
-    /// Keyed by address, so that the bootstrap connection is reused once its broker's node ID is known.
-    connections: BTreeMap<String, BlockingConnection>,
-    /// The addresses to which a connection has been opened at some time.
-    reached: BTreeSet<String>,
-}
 
 /// The destination of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -376,7 +363,7 @@ mod tests {
 
         let mut short_timeout = client_of(&advertised);
         short_timeout.ensure_connected(Target::Node(3)).unwrap();
-        short_timeout.timeout = BACKOFF_INITIAL / 2;
+        short_timeout.timeout = Duration::from_millis(50) / 2;
         let error = connect_to_moving_broker(short_timeout).unwrap_err();
         assert!(matches!(error, ClientError::Advertised { node: 1, is_misconfigured: false, .. }));
     }

@@ -14,7 +14,8 @@ use protocol::records::compression::Decompressor;
 use protocol::records::legacy::entries;
 use protocol::records::record::Record;
 
-use crate::admin::{Client, Isolation, Topic};
+use crate::Client;
+use crate::admin::{Isolation, Topic};
 use crate::error::ClientError;
 
 #[derive(Clone, Copy, Debug)]

@@ -4,11 +4,17 @@
 //! - [`connection`] is the protocol of one connection without I/O: framing, correlation ids, API version
 //!   negotiation and SASL.
 //! - [`blocking`] drives it on a blocking socket, and [`peer`] on a core's reactor.
-//! - [`admin`] routes requests over blocking connections to the brokers of a cluster, and retries them.
+//! - [`admin`] routes a [`Client`]'s requests over blocking connections to the brokers, and retries them.
 //! - [`group`] is a member of a consumer group, and [`producer`] an idempotent producer.
 //! - [`share`] is a consumer in a share group.
 //! - [`fetch`] reads the records of partitions, and [`list_offsets`] looks up offsets.
 //! - [`schemas`] calls the schema registry, and encodes and decodes records by their schemas.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use blocking::BlockingConnection;
+use settings::ClientSettings;
 
 pub mod admin;
 pub mod blocking;
@@ -23,3 +29,16 @@ pub mod schemas;
 pub mod settings;
 pub mod share;
 pub mod share_activity;
+
+/// A client with at most one connection to each broker.
+pub struct Client {
+    bootstrap: Vec<String>,
+    timeout: Duration,
+    settings: ClientSettings,
+    /// Broker addresses by node ID, from the latest Metadata response.
+    brokers: BTreeMap<i32, String>,
+    /// Keyed by address, so that the bootstrap connection is reused once its broker's node ID is known.
+    connections: BTreeMap<String, BlockingConnection>,
+    /// The addresses to which a connection has been opened at some time.
+    reached: BTreeSet<String>,
+}

@@ -13,7 +13,8 @@ use protocol::error_code::ErrorCode;
 use protocol::messages::ProduceResponse;
 use protocol::partitioner::partition_of_key;
 
-use crate::admin::{Client, IfMissing, Topic};
+use crate::Client;
+use crate::admin::{IfMissing, Topic};
 use crate::connection::Pending;
 use crate::error::ClientError;
 

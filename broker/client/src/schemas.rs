@@ -1,4 +1,4 @@
-//! The schema registry's operations, as methods of [`Client`](crate::admin::Client), and a [`Codec`] that
+//! The schema registry's operations, as methods of [`Client`](crate::Client), and a [`Codec`] that
 //! converts between JSON text and the keys and values of records.
 
 mod calls;

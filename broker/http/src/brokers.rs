@@ -8,8 +8,9 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use client::Client;
 use client::admin::cluster::Node;
-use client::admin::{Client, EARLIEST, EARLIEST_LOCAL, Isolation, LATEST, Target, Topic, TopicOperations};
+use client::admin::{EARLIEST, EARLIEST_LOCAL, Isolation, LATEST, Target, Topic, TopicOperations};
 use client::error::ClientError;
 use protocol::error_code::ErrorCode;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{io, slice, thread};
 
-use client::admin::Client;
+use client::Client;
 use client::admin::cluster::Node;
 use client::error::ClientError;
 use schemars::JsonSchema;

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
-use client::admin::Client;
+use client::Client;
 use client::settings::ClientSettings;
 use security::sasl::Mechanism;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};

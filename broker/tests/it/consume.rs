@@ -5,7 +5,7 @@ use std::process::Child;
 use std::thread;
 use std::time::Duration;
 
-use client::admin::Client;
+use client::Client;
 use protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 use rdkafka::config::ClientConfig;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use client::admin::Client;
+use client::Client;
 use client::admin::cluster::TopicPartition;
 use client::admin::survey::Survey;
 use cluster::live_settings::CORDONED_LOG_DIRS;

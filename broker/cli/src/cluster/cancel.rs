@@ -1,6 +1,6 @@
 //! The `--cancel` option of `millstream cluster move` and `reassign`.
 
-use client::admin::Client;
+use client::Client;
 use client::admin::survey::Survey;
 
 use super::directories::Directories;

@@ -5,9 +5,10 @@
 
 use std::collections::BTreeMap;
 
+use client::Client;
 use client::admin::cluster::{QuorumReplica, TopicPartition};
 use client::admin::survey::Survey;
-use client::admin::{Alteration, Client, Operation, Resource, ResourceKind};
+use client::admin::{Alteration, Operation, Resource, ResourceKind};
 use client::error::ClientError;
 use cluster::live_settings::{ALL_LOG_DIRS, CORDONED_LOG_DIRS};
 use protocol::error_code::ErrorCode;

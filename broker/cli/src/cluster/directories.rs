@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use client::admin::Client;
+use client::Client;
 use client::admin::cluster::TopicPartition;
 use client::error::ClientError;
 

@@ -3,9 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use clap::ArgGroup;
+use client::Client;
 use client::admin::cluster::TopicPartition;
 use client::admin::partitions::Election;
-use client::admin::{Client, IfMissing, Partition};
+use client::admin::{IfMissing, Partition};
 use client::error::ClientError;
 use protocol::error_code::ErrorCode;
 use serde::{Deserialize, Serialize};

@@ -1,7 +1,8 @@
 //! `millstream cluster features`: lists and changes the cluster's feature levels.
 
+use client::Client;
+use client::admin::Target;
 use client::admin::features::UpgradeType;
-use client::admin::{Client, Target};
 use client::error::ClientError;
 use cluster::metadata::features::METADATA_VERSION;
 use serde::Serialize;

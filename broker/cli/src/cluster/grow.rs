@@ -2,9 +2,10 @@
 //!
 //! Every step is derived from the cluster's state, so a second run continues an interrupted one.
 
+use client::Client;
 use client::admin::cluster::{Quorum, TopicPartition};
 use client::admin::survey::Survey;
-use client::admin::{Client, Retries, address_of};
+use client::admin::{Retries, address_of};
 use protocol::messages::add_raft_voter_request::Listener;
 use serde::Serialize;
 

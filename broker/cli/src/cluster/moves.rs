@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IsTerminal, Write};
 use std::path::PathBuf;
 
-use client::admin::Client;
+use client::Client;
 use client::admin::cluster::TopicPartition;
 use client::admin::survey::Survey;
 use cluster::balance::plan::{self, UNASSIGNED};

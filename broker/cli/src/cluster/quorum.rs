@@ -1,6 +1,6 @@
 //! `millstream cluster quorum`: describes the controller quorum, and adds and removes its voters.
 
-use client::admin::Client;
+use client::Client;
 use client::admin::cluster::{Quorum, QuorumReplica};
 use protocol::ids::Uuid;
 use protocol::messages::add_raft_voter_request::Listener;

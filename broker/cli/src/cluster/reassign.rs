@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use client::admin::Client;
+use client::Client;
 use client::admin::cluster::TopicPartition;
 use client::admin::survey::Survey;
 use client::error::ClientError;

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use client::admin::{Client, Retries};
+use client::Client;
+use client::admin::Retries;
 use cluster::restart::{self, PartitionState, Verdict};
 use cluster::units::parse_duration;
 use serde::Serialize;

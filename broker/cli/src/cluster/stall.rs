@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use client::admin::Client;
+use client::Client;
 use client::admin::cluster::TopicPartition;
 
 use super::moves::Move;

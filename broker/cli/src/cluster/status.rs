@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use client::admin::Client;
+use client::Client;
 use client::admin::cluster::{Quorum, QuorumReplica};
 use client::admin::health::ProblemCounts;
 use client::admin::move_progress::{self, Progress};

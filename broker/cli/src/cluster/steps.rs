@@ -6,9 +6,10 @@ use std::io::{self, Write};
 use std::thread;
 use std::time::Duration;
 
+use client::Client;
 use client::admin::cluster::TopicPartition;
 use client::admin::survey::Survey;
-use client::admin::{Client, Retries, Topic};
+use client::admin::{Retries, Topic};
 use client::error::ClientError;
 use protocol::error_code::ErrorCode;
 

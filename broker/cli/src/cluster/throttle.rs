@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use client::Client;
 use client::admin::survey::Survey;
-use client::admin::{Alteration, Client, Operation, Resource, ResourceKind};
+use client::admin::{Alteration, Operation, Resource, ResourceKind};
 use client::error::ClientError;
 use cluster::balance::{THROTTLED_RATES, THROTTLED_REPLICAS};
 

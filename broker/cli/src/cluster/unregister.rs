@@ -1,6 +1,6 @@
 //! `millstream cluster unregister`.
 
-use client::admin::Client;
+use client::Client;
 
 use crate::brokers::Brokers;
 use crate::consent::Consent;

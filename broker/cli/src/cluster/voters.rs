@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use client::Client;
+use client::admin::Retries;
 use client::admin::cluster::{Quorum, QuorumReplica};
 use client::admin::health::FETCH_AGE_MAX_MS;
-use client::admin::{Client, Retries};
 use client::error::ClientError;
 use cluster::restart::{OBSERVATION_TIME_MAX, QuorumObservation};
 use protocol::error_code::ErrorCode;

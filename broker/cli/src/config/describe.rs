@@ -1,7 +1,8 @@
 //! Reads the settings of one running broker with all their synonyms, for `millstream config explain`. That
 //! command is in the `broker` crate, which has the tables of settings.
 
-use client::admin::{Client, IfMissing, Resource, ResourceKind, Target};
+use client::Client;
+use client::admin::{IfMissing, Resource, ResourceKind, Target};
 use client::error::ClientError;
 use cluster::metadata::configs::DescribedSynonym;
 use cluster::metadata::{DescribedConfig, Source};

@@ -10,7 +10,7 @@ use std::ops::ControlFlow;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use client::admin::Client;
+use client::Client;
 use client::admin::groups::CommittedOffsets;
 use client::error::ClientError;
 use client::group::{Assignment, GroupSession, is_fenced};

@@ -1,6 +1,6 @@
 //! Decodes the keys and values that name a schema to JSON.
 
-use client::admin::Client;
+use client::Client;
 use client::schemas::{Codec, RegistryError};
 use protocol::records::record::Record;
 use schema::framing::{Frame, Part, SchemaId};

@@ -8,8 +8,9 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 use std::{mem, thread};
 
+use client::Client;
 use client::admin::groups::CommittedOffsets;
-use client::admin::{Client, EARLIEST, Isolation, LATEST, Retries, Topic};
+use client::admin::{EARLIEST, Isolation, LATEST, Retries, Topic};
 use client::error::ClientError;
 pub(super) use client::fetch::Consumed;
 use client::fetch::{FetchPosition, FetchSettings, Fetched, Round};

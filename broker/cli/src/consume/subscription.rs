@@ -1,6 +1,7 @@
 //! Which topics and partitions to consume.
 
-use client::admin::{Client, IfMissing, Topic};
+use client::Client;
+use client::admin::{IfMissing, Topic};
 use client::error::ClientError;
 use cluster::groups::subscription::TopicPattern;
 

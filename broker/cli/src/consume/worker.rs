@@ -10,7 +10,8 @@ use std::rc::Rc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use client::admin::{Client, Resource, ResourceKind, Retries};
+use client::Client;
+use client::admin::{Resource, ResourceKind, Retries};
 use client::error::ClientError;
 use client::share::{AcknowledgeType, Acquired, Delivery, PartitionId, ShareConsumer, ShareRound};
 use protocol::error_code::ErrorCode;

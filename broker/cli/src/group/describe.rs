@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use client::Client;
+use client::admin::IfMissing;
 use client::admin::groups::{Group, GroupOffsets, SHARE};
 use client::admin::lag::{records_behind, seconds_behind};
 use client::admin::log_offsets::{available_ranges, missing_coordinators};
 use client::admin::offset_kind::OffsetKind;
-use client::admin::{Client, IfMissing};
 use client::error::ClientError;
 use serde::Serialize;
 

@@ -1,6 +1,6 @@
 //! `millstream group list`.
 
-use client::admin::Client;
+use client::Client;
 use client::admin::log_offsets::missing_coordinators;
 use serde::Serialize;
 

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use client::Client;
 use client::admin::groups::{CommittedOffsets, SHARE};
 use client::admin::log_offsets::{missing_coordinators, ranges};
 use client::admin::offset_kind::OffsetKind;
 use client::admin::position::Position;
-use client::admin::{Client, IfMissing, Topic};
+use client::admin::{IfMissing, Topic};
 use client::error::ClientError;
 use protocol::error_code::ErrorCode;
 use serde::Serialize;

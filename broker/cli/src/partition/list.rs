@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use client::Client;
+use client::admin::IfMissing;
 use client::admin::activity::{IDS_PER_BROKER, placement_name};
-use client::admin::{Client, IfMissing};
 use client::error::ClientError;
 use indicatif::HumanBytes;
 use protocol::messages::DescribeActivityRequest;

@@ -1,6 +1,7 @@
 //! `millstream partition move`.
 
-use client::admin::{Client, IfMissing, Retries};
+use client::Client;
+use client::admin::{IfMissing, Retries};
 use client::error::ClientError;
 use protocol::error_code::ErrorCode;
 use protocol::messages::MovePartitionToCoreResponse;

@@ -1,6 +1,6 @@
 //! Encodes keys and values from JSON by a registered schema.
 
-use client::admin::Client;
+use client::Client;
 use client::schemas::{Codec, Encoder, SchemaChoice, Version};
 use schema::framing::Part;
 

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use bytes::Bytes;
-use client::admin::{Client, IfMissing, Resource, ResourceKind, Retries, Topic};
+use client::Client;
+use client::admin::{IfMissing, Resource, ResourceKind, Retries, Topic};
 use client::error::ClientError;
 use client::producer::{NewRecord, may_be_written};
 use protocol::error_code::ErrorCode;

@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use client::admin::Client;
+use client::Client;
 use client::schemas::{Reference, SchemaText, Version};
 use schema::Format;
 use schema::limits::SCHEMA_BYTES_MAX;

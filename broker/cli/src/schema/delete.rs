@@ -1,6 +1,6 @@
 //! `millstream schema delete`.
 
-use client::admin::Client;
+use client::Client;
 use client::schemas::{RegistryError, Version};
 use serde_json::json;
 

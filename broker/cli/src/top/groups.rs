@@ -3,9 +3,10 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use client::Client;
 use client::admin::groups::{CommittedOffsets, GroupOffsets};
 use client::admin::lag::records_behind;
-use client::admin::{Client, LATEST, Target, Topic};
+use client::admin::{LATEST, Target, Topic};
 use client::error::ClientError;
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use std::{slice, thread};
 
-use client::admin::Client;
+use client::Client;
 use client::admin::cluster::Node;
 use client::error::ClientError;
 use protocol::messages::{DescribeActivityRequest, DescribeActivityResponse};

@@ -1,6 +1,7 @@
 //! `millstream topic add-partitions`.
 
-use client::admin::{Client, Topic};
+use client::Client;
+use client::admin::Topic;
 
 use super::assignment::Assignment;
 use super::topic_required;

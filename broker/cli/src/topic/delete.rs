@@ -1,6 +1,7 @@
 //! `millstream topic delete`. Prompts for confirmation, because deletion cannot be undone.
 
-use client::admin::{Client, IfMissing, Target};
+use client::Client;
+use client::admin::{IfMissing, Target};
 use client::error::ClientError;
 use protocol::error_code::ErrorCode;
 use protocol::messages::delete_topics_request::DeleteTopicState;

@@ -5,8 +5,9 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use clap::ArgGroup;
+use client::Client;
 use client::admin::log_offsets::{offsets_since, ranges};
-use client::admin::{Client, IfMissing, Topic};
+use client::admin::{IfMissing, Topic};
 use client::error::ClientError;
 use protocol::error_code::ErrorCode;
 use serde::{Deserialize, Serialize};

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use client::Client;
 use client::admin::log_offsets::available_ranges;
-use client::admin::{self, Client, Resource, ResourceKind, Setting, Topic};
+use client::admin::{self, Resource, ResourceKind, Setting, Topic};
 use client::error::ClientError;
 use cluster::tiering_settings::TOPIC_ENABLE;
 use serde::Serialize;

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use client::Client;
 use client::admin::log_offsets::{available_offsets, available_ranges};
-use client::admin::{Client, EARLIEST, LATEST, Topic};
+use client::admin::{EARLIEST, LATEST, Topic};
 use client::error::ClientError;
 use serde::Serialize;
 

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use client::Client;
+use client::admin::IfMissing;
 use client::admin::hanging::{History, objection};
 use client::admin::transactions::OpenTransaction;
-use client::admin::{Client, IfMissing};
 use client::error::ClientError;
 use cluster::units::parse_duration;
 

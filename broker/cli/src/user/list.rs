@@ -1,6 +1,6 @@
 //! `millstream user list`.
 
-use client::admin::Client;
+use client::Client;
 use serde::Serialize;
 
 use super::Mechanism;

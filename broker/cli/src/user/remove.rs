@@ -1,6 +1,6 @@
 //! `millstream user remove`.
 
-use client::admin::Client;
+use client::Client;
 use client::error::ClientError;
 
 use super::Mechanism;

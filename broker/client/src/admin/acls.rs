@@ -9,7 +9,8 @@ use protocol::messages::{
     DescribeAclsRequest, DescribeAclsResponse,
 };
 
-use super::{Client, Target};
+use super::Target;
+use crate::Client;
 use crate::error::ClientError;
 
 /// The highest version of the ACL APIs that this code was written for.

@@ -5,7 +5,8 @@ use protocol::messages::{
     MovePartitionToCoreResponse,
 };
 
-use super::{Client, Target};
+use super::Target;
+use crate::Client;
 use crate::error::ClientError;
 use crate::share_activity::{ShareActivityRequest, ShareActivityResponse, SharePartitionActivity};
 

@@ -14,7 +14,8 @@ use protocol::messages::{
     DescribeQuorumRequest, DescribeQuorumResponse, ListOffsetsRequest, ListOffsetsResponse,
 };
 
-use super::{Client, LATEST, ResourceKind, Target, address_of};
+use super::{LATEST, ResourceKind, Target, address_of};
+use crate::Client;
 use crate::error::ClientError;
 use crate::list_offsets::DEBUGGING_REPLICA_ID;
 

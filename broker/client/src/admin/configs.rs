@@ -10,7 +10,8 @@ use protocol::messages::{
     IncrementalAlterConfigsResponse,
 };
 
-use super::{Client, IfMissing, Target};
+use super::{IfMissing, Target};
+use crate::Client;
 use crate::error::ClientError;
 
 pub use cluster::metadata::ResourceKind;

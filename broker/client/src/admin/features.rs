@@ -3,7 +3,8 @@
 use protocol::messages::update_features_request::FeatureUpdateKey;
 use protocol::messages::{ApiVersionsResponse, UpdateFeaturesRequest, UpdateFeaturesResponse};
 
-use super::{Client, Target};
+use super::Target;
+use crate::Client;
 use crate::connection::api_versions_request;
 use crate::error::ClientError;
 

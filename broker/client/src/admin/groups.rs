@@ -10,8 +10,9 @@ use protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, Of
 use protocol::messages::*;
 use protocol::primitives::Reader;
 
+use super::Target;
 use super::partitions::PartitionResults;
-use super::{Client, Target};
+use crate::Client;
 use crate::error::ClientError;
 
 /// One entry of a ListGroups response.

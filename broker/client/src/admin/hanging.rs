@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::Topic;
 use super::transactions::{OpenTransaction, now_ms};
-use super::{Client, Topic};
+use crate::Client;
 use crate::error::ClientError;
 
 mod history;

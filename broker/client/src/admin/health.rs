@@ -3,9 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::Partition;
 use super::cluster::{Quorum, TopicPartition};
 use super::survey::Survey;
-use super::{Client, Partition};
+use crate::Client;
 use crate::error::ClientError;
 
 /// A node that has not fetched for this long is taken to be down. A healthy one fetches every half second.

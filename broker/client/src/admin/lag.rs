@@ -6,7 +6,8 @@ use protocol::error_code::ErrorCode;
 use protocol::records::batch::{BatchView, batches};
 use protocol::records::compression::Decompressor;
 
-use super::{Client, Topic};
+use super::Topic;
+use crate::Client;
 use crate::error::ClientError;
 
 /// The most transaction markers and compacted batches that are skipped in the search for a record.

@@ -9,8 +9,9 @@ use protocol::messages::{
     AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, DescribeLogDirsRequest, DescribeLogDirsResponse,
 };
 
+use super::Target;
 use super::cluster::TopicPartition;
-use super::{Client, Target};
+use crate::Client;
 use crate::error::ClientError;
 
 /// A partition's name, and whether its move was started.

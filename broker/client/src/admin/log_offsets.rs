@@ -5,7 +5,8 @@ use std::ops::Range;
 
 use protocol::error_code::ErrorCode;
 
-use super::{Client, EARLIEST, LATEST, Topic};
+use super::{EARLIEST, LATEST, Topic};
+use crate::Client;
 use crate::error::ClientError;
 
 /// Returns the offset at a ListOffsets timestamp for each partition whose leader responds, and adds the

@@ -4,7 +4,8 @@ use protocol::ids::Uuid;
 use protocol::messages::add_raft_voter_request::Listener;
 use protocol::messages::*;
 
-use super::{Client, Target};
+use super::Target;
+use crate::Client;
 use crate::error::ClientError;
 
 impl Client {

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use cluster::balance::THROTTLED_REPLICAS;
 
+use crate::Client;
+use crate::admin::Retries;
 use crate::admin::cluster::TopicPartition;
 use crate::admin::survey::Survey;
-use crate::admin::{Client, Retries};
 use crate::error::ClientError;
 
 /// Several rounds of a follower's fetch and its retries. Only a move without progress takes this long.

@@ -2,9 +2,9 @@
 
 use protocol::error_code::ErrorCode;
 
-use super::Client;
 use super::groups::{CommittedOffsets, GroupListing, GroupOffsets, GroupResults, SHARE};
 use super::partitions::PartitionResults;
+use crate::Client;
 use crate::error::ClientError;
 
 /// Which offsets a group has. All operations are retried until the client's timeout.

@@ -12,7 +12,8 @@ use protocol::messages::elect_leaders_request::TopicPartitions;
 use protocol::messages::*;
 
 use super::cluster::TopicPartition;
-use super::{Client, IfMissing, Isolation, Offsets, Retries, Target, Topic};
+use super::{IfMissing, Isolation, Offsets, Retries, Target, Topic};
+use crate::Client;
 use crate::error::ClientError;
 
 /// The results of one request for several partitions. Each partition succeeds or fails independently.

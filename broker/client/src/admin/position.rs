@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use super::Topic;
 use super::groups::CommittedOffsets;
 use super::log_offsets::offsets_since;
-use super::{Client, Topic};
+use crate::Client;
 use crate::error::ClientError;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

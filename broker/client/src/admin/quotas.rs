@@ -7,7 +7,8 @@ use protocol::messages::{
     DescribeClientQuotasResponse,
 };
 
-use super::{Client, Target};
+use super::Target;
+use crate::Client;
 use crate::error::ClientError;
 
 pub const USERS: &str = "user";

@@ -10,8 +10,9 @@ use protocol::messages::{
     ElectLeadersResponse, ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
 };
 
+use super::Target;
 use super::cluster::TopicPartition;
-use super::{Client, Target};
+use crate::Client;
 use crate::error::ClientError;
 
 #[derive(Clone, Debug)]

@@ -7,7 +7,8 @@ use percent_encoding::percent_decode_str;
 use protocol::error_code::ErrorCode;
 use protocol::messages::{SchemaRegistryRequest, SchemaRegistryResponse};
 
-use super::{Client, Target};
+use super::Target;
+use crate::Client;
 use crate::error::ClientError;
 
 /// What the last attempt gets, however little of the timeout is left.

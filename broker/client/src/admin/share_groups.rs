@@ -10,12 +10,13 @@ use protocol::messages::describe_share_group_offsets_request::DescribeShareGroup
 use protocol::messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponseGroup;
 use protocol::messages::*;
 
+use super::Target;
 use super::groups::{
     CommittedOffsets, Group, GroupOffsets, GroupResults, LEAVE_EPOCH, Member, SHARE, is_absent,
     is_coordinator_error,
 };
 use super::partitions::PartitionResults;
-use super::{Client, Target};
+use crate::Client;
 use crate::error::ClientError;
 
 impl Client {

@@ -8,8 +8,9 @@ use protocol::messages::{
     StreamsGroupHeartbeatResponse,
 };
 
+use super::Target;
 use super::groups::{Group, GroupResults, LEAVE_EPOCH, Member, PartitionsByTopic, STREAMS, Tasks, is_absent};
-use super::{Client, Target};
+use crate::Client;
 use crate::error::ClientError;
 
 /// The names and partition counts of the topics that each subtopology reads.

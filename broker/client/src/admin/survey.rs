@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use protocol::error_code::ErrorCode;
 use protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 
+use crate::Client;
+use crate::admin::Partition;
 use crate::admin::cluster::{Node, TopicPartition};
 use crate::admin::reassignments::Reassignment;
-use crate::admin::{Client, Partition};
 use crate::error::ClientError;
 
 pub struct Survey {

@@ -3,7 +3,8 @@
 use protocol::messages::describe_tiering_response::TieredPartition;
 use protocol::messages::{DescribeTieringRequest, DescribeTieringResponse};
 
-use super::{Client, Target};
+use super::Target;
+use crate::Client;
 use crate::error::ClientError;
 
 impl Client {

@@ -8,7 +8,8 @@ use protocol::messages::describe_delegation_token_response::{
 };
 use protocol::messages::*;
 
-use super::{Client, Target};
+use super::Target;
+use crate::Client;
 use crate::error::ClientError;
 
 impl Client {

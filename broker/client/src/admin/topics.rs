@@ -18,7 +18,8 @@ use protocol::messages::{
     ListOffsetsResponse, MetadataRequest, MetadataResponse,
 };
 
-use super::{Client, Target, address_of};
+use super::{Target, address_of};
+use crate::Client;
 use crate::error::ClientError;
 
 /// How long to wait for the metadata of a newly created topic to reach the broker.

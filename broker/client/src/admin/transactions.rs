@@ -12,7 +12,8 @@ use protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableT
 use protocol::messages::*;
 use protocol::partitioner::partition_of_coordinator;
 
-use super::{Client, Target, Topic};
+use super::{Target, Topic};
+use crate::Client;
 use crate::error::ClientError;
 
 /// One entry of a ListTransactions response.

@@ -16,7 +16,8 @@ use protocol::messages::{
 use rustix::rand::{GetRandomFlags, getrandom};
 use security::sasl::scram::{Hash, salt, salted_password};
 
-use super::{Client, Target};
+use super::Target;
+use crate::Client;
 use crate::error::ClientError;
 
 impl Client {

@@ -8,8 +8,9 @@ use std::time::{Duration, Instant};
 use protocol::messages::{LeaveGroupResponse, Message, OffsetCommitRequest};
 
 use super::member::{Member, MemberSettings, Request, is_fenced};
+use crate::Client;
 use crate::admin::groups::CommittedOffsets;
-use crate::admin::{Client, Retries, Target};
+use crate::admin::{Retries, Target};
 use crate::error::ClientError;
 
 /// A member's partitions by topic, each with the group's committed offset if there is one.

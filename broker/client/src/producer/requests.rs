@@ -4,7 +4,8 @@ use bytes::Bytes;
 use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProduceRequest};
 
-use crate::admin::{Client, Target, Topic};
+use crate::Client;
+use crate::admin::{Target, Topic};
 use crate::connection::Pending;
 use crate::error::ClientError;
 

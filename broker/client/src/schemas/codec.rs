@@ -12,7 +12,7 @@ use schema::{Format, Origin, PayloadError, Schema, SchemaError};
 use super::calls::{RegisteredSchema, SchemaText, Version};
 use super::error::RegistryError;
 use super::references;
-use crate::admin::Client;
+use crate::Client;
 
 /// Caches the schemas that one user may read, so users must not share it.
 #[derive(Debug, Default)]

@@ -7,7 +7,7 @@ use schema::{Dependency, Origin, Schema, SchemaError, Source};
 
 use super::calls::{SchemaText, Version};
 use super::error::RegistryError;
-use crate::admin::Client;
+use crate::Client;
 
 /// Returns the parsed schema, and the size of all texts in it. `subject` is that of the schema.
 pub(super) fn parse(

@@ -21,7 +21,8 @@ use super::acquired::Acquired;
 use super::locks::{AcknowledgeType, Locks, PartitionId};
 use super::member::Member;
 use super::session::{Session, acknowledge_topics};
-use crate::admin::{Client, Target, Topic};
+use crate::Client;
+use crate::admin::{Target, Topic};
 use crate::blocking::random_bytes;
 use crate::error::ClientError;
 

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use axum::Router;
 use axum::response::Response;
 use axum::routing::get;
-use client::admin::{Client, Partition, Resource, ResourceKind, Topic, log_offsets};
+use client::Client;
+use client::admin::{Partition, Resource, ResourceKind, Topic, log_offsets};
 use cluster::access::Operation;
 use serde_json::{Value, json};
 

@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
+use client::Client;
 use client::admin::cluster::{Node, Quorum, QuorumReplica};
 use client::admin::survey::is_cordoned;
-use client::admin::{Client, Resource, ResourceKind};
+use client::admin::{Resource, ResourceKind};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use client::admin::{Client, Isolation, LATEST, Topic};
+use client::Client;
+use client::admin::{Isolation, LATEST, Topic};
 use cluster::access::Operation;
 use protocol::partitioner::partition_of_key;
 

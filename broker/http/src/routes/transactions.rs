@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use client::Client;
 use client::admin::hanging::{History, objection};
 use client::admin::transactions::{OpenTransaction, TransactionListing, now_ms};
-use client::admin::{Client, IfMissing, Target, Topic};
+use client::admin::{IfMissing, Target, Topic};
 use client::error::ClientError;
 use protocol::messages::describe_producers_request::TopicRequest;
 use protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};

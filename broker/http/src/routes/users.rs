@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU32;
 
-use client::admin::Client;
+use client::Client;
 use schemars::JsonSchema;
 use security::sasl::Mechanism;
 use security::sasl::scram::{Hash, ITERATIONS_MIN};

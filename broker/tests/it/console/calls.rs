@@ -1,6 +1,6 @@
 //! Shorthands for the tests of topics, messages and groups.
 
-use client::admin::Client;
+use client::Client;
 use client::settings::ClientSettings;
 use serde_json::Value;
 

@@ -1,6 +1,7 @@
 //! The proxy grants what the ACLs grant, and an instance belongs to its creator.
 
-use client::admin::{Client, Target};
+use client::Client;
+use client::admin::Target;
 use client::settings::ClientSettings;
 use protocol::error_code::ErrorCode;
 use protocol::messages::{RestConsumerRequest, RestConsumerResponse};

@@ -5,8 +5,9 @@
 
 use std::collections::BTreeMap;
 
+use client::Client;
+use client::admin::Partition;
 use client::admin::cluster::{LogEnd, TopicPartition};
-use client::admin::{Client, Partition};
 use client::error::ClientError;
 
 use crate::cluster::{format_partition, note};

@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use client::Client;
 use client::admin::survey::Survey;
-use client::admin::{Alteration, Client, Operation, Resource, ResourceKind};
+use client::admin::{Alteration, Operation, Resource, ResourceKind};
 use client::error::ClientError;
 use cluster::share_state::SHARE_STATE_TOPIC;
 use cluster::transactions::TRANSACTIONS_TOPIC;

@@ -1,6 +1,6 @@
 //! `millstream cluster reassign --list` and `--verify`.
 
-use client::admin::Client;
+use client::Client;
 use client::admin::survey::Survey;
 use serde::Serialize;
 

@@ -1,7 +1,8 @@
 //! Finds brokers that reject records because a disk is full.
 
+use client::Client;
 use client::admin::survey::Broker;
-use client::admin::{Client, Resource, ResourceKind};
+use client::admin::{Resource, ResourceKind};
 
 use crate::cluster::format_size;
 

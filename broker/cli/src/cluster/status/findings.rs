@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use client::Client;
+use client::admin::Partition;
 use client::admin::cluster::TopicPartition;
 use client::admin::health::UnhealthyPartition;
 use client::admin::move_progress::Progress;
 use client::admin::survey::Survey;
-use client::admin::{Client, Partition};
 use serde::{Serialize, Serializer};
 
 /// A partition that needs attention.

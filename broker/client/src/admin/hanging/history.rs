@@ -9,8 +9,9 @@ use protocol::records::batch::{BatchView, batches};
 use protocol::records::compression::Decompressor;
 
 use super::outcomes::Outcomes;
+use crate::Client;
 use crate::admin::transactions::OpenTransaction;
-use crate::admin::{Client, EARLIEST, Isolation, Topic};
+use crate::admin::{EARLIEST, Isolation, Topic};
 use crate::error::ClientError;
 
 /// The most bytes that a batch of `__transaction_state` may decompress to, as in the coordinator.

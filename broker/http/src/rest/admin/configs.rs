@@ -1,6 +1,7 @@
 //! The configs of the cluster, of brokers and of topics.
 
-use client::admin::{Alteration, Client, Operation, Resource, ResourceKind};
+use client::Client;
+use client::admin::{Alteration, Operation, Resource, ResourceKind};
 use client::error::ClientError;
 use cluster::access;
 use cluster::metadata::Source;

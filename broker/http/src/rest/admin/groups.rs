@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use client::Client;
 use client::admin::groups::{Group, GroupListing, Member, SHARE, STREAMS};
-use client::admin::{Client, Isolation, LATEST, Topic};
+use client::admin::{Isolation, LATEST, Topic};
 use client::error::ClientError;
 use cluster::groups::consumer_protocol::PROTOCOL_TYPE;
 use protocol::error_code::ErrorCode;

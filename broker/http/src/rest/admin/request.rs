@@ -1,8 +1,9 @@
 //! A request of v3, and the brokers and topics that its path selects.
 
 use bytes::Bytes;
+use client::Client;
 use client::admin::cluster::Node;
-use client::admin::{Client, Topic, TopicOperations};
+use client::admin::{Topic, TopicOperations};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use client::Client;
 use client::admin::cluster::TopicPartition;
 use client::admin::reassignments::Reassignment;
-use client::admin::{Client, IfMissing, Partition, Topic};
+use client::admin::{IfMissing, Partition, Topic};
 use cluster::access::Operation;
 use cluster::controller::invalid_topic_name;
 use protocol::messages::create_topics_request::{

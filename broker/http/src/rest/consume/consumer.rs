@@ -11,7 +11,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
-use client::admin::Client;
+use client::Client;
 use client::admin::cluster::TopicPartition;
 use client::error::ClientError;
 use client::group::is_fenced;

@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use client::admin::Client;
+use client::Client;
 use client::fetch::Consumed;
 use client::schemas::{Codec, RegistryError};
 use protocol::records::record::Record;

@@ -8,7 +8,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use axum::http::{Method, StatusCode};
-use client::admin::{Client, Target};
+use client::Client;
+use client::admin::Target;
 use client::error::ClientError;
 use protocol::error_code::ErrorCode;
 use protocol::messages::{RestConsumerRequest, RestConsumerResponse};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::mem::discriminant;
 use std::time::{Duration, Instant};
 
-use client::admin::Client;
+use client::Client;
 use client::admin::groups::CommittedOffsets;
 use client::error::ClientError;
 use client::group::{Assignment, GroupSession, MemberSettings};

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use client::Client;
+use client::admin::Target;
 use client::admin::cluster::TopicPartition;
 use client::admin::groups::{COMMIT_BY_NAME_MAX, FETCH_ONE_MAX};
-use client::admin::{Client, Target};
 use client::error::ClientError;
 use protocol::error_code::ErrorCode;
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};

@@ -6,8 +6,9 @@ use std::ops::ControlFlow;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use client::Client;
 use client::admin::cluster::TopicPartition;
-use client::admin::{Client, EARLIEST, Isolation, LATEST, Topic};
+use client::admin::{EARLIEST, Isolation, LATEST, Topic};
 use client::error::ClientError;
 use client::fetch::{FetchPosition, FetchSettings, Fetched, UnreadableBatch};
 use protocol::error_code::ErrorCode;

@@ -5,7 +5,8 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use client::admin::{Client, IfMissing, Topic};
+use client::Client;
+use client::admin::{IfMissing, Topic};
 use client::error::ClientError;
 use client::producer::{NewRecord, ProduceError, Producer};
 use client::schemas::{Codec, RegistryError, SchemaChoice};

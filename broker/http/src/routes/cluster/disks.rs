@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use client::Client;
 use client::admin::cluster::Node;
-use client::admin::{Client, Resource, ResourceKind};
+use client::admin::{Resource, ResourceKind};
 use protocol::error_code::ErrorCode;
 use protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use schemars::JsonSchema;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::admin::Client;
+use client::Client;
 use client::admin::groups::CommittedOffsets;
 use client::admin::lag::records_behind;
 use client::admin::log_offsets::ranges;

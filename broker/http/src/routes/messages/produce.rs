@@ -3,8 +3,9 @@
 use std::hash::{BuildHasher, RandomState};
 
 use bytes::Bytes;
+use client::Client;
+use client::admin::Topic;
 use client::admin::transactions::now_ms;
-use client::admin::{Client, Topic};
 use client::error::ClientError;
 use client::producer::ALL_IN_SYNC_REPLICAS;
 use protocol::messages::ProduceResponse;

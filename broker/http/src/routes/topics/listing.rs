@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use client::Client;
 use client::admin::cluster::TopicPartition;
 use client::admin::reassignments::Reassignment;
-use client::admin::{Client, Partition, Topic};
+use client::admin::{Partition, Topic};
 
 use super::model::TopicSummary;
 use crate::brokers::Brokers;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::admin::Client;
+use client::Client;
 use client::admin::cluster::TopicPartition;
 use client::error::ClientError;
 use protocol::messages::DescribeActivityRequest;

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use cli::failure::Failure;
-use client::admin::{Client, EARLIEST, IfMissing, Isolation, LATEST, Partition};
+use client::Client;
+use client::admin::{EARLIEST, IfMissing, Isolation, LATEST, Partition};
 use client::error::ClientError;
 use client::fetch::{FetchPosition, FetchSettings};
 use protocol::ids::Uuid;
