@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use reactor::runtime::thread_spawn_error;
 use reactor::{Handle, host};
 
 use axum::Router;
@@ -14,7 +15,9 @@ use axum::extract::{ConnectInfo, RawQuery, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use http_api::{HttpApi, accept_header};
+use gateway::accept_header;
+use gateway::service_thread::{self, ServiceThread};
+use http_api::HttpApi;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 
@@ -31,14 +34,12 @@ mod connection_limit;
 mod console;
 pub(crate) mod gateways;
 mod https;
-mod service_thread;
 pub(crate) mod systemd;
 mod upstream;
 
 use auth::Peer;
 use connection_limit::{LimitedListener, OpenConnections};
 use https::HttpsListener;
-use service_thread::ServiceThread;
 
 /// A core that does not respond within this time is considered stuck.
 const CORE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -129,7 +130,8 @@ fn spawn(config: &Config, handle: Handle, watchdog_timeout: Option<Duration>) ->
     if let Some(listener) = listener {
         runtime.spawn(serve(LimitedListener::new(listener, open), key, routes, handle));
     }
-    Ok(ControlThread { address, console, thread: Some(ServiceThread::spawn("control", runtime)?) })
+    let thread = ServiceThread::spawn("control", runtime).map_err(thread_spawn_error)?;
+    Ok(ControlThread { address, console, thread: Some(thread) })
 }
 
 async fn listen(http: &HttpListener) -> io::Result<TcpListener> {

@@ -5,27 +5,18 @@ use std::time::Duration;
 use client::admin::Isolation;
 use client::group::{GroupSession, MemberSettings};
 use cluster::units::parse_duration;
+use records::bounds::{Bound, Bounds, Start};
+use records::consume::{
+    Consumer, Decoder, OutputFormat, Queue, Reader, Settings, Subscription, Template, Worker, print_notice,
+};
+use records::escapes::unescape;
+use schema::framing::Part;
 
-use crate::bounds::{Bound, Bounds, Start};
 use crate::brokers::Brokers;
-use crate::escapes::unescape;
 use crate::failure::Failure;
 use crate::time::{now_ms, parse_time};
-use consumer::{Consumer, Settings};
-use decoder::{DecodeOptions, Decoder};
-use printer::OutputFormat;
-use reader::{Reader, print_notice};
-use subscription::Subscription;
-use template::Template;
-use worker::{Queue, Worker};
 
-mod consumer;
-mod decoder;
-mod printer;
-mod reader;
-mod subscription;
-mod template;
-mod worker;
+mod bound;
 
 #[derive(clap::Args)]
 #[command(
@@ -75,7 +66,7 @@ pub struct Arguments {
     prefetch: u16,
     /// Start position: beginning, end, OFFSET, -N (N before the end) or s@TIME; e@TIME sets the stop
     /// position; may be given twice
-    #[arg(short, long = "offset", value_name = "OFFSET", allow_hyphen_values = true, value_parser = Bound::parse)]
+    #[arg(short, long = "offset", value_name = "OFFSET", allow_hyphen_values = true, value_parser = bound::parse)]
     offsets: Vec<Bound>,
     /// Start at the oldest record, which is the default
     #[arg(long)]
@@ -136,6 +127,17 @@ pub struct Arguments {
     _unbuffered: bool,
 }
 
+#[derive(clap::Args)]
+struct DecodeOptions {
+    /// Print keys and payloads that have a schema id as JSON; --decode=key or --decode=value decodes only one
+    #[arg(long, alias = "use-schema-registry", value_name = "PART", value_parser = ["key", "value"])]
+    #[arg(num_args = 0..=1, require_equals = true, value_delimiter = ',', default_missing_value = "key,value")]
+    decode: Vec<String>,
+    /// Report and skip a record that cannot be decoded, instead of stopping
+    #[arg(long, alias = "skip-message-on-error", requires = "decode")]
+    skip_undecodable: bool,
+}
+
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 #[value(rename_all = "snake_case")]
 enum IsolationLevel {
@@ -168,7 +170,7 @@ pub fn run(arguments: &Arguments) -> Result<(), Failure> {
     let subscription = subscription.map_err(Failure::usage)?;
     let format = output_format(arguments).map_err(Failure::usage)?;
     let settings = Settings {
-        decoder: Decoder::new(&arguments.decoding, format.prints_key()),
+        decoder: decoder(&arguments.decoding, format.prints_key()),
         format,
         count: arguments.count.unwrap_or(u64::MAX),
         idle_timeout: arguments.idle_timeout,
@@ -221,6 +223,12 @@ fn given_bounds(arguments: &Arguments) -> Vec<Bound> {
     given.extend(arguments.since.map(|time| Bound::Start(Start::Since(time))));
     given.extend(arguments.until.map(Bound::Until));
     given
+}
+
+fn decoder(options: &DecodeOptions, prints_key: bool) -> Decoder {
+    let printed = prints_key.then_some(Part::Key).into_iter().chain([Part::Value]);
+    let parts = printed.filter(|part| options.decode.iter().any(|it| it == part.name())).collect();
+    Decoder::new(parts, options.skip_undecodable)
 }
 
 fn output_format(arguments: &Arguments) -> Result<OutputFormat, String> {

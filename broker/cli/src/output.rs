@@ -3,6 +3,8 @@
 use std::io::{self, BufWriter, IsTerminal, Write};
 
 use chrono::DateTime;
+pub use records::messages::count;
+pub(crate) use records::messages::remark;
 use serde::Serialize;
 
 use crate::failure::Failure;
@@ -126,20 +128,9 @@ pub(crate) fn print_message(text: &str) -> Result<(), Failure> {
     output.flush()
 }
 
-/// Writes a remark to standard error, where it does not disturb the data on standard output.
-pub(crate) fn remark(text: &str) {
-    // A failure to write to standard error cannot be reported anywhere.
-    let _ = writeln!(io::stderr().lock(), "millstream: {}", printable(text));
-}
-
 /// Formats an optional value. By convention `absent` is `-` if there is none, and `?` if it is unknown.
 pub(crate) fn cell(value: Option<impl ToString>, absent: &str) -> String {
     value.map_or_else(|| absent.to_owned(), |value| value.to_string())
-}
-
-/// Formats a number with a noun that has a regular plural.
-pub fn count(number: u64, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
 /// Formats milliseconds since 1970 as RFC 3339 in UTC, to the second.

@@ -2,31 +2,19 @@
 
 use std::io::{self, IsTerminal, Write};
 use std::path::PathBuf;
-use std::sync::Once;
-use std::time::Duration;
 
 use cluster::units::parse_bytes;
 use protocol::records::compression::Codec;
+use records::escapes::unescape;
+use records::produce::{Encoders, Input, LineFormat, Position, Sender, Settings, send_lines};
+use records::properties::Properties;
 
-use self::encoding::{Encoders, SchemaOptions};
-use self::input::{Input, Next};
-use self::line_format::LineFormat;
-use self::receipt::Position;
-use self::sender::{Sender, Settings};
+use self::encoding::SchemaOptions;
 use crate::brokers::Brokers;
-use crate::envelope::ProducerRecord;
-use crate::escapes::unescape;
 use crate::failure::Failure;
-use crate::interrupt::CHECK_INTERVAL;
 use crate::progress::{Progress, Unit};
-use crate::properties::Properties;
 
 mod encoding;
-mod input;
-mod line_format;
-mod partitioner;
-mod receipt;
-mod sender;
 
 #[derive(clap::Args)]
 #[command(
@@ -117,7 +105,7 @@ pub fn run(arguments: &Arguments) -> Result<(), Failure> {
     // Order: opening the sender may create the topic, which a missing file or schema must not do.
     let mut inputs = Input::all(&arguments.files)?;
     let mut client = arguments.brokers.connect()?;
-    format.encoders = Encoders::fetch(&mut client, topic, &arguments.schemas)?;
+    format.encoders = arguments.schemas.encoders(&mut client, topic)?;
     let settings = Settings {
         codec: arguments.compression,
         acks: arguments.acks,
@@ -176,67 +164,6 @@ fn line_format(arguments: &Arguments) -> Result<LineFormat, String> {
         is_empty_null: arguments.null,
         encoders: Encoders::default(),
     })
-}
-
-/// Pushes the lines of an input from `next` on, and leaves `next` at the first line that was not pushed.
-fn send_lines(
-    input: &mut Input,
-    format: &LineFormat,
-    sender: &mut Sender,
-    next: &mut Position,
-    progress: &mut Progress,
-) -> Result<(), Failure> {
-    let (mut to_skip, mut wait) = (next.line - 1, Duration::ZERO);
-    loop {
-        let read = input.next_line(wait)?;
-        // Order: Ctrl-C also ends the writer of a pipe, whose last line may then be incomplete.
-        sender.interrupt().check()?;
-        let line = match read {
-            Next::Line(line) => line,
-            Next::Pending => {
-                sender.flush()?;
-                wait = CHECK_INTERVAL;
-                continue;
-            }
-            Next::End if to_skip > 0 => {
-                let lines = next.line - 1 - to_skip;
-                return Err(Failure::failed(format!("{} has only {lines} lines", input.name())));
-            }
-            Next::End => return Ok(()),
-        };
-        wait = Duration::ZERO;
-        progress.advance(line.len() as u64 + 1);
-        if to_skip > 0 {
-            to_skip -= 1;
-            continue;
-        }
-        if !format.skips(line) {
-            let record = format.record(line);
-            let failure = |why: String| Failure::failed(format!("{}: {why}", input.location()));
-            let record = record.map_err(failure)?;
-            warn_of_seconds(&record, input);
-            let partition = sender.partition_of(&record).map_err(|why| match format.partition {
-                Some(_) => Failure::failed(why),
-                None => failure(why).hint(
-                    "choose partitions by key with --ignore-partitions, or create the topic with as many \
-                     partitions as the source",
-                ),
-            })?;
-            sender.push(&record, partition, *next)?;
-        }
-        next.line += 1;
-    }
-}
-
-/// A timestamp in seconds is valid, but dates the record to 1970, so that retention soon deletes it.
-fn warn_of_seconds(record: &ProducerRecord, input: &Input) {
-    static WARNING: Once = Once::new();
-    if !record.is_copy && matches!(record.timestamp, Some(1_000_000_000..10_000_000_000)) {
-        WARNING.call_once(|| {
-            let why = "ts is in milliseconds, so this record is dated January 1970; multiply seconds by 1000";
-            let _ = writeln!(io::stderr(), "millstream: warning: {}: {why}", input.location());
-        });
-    }
 }
 
 fn bytes(text: &str) -> Result<Bytes, String> {

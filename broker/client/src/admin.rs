@@ -363,7 +363,7 @@ mod tests {
 
         let mut short_timeout = client_of(&advertised);
         short_timeout.ensure_connected(Target::Node(3)).unwrap();
-        short_timeout.timeout = Duration::from_millis(50) / 2;
+        short_timeout.timeout = Duration::from_millis(25);
         let error = connect_to_moving_broker(short_timeout).unwrap_err();
         assert!(matches!(error, ClientError::Advertised { node: 1, is_misconfigured: false, .. }));
     }

@@ -8,6 +8,7 @@
 //! - [`group`] is a member of a consumer group, and [`producer`] an idempotent producer.
 //! - [`share`] is a consumer in a share group.
 //! - [`fetch`] reads the records of partitions, and [`list_offsets`] looks up offsets.
+//! - [`search`] finds the records that have a key or contain a text.
 //! - [`schemas`] calls the schema registry, and encodes and decodes records by their schemas.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,6 +27,7 @@ pub mod list_offsets;
 pub mod peer;
 pub mod producer;
 pub mod schemas;
+pub mod search;
 pub mod settings;
 pub mod share;
 pub mod share_activity;

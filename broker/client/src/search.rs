@@ -1,42 +1,99 @@
-//! Decides whether a record matches a search.
+//! Finds the records of a batch that match a search.
 
-use protocol::records::record::Record;
-use schema::framing::Part;
+use std::collections::VecDeque;
+use std::ops::Range;
 
-use super::model::{Browse, Decode, SearchScope};
-use crate::error::ApiError;
+use protocol::records::batch::BatchView;
+use protocol::records::record::{Record, RecordError, Records};
+use schema::framing::{Part, SchemaId};
 
 #[derive(Default)]
-pub(super) struct Filter {
+pub struct Filter {
     key: Option<Vec<u8>>,
     /// In lower case, unless `matches_case`.
     text: Option<String>,
-    scope: SearchScope,
+    scope: Scope,
     matches_case: bool,
 }
 
-const TEXT_BYTES_MAX: usize = 1_024;
+/// Where a text is searched for.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub enum Scope {
+    #[default]
+    All,
+    Key,
+    Value,
+    Headers,
+}
+
+/// Which of a batch's matches are wanted.
+pub struct Window {
+    pub offsets: Range<i64>,
+    pub matches_max: usize,
+    /// Whether the last matches are wanted, newest first.
+    pub is_backward: bool,
+}
+
+/// A key or a value, decoded by its schema.
+pub struct Decoding {
+    pub id: SchemaId,
+    pub json: Result<String, String>,
+}
+
+pub type Decode<'a> = &'a mut dyn FnMut(&Record<'_>, Part) -> Option<Decoding>;
+
+/// How many scanned bytes a decoded byte counts for.
+const DECODING_COST: usize = 4;
 
 impl Filter {
-    pub(super) fn new(params: &Browse) -> Result<Self, ApiError> {
-        let key = params.key.clone().map(|key| params.key_encoding.decode("key", key)).transpose()?;
-        let text = params.q.as_deref().filter(|text| !text.is_empty());
-        if text.is_some_and(|text| text.len() > TEXT_BYTES_MAX) {
-            return Err(ApiError::bad_request(format!("`q` must have at most {TEXT_BYTES_MAX} bytes")));
-        }
-        let text = text.map(|text| if params.match_case { text.to_owned() } else { folded(text) });
-        Ok(Self { key, text, scope: params.search_in, matches_case: params.match_case })
+    pub fn new(key: Option<Vec<u8>>, text: Option<&str>, scope: Scope, matches_case: bool) -> Self {
+        let text = text.map(|text| if matches_case { text.to_owned() } else { folded(text) });
+        Self { key, text, scope, matches_case }
     }
 
-    pub(super) fn key(&self) -> Option<&[u8]> {
+    pub fn key(&self) -> Option<&[u8]> {
         self.key.as_deref()
     }
 
-    pub(super) fn matches_all(&self) -> bool {
+    pub fn matches_all(&self) -> bool {
         self.key.is_none() && self.text.is_none()
     }
 
-    pub(super) fn matches(&self, record: &Record<'_>, decode: Decode<'_>) -> bool {
+    /// Returns the matches among the `records` of `batch`, and adds the work done to `scanned_bytes`.
+    pub fn find<'r>(
+        &self,
+        batch: &BatchView<'_>,
+        records: Records<'r>,
+        window: &Window,
+        decode: Decode<'_>,
+        scanned_bytes: &mut usize,
+    ) -> Result<VecDeque<Record<'r>>, RecordError> {
+        let mut matches = VecDeque::new();
+        for record in records {
+            let record = record?;
+            *scanned_bytes += record.len();
+            let mut decode = |record: &Record<'_>, part| {
+                decode(record, part)
+                    .inspect(|it| *scanned_bytes += it.json.as_ref().map_or(0, String::len) * DECODING_COST)
+            };
+            let is_wanted = window.is_backward || matches.len() < window.matches_max;
+            if !(is_wanted
+                && window.offsets.contains(&batch.offset_of(&record))
+                && self.matches(&record, &mut decode))
+            {
+                continue;
+            }
+            if window.is_backward {
+                matches.push_front(record);
+                matches.truncate(window.matches_max);
+            } else {
+                matches.push_back(record);
+            }
+        }
+        Ok(matches)
+    }
+
+    fn matches(&self, record: &Record<'_>, decode: Decode<'_>) -> bool {
         let mut json = |part| decode(record, part)?.json.ok();
         if let Some(key) = self.key()
             && Some(key) != record.key
@@ -55,13 +112,13 @@ impl Filter {
             Ok(whole) => is_in(whole),
             Err(_) => bytes.utf8_chunks().any(|chunk| is_in(chunk.valid())),
         };
-        let covers = |scope| self.scope == scope || self.scope == SearchScope::All;
-        (covers(SearchScope::Key) && record.key.is_some_and(has_text))
-            || (covers(SearchScope::Value) && record.value.is_some_and(has_text))
-            || (covers(SearchScope::Headers)
+        let covers = |scope| self.scope == scope || self.scope == Scope::All;
+        (covers(Scope::Key) && record.key.is_some_and(has_text))
+            || (covers(Scope::Value) && record.value.is_some_and(has_text))
+            || (covers(Scope::Headers)
                 && record.headers().any(|it| has_text(it.key) || it.value.is_some_and(has_text)))
-            || (covers(SearchScope::Key) && json(Part::Key).is_some_and(|json| is_in(&json)))
-            || (covers(SearchScope::Value) && json(Part::Value).is_some_and(|json| is_in(&json)))
+            || (covers(Scope::Key) && json(Part::Key).is_some_and(|json| is_in(&json)))
+            || (covers(Scope::Value) && json(Part::Value).is_some_and(|json| is_in(&json)))
     }
 }
 

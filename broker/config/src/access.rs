@@ -2,10 +2,9 @@
 
 use cluster::access::{Authorizer, Principal};
 
+use super::keys::*;
 use super::values::{Problem, Values};
 
-pub(crate) const AUTHORIZER: &str = "authorizer.class.name";
-const SUPER_USERS: &str = "super.users";
 /// Kafka's standard authorizer, which is built in.
 const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
@@ -18,16 +17,9 @@ pub enum AuditLog {
 }
 
 impl AuditLog {
-    pub fn of(values: &Values) -> Self {
-        match values.text("audit_log").as_deref() {
-            Some("off") => Self::Off,
-            Some("all") => Self::All,
-            _ => Self::Denied,
-        }
-    }
-
     /// Whether a decision is logged. Kafka: filtering out a resource that the client did not request by name
     /// is not a denied attempt.
+    #[inline]
     pub fn logs(self, is_allowed: bool, is_attempt: bool) -> bool {
         match self {
             Self::Off => false,
@@ -40,21 +32,21 @@ impl AuditLog {
 /// Returns the authorizer, or `None` if authorization is disabled. A plug-in class is replaced by the
 /// standard authorizer if anonymous clients are super users and so lose no permissions. Otherwise it is an
 /// error, because the plug-in's rules would be lost.
-pub fn authorizer(values: &Values, warnings: &mut Vec<String>) -> Result<Option<Authorizer>, Problem> {
-    let class = values.text(AUTHORIZER).unwrap_or_default();
+pub(crate) fn authorizer(values: &Values, warnings: &mut Vec<String>) -> Result<Option<Authorizer>, Problem> {
+    let class = values.get(AUTHORIZER_CLASS_NAME);
     if class.is_empty() {
         return Ok(None);
     }
-    let super_users = Authorizer::super_users(&values.text(SUPER_USERS).unwrap_or_default());
+    let super_users = Authorizer::super_users(&values.get(SUPER_USERS));
     let super_users = super_users.map_err(|message| values.problem(SUPER_USERS, message))?;
     if class != STANDARD_AUTHORIZER {
         if !super_users.contains(&Principal::anonymous()) {
             let message = format!(
                 "`{class}` is a plug-in, and those are not supported; use the built-in \
                  `{STANDARD_AUTHORIZER}`, or disable authorization and allow everything with `--set \
-                 {AUTHORIZER}=`"
+                 {AUTHORIZER_CLASS_NAME}=`"
             );
-            return Err(values.problem(AUTHORIZER, message));
+            return Err(values.problem(AUTHORIZER_CLASS_NAME, message));
         }
         warnings.push(format!(
             "`{class}` is a plug-in, and those are not supported: Kafka's standard authorizer is used instead"
@@ -63,7 +55,7 @@ pub fn authorizer(values: &Values, warnings: &mut Vec<String>) -> Result<Option<
     // A plug-in stores its rules elsewhere, so no ACL would be found and every authenticated user could do
     // everything.
     let allow_everyone_if_no_acl_found =
-        class == STANDARD_AUTHORIZER && values.boolean("allow.everyone.if.no.acl.found");
+        class == STANDARD_AUTHORIZER && values.get(ALLOW_EVERYONE_IF_NO_ACL_FOUND);
     Ok(Some(Authorizer { super_users, allow_everyone_if_no_acl_found }))
 }
 
@@ -83,25 +75,32 @@ mod tests {
     #[test]
     fn only_the_standard_authorizer_is_supported() {
         assert_eq!(read(&[]), Ok(None));
-        assert_eq!(read(&[(AUTHORIZER, ""), (SUPER_USERS, "User:a")]), Ok(None));
-        let standard = (AUTHORIZER, STANDARD_AUTHORIZER);
+        assert_eq!(read(&[(AUTHORIZER_CLASS_NAME.name, ""), (SUPER_USERS.name, "User:a")]), Ok(None));
+        let standard = (AUTHORIZER_CLASS_NAME.name, STANDARD_AUTHORIZER);
         assert_eq!(read(&[standard]), Ok(Some(Authorizer::default())));
         let found = read(&[
             standard,
-            (SUPER_USERS, "User:a; User:CN=b,O=c;"),
+            (SUPER_USERS.name, "User:a; User:CN=b,O=c;"),
             ("allow.everyone.if.no.acl.found", "true"),
         ]);
         let found = found.unwrap().unwrap();
         assert!(found.allow_everyone_if_no_acl_found && found.super_users.len() == 2);
         assert!(found.super_users.contains(&Principal::user("CN=b,O=c")));
-        let error = read(&[(AUTHORIZER, "com.example.Rules")]).unwrap_err();
+        let error = read(&[(AUTHORIZER_CLASS_NAME.name, "com.example.Rules")]).unwrap_err();
         assert!(error.message.contains("plug-in"), "{error}");
-        let replaced = read(&[(AUTHORIZER, "com.example.Rules"), (SUPER_USERS, "User:admin;User:ANONYMOUS")]);
+        let replaced = read(&[
+            (AUTHORIZER_CLASS_NAME.name, "com.example.Rules"),
+            (SUPER_USERS.name, "User:admin;User:ANONYMOUS"),
+        ]);
         assert_eq!(replaced.unwrap().unwrap().super_users.len(), 2);
         let open = ("allow.everyone.if.no.acl.found", "true");
-        let replaced = read(&[(AUTHORIZER, "com.example.Rules"), (SUPER_USERS, "User:ANONYMOUS"), open]);
+        let replaced = read(&[
+            (AUTHORIZER_CLASS_NAME.name, "com.example.Rules"),
+            (SUPER_USERS.name, "User:ANONYMOUS"),
+            open,
+        ]);
         assert!(!replaced.unwrap().unwrap().allow_everyone_if_no_acl_found);
-        assert!(read(&[standard, (SUPER_USERS, "alice")]).is_err());
+        assert!(read(&[standard, (SUPER_USERS.name, "alice")]).is_err());
     }
 
     #[test]

@@ -7,6 +7,7 @@ use std::path::Path;
 use security::java_options::JavaOptions;
 
 use super::file::Entry;
+use super::keys::*;
 use super::listeners::{self, Declared};
 use super::providers::ExternalSources;
 use super::sasl::JAAS_FILE;
@@ -37,8 +38,6 @@ const CONFIG_DIRS: [&str; 2] = ["/bitnami/kafka/config", "/opt/bitnami/kafka/con
 /// Stands in for the content of a file on another machine.
 const PLACEHOLDER: &str = "placeholder";
 
-const JAAS: &str = "sasl.jaas.config";
-const MECHANISMS: &str = "sasl.enabled.mechanisms";
 const DEFAULT_MECHANISMS: &str = "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512";
 
 /// Whether this module reads `variable`, which then is not the name of a setting.
@@ -111,10 +110,10 @@ impl Additions {
     /// `server.properties` as it is.
     fn require_certificates(&mut self, values: &Values, external: &ExternalSources<'_>) {
         let Some(key_store) = self.key_store(external) else { return };
-        let is_from_variables = values.given("listeners").is_some_and(
+        let is_from_variables = values.given(LISTENERS).is_some_and(
             |it| matches!(&it.origin, Origin::KafkaVariable(name) if name.starts_with(BITNAMI_PREFIX)),
         );
-        if !is_from_variables || values.given("ssl.client.auth").is_some() {
+        if !is_from_variables || values.given(SSL_CLIENT_AUTH).is_some() {
             return;
         }
         self.add(STORE_TYPE, "ssl.client.auth", "required".to_owned());
@@ -140,7 +139,7 @@ impl Additions {
         self.used.insert(STORE_PASSWORD);
         let trust_store = self.trust_store(&key_store);
         let password = self.variables.get(STORE_PASSWORD).cloned();
-        let has_trust_store = values.given("ssl.truststore.certificates").is_some();
+        let has_trust_store = values.given(SSL_TRUSTSTORE_CERTIFICATES).is_some();
         let mut settings = vec![
             ("ssl.client.auth", Some("required".to_owned())),
             ("ssl.truststore.location", Some(trust_store).filter(|_| !has_trust_store)),
@@ -174,7 +173,7 @@ impl Additions {
 
     fn add_users(&mut self, values: &Values, listeners: &[&Declared], is_offline: bool) {
         let clients = self.clients(is_offline);
-        let inter_broker = values.text("inter.broker.listener.name").unwrap_or_else(|| "INTERNAL".to_owned());
+        let inter_broker = values.get(INTER_BROKER_LISTENER_NAME).unwrap_or_else(|| "INTERNAL".to_owned());
         for listener in listeners {
             let role = match listener.is_controller {
                 true => Some(CONTROLLER),
@@ -184,8 +183,8 @@ impl Additions {
             let mut users = if listener.is_controller { Vec::new() } else { clients.clone() };
             users.extend(own.iter().map(|(_, user)| user.clone()));
             let name = listener.name.to_lowercase();
-            let has_jaas = values.given(JAAS).is_some()
-                || values.scoped().iter().any(|it| it.listener == name && it.name == JAAS);
+            let has_jaas = values.given(SASL_JAAS_CONFIG).is_some()
+                || values.scoped().iter().any(|it| it.listener == name && it.name == SASL_JAAS_CONFIG.name);
             if users.is_empty() || has_jaas {
                 continue;
             }
@@ -194,7 +193,7 @@ impl Additions {
                 self.used.extend([USERS, PASSWORDS]);
             }
             let entry = jaas_entry(own.as_ref().map(|(_, user)| user), &users);
-            self.add(USERS, &format!("listener.name.{name}.{JAAS}"), entry);
+            self.add(USERS, &format!("listener.name.{name}.{SASL_JAAS_CONFIG}"), entry);
         }
         if self.used.iter().any(|name| name.contains("USER")) {
             self.enable_mechanisms(values);
@@ -202,9 +201,9 @@ impl Additions {
     }
 
     fn enable_mechanisms(&mut self, values: &Values) {
-        let given = values.given(MECHANISMS).map(|given| given.text.as_str());
+        let given = values.given(SASL_ENABLED_MECHANISMS).map(|given| given.text.as_str());
         if given.is_none() {
-            self.add(USERS, MECHANISMS, DEFAULT_MECHANISMS.to_owned());
+            self.add(USERS, SASL_ENABLED_MECHANISMS.name, DEFAULT_MECHANISMS.to_owned());
         }
         if self.used.contains(USERS) && given.unwrap_or(DEFAULT_MECHANISMS).contains("SCRAM") {
             self.warnings.push(format!(

@@ -3,16 +3,16 @@
 //! Types, defaults, bounds and update modes are Kafka's. Each setting's [`SupportLevel`] states what it does
 //! here: a setting without effect is either accepted, with a documented reason, or rejected.
 
-mod groups;
-mod log;
-mod network;
-mod node;
-mod operation;
-mod remote;
-mod replication;
-mod security;
-mod topics;
-mod transactions;
+pub(crate) mod groups;
+pub(crate) mod log;
+pub(crate) mod network;
+pub(crate) mod node;
+pub(crate) mod operation;
+pub(crate) mod remote;
+pub(crate) mod replication;
+pub(crate) mod security;
+pub(crate) mod topics;
+pub(crate) mod transactions;
 
 use cluster::live_settings::LIVE_SETTINGS;
 use cluster::setting::Default::{self, Null, Required, Text};
@@ -27,6 +27,8 @@ use cluster::setting::{Setting, Value};
 use cluster::topic_settings::TOPIC_SETTINGS;
 
 use self::UpdateMode::{ClusterWide, PerBroker, ReadOnly};
+use crate::keys::{DEFAULT_REPLICATION_FACTOR, Key, OFFSETS_TOPIC_REPLICATION_FACTOR};
+use crate::table::table;
 
 /// One broker setting.
 #[derive(Clone, Copy, Debug)]
@@ -74,7 +76,7 @@ pub(crate) const AREAS: &[(&str, &[BrokerSetting])] = &[
 ];
 
 /// Returns the settings of all areas.
-pub fn all() -> impl Iterator<Item = &'static BrokerSetting> {
+pub(crate) fn all() -> impl Iterator<Item = &'static BrokerSetting> {
     AREAS.iter().flat_map(|(_, settings)| settings.iter())
 }
 
@@ -134,8 +136,8 @@ pub(crate) const SINGLE_NODE: &[(&str, &str)] = &[
 ];
 
 /// The replication factors of new topics and of the offsets topic. A standalone node always uses 1.
-pub(crate) const REPLICATION_FACTORS: [&str; 2] =
-    ["default.replication.factor", "offsets.topic.replication.factor"];
+pub(crate) const REPLICATION_FACTORS: [Key<i32>; 2] =
+    [DEFAULT_REPLICATION_FACTOR, OFFSETS_TOPIC_REPLICATION_FACTOR];
 
 /// Settings that Kafka passes to its authorizer. DescribeConfigs shows that they are set, but not their
 /// values.

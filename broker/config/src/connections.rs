@@ -7,6 +7,7 @@ use std::net::IpAddr;
 use cluster::setting::address_limits;
 
 use super::Listener;
+use super::keys::*;
 use super::values::Values;
 
 #[derive(Clone, Debug)]
@@ -37,28 +38,28 @@ impl Limit {
             false => limit,
         };
         Self {
-            connections: source("max.connections").connections,
-            creation_rate: source("max.connection.creation.rate").creation_rate,
+            connections: source(MAX_CONNECTIONS.name).connections,
+            creation_rate: source(MAX_CONNECTION_CREATION_RATE.name).creation_rate,
         }
     }
 
     fn of(values: &Values) -> Self {
         Self {
-            connections: values.size("max.connections"),
-            creation_rate: values.int("max.connection.creation.rate"),
+            connections: values.get(MAX_CONNECTIONS),
+            creation_rate: values.get(MAX_CONNECTION_CREATION_RATE),
         }
     }
 }
 
 impl ConnectionLimits {
-    pub fn of(values: &Values, listeners: &[Listener]) -> Self {
+    pub(crate) fn of(values: &Values, listeners: &[Listener]) -> Self {
         let narrowed = |it: &Listener| (it.name.clone(), Limit::of_listener(values, it));
-        let by_address = values.text("max.connections.per.ip.overrides").unwrap_or_default();
+        let by_address = values.get(MAX_CONNECTIONS_PER_IP_OVERRIDES);
         let by_address = address_limits(&by_address).unwrap_or_default();
         Self {
             all: Limit::of(values),
             by_listener: listeners.iter().map(narrowed).collect(),
-            per_address: values.size("max.connections.per.ip"),
+            per_address: values.get(MAX_CONNECTIONS_PER_IP),
             by_address: by_address.into_iter().map(|(address, it)| (address.to_canonical(), it)).collect(),
         }
     }
@@ -74,6 +75,7 @@ impl ConnectionLimits {
         }
     }
 
+    #[inline]
     pub fn of_address(&self, address: IpAddr) -> usize {
         self.by_address.get(&address.to_canonical()).copied().unwrap_or(self.per_address)
     }

@@ -1,15 +1,12 @@
 //! The settings of the console and its API.
 
+use super::keys::*;
 use super::listeners::Listener;
-use super::upstream::{Node, SettingNames};
+use super::upstream::{Node, PortKeys};
 use super::values::{Origin, Problem};
 
-const ENABLED: &str = "console";
-const NAMES: SettingNames = SettingNames {
-    address: "http_listen",
-    listener: "console_listener",
-    allow_anonymous: "console_allow_anonymous",
-};
+const KEYS: PortKeys =
+    PortKeys { address: HTTP_LISTEN, listener: CONSOLE_LISTENER, allow_anonymous: CONSOLE_ALLOW_ANONYMOUS };
 
 #[derive(Clone, Debug, Default)]
 pub struct Console {
@@ -29,14 +26,14 @@ pub(crate) fn read(node: &Node<'_>, problems: &mut Vec<Problem>, warnings: &mut 
     let values = node.values;
     let mut console = Console {
         is_served: false,
-        is_implied: values.given(ENABLED).is_some_and(|given| given.origin == Origin::Dev),
-        listener: node.listener_name(NAMES.listener),
-        allows_writes: values.boolean("console_writes"),
-        hosts: node.host_names("console_hosts", problems),
+        is_implied: values.given(CONSOLE).is_some_and(|given| given.origin == Origin::Dev),
+        listener: node.listener_name(KEYS.listener),
+        allows_writes: values.get(CONSOLE_WRITES),
+        hosts: node.host_names(CONSOLE_HOSTS, problems),
         own_hosts: Vec::new(),
     };
     // After an error, listeners that merely failed to parse would be reported as missing.
-    if !values.boolean(ENABLED) || !problems.is_empty() {
+    if !values.get(CONSOLE) || !problems.is_empty() {
         return console;
     }
     if !values.has_role("broker") {
@@ -47,7 +44,7 @@ pub(crate) fn read(node: &Node<'_>, problems: &mut Vec<Problem>, warnings: &mut 
     }
     match choose_listener(node, console.is_implied) {
         Ok(listener) => {
-            if listener.protocol.uses_sasl() && is_public(node) && !values.boolean("http_tls") {
+            if listener.protocol.uses_sasl() && is_public(node) && !values.get(HTTP_TLS) {
                 warnings.push("the console receives passwords in clear text: set `http_tls=true`".to_owned());
             }
             console.own_hosts.push(listener.advertised_host.clone());
@@ -61,15 +58,15 @@ pub(crate) fn read(node: &Node<'_>, problems: &mut Vec<Problem>, warnings: &mut 
             console
         }
         Err(why) => {
-            problems.push(values.problem(ENABLED, format!("the console cannot be served: {why}")));
+            problems.push(values.problem(CONSOLE, format!("the console cannot be served: {why}")));
             console
         }
     }
 }
 
 fn choose_listener<'a>(node: &'a Node<'_>, is_implied: bool) -> Result<&'a Listener, String> {
-    node.check_default_port(NAMES.address)?;
-    let listener = node.upstream(&NAMES, is_public(node))?;
+    node.check_default_port(KEYS.address)?;
+    let listener = node.upstream(&KEYS, is_public(node))?;
     if listener.protocol.uses_sasl() && is_public(node) && is_implied {
         return Err(
             "`http_listen` is not a loopback address; set `console=true` to serve it there".to_owned()
@@ -86,14 +83,14 @@ fn is_public(node: &Node<'_>) -> bool {
 pub(crate) mod tests {
     use crate::{CommandLine, Config, ConfigError, Sources};
 
-    pub const SASL: &str =
+    pub(crate) const SASL: &str =
         "listeners=PLAINTEXT://:1,SASL_PLAINTEXT://:2 sasl.enabled.mechanisms=SCRAM-SHA-256";
     pub(crate) const MUTUAL_TLS: &str = "listeners=SSL://:1 ssl.keystore.location=/k ssl.truststore.location=/t \
                               ssl.client.auth=required";
-    pub const CONTROLLER: &str = "process.roles=controller node.id=1 controller.listener.names=CONTROLLER \
+    pub(crate) const CONTROLLER: &str = "process.roles=controller node.id=1 controller.listener.names=CONTROLLER \
                               listeners=CONTROLLER://127.0.0.1:1 controller.quorum.voters=1@127.0.0.1:1";
 
-    pub fn load(dev: bool, settings: &str) -> Result<Config, ConfigError> {
+    pub(crate) fn load(dev: bool, settings: &str) -> Result<Config, ConfigError> {
         let settings = settings.split_whitespace().map(str::to_owned).collect();
         let sources = Sources {
             file: None,

@@ -4,13 +4,10 @@ use std::collections::BTreeSet;
 
 use cluster::metadata::SecurityProtocol;
 
-use super::listeners::{self, Endpoint, Listener, PROTOCOLS, is_loopback, is_wildcard};
+use super::keys::*;
+use super::listeners::{self, Endpoint, Listener, is_loopback, is_wildcard};
 use super::quorum::QuorumConfig;
 use super::values::{Problem, Values};
-
-const NAMES: &str = "controller.listener.names";
-const CLIENT_AUTH: &str = "ssl.client.auth";
-const OPEN: &str = "open_controller_listener";
 
 /// Returns the controller listeners in the order of their names. `clients` are the other listeners.
 pub(crate) fn read(
@@ -21,14 +18,15 @@ pub(crate) fn read(
 ) -> Result<Vec<Listener>, Problem> {
     let endpoints =
         |setting| listeners::endpoints(values, setting).map_err(|why| values.problem(setting, why));
-    let (bound, advertised) = (endpoints("listeners")?, endpoints("advertised.listeners")?);
-    let mut map = listeners::protocols(values).map_err(|why| values.problem(PROTOCOLS, why))?;
-    let own_voter = quorum.static_voters.iter().find(|(id, _)| *id == values.int("node.id"));
+    let (bound, advertised) = (endpoints(LISTENERS)?, endpoints(ADVERTISED_LISTENERS)?);
+    let mut map =
+        listeners::protocols(values).map_err(|why| values.problem(LISTENER_SECURITY_PROTOCOL_MAP, why))?;
+    let own_voter = quorum.static_voters.iter().find(|(id, _)| *id == values.get(NODE_ID));
     let mut opened = Vec::new();
     for name in listeners::controller_names(values) {
         let Some(endpoint) = bound.iter().find(|it| it.name == name).cloned() else {
             let message = format!("a controller needs a listener: add {name}://HOST:PORT to `listeners`");
-            return Err(values.problem("listeners", message));
+            return Err(values.problem(LISTENERS, message));
         };
         if !map.contains_key(&name) {
             check_default_protocol(values, &name, clients)?;
@@ -41,7 +39,8 @@ pub(crate) fn read(
         });
         let advertised = advertised.iter().find(|it| it.name == name).or(default.as_ref());
         let listener = listeners::listener(values, endpoint, None, advertised, &map, host_name);
-        opened.push(listener.map_err(|(setting, why)| values.problem(setting.unwrap_or("listeners"), why))?);
+        opened
+            .push(listener.map_err(|(setting, why)| values.problem(setting.unwrap_or(LISTENERS.name), why))?);
     }
     Ok(opened)
 }
@@ -51,19 +50,21 @@ fn check_default_protocol(values: &Values, name: &str, clients: &[Listener]) -> 
     if clients.iter().all(|it| it.protocol == SecurityProtocol::Plaintext) {
         return Ok(());
     }
-    let message = format!("no security protocol is defined for listener {name}: add it to `{PROTOCOLS}`");
-    Err(values.problem(NAMES, message))
+    let message = format!(
+        "no security protocol is defined for listener {name}: add it to `{LISTENER_SECURITY_PROTOCOL_MAP}`"
+    );
+    Err(values.problem(CONTROLLER_LISTENER_NAMES, message))
 }
 
 /// Validates the listeners of a controller-only node.
 pub(crate) fn check_without_broker(values: &Values, clients: &[Listener]) -> Result<(), Problem> {
     let Some(Listener { name, .. }) = clients.first() else { return Ok(()) };
     let message = format!(
-        "listener {name} is not in `{NAMES}`, but a controller-only node serves no clients: set `listeners` \
-         to {}://HOST:PORT",
+        "listener {name} is not in `{CONTROLLER_LISTENER_NAMES}`, but a controller-only node serves no \
+         clients: set `listeners` to {}://HOST:PORT",
         listeners::controller_names(values).first().map_or("CONTROLLER", String::as_str)
     );
-    Err(values.problem("listeners", message))
+    Err(values.problem(LISTENERS, message))
 }
 
 /// Decides whether a single-node configuration opens its controller listeners. Whoever reaches one can change
@@ -73,23 +74,23 @@ pub(crate) fn check_optional(
     controllers: &[Listener],
     clients: &[Listener],
 ) -> Result<(), Problem> {
-    let http = values.text("http_listen").unwrap_or_default();
+    let http = values.get(HTTP_LISTEN).unwrap_or_default();
     if controllers.iter().any(|it| it.port != 0 && http.ends_with(&format!(":{}", it.port))) {
-        return Err(values.problem("http_listen", "`http_listen` has the same port"));
+        return Err(values.problem(HTTP_LISTEN, "`http_listen` has the same port"));
     }
     let is_covered = |controller: &Listener| {
         let covers = |client| is_within_reach(controller, client) && is_as_strict(values, controller, client);
         clients.iter().any(covers)
     };
-    let message = match values.text(OPEN).as_deref() {
-        Some("off") => format!("`{OPEN}` is off"),
-        Some("auto") if !controllers.iter().all(is_covered) => format!(
+    let message = match values.get(OPEN_CONTROLLER_LISTENER).as_str() {
+        "off" => format!("`{OPEN_CONTROLLER_LISTENER}` is off"),
+        "auto" if !controllers.iter().all(is_covered) => format!(
             "it would admit connections that no client listener admits. Secure it or bind it like those, or \
-             set `{OPEN}=on`"
+             set `{OPEN_CONTROLLER_LISTENER}=on`"
         ),
         _ => return Ok(()),
     };
-    Err(values.problem(OPEN, message))
+    Err(values.problem(OPEN_CONTROLLER_LISTENER, message))
 }
 
 /// Whether every network that reaches `controller` reaches `client` too.
@@ -115,7 +116,7 @@ fn is_as_strict(values: &Values, controller: &Listener, client: &Listener) -> bo
 }
 
 fn selects_clients(setting: &str) -> bool {
-    ["sasl.", "ssl.truststore.location", "ssl.truststore.certificates", "ssl.principal."]
+    ["sasl.", SSL_TRUSTSTORE_LOCATION.name, SSL_TRUSTSTORE_CERTIFICATES.name, "ssl.principal."]
         .iter()
         .any(|prefix| setting.starts_with(prefix))
         && !setting.starts_with("sasl.mechanism.")
@@ -124,24 +125,24 @@ fn selects_clients(setting: &str) -> bool {
 /// Kafka: a SASL listener requests certificates only if the setting has its listener prefix.
 fn requires_certificate(values: &Values, listener: &Listener) -> bool {
     listener.protocol.is_encrypted()
-        && (!listener.protocol.uses_sasl() || values.is_given_for(&listener.name, CLIENT_AUTH))
-        && values.narrowed_to(&listener.name).text(CLIENT_AUTH).as_deref() == Some("required")
+        && (!listener.protocol.uses_sasl() || values.is_given_for(&listener.name, SSL_CLIENT_AUTH))
+        && values.narrowed_to(&listener.name).get(SSL_CLIENT_AUTH) == "required"
 }
 
 /// Rejects `open_controller_listener=off` on a controller of a cluster.
 pub(crate) fn check_required(values: &Values) -> Result<(), Problem> {
-    match values.text(OPEN).as_deref() {
-        Some("off") => {
-            Err(values
-                .problem(OPEN, format!("a controller of a cluster needs its listener: remove `{OPEN}`")))
-        }
+    match values.get(OPEN_CONTROLLER_LISTENER).as_str() {
+        "off" => Err(values.problem(
+            OPEN_CONTROLLER_LISTENER,
+            format!("a controller of a cluster needs its listener: remove `{OPEN_CONTROLLER_LISTENER}`"),
+        )),
         _ => Ok(()),
     }
 }
 
 /// Returns a note for each controller listener in `listeners`, with the reason it is not opened.
 pub(crate) fn notes(values: &Values, why: &str) -> Vec<String> {
-    let all = listeners::endpoints(values, "listeners").unwrap_or_default();
+    let all = listeners::endpoints(values, LISTENERS).unwrap_or_default();
     let names = listeners::controller_names(values);
     let closed = all.iter().filter(|it| names.contains(&it.name));
     closed.map(|it| format!("listener {} is not opened{why}", it.name)).collect()

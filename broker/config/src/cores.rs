@@ -6,6 +6,7 @@ use std::time::Duration;
 use reactor::{CorePlan, Pin, Shares};
 use storage::commit_log::Limits;
 
+use super::keys::*;
 use super::values::{Problem, Values};
 use super::{Core, CoreCountSource, IDS_PER_BROKER, Listener, or_record};
 
@@ -29,7 +30,7 @@ pub(crate) fn planned_cores(
 }
 
 pub(crate) fn count_source(values: &Values, tables: usize) -> CoreCountSource {
-    match values.text("cores").filter(|text| text != "auto") {
+    match Some(values.get(CORES)).filter(|text| text != "auto") {
         Some(_) => CoreCountSource::Setting,
         None if tables > 0 => CoreCountSource::Tables,
         None => CoreCountSource::Cpus,
@@ -37,7 +38,7 @@ pub(crate) fn count_source(values: &Values, tables: usize) -> CoreCountSource {
 }
 
 pub(crate) fn balance_threshold(values: &Values) -> Option<f64> {
-    values.boolean("balance_cores").then(|| f64::from(values.int("balance_cores_load_percent")) / 100.0)
+    values.get(BALANCE_CORES).then(|| f64::from(values.get(BALANCE_CORES_LOAD_PERCENT)) / 100.0)
 }
 
 /// Returns the warnings about `cpu` settings that hold on any machine.
@@ -54,39 +55,38 @@ pub(crate) fn warnings(cores: &[Core], pinning: Pin) -> Vec<String> {
 }
 
 fn core_count(values: &Values, described: usize, cpus: usize) -> Result<usize, Problem> {
-    let wanted = values.text("cores").filter(|text| text != "auto");
+    let wanted = Some(values.get(CORES)).filter(|text| text != "auto");
     let count = match wanted {
         None if described > 0 => described,
         None => cpus.max(1),
         Some(text) => match text.parse::<usize>() {
             Ok(count) if described > 0 && count != described => {
                 let message = format!("{count} cores, but {described} `[[core]]` tables");
-                return Err(values.problem("cores", message));
+                return Err(values.problem(CORES, message));
             }
             Ok(count) => count,
-            Err(_) => return Err(values.problem("cores", format!("`{text}` is neither `auto` nor a number"))),
+            Err(_) => return Err(values.problem(CORES, format!("`{text}` is neither `auto` nor a number"))),
         },
     };
     if (1..=CORES_MAX).contains(&count) {
         return Ok(count);
     }
-    Err(values.problem("cores", format!("{count} is not a number of cores from 1 to {CORES_MAX}")))
+    Err(values.problem(CORES, format!("{count} is not a number of cores from 1 to {CORES_MAX}")))
 }
 
 /// Validates `core_nodes`: every core needs a listener, and the cores' node IDs must fit in an `i32`.
 fn check_core_nodes(values: &Values, listeners: &[Listener], cores: usize) -> Result<(), Problem> {
     let own = listeners.iter().filter(|listener| listener.core.is_some()).count();
-    let fits =
-        values.int("node.id").checked_mul(IDS_PER_BROKER).and_then(|id| id.checked_add(IDS_PER_BROKER));
+    let fits = values.get(NODE_ID).checked_mul(IDS_PER_BROKER).and_then(|id| id.checked_add(IDS_PER_BROKER));
     let message = match fits {
-        _ if !values.boolean("core_nodes") => return Ok(()),
+        _ if !values.get(CORE_NODES) => return Ok(()),
         _ if own < cores => format!(
             "only {own} of {cores} cores have a `listener`, but `core_nodes` requires one for every core"
         ),
         None => "`node.id` is too large for `core_nodes`".to_owned(),
         Some(_) => return Ok(()),
     };
-    Err(values.problem("core_nodes", message))
+    Err(values.problem(CORE_NODES, message))
 }
 
 /// Builds each core's settings from its `[[core]]` table, falling back to the node-wide values.
@@ -96,24 +96,24 @@ fn plan_cores(values: &Values, cores: &[Values], count: usize) -> Vec<Core> {
         .map(|at| {
             let own = cores.get(at).unwrap_or(&empty);
             let size =
-                |name: &str| if own.given(name).is_some() { own.size(name) } else { values.size(name) };
+                |key: Key<usize>| if own.given(key).is_some() { own.get(key) } else { values.get(key) };
             let shares = Shares {
-                append: size("append_shares"),
-                read: size("read_shares"),
-                background: size("background_shares"),
+                append: size(APPEND_SHARES),
+                read: size(READ_SHARES),
+                background: size(BACKGROUND_SHARES),
             };
             let plan = CorePlan {
-                cpu: own.given("cpu").map(|_| own.size("cpu")),
-                registered_bytes: size("registered_buffer_bytes"),
-                spin: Duration::from_micros(size("spin_us") as u64),
+                cpu: own.get(CPU),
+                registered_bytes: size(REGISTERED_BUFFER_BYTES),
+                spin: Duration::from_micros(size(SPIN_US) as u64),
                 shares,
             };
             let commit_log = Limits {
-                file_bytes: size("commit_log_bytes") as u64,
-                unwritten_bytes: size("unwritten_bytes"),
-                segment_write_bytes: size("segment_write_bytes"),
+                file_bytes: size(COMMIT_LOG_BYTES) as u64,
+                unwritten_bytes: size(UNWRITTEN_BYTES),
+                segment_write_bytes: size(SEGMENT_WRITE_BYTES),
             };
-            Core { plan, tail_cache_bytes: size("tail_cache_bytes"), commit_log, values: own.clone() }
+            Core { plan, tail_cache_bytes: size(TAIL_CACHE_BYTES), commit_log, values: own.clone() }
         })
         .collect()
 }

@@ -22,7 +22,7 @@ pub(crate) struct File {
 
 /// One setting in a file.
 #[derive(Debug)]
-pub struct Entry {
+pub(crate) struct Entry {
     pub name: String,
     /// The value in Kafka's text form.
     pub text: String,
@@ -33,7 +33,7 @@ pub struct Entry {
 
 impl Entry {
     /// Creates an entry that does not come from a file.
-    pub fn at(origin: Origin, name: &str, text: String) -> Self {
+    pub(crate) fn at(origin: Origin, name: &str, text: String) -> Self {
         Self { name: name.to_owned(), text, name_at: origin.clone(), value_at: origin }
     }
 }

@@ -2,13 +2,14 @@
 
 use std::fmt;
 
+use super::keys::*;
 use super::listeners::{HTTP_ADDRESSES, HttpListener};
-use super::upstream::{Node, SettingNames};
+use super::upstream::{Node, PortKeys};
 use super::values::{Problem, Values};
 
 /// The settings that list Kafka addresses.
-const KAFKA_ADDRESSES: [&str; 4] =
-    ["listeners", "advertised.listeners", "controller.quorum.voters", "controller.quorum.bootstrap.servers"];
+const KAFKA_ADDRESSES: [Key<Vec<String>>; 4] =
+    [LISTENERS, ADVERTISED_LISTENERS, CONTROLLER_QUORUM_VOTERS, CONTROLLER_QUORUM_BOOTSTRAP_SERVERS];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GatewayKind {
@@ -30,10 +31,10 @@ pub struct Gateway {
 }
 
 impl GatewayKind {
-    pub fn setting(self) -> &'static str {
+    pub fn setting(self) -> Key<Option<String>> {
         match self {
-            Self::SchemaRegistry => "schema_registry_listen",
-            Self::RestProxy => "rest_listen",
+            Self::SchemaRegistry => SCHEMA_REGISTRY_LISTEN,
+            Self::RestProxy => REST_LISTEN,
         }
     }
 
@@ -60,7 +61,7 @@ pub(crate) fn read(
     problems: &mut Vec<Problem>,
     warnings: &mut Vec<String>,
 ) -> Vec<Gateway> {
-    let (values, hosts, mut gateways) = (node.values, node.host_names("gateway_hosts", problems), Vec::new());
+    let (values, hosts, mut gateways) = (node.values, node.host_names(GATEWAY_HOSTS, problems), Vec::new());
     for kind in [GatewayKind::SchemaRegistry, GatewayKind::RestProxy] {
         let is_implied = values.given(kind.setting()).is_none();
         let address = match HttpListener::read(values, kind.setting()) {
@@ -96,8 +97,8 @@ pub(crate) fn read(
 }
 
 fn is_disabled(values: &Values, kind: GatewayKind) -> bool {
-    let setting = "schema_registry";
-    kind == GatewayKind::SchemaRegistry && values.given(setting).is_some() && !values.boolean(setting)
+    let setting = SCHEMA_REGISTRY;
+    kind == GatewayKind::SchemaRegistry && values.given(setting).is_some() && !values.get(setting)
 }
 
 fn choose_listener(
@@ -113,13 +114,13 @@ fn choose_listener(
         node.check_default_port(kind.setting())?;
         check_unclaimed(node, kind)?;
     }
-    let names = SettingNames {
+    let keys = PortKeys {
         address: kind.setting(),
-        listener: "gateway_listener",
-        allow_anonymous: "gateway_allow_anonymous",
+        listener: GATEWAY_LISTENER,
+        allow_anonymous: GATEWAY_ALLOW_ANONYMOUS,
     };
-    let listener = node.upstream(&names, !address.is_loopback())?;
-    if listener.protocol.uses_sasl() && !address.is_loopback() && !node.values.boolean("http_tls") {
+    let listener = node.upstream(&keys, !address.is_loopback())?;
+    if listener.protocol.uses_sasl() && !address.is_loopback() && !node.values.get(HTTP_TLS) {
         warnings.push(format!("{kind} receives passwords in clear text: set `http_tls=true`"));
     }
     Ok(listener.name.clone())
@@ -129,7 +130,8 @@ fn choose_listener(
 fn check_unclaimed(node: &Node<'_>, kind: GatewayKind) -> Result<(), String> {
     let (port, setting) = (kind.default_port(), kind.setting());
     let suffix = format!(":{port}");
-    let mut given = KAFKA_ADDRESSES.iter().chain(&HTTP_ADDRESSES).filter_map(|name| node.values.given(name));
+    let names = KAFKA_ADDRESSES.map(|it| it.name).into_iter().chain(HTTP_ADDRESSES.map(|it| it.name));
+    let mut given = names.filter_map(|name| node.values.given(name));
     let is_named = given.any(|given| given.text.split(',').any(|it| it.trim().ends_with(&suffix)));
     if is_named || node.listeners.iter().any(|listener| listener.port == port) {
         return Err(format!("the configuration has another use for port {port}; set `{setting}`"));

@@ -1,48 +1,48 @@
 //! The group coordinator's settings and the definition of the offsets topic.
 
 use cluster::group_settings::{self, GROUP_SETTINGS, GroupDefaults};
-use cluster::groups::{Bounds, GroupSettings, MigrationPolicy};
+use cluster::groups::{Bounds, GroupSettings};
 use cluster::metadata::Image;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 
+use super::keys::*;
 use super::replication_factor;
 use super::values::{Problem, Values};
 
 /// The topic that stores groups and their committed offsets.
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
-pub fn settings(values: &Values) -> GroupSettings {
-    let names = |name| values.list(name).unwrap_or_default();
-    let between = |low, high| (values.int(low), values.int(high));
+pub(crate) fn settings(values: &Values) -> GroupSettings {
+    let between = |low, high| (values.get(low), values.get(high));
     GroupSettings {
-        node_id: values.int("node.id"),
+        node_id: values.get(NODE_ID),
         serves_consumer_protocol: serves_protocol(values, "consumer"),
-        initial_rebalance_delay_ms: values.int("group.initial.rebalance.delay.ms"),
-        min_session_timeout_ms: values.int("group.min.session.timeout.ms"),
-        max_session_timeout_ms: values.int("group.max.session.timeout.ms"),
-        max_size: values.int("group.max.size"),
-        consumer_assignors: names("group.consumer.assignors"),
-        consumer_assignment_interval_ms: values.int("group.consumer.assignment.interval.ms"),
-        consumer_heartbeat_interval_ms: values.int("group.consumer.heartbeat.interval.ms"),
-        consumer_session_timeout_ms: values.int("group.consumer.session.timeout.ms"),
-        consumer_max_size: values.int("group.consumer.max.size"),
-        consumer_migration_policy: migration_policy(values.text("group.consumer.migration.policy")),
-        consumer_regex_refresh_interval_ms: values.int("group.consumer.regex.refresh.interval.ms"),
-        offsets_retention_ms: i64::from(values.int("offsets.retention.minutes")) * 60_000,
-        offsets_retention_check_interval_ms: values.long("offsets.retention.check.interval.ms"),
-        offset_metadata_max: values.int("offset.metadata.max.bytes"),
+        initial_rebalance_delay_ms: values.get(GROUP_INITIAL_REBALANCE_DELAY_MS),
+        min_session_timeout_ms: values.get(GROUP_MIN_SESSION_TIMEOUT_MS),
+        max_session_timeout_ms: values.get(GROUP_MAX_SESSION_TIMEOUT_MS),
+        max_size: values.get(GROUP_MAX_SIZE),
+        consumer_assignors: values.get(GROUP_CONSUMER_ASSIGNORS),
+        consumer_assignment_interval_ms: values.get(GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS),
+        consumer_heartbeat_interval_ms: values.get(GROUP_CONSUMER_HEARTBEAT_INTERVAL_MS),
+        consumer_session_timeout_ms: values.get(GROUP_CONSUMER_SESSION_TIMEOUT_MS),
+        consumer_max_size: values.get(GROUP_CONSUMER_MAX_SIZE),
+        consumer_migration_policy: values.get(GROUP_CONSUMER_MIGRATION_POLICY),
+        consumer_regex_refresh_interval_ms: values.get(GROUP_CONSUMER_REGEX_REFRESH_INTERVAL_MS),
+        offsets_retention_ms: i64::from(values.get(OFFSETS_RETENTION_MINUTES)) * 60_000,
+        offsets_retention_check_interval_ms: values.get(OFFSETS_RETENTION_CHECK_INTERVAL_MS),
+        offset_metadata_max: values.get(OFFSET_METADATA_MAX_BYTES),
         consumer_bounds: Bounds {
             assignment_interval_ms: between(
-                "group.consumer.min.assignment.interval.ms",
-                "group.consumer.max.assignment.interval.ms",
+                GROUP_CONSUMER_MIN_ASSIGNMENT_INTERVAL_MS,
+                GROUP_CONSUMER_MAX_ASSIGNMENT_INTERVAL_MS,
             ),
             heartbeat_interval_ms: between(
-                "group.consumer.min.heartbeat.interval.ms",
-                "group.consumer.max.heartbeat.interval.ms",
+                GROUP_CONSUMER_MIN_HEARTBEAT_INTERVAL_MS,
+                GROUP_CONSUMER_MAX_HEARTBEAT_INTERVAL_MS,
             ),
             session_timeout_ms: between(
-                "group.consumer.min.session.timeout.ms",
-                "group.consumer.max.session.timeout.ms",
+                GROUP_CONSUMER_MIN_SESSION_TIMEOUT_MS,
+                GROUP_CONSUMER_MAX_SESSION_TIMEOUT_MS,
             ),
         },
         authorizer: None,
@@ -50,43 +50,58 @@ pub fn settings(values: &Values) -> GroupSettings {
 }
 
 /// Returns the settings of share groups and streams groups.
-pub fn defaults(values: &Values) -> GroupDefaults {
-    let mut defaults = GroupDefaults::new(values.int("node.id"), &values.statics());
-    defaults.share_max_size = values.int("group.share.max.size");
-    defaults.share_max_sessions = values.size("group.share.max.share.sessions");
-    defaults.share_initialize_retry_interval_ms = values.int("group.share.initialize.retry.interval.ms");
-    defaults.streams_max_size = values.int("group.streams.max.size");
+pub(crate) fn defaults(values: &Values) -> GroupDefaults {
+    let mut defaults = GroupDefaults::new(values.get(NODE_ID), &values.statics());
+    defaults.share_max_size = values.get(GROUP_SHARE_MAX_SIZE);
+    defaults.share_max_sessions = values.get(GROUP_SHARE_MAX_SHARE_SESSIONS);
+    defaults.share_initialize_retry_interval_ms = values.get(GROUP_SHARE_INITIALIZE_RETRY_INTERVAL_MS);
+    defaults.streams_max_size = values.get(GROUP_STREAMS_MAX_SIZE);
     defaults.serves_streams_protocol = serves_protocol(values, "streams");
     defaults
 }
 
 fn serves_protocol(values: &Values, protocol: &str) -> bool {
-    values.list("group.coordinator.rebalance.protocols").unwrap_or_default().iter().any(|it| it == protocol)
+    values.get(GROUP_COORDINATOR_REBALANCE_PROTOCOLS).iter().any(|it| it == protocol)
 }
 
 /// Checks that the consumer group settings are consistent with each other, as Kafka does at startup.
-pub fn check(values: &Values) -> Vec<Problem> {
+pub(crate) fn check(values: &Values) -> Vec<Problem> {
     let mut problems = Vec::new();
-    for what in ["assignment.interval.ms", "heartbeat.interval.ms", "session.timeout.ms"] {
-        let [name, min, max] = ["", "min.", "max."].map(|bound| format!("group.consumer.{bound}{what}"));
-        let (low, high, chosen) = (values.int(&min), values.int(&max), values.int(&name));
+    for [name, min, max] in [
+        [
+            GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS,
+            GROUP_CONSUMER_MIN_ASSIGNMENT_INTERVAL_MS,
+            GROUP_CONSUMER_MAX_ASSIGNMENT_INTERVAL_MS,
+        ],
+        [
+            GROUP_CONSUMER_HEARTBEAT_INTERVAL_MS,
+            GROUP_CONSUMER_MIN_HEARTBEAT_INTERVAL_MS,
+            GROUP_CONSUMER_MAX_HEARTBEAT_INTERVAL_MS,
+        ],
+        [
+            GROUP_CONSUMER_SESSION_TIMEOUT_MS,
+            GROUP_CONSUMER_MIN_SESSION_TIMEOUT_MS,
+            GROUP_CONSUMER_MAX_SESSION_TIMEOUT_MS,
+        ],
+    ] {
+        let (low, high, chosen) = (values.get(min), values.get(max), values.get(name));
         if low > high {
-            problems.push(values.problem(&max, format!("`{max}` is {high}, less than `{min}` ({low})")));
+            problems.push(values.problem(max, format!("`{max}` is {high}, less than `{min}` ({low})")));
         } else if !(low..=high).contains(&chosen) {
             let message =
                 format!("`{name}` is {chosen}, but must be between `{min}` ({low}) and `{max}` ({high})");
-            problems.push(values.problem(&name, message));
+            problems.push(values.problem(name, message));
         }
     }
-    let (heartbeat, session) = ("group.consumer.heartbeat.interval.ms", "group.consumer.session.timeout.ms");
-    let (interval_ms, timeout_ms) = (values.int(heartbeat), values.int(session));
+    let (heartbeat, session) = (GROUP_CONSUMER_HEARTBEAT_INTERVAL_MS, GROUP_CONSUMER_SESSION_TIMEOUT_MS);
+    let (interval_ms, timeout_ms) = (values.get(heartbeat), values.get(session));
     if interval_ms >= timeout_ms {
         let message =
             format!("`{heartbeat}` is {interval_ms}, but must be less than `{session}` ({timeout_ms})");
         problems.push(values.problem(heartbeat, message));
     }
-    let assignors = "group.consumer.assignors";
-    for name in values.list(assignors).unwrap_or_default() {
+    let assignors = GROUP_CONSUMER_ASSIGNORS;
+    for name in values.get(assignors) {
         if !ASSIGNORS.contains(&name.as_str()) {
             problems.push(
                 values.problem(assignors, format!("there is no assignor `{name}`; use uniform or range")),
@@ -98,18 +113,19 @@ pub fn check(values: &Values) -> Vec<Problem> {
 
 /// Reports inconsistent settings of share groups and streams groups. Kafka would not start, but earlier
 /// versions of Millstream ignored these settings, and their configurations must keep working.
-pub fn warnings(values: &Values) -> Vec<String> {
+pub(crate) fn warnings(values: &Values) -> Vec<String> {
     let (image, statics) = (Image::new(""), values.statics());
     let layers = image.group_layers("", 0, &statics);
     let mut warnings = Vec::new();
-    for prefix in ["group.share.", "group.streams."] {
+    for (prefix, heartbeat, session) in [
+        ("group.share.", GROUP_SHARE_HEARTBEAT_INTERVAL_MS, GROUP_SHARE_SESSION_TIMEOUT_MS),
+        ("group.streams.", GROUP_STREAMS_HEARTBEAT_INTERVAL_MS, GROUP_STREAMS_SESSION_TIMEOUT_MS),
+    ] {
         let defaults =
             GROUP_SETTINGS.iter().flat_map(|it| it.synonyms).filter(|it| it.name.starts_with(prefix));
         let invalid = defaults.filter_map(|it| group_settings::check_default(it.name, &layers).err());
         warnings.extend(invalid.map(|why| format!("{why}; that bound is used instead")));
-        let (heartbeat, session) =
-            (format!("{prefix}heartbeat.interval.ms"), format!("{prefix}session.timeout.ms"));
-        if values.int(&heartbeat) >= values.int(&session) {
+        if values.get(heartbeat) >= values.get(session) {
             warnings.push(format!("{heartbeat} must be less than {session}; a shorter interval is used"));
         }
     }
@@ -120,27 +136,18 @@ pub fn warnings(values: &Values) -> Vec<String> {
 const ASSIGNORS: [&str; 2] = ["uniform", "range"];
 
 /// Returns the offsets topic as Kafka creates it on the first FindCoordinator request.
-pub fn offsets_topic(values: &Values) -> CreatableTopic {
+pub(crate) fn offsets_topic(values: &Values) -> CreatableTopic {
     let config =
         |name: &str, value: String| CreatableTopicConfig { name: name.to_owned(), value: Some(value) };
     CreatableTopic {
         name: OFFSETS_TOPIC.to_owned(),
-        num_partitions: values.int("offsets.topic.num.partitions"),
-        replication_factor: replication_factor(values, "offsets.topic.replication.factor"),
+        num_partitions: values.get(OFFSETS_TOPIC_NUM_PARTITIONS),
+        replication_factor: replication_factor(values, OFFSETS_TOPIC_REPLICATION_FACTOR),
         configs: vec![
             config("cleanup.policy", "compact".to_owned()),
             config("compression.type", "producer".to_owned()),
-            config("segment.bytes", values.int("offsets.topic.segment.bytes").to_string()),
+            config("segment.bytes", values.get(OFFSETS_TOPIC_SEGMENT_BYTES).to_string()),
         ],
         ..CreatableTopic::default()
-    }
-}
-
-fn migration_policy(text: Option<String>) -> MigrationPolicy {
-    match text.map(|text| text.to_ascii_uppercase()).as_deref() {
-        Some("DISABLED") => MigrationPolicy::Disabled,
-        Some("UPGRADE") => MigrationPolicy::Upgrade,
-        Some("DOWNGRADE") => MigrationPolicy::Downgrade,
-        _ => MigrationPolicy::Bidirectional,
     }
 }

@@ -3,10 +3,10 @@
 //! to start.
 
 use cluster::setting::SupportLevel;
-use cluster::tiering_settings::SYSTEM_ENABLE;
 
 use super::broker_settings::{self, REPLICATION_FACTORS};
 use super::file::Entry;
+use super::keys::*;
 use super::restrictions::Restrictions;
 use super::values::{Origin, Problem, SettingError, Values, names, nearest};
 use super::{secrets, tiering};
@@ -109,7 +109,7 @@ impl Findings {
     fn record_accepted(&mut self, name: &str) {
         let standing = broker_settings::find(name).map(|row| row.setting.standing);
         if let Some(SupportLevel::Accepted(why)) = standing
-            && !REPLICATION_FACTORS.contains(&name)
+            && !REPLICATION_FACTORS.map(|it| it.name).contains(&name)
         {
             self.has_no_effect(name, why);
         }
@@ -171,7 +171,7 @@ impl Findings {
                 |name: &str| values.given_as(name).is_some_and(|it| it.origin.layer() > layer);
             match &blocker.unless {
                 Unless::Given(name) => values.given(name).is_none(),
-                Unless::TieringDisabled => values.boolean(SYSTEM_ENABLE),
+                Unless::TieringDisabled => values.get(REMOTE_LOG_STORAGE_SYSTEM_ENABLE),
                 Unless::Overridden(name) => !is_overridden(name),
                 Unless::OverriddenOrAnonymous(name) => {
                     !is_overridden(name) && restrictions.identify_clients()

@@ -93,7 +93,7 @@ pub fn volumes(mounts: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Converts the variables to entries. If two set the same setting, the later one wins.
-pub fn entries(external: &ExternalSources<'_>, problems: &mut Vec<Problem>) -> Vec<Entry> {
+pub(crate) fn entries(external: &ExternalSources<'_>, problems: &mut Vec<Problem>) -> Vec<Entry> {
     let (mut entries, mut from_files) = (Vec::new(), Vec::new());
     for (variable, text) in settings(external.environment).into_iter().filter(|it| !bitnami::reads(&it.0)) {
         let origin = Origin::KafkaVariable(variable.clone());

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use cluster::tiering_settings::SYSTEM_ENABLE;
 use security::java_options::JavaOptions;
 
 use super::file::{self, Entry};
 use super::kafka_file::Findings;
+use super::keys::*;
 use super::providers::{ExternalSources, Provided, Providers};
 use super::restrictions::Restrictions;
 use super::values::{self, Origin, Problem, SettingError, Values};
@@ -89,8 +89,7 @@ impl Layers {
         }
         layers.provided = providers.into_provided();
         layers.warn_of_default_directory(sources);
-        if let Some(dirs) =
-            layers.values.given("log.dirs").filter(|it| matches!(it.origin, Origin::Default(_)))
+        if let Some(dirs) = layers.values.given(LOG_DIRS).filter(|it| matches!(it.origin, Origin::Default(_)))
         {
             layers.warnings.extend(kafka_variables::unused_volume(&external, &dirs.text));
         }
@@ -232,12 +231,12 @@ impl Layers {
     }
 
     fn listeners_from_advertised(&mut self) {
-        let origin = self.values.given("advertised.listeners").map(|given| given.origin.clone());
+        let origin = self.values.given(ADVERTISED_LISTENERS).map(|given| given.origin.clone());
         if let Some(origin @ Origin::KafkaVariable(_)) = origin
-            && self.values.given("listeners").is_none()
+            && self.values.given(LISTENERS).is_none()
         {
-            let advertised = self.values.list("advertised.listeners").unwrap_or_default();
-            self.set(Entry::at(origin, "listeners", kafka_variables::listeners_for(&advertised)));
+            let advertised = self.values.get(ADVERTISED_LISTENERS);
+            self.set(Entry::at(origin, LISTENERS.name, kafka_variables::listeners_for(&advertised)));
         }
     }
 
@@ -250,7 +249,7 @@ impl Layers {
 
     /// Kafka loads the plug-ins only for tiered storage, so without it their settings may have any value.
     fn check_tiering(&mut self, for_plugins: &[Origin]) {
-        if self.values.boolean(SYSTEM_ENABLE) {
+        if self.values.get(REMOTE_LOG_STORAGE_SYSTEM_ENABLE) {
             let check = |it: &Entry| tiering::unsupported(&variables::dotted(&it.name), &it.name_at);
             return self.problems.extend(self.unknown_variables.iter().filter_map(check));
         }
@@ -284,7 +283,7 @@ impl Layers {
         else {
             return;
         };
-        let in_use = self.values.list("log.dirs").or_else(|| self.values.list("log.dir")).unwrap_or_default();
+        let in_use = self.values.get(LOG_DIRS).unwrap_or_else(|| self.values.get(LOG_DIR));
         if !in_use.iter().any(|it| Path::new(it) == dir)
             && (sources.read)(&dir.join(storage::format::META_PROPERTIES)).is_ok()
         {
@@ -296,9 +295,9 @@ impl Layers {
 
     /// Sets `node.id` from the older `broker.id`, unless it is set.
     fn default_node_id(&mut self) {
-        let broker_id = self.values.int("broker.id");
+        let broker_id = self.values.get(BROKER_ID);
         if broker_id >= 0 {
-            self.values.set_if_absent("node.id", &broker_id.to_string());
+            self.values.set_if_absent(NODE_ID, &broker_id.to_string());
         }
     }
 
@@ -312,9 +311,9 @@ impl Layers {
     /// Applies the defaults of a controller in a cluster. One without a broker holds no partitions, so it
     /// needs one core and little memory.
     fn apply_cluster_defaults(&mut self) {
-        self.values.set_if_absent("process.roles", "broker,controller");
+        self.values.set_if_absent(PROCESS_ROLES, "broker,controller");
         if self.values.has_role("controller") {
-            self.values.set_if_absent("controller.listener.names", "CONTROLLER");
+            self.values.set_if_absent(CONTROLLER_LISTENER_NAMES, "CONTROLLER");
         }
         if self.values.has_role("broker") {
             return;
@@ -323,14 +322,14 @@ impl Layers {
             self.values.set_if_absent(name, text);
         }
         if self.cores.is_empty() {
-            self.values.set_if_absent("cores", "1");
+            self.values.set_if_absent(CORES, "1");
         }
     }
 
     fn default_broker_id(&mut self) {
-        let node_id = self.values.given("node.id").map(|given| given.text.clone());
+        let node_id = self.values.given(NODE_ID).map(|given| given.text.clone());
         if let Some(node_id) = node_id {
-            self.values.set_if_absent("broker.id", &node_id);
+            self.values.set_if_absent(BROKER_ID, &node_id);
         }
     }
 }

@@ -15,11 +15,13 @@ mod cores;
 pub mod definition;
 pub mod describe;
 pub mod disclosure;
+mod dynamic;
 mod file;
 mod gateways;
 pub mod groups;
 mod kafka_file;
 pub mod kafka_variables;
+pub mod keys;
 mod layers;
 pub mod listeners;
 pub mod membership;
@@ -40,6 +42,8 @@ pub mod sasl;
 pub mod schema_registry;
 pub mod secrets;
 mod share_state;
+mod sources;
+mod table;
 pub mod tiering;
 pub mod transactions;
 mod upstream;
@@ -48,7 +52,7 @@ pub mod values;
 mod variables;
 
 use std::collections::BTreeMap;
-use std::fmt;
+use std::ops::Deref;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -57,36 +61,35 @@ use cluster::access::Authorizer;
 use cluster::controller;
 use cluster::group_settings::GroupDefaults;
 use cluster::groups::GroupSettings;
-use cluster::metadata::{Image, Overrides, ResourceKind};
+use cluster::metadata::Overrides;
 use cluster::transactions::TransactionSettings;
 use protocol::messages::create_topics_request::CreatableTopic;
-use reactor::{CorePlan, Kind, Pin, Plan};
+use reactor::{CorePlan, Plan};
 
+pub use dynamic::{DynamicSettings, LogCleaner};
 pub use gateways::{Gateway, GatewayKind};
+pub use keys::PlainSettings;
+use keys::*;
 use layers::Layers;
 pub use listeners::{HTTP, HttpListener, Listener};
+pub use sources::{CommandLine, ConfigError, Sources};
 use validation::{Parts, validate};
 use values::{Origin, Problem, Values};
 
-/// The configuration that the broker was started with.
+/// The configuration that the broker was started with. It dereferences to the [`PlainSettings`], and its own
+/// fields are derived values.
 #[derive(Clone, Debug)]
 pub struct Config {
-    pub node_id: i32,
-    pub rack: Option<String>,
-    /// The ID for a new cluster, or the ID that an existing cluster must have.
-    pub cluster_id: Option<String>,
+    plain: PlainSettings,
+    has_broker_role: bool,
+    has_controller_role: bool,
     pub log_dirs: Vec<PathBuf>,
-    /// The directory of the metadata log. Defaults to the first of `log_dirs`.
-    pub metadata_log_dir: Option<PathBuf>,
     pub metadata_log: metadata_log::MetadataLog,
     /// The listeners to open: those for clients, then those for controllers.
     pub listeners: Vec<Listener>,
     /// The SASL settings of each SASL listener, by listener name.
     pub sasl: BTreeMap<String, security::sasl::settings::Sasl>,
     pub delegation_tokens: Option<sasl::DelegationTokens>,
-    /// The maximum size of a message before authentication completes.
-    pub sasl_receive_max_bytes: usize,
-    pub failed_authentication_delay: Duration,
     /// How this node's broker takes part in a cluster. `None` on a controller-only node, and on a node that
     /// must stay a single node.
     pub membership: Option<membership::Membership>,
@@ -98,37 +101,13 @@ pub struct Config {
     pub quotas: quotas::Windows,
     pub http: Option<HttpListener>,
     pub gateways: Vec<Gateway>,
-    pub http_tls: bool,
-    pub http_login: bool,
     pub console: console::Console,
     pub cores: Vec<Core>,
     pub core_count_source: CoreCountSource,
-    /// Whether each core is advertised as a node to clients of the per-core listeners.
-    pub core_nodes: bool,
     pub pins: pins::Pins,
     /// The load, as a fraction of a core, from which a core gives up partitions. `None` disables balancing.
     pub core_balance_threshold: Option<f64>,
-    pub reactor: Kind,
-    pub pinning: Pin,
-    pub durability: Durability,
-    /// The free space to keep on each data directory's filesystem.
-    pub reserve_bytes: u64,
-    pub topic_metrics_max: usize,
-    pub(crate) shutdown_timeout_ms: u64,
-    pub socket_request_max_bytes: usize,
-    pub socket_listen_backlog: i32,
-    pub connections_max_idle_ms: i64,
     pub queued_max_request_bytes: usize,
-    pub fetch_max_bytes: i32,
-    /// The maximum size of pushed client metrics, as received.
-    pub telemetry_max_bytes: usize,
-    pub max_incremental_fetch_session_cache_slots: usize,
-    pub max_request_partition_size_limit: i32,
-    pub auto_create_topics_enable: bool,
-    pub delete_topic_enable: bool,
-    pub num_partitions: i32,
-    pub log_initial_task_delay_ms: u64,
-    pub log_retention_check_interval_ms: u64,
     pub schema_registry: schema_registry::SchemaRegistry,
     pub groups: GroupSettings,
     pub group_defaults: GroupDefaults,
@@ -148,7 +127,6 @@ pub struct Config {
     pub values: Values,
     /// `None` if authorization is disabled.
     pub authorizer: Option<Authorizer>,
-    pub audit_log: access::AuditLog,
     /// Messages logged at startup. Warnings are about behavior that the operator may miss; notes are about
     /// settings that have no effect and need none.
     pub warnings: Vec<String>,
@@ -156,26 +134,6 @@ pub struct Config {
     /// In an offline configuration, the settings whose values would come from providers.
     pub unresolved: Vec<String>,
     pub provided: providers::Provided,
-}
-
-/// The settings that can change at runtime, other than the defaults of topics and groups.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct DynamicSettings {
-    pub log_cleaner: LogCleaner,
-    pub producer_id_expiration_ms: i64,
-    /// transaction.partition.verification.enable
-    pub verifies_transactions: bool,
-    pub tiering: tiering::DynamicTiering,
-}
-
-/// The `log.cleaner.*` settings. The limits apply to all cores together.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct LogCleaner {
-    pub enable: bool,
-    pub backoff_ms: u64,
-    pub dedupe_buffer_size: usize,
-    pub io_buffer_load_factor: f64,
-    pub io_max_bytes_per_second: f64,
 }
 
 /// One core's settings.
@@ -208,49 +166,6 @@ pub enum Durability {
     Written,
 }
 
-/// The settings from the command line.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct CommandLine {
-    pub dev: bool,
-    pub data_dir: Option<PathBuf>,
-    /// host:port
-    pub listen: Option<String>,
-    /// host:port
-    pub http: Option<String>,
-    pub shards: Option<usize>,
-    /// `key=value`, in the order given.
-    pub settings: Vec<String>,
-    /// Like `settings`, but with lower precedence than all other layers.
-    pub defaults: Vec<String>,
-    /// Like `settings`, but read like the lines of Apache Kafka's file.
-    pub overrides: Vec<String>,
-    /// Whether the configuration is for another machine. Placeholders then replace the content of the files
-    /// and variables that it refers to.
-    pub is_offline: bool,
-}
-
-/// The inputs from which a configuration is built.
-#[derive(Clone, Debug)]
-pub struct Sources<'a> {
-    /// The file's path, whose extension may indicate the format, and its content.
-    pub file: Option<(&'a str, &'a [u8])>,
-    /// All environment variables. Those starting with `MILLSTREAM_` are used, and in the container image also
-    /// those starting with `KAFKA_`.
-    pub environment: Vec<(String, String)>,
-    pub command_line: &'a CommandLine,
-    /// How many CPUs this process may use.
-    pub cpus: usize,
-    /// The host name, which is advertised for listeners that do not specify a host.
-    pub host_name: &'a str,
-    /// File access for `config.providers`.
-    pub read: providers::ReadFile,
-    pub resolve: providers::ResolvePath,
-}
-
-/// The problems that make a configuration invalid.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ConfigError(pub Vec<Problem>);
-
 /// The default replication factor on a standalone node.
 const STANDALONE_REPLICATION_FACTOR: i16 = 1;
 /// The limit used when `queued.max.request.bytes` is -1.
@@ -271,12 +186,14 @@ impl Config {
         Ok(build(layers, parts, sources))
     }
 
+    #[inline]
     pub fn has_broker_role(&self) -> bool {
-        self.values.has_role("broker")
+        self.has_broker_role
     }
 
+    #[inline]
     pub fn has_controller_role(&self) -> bool {
-        self.values.has_role("controller")
+        self.has_controller_role
     }
 
     /// Whether this node is a single node unless its metadata log shows other nodes.
@@ -317,35 +234,35 @@ impl Config {
     /// for other topics. A node with the single-node default of 1 uses Kafka's default if it can.
     pub fn replication_factor_in_cluster(&self, topic: &str, brokers: usize) -> Option<i16> {
         let setting = match topic {
-            groups::OFFSETS_TOPIC | schema_registry::SCHEMAS_TOPIC => "offsets.topic.replication.factor",
-            transactions::TRANSACTIONS_TOPIC => "transaction.state.log.replication.factor",
+            groups::OFFSETS_TOPIC | schema_registry::SCHEMAS_TOPIC => OFFSETS_TOPIC_REPLICATION_FACTOR,
+            transactions::TRANSACTIONS_TOPIC => TRANSACTION_STATE_LOG_REPLICATION_FACTOR,
             _ => return None,
         };
         let factor = match self.values.given(setting).is_some_and(|it| it.origin == Origin::SingleNode) {
-            true => Values::default().size(setting).min(brokers).max(1),
-            false => self.values.size(setting),
+            true => (setting.default_value() as usize).min(brokers).max(1),
+            false => self.values.get(setting) as usize,
         };
         i16::try_from(factor).ok()
     }
 
-    /// Returns an internal topic's replication factor and minimum ISR, given the names of their settings.
+    /// Returns an internal topic's replication factor and minimum ISR, given their settings.
     ///
     /// Many configurations predate the topic, or the cluster's growth. Unless the replication factor is set,
     /// it is therefore Kafka's default, or less in a smaller cluster if the offsets topic has less too.
-    fn replication_in_cluster(&self, factor_name: &str, min_isr_name: &str, brokers: usize) -> (i16, usize) {
-        let (values, defaults) = (&self.values, Values::default());
-        let explicit =
-            |name| values.given(name).filter(|it| it.origin != Origin::SingleNode).map(|_| values.size(name));
+    fn replication_in_cluster(&self, factor: Key<i32>, min_isr: Key<usize>, brokers: usize) -> (i16, usize) {
+        let values = &self.values;
+        let is_explicit = |name| values.given(name).is_some_and(|it| it.origin != Origin::SingleNode);
         let of_offsets =
             self.replication_factor_in_cluster(groups::OFFSETS_TOPIC, brokers).unwrap_or(1).unsigned_abs();
-        let (factor, min_isr) = match explicit(factor_name) {
-            Some(factor) => (factor, defaults.size(min_isr_name)),
-            None => {
-                let factor = defaults.size(factor_name).min(brokers.max(of_offsets.into()));
-                (factor, factor.div_ceil(2))
+        let (replicas, in_sync) = match is_explicit(factor.name) {
+            true => (values.get(factor) as usize, min_isr.default_value()),
+            false => {
+                let replicas = (factor.default_value() as usize).min(brokers.max(of_offsets.into()));
+                (replicas, replicas.div_ceil(2))
             }
         };
-        (i16::try_from(factor).unwrap_or(i16::MAX), explicit(min_isr_name).unwrap_or(min_isr))
+        let in_sync = if is_explicit(min_isr.name) { values.get(min_isr) } else { in_sync };
+        (i16::try_from(replicas).unwrap_or(i16::MAX), in_sync)
     }
 
     pub fn runtime_plan(&self) -> Plan {
@@ -362,44 +279,19 @@ impl Config {
         controller::Settings {
             node_id: self.node_id,
             num_partitions: self.num_partitions,
-            default_replication_factor: replication_factor(&self.values, "default.replication.factor"),
+            default_replication_factor: replication_factor(&self.values, DEFAULT_REPLICATION_FACTOR),
             delete_topic_enable: self.delete_topic_enable,
             statics: self.statics.clone(),
         }
     }
 
-    /// Returns the current dynamic settings, including changes since startup.
-    pub fn current_dynamic(&self, image: &Image) -> DynamicSettings {
-        dynamic_settings(&self.current_values(image))
-    }
-
-    /// Returns the current connection limits, including changes since startup.
-    pub fn current_connection_limits(&self, image: &Image) -> connections::ConnectionLimits {
-        connections::ConnectionLimits::of(&self.current_values(image), &self.listeners)
-    }
-
-    /// Returns the static values with the dynamic per-broker and cluster-wide overrides applied.
-    pub fn current_values(&self, image: &Image) -> Values {
-        self.values_after(image, None)
-    }
-
-    /// Like [`Config::current_values`], but as if the overrides of the resource named in `replaced` were the
-    /// given ones.
-    pub fn values_after(&self, image: &Image, replaced: Option<(&str, &Overrides)>) -> Values {
-        let node_id = self.node_id.to_string();
-        // Per-broker overrides come last, so they take precedence.
-        let set = ["", node_id.as_str()].into_iter().filter_map(|name| match replaced {
-            Some((other, after)) if other == name => Some(after),
-            _ => image.configs.of(ResourceKind::Broker, name),
-        });
-        self.values.with_dynamic(set)
-    }
-
+    #[inline]
     pub fn tail_cache_bytes(&self, core: usize) -> usize {
         self.cores[core].tail_cache_bytes
     }
 
     /// Returns `None` if the core has no commit log.
+    #[inline]
     pub fn commit_log_limits(&self, core: usize) -> Option<storage::commit_log::Limits> {
         Some(self.cores[core].commit_log).filter(|it| it.file_bytes > 0 && it.segment_write_bytes > 0)
     }
@@ -411,8 +303,8 @@ impl Config {
     /// The HTTP ports that a start requires, each with its setting.
     pub fn http_ports(&self) -> impl Iterator<Item = (&'static str, &HttpListener)> {
         let gateways =
-            self.gateways.iter().filter(|it| !it.is_implied).map(|it| (it.kind.setting(), &it.address));
-        self.http.iter().map(|http| ("http_listen", http)).chain(gateways)
+            self.gateways.iter().filter(|it| !it.is_implied).map(|it| (it.kind.setting().name, &it.address));
+        self.http.iter().map(|http| (HTTP_LISTEN.name, http)).chain(gateways)
     }
 
     pub fn serves_https(&self) -> bool {
@@ -420,6 +312,7 @@ impl Config {
     }
 
     /// Returns the memory budget for decoding a request of `body_bytes` bytes.
+    #[inline]
     pub fn request_weight_max(&self, body_bytes: usize) -> usize {
         REQUEST_WEIGHT_BASE + body_bytes.saturating_mul(REQUEST_WEIGHT).min(REQUEST_WEIGHT_MAX)
     }
@@ -429,18 +322,15 @@ fn build(layers: Layers, parts: Parts, sources: &Sources<'_>) -> Config {
     let Parts { listeners, sasl, cores, pins, membership, growth_obstacle, console, authorizer, .. } = parts;
     let Layers { values, cores: tables, kafka_findings, warnings, unresolved, provided, .. } = layers;
     Config {
-        node_id: values.int("node.id"),
-        rack: values.text("broker.rack"),
-        cluster_id: values.text("cluster_id"),
+        plain: PlainSettings::of(&values),
+        has_broker_role: values.has_role("broker"),
+        has_controller_role: values.has_role("controller"),
         log_dirs: log_dirs(&values),
-        metadata_log_dir: values.text("metadata.log.dir").map(PathBuf::from),
         metadata_log: metadata_log::settings(&values),
         connection_limits: connections::ConnectionLimits::of(&values, &listeners),
         listeners,
         sasl,
         delegation_tokens: sasl::delegation_tokens(&values),
-        sasl_receive_max_bytes: values.size("sasl.server.max.receive.size"),
-        failed_authentication_delay: sasl::failed_authentication_delay(&values),
         membership,
         other_controllers: roles::other_controllers(&values, sources.host_name),
         quorum: quorum::read(&values, &mut Vec::new()),
@@ -448,33 +338,12 @@ fn build(layers: Layers, parts: Parts, sources: &Sources<'_>) -> Config {
         quotas: quotas::Windows::of(&values),
         http: parts.http,
         gateways: parts.gateways,
-        http_tls: values.boolean("http_tls"),
-        http_login: values.boolean("http_login"),
         console,
         cores,
         core_count_source: cores::count_source(&values, tables.len()),
-        core_nodes: values.boolean("core_nodes"),
         pins,
         core_balance_threshold: cores::balance_threshold(&values),
-        reactor: reactor(&values),
-        pinning: pinning(&values),
-        durability: durability(&values),
-        reserve_bytes: values.size("reserve_bytes") as u64,
-        topic_metrics_max: values.int("topic_metrics_max").unsigned_abs() as usize,
-        shutdown_timeout_ms: values.size("shutdown_timeout_ms") as u64,
-        socket_request_max_bytes: values.size("socket.request.max.bytes"),
-        socket_listen_backlog: values.int("socket.listen.backlog.size"),
-        connections_max_idle_ms: values.long("connections.max.idle.ms"),
         queued_max_request_bytes: queued_max_request_bytes(&values),
-        fetch_max_bytes: values.int("fetch.max.bytes"),
-        telemetry_max_bytes: values.size("telemetry.max.bytes"),
-        max_incremental_fetch_session_cache_slots: values.size("max.incremental.fetch.session.cache.slots"),
-        max_request_partition_size_limit: values.int("max.request.partition.size.limit"),
-        auto_create_topics_enable: values.boolean("auto.create.topics.enable"),
-        delete_topic_enable: values.boolean("delete.topic.enable"),
-        num_partitions: values.int("num.partitions"),
-        log_initial_task_delay_ms: values.size("log.initial.task.delay.ms") as u64,
-        log_retention_check_interval_ms: values.size("log.retention.check.interval.ms") as u64,
         groups: GroupSettings { authorizer: authorizer.clone(), ..groups::settings(&values) },
         group_defaults: groups::defaults(&values),
         schema_registry: schema_registry::SchemaRegistry::of(&values),
@@ -483,10 +352,9 @@ fn build(layers: Layers, parts: Parts, sources: &Sources<'_>) -> Config {
         transactions_topic: transactions::topic(&values),
         share_state: share_state::ShareStateConfig::of(&values),
         tiering: parts.tiering,
-        dynamic: dynamic_settings(&values),
+        dynamic: dynamic::dynamic_settings(&values),
         statics: values.statics(),
         authorizer,
-        audit_log: access::AuditLog::of(&values),
         notes: notes(&values, &kafka_findings, growth_obstacle.as_deref()),
         growth_obstacle,
         values,
@@ -513,12 +381,12 @@ fn closed_listener_notes(values: &Values, why: &str) -> Vec<String> {
 
 /// Kafka: -1 means "no limit". No broker can honor that, so a default limit applies.
 fn queued_max_request_bytes(values: &Values) -> usize {
-    usize::try_from(values.long("queued.max.request.bytes")).unwrap_or(QUEUED_REQUEST_BYTES)
+    usize::try_from(values.get(QUEUED_MAX_REQUEST_BYTES)).unwrap_or(QUEUED_REQUEST_BYTES)
 }
 
 /// Returns a configured replication factor, or 1 for a single-node configuration.
-fn replication_factor(values: &Values, setting: &str) -> i16 {
-    let configured = i16::try_from(values.int(setting)).unwrap_or(i16::MAX);
+fn replication_factor(values: &Values, setting: Key<i32>) -> i16 {
+    let configured = i16::try_from(values.get(setting)).unwrap_or(i16::MAX);
     if roles::is_cluster_configuration(values) { configured } else { STANDALONE_REPLICATION_FACTOR }
 }
 
@@ -530,67 +398,19 @@ fn or_record<T>(read: Result<Option<T>, Problem>, problems: &mut Vec<Problem>) -
     })
 }
 
-fn durability(values: &Values) -> Durability {
-    match values.text("durability").as_deref() {
-        Some("written") => Durability::Written,
-        _ => Durability::Synced,
-    }
-}
-
-fn reactor(values: &Values) -> Kind {
-    match values.text("reactor").as_deref() {
-        Some("ring") => Kind::Ring,
-        Some("portable") => Kind::Portable,
-        _ => Kind::Auto,
-    }
-}
-
-fn pinning(values: &Values) -> Pin {
-    match values.text("pinning").as_deref() {
-        Some("on") => Pin::On,
-        Some("off") => Pin::Off,
-        _ => Pin::Auto,
-    }
-}
-
-fn dynamic_settings(values: &Values) -> DynamicSettings {
-    DynamicSettings {
-        log_cleaner: log_cleaner(values),
-        producer_id_expiration_ms: values.long("producer.id.expiration.ms"),
-        verifies_transactions: values.boolean("transaction.partition.verification.enable"),
-        tiering: tiering::DynamicTiering::of(values),
-    }
-}
-
-fn log_cleaner(values: &Values) -> LogCleaner {
-    LogCleaner {
-        enable: values.boolean("log.cleaner.enable"),
-        backoff_ms: values.size("log.cleaner.backoff.ms") as u64,
-        // Compaction still makes progress with a buffer that is too small.
-        dedupe_buffer_size: usize::try_from(values.long("log.cleaner.dedupe.buffer.size")).unwrap_or(0),
-        io_buffer_load_factor: values.double("log.cleaner.io.buffer.load.factor"),
-        io_max_bytes_per_second: values.double("log.cleaner.io.max.bytes.per.second").max(1.0),
-    }
-}
-
 fn log_dirs(values: &Values) -> Vec<PathBuf> {
-    let dirs = values.list("log.dirs").or_else(|| values.list("log.dir")).unwrap_or_default();
+    let dirs = values.get(LOG_DIRS).unwrap_or_else(|| values.get(LOG_DIR));
     dirs.into_iter().map(PathBuf::from).collect()
 }
 
-impl fmt::Display for ConfigError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (at, problem) in self.0.iter().enumerate() {
-            if at > 0 {
-                f.write_str("\n")?;
-            }
-            problem.fmt(f)?;
-        }
-        Ok(())
+impl Deref for Config {
+    type Target = PlainSettings;
+
+    #[inline]
+    fn deref(&self) -> &PlainSettings {
+        &self.plain
     }
 }
-
-impl std::error::Error for ConfigError {}
 
 #[cfg(test)]
 mod tests;

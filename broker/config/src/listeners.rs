@@ -8,6 +8,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 
 use cluster::metadata::SecurityProtocol;
 
+use super::keys::*;
 use super::values::{Problem, Values, edit_distance};
 
 /// A listener's bind address and advertised address.
@@ -40,13 +41,10 @@ pub(crate) struct Declared {
 }
 
 /// The settings with the addresses of HTTP ports.
-pub(crate) const HTTP_ADDRESSES: [&str; 3] = ["http_listen", "schema_registry_listen", "rest_listen"];
+pub(crate) const HTTP_ADDRESSES: [Key<Option<String>>; 3] =
+    [HTTP_LISTEN, SCHEMA_REGISTRY_LISTEN, REST_LISTEN];
 /// The listener name whose `ssl.` settings apply to the HTTP ports.
 pub const HTTP: &str = "HTTP";
-const CONTROLLERS: &str = "controller.listener.names";
-
-/// The per-core setting that defines a core's listener.
-const CORE_LISTENER: &str = "listener";
 
 /// `NAME://host:port`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,23 +56,23 @@ pub struct Endpoint {
 
 /// Returns the client listeners to open, and a warning for each that has no key. `cores` has the values of
 /// the `[[core]]` tables.
-pub fn read(
+pub(crate) fn read(
     values: &Values,
     cores: &[Values],
     host_name: &str,
 ) -> Result<(Vec<Listener>, Vec<String>), Vec<Problem>> {
     let one = |name: &str, message: String| vec![values.problem(name, message)];
-    let map = protocols(values).map_err(|message| one(PROTOCOLS, message))?;
-    let all = endpoints(values, "listeners").map_err(|message| one("listeners", message))?;
-    check_ports(&all).map_err(|message| one("listeners", message))?;
+    let map = protocols(values).map_err(|message| one(LISTENER_SECURITY_PROTOCOL_MAP.name, message))?;
+    let all = endpoints(values, LISTENERS).map_err(|message| one(LISTENERS.name, message))?;
+    check_ports(&all).map_err(|message| one(LISTENERS.name, message))?;
     let controllers = controller_names(values);
     let is_controller = |endpoint: &Endpoint| controllers.contains(&endpoint.name);
     let (for_controllers, mut for_clients): (Vec<_>, Vec<_>) = all.into_iter().partition(is_controller);
     if for_clients.is_empty() && values.has_role("broker") {
-        return Err(one("listeners", "no listener for clients".to_owned()));
+        return Err(one(LISTENERS.name, "no listener for clients".to_owned()));
     }
     if for_controllers.is_empty() {
-        check_controller_port(values, &for_clients, &map).map_err(|message| one("listeners", message))?;
+        check_controller_port(values, &for_clients, &map).map_err(|message| one(LISTENERS.name, message))?;
     }
     let keyless = take_keyless(&mut for_clients, &map, values);
     let unopened =
@@ -86,12 +84,12 @@ pub fn read(
     opened
         .extend(core_listeners(cores, opened.iter().map(|(endpoint, _)| endpoint).chain(&for_controllers))?);
     let advertised =
-        endpoints(values, "advertised.listeners").map_err(|message| one("advertised.listeners", message))?;
+        endpoints(values, ADVERTISED_LISTENERS).map_err(|message| one(ADVERTISED_LISTENERS.name, message))?;
     if let Some(unknown) = advertised.iter().find(|advertised| {
         !is_unopened(advertised) && !opened.iter().any(|(it, _)| it.name == advertised.name)
     }) {
         let message = format!("advertised listener {} is not among the listeners", unknown.name);
-        return Err(one("advertised.listeners", message));
+        return Err(one(ADVERTISED_LISTENERS.name, message));
     }
     let mut listeners = Vec::new();
     let mut problems = Vec::new();
@@ -101,8 +99,8 @@ pub fn read(
             Ok(listener) => listeners.push(listener),
             Err((setting, message)) => problems.push(match (setting, core) {
                 (Some(setting), _) => values.problem(setting, message),
-                (None, Some(core)) => cores[core].problem(CORE_LISTENER, message),
-                (None, None) => values.problem("listeners", message),
+                (None, Some(core)) => cores[core].problem(LISTENER, message),
+                (None, None) => values.problem(LISTENERS, message),
             }),
         }
     }
@@ -112,8 +110,8 @@ pub fn read(
 /// Returns all configured listeners. Malformed ones are reported by [`read`].
 pub(crate) fn declared(values: &Values, cores: &[Values]) -> Vec<Declared> {
     let (map, controllers) = (protocols(values).unwrap_or_default(), controller_names(values));
-    let mut texts = values.list("listeners").unwrap_or_default();
-    texts.extend(cores.iter().filter_map(|core| Some(core.given(CORE_LISTENER)?.text.clone())));
+    let mut texts = values.get(LISTENERS);
+    texts.extend(cores.iter().filter_map(|core| Some(core.given(LISTENER)?.text.clone())));
     let names = texts.iter().map(|text| text.split(':').next().unwrap_or_default().to_uppercase());
     let declare = |name: String| Declared {
         protocol: map.get(&name).copied().unwrap_or(SecurityProtocol::Plaintext),
@@ -122,8 +120,11 @@ pub(crate) fn declared(values: &Values, cores: &[Values]) -> Vec<Declared> {
         name,
     };
     let mut all: Vec<_> = names.chain(controllers.clone()).map(declare).collect();
-    if HTTP_ADDRESSES.iter().any(|setting| values.text(setting).is_some_and(|address| !address.is_empty())) {
-        let is_encrypted = values.boolean("http_tls");
+    if HTTP_ADDRESSES
+        .into_iter()
+        .any(|setting| values.get(setting).is_some_and(|address| !address.is_empty()))
+    {
+        let is_encrypted = values.get(HTTP_TLS);
         let protocol = if is_encrypted { SecurityProtocol::Ssl } else { SecurityProtocol::Plaintext };
         all.push(Declared { name: HTTP.to_owned(), protocol, is_controller: false, is_http: true });
     }
@@ -131,14 +132,14 @@ pub(crate) fn declared(values: &Values, cores: &[Values]) -> Vec<Declared> {
 }
 
 /// Returns the listener names that settings may be prefixed with, in lower case.
-pub fn names(values: &Values) -> Vec<String> {
+pub(crate) fn names(values: &Values) -> Vec<String> {
     let mapped = protocols(values).unwrap_or_default().into_keys();
     mapped.chain(controller_names(values)).chain([HTTP.to_owned()]).map(|it| it.to_lowercase()).collect()
 }
 
 /// Returns `controller.listener.names` in upper case, like all listener names.
 pub fn controller_names(values: &Values) -> Vec<String> {
-    values.list(CONTROLLERS).unwrap_or_default().iter().map(|name| name.to_uppercase()).collect()
+    values.get(CONTROLLER_LISTENER_NAMES).iter().map(|name| name.to_uppercase()).collect()
 }
 
 /// Detects a typo in `controller.listener.names`, with which the controller's plaintext listener would serve
@@ -152,8 +153,8 @@ fn check_controller_port(
     if !values.has_role("controller") || endpoints.iter().all(|it| is_plain(&it)) {
         return Ok(());
     }
-    let quorum = ["controller.quorum.voters", "controller.quorum.bootstrap.servers"];
-    let quorum: Vec<String> = quorum.iter().filter_map(|name| values.list(name)).flatten().collect();
+    let quorum = [CONTROLLER_QUORUM_VOTERS, CONTROLLER_QUORUM_BOOTSTRAP_SERVERS];
+    let quorum: Vec<String> = quorum.into_iter().flat_map(|key| values.get(key)).collect();
     let is_controller = |it: &&Endpoint| {
         quorum.iter().any(|address| address.ends_with(&format!(":{}", it.port)))
             || controller_names(values).iter().any(|name| edit_distance(name, &it.name) <= name.len() / 5)
@@ -161,7 +162,7 @@ fn check_controller_port(
     match endpoints.iter().filter(is_plain).find(is_controller) {
         Some(Endpoint { name, .. }) => Err(format!(
             "listener {name} looks like the controller's, but would serve clients without authentication: \
-             name it in `{CONTROLLERS}`"
+             name it in `{CONTROLLER_LISTENER_NAMES}`"
         )),
         None => Ok(()),
     }
@@ -188,7 +189,7 @@ fn take_keyless(
 }
 
 pub(crate) fn has_key(own: &Values) -> bool {
-    ["ssl.keystore.location", "ssl.keystore.key"].iter().any(|name| own.given(name).is_some())
+    [SSL_KEYSTORE_LOCATION, SSL_KEYSTORE_KEY].iter().any(|name| own.given(name).is_some())
 }
 
 /// Returns the per-core listeners. Their names and ports must differ from those of `others`.
@@ -200,15 +201,15 @@ fn core_listeners<'a>(
     let mut own = Vec::new();
     let mut problems = Vec::new();
     for (core, values) in cores.iter().enumerate() {
-        let Some(text) = values.given(CORE_LISTENER).map(|given| &given.text) else { continue };
+        let Some(text) = values.given(LISTENER).map(|given| &given.text) else { continue };
         match endpoint(text) {
             Ok(endpoint) => {
                 all.push(endpoint.clone());
                 let clash = check_names(&all).and_then(|()| check_ports(&all));
-                problems.extend(clash.err().map(|message| values.problem(CORE_LISTENER, message)));
+                problems.extend(clash.err().map(|message| values.problem(LISTENER, message)));
                 own.push((endpoint, Some(core)));
             }
-            Err(message) => problems.push(values.problem(CORE_LISTENER, message)),
+            Err(message) => problems.push(values.problem(LISTENER, message)),
         }
     }
     if problems.is_empty() { Ok(own) } else { Err(problems) }
@@ -216,7 +217,7 @@ fn core_listeners<'a>(
 
 /// Builds one listener from its settings. An error names the setting at fault, unless that is the one that
 /// defines the listener.
-pub fn listener(
+pub(crate) fn listener(
     values: &Values,
     endpoint: Endpoint,
     core: Option<usize>,
@@ -241,15 +242,15 @@ pub fn listener(
             "clients cannot connect to {advertised_host}: set `advertised.listeners` to {name}://HOST:{advertised_port} \
              with a host that they can reach"
         );
-        return Err((advertised.map(|_| "advertised.listeners"), message));
+        return Err((advertised.map(|_| ADVERTISED_LISTENERS.name), message));
     }
     let is_controller = controller_names(values).contains(&name);
     Ok(Listener { name, host, port, protocol, advertised_host, advertised_port, core, is_controller })
 }
 
 /// Parses a list of endpoints. Returns an empty list if the setting is not set.
-pub fn endpoints(values: &Values, setting: &str) -> Result<Vec<Endpoint>, String> {
-    let list = values.list(setting).unwrap_or_default();
+pub(crate) fn endpoints(values: &Values, setting: Key<Vec<String>>) -> Result<Vec<Endpoint>, String> {
+    let list = values.get(setting);
     let endpoints = list.iter().map(|text| endpoint(text)).collect::<Result<Vec<_>, _>>()?;
     check_names(&endpoints)?;
     Ok(endpoints)
@@ -304,13 +305,11 @@ fn check_ports(endpoints: &[Endpoint]) -> Result<(), String> {
     Ok(())
 }
 
-pub(crate) const PROTOCOLS: &str = "listener.security.protocol.map";
-
 /// Returns the security protocols by listener name.
 pub(crate) fn protocols(values: &Values) -> Result<BTreeMap<String, SecurityProtocol>, String> {
     let mut map = BTreeMap::new();
     for pair in
-        values.text(PROTOCOLS).unwrap_or_default().split(',').map(str::trim).filter(|pair| !pair.is_empty())
+        values.get(LISTENER_SECURITY_PROTOCOL_MAP).split(',').map(str::trim).filter(|pair| !pair.is_empty())
     {
         let (name, protocol) =
             pair.rsplit_once(':').ok_or_else(|| format!("`{pair}` is not NAME:PROTOCOL"))?;
@@ -335,7 +334,7 @@ pub fn is_wildcard(host: &str) -> bool {
     host.is_empty() || host.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified())
 }
 
-pub fn is_loopback(host: &str) -> bool {
+pub(crate) fn is_loopback(host: &str) -> bool {
     host.eq_ignore_ascii_case("localhost")
         || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }
@@ -371,8 +370,8 @@ impl HttpListener {
     }
 
     /// An empty setting disables the port.
-    pub fn read(values: &Values, setting: &str) -> Result<Option<Self>, Problem> {
-        let text = values.text(setting).filter(|text| !text.is_empty());
+    pub(crate) fn read(values: &Values, setting: Key<Option<String>>) -> Result<Option<Self>, Problem> {
+        let text = values.get(setting).filter(|text| !text.is_empty());
         text.map(|text| Self::parse(&text)).transpose().map_err(|message| values.problem(setting, message))
     }
 

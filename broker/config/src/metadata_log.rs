@@ -1,5 +1,6 @@
 //! The segment, snapshot and retention settings of the metadata log.
 
+use super::keys::*;
 use super::values::Values;
 
 /// Kafka's `metadata.log.*` and `metadata.max.retention.*` settings.
@@ -14,18 +15,17 @@ pub struct MetadataLog {
     pub retention_ms: Option<i64>,
 }
 
-pub fn settings(values: &Values) -> MetadataLog {
-    let for_tests = values.value("internal.metadata.log.segment.bytes").and_then(|value| value.as_i64());
-    let segment_bytes = for_tests.unwrap_or_else(|| values.long("metadata.log.segment.bytes"));
+pub(crate) fn settings(values: &Values) -> MetadataLog {
+    let for_tests = values.get(INTERNAL_METADATA_LOG_SEGMENT_BYTES);
+    let segment_bytes = for_tests.unwrap_or_else(|| values.get(METADATA_LOG_SEGMENT_BYTES));
     MetadataLog {
         segment_bytes: u32::try_from(segment_bytes).unwrap_or(u32::MAX),
-        segment_ms: values.long("metadata.log.segment.ms"),
-        bytes_between_snapshots: values.size("metadata.log.max.record.bytes.between.snapshots") as u64,
-        snapshot_interval_ms: Some(values.size("metadata.log.max.snapshot.interval.ms") as u64)
+        segment_ms: values.get(METADATA_LOG_SEGMENT_MS),
+        bytes_between_snapshots: values.get(METADATA_LOG_MAX_RECORD_BYTES_BETWEEN_SNAPSHOTS),
+        snapshot_interval_ms: Some(values.get(METADATA_LOG_MAX_SNAPSHOT_INTERVAL_MS))
             .filter(|interval_ms| *interval_ms > 0),
         // Kafka: a negative value means no limit.
-        retention_bytes: u64::try_from(values.long("metadata.max.retention.bytes")).ok(),
-        retention_ms: Some(values.long("metadata.max.retention.ms"))
-            .filter(|retention_ms| *retention_ms >= 0),
+        retention_bytes: u64::try_from(values.get(METADATA_MAX_RETENTION_BYTES)).ok(),
+        retention_ms: Some(values.get(METADATA_MAX_RETENTION_MS)).filter(|retention_ms| *retention_ms >= 0),
     }
 }

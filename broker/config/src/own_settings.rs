@@ -8,7 +8,9 @@ use cluster::setting::SupportLevel::Honoured;
 use cluster::setting::Validator::{Any, AtLeast, Between, Elements, OneOf};
 use cluster::setting::{Default, Importance, Kind, Setting, SupportLevel, Validator};
 
-mod plugins;
+use crate::table::table;
+
+pub(crate) mod plugins;
 
 pub(crate) use plugins::PLUGIN_SETTINGS;
 
@@ -22,135 +24,140 @@ pub(crate) struct OwnSetting {
     pub(crate) only_per_core: bool,
 }
 
-#[rustfmt::skip]
-pub(crate) const OWN_SETTINGS: &[OwnSetting] = &[
+table! {
+    OWN_SETTINGS: OwnSetting;
     node("cluster_id", String, Null, Any, Medium, Honoured,
-        "Cluster ID; if not set, it is generated when the first data directory is created."),
+        "Cluster ID; if not set, it is generated when the first data directory is created.")
+        => CLUSTER_ID: Option<String>, cluster_id;
     node("reactor", String, Text("auto"), OneOf(&["auto", "ring", "portable"]), High, Honoured,
         "I/O backend of the cores: `ring` is io_uring, `portable` is epoll and slower, `auto` uses \
-         io_uring where it is available."),
+         io_uring where it is available.") => REACTOR: reactor::Kind, reactor;
     node("pinning", String, Text("auto"), OneOf(&["auto", "on", "off"]), High, Honoured,
         "Whether each core's thread is pinned to one CPU; `auto` pins if this process has exclusive use \
-         of its CPUs."),
+         of its CPUs.") => PINNING: Pin, pinning;
     node("cores", String, Text("auto"), Any, High, Honoured,
-        "Number of cores if there is no `[[core]]` table; `auto` uses all CPUs available to this process."),
+        "Number of cores if there is no `[[core]]` table; `auto` uses all CPUs available to this process.") => CORES: String;
     node("core_nodes", Boolean, Text("false"), Any, Medium, Honoured,
         "Whether each core is advertised as a cluster node to clients that connect to a per-core \
          `listener`, so that they send each request to the core that owns its partition. Every core then \
-         needs a listener."),
+         needs a listener.") => CORE_NODES: bool, core_nodes;
     node("balance_cores", Boolean, Text("false"), Any, Medium, Honoured,
-        "Whether the broker moves partitions from its busiest cores to the least busy one, by measured load."),
+        "Whether the broker moves partitions from its busiest cores to the least busy one, by measured load.")
+        => BALANCE_CORES: bool;
     node("balance_cores_load_percent", Int, Text("50"), Between(1, 100), Low, Honoured,
-        "The load from which `balance_cores` moves partitions away from a core."),
+        "The load from which `balance_cores` moves partitions away from a core.") => BALANCE_CORES_LOAD_PERCENT: i32;
     node("durability", String, Text("synced"), OneOf(&["synced", "written"]), High, Honoured,
         "When a record counts as written: `synced` once it is on stable storage, `written` once the \
-         device has accepted it, which a power loss may undo."),
+         device has accepted it, which a power loss may undo.") => DURABILITY: Durability, durability;
     node("reserve_bytes", Long, Text("268435456"), AtLeast(0), Medium, Honoured,
         "Free space to keep on each data directory's disk; below it, writes are rejected while reads and \
-         deletions continue."),
+         deletions continue.") => RESERVE_BYTES: u64, reserve_bytes;
     node("auto_balance", Boolean, Text("false"), Any, Medium, Honoured,
         "Whether this node, while it is the active controller, reassigns partitions so that all brokers have \
-         their share of replicas and leaders."),
+         their share of replicas and leaders.") => AUTO_BALANCE: bool;
     node("auto_balance_byte_rate", Long, Text("52428800"), AtLeast(1), Low, Honoured,
-        "Maximum bytes per second that a broker sends or receives for automatic balancing."),
+        "Maximum bytes per second that a broker sends or receives for automatic balancing.") => AUTO_BALANCE_BYTE_RATE: u64;
     node("shutdown_timeout_ms", Long, Text("30000"), AtLeast(1), Medium, Honoured,
-        "How long a shutdown may take before the remaining work is abandoned."),
+        "How long a shutdown may take before the remaining work is abandoned.") => SHUTDOWN_TIMEOUT_MS: u64, shutdown_timeout_ms;
     node("open_controller_listener", String, Text("auto"), OneOf(&["auto", "on", "off"]), Medium, Honoured,
         "Whether a single node opens its controller listener, through which other nodes join it. `auto` \
-         opens it unless it would admit connections that no client listener admits."),
+         opens it unless it would admit connections that no client listener admits.") => OPEN_CONTROLLER_LISTENER: String;
     node("fast_failover", Boolean, Text("true"), Any, Medium, Honoured,
         "Whether a controller treats a node that refuses connections as down at once. If false, it waits \
-         for `broker.session.timeout.ms` or `controller.quorum.fetch.timeout.ms`, as Apache Kafka does."),
+         for `broker.session.timeout.ms` or `controller.quorum.fetch.timeout.ms`, as Apache Kafka does.") => FAST_FAILOVER: bool;
     node("http_listen", String, Null, Any, Medium, Honoured,
-        "Address of the HTTP metrics and health endpoints, as host:port; disabled if not set."),
+        "Address of the HTTP metrics and health endpoints, as host:port; disabled if not set.") => HTTP_LISTEN: Option<String>;
     node("topic_metrics_max", Int, Text("1000"), AtLeast(0), Low, Honoured,
-        "Most topics that have metrics of their own; further ones are summed under the topic `(other)`."),
+        "Most topics that have metrics of their own; further ones are summed under the topic `(other)`.")
+        => TOPIC_METRICS_MAX: usize, topic_metrics_max;
     node("super.users", String, Text(""), Any, High, Honoured,
         "Principals that may do everything regardless of ACLs, as `User:alice;User:bob`. Kafka's \
-         authorizer has the same setting."),
+         authorizer has the same setting.") => SUPER_USERS: String;
     node("allow.everyone.if.no.acl.found", Boolean, Text("false"), Any, High, Honoured,
         "Whether all operations are allowed on a resource that has no ACL. Kafka's authorizer has the \
-         same setting."),
+         same setting.") => ALLOW_EVERYONE_IF_NO_ACL_FOUND: bool;
     node("audit_log", String, Text("denied"), OneOf(&["off", "denied", "all"]), Medium, Honoured,
-        "Which authorization decisions are logged."),
+        "Which authorization decisions are logged.") => AUDIT_LOG: AuditLog, audit_log;
     node("schema_registry_listen", String, Null, Any, Medium, Honoured,
         "The `host:port` of the schema registry's HTTP API, which also enables the registry. With `--dev` the \
-         default is 127.0.0.1:8081, and an empty value turns it off."),
+         default is 127.0.0.1:8081, and an empty value turns it off.") => SCHEMA_REGISTRY_LISTEN: Option<String>;
     node("rest_listen", String, Null, Any, Medium, Honoured,
         "The `host:port` of the REST proxy. With `--dev` the default is 127.0.0.1:8082, and an empty value \
-         turns it off."),
+         turns it off.") => REST_LISTEN: Option<String>;
     node("gateway_listener", String, Null, Any, Low, Honoured,
         "The listener that the gateways, `schema_registry_listen` and `rest_listen`, connect to with their \
-         clients' credentials. The default is the first one with SASL, or else the first."),
+         clients' credentials. The default is the first one with SASL, or else the first.") => GATEWAY_LISTENER: Option<String>;
     node("gateway_hosts", List, Text(""), Any, Low, Honoured,
-        "Further host names under which browsers, or a reverse proxy on this machine, reach the gateways."),
+        "Further host names under which browsers, or a reverse proxy on this machine, reach the gateways.")
+        => GATEWAY_HOSTS: Vec<String>;
     node("gateway_allow_anonymous", Boolean, Text("false"), Any, Low, Honoured,
         "Whether a gateway may be served on an address other than loopback although its listener has no \
-         authentication. Whoever reaches it can then do what anonymous clients can."),
+         authentication. Whoever reaches it can then do what anonymous clients can.") => GATEWAY_ALLOW_ANONYMOUS: bool;
     node("http_tls", Boolean, Text("false"), Any, Medium, Honoured,
         "Whether all HTTP ports use TLS, with the keys of a listener named HTTP: \
-         `listener.name.http.ssl.keystore.location`, or the general `ssl.keystore.location`."),
+         `listener.name.http.ssl.keystore.location`, or the general `ssl.keystore.location`.") => HTTP_TLS: bool, http_tls;
     node("http_login", Boolean, Text("false"), Any, Medium, Honoured,
         "Whether metrics require password authentication as a user who may describe the cluster; the \
-         health endpoints stay open."),
+         health endpoints stay open.") => HTTP_LOGIN: bool, http_login;
     node("schema_registry", Boolean, Text("false"), Any, Medium, Honoured,
         "Whether this broker serves the schema registry and protects its topic, `_schemas`. If it is not set, \
-         `--dev` and `schema_registry_listen` enable it."),
+         `--dev` and `schema_registry_listen` enable it.") => SCHEMA_REGISTRY: bool;
     node("console", Boolean, Text("false"), Any, Medium, Honoured,
         "Whether the web console and the API under `/v1` are served at `http_listen`, or at 127.0.0.1:9080 if \
-         that is not set. `--dev` enables it."),
+         that is not set. `--dev` enables it.") => CONSOLE: bool;
     node("console_writes", Boolean, Text("false"), Any, Medium, Honoured,
-        "Whether the console and its API may change anything, as far as the user's ACLs allow."),
+        "Whether the console and its API may change anything, as far as the user's ACLs allow.") => CONSOLE_WRITES: bool;
     node("console_listener", String, Null, Any, Low, Honoured,
         "The listener that the console connects to with its users' credentials. The default is the first \
-         one with SASL, or else the first."),
+         one with SASL, or else the first.") => CONSOLE_LISTENER: Option<String>;
     node("console_hosts", List, Text(""), Any, Low, Honoured,
         "Host names under which the console is reached, besides `localhost`, the host of `http_listen` and \
-         the listener's advertised host. IP addresses are always accepted."),
+         the listener's advertised host. IP addresses are always accepted.") => CONSOLE_HOSTS: Vec<String>;
     node("console_allow_anonymous", Boolean, Text("false"), Any, Low, Honoured,
         "Whether the console may be served on an address other than loopback although its listener has no \
-         authentication. Whoever reaches it can then do what anonymous clients can."),
+         authentication. Whoever reaches it can then do what anonymous clients can.") => CONSOLE_ALLOW_ANONYMOUS: bool;
     node("tier_upload_bytes", Long, Text("67108864"), AtLeast(1), Low, Honoured,
-        "Memory for segments that are being copied to the object store, for all cores together."),
+        "Memory for segments that are being copied to the object store, for all cores together.") => TIER_UPLOAD_BYTES: usize;
     node("tier_backup_interval_ms", Long, Text("300000"), AtLeast(0), Low, Honoured,
         "How often committed offsets are backed up to the object store. Changes of topics, schemas, users and \
-         ACLs follow within `remote.log.manager.task.interval.ms`. 0 disables the backup."),
+         ACLs follow within `remote.log.manager.task.interval.ms`. 0 disables the backup.") => TIER_BACKUP_INTERVAL_MS: Duration;
     node("tier_sweep_interval_ms", Long, Text("21600000"), AtLeast(0), Low, Honoured,
-        "How often the object store is searched for orphaned objects; 0 disables the sweep."),
+        "How often the object store is searched for orphaned objects; 0 disables the sweep.") => TIER_SWEEP_INTERVAL_MS: Duration;
     node("tier_sweep_min_age_ms", Long, Text("86400000"), AtLeast(0), Low, Honoured,
-        "The age from which an orphaned object is deleted."),
+        "The age from which an orphaned object is deleted.") => TIER_SWEEP_MIN_AGE_MS: Duration;
     core("tail_cache_bytes", Long, Text("33554432"), AtLeast(1 << 20), High, Honoured,
-        "Memory per core for caching the newest records, from which consumers at the end of a log are served."),
+        "Memory per core for caching the newest records, from which consumers at the end of a log are served.")
+        => TAIL_CACHE_BYTES: usize;
     core("commit_log_bytes", Long, Text("134217728"), AtLeast(0), High, Honoured,
         "Maximum size of a core's commit log (its write-ahead log) in each data directory; 0 disables \
-         it. A larger one fsyncs segments less often, and takes longer to read after a crash."),
+         it. A larger one fsyncs segments less often, and takes longer to read after a crash.") => COMMIT_LOG_BYTES: usize;
     core("unwritten_bytes", Long, Text("25165824"), AtLeast(0), Medium, Honoured,
         "Memory per core for acknowledged records that are in the commit log but not yet in their \
-         segments. With many partitions, a larger value makes segment writes fewer and larger."),
+         segments. With many partitions, a larger value makes segment writes fewer and larger.") => UNWRITTEN_BYTES: usize;
     core("segment_write_bytes", Long, Text("1048576"), Between(0, 2 << 20), Medium, Honoured,
         "How much a partition buffers before it is written to its segment. With 0, records are in their \
          segment and fsynced before they are acknowledged, so Apache Kafka can start after a crash \
-         without `millstream recover`; with many partitions that is much slower."),
+         without `millstream recover`; with many partitions that is much slower.") => SEGMENT_WRITE_BYTES: usize;
     core("registered_buffer_bytes", Long, Text("67108864"), AtLeast(1 << 20), Medium, Honoured,
-        "Maximum memory per core that is registered with the kernel for direct I/O."),
+        "Maximum memory per core that is registered with the kernel for direct I/O.") => REGISTERED_BUFFER_BYTES: usize;
     core("append_shares", Int, Text("1000"), AtLeast(1), Low, Honoured,
-        "Relative share of a busy core for appends and other work that clients wait for."),
+        "Relative share of a busy core for appends and other work that clients wait for.") => APPEND_SHARES: usize;
     core("read_shares", Int, Text("400"), AtLeast(1), Low, Honoured,
-        "Relative share of a busy core for reading old records from disk."),
+        "Relative share of a busy core for reading old records from disk.") => READ_SHARES: usize;
     core("background_shares", Int, Text("50"), AtLeast(1), Low, Honoured,
-        "Relative share of a busy core for recovery, retention and other maintenance."),
+        "Relative share of a busy core for recovery, retention and other maintenance.") => BACKGROUND_SHARES: usize;
     core("spin_us", Int, Text("0"), AtLeast(0), Medium, Honoured,
         "How long an idle core busy-polls before it sleeps. Polling avoids a wakeup, which saves tens of \
-         microseconds, but keeps the CPU busy; use it only on dedicated CPUs."),
+         microseconds, but keeps the CPU busy; use it only on dedicated CPUs.") => SPIN_US: usize;
     only_core("cpu", Int, Null, AtLeast(0), Medium, Honoured,
-        "The CPU that this core is pinned to, if pinning is enabled."),
+        "The CPU that this core is pinned to, if pinning is enabled.") => CPU: Option<usize>;
     only_core("listener", String, Null, Any, Medium, Honoured,
         "A listener for this core only, as NAME://host:port; its connections are served on this core. \
-         Like any listener, it needs a security protocol and may be advertised."),
+         Like any listener, it needs a security protocol and may be advertised.") => LISTENER: Option<String>;
     only_core("partitions", List, Null, Elements { may_be_empty: true }, Medium, Honoured,
         "The partitions that are pinned to this core: `orders-0` is one partition, and `orders-*` is every \
-         partition of the topic `orders`."),
-];
+         partition of the topic `orders`.") => PARTITIONS: Vec<String>;
+}
 
 pub(crate) fn all() -> impl Iterator<Item = &'static OwnSetting> {
     OWN_SETTINGS.iter().chain(PLUGIN_SETTINGS)

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use cluster::controller::{invalid_topic_name, is_internal_topic};
 
+use super::keys::*;
 use super::values::{Problem, Values};
 
 /// The pins, by topic name.
@@ -14,17 +15,14 @@ pub struct Pins(BTreeMap<String, TopicPins>);
 /// The core of each pinned partition. The key `None` stands for all partitions of the topic.
 type TopicPins = BTreeMap<Option<i32>, usize>;
 
-const SETTING: &str = "partitions";
-
 impl Pins {
     /// Reads the pins of each core's table. The result is incomplete if there is a problem.
-    pub fn read(cores: &[Values], problems: &mut Vec<Problem>) -> Self {
+    pub(crate) fn read(cores: &[Values], problems: &mut Vec<Problem>) -> Self {
         let mut pins = Self::default();
         for (core, values) in cores.iter().enumerate() {
-            let Some(list) = values.given(SETTING).and_then(|given| given.value.as_list()) else { continue };
-            for text in list {
+            for text in &values.get(PARTITIONS) {
                 let added = parse(text).and_then(|(topic, partition)| pins.add(topic, partition, core));
-                let problem = |why| values.problem(SETTING, format!("cannot pin `{text}`: {why}"));
+                let problem = |why| values.problem(PARTITIONS, format!("cannot pin `{text}`: {why}"));
                 problems.extend(added.err().map(problem));
             }
         }
@@ -35,6 +33,7 @@ impl Pins {
         self.0.is_empty()
     }
 
+    #[inline]
     pub fn core_of(&self, topic: &str, partition: i32) -> Option<usize> {
         let pins = self.0.get(topic)?;
         pins.get(&Some(partition)).or_else(|| pins.get(&None)).copied()
@@ -92,7 +91,9 @@ mod tests {
     fn read(lists: &[&str]) -> (Pins, Vec<String>) {
         let table = |(line, list): (usize, &&str)| {
             let mut values = Values::default();
-            values.set_for_core(SETTING, list, Origin::File { path: "f".into(), line, column: 1 }).unwrap();
+            values
+                .set_for_core(PARTITIONS.name, list, Origin::File { path: "f".into(), line, column: 1 })
+                .unwrap();
             values
         };
         let mut problems = Vec::new();

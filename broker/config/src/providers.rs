@@ -24,7 +24,7 @@ pub(crate) type ReadFile = fn(&Path) -> Result<Vec<u8>, String>;
 pub(crate) type ResolvePath = fn(&Path) -> Option<PathBuf>;
 
 /// Access to the environment and the files that providers read.
-pub struct ExternalSources<'a> {
+pub(crate) struct ExternalSources<'a> {
     pub environment: &'a [(String, String)],
     pub read: ReadFile,
     pub resolve: ResolvePath,

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use client::peer::Address;
 
+use super::keys::*;
 use super::values::{Problem, Values};
 
 /// Kafka's `controller.quorum.*` settings, and those that only the active controller uses.
@@ -34,51 +35,51 @@ pub struct QuorumConfig {
     pub auto_balance_byte_rate: u64,
 }
 
-pub const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
-pub(crate) const VOTERS: &str = "controller.quorum.voters";
-
 /// Reads the settings. A malformed address is left out, and added to `problems`.
-pub fn read(values: &Values, problems: &mut Vec<Problem>) -> QuorumConfig {
-    let static_voters = parse_list(values, VOTERS, "a voter: id@host:port", voter, problems);
-    let mut bootstrap =
-        parse_list(values, BOOTSTRAP, "the address of a controller: host:port", address, problems);
+pub(crate) fn read(values: &Values, problems: &mut Vec<Problem>) -> QuorumConfig {
+    let static_voters =
+        parse_list(values, CONTROLLER_QUORUM_VOTERS, "a voter: id@host:port", voter, problems);
+    let mut bootstrap = parse_list(
+        values,
+        CONTROLLER_QUORUM_BOOTSTRAP_SERVERS,
+        "the address of a controller: host:port",
+        address,
+        problems,
+    );
     if bootstrap.is_empty() {
         bootstrap = static_voters.iter().map(|(_, address)| address.clone()).collect();
     }
-    let number = |name: &str| values.long(name).max(0).unsigned_abs();
-    let rebalance_interval = Duration::from_secs(number("leader.imbalance.check.interval.seconds"));
+    let rebalance_interval = Duration::from_secs(values.get(LEADER_IMBALANCE_CHECK_INTERVAL_SECONDS));
     QuorumConfig {
         static_voters,
         bootstrap,
-        auto_join: values.boolean("controller.quorum.auto.join.enable"),
-        election_timeout_ms: number("controller.quorum.election.timeout.ms"),
-        election_backoff_max_ms: number("controller.quorum.election.backoff.max.ms"),
-        fetch_timeout_ms: number("controller.quorum.fetch.timeout.ms"),
-        request_timeout_ms: number("controller.quorum.request.timeout.ms"),
-        retry_backoff_ms: number("controller.quorum.retry.backoff.ms"),
-        fetch_max_bytes: values.int("controller.quorum.fetch.max.bytes"),
-        fetch_snapshot_max_bytes: values.int("controller.quorum.fetch.snapshot.max.bytes"),
-        session_timeout_ms: number("broker.session.timeout.ms").max(1),
-        max_idle_interval_ms: number("metadata.max.idle.interval.ms"),
-        leader_rebalance_interval: values
-            .boolean("auto.leader.rebalance.enable")
-            .then_some(rebalance_interval),
-        unclean_election_interval: Duration::from_millis(number("unclean.leader.election.interval.ms")),
-        fast_failover: values.boolean("fast_failover"),
-        auto_balance: values.boolean("auto_balance"),
-        auto_balance_byte_rate: number("auto_balance_byte_rate"),
+        auto_join: values.get(CONTROLLER_QUORUM_AUTO_JOIN_ENABLE),
+        election_timeout_ms: values.get(CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS),
+        election_backoff_max_ms: values.get(CONTROLLER_QUORUM_ELECTION_BACKOFF_MAX_MS),
+        fetch_timeout_ms: values.get(CONTROLLER_QUORUM_FETCH_TIMEOUT_MS),
+        request_timeout_ms: values.get(CONTROLLER_QUORUM_REQUEST_TIMEOUT_MS),
+        retry_backoff_ms: values.get(CONTROLLER_QUORUM_RETRY_BACKOFF_MS),
+        fetch_max_bytes: values.get(CONTROLLER_QUORUM_FETCH_MAX_BYTES),
+        fetch_snapshot_max_bytes: values.get(CONTROLLER_QUORUM_FETCH_SNAPSHOT_MAX_BYTES),
+        session_timeout_ms: values.get(BROKER_SESSION_TIMEOUT_MS).max(1).unsigned_abs(),
+        max_idle_interval_ms: values.get(METADATA_MAX_IDLE_INTERVAL_MS),
+        leader_rebalance_interval: values.get(AUTO_LEADER_REBALANCE_ENABLE).then_some(rebalance_interval),
+        unclean_election_interval: values.get(UNCLEAN_LEADER_ELECTION_INTERVAL_MS),
+        fast_failover: values.get(FAST_FAILOVER),
+        auto_balance: values.get(AUTO_BALANCE),
+        auto_balance_byte_rate: values.get(AUTO_BALANCE_BYTE_RATE),
     }
 }
 
 fn parse_list<T>(
     values: &Values,
-    setting: &str,
+    setting: Key<Vec<String>>,
     expected: &str,
     parse: fn(&str) -> Option<T>,
     problems: &mut Vec<Problem>,
 ) -> Vec<T> {
     let mut parsed = Vec::new();
-    for text in values.list(setting).unwrap_or_default() {
+    for text in values.get(setting) {
         match parse(&text) {
             Some(element) => parsed.push(element),
             None => problems.push(values.problem(setting, format!("`{text}` is not {expected}"))),

@@ -2,6 +2,7 @@
 
 use cluster::quota::Window;
 
+use super::keys::*;
 use super::values::Values;
 
 #[derive(Clone, Copy, Debug)]
@@ -12,12 +13,14 @@ pub struct Windows {
 }
 
 impl Windows {
-    pub fn of(values: &Values) -> Self {
-        Self { clients: window(values, "quota"), mutations: window(values, "controller.quota") }
+    pub(crate) fn of(values: &Values) -> Self {
+        Self {
+            clients: window(values, QUOTA_WINDOW_NUM, QUOTA_WINDOW_SIZE_SECONDS),
+            mutations: window(values, CONTROLLER_QUOTA_WINDOW_NUM, CONTROLLER_QUOTA_WINDOW_SIZE_SECONDS),
+        }
     }
 }
 
-pub fn window(values: &Values, prefix: &str) -> Window {
-    let setting = |name| values.long(&format!("{prefix}.window.{name}"));
-    Window { samples: setting("num"), sample_ms: setting("size.seconds") * 1000 }
+pub(crate) fn window(values: &Values, samples: Key<i64>, seconds: Key<i64>) -> Window {
+    Window { samples: values.get(samples), sample_ms: values.get(seconds) * 1000 }
 }

@@ -176,7 +176,7 @@ warning names those that it ignores. Bitnami's own variables supply settings tha
 "#;
 
 /// Returns the complete document.
-pub fn document() -> String {
+pub(crate) fn document() -> String {
     let mut out = INTRODUCTION.replace("{quoted}", &quoted().join(", "));
     out.push_str("\n## Millstream-specific settings\n\n");
     out.push_str(

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::keys::*;
 use super::values::{Problem, Values};
 
 #[derive(Clone, Copy, Debug)]
@@ -27,27 +28,26 @@ const BY_RACK: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector"
 const BY_LEADER: &str = "org.apache.kafka.common.replica.LeaderSelector";
 
 /// Rejects any other replica selector, because plug-ins are not supported.
-pub fn check(values: &Values) -> Option<Problem> {
-    let name = values.text("replica.selector.class").filter(|name| !name.is_empty())?;
+pub(crate) fn check(values: &Values) -> Option<Problem> {
+    let name = values.get(REPLICA_SELECTOR_CLASS).filter(|name| !name.is_empty())?;
     let message = || format!("the replica selector `{name}` is not supported; use {BY_RACK} or {BY_LEADER}");
-    (![BY_RACK, BY_LEADER].contains(&&*name)).then(|| values.problem("replica.selector.class", message()))
+    (![BY_RACK, BY_LEADER].contains(&&*name)).then(|| values.problem(REPLICA_SELECTOR_CLASS, message()))
 }
 
 impl Replication {
-    pub fn of(values: &Values) -> Self {
-        let ms = |name: &str| Duration::from_millis(values.size(name) as u64);
+    pub(crate) fn of(values: &Values) -> Self {
         Self {
-            fetch_backoff: ms("replica.fetch.backoff.ms"),
-            fetch_wait_max: ms("replica.fetch.wait.max.ms"),
-            fetch_min_bytes: values.int("replica.fetch.min.bytes"),
-            fetch_max_bytes: values.int("replica.fetch.max.bytes"),
-            fetch_response_max_bytes: values.int("replica.fetch.response.max.bytes"),
-            socket_timeout: ms("replica.socket.timeout.ms"),
-            lag_max_ms: values.long("replica.lag.time.max.ms"),
-            is_rack_aware: values.text("replica.selector.class").as_deref() == Some(BY_RACK),
-            commit_timeout: ms("offsets.commit.timeout.ms"),
+            fetch_backoff: values.get(REPLICA_FETCH_BACKOFF_MS),
+            fetch_wait_max: values.get(REPLICA_FETCH_WAIT_MAX_MS),
+            fetch_min_bytes: values.get(REPLICA_FETCH_MIN_BYTES),
+            fetch_max_bytes: values.get(REPLICA_FETCH_MAX_BYTES),
+            fetch_response_max_bytes: values.get(REPLICA_FETCH_RESPONSE_MAX_BYTES),
+            socket_timeout: values.get(REPLICA_SOCKET_TIMEOUT_MS),
+            lag_max_ms: values.get(REPLICA_LAG_TIME_MAX_MS),
+            is_rack_aware: values.get(REPLICA_SELECTOR_CLASS).as_deref() == Some(BY_RACK),
+            commit_timeout: values.get(OFFSETS_COMMIT_TIMEOUT_MS),
             checkpoint_interval: Duration::from_millis(
-                values.long("replica.high.watermark.checkpoint.interval.ms").max(1).unsigned_abs(),
+                values.get(REPLICA_HIGH_WATERMARK_CHECKPOINT_INTERVAL_MS).max(1).unsigned_abs(),
             ),
         }
     }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use cluster::metadata::SecurityProtocol;
 use security::java_options::JavaOptions;
 
-use super::access::AUTHORIZER;
+use super::keys::*;
 use super::listeners::{self, Declared, HTTP};
 use super::values::{Origin, Problem, Scoped, Values, edit_distance};
 use super::{broker_settings, roles};
@@ -34,45 +34,39 @@ enum Strictness {
     Fewer,
 }
 
-const CLIENT_AUTH: &str = "ssl.client.auth";
-const MECHANISMS: &str = "sasl.enabled.mechanisms";
-const REAUTH: &str = "connections.max.reauth.ms";
-const RECEIVE_SIZE: &str = "sasl.server.max.receive.size";
-const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
 const CHECK_REVOCATION: &str = "com.sun.net.ssl.checkRevocation";
-const TRUST_MANAGER: &str = "ssl.trustmanager.algorithm";
 /// Java's names for the standard certificate validation.
 const TRUST_MANAGERS: &[&str] = &["PKIX", "SunPKIX", "SunX509", "X509", "X.509", ""];
 
 const RESTRICTING: &[(&str, Subject, Strictness)] = &[
-    (AUTHORIZER, Subject::All, Strictness::Unknown),
-    (ALLOW_EVERYONE, Subject::All, Strictness::Only("false")),
-    ("delete.topic.enable", Subject::All, Strictness::Only("false")),
-    ("listeners", Subject::All, Strictness::Unknown),
-    (listeners::PROTOCOLS, Subject::All, Strictness::Unknown),
-    ("principal.builder.class", Subject::All, Strictness::Unknown),
-    ("create.topic.policy.class.name", Subject::All, Strictness::Unknown),
-    ("alter.config.policy.class.name", Subject::All, Strictness::Unknown),
-    ("max.connections", Subject::All, Strictness::Lower),
-    ("max.connections.per.ip", Subject::All, Strictness::Lower),
-    ("max.connections.per.ip.overrides", Subject::All, Strictness::Unknown),
-    ("max.connection.creation.rate", Subject::All, Strictness::Lower),
-    ("http_tls", Subject::All, Strictness::Only("true")),
-    ("http_login", Subject::All, Strictness::Only("true")),
-    (CLIENT_AUTH, Subject::Tls, Strictness::Only("required")),
-    ("ssl.cipher.suites", Subject::Tls, Strictness::Fewer),
-    ("ssl.enabled.protocols", Subject::Tls, Strictness::Only("TLSv1.3")),
-    ("ssl.engine.factory.class", Subject::Tls, Strictness::Unknown),
-    ("ssl.principal.mapping.rules", Subject::Verifying, Strictness::Unknown),
-    ("ssl.truststore.certificates", Subject::Verifying, Strictness::Unknown),
-    ("ssl.truststore.location", Subject::Verifying, Strictness::Unknown),
-    (MECHANISMS, Subject::Sasl, Strictness::Fewer),
-    (REAUTH, Subject::Sasl, Strictness::Unknown),
-    ("sasl.kerberos.principal.to.local.rules", Subject::Mechanism("GSSAPI"), Strictness::Unknown),
-    ("sasl.oauthbearer.expected.audience", Subject::Mechanism("OAUTHBEARER"), Strictness::Unknown),
-    ("sasl.oauthbearer.expected.issuer", Subject::Mechanism("OAUTHBEARER"), Strictness::Unknown),
-    ("sasl.oauthbearer.jwt.validator.class", Subject::Mechanism("OAUTHBEARER"), Strictness::Unknown),
-    ("sasl.server.callback.handler.class", Subject::Sasl, Strictness::Unknown),
+    (AUTHORIZER_CLASS_NAME.name, Subject::All, Strictness::Unknown),
+    (ALLOW_EVERYONE_IF_NO_ACL_FOUND.name, Subject::All, Strictness::Only("false")),
+    (DELETE_TOPIC_ENABLE.name, Subject::All, Strictness::Only("false")),
+    (LISTENERS.name, Subject::All, Strictness::Unknown),
+    (LISTENER_SECURITY_PROTOCOL_MAP.name, Subject::All, Strictness::Unknown),
+    (PRINCIPAL_BUILDER_CLASS.name, Subject::All, Strictness::Unknown),
+    (CREATE_TOPIC_POLICY_CLASS_NAME.name, Subject::All, Strictness::Unknown),
+    (ALTER_CONFIG_POLICY_CLASS_NAME.name, Subject::All, Strictness::Unknown),
+    (MAX_CONNECTIONS.name, Subject::All, Strictness::Lower),
+    (MAX_CONNECTIONS_PER_IP.name, Subject::All, Strictness::Lower),
+    (MAX_CONNECTIONS_PER_IP_OVERRIDES.name, Subject::All, Strictness::Unknown),
+    (MAX_CONNECTION_CREATION_RATE.name, Subject::All, Strictness::Lower),
+    (HTTP_TLS.name, Subject::All, Strictness::Only("true")),
+    (HTTP_LOGIN.name, Subject::All, Strictness::Only("true")),
+    (SSL_CLIENT_AUTH.name, Subject::Tls, Strictness::Only("required")),
+    (SSL_CIPHER_SUITES.name, Subject::Tls, Strictness::Fewer),
+    (SSL_ENABLED_PROTOCOLS.name, Subject::Tls, Strictness::Only("TLSv1.3")),
+    (SSL_ENGINE_FACTORY_CLASS.name, Subject::Tls, Strictness::Unknown),
+    (SSL_PRINCIPAL_MAPPING_RULES.name, Subject::Verifying, Strictness::Unknown),
+    (SSL_TRUSTSTORE_CERTIFICATES.name, Subject::Verifying, Strictness::Unknown),
+    (SSL_TRUSTSTORE_LOCATION.name, Subject::Verifying, Strictness::Unknown),
+    (SASL_ENABLED_MECHANISMS.name, Subject::Sasl, Strictness::Fewer),
+    (CONNECTIONS_MAX_REAUTH_MS.name, Subject::Sasl, Strictness::Unknown),
+    (SASL_KERBEROS_PRINCIPAL_TO_LOCAL_RULES.name, Subject::Mechanism("GSSAPI"), Strictness::Unknown),
+    (SASL_OAUTHBEARER_EXPECTED_AUDIENCE.name, Subject::Mechanism("OAUTHBEARER"), Strictness::Unknown),
+    (SASL_OAUTHBEARER_EXPECTED_ISSUER.name, Subject::Mechanism("OAUTHBEARER"), Strictness::Unknown),
+    (SASL_OAUTHBEARER_JWT_VALIDATOR_CLASS.name, Subject::Mechanism("OAUTHBEARER"), Strictness::Unknown),
+    (SASL_SERVER_CALLBACK_HANDLER_CLASS.name, Subject::Sasl, Strictness::Unknown),
 ];
 
 impl Strictness {
@@ -114,7 +108,7 @@ impl<'a> Restrictions<'a> {
 
     /// Whether the identity of clients matters, because an authorizer or a secured listener is configured.
     pub(crate) fn identify_clients(&self) -> bool {
-        self.values.text(AUTHORIZER).is_some_and(|class| !class.is_empty())
+        !self.values.get(AUTHORIZER_CLASS_NAME).is_empty()
             || self.listeners.iter().any(|it| it.protocol != SecurityProtocol::Plaintext)
     }
 
@@ -163,7 +157,7 @@ impl<'a> Restrictions<'a> {
             // A node of a cluster also verifies the other nodes.
             Subject::Verifying => {
                 let requests_certificates =
-                    self.in_force(listener, None, CLIENT_AUTH).is_some_and(|it| it != "none");
+                    self.in_force(listener, None, SSL_CLIENT_AUTH.name).is_some_and(|it| it != "none");
                 listener.protocol.is_encrypted() && (requests_certificates || self.is_member())
             }
             Subject::Sasl => listener.protocol.uses_sasl(),
@@ -173,7 +167,9 @@ impl<'a> Restrictions<'a> {
 
     fn offers(&self, listener: &Declared, mechanism: &str) -> bool {
         listener.protocol.uses_sasl()
-            && self.in_force(listener, None, MECHANISMS).is_some_and(|all| contains(&all, mechanism))
+            && self
+                .in_force(listener, None, SASL_ENABLED_MECHANISMS.name)
+                .is_some_and(|all| contains(&all, mechanism))
     }
 
     fn is_member(&self) -> bool {
@@ -188,7 +184,7 @@ impl<'a> Restrictions<'a> {
 
     fn in_force(&self, listener: &Declared, mechanism: Option<&str>, name: &str) -> Option<String> {
         // Kafka: a SASL listener requests client certificates only if the setting has its listener prefix.
-        if name == CLIENT_AUTH
+        if name == SSL_CLIENT_AUTH.name
             && listener.protocol.uses_sasl()
             && !self.values.is_given_for(&listener.name, name)
         {
@@ -225,15 +221,15 @@ impl<'a> Restrictions<'a> {
             // HTTP is disabled, so its settings are irrelevant.
             return (upper != HTTP).then(|| (format!("there is no listener {upper}"), is_open));
         };
-        let is_sasl_setting = name.starts_with("sasl.") || name == REAUTH;
+        let is_sasl_setting = name.starts_with("sasl.") || name == CONNECTIONS_MAX_REAUTH_MS.name;
         let default = broker_settings::find(name).and_then(|row| row.setting.default_value());
         let restricts = restricts(name) && default.as_ref() != Some(&given.value);
         if !self.is_checked(declared) {
             None
-        } else if name == RECEIVE_SIZE {
-            let is_lower = given.value.as_i64() < Some(self.values.long(name));
+        } else if name == SASL_SERVER_MAX_RECEIVE_SIZE.name {
+            let is_lower = given.value.as_i64() < self.values.value(name).and_then(|it| it.as_i64());
             Some(("this limit applies to all listeners and cannot be set for one".to_owned(), is_lower))
-        } else if mechanism.is_some() && (!is_sasl_setting || name == MECHANISMS) {
+        } else if mechanism.is_some() && (!is_sasl_setting || name == SASL_ENABLED_MECHANISMS.name) {
             let is_in_force = self.in_force(declared, None, name) == Some(given.value.to_string());
             Some(("this setting cannot be set per SASL mechanism".to_owned(), restricts && !is_in_force))
         } else if name.starts_with("ssl.") && !declared.protocol.is_encrypted() {
@@ -241,7 +237,7 @@ impl<'a> Restrictions<'a> {
                 true => "`http_tls` is not set".to_owned(),
                 false => format!("listener {upper} does not use TLS"),
             };
-            Some((why, name == CLIENT_AUTH && given.text == "required"))
+            Some((why, name == SSL_CLIENT_AUTH.name && given.text == "required"))
         } else if declared.is_http && !name.starts_with("ssl.") {
             let why = "HTTP supports only `ssl.` settings, and `http_login` for authentication".to_owned();
             Some((why, restricts && !is_sasl_setting))
@@ -256,11 +252,12 @@ impl<'a> Restrictions<'a> {
     fn trust_manager(&self) -> Option<Problem> {
         let encrypted = self.listeners.iter().filter(|it| it.protocol.is_encrypted());
         let own = encrypted.map(|it| self.values.narrowed_to(&it.name)).find(|own| {
-            let algorithm = own.text(TRUST_MANAGER).unwrap_or_default();
+            let algorithm = own.get(SSL_TRUSTMANAGER_ALGORITHM);
             !TRUST_MANAGERS.iter().any(|it| it.eq_ignore_ascii_case(&algorithm))
         })?;
-        let message = format!("`{TRUST_MANAGER}`: only PKIX validation is supported; remove the setting");
-        Some(own.problem(TRUST_MANAGER, message))
+        let message =
+            format!("`{SSL_TRUSTMANAGER_ALGORITHM}`: only PKIX validation is supported; remove the setting");
+        Some(own.problem(SSL_TRUSTMANAGER_ALGORITHM, message))
     }
 
     /// Rejects the JVM property with which Kafka's users enable certificate revocation checks, because it is
@@ -284,12 +281,12 @@ impl<'a> Restrictions<'a> {
         }
         let message = format!(
             "controllers would be reached in plaintext: give listener {name} a protocol in `{}`",
-            listeners::PROTOCOLS
+            LISTENER_SECURITY_PROTOCOL_MAP
         );
-        let is_secured = values.given("sasl.mechanism.controller.protocol").is_some()
+        let is_secured = values.given(SASL_MECHANISM_CONTROLLER_PROTOCOL).is_some()
             || values.scoped().iter().any(|it| it.listener.eq_ignore_ascii_case(&name));
         if is_secured {
-            problems.push(values.problem("controller.listener.names", message));
+            problems.push(values.problem(CONTROLLER_LISTENER_NAMES, message));
         } else if self.listeners.iter().any(|it| it.protocol != SecurityProtocol::Plaintext) {
             warnings.push(message);
         }
@@ -299,29 +296,31 @@ impl<'a> Restrictions<'a> {
     fn check_general(&self, problems: &mut Vec<Problem>, warnings: &mut Vec<String>) {
         let values = self.values;
         let none_is = |subject: Subject| !self.listeners.iter().any(|it| self.includes(subject, it));
-        if none_is(Subject::Tls) && values.text(CLIENT_AUTH).as_deref() != Some("none") {
-            warnings.push(format!("ignored, no listener uses TLS: {CLIENT_AUTH}"));
+        if none_is(Subject::Tls) && values.get(SSL_CLIENT_AUTH) != "none" {
+            warnings.push(format!("ignored, no listener uses TLS: {SSL_CLIENT_AUTH}"));
         }
-        for name in [MECHANISMS, "sasl.jaas.config"] {
+        for name in [SASL_ENABLED_MECHANISMS.name, SASL_JAAS_CONFIG.name] {
             if none_is(Subject::Sasl) && values.given(name).is_some_and(|given| !given.text.is_empty()) {
                 warnings.push(format!("ignored, no listener uses SASL: {name}"));
             }
         }
-        if values.given(AUTHORIZER).is_none() {
-            if values.given(ALLOW_EVERYONE).is_some() && !values.boolean(ALLOW_EVERYONE) {
+        if values.given(AUTHORIZER_CLASS_NAME).is_none() {
+            if values.given(ALLOW_EVERYONE_IF_NO_ACL_FOUND).is_some()
+                && !values.get(ALLOW_EVERYONE_IF_NO_ACL_FOUND)
+            {
                 let message = format!(
-                    "`{ALLOW_EVERYONE}` would not be enforced without an authorizer; set `{AUTHORIZER}`, or \
-                     remove it"
+                    "`{ALLOW_EVERYONE_IF_NO_ACL_FOUND}` would not be enforced without an authorizer; set \
+                     `{AUTHORIZER_CLASS_NAME}`, or remove it"
                 );
-                problems.push(values.problem(ALLOW_EVERYONE, message));
-            } else if values.given("super.users").is_some() {
+                problems.push(values.problem(ALLOW_EVERYONE_IF_NO_ACL_FOUND, message));
+            } else if values.given(SUPER_USERS).is_some() {
                 warnings.push(format!(
-                    "ignored, `{AUTHORIZER}` is not set and everything is allowed: super.users"
+                    "ignored, `{AUTHORIZER_CLASS_NAME}` is not set and everything is allowed: super.users"
                 ));
             }
         }
         let is_plain_http = |it: &Declared| it.is_http && !it.protocol.is_encrypted();
-        if values.boolean("http_login") && self.listeners.iter().any(is_plain_http) {
+        if values.get(HTTP_LOGIN) && self.listeners.iter().any(is_plain_http) {
             warnings.push("`http_login` receives passwords in clear text: set `http_tls=true`".to_owned());
         }
     }

@@ -7,8 +7,9 @@ use std::net::IpAddr;
 
 use client::peer::Address;
 
+use super::keys::*;
 use super::listeners::{self, Endpoint, is_loopback, is_wildcard};
-use super::quorum::{self, BOOTSTRAP, VOTERS};
+use super::quorum;
 use super::values::{Problem, Values};
 
 /// Whether the configuration names controllers other than this node.
@@ -31,21 +32,25 @@ pub(crate) fn is_cluster_configuration(values: &Values) -> bool {
 }
 
 pub(crate) fn names_several_controllers(values: &Values) -> bool {
-    [VOTERS, BOOTSTRAP].iter().any(|name| values.list(name).is_some_and(|it| it.len() > 1))
+    [CONTROLLER_QUORUM_VOTERS, CONTROLLER_QUORUM_BOOTSTRAP_SERVERS]
+        .into_iter()
+        .any(|key| values.get(key).len() > 1)
 }
 
 /// Validates the roles, the node id and the node's place among the static voters.
-pub fn check(values: &Values) -> Vec<Problem> {
-    if values.given("node.id").is_none() {
-        let setting = ["process.roles", VOTERS, BOOTSTRAP].into_iter().find(|it| values.given(it).is_some());
+pub(crate) fn check(values: &Values) -> Vec<Problem> {
+    if values.given(NODE_ID).is_none() {
+        let setting = [PROCESS_ROLES, CONTROLLER_QUORUM_VOTERS, CONTROLLER_QUORUM_BOOTSTRAP_SERVERS]
+            .into_iter()
+            .find(|it| values.given(it).is_some());
         let message = "a node of a cluster needs an explicit `node.id`";
-        return vec![values.problem(setting.unwrap_or_default(), message)];
+        return vec![values.problem(setting.map_or("", |it| it.name), message)];
     }
     let mut problems = Vec::new();
-    let (node_id, broker_id) = (values.int("node.id"), values.int("broker.id"));
+    let (node_id, broker_id) = (values.get(NODE_ID), values.get(BROKER_ID));
     if broker_id != node_id && broker_id != -1 {
         let message = format!("`broker.id` is {broker_id}, but `node.id` is {node_id}");
-        problems.push(values.problem("broker.id", message));
+        problems.push(values.problem(BROKER_ID, message));
     }
     if values.has_role("controller") {
         problems.extend(check_voters(values, node_id).err());
@@ -54,15 +59,17 @@ pub fn check(values: &Values) -> Vec<Problem> {
 }
 
 fn check_voters(values: &Values, node_id: i32) -> Result<(), Problem> {
-    let voters = values.list(VOTERS).unwrap_or_default();
+    let voters = values.get(CONTROLLER_QUORUM_VOTERS);
     let ids: Vec<&str> = voters.iter().filter_map(|voter| voter.split('@').next()).collect();
     if let Some((_, id)) = ids.iter().enumerate().find(|(at, id)| ids[..*at].contains(id)) {
-        return Err(values.problem(VOTERS, format!("the voter {id} is listed twice")));
+        return Err(values.problem(CONTROLLER_QUORUM_VOTERS, format!("the voter {id} is listed twice")));
     }
     let message = match &voters[..] {
-        [] if !values.has_role("broker") && values.list(BOOTSTRAP).unwrap_or_default().is_empty() => {
-            let message = format!("a controller needs the addresses of its quorum: set `{BOOTSTRAP}`");
-            return Err(values.problem("process.roles", message));
+        [] if !values.has_role("broker") && values.get(CONTROLLER_QUORUM_BOOTSTRAP_SERVERS).is_empty() => {
+            let message = format!(
+                "a controller needs the addresses of its quorum: set `{CONTROLLER_QUORUM_BOOTSTRAP_SERVERS}`"
+            );
+            return Err(values.problem(PROCESS_ROLES, message));
         }
         _ if voters.is_empty() || ids.contains(&&*node_id.to_string()) => return Ok(()),
         [voter] => format!("the voter `{voter}` is not this node, whose `node.id` is {node_id}"),
@@ -71,15 +78,12 @@ fn check_voters(values: &Values, node_id: i32) -> Result<(), Problem> {
              `process.roles=broker`"
         ),
     };
-    Err(values.problem(VOTERS, message))
+    Err(values.problem(CONTROLLER_QUORUM_VOTERS, message))
 }
 
-pub fn other_controllers(values: &Values, host_name: &str) -> OtherControllers {
-    let servers = values.list(BOOTSTRAP).unwrap_or_default();
-    if !values.has_role("controller")
-        || servers.len() > 1
-        || values.list(VOTERS).unwrap_or_default().len() > 1
-    {
+pub(crate) fn other_controllers(values: &Values, host_name: &str) -> OtherControllers {
+    let servers = values.get(CONTROLLER_QUORUM_BOOTSTRAP_SERVERS);
+    if !values.has_role("controller") || servers.len() > 1 || values.get(CONTROLLER_QUORUM_VOTERS).len() > 1 {
         return OtherControllers::Some;
     }
     // A sole static voter is this node, by its id.
@@ -92,12 +96,11 @@ pub fn other_controllers(values: &Values, host_name: &str) -> OtherControllers {
 /// Compares the only bootstrap server with this node's controller listeners, whether or not they are opened.
 fn locate(values: &Values, Address { host, port }: &Address, host_name: &str) -> OtherControllers {
     let names = listeners::controller_names(values);
-    let of = |setting: &str| -> (Vec<Endpoint>, Vec<Endpoint>) {
+    let of = |setting| -> (Vec<Endpoint>, Vec<Endpoint>) {
         let all = listeners::endpoints(values, setting).unwrap_or_default();
         all.into_iter().partition(|it| names.contains(&it.name))
     };
-    let ((bound, bound_for_clients), (advertised, for_clients)) =
-        (of("listeners"), of("advertised.listeners"));
+    let ((bound, bound_for_clients), (advertised, for_clients)) = (of(LISTENERS), of(ADVERTISED_LISTENERS));
     if bound.iter().chain(&advertised).any(|it| it.port == *port && is_same_host(&it.host, host)) {
         return OtherControllers::None;
     }
@@ -115,7 +118,7 @@ fn locate(values: &Values, Address { host, port }: &Address, host_name: &str) ->
         return OtherControllers::None;
     }
     // A name that all controllers share may resolve to this node alone while the others are down.
-    match values.boolean("controller.quorum.auto.join.enable") {
+    match values.get(CONTROLLER_QUORUM_AUTO_JOIN_ENABLE) {
         true => OtherControllers::Some,
         false => OtherControllers::Unresolved { host: host.clone(), bind_host },
     }

@@ -15,6 +15,7 @@ use security::sasl::credentials::required_entry;
 use security::sasl::settings::{Gssapi, Users};
 use security::sasl::settings::{OauthBearer, Sasl};
 
+use super::keys::*;
 use super::listeners::Listener;
 use super::values::{Problem, Values};
 pub(crate) use jaas_modules::JAAS_PLACEHOLDER;
@@ -22,12 +23,16 @@ use jaas_modules::JaasModules;
 
 /// Returns this node's credentials for connecting to other nodes through `listener`. `setting` is the setting
 /// that selects the mechanism.
-pub fn node_credentials(values: &Values, listener: &str, setting: &str) -> Result<ClientCredentials, String> {
+pub fn node_credentials(
+    values: &Values,
+    listener: &str,
+    setting: Key<String>,
+) -> Result<ClientCredentials, String> {
     credentials(&JaasModules { values, listener, java: &JavaOptions::of_process() }, setting)
 }
 
-fn credentials(modules: &JaasModules<'_>, setting: &str) -> Result<ClientCredentials, String> {
-    let name = modules.values.narrowed_to(modules.listener).text(setting).unwrap_or_default();
+fn credentials(modules: &JaasModules<'_>, setting: Key<String>) -> Result<ClientCredentials, String> {
+    let name = modules.values.narrowed_to(modules.listener).get(setting);
     let mechanism = ClientCredentials::supported(&name)?;
     ClientCredentials::from_entry(mechanism, modules.find(mechanism)?)
 }
@@ -44,22 +49,19 @@ pub struct DelegationTokens {
 }
 
 /// Returns `None` if delegation tokens are disabled.
-pub fn delegation_tokens(values: &Values) -> Option<DelegationTokens> {
-    let secret = values.text("delegation.token.secret.key").filter(|secret| !secret.is_empty())?;
-    let check_ms = values.long("delegation.token.expiry.check.interval.ms").unsigned_abs();
+pub(crate) fn delegation_tokens(values: &Values) -> Option<DelegationTokens> {
+    let secret = values.get(DELEGATION_TOKEN_SECRET_KEY).filter(|secret| !secret.is_empty())?;
+
     Some(DelegationTokens {
         secret: Secret(Some(secret)),
-        max_lifetime_ms: values.long("delegation.token.max.lifetime.ms"),
-        lifetime_ms: values.long("delegation.token.expiry.time.ms"),
-        check_interval: Duration::from_millis(check_ms),
+        max_lifetime_ms: values.get(DELEGATION_TOKEN_MAX_LIFETIME_MS),
+        lifetime_ms: values.get(DELEGATION_TOKEN_EXPIRY_TIME_MS),
+        check_interval: values.get(DELEGATION_TOKEN_EXPIRY_CHECK_INTERVAL_MS),
     })
 }
 
 /// The Java system property that names the JAAS file.
 pub(crate) const JAAS_FILE: &str = "java.security.auth.login.config";
-const SERVICE: &str = "sasl.kerberos.service.name";
-const LOCAL_RULES: &str = "sasl.kerberos.principal.to.local.rules";
-const HANDLER: &str = "sasl.server.callback.handler.class";
 /// Kafka's own callback handlers, whose behavior is built in.
 const HANDLERS: &[&str] = &[
     ".OAuthBearerValidatorCallbackHandler",
@@ -67,21 +69,10 @@ const HANDLERS: &[&str] = &[
     ".ScramServerCallbackHandler",
     ".SaslServerCallbackHandler",
 ];
-const AUDIENCE: &str = "sasl.oauthbearer.expected.audience";
-const ANY_AUDIENCE: &str = "sasl.oauthbearer.allow.unverified.audience";
-const ANY_ISSUER: &str = "sasl.oauthbearer.allow.unverified.issuer";
-const ENABLED: &str = "sasl.enabled.mechanisms";
-const JAAS: &str = "sasl.jaas.config";
-const REAUTH: &str = "connections.max.reauth.ms";
-
-/// Returns how long the response to a failed authentication is delayed.
-pub fn failed_authentication_delay(values: &Values) -> Duration {
-    Duration::from_millis(values.size("connection.failed.authentication.delay.ms") as u64)
-}
 
 /// Returns the settings of every SASL listener, by name. If there are listeners without SASL, a misconfigured
 /// one is dropped with a warning, so that the others keep working.
-pub fn read(
+pub(crate) fn read(
     values: &Values,
     java: &JavaOptions,
     listeners: &mut Vec<Listener>,
@@ -101,7 +92,7 @@ pub fn read(
                 return false;
             }
             Err((setting, message)) => {
-                let setting_at_fault = if own.given(setting).is_some() { setting } else { "listeners" };
+                let setting_at_fault = if own.given(setting).is_some() { setting } else { LISTENERS.name };
                 problems.push(own.problem(setting_at_fault, format!("listener {name}: {message}")));
             }
         }
@@ -112,14 +103,18 @@ pub fn read(
 
 fn of(own: &Values, modules: &JaasModules<'_>) -> Result<Sasl, (&'static str, String)> {
     let mut sasl = Sasl::default();
-    for name in own.list(ENABLED).unwrap_or_default() {
-        let unknown =
-            || (ENABLED, format!("`{name}` is not supported; choose other mechanisms in `{ENABLED}`"));
+    for name in own.get(SASL_ENABLED_MECHANISMS) {
+        let unknown = || {
+            (
+                SASL_ENABLED_MECHANISMS.name,
+                format!("`{name}` is not supported; choose other mechanisms in `{SASL_ENABLED_MECHANISMS}`"),
+            )
+        };
         let mechanism = Mechanism::from_name(&name).ok_or_else(unknown)?;
         let values = own.narrowed_to(&name);
         reject_plug_in(&values)?;
         if mechanism == Mechanism::Plain {
-            sasl.users = users(modules).map_err(|cause| (JAAS, cause))?;
+            sasl.users = users(modules).map_err(|cause| (SASL_JAAS_CONFIG.name, cause))?;
         }
         if mechanism == Mechanism::OauthBearer {
             sasl.oauthbearer = Some(oauthbearer(&values, modules)?);
@@ -127,14 +122,17 @@ fn of(own: &Values, modules: &JaasModules<'_>) -> Result<Sasl, (&'static str, St
         if mechanism == Mechanism::Gssapi {
             sasl.gssapi = Some(Arc::new(gssapi(&values, modules)?));
         }
-        let max_reauth_ms = values.long(REAUTH);
+        let max_reauth_ms = values.get(CONNECTIONS_MAX_REAUTH_MS);
         if max_reauth_ms > 0 {
             sasl.max_reauth_ms.insert(mechanism, max_reauth_ms);
         }
         sasl.mechanisms.push(mechanism);
     }
     if sasl.mechanisms.is_empty() {
-        return Err((ENABLED, format!("no client can authenticate, because `{ENABLED}` is empty")));
+        return Err((
+            SASL_ENABLED_MECHANISMS.name,
+            format!("no client can authenticate, because `{SASL_ENABLED_MECHANISMS}` is empty"),
+        ));
     }
     Ok(sasl)
 }
@@ -143,10 +141,15 @@ fn of(own: &Values, modules: &JaasModules<'_>) -> Result<Sasl, (&'static str, St
 fn reject_plug_in(values: &Values) -> Result<(), (&'static str, String)> {
     let is_built_in =
         |name: &str| name.starts_with("org.apache.kafka.") && HANDLERS.iter().any(|it| name.ends_with(it));
-    match values.text(HANDLER).filter(|name| !name.is_empty() && !is_built_in(name)) {
-        Some(handler) => {
-            Err((HANDLER, format!("`{HANDLER}`: the plug-in {handler} is not supported; remove the setting")))
-        }
+    match values.get(SASL_SERVER_CALLBACK_HANDLER_CLASS).filter(|name| !name.is_empty() && !is_built_in(name))
+    {
+        Some(handler) => Err((
+            SASL_SERVER_CALLBACK_HANDLER_CLASS.name,
+            format!(
+                "`{SASL_SERVER_CALLBACK_HANDLER_CLASS}`: the plug-in {handler} is not supported; remove \
+                 the setting"
+            ),
+        )),
         None => Ok(()),
     }
 }
@@ -155,13 +158,13 @@ fn gssapi(values: &Values, modules: &JaasModules<'_>) -> Result<Gssapi, (&'stati
     const NEEDED: &str = "keyTab=\"FILE\" principal=\"kafka/HOST@REALM\"";
     let entry =
         modules.find(Mechanism::Gssapi).and_then(|entry| required_entry(entry, Mechanism::Gssapi, NEEDED));
-    let entry = entry.map_err(|cause| (JAAS, cause))?;
+    let entry = entry.map_err(|cause| (SASL_JAAS_CONFIG.name, cause))?;
     let (Some(keytab), Some(principal)) = (entry.option("keyTab"), entry.option("principal")) else {
-        return Err((JAAS, format!("GSSAPI needs {NEEDED} in {}", entry.source)));
+        return Err((SASL_JAAS_CONFIG.name, format!("GSSAPI needs {NEEDED} in {}", entry.source)));
     };
     // The Kerberos library silently ignores a configuration file that is missing.
     if let Some(path) = modules.java.property(KRB5_FILE) {
-        modules.java.read(KRB5_FILE, path).map_err(|cause| (ENABLED, cause))?;
+        modules.java.read(KRB5_FILE, path).map_err(|cause| (SASL_ENABLED_MECHANISMS.name, cause))?;
     }
     let default_realm = modules.java.property(KRB5_REALM);
     // If the principal has no realm, the library adds the one from krb5.conf.
@@ -171,55 +174,67 @@ fn gssapi(values: &Values, modules: &JaasModules<'_>) -> Result<Gssapi, (&'stati
     };
     let (name, realm) = principal.rsplit_once('@').unwrap_or((&principal, ""));
     // Kafka: clients request a ticket for this service name, for which the broker would have no key.
-    let service = values.text(SERVICE).or_else(|| entry.option("serviceName").map(str::to_owned));
+    let service =
+        values.get(SASL_KERBEROS_SERVICE_NAME).or_else(|| entry.option("serviceName").map(str::to_owned));
     if let Some(service) = service.filter(|it| name.split('/').next() != Some(it.as_str())) {
-        return Err((SERVICE, format!("`{SERVICE}` is {service}, but the key is that of {principal}")));
+        return Err((
+            SASL_KERBEROS_SERVICE_NAME.name,
+            format!("`{SASL_KERBEROS_SERVICE_NAME}` is {service}, but the key is that of {principal}"),
+        ));
     }
-    let rules = values.list(LOCAL_RULES).unwrap_or_default();
+    let rules = values.get(SASL_KERBEROS_PRINCIPAL_TO_LOCAL_RULES);
     Ok(Gssapi {
         keytab: keytab.strip_prefix("file:").unwrap_or(keytab).to_owned(),
-        names: KerberosNames::parse(&rules, realm).map_err(|why| (LOCAL_RULES, why))?,
+        names: KerberosNames::parse(&rules, realm)
+            .map_err(|why| (SASL_KERBEROS_PRINCIPAL_TO_LOCAL_RULES.name, why))?,
         principal: Some(principal),
         default_realm: default_realm.map(str::to_owned),
     })
 }
 
 fn oauthbearer(values: &Values, modules: &JaasModules<'_>) -> Result<OauthBearer, (&'static str, String)> {
-    let needed = |name: &'static str, why: &str| {
-        let missing = || (name, format!("OAUTHBEARER needs `{name}`: {why}"));
-        values.text(name).filter(|text| !text.is_empty()).ok_or_else(missing)
+    let needed = |name: Key<Option<String>>, why: &str| {
+        let missing = || (name.name, format!("OAUTHBEARER needs `{name}`: {why}"));
+        values.get(name).filter(|text| !text.is_empty()).ok_or_else(missing)
     };
-    let jwks_url = needed("sasl.oauthbearer.jwks.endpoint.url", "the URL of the keys that sign tokens")?;
+    let jwks_url = needed(SASL_OAUTHBEARER_JWKS_ENDPOINT_URL, "the URL of the keys that sign tokens")?;
     if !["file:", "http://", "https://"].iter().any(|scheme| jwks_url.starts_with(scheme)) {
-        const JWKS: &str = "sasl.oauthbearer.jwks.endpoint.url";
-        return Err((JWKS, format!("`{JWKS}` is neither file:, http: nor https:")));
+        return Err((
+            SASL_OAUTHBEARER_JWKS_ENDPOINT_URL.name,
+            format!("`{SASL_OAUTHBEARER_JWKS_ENDPOINT_URL}` is neither file:, http: nor https:"),
+        ));
     }
-    let issuer = needed("sasl.oauthbearer.expected.issuer", "the issuer whose tokens are accepted");
-    let allows_any_issuer = issuer.is_err() && values.boolean(ANY_ISSUER);
+    let issuer = needed(SASL_OAUTHBEARER_EXPECTED_ISSUER, "the issuer whose tokens are accepted");
+    let allows_any_issuer = issuer.is_err() && values.get(SASL_OAUTHBEARER_ALLOW_UNVERIFIED_ISSUER);
     let issuer = if allows_any_issuer { String::new() } else { issuer? };
-    let audience = values.list(AUDIENCE).unwrap_or_default();
-    if audience.is_empty() && !values.boolean(ANY_AUDIENCE) {
+    let audience = values.get(SASL_OAUTHBEARER_EXPECTED_AUDIENCE);
+    if audience.is_empty() && !values.get(SASL_OAUTHBEARER_ALLOW_UNVERIFIED_AUDIENCE) {
         let why = "the audience that tokens must be issued for; omit it only if no other service uses the \
              same identity provider";
         return Err((
-            AUDIENCE,
-            format!("OAUTHBEARER needs `{AUDIENCE}`: {why}, and `{ANY_AUDIENCE}` is set"),
+            SASL_OAUTHBEARER_EXPECTED_AUDIENCE.name,
+            format!(
+                "OAUTHBEARER needs `{SASL_OAUTHBEARER_EXPECTED_AUDIENCE}`: {why}, and \
+                 `{SASL_OAUTHBEARER_ALLOW_UNVERIFIED_AUDIENCE}` is set"
+            ),
         ));
     }
-    let ms = |name: &str| u64::try_from(values.long(name)).unwrap_or(0);
+    let ms = |name: Key<i64>| u64::try_from(values.get(name)).unwrap_or(0);
     // Only `ssl.` options are used, so the entry may be absent or for another mechanism.
     let entry = modules.find(Mechanism::OauthBearer).map(Option::unwrap_or_default);
     Ok(OauthBearer {
         jwks_url,
-        https: entry.and_then(|it| it.https_settings(modules.java)).map_err(|cause| (JAAS, cause))?,
-        refresh_ms: ms("sasl.oauthbearer.jwks.endpoint.refresh.ms"),
-        retry_ms: ms("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms"),
-        retry_max_ms: ms("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms"),
+        https: entry
+            .and_then(|it| it.https_settings(modules.java))
+            .map_err(|cause| (SASL_JAAS_CONFIG.name, cause))?,
+        refresh_ms: ms(SASL_OAUTHBEARER_JWKS_ENDPOINT_REFRESH_MS),
+        retry_ms: ms(SASL_OAUTHBEARER_JWKS_ENDPOINT_RETRY_BACKOFF_MS),
+        retry_max_ms: ms(SASL_OAUTHBEARER_JWKS_ENDPOINT_RETRY_BACKOFF_MAX_MS),
         issuer,
         allows_any_issuer,
         audience,
-        user_claim: values.text("sasl.oauthbearer.sub.claim.name").unwrap_or_default(),
-        clock_skew_ms: values.long("sasl.oauthbearer.clock.skew.seconds").max(0) * 1000,
+        user_claim: values.get(SASL_OAUTHBEARER_SUB_CLAIM_NAME),
+        clock_skew_ms: values.get(SASL_OAUTHBEARER_CLOCK_SKEW_SECONDS).max(0) * 1000,
     })
 }
 

@@ -3,11 +3,11 @@
 use cluster::metadata::{Image, ResourceKind};
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 
+use super::keys::*;
 use super::replication_factor;
 use super::values::{Origin, Values};
 
 pub const SCHEMAS_TOPIC: &str = "_schemas";
-const ENABLED: &str = "schema_registry";
 const TOPIC_CONFIGS: [(&str, &str); 4] = [
     ("cleanup.policy", "compact"),
     // More than the records of any one change.
@@ -25,11 +25,14 @@ pub struct SchemaRegistry {
 }
 
 impl SchemaRegistry {
-    pub fn of(values: &Values) -> Self {
+    pub(crate) fn of(values: &Values) -> Self {
         let is_set =
             |name| values.given(name).is_some_and(|it| it.origin != Origin::Dev && !it.text.is_empty());
-        let is_configured =
-            if is_set(ENABLED) { values.boolean(ENABLED) } else { is_set("schema_registry_listen") };
+        let is_configured = if is_set(SCHEMA_REGISTRY.name) {
+            values.get(SCHEMA_REGISTRY)
+        } else {
+            is_set(SCHEMA_REGISTRY_LISTEN.name)
+        };
         let config = |(name, value): (&str, &str)| CreatableTopicConfig {
             name: name.to_owned(),
             value: Some(value.to_owned()),
@@ -37,15 +40,16 @@ impl SchemaRegistry {
         let topic = CreatableTopic {
             name: SCHEMAS_TOPIC.to_owned(),
             num_partitions: 1,
-            replication_factor: replication_factor(values, "offsets.topic.replication.factor"),
+            replication_factor: replication_factor(values, OFFSETS_TOPIC_REPLICATION_FACTOR),
             configs: TOPIC_CONFIGS.map(config).into(),
             ..CreatableTopic::default()
         };
-        Self { is_enabled: is_configured || values.boolean(ENABLED), is_configured, topic }
+        Self { is_enabled: is_configured || values.get(SCHEMA_REGISTRY), is_configured, topic }
     }
 
     /// Whether `topic` is the registry's, and so must keep its records. With only `--dev`, another registry
     /// may own `_schemas`: then it must have the configs with which this one creates it.
+    #[inline]
     pub fn protects(&self, image: &Image, topic: &str) -> bool {
         let has_config = |(name, value): &(&str, &str)| {
             image.configs.of(ResourceKind::Topic, topic).and_then(|configs| configs.get(name)) == Some(value)

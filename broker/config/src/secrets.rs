@@ -21,7 +21,7 @@ pub fn is_secret(name: &str) -> bool {
 }
 
 /// Returns an error message if the value of a non-secret setting contains a secret.
-pub fn found_in(text: &str) -> Option<String> {
+pub(crate) fn found_in(text: &str) -> Option<String> {
     if text.contains("PRIVATE KEY-----") {
         return Some("the value contains a private key, which belongs in `ssl.keystore.key`".to_owned());
     }

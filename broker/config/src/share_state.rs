@@ -5,6 +5,7 @@ use std::time::Duration;
 use cluster::share_state::{SHARE_STATE_TOPIC, ShareStateSettings};
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 
+use super::keys::*;
 use super::values::Values;
 use super::{Config, replication_factor};
 
@@ -17,19 +18,19 @@ pub struct ShareStateConfig {
     pub prune_interval: Duration,
 }
 
-const REPLICATION_FACTOR: &str = "share.coordinator.state.topic.replication.factor";
-const MIN_ISR: &str = "share.coordinator.state.topic.min.isr";
-
 impl ShareStateConfig {
-    pub fn of(values: &Values) -> Self {
-        let duration = |name| Duration::from_millis(values.size(name) as u64);
+    pub(crate) fn of(values: &Values) -> Self {
         let mut settings = ShareStateSettings::default();
-        settings.updates_per_snapshot = values.size("share.coordinator.snapshot.update.records.per.snapshot");
+        settings.updates_per_snapshot = values.get(SHARE_COORDINATOR_SNAPSHOT_UPDATE_RECORDS_PER_SNAPSHOT);
         Self {
             settings,
-            topic: topic(values, replication_factor(values, REPLICATION_FACTOR), values.size(MIN_ISR)),
-            write_timeout: duration("share.coordinator.write.timeout.ms"),
-            prune_interval: duration("share.coordinator.state.topic.prune.interval.ms"),
+            topic: topic(
+                values,
+                replication_factor(values, SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR),
+                values.get(SHARE_COORDINATOR_STATE_TOPIC_MIN_ISR),
+            ),
+            write_timeout: values.get(SHARE_COORDINATOR_WRITE_TIMEOUT_MS),
+            prune_interval: values.get(SHARE_COORDINATOR_STATE_TOPIC_PRUNE_INTERVAL_MS),
         }
     }
 }
@@ -37,7 +38,11 @@ impl ShareStateConfig {
 impl Config {
     /// Returns `__share_group_state` as it is created in a cluster of `brokers`.
     pub fn share_state_topic_in_cluster(&self, brokers: usize) -> CreatableTopic {
-        let (factor, min_isr) = self.replication_in_cluster(REPLICATION_FACTOR, MIN_ISR, brokers);
+        let (factor, min_isr) = self.replication_in_cluster(
+            SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR,
+            SHARE_COORDINATOR_STATE_TOPIC_MIN_ISR,
+            brokers,
+        );
         topic(&self.values, factor, min_isr)
     }
 }
@@ -50,11 +55,11 @@ fn topic(values: &Values, replication_factor: i16, min_isr: usize) -> CreatableT
         config("compression.type", "producer".to_owned()),
         config("min.insync.replicas", min_isr.to_string()),
         config("retention.ms", "-1".to_owned()),
-        config("segment.bytes", values.int("share.coordinator.state.topic.segment.bytes").to_string()),
+        config("segment.bytes", values.get(SHARE_COORDINATOR_STATE_TOPIC_SEGMENT_BYTES).to_string()),
     ];
     CreatableTopic {
         name: SHARE_STATE_TOPIC.to_owned(),
-        num_partitions: values.int("share.coordinator.state.topic.num.partitions"),
+        num_partitions: values.get(SHARE_COORDINATOR_STATE_TOPIC_NUM_PARTITIONS),
         replication_factor,
         configs,
         ..CreatableTopic::default()

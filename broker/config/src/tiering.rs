@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use cluster::metadata::Image;
 use cluster::quota::Window;
-use cluster::tiering_settings::{self, SYSTEM_ENABLE, TOPIC_ENABLE};
+use cluster::tiering_settings::{self, TOPIC_ENABLE};
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use tiering::metadata::METADATA_TOPIC;
 use tiering::store::config::{Location, StoreConfig};
 
+use super::keys::*;
 use super::own_settings::PLUGIN_SETTINGS;
 use super::quotas::window;
 use super::values::{Origin, Problem, Values, did_you_mean, names};
@@ -47,14 +48,15 @@ pub struct DynamicTiering {
 
 impl TieringConfig {
     /// `None` also on a controller-only node, which only admits tiered topics.
-    pub fn read(
+    pub(crate) fn read(
         values: &Values,
         sources: &Sources<'_>,
         warnings: &mut Vec<String>,
     ) -> Result<Option<Self>, Problem> {
-        if !values.boolean(SYSTEM_ENABLE) {
+        if !values.get(REMOTE_LOG_STORAGE_SYSTEM_ENABLE) {
             if values.iter().any(|(name, _)| name.starts_with(STORE_PREFIX)) {
-                warnings.push(format!("ignored, `{SYSTEM_ENABLE}` is false: {STORE_PREFIX}*"));
+                warnings
+                    .push(format!("ignored, `{REMOTE_LOG_STORAGE_SYSTEM_ENABLE}` is false: {STORE_PREFIX}*"));
             }
             return Ok(None);
         }
@@ -63,39 +65,52 @@ impl TieringConfig {
         }
         check_plugins(values)?;
         tiering_settings::check_defaults(&Image::new("").topic_layers("", 0, &values.statics())).map_err(
-            |invalid| values.problem(SYSTEM_ENABLE, format!("the defaults of topics: {}", invalid.0)),
+            |invalid| {
+                values.problem(
+                    REMOTE_LOG_STORAGE_SYSTEM_ENABLE,
+                    format!("the defaults of topics: {}", invalid.0),
+                )
+            },
         )?;
         let interval = |name| Some(duration(values, name)).filter(|it| !it.is_zero());
         Ok(Some(Self {
             store: store(values, sources)?,
-            task_interval: duration(values, "remote.log.manager.task.interval.ms"),
-            retry_backoff: duration(values, "remote.log.manager.task.retry.backoff.ms"),
-            retry_backoff_max: duration(values, "remote.log.manager.task.retry.backoff.max.ms"),
-            sweep_interval: interval("tier_sweep_interval_ms"),
-            sweep_min_age: duration(values, "tier_sweep_min_age_ms"),
-            backup_interval: interval("tier_backup_interval_ms"),
-            copy_window: window(values, "remote.log.manager.copy.quota"),
-            fetch_window: window(values, "remote.log.manager.fetch.quota"),
-            chunk_bytes: values.size("rsm.config.chunk.size"),
+            task_interval: duration(values, REMOTE_LOG_MANAGER_TASK_INTERVAL_MS),
+            retry_backoff: duration(values, REMOTE_LOG_MANAGER_TASK_RETRY_BACKOFF_MS),
+            retry_backoff_max: duration(values, REMOTE_LOG_MANAGER_TASK_RETRY_BACKOFF_MAX_MS),
+            sweep_interval: interval(TIER_SWEEP_INTERVAL_MS),
+            sweep_min_age: duration(values, TIER_SWEEP_MIN_AGE_MS),
+            backup_interval: interval(TIER_BACKUP_INTERVAL_MS),
+            copy_window: window(
+                values,
+                REMOTE_LOG_MANAGER_COPY_QUOTA_WINDOW_NUM,
+                REMOTE_LOG_MANAGER_COPY_QUOTA_WINDOW_SIZE_SECONDS,
+            ),
+            fetch_window: window(
+                values,
+                REMOTE_LOG_MANAGER_FETCH_QUOTA_WINDOW_NUM,
+                REMOTE_LOG_MANAGER_FETCH_QUOTA_WINDOW_SIZE_SECONDS,
+            ),
+            chunk_bytes: values.get(RSM_CONFIG_CHUNK_SIZE),
             chunk_cache_bytes: chunk_cache_bytes(values, warnings),
-            index_cache_bytes: cache_bytes(values, "rsm.config.fetch.indexes.cache.size"),
-            prefetch_bytes: values.size("rsm.config.fetch.chunk.cache.prefetch.max.size"),
-            upload_bytes: values.size("tier_upload_bytes"),
+            index_cache_bytes: cache_bytes(values, RSM_CONFIG_FETCH_INDEXES_CACHE_SIZE),
+            prefetch_bytes: values.get(RSM_CONFIG_FETCH_CHUNK_CACHE_PREFETCH_MAX_SIZE),
+            upload_bytes: values.get(TIER_UPLOAD_BYTES),
         }))
     }
 }
 
 impl DynamicTiering {
-    pub fn of(values: &Values) -> Self {
-        let rate = |name| values.value(name)?.as_i64().filter(|it| *it < i64::MAX).map(i64::unsigned_abs);
+    pub(crate) fn of(values: &Values) -> Self {
+        let rate = |key: Key<Option<i64>>| values.get(key).filter(|it| *it < i64::MAX).map(i64::unsigned_abs);
         let copy_rates =
-            ["remote.log.manager.copy.max.bytes.per.second", "rsm.config.upload.rate.limit.bytes.per.second"];
+            [REMOTE_LOG_MANAGER_COPY_MAX_BYTES_PER_SECOND, RSM_CONFIG_UPLOAD_RATE_LIMIT_BYTES_PER_SECOND];
         Self {
             copy_bytes_per_second: copy_rates.into_iter().filter_map(rate).min(),
-            fetch_bytes_per_second: rate("remote.log.manager.fetch.max.bytes.per.second"),
-            fetch_wait: duration(values, "remote.fetch.max.wait.ms"),
-            list_offsets_timeout: duration(values, "remote.list.offsets.request.timeout.ms"),
-            follower_starts_at_last_tiered: values.boolean("follower.fetch.last.tiered.offset.enable"),
+            fetch_bytes_per_second: rate(REMOTE_LOG_MANAGER_FETCH_MAX_BYTES_PER_SECOND),
+            fetch_wait: duration(values, REMOTE_FETCH_MAX_WAIT_MS),
+            list_offsets_timeout: duration(values, REMOTE_LIST_OFFSETS_REQUEST_TIMEOUT_MS),
+            follower_starts_at_last_tiered: values.get(FOLLOWER_FETCH_LAST_TIERED_OFFSET_ENABLE),
         }
     }
 }
@@ -103,12 +118,13 @@ impl DynamicTiering {
 impl Config {
     /// Returns `__remote_log_metadata` as it is created in a cluster of `brokers`.
     pub fn remote_metadata_topic(&self, brokers: usize) -> CreatableTopic {
-        let setting = |name| format!("rlmm.config.remote.log.metadata.topic.{name}");
         let (replication_factor, min_isr) = match self.may_be_single_node() && brokers <= 1 {
             true => (1, 1),
-            false => {
-                self.replication_in_cluster(&setting("replication.factor"), &setting("min.isr"), brokers)
-            }
+            false => self.replication_in_cluster(
+                RLMM_CONFIG_REMOTE_LOG_METADATA_TOPIC_REPLICATION_FACTOR,
+                RLMM_CONFIG_REMOTE_LOG_METADATA_TOPIC_MIN_ISR,
+                brokers,
+            ),
         };
         let config = |name: &str, value: &str| CreatableTopicConfig {
             name: name.to_owned(),
@@ -124,7 +140,7 @@ impl Config {
         ];
         CreatableTopic {
             name: METADATA_TOPIC.to_owned(),
-            num_partitions: self.values.int(&setting("num.partitions")),
+            num_partitions: self.values.get(RLMM_CONFIG_REMOTE_LOG_METADATA_TOPIC_NUM_PARTITIONS),
             replication_factor,
             configs,
             ..CreatableTopic::default()
@@ -134,13 +150,13 @@ impl Config {
 
 /// Whether a setting names or configures one of Kafka's plug-ins for tiered storage.
 pub(crate) fn is_for_plugin(name: &str) -> bool {
-    [STORAGE_MANAGER, METADATA_MANAGER].contains(&name)
+    [REMOTE_LOG_STORAGE_MANAGER_CLASS_NAME.name, REMOTE_LOG_METADATA_MANAGER_CLASS_NAME.name].contains(&name)
         || PLUGIN_SETTINGS.iter().any(|it| it.setting.name == name)
 }
 
 /// The error for an unsupported setting that must not be ignored. A misspelled endpoint, for example, would
 /// send the records to Amazon.
-pub fn unsupported(name: &str, origin: &Origin) -> Option<Problem> {
+pub(crate) fn unsupported(name: &str, origin: &Origin) -> Option<Problem> {
     may_affect_objects(name).then(|| {
         let name = if secrets::is_name(name) { name } else { "this setting" };
         let hint = did_you_mean(name, names().filter(|it| *it != name));
@@ -159,10 +175,10 @@ fn may_affect_objects(name: &str) -> bool {
 
 fn check_plugins(values: &Values) -> Result<(), Problem> {
     for (name, supported) in [
-        (STORAGE_MANAGER, Some(AIVEN_CLASS.to_owned())),
-        (METADATA_MANAGER, Values::default().text(METADATA_MANAGER)),
+        (REMOTE_LOG_STORAGE_MANAGER_CLASS_NAME, Some(AIVEN_CLASS.to_owned())),
+        (REMOTE_LOG_METADATA_MANAGER_CLASS_NAME, REMOTE_LOG_METADATA_MANAGER_CLASS_NAME.default_value()),
     ] {
-        if let Some((_, supported)) = values.text(name).zip(supported).filter(|(set, ours)| set != ours) {
+        if let Some((_, supported)) = values.get(name).zip(supported).filter(|(set, ours)| set != ours) {
             let message = format!("`{name}`: Millstream reads only what {supported} has stored");
             return Err(values.problem(name, message));
         }
@@ -172,7 +188,10 @@ fn check_plugins(values: &Values) -> Result<(), Problem> {
 
 fn store(values: &Values, sources: &Sources<'_>) -> Result<StoreConfig, Problem> {
     let problem = |name: &str, message: String| {
-        values.problem(if values.given(name).is_some() { name } else { SYSTEM_ENABLE }, message)
+        values.problem(
+            if values.given(name).is_some() { name } else { REMOTE_LOG_STORAGE_SYSTEM_ENABLE.name },
+            message,
+        )
     };
     let given = values.iter().filter_map(|(name, it)| Some((name.strip_prefix(STORE_PREFIX)?, &it.text)));
     let given = given.map(|(name, text)| (name.to_owned(), text.clone())).collect();
@@ -190,7 +209,10 @@ fn store(values: &Values, sources: &Sources<'_>) -> Result<StoreConfig, Problem>
     } else {
         return Ok(store);
     };
-    Err(problem(ROOT, format!("tiered storage needs a bucket, or `{ROOT}` with a directory {needed}")))
+    Err(problem(
+        RSM_CONFIG_STORAGE_ROOT.name,
+        format!("tiered storage needs a bucket, or `{RSM_CONFIG_STORAGE_ROOT}` with a directory {needed}"),
+    ))
 }
 
 fn are_nested(one: &Path, other: &Path) -> bool {
@@ -208,27 +230,24 @@ fn default_root(values: &Values) -> PathBuf {
 
 /// A size that was chosen for a disk could exceed the machine's memory.
 fn chunk_cache_bytes(values: &Values, warnings: &mut Vec<String>) -> usize {
-    let name = "rsm.config.fetch.chunk.cache.size";
-    if values.text("rsm.config.fetch.chunk.cache.class").is_some_and(|class| class.contains("Disk")) {
+    let name = RSM_CONFIG_FETCH_CHUNK_CACHE_SIZE;
+    if values.get(RSM_CONFIG_FETCH_CHUNK_CACHE_CLASS).is_some_and(|class| class.contains("Disk")) {
         warnings.push(format!("ignored, chunks are cached in memory and not on disk: {name}"));
-        return Values::default().size(name);
+        return name.default_value() as usize;
     }
     cache_bytes(values, name)
 }
 
 /// For Aiven's plug-in, -1 is no limit.
-fn cache_bytes(values: &Values, name: &str) -> usize {
-    usize::try_from(values.long(name)).unwrap_or_else(|_| Values::default().size(name))
+fn cache_bytes(values: &Values, name: Key<i64>) -> usize {
+    usize::try_from(values.get(name)).unwrap_or_else(|_| name.default_value() as usize)
 }
 
-fn duration(values: &Values, name: &str) -> Duration {
-    Duration::from_millis(values.size(name) as u64).min(DURATION_MAX)
+fn duration(values: &Values, key: Key<Duration>) -> Duration {
+    values.get(key).min(DURATION_MAX)
 }
 
 const STORE_PREFIX: &str = "rsm.config.";
-const ROOT: &str = "rsm.config.storage.root";
-const STORAGE_MANAGER: &str = "remote.log.storage.manager.class.name";
-const METADATA_MANAGER: &str = "remote.log.metadata.manager.class.name";
 const AIVEN_CLASS: &str = "io.aiven.kafka.tieredstorage.RemoteStorageManager";
 /// Ten years, so that deadlines in nanoseconds do not overflow.
 const DURATION_MAX: Duration = Duration::from_secs(10 * 365 * 86_400);

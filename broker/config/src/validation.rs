@@ -7,14 +7,15 @@ use security::java_options::JavaOptions;
 
 use super::cores::{self, planned_cores};
 use super::gateways::{self, Gateway};
+use super::keys::*;
 use super::layers::Layers;
 use super::listeners::{self, HttpListener, Listener};
 use super::tiering::TieringConfig;
 use super::values::{Origin, Problem, Values};
 use super::{
     Core, STANDALONE_REPLICATION_FACTOR, Sources, access, broker_settings, console, controller_listeners,
-    groups, kafka_file, log_dirs, membership, or_record, pinning, pins, quorum, quorum_access, replication,
-    roles, sasl, upstream,
+    groups, kafka_file, log_dirs, membership, or_record, pins, quorum, quorum_access, replication, roles,
+    sasl, upstream,
 };
 
 /// The parts of a configuration that depend on several settings. They are incomplete if there is a problem.
@@ -56,7 +57,7 @@ pub(crate) fn validate(layers: &mut Layers, sources: &Sources<'_>) -> Parts {
     let mut sasl = or_record_all(sasl_settings(values, sources, &mut listeners, warnings), problems);
     let pins = pins::Pins::read(cores, problems);
     let cores = planned_cores(values, cores, sources.cpus, &listeners, problems);
-    warnings.extend(cores::warnings(&cores, pinning(values)));
+    warnings.extend(cores::warnings(&cores, values.get(PINNING)));
     // After an error, listeners that merely failed to parse would be reported as missing.
     let cluster = problems.is_empty().then(|| cluster_parts(values, sources, &listeners));
     let (cluster, growth_obstacle) = match cluster.transpose() {
@@ -67,7 +68,7 @@ pub(crate) fn validate(layers: &mut Layers, sources: &Sources<'_>) -> Parts {
     };
     listeners.extend(cluster.controller_listeners);
     sasl.extend(cluster.sasl);
-    let http = or_record(HttpListener::read(values, "http_listen"), problems);
+    let http = or_record(HttpListener::read(values, HTTP_LISTEN), problems);
     let authorizer = or_record(access::authorizer(values, warnings), problems);
     if roles::names_several_controllers(values) {
         problems.extend(quorum_access::check(values, &listeners, authorizer.as_ref()).err());
@@ -144,7 +145,7 @@ fn sasl_settings(
     }
     let mut values = values.clone();
     if java.property(sasl::JAAS_FILE).is_some() {
-        values.set_if_absent("sasl.jaas.config", sasl::JAAS_PLACEHOLDER);
+        values.set_if_absent(SASL_JAAS_CONFIG, sasl::JAAS_PLACEHOLDER);
     }
     sasl::read(&values, &JavaOptions::new(&[], sources.read), listeners, warnings)
 }
@@ -152,7 +153,7 @@ fn sasl_settings(
 fn replication_factor_warnings(values: &Values, host_name: &str) -> Vec<String> {
     let is_alone = !roles::is_cluster_configuration(values)
         && roles::other_controllers(values, host_name) == roles::OtherControllers::None;
-    let factors = broker_settings::REPLICATION_FACTORS.map(|name| (name, values.int(name)));
+    let factors = broker_settings::REPLICATION_FACTORS.map(|name| (name, values.get(name)));
     let unused = factors.into_iter().filter(|it| is_alone && it.1 > i32::from(STANDALONE_REPLICATION_FACTOR));
     unused
         .map(|(name, factor)| {

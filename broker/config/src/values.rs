@@ -9,7 +9,9 @@ use cluster::setting::{Setting, SupportLevel, Value};
 use cluster::{topic_settings, units};
 
 use super::broker_settings;
+use super::keys::{Key, PROCESS_ROLES};
 use super::own_settings::{self, OWN_SETTINGS};
+use super::table::FieldType;
 
 /// Where a value was set. The variants are in the order in which layers are applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -110,8 +112,8 @@ const PER_LISTENER: &[&str] = &[
 ];
 
 impl Values {
-    pub fn given(&self, name: &str) -> Option<&Given> {
-        self.given.get(name)
+    pub fn given(&self, name: impl AsRef<str>) -> Option<&Given> {
+        self.given.get(name.as_ref())
     }
 
     /// Iterates over the configured values, sorted by name.
@@ -188,7 +190,7 @@ impl Values {
     }
 
     /// Whether a listener has a value of its own.
-    pub fn is_given_for(&self, listener: &str, name: &str) -> bool {
+    pub fn is_given_for(&self, listener: &str, name: impl AsRef<str>) -> bool {
         self.narrower.get(&listener.to_lowercase()).is_some_and(|own| own.given(name).is_some())
     }
 
@@ -212,8 +214,8 @@ impl Values {
     }
 
     /// Stores a single-node default, unless the setting is already set.
-    pub(crate) fn set_if_absent(&mut self, name: &str, text: &str) {
-        let setting = setting(name).expect("the setting is in the table");
+    pub(crate) fn set_if_absent(&mut self, name: impl AsRef<str>, text: &str) {
+        let setting = setting(name.as_ref()).expect("the setting is in the table");
         if !self.given.contains_key(setting.name) {
             let value = setting.parse(text).expect("the default is valid");
             self.given
@@ -263,7 +265,7 @@ impl Values {
         Ok(())
     }
 
-    /// Returns the effective value: the configured one, or the default.
+    /// Returns the effective value of a setting that is named at runtime: the configured one, or the default.
     pub fn value(&self, name: &str) -> Option<Value> {
         match self.given(name) {
             Some(given) => Some(given.value.clone()),
@@ -271,43 +273,18 @@ impl Values {
         }
     }
 
-    pub fn long(&self, name: &str) -> i64 {
-        self.value(name).and_then(|value| value.as_i64()).expect("the setting is a non-null integer")
-    }
-
-    pub fn double(&self, name: &str) -> f64 {
-        self.value(name).and_then(|value| value.as_f64()).expect("the setting is a non-null double")
-    }
-
-    pub(crate) fn int(&self, name: &str) -> i32 {
-        i32::try_from(self.long(name)).expect("the setting is an int")
-    }
-
-    /// Returns a non-negative count or size.
-    pub fn size(&self, name: &str) -> usize {
-        usize::try_from(self.long(name)).expect("the setting cannot be negative")
-    }
-
-    pub(crate) fn boolean(&self, name: &str) -> bool {
-        self.value(name).and_then(|value| value.as_bool()).expect("the setting is a boolean")
-    }
-
-    pub fn text(&self, name: &str) -> Option<String> {
-        self.value(name).map(|value| value.as_text().expect("the setting is a string").to_owned())
-    }
-
-    pub fn list(&self, name: &str) -> Option<Vec<String>> {
-        self.value(name).map(|value| value.as_list().expect("the setting is a list").to_vec())
+    /// Like [`Self::value`], as the setting's type.
+    pub fn get<T: FieldType>(&self, key: Key<T>) -> T {
+        self.given(key).map_or_else(|| key.default_value(), |given| key.convert(Some(&given.value)))
     }
 
     /// Whether `process.roles` includes `role`.
     pub(crate) fn has_role(&self, role: &str) -> bool {
-        self.given("process.roles").is_none()
-            || self.list("process.roles").is_some_and(|roles| roles.iter().any(|it| it == role))
+        self.given(PROCESS_ROLES).is_none() || self.get(PROCESS_ROLES).iter().any(|it| it == role)
     }
 
     /// Creates an error located where the setting `name` was set.
-    pub fn problem(&self, name: &str, message: impl Into<String>) -> Problem {
+    pub(crate) fn problem(&self, name: impl AsRef<str>, message: impl Into<String>) -> Problem {
         let origin = self.given(name).map_or(Origin::SingleNode, |given| given.origin.clone());
         Problem { origin, message: message.into() }
     }
@@ -319,7 +296,7 @@ pub(crate) fn is_per_listener(name: &str) -> bool {
 }
 
 /// Returns the names of all top-level settings.
-pub fn names() -> impl Iterator<Item = &'static str> {
+pub(crate) fn names() -> impl Iterator<Item = &'static str> {
     let own = own_settings::all().filter(|own| !own.only_per_core).map(|own| own.setting.name);
     own.chain(broker_settings::all().map(|row| row.setting.name))
 }
@@ -355,7 +332,7 @@ fn unknown(name: &str) -> String {
 }
 
 /// Returns the name closest to a misspelled one, if any is close enough.
-pub fn nearest(wrong: &str, names: impl Iterator<Item = &'static str>) -> Option<&'static str> {
+pub(crate) fn nearest(wrong: &str, names: impl Iterator<Item = &'static str>) -> Option<&'static str> {
     let max_distance = 2 + wrong.len() / 6;
     let nearest = names.map(|name| (edit_distance(wrong, name), name)).min();
     nearest.filter(|(distance, _)| *distance <= max_distance).map(|(_, name)| name)

@@ -11,7 +11,7 @@ use security::sasl::credentials::ClientCredentials;
 use crate::error::ApiError;
 use crate::user::{Connector, User};
 
-pub(crate) const INVALID_CREDENTIALS: &str = "invalid_credentials";
+pub const INVALID_CREDENTIALS: &str = "invalid_credentials";
 pub(crate) const PASSWORD: &str = "password";
 
 /// In the order in which they are tried. A user may have a password for only one of them.
@@ -23,20 +23,20 @@ const PASSWORD_MECHANISMS: [Mechanism; 3] =
 #[derive(Clone, Copy, Debug)]
 pub struct FailedSignIn;
 
-pub(crate) enum Credentials {
+pub enum Credentials {
     Password { user: String, password: String },
     Token(String),
 }
 
 impl Credentials {
     /// Parses the `Authorization` header: Basic (RFC 7617) or Bearer (RFC 6750).
-    pub(crate) fn of_headers(headers: &HeaderMap) -> Option<Self> {
+    pub fn of_headers(headers: &HeaderMap) -> Option<Self> {
         let password = basic_credentials(headers).map(|(user, password)| Self::Password { user, password });
         password.or_else(|| authorization(headers, "bearer").map(|token| Self::Token(token.to_owned())))
     }
 
     /// Authenticates with each suitable mechanism of the listener until one succeeds. Blocks.
-    pub(crate) fn verify(&self, connector: &Connector) -> Result<User, ApiError> {
+    pub fn verify(&self, connector: &Connector) -> Result<User, ApiError> {
         let upstream = &connector.upstream;
         let (name, mut attempts, kind) = match self {
             // These characters separate the fields of SASL messages.
@@ -83,7 +83,7 @@ fn authorization<'a>(headers: &'a HeaderMap, scheme: &str) -> Option<&'a str> {
 }
 
 /// The ways to sign in that a listener with these mechanisms offers.
-pub(crate) fn methods(mechanisms: &[Mechanism]) -> Vec<&'static str> {
+pub fn methods(mechanisms: &[Mechanism]) -> Vec<&'static str> {
     let password = PASSWORD_MECHANISMS.iter().any(|it| mechanisms.contains(it)).then_some(PASSWORD);
     password.into_iter().chain(mechanisms.contains(&Mechanism::OauthBearer).then_some("token")).collect()
 }

@@ -19,7 +19,7 @@ enum Field {
 }
 
 /// Converts the array `rows` of the JSON object. `None` if it has no such array of objects.
-pub(crate) fn from_json(json: &[u8], rows: &str) -> Option<Vec<u8>> {
+pub fn from_json(json: &[u8], rows: &str) -> Option<Vec<u8>> {
     let mut response: BTreeMap<String, Field> = json::from_slice(json).ok()?;
     let Field::Rows(rows) = response.remove(rows)? else { return None };
     let mut columns: Vec<&str> = Vec::new();

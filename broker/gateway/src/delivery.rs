@@ -20,7 +20,7 @@ const BUDGET_BYTES: usize = 128 << 20;
 const CHUNK_BYTES: usize = 64 << 10;
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(crate) struct Delivery {
+pub struct Delivery {
     budget: Arc<Semaphore>,
     timeout: Duration,
 }
@@ -32,7 +32,7 @@ impl Default for Delivery {
 }
 
 impl Delivery {
-    pub(crate) fn body(&self, bytes: Vec<u8>) -> Result<Body, ApiError> {
+    pub fn body(&self, bytes: Vec<u8>) -> Result<Body, ApiError> {
         let length = bytes.len();
         if length <= CHUNK_BYTES {
             return Ok(bytes.into());

@@ -12,53 +12,53 @@ use serde::Serialize;
 
 use crate::json_response::json_response;
 
-pub(crate) const REGISTRY_DISABLED: &str = "registry_disabled";
+pub const REGISTRY_DISABLED: &str = "registry_disabled";
 
 #[derive(Clone, Debug, Serialize, JsonSchema)]
-pub(crate) struct ApiError {
+pub struct ApiError {
     #[serde(skip)]
-    pub(crate) status: StatusCode,
+    pub status: StatusCode,
     /// The name of Kafka's error code in lower case, or one of the API's own codes.
-    pub(crate) code: String,
-    pub(crate) message: String,
+    pub code: String,
+    pub message: String,
 }
 
 /// The body of every response with an error status.
 #[derive(Serialize, JsonSchema)]
-pub(crate) struct ErrorBody {
-    pub(crate) error: ApiError,
+pub struct ErrorBody {
+    pub error: ApiError,
 }
 
 impl ApiError {
-    pub(crate) fn new(status: StatusCode, code: &str, message: impl Into<String>) -> Self {
+    pub fn new(status: StatusCode, code: &str, message: impl Into<String>) -> Self {
         Self { status, code: code.to_owned(), message: message.into() }
     }
 
-    pub(crate) fn bad_request(message: impl Into<String>) -> Self {
+    pub fn bad_request(message: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, "bad_request", message)
     }
 
-    pub(crate) fn unauthenticated(message: impl Into<String>) -> Self {
+    pub fn unauthenticated(message: impl Into<String>) -> Self {
         Self::new(StatusCode::UNAUTHORIZED, "unauthenticated", message)
     }
 
-    pub(crate) fn forbidden(code: &str, message: impl Into<String>) -> Self {
+    pub fn forbidden(code: &str, message: impl Into<String>) -> Self {
         Self::new(StatusCode::FORBIDDEN, code, message)
     }
 
-    pub(crate) fn not_found(message: impl Into<String>) -> Self {
+    pub fn not_found(message: impl Into<String>) -> Self {
         Self::new(StatusCode::NOT_FOUND, "not_found", message)
     }
 
-    pub(crate) fn conflict(message: impl Into<String>) -> Self {
+    pub fn conflict(message: impl Into<String>) -> Self {
         Self::new(StatusCode::CONFLICT, "conflict", message)
     }
 
-    pub(crate) fn unavailable(message: impl Into<String>) -> Self {
+    pub fn unavailable(message: impl Into<String>) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", message)
     }
 
-    pub(crate) fn busy() -> Self {
+    pub fn busy() -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "busy", "too many requests are in flight; try again")
     }
 }

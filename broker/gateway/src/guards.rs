@@ -8,7 +8,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, header};
 use crate::error::ApiError;
 
 /// No form can send this header, and a script of another origin only after a CORS preflight, which fails.
-pub(crate) const REQUEST_HEADER: &str = "X-Millstream-Request";
+pub const REQUEST_HEADER: &str = "X-Millstream-Request";
 
 const SECURITY_HEADERS: [(&str, &str); 5] = [
     (
@@ -23,7 +23,7 @@ const SECURITY_HEADERS: [(&str, &str); 5] = [
     ("cross-origin-opener-policy", "same-origin"),
 ];
 
-pub(crate) fn add_security_headers(headers: &mut HeaderMap) {
+pub fn add_security_headers(headers: &mut HeaderMap) {
     for (name, value) in SECURITY_HEADERS {
         headers.insert(HeaderName::from_static(name), HeaderValue::from_static(value));
     }
@@ -38,7 +38,7 @@ pub(crate) fn add_data_headers(headers: &mut HeaderMap) {
 
 /// Against DNS rebinding, in which a foreign site's name starts to resolve to this server. That needs a name,
 /// so IP addresses are always accepted.
-pub(crate) fn check_host(headers: &HeaderMap, names: &[&[String]]) -> Result<(), ApiError> {
+pub fn check_host(headers: &HeaderMap, names: &[&[String]]) -> Result<(), ApiError> {
     let host = host(headers);
     if is_known(host, names) {
         return Ok(());
@@ -48,7 +48,7 @@ pub(crate) fn check_host(headers: &HeaderMap, names: &[&[String]]) -> Result<(),
 }
 
 /// Against cross-site requests.
-pub(crate) fn check_origin(method: &Method, headers: &HeaderMap, names: &[String]) -> Result<(), ApiError> {
+pub fn check_origin(method: &Method, headers: &HeaderMap, names: &[String]) -> Result<(), ApiError> {
     if is_cross_site(headers, names) {
         let message =
             "requests from other sites are not accepted; a reverse proxy's name belongs in `console_hosts`";
@@ -97,7 +97,7 @@ pub(crate) fn is_public_name(host: &str) -> bool {
 }
 
 /// A header that is not text is returned as empty, so that it matches nothing.
-pub(crate) fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+pub fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name).map(|value| value.to_str().unwrap_or_default())
 }
 

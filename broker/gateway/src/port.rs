@@ -7,13 +7,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use reactor::Handle;
-
 use axum::Router;
 use axum::http::{HeaderValue, Request, header};
 use axum::response::Response;
 use axum::serve::Listener;
-use http_api::FailedSignIn;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
@@ -21,13 +18,13 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use rustix::net::sockopt;
 use rustix::process::{Resource, getrlimit};
-use server::queries;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 
-use crate::control::https::TlsAcceptor;
+use crate::authentication::FailedSignIn;
+use crate::tls::TlsAcceptor;
 
 const CONNECTIONS_MAX: u64 = 8192;
 /// Connections compete with logs for file descriptors, so a port takes at most this fraction of them.
@@ -41,23 +38,39 @@ const LINGER_TIMEOUT: Duration = Duration::from_secs(2);
 const BUFFER_BYTES_MAX: usize = 128 << 10;
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-pub(super) struct Port {
+/// Called with the address of a client that sent invalid credentials.
+pub type FailureReport = Box<dyn Fn(SocketAddr) + Send + Sync>;
+
+/// A connection with or without TLS, so that hyper is compiled once for both.
+trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
+
+pub struct Port {
     routes: TowerToHyperService<Router>,
     tls: Option<TlsAcceptor>,
-    handle: Handle,
+    report_failure: FailureReport,
     connections_max: usize,
     slots: Arc<Semaphore>,
 }
 
 impl Port {
-    pub(super) fn new(routes: Router, tls: Option<TlsAcceptor>, handle: Handle) -> Arc<Self> {
+    /// Serves `listener` in a task of the current runtime.
+    pub fn spawn(
+        listener: TcpListener,
+        routes: Router,
+        tls: Option<TlsAcceptor>,
+        report_failure: FailureReport,
+    ) {
         let descriptors = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         let connections_max = (descriptors / DESCRIPTORS_DIVISOR).clamp(1, CONNECTIONS_MAX) as usize;
         let slots = Arc::new(Semaphore::new(connections_max));
-        Arc::new(Self { routes: TowerToHyperService::new(routes), tls, handle, connections_max, slots })
+        let port =
+            Self { routes: TowerToHyperService::new(routes), tls, report_failure, connections_max, slots };
+        tokio::spawn(Arc::new(port).serve(listener));
     }
 
-    pub(super) async fn serve(self: Arc<Self>, mut listener: TcpListener) {
+    async fn serve(self: Arc<Self>, mut listener: TcpListener) {
         let mut next_warning = Instant::now();
         while let Ok(slot) = self.slots.clone().acquire_owned().await {
             let (stream, peer) = Listener::accept(&mut listener).await;
@@ -81,14 +94,15 @@ impl Port {
         match &self.tls {
             None => self.serve_requests(&mut stream, peer).await,
             Some(tls) => {
-                let Some(stream) = tls.accept(&mut stream, peer).await else { return };
-                self.serve_requests(stream, peer).await;
+                let Some(mut encrypted) = tls.accept(stream, peer).await else { return };
+                self.serve_requests(&mut encrypted, peer).await;
+                stream = encrypted.into_inner().0;
             }
         }
         let _ = timeout(LINGER_TIMEOUT, discard_input(&stream)).await;
     }
 
-    async fn serve_requests(self: &Arc<Self>, stream: impl AsyncRead + AsyncWrite + Unpin, peer: SocketAddr) {
+    async fn serve_requests(self: &Arc<Self>, stream: &mut (dyn Stream + 'static), peer: SocketAddr) {
         let port = self.clone();
         let service = service_fn(move |request| port.clone().respond(request, peer));
         let mut http = http1::Builder::new();
@@ -105,7 +119,7 @@ impl Port {
     ) -> Result<Response, Infallible> {
         let mut response = self.routes.call(request).await?;
         if response.extensions().get::<FailedSignIn>().is_some() {
-            self.handle.send(0, Box::new(move || queries::report_http_failure(peer)));
+            (self.report_failure)(peer);
         }
         if self.slots.available_permits() <= self.connections_max / 4 {
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));

@@ -15,37 +15,43 @@ use axum::routing::get;
 use crate::guards;
 use crate::user::Upstream;
 
-mod admin;
-mod call;
+pub mod call;
 mod consume;
-mod error;
+mod endpoint;
+pub mod error;
 mod gateway;
-mod media;
-mod metadata;
+pub mod media;
+pub mod metadata;
 mod produce;
 mod registry;
 
 use call::Call;
 pub use consume::ConsumerInstances;
+use endpoint::Endpoint;
 use error::RestError;
 use gateway::Gateway;
 pub use gateway::GatewaySettings;
 
-/// Serves every path of the REST proxy's port.
+/// Serves every path of the REST proxy's port. `admin` has the administration routes of v3.
 pub fn rest_proxy(
     settings: GatewaySettings,
     upstream: Upstream,
     consumers: Arc<ConsumerInstances>,
+    admin: Router,
 ) -> Router {
-    let routes = Router::new().route("/", get(|call: Call| call.respond(|_, _| Ok(serde_json::Map::new()))));
-    let routes = routes
+    let root = Endpoint::new(|call: Call| call.respond(|_, _| Ok(serde_json::Map::new())));
+    let refuse = |status: StatusCode| Endpoint::new(move || async move { RestError::of_status(status) });
+    let routes: Router = Router::new()
+        .route("/", get(root))
         .merge(produce::routes())
         .merge(metadata::routes())
         .merge(consume::routes(consumers))
-        .merge(admin::routes())
-        .method_not_allowed_fallback(|| async { RestError::of_status(StatusCode::METHOD_NOT_ALLOWED) })
-        .fallback(|| async { RestError::of_status(StatusCode::NOT_FOUND) })
-        .layer(from_fn_with_state(Arc::new(Gateway::new(settings, upstream)), admit));
+        .merge(admin)
+        .method_not_allowed_fallback(refuse(StatusCode::METHOD_NOT_ALLOWED))
+        .fallback(refuse(StatusCode::NOT_FOUND))
+        .layer(from_fn_with_state(Arc::new(Gateway::new(settings, upstream)), admit))
+        // Builds each route's service now, instead of for every request.
+        .with_state(());
     // The layers of a router run after routing, which is too late to change the path.
     Router::new().fallback_service(routes).layer(axum::middleware::map_request(remove_trailing_slash))
 }
@@ -53,7 +59,7 @@ pub fn rest_proxy(
 /// Serves every path of the schema registry's port.
 pub fn schema_registry(settings: GatewaySettings, upstream: Upstream) -> Router {
     let gateway = Arc::new(Gateway::new(settings, upstream));
-    Router::new().fallback(registry::forward).layer(from_fn_with_state(gateway, admit))
+    Router::new().fallback(Endpoint::new(registry::forward)).layer(from_fn_with_state(gateway, admit))
 }
 
 async fn admit(State(gateway): State<Arc<Gateway>>, mut request: Request, next: Next) -> Response {

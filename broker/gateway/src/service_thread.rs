@@ -4,22 +4,20 @@ use std::io;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use reactor::runtime::thread_spawn_error;
-
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
 
-pub(super) struct ServiceThread {
+pub struct ServiceThread {
     stop: oneshot::Sender<()>,
     thread: JoinHandle<()>,
 }
 
-pub(super) fn runtime() -> io::Result<Runtime> {
+pub fn runtime() -> io::Result<Runtime> {
     Builder::new_current_thread().enable_all().build()
 }
 
 impl ServiceThread {
-    pub(super) fn spawn(name: &str, runtime: Runtime) -> io::Result<Self> {
+    pub fn spawn(name: &str, runtime: Runtime) -> io::Result<Self> {
         let (stop, stopped) = oneshot::channel();
         let thread = thread::Builder::new().name(name.to_owned()).spawn(move || {
             // Do not wait for HTTP requests in flight: the cores have stopped, and any client could hold a
@@ -27,10 +25,10 @@ impl ServiceThread {
             let _ = runtime.block_on(stopped);
             runtime.shutdown_timeout(Duration::from_millis(100));
         });
-        Ok(Self { stop, thread: thread.map_err(thread_spawn_error)? })
+        Ok(Self { stop, thread: thread? })
     }
 
-    pub(super) fn stop(self) {
+    pub fn stop(self) {
         let _ = self.stop.send(());
         let _ = self.thread.join();
     }

@@ -20,9 +20,9 @@ const SESSIONS_PER_USER_MAX: usize = 16;
 
 /// A digest of the client's secret, so that the time of a lookup reveals nothing about other secrets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Key([u8; 32]);
+pub struct Key([u8; 32]);
 
-pub(crate) struct Sessions {
+pub struct Sessions {
     by_key: HashMap<Key, Session>,
     total_max: usize,
     /// Keeps one user from ending the sessions of the others.
@@ -36,11 +36,11 @@ struct Session {
 }
 
 impl Key {
-    pub(crate) fn of_cookie(token: &str) -> Self {
+    pub fn of_cookie(token: &str) -> Self {
         Self(Sha256::new_with_prefix("cookie ").chain_update(token).finalize().into())
     }
 
-    pub(crate) fn of_headers(headers: &HeaderMap) -> Option<Self> {
+    pub fn of_headers(headers: &HeaderMap) -> Option<Self> {
         headers.get(header::AUTHORIZATION).map(|it| Self::of_authorization(it.as_bytes()))
     }
 
@@ -50,7 +50,7 @@ impl Key {
 }
 
 /// Returns an unpredictable value for a session cookie.
-pub(crate) fn new_token() -> String {
+pub fn new_token() -> String {
     let mut bytes = [0; 32];
     getrandom(&mut bytes, GetRandomFlags::empty()).expect("getrandom does not fail once Linux has booted");
     URL_SAFE_NO_PAD.encode(bytes)
@@ -63,18 +63,18 @@ impl Default for Sessions {
 }
 
 impl Sessions {
-    pub(crate) fn new(total_max: usize, per_user_max: usize) -> Self {
+    pub fn new(total_max: usize, per_user_max: usize) -> Self {
         Self { by_key: HashMap::new(), total_max, per_user_max }
     }
 
-    pub(crate) fn find(&mut self, key: Key, now: Instant) -> Option<Arc<User>> {
+    pub fn find(&mut self, key: Key, now: Instant) -> Option<Arc<User>> {
         let session = self.by_key.get_mut(&key).filter(|session| session.is_valid(now))?;
         session.last_used = now;
         Some(session.user.clone())
     }
 
     /// At a limit, the session that was used least recently ends.
-    pub(crate) fn start(&mut self, key: Key, user: Arc<User>, now: Instant) {
+    pub fn start(&mut self, key: Key, user: Arc<User>, now: Instant) {
         let is_own = |session: &Session| session.user.name == user.name;
         let has_too_many = self.by_key.values().filter(|it| is_own(it)).count() >= self.per_user_max;
         if has_too_many || self.by_key.len() >= self.total_max {
@@ -87,12 +87,12 @@ impl Sessions {
         self.by_key.insert(key, Session { user, started: now, last_used: now });
     }
 
-    pub(crate) fn end(&mut self, key: Key) {
+    pub fn end(&mut self, key: Key) {
         self.by_key.remove(&key);
     }
 
     /// Ends the expired sessions, and returns the users of the others.
-    pub(crate) fn expire(&mut self, now: Instant) -> Vec<Arc<User>> {
+    pub fn expire(&mut self, now: Instant) -> Vec<Arc<User>> {
         self.by_key.retain(|_, session| session.is_valid(now));
         self.by_key.values().map(|session| session.user.clone()).collect()
     }

@@ -42,14 +42,14 @@ pub struct Upstream {
 }
 
 /// Opens users' connections to the listener, and limits how many stay open.
-pub(crate) struct Connector {
-    pub(crate) upstream: Upstream,
+pub struct Connector {
+    pub upstream: Upstream,
     idle_permits: Arc<Semaphore>,
 }
 
-pub(crate) struct User {
+pub struct User {
     /// `None` for a token that names no user.
-    pub(crate) name: Option<String>,
+    pub name: Option<String>,
     settings: ClientSettings,
     cache: Cache,
     idle: Mutex<Vec<(Connections, OwnedSemaphorePermit)>>,
@@ -66,7 +66,7 @@ struct Connections {
 
 impl Upstream {
     /// The user of every request, if the listener has no authentication.
-    pub(crate) fn anonymous_user(&self) -> Option<Arc<User>> {
+    pub fn anonymous_user(&self) -> Option<Arc<User>> {
         let anonymous = || Arc::new(User::new(Some("ANONYMOUS".to_owned()), self.settings.clone()));
         self.mechanisms.is_empty().then(anonymous)
     }
@@ -74,7 +74,7 @@ impl Upstream {
 
 impl Connector {
     /// `idle_max` limits the sets of idle connections, over all users.
-    pub(crate) fn new(upstream: Upstream, idle_max: usize) -> Self {
+    pub fn new(upstream: Upstream, idle_max: usize) -> Self {
         Self { upstream, idle_permits: Arc::new(Semaphore::new(idle_max)) }
     }
 
@@ -93,7 +93,7 @@ impl Connector {
 }
 
 impl User {
-    pub(crate) fn new(name: Option<String>, settings: ClientSettings) -> Self {
+    pub fn new(name: Option<String>, settings: ClientSettings) -> Self {
         Self {
             name,
             settings,
@@ -108,7 +108,7 @@ impl User {
     }
 
     /// Runs `action` with this user's connections. Blocks.
-    pub(crate) fn read<T>(
+    pub fn read<T>(
         &self,
         connector: &Connector,
         action: impl FnOnce(&mut Caller<'_>) -> Result<T, ApiError>,
@@ -137,7 +137,7 @@ impl User {
     }
 
     /// Like [`Self::read`], but authenticates again first, so that revoked credentials change nothing.
-    pub(crate) fn write<T>(
+    pub fn write<T>(
         &self,
         connector: &Connector,
         action: impl FnOnce(&mut Caller<'_>) -> Result<T, ApiError>,
@@ -149,7 +149,7 @@ impl User {
     }
 
     /// Frees the connections and the cached results that are too old to be used.
-    pub(crate) fn close_expired(&self) {
+    pub fn close_expired(&self) {
         self.idle().retain(|(connections, _)| connections.opened.elapsed() < CONNECTION_LIFETIME);
         self.cache.remove_expired();
     }

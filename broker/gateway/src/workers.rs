@@ -1,6 +1,7 @@
 //! Runs blocking jobs on a bounded number of threads. A thread lives as long as its job, so an idle server
 //! has none.
 
+use std::any::Any;
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
@@ -15,7 +16,10 @@ const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
 const JOB_TIMEOUT: Duration = Duration::from_secs(60);
 const LOWEST_PRIORITY: i32 = 19;
 
-pub(crate) struct Workers {
+/// A job's result. Its type is erased, so that the code that runs jobs is compiled once.
+pub(crate) type Output = Box<dyn Any + Send>;
+
+pub struct Workers {
     threads: Arc<Semaphore>,
     waiting: Semaphore,
     is_background: bool,
@@ -23,7 +27,7 @@ pub(crate) struct Workers {
 
 impl Workers {
     /// Workers at the lowest priority.
-    pub(crate) fn new(threads_max: usize, waiting_max: usize) -> Self {
+    pub fn new(threads_max: usize, waiting_max: usize) -> Self {
         Self {
             threads: Arc::new(Semaphore::new(threads_max)),
             waiting: Semaphore::new(waiting_max),
@@ -53,10 +57,17 @@ impl Workers {
 
     /// Dropping the future cancels a job that has not started. One that has started keeps its thread until it
     /// ends.
-    pub(crate) async fn run<T: Send + 'static>(
+    pub async fn run<T: Send + 'static>(
         &self,
         job: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
     ) -> Result<T, ApiError> {
+        self.run_erased(Box::new(move || Ok(Box::new(job()?) as Output))).await.map(downcast)
+    }
+
+    async fn run_erased(
+        &self,
+        job: Box<dyn FnOnce() -> Result<Output, ApiError> + Send>,
+    ) -> Result<Output, ApiError> {
         let waiting = self.waiting.try_acquire().map_err(|_| ApiError::busy())?;
         let permit = acquire(&self.threads).await?;
         drop(waiting);
@@ -83,6 +94,10 @@ impl Workers {
             }
         }
     }
+}
+
+pub(crate) fn downcast<T: 'static>(output: Output) -> T {
+    *output.downcast().expect("a job returns the type that its caller expects")
 }
 
 async fn acquire(permits: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit, ApiError> {

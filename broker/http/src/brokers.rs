@@ -10,8 +10,9 @@ use std::time::{Duration, Instant};
 
 use client::Client;
 use client::admin::cluster::Node;
-use client::admin::{EARLIEST, EARLIEST_LOCAL, Isolation, LATEST, Target, Topic, TopicOperations};
+use client::admin::{EARLIEST, EARLIEST_LOCAL, Isolation, LATEST, Target, Topic};
 use client::error::ClientError;
+pub(crate) use gateway::topics::find_topic;
 use protocol::error_code::ErrorCode;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::fetch_response::PartitionData;
@@ -61,16 +62,6 @@ const WARNINGS_MAX: usize = 20;
 /// A result is cached for this many times as long as it took, so a small cluster's is always fresh.
 const LIFETIME_PER_COST: u32 = 30;
 const LIFETIME_MAX: Duration = Duration::from_secs(15);
-const TOPIC_NAME_BYTES_MAX: usize = 249;
-
-/// Describes one topic, without creating it.
-pub(crate) fn find_topic(client: &mut Client, name: &str) -> Result<(Topic, TopicOperations), ApiError> {
-    if name.len() > TOPIC_NAME_BYTES_MAX {
-        return Err(ApiError::bad_request(format!("a topic name has at most {TOPIC_NAME_BYTES_MAX} bytes")));
-    }
-    let missing = || Err(ClientError::NoSuchTopic(name.to_owned()));
-    Ok(client.retry(|client| client.topics_named([name])?.pop().unwrap_or_else(missing))?)
-}
 
 impl<'c, 'a> Brokers<'c, 'a> {
     pub(crate) fn new(caller: &'c mut Caller<'a>) -> Result<Self, ApiError> {

@@ -1,5 +1,5 @@
-//! The administration routes of v3. A collection and its items share one function, which returns the objects
-//! that the path selects.
+//! The administration routes of the REST proxy's v3. A collection and its items share one function, which
+//! returns the objects that the path selects.
 
 use axum::Router;
 use axum::body::Body;
@@ -7,9 +7,9 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, MethodRouter, on};
 
-use super::call::{Call, Path};
-use super::error::RestError;
-use super::media;
+use crate::rest::call::{Call, Path};
+use crate::rest::error::RestError;
+use crate::rest::media;
 use object::{Object, Reply};
 use request::{Request, Selection};
 
@@ -59,7 +59,7 @@ const COLLECTIONS: &[(&str, &str, Option<&str>, Select)] = &[
 ];
 const PARTITION: &str = "{topic}/partitions/{partition}";
 
-pub(super) fn routes() -> Router {
+pub fn routes() -> Router {
     let mut routes = Vec::new();
     let mut add = |path: &str, handler| routes.push((format!("{CLUSTER}/{path}"), handler));
     for &(path, kind, item_path, select) in COLLECTIONS {

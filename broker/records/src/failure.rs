@@ -35,7 +35,7 @@ impl Failure {
         Self::Error { code: EXIT_USAGE, text: text.into(), hint: None }
     }
 
-    pub(crate) fn unreachable(text: impl Into<String>) -> Self {
+    pub fn unreachable(text: impl Into<String>) -> Self {
         Self::Error { code: EXIT_UNREACHABLE, text: text.into(), hint: None }
     }
 
@@ -48,7 +48,7 @@ impl Failure {
     }
 
     /// Converts an error from writing to standard output.
-    pub(crate) fn from_output_error(error: &io::Error) -> Self {
+    pub fn from_output_error(error: &io::Error) -> Self {
         match error.kind() {
             io::ErrorKind::BrokenPipe => Self::BrokenPipe,
             _ => Self::failed(format!("cannot write the output: {error}")),
@@ -66,7 +66,7 @@ impl Failure {
 }
 
 /// Reports the errors of independent operations. Prints all but the last, which is returned.
-pub(crate) fn report_all(failures: Vec<impl Into<Failure>>) -> Result<(), Failure> {
+pub fn report_all(failures: Vec<impl Into<Failure>>) -> Result<(), Failure> {
     let mut failures = failures.into_iter().map(Into::<Failure>::into);
     let Some(last) = failures.next_back() else { return Ok(()) };
     for failure in failures {

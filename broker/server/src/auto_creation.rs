@@ -7,6 +7,7 @@ use std::rc::Rc;
 
 use cluster::controller::{ApiError, CreateTopics, is_internal_topic};
 use cluster::share_state::SHARE_STATE_TOPIC;
+use config::keys::{DEFAULT_REPLICATION_FACTOR, NUM_PARTITIONS};
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use protocol::messages::create_topics_request::CreatableTopic;
@@ -87,8 +88,8 @@ pub(crate) fn default_topic(context: &CoreContext, name: String) -> CreatableTop
     };
     CreatableTopic {
         name,
-        num_partitions: configured("num.partitions"),
-        replication_factor: i16::try_from(configured("default.replication.factor")).unwrap_or(i16::MAX),
+        num_partitions: configured(NUM_PARTITIONS),
+        replication_factor: i16::try_from(configured(DEFAULT_REPLICATION_FACTOR)).unwrap_or(i16::MAX),
         ..CreatableTopic::default()
     }
 }

@@ -95,7 +95,7 @@ pub fn format(settings: Vec<String>, disk: &MemoryDisk, initial_controllers: &st
     let config = load_config(settings, 1)?;
     let quorum = InitialQuorum::parse(initial_controllers, &config)?;
     let properties = MetaProperties {
-        cluster_id: config.cluster_id.ok_or("`cluster_id` is not set")?,
+        cluster_id: config.cluster_id.clone().ok_or("`cluster_id` is not set")?,
         node_id: config.node_id,
         directory_id: Some(quorum.directory_of(config.node_id).ok_or("this node is not among the voters")?),
     };

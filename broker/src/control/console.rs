@@ -10,7 +10,8 @@ use axum::extract::{ConnectInfo, Request, State};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
 use config::Config;
-use http_api::{FailedSignIn, HttpApi, Settings};
+use gateway::authentication::FailedSignIn;
+use http_api::{HttpApi, Settings};
 use server::queries;
 use tokio::net::TcpListener;
 

@@ -6,20 +6,19 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use reactor::Handle;
+use reactor::runtime::thread_spawn_error;
 
 use client::admin::address_of;
 use config::{Config, Gateway, GatewayKind};
-use http_api::{ConsumerInstances, GatewaySettings};
-use server::rest_consumers;
+use gateway::port::{FailureReport, Port};
+use gateway::rest::{self, ConsumerInstances, GatewaySettings};
+use gateway::service_thread::{self, ServiceThread};
+use gateway::tls::TlsAcceptor;
+use http_api::rest_admin;
+use server::{queries, rest_consumers};
 use tokio::net::TcpListener;
 
-use super::https::{self, TlsAcceptor};
-use super::service_thread::{self, ServiceThread};
-use super::upstream;
-
-mod port;
-
-use port::Port;
+use super::{https, upstream};
 
 /// Thousands of clients may start at once. Linux lowers this to `net.core.somaxconn`.
 const BACKLOG: i32 = 16_384;
@@ -59,8 +58,8 @@ impl Gateways {
     fn spawn(config: &Config, bound: &[SocketAddr], handle: &Handle) -> io::Result<Self> {
         let runtime = service_thread::runtime()?;
         let addresses = runtime.block_on(open_all(config, bound, handle))?;
-        let thread = (!addresses.is_empty()).then(|| ServiceThread::spawn("gateway", runtime)).transpose()?;
-        Ok(Self { addresses, thread })
+        let thread = (!addresses.is_empty()).then(|| ServiceThread::spawn("gateway", runtime));
+        Ok(Self { addresses, thread: thread.transpose().map_err(thread_spawn_error)? })
     }
 }
 
@@ -70,7 +69,7 @@ async fn open_all(
     handle: &Handle,
 ) -> io::Result<Vec<(GatewayKind, SocketAddr)>> {
     let tls = match config.http_tls {
-        true => Some(TlsAcceptor::new(https::load_key(handle).await?, handle.clone())),
+        true => Some(https::acceptor(https::load_key(handle).await?, handle.clone())),
         false => None,
     };
     let mut addresses = Vec::new();
@@ -113,20 +112,21 @@ async fn open(
         upstream::describe(config, listener, *bound, client_id, handle.clone()).map_err(io::Error::other)
     };
     let routes = match gateway.kind {
-        GatewayKind::SchemaRegistry => http_api::schema_registry(settings, upstream("millstream-registry")?),
+        GatewayKind::SchemaRegistry => rest::schema_registry(settings, upstream("millstream-registry")?),
         GatewayKind::RestProxy => {
             let consumers = Arc::<ConsumerInstances>::default();
             rest_consumers::install(forward_to(consumers.clone()), listener.name.clone(), handle);
-            http_api::rest_proxy(settings, upstream("millstream-rest")?, consumers)
+            rest::rest_proxy(settings, upstream("millstream-rest")?, consumers, rest_admin::routes())
         }
     };
-    tokio::spawn(Port::new(routes, tls, handle.clone()).serve(socket));
+    Port::spawn(socket, routes, tls, report_to(handle.clone()));
     Ok(address)
 }
 
 fn forward_to(consumers: Arc<ConsumerInstances>) -> rest_consumers::Instances {
-    Arc::new(move |user, request| {
-        let consumers = consumers.clone();
-        Box::pin(async move { consumers.serve_forwarded(user, request).await })
-    })
+    Arc::new(move |user, request| consumers.clone().serve_forwarded(user, request))
+}
+
+fn report_to(handle: Handle) -> FailureReport {
+    Box::new(move |peer| handle.send(0, Box::new(move || queries::report_http_failure(peer))))
 }

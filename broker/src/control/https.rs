@@ -2,7 +2,6 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use reactor::Handle;
@@ -10,21 +9,16 @@ use reactor::Handle;
 use axum::serve::Listener;
 use config::HTTP;
 use config::values::Values;
-use rustls::server::Acceptor;
+use gateway::tls::TlsAcceptor;
 use server::queries;
 use server::ssl_settings;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, sleep, timeout};
-use tokio_rustls::LazyConfigAcceptor;
+use tokio::time::sleep;
 use tokio_rustls::server::TlsStream;
 
 use super::connection_limit::{LimitedListener, LimitedStream};
-use security::tls::configs::ServerConfigs;
-use security::tls::failure::{HandshakeLog, explain_io};
 use security::tls::key::TlsKey;
 
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const KEY_RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 /// Attempts to read the settings at startup. Recovery can keep core 0 busy for longer than one query's
 /// timeout.
@@ -37,14 +31,6 @@ type Established = (TlsStream<LimitedStream>, SocketAddr);
 pub(super) struct HttpsListener {
     established: mpsc::Receiver<Established>,
     address: SocketAddr,
-}
-
-/// Performs handshakes with the current key.
-#[derive(Clone)]
-pub(super) struct TlsAcceptor {
-    key: watch::Receiver<TlsKey>,
-    log: Arc<Mutex<HandshakeLog>>,
-    started: Instant,
 }
 
 /// Loads the TLS key from the current settings, including dynamic ones. Blocks on file I/O.
@@ -68,7 +54,7 @@ impl HttpsListener {
     pub(super) fn new(listener: LimitedListener, key: TlsKey, handle: Handle) -> io::Result<Self> {
         let address = listener.local_addr()?;
         let (sender, established) = mpsc::channel(BACKLOG_MAX);
-        tokio::spawn(accept(listener, TlsAcceptor::new(key, handle), sender));
+        tokio::spawn(accept(listener, acceptor(key, handle), sender));
         Ok(Self { established, address })
     }
 }
@@ -86,27 +72,11 @@ impl Listener for HttpsListener {
     }
 }
 
-impl TlsAcceptor {
-    pub(super) fn new(key: TlsKey, handle: Handle) -> Self {
-        let (reloaded, current) = watch::channel(key.clone());
-        tokio::spawn(reload_keys(key, handle, reloaded));
-        Self { key: current, log: Arc::default(), started: Instant::now() }
-    }
-
-    /// Logs a failed handshake.
-    pub(super) async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
-        &self,
-        stream: S,
-        peer: SocketAddr,
-    ) -> Option<TlsStream<S>> {
-        let side = self.key.borrow().config.clone();
-        let established = timeout(HANDSHAKE_TIMEOUT, handshake(stream, &side)).await;
-        let report = |error| {
-            let log = self.log.lock().expect("no holder of this lock panics");
-            log.failed(HTTP, peer, &explain_io(error), self.started.elapsed().as_nanos() as u64);
-        };
-        established.unwrap_or_else(|elapsed| Err(elapsed.into())).map_err(report).ok()
-    }
+/// Returns an acceptor whose key is reloaded in a task of the current runtime.
+pub(super) fn acceptor(key: TlsKey, handle: Handle) -> TlsAcceptor {
+    let (reloaded, current) = watch::channel(key.clone());
+    tokio::spawn(reload_keys(key, handle, reloaded));
+    TlsAcceptor::new(HTTP, current)
 }
 
 async fn accept(mut listener: LimitedListener, acceptor: TlsAcceptor, sender: mpsc::Sender<Established>) {
@@ -119,15 +89,6 @@ async fn accept(mut listener: LimitedListener, acceptor: TlsAcceptor, sender: mp
             }
         });
     }
-}
-
-async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
-    stream: S,
-    side: &ServerConfigs,
-) -> io::Result<TlsStream<S>> {
-    let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
-    let config = side.config_for(&start.client_hello());
-    start.into_stream(config).await
 }
 
 /// Reloads the TLS key periodically. Runs in its own task, so that a stuck core does not delay health checks.

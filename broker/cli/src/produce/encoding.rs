@@ -1,10 +1,10 @@
-//! Encodes keys and values from JSON by a registered schema.
+//! The flags that choose the schemas of keys and values.
 
 use client::Client;
-use client::schemas::{Codec, Encoder, SchemaChoice, Version};
+use client::schemas::{Codec, SchemaChoice, Version};
+use records::produce::Encoders;
 use schema::framing::Part;
 
-use crate::envelope::ProducerRecord;
 use crate::failure::Failure;
 use crate::subjects::subject_and_version;
 
@@ -32,15 +32,12 @@ struct Selector {
     choice: SchemaChoice,
 }
 
-#[derive(Default)]
-pub(super) struct Encoders(Vec<(Part, Encoder)>);
-
-impl Encoders {
-    pub(super) fn fetch(client: &mut Client, topic: &str, options: &SchemaOptions) -> Result<Self, Failure> {
+impl SchemaOptions {
+    pub(super) fn encoders(&self, client: &mut Client, topic: &str) -> Result<Encoders, Failure> {
         let mut encoders = Vec::new();
         for (part, selector, message) in [
-            (Part::Key, &options.key_schema, &options.key_message_type),
-            (Part::Value, &options.schema, &options.message_type),
+            (Part::Key, &self.key_schema, &self.key_message_type),
+            (Part::Value, &self.schema, &self.message_type),
         ] {
             let Some(Selector { subject, choice }) = selector else { continue };
             let subject = subject.clone().unwrap_or_else(|| format!("{topic}-{}", part.name()));
@@ -51,26 +48,7 @@ impl Encoders {
             }
             encoders.push((part, encoder));
         }
-        Ok(Self(encoders))
-    }
-
-    pub(super) fn has_value(&self) -> bool {
-        self.0.iter().any(|(part, _)| *part == Part::Value)
-    }
-
-    pub(super) fn encode(&self, record: &mut ProducerRecord) -> Result<(), String> {
-        for (part, encoder) in &self.0 {
-            let bytes = if *part == Part::Key { &mut record.key } else { &mut record.payload };
-            let Some(bytes) = bytes else { continue };
-            let (name, id) = (part.name(), encoder.registered().id);
-            let json = str::from_utf8(bytes).map_err(|_| format!("the {name} is not valid UTF-8"))?;
-            *bytes = encoder
-                .encode(json)
-                .map_err(|why| format!("the {name} does not match schema {id}: {why}"))?;
-            // Readers would prefer the header of a copied record to the new prefix.
-            record.headers.retain(|(name, _)| name != part.header_name().as_bytes());
-        }
-        Ok(())
+        Ok(Encoders(encoders))
     }
 }
 

@@ -4,7 +4,7 @@ use security::jaas::{JaasEntry, JaasFile};
 use security::java_options::JavaOptions;
 use security::sasl::Mechanism;
 
-use super::JAAS;
+use crate::keys::SASL_JAAS_CONFIG;
 use crate::values::Values;
 
 /// Stands in for a JAAS entry that is on another machine. It has the options that PLAIN and GSSAPI require.
@@ -23,15 +23,15 @@ impl JaasModules<'_> {
     /// a setting may be for any module.
     pub(super) fn find(&self, mechanism: Mechanism) -> Result<Option<JaasEntry>, String> {
         let own = self.values.narrowed_to(self.listener);
-        let is_own =
-            self.values.is_given_for(self.listener, JAAS) || own.is_given_for(mechanism.name(), JAAS);
+        let is_own = self.values.is_given_for(self.listener, SASL_JAAS_CONFIG)
+            || own.is_given_for(mechanism.name(), SASL_JAAS_CONFIG);
         if !is_own && let Some(file) = JaasFile::read(self.java)? {
             let section = format!("{}.{SERVER}", self.listener.to_lowercase());
             if let Some(entry) = file.entry(&[&section, SERVER], mechanism.module()) {
                 return Ok(Some(entry));
             }
         }
-        let Some(text) = own.narrowed_to(mechanism.name()).text(JAAS) else { return Ok(None) };
+        let Some(text) = own.narrowed_to(mechanism.name()).get(SASL_JAAS_CONFIG) else { return Ok(None) };
         let mut entry = JaasEntry::parse(&text)?;
         if text == JAAS_PLACEHOLDER {
             mechanism.module().clone_into(&mut entry.module);

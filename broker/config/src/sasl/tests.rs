@@ -42,7 +42,7 @@ fn values(settings: &[(&str, &str)]) -> Values {
 }
 
 fn sasl(options: &str, listener: &str, settings: &[(&str, &str)]) -> Result<Sasl, String> {
-    let values = values(&[&[(ENABLED, "PLAIN")], settings].concat());
+    let values = values(&[&[(SASL_ENABLED_MECHANISMS.name, "PLAIN")], settings].concat());
     let modules = JaasModules { values: &values, listener, java: &java(options) };
     of(&values.narrowed_to(listener), &modules).map_err(|(_, cause)| cause)
 }
@@ -59,8 +59,8 @@ fn users_come_from_the_nearest_setting_or_section() {
     assert_eq!(users(OPTIONS, "EMPTY", &[]), general);
     assert_eq!(users(&OPTIONS.replace("=/etc", "==file:///etc"), "OUTER", &[]), general);
     assert_eq!(users(OPTIONS, "INNER", &[]), "dave:d");
-    assert_eq!(users(OPTIONS, "OUTER", &[(JAAS, zoe)]), general);
-    assert_eq!(users("", "OUTER", &[(JAAS, zoe)]), "zoe:z");
+    assert_eq!(users(OPTIONS, "OUTER", &[(SASL_JAAS_CONFIG.name, zoe)]), general);
+    assert_eq!(users("", "OUTER", &[(SASL_JAAS_CONFIG.name, zoe)]), "zoe:z");
     for own in ["listener.name.inner.plain.sasl.jaas.config", "listener.name.inner.sasl.jaas.config"] {
         assert_eq!(users(OPTIONS, "INNER", &[(own, zoe)]), "zoe:z");
         assert_eq!(users("-Djava.security.auth.login.config=/missing", "INNER", &[(own, zoe)]), "zoe:z");
@@ -69,9 +69,9 @@ fn users_come_from_the_nearest_setting_or_section() {
 
 #[test]
 fn nodes_and_tools_authenticate_with_the_jaas_file() {
-    let setting = "sasl.mechanism.inter.broker.protocol";
+    let setting = SASL_MECHANISM_INTER_BROKER_PROTOCOL;
     let credentials = |listener, mechanism| {
-        let (values, java) = (&values(&[(setting, mechanism)]), &java(OPTIONS));
+        let (values, java) = (&values(&[(setting.name, mechanism)]), &java(OPTIONS));
         let credentials = credentials(&JaasModules { values, listener, java }, setting)?;
         Ok::<_, String>(format!("{}:{}", credentials.user, credentials.password.0.unwrap()))
     };
@@ -104,7 +104,8 @@ fn faulty_jaas_file_is_reported_with_its_line_and_without_secrets() {
 
 #[test]
 fn kerberos_takes_its_files_and_realm_from_java_options() {
-    let gssapi = |more: &str| sasl(&format!("{OPTIONS} {more}"), "OUTER", &[(ENABLED, "GSSAPI")]);
+    let gssapi =
+        |more: &str| sasl(&format!("{OPTIONS} {more}"), "OUTER", &[(SASL_ENABLED_MECHANISMS.name, "GSSAPI")]);
     let found = gssapi("-Djava.security.krb5.realm=MILL").unwrap().gssapi.unwrap();
     assert_eq!((&*found.keytab, found.principal.as_deref()), ("/home/kafka/key", Some("kafka/host@MILL")));
     assert_eq!(found.default_realm.as_deref(), Some("MILL"));
@@ -118,10 +119,10 @@ fn identity_provider_uses_the_trust_store_of_the_jaas_entry_or_the_jvm() {
     let https = |options: &str| {
         let jaas = format!("OAuthBearerLoginModule required {options};");
         let settings = [
-            (ENABLED, "OAUTHBEARER"),
+            (SASL_ENABLED_MECHANISMS.name, "OAUTHBEARER"),
             ("sasl.oauthbearer.jwks.endpoint.url", "https://localhost/keys"),
-            (ANY_ISSUER, "true"),
-            (AUDIENCE, "kafka"),
+            (SASL_OAUTHBEARER_ALLOW_UNVERIFIED_ISSUER.name, "true"),
+            (SASL_OAUTHBEARER_EXPECTED_AUDIENCE.name, "kafka"),
             ("listener.name.outer.oauthbearer.sasl.jaas.config", &jaas),
         ];
         sasl("-Djavax.net.ssl.trustStore=/jvm.p12", "OUTER", &settings).unwrap().oauthbearer.unwrap().https

@@ -6,7 +6,8 @@ const S3: &str = "rsm.config.storage.s3.bucket.name=b rsm.config.storage.s3.endp
 
 /// Loads a file of Kafka's that enables tiering and has the space-separated `settings`.
 fn load(settings: &str, environment: &[(&str, &str)]) -> Result<Config, String> {
-    let file = format!("{SYSTEM_ENABLE}=true log.dirs=/data/ {settings}").replace(' ', "\n");
+    let file =
+        format!("{REMOTE_LOG_STORAGE_SYSTEM_ENABLE}=true log.dirs=/data/ {settings}").replace(' ', "\n");
     let sources = Sources {
         file: Some(("server.properties", file.as_bytes())),
         environment: environment.iter().map(|&(name, text)| (name.to_owned(), text.to_owned())).collect(),
@@ -83,7 +84,7 @@ fn access_keys_are_never_shown() {
 #[test]
 fn the_metadata_topic_is_replicated_like_the_offsets_topic() {
     let factor = |settings: &str, brokers| {
-        let config = load(&format!("{ROOT}=/tier {settings}"), &[]).unwrap();
+        let config = load(&format!("{RSM_CONFIG_STORAGE_ROOT}=/tier {settings}"), &[]).unwrap();
         config.remote_metadata_topic(brokers).replication_factor
     };
     let five = "rlmm.config.remote.log.metadata.topic.replication.factor=5";

@@ -23,22 +23,25 @@ use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::guards;
 use crate::user::User;
+use crate::workers::{Output, downcast};
 
 pub(super) const BODY_BYTES_MAX: usize = 32 << 20;
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 /// This much of a body needs no budget, since connections are limited.
 const UNBUDGETED_BYTES: usize = 16 << 10;
 
+type Action = Box<dyn FnOnce(&Call, &mut Caller<'_>) -> Result<Output, RestError> + Send>;
+
 #[derive(Clone)]
-pub(super) struct Call {
+pub struct Call {
     gateway: Arc<Gateway>,
     user: Arc<User>,
-    pub(super) headers: Arc<HeaderMap>,
-    pub(super) uri: Uri,
+    pub headers: Arc<HeaderMap>,
+    pub uri: Uri,
 }
 
 /// Like axum's extractor of this name, with the proxy's error format.
-pub(super) struct Path<T>(pub(super) T);
+pub struct Path<T>(pub T);
 
 /// A request's share of the memory for bodies.
 pub(super) struct Reservation(OwnedSemaphorePermit);
@@ -63,12 +66,12 @@ impl Call {
         Arc::ptr_eq(&self.user, &other.user)
     }
 
-    pub(super) fn settings(&self) -> &GatewaySettings {
+    pub fn settings(&self) -> &GatewaySettings {
         &self.gateway.settings
     }
 
     /// The start of absolute links: the URL by which the client reached the proxy, without a final slash.
-    pub(super) fn base_url(&self) -> String {
+    pub fn base_url(&self) -> String {
         let first = |name| {
             let value = guards::text(&self.headers, name)?.split(',').next()?.trim();
             Some(value).filter(|value| !value.is_empty())
@@ -79,7 +82,7 @@ impl Call {
         format!("{}://{host}{prefix}", if uses_tls { "https" } else { "http" })
     }
 
-    pub(super) fn query<T: DeserializeOwned>(&self) -> Result<T, RestError> {
+    pub fn query<T: DeserializeOwned>(&self) -> Result<T, RestError> {
         let query = axum::extract::Query::try_from_uri(&self.uri);
         query.map(|query| query.0).map_err(|error| RestError::bad_request(error.body_text()))
     }
@@ -89,7 +92,7 @@ impl Call {
         self.read_at_most(body, BODY_BYTES_MAX).await
     }
 
-    pub(super) async fn read_at_most(&self, body: Body, bytes_max: usize) -> Result<Bytes, RestError> {
+    pub async fn read_at_most(&self, body: Body, bytes_max: usize) -> Result<Bytes, RestError> {
         let too_large = || RestError::new(413, format!("the body exceeds {} MiB", bytes_max >> 20));
         if body.size_hint().lower() > bytes_max as u64 {
             return Err(too_large());
@@ -120,10 +123,15 @@ impl Call {
 
     /// Runs `action` on a worker, with the user's connections. Workers are few, so it must not wait for
     /// records or for the HTTP client.
-    pub(super) async fn run<T: Send + 'static>(
+    pub async fn run<T: Send + 'static>(
         &self,
         action: impl FnOnce(&Self, &mut Caller<'_>) -> Result<T, RestError> + Send + 'static,
     ) -> Result<T, RestError> {
+        let erased: Action = Box::new(move |call, caller| Ok(Box::new(action(call, caller)?) as Output));
+        self.run_erased(erased).await.map(downcast)
+    }
+
+    async fn run_erased(&self, action: Action) -> Result<Output, RestError> {
         let call = self.clone();
         self.gateway.run(&self.user, move || Ok(call.run_here(|caller| action(&call, caller)))).await?
     }
@@ -150,7 +158,7 @@ impl Call {
     }
 
     /// Sends `body` within the memory budget and the deadline for responses.
-    pub(super) fn response(
+    pub fn response(
         &self,
         status: StatusCode,
         media_type: &'static str,

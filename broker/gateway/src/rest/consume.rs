@@ -16,6 +16,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::call::{Call, Path};
+use super::endpoint::Endpoint;
 use super::error::RestError;
 use super::media::{self, percent_encode};
 use crate::guards;
@@ -56,13 +57,14 @@ struct InstancePath {
 
 pub(super) fn routes(instances: Arc<ConsumerInstances>) -> Router {
     let budget = Budget::default();
-    let reads = get(partition::read).with_state(PartitionReads::new(budget.clone()));
+    let reads = Endpoint::with_state(partition::read, PartitionReads::new(budget.clone()));
+    let service = Arc::new(Service { instances, forwarder: Arc::default(), budget });
+    let instance = Endpoint::with_state(use_instance, service.clone());
     Router::new()
-        .route("/consumers/{group}", post(create))
-        .route("/consumers/{group}/instances/{instance}", any(use_instance))
-        .route("/consumers/{group}/instances/{instance}/{*resource}", any(use_instance))
-        .with_state(Arc::new(Service { instances, forwarder: Arc::default(), budget }))
-        .route("/topics/{topic}/partitions/{partition}/records", reads)
+        .route("/consumers/{group}", post(Endpoint::with_state(create, service)))
+        .route("/consumers/{group}/instances/{instance}", any(instance.clone()))
+        .route("/consumers/{group}/instances/{instance}/{*resource}", any(instance))
+        .route("/topics/{topic}/partitions/{partition}/records", get(reads))
 }
 
 async fn create(

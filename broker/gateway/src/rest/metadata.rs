@@ -11,20 +11,21 @@ use cluster::access::Operation;
 use serde_json::{Value, json};
 
 use super::call::{Call, Path};
+use super::endpoint::Endpoint;
 use super::error::RestError;
-use crate::brokers::find_topic;
+use crate::topics::find_topic;
 
 pub(super) fn routes() -> Router {
     Router::new()
-        .route("/brokers", get(brokers))
-        .route("/topics", get(topics))
-        .route("/topics/{topic}", get(topic))
-        .route("/topics/{topic}/partitions", get(partitions))
-        .route("/topics/{topic}/partitions/{partition}", get(partition))
-        .route("/topics/{topic}/partitions/{partition}/offsets", get(offsets))
+        .route("/brokers", get(Endpoint::new(brokers)))
+        .route("/topics", get(Endpoint::new(topics)))
+        .route("/topics/{topic}", get(Endpoint::new(topic)))
+        .route("/topics/{topic}/partitions", get(Endpoint::new(partitions)))
+        .route("/topics/{topic}/partitions/{partition}", get(Endpoint::new(partition)))
+        .route("/topics/{topic}/partitions/{partition}/offsets", get(Endpoint::new(offsets)))
 }
 
-pub(super) fn find_partition(topic: &Topic, index: i32) -> Result<&Partition, RestError> {
+pub fn find_partition(topic: &Topic, index: i32) -> Result<&Partition, RestError> {
     topic.partition(index).ok_or_else(|| RestError::no_such_partition(&topic.name, index))
 }
 

@@ -4,6 +4,8 @@
 use axum::Router;
 use axum::routing::post;
 
+use super::endpoint::Endpoint;
+
 mod encoding;
 mod json_text;
 mod pipe;
@@ -15,8 +17,8 @@ mod writer;
 
 pub(super) fn routes() -> Router {
     Router::new()
-        .route("/topics/{topic}", post(v2::produce))
-        .route("/topics/{topic}/partitions/{partition}", post(v2::produce))
-        .route("/v3/clusters/{cluster}/topics/{topic}/records", post(v3::produce))
-        .route("/v3/clusters/{cluster}/topics/{topic}/records:batch", post(v3::produce_batch))
+        .route("/topics/{topic}", post(Endpoint::new(v2::produce)))
+        .route("/topics/{topic}/partitions/{partition}", post(Endpoint::new(v2::produce)))
+        .route("/v3/clusters/{cluster}/topics/{topic}/records", post(Endpoint::new(v3::produce)))
+        .route("/v3/clusters/{cluster}/topics/{topic}/records:batch", post(Endpoint::new(v3::produce_batch)))
 }

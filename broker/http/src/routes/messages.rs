@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use client::Client;
 use client::admin::{Isolation, LATEST, Topic};
+use client::search::Filter;
 use cluster::access::Operation;
 use protocol::partitioner::partition_of_key;
 
@@ -18,7 +19,6 @@ use crate::route::{Download, Route};
 
 use cursor::{Cursor, Direction, PARTITIONS_MAX};
 use decoder::Decoder;
-use filter::Filter;
 use model::{Browse, Message, MessageRow, Messages, NamedMessage, Payload, ReadMessage, Start};
 use scan::{Limits, Scan};
 
@@ -55,7 +55,7 @@ pub(crate) fn routes() -> Vec<Route> {
 }
 
 fn browse(caller: &mut Caller<'_>, params: Browse) -> Result<Messages, ApiError> {
-    let (filter, limits) = (Filter::new(&params)?, limits(&params)?);
+    let (filter, limits) = (params.filter()?, limits(&params)?);
     let topic = readable_topic(caller.client, &params.topic)?;
     let mut brokers = Brokers::new(caller)?;
     let mut indexes = selected_partitions(&topic, &params, &filter)?;

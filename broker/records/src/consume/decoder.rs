@@ -7,20 +7,9 @@ use schema::framing::{Frame, Part, SchemaId};
 
 use super::reader::Consumed;
 use crate::failure::Failure;
-use crate::output::remark;
+use crate::messages::remark;
 
-#[derive(clap::Args)]
-pub(super) struct DecodeOptions {
-    /// Print keys and payloads that have a schema id as JSON; --decode=key or --decode=value decodes only one
-    #[arg(long, alias = "use-schema-registry", value_name = "PART", value_parser = ["key", "value"])]
-    #[arg(num_args = 0..=1, require_equals = true, value_delimiter = ',', default_missing_value = "key,value")]
-    decode: Vec<String>,
-    /// Report and skip a record that cannot be decoded, instead of stopping
-    #[arg(long, alias = "skip-message-on-error", requires = "decode")]
-    skip_undecodable: bool,
-}
-
-pub(super) struct Decoder {
+pub struct Decoder {
     codec: Codec,
     parts: Vec<Part>,
     skips_undecodable: bool,
@@ -43,10 +32,8 @@ impl Replacements {
 }
 
 impl Decoder {
-    pub(super) fn new(options: &DecodeOptions, prints_key: bool) -> Self {
-        let printed = prints_key.then_some(Part::Key).into_iter().chain([Part::Value]);
-        let parts = printed.filter(|part| options.decode.iter().any(|it| it == part.name())).collect();
-        Self { codec: Codec::default(), parts, skips_undecodable: options.skip_undecodable }
+    pub fn new(parts: Vec<Part>, skips_undecodable: bool) -> Self {
+        Self { codec: Codec::default(), parts, skips_undecodable }
     }
 
     /// Returns `None` for a record to skip.

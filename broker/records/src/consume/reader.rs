@@ -26,7 +26,7 @@ use crate::interrupt::CHECK_INTERVAL;
 /// A callback that processes a record and returns whether to continue.
 pub(super) type RecordHandler<'t> = dyn FnMut(&Consumed<'_>) -> Result<ControlFlow<()>, Failure> + 't;
 
-pub(super) struct Reader {
+pub struct Reader {
     subscription: Subscription,
     bounds: Bounds,
     isolation: Isolation,
@@ -55,7 +55,7 @@ const PARTITION_BYTES_MAX: i32 = 4 << 20;
 pub(super) const CORRUPTION_HINT: &str = "run `millstream log verify DATA_DIR` on the broker's host to check whether the data on disk is corrupt too";
 
 impl Reader {
-    pub(super) fn open(
+    pub fn open(
         client: &mut Client,
         subscription: Subscription,
         bounds: Bounds,
@@ -237,8 +237,10 @@ impl Reader {
 }
 
 /// Returns the ranges in a topic that was created again, possibly with fewer partitions.
-fn restart(old: BTreeMap<i32, Range>, topic: &Topic, whole: Range) -> BTreeMap<i32, Range> {
-    old.into_keys().filter(|index| topic.partition(*index).is_some()).map(|index| (index, whole)).collect()
+fn restart(mut ranges: BTreeMap<i32, Range>, topic: &Topic, whole: Range) -> BTreeMap<i32, Range> {
+    ranges.retain(|index, _| topic.partition(*index).is_some());
+    ranges.values_mut().for_each(|range| *range = whole);
+    ranges
 }
 
 /// Resets an out-of-range position. Retention has deleted the offset, or a new leader never had it.
@@ -255,7 +257,7 @@ fn reset(client: &mut Client, topic: &Topic, index: i32, range: &mut Range) -> R
 }
 
 /// Prints a notice to standard error, so that it does not mix with the records.
-pub(super) fn print_notice(text: &str) {
+pub fn print_notice(text: &str) {
     let _ = writeln!(io::stderr(), "millstream: {text}");
 }
 

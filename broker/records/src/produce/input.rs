@@ -17,7 +17,7 @@ const READ_BYTES: usize = 256 << 10;
 const LINE_BYTES_MAX: usize = 256 << 20;
 const UTF8_BOM: &[u8] = b"\xef\xbb\xbf";
 
-pub(super) struct Input {
+pub struct Input {
     name: String,
     reader: BufReader<File>,
     line: Vec<u8>,
@@ -41,7 +41,7 @@ pub(super) enum Next<'a> {
 
 impl Input {
     /// Opens all files before anything is sent. `-` is standard input, which is also the default.
-    pub(super) fn all(files: &[PathBuf]) -> Result<Vec<Self>, Failure> {
+    pub fn all(files: &[PathBuf]) -> Result<Vec<Self>, Failure> {
         if files.is_empty() {
             return Ok(vec![Self::open(Path::new("-"))?]);
         }
@@ -141,11 +141,11 @@ impl Input {
         }
     }
 
-    pub(super) fn bytes(&self) -> u64 {
+    pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    pub(super) fn name(&self) -> &str {
+    pub fn name(&self) -> &str {
         &self.name
     }
 

@@ -1,21 +1,21 @@
 //! Converts an input line to a record.
 
-use super::encoding::Encoders;
+use super::encoders::Encoders;
 use crate::envelope::ProducerRecord;
 
 #[derive(Default)]
-pub(super) struct LineFormat {
-    pub(super) is_json: bool,
-    pub(super) key_delimiter: Option<Vec<u8>>,
+pub struct LineFormat {
+    pub is_json: bool,
+    pub key_delimiter: Option<Vec<u8>>,
     /// The key for records that have none.
-    pub(super) key: Option<Vec<u8>>,
+    pub key: Option<Vec<u8>>,
     /// Appended after the record's own headers.
-    pub(super) headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+    pub headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
     /// Overrides the record's own partition.
-    pub(super) partition: Option<i32>,
-    pub(super) ignores_partitions: bool,
-    pub(super) is_empty_null: bool,
-    pub(super) encoders: Encoders,
+    pub partition: Option<i32>,
+    pub ignores_partitions: bool,
+    pub is_empty_null: bool,
+    pub encoders: Encoders,
 }
 
 impl LineFormat {

@@ -2,13 +2,13 @@
 
 /// A line of one of the inputs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Position {
-    pub(super) input: usize,
-    pub(super) line: u64,
+pub struct Position {
+    pub input: usize,
+    pub line: u64,
 }
 
-pub(super) struct Receipt {
-    pub(super) acknowledged: u64,
+pub struct Receipt {
+    pub acknowledged: u64,
     /// The first line that was not acknowledged.
     pub(super) resume_at: Position,
     /// How many of the acknowledged records come after that line, because other partitions accepted them.
@@ -18,7 +18,7 @@ pub(super) struct Receipt {
 }
 
 impl Receipt {
-    pub(super) fn describe(&self, input_names: &[&str], has_acks: bool) -> String {
+    pub fn describe(&self, input_names: &[&str], has_acks: bool) -> String {
         let Position { input, line } = self.resume_at;
         let were = if self.acknowledged == 1 { "record was" } else { "records were" };
         let done = if has_acks { "acknowledged" } else { "sent, without acknowledgements" };

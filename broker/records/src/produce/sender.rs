@@ -6,6 +6,7 @@ use std::io::{self, Write};
 
 use bytes::Bytes;
 use client::Client;
+use client::admin::transactions::now_ms;
 use client::admin::{IfMissing, Resource, ResourceKind, Retries, Topic};
 use client::error::ClientError;
 use client::producer::{NewRecord, may_be_written};
@@ -24,19 +25,18 @@ use super::receipt::{Position, Receipt};
 use crate::envelope::ProducerRecord;
 use crate::failure::Failure;
 use crate::interrupt::Interrupt;
-use crate::time::now_ms;
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Settings {
-    pub(super) codec: Codec,
-    pub(super) acks: i16,
-    pub(super) is_idempotent: bool,
+pub struct Settings {
+    pub codec: Codec,
+    pub acks: i16,
+    pub is_idempotent: bool,
     /// The uncompressed size limit of one batch.
-    pub(super) batch_bytes: usize,
-    pub(super) is_verbose: bool,
+    pub batch_bytes: usize,
+    pub is_verbose: bool,
 }
 
-pub(super) struct Sender {
+pub struct Sender {
     client: Client,
     topic: Topic,
     settings: Settings,
@@ -81,7 +81,7 @@ const OPEN_BYTES_MAX: usize = 32 << 20;
 const FITS: &str = "the limits on lines and on buffered bytes are far below that of a batch";
 
 impl Sender {
-    pub(super) fn open(mut client: Client, topic: &str, settings: Settings) -> Result<Self, Failure> {
+    pub fn open(mut client: Client, topic: &str, settings: Settings) -> Result<Self, Failure> {
         let topic = client.topic(topic, IfMissing::Create)?;
         let producer = match settings.is_idempotent {
             true => client.init_producer_id().map_err(with_idempotence_hint)?,
@@ -111,7 +111,7 @@ impl Sender {
 
     /// Returns what has been written. All batches must have been flushed, and `next` is the first line that
     /// was not pushed.
-    pub(super) fn receipt(&self, next: Position) -> Receipt {
+    pub fn receipt(&self, next: Position) -> Receipt {
         let first_missing =
             self.first_failed.unwrap_or(Origin { records_before: self.pushed, position: next });
         Receipt {
@@ -185,7 +185,7 @@ impl Sender {
     }
 
     /// Sends the buffered records and waits until they are acknowledged.
-    pub(super) fn flush(&mut self) -> Result<(), Failure> {
+    pub fn flush(&mut self) -> Result<(), Failure> {
         let mut waiting = self.close_batches();
         let mut retries = Retries::new(self.client.timeout());
         while !waiting.is_empty() {

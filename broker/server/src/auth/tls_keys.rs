@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use config::Listener;
+use config::keys::{SSL_CLIENT_AUTH, SSL_TRUSTSTORE_CERTIFICATES, SSL_TRUSTSTORE_LOCATION};
 use config::values::{Origin, Values};
 use reactor::offload::offload;
 use security::tls::key::TlsKey;
@@ -17,7 +18,7 @@ use super::Auth;
 pub(crate) type TlsKeys = BTreeMap<usize, TlsKey>;
 
 /// The settings that define a listener's trust store.
-pub(crate) const TRUST_STORES: &[&str] = &["ssl.truststore.location", "ssl.truststore.certificates"];
+pub(crate) const TRUST_STORES: &[&str] = &[SSL_TRUSTSTORE_LOCATION.name, SSL_TRUSTSTORE_CERTIFICATES.name];
 
 impl Auth {
     /// Core 0 only, before the first client connects: applies the dynamic TLS settings of the last run and
@@ -107,7 +108,7 @@ async fn load_dynamic_trust(values: &Values, listener: &Listener) -> Result<(), 
 /// `ssl.client.auth` is set for that listener (KIP-684).
 pub(crate) fn server_ssl_settings(values: &Values, listener: &Listener) -> Result<SslSettings, StoreError> {
     let mut settings = ssl_settings(values, &listener.name)?;
-    if listener.protocol.uses_sasl() && !values.is_given_for(&listener.name, "ssl.client.auth") {
+    if listener.protocol.uses_sasl() && !values.is_given_for(&listener.name, SSL_CLIENT_AUTH) {
         settings.client_auth = ClientAuth::None;
     }
     Ok(settings)

@@ -3,6 +3,7 @@
 
 use client::peer::{ClientKey, Credentials};
 use cluster::metadata::SecurityProtocol;
+use config::keys::{Key, SASL_MECHANISM_CONTROLLER_PROTOCOL, SASL_MECHANISM_INTER_BROKER_PROTOCOL};
 use config::sasl::node_credentials;
 use config::values::Values;
 use config::{Config, HTTP, Listener};
@@ -47,7 +48,7 @@ impl AllKeys {
                 let listener = config.listeners.iter().find(|it| it.name == membership.inter_broker_listener);
                 let Listener { name, protocol, .. } =
                     listener.expect("the inter-broker listener is never skipped");
-                credentials(config, name, *protocol, "sasl.mechanism.inter.broker.protocol")?
+                credentials(config, name, *protocol, SASL_MECHANISM_INTER_BROKER_PROTOCOL)?
             }
             None => Credentials::default(),
         };
@@ -56,7 +57,7 @@ impl AllKeys {
         let to_controllers =
             match own.or_else(|| Some(config.membership.as_ref()?.controller_listener.clone())) {
                 Some((name, protocol)) => {
-                    credentials(config, &name, protocol, "sasl.mechanism.controller.protocol")?
+                    credentials(config, &name, protocol, SASL_MECHANISM_CONTROLLER_PROTOCOL)?
                 }
                 None => Credentials::default(),
             };
@@ -125,7 +126,7 @@ fn credentials(
     config: &Config,
     listener: &str,
     protocol: SecurityProtocol,
-    mechanism: &'static str,
+    mechanism: Key<String>,
 ) -> Result<Credentials, ServerError> {
     let tls = protocol.is_encrypted().then(|| {
         let settings = ssl_settings(&config.values, listener)?;
@@ -133,6 +134,6 @@ fn credentials(
     });
     let key_error = |source| ServerError::Keys { listener: listener.to_owned(), source };
     let sasl = protocol.uses_sasl().then(|| node_credentials(&config.values, listener, mechanism));
-    let sasl = sasl.transpose().map_err(|why| StoreError::Setting(mechanism, why));
+    let sasl = sasl.transpose().map_err(|why| StoreError::Setting(mechanism.name, why));
     Ok(Credentials { tls: tls.transpose().map_err(key_error)?, sasl: sasl.map_err(key_error)? })
 }

@@ -61,7 +61,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let file = arguments.start.file().map(|path| path.display().to_string());
     let mut report = Report { version: JSON_VERSION, file, ..Report::default() };
     match arguments.start.load(arguments.offline) {
-        Ok(config) if arguments.offline => report.add_offline(config),
+        Ok(config) if arguments.offline => report.add_offline(&config),
         Ok(config) => report.add_preflight(config),
         Err(errors) => report.errors.extend(errors.lines().map(str::to_owned)),
     }
@@ -74,11 +74,11 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 impl Report {
-    fn add_offline(&mut self, config: Config) {
+    fn add_offline(&mut self, config: &Config) {
         self.cores = (config.core_count_source != CoreCountSource::Cpus).then_some(config.cores.len());
         let cores = self.cores.map_or_else(|| "one per CPU".to_owned(), |cores| cores.to_string());
         let has_cpus = config.cores.iter().any(|core| core.plan.cpu.is_some());
-        (self.warnings, self.notes) = (config.warnings, config.notes);
+        (self.warnings, self.notes) = (config.warnings.clone(), config.notes.clone());
         if has_cpus && config.pinning == reactor::Pin::Auto {
             let note = "without `pinning = \"on\"`, `cpu` applies only if CPUs are set aside for the broker";
             self.notes.push(note.to_owned());

@@ -9,6 +9,7 @@ use std::thread;
 use std::time::Duration;
 
 use axum::http::{Method, StatusCode};
+use futures_util::future::BoxFuture;
 use protocol::messages::{RestConsumerRequest, RestConsumerResponse};
 use tokio::sync::oneshot;
 
@@ -60,17 +61,19 @@ pub(super) struct Reservation {
 
 impl ConsumerInstances {
     /// Serves a request that another node forwarded as `user`. `None` if this node has no such instance.
-    pub async fn serve_forwarded(
-        &self,
+    pub fn serve_forwarded(
+        self: Arc<Self>,
         user: String,
         request: RestConsumerRequest,
-    ) -> Option<RestConsumerResponse> {
-        let key = Key { user, group: request.group_id.clone(), name: request.instance_id.clone() };
-        if request.method == Method::HEAD.as_str() && request.target.is_empty() {
-            let is_running = self.slots().get(&key)?.is_some();
-            return Some(empty_response(if is_running { StatusCode::OK } else { StatusCode::ACCEPTED }));
-        }
-        self.execute(&key, &request, None).await
+    ) -> BoxFuture<'static, Option<RestConsumerResponse>> {
+        Box::pin(async move {
+            let key = Key { user, group: request.group_id.clone(), name: request.instance_id.clone() };
+            if request.method == Method::HEAD.as_str() && request.target.is_empty() {
+                let is_running = self.slots().get(&key)?.is_some();
+                return Some(empty_response(if is_running { StatusCode::OK } else { StatusCode::ACCEPTED }));
+            }
+            self.execute(&key, &request, None).await
+        })
     }
 
     /// `None` if this node has no such instance. Dropping the future cancels the request.

@@ -60,7 +60,7 @@ impl Membership {
     pub(super) fn keep_alive(&mut self, client: &mut Client) -> Result<bool, ClientError> {
         if self.refreshed_at.is_none_or(|at| at.elapsed() >= METADATA_INTERVAL) {
             self.existing = client.retry(|client| self.subscription.existing(client))?;
-            self.existing.sort();
+            self.existing.sort_unstable();
             self.session.subscribe(self.existing.clone());
             self.refreshed_at = Some(Instant::now());
         }

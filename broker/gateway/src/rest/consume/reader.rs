@@ -1,7 +1,7 @@
 //! Keeps a position in each of some partitions, and fills pages from there. Nothing is buffered between
 //! pages, so an idle reader holds no records, and the brokers authorize every page.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -208,7 +208,8 @@ impl Reader {
         if !self.is_metadata_stale {
             return Ok(());
         }
-        let names: BTreeSet<&str> = self.cursors.keys().map(|(topic, _)| topic.as_str()).collect();
+        let mut names: Vec<&str> = self.cursors.keys().map(|(topic, _)| topic.as_str()).collect();
+        names.dedup();
         let mut outcome = Ok(());
         for result in client.topics_named(names)? {
             let Ok((topic, _)) = result.map_err(|error| outcome = Err(error)) else { continue };
@@ -264,8 +265,10 @@ impl Reader {
         let mut positions: Vec<_> = self.positions().filter_map(position).collect();
         let first = self.turn % positions.len().max(1);
         positions.rotate_left(first);
-        let leaders: BTreeSet<i32> =
+        let mut leaders: Vec<i32> =
             positions.iter().filter_map(|it| it.topic.partition(it.partition)?.leader).collect();
+        leaders.sort_unstable();
+        leaders.dedup();
         let (bytes_max, wait_ms) =
             ((page.fetch_bytes() / leaders.len().max(1)) as i32, wait.as_millis() as i32);
         (

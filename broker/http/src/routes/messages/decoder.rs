@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use client::schemas::{Codec, RegistryError};
+use client::search::Decoding;
 use protocol::records::record::Record;
 use schema::framing::{Frame, Part, SchemaId};
 
-use super::model::Decoding;
 use crate::brokers::Brokers;
 use crate::error::{ApiError, REGISTRY_DISABLED};
 

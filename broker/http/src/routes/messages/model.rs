@@ -1,7 +1,5 @@
 //! The parameters and responses of the routes that read and produce messages.
 
-use protocol::records::record::Record;
-use schema::framing::{Part, SchemaId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -157,14 +155,6 @@ pub(super) struct DecodedPayload {
     /// Why `json` is null.
     pub(super) error: Option<String>,
 }
-
-/// A [`DecodedPayload`] before it is truncated.
-pub(super) struct Decoding {
-    pub(super) id: SchemaId,
-    pub(super) json: Result<String, String>,
-}
-
-pub(super) type Decode<'a> = &'a mut dyn FnMut(&Record<'_>, Part) -> Option<Decoding>;
 
 /// The bytes of a key, a value or a header.
 #[derive(Debug, PartialEq, Eq, Serialize, JsonSchema)]

@@ -2,11 +2,12 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use client::search::{Decode, Decoding};
 use protocol::records::batch::BatchView;
 use protocol::records::record::Record;
 use schema::framing::Part;
 
-use super::model::{Decode, DecodedPayload, Decoding, Encoding, Message, MessageHeader, MessageRow, Payload};
+use super::model::{DecodedPayload, Encoding, Message, MessageHeader, MessageRow, Payload};
 use crate::error::ApiError;
 
 /// The space for all headers of a message, unless a single value may be larger.

@@ -3,20 +3,20 @@
 //! A log can only be read forward. A backward scan therefore reads a window that ends where the unread
 //! offsets end, and adapts the window's span until it fits into one fetch.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
 
 use client::admin::Isolation;
+use client::search::{Decode, Filter, Window};
 use protocol::records::aborted::AbortedFilter;
 use protocol::records::batch::BatchView;
 use protocol::records::compression::{DecompressError, Decompressor};
 use protocol::records::legacy::{Entry, entries};
-use protocol::records::record::{Record, RecordError};
+use protocol::records::record::RecordError;
 
 use super::cursor::{Cursor, Direction, Unread};
-use super::filter::Filter;
-use super::model::{Decode, Message};
+use super::model::Message;
 use super::selection::{Rank, Selection};
 use crate::brokers::{FETCH_BYTES_MAX, Fetched, Read};
 
@@ -61,8 +61,6 @@ const DECOMPRESSED_BYTES_MAX: usize = 32 << 20;
 /// Larger batches take turns, so that concurrent scans do not multiply the memory that they need.
 const CONCURRENT_DECOMPRESSED_BYTES_MAX: usize = 4 << 20;
 static LARGE_BATCH_TURN: Mutex<()> = Mutex::new(());
-/// How many scanned bytes a decoded byte counts for.
-const DECODING_COST: usize = 4;
 const READ_BYTES_MIN: i32 = 16 << 10;
 const READ_BYTES_MAX: i32 = 1 << 20;
 /// The first window of a search, which expects few matches.
@@ -250,29 +248,11 @@ impl<'f> Scan<'f> {
             records => records,
         };
         // One more than the limit is enough: the selection rejects it, and the next call resumes there.
-        let mut matches = VecDeque::new();
-        for record in records.map_err(|error| error.to_string())? {
-            let record = record.map_err(|error| error.to_string())?;
-            self.scanned_bytes += record.len();
-            let mut decode = |record: &Record<'_>, part| {
-                decode(record, part).inspect(|it| {
-                    self.scanned_bytes += it.json.as_ref().map_or(0, String::len) * DECODING_COST
-                })
-            };
-            let is_wanted = self.is_backward || matches.len() <= self.limits.messages;
-            if !(is_wanted
-                && progress.unread.contains(&batch.offset_of(&record))
-                && self.filter.matches(&record, &mut decode))
-            {
-                continue;
-            }
-            if self.is_backward {
-                matches.push_front(record);
-                matches.truncate(self.limits.messages + 1);
-            } else {
-                matches.push_back(record);
-            }
-        }
+        let matches_max = self.limits.messages + 1;
+        let window = Window { offsets: progress.unread.clone(), matches_max, is_backward: self.is_backward };
+        let matches = records
+            .and_then(|records| self.filter.find(batch, records, &window, decode, &mut self.scanned_bytes))
+            .map_err(|error| error.to_string())?;
         let sign = if self.is_backward { -1 } else { 1 };
         for record in &matches {
             progress.observe(batch.timestamp_of(record), sign);

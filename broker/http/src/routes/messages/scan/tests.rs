@@ -67,7 +67,7 @@ fn scan_all(
     q: &str,
     limits: Limits,
 ) -> (Vec<Vec<Message>>, Vec<String>) {
-    let filter = Filter::new(&Browse { q: Some(q.to_owned()), ..Browse::default() }).unwrap();
+    let filter = Browse { q: Some(q.to_owned()), ..Browse::default() }.filter().unwrap();
     let unread = (0..).zip(logs).map(|(index, log)| (index, 0..log.end)).collect();
     let mut cursor = Cursor::new(&topic(logs.len() as i32), direction, unread);
     let (mut calls, mut warnings) = (Vec::new(), Vec::new());

@@ -1,0 +1,64 @@
+//! The inputs of a configuration, and the error if they are invalid.
+
+use std::fmt;
+use std::path::PathBuf;
+
+use super::providers;
+use super::values::Problem;
+
+/// The settings from the command line.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CommandLine {
+    pub dev: bool,
+    pub data_dir: Option<PathBuf>,
+    /// host:port
+    pub listen: Option<String>,
+    /// host:port
+    pub http: Option<String>,
+    pub shards: Option<usize>,
+    /// `key=value`, in the order given.
+    pub settings: Vec<String>,
+    /// Like `settings`, but with lower precedence than all other layers.
+    pub defaults: Vec<String>,
+    /// Like `settings`, but read like the lines of Apache Kafka's file.
+    pub overrides: Vec<String>,
+    /// Whether the configuration is for another machine. Placeholders then replace the content of the files
+    /// and variables that it refers to.
+    pub is_offline: bool,
+}
+
+/// The inputs from which a configuration is built.
+#[derive(Clone, Debug)]
+pub struct Sources<'a> {
+    /// The file's path, whose extension may indicate the format, and its content.
+    pub file: Option<(&'a str, &'a [u8])>,
+    /// All environment variables. Those starting with `MILLSTREAM_` are used, and in the container image also
+    /// those starting with `KAFKA_`.
+    pub environment: Vec<(String, String)>,
+    pub command_line: &'a CommandLine,
+    /// How many CPUs this process may use.
+    pub cpus: usize,
+    /// The host name, which is advertised for listeners that do not specify a host.
+    pub host_name: &'a str,
+    /// File access for `config.providers`.
+    pub read: providers::ReadFile,
+    pub resolve: providers::ResolvePath,
+}
+
+/// The problems that make a configuration invalid.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ConfigError(pub Vec<Problem>);
+
+impl fmt::Display for ConfigError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (at, problem) in self.0.iter().enumerate() {
+            if at > 0 {
+                f.write_str("\n")?;
+            }
+            problem.fmt(f)?;
+        }
+        Ok(())
+    }
+}
+
+impl std::error::Error for ConfigError {}

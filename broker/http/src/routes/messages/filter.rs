@@ -1,0 +1,25 @@
+//! The search that a request's parameters describe.
+
+use client::search::{Filter, Scope};
+
+use super::model::{Browse, SearchScope};
+use crate::error::ApiError;
+
+const TEXT_BYTES_MAX: usize = 1_024;
+
+impl Browse {
+    pub(super) fn filter(&self) -> Result<Filter, ApiError> {
+        let key = self.key.clone().map(|key| self.key_encoding.decode("key", key)).transpose()?;
+        let text = self.q.as_deref().filter(|text| !text.is_empty());
+        if text.is_some_and(|text| text.len() > TEXT_BYTES_MAX) {
+            return Err(ApiError::bad_request(format!("`q` must have at most {TEXT_BYTES_MAX} bytes")));
+        }
+        let scope = match self.search_in {
+            SearchScope::All => Scope::All,
+            SearchScope::Key => Scope::Key,
+            SearchScope::Value => Scope::Value,
+            SearchScope::Headers => Scope::Headers,
+        };
+        Ok(Filter::new(key, text, scope, self.match_case))
+    }
+}
