@@ -1,11 +1,17 @@
-//! Checks of the source text that the compiler cannot make: layers, names, sizes and links.
+//! Checks of the source text that the compiler cannot make: layers, names, sizes, features and links.
 //!
 //! Every check returns its findings, so that one run shows all of them. The limits and tables are in this
-//! file, except for the retired words in `vocabulary.rs`.
+//! file, except for the retired words in `vocabulary.rs` and the ceilings of single types in `ceilings.txt`.
 #![cfg(test)]
+#![expect(clippy::disallowed_methods, reason = "a development tool writes files directly")]
 
+mod ceilings;
+mod features;
 mod imports;
+mod items;
 mod manifests;
+mod measures;
+mod profiles;
 mod references;
 mod shape;
 mod source;
@@ -192,9 +198,18 @@ const GENERATED: &str = "protocol/src/messages/";
 const FILE_LINES_MAX: usize = 800;
 const FUNCTION_LINES_MAX: usize = 70;
 const COMMENT_COLUMNS_MAX: usize = 110;
-const SHARD_FIELDS_MAX: usize = 16;
-/// The number of files that may contain an `impl Shard`.
-const SHARD_FILES_MAX: usize = 2;
+/// The lines of all the Rust files in broker/src, including comments and tests.
+const BINARY_LINES_MAX: usize = 19_999;
+const FIELDS_MAX: usize = 16;
+/// The number of files that may contain an inherent `impl` of one type.
+const IMPL_FILES_MAX: usize = 2;
+
+/// The packages that are not part of the product. The limits on types do not apply to them.
+const TOOLS: &[&str] = &["bench-harness", "protocol-generator", "simulator", "test-support", "tidy"];
+/// The package that has no code, and exists to enable features of its dependencies.
+const FEATURES_PACKAGE: &str = "features";
+/// The packages that are built or run alone, without their tests.
+const BUILT_PACKAGES: &[&str] = &["broker", "simulator"];
 
 #[test]
 fn the_tree_is_tidy() {
@@ -205,13 +220,16 @@ fn the_tree_is_tidy() {
         ("cycles", imports::cycles),
         ("crates", manifests::crates),
         ("unused dependencies", manifests::unused_dependencies),
+        ("features", features::one_set),
+        ("profiles", profiles::dist_is_optimized),
         ("words", words::words),
         ("names", words::names),
         ("environment", words::environment),
         ("retired words", vocabulary::retired_words),
         ("sizes", shape::sizes),
         ("comment width", shape::comment_width),
-        ("shard", shape::shard),
+        ("binary size", shape::binary_size),
+        ("types", ceilings::types),
         ("api files", shape::api_files),
         ("dead files", references::dead_files),
         ("links", references::links),

@@ -1,8 +1,8 @@
 //! Checks of the crates' dependencies.
 
-use crate::CRATES;
-use crate::source::{blanked, occurrences};
-use crate::tree::Tree;
+use crate::source::occurrences;
+use crate::tree::{Tree, package_name};
+use crate::{CRATES, FEATURES_PACKAGE};
 
 struct Dependency<'a> {
     name: &'a str,
@@ -47,19 +47,18 @@ pub(crate) fn crates(tree: &Tree) -> Vec<String> {
 /// Finds dependencies that a crate's code does not name, and those of the workspace that no crate has.
 pub(crate) fn unused_dependencies(tree: &Tree) -> Vec<String> {
     let mut found = Vec::new();
-    for (directory, manifest) in tree.crates() {
+    for (directory, manifest) in tree.crates().filter(|(_, it)| package_name(it) != FEATURES_PACKAGE) {
         let code = |parts: &[&str], with_tests: bool| -> String {
-            let is_in =
-                |path: &str| parts.iter().any(|part| path.starts_with(&format!("{directory}/{part}")));
-            let files = tree.code.iter().filter(|(path, _)| is_in(path));
-            files
-                .map(|(path, code)| if with_tests { blanked(&tree.text[path]) } else { code.clone() })
-                .collect()
+            let prefixes: Vec<String> = parts.iter().map(|part| format!("{directory}/{part}")).collect();
+            let files = if with_tests { &tree.code_with_tests } else { &tree.code };
+            let own = files.iter().filter(|(path, _)| prefixes.iter().any(|it| path.starts_with(it)));
+            own.map(|(_, code)| code.as_str()).collect()
         };
         let (product, all) =
             (code(&["src/", "build.rs"], false), code(&["src/", "tests/", "benches/"], true));
         for Dependency { name, section } in dependencies(manifest) {
-            if !names_crate(if section.contains("dev-") { &all } else { &product }, name) {
+            let code = if section.contains("dev-") { &all } else { &product };
+            if name != FEATURES_PACKAGE && !names_crate(code, name) {
                 found.push(format!("{directory}/Cargo.toml: `{name}` in [{section}] is not used"));
             }
         }
@@ -95,6 +94,15 @@ mod tests {
                 "x/Cargo.toml: this crate is not listed in broker/tidy/src/lib.rs",
             ]
         );
+    }
+
+    #[test]
+    fn the_features_crate_is_neither_used_nor_a_user() {
+        let tree = Tree::of(&[
+            ("f/Cargo.toml", "[package]\nname = \"features\"\n[dependencies]\na = 1"),
+            ("x/Cargo.toml", "[dev-dependencies]\nfeatures.workspace = true"),
+        ]);
+        assert!(unused_dependencies(&tree).is_empty());
     }
 
     #[test]

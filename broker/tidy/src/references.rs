@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::source::{blanked, line_of, occurrences};
+use crate::source::{line_of, occurrences};
 use crate::tree::Tree;
 
 pub(crate) fn dead_files(tree: &Tree) -> Vec<String> {
@@ -23,8 +23,8 @@ pub(crate) fn dead_files(tree: &Tree) -> Vec<String> {
         let below =
             if is_root(&path) { directory.to_owned() } else { path.trim_end_matches(".rs").to_owned() };
         // Inline tests can declare modules too, so search the entire file.
-        let (text, code) = (&tree.text[&path], blanked(&tree.text[&path]));
-        let named = occurrences(&code, "mod ").filter_map(|at| {
+        let (text, code) = (&tree.text[&path], &tree.code_with_tests[&path]);
+        let named = occurrences(code, "mod ").filter_map(|at| {
             let name = code[at + 4..].split_once(';')?.0;
             name.chars().all(|c| c == '_' || c.is_alphanumeric()).then(|| format!("{below}/{name}.rs"))
         });

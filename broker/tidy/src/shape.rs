@@ -1,8 +1,8 @@
-//! Checks of size and form: files, functions, comment lines, `Shard` and the API files.
+//! Checks of size and form: files, functions, comment lines, the binary's crate and the API files.
 
 use crate::source::{closing, line_of, occurrences};
 use crate::tree::Tree;
-use crate::{COMMENT_COLUMNS_MAX, FILE_LINES_MAX, FUNCTION_LINES_MAX, SHARD_FIELDS_MAX, SHARD_FILES_MAX};
+use crate::{BINARY_LINES_MAX, COMMENT_COLUMNS_MAX, FILE_LINES_MAX, FUNCTION_LINES_MAX};
 
 pub(crate) fn sizes(tree: &Tree) -> Vec<String> {
     let mut found = Vec::new();
@@ -45,32 +45,12 @@ pub(crate) fn comment_width(tree: &Tree) -> Vec<String> {
     found
 }
 
-/// `Shard` only holds a core's components. State and logic belong to a component.
-pub(crate) fn shard(tree: &Tree) -> Vec<String> {
-    let broker = || tree.sources().filter(|(path, _)| path.starts_with("broker/server/src/"));
-    let mut found = Vec::new();
-    match broker().find_map(|(_, code)| shard_fields(code)) {
-        None => found.push("`struct Shard` was not found in broker/server/src".to_owned()),
-        Some(0..=SHARD_FIELDS_MAX) => {}
-        Some(fields) => found.push(format!("`Shard` has {fields} fields, {SHARD_FIELDS_MAX} at most")),
-    }
-    let files: Vec<&str> =
-        broker().filter(|(_, code)| implements_shard(code)).map(|(path, _)| path).collect();
-    if files.len() > SHARD_FILES_MAX {
-        found.push(format!("`impl Shard` may be in {SHARD_FILES_MAX} files, but is in {}", files.join(", ")));
-    }
-    found
-}
-
-fn shard_fields(code: &str) -> Option<usize> {
-    let at = occurrences(code, "struct Shard").next()?;
-    // Each field has one colon that is not part of a path.
-    Some(code[at..closing(code, at + code[at..].find('{')?)].replace("::", "").matches(':').count())
-}
-
-fn implements_shard(code: &str) -> bool {
-    let mut headers = code.lines().map(str::trim_start).filter(|line| line.starts_with("impl"));
-    headers.any(|header| header.contains(" Shard {") || header.contains("::Shard {"))
+/// The binary's crate depends on all the others, so almost every change compiles it again.
+pub(crate) fn binary_size(tree: &Tree) -> Vec<String> {
+    let files = tree.sources().filter(|(path, _)| path.starts_with("broker/src/"));
+    let lines: usize = files.map(|(path, _)| tree.text[path].lines().count()).sum();
+    let finding = || format!("broker/src: {lines} lines, {BINARY_LINES_MAX} at most; move code to a library");
+    (lines > BINARY_LINES_MAX).then(finding).into_iter().collect()
 }
 
 pub(crate) fn api_files(tree: &Tree) -> Vec<String> {
@@ -125,22 +105,11 @@ mod tests {
     }
 
     #[test]
-    fn a_shard_with_too_many_fields_or_files_is_found() {
-        let found = |fields, third| {
-            let own = format!(
-                "struct Shard {{\n{}}}\nimpl Shard {{}}",
-                "pub(crate) a: b::Map<C, D>,\n".repeat(fields)
-            );
-            shard(&Tree::of(&[
-                ("broker/server/src/a.rs", &own),
-                ("broker/server/src/b.rs", "impl Shard {}"),
-                ("broker/server/src/c.rs", third),
-            ]))
-        };
-        assert!(found(16, "impl ShardId {}").is_empty());
-        assert_eq!(found(17, ""), ["`Shard` has 17 fields, 16 at most"]);
-        assert_eq!(found(16, "impl Drop for super::Shard {}").len(), 1);
-        assert_eq!(shard(&Tree::of(&[])), ["`struct Shard` was not found in broker/server/src"]);
+    fn a_large_binary_crate_is_found() {
+        let half = "\n".repeat(10_000);
+        let found = |path, text| binary_size(&Tree::of(&[("broker/src/a.rs", &half), (path, text)])).len();
+        assert_eq!([found("broker/src/a/b.rs", &half[1..]), found("broker/src/a/b.rs", &half)], [0, 1]);
+        assert_eq!(found("broker/server/src/b.rs", &half), 0);
     }
 
     #[test]
@@ -148,8 +117,7 @@ mod tests {
         let found =
             |path, text| api_files(&Tree::of(&[("protocol/src/api_key.rs", "ListOffsets"), (path, text)]));
         assert!(
-            found("broker/server/src/api/list_offsets.rs", "//! (2), versions 1-9.\npub fn handle() {}")
-                .is_empty()
+            found("broker/server/src/api/list_offsets.rs", "//! (2), versions 1-9.\npub fn handle() {}").is_empty()
         );
         assert_eq!(found("broker/server/src/api/framing.rs", "").len(), 3);
     }

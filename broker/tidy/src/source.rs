@@ -79,6 +79,10 @@ pub(crate) fn occurrences<'a>(code: &'a str, word: &'a str) -> impl Iterator<Ite
     })
 }
 
+pub(crate) fn identifiers(code: &str) -> impl Iterator<Item = &str> {
+    code.split(|c: char| c != '_' && !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty())
+}
+
 pub(crate) fn line_of(code: &str, at: usize) -> usize {
     code[..at].matches('\n').count() + 1
 }
@@ -142,11 +146,17 @@ fn expand<'a>(text: &'a str, stem: &[String], out: &mut dyn FnMut(Vec<String>)) 
 }
 
 pub(crate) fn closing(code: &str, open: usize) -> usize {
-    let mut depth = 0;
-    for (at, byte) in code.bytes().enumerate().skip(open) {
-        depth += i32::from(byte == b'{') - i32::from(byte == b'}');
+    // Iterators are several times slower without optimization.
+    let (bytes, length, mut depth, mut at) = (code.as_bytes(), code.len(), 0, open);
+    while at < length {
+        match bytes[at] {
+            b'{' => depth += 1,
+            b'}' => depth -= 1,
+            _ => {}
+        }
+        at += 1;
         if depth == 0 {
-            return at + 1;
+            return at;
         }
     }
     code.len()

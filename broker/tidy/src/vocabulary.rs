@@ -1,6 +1,8 @@
 //! The retired words: terms for which Kafka or Linux has a standard one. They are banned in identifiers, file
 //! names, comments, strings and documents.
 
+use std::sync::LazyLock;
+
 use crate::GENERATED;
 use crate::tree::Tree;
 
@@ -96,23 +98,60 @@ fn finding(line: &str, exceptions: &[&str]) -> Option<String> {
 }
 
 fn first_retired(line: &str) -> Option<(&'static str, &'static str)> {
-    let words = spaced_words(line);
-    let mut forms =
-        RETIRED.iter().flat_map(|(forms, instead)| forms.iter().map(move |form| (*form, *instead)));
-    forms.find(|(form, _)| words.contains(form) && words.contains(&format!(" {form} ")))
+    // This loop sees every byte of the tree and is not optimized, so it avoids iterators and allocation.
+    let (bytes, length, by_shape) = (line.as_bytes(), line.len(), &*FORMS_BY_SHAPE);
+    let (mut start, mut at, mut is_after_lower) = (0, 0, false);
+    while at <= length {
+        let byte = if at < length { bytes[at] } else { b' ' };
+        let (is_lower, is_upper) = (matches!(byte, b'a'..=b'z' | b'0'..=b'9'), byte.is_ascii_uppercase());
+        // Identifiers are split at underscores and capitals.
+        if !is_lower && (!is_upper || is_after_lower) {
+            if at > start + 1 {
+                for (form, instead) in &by_shape[shape(bytes[start], bytes[start + 1], at - start)] {
+                    if starts_with_form(&bytes[start..], at - start, form) {
+                        return Some((form, instead));
+                    }
+                }
+            }
+            start = if is_upper { at } else { at + 1 };
+        }
+        is_after_lower = is_lower;
+        at += 1;
+    }
+    None
 }
 
-/// The line's words in lower case, each between spaces. Identifiers are split at underscores and capitals.
-fn spaced_words(line: &str) -> String {
-    let (mut words, mut previous) = (String::from(" "), ' ');
-    for character in line.chars() {
-        if character.is_uppercase() && (previous.is_lowercase() || previous.is_ascii_digit()) {
-            words.push(' ');
+/// Each form and its replacement, indexed by the shape of the form's first word.
+static FORMS_BY_SHAPE: LazyLock<Vec<Vec<(&str, &str)>>> = LazyLock::new(|| {
+    let mut table = vec![Vec::new(); 1 << 14];
+    for (forms, instead) in RETIRED {
+        for form in *forms {
+            let length = form.find(' ').unwrap_or(form.len());
+            table[shape(form.as_bytes()[0], form.as_bytes()[1], length)].push((*form, *instead));
         }
-        words.push(if character.is_alphanumeric() { character.to_ascii_lowercase() } else { ' ' });
-        previous = character;
     }
-    words + " "
+    table
+});
+
+/// A hash of a word's first two letters and its length, in either case.
+fn shape(first: u8, second: u8, length: usize) -> usize {
+    (first as usize % 32) << 9 | (second as usize % 32) << 4 | (length % 16)
+}
+
+/// Whether the text, whose first word has this length, starts with the words of the form.
+fn starts_with_form(text: &[u8], length: usize, form: &str) -> bool {
+    let Some((first, second)) = form.split_once(' ') else {
+        return text[..length].eq_ignore_ascii_case(form.as_bytes());
+    };
+    let rest = &text[length..];
+    let rest = if rest.first().is_some_and(u8::is_ascii_alphanumeric) {
+        rest
+    } else {
+        rest.get(1..).unwrap_or(rest)
+    };
+    text[..length].eq_ignore_ascii_case(first.as_bytes())
+        && rest.get(..second.len()).is_some_and(|word| word.eq_ignore_ascii_case(second.as_bytes()))
+        && !rest.get(second.len()).is_some_and(u8::is_ascii_lowercase)
 }
 
 #[cfg(test)]
@@ -121,9 +160,13 @@ mod tests {
 
     #[test]
     fn retired_words_are_found_in_any_spelling_and_file() {
-        for text in
-            ["struct PartitionAsk;", "const BELL_MS: u8 = 1;", "// It is under way.", "f(\"no room\")"]
-        {
+        for text in [
+            "struct PartitionAsk;",
+            "const BELL_MS: u8 = 1;",
+            "// It is under way.",
+            "IsUnderWay",
+            "f(\"no room\")",
+        ] {
             assert_eq!(retired_words(&Tree::of(&[("x/src/a.rs", text)])).len(), 1, "{text}");
         }
         assert_eq!(
