@@ -2,6 +2,7 @@
 # Tests the files under deploy/ the way users use them.
 #
 #   run.sh [NAME ...]    the checks are listed below
+#   run.sh --install [NAME ...]    only installs their tools
 #
 #  MILLSTREAM_BIN  the binary to install (target/release/millstream)
 #  REQUIRE=1       a check whose tools cannot be installed fails instead of being skipped. Checks that the
@@ -19,6 +20,8 @@ scratch=$(mktemp -d)
 trap '"$here/container.sh" clean "$scratch" > /dev/null 2>&1; rm -rf "$scratch"' EXIT
 chmod a+rx "$scratch"
 export MILLSTREAM_PROFILE= TMPDIR=$scratch PYTHONDONTWRITEBYTECODE=1 MILLSTREAM_BIN=${MILLSTREAM_BIN:-$root/target/release/millstream}
+is_install_only=
+[ "${1:-}" != --install ] || { is_install_only=1; shift; }
 names=("$@")
 [ $# -gt 0 ] || names=(configs watchdog monitoring kubernetes compose examples packaging package container)
 
@@ -55,13 +58,15 @@ has_clean_root() {
   [ ! -f "$cache/root.tar" ] || return 0
   has_packages debootstrap systemd-container || return
   debootstrap --variant=minbase --include=systemd "$(. /etc/os-release && echo "$VERSION_CODENAME")" "$scratch/debian" > "$scratch/debootstrap" 2>&1 || { tail -3 "$scratch/debootstrap"; return 1; }
-  tar -C "$scratch/debian" --exclude=./var/cache/apt --exclude=./dev --one-file-system -cf "$cache/root.tar" . && rm -rf "$scratch/debian"
+  tar -C "$scratch/debian" --exclude=./var/cache/apt --exclude=./dev --one-file-system -cf "$cache/root.tar.part" . &&
+    mv "$cache/root.tar.part" "$cache/root.tar" && rm -rf "$scratch/debian"
 }
 
 # Builds the package and the tarball.
 has_built() {
   [ ! -d "$scratch/package" ] || return 0
   has_packages debhelper dpkg-dev || return
+  [ -z "$is_install_only" ] || return 0
   "$root/deploy/package.sh" "$scratch/package" > "$scratch/build" 2>&1 || { tail -3 "$scratch/build"; return 1; }
 }
 
@@ -91,6 +96,11 @@ run() {
   esac
 }
 
+if [ -n "$is_install_only" ]; then
+  status=0
+  for name in "${names[@]}"; do needs "$name" || status=1; done
+  exit $status
+fi
 [ -x "$MILLSTREAM_BIN" ] || { echo "no binary at $MILLSTREAM_BIN: cargo build --release"; exit 2; }
 passed=0 failed=0
 for name in "${names[@]}"; do

@@ -8,17 +8,20 @@
 #                                            its pid once it responds
 #   kafka.sh resume DIR PORT                 restarts that node after a stop or a kill
 #   kafka.sh tool CLASS [argument ...]       runs a main class from the jars
+#   kafka.sh run NAME [argument ...]         runs java/NAME.java
 #
-# KAFKA_VERSION selects the version, KAFKA_LIB names an existing directory of jars, HEAP is the broker's heap
-# size, JVM_OPTIONS replaces all its JVM options, and METADATA_VERSION is the version that `start` formats
-# with (by default the newest).
+# KAFKA_VERSION selects the version, KAFKA_LIB names an existing directory of jars, HEAP is the heap size of
+# the broker or of `run`, JVM_OPTIONS replaces all JVM options of the broker, and METADATA_VERSION is the
+# version that `start` formats with (by default the newest).
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 version=${KAFKA_VERSION:-4.4.0}
 cache=${INTEROP_CACHE:-$here/../../../target/interop}
 lib=${KAFKA_LIB:-$cache/kafka-$version}
 # The suites start hundreds of short-lived JVMs. A missing or outdated class archive is ignored.
-quick=(-XX:+UseSerialGC -XX:TieredStopAtLevel=1 "-XX:SharedArchiveFile=$lib/classes.jsa" -Xlog:disable)
+short_lived=(-XX:+UseSerialGC -XX:TieredStopAtLevel=1)
+quick=("${short_lived[@]}" "-XX:SharedArchiveFile=$lib/classes.jsa" -Xlog:disable)
+export MAVEN_OPTS=${MAVEN_OPTS:-${short_lived[*]}}
 
 jars() {
   # The POM is kept with the jars, so that a changed one triggers a new download.
@@ -38,23 +41,28 @@ aiven() {
   if ! diff -r "$here/aiven" "$dir/source" > /dev/null 2>&1; then
     rm -rf "$dir" && mkdir -p "$dir" && cp "$here/aiven/pom.xml" "$dir/"
     mvn -q -B -f "$dir/pom.xml" dependency:copy-dependencies -DexcludeGroupIds=org.slf4j,org.apache.kafka -DoutputDirectory="$dir" >&2
-    javac -d "$dir/classes" "$here"/aiven/*.java >&2
+    javac "${short_lived[@]/#/-J}" -d "$dir/classes" "$here"/aiven/*.java >&2
     jar cf "$dir/moved-classes.jar" -C "$dir/classes" .
     cp -r "$here/aiven" "$dir/source"
   fi
   (cd "$dir" && pwd)
 }
 
-# Archives the classes that a broker and a tool load, which saves over a third of a JVM's startup CPU time.
+# Archives the classes that a broker, a tool and the clients load, which saves over a third of a JVM's startup CPU time.
 archive_classes() (
   [ -z "${KAFKA_LIB:-}" ] && [ ! -f "$lib/classes.jsa" ] || exit 0
   dir=$(mktemp -d "$lib/archive.XXXXXX") port=$("$here/free_port.sh") pid=
   trap '[ -z "$pid" ] || kill -9 "$pid"; rm -rf "$dir"' EXIT
-  pid=$(JVM_OPTIONS="-Xmx512m -XX:DumpLoadedClassList=$dir/broker" start "$dir/node" "$port")
-  java "-XX:DumpLoadedClassList=$dir/tool" -cp "$lib/*" org.apache.kafka.tools.TopicCommand \
-    --create --topic first --bootstrap-server "127.0.0.1:$port"
+  pid=$(JVM_OPTIONS="-Xmx512m ${short_lived[*]} -XX:DumpLoadedClassList=$dir/broker" start "$dir/node" "$port")
+  list_classes() {
+    timeout 120 java "${short_lived[@]}" "-XX:DumpLoadedClassList=$dir/$1.list" -cp "$lib/*" "org.apache.kafka.tools.$1" \
+      --topic first --bootstrap-server "127.0.0.1:$port" "${@:2}"
+  }
+  list_classes TopicCommand --create
+  list_classes VerifiableProducer --max-messages 1
+  list_classes consumer.ConsoleConsumer --from-beginning --max-messages 1
   # Newer JVMs number the classes of each list.
-  sed 's/ id: [0-9]*$//' "$dir/broker" "$dir/tool" | awk '!seen[$0]++' > "$dir/all"
+  sed 's/ id: [0-9]*$//' "$dir/broker" "$dir"/*.list | awk '!seen[$0]++' > "$dir/all"
   java -Xshare:dump "-XX:SharedClassListFile=$dir/all" "-XX:SharedArchiveFile=$dir/classes.jsa" -cp "$lib/*" &&
     mv -f "$dir/classes.jsa" "$lib/"
 )
@@ -62,9 +70,10 @@ archive_classes() (
 classes() {
   local classes_dir=$cache/classes-$version
   if [ ! -f "$classes_dir/$1.class" ] || [ -n "$(find "$here/java" -newer "$classes_dir/$1.class" -name '*.java')" ]; then
-    javac -proc:none -d "$classes_dir" -cp "$lib/*" -sourcepath "$here/java" "$here/java/$1.java" >&2
+    javac "${short_lived[@]/#/-J}" -proc:none -d "$classes_dir" -cp "$lib/*" -sourcepath "$here/java" "$here/java/$1.java" >&2
   fi
-  echo "$classes_dir:$lib/*"
+  # The class archive applies only if the jars come first.
+  echo "$lib/*:$classes_dir"
 }
 
 start() {
@@ -113,7 +122,7 @@ resume() {
   echo "$pid"
 }
 
-command=${1:?jars, aiven, classes, start, resume or tool}
+command=${1:?jars, aiven, classes, start, resume, tool or run}
 shift
 lib=$(jars)
 case $command in
@@ -127,5 +136,7 @@ case $command in
     [[ "$version $1" != 4.[0-3].*" org.apache.kafka.tools.ConfigCommand" ]] || set -- kafka.admin.ConfigCommand "${@:2}"
     exec java -Xmx256m "${quick[@]}" -cp "$lib/*" "$@"
     ;;
+  # The JVMs that the program starts inherit the variable.
+  run) JDK_JAVA_OPTIONS="${JDK_JAVA_OPTIONS:-} ${quick[*]@Q}" exec java "-Xmx${HEAP:-384m}" -cp "$(classes "$1")" "$@" ;;
   *) echo "unknown: $command" >&2; exit 2 ;;
 esac

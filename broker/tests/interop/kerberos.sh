@@ -62,7 +62,7 @@ with_a_ticket() { kinit -k -t "$scratch/alice.keytab" alice && metadata && grep 
 without() { kdestroy && ! metadata; }
 by_java() {
   AUTH_LABEL=GSSAPI SECURITY=SASL_PLAINTEXT MECHANISM=GSSAPI SASL_USER=alice KEYTAB=$scratch/alice.keytab \
-    timeout 90 java -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "$("$here/kafka.sh" classes Interop)" Interop "localhost:$gssapi"
+    timeout 90 "$here/kafka.sh" run Interop "localhost:$gssapi"
 }
 # The same keytab through a JAAS file, with a krb5.conf whose default realm is not alice's.
 broker_of_another_realm() {

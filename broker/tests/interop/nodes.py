@@ -16,6 +16,8 @@ from kill_nine import Broker
 CONTROLLER = 100
 # This program and the clients in it, as one end of a network partition.
 CLIENTS = "clients"
+# The variables that name the binaries of Millstream's two implementations.
+BINARIES = {"ours": "MILLSTREAM_BIN", "released": "RELEASED_BIN"}
 # Short timeouts, so that sessions expire during a test.
 SESSION_S, LAG_S = 3, 6
 QUICK = [f"broker.session.timeout.ms={SESSION_S * 1000}", "broker.heartbeat.interval.ms=300", f"replica.lag.time.max.ms={LAG_S * 1000}", "controlled.shutdown.enable=true"]
@@ -170,8 +172,8 @@ class Cluster:
 
     def format(self, node, *quorum):
         """Node 1 is always formatted by Apache Kafka's tool, so that Millstream also starts on its files."""
-        if self.kind(node) == "ours" and node != 1 and "MILLSTREAM_BIN" in os.environ:
-            self.millstream("format", "--cluster-id", self.id, "--config", self.properties(node), *quorum)
+        if node != 1 and BINARIES.get(self.kind(node), "") in os.environ:
+            self.millstream("format", "--cluster-id", self.id, "--config", self.properties(node), *quorum, kind=self.kind(node))
         else:
             run(self.tool, "tool", "kafka.tools.StorageTool", "format", "-t", self.id, "-c", self.properties(node), *quorum)
 
@@ -183,8 +185,8 @@ class Cluster:
         return [*self.places[node][2], *self.commands[self.kind(node)]]
 
     @staticmethod
-    def millstream(*arguments):
-        return run("env", "-u", "MILLSTREAM_BIN", os.environ["MILLSTREAM_BIN"], *arguments)
+    def millstream(*arguments, kind="ours"):
+        return run("env", "-u", "MILLSTREAM_BIN", os.environ[BINARIES[kind]], *arguments)
 
     def quorum(self, witness=None):
         """The quorum's leader and replicas, as described through the broker `witness` or any other."""
@@ -207,12 +209,14 @@ class Cluster:
         self.start(*self.kinds)
 
     def swap_implementation(self, node):
-        """Restarts a node as the other implementation, or as the current Millstream, on the same data."""
+        """Restarts a node as the other implementation, on the same data."""
         self.nodes[node].stop()
-        other = "kafka" if self.kind(node) == "ours" else "ours"
+        self.start_as(node, "kafka" if self.kind(node) == "ours" else "ours")
+
+    def start_as(self, node, kind):
         for role in (self.kinds, self.controllers):
             if node in role:
-                role[node] = other
+                role[node] = kind
         self.nodes[node].command = self.command(node)
         self.start(node)
 

@@ -6,7 +6,6 @@
   combined   three nodes with both roles and dynamic voters, and Kafka's tools on them
   stretched  five static controllers and four brokers on two sites and a tie-breaker
   takeover   an Apache Kafka cluster is taken over node by node, and handed back
-  upgrade    brokers of the release in RELEASED_BIN are upgraded, and their Apache Kafka controller replaced
 
 An idempotent producer (acks=all) writes throughout, and a topic is created during each fault that leaves a
 majority. No acknowledged record or topic may be lost, and no record duplicated or reordered. Network
@@ -27,7 +26,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from cluster import await_full_isr, partitions
 from cluster_tools import assert_matches
 from kill_nine import PARTITIONS, QUIET, Writer, read, verify
-from nodes import CLIENTS, CONTROLLER, QUICK, Cluster, Loopback, network, run
+from nodes import CLIENTS, QUICK, Cluster, Loopback, network, run
 from scenario import Report, assert_equal, eventually
 
 TOPIC = "replicated"
@@ -43,7 +42,7 @@ class Trial:
     """A cluster under load, and everything that it has acknowledged."""
 
     def __init__(self, name, cluster):
-        self.cluster, self.report, self.topics, self.writer = cluster, Report(f"quorum, {name}"), [], None
+        self.cluster, self.report, self.topics, self.writer = cluster, Report(name), [], None
 
     def start(self, in_flight=5):
         self.cluster.start_all()
@@ -269,18 +268,9 @@ def takeover(directory, kafka, ours):
         trial.check("the brokers are handed back", lambda: swaps(trial, 1, 2, 3))
 
 
-def upgrade(directory, kafka, ours):
-    cluster = Cluster(directory, kafka, ours, ["released"] * 3, Loopback("not needed"), RELAXED)
-    with running("rolling upgrade", cluster) as trial:
-        trial.check("one broker is upgraded", lambda: swaps(trial, 1))
-        trial.check("released brokers run under our controller", lambda: swaps(trial, CONTROLLER))
-        trial.check("a released broker is killed", lambda: trial.survives(trial.killed, 2))
-        trial.check("all brokers are upgraded", lambda: swaps(trial, 2, 3))
-
-
 @contextlib.contextmanager
-def running(name, cluster, **load):
-    trial = Trial(name, cluster)
+def running(name, cluster, suite="quorum", **load):
+    trial = Trial(f"{suite}, {name}", cluster)
     try:
         trial.report.check("starts", lambda: trial.start(**load))
         if trial.report.failed:
@@ -293,4 +283,4 @@ def running(name, cluster, **load):
 
 
 if __name__ == "__main__":
-    {it.__name__: it for it in (combined, stretched, takeover, upgrade)}[sys.argv[4]](*sys.argv[1:4])
+    {it.__name__: it for it in (combined, stretched, takeover)}[sys.argv[4]](*sys.argv[1:4])

@@ -2,12 +2,14 @@
 # Runs real clients against a broker.
 #
 #   run.sh [SUITE ...]     the suites are listed below; groups-* test consumer groups
+#   run.sh --list          prints the suites
+#   run.sh --install [SUITE ...]    only installs their clients
 #
 # BOOTSTRAP      a running broker for the suites that share one; otherwise MILLSTREAM_BIN is started. With
 #                neither, Apache Kafka is started, which validates the suites themselves.
 # ROUNDS         how often kill-nine, exactly-once, transform, chaos and schemas kill brokers; cluster's faults
 # SEED           the seed of their random choices
-# RELEASED_BIN   a binary of the last release; quorum then also tests a rolling upgrade from it
+# RELEASED_BIN   a binary of the last release, for upgrade
 # WEED_BIN       a SeaweedFS binary for tiering; otherwise micromamba installs one, or its S3 part is skipped
 # REQUIRE=1      a suite whose client cannot be installed fails instead of being skipped
 # SERIAL=1       run one suite at a time
@@ -17,23 +19,28 @@
 # Prints one line per check, the seconds of each suite, and `N passed, M failed` at the end.
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
-cache=${INTEROP_CACHE:-$here/../../../target/interop}
-mkdir -p "$cache" && cache=$(cd "$cache" && pwd)
-scratch=$(mktemp -d)
-mkdir "$scratch/ports"
-export MILLSTREAM_PROFILE= INTEROP_CACHE=$cache PORT_CLAIMS=$scratch/ports PYTHONDONTWRITEBYTECODE=1
-pid=
 
 # These run alone: they need both CPUs to meet short session timeouts, and disk-replacement listens on fixed ports.
 exclusive_suites=(cluster quorum schemas disk-replacement)
-# The next two lists run side by side, each in order. Suites that share one broker:
+# The next two lists run side by side, each in order, and the first one's slot then helps with the second.
+# Suites that share one broker:
 shared_suites=(kcat confluent kafka-python aiokafka kafkajs platformatic java franz-go tools
   groups-{java,confluent,kafka-python,aiokafka,kafkajs,franz-go,kcat,tools} streams streams-groups transactions connect)
 # Suites that start their own brokers. The long, CPU-heavy ones come first, so that they overlap with the plain
 # clients, and the light ones with the timing-sensitive groups-*.
-standalone_suites=(transform swap tiering mirror shares secure dump-log machine telemetry kerberos chaos exactly-once kill-nine)
+standalone_suites=(transform swap tiering upgrade mirror shares secure dump-log machine telemetry kerberos chaos exactly-once kill-nine)
+mode=run
+case ${1:-} in --list | --install) mode=${1#--} && shift ;; esac
 suites=("$@")
 [ $# -gt 0 ] || suites=("${exclusive_suites[@]}" "${shared_suites[@]}" "${standalone_suites[@]}")
+[ $mode != list ] || { printf '%s\n' "${suites[@]}"; exit; }
+
+cache=${INTEROP_CACHE:-$here/../../../target/interop}
+mkdir -p "$cache" && cache=$(cd "$cache" && pwd)
+scratch=$(mktemp -d)
+mkdir "$scratch/ports" "$scratch/taken"
+export MILLSTREAM_PROFILE= INTEROP_CACHE=$cache PORT_CLAIMS=$scratch/ports PYTHONDONTWRITEBYTECODE=1
+pid=
 
 # Groups form without delay, and members of consumer and streams groups time out quickly.
 quick=(group.initial.rebalance.delay.ms=0 group.consumer.{min.,}heartbeat.interval.ms=500
@@ -146,7 +153,8 @@ needs() {
     groups-kafkajs) has_python && has_node ;;
     franz-go) has_go ;;
     groups-franz-go) has_python && has_go ;;
-    java | tools | dump-log) has_java ;;
+    java) has_class Interop ;;
+    tools | dump-log) has_java ;;
     groups-java) has_class Groups ;;
     groups-tools) has_class GroupTools ;;
     streams) has_class Streams ;;
@@ -161,7 +169,7 @@ needs() {
     schemas) has_python && has_node && has_go ;;
     machine) has_python ;;
     tiering) has_python && has_aiven && { has_seaweedfs > "$scratch/seaweedfs" || true; } ;;
-    swap | cluster | quorum) has_python && has_java ;;
+    swap | cluster | quorum | upgrade) has_python && has_java ;;
     mirror) KAFKA_VERSION=$connect_version has_java && has_python ;;
     secure) has_kcat && has_python && has_node && has_go && has_class Interop ;;
   esac
@@ -276,7 +284,7 @@ transform() {
   port=$("$here/free_port.sh")
   prepare_restarts "$scratch/transform" "$port"
   MILLSTREAM_ARGS="${MILLSTREAM_ARGS:-} ${quick[*]/#/--set }" SUITE_SECONDS=${SUITE_SECONDS:-900} limited "$cache/python/bin/python" "$here/transform.py" "$scratch/transform" "$port" "${ROUNDS:-50}" \
-    "java=java -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp '$("$here/kafka.sh" classes Transform)' Transform" \
+    "java='$here/kafka.sh' run Transform" \
     "franz-go=$cache/franz-go transform" "kafka-python=$cache/python/bin/python $here/python/transformer.py" -- "${command[@]}"
 }
 
@@ -321,8 +329,20 @@ quorum() {
   pids+=($!)
   scenarios combined stretched &
   pids+=($!)
-  scenarios takeover ${RELEASED_BIN:+upgrade} &
+  scenarios takeover &
   pids+=($!)
+  for pid in "${pids[@]}"; do wait "$pid" || status=1; done
+  return $status
+}
+
+# The scenarios mostly wait, so they run at once.
+upgrade() {
+  local scenario pids=() status=0 pid
+  [ -n "${MILLSTREAM_BIN:-}" ] && [ -n "${RELEASED_BIN:-}" ] || { echo "skip upgrade: it needs MILLSTREAM_BIN and RELEASED_BIN"; return; }
+  for scenario in combined separate; do
+    SUITE_SECONDS=${SUITE_SECONDS:-900} limited "$cache/python/bin/python" "$here/upgrade.py" "$scratch/upgrade-$scenario" "$here/kafka.sh" "$here/broker.sh" "$scenario" &
+    pids+=($!)
+  done
   for pid in "${pids[@]}"; do wait "$pid" || status=1; done
   return $status
 }
@@ -358,8 +378,7 @@ disk_replacement() {
   local isolated=(unshare --net sh -c "$reserve" sh)
   [ -n "${MILLSTREAM_BIN:-}" ] || { echo "skip disk-replacement: it runs deploy/cluster.sh"; return; }
   "${isolated[@]}" true 2> /dev/null || isolated=()
-  limited "${isolated[@]}" "$here/disk_replacement.sh" "$scratch/replaced" \
-    java -Xmx384m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "$("$here/kafka.sh" classes ExactlyOnce)" ExactlyOnce
+  limited "${isolated[@]}" "$here/disk_replacement.sh" "$scratch/replaced" "$here/kafka.sh" run ExactlyOnce
 }
 
 # Runs as root in its own namespaces, so that its mounts and processes always end with it. Skipped where
@@ -435,7 +454,7 @@ groups() {
 }
 
 # Runs a class of java/ in a small JVM that starts quickly.
-jvm() { limited java -Xmx384m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "$("$here/kafka.sh" classes "$1")" "$@"; }
+jvm() { limited "$here/kafka.sh" run "$@"; }
 
 # Terminates a suite that hangs.
 limited() { timeout -k 5 "${SUITE_SECONDS:-600}" "$@"; }
@@ -448,7 +467,7 @@ run() {
     aiokafka) limited "$cache/python/bin/python" "$here/python/aio.py" "$BOOTSTRAP" ;;
     kafkajs) NODE_PATH=$cache/node/node_modules limited node "$here/node/kafkajs.js" "$BOOTSTRAP" ;;
     platformatic) NODE_PATH=$cache/node/node_modules limited node "$here/node/platformatic.js" "$BOOTSTRAP" ;;
-    java) limited java -Xmx512m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "$("$here/kafka.sh" jars)/*" "$here/java/Interop.java" "$BOOTSTRAP" ;;
+    java) HEAP=512m jvm Interop "$BOOTSTRAP" ;;
     franz-go) limited "$cache/franz-go" "$BOOTSTRAP" ;;
     tools) limited "$here/tools.sh" "$BOOTSTRAP" ;;
     groups-java) jvm Groups "$BOOTSTRAP" ;;
@@ -473,6 +492,7 @@ run() {
     tiering) tiering ;;
     cluster) cluster ;;
     quorum) quorum ;;
+    upgrade) upgrade ;;
     mirror) mirror ;;
     schemas) schemas ;;
     disk-replacement) disk_replacement ;;
@@ -512,6 +532,12 @@ run_in_order() {
   wait
 }
 
+# Runs those of the suites that no other caller has taken.
+run_remaining() {
+  local suite
+  for suite in "$@"; do ! mkdir "$scratch/taken/$suite" 2> /dev/null || run_suite "$suite"; done
+}
+
 # Install and compile everything first, so that concurrent suites only read the cache.
 exclusive=() shared=() standalone=() skipped=0 started=$SECONDS
 : > "$scratch/results"
@@ -524,6 +550,7 @@ for suite in "${suites[@]}"; do
   fi
 done
 echo "time installing clients: $((SECONDS - started)) s"
+[ $mode != install ] || { [ ! -s "$scratch/results" ]; exit; }
 
 run_in_order "${exclusive[@]}" &
 wait
@@ -532,9 +559,8 @@ if [ ${#shared[@]} != 0 ] && [ -z "${BOOTSTRAP:-}" ]; then
   pid=$(start "$scratch/broker" "$port") || { record "FAIL the shared broker failed to start"; shared=(); }
   BOOTSTRAP=127.0.0.1:$port
 fi
-run_in_order "${shared[@]}" &
-[ -z "${SERIAL:-}" ] || wait
-run_in_order "${standalone[@]}" &
+{ run_in_order "${shared[@]}"; run_remaining "${standalone[@]}"; } &
+[ -n "${SERIAL:-}" ] || run_remaining "${standalone[@]}" &
 wait
 
 for suite in "${exclusive[@]}" "${shared[@]}" "${standalone[@]}"; do

@@ -29,6 +29,8 @@ TURNS = [("kafka", "stop"), ("ours", "stop"), ("kafka", "kill"), ("ours", "kill"
 # metadata records of later versions.
 METADATA_VERSION = os.environ.get("METADATA_VERSION")
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
+# A consumer finds the end of a partition only when a fetch has waited this long.
+PROMPT = {"fetch.wait.max.ms": 50}
 PARTITIONS = 4
 # Records that each turn adds to a partition.
 ADDED = 300
@@ -71,7 +73,7 @@ class Client:
 
     def read(self, topic, partitions, isolation="read_committed", start=-2):
         """Returns each partition's records as (offset, key, value)."""
-        consumer = Consumer({**self.address, "group.id": "assigned-by-hand", "enable.auto.commit": False, "enable.partition.eof": True, "auto.offset.reset": "earliest", "isolation.level": isolation, "check.crcs": True}, logger=QUIET)
+        consumer = Consumer({**self.address, "group.id": "assigned-by-hand", "enable.auto.commit": False, "enable.partition.eof": True, "auto.offset.reset": "earliest", "isolation.level": isolation, "check.crcs": True, **PROMPT}, logger=QUIET)
         consumer.assign([TopicPartition(topic, partition, start) for partition in range(partitions)])
         found, ended, deadline = [[] for _ in range(partitions)], set(), time.monotonic() + 60
         while len(ended) < partitions and time.monotonic() < deadline:
