@@ -62,7 +62,7 @@ pub(crate) struct SettingFlags {
 }
 
 impl SettingFlags {
-    pub fn command_line(&self) -> CommandLine {
+    pub(crate) fn command_line(&self) -> CommandLine {
         CommandLine {
             settings: self.settings.clone(),
             defaults: self.defaults.clone(),
@@ -72,19 +72,19 @@ impl SettingFlags {
 }
 
 impl Arguments {
-    pub fn file(&self) -> Option<&Path> {
+    pub(crate) fn file(&self) -> Option<&Path> {
         self.file.as_deref().or(self.config.as_deref())
     }
 
     /// Whether there is a file, a setting on the command line, or the container image's variables.
-    pub fn configures_anything(&self) -> bool {
+    pub(crate) fn configures_anything(&self) -> bool {
         let is_in_image = kafka_variables::are_read(&environment());
         self.file().is_some() || self.command_line(false) != CommandLine::default() || is_in_image
     }
 
     /// Fails if FILE does not exist and may be part of a secret that the shell split off, which an error must
     /// not quote.
-    pub fn reject_split_secret(&self) -> Result<(), Failure> {
+    pub(crate) fn reject_split_secret(&self) -> Result<(), Failure> {
         let mut assignments = self.overrides.iter().chain(&self.flags.settings).chain(&self.flags.defaults);
         let has_secret = assignments.any(|it| secrets::is_secret(it.split('=').next().unwrap_or(it).trim()));
         if has_secret && self.file.as_ref().is_some_and(|file| !file.exists()) {
@@ -95,12 +95,12 @@ impl Arguments {
     }
 
     /// Loads the configuration. An offline one is for another machine, and cannot be started.
-    pub fn load(&self, is_offline: bool) -> Result<Config, String> {
+    pub(crate) fn load(&self, is_offline: bool) -> Result<Config, String> {
         load_config(self.file(), &self.command_line(is_offline))
     }
 
     /// Loads the defaults and `--data-dir`, without the file, the environment or any other flag.
-    pub fn load_data_dir_only(&self) -> Result<Config, String> {
+    pub(crate) fn load_data_dir_only(&self) -> Result<Config, String> {
         load_from(
             None,
             &CommandLine { data_dir: self.data_dir.clone(), ..CommandLine::default() },
@@ -108,7 +108,7 @@ impl Arguments {
         )
     }
 
-    pub fn has_data_dir(&self) -> bool {
+    pub(crate) fn has_data_dir(&self) -> bool {
         self.data_dir.is_some()
     }
 
