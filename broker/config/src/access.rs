@@ -1,4 +1,4 @@
-//! The authorizer and audit log settings.
+//! The authorizer's settings.
 
 use cluster::access::{Authorizer, Principal};
 
@@ -7,27 +7,6 @@ use super::values::{Problem, Values};
 
 /// Kafka's standard authorizer, which is built in.
 const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-
-/// Which authorization decisions are logged.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AuditLog {
-    Off,
-    Denied,
-    All,
-}
-
-impl AuditLog {
-    /// Whether a decision is logged. Kafka: filtering out a resource that the client did not request by name
-    /// is not a denied attempt.
-    #[inline]
-    pub fn logs(self, is_allowed: bool, is_attempt: bool) -> bool {
-        match self {
-            Self::Off => false,
-            Self::Denied => !is_allowed && is_attempt,
-            Self::All => is_allowed || is_attempt,
-        }
-    }
-}
 
 /// Returns the authorizer, or `None` if authorization is disabled. A plug-in class is replaced by the
 /// standard authorizer if anonymous clients are super users and so lose no permissions. Otherwise it is an

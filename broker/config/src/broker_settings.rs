@@ -27,8 +27,9 @@ use cluster::setting::{Setting, Value};
 use cluster::topic_settings::TOPIC_SETTINGS;
 
 use self::UpdateMode::{ClusterWide, PerBroker, ReadOnly};
-use crate::keys::{DEFAULT_REPLICATION_FACTOR, Key, OFFSETS_TOPIC_REPLICATION_FACTOR};
-use crate::table::table;
+use self::groups::keys::OFFSETS_TOPIC_REPLICATION_FACTOR;
+use self::topics::keys::DEFAULT_REPLICATION_FACTOR;
+use crate::table::{Key, table};
 
 /// One broker setting.
 #[derive(Clone, Copy, Debug)]

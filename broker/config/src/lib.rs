@@ -5,7 +5,8 @@
 //! together, each with its location. Only in Apache Kafka's own file are unsupported settings ignored. This
 //! module does no I/O itself: it takes text and returns values.
 
-pub mod access;
+mod access;
+pub mod audit_log;
 mod bitnami;
 pub mod broker_settings;
 pub mod connections;
@@ -80,9 +81,9 @@ use values::{Origin, Problem, Values};
 /// fields are derived values.
 #[derive(Clone, Debug)]
 pub struct Config {
-    plain: PlainSettings,
-    has_broker_role: bool,
-    has_controller_role: bool,
+    pub(crate) plain: PlainSettings,
+    pub(crate) has_broker_role: bool,
+    pub(crate) has_controller_role: bool,
     pub log_dirs: Vec<PathBuf>,
     pub metadata_log: metadata_log::MetadataLog,
     /// The listeners to open: those for clients, then those for controllers.
@@ -243,6 +244,16 @@ impl Config {
             false => self.values.get(setting) as usize,
         };
         i16::try_from(factor).ok()
+    }
+
+    /// Returns `__share_group_state` as it is created in a cluster of `brokers`.
+    pub fn share_state_topic_in_cluster(&self, brokers: usize) -> CreatableTopic {
+        let (factor, min_isr) = self.replication_in_cluster(
+            SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR,
+            SHARE_COORDINATOR_STATE_TOPIC_MIN_ISR,
+            brokers,
+        );
+        share_state::topic(&self.values, factor, min_isr)
     }
 
     /// Returns an internal topic's replication factor and minimum ISR, given their settings.

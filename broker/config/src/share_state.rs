@@ -6,8 +6,8 @@ use cluster::share_state::{SHARE_STATE_TOPIC, ShareStateSettings};
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 
 use super::keys::*;
+use super::replication_factor;
 use super::values::Values;
-use super::{Config, replication_factor};
 
 #[derive(Clone, Debug)]
 pub struct ShareStateConfig {
@@ -35,19 +35,7 @@ impl ShareStateConfig {
     }
 }
 
-impl Config {
-    /// Returns `__share_group_state` as it is created in a cluster of `brokers`.
-    pub fn share_state_topic_in_cluster(&self, brokers: usize) -> CreatableTopic {
-        let (factor, min_isr) = self.replication_in_cluster(
-            SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR,
-            SHARE_COORDINATOR_STATE_TOPIC_MIN_ISR,
-            brokers,
-        );
-        topic(&self.values, factor, min_isr)
-    }
-}
-
-fn topic(values: &Values, replication_factor: i16, min_isr: usize) -> CreatableTopic {
+pub(crate) fn topic(values: &Values, replication_factor: i16, min_isr: usize) -> CreatableTopic {
     let config =
         |name: &str, value: String| CreatableTopicConfig { name: name.to_owned(), value: Some(value) };
     let configs = vec![

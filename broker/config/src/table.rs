@@ -49,7 +49,7 @@ pub(crate) mod types {
 
     pub(crate) use super::Key;
     pub(crate) use crate::Durability;
-    pub(crate) use crate::access::AuditLog;
+    pub(crate) use crate::audit_log::AuditLog;
 }
 
 /// A setting whose value is a `T`. It is displayed as the setting's name.

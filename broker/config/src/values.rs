@@ -9,9 +9,9 @@ use cluster::setting::{Setting, SupportLevel, Value};
 use cluster::{topic_settings, units};
 
 use super::broker_settings;
-use super::keys::{Key, PROCESS_ROLES};
+use super::broker_settings::node::keys::PROCESS_ROLES;
 use super::own_settings::{self, OWN_SETTINGS};
-use super::table::FieldType;
+use super::table::{FieldType, Key};
 
 /// Where a value was set. The variants are in the order in which layers are applied.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,4 +1,4 @@
-//! What the threads outside the cores may ask of a core. Each function must run on a core, so its caller
+//! The queries that threads outside the cores may make. Each function must run on a core, so its caller
 //! sends it there with a [`reactor::Handle`].
 
 use std::net::SocketAddr;
@@ -11,7 +11,6 @@ use security::sasl::scram::{Credential, Hash};
 use storage::disk::{Class, LocalFuture};
 
 use crate::auth::authorization::audit;
-use crate::loggers;
 use crate::metrics::Snapshot;
 use crate::metrics::groups::{Lag, Position};
 pub use crate::replication::readiness::{NotReady, explain};
@@ -61,18 +60,8 @@ pub fn scram_credentials(user: &str) -> [(Hash, Credential, bool); 2] {
     })
 }
 
-/// Counts a failed authentication and logs it, rate-limited.
 pub fn report_http_failure(peer: SocketAddr) {
-    if let Some(suppressed) =
-        current_shard().context.metrics.auth.count_failure(peer.ip(), "HTTP", host().now_ns())
-    {
-        tracing::info!(
-            target: loggers::AUDIT,
-            %peer,
-            suppressed,
-            "HTTP authentication failed (login to HTTP refused)"
-        );
-    }
+    audit::record_http_failure(&current_shard().auth, peer);
 }
 
 /// Whether the user may read `/metrics`.

@@ -1,5 +1,5 @@
-//! The startup of the cores. [`Startup::run`] lists its steps in order, for every kind of node. Where a single
-//! node, a controller and a member of a cluster differ, the step is in the module of that name.
+//! The startup of the cores. [`Startup::run`] lists its steps in order, for every kind of node. Where a
+//! single node, a controller and a member of a cluster differ, each has the step in its own module.
 
 use std::future::ready;
 use std::path::Path;
@@ -169,7 +169,7 @@ enum Controller {
     Remote(Role, Rc<BrokerLifecycle>),
 }
 
-/// What the metadata tells about the stored logs, once it is known to be current.
+/// What the metadata shows about the stored logs, once it is known to be current.
 struct History {
     epochs: Epochs,
     obsolete: Obsolete,

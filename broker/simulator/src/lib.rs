@@ -27,6 +27,8 @@ mod operator;
 mod process;
 mod producer;
 pub mod quorum;
+#[cfg(test)]
+mod seeds;
 mod share;
 pub mod single_broker;
 mod slow_disk;

@@ -117,7 +117,8 @@ mod tests {
         let found =
             |path, text| api_files(&Tree::of(&[("protocol/src/api_key.rs", "ListOffsets"), (path, text)]));
         assert!(
-            found("broker/server/src/api/list_offsets.rs", "//! (2), versions 1-9.\npub fn handle() {}").is_empty()
+            found("broker/server/src/api/list_offsets.rs", "//! (2), versions 1-9.\npub fn handle() {}")
+                .is_empty()
         );
         assert_eq!(found("broker/server/src/api/framing.rs", "").len(), 3);
     }

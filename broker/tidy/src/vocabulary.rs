@@ -43,7 +43,7 @@ const EXCEPTIONS: &[(&str, &[&str])] = &[
     ("", &["HOME", "/home/", "user.home", "ProtectHome", "cut -", "strings.Cut"]),
     ("container/context.sh", &["cp cut"]),
     // Settings, metrics and public items.
-    ("", &["http_login", "logins_refused"]),
+    ("", &["http_login", "HTTP_LOGIN", "logins_refused"]),
     (".rs", &[".folders", "folders:", "::Damage", "type Damage", "Damaged(String)"]),
     ("storage/src/catalogue", &[".damage", "damage:"]),
     // Log lines and output that operators match on.
@@ -52,7 +52,7 @@ const EXCEPTIONS: &[(&str, &[&str])] = &[
     ("/log/", &["\"Damaged ", "\"damaged", "} damaged"]),
     ("", &["login to HTTP refused"]),
     ("leftovers.rs", &["folder = "]),
-    ("server/placement.rs", &["folders = "]),
+    ("startup/placement.rs", &["folders = "]),
     ("maintenance/catalogues.rs", &["damage = "]),
     // A record in the fixtures that earlier versions wrote.
     ("stored_data/", &["b\"home\""]),

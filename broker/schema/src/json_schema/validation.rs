@@ -1,6 +1,6 @@
 //! Applies a schema's graph to a payload.
 //!
-//! The `jsonschema` crate only ever sees one subschema's assertions, and does not descend: it limits neither its
+//! The `jsonschema` crate sees only one subschema's assertions, and never descends: it limits neither its
 //! recursion nor its work, and a small schema can make the one overflow the stack and the other exponential.
 
 use serde_json::{Map, Value};

@@ -27,7 +27,6 @@ const PUBLIC_PATHS: &[(&str, &str)] = &[
 /// Each public path that is not its module's logger name, with that name.
 #[rustfmt::skip]
 pub(super) const LOGGER_NAMES: &[(&str, &str)] = &[
-    ("millstream::admin::auth", "millstream::admin::login"),
     ("millstream::admin::https", "millstream::admin::encrypted"),
     ("millstream::auth::delegation_tokens", "millstream::shard::tokens"),
     ("millstream::auth::jwks", "millstream::shard::jwks"),

@@ -344,9 +344,11 @@ impl Server {
         self.memory("RssAnon:")
     }
 
-    /// The peak resident set size since the start or the last `reset_peak`.
+    /// The peak resident set size since the start or the last `reset_peak`. The executable counts with at
+    /// most the size of an optimized one, so that the tests' limits do not depend on the profile.
     pub(crate) fn peak_bytes(&self) -> u64 {
-        self.memory("VmHWM:")
+        const EXECUTABLE_BYTES_MAX: u64 = 40 << 20;
+        self.memory("VmHWM:") - self.memory("RssFile:").saturating_sub(EXECUTABLE_BYTES_MAX)
     }
 
     pub(crate) fn reset_peak(&self) {

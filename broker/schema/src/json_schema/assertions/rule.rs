@@ -44,7 +44,7 @@ impl Rule {
         }
     }
 
-    /// `None` if only the library can tell.
+    /// `None` if only the library can decide.
     pub(super) fn accepts(&self, value: &Value) -> Option<bool> {
         match (self, value) {
             (Self::Types(names), _) => Some(names.iter().any(|name| has_type(value, name))),

@@ -3,10 +3,11 @@
 //! then dropped and counted.
 
 use std::cell::{Cell, RefCell};
+use std::net::SocketAddr;
 use std::rc::Rc;
 
 use cluster::access::{Acls, Operation, RequestIdentity, Resource, ResourceType, Rule};
-use config::access::AuditLog;
+use config::audit_log::AuditLog;
 use reactor::host;
 use storage::disk::Class;
 
@@ -31,6 +32,18 @@ impl Permissions<'_> {
             RequestIdentity { principal: &identity.principal, address: self.caller.peer.ip().to_canonical() };
         let acls = &self.caller.image(&self.auth.context).security.acls;
         enqueue(self.auth, || line(requester, self.api.name(), operation, resource, rule, acls));
+    }
+}
+
+/// Counts a failed authentication over HTTP and logs it, rate-limited.
+pub(crate) fn record_http_failure(auth: &Auth, peer: SocketAddr) {
+    if let Some(suppressed) = auth.context.metrics.auth.count_failure(peer.ip(), "HTTP", host().now_ns()) {
+        tracing::info!(
+            target: loggers::AUDIT,
+            %peer,
+            suppressed,
+            "HTTP authentication failed (login to HTTP refused)"
+        );
     }
 }
 

@@ -5,7 +5,7 @@
 
 use std::panic::catch_unwind;
 
-use simulator::{quorum, single_broker, three_brokers};
+use crate::{quorum, single_broker, three_brokers};
 
 /// Takes a seed and whether to print a trace; returns the run's digest.
 type Scenario = fn(u64, bool) -> u64;
