@@ -81,11 +81,4 @@ mod tests {
         assert!(!replaced.unwrap().unwrap().allow_everyone_if_no_acl_found);
         assert!(read(&[standard, (SUPER_USERS.name, "alice")]).is_err());
     }
-
-    #[test]
-    fn only_denied_attempts_are_logged() {
-        assert!(AuditLog::Denied.logs(false, true) && !AuditLog::Denied.logs(false, false));
-        assert!(!AuditLog::Denied.logs(true, true) && AuditLog::All.logs(true, false));
-        assert!(!AuditLog::Off.logs(false, true) && !AuditLog::All.logs(false, false));
-    }
 }

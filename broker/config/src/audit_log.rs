@@ -20,3 +20,15 @@ impl AuditLog {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_denied_attempts_are_logged() {
+        assert!(AuditLog::Denied.logs(false, true) && !AuditLog::Denied.logs(false, false));
+        assert!(!AuditLog::Denied.logs(true, true) && AuditLog::All.logs(true, false));
+        assert!(!AuditLog::Off.logs(false, true) && !AuditLog::All.logs(false, false));
+    }
+}

@@ -4,7 +4,7 @@
 pub fn check(name: &str, expected: &str) {
     let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs").join(name);
     if std::env::var_os("UPDATE_DOCS").is_some() {
-        std::fs::write(&path, expected).unwrap();
+        std::fs::write(&path, expected).expect("the checkout is writable");
     }
     let found = std::fs::read_to_string(&path).unwrap_or_default();
     let difference = found.lines().zip(expected.lines()).find(|(found, expected)| found != expected);

@@ -85,6 +85,11 @@ def start_as(trial, kind, node):
     trial.is_available()
 
 
+def upgrade_after_kill(trial, node):
+    trial.cluster.nodes[node].kill()
+    start_as(trial, "ours", node)
+
+
 def roll_back_after_kill(trial, node):
     """The new binary recovers the data first, as docs/upgrading.md requires."""
     trial.cluster.nodes[node].kill()
@@ -99,7 +104,7 @@ def combined(directory, kafka, ours):
         check("the release stores transactions", trial.is_available)
         check("one node is upgraded", lambda: restart_as(trial, "ours", 1))
         check("the release leads a mixed quorum", lambda: is_led_by(trial, "released"))
-        check("two nodes are upgraded", lambda: restart_as(trial, "ours", 2))
+        check("a killed node is upgraded", lambda: upgrade_after_kill(trial, 2))
         check("the new version leads a mixed quorum", lambda: is_led_by(trial, "ours"))
         check("all nodes are upgraded", lambda: restart_as(trial, "ours", 3))
         check("a killed node is rolled back", lambda: roll_back_after_kill(trial, 1))

@@ -12,7 +12,7 @@ use crate::admin::cluster::TopicPartition;
 use crate::admin::survey::Survey;
 use crate::error::ClientError;
 
-/// Several rounds of a follower's fetch and its retries. Only a move without progress takes this long.
+/// Several rounds of a follower's fetch and its backoff. Only a move without progress takes this long.
 pub const WATCH_MAX: Duration = Duration::from_secs(6);
 
 /// From best to worst.

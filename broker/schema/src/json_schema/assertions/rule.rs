@@ -2,7 +2,9 @@
 //! with optimization.
 
 use std::cmp::Ordering;
+use std::collections::HashSet;
 use std::ops::RangeInclusive;
+use std::slice;
 
 use serde_json::{Number, Value};
 
@@ -19,7 +21,8 @@ pub(super) enum Rule {
     /// A number must compare to this one in one of these ways.
     Bound(Number, RangeInclusive<Ordering>),
     MultipleOf(Number),
-    OneOf(Vec<Value>),
+    /// The strings among the options, and the others.
+    OneOf(HashSet<String>, Vec<Value>),
 }
 
 impl Rule {
@@ -38,10 +41,15 @@ impl Rule {
             "exclusiveMinimum" => bound(Ordering::Greater..=Ordering::Greater),
             "exclusiveMaximum" => bound(Ordering::Less..=Ordering::Less),
             "multipleOf" => Some(Self::MultipleOf(argument.as_number()?.clone())),
-            "enum" => Some(Self::OneOf(argument.as_array()?.clone())),
-            "const" => Some(Self::OneOf(vec![argument.clone()])),
+            "enum" => Some(Self::one_of(argument.as_array()?)),
+            "const" => Some(Self::one_of(slice::from_ref(argument))),
             _ => None,
         }
+    }
+
+    fn one_of(options: &[Value]) -> Self {
+        let strings = options.iter().filter_map(Value::as_str).map(str::to_owned).collect();
+        Self::OneOf(strings, options.iter().filter(|it| !it.is_string()).cloned().collect())
     }
 
     /// `None` if only the library can decide.
@@ -59,11 +67,12 @@ impl Rule {
             (Self::MultipleOf(divisor), Value::Number(it)) => {
                 Some(small_integer(it)?.checked_rem(small_integer(divisor)?)? == 0)
             }
-            (Self::OneOf(options), _) if options.contains(value) => Some(true),
+            (Self::OneOf(strings, _), Value::String(text)) => Some(strings.contains(text)),
+            (Self::OneOf(_, others), _) if others.contains(value) => Some(true),
             // `1.0` equals `1`, also inside arrays and objects.
-            (Self::OneOf(_), Value::Array(_) | Value::Object(_)) => None,
-            (Self::OneOf(_), Value::Number(it)) => small_integer(it).map(|_| false),
-            (Self::OneOf(_), _) => Some(false),
+            (Self::OneOf(..), Value::Array(_) | Value::Object(_)) => None,
+            (Self::OneOf(..), Value::Number(it)) => small_integer(it).map(|_| false),
+            (Self::OneOf(..), _) => Some(false),
             _ => Some(true),
         }
     }
