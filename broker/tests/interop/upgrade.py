@@ -10,6 +10,7 @@ The load and its guarantees are those of quorum.py. Each step also commits a tra
 and aborts another, and later steps must find the same outcomes.
 """
 import contextlib
+import glob
 import os
 import pathlib
 import sys
@@ -22,7 +23,7 @@ from cluster import await_full_isr
 from kill_nine import PARTITIONS, QUIET, content, read
 from nodes import BINARIES, CONTROLLER, Cluster, Loopback
 from quorum import RELAXED, SNAPSHOTS, TOPIC, is_led_by, running
-from scenario import assert_equal
+from scenario import assert_equal, eventually
 
 LEDGER = "ledger"
 TIMEOUT_S = 90
@@ -92,7 +93,10 @@ def upgrade_after_kill(trial, node):
 
 def roll_back_after_kill(trial, node):
     """The new binary recovers the data first, as docs/upgrading.md requires."""
+    pid = trial.cluster.nodes[node].pid
     trial.cluster.nodes[node].kill()
+    # The main thread may end first, and the others keep the data directory locked.
+    eventually(lambda: len(glob.glob(f"/proc/{pid}/task/*")) > 1, False, "the killed node has threads")
     trial.cluster.millstream("recover", "--config", trial.cluster.properties(node))
     start_as(trial, "released", node)
 
