@@ -407,3 +407,12 @@ fn listeners_and_addresses_may_have_limits_of_their_own() {
     assert_eq!(addresses.map(|it| limits.of_address(it.parse().unwrap())), [7, 7, 9, 5]);
     assert!(rejected("max.connections.per.ip.overrides = 'host:7'").contains("address:limit"));
 }
+
+#[test]
+fn negative_number_is_accepted_or_rejected_for_every_setting() {
+    for row in broker_settings::all() {
+        // A value that does not fit the setting's Rust type would panic here.
+        let _ = load_all("", &[], &set(&[&format!("{}=-1", row.setting.name)]));
+    }
+    assert!(rejected("replica.socket.timeout.ms = -1").contains("replica.socket.timeout.ms"));
+}

@@ -26,7 +26,7 @@ table! {
         "Minimum bytes that a follower's fetch waits for.") => REPLICA_FETCH_MIN_BYTES: i32;
     row("replica.fetch.response.max.bytes", Int, Text("10485760"), AtLeast(0), Medium, ReadOnly, Honoured,
         "Maximum size of a follower's fetch response.") => REPLICA_FETCH_RESPONSE_MAX_BYTES: i32;
-    row("replica.fetch.wait.max.ms", Int, Text("500"), Any, High, ReadOnly, Honoured,
+    row("replica.fetch.wait.max.ms", Int, Text("500"), AtLeast(0), High, ReadOnly, Honoured,
         "Maximum time that a follower's fetch waits for records.") => REPLICA_FETCH_WAIT_MAX_MS: Duration;
     row("replica.high.watermark.checkpoint.interval.ms", Long, Text("5000"), Any, High, ReadOnly, Honoured,
         "How often high watermarks are checkpointed.") => REPLICA_HIGH_WATERMARK_CHECKPOINT_INTERVAL_MS: i64;
@@ -37,7 +37,7 @@ table! {
          selector, otherwise the leader.") => REPLICA_SELECTOR_CLASS: Option<String>;
     row("replica.socket.receive.buffer.bytes", Int, Text("65536"), Any, High, ReadOnly, Accepted(KERNEL),
         "Receive buffer size of connections to leaders.");
-    row("replica.socket.timeout.ms", Int, Text("30000"), Any, High, ReadOnly, Honoured,
+    row("replica.socket.timeout.ms", Int, Text("30000"), AtLeast(0), High, ReadOnly, Honoured,
         "Socket timeout of connections to leaders.") => REPLICA_SOCKET_TIMEOUT_MS: Duration;
     row("replication.quota.window.num", Int, Text("11"), AtLeast(1), Low, ReadOnly, Accepted(PER_SECOND_THROTTLE),
         "Number of samples for replication quotas.");

@@ -35,7 +35,7 @@ table! {
         "Plug-in that verifies credentials.") => SASL_SERVER_CALLBACK_HANDLER_CLASS: Option<String>;
     row("sasl.login.class", Class, Null, Any, Medium, ReadOnly, NotYet,
         "Plug-in that implements Kafka's `Login` interface.");
-    row("sasl.server.max.receive.size", Int, Text("524288"), Any, Medium, ReadOnly, Honoured,
+    row("sasl.server.max.receive.size", Int, Text("524288"), AtLeast(0), Medium, ReadOnly, Honoured,
         "Maximum size of a SASL message.") => SASL_SERVER_MAX_RECEIVE_SIZE: usize, sasl_receive_max_bytes;
     row("sasl.login.connect.timeout.ms", Int, Null, Any, Low, ReadOnly, NotYet,
         "Timeout for connecting to the identity provider.");
