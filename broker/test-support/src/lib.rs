@@ -7,5 +7,4 @@ pub mod generated_docs;
 pub mod isolation;
 pub mod metrics_page;
 pub mod test_dir;
-#[cfg(feature = "wire")]
 pub mod wire;

@@ -4,7 +4,6 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpStream};
 use std::time::Duration;
 
-use client::connection::Connection;
 use protocol::api_key::ApiKey;
 use protocol::frame::{RequestHead, decode_response_head};
 use protocol::messages::create_topics_request::CreatableTopic;
@@ -42,7 +41,8 @@ pub enum Received {
 /// One connection.
 pub struct Wire {
     stream: TcpStream,
-    connection: Connection,
+    /// The correlation id of the latest call.
+    correlation_id: i32,
 }
 
 impl Wire {
@@ -58,7 +58,7 @@ impl Wire {
     }
 
     fn new(stream: TcpStream) -> Self {
-        Self { stream, connection: Connection::new(CLIENT_ID, RESPONSE_BYTES_MAX) }
+        Self { stream, correlation_id: 0 }
     }
 
     /// Connects from the given loopback address.
@@ -134,15 +134,15 @@ impl Wire {
     }
 
     pub fn try_call<Q: Message, A: Message>(&mut self, version: i16, request: &Q) -> Result<A, Received> {
-        let (frame, pending) = self.connection.encode(request, version).expect("the request can be encoded");
-        self.send(&frame).map_err(|_| Received::Closed)?;
+        self.correlation_id += 1;
+        self.send(&frame(version, self.correlation_id, request)).map_err(|_| Received::Closed)?;
         let body = match self.receive(TIMEOUT) {
             Received::Frame(body) => body,
             other => return Err(other),
         };
-        let response = self.connection.parse_response(&pending, body.into());
-        let response = response.expect("responses arrive in the order of the requests");
-        Ok(response.decode_with_budget(DECODE_BUDGET_BYTES).expect("a response that can be read"))
+        let (correlation_id, response) = decode_response(&body, version);
+        assert_eq!(correlation_id, self.correlation_id, "responses arrive in the order of the requests");
+        Ok(response)
     }
 
     pub fn create_topic(&mut self, name: &str, partitions: i32) {

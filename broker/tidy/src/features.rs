@@ -84,9 +84,8 @@ fn cargo(arguments: &[&str]) -> String {
 fn differences(tree: &Tree, cargo_tree: &dyn Fn(&Selection<'_>) -> String) -> Vec<String> {
     let everything = Selection { package: None, is_test: true };
     let full = Graph::parse(&cargo_tree(&everything));
-    let mut sufficient = vec![full.dependents(&everything, &[])];
-    let mut selections: Vec<_> =
-        selections(tree).map(|it| (full.dependents(&it, &disabled_dependencies(tree, &it)), it)).collect();
+    let mut sufficient = vec![full.dependents(&everything)];
+    let mut selections: Vec<_> = selections(tree).map(|it| (full.dependents(&it), it)).collect();
     selections.sort_by_key(|(dependents, _)| dependents.len());
     let mut found = BTreeMap::new();
     for (mut dependents, selection) in selections {
@@ -114,29 +113,20 @@ fn differences(tree: &Tree, cargo_tree: &dyn Fn(&Selection<'_>) -> String) -> Ve
         dependents.retain(|unit, _| graph.features.get(unit) == full.features.get(unit));
         sufficient.push(dependents);
     }
-    found.into_values().collect()
+    found.into_values().chain(features_of_members(&full)).collect()
+}
+
+/// The crate `features` cannot request these, so the member's dependents would be compiled once per selection.
+fn features_of_members(full: &Graph) -> impl Iterator<Item = String> {
+    let members =
+        full.features.iter().filter(|(unit, features)| unit.version.is_empty() && !features.is_empty());
+    members.map(|(unit, features)| format!("`cargo test` enables {features:?} of the member `{}`", unit.name))
 }
 
 fn selections(tree: &Tree) -> impl Iterator<Item = Selection<'_>> {
     let builds = BUILT_PACKAGES.iter().map(|package| Some(*package)).chain([None]);
     let tests = tree.packages().map(|(_, package)| Selection { package: Some(package), is_test: true });
     builds.map(|package| Selection { package, is_test: false }).chain(tests)
-}
-
-/// Each member and optional dependency whose feature the selected package does not name.
-fn disabled_dependencies<'a>(tree: &'a Tree, selection: &Selection<'_>) -> Vec<(&'a str, &'a str)> {
-    let manifest_of = |directory| tree.text[&format!("{directory}/Cargo.toml")].as_str();
-    let selected =
-        tree.packages().find(|(_, package)| selection.is_test && Some(*package) == selection.package);
-    let selected = selected.map_or("", |(directory, _)| manifest_of(directory));
-    let mut disabled = Vec::new();
-    for (directory, package) in tree.packages() {
-        let features = manifest_of(directory).lines().filter_map(|line| line.split_once(" = ["));
-        for (_, enables) in features.filter(|(feature, _)| !selected.contains(&format!("\"{feature}\""))) {
-            disabled.extend(enables.split('"').filter_map(|it| Some((package, it.strip_prefix("dep:")?))));
-        }
-    }
-    disabled
 }
 
 fn lacks_features(command: &str, unit: &Unit, features: &BTreeSet<String>) -> String {
@@ -187,7 +177,7 @@ impl Graph {
         graph
     }
 
-    fn dependents(&self, selection: &Selection<'_>, disabled: &[(&str, &str)]) -> Dependents<'_> {
+    fn dependents(&self, selection: &Selection<'_>) -> Dependents<'_> {
         let is_selected =
             |unit: &Unit| unit.version.is_empty() && selection.package.is_none_or(|name| name == unit.name);
         let mut open: Vec<&Unit> = self.features.keys().filter(|unit| is_selected(unit)).collect();
@@ -198,7 +188,7 @@ impl Graph {
                 if edge.is_dev && !(selection.is_test && is_selected(next)) {
                     continue;
                 }
-                for unit in units.iter().filter(|unit| !disabled.contains(&(&next.name, &unit.name))) {
+                for unit in units {
                     if !found.contains_key(unit) {
                         open.push(unit);
                     }
@@ -227,8 +217,7 @@ a v1 (/a)|
 b v1 (/b)|
 `-- x v1|std (*)
 [dev-dependencies]
-`-- support v1 (/support)|wire
-    `-- a v1 (/a)| (*)
+`-- support v1 (/support)|
 
 c v1 (/c)|
 |-- features v1 (/features)| (*)
@@ -241,7 +230,7 @@ c v1 (/c)|
         let tree = Tree::of(&[
             ("b/Cargo.toml", "name = \"b\""),
             ("c/Cargo.toml", "name = \"c\""),
-            ("support/Cargo.toml", "name = \"support\"\nwire = [\"dep:a\"]"),
+            ("support/Cargo.toml", "name = \"support\""),
         ]);
         let commands = RefCell::new(Vec::new());
         let found = differences(&tree, &|selection| {
@@ -269,6 +258,13 @@ c v1 (/c)|
     fn a_member_that_needs_the_features_crate_is_found() {
         let b = "b v1 (/b)|\n`-- x v1|";
         assert_eq!(check(b, "").0, ["`cargo test -p b` lacks features; make `b` depend on `features`"]);
+    }
+
+    #[test]
+    fn a_feature_of_a_member_is_found() {
+        let full = Graph::parse(&WORKSPACE.replace("(/support)|", "(/support)|wire"));
+        let found = Vec::from_iter(features_of_members(&full));
+        assert_eq!(found, ["`cargo test` enables {\"wire\"} of the member `support`"]);
     }
 
     #[test]

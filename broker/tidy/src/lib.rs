@@ -108,7 +108,7 @@ const CRATES: &[(&str, &str, &[&str])] = &[
     ("broker/allocator", "allocator", &[]),
     ("broker/features", "features", &[]),
     ("broker/tidy", "tidy", &[]),
-    ("broker/test-support", "test-support", &["protocol", "client"]),
+    ("broker/test-support", "test-support", &["protocol"]),
     ("bench-harness", "bench-harness", &["protocol"]),
 ];
 
