@@ -14,6 +14,9 @@ pub(crate) mod security;
 pub(crate) mod topics;
 pub(crate) mod transactions;
 
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
 use cluster::live_settings::LIVE_SETTINGS;
 use cluster::setting::Default::{self, Null, Required, Text};
 use cluster::setting::Importance::{self, High, Low, Medium};
@@ -82,7 +85,9 @@ pub(crate) fn all() -> impl Iterator<Item = &'static BrokerSetting> {
 }
 
 pub fn find(name: &str) -> Option<&'static BrokerSetting> {
-    all().find(|row| row.setting.name == name)
+    static BY_NAME: LazyLock<BTreeMap<&str, &BrokerSetting>> =
+        LazyLock::new(|| all().map(|row| (row.setting.name, row)).collect());
+    BY_NAME.get(name).copied()
 }
 
 impl BrokerSetting {

@@ -1,6 +1,8 @@
 //! Keeps secrets out of messages. A stray line break turns part of a secret into the name of a setting, and
 //! a missing one turns a secret into part of another setting's value.
 
+use std::sync::LazyLock;
+
 use super::{broker_settings, own_settings};
 
 /// Longer than any setting's name, including a listener and a mechanism prefix.
@@ -32,7 +34,10 @@ pub(crate) fn found_in(text: &str) -> Option<String> {
 }
 
 fn names() -> impl Iterator<Item = &'static str> {
-    let all =
-        broker_settings::all().map(|row| &row.setting).chain(own_settings::all().map(|own| &own.setting));
-    all.filter(|setting| setting.kind.is_sensitive()).map(|setting| setting.name)
+    static NAMES: LazyLock<Vec<&str>> = LazyLock::new(|| {
+        let all =
+            broker_settings::all().map(|row| &row.setting).chain(own_settings::all().map(|own| &own.setting));
+        all.filter(|setting| setting.kind.is_sensitive()).map(|setting| setting.name).collect()
+    });
+    NAMES.iter().copied()
 }

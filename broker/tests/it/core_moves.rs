@@ -52,7 +52,7 @@ fn produce(bootstrap: &str, is_stopping: &AtomicBool) -> u64 {
     let started = Instant::now();
     while !is_stopping.load(Ordering::Relaxed) && started.elapsed() < TIMEOUT {
         producer.send(BaseRecord::<(), str>::to(TOPIC).partition(0).payload(&count.to_string())).unwrap();
-        producer.poll(Duration::from_millis(1));
+        librdkafka::poll_after(&producer, Duration::from_millis(1));
         count += 1;
     }
     producer.flush(TIMEOUT).unwrap();

@@ -88,7 +88,7 @@ fn one_by_one(producer: &BaseProducer, numbers: Range<i32>) {
         producer.send(record).expect("the producer's queue has space");
         let started = Instant::now();
         while producer.in_flight_count() > 0 {
-            producer.poll(Duration::from_millis(1));
+            librdkafka::poll_after(producer, Duration::from_millis(1));
             assert!(started.elapsed() < TIMEOUT, "record {number} is not acknowledged");
         }
     }

@@ -25,6 +25,7 @@ use test_support::wire::Wire;
 
 use self::ledger::{Ledger, Payload};
 use crate::support::kill_schedule::{self, sleep_between_ms};
+use crate::support::librdkafka;
 use crate::support::server::Server;
 
 const TOPIC: &str = "endures";
@@ -213,13 +214,13 @@ impl ProducerThread {
                 match producer.send(record) {
                     Ok(()) => break,
                     Err((KafkaError::MessageProduction(RDKafkaErrorCode::QueueFull), _)) => {
-                        producer.poll(Duration::from_millis(1));
+                        librdkafka::poll_after(&producer, Duration::from_millis(1));
                     }
                     Err((error, _)) => panic!("producer {}: {error}", self.number),
                 }
             }
             ledger.sent(index);
-            producer.poll(self.pause);
+            librdkafka::poll_after(&producer, self.pause);
         }
         producer.flush(FLUSH_TIMEOUT).expect("every record gets a delivery report");
         let fatal = producer.client().fatal_error();

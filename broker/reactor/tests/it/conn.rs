@@ -43,7 +43,7 @@ async fn read_exactly(conn: &Rc<dyn Conn>, bytes: usize) -> BytesMut {
 
 /// Returns bytes whose values depend on their position.
 fn pattern(bytes: usize) -> Bytes {
-    (0..bytes).map(|at| (at % 251) as u8).collect::<Vec<_>>().into()
+    Bytes::from(Vec::from_iter(0..251).repeat(bytes / 251 + 1)).slice(..bytes)
 }
 
 #[test]

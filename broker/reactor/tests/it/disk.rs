@@ -278,10 +278,8 @@ fn any_thread_can_release_buffers() {
                 buffer.as_mut_capacity().fill(step as u8);
             }
             for (step, buffer) in buffers.iter_mut().enumerate() {
-                assert!(
-                    buffer.as_mut_capacity().iter().all(|byte| *byte == step as u8),
-                    "two buffers overlap"
-                );
+                let filled = vec![step as u8; buffer.capacity()];
+                assert!(*buffer.as_mut_capacity() == *filled, "two buffers overlap");
             }
             if round % 2 == 0 {
                 let frozen: Vec<Bytes> = buffers.into_iter().map(Buffer::freeze).collect();

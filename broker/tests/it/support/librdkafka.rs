@@ -1,5 +1,6 @@
 //! Checks with librdkafka, on which the clients of most languages are built.
 
+use std::thread;
 use std::time::Duration;
 
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
@@ -8,12 +9,25 @@ use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaError;
 use rdkafka::message::{BorrowedMessage, Header, Headers, Message, OwnedHeaders};
-use rdkafka::producer::{BaseRecord, Producer, ProducerContext, ThreadedProducer};
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer, ProducerContext, ThreadedProducer};
 use rdkafka::{ClientContext, Offset, TopicPartitionList};
 
 use super::test_records::{ByPartition, TestRecord, assert_same, varied};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Waits, and then handles the delivery reports that have arrived. `poll` spins through its last millisecond.
+pub(crate) fn poll_after<C: ProducerContext>(producer: &BaseProducer<C>, pause: Duration) {
+    thread::sleep(pause);
+    // Each call handles one event, which holds the reports of one batch.
+    loop {
+        let in_flight = producer.in_flight_count();
+        producer.poll(Duration::ZERO);
+        if producer.in_flight_count() >= in_flight {
+            return;
+        }
+    }
+}
 
 pub(crate) fn records_round_trip(bootstrap: &str, codec: &str) {
     let topic = format!("round-trip-{codec}");

@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
-use std::sync::{Arc, Mutex};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, Wake, Waker};
 
 use super::random::Random;
@@ -21,9 +22,17 @@ pub struct Executor {
 struct Tasks {
     /// Tasks that are not being polled right now.
     parked: RefCell<BTreeMap<u64, LocalFuture<'static, ()>>>,
-    ready: Arc<Mutex<Vec<u64>>>,
+    ready: Arc<Ready>,
     next_id: Cell<u64>,
     random: RefCell<Random>,
+}
+
+/// The ids of the tasks that have been woken.
+#[derive(Default)]
+struct Ready {
+    ids: Mutex<Vec<u64>>,
+    /// Read without the lock, because the simulator asks every core before each step.
+    has_any: AtomicBool,
 }
 
 impl Executor {
@@ -41,19 +50,15 @@ impl Executor {
         let id = self.tasks.next_id.get();
         self.tasks.next_id.set(id + 1);
         self.tasks.parked.borrow_mut().insert(id, Box::pin(task));
-        self.ready().push(id);
+        self.tasks.ready.add(id);
     }
 
     /// Polls one ready task; false if none is ready.
     pub fn step(&self) -> bool {
-        let id = {
-            let mut ready = self.ready();
-            if ready.is_empty() {
-                return false;
-            }
-            let chosen = self.tasks.random.borrow_mut().below(ready.len() as u64);
-            ready.swap_remove(usize::try_from(chosen).expect("an index"))
-        };
+        if self.is_idle() {
+            return false;
+        }
+        let id = self.tasks.ready.take_any(&mut self.tasks.random.borrow_mut());
         // A task that has finished may have been woken once more.
         let Some(mut task) = self.tasks.parked.borrow_mut().remove(&id) else { return true };
         let waker = Waker::from(Arc::new(Wakeup { id, ready: Arc::clone(&self.tasks.ready) }));
@@ -81,7 +86,7 @@ impl Executor {
     /// If all tasks stall first, which indicates a deadlock.
     pub fn block_on<T>(&self, future: impl Future<Output = T>) -> T {
         let mut future = std::pin::pin!(future);
-        let woken = Arc::new(Mutex::new(Vec::new()));
+        let woken = Arc::new(Ready::default());
         let waker = Waker::from(Arc::new(Wakeup { id: 0, ready: Arc::clone(&woken) }));
         let mut context = Context::from_waker(&waker);
         let mut is_woken = true;
@@ -89,22 +94,22 @@ impl Executor {
             let others_first = self.tasks.random.borrow_mut().one_in(2);
             if others_first || !is_woken {
                 let progressed = self.step();
-                is_woken |= !woken.lock().expect("the lock is not poisoned").is_empty();
+                is_woken |= !woken.is_empty();
                 assert!(progressed || is_woken, "stalled: {} other tasks are waiting", self.waiting());
             }
             if is_woken {
-                woken.lock().expect("the lock is not poisoned").clear();
+                woken.clear();
                 if let Poll::Ready(result) = future.as_mut().poll(&mut context) {
                     return result;
                 }
-                is_woken = !woken.lock().expect("the lock is not poisoned").is_empty();
+                is_woken = !woken.is_empty();
             }
         }
     }
 
     /// Whether no task is ready to run.
     pub fn is_idle(&self) -> bool {
-        self.ready().is_empty()
+        self.tasks.ready.is_empty()
     }
 
     /// The number of unfinished tasks.
@@ -118,25 +123,50 @@ impl Executor {
         let tasks = std::mem::take(&mut *self.tasks.parked.borrow_mut());
         drop(tasks);
         self.tasks.parked.borrow_mut().clear();
-        self.ready().clear();
+        self.tasks.ready.clear();
+    }
+}
+
+impl Ready {
+    fn is_empty(&self) -> bool {
+        !self.has_any.load(Ordering::Acquire)
     }
 
-    fn ready(&self) -> std::sync::MutexGuard<'_, Vec<u64>> {
-        self.tasks.ready.lock().expect("the lock is not poisoned")
+    fn add(&self, id: u64) {
+        let mut ids = self.lock();
+        if !ids.contains(&id) {
+            ids.push(id);
+        }
+        self.has_any.store(true, Ordering::Release);
+    }
+
+    fn take_any(&self, random: &mut Random) -> u64 {
+        let mut ids = self.lock();
+        let chosen = random.below(ids.len() as u64);
+        let id = ids.swap_remove(usize::try_from(chosen).expect("an index"));
+        self.has_any.store(!ids.is_empty(), Ordering::Release);
+        id
+    }
+
+    fn clear(&self) {
+        let mut ids = self.lock();
+        ids.clear();
+        self.has_any.store(false, Ordering::Release);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Vec<u64>> {
+        self.ids.lock().expect("the lock is not poisoned")
     }
 }
 
 struct Wakeup {
     id: u64,
-    ready: Arc<Mutex<Vec<u64>>>,
+    ready: Arc<Ready>,
 }
 
 impl Wake for Wakeup {
     fn wake(self: Arc<Self>) {
-        let mut ready = self.ready.lock().expect("the lock is not poisoned");
-        if !ready.contains(&self.id) {
-            ready.push(self.id);
-        }
+        self.ready.add(self.id);
     }
 }
 
