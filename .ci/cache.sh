@@ -1,20 +1,14 @@
-# Sourced by .ci/run. Each CI run has a fresh clone: the compiled dependencies move from the cache into it, and
-# back at the end.
+# Sourced by .ci/run. Each CI run has a fresh clone: the last run's builds move from the cache into it, and back
+# at the end, so that only changed crates and their dependents are compiled.
 cache=$PWD/target/ci
 if [ -n "${CI:-}" ]; then
   cache=${XDG_CACHE_HOME:-$HOME/.cache}/millstream
   export INTEROP_CACHE=$cache/interop DEPLOY_CACHE=$cache/deploy
 fi
-# A profile directory above this size is mostly outdated dependencies, and is dropped.
-cache_mib_max=3072
-
-move_if_absent() { [ ! -d "$1" ] || [ -e "$2" ] || { mkdir -p "${2%/*}" && mv "$1" "$2"; }; }
-
-restore_dependencies() {
-  local directory
-  [ -n "${CI:-}" ] || return 0
-  for directory in debug release; do move_if_absent "$cache/$directory" "target/$directory"; done
-}
+# The builds and the records that describe them move as one directory, so that concurrent runs cannot mix them.
+builds=target/builds
+# A profile directory above this size is mostly outdated, and is dropped.
+cache_mib_max=8192
 
 # Prints the names of the packages of the workspace in the current directory.
 workspace_members() {
@@ -22,18 +16,32 @@ workspace_members() {
     python3 -c 'import json, sys; print(*(it["name"] for it in json.load(sys.stdin)["packages"]), sep="\n")'
 }
 
-# Drops the workspace's own artifacts first, because a fresh clone rebuilds them anyway.
-save_dependencies() {
-  local directory members
-  [ -n "${CI:-}" ] || return 0
+# A checkout that has builds of its own keeps them, and does not use the cached ones.
+restore_builds() {
+  local profile
+  [ -n "${CI:-}" ] && [ ! -e target/debug ] && [ ! -e target/release ] || return 0
+  mkdir -p target
+  mv -T "$cache/builds" $builds 2> /dev/null || mkdir -p $builds
+  .ci/source-times $builds/source-times.json || rm -rf $builds
+  for profile in debug release; do [ ! -d $builds/$profile ] || mv $builds/$profile target/; done
+  [ ! -d $builds ] || drop_members_of_other_wrapper
+}
+
+# Cargo does not notice an edit of the wrapper, and never reuses what a wrapper at another path has built.
+drop_members_of_other_wrapper() {
+  local members profile
+  ! sha256sum "$PWD/.cargo/rustc" | cmp -s - $builds/wrapper || return 0
   mapfile -t members < <(workspace_members)
-  for directory in debug release; do
-    [ -d "target/$directory/deps" ] || continue
-    [ ${#members[@]} = 0 ] || cargo clean --quiet --locked --profile "${directory/debug/dev}" "${members[@]/#/-p}"
-    # Executables of tests that no longer exist.
-    find "target/$directory/deps" -type f ! -name '*.*' -delete
-    if [ "$(du -sm "target/$directory" | cut -f1)" -le $cache_mib_max ]; then
-      move_if_absent "target/$directory" "$cache/$directory"
-    fi
+  [ ${#members[@]} != 0 ] || return 0
+  for profile in dev release; do cargo clean --quiet --locked --profile $profile "${members[@]/#/-p}" || return 0; done
+  sha256sum "$PWD/.cargo/rustc" > $builds/wrapper
+}
+
+save_builds() {
+  local profile
+  [ -d $builds ] || return 0
+  for profile in debug release; do
+    [ ! -d target/$profile ] || [ "$(du -sm target/$profile | cut -f1)" -gt $cache_mib_max ] || mv target/$profile $builds/
   done
+  rm -rf "$cache/builds" && mv -T $builds "$cache/builds"
 }
