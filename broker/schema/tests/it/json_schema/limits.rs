@@ -38,6 +38,8 @@ fn recursion_fits_in_a_stack_of_one_mebibyte() {
         assert!(list.validate(&[], &[b'['; 100_000]).is_err());
         assert_ne!(violation(&parse(&nested(SCHEMA_DEPTH_MAX, "not")), &json!(1)), "");
         assert!(cases::parse(Format::Json, &nested(SCHEMA_DEPTH_MAX + 1, "not").to_string(), &[]).is_err());
+        let groups = parse(&json!({"pattern": format!("{}a{}", "(b|c".repeat(62), ")+".repeat(62))}));
+        assert_eq!(violation(&groups, &json!("b")), "");
     };
     std::thread::Builder::new().stack_size(1 << 20).spawn(test).unwrap().join().unwrap();
 }
