@@ -25,6 +25,7 @@ pub(crate) mod logging;
 mod object_store;
 pub(crate) mod preflight;
 pub(crate) mod signals;
+mod startup_pages;
 
 use preflight::Preflight;
 
@@ -68,6 +69,7 @@ fn run(mut config: Config) -> Result<(), ServerError> {
     let gateways = Gateways::start(&config, &bound, &runtime.handle())?;
     let [registry, rest] =
         [GatewayKind::SchemaRegistry, GatewayKind::RestProxy].map(|it| gateways.address(it));
+    startup_pages::release();
     banner::print(&config, &runtime, &listening, banner::Http { metrics, console, registry, rest });
     systemd::notify_ready();
     let joined = runtime.join();

@@ -122,8 +122,8 @@ fn an_idle_broker_is_small_and_its_partitions_cost_little() {
     wire.create_topic("one", 1);
     let (idle, anonymous) = (broker.resident_bytes(), broker.anonymous_bytes());
     assert!(anonymous <= 10 << 20, "{} MiB of anonymous memory when idle", anonymous >> 20);
-    // The rest is the executable, which in a debug build is mostly unoptimized, and maps 30 MiB more.
-    let idle_mib_max = if cfg!(debug_assertions) { 70 } else { 40 };
+    // The rest is the executable, of which a debug build maps 10 MiB more.
+    let idle_mib_max = if cfg!(debug_assertions) { 50 } else { 40 };
     assert!(idle <= idle_mib_max << 20, "{} MiB when idle", idle >> 20);
     let started = Instant::now();
     wire.create_topic("many", PARTITIONS);

@@ -344,11 +344,9 @@ impl Server {
         self.memory("RssAnon:")
     }
 
-    /// The peak resident set size since the start or the last `reset_peak`. The executable counts with at
-    /// most the size of an optimized one, so that the tests' limits do not depend on the profile.
+    /// The peak resident set size since the start or the last `reset_peak`.
     pub(crate) fn peak_bytes(&self) -> u64 {
-        const EXECUTABLE_BYTES_MAX: u64 = 40 << 20;
-        self.memory("VmHWM:") - self.memory("RssFile:").saturating_sub(EXECUTABLE_BYTES_MAX)
+        self.memory("VmHWM:")
     }
 
     pub(crate) fn reset_peak(&self) {
