@@ -20,15 +20,15 @@
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
 
-# These run alone: they need both CPUs to meet short session timeouts, and disk-replacement listens on fixed ports.
-exclusive_suites=(cluster quorum schemas disk-replacement)
+# These run alone: they need both CPUs to meet short timeouts, and disk-replacement listens on fixed ports.
+exclusive_suites=(cluster quorum schemas tiering disk-replacement)
 # The next two lists run side by side, each in order, and the first one's slot then helps with the second.
 # Suites that share one broker:
 shared_suites=(kcat confluent kafka-python aiokafka kafkajs platformatic java franz-go tools
   groups-{java,confluent,kafka-python,aiokafka,kafkajs,franz-go,kcat,tools} streams streams-groups transactions connect)
 # Suites that start their own brokers. The long, CPU-heavy ones come first, so that they overlap with the plain
 # clients, and the light ones with the timing-sensitive groups-*.
-standalone_suites=(transform swap tiering upgrade mirror shares secure dump-log machine telemetry kerberos chaos exactly-once kill-nine)
+standalone_suites=(transform swap upgrade mirror shares secure dump-log machine telemetry kerberos chaos exactly-once kill-nine)
 mode=run
 case ${1:-} in --list | --install) mode=${1#--} && shift ;; esac
 suites=("$@")
