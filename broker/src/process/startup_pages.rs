@@ -1,5 +1,5 @@
-//! Unmaps the pages of the executable that startup has touched. Relocations and the code that parses arguments
-//! and settings never run again, and would be half of an idle broker's resident memory.
+//! Unmaps the pages of the executable that startup has touched. Relocations and the code that parses
+//! arguments and settings never run again, and would be half of an idle broker's resident memory.
 
 use std::ops::Range;
 use std::{env, fs};

@@ -116,7 +116,7 @@ fn differences(tree: &Tree, cargo_tree: &dyn Fn(&Selection<'_>) -> String) -> Ve
     found.into_values().chain(features_of_members(&full)).collect()
 }
 
-/// The crate `features` cannot request these, so the member's dependents would be compiled once per selection.
+/// The crate `features` cannot request these, so each selection would compile the dependents again.
 fn features_of_members(full: &Graph) -> impl Iterator<Item = String> {
     let members =
         full.features.iter().filter(|(unit, features)| unit.version.is_empty() && !features.is_empty());

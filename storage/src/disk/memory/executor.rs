@@ -31,7 +31,7 @@ struct Tasks {
 #[derive(Default)]
 struct Ready {
     ids: Mutex<Vec<u64>>,
-    /// Read without the lock, because the simulator asks every core before each step.
+    /// Read without the lock, because the simulator checks every core before each step.
     has_any: AtomicBool,
 }
 
