@@ -5,7 +5,6 @@ use std::ops::Range;
 use std::{env, fs};
 
 /// The pages stay in the page cache, so code that runs later is mapped again without I/O.
-#[allow(clippy::disallowed_methods, reason = "this describes the process, and is not stored data")]
 pub(super) fn release() {
     let (Ok(executable), Ok(smaps)) = (env::current_exe(), fs::read_to_string("/proc/self/smaps")) else {
         return;
