@@ -1,7 +1,7 @@
-//! Data directories written in the first on-disk format open in this version with nothing lost.
+//! Data directories written in earlier on-disk formats open in this version with nothing lost.
 //!
-//! The archives are in `fixtures/`: one after a clean shutdown, one killed with records in its commit logs,
-//! and one of version 0.1.0 after a power loss. To regenerate them with another version's binary (nothing is
+//! The archives are in `fixtures/`. Each format has one after a clean shutdown, one killed with records in
+//! its commit logs, and one after a power loss. To add those of another version, as `new-*` (nothing is
 //! generated unless the variable is set):
 //!
 //! ```sh
@@ -94,6 +94,13 @@ fn format_1_data_after_a_power_loss_is_served() {
     check("format-1-power-loss");
 }
 
+#[test]
+fn data_with_commit_logs_of_version_2_is_served() {
+    for name in ["commit-log-2-stopped", "commit-log-2-killed", "commit-log-2-power-loss"] {
+        check(name);
+    }
+}
+
 /// Apache Kafka 4.3.1 wrote this fixture: a topic with messages of magic 1, and one from which records were
 /// deleted.
 #[test]
@@ -130,7 +137,7 @@ fn legacy_messages_written_by_apache_kafka_are_served() {
 #[test]
 fn fixtures_are_generated_on_request() {
     let Some(binary) = env::var_os("MAKE_STORED_DATA") else { return };
-    for name in ["format-1-stopped", "format-1-killed", "format-1-power-loss"] {
+    for name in ["new-stopped", "new-killed", "new-power-loss"] {
         let directory = TestDir::new(&format!("make-{name}"));
         let broker = Server::prepare_config(Path::new(&binary), &directory, &settings(&directory)).started();
         contents::write(&mut Wire::connect(broker.address()), &directory.data());
