@@ -88,6 +88,19 @@ pub trait Disk {
     /// Fsyncs a directory, which makes creations, renames and removals in it durable.
     fn sync_dir(&self, path: &str) -> LocalFuture<'_, io::Result<()>>;
     fn space(&self) -> io::Result<Space>;
+    /// As [`Self::space`], without blocking the caller's thread if the filesystem does not respond.
+    fn measure_space(&self) -> LocalFuture<'_, io::Result<Space>> {
+        Box::pin(std::future::ready(self.space()))
+    }
+    /// How many bytes this core may still take before they are needed, for preallocation and commit logs,
+    /// without using up the free space that the broker reserves.
+    fn spare_bytes(&self) -> u64 {
+        u64::MAX
+    }
+    /// The name of the device, for messages.
+    fn device(&self) -> Option<String> {
+        None
+    }
     /// The same directory, with operations that start ahead of all queued ones. It is for small amounts of
     /// I/O that must meet a deadline under any load. `None` if this disk has no queue to overtake.
     fn urgent(&self) -> Option<Rc<dyn Disk>> {

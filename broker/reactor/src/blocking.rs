@@ -13,13 +13,14 @@ use storage::disk::{Class, Disk, Entry, File, LocalFuture, Mode, Space, Sync};
 use crate::core_context::CoreContext;
 use crate::dir_ops::{self, DirOps};
 use crate::fsyncs;
-use crate::plan::DataDir;
 use crate::pool::Priority;
 
 /// A core's access to the helper threads for files, at one priority.
 #[derive(Clone)]
 struct FileThreads {
     ctx: Rc<CoreContext>,
+    /// The index of the data directory.
+    dir: usize,
     priority: Priority,
 }
 
@@ -29,7 +30,7 @@ impl FileThreads {
         T: Send + 'static,
         W: FnOnce() -> T + Send + 'static,
     {
-        self.ctx.shared.files.run_with(self.priority, self.ctx.mailbox(), work)
+        self.ctx.shared.files[self.dir].run_with(self.priority, self.ctx.mailbox(), work)
     }
 }
 
@@ -40,9 +41,14 @@ pub(crate) struct BlockingDisk {
 }
 
 impl BlockingDisk {
-    pub(crate) fn new(ctx: Rc<CoreContext>, dir: &DataDir) -> Self {
-        let threads = FileThreads { ctx, priority: Priority::Normal };
-        Self { threads, ops: DirOps::new(dir.path.clone()), direct: dir.direct }
+    pub(crate) fn new(ctx: Rc<CoreContext>, dir: usize) -> Self {
+        let (ops, direct) = (DirOps::new(ctx.shared.dirs[dir].path.clone()), ctx.shared.dirs[dir].direct);
+        Self { threads: FileThreads { ctx, dir, priority: Priority::Normal }, ops, direct }
+    }
+
+    /// The index of the data directory.
+    pub(crate) fn dir(&self) -> usize {
+        self.threads.dir
     }
 
     pub(crate) fn ops(&self) -> &DirOps {
@@ -105,6 +111,16 @@ impl Disk for BlockingDisk {
 
     fn space(&self) -> io::Result<Space> {
         self.ops.space()
+    }
+
+    fn measure_space(&self) -> LocalFuture<'_, io::Result<Space>> {
+        let (threads, ops) =
+            (FileThreads { priority: Priority::Urgent, ..self.threads.clone() }, self.ops.clone());
+        Box::pin(threads.run(move || ops.space()))
+    }
+
+    fn device(&self) -> Option<String> {
+        self.ops.device()
     }
 
     fn urgent(&self) -> Option<Rc<dyn Disk>> {

@@ -31,8 +31,9 @@ const LOOKUP_THREADS_MAX: usize = 16;
 pub(crate) struct Shared {
     pub(crate) clock: Clock,
     pub(crate) mailboxes: Vec<Arc<Mailbox>>,
-    /// Threads for blocking file operations.
-    pub(crate) files: Pool,
+    /// Threads for blocking file operations. Each data directory has its own, so that a disk that hangs
+    /// delays no other.
+    pub(crate) files: Vec<Pool>,
     /// Threads for long computations.
     pub(crate) workers: Pool,
     /// Threads for short computations. They run at the same priority as cores, so there are few of them.
@@ -60,7 +61,7 @@ impl Shared {
         Self {
             clock: Clock::new(),
             mailboxes,
-            files: Pool::new("files", FILE_THREADS_MAX, helper_cpus.clone()),
+            files: dirs.iter().map(|_| Pool::new("files", FILE_THREADS_MAX, helper_cpus.clone())).collect(),
             handshakes: Pool::new(
                 "handshake",
                 cores.div_ceil(CORES_PER_HANDSHAKE_THREAD),
@@ -168,13 +169,13 @@ impl CoreContext {
         limits::connections_max(limits::open_files(), files, self.shared.mailboxes.len())
     }
 
-    /// Runs blocking file work on a helper thread.
-    pub(crate) fn blocking<T, W>(&self, work: W) -> impl Future<Output = T> + use<T, W>
+    /// Runs blocking file work on a helper thread of the data directory with the index `dir`.
+    pub(crate) fn blocking<T, W>(&self, dir: usize, work: W) -> impl Future<Output = T> + use<T, W>
     where
         T: Send + 'static,
         W: FnOnce() -> T + Send + 'static,
     {
-        self.shared.files.run(self.mailbox(), work)
+        self.shared.files[dir].run(self.mailbox(), work)
     }
 
     /// Wraps a task so that its panic stops the runtime: a shard that has lost a task is in an unknown state.

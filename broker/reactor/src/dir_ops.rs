@@ -3,7 +3,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Component, Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
@@ -15,11 +15,13 @@ use storage::disk::{BLOCK_BYTES, Entry, Mode, Space, Sync};
 #[derive(Clone, Debug)]
 pub(crate) struct DirOps {
     root: PathBuf,
+    /// The number of its device. It is read once, because a disk that hangs may not even report that.
+    device: Option<u64>,
 }
 
 impl DirOps {
     pub(crate) fn new(root: PathBuf) -> Self {
-        Self { root }
+        Self { device: fs::metadata(&root).ok().map(|it| it.dev()), root }
     }
 
     /// Resolves a relative path, rejecting any that could escape the data directory.
@@ -89,6 +91,13 @@ impl DirOps {
 
     pub(crate) fn sync_dir(&self, relative: &str) -> io::Result<()> {
         File::open(self.path(relative)?)?.sync_all()
+    }
+
+    /// The device's name, such as `nvme0n1p1`, or else its number.
+    pub(crate) fn device(&self) -> Option<String> {
+        let number = self.device.map(|it| format!("{}:{}", rustix::fs::major(it), rustix::fs::minor(it)))?;
+        let link = fs::read_link(format!("/sys/dev/block/{number}")).ok();
+        Some(link.and_then(|it| Some(it.file_name()?.to_string_lossy().into_owned())).unwrap_or(number))
     }
 
     pub(crate) fn space(&self) -> io::Result<Space> {

@@ -101,7 +101,7 @@ struct PortableHost {
 
 impl PortableHost {
     fn new(ctx: Rc<CoreContext>) -> Self {
-        let disks = ctx.shared.dirs.iter().map(|dir| {
+        let disks = (0..ctx.shared.dirs.len()).map(|dir| {
             let disk: Rc<dyn Disk> = Rc::new(BlockingDisk::new(ctx.clone(), dir));
             disk
         });
@@ -199,8 +199,8 @@ impl Host for PortableHost {
     }
 
     fn load(&self) -> Load {
-        let (transfers, transfers_waiting) =
-            if self.ctx.core == 0 { self.ctx.shared.files.load() } else { (0, 0) };
+        let pools = self.ctx.shared.files.iter().filter(|_| self.ctx.core == 0).map(|pool| pool.load());
+        let (transfers, transfers_waiting) = pools.fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1));
         Load { mailbox: self.ctx.mailbox().len(), transfers, transfers_waiting }
     }
 }

@@ -56,7 +56,7 @@ pub(crate) fn mailbox() -> io::Result<(Arc<Mailbox>, OwnedFd)> {
 /// Tests whether a core can sleep in its ring. Returns the missing kernel feature, if any.
 pub(crate) fn probe_sleep() -> io::Result<Option<&'static str>> {
     let wakeup = Eventfd::new()?;
-    let driver = Driver::new(wakeup.try_clone()?, 0)?;
+    let driver = Driver::new(wakeup.try_clone()?, 0, 1)?;
     // The second wakeup distinguishes a multishot poll (Linux 5.13) from one that must be re-armed.
     for _ in 0..2 {
         wakeup.signal();
@@ -116,7 +116,7 @@ fn set_up(ctx: &CoreContext, wakeup: OwnedFd) -> io::Result<(LocalExecutor, Rc<D
     // Set up one core at a time; see `executor`.
     static SETUP_LOCK: Mutex<()> = Mutex::new(());
     let _guard = SETUP_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
-    let driver = Driver::new(wakeup, ctx.plan.registered_bytes)?;
+    let driver = Driver::new(wakeup, ctx.plan.registered_bytes, ctx.shared.dirs.len())?;
     let executor = executor::create(ctx.cpu)?;
     Ok((executor, driver))
 }
@@ -164,7 +164,7 @@ struct RingHost {
 
 impl RingHost {
     fn new(ctx: Rc<CoreContext>, driver: Rc<Driver>) -> Self {
-        let disks = ctx.shared.dirs.iter().map(|dir| {
+        let disks = (0..ctx.shared.dirs.len()).map(|dir| {
             let blocking = BlockingDisk::new(ctx.clone(), dir);
             let disk: Rc<dyn Disk> = Rc::new(RingDisk::new(ctx.clone(), driver.clone(), blocking));
             disk

@@ -122,7 +122,7 @@ fn start_on(plan: &Plan, environment: Environment, main: Main) -> io::Result<Run
         }),
     }?;
     // Order: start the helper pools before the cores, which depend on them.
-    for pool in [&shared.files, &shared.workers, &shared.handshakes] {
+    for pool in shared.files.iter().chain([&shared.workers, &shared.handshakes]) {
         pool.start().map_err(thread_spawn_error)?;
     }
     let threads = launch(&shared, bodies)?;

@@ -17,7 +17,6 @@ use std::net::TcpStream;
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::pin::Pin;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -31,7 +30,7 @@ use super::arena::{Arena, NewChunk};
 use super::inbox::{Inbox, Received};
 use super::lanes::{Lane, Lanes};
 use super::setup::{build, explain_error, is_transient, raise_worker_limit};
-use super::slots::FileSlots;
+use super::slots::{FileSlots, Released};
 use super::transfer::{Progress, Transfer};
 
 pub(super) struct Driver {
@@ -80,10 +79,10 @@ pub(super) enum Outcome {
 
 impl Driver {
     /// Must be called on the core's own thread.
-    pub(super) fn new(wakeup: OwnedFd, registered_bytes: usize) -> io::Result<Rc<Self>> {
+    pub(super) fn new(wakeup: OwnedFd, registered_bytes: usize, dirs: usize) -> io::Result<Rc<Self>> {
         let ring = build()?;
         let submitter = ring.submitter();
-        raise_worker_limit(&submitter);
+        raise_worker_limit(&submitter, dirs);
         let slots = FileSlots::new(&submitter);
         let arena = Arena::new(registered_bytes)?;
         let chunks = u32::try_from(arena.chunks_max()).expect("bounded by CHUNKS_MAX");
@@ -141,7 +140,7 @@ impl Driver {
     }
 
     /// Queues a file that is no longer used for unregistering and closing.
-    pub(super) fn release_file(&self, slot: Option<u32>, file: Arc<File>) {
+    pub(super) fn release_file(&self, slot: Option<u32>, file: Released) {
         self.slots.release_file(slot, file);
     }
 
@@ -214,7 +213,7 @@ impl Driver {
     }
 
     /// Returns the files to close. Closing may block, so it belongs on a helper thread.
-    pub(super) fn take_files_to_close(&self) -> Vec<Arc<File>> {
+    pub(super) fn take_files_to_close(&self) -> Vec<Released> {
         self.slots.take_files_to_close()
     }
 
@@ -469,7 +468,7 @@ mod tests {
     #[test]
     fn wakeup_works_with_a_full_submission_queue() {
         let wakeup = Eventfd::new().unwrap();
-        let Ok(driver) = Driver::new(wakeup.try_clone().unwrap(), 0) else {
+        let Ok(driver) = Driver::new(wakeup.try_clone().unwrap(), 0, 1) else {
             return println!("skipped: io_uring is not available");
         };
         let silent = Eventfd::new().unwrap().try_clone().unwrap();

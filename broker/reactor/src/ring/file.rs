@@ -12,6 +12,7 @@ use storage::buffer::Buffer;
 use storage::disk::{BLOCK_BYTES, Class, Disk, Entry, File, LocalFuture, Mode, Space, Sync};
 
 use super::driver::{Driver, Outcome, Pending};
+use super::slots::Released;
 use super::transfer::Transfer;
 use crate::blocking::BlockingDisk;
 use crate::core_context::CoreContext;
@@ -31,12 +32,13 @@ impl RingDisk {
 
     async fn open_direct(&self, path: &str, mode: Mode) -> io::Result<Rc<dyn File>> {
         let (ops, path) = (self.blocking.ops().clone(), path.to_owned());
-        let file = self.ctx.blocking(move || ops.open(&path, mode, true)).await?;
+        let file = self.ctx.blocking(self.blocking.dir(), move || ops.open(&path, mode, true)).await?;
         let slot = self.driver.register_file(&file);
         let file = Arc::new(file);
         let open_token = self.ctx.shared.files_open.clone();
         let open = OpenFile {
             file: Some(file),
+            dir: self.blocking.dir(),
             slot,
             driver: self.driver.clone(),
             cached: OnceCell::new(),
@@ -83,6 +85,14 @@ impl Disk for RingDisk {
         self.blocking.space()
     }
 
+    fn measure_space(&self) -> LocalFuture<'_, io::Result<Space>> {
+        self.blocking.measure_space()
+    }
+
+    fn device(&self) -> Option<String> {
+        self.blocking.device()
+    }
+
     /// Urgent I/O runs on the helper threads, and so bypasses the ring's lanes.
     fn urgent(&self) -> Option<Rc<dyn Disk>> {
         self.blocking.urgent()
@@ -93,6 +103,8 @@ impl Disk for RingDisk {
 pub(super) struct OpenFile {
     /// `None` only during `drop`.
     file: Option<Arc<fs::File>>,
+    /// The index of its data directory.
+    dir: usize,
     slot: Option<u32>,
     driver: Rc<Driver>,
     /// A second descriptor for the file, without `O_DIRECT`, opened on first use.
@@ -102,6 +114,10 @@ pub(super) struct OpenFile {
 }
 
 impl OpenFile {
+    pub(super) fn dir(&self) -> usize {
+        self.dir
+    }
+
     pub(super) fn slot(&self) -> Option<u32> {
         self.slot
     }
@@ -135,10 +151,10 @@ impl OpenFile {
 impl Drop for OpenFile {
     fn drop(&mut self) {
         if let Some(cached) = self.cached.take() {
-            self.driver.release_file(None, cached);
+            self.driver.release_file(None, Released { dir: self.dir, file: cached });
         }
         if let Some(file) = self.file.take() {
-            self.driver.release_file(self.slot, file);
+            self.driver.release_file(self.slot, Released { dir: self.dir, file });
         }
     }
 }
@@ -163,7 +179,7 @@ impl RingFile {
                 Err(error) if is_worker_unavailable(&error) => {
                     let file = self.open.cached().clone();
                     let work = move || dir_ops::write_at(&file, position, &data, Sync::Kernel);
-                    self.ctx.blocking(work).await
+                    self.ctx.blocking(self.open.dir, work).await
                 }
                 written => written.map(drop),
             }
@@ -175,7 +191,7 @@ impl RingFile {
         work: impl FnOnce(&fs::File) -> io::Result<T> + Send + 'static,
     ) -> LocalFuture<'_, io::Result<T>> {
         let file = self.open.file().clone();
-        Box::pin(self.ctx.blocking(move || work(&file)))
+        Box::pin(self.ctx.blocking(self.open.dir, move || work(&file)))
     }
 }
 

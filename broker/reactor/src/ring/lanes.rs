@@ -1,19 +1,27 @@
-//! Limits the transfers in flight on the device, with one queue (lane) per kind of transfer.
+//! Limits the transfers in flight on a device, with one queue (lane) per data directory and kind of transfer.
+//! So a disk that hangs takes no other's share.
 
 use std::collections::VecDeque;
 
 /// Reads and writes have one lane per class. Fsyncs have their own, so that no write waits behind a batch of
 /// them.
 #[derive(Clone, Copy)]
-pub(super) enum Lane {
+pub(super) enum Kind {
     Append,
     Read,
     Background,
     Fsync,
 }
 
+#[derive(Clone, Copy)]
+pub(super) struct Lane {
+    /// The index of the data directory.
+    pub(super) dir: usize,
+    pub(super) kind: Kind,
+}
+
 #[derive(Default)]
-pub(super) struct Lanes([Queue; 4]);
+pub(super) struct Lanes(Vec<[Queue; 4]>);
 
 /// The transfers of one lane.
 #[derive(Default)]
@@ -31,14 +39,19 @@ struct Waiting {
 
 impl Lanes {
     pub(super) fn enqueue(&mut self, lane: Lane, key: usize, bytes: usize) {
-        self.0[lane as usize].waiting.push_back(Waiting { key, bytes });
+        if self.0.len() <= lane.dir {
+            self.0.resize_with(lane.dir + 1, Default::default);
+        }
+        self.0[lane.dir][lane.kind as usize].waiting.push_back(Waiting { key, bytes });
     }
 
     /// Dequeues a lane's next transfer, if the lane's limits allow it to start.
     pub(super) fn start_next(&mut self, lane: Lane) -> Option<usize> {
-        let queue = &mut self.0[lane as usize];
+        let queue = &mut self.0[lane.dir][lane.kind as usize];
         let bytes = queue.bytes + queue.waiting.front()?.bytes;
-        if queue.in_flight == DEPTHS[lane as usize] || (queue.in_flight > 0 && bytes > BYTES[lane as usize]) {
+        if queue.in_flight == DEPTHS[lane.kind as usize]
+            || (queue.in_flight > 0 && bytes > BYTES[lane.kind as usize])
+        {
             return None;
         }
         (queue.in_flight, queue.bytes) = (queue.in_flight + 1, bytes);
@@ -46,7 +59,7 @@ impl Lanes {
     }
 
     pub(super) fn complete(&mut self, lane: Lane, bytes: usize) {
-        let queue = &mut self.0[lane as usize];
+        let queue = &mut self.0[lane.dir][lane.kind as usize];
         queue.in_flight -= 1;
         queue.bytes -= bytes;
     }
@@ -54,14 +67,16 @@ impl Lanes {
     /// Returns the number of transfers in flight and queued.
     pub(super) fn load(&self) -> (usize, usize) {
         (
-            self.0.iter().map(|queue| queue.in_flight).sum(),
-            self.0.iter().map(|queue| queue.waiting.len()).sum(),
+            self.0.iter().flatten().map(|queue| queue.in_flight).sum(),
+            self.0.iter().flatten().map(|queue| queue.waiting.len()).sum(),
         )
     }
 }
 
 /// Maximum transfers in flight per lane. The background limit is low, to leave the device to appends.
 const DEPTHS: [usize; 4] = [128, 32, 4, FSYNCS_MAX];
+/// The most transfers of one data directory that may each occupy a kernel worker thread.
+pub(super) const IN_FLIGHT_MAX: usize = DEPTHS[0] + DEPTHS[1] + DEPTHS[2] + DEPTHS[3];
 /// Maximum bytes in flight per lane, since an append waits behind whatever the device has queued. The limits
 /// are enough to keep a fast device busy. Halving or quartering the read limit did not improve produce
 /// latency next to a catching-up consumer.
@@ -73,34 +88,48 @@ pub(super) const FSYNCS_MAX: usize = 16;
 mod tests {
     use super::*;
 
+    const APPEND: Lane = Lane { dir: 0, kind: Kind::Append };
+    const READ: Lane = Lane { dir: 0, kind: Kind::Read };
+    const BACKGROUND: Lane = Lane { dir: 0, kind: Kind::Background };
+    const FSYNC: Lane = Lane { dir: 0, kind: Kind::Fsync };
+
+    #[test]
+    fn a_full_lane_does_not_delay_another_directory() {
+        let (mut lanes, other) = (Lanes::default(), Lane { dir: 2, ..APPEND });
+        (0..1000).for_each(|key| lanes.enqueue(APPEND, key, 4096));
+        assert_eq!(std::iter::from_fn(|| lanes.start_next(APPEND)).count(), 128);
+        lanes.enqueue(other, 1000, 4096);
+        assert_eq!(lanes.start_next(other), Some(1000));
+    }
+
     #[test]
     fn oversized_transfer_runs_alone_in_its_lane() {
         let mut lanes = Lanes::default();
-        lanes.enqueue(Lane::Read, 1, 9 << 20);
-        lanes.enqueue(Lane::Read, 2, 1);
-        lanes.enqueue(Lane::Append, 3, 9 << 20);
-        lanes.enqueue(Lane::Append, 4, 9 << 20);
-        assert_eq!((lanes.start_next(Lane::Read), lanes.start_next(Lane::Read)), (Some(1), None));
-        assert_eq!((lanes.start_next(Lane::Append), lanes.start_next(Lane::Append)), (Some(3), Some(4)));
+        lanes.enqueue(READ, 1, 9 << 20);
+        lanes.enqueue(READ, 2, 1);
+        lanes.enqueue(APPEND, 3, 9 << 20);
+        lanes.enqueue(APPEND, 4, 9 << 20);
+        assert_eq!((lanes.start_next(READ), lanes.start_next(READ)), (Some(1), None));
+        assert_eq!((lanes.start_next(APPEND), lanes.start_next(APPEND)), (Some(3), Some(4)));
         assert_eq!(lanes.load(), (3, 1));
-        lanes.complete(Lane::Read, 9 << 20);
-        assert_eq!((lanes.start_next(Lane::Read), lanes.start_next(Lane::Read)), (Some(2), None));
+        lanes.complete(READ, 9 << 20);
+        assert_eq!((lanes.start_next(READ), lanes.start_next(READ)), (Some(2), None));
     }
 
     #[test]
     fn background_concurrency_is_limited() {
         let mut lanes = Lanes::default();
-        (0..10).for_each(|key| lanes.enqueue(Lane::Background, key, 1));
-        let started = std::iter::from_fn(|| lanes.start_next(Lane::Background));
+        (0..10).for_each(|key| lanes.enqueue(BACKGROUND, key, 1));
+        let started = std::iter::from_fn(|| lanes.start_next(BACKGROUND));
         assert_eq!(started.count(), 4);
     }
 
     #[test]
     fn an_append_does_not_wait_behind_fsyncs() {
         let mut lanes = Lanes::default();
-        (0..1000).for_each(|key| lanes.enqueue(Lane::Fsync, key, 0));
-        assert_eq!(std::iter::from_fn(|| lanes.start_next(Lane::Fsync)).count(), FSYNCS_MAX);
-        lanes.enqueue(Lane::Append, 1000, 4096);
-        assert_eq!(lanes.start_next(Lane::Append), Some(1000));
+        (0..1000).for_each(|key| lanes.enqueue(FSYNC, key, 0));
+        assert_eq!(std::iter::from_fn(|| lanes.start_next(FSYNC)).count(), FSYNCS_MAX);
+        lanes.enqueue(APPEND, 1000, 4096);
+        assert_eq!(lanes.start_next(APPEND), Some(1000));
     }
 }

@@ -71,8 +71,8 @@ pub(super) async fn pump(
         }
         driver.reap();
         timers.fire(now_ns);
-        for file in driver.take_files_to_close() {
-            ctx.shared.files.spawn(Box::new(move || drop(file)));
+        for released in driver.take_files_to_close() {
+            ctx.shared.files[released.dir].spawn(Box::new(move || drop(released.file)));
         }
         let busy = more || runnable.any();
         if busy {

@@ -4,7 +4,7 @@ use std::io;
 
 use io_uring::{IoUring, Submitter};
 
-use super::lanes::FSYNCS_MAX;
+use super::lanes::{FSYNCS_MAX, IN_FLIGHT_MAX};
 
 /// Creates the ring with as many of the useful setup flags as this kernel supports.
 pub(super) fn build() -> io::Result<IoUring> {
@@ -37,11 +37,13 @@ pub(super) fn build() -> io::Result<IoUring> {
 
 /// Raises this thread's limit of kernel workers by the number that fsyncs can occupy. With the default of
 /// four per CPU, a write that needs a worker (for example to update the inode) would queue behind the fsyncs.
-pub(super) fn raise_worker_limit(submitter: &Submitter<'_>) {
+/// Each further data directory adds as many as it can occupy, since a disk that hangs keeps its workers.
+pub(super) fn raise_worker_limit(submitter: &Submitter<'_>, dirs: usize) {
+    let more = u32::try_from(FSYNCS_MAX + dirs.saturating_sub(1) * IN_FLIGHT_MAX).expect("few directories");
     // Zero reads a limit without changing it. Kernels before 5.15 reject the call and keep their default.
     let mut limits = [0, 0];
     if submitter.register_iowq_max_workers(&mut limits).is_ok() {
-        let _ = submitter.register_iowq_max_workers(&mut [limits[0] + FSYNCS_MAX as u32, 0]);
+        let _ = submitter.register_iowq_max_workers(&mut [limits[0] + more, 0]);
     }
 }
 

@@ -10,6 +10,12 @@ use io_uring::Submitter;
 
 use crate::limits;
 
+/// A file that is no longer used, with the index of its data directory.
+pub(super) struct Released {
+    pub(super) dir: usize,
+    pub(super) file: Arc<File>,
+}
+
 pub(super) struct FileSlots {
     /// The number of slots; 0 if the kernel does not support the table.
     capacity: u32,
@@ -17,9 +23,9 @@ pub(super) struct FileSlots {
     /// The number of slots that have ever been used.
     used: Cell<u32>,
     /// Released files whose slots have not been cleared in the kernel yet.
-    to_unregister: RefCell<Vec<(u32, Arc<File>)>>,
+    to_unregister: RefCell<Vec<(u32, Released)>>,
     /// Files to close on a helper thread, since closing may block.
-    to_close: RefCell<Vec<Arc<File>>>,
+    to_close: RefCell<Vec<Released>>,
 }
 
 impl FileSlots {
@@ -52,7 +58,7 @@ impl FileSlots {
     }
 
     /// Queues a file that is no longer used for unregistering and closing.
-    pub(super) fn release_file(&self, slot: Option<u32>, file: Arc<File>) {
+    pub(super) fn release_file(&self, slot: Option<u32>, file: Released) {
         match slot {
             Some(slot) => self.to_unregister.borrow_mut().push((slot, file)),
             None => self.to_close.borrow_mut().push(file),
@@ -69,7 +75,7 @@ impl FileSlots {
             match submitter.register_files_update(slot, &[EMPTY]) {
                 Ok(_) => self.free.borrow_mut().push(slot),
                 Err(error) => {
-                    tracing::warn!(%error, fd = file.as_raw_fd(), "failed to remove a closed file from the io_uring file table; the file stays open");
+                    tracing::warn!(%error, fd = file.file.as_raw_fd(), "failed to remove a closed file from the io_uring file table; the file stays open");
                 }
             }
             // Order: close the descriptor last, so that the final close, which may free a deleted file's
@@ -79,7 +85,7 @@ impl FileSlots {
     }
 
     /// Returns the files to close on a helper thread.
-    pub(super) fn take_files_to_close(&self) -> Vec<Arc<File>> {
+    pub(super) fn take_files_to_close(&self) -> Vec<Released> {
         self.to_close.take()
     }
 }

@@ -12,7 +12,7 @@ use storage::buffer::Buffer;
 use storage::disk::{BLOCK_BYTES, Class, Sync};
 
 use super::file::OpenFile;
-use super::lanes::Lane;
+use super::lanes::{Kind, Lane};
 
 pub(super) struct Transfer {
     /// Keeps the file open.
@@ -75,12 +75,13 @@ impl Transfer {
     }
 
     pub(super) fn lane(&self) -> Lane {
-        match (&self.memory, self.class) {
-            (Memory::Fsync, _) => Lane::Fsync,
-            (_, Class::Append) => Lane::Append,
-            (_, Class::Read) => Lane::Read,
-            (_, Class::Background) => Lane::Background,
-        }
+        let kind = match (&self.memory, self.class) {
+            (Memory::Fsync, _) => Kind::Fsync,
+            (_, Class::Append) => Kind::Append,
+            (_, Class::Read) => Kind::Read,
+            (_, Class::Background) => Kind::Background,
+        };
+        Lane { dir: self.file.dir(), kind }
     }
 
     /// The total size of the transfer.
