@@ -10,6 +10,7 @@ pub(crate) mod doctor;
 pub(crate) mod format;
 pub(crate) mod log;
 mod machine_setup;
+mod plain_disk;
 pub(crate) mod recover;
 pub(crate) mod recover_quorum;
 #[cfg(test)]

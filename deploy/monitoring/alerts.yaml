@@ -123,6 +123,19 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: the data directory {{ $labels.dir }} is offline"
 
+      - alert: MillstreamDiskHung
+        expr: max by (instance, dir) (millstream_log_dir_hung) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: the disk of {{ $labels.dir }} hangs"
+
+      # The counter rises during the startup, before the first scrape.
+      - alert: MillstreamRecordsLost
+        expr: sum by (instance) (millstream_log_losses_total) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: {{ $value }} logs may have lost acknowledged records"
+
       - alert: MillstreamPartitionsOffline
         expr: sum by (instance) (millstream_offline_partitions) > 0
         for: 30s

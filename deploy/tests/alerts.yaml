@@ -69,6 +69,10 @@ tests:
       - {series: 'millstream_log_dir_size_bytes{instance="b", dir="/fills"}', values: 1000x480}
       - {series: 'millstream_log_dir_offline{instance="a", dir="/d"}', values: 0x480}
       - {series: 'millstream_log_dir_offline{instance="b", dir="/lost"}', values: 0x59 1x420}
+      - {series: 'millstream_log_dir_hung{instance="a", dir="/d"}', values: 0x480}
+      - {series: 'millstream_log_dir_hung{instance="b", dir="/lost"}', values: 0x59 1x420}
+      - {series: 'millstream_log_losses_total{instance="a", core="0"}', values: 0x480}
+      - {series: 'millstream_log_losses_total{instance="b", core="0"}', values: 0x59 1x420}
       - {series: 'millstream_offline_replicas{instance="a", core="0"}', values: 0x480}
       - {series: 'millstream_offline_replicas{instance="b", core="0"}', values: 0x59 2x420}
       - {series: 'millstream_isr_shrinks_total{instance="a", core="0"}', values: 0x59 40x420}
@@ -228,6 +232,18 @@ tests:
         exp_alerts:
           - exp_labels: {instance: b, dir: /lost, severity: critical}
             exp_annotations: {summary: "b: the data directory /lost is offline"}
+      - {alertname: MillstreamDiskHung, eval_time: 59m, exp_alerts: []}
+      - alertname: MillstreamDiskHung
+        eval_time: 62m
+        exp_alerts:
+          - exp_labels: {instance: b, dir: /lost, severity: critical}
+            exp_annotations: {summary: "b: the disk of /lost hangs"}
+      - {alertname: MillstreamRecordsLost, eval_time: 59m, exp_alerts: []}
+      - alertname: MillstreamRecordsLost
+        eval_time: 62m
+        exp_alerts:
+          - exp_labels: {instance: b, severity: warning}
+            exp_annotations: {summary: "b: 1 logs may have lost acknowledged records"}
       - {alertname: MillstreamPartitionsOffline, eval_time: 59m, exp_alerts: []}
       - alertname: MillstreamPartitionsOffline
         eval_time: 62m

@@ -169,7 +169,7 @@ pub fn print_truncations(entries: &[Truncation]) -> Vec<u8> {
 }
 
 /// Parses the single line of `millstream-log-start`.
-pub(crate) fn parse_log_start(bytes: &[u8]) -> Result<Option<i64>, Corruption> {
+pub fn parse_log_start(bytes: &[u8]) -> Result<Option<i64>, Corruption> {
     Ok(parse_checkpoint(bytes, |line| line.trim().parse().ok())?.first().copied())
 }
 

@@ -8,19 +8,27 @@
 //!   and fsync their segments, then the file header marks the region as no longer live, and only then is the
 //!   region reused.
 //! - Frames only duplicate batches, with their offsets. A log opened after a crash replays only the batches
-//!   beyond its end offset ([`Log::replay`](crate::log::Log::replay)).
-//! - A log that rolls back appends or is truncated records its new end offset before those offsets are
-//!   reused: a frame without batches revokes everything that earlier frames hold beyond that end offset.
+//!   beyond its end offset ([`Log::replay_leftover`](crate::log::Log::replay_leftover)).
+//! - A log writes frames only under a [lease](crate::lease), and the file is removed only after all its
+//!   leases are released.
 //!
 //! Whenever the commit log cannot accept a flush, the log writes directly to its segment instead. This also
 //! provides backpressure when the tails exceed their memory budget.
 
 mod backlog;
+mod earlier_file;
+mod format;
 mod group;
 mod leftover;
+mod legacy;
 mod maintenance;
+mod members;
+mod region_scan;
 mod regions;
+mod scan;
+mod sectors;
 mod space;
+mod whole_file;
 mod writer;
 
 use std::cell::{Cell, RefCell};
@@ -31,16 +39,23 @@ use std::task::{Poll, Waker};
 
 pub(crate) use self::backlog::TailSize;
 use self::backlog::{Backlog, Entry};
-pub use self::group::Frame;
-pub(crate) use self::group::{FrameHeader, without_revoked};
-pub use self::leftover::{LeftoverCommitLog, file_name, parse_file_name};
+pub use self::earlier_file::EarlierFile;
+pub use self::format::{FrameHeader, KEPT_PREFIX, file_name, parse_file_name};
+pub use self::leftover::{DiscardReason, Leftover, LogKey, Loss, LossCause};
+pub use self::legacy::Frame;
+pub(crate) use self::legacy::without_revoked;
+use self::members::Members;
+pub use self::region_scan::FoundFrame;
 use self::regions::{Regions, Registration};
+pub use self::scan::{Scan, ScanOptions};
 use self::space::Space;
+pub use self::whole_file::LeftoverCommitLog;
 use self::writer::Writer;
 pub(crate) use self::writer::{GroupId, Staging};
 use crate::Error;
 pub use crate::compat::commit_log::*;
 use crate::disk::{BLOCK_BYTES, Disk, LocalFuture};
+use crate::lease::CommitLogId;
 use crate::segment::tail::WRITE_BYTES_MAX;
 
 /// A directory that exists while commit logs may hold records that are missing from the segments. Apache
@@ -76,7 +91,7 @@ impl Default for Limits {
 pub struct CommitLog {
     disk: Rc<dyn Disk>,
     name: String,
-    number: u64,
+    id: CommitLogId,
     salt: u64,
     limits: Limits,
     /// None of these cells is borrowed across an await.
@@ -86,9 +101,7 @@ pub struct CommitLog {
     backlog: RefCell<Backlog>,
     /// Once set, the commit log accepts no more writes.
     failure: RefCell<Option<Error>>,
-    /// A log was dropped with batches that only this file holds, so the entire file must be kept for the next
-    /// startup.
-    must_keep_file: Cell<bool>,
+    members: Members,
     /// Tasks waiting for a group commit or for maintenance to finish.
     waiters: RefCell<Vec<Waker>>,
 }
@@ -143,7 +156,7 @@ impl CommitLog {
         Rc::new(Self {
             disk,
             name: file_name(core, number),
-            number,
+            id: CommitLogId::new(core, number, salt),
             salt,
             limits,
             writer: RefCell::default(),
@@ -151,13 +164,26 @@ impl CommitLog {
             space: RefCell::default(),
             backlog: RefCell::new(Backlog::new(limits)),
             failure: RefCell::default(),
-            must_keep_file: Cell::new(false),
+            members: Members::default(),
             waiters: RefCell::default(),
         })
     }
 
     pub fn number(&self) -> u64 {
-        self.number
+        self.id.number
+    }
+
+    pub(crate) fn id(&self) -> CommitLogId {
+        self.id
+    }
+
+    pub(crate) fn members(&self) -> &Members {
+        &self.members
+    }
+
+    /// Whether a log that has a lease could write frames.
+    pub(crate) fn is_usable(&self) -> bool {
+        self.failure.borrow().is_none() && self.space.borrow().has_file()
     }
 
     pub fn written(&self) -> WriteStats {
@@ -183,19 +209,14 @@ impl CommitLog {
         self.backlog.borrow_mut().track(membership, size, was_written);
     }
 
-    pub(crate) fn keep_file(&self) {
-        self.must_keep_file.set(true);
-    }
-
-    /// Removes the file after all logs were closed. Returns false and keeps the file if a log's segments
-    /// still lack some of its data.
+    /// Removes the file after all logs were closed. Returns false and keeps the file if a log has not
+    /// released its lease.
     pub fn remove(self: &Rc<Self>) -> LocalFuture<'static, Result<bool, Error>> {
         let this = Rc::clone(self);
         Box::pin(async move {
             this.fail(Error::Fenced("the commit log was closed".to_owned()));
             this.wait_until(|| !this.space.borrow().is_running).await;
-            if this.must_keep_file.get() || this.regions.borrow().members().any(|log| log.needs_commit_log())
-            {
+            if this.members.needs_file() {
                 return Ok(false);
             }
             remove_if_exists(&*this.disk, &this.name).await.map(|()| true)

@@ -61,6 +61,11 @@ impl Error {
             _ => false,
         }
     }
+
+    /// Whether the device or the filesystem has lost the data, rather than refused access to it.
+    pub(crate) fn is_media_error(&self) -> bool {
+        matches!(self, Self::Io { source, .. } if source.raw_os_error().is_some_and(|it| MEDIA_ERRORS.contains(&it)))
+    }
 }
 
 pub(crate) fn is_shortage(error: &io::Error) -> bool {
@@ -78,6 +83,8 @@ fn is_out_of_descriptors(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(ENFILE | EMFILE))
 }
 
+/// EIO, ENODATA, EBADMSG and EUCLEAN.
+const MEDIA_ERRORS: [i32; 4] = [5, 61, 74, 117];
 const ENFILE: i32 = 23;
 const EMFILE: i32 = 24;
 

@@ -19,6 +19,7 @@ mod flushed;
 pub mod format;
 pub mod group_commit;
 pub mod leader_epochs;
+pub mod lease;
 pub mod log;
 mod log_identity;
 pub mod partition_dir;

@@ -44,7 +44,7 @@ use protocol::records::batch::NO_TIMESTAMP;
 
 use self::activity::{Activities, Activity};
 pub use self::append::{AppendError, Appended, Offsets, Stamp};
-use self::commit::Committer;
+use self::commit::CommitState;
 use self::deferred::DeferredJob;
 pub use self::export::ExportedSegment;
 pub use self::lookup::{TimestampAndOffset, TimestampQuery, max_timestamp_in, record_in};
@@ -52,12 +52,13 @@ pub use self::read::{ReadOutcome, Slices};
 use self::read_ahead::ReadAhead;
 use self::rejected::RejectedProducers;
 use self::remove::{PendingDeletion, RenamedSegment, UnsyncedDeletion};
-pub use self::replay::{DiscardReason, DiscardedRange};
+pub use self::replay::{DiscardedRange, EarlierFiles};
 pub use self::truncate::RemotePrefix;
 pub use self::waiters::Durable;
 use self::waiters::Waiters;
 use crate::Error;
 use crate::cache::{ChunkList, TailCache};
+pub use crate::commit_log::DiscardReason;
 pub use crate::compat::log::*;
 pub use crate::config::{Durability, LogConfig};
 use crate::disk::{Disk, LocalFuture};
@@ -85,12 +86,9 @@ pub struct Log {
     is_full: RefCell<Option<Rc<Cell<bool>>>>,
     state: RefCell<State>,
     waiters: Waiters,
-    /// Set if the core has a commit log.
-    committer: OnceCell<Box<Committer>>,
+    commit: CommitState,
     /// The log is queued in a [`GroupCommit`](crate::group_commit::GroupCommit) or being flushed by it.
     pub(crate) is_scheduled: Cell<bool>,
-    /// Commit logs of earlier runs may hold this log's batches up to this offset.
-    leftover_offset: Cell<i64>,
 }
 
 /// The mutable state of a log. Never borrowed across an await.

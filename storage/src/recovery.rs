@@ -26,7 +26,9 @@
 //!      the records contain such zeros and other bytes in them changed. Nothing on disk distinguishes these
 //!      cases, so every [`TruncatedRange`] is reported, including whether valid batches followed it.
 //! - A log that ends before its recovery point, with nothing after that end, is not corrupt but incomplete,
-//!   as in a copy of a running broker. It continues from its actual end, and this is reported too.
+//!   as in a copy of a running broker. It continues from its actual end, and this is reported too. So does a
+//!   log with zeros from the end of a valid batch to the end of its sector, whatever follows: that sector is
+//!   older than the later ones, and not corrupt.
 //! - A batch that repeats an earlier offset is invalid even if its checksum matches, because the checksum
 //!   does not cover the base offset.
 //!
@@ -37,12 +39,12 @@
 //!
 //! If the catalogue contradicts the files, the files win and the catalogue is ignored.
 //!
-//! Producer state comes from the catalogue or the newest snapshot, plus the batches after it. Indexes come
-//! from their files, as far as the batches confirm them. With a catalogue, nothing below the recovery point
-//! is read, and index entries missing there are rebuilt later. Without one (the directory was written by
-//! Apache Kafka, or the catalogue was lost), the last segment is read in full, as Kafka does, and of every
-//! other segment only the part that its index does not cover. An entry with a recovery offset but no segments
-//! represents Kafka's own recovery point checkpoint.
+//! Producer state comes from the catalogue or the newest snapshot, plus the batches after it. It is used only
+//! if all those batches still exist. Indexes come from their files, as far as the batches confirm them. With
+//! a catalogue, nothing below the recovery point is read, and index entries missing there are rebuilt later.
+//! Without one (the directory was written by Apache Kafka, or the catalogue was lost), the last segment is
+//! read in full, as Kafka does, and of every other segment only the part that its index does not cover. An
+//! entry with a recovery offset but no segments represents Kafka's own recovery point checkpoint.
 
 mod listing;
 mod report;
@@ -224,7 +226,9 @@ impl Recovery<'_> {
             self.replay_from = known.recovery.offset;
             return Ok(None);
         }
-        while let Some(offset) = snapshots.pop_last() {
+        let first = listing.logs.keys().next().copied().unwrap_or(0);
+        // An older snapshot would miss the batches that were deleted after it.
+        while let Some(offset) = snapshots.pop_last().filter(|offset| *offset >= first) {
             let path = self.path(offset, SegmentFile::Snapshot);
             let bytes = match read_small_file(self.disk, &path, SNAPSHOT_BYTES_MAX).await {
                 Err(Error::Corrupt { .. }) => continue,
@@ -238,7 +242,7 @@ impl Recovery<'_> {
             return Ok(Some(offset));
         }
         self.producers.clear();
-        self.replay_from = listing.logs.keys().next().copied().unwrap_or(0);
+        self.replay_from = first;
         Ok(None)
     }
 

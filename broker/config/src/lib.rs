@@ -307,6 +307,10 @@ impl Config {
         Some(self.cores[core].commit_log).filter(|it| it.file_bytes > 0 && it.segment_write_bytes > 0)
     }
 
+    pub fn disk_timeout(&self) -> Duration {
+        Duration::from_millis(self.disk_timeout_ms)
+    }
+
     pub fn shutdown_timeout(&self) -> Duration {
         Duration::from_millis(self.shutdown_timeout_ms)
     }

@@ -52,6 +52,9 @@ table! {
     node("reserve_bytes", Long, Text("268435456"), AtLeast(0), Medium, Honoured,
         "Free space to keep on each data directory's disk; below it, writes are rejected while reads and \
          deletions continue.") => RESERVE_BYTES: u64, reserve_bytes;
+    node("disk_timeout_ms", Long, Text("30000"), AtLeast(1000), Medium, Honoured,
+        "How long an operation on a data directory may take. Beyond that its disk counts as hung: the broker \
+         is not ready, and leaves that disk's partitions to other replicas.") => DISK_TIMEOUT_MS: u64, disk_timeout_ms;
     node("auto_balance", Boolean, Text("false"), Any, Medium, Honoured,
         "Whether this node, while it is the active controller, reassigns partitions so that all brokers have \
          their share of replicas and leaders.") => AUTO_BALANCE: bool;

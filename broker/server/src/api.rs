@@ -358,6 +358,7 @@ pub(crate) fn dispatch(shard: &Rc<Shard>, caller: &Caller, frame: Bytes) -> Repl
     // Close instead of denying, because clients retry after a disconnect but not after a denial.
     if !shard.auth.can_authorize(caller) && !SESSION_APIS.contains(&key) {
         return Reply::Close(match key {
+            _ if caller.is_image_loaded() => CloseReason::AclsStale,
             ApiKey::Vote => CloseReason::VoterNotSuperUser,
             _ => CloseReason::AclsNotLoaded,
         });

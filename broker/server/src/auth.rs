@@ -1,6 +1,6 @@
 //! Authentication and authorization: TLS keys, SASL, delegation tokens, ACLs and the audit log.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use client::peer::ClientKey;
@@ -27,11 +27,19 @@ pub(crate) struct Auth {
     jwks: JwksCache,
     token_credentials: TokenCredentials,
     audit: Rc<Audit>,
+    /// The metadata has stopped advancing, so its ACLs may have been revoked.
+    is_metadata_stale: Cell<bool>,
 }
 
 impl Auth {
     pub(crate) fn new(context: Rc<CoreContext>, tls_keys: TlsKeys, client_keys: Vec<ClientKey>) -> Self {
-        let (jwks, token_credentials, audit) = Default::default();
-        Self { context, tls_keys: RefCell::new(tls_keys), client_keys, jwks, token_credentials, audit }
+        let (jwks, token_credentials, audit, is_metadata_stale) = Default::default();
+        let tls_keys = RefCell::new(tls_keys);
+        Self { context, tls_keys, client_keys, jwks, token_credentials, audit, is_metadata_stale }
+    }
+
+    /// Returns whether that is a change.
+    pub(crate) fn set_metadata_stale(&self, is_stale: bool) -> bool {
+        self.is_metadata_stale.replace(is_stale) != is_stale
     }
 }

@@ -3,7 +3,7 @@
 //! 1. The old core writes out most of the log's tail, while requests continue.
 //! 2. Every core starts to hold its work for the partition, and sends the old core a barrier. Mailboxes are
 //!    FIFO, so the old core then has all the work that it will get.
-//! 3. The old core completes that work and closes the log, which revokes its frames in the commit log.
+//! 3. The old core completes that work and closes the log, which releases its lease on the commit log.
 //! 4. The new core takes over the replica's state and opens the log. The old core forgets the replica.
 //! 5. Every core updates its placement table and sends the held work to the owner, in order.
 //! 6. The new core rewrites its catalogue, and then the old one.
@@ -19,11 +19,10 @@
 use std::cell::Cell;
 use std::future::ready;
 use std::rc::Rc;
-use std::time::Duration;
 
 use cluster::controller::is_internal_topic;
 use reactor::host;
-use reactor::timeout::{with_deadline, with_timeout};
+use reactor::timeout::with_deadline;
 use storage::disk::{Class, LocalFuture};
 use tokio::sync::Mutex;
 
@@ -42,8 +41,6 @@ pub(crate) use error::MoveError;
 
 /// How many moves may run or wait for their turn.
 const PENDING_MAX: usize = 64;
-/// How long a move holds up metadata while it waits for the checkpoint lock.
-const LOCK_TIMEOUT: Duration = Duration::from_millis(10);
 
 /// One core's part in moving partitions. Get it with `mailbox::local`.
 pub(crate) struct Mover {
@@ -121,7 +118,7 @@ impl Mover {
         result.fulfil(moved);
         // Order: the new core first, so that some catalogue describes the log at all times.
         for core in previous.into_iter().flat_map(|previous| [requested.core, previous]) {
-            self.on(core, async |it| it.maintenance.checkpoint().await).await;
+            self.on(core, async move |it| it.checkpoint(requested.id).await).await;
         }
         self.pending.set(self.pending.get() - 1);
     }
@@ -151,17 +148,9 @@ impl Mover {
         Ok(Moved { previous_core, pause_ns })
     }
 
-    /// Takes the metadata lock and the checkpoint lock. A checkpoint may be slow or hang on any disk, and
-    /// metadata does not wait for it.
     async fn lock(&self) -> impl Sized {
-        loop {
-            drop(self.maintenance.lock_checkpoints().await);
-            // Order: the metadata lock first, because applying metadata may write a checkpoint.
-            let metadata = self.context.metadata_lock.lock().await;
-            if let Some(checkpoints) = with_timeout(LOCK_TIMEOUT, self.maintenance.lock_checkpoints()).await {
-                return (metadata, checkpoints);
-            }
-        }
+        // Order: the metadata lock first, because applying metadata may write a checkpoint.
+        (self.context.metadata_lock.lock().await, self.maintenance.lock_collection().await)
     }
 
     fn check(&self, Move { id, core, reason, deadline_ns }: Move) -> Result<(), MoveError> {

@@ -2,9 +2,11 @@
 //! compaction and the free space reserve.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use reactor::host;
+use reactor::log_limit::LogLimit;
+use storage::disk::LocalFuture;
 use tokio::sync::Mutex;
 
 use crate::context::CoreContext;
@@ -12,6 +14,7 @@ use crate::metadata::ControllerClient;
 use crate::partition::partitions::Partitions;
 
 pub(crate) mod catalogues;
+mod checkpoint_files;
 mod checkpoints;
 pub(crate) mod commit_logs;
 mod disk_space;
@@ -20,7 +23,7 @@ mod log_sizes;
 mod retention;
 pub(crate) mod unsynced;
 
-use commit_logs::files::LeftoverFiles;
+use checkpoint_files::CheckpointFiles;
 use log_cleaner::CleanerState;
 
 /// One core's state of log maintenance.
@@ -29,14 +32,13 @@ pub(crate) struct Maintenance {
     partitions: Rc<Partitions>,
     controller: Rc<ControllerClient>,
     pub(crate) log_cleaner: CleanerState,
-    /// Core 0 only: the commit logs of earlier runs, by log directory, until they are replayed and removed.
-    leftover_commit_logs: RefCell<Vec<LeftoverFiles>>,
-    /// When the catalogues were last written.
-    checkpointed_ns: Cell<u64>,
-    /// How many times the catalogues have been written.
-    checkpoint_count: Cell<u64>,
-    /// Serializes writes of the checkpoint files; see `lock_checkpoints`.
-    checkpoint_lock: Mutex<()>,
+    /// Core 0 only: one for each log directory.
+    checkpoint_files: Vec<CheckpointFiles>,
+    collection_lock: Mutex<()>,
+    /// The log directories whose stale checkpoints are being rewritten.
+    saving_stale: RefCell<BTreeSet<usize>>,
+    /// Limits log lines about catalogues and checkpoint files that cannot be written.
+    failure_lines: LogLimit,
     log_sizes: Cell<log_sizes::LogSizes>,
 }
 
@@ -48,10 +50,10 @@ impl Maintenance {
     ) -> Self {
         Self {
             log_cleaner: CleanerState::new(context.config.dynamic.log_cleaner),
-            leftover_commit_logs: RefCell::default(),
-            checkpointed_ns: Cell::new(host().now_ns()),
-            checkpoint_count: Cell::new(0),
-            checkpoint_lock: Mutex::default(),
+            checkpoint_files: partitions.log_dirs.iter().map(|_| CheckpointFiles::default()).collect(),
+            collection_lock: Mutex::default(),
+            saving_stale: RefCell::default(),
+            failure_lines: LogLimit::default(),
             log_sizes: Cell::default(),
             context,
             partitions,
@@ -59,8 +61,9 @@ impl Maintenance {
         }
     }
 
-    /// Spawns the retention task and the log cleaner.
+    /// Spawns the tasks of the checkpoints, retention and the log cleaner.
     pub(crate) fn start(self: &Rc<Self>) {
+        self.start_checkpoints();
         retention::start(self);
         log_cleaner::start(self);
     }
@@ -69,8 +72,16 @@ impl Maintenance {
         self.partitions
             .log_dirs
             .iter()
-            .filter(|log_dir| !log_dir.is_offline.get())
-            .for_each(|log_dir| log_dir.tick_writes());
+            .filter(|log_dir| !log_dir.health.is_offline())
+            .for_each(|log_dir| log_dir.commit_logs.tick(&log_dir.location.path));
+    }
+
+    fn on<R: Send + 'static>(
+        &self,
+        core: usize,
+        work: impl AsyncFnOnce(Rc<Self>) -> R + Send + 'static,
+    ) -> LocalFuture<'static, R> {
+        self.context.mailbox.on(core, move |maintenance: &Rc<Self>| Box::pin(work(maintenance.clone())))
     }
 
     /// Retries failed writes of the logs' auxiliary files.

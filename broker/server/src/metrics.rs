@@ -100,6 +100,7 @@ pub(crate) struct Metrics {
     /// Segments deleted by retention.
     pub(crate) deleted_segments: Counter,
     pub(crate) deleted_bytes: Counter,
+    pub(crate) log_losses: Counter,
     pub(crate) cleaner_runs: Counter,
     pub(crate) cleaner_read_bytes: Counter,
     pub(crate) cleaner_written_bytes: Counter,

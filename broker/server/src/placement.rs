@@ -6,6 +6,8 @@ use std::collections::HashMap;
 
 use foldhash::fast::FixedState;
 use protocol::ids::Uuid;
+use storage::catalogue::Entry;
+use storage::log::LogIdentity;
 
 pub(crate) mod balancer;
 
@@ -14,6 +16,16 @@ pub(crate) mod balancer;
 pub(crate) struct PartitionId {
     pub(crate) topic: Uuid,
     pub(crate) index: i32,
+}
+
+impl PartitionId {
+    pub(crate) fn of(log: &LogIdentity) -> Self {
+        Self { topic: log.topic_id, index: log.partition }
+    }
+
+    pub(crate) fn of_entry(entry: &Entry) -> Self {
+        Self { topic: Uuid(entry.topic_id), index: entry.partition }
+    }
 }
 
 /// Why a partition is on its core. The values are those of DescribeActivity.

@@ -1,11 +1,11 @@
 //! Offline recovery: replays the commit logs of a crashed broker into its segments, then removes them.
 //!
-//! This is a subset of startup, and leaves the directories as a crash would: it writes no catalogue,
-//! checkpoint file or clean shutdown marker. So it can be killed at any point, and the next broker still sees
-//! an unclean shutdown.
+//! This is a subset of startup, and leaves the directories as a crash would: it writes no catalogue and no
+//! clean shutdown marker. So it can be killed at any point, and the next broker still sees an unclean
+//! shutdown.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use futures_util::{StreamExt, stream};
@@ -15,26 +15,29 @@ use storage::Error;
 use storage::cache::TailCache;
 use storage::catalogue::{self, Entry, MergedCatalogue, RecoveryPoint};
 use storage::checkpoint::write_atomically;
-use storage::commit_log::{Frame, remove_marker};
+use storage::commit_log::{EarlierFile, Leftover, Loss, LossCause, Scan, ScanOptions, remove_marker};
 use storage::disk::{Disk, LocalFuture};
 use storage::format::UNSYNCED;
-use storage::log::{DiscardedRange, Log, LogIdentity};
+use storage::log::{EarlierFiles, Log, LogIdentity};
 use tokio::sync::OnceCell;
 
 use crate::ServerError;
 use crate::maintenance::catalogues::LastShutdown;
-use crate::maintenance::commit_logs::files::{LeftoverFiles, PartitionFrames};
+use crate::maintenance::commit_logs::files::{self, LeftoverFiles};
 use crate::partition::recovery_report;
 use crate::placement::PartitionId;
 
 pub use self::layout::NodeMetadata;
 
 mod layout;
+mod log_starts;
 
 use layout::Layout;
 
 /// Most logs open at a time. Each spends most of its time in fsyncs, which the device can merge.
 const CONCURRENT_LOGS_MAX: usize = 64;
+/// How much of the commit logs stays in memory between their scan and the replay.
+const CACHE_BYTES: usize = 64 << 20;
 
 /// An offline recovery of one node's data directories. The caller holds their locks.
 pub struct Recovery {
@@ -42,6 +45,8 @@ pub struct Recovery {
     pub dirs: Vec<(PathBuf, Uuid)>,
     /// `None` if no directory has a readable metadata log.
     pub metadata: Option<NodeMetadata>,
+    /// Gives up the records of commit logs that are corrupt, unreadable or missing, instead of keeping them.
+    pub is_salvaging: bool,
 }
 
 #[derive(Debug, Default)]
@@ -54,6 +59,8 @@ pub struct Report {
     pub incomplete: usize,
     /// Partitions that could not be replayed, each with the reason.
     pub failures: Vec<String>,
+    /// What a salvage would give up, or has given up: a partition and its offsets, each with the reason.
+    pub losses: Vec<String>,
     /// For each directory, whether its commit logs and marker were kept.
     pub is_kept: Vec<bool>,
 }
@@ -63,14 +70,21 @@ struct Replay {
     /// The index of the log's data directory.
     dir: usize,
     log: LogIdentity,
-    frames: Vec<Frame>,
-    /// The data directories whose commit logs have these frames.
-    sources: Vec<usize>,
+    leftover: Leftover,
+}
+
+impl Replay {
+    /// The data directories whose commit logs the log may need.
+    fn sources(&self) -> Vec<usize> {
+        self.leftover.dirs().chain([self.dir]).collect()
+    }
 }
 
 struct Replayed {
     records: i64,
     is_incomplete: bool,
+    /// The losses that only a salvage accepts.
+    corruption: Vec<Loss>,
 }
 
 /// One data directory while its logs are replayed.
@@ -79,6 +93,7 @@ struct OpenDir {
     catalogue: MergedCatalogue,
     /// False if Apache Kafka may have changed the files since the catalogue was written.
     is_catalogue_current: bool,
+    is_salvaging: bool,
     /// Set once the marker that makes the next start raise all leader epochs is durable.
     wants_new_epochs: OnceCell<()>,
 }
@@ -90,40 +105,71 @@ impl Recovery {
     }
 
     async fn recover(&self, disks: &[Rc<dyn Disk>]) -> Result<Report, ServerError> {
-        let (mut files, mut frames) = (Vec::new(), Vec::new());
-        let mut layout = Layout::new(self.metadata.as_ref());
+        let (mut listed, mut layout) = (Vec::new(), Layout::new(self.metadata.as_ref()));
         for (dir, disk) in disks.iter().enumerate() {
-            let listed = LeftoverFiles::list(&**disk).await.map_err(self.failed(dir))?;
-            for file in &listed.names {
-                frames.extend(PartitionFrames::read(&**disk, dir, file).await.map_err(self.failed(dir))?);
-            }
-            files.push(listed);
+            listed.push(LeftoverFiles::list(&**disk).await.map_err(self.failed(dir))?);
             layout.add(&**disk, self.dirs[dir].1).await.map_err(self.failed(dir))?;
         }
+        let (files, mut logs) = self.scan(disks, &listed).await?;
         let mut report = Report { is_kept: vec![false; disks.len()], ..Report::default() };
-        let replays = assign(frames, &layout, &mut report);
+        layout.lease_holders().for_each(|id| _ = logs.entry(id).or_default());
+        if files.iter().any(EarlierFile::concerns_all_logs) {
+            layout.stored().for_each(|id| _ = logs.entry(id).or_default());
+        }
+        let replays = assign(logs, &layout, &mut report);
         let mut dirs = BTreeMap::new();
         for dir in (0..disks.len()).filter(|dir| replays.iter().any(|replay| replay.dir == *dir)) {
             dirs.insert(dir, self.open_dir(dir, &disks[dir]).await.map_err(self.failed(dir))?);
         }
-        let cache = Rc::new(TailCache::new(0));
-        let replaying = stream::iter(replays).map(async |mut replay| {
-            let replayed = dirs[&replay.dir].replay(&mut replay, &layout, cache.clone()).await;
-            (replay, replayed)
+        let replaying = stream::iter(replays).map(async |replay| {
+            let earlier = EarlierFiles { files: &files, disks, dir: replay.dir };
+            let replayed = dirs[&replay.dir].replay(&replay, &layout, earlier).await;
+            (self.dirs[replay.dir].0.join(replay.log.directory()), replay.sources(), replayed)
         });
-        for (replay, replayed) in replaying.buffer_unordered(CONCURRENT_LOGS_MAX).collect::<Vec<_>>().await {
-            let path = self.dirs[replay.dir].0.join(replay.log.directory());
+        for (path, sources, replayed) in
+            replaying.buffer_unordered(CONCURRENT_LOGS_MAX).collect::<Vec<_>>().await
+        {
             match replayed {
-                Ok(replayed) => report.add(&replayed),
-                Err(error) => report.fail(format!("{}: {error}", path.display()), &replay.sources),
+                Ok(replayed) => report.add(&path, &replayed, if self.is_salvaging { &[] } else { &sources }),
+                Err(error) => report.fail(format!("{}: {error}", path.display()), &sources),
             }
         }
+        let is_postponed = !self.is_salvaging && !report.losses.is_empty();
+        for file in files.iter().filter(|file| is_postponed && file.concerns_all_logs()) {
+            report.is_kept[file.dir] = true;
+        }
         report.failures.sort();
+        report.losses.sort();
         for (dir, disk) in disks.iter().enumerate().filter(|(dir, _)| !report.is_kept[*dir]) {
-            files[dir].remove(&**disk).await.map_err(self.failed(dir))?;
+            // Order: before the marker lets Apache Kafka in.
+            log_starts::save(&**disk).await.map_err(self.failed(dir))?;
+            files::remove(&**disk, files.iter().filter(|file| file.dir == dir).collect())
+                .await
+                .map_err(self.failed(dir))?;
             remove_marker(&**disk).await.map_err(self.failed(dir))?;
         }
         Ok(report)
+    }
+
+    async fn scan(
+        &self,
+        disks: &[Rc<dyn Disk>],
+        listed: &[LeftoverFiles],
+    ) -> Result<(Vec<EarlierFile>, BTreeMap<PartitionId, Leftover>), ServerError> {
+        let names = listed.iter().enumerate().flat_map(|(dir, it)| it.names().map(move |name| (dir, name)));
+        let cache_bytes = CACHE_BYTES / listed.iter().flat_map(LeftoverFiles::names).count().max(1);
+        let options = ScanOptions { cache_bytes, is_salvaging: true };
+        let (mut files, mut all) = (Vec::new(), BTreeMap::<PartitionId, Leftover>::new());
+        for (dir, name) in names {
+            let scan = Scan::read(&*disks[dir], (dir, name), options, &mut |_| {}).await;
+            let Scan { file, logs } = scan.map_err(self.failed(dir))?;
+            recovery_report::report_commit_log(&self.dirs[dir].0, &file);
+            files.push(file);
+            for ((topic, index), leftover) in logs {
+                all.entry(PartitionId { topic, index }).or_default().merge(leftover);
+            }
+        }
+        Ok((files, all))
     }
 
     async fn open_dir(&self, dir: usize, disk: &Rc<dyn Disk>) -> Result<OpenDir, Error> {
@@ -139,7 +185,8 @@ impl Recovery {
             catalogue = catalogue::read_all(&**disk, self.dirs[dir].1, 0).await?;
         }
         let is_catalogue_current = since.is_some() && !is_outdated;
-        Ok(OpenDir { disk: disk.clone(), catalogue, is_catalogue_current, wants_new_epochs: OnceCell::new() })
+        let (disk, is_salvaging) = (disk.clone(), self.is_salvaging);
+        Ok(OpenDir { disk, catalogue, is_catalogue_current, is_salvaging, wants_new_epochs: OnceCell::new() })
     }
 
     fn failed(&self, dir: usize) -> impl Fn(Error) -> ServerError {
@@ -149,26 +196,17 @@ impl Recovery {
     }
 }
 
-/// Groups the frames by the log that they belong to. `found` is in the order of each directory's files.
-fn assign(found: Vec<PartitionFrames>, layout: &Layout<'_>, report: &mut Report) -> Vec<Replay> {
-    let mut located = Vec::new();
-    for partition in found {
-        match layout.locate(partition.id, partition.dir) {
-            Ok(Some(place)) => located.push((place, partition)),
-            Ok(None) => {}
-            Err(why) => report.fail(format!("{}: {why}", layout.name(partition.id)), &[partition.dir]),
+/// Finds the log of each partition that may need a commit log.
+fn assign(logs: BTreeMap<PartitionId, Leftover>, layout: &Layout<'_>, report: &mut Report) -> Vec<Replay> {
+    let mut replays = Vec::new();
+    for (id, leftover) in logs {
+        let found_in: Vec<usize> = leftover.dirs().collect();
+        match layout.locate(id, &found_in) {
+            Ok(place) => replays.extend(place.map(|(dir, log)| Replay { dir, log, leftover })),
+            Err(why) => report.fail(format!("{}: {why}", layout.name(id)), &found_in),
         }
     }
-    // Order: as at startup, frames that a log left in another directory precede those in its own.
-    located.sort_by_key(|((dir, _), partition)| (*dir == partition.dir, partition.write_order()));
-    let mut replays: BTreeMap<(usize, PartitionId), Replay> = BTreeMap::new();
-    for ((dir, log), partition) in located {
-        let new = || Replay { dir, log, frames: Vec::new(), sources: Vec::new() };
-        let replay = replays.entry((dir, partition.id)).or_insert_with(new);
-        replay.frames.extend(partition.frames);
-        replay.sources.push(partition.dir);
-    }
-    replays.into_values().collect()
+    replays
 }
 
 impl OpenDir {
@@ -193,19 +231,21 @@ impl OpenDir {
 
     async fn replay(
         &self,
-        replay: &mut Replay,
+        replay: &Replay,
         layout: &Layout<'_>,
-        cache: Rc<TailCache>,
+        earlier: EarlierFiles<'_>,
     ) -> Result<Replayed, Error> {
-        let (dir, now_ms) = (&replay.log, host().wall_ms());
-        let entry = self.entry(replay, layout);
+        let (dir, entry, now_ms) = (&replay.log, self.entry(replay, layout), host().wall_ms());
+        let cache = Rc::new(TailCache::new(0));
         let log = Log::open(self.disk.clone(), dir.clone(), layout.config(dir), entry, cache, now_ms).await?;
         let end_offset = log.end_offset();
-        let lost_records = log.replay(std::mem::take(&mut replay.frames), now_ms).await?;
-        for DiscardedRange { first_offset, last_offset, why } in &lost_records {
-            tracing::error!(partition = %dir, first_offset, last_offset, "acknowledged records are given up: {why}");
-        }
-        let is_incomplete = recovery_report::report(&log) || !lost_records.is_empty();
+        let losses = log.replay_leftover(&replay.leftover, earlier, now_ms).await?;
+        let is_corruption = |loss: &&Loss| !matches!(loss.cause, LossCause::Discarded(_));
+        let (corruption, records): (Vec<_>, _) =
+            (losses.iter().filter(is_corruption).cloned().collect(), log.end_offset() - end_offset);
+        // The log keeps its lease, so the loss is found again.
+        let is_postponed = !corruption.is_empty() && !self.is_salvaging;
+        let is_incomplete = recovery_report::report(&log, if is_postponed { &[] } else { &losses });
         if is_incomplete {
             // Order: before the commit logs are removed, after which nothing shows that these offsets were
             // used.
@@ -214,16 +254,23 @@ impl OpenDir {
                 .get_or_try_init(|| write_atomically(&*self.disk, UNSYNCED, Vec::new()))
                 .await?;
         }
-        log.close().await?;
-        Ok(Replayed { records: log.end_offset() - end_offset, is_incomplete })
+        if !is_postponed {
+            log.close().await?;
+        }
+        Ok(Replayed { records, is_incomplete, corruption })
     }
 }
 
 impl Report {
-    fn add(&mut self, replayed: &Replayed) {
+    /// `kept` are the directories whose commit logs stay if the log at `path` has a loss through corruption.
+    fn add(&mut self, path: &Path, replayed: &Replayed, kept: &[usize]) {
         self.partitions += 1;
         self.records += replayed.records;
         self.incomplete += usize::from(replayed.is_incomplete);
+        for loss in &replayed.corruption {
+            self.losses.push(format!("{}: {loss}", path.display()));
+            kept.iter().for_each(|dir| self.is_kept[*dir] = true);
+        }
     }
 
     fn fail(&mut self, failure: String, sources: &[usize]) {

@@ -9,6 +9,7 @@ use cluster::replication::IsrProposal;
 use reactor::host;
 use storage::Error;
 use storage::disk::{Class, LocalFuture};
+use storage::log::LogIdentity;
 
 use crate::broker_connections::BrokerConnections;
 use crate::context::CoreContext;
@@ -73,7 +74,7 @@ impl Replication {
     ) -> Rc<Self> {
         let replication = Rc::new(Self {
             throttles: Rc::new(Throttles::new(context.clone())),
-            readiness: Readiness::new(context.clone()),
+            readiness: Readiness::new(context.clone(), partitions.clone()),
             is_started: Cell::new(false),
             replica_fetchers: ReplicaFetchers::default(),
             assignments: DirectoryAssignments::default(),
@@ -106,6 +107,10 @@ impl ClusterHooks for Replication {
         partition: Rc<Partition>,
     ) -> LocalFuture<'static, Result<(), Error>> {
         Box::pin(async move { self.request_leader_epoch(&partition).await })
+    }
+
+    fn claim_name(&self, dir: usize, log: &LogIdentity) -> LocalFuture<'static, Result<(), Error>> {
+        self.maintenance.claim_name(dir, log)
     }
 
     fn propose_isr(&self, partition: Rc<Partition>, proposal: IsrProposal) {

@@ -79,6 +79,8 @@ pub(crate) enum CloseReason {
     AclsNotLoaded,
     /// The same for a caller that requests a vote. Unlike a broker, it cannot just wait for a leader.
     VoterNotSuperUser,
+    /// A broker whose metadata has stopped advancing authorizes only super users.
+    AclsStale,
     /// A starting controller cannot verify SCRAM credentials.
     CredentialsNotLoaded,
 }

@@ -21,7 +21,7 @@ use crate::core_moves::Mover;
 use crate::fetch::FetchService;
 use crate::mailbox;
 use crate::maintenance::Maintenance;
-use crate::maintenance::catalogues::ClosedLog;
+use crate::maintenance::catalogues::ClosedLogs;
 use crate::metadata::ControllerClient;
 use crate::partition::log_dir::LogDir;
 use crate::partition::partitions::Partitions;
@@ -180,9 +180,8 @@ impl Shard {
         });
     }
 
-    /// Closes every log of this core and returns their final offsets.
-    pub(crate) async fn close_partitions(&self) -> Vec<ClosedLog> {
-        self.maintenance.finish_checkpoint_writes().await;
+    /// Closes every log of this core and returns the result for each log directory.
+    pub(crate) async fn close_partitions(&self) -> Vec<ClosedLogs> {
         self.replication.drain_replica_fetchers().await;
         self.maintenance.close_logs().await
     }

@@ -106,15 +106,13 @@ pub(crate) async fn shut_down(shard: &Rc<Shard>, was_open: bool) {
     // Order: before any core closes its logs, because a log in transit belongs to none.
     mailbox::local::<Mover>().finish().await;
     if was_open {
-        // Order: replay before this run's commit logs are removed, since they may record that batches of
-        // earlier ones were truncated.
         shard.maintenance.replay_leftover_commit_logs().await;
     }
     let closing = shard.context.mailbox.on_every_core(|shard: &Rc<Shard>| {
         let shard = shard.clone();
         Box::pin(async move { shard.close_partitions().await })
     });
-    let closed: Vec<_> = closing.await.into_iter().flatten().collect();
+    let closed = closing.await;
     if was_open {
         shard.maintenance.remove_commit_log_markers().await;
     }
@@ -124,7 +122,7 @@ pub(crate) async fn shut_down(shard: &Rc<Shard>, was_open: bool) {
     if let Some(metadata) = shard.controller.take_service() {
         metadata.close().await;
         if shard.context.config.has_broker_role()
-            && let Err(error) = shard.maintenance.seal(&closed, broker_epoch).await
+            && let Err(error) = shard.maintenance.seal(closed, broker_epoch).await
         {
             tracing::error!(%error, "failed to write the clean shutdown state: the stop is not marked clean; the next start \
                  recovers");

@@ -252,8 +252,7 @@ impl<'a> Startup<'a> {
         if is_member {
             strays::rename_unassigned(shard, obsolete).await?;
         }
-        logs::prepare_logs(shard, stops, history.epochs).await?;
-        logs::filter_checkpointed_offsets(shard, obsolete.topics.keys().cloned().collect()).await;
+        logs::prepare_logs(shard, stops, history.epochs, obsolete.topics.keys().cloned().collect()).await?;
         if is_member {
             strays::forget(shard, obsolete).await;
         }

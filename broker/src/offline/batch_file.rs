@@ -48,6 +48,11 @@ impl BatchFile {
         self.position
     }
 
+    pub(super) fn seek(&mut self, position: u64) -> io::Result<()> {
+        self.position = self.reader.seek(SeekFrom::Start(position.min(self.bytes)))?;
+        Ok(())
+    }
+
     pub(super) fn next(&mut self) -> io::Result<Next<'_>> {
         let left = self.bytes - self.position;
         if left == 0 {

@@ -24,8 +24,8 @@ mod records;
 #[command(
     after_help = "Pass all data directories of one broker together, as in log.dirs, including metadata.log.dir if \
          it is set. The broker must be stopped. Nothing is written. Exits with 1 if a broker would not \
-         start or could not serve all stored data.\n\nThis command does not check the integrity of the \
-         records; use `millstream log verify` for that.\n\nExamples:\n  millstream check-data-dir \
+         start or could not serve all stored data.\n\nThis command reads the commit logs, but does not check the \
+         records in the segments; use `millstream log verify` for that.\n\nExamples:\n  millstream check-data-dir \
          /var/lib/kafka\n  millstream check-data-dir /disk1/kafka /disk2/kafka --json | jq '.problems[]'"
 )]
 pub(crate) struct Arguments {

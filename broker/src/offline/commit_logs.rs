@@ -6,6 +6,10 @@ use std::{fs, io};
 
 use storage::commit_log::{MARKER, parse_file_name};
 
+pub(super) use self::inspection::Inspection;
+
+mod inspection;
+
 #[derive(Debug, Default)]
 pub(crate) struct CommitLogs {
     pub(super) files: Vec<PathBuf>,
@@ -25,6 +29,7 @@ impl CommitLogs {
                 found.files.push(entry.path());
             }
         }
+        found.files.sort();
         Ok(found)
     }
 

@@ -2,7 +2,7 @@
 //! `move` talk to running brokers.
 #![allow(clippy::disallowed_methods, reason = "offline tools run without a reactor and read plain files")]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -13,7 +13,6 @@ use storage::format::META_PROPERTIES;
 use super::commit_logs::CommitLogs;
 
 mod dump;
-mod plain_file;
 mod verify;
 
 #[derive(clap::Args)]
@@ -26,11 +25,11 @@ pub(crate) struct Arguments {
 enum Command {
     /// Show the partitions and free space in each data directory of running brokers
     Dirs(dirs::Arguments),
-    /// Print batches, records, indexes, producer snapshots and checkpoints
+    /// Print batches, records, indexes, producer snapshots, checkpoints and commit logs
     Dump(dump::Arguments),
     /// Move partitions to another data directory of their broker while they stay online
     Move(move_partitions::Arguments),
-    /// Check every segment and index of data directories
+    /// Check every segment, index and commit log of data directories
     Verify(verify::Arguments),
 }
 
@@ -45,13 +44,17 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 
 /// Returns a notice for each data directory that contains one of `paths` and has commit logs.
 fn commit_log_notices(paths: &[PathBuf]) -> BTreeMap<PathBuf, &'static str> {
-    let notice = |path: &PathBuf| {
+    let notice = |dir: PathBuf| CommitLogs::find(&dir).ok()?.notice().map(|notice| (dir, notice));
+    data_dirs(paths).into_iter().filter_map(notice).collect()
+}
+
+/// The data directories of `paths`, which are segments, partition directories or data directories themselves.
+fn data_dirs(paths: &[PathBuf]) -> BTreeSet<PathBuf> {
+    let data_dir = |path: &PathBuf| {
         let path = path.canonicalize().ok()?;
-        // The path may be a segment, a partition directory or the data directory itself.
-        let dir = path.ancestors().take(3).find(|dir| dir.join(META_PROPERTIES).exists())?;
-        Some((dir.to_owned(), CommitLogs::find(dir).ok()?.notice()?))
+        path.ancestors().take(3).find(|dir| dir.join(META_PROPERTIES).exists()).map(Path::to_owned)
     };
-    paths.iter().filter_map(notice).collect()
+    paths.iter().filter_map(data_dir).collect()
 }
 
 fn unreadable(path: &Path, error: &std::io::Error) -> Failure {

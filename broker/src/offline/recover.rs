@@ -12,7 +12,9 @@ use config::CommandLine;
 use reactor::Kind;
 use server::recovery::{NodeMetadata, Recovery, Report};
 use storage::checkpoint::{MetaProperties, parse_meta_properties};
-use storage::format::{META_PROPERTIES, METADATA_LOG};
+use storage::data_dir::{PartitionDirState, parse_partition_dir_name};
+use storage::format::{CLEAN_SHUTDOWN, LOG_START, META_PROPERTIES, METADATA_LOG};
+use storage::lease::Lease;
 
 use super::check_data_dir::metadata::Metadata;
 use super::commit_logs::CommitLogs;
@@ -32,7 +34,9 @@ mod owner;
          again.\n\nPass all data directories of the broker, or its configuration; environment variables \
          apply as they do for `millstream start`. When run as root, it switches to the user who owns the \
          commit logs. Exits with 0 if no commit log is left. Exits with 1 if a directory is unusable or \
-         a partition cannot be replayed, and then keeps the affected commit logs.\n\nExamples:\n  \
+         a partition cannot be replayed, and then keeps the affected commit logs. If one is corrupt or \
+         missing, the command replays what is intact, lists the offsets that are lost and exits with 1; \
+         --salvage accepts that loss.\n\nExamples:\n  \
          millstream recover --data-dir /var/lib/millstream\n  millstream recover --data-dir /disk1/kafka \
          --data-dir /disk2/kafka\n  millstream recover --config /opt/kafka/config/server.properties"
 )]
@@ -46,6 +50,9 @@ pub(crate) struct Arguments {
     /// Use the defaults of `start --dev`: data in ./millstream-data
     #[arg(long)]
     dev: bool,
+    /// Give up the records that corrupt or missing commit logs cannot supply; a run without it lists them
+    #[arg(long)]
+    salvage: bool,
     #[command(flatten)]
     flags: SettingFlags,
 }
@@ -54,6 +61,8 @@ struct Directory {
     path: PathBuf,
     identity: MetaProperties,
     commit_logs: CommitLogs,
+    /// Without commit logs: a file in a partition directory that shows unfinished work.
+    unfinished: Option<PathBuf>,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
@@ -71,9 +80,15 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         }
     }
     check_one_node(&dirs)?;
-    let report = recover(&dirs, statics, reactor)?;
-    let printed = print(&dirs, &report);
+    let report = recover(&dirs, statics, reactor, arguments.salvage)?;
+    let printed = print(&dirs, &report, arguments.salvage);
     problems.extend(report.failures.iter().map(|failure| format!("failed to replay {failure}")));
+    if problems.is_empty() && !report.losses.is_empty() && !arguments.salvage {
+        return Err(Failure::failed("commit logs are corrupt or missing; nothing has been given up yet")
+            .hint(
+                "restore them or pass their data directory too, or accept the listed loss with --salvage",
+            ));
+    }
     if problems.is_empty() {
         return printed;
     }
@@ -86,7 +101,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 
 /// Returns the data directories, the broker's topic defaults and the reactor kind.
 fn configured(arguments: &Arguments) -> Result<(Vec<PathBuf>, Overrides, Kind), Failure> {
-    let Arguments { data_dirs, config, dev, flags } = arguments;
+    let Arguments { data_dirs, config, dev, flags, .. } = arguments;
     if !data_dirs.is_empty() && config.is_none() && flags.settings.is_empty() && flags.defaults.is_empty() {
         return Ok((data_dirs.clone(), Overrides::default(), Kind::Auto));
     }
@@ -105,7 +120,13 @@ impl Directory {
         let bytes = fs::read(file).map_err(|error| unusable(format!("{META_PROPERTIES}: {error}")))?;
         let identity = parse_meta_properties(&bytes)
             .map_err(|corruption| unusable(format!("{META_PROPERTIES}: {corruption}")))?;
-        Ok(Self { path: path.to_owned(), identity, commit_logs })
+        let unfinished = commit_logs.paths().next().is_none().then(|| unfinished(path)).flatten();
+        Ok(Self { path: path.to_owned(), identity, commit_logs, unfinished })
+    }
+
+    /// The files of the broker that call for a recovery.
+    fn left_files(&self) -> impl Iterator<Item = &Path> {
+        self.commit_logs.paths().chain(self.unfinished.as_deref())
     }
 
     fn lock_failed(&self, error: &LockError) -> Failure {
@@ -121,6 +142,20 @@ impl Directory {
     }
 }
 
+/// Finds a lease that is still held, or after a crash a log start offset that Apache Kafka may not know of.
+fn unfinished(dir: &Path) -> Option<PathBuf> {
+    let is_clean = dir.join(CLEAN_SHUTDOWN).exists();
+    let entries = |dir: PathBuf| fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+    let name = |path: &Path| path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+    let is_in_use = |path: &PathBuf| {
+        parse_partition_dir_name(&name(path)).is_some_and(|it| it.state == PartitionDirState::InUse)
+    };
+    let is_unfinished = |name: &str| {
+        (name == LOG_START && !is_clean) || Lease::parse(name).is_some_and(|lease| lease.is_held())
+    };
+    entries(dir.to_owned()).filter(is_in_use).flat_map(entries).find(|path| is_unfinished(&name(path)))
+}
+
 fn check_one_node(dirs: &[Directory]) -> Result<(), Failure> {
     let node = |dir: &Directory| (dir.identity.cluster_id.clone(), dir.identity.node_id);
     let Some(other) = dirs.iter().find(|dir| node(dir) != node(&dirs[0])) else { return Ok(()) };
@@ -128,8 +163,13 @@ fn check_one_node(dirs: &[Directory]) -> Result<(), Failure> {
     Err(Failure::usage(text).hint("run the command once for each broker"))
 }
 
-fn recover(dirs: &[Directory], statics: Overrides, reactor: Kind) -> Result<Report, Failure> {
-    let left: Vec<&Path> = dirs.iter().flat_map(|dir| dir.commit_logs.paths()).collect();
+fn recover(
+    dirs: &[Directory],
+    statics: Overrides,
+    reactor: Kind,
+    is_salvaging: bool,
+) -> Result<Report, Failure> {
+    let left: Vec<&Path> = dirs.iter().flat_map(Directory::left_files).collect();
     if left.is_empty() {
         // A running broker may create a commit log at any moment. Nothing is written, not even a lock file.
         for dir in dirs {
@@ -144,7 +184,7 @@ fn recover(dirs: &[Directory], statics: Overrides, reactor: Kind) -> Result<Repo
     let _locks = locks.collect::<Result<Vec<_>, _>>()?;
     let with_id = |dir: &Directory| (dir.path.clone(), dir.identity.directory_id.unwrap_or_default());
     let metadata = metadata(dirs, statics);
-    let recovery = Recovery { dirs: dirs.iter().map(with_id).collect(), metadata };
+    let recovery = Recovery { dirs: dirs.iter().map(with_id).collect(), metadata, is_salvaging };
     let paths = recovery.dirs.iter().map(|dir| dir.0.clone()).collect();
     let hint = "do not start Apache Kafka; correct this and run the command again";
     run_on_core(reactor, paths, async move |disks| recovery.run(disks).await)
@@ -167,7 +207,7 @@ fn metadata(dirs: &[Directory], statics: Overrides) -> Option<NodeMetadata> {
     })
 }
 
-fn print(dirs: &[Directory], report: &Report) -> Result<(), Failure> {
+fn print(dirs: &[Directory], report: &Report, is_salvaging: bool) -> Result<(), Failure> {
     let mut output = Output::report();
     let Report { partitions, records, incomplete, .. } = report;
     if *partitions > 0 {
@@ -179,8 +219,11 @@ fn print(dirs: &[Directory], report: &Report) -> Result<(), Failure> {
         output
             .line(&format!("partitions that lost acknowledged records: {incomplete}; see the ERROR lines"))?;
     }
+    for loss in &report.losses {
+        output.line(&format!("{}: {loss}", if is_salvaging { "given up" } else { "would be lost" }))?;
+    }
     for (dir, is_kept) in dirs.iter().zip(&report.is_kept) {
-        let state = match (is_kept, dir.commit_logs.paths().next()) {
+        let state = match (is_kept, dir.left_files().next()) {
             (true, _) => "not recovered; its commit logs are kept",
             (false, Some(_)) => "recovered; no commit log is left",
             (false, None) => "nothing to recover",
@@ -200,6 +243,7 @@ mod tests {
             data_dirs: Vec::new(),
             config: None,
             dev: true,
+            salvage: false,
             flags: SettingFlags { settings: vec!["reactor=portable".to_owned()], ..SettingFlags::default() },
         };
         assert!(matches!(configured(&arguments), Ok((_, _, Kind::Portable))));

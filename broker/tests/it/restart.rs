@@ -2,6 +2,7 @@
 //! full disk.
 
 mod commit_log;
+mod corrupt_commit_log;
 mod deletion;
 mod diverged_consumer;
 mod full_disk;

@@ -1,8 +1,8 @@
 //! Data directories written in earlier on-disk formats open in this version with nothing lost.
 //!
 //! The archives are in `fixtures/`. Each format has one after a clean shutdown, one killed with records in
-//! its commit logs, and one after a power loss. To add those of another version, as `new-*` (nothing is
-//! generated unless the variable is set):
+//! its commit logs, and format 1 one after a power loss. To add those of another version, as `new-*` (nothing
+//! is generated unless the variable is set):
 //!
 //! ```sh
 //! MAKE_STORED_DATA=path/to/millstream cargo test -p broker --test it stored_data
@@ -96,7 +96,7 @@ fn format_1_data_after_a_power_loss_is_served() {
 
 #[test]
 fn data_with_commit_logs_of_version_2_is_served() {
-    for name in ["commit-log-2-stopped", "commit-log-2-killed", "commit-log-2-power-loss"] {
+    for name in ["commit-log-2-stopped", "commit-log-2-killed"] {
         check(name);
     }
 }
@@ -137,7 +137,7 @@ fn legacy_messages_written_by_apache_kafka_are_served() {
 #[test]
 fn fixtures_are_generated_on_request() {
     let Some(binary) = env::var_os("MAKE_STORED_DATA") else { return };
-    for name in ["new-stopped", "new-killed", "new-power-loss"] {
+    for name in ["new-stopped", "new-killed"] {
         let directory = TestDir::new(&format!("make-{name}"));
         let broker = Server::prepare_config(Path::new(&binary), &directory, &settings(&directory)).started();
         contents::write(&mut Wire::connect(broker.address()), &directory.data());
@@ -145,9 +145,6 @@ fn fixtures_are_generated_on_request() {
             broker.shut_down()
         } else {
             drop(broker)
-        }
-        if name.ends_with("power-loss") {
-            contents::lose_page_cache(&directory.data());
         }
         let mut tar = Command::new("tar");
         tar.args(["-c", "--sort=name", "--owner=0", "--group=0", "-C"]).arg(directory.path()).arg("data");

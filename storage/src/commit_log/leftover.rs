@@ -1,205 +1,308 @@
-//! Reads commit logs left over from earlier runs.
+//! What the commit logs of earlier runs hold for one log: which of it to replay, and what is lost.
 
-use bytes::{Bytes, BytesMut};
-use futures_util::stream::{self, StreamExt, TryStreamExt};
+use std::collections::BTreeMap;
+use std::fmt;
+use std::rc::Rc;
+use std::sync::Arc;
 
-use super::group::{FileHeader, Frame, GROUP_BYTES_MAX, Group};
-use super::regions::region_position;
+use bytes::Bytes;
+use protocol::ids::Uuid;
+
+use super::earlier_file::EarlierFile;
+use super::format::{FrameHeader, file_name};
+use super::legacy::{Frame, LegacyFrames};
+use super::region_scan::{FoundFrame, WriteOrder};
+use super::sectors;
 use crate::Error;
-use crate::disk::{BLOCK_BYTES, Class, Disk, File, Mode};
-use crate::format::Corruption;
+use crate::disk::{Class, Disk, File, Mode};
+use crate::lease::{CommitLogId, Lease, LeaseFiles, LeaseId};
 
-const NAME: &str = "millstream-commit-";
-const READ_BYTES_MAX: u64 = 8 << 20;
-const CONCURRENT_REGION_READS: usize = 4;
+/// A topic id and a partition index.
+pub type LogKey = (Uuid, i32);
 
-/// The frames of one commit log file, in write order.
-#[derive(Debug, Default)]
-pub struct LeftoverCommitLog {
-    pub frames: Vec<Frame>,
+/// The frames of one log in any number of commit logs.
+#[derive(Clone, Default)]
+pub struct Leftover {
+    runs: Vec<(Arc<Source>, Arc<Run>)>,
+    legacy: Vec<LegacyFrames>,
 }
 
-/// A commit log's file name. `millstream-commit-3-17` is commit log number 17, written by core 3.
-pub fn file_name(core: u32, number: u64) -> String {
-    format!("{NAME}{core}-{number}")
+/// Frames of one lease and leader epoch, each of which continues the one before.
+pub(crate) struct Run {
+    lease: LeaseId,
+    pub(crate) leader_epoch: i32,
+    pub(crate) follows: i64,
+    pub(crate) end_offset: i64,
+    /// Empty if the batches are corrupt.
+    pub(crate) places: Vec<Place>,
+    /// That of the last frame.
+    order: WriteOrder,
 }
 
-/// Returns the core and the commit log number.
-pub fn parse_file_name(name: &str) -> Option<(u32, u64)> {
-    let (core, number) = name.strip_prefix(NAME)?.split_once('-')?;
-    let (core, number) = (core.parse().ok()?, number.parse().ok()?);
-    (file_name(core, number) == name).then_some((core, number))
+/// Where a frame's batches are. There may be millions of these.
+#[derive(Clone, Copy)]
+pub(crate) struct Place {
+    pub(crate) end_offset: i64,
+    /// The file position, followed by [`SIZE_BITS`] of the size.
+    position_and_size: u64,
 }
 
-impl LeftoverCommitLog {
-    /// Reads a commit log file. Fails on an I/O error, or if data before the last group is corrupt.
-    pub async fn read(disk: &dyn Disk, name: &str) -> Result<Self, Error> {
-        let file = disk.open(name, Mode::Direct).await.map_err(|error| Error::opening(name, error))?;
-        let len = file.len().await.map_err(|error| Error::io(name, error))?;
-        let reader = Reader { file: &*file, name, len };
-        let header = reader.read(0, BLOCK_BYTES as u64).await?;
-        let regions = if let Some(header) = FileHeader::parse(&header) {
-            reader.read_live_regions(header).await?
-        } else if let Some(salt) = FileHeader::parse_v1(&header) {
-            reader.halves(salt).await?
-        } else if header.iter().all(|byte| *byte == 0) {
-            // The file's creation was interrupted, so it holds no acknowledged data.
-            Vec::new()
-        } else {
-            return Err(reader.corrupt(0, "not a commit log (invalid file header)"));
-        };
-        Ok(Self {
-            frames: regions.iter().flat_map(|region| &region.groups).flat_map(Group::frames).collect(),
-        })
+const SIZE_BITS: u32 = 20;
+
+/// Acknowledged records that a log lacks after its replay.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Loss {
+    pub first_offset: i64,
+    /// `None` if any number of records from `first_offset` on may be lost, including none.
+    pub last_offset: Option<i64>,
+    pub cause: LossCause,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DiscardReason {
+    #[error(
+        "the log's files end before these offsets and are older than the commit log, as in a copy of a \
+         running broker"
+    )]
+    Missing,
+    #[error(
+        "a later leader continued the log without these offsets, such as Apache Kafka started on these \
+         files after a power loss"
+    )]
+    Superseded,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum LossCause {
+    #[error("{0}")]
+    Discarded(DiscardReason),
+    #[error("the commit log {0} is corrupt")]
+    Corrupt(String),
+    #[error("the commit log {0} is missing or blank")]
+    Missing(String),
+}
+
+impl fmt::Display for Loss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.last_offset {
+            Some(last) => write!(f, "offsets {} to {last}: {}", self.first_offset, self.cause),
+            None => write!(f, "any records from offset {} on: {}", self.first_offset, self.cause),
+        }
     }
 }
 
-struct Reader<'a> {
-    file: &'a dyn File,
-    name: &'a str,
-    len: u64,
-}
+impl Leftover {
+    pub(super) fn of_legacy_file(
+        file: (usize, u64),
+        salt: u64,
+        frames: Vec<Frame>,
+    ) -> BTreeMap<LogKey, Self> {
+        let logs = LegacyFrames::by_log(file, salt, frames).into_iter();
+        logs.map(|(key, frames)| (key, Self { runs: Vec::new(), legacy: vec![frames] })).collect()
+    }
 
-/// The valid groups at the start of one region.
-struct Region {
-    position: u64,
-    /// All of one generation, with consecutive sequence numbers.
-    groups: Vec<Group>,
-    /// The generation of a valid group found after an invalid one, which shows that the invalid one was not
-    /// the last write.
-    stray: Option<u64>,
-    /// The generation of a torn live group directly after `groups`.
-    torn: Option<u64>,
-}
+    pub fn merge(&mut self, other: Self) {
+        self.runs.extend(other.runs);
+        self.legacy.extend(other.legacy);
+    }
 
-impl Reader<'_> {
-    async fn read(&self, position: u64, bytes: u64) -> Result<Bytes, Error> {
-        let end = self.len.min(position + bytes);
-        let mut all = BytesMut::new();
-        for from in (position..end).step_by(READ_BYTES_MAX as usize) {
-            let read = self.file.read_at(from, (end - from).min(READ_BYTES_MAX) as usize, Class::Read).await;
-            let read = read.map_err(|error| Error::io(self.name, error))?;
-            if bytes <= READ_BYTES_MAX {
-                return Ok(read);
+    /// Drops the frames, once they are replayed or their replica is discarded. Versions 1 and 2 had no
+    /// leases, so their files stay listed: each later replica of the partition must record that it needs none
+    /// of them.
+    pub fn clear(&mut self) {
+        self.runs.clear();
+        self.legacy.iter_mut().for_each(LegacyFrames::clear);
+    }
+
+    pub fn has_frames(&self) -> bool {
+        !self.runs.is_empty() || self.legacy.iter().any(LegacyFrames::has_frames)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.runs.is_empty() && self.legacy.is_empty()
+    }
+
+    /// Whether the log needs this file, if it holds `lease` and has not been replayed.
+    pub fn needs(&self, lease: Option<Lease>, file: &EarlierFile) -> bool {
+        let is_named = |id: CommitLogId| file.id == Some(id);
+        // A file of version 2 may revoke frames of the others, so they are removed together.
+        (file.concerns_all_logs() && (file.is_legacy || lease.is_none_or(|it| it.is_held())))
+            || (file.is_legacy && self.legacy.iter().any(LegacyFrames::has_frames))
+            || lease.and_then(|it| it.commit_log).is_some_and(is_named)
+            || self.live_runs(lease).iter().any(|(source, _)| is_named(source.id))
+    }
+
+    /// The data directories that have frames of the log.
+    pub fn dirs(&self) -> impl Iterator<Item = usize> {
+        self.runs.iter().map(|(source, _)| source.dir).chain(self.legacy.iter().map(LegacyFrames::dir))
+    }
+
+    /// The frames of versions 1 and 2 to replay into a log in the data directory `dir`, in write order, and
+    /// the salt to record afterwards.
+    pub(crate) fn legacy_frames(&self, dir: usize, files: &LeaseFiles) -> (Vec<Frame>, Option<u64>) {
+        LegacyFrames::unreplayed(&self.legacy, dir, files)
+    }
+
+    /// The lease whose frames count, given the one in the log's directory.
+    pub(crate) fn live_lease(&self, found: Option<Lease>) -> Option<Lease> {
+        let admitted = self.runs.iter().filter(|(_, run)| found.is_none_or(|it| it.admits(run.lease)));
+        // Without a lease in the directory, the frames may be of several replicas. The last one counts.
+        let age = |source: &Source, run: &Run| (found.map_or(source.id.number, |_| 0), run.lease);
+        let latest = admitted.max_by_key(|(source, run)| age(source, run));
+        latest.map(|(source, run)| Lease { id: run.lease, commit_log: Some(source.id) }).or(found)
+    }
+
+    /// The runs that count, by offset.
+    pub(crate) fn live_runs(&self, found: Option<Lease>) -> Vec<(&Source, &Run)> {
+        let live = self.live_lease(found).filter(Lease::is_held).map(|lease| lease.id);
+        let runs = self.runs.iter().filter(|(_, run)| Some(run.lease) == live);
+        let mut runs: Vec<_> = runs.map(|(source, run)| (&**source, &**run)).collect();
+        runs.sort_by_key(|(_, run)| run.follows);
+        runs
+    }
+
+    /// What a log whose segments end at `end_offset` lacks after a replay. `found` is the lease in its
+    /// directory, and `files` are all commit logs of its node. Fails if one that it needs is unreadable.
+    pub fn loss(
+        &self,
+        found: Option<Lease>,
+        files: &[EarlierFile],
+        mut end_offset: i64,
+    ) -> Result<Option<Loss>, Error> {
+        let Some(id) = self.live_lease(found).and_then(|lease| lease.commit_log) else {
+            // A log's first batch never goes to a commit log. After a rollback, it keeps its released lease.
+            let is_concerned = |file: &&EarlierFile| {
+                file.concerns_all_logs() && end_offset > 0 && (found.is_none() || file.is_legacy)
+            };
+            let Some(file) = files.iter().find(is_concerned) else { return Ok(None) };
+            file.error.clone().map_or(Ok(()), Err)?;
+            let cause = LossCause::Corrupt(file.name.clone());
+            return Ok(Some(Loss { first_offset: end_offset, last_offset: None, cause }));
+        };
+        let (runs, name) = (self.live_runs(found), file_name(id.core, id.number));
+        for (_, run) in runs.iter().filter(|(_, run)| !run.places.is_empty()) {
+            if run.follows <= end_offset {
+                end_offset = end_offset.max(run.end_offset);
             }
-            all.extend_from_slice(&read);
         }
-        Ok(all.freeze())
-    }
-
-    fn corrupt(&self, position: u64, found: &str) -> Error {
-        Corruption::new(usize::try_from(position).unwrap_or(usize::MAX), found.to_owned()).at(self.name)
-    }
-
-    fn gap_error(&self, region: &Region) -> Error {
-        self.corrupt(region.end(), "a corrupt commit log write is followed by an acknowledged one")
-    }
-
-    /// Reads the live regions, in write order.
-    async fn read_live_regions(&self, header: FileHeader) -> Result<Vec<Region>, Error> {
-        let count = self.len.saturating_sub(BLOCK_BYTES as u64).div_ceil(header.region_bytes);
-        let reads = stream::iter(0..count).map(|index| self.region(header, index));
-        let mut regions: Vec<Region> = reads.buffered(CONCURRENT_REGION_READS).try_collect().await?;
-        regions.sort_by_key(Region::generation);
-        // A torn group must be the very last one, or have been rewritten. A gap without a torn group is not
-        // corruption: a file copied from a running broker has regions from different moments, and each log
-        // then reports the offsets it is missing.
-        let is_corrupt = |region: &&Region| {
-            let Some(torn) = region.torn else { return region.stray.is_some() };
-            let next = regions.iter().find(|next| next.generation().is_some_and(|next| next > torn));
-            region.stray.is_some() || next.is_some_and(|next| !next.follows(region))
+        let loss = |last_offset, cause| Some(Loss { first_offset: end_offset, last_offset, cause });
+        let Some(file) = files.iter().find(|file| file.id == Some(id)) else {
+            let namesake = files.iter().find(|file| file.name == name && file.concerns_all_logs());
+            namesake.and_then(|file| file.error.clone()).map_or(Ok(()), Err)?;
+            let cause = if namesake.is_some() { LossCause::Corrupt } else { LossCause::Missing };
+            return Ok(loss(None, cause(name)));
         };
-        match regions.iter().find(is_corrupt) {
-            Some(region) => Err(self.gap_error(region)),
-            None => Ok(regions),
+        file.error.clone().map_or(Ok(()), Err)?;
+        // A frame that was written after a hole shows what the log had in it.
+        let last_written = runs.iter().map(|(_, run)| run.order).max().unwrap_or_default();
+        if file.holes.iter().any(|hole| hole.before > last_written) {
+            return Ok(loss(None, LossCause::Corrupt(name)));
         }
+        let acknowledged = runs.iter().map(|(_, run)| run.end_offset).max().filter(|it| *it > end_offset);
+        let cause = match file.corruption.is_empty() {
+            true => LossCause::Discarded(DiscardReason::Missing),
+            false => LossCause::Corrupt(name),
+        };
+        Ok(acknowledged.and_then(|acknowledged| loss(Some(acknowledged - 1), cause)))
+    }
+}
+
+/// Collects the runs of one file.
+#[derive(Default)]
+pub(super) struct Runs(BTreeMap<LogKey, Vec<Run>>);
+
+impl Runs {
+    /// Ignores a corrupt frame, because it may belong to a write that never completed.
+    pub(super) fn add(&mut self, frame: &FoundFrame<'_>) {
+        let FoundFrame { header, position, leader_epoch, order, .. } = *frame;
+        if frame.batches.is_none() {
+            return;
+        }
+        let runs = self.0.entry((header.topic_id, header.partition)).or_default();
+        let is_continued = |run: &Run| {
+            (run.lease, run.leader_epoch, run.end_offset) == (header.lease, leader_epoch, header.follows)
+        };
+        if !runs.last().is_some_and(is_continued) {
+            runs.push(Run { leader_epoch, ..Run::corrupt(&header) });
+        }
+        let run = runs.last_mut().expect("there is a run");
+        let position_and_size = position << SIZE_BITS | header.bytes as u64;
+        run.places.push(Place { end_offset: header.end_offset, position_and_size });
+        (run.end_offset, run.order) = (header.end_offset, order.max(run.order));
     }
 
-    async fn region(&self, header: FileHeader, index: u64) -> Result<Region, Error> {
-        let position = region_position(index, header.region_bytes);
-        let is_live = |group: &Group| group.generation >= header.first_generation;
-        // Read only the start first: most groups are small, and a reclaimed region need not be read further.
-        let start = self.read(position, header.region_bytes.min(GROUP_BYTES_MAX as u64 / 16)).await?;
-        let mut region = Region { position, groups: Vec::new(), stray: None, torn: None };
-        if Group::parse(header.salt, &start, 0).is_none_or(|first| is_live(&first)) {
-            let bytes = self.read(position, header.region_bytes).await?;
-            region.groups = valid_groups(header.salt, &bytes, is_live);
-            // In a copied file the header may be older than the region, and still count overwritten
-            // generations as live.
-            let oldest = region.generation().unwrap_or(header.first_generation);
-            region.find_stray(header.salt, &bytes, |group| group.generation >= oldest);
-            let claimed = Group::claimed_generation(&bytes, (region.end() - position) as usize);
-            region.torn = claimed.filter(|generation| *generation >= oldest);
-        }
-        Ok(region)
+    /// Call after all intact frames were added.
+    pub(super) fn add_corrupt(&mut self, header: &FrameHeader) {
+        self.0.entry((header.topic_id, header.partition)).or_default().push(Run::corrupt(header));
     }
 
-    /// Reads a version 1 file, which has two regions and does not record when one is reclaimed.
-    async fn halves(&self, salt: u64) -> Result<Vec<Region>, Error> {
-        let half_bytes = self.len.saturating_sub(BLOCK_BYTES as u64) / 2;
-        let mut halves = Vec::new();
-        for position in [0, 1].map(|index| region_position(index, half_bytes)) {
-            let bytes = self.read(position, half_bytes).await?;
-            let groups = valid_groups(salt, &bytes, |first| first.sequence == 0);
-            let mut half = Region { position, groups, stray: None, torn: None };
-            let (generation, count) = (half.generation(), half.groups.len());
-            half.find_stray(salt, &bytes, |group| {
-                group.sequence as usize > count && generation.is_none_or(|own| own == group.generation)
-            });
-            halves.push(half);
+    pub(super) fn finish(self, source: &Arc<Source>) -> BTreeMap<LogKey, Leftover> {
+        let shared = |mut run: Run| {
+            run.places.shrink_to_fit();
+            (Arc::clone(source), Arc::new(run))
+        };
+        let leftover =
+            |runs: Vec<Run>| Leftover { runs: runs.into_iter().map(shared).collect(), legacy: Vec::new() };
+        self.0.into_iter().map(|(key, runs)| (key, leftover(runs))).collect()
+    }
+}
+
+impl Run {
+    fn corrupt(header: &FrameHeader) -> Self {
+        let FrameHeader { lease, follows, end_offset, .. } = *header;
+        Self {
+            lease,
+            leader_epoch: -1,
+            follows,
+            end_offset,
+            places: Vec::new(),
+            order: WriteOrder::default(),
         }
-        for at in [0, 1] {
-            let Some(stray) = halves[at].stray else { continue };
-            // When a half is reused, a torn first group can destroy some old groups and leave later ones
-            // intact.
-            let was_being_reused = halves[at].end() - halves[at].position < GROUP_BYTES_MAX as u64
-                && halves[1 - at].generation().is_some_and(|other| other > stray);
-            if !was_being_reused {
-                return Err(self.gap_error(&halves[at]));
+    }
+}
+
+/// The file that runs are in, with its newest regions.
+pub(crate) struct Source {
+    pub(crate) dir: usize,
+    id: CommitLogId,
+    /// With their positions.
+    cached: Vec<(u64, Bytes)>,
+}
+
+impl Source {
+    pub(super) fn new(dir: usize, id: CommitLogId, cached: Vec<(u64, Bytes)>) -> Self {
+        Self { dir, id, cached }
+    }
+
+    /// Returns a frame's batches. `file` keeps the commit log open between calls.
+    pub(crate) async fn read(
+        &self,
+        disk: &dyn Disk,
+        file: &mut Option<Rc<dyn File>>,
+        place: Place,
+    ) -> Result<Vec<u8>, Error> {
+        let position = place.position_and_size >> SIZE_BITS;
+        let bytes = (place.position_and_size % (1 << SIZE_BITS)) as usize;
+        let (stored_bytes, mut batches) = (sectors::stored_bytes(position, bytes), Vec::with_capacity(bytes));
+        let in_memory = |(start, region): &'_ (u64, Bytes)| {
+            let from = usize::try_from(position.checked_sub(*start)?).ok()?;
+            (from + stored_bytes <= region.len()).then(|| region.slice(from..from + stored_bytes))
+        };
+        let stored = match self.cached.iter().find_map(in_memory) {
+            Some(stored) => stored,
+            None => {
+                let name = file_name(self.id.core, self.id.number);
+                if file.is_none() {
+                    let opened = disk.open(&name, Mode::Direct).await;
+                    *file = Some(opened.map_err(|error| Error::opening(&name, error))?);
+                }
+                let file = file.as_ref().expect("the file is open");
+                let read = file.read_at(position, stored_bytes, Class::Read).await;
+                read.map_err(|error| Error::io(&name, error))?
             }
-        }
-        halves.retain(|half| half.stray.is_none());
-        halves.sort_by_key(Region::generation);
-        Ok(halves)
-    }
-}
-
-/// Parses the consecutive valid groups at the start of a region, provided that the first one is live.
-fn valid_groups(salt: u64, bytes: &Bytes, is_live: impl Fn(&Group) -> bool) -> Vec<Group> {
-    let (mut groups, mut position) = (Vec::<Group>::new(), 0);
-    while let Some(group) = Group::parse(salt, bytes, position) {
-        let follows = |last: &Group| {
-            last.generation == group.generation && last.sequence.wrapping_add(1) == group.sequence
         };
-        if !groups.last().map_or_else(|| is_live(&group), follows) {
-            break;
-        }
-        position += group.bytes;
-        groups.push(group);
-    }
-    groups
-}
-
-impl Region {
-    fn generation(&self) -> Option<u64> {
-        self.groups.first().map(|first| first.generation)
-    }
-
-    /// The file position after the region's last valid group.
-    fn end(&self) -> u64 {
-        self.position + self.groups.iter().map(|group| group.bytes as u64).sum::<u64>()
-    }
-
-    fn find_stray(&mut self, salt: u64, bytes: &Bytes, is_later: impl Fn(&Group) -> bool) {
-        let positions = ((self.end() - self.position) as usize..bytes.len()).step_by(BLOCK_BYTES).skip(1);
-        let stray = positions.filter_map(|position| Group::parse(salt, bytes, position)).find(is_later);
-        self.stray = stray.map(|stray| stray.generation);
-    }
-
-    fn follows(&self, before: &Self) -> bool {
-        let (Some(last), Some(first)) = (before.groups.last(), self.groups.first()) else { return false };
-        // A write that failed for lack of space may still be intact on disk, and its sequence number was then
-        // reused.
-        first.generation == last.generation + 1 && first.sequence.wrapping_sub(last.sequence) <= 1
+        sectors::read(position, &stored, &mut batches);
+        Ok(batches)
     }
 }

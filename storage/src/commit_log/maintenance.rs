@@ -40,7 +40,7 @@ impl CommitLog {
 
     /// Makes old tails and failed work due. Call this about twice a second, followed by [`Self::maintain`].
     pub fn tick(&self) {
-        self.space.borrow_mut().tick();
+        self.space.borrow_mut().tick(self.writer.borrow().last_written());
         self.backlog.borrow_mut().tick();
     }
 }

@@ -1,20 +1,19 @@
 //! Manages the regions of a commit log file: where the next group goes, and when to grow the file or reclaim
 //! its oldest region. Does no I/O.
 
-use std::collections::VecDeque;
-use std::rc::{Rc, Weak};
+use std::collections::{BTreeSet, VecDeque};
+use std::rc::Weak;
 
+use super::format::REGION_BYTES_MAX;
 use super::{Member, Membership};
 use crate::disk::BLOCK_BYTES;
 
 const BLOCK: u64 = BLOCK_BYTES as u64;
-const REGION_BYTES_MAX: u64 = 8 << 20;
 /// Reclaiming a region costs one fsync per log. If a region has more logs than this, the file grows first, so
 /// that it is reclaimed less often.
 const FEW_MEMBERS: usize = 16;
-/// Space reserved for revocations when no region is free, because a truncation has to be recorded in the
-/// commit log.
-const RESERVE_BYTES_MAX: u64 = 16 * BLOCK;
+/// With fewer regions, none could be reclaimed.
+pub(super) const COUNT_MIN: usize = 2;
 
 pub(super) struct Regions {
     region_bytes: u64,
@@ -22,7 +21,7 @@ pub(super) struct Regions {
     /// Oldest first, with consecutive generations. New groups go into the last one.
     live: VecDeque<Region>,
     /// Indexes of the free regions in the file.
-    free: Vec<u64>,
+    free: BTreeSet<u64>,
     next_generation: u64,
     /// A group found no space, which shows that reclaiming does not keep up.
     has_overflowed: bool,
@@ -57,6 +56,12 @@ pub(super) struct Slot {
 pub(super) enum Step {
     Grow,
     Reclaim,
+    /// Continues in a free region, because the current one is the last in the file.
+    Vacate,
+    /// Removes the last region of the file, which is free.
+    Shrink,
+    /// Records the last completed group in the header.
+    Mark,
 }
 
 impl Regions {
@@ -64,9 +69,9 @@ impl Regions {
         let region_bytes = (file_bytes / 4 / BLOCK * BLOCK).clamp(BLOCK, REGION_BYTES_MAX);
         Self {
             region_bytes,
-            count_max: usize::try_from(file_bytes / region_bytes).unwrap_or(usize::MAX).max(2),
+            count_max: usize::try_from(file_bytes / region_bytes).unwrap_or(usize::MAX).max(COUNT_MIN),
             live: VecDeque::new(),
-            free: Vec::new(),
+            free: BTreeSet::new(),
             next_generation: 1,
             has_overflowed: false,
         }
@@ -87,15 +92,13 @@ impl Regions {
 
     /// Records that the file has grown by one region.
     pub(super) fn add(&mut self) {
-        self.free.push(self.count() as u64);
+        self.free.insert(self.count() as u64);
         self.has_overflowed = false;
     }
 
     /// Whether the current region has space for a group of `bytes`.
-    pub(super) fn fits(&self, bytes: u64, is_revocation: bool) -> bool {
-        let keeps_reserve = self.free.is_empty() && !is_revocation;
-        let reserve = if keeps_reserve { RESERVE_BYTES_MAX.min(self.region_bytes / 2) } else { 0 };
-        self.live.back().is_some_and(|region| region.used_bytes + bytes + reserve <= self.region_bytes)
+    pub(super) fn fits(&self, bytes: u64) -> bool {
+        self.live.back().is_some_and(|region| region.used_bytes + bytes <= self.region_bytes)
     }
 
     /// Switches to a free region for a group that does not fit in the current one. Returns false if no region
@@ -105,7 +108,7 @@ impl Regions {
         if bytes > self.region_bytes || self.live.back().is_some_and(|region| region.used_bytes == 0) {
             return false;
         }
-        let Some(index) = self.free.pop() else {
+        let Some(index) = self.free.pop_first() else {
             self.has_overflowed = true;
             return false;
         };
@@ -146,8 +149,26 @@ impl Regions {
         current.expect("the current region does not change during a write")
     }
 
-    pub(super) fn members(&self) -> impl Iterator<Item = Rc<dyn Member>> {
-        self.live.iter().flat_map(|region| &region.members).filter_map(|(member, _)| member.upgrade())
+    /// The oldest live generation.
+    pub(super) fn first_generation(&self) -> u64 {
+        self.live.front().map_or(self.next_generation, |oldest| oldest.generation)
+    }
+
+    /// The next step towards a file of the minimum size.
+    pub(super) fn next_step_to_shrink(&self, may_vacate: bool) -> Option<Step> {
+        let last = self.count().checked_sub(1).filter(|last| *last >= COUNT_MIN)? as u64;
+        if self.free.contains(&last) {
+            Some(Step::Shrink)
+        } else if self.live.len() > 1 {
+            Some(Step::Reclaim)
+        } else {
+            (may_vacate && self.live.iter().all(|region| region.used_bytes > 0)).then_some(Step::Vacate)
+        }
+    }
+
+    /// Gives up the last region of the file.
+    pub(super) fn remove_last(&mut self) {
+        assert!(self.free.remove(&(self.count() as u64 - 1)), "only a free region is removed");
     }
 
     /// The next step towards having a quarter of the file, and at least one region, free.

@@ -1,12 +1,13 @@
 //! Provides space for groups by creating the commit log file, growing it and reclaiming its oldest region.
+//! The file shrinks while its disk is short of space.
 
 use std::io;
 use std::rc::Rc;
 
 use futures_util::stream::{self, StreamExt};
 
-use super::group::FileHeader;
-use super::regions::{Participant, Step};
+use super::format::{FileHeader, GroupNumber};
+use super::regions::{COUNT_MIN, Participant, Step};
 use super::{CommitLog, MARKER, Member, WRITES_IN_FLIGHT};
 use crate::Error;
 use crate::disk::{BLOCK_BYTES, Class, File, LocalFuture, Mode, Sync};
@@ -19,8 +20,8 @@ const CREATE_BACKOFF_DOUBLINGS_MAX: u32 = 10;
 const ZEROS_BYTES: usize = 256 << 10;
 /// Concurrent fsyncs share the filesystem's journal commit and the device's cache flush.
 const SYNCS_IN_FLIGHT: usize = 32;
-/// The file grows beyond two regions only while the disk has free space for this many more.
-const FREE_REGIONS_MIN: u64 = 8;
+/// The file grows beyond two regions only while the disk has spare space for this many more.
+const SPARE_REGIONS_MIN: u64 = 8;
 
 #[derive(Default)]
 pub(super) struct Space {
@@ -32,6 +33,9 @@ pub(super) struct Space {
     /// Growing or reclaiming failed and is paused until the next tick.
     is_growth_paused: bool,
     is_reclaim_paused: bool,
+    /// The last completed group according to the header.
+    marked: GroupNumber,
+    is_mark_due: bool,
     pub(super) is_running: bool,
 }
 
@@ -40,12 +44,12 @@ impl Space {
         Rc::clone(self.file.as_ref().expect("nothing is staged before the file is ready"))
     }
 
-    pub(super) fn has_file_for_flush(&mut self) -> bool {
-        self.missed_flushes = self.missed_flushes.saturating_add(self.file.is_none().into());
+    pub(super) fn has_file(&self) -> bool {
         self.file.is_some()
     }
 
-    pub(super) fn tick(&mut self) {
+    pub(super) fn tick(&mut self, last_written: GroupNumber) {
+        self.is_mark_due = last_written != self.marked;
         self.is_growth_paused = false;
         self.is_reclaim_paused = false;
     }
@@ -80,11 +84,20 @@ impl SpaceTask {
                 Step::Grow if self.0.space.borrow().file.is_none() => self.0.create().await,
                 Step::Grow => self.0.grow().await,
                 Step::Reclaim => self.0.reclaim().await,
+                Step::Vacate => {
+                    assert!(self.0.regions.borrow_mut().advance(0), "another region is free");
+                    Ok(())
+                }
+                Step::Shrink => self.0.shrink().await,
+                Step::Mark => {
+                    self.0.mark().await;
+                    Ok(())
+                }
             };
             if outcome.is_err() {
                 let mut space = self.0.space.borrow_mut();
                 space.is_growth_paused |= step == Step::Grow;
-                space.is_reclaim_paused |= step == Step::Reclaim;
+                space.is_reclaim_paused |= step != Step::Grow;
             }
             result = result.and(outcome);
         }
@@ -98,12 +111,24 @@ impl CommitLog {
         if self.failure.borrow().is_some() {
             return None;
         }
+        let (regions, spare_bytes) = (self.regions.borrow(), self.disk.spare_bytes());
+        let spare_regions_min = if regions.count() < COUNT_MIN { 1 } else { SPARE_REGIONS_MIN };
+        let may_grow = spare_bytes >= spare_regions_min * regions.region_bytes();
         if space.file.is_none() {
             let is_due = space.missed_flushes
                 >= FLUSHES_BEFORE_FILE << space.create_failures.min(CREATE_BACKOFF_DOUBLINGS_MAX);
-            return is_due.then_some(Step::Grow);
+            return (is_due && may_grow).then_some(Step::Grow);
         }
-        self.regions.borrow().next_step(!space.is_growth_paused, !space.is_reclaim_paused)
+        let must_shrink = spare_bytes == 0 && !space.is_reclaim_paused;
+        let shrinking = must_shrink.then(|| regions.next_step_to_shrink(self.writer.borrow().is_idle()));
+        let usual = || regions.next_step(may_grow && !space.is_growth_paused, !space.is_reclaim_paused);
+        shrinking.flatten().or_else(usual).or(space.is_mark_due.then_some(Step::Mark))
+    }
+
+    /// Counts a flush that was small enough for a frame, but whose log has no lease.
+    pub(crate) fn count_missed_flush(&self) {
+        let mut space = self.space.borrow_mut();
+        space.missed_flushes = space.missed_flushes.saturating_add(1);
     }
 
     /// Creates the file now, instead of waiting until it is needed.
@@ -118,14 +143,6 @@ impl CommitLog {
             this.failure().map_or(Ok(()), Err)?;
             if is_ready() { Ok(()) } else { this.create().await }
         })
-    }
-
-    /// Tries to free space immediately, for a caller that cannot proceed without it. The caller checks
-    /// afterwards whether that worked.
-    pub(super) async fn make_space_now(self: &Rc<Self>) {
-        let running = SpaceTask::start(self).await;
-        self.space.borrow_mut().tick();
-        let _ = running.run().await;
     }
 
     async fn create(&self) -> Result<(), Error> {
@@ -154,7 +171,7 @@ impl CommitLog {
         file.allocate(0, BLOCK_BYTES as u64).await?;
         self.write_zeros(&*file).await?;
         // Order: the header makes the file valid, so it is written last.
-        self.write_header(&*file, 1).await?;
+        self.write_header(&*file, 1, 1).await?;
         file.sync().await?;
         self.disk.create_dir(MARKER).await?;
         self.disk.sync_dir("").await?;
@@ -162,18 +179,35 @@ impl CommitLog {
     }
 
     async fn grow(&self) -> Result<(), Error> {
-        let (file, region_bytes) = (self.space.borrow().file(), self.regions.borrow().region_bytes());
-        // Some filesystems report no size.
-        let disk_space = self.disk.space().ok().filter(|disk_space| disk_space.total_bytes > 0);
-        // A single region is never reclaimed, and once it was full no log could record a truncation.
-        let regions_min = if self.regions.borrow().count() > 1 { FREE_REGIONS_MIN } else { 1 };
-        if disk_space.is_some_and(|disk_space| disk_space.free_bytes < regions_min * region_bytes) {
-            self.space.borrow_mut().is_growth_paused = true;
-            return Ok(());
-        }
-        self.write_zeros(&*file).await.map_err(|error| Error::io(&self.name, error))?;
+        let (file, failed) = (self.space.borrow().file(), |error| Error::io(&self.name, error));
+        self.write_zeros(&*file).await.map_err(failed)?;
+        let (first_generation, count) = self.extent();
+        // Order: the header counts a region before it is used, so that a shortened file is noticed.
+        self.write_header(&*file, first_generation, count + 1).await.map_err(failed)?;
         self.regions.borrow_mut().add();
         Ok(())
+    }
+
+    async fn shrink(&self) -> Result<(), Error> {
+        let (file, failed) = (self.space.borrow().file(), |error| Error::io(&self.name, error));
+        self.regions.borrow_mut().remove_last();
+        let ((first_generation, count), end) = (self.extent(), self.regions.borrow().end());
+        self.write_header(&*file, first_generation, count).await.map_err(failed)?;
+        file.truncate(end).await.map_err(failed)
+    }
+
+    /// Makes it noticeable if the last groups vanish. The write needs no fsync, and the next tick repeats it
+    /// after a failure.
+    async fn mark(&self) {
+        let (file, (first_generation, count)) = (self.space.borrow().file(), self.extent());
+        self.space.borrow_mut().is_mark_due = false;
+        let _ = self.write_header_with(&*file, first_generation, count, Sync::Later).await;
+    }
+
+    /// The first live generation and the number of regions.
+    fn extent(&self) -> (u64, usize) {
+        let regions = self.regions.borrow();
+        (regions.first_generation(), regions.count())
     }
 
     /// Zero-fills a new region before use, so that group commits change no filesystem metadata.
@@ -195,12 +229,29 @@ impl CommitLog {
         writes.fold(Ok(()), |first: io::Result<()>, next| async { first.and(next) }).await
     }
 
-    async fn write_header(&self, file: &dyn File, first_generation: u64) -> io::Result<()> {
-        let region_bytes = self.regions.borrow().region_bytes();
+    async fn write_header(&self, file: &dyn File, first_generation: u64, regions: usize) -> io::Result<()> {
+        self.write_header_with(file, first_generation, regions, Sync::Durable).await
+    }
+
+    async fn write_header_with(
+        &self,
+        file: &dyn File,
+        first_generation: u64,
+        regions: usize,
+        sync: Sync,
+    ) -> io::Result<()> {
+        let header = FileHeader {
+            salt: self.salt,
+            region_bytes: self.regions.borrow().region_bytes(),
+            first_generation,
+            regions: regions as u64,
+            completed: self.writer.borrow().last_written(),
+        };
         let mut block = self.disk.buffer(BLOCK_BYTES);
-        block.extend(&FileHeader { salt: self.salt, region_bytes, first_generation }.encode());
-        block.pad_to_block();
-        file.write_at(0, block.freeze(), Sync::Durable, Class::Background).await
+        block.extend(&header.encode_block());
+        file.write_at(0, block.freeze(), sync, Class::Background).await?;
+        self.space.borrow_mut().marked = header.completed;
+        Ok(())
     }
 
     async fn reclaim(&self) -> Result<(), Error> {
@@ -209,13 +260,14 @@ impl CommitLog {
             for_each(batch, WRITES_IN_FLIGHT, Member::write_back).await?;
             for_each(batch, SYNCS_IN_FLIGHT, Member::sync_back).await?;
         }
-        if self.must_keep_file.get() {
+        if self.members.has_orphaned_frames() {
             return Err(Error::Fenced(
                 "a log was closed with records that only the commit log has".to_owned(),
             ));
         }
-        let file = self.space.borrow().file();
-        self.write_header(&*file, generation + 1).await.map_err(|error| Error::io(&self.name, error))?;
+        let (file, (_, count)) = (self.space.borrow().file(), self.extent());
+        let written = self.write_header(&*file, generation + 1, count).await;
+        written.map_err(|error| Error::io(&self.name, error))?;
         self.regions.borrow_mut().free_oldest();
         Ok(())
     }

@@ -5,7 +5,8 @@ use std::rc::{Rc, Weak};
 
 use bytes::Bytes;
 
-use super::group::{FrameHeader, GROUP_BYTES_MAX, GroupBuilder};
+use super::format::{FrameHeader, GROUP_BYTES_MAX, GroupNumber};
+use super::group::GroupBuilder;
 use super::regions::Slot;
 use super::{CommitLog, Member, Membership, WriteStats};
 use crate::Error;
@@ -39,8 +40,20 @@ pub(super) struct Writer {
     /// All groups before this one have completed.
     completed: GroupId,
     last_failure: Option<(GroupId, Error)>,
-    sequence: u32,
+    /// The last group whose write succeeded.
+    last_written: GroupNumber,
     pub(super) written: WriteStats,
+}
+
+impl Writer {
+    pub(super) fn last_written(&self) -> GroupNumber {
+        self.last_written
+    }
+
+    /// Whether no group is being collected or written.
+    pub(super) fn is_idle(&self) -> bool {
+        self.builder.is_empty() && !self.is_writing
+    }
 }
 
 impl CommitLog {
@@ -54,24 +67,12 @@ impl CommitLog {
         if self.backlog.borrow().is_over_budget() {
             return Staging::Busy;
         }
-        let staging = self.stage_frame(header, batches);
-        if let Staging::Staged(..) = staging {
-            self.writer.borrow_mut().staged.push(Weak::clone(&membership.member));
-        }
-        staging
-    }
-
-    fn stage_frame<'a>(
-        &self,
-        header: FrameHeader,
-        batches: impl ExactSizeIterator<Item = &'a [u8]>,
-    ) -> Staging {
-        if self.failure.borrow().is_some() || !self.space.borrow_mut().has_file_for_flush() {
+        if !self.is_usable() {
             return Staging::Rejected;
         }
         let (mut writer, mut regions) = (self.writer.borrow_mut(), self.regions.borrow_mut());
         let bytes = writer.builder.bytes_with(header);
-        if bytes > GROUP_BYTES_MAX || !regions.fits(bytes as u64, header.bytes == 0) {
+        if bytes > GROUP_BYTES_MAX || !regions.fits(bytes as u64) {
             if !writer.builder.is_empty() {
                 return Staging::GroupFull(writer.next);
             }
@@ -85,29 +86,10 @@ impl CommitLog {
             }
         }
         let flushed = Flushed::committed(batches.len(), header.bytes);
-        writer.builder.push(&*self.disk, header, batches);
+        writer.builder.push(&*self.disk, self.salt, header, batches);
+        writer.staged.push(Weak::clone(&membership.member));
         writer.written.frames += 1;
         Staging::Staged(writer.next, flushed)
-    }
-
-    /// Durably records that a log's batches beyond `header.follows` in this commit log are revoked.
-    pub(crate) async fn revoke(self: &Rc<Self>, header: FrameHeader) -> Result<(), Error> {
-        self.prepare().await?;
-        let mut has_made_space = false;
-        loop {
-            match self.stage_frame(header, [].into_iter()) {
-                Staging::Staged(group, _) => return self.commit_soon(group).await,
-                // That group's result matters only to the logs in it.
-                Staging::GroupFull(group) => drop(self.commit(group).await),
-                Staging::Busy | Staging::Rejected if has_made_space => {
-                    return Err(self.failure().unwrap_or(Error::Full));
-                }
-                Staging::Busy | Staging::Rejected => {
-                    has_made_space = true;
-                    self.make_space_now().await;
-                }
-            }
-        }
     }
 
     /// As [`Self::commit`], but yields first so that other ready tasks can join the group.
@@ -145,13 +127,19 @@ impl CommitLog {
         let mut writer = self.writer.borrow_mut();
         let writer = &mut *writer;
         let slot = self.regions.borrow_mut().allocate(writer.builder.bytes() as u64);
-        let data = writer.builder.finish(self.salt, slot.generation, writer.sequence);
-        let members = std::mem::replace(&mut writer.staged, std::mem::take(&mut writer.spare));
         writer.next.0 += 1;
+        // The sequence number wraps around.
+        let number = GroupNumber { generation: slot.generation, sequence: writer.next.0 as u32 };
+        let data = writer.builder.finish(self.salt, number, writer.last_written.sequence);
+        let members = std::mem::replace(&mut writer.staged, std::mem::take(&mut writer.spare));
         writer.is_writing = true;
         writer.written.rounds += 1;
         writer.written.bytes += slot.bytes;
-        (GroupWrite { commit_log: self, slot, members, outcome: None }, self.space.borrow().file(), data)
+        (
+            GroupWrite { commit_log: self, slot, number, members, outcome: None },
+            self.space.borrow().file(),
+            data,
+        )
     }
 }
 
@@ -159,6 +147,7 @@ impl CommitLog {
 struct GroupWrite<'a> {
     commit_log: &'a CommitLog,
     slot: Slot,
+    number: GroupNumber,
     members: Vec<Weak<dyn Member>>,
     /// `None` if the write was cancelled.
     outcome: Option<Result<(), Error>>,
@@ -181,7 +170,7 @@ impl Drop for GroupWrite<'_> {
         {
             let mut writer = commit_log.writer.borrow_mut();
             match outcome {
-                Ok(()) => writer.sequence = writer.sequence.wrapping_add(1),
+                Ok(()) => writer.last_written = self.number,
                 Err(error) => writer.last_failure = Some((writer.completed, error)),
             }
             writer.completed.0 += 1;

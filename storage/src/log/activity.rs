@@ -15,6 +15,8 @@ pub(super) enum Activity {
     Sync,
     /// A segment file is created or opened, or its preallocated space changes.
     Open,
+    /// The lease is taken or released.
+    Lease,
     Maintenance,
     Compact,
     /// Compaction is replacing segments. No segment is removed from the log meanwhile.
@@ -36,18 +38,21 @@ struct Exclusions {
 
 impl Activity {
     const fn exclusions(self) -> Exclusions {
-        use Activity::{Close, Compact, Flush, Maintenance, Open, Replace, Swap, Sync, Truncate, Write};
+        use Activity::{
+            Close, Compact, Flush, Lease, Maintenance, Open, Replace, Swap, Sync, Truncate, Write,
+        };
         let (blocked_by, waits_for): (&[Self], &[Self]) = match self {
             Flush => (&[Flush], &[]),
             Write => (&[Write], &[]),
             Sync => (&[Sync], &[]),
             Open => (&[Open], &[]),
+            Lease => (&[Lease], &[]),
             Maintenance => (&[Maintenance, Truncate, Close], &[]),
             Compact => (&[Compact, Truncate, Close], &[]),
             Replace => (&[Replace], &[]),
             Swap => (&[Swap], &[]),
             Truncate => (&[Truncate, Close], &[Flush, Write, Maintenance, Compact]),
-            Close => (&[], &[Flush, Write, Maintenance, Compact, Truncate]),
+            Close => (&[], &[Flush, Write, Lease, Maintenance, Compact, Truncate]),
         };
         Exclusions { blocked_by, waits_for }
     }

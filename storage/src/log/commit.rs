@@ -1,23 +1,69 @@
 //! A log's side of its core's [commit log](crate::commit_log). Batches sent there become durable with their
 //! group, and stay in the tail until they are written to their segment.
 
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell};
 use std::rc::{Rc, Weak};
 
 use super::activity::Activity;
 use super::{Durability, Log, State};
 use crate::Error;
-use crate::commit_log::{CommitLog, FrameHeader, Member, Membership, Staging, TailSize};
+use crate::commit_log::{CommitLog, FrameHeader, LogKey, Member, Membership, Staging, TailSize};
 use crate::disk::{BLOCK_BYTES, LocalFuture};
+use crate::lease::{Lease, LeaseFiles, LeaseId};
 use crate::segment::{Mark, OpenSegment};
 
-pub(super) struct Committer {
-    pub(super) commit_log: Rc<CommitLog>,
+struct Committer {
+    commit_log: Rc<CommitLog>,
     membership: Membership,
     /// The segment's base offset and the end of the batches staged in a group that has not completed.
     staged: Cell<Option<(i64, Mark)>>,
-    /// Commit logs may hold this log's batches up to this offset.
+    /// The commit log may hold batches of the current lease up to this offset.
     committed_offset: Cell<i64>,
+    /// A flush was small enough for a frame, but the log had no lease.
+    wants_lease: Cell<bool>,
+}
+
+/// What the log knows of the [lease](crate::lease) in its directory.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum LeaseState {
+    #[default]
+    Released,
+    /// The frames of this lease are being replayed. It must outlast a failure of that.
+    Replaying(Lease),
+    /// The directory may hold this lease, but the log must write no frames under it: it is that of an
+    /// earlier run, or its change has failed.
+    Stale(Lease),
+    Held(Lease),
+}
+
+impl LeaseState {
+    pub(super) fn lease(self) -> Option<Lease> {
+        match self {
+            Self::Released => None,
+            Self::Replaying(lease) | Self::Stale(lease) | Self::Held(lease) => Some(lease),
+        }
+    }
+}
+
+/// A log's ties to commit logs. Both are on the heap, because idle logs must stay small.
+#[derive(Default)]
+pub(super) struct CommitState {
+    /// Set if the core has a commit log.
+    committer: OnceCell<Box<Committer>>,
+    lease: Cell<Option<Box<LeaseState>>>,
+}
+
+impl CommitState {
+    pub(super) fn lease(&self) -> LeaseState {
+        let boxed = self.lease.take();
+        let state = boxed.as_deref().copied().unwrap_or_default();
+        self.lease.set(boxed);
+        state
+    }
+
+    pub(super) fn set_lease(&self, state: LeaseState) {
+        self.lease.set(state.lease().map(|_| Box::new(state)));
+    }
 }
 
 impl Log {
@@ -26,17 +72,18 @@ impl Log {
     pub fn commit_with(self: &Rc<Self>, commit_log: Rc<CommitLog>) {
         if !self.dir.topic_id.is_zero() && self.config().durability == Durability::Synced {
             let log: Weak<Self> = Rc::downgrade(self);
-            let _ = self.committer.set(Box::new(Committer {
+            let _ = self.commit.committer.set(Box::new(Committer {
                 commit_log,
                 membership: Membership::new(log),
                 staged: Cell::new(None),
-                committed_offset: Cell::new(self.leftover_offset.get()),
+                committed_offset: Cell::new(0),
+                wants_lease: Cell::new(false),
             }));
         }
     }
 
     pub(crate) fn commit_log(&self) -> Option<&Rc<CommitLog>> {
-        self.committer.get().map(|committer| &committer.commit_log)
+        self.commit.committer.get().map(|committer| &committer.commit_log)
     }
 
     /// Size of the batches that are not durable yet.
@@ -46,7 +93,7 @@ impl Log {
 
     /// Stages the pending batches in the commit log's next group, unless they exceed `bytes_max`.
     pub(crate) fn stage(&self, bytes_max: usize) -> Staging {
-        let Some(committer) = self.committer.get().filter(|_| self.needs_flush()) else {
+        let Some(committer) = self.commit.committer.get().filter(|_| self.needs_flush()) else {
             return Staging::Rejected;
         };
         let mut state = self.state.borrow_mut();
@@ -56,8 +103,14 @@ impl Log {
         if bytes > bytes_max || open.unwritten_bytes() + bytes > committer.commit_log.tail_bytes_max() {
             return Staging::Rejected;
         }
+        let LeaseState::Held(Lease { id: lease, .. }) = self.commit.lease() else {
+            committer.wants_lease.set(true);
+            committer.commit_log.count_missed_flush();
+            return Staging::Rejected;
+        };
         let batches = open.tail.batches_from(from.offset).map(|batch| &batch.data[..]);
-        let header = self.frame_header(from.offset, bytes);
+        let ((topic_id, partition), follows, end_offset) = (self.key(), from.offset, to.end.offset);
+        let header = FrameHeader { topic_id, partition, lease, follows, end_offset, bytes };
         let staging = committer.commit_log.stage(&committer.membership, header, batches);
         if let Staging::Staged(..) = staging {
             state.activities.start(Activity::Flush);
@@ -67,37 +120,108 @@ impl Log {
         staging
     }
 
-    fn frame_header(&self, follows: i64, bytes: usize) -> FrameHeader {
-        FrameHeader { topic_id: self.dir.topic_id, partition: self.dir.partition, follows, bytes }
+    fn key(&self) -> LogKey {
+        (self.dir.topic_id, self.dir.partition)
     }
 
-    /// Revokes rolled-back or truncated batches from `end_offset` on that may be in a commit log. Must
-    /// complete before those offsets are reused.
-    pub(super) async fn revoke(&self, end_offset: i64) -> Result<(), Error> {
-        if let Some(committer) = self.committer.get().filter(|it| it.committed_offset.get() > end_offset) {
-            self.write_revocation(end_offset).await?;
-            committer.committed_offset.set(end_offset);
-        }
+    /// The lease of a new directory. With its lineage, a copy of the directory admits all later frames.
+    pub(super) fn first_lease(&self) -> Lease {
+        self.commit.lease().lease().unwrap_or_else(|| {
+            let lineage = self.commit_log().map_or(0, |it| it.members().new_lineage(it.id()));
+            Lease { id: LeaseId { number: 0, lineage }, commit_log: None }
+        })
+    }
+
+    /// Whether maintenance should take a lease.
+    pub(super) fn needs_lease(&self) -> bool {
+        self.commit.committer.get().is_some_and(|it| it.wants_lease.get() && it.commit_log.is_usable())
+    }
+
+    /// Takes a new lease, which ends any earlier one.
+    pub(super) async fn take_lease(&self) -> Result<(), Error> {
+        let committer = self.commit.committer.get().expect("only a log with a commit log wants a lease");
+        let (commit_log, directory) = (&committer.commit_log, self.dir.directory());
+        let _running = self.start(Activity::Lease).await?;
+        committer.wants_lease.set(false);
+        let known = match self.commit.lease() {
+            LeaseState::Held(_) => return Ok(()),
+            state => state.lease(),
+        };
+        self.sync_durable().await?;
+        let files = LeaseFiles::read(&*self.disk, &directory).await?;
+        let last = known.into_iter().chain(files.lease()).map(|it| it.id).max().unwrap_or_default();
+        let lineage = match last.lineage {
+            0 => commit_log.members().new_lineage(commit_log.id()),
+            lineage => lineage,
+        };
+        let lease =
+            Lease { id: LeaseId { number: last.number + 1, lineage }, commit_log: Some(commit_log.id()) };
+        commit_log.members().add_lease(self.key());
+        self.commit.set_lease(LeaseState::Stale(lease));
+        files.replace(&*self.disk, &directory, lease).await?;
+        self.commit.set_lease(LeaseState::Held(lease));
+        committer.wants_lease.set(false);
         Ok(())
     }
 
-    /// Revokes all batches of a closed log that will be reopened in this run. The reopened log does not know
-    /// what the commit log holds, so a crash would otherwise restore data that it truncates. Does nothing if
-    /// the log's own files are incomplete.
-    pub async fn revoke_committed(&self) -> Result<(), Error> {
-        assert!(self.is_running(Activity::Close), "the log must be closed before its batches are revoked");
-        if self.needs_commit_log() { Ok(()) } else { self.revoke(0).await }
+    /// Releases the lease if frames may hold batches from `end_offset` on. Must complete before those offsets
+    /// are reused.
+    pub(super) async fn revoke(&self, end_offset: i64) -> Result<(), Error> {
+        let is_unaffected = matches!(self.commit.lease(), LeaseState::Held(_))
+            && self.commit.committer.get().is_some_and(|it| it.committed_offset.get() <= end_offset);
+        if is_unaffected {
+            Ok(())
+        } else {
+            self.release_lease(|it| !matches!(it, LeaseState::Replaying(_))).await
+        }
     }
 
-    pub(super) async fn write_revocation(&self, end_offset: i64) -> Result<(), Error> {
-        let Some(commit_log) = self.commit_log() else { return Ok(()) };
-        commit_log.revoke(self.frame_header(end_offset, 0)).await
+    /// Releases the lease of an earlier run, if the log has not taken a new one yet. The commit log that it
+    /// names must exist until then.
+    pub async fn release_earlier_lease(&self) -> Result<(), Error> {
+        self.release_lease(|state| matches!(state, LeaseState::Stale(_))).await
+    }
+
+    /// Makes the frames of a closed log obsolete. Closing does so too, unless it fails.
+    pub async fn revoke_committed(&self) -> Result<(), Error> {
+        assert!(self.is_running(Activity::Close), "the log must be closed before its batches are revoked");
+        if self.needs_commit_log() { Ok(()) } else { self.release_lease(|_| true).await }
+    }
+
+    /// Fsyncs the durable batches in their segments, and then durably releases the lease if it `is_due`.
+    pub(super) async fn release_lease(&self, is_due: fn(LeaseState) -> bool) -> Result<(), Error> {
+        let _running = self.start(Activity::Lease).await?;
+        let Some(lease) = self.commit.lease().lease().filter(|_| is_due(self.commit.lease())) else {
+            return Ok(());
+        };
+        self.commit.set_lease(LeaseState::Stale(lease));
+        assert!(
+            self.commit.committer.get().is_none_or(|it| it.staged.get().is_none()),
+            "no frame is in flight"
+        );
+        self.sync_durable().await?;
+        if self.state.borrow().has_directory {
+            let directory = self.dir.directory();
+            let files = LeaseFiles::read(&*self.disk, &directory).await?;
+            files.replace(&*self.disk, &directory, Lease { commit_log: None, ..lease }).await?;
+        }
+        self.forget_lease();
+        Ok(())
+    }
+
+    /// Call once the directory durably holds no lease, or is deleted.
+    pub(super) fn forget_lease(&self) {
+        self.commit.set_lease(LeaseState::Released);
+        if let Some(committer) = self.commit.committer.get() {
+            committer.commit_log.members().remove_lease(self.key());
+            committer.committed_offset.set(0);
+        }
     }
 
     /// Reports the tail's size to the commit log, which schedules its write-back. `was_written` resets the
     /// tail's age.
     pub(super) fn report_tail(&self, was_written: bool) {
-        let Some(committer) = self.committer.get() else { return };
+        let Some(committer) = self.commit.committer.get() else { return };
         let mut size = TailSize { is_being_written: self.is_running(Activity::Write), ..TailSize::default() };
         let state = self.state.borrow();
         // A fenced log's tail can never be written, so it is not counted.
@@ -111,10 +235,10 @@ impl Log {
 
     /// Deregisters the log from the commit log when the log is dropped.
     pub(super) fn leave_commit_log(&self) {
-        let Some(committer) = self.committer.get() else { return };
+        let Some(committer) = self.commit.committer.get() else { return };
         committer.commit_log.track(&committer.membership, TailSize::default(), true);
         if self.needs_commit_log() {
-            committer.commit_log.keep_file();
+            committer.commit_log.members().orphan_frames();
         }
     }
 }
@@ -137,11 +261,11 @@ impl State {
 
 impl Member for Log {
     fn membership(&self) -> &Membership {
-        &self.committer.get().expect("a member log has a commit log").membership
+        &self.commit.committer.get().expect("a member log has a commit log").membership
     }
 
     fn complete_commit(&self, outcome: &Result<(), Error>) -> i64 {
-        let staged = self.committer.get().and_then(|committer| committer.staged.take());
+        let staged = self.commit.committer.get().and_then(|committer| committer.staged.take());
         let (base_offset, mark) = staged.expect("the log has staged batches");
         match outcome {
             _ if self.state.borrow().fence.is_some() => {}

@@ -10,8 +10,10 @@ use crate::Error;
 use crate::checkpoint::{print_partition_metadata, write_atomically};
 use crate::disk::{Class, File, Mode};
 use crate::format::{
-    Corruption, OFFSET_INDEX_ENTRY_BYTES, PARTITION_METADATA, SegmentFile, bytes_at, segment_file_name,
+    Corruption, METADATA_LOG, OFFSET_INDEX_ENTRY_BYTES, PARTITION_METADATA, SegmentFile, bytes_at,
+    segment_file_name,
 };
+use crate::lease;
 use crate::recovery::scan::{first_timestamp, index_segment};
 use crate::segment::index_files::{read_aborted, read_indexes};
 use crate::segment::offset_index::OffsetIndex;
@@ -131,8 +133,8 @@ impl Log {
         let file =
             self.disk.open(&path, Mode::DirectCreate).await.map_err(|error| Error::opening(&path, error))?;
         if file.len().await.map_err(failed)? > 0 {
-            // The data is left over from an append that was rolled back.
-            self.truncate_and_sync(&*file, 0).await.map_err(failed)?;
+            // The log was opened from an outdated catalogue entry. Recovery finds these records.
+            return Err(Corruption::new(0, "a new segment's file exists already, and is not empty").at(&path));
         }
         self.disk.sync_dir(&directory).await.map_err(failed)?;
         let mut state = self.state.borrow_mut();
@@ -167,6 +169,11 @@ impl Log {
         self.disk.create_dir(directory).await.map_err(|error| Error::opening(directory, error))?;
         self.disk.sync_dir("").await.map_err(failed)?;
         if !self.dir.topic_id.is_zero() {
+            if directory != METADATA_LOG {
+                // Order: before the topic id, so that the frames of an earlier replica never count for this
+                // one.
+                lease::create(&*self.disk, directory, self.first_lease()).await?;
+            }
             let path = format!("{directory}/{PARTITION_METADATA}");
             write_atomically(&*self.disk, &path, print_partition_metadata(self.dir.topic_id)).await?;
         }

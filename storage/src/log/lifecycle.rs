@@ -60,6 +60,7 @@ impl Log {
         Box::pin(async move {
             log.start_closing().await;
             log.flush_to_segments().await.inspect_err(|error| log.fence(error))?;
+            log.release_lease(|_| true).await.inspect_err(|error| log.fence(error))?;
             log.remove_all_deleted().await.inspect_err(|error| log.fence(error))?;
             log.write_files_on_close().await.inspect_err(|error| log.fence(error))?;
             let entry = log.entry(true);
@@ -155,6 +156,7 @@ impl Log {
             let new_name = suffixed_dir_name(topic, partition, PartitionDirState::Deleted, id);
             let directory = log.dir.directory();
             let removal = partition_dir::delete(&log.disk, &directory, new_name).await?;
+            log.forget_lease();
             log.cache.evict_log(&log.tails, &log.windows);
             log.clear_read_ahead();
             Ok(removal)

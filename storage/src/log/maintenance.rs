@@ -22,6 +22,9 @@ use crate::segment::{
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum MaintenanceJob {
     Preallocate(i64),
+    /// Gives preallocated space back to a full disk.
+    Trim(i64),
+    TakeLease,
     SaveStart,
     SaveTieredMarker,
     SaveEpochs,
@@ -42,12 +45,14 @@ impl MaintenanceJob {
     pub(super) fn segment(self) -> Option<i64> {
         match self {
             Self::Preallocate(base_offset)
+            | Self::Trim(base_offset)
             | Self::SaveSnapshot(base_offset)
             | Self::FillIndexes(base_offset)
             | Self::SaveAborted(base_offset)
             | Self::Seal(base_offset)
             | Self::SaveIndexes(base_offset) => Some(base_offset),
-            Self::SaveStart
+            Self::TakeLease
+            | Self::SaveStart
             | Self::SaveTieredMarker
             | Self::SaveEpochs
             | Self::RenameDeleted
@@ -60,8 +65,18 @@ impl MaintenanceJob {
 impl Log {
     /// Whether [`Self::maintain`] has work to do. Cheap enough to call after each flush.
     pub fn needs_maintenance(&self) -> bool {
+        self.state.borrow().activities.allows(Activity::Maintenance) && self.next_job().is_some()
+    }
+
+    fn next_job(&self) -> Option<MaintenanceJob> {
         let state = self.state.borrow();
-        state.activities.allows(Activity::Maintenance) && state.next_job(&self.config()).is_some()
+        if state.fence.is_some() || state.activities.has_any(&[Activity::Truncate, Activity::Close]) {
+            return None;
+        }
+        let trim = state.active().unused_preallocation().filter(|_| self.is_disk_full());
+        let trim = trim.map(|_| MaintenanceJob::Trim(state.active().base_offset));
+        let lease = (self.needs_lease() && !state.is_maintenance_paused).then_some(MaintenanceJob::TakeLease);
+        trim.or(lease).filter(|job| !state.is_deferred(*job)).or_else(|| state.next_job(&self.config()))
     }
 
     /// Runs all due maintenance jobs. Returns immediately if maintenance is already running. Spawn it at
@@ -88,8 +103,7 @@ impl Log {
 
     async fn run_all_jobs(&self) {
         loop {
-            let job = self.state.borrow().next_job(&self.config());
-            let Some(job) = job else { return };
+            let Some(job) = self.next_job() else { return };
             let result = self.run_job(job).await;
             if self.fenced().is_some() {
                 return;
@@ -112,6 +126,8 @@ impl Log {
     async fn run_job(&self, job: MaintenanceJob) -> Result<(), Error> {
         match job {
             MaintenanceJob::Preallocate(base_offset) => self.preallocate(base_offset).await,
+            MaintenanceJob::Trim(base_offset) => self.trim(base_offset).await,
+            MaintenanceJob::TakeLease => self.take_lease().await,
             MaintenanceJob::SaveStart => self.write_start().await,
             MaintenanceJob::SaveTieredMarker => self.save_tiered_marker().await,
             MaintenanceJob::SaveEpochs => self.save_epochs().await,
@@ -131,11 +147,13 @@ impl Log {
         let file = self.open_file(base_offset).await?;
         // Order: this must not run after the creation of the next segment has trimmed this one.
         let _opening = self.start(Activity::Open).await?;
-        let Some(wanted) = self.state.borrow_mut().plan_preallocation(base_offset, &self.config()) else {
-            return Ok(());
-        };
+        let step_max =
+            self.disk.spare_bytes() / SPARE_BYTES_PER_STEP / BLOCK_BYTES as u64 * BLOCK_BYTES as u64;
+        let planned = self.state.borrow_mut().plan_preallocation(base_offset, step_max, &self.config());
+        let Some(wanted) = planned else { return Ok(()) };
         let bytes = wanted.end - wanted.start;
-        if file.allocate(wanted.start, bytes).await.is_err() {
+        let has_space = step_max >= PREALLOCATION_BYTES_MIN && !self.is_disk_full();
+        if !has_space || file.allocate(wanted.start, bytes).await.is_err() {
             // The disk is full or the filesystem cannot preallocate. Appends continue without preallocation.
             self.pause_preallocation(base_offset);
             return Ok(());
@@ -145,6 +163,28 @@ impl Log {
             open.preallocation.step = (2 * bytes).clamp(PREALLOCATION_BYTES_MIN, PREALLOCATION_BYTES_MAX);
         }
         Ok(())
+    }
+
+    async fn trim(&self, base_offset: i64) -> Result<(), Error> {
+        let file = self.open_file(base_offset).await?;
+        // Order: no write may extend the file meanwhile, and the next segment's creation must not trim it.
+        let _opening = self.start(Activity::Open).await?;
+        let _writing = self.start(Activity::Write).await?;
+        let end = {
+            let mut state = self.state.borrow_mut();
+            let Some(segment) = state.segment_mut(base_offset) else { return Ok(()) };
+            let Some((end, open)) = segment.unused_preallocation().zip(segment.open.as_mut()) else {
+                return Ok(());
+            };
+            (open.preallocation.reserved, open.preallocation.step) = (end, 0);
+            open.preallocation.has_failed = true;
+            end
+        };
+        // A rolled segment may have been trimmed to its content already, and must not grow again.
+        if self.state.borrow().active().base_offset != base_offset {
+            return Ok(());
+        }
+        file.truncate(end).await.map_err(|error| Error::io(&self.path(base_offset, SegmentFile::Log), error))
     }
 
     fn pause_preallocation(&self, base_offset: i64) {
@@ -288,9 +328,6 @@ impl Log {
 
 impl State {
     fn next_job(&self, config: &LogConfig) -> Option<MaintenanceJob> {
-        if self.fence.is_some() || self.activities.has_any(&[Activity::Truncate, Activity::Close]) {
-            return None;
-        }
         let writing_job = if self.is_maintenance_paused { None } else { self.next_job_needing_space(config) };
         writing_job
             .or_else(|| self.next_removal().filter(|job| !self.is_removal_paused && !self.is_deferred(*job)))
@@ -364,12 +401,17 @@ impl State {
     }
 
     /// The byte range to preallocate next.
-    fn plan_preallocation(&mut self, base_offset: i64, config: &LogConfig) -> Option<Range<u64>> {
+    fn plan_preallocation(
+        &mut self,
+        base_offset: i64,
+        step_max: u64,
+        config: &LogConfig,
+    ) -> Option<Range<u64>> {
         let open = Some(self.active_mut()).filter(|it| it.base_offset == base_offset)?.open.as_mut()?;
         // Start at the end of the written data, so that the tail is covered too.
         let written = u64::from(open.tail.written().end.position).next_multiple_of(BLOCK_BYTES as u64);
         let start = open.preallocation.reserved.max(written);
-        let step = open.preallocation.step.max(PREALLOCATION_BYTES_MIN);
+        let step = open.preallocation.step.min(step_max).max(PREALLOCATION_BYTES_MIN);
         let content = u64::from(open.tail.end().end.position).next_multiple_of(BLOCK_BYTES as u64);
         let end = (start.max(content) + step).min(preallocation_max(config));
         if start >= end {
@@ -382,6 +424,12 @@ impl State {
 }
 
 impl Segment {
+    /// The position from which preallocated space is not needed for the tail, if there is such space.
+    fn unused_preallocation(&self) -> Option<u64> {
+        let needed = u64::from(self.bytes).next_multiple_of(BLOCK_BYTES as u64);
+        self.open.as_ref().is_some_and(|open| open.preallocation.reserved > needed).then_some(needed)
+    }
+
     /// Whether the segment has a file and is fully durable, so that it can be sealed.
     fn can_be_sealed(&self) -> bool {
         let has_file = |open: &OpenSegment| !matches!(open.on_disk, OnDisk::NotCreated);
@@ -429,6 +477,8 @@ impl Indexes {
     }
 }
 
+/// One preallocation takes at most this part of the spare space, so that steps shrink as the disk fills.
+const SPARE_BYTES_PER_STEP: u64 = 64;
 /// With [`Durability::Written`](super::Durability), the number of written bytes that triggers an fsync.
 const UNSYNCED_BYTES_MAX: usize = 8 << 20;
 /// Index files are rewritten once the unindexed content, which recovery has to read, reaches both this size

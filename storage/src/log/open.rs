@@ -6,6 +6,7 @@ use std::num::NonZero;
 use std::rc::Rc;
 
 use super::activity::Activities;
+use super::commit::CommitState;
 use super::remove::PendingDeletion;
 use super::waiters::Waiters;
 use super::{Log, LogConfig, LogIdentity, RareState, State, files};
@@ -100,9 +101,8 @@ impl Log {
                 is_full: RefCell::new(None),
                 state: RefCell::new(state),
                 waiters: Waiters::default(),
-                committer: OnceCell::new(),
+                commit: CommitState::default(),
                 is_scheduled: Cell::new(false),
-                leftover_offset: Cell::new(0),
             });
             if is_recovered {
                 log.restore_start(now_ms).await?;

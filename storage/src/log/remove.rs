@@ -161,7 +161,18 @@ impl Log {
 
     /// Renames the files of segments pending deletion to `.deleted`, oldest first.
     pub(super) async fn rename_deleted_segments(&self) -> Result<(), Error> {
-        self.keep_a_segment_on_disk().await?;
+        // More segments may be deleted meanwhile, including the one that was to remain.
+        let mut prepared = None;
+        loop {
+            let first = self.state.borrow().segments[0].base_offset;
+            if prepared.replace(first) == Some(first) {
+                break;
+            }
+            self.keep_a_segment_on_disk().await?;
+            // Order: the snapshot replaces the batches that recovery would rebuild the producer state from. A
+            // full disk needs the deletion more; after a crash, their producers then count as new.
+            self.save_snapshot(first).await.or_else(|it| if it.is_full() { Ok(()) } else { Err(it) })?;
+        }
         let pending: Vec<PendingDeletion> =
             self.state.borrow().pending_deletion.iter().take(SEGMENTS_PER_DIR_SYNC).cloned().collect();
         let delay_ms = self.config().file_delete_delay_ms;

@@ -5,10 +5,26 @@ use std::rc::Rc;
 use protocol::records::batch::BatchView;
 use protocol::records::legacy::entries;
 
+use super::commit::LeaseState;
 use super::{AppendError, Log, Offsets, Stamp, State};
 use crate::Error;
-use crate::commit_log::{Frame, without_revoked};
+use crate::commit_log::{DiscardReason, EarlierFile, Frame, Leftover, Loss, LossCause, without_revoked};
+use crate::disk::Disk;
 use crate::format::Corruption;
+use crate::lease::{self, Lease, LeaseFiles};
+
+/// A replay writes to the segments whenever this much is pending, which bounds its memory.
+const PENDING_BYTES_MAX: usize = 512 << 10;
+
+/// The commit logs that earlier runs left on a node.
+#[derive(Clone, Copy)]
+pub struct EarlierFiles<'a> {
+    pub files: &'a [EarlierFile],
+    /// The node's data directories.
+    pub disks: &'a [Rc<dyn Disk>],
+    /// The index of the one with the log that is replayed.
+    pub dir: usize,
+}
 
 /// A range of offsets in a commit log that could not be replayed. These records had been acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,65 +34,152 @@ pub struct DiscardedRange {
     pub why: DiscardReason,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum DiscardReason {
-    #[error(
-        "the log's files end before these offsets and are older than the commit log, as in a copy of a \
-         running broker"
-    )]
-    Missing,
-    #[error(
-        "a later leader continued the log without these offsets, such as Apache Kafka started on these \
-         files after a power loss"
-    )]
-    Superseded,
-}
-
 impl Log {
     /// Replays into a newly opened log the batches that commit logs hold beyond its end offset, and fsyncs
-    /// them in its segments. `frames` must be in write order, and nothing may have been appended yet. Batches
-    /// that would mix two diverging histories are discarded, and their ranges returned.
+    /// them in its segments. Nothing may have been appended yet. Returns what the log still lacks; the caller
+    /// makes that durably known, and then calls [`Self::release_earlier_lease`] before any append.
+    pub async fn replay_leftover(
+        self: &Rc<Self>,
+        leftover: &Leftover,
+        earlier: EarlierFiles<'_>,
+        now_ms: i64,
+    ) -> Result<Vec<Loss>, Error> {
+        let (directory, mut discarded) = (self.dir.directory(), Vec::new());
+        let files = LeaseFiles::read(&*self.disk, &directory).await?;
+        self.adopt_lease(leftover.live_lease(files.lease()));
+        for frame in without_revoked(leftover.legacy_frames(earlier.dir, &files).0) {
+            self.replay_batches(frame.follows, &frame.bytes, &mut discarded, now_ms).await?;
+        }
+        // A log is opened again in the same run only after its segments were fsynced.
+        let holder = files.lease().and_then(|lease| lease.commit_log);
+        let is_of_this_run = holder.is_some() && holder == self.commit_log().map(|it| it.id());
+        let mut loss = None;
+        if !is_of_this_run {
+            loss = leftover.loss(files.lease(), earlier.files, self.end_offset())?;
+            self.replay_runs(leftover, files.lease(), earlier, &mut discarded, now_ms).await?;
+        }
+        self.sync_replayed().await?;
+        let as_loss = |DiscardedRange { first_offset, last_offset, why }| Loss {
+            first_offset,
+            last_offset: Some(last_offset),
+            cause: LossCause::Discarded(why),
+        };
+        Ok(discarded.into_iter().map(as_loss).chain(loss).collect())
+    }
+
+    /// Durably records that the log needs none of the frames of versions 1 and 2 in `leftover`. Call it after
+    /// the replay's losses are durably known, and before any append.
+    pub async fn retire_legacy_frames(&self, leftover: &Leftover, dir: usize) -> Result<(), Error> {
+        let directory = self.dir.directory();
+        if leftover.legacy_frames(dir, &LeaseFiles::default()).1.is_none() {
+            return Ok(());
+        }
+        let files = LeaseFiles::read(&*self.disk, &directory).await?;
+        let Some(salt) = leftover.legacy_frames(dir, &files).1 else { return Ok(()) };
+        self.create_directory().await?;
+        lease::mark_replayed(&*self.disk, &directory, salt).await
+    }
+
+    /// As [`Self::replay_leftover`], for the frames of a [`LeftoverCommitLog`], in write order. Batches that
+    /// would mix two diverging histories are discarded, and their ranges returned. The commit logs may be
+    /// removed afterwards.
+    ///
+    /// [`LeftoverCommitLog`]: crate::commit_log::LeftoverCommitLog
     pub async fn replay(
         self: &Rc<Self>,
         frames: Vec<Frame>,
         now_ms: i64,
     ) -> Result<Vec<DiscardedRange>, Error> {
         let mut discarded = Vec::new();
-        let has_frames = !frames.is_empty();
+        self.adopt_lease(LeaseFiles::read(&*self.disk, &self.dir.directory()).await?.lease());
         for frame in without_revoked(frames) {
-            for entry in entries(&frame.bytes) {
-                let entry = entry.map_err(|error| self.corruption_error(&error.to_string()))?;
-                let batch = entry.batch();
-                match self.state.borrow().should_replay(&frame, &batch) {
-                    Ok(false) => continue,
-                    Ok(true) => {}
-                    Err(why) => {
-                        self.discard(&batch, why, &mut discarded);
-                        continue;
-                    }
-                }
-                batch.verify_crc().map_err(|error| self.corruption_error(&error.to_string()))?;
-                let stamp = Stamp { leader_epoch: -1, log_append_time: None, offsets: Offsets::Keep };
-                self.append(entry.stored(), stamp, now_ms).map_err(AppendError::into_storage)?;
-            }
+            self.replay_batches(frame.follows, &frame.bytes, &mut discarded, now_ms).await?;
         }
-        let end_offset = self.end_offset();
-        self.flush_to_segments().await?;
-        if self.durable_offset() < end_offset {
-            return Err(self.fenced().unwrap_or(Error::Full));
-        }
-        // Fsync even with `Durability::Written`, because the segments will be the only copy.
-        self.sync_durable().await?;
-        if has_frames {
-            self.leftover_offset.set(end_offset);
-        }
-        Ok(discarded)
+        self.sync_replayed().await?;
+        self.release_earlier_lease().await.map(|()| discarded)
     }
 
-    /// Revokes the batches that [`Self::replay`] discarded. Otherwise they could come back if their offsets
-    /// are reused and the power fails before the earlier commit logs are removed.
+    /// Ensures that no frame that was written so far is ever replayed into this log.
     pub async fn revoke_discarded(&self) -> Result<(), Error> {
-        self.write_revocation(self.durable_offset()).await
+        self.create_directory().await?;
+        self.release_earlier_lease().await
+    }
+
+    fn adopt_lease(&self, lease: Option<Lease>) {
+        if let Some(lease) =
+            lease.filter(Lease::is_held).filter(|_| self.commit.lease() == LeaseState::Released)
+        {
+            self.commit.set_lease(LeaseState::Replaying(lease));
+        }
+    }
+
+    /// Reads only the frames that the log lacks, or that a later leader has replaced.
+    async fn replay_runs(
+        &self,
+        leftover: &Leftover,
+        lease: Option<Lease>,
+        earlier: EarlierFiles<'_>,
+        discarded: &mut Vec<DiscardedRange>,
+        now_ms: i64,
+    ) -> Result<(), Error> {
+        for (source, run) in leftover.live_runs(lease) {
+            let last_common = run.end_offset.min(self.end_offset()) - 1;
+            let is_later = |epoch: Option<i32>| epoch.is_some_and(|epoch| epoch > run.leader_epoch);
+            let is_replaced = is_later(self.epoch_at(last_common));
+            if run.follows > self.end_offset() && !is_later(self.latest_epoch()) {
+                // The gap is reported as a loss.
+                break;
+            }
+            let (mut file, mut follows) = (None, run.follows);
+            for place in &run.places {
+                if is_replaced || place.end_offset > self.end_offset() {
+                    let batches = source.read(&*earlier.disks[source.dir], &mut file, *place).await?;
+                    self.replay_batches(follows, &batches, discarded, now_ms).await?;
+                }
+                follows = place.end_offset;
+            }
+        }
+        Ok(())
+    }
+
+    async fn replay_batches(
+        &self,
+        follows: i64,
+        batches: &[u8],
+        discarded: &mut Vec<DiscardedRange>,
+        now_ms: i64,
+    ) -> Result<(), Error> {
+        for entry in entries(batches) {
+            let entry = entry.map_err(|error| self.corruption_error(&error.to_string()))?;
+            let batch = entry.batch();
+            let verdict = self.state.borrow().should_replay(follows, &batch);
+            match verdict {
+                Ok(false) => {}
+                Ok(true) => {
+                    batch.verify_crc().map_err(|error| self.corruption_error(&error.to_string()))?;
+                    let stamp = Stamp { leader_epoch: -1, log_append_time: None, offsets: Offsets::Keep };
+                    self.append(entry.stored(), stamp, now_ms).map_err(AppendError::into_storage)?;
+                }
+                Err(why) => self.discard(&batch, why, discarded),
+            }
+        }
+        if self.pending_bytes() >= PENDING_BYTES_MAX { self.flush_replayed().await } else { Ok(()) }
+    }
+
+    async fn flush_replayed(&self) -> Result<(), Error> {
+        let end_offset = self.end_offset();
+        self.flush_to_segments().await?;
+        if self.durable_offset() < end_offset { Err(self.fenced().unwrap_or(Error::Full)) } else { Ok(()) }
+    }
+
+    /// Fsyncs even with `Durability::Written`, because the segments will be the only copy.
+    async fn sync_replayed(&self) -> Result<(), Error> {
+        self.flush_replayed().await?;
+        self.sync_durable().await?;
+        if let LeaseState::Replaying(lease) = self.commit.lease() {
+            self.commit.set_lease(LeaseState::Stale(lease));
+        }
+        Ok(())
     }
 
     fn discard(&self, batch: &BatchView<'_>, why: DiscardReason, discarded: &mut Vec<DiscardedRange>) {
@@ -102,7 +205,7 @@ impl Log {
 impl State {
     /// Whether to append a batch from a commit log; false if the log already has it. Fails if the batch does
     /// not continue the log's history.
-    fn should_replay(&self, frame: &Frame, batch: &BatchView<'_>) -> Result<bool, DiscardReason> {
+    fn should_replay(&self, follows: i64, batch: &BatchView<'_>) -> Result<bool, DiscardReason> {
         let (base_offset, epoch) = (batch.base_offset(), batch.leader_epoch());
         let is_later = |other: Option<i32>| other.is_some_and(|other| other > epoch);
         if base_offset < self.end_offset {
@@ -112,6 +215,6 @@ impl State {
         if is_later(self.epochs.latest()) {
             return Err(DiscardReason::Superseded);
         }
-        if frame.follows > self.end_offset { Err(DiscardReason::Missing) } else { Ok(true) }
+        if follows > self.end_offset { Err(DiscardReason::Missing) } else { Ok(true) }
     }
 }

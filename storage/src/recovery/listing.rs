@@ -96,6 +96,13 @@ impl<'a> Listing<'a> {
         let first_known = known.segments.first().map_or(0, |first| first.base_offset);
         let bases: Vec<i64> = self.logs.keys().copied().collect();
         for pair in bases.windows(2) {
+            if known.segments.is_empty()
+                && !self.is_tiered
+                && self.snapshots.range(pair[1]..).next().is_none()
+            {
+                // Only its batches have the producer state. Retention deletes it later.
+                break;
+            }
             if pair[0] < first_known || pair[1] <= start_offset {
                 self.logs.remove(&pair[0]);
                 self.pending_deletion.push_back(pair[0]);
@@ -121,8 +128,8 @@ impl<'a> Listing<'a> {
             if *first < known.recovery.offset {
                 return missing(last.base_offset);
             }
-            if self.is_tiered {
-                // The entry lacks the epochs and producers of records that are still in the log.
+            if self.is_tiered || *first > known.recovery.offset {
+                // The entry lacks the epochs and producers of batches that no segment has any more.
                 self.forget_segments();
             }
             return Ok(());

@@ -26,7 +26,7 @@ pub enum TruncationReason {
     #[error("a batch is invalid, and the batches after it may have been acknowledged")]
     Doubtful,
     /// Nothing is corrupt, but the files are older than the catalogue or have lost their end.
-    #[error("records that were on stable storage are not in the files")]
+    #[error("records that were on stable storage are not in the files, nor are any later ones")]
     Missing,
 }
 

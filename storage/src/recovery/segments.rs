@@ -9,7 +9,7 @@ use super::Recovery;
 use super::listing::Listing;
 use super::report::{TruncatedRange, TruncationReason};
 use super::scan::{ExpectedOffset, ScanResult, ScanStart, first_timestamp, leader_epoch, scan};
-use super::tail::{TailVerdict, classify_tail, is_incomplete};
+use super::tail::{TailVerdict, after_stale_sector, classify_tail, is_incomplete};
 use crate::Error;
 use crate::catalogue;
 use crate::disk::{BLOCK_BYTES, Class, File, Mode, Sync};
@@ -135,7 +135,9 @@ impl Recovery<'_> {
         if listed.next.is_none() {
             self.rewrite_unsynced(&*file, &path, scanned.end.position, listed).await?;
         }
-        if listed.next.is_none() || needs_truncation {
+        if listed.next.is_none() && self.is_short_of_space() {
+            self.erase_after(&*file, &path, scanned.end.position).await?;
+        } else if listed.next.is_none() || needs_truncation {
             truncate_and_sync(&*file, &path, scanned.end.position).await?;
         } else {
             file.sync().await.map_err(|error| Error::io(&path, error))?;
@@ -321,7 +323,10 @@ impl Recovery<'_> {
         let content = content_end(&**file, path, end.position).await?;
         let problem = scanned.stop.clone().unwrap_or_else(|| "unexpected end of file".to_owned());
         let corrupt = |problem: String| Corruption::new(end.position as usize, problem).at(path);
-        let (reason, last_offset) = if end.offset < expected {
+        let overtaken = after_stale_sector(file, end, len).await.map_err(failed)?;
+        let (reason, last_offset) = if let Some(last) = overtaken {
+            (TruncationReason::Doubtful, last.max(expected - 1))
+        } else if end.offset < expected {
             if !is_incomplete(&**file, end.position, content, len).await.map_err(failed)? {
                 return Err(corrupt(format!(
                     "{problem}; everything below offset {expected} was flushed to stable storage"
@@ -367,6 +372,29 @@ impl Recovery<'_> {
         Ok(())
     }
 
+    fn is_short_of_space(&self) -> bool {
+        self.disk.space().is_ok_and(|it| it.total_bytes > 0 && it.free_bytes < AMPLE_FREE_BYTES)
+    }
+
+    /// As [`truncate_and_sync`], but keeps the preallocated space, which the replay may need. It is slower,
+    /// because all that space is read. The block at `end` has been rewritten already.
+    async fn erase_after(&self, file: &dyn File, path: &str, end: u32) -> Result<(), Error> {
+        let (from, failed) = (end.next_multiple_of(BLOCK_BYTES as u32), |error| Error::io(path, error));
+        let bytes = (content_end(file, path, from).await? - from) as usize;
+        if bytes > WRITE_BYTES_MAX {
+            return truncate_and_sync(file, path, end).await;
+        }
+        if bytes > 0 {
+            let mut zeros = self.disk.buffer(bytes);
+            zeros.extend(&vec![0; bytes]);
+            zeros.pad_to_block();
+            file.write_at(from.into(), zeros.freeze(), Sync::Later, Class::Background)
+                .await
+                .map_err(failed)?;
+        }
+        file.sync().await.map_err(failed)
+    }
+
     pub(super) async fn open(&self, path: &str) -> Result<Rc<dyn File>, Error> {
         self.disk.open(path, Mode::Direct).await.map_err(|error| Error::opening(path, error))
     }
@@ -401,6 +429,8 @@ async fn seems_blank(file: &dyn File, position: u32, len: u32) -> io::Result<boo
     Ok(true)
 }
 
+/// With this much free space, another program cannot take all of it between recovery and replay.
+const AMPLE_FREE_BYTES: u64 = 1 << 30;
 const SAMPLE_FIRST_BYTES: usize = 64 << 10;
 const SAMPLE_EVERY_BYTES: u32 = 512 << 10;
 

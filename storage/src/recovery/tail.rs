@@ -68,6 +68,33 @@ pub(super) async fn is_incomplete(
     Ok(content == position || end > u64::from(len) || end > u64::from(content).next_multiple_of(BLOCK))
 }
 
+/// If zeros fill the rest of the sector in which the valid data ends, the file has an earlier state of that
+/// sector: a writer has overtaken a copy, or the device has lost a write. Returns the last offset of the
+/// valid batches after it, if there are any.
+pub(super) async fn after_stale_sector(
+    file: &Rc<dyn File>,
+    end: BatchBoundary,
+    len: u32,
+) -> io::Result<Option<i64>> {
+    let (mut from, mut last_offset) = (u64::from(end.position), None);
+    let rest = (from.next_multiple_of(SECTOR_BYTES) - from) as usize;
+    // A batch may start with zeros, but its length is not zero.
+    let is_blank = |bytes: bytes::Bytes| bytes.iter().all(|byte| *byte == 0);
+    if rest < LENGTH_OVERHEAD_BYTES || !is_blank(file.read_at(from, rest, Class::Background).await?) {
+        return Ok(None);
+    }
+    while let Some(found) = next_batch(&**file, from, end.offset, len.into()).await? {
+        from = found + 1;
+        let position = u32::try_from(found).expect("a segment position fits in u32");
+        let mut cursor = BatchCursor::scan(Rc::clone(file), position, len);
+        while let Step::Batch { position, bytes } = cursor.next().await? {
+            let Some(batch) = parse_valid_batch(&bytes) else { break };
+            (from, last_offset) = (u64::from(position) + u64::from(batch.bytes), Some(batch.last_offset));
+        }
+    }
+    Ok(last_offset)
+}
+
 /// The invalid batch at the end of the valid data.
 struct InvalidBatch {
     end: BatchBoundary,

@@ -437,8 +437,11 @@ fn files_of_a_closed_log_are_truncated_to_their_content() {
     for file in ["leader-epoch-checkpoint", "partition.metadata"] {
         assert!(world.disk.contents(&format!("topic-3/{file}")).is_some(), "{file}");
     }
+    let crashed = world.disk.crash(1);
     for path in world.disk.paths() {
-        assert!(world.disk.is_durable(&path), "{path}");
+        // The lease is only a name.
+        let is_lasting_name = crashed.contents(&path).is_some_and(|it| it.is_empty());
+        assert!(world.disk.is_durable(&path) || (path.contains("lease") && is_lasting_name), "{path}");
     }
 }
 

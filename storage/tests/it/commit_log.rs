@@ -1,5 +1,6 @@
 //! Several logs sharing one commit log: a group commit is as safe as each log writing its own segment.
 
+mod corruption;
 mod costs;
 mod faults;
 
@@ -626,62 +627,6 @@ fn file_stays_after(steps: u64) {
     );
     core.crash(true);
     assert_eq!(core.logs[0].end_offset(), end);
-}
-
-#[test]
-fn corruption_in_the_middle_is_reported_but_a_torn_end_is_not() {
-    let mut core = Core::new(6, 1 << 20);
-    core.warm_up();
-    core.warm_up();
-    for _ in 0..5 {
-        (0..LOGS).for_each(|at| core.append(at, 100));
-        core.executor.run();
-    }
-    let name = core.names().remove(0);
-    let frames = core.leftover_frames().unwrap().frames.len();
-    let round = core.disk.contents(&name).unwrap();
-    let starts: Vec<usize> =
-        (0..round.len()).step_by(4096).filter(|at| round[*at..].starts_with(b"MSTRMCMT")).collect();
-    let (middle, last) = (starts[starts.len() - 3], starts[starts.len() - 1]);
-    core.disk.flip_bit(&name, last as u64 + 50, 1);
-    assert!(core.leftover_frames().unwrap().frames.len() < frames, "a corrupt last group counts as torn");
-    core.disk.flip_bit(&name, last as u64 + 50, 1);
-    core.disk.flip_bit(&name, middle as u64 + 50, 1);
-    match core.leftover_frames() {
-        Err(Error::Corrupt { path, position, .. }) => assert_eq!((path, position), (name, middle as u64)),
-        other => panic!("{other:?}"),
-    }
-}
-
-#[test]
-fn corruption_of_the_last_group_of_an_earlier_region_is_reported() {
-    let mut core = Core::new(6, 64 << 10);
-    core.warm_up();
-    core.warm_up();
-    let name = core.names().remove(0);
-    let starts = |core: &Core| -> Vec<u64> {
-        let file = core.disk.contents(&name).unwrap();
-        let is_start = |at: &usize| file[*at..].starts_with(b"MSTRMCMT");
-        (4096..file.len()).step_by(4096).filter(is_start).map(|at| at as u64).collect()
-    };
-    // Without maintenance nothing is reclaimed, so both regions end up live.
-    for _ in 0..8 {
-        core.logs[0].append(&batch(1, 10, NOW_MS), stamp(), NOW_MS).unwrap();
-        core.executor.block_on(core.logs[0].flush());
-    }
-    let (frames, mut unnoticed) = (core.leftover_frames().unwrap().frames.len(), Vec::new());
-    for start in starts(&core) {
-        core.disk.flip_bit(&name, start + 50, 1);
-        unnoticed.extend(
-            core.leftover_frames()
-                .ok()
-                .map(|leftover| frames - leftover.frames.len())
-                .filter(|lost| *lost > 0),
-        );
-        core.disk.flip_bit(&name, start + 50, 1);
-    }
-    assert!(frames > 4, "the frames must span more than one region");
-    assert_eq!(unnoticed, [1], "only the very last group counts as torn");
 }
 
 #[test]

@@ -89,7 +89,7 @@ fn target(shard: &Shard, path: &str) -> Target {
         return Err(ErrorCode::LOG_DIR_NOT_FOUND);
     }
     // The directory is configured, but may have been unusable at startup or failed since.
-    let is_online = |log_dir: &LogDir| log_dir.location.is_log_dir && !log_dir.is_offline.get();
+    let is_online = |log_dir: &LogDir| log_dir.location.is_log_dir && !log_dir.health.is_offline();
     let found = shard
         .partitions
         .log_dirs

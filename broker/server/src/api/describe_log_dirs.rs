@@ -67,7 +67,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Descri
                 .iter()
                 .find(|log_dir| log_dir.location.is_log_dir && log_dir.location.path == *path);
             let Some(log_dir) = log_dir else { return offline_result(path) };
-            let topics = by_directory.remove(&log_dir.directory_id.get()).unwrap_or_default();
+            let topics = by_directory.remove(&log_dir.id()).unwrap_or_default();
             describe_log_dir(&shard, log_dir, topics)
         });
         let results = results.collect();
@@ -104,7 +104,7 @@ fn describe_log_dir(
         topics: topics.collect(),
         total_bytes: bytes(space.total_bytes),
         usable_bytes: bytes(space.free_bytes),
-        is_cordoned: cordoned.is_some_and(|cordoned| cordoned.contains(&log_dir.directory_id.get())),
+        is_cordoned: cordoned.is_some_and(|cordoned| cordoned.contains(&log_dir.id())),
         ..DescribeLogDirsResult::default()
     }
 }

@@ -29,8 +29,10 @@ impl Auth {
 
     /// Whether the caller's requests can be authorized. Until a starting controller has the ACLs, that is
     /// true only for super users: `allow.everyone.if.no.acl.found` would admit callers that an ACL denies.
+    /// The same holds while a broker's metadata is stale.
     pub(crate) fn can_authorize(&self, caller: &Caller) -> bool {
-        caller.is_image_loaded() || self.is_unrestricted(caller)
+        let is_stale = self.is_metadata_stale.get() && caller.controller.is_none();
+        (caller.is_image_loaded() && !is_stale) || self.is_unrestricted(caller)
     }
 
     fn is_unrestricted(&self, caller: &Caller) -> bool {

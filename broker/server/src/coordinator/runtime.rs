@@ -256,7 +256,7 @@ impl<M: Machine + 'static> Coordinator<M> {
     fn decide(self: &Rc<Self>, command: M::Command) -> Result<PendingResponses<M>, ErrorCode> {
         // Order: reject before deciding. If a decided write finds the disk full, the entire state machine is
         // dropped.
-        if self.partition.log_dir().is_full.get() && M::may_write(&command) {
+        if self.partition.log_dir().health.is_full() && M::may_write(&command) {
             return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
         }
         self.reload_if_rolled_back();

@@ -71,7 +71,7 @@ pub(crate) fn write_marker(
         Ok(partition) => partition,
         Err(error) => return Box::pin(ready(Err(error))),
     };
-    let written = if &*partition.topic == OFFSETS_TOPIC {
+    let written = if &*partition.dir().topic == OFFSETS_TOPIC {
         match coordinators.coordinator::<GroupCoordinator>(id) {
             Some(coordinator) => coordinator.end_transaction(marker),
             None => return Box::pin(ready(Err(ErrorCode::NOT_LEADER_OR_FOLLOWER))),
@@ -85,7 +85,7 @@ pub(crate) fn write_marker(
         // A leader change is routine and not worth logging.
         if let Some(error) = written.err().filter(|error| *error != ErrorCode::NOT_LEADER_OR_FOLLOWER) {
             coordinators.context.metrics.coordinators.markers_rejected.add(1);
-            coordinators.marker_health.rejected(&partition.topic, id.index, &marker, error);
+            coordinators.marker_health.rejected(&partition.dir().topic, id.index, &marker, error);
         }
         written
     })

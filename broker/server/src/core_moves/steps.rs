@@ -10,7 +10,6 @@ use reactor::timeout::with_deadline;
 use storage::disk::{Class, LocalFuture};
 
 use super::{MoveError, Mover};
-use crate::maintenance::commit_logs::files::write_move_marker;
 use crate::partition::Partition;
 use crate::partition::partitions::transfer::Transfer;
 use crate::placement::{PartitionId, PlacementReason};
@@ -29,12 +28,8 @@ impl Mover {
         }
         // A steady load may never leave a gap, and is drained during the pause.
         self.drain(&partition).await?;
-        // Either write also tests the disk. If it hangs already, it does so here, while metadata is applied.
-        let log_dir = partition.log_dir();
-        let number = log_dir.commit_log.borrow().as_ref().map(|commit_log| commit_log.number());
-        if let Some(number) = number {
-            write_move_marker(&*log_dir.disk, number).await?;
-        } else if log_dir.probe_failed().await {
+        // If the disk hangs already, it does so here, while metadata is still applied.
+        if partition.log_dir().probe_failed().await {
             return Err(MoveError::Storage("its log directory has failed".to_owned()));
         }
         if let Some(log) = partition.log() {
@@ -48,11 +43,6 @@ impl Mover {
     /// On the old core, which gets no more work for the partition: closes its log.
     pub(super) async fn depart(&self, id: PartitionId) -> Result<(Transfer, DeliveryTransfer), MoveError> {
         let partition = self.local_replica(id)?;
-        // A directory move may be about to append in one of those directories, and rules this move out
-        // anyway.
-        if partition.current_move().is_none() {
-            self.partitions.revoke_discarded_elsewhere(&partition).await?;
-        }
         if !self.drain(&partition).await? {
             return Err(MoveError::Busy("its work in progress did not finish in time"));
         }
@@ -93,6 +83,14 @@ impl Mover {
         let partition = self.partitions.retire(id, core);
         if partition.first_awaited_offset().is_some() {
             host().spawn(Class::Append, Box::pin(self.relay_high_watermark(id, partition)));
+        }
+    }
+
+    /// Rewrites this core's catalogue of the directory with the partition.
+    pub(super) async fn checkpoint(&self, id: PartitionId) {
+        if let Some(log_dir) = self.partitions.log_dir(id) {
+            // A failure has been logged, and the periodic checkpoint tries again.
+            let _ = self.maintenance.checkpoint(&log_dir).await;
         }
     }
 

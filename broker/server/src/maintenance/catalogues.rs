@@ -4,53 +4,36 @@
 
 use std::collections::HashSet;
 use std::rc::Rc;
-use std::time::Duration;
 
 use cluster::data_dirs::member::suspended;
 use cluster::metadata::topics::directory;
-use protocol::ids::Uuid;
-use reactor::host;
+use futures_util::future::join_all;
+use futures_util::{StreamExt, stream};
 use storage::Error;
 use storage::catalogue::{self, Frame, Header, Seal};
-use storage::checkpoint::{
-    PartitionOffset, parse_clean_shutdown, print_clean_shutdown, print_offsets, read_small_file,
-    write_atomically,
-};
-use storage::data_dir::partition_dir_name;
+use storage::checkpoint::{parse_clean_shutdown, print_clean_shutdown, read_small_file, write_atomically};
 use storage::disk::Disk;
-use storage::format::{CLEAN_SHUTDOWN, HIGH_WATERMARKS, LOG_STARTS, RECOVERY_POINTS};
+use storage::format::{CLEAN_SHUTDOWN, RECOVERY_POINTS};
 
+use super::checkpoint_files::{FILE_BYTES_MAX, Lines};
 use super::{Maintenance, retention, unsynced};
-use crate::mailbox::Mailbox;
 use crate::metadata::Epochs;
-use crate::partition::kafka_checkpoints;
+use crate::partition::Partition;
 use crate::partition::log_dir::LogDir;
+use crate::partition::log_dir::catalogue::LastRun;
 use crate::placement::PartitionId;
-
-const CHECKPOINT_INTERVAL_MIN: Duration = Duration::from_secs(5);
-/// A checkpoint visits every log, so the interval grows with their number.
-const CHECKPOINT_INTERVAL_PER_LOG: Duration = Duration::from_millis(1);
-/// How often to check whether the catalogue has been written.
-const CHECKPOINT_POLL_INTERVAL: Duration = Duration::from_millis(5);
-
-/// A size limit far above that of Kafka's checkpoint files for any number of partitions that a broker can
-/// hold.
-const CHECKPOINT_BYTES_MAX: usize = 64 << 20;
 
 /// A larger catalogue is unusable.
 const CATALOGUE_BYTES_MAX: usize = 1 << 30;
+/// Closing a log is mostly fsyncs, which the device can merge.
+const CONCURRENT_CLOSES_MAX: usize = 64;
 
-/// The offsets of a closed log, for Kafka's checkpoint files.
-#[derive(Clone, Debug)]
-pub(crate) struct ClosedLog {
-    /// The index of the log's log directory.
-    pub(crate) log_dir_index: usize,
-    pub(crate) topic: String,
-    pub(crate) partition: i32,
-    pub(crate) start_offset: i64,
-    pub(crate) end_offset: i64,
-    /// Lower than `end_offset` if other replicas may lack the last records.
-    pub(crate) high_watermark: i64,
+/// One core's logs in one directory, after the shutdown has closed them.
+#[derive(Default)]
+pub(crate) struct ClosedLogs {
+    lines: Lines,
+    /// The logs that failed to close.
+    failures: usize,
 }
 
 /// What the last shutdown left in one log directory.
@@ -67,36 +50,24 @@ impl LastShutdown {
         self.seal.as_ref().map(|seal| seal.broker_epoch)
     }
 
+    pub(crate) fn was_clean(&self) -> bool {
+        self.was_clean
+    }
+
     /// Reads the clean shutdown marker and removes it durably, so that a crash from now on is detected as
     /// one.
     pub(crate) async fn take(disk: &dyn Disk) -> Result<Self, Error> {
-        let Some(marker) = read_small_file(disk, CLEAN_SHUTDOWN, CHECKPOINT_BYTES_MAX).await? else {
+        let Some(marker) = read_small_file(disk, CLEAN_SHUTDOWN, FILE_BYTES_MAX).await? else {
             return Ok(Self::default());
         };
-        let points = read_small_file(disk, RECOVERY_POINTS, CHECKPOINT_BYTES_MAX).await?;
+        let points = read_small_file(disk, RECOVERY_POINTS, FILE_BYTES_MAX).await?;
+        let recovery_points_crc = protocol::crc32c::crc32c(&points.unwrap_or_default());
         let seal =
-            parse_clean_shutdown(&marker).map(|broker_epoch| seal(broker_epoch, &points.unwrap_or_default()));
+            parse_clean_shutdown(&marker).map(|broker_epoch| Seal { broker_epoch, recovery_points_crc });
         disk.remove(CLEAN_SHUTDOWN).await.map_err(|error| Error::io(CLEAN_SHUTDOWN, error))?;
         disk.sync_dir("").await.map_err(|error| Error::io("", error))?;
         Ok(Self { was_clean: true, seal })
     }
-}
-
-fn closed(dir_index: usize, log_dir: &LogDir, entry: &catalogue::Entry) -> ClosedLog {
-    let directory = partition_dir_name(&entry.topic, entry.partition);
-    let high_watermark = log_dir.high_watermarks.borrow().get(&directory).copied();
-    ClosedLog {
-        log_dir_index: dir_index,
-        high_watermark: high_watermark.unwrap_or(entry.recovery.offset),
-        topic: entry.topic.clone(),
-        partition: entry.partition,
-        start_offset: entry.log_start_offset,
-        end_offset: entry.recovery.offset,
-    }
-}
-
-fn seal(broker_epoch: i64, recovery_points: &[u8]) -> Seal {
-    Seal { broker_epoch, recovery_points_crc: protocol::crc32c::crc32c(recovery_points) }
 }
 
 /// Ignores a full disk. It must not prevent startup, because only a running broker can free space.
@@ -118,7 +89,7 @@ impl Maintenance {
             if cores.max().is_none_or(|last| last == core - 1) {
                 continue;
             }
-            let directory_id = log_dir.directory_id.get();
+            let directory_id = log_dir.id();
             let known = catalogue::read_all(&*log_dir.disk, directory_id, epochs.millstream_since).await?;
             let (sequence, seal, epoch) = (known.next_sequence, known.seal, epochs.current);
             let frames: Vec<_> = known.entries.values().map(Frame::new).collect();
@@ -133,11 +104,8 @@ impl Maintenance {
     /// file.
     pub(crate) async fn rewrite_catalogues(&self, gathered: &[usize]) -> Result<(), Error> {
         for log_dir in gathered.iter().map(|dir_index| &self.partitions.log_dirs[*dir_index]) {
-            ignore_disk_full(
-                self.write_catalogue(log_dir, None)
-                    .await
-                    .inspect_err(|_| log_dir.is_catalogue_dirty.set(true)),
-            )?;
+            log_dir.catalogue.invalidate_file();
+            ignore_disk_full(log_dir.catalogue.save(&*log_dir.disk, log_dir.id()).await)?;
         }
         Ok(())
     }
@@ -149,11 +117,7 @@ impl Maintenance {
         epochs: Epochs,
     ) -> Result<(), Error> {
         for (log_dir, shutdown) in self.partitions.log_dirs.iter().zip(shutdowns) {
-            log_dir.epoch.set(epochs.current);
-            log_dir.was_closed_cleanly.set(shutdown.was_clean);
-            let known =
-                catalogue::read_all(&*log_dir.disk, log_dir.directory_id.get(), epochs.millstream_since)
-                    .await?;
+            let known = catalogue::read_all(&*log_dir.disk, log_dir.id(), epochs.millstream_since).await?;
             for (file, corruption) in &known.unusable {
                 tracing::warn!(
                     file,
@@ -162,37 +126,35 @@ impl Maintenance {
                 );
             }
             let is_clean = shutdown.seal.is_some() && known.seal == shutdown.seal;
-            log_dir.sequence.set(known.next_sequence);
-            log_dir.is_catalogue_complete.set(is_clean);
-            *log_dir.checkpointed.borrow_mut() =
-                kafka_checkpoints::read(&*log_dir.disk, shutdown.was_clean || epochs.kafka_ran_last())
-                    .await?;
-            self.load_cleaner_offsets(log_dir).await?;
-            self.load_high_watermarks(log_dir).await?;
+            let closed = if is_clean { LastRun::Sealed } else { LastRun::Closed };
+            let last_run = if shutdown.was_clean { closed } else { LastRun::Crashed };
+            log_dir.catalogue.start(last_run, epochs.current, known.next_sequence);
             // The first catalogue also marks the directory as used; see `cluster::data_dirs`.
             let is_first = known.cores.is_empty() && self.context.core == 0;
             for mut entry in known.entries.into_values() {
                 entry.is_clean &= is_clean;
-                if let Some(stored_in) = self.log_dir_for_entry(log_dir, &entry) {
-                    stored_in
-                        .is_catalogue_dirty
-                        .set(stored_in.is_catalogue_dirty.get() || !Rc::ptr_eq(&stored_in, log_dir));
-                    stored_in.update_entry(entry);
-                } else if self.context.is_cluster_member() {
-                    // Rewrite the catalogue: the replica may return to this directory and must not find the
-                    // old entry.
-                    let id = PartitionId { topic: Uuid(entry.topic_id), index: entry.partition };
-                    log_dir
-                        .is_catalogue_dirty
-                        .set(log_dir.is_catalogue_dirty.get() || self.context.owner(id) == self.context.core);
-                }
+                self.load_entry(log_dir, entry);
             }
             self.check_own_catalogue(log_dir).await;
             if is_first {
-                self.write_catalogue(log_dir, None).await?;
+                log_dir.catalogue.invalidate_file();
+                log_dir.catalogue.save(&*log_dir.disk, log_dir.id()).await?;
             }
         }
         Ok(())
+    }
+
+    fn load_entry(&self, found_in: &Rc<LogDir>, entry: catalogue::Entry) {
+        let id = PartitionId::of_entry(&entry);
+        match self.log_dir_for_entry(found_in, &entry) {
+            Some(stored_in) if Rc::ptr_eq(&stored_in, found_in) => return stored_in.load_entry(entry),
+            Some(stored_in) => return stored_in.update_entry(entry),
+            None => {}
+        }
+        if self.context.is_cluster_member() && self.context.owner(id) == self.context.core {
+            // The replica may return to this directory, and must not find the old entry.
+            found_in.catalogue.invalidate_file();
+        }
     }
 
     /// Has this core's catalogue rewritten if partitions were on other cores in the last run. An entry that
@@ -203,27 +165,29 @@ impl Maintenance {
         }
         let name = catalogue::file_name(self.context.core as u32);
         let bytes = read_small_file(&*log_dir.disk, &name, CATALOGUE_BYTES_MAX).await.ok().flatten();
-        let decoded = bytes.and_then(|bytes| catalogue::decode(&bytes, log_dir.directory_id.get()).ok());
+        let decoded = bytes.and_then(|bytes| catalogue::decode(&bytes, log_dir.id()).ok());
         let listed = decoded.map_or_else(Vec::new, |decoded| decoded.entries);
         let is_foreign = |entry: &catalogue::Entry| {
-            let id = PartitionId { topic: Uuid(entry.topic_id), index: entry.partition };
+            let id = PartitionId::of_entry(entry);
             self.context.owner(id) != self.context.core
         };
         let own: HashSet<_> = listed.iter().map(|entry| (entry.topic_id, entry.partition)).collect();
         let has_gained =
-            log_dir.entries.borrow().values().any(|it| !own.contains(&(it.topic_id, it.partition)));
+            log_dir.catalogue.entries().values().any(|it| !own.contains(&(it.topic_id, it.partition)));
         if has_gained || listed.iter().any(is_foreign) {
-            log_dir.is_catalogue_dirty.set(true);
+            log_dir.catalogue.invalidate_file();
         }
-        // The new owner writes early, so that some file lists the log at all times.
-        log_dir.recovered.set(log_dir.recovered.get() || has_gained);
+        if has_gained {
+            // The new owner writes early, so that some file lists the log at all times.
+            log_dir.catalogue.hasten();
+        }
     }
 
     /// Returns the log directory to which a catalogue entry applies, if the partition is this core's and the
     /// entry was found in its assigned directory. The partition directory may have been moved since. Earlier
     /// versions also listed the metadata log, which is always opened without an entry.
     fn log_dir_for_entry(&self, found_in: &LogDir, entry: &catalogue::Entry) -> Option<Rc<LogDir>> {
-        let id = PartitionId { topic: Uuid(entry.topic_id), index: entry.partition };
+        let id = PartitionId::of_entry(entry);
         if self.context.owner(id) != self.context.core {
             return None;
         }
@@ -231,8 +195,8 @@ impl Maintenance {
         let partition_state = image.topics.by_id(id.topic)?.partition(id.index)?;
         let stored_in = self.partitions.log_dir_of(id, partition_state)?;
         let assigned = partition_state.directory_of(self.context.config.node_id)?;
-        let expected = if directory::is_reserved(assigned) { stored_in.directory_id.get() } else { assigned };
-        let id = found_in.directory_id.get();
+        let expected = if directory::is_reserved(assigned) { stored_in.id() } else { assigned };
+        let id = found_in.id();
         (expected == id || expected == suspended(id)).then_some(stored_in)
     }
 
@@ -250,199 +214,114 @@ impl Maintenance {
         Ok(())
     }
 
-    /// Writes the catalogues if they are due. Only one task calls this, because two would write the same
-    /// file.
-    pub(crate) async fn checkpoint_if_due(self: &Rc<Self>) {
-        let now_ns = host().now_ns();
-        let logs = self.partitions.created().len() as u32;
-        let interval = CHECKPOINT_INTERVAL_MIN.max(CHECKPOINT_INTERVAL_PER_LOG * logs);
-        let is_due = now_ns - self.checkpointed_ns.get() >= interval.as_nanos() as u64;
-        let mut has_recovered = false;
-        for log_dir in &self.partitions.log_dirs {
-            has_recovered |= log_dir.recovered.take();
-        }
-        if is_due || has_recovered {
-            self.checkpointed_ns.set(now_ns);
-            self.checkpoint().await;
-        }
-    }
-
-    /// Waits until a log directory's catalogue and checkpoint files are up to date.
-    pub(crate) async fn wait_for_checkpoint(&self, log_dir: &LogDir) {
-        // Wait for two rounds, because one may have started before the change.
-        for _ in 0..2 {
-            let rounds = self.checkpoint_count.get();
-            log_dir.is_catalogue_dirty.set(true);
-            log_dir.recovered.set(true);
-            while self.checkpoint_count.get() == rounds && !self.context.is_closing() {
-                host().sleep(CHECKPOINT_POLL_INTERVAL).await;
-            }
-        }
-    }
-
-    /// Rewrites the catalogues that have changed. A failure only makes the next startup slower.
-    pub(crate) async fn checkpoint(self: &Rc<Self>) {
-        for log_dir in self.partitions.log_dirs.iter().filter(|log_dir| !log_dir.is_offline.get()) {
-            let Some(guard) = self.lock_checkpoints().await else { return };
-            if !self.update_catalogue_entries(log_dir).await {
-                continue;
-            }
-            if let Err(error) = self.write_catalogue(log_dir, None).await
-                && !log_dir.probe_failed().await
-            {
-                log_dir.is_catalogue_dirty.set(true);
-                if log_dir.checkpoint_lines.admit(host().now_ns()).is_some() {
-                    tracing::warn!(%error, "failed to write the catalogue; the next start may take longer");
-                }
-            }
-            drop(guard);
-            self.checkpoint_log_starts(log_dir).await;
-        }
-        self.checkpoint_count.set(self.checkpoint_count.get() + 1);
-    }
-
-    /// Runs [`Self::checkpoint`] on every core. Returns for each log directory whether all its catalogues are
-    /// up to date.
-    pub(crate) async fn checkpoint_all(mailbox: &Mailbox) -> Vec<bool> {
-        let writing = mailbox.on_every_core(|maintenance: &Rc<Self>| {
-            let maintenance = maintenance.clone();
-            Box::pin(async move {
-                maintenance.checkpoint().await;
-                let log_dirs = maintenance.partitions.log_dirs.iter();
-                log_dirs.map(|log_dir| !log_dir.is_catalogue_dirty.get()).collect::<Vec<bool>>()
-            })
-        });
-        let by_core = writing.await;
-        (0..by_core[0].len()).map(|dir_index| by_core.iter().all(|core| core[dir_index])).collect()
-    }
-
-    /// Updates the entries of the open logs in a log directory. Returns whether anything changed.
-    async fn update_catalogue_entries(&self, log_dir: &Rc<LogDir>) -> bool {
-        let mut changed = log_dir.is_catalogue_dirty.replace(false);
-        let updating = self.partitions.visit_in_steps(|partition| {
-            if partition.is_stored_in(log_dir)
-                && let Some(log) = partition.log()
-            {
-                changed |= log_dir.update_entry(log.checkpoint());
-                partition.maintain(&log);
-            }
-        });
-        updating.await;
-        changed
-    }
-
-    async fn write_catalogue(&self, log_dir: &LogDir, seal: Option<Seal>) -> Result<(), Error> {
-        let sequence = log_dir.sequence.get();
-        log_dir.sequence.set(sequence + 1);
-        let (core, directory_id, epoch) =
-            (self.context.core as u32, log_dir.directory_id.get(), log_dir.epoch.get());
-        let header = Header { core, sequence, directory_id, seal, epoch };
-        let frames: Vec<_> = log_dir.entries.borrow().values().map(Frame::new).collect();
-        catalogue::write(&*log_dir.disk, &header, &frames).await
-    }
-
     /// Opens, and so recovers, the logs that a crash left and that were not used since. The clean shutdown
     /// marker covers them too, and Apache Kafka, which then trusts every file, does not start on a segment
     /// with preallocated space after its content.
     async fn recover_unopened_logs(self: &Rc<Self>) {
-        for log_dir in self.partitions.log_dirs.iter().filter(|log_dir| !log_dir.was_closed_cleanly.get()) {
-            let is_unclean = |entry: &&catalogue::Entry| !entry.is_clean;
-            let id = |entry: &catalogue::Entry| PartitionId {
-                topic: Uuid(entry.topic_id),
-                index: entry.partition,
-            };
-            let unclean: Vec<_> = log_dir.entries.borrow().values().filter(is_unclean).map(id).collect();
-            for id in unclean {
+        for log_dir in self.partitions.log_dirs.iter().filter(|log_dir| log_dir.catalogue.follows_crash()) {
+            let unclean: Vec<_> = log_dir
+                .catalogue
+                .entries()
+                .values()
+                .filter(|it| !it.is_clean)
+                .map(PartitionId::of_entry)
+                .collect();
+            let open = async |id| {
                 if let Ok(partition) = self.partitions.get(id) {
                     // A failure to open has already been logged.
                     let _ = partition.opened().await;
                 }
-            }
+            };
+            stream::iter(unclean).for_each_concurrent(CONCURRENT_CLOSES_MAX, open).await;
             retention::open_uncatalogued_logs(self, log_dir).await;
         }
     }
 
-    /// Closes every log of this core and returns their final offsets. Checkpoint writes and replica fetches
-    /// must have finished.
-    pub(crate) async fn close_logs(self: &Rc<Self>) -> Vec<ClosedLog> {
-        self.recover_unopened_logs().await;
-        self.partitions.log_dirs.iter().for_each(|log_dir| log_dir.is_closing.set(true));
+    /// Closes every log of this core, and returns the result for each directory. Replica fetches must have
+    /// finished.
+    pub(crate) async fn close_logs(self: &Rc<Self>) -> Vec<ClosedLogs> {
+        // After a failed startup, recovery would lack the commit logs.
+        if self.partitions.leftovers().is_loaded() {
+            self.recover_unopened_logs().await;
+        }
+        let log_dirs = &self.partitions.log_dirs;
+        log_dirs.iter().for_each(|log_dir| log_dir.catalogue.start_closing());
+        // Order: a move that has paused its log decides in which directory that is closed.
         let partitions: Vec<_> = self.partitions.created().values().cloned().collect();
-        for log_dir in &self.partitions.log_dirs {
-            self.collect_high_watermarks(log_dir).await;
+        for partition in &partitions {
+            partition.cancel_move_and_wait().await;
         }
-        for partition in partitions {
-            match partition.close().await {
-                Ok(Some(entry)) => _ = partition.log_dir().update_entry(entry),
-                Ok(None) => {}
-                Err(error) => {
-                    tracing::error!(topic = &*partition.topic, partition = partition.index, %error, "failed to close the log; the next start recovers it");
-                }
-            }
-        }
+        let closed = join_all(log_dirs.iter().map(|log_dir| self.close_logs_in(log_dir, &partitions))).await;
         self.close_commit_logs().await;
-        let mut all = Vec::new();
-        for (dir_index, log_dir) in self.partitions.log_dirs.iter().enumerate() {
-            all.extend(
-                log_dir
-                    .entries
-                    .borrow()
-                    .values()
-                    .filter(|entry| entry.is_clean)
-                    .map(|entry| closed(dir_index, log_dir, entry)),
-            );
-            all.extend(self.logs_only_in_checkpoints(log_dir).into_iter().map(|checkpointed| ClosedLog {
-                log_dir_index: dir_index,
-                topic: checkpointed.topic,
-                partition: checkpointed.partition,
-                start_offset: checkpointed.start_offset,
-                end_offset: checkpointed.recovery_point,
-                high_watermark: checkpointed.recovery_point,
-            }));
-        }
-        all
+        closed
     }
 
-    /// Completes a clean shutdown on core 0, after every log is closed. Writes Kafka's checkpoint files, then
-    /// every core's sealed catalogue, and finally the clean shutdown marker.
-    pub(crate) async fn seal(self: &Rc<Self>, closed: &[ClosedLog], broker_epoch: i64) -> Result<(), Error> {
-        self.save_cleaner_offsets().await?;
-        let mut seals = Vec::new();
-        for (dir_index, log_dir) in self.partitions.log_dirs.iter().enumerate() {
-            let format_offsets = |offset: fn(&ClosedLog) -> i64| -> Vec<u8> {
-                let in_directory = closed.iter().filter(|log| log.log_dir_index == dir_index);
-                let entries: Vec<_> = in_directory
-                    .map(|log| PartitionOffset {
-                        topic: log.topic.clone(),
-                        partition: log.partition,
-                        offset: offset(log),
-                    })
-                    .collect();
-                print_offsets(&entries)
-            };
-            let points = format_offsets(|log| log.end_offset);
-            seals.push(seal(broker_epoch, &points));
-            write_atomically(&*log_dir.disk, RECOVERY_POINTS, points).await?;
-            write_atomically(&*log_dir.disk, HIGH_WATERMARKS, format_offsets(|log| log.high_watermark))
-                .await?;
-            write_atomically(&*log_dir.disk, LOG_STARTS, format_offsets(|log| log.start_offset)).await?;
+    async fn close_logs_in(&self, log_dir: &Rc<LogDir>, partitions: &[Rc<Partition>]) -> ClosedLogs {
+        let close = async |partition: &Rc<Partition>| {
+            let Some(log) = partition.log() else { return 0 };
+            let closed = log.close().await.map(|entry| log_dir.update_entry(entry));
+            let (topic, partition) = (&partition.dir().topic, partition.dir().partition);
+            let failed = closed.inspect_err(|error| {
+                tracing::error!(topic, partition, %error, "failed to close the log; the next start recovers it");
+            });
+            usize::from(failed.is_err())
+        };
+        let closing = stream::iter(partitions.iter().filter(|it| it.is_stored_in(log_dir))).map(close);
+        let failures = closing.buffer_unordered(CONCURRENT_CLOSES_MAX).collect::<Vec<_>>().await.iter().sum();
+        let mut lines: Lines = self.checkpoint_lines(log_dir.location.index).await.into_iter().collect();
+        for entry in log_dir.catalogue.entries().values().filter(|entry| entry.is_clean) {
+            let line = lines.entry((entry.topic.clone(), entry.partition)).or_default();
+            (line.start_offset, line.recovery_point) =
+                (Some(entry.log_start_offset), Some(entry.recovery.offset));
         }
-        let sealing = self.context.mailbox.on_every_core(move |maintenance: &Rc<Self>| {
-            let (maintenance, seals) = (maintenance.clone(), seals.clone());
-            Box::pin(async move {
-                for (log_dir, seal) in maintenance.partitions.log_dirs.iter().zip(seals) {
-                    maintenance.write_catalogue(log_dir, Some(seal)).await?;
-                }
-                Ok::<(), Error>(())
-            })
-        });
-        for sealed in sealing.await {
-            sealed?;
+        for line in lines.values_mut() {
+            line.high_watermark = line.high_watermark.or(line.recovery_point);
         }
-        unsynced::clear_marker(&self.partitions.log_dirs).await?;
-        for log_dir in &self.partitions.log_dirs {
+        ClosedLogs { lines, failures }
+    }
+
+    /// Completes a clean shutdown on core 0, given what each core has closed. A directory in which a log
+    /// failed to close is not marked as clean.
+    pub(crate) async fn seal(
+        &self,
+        mut closed: Vec<Vec<ClosedLogs>>,
+        broker_epoch: i64,
+    ) -> Result<(), Error> {
+        let (mut result, mut sealed) = (Ok(()), Vec::new());
+        for (dir, log_dir) in self.partitions.log_dirs.iter().enumerate() {
+            let of_cores: Vec<_> = closed.iter_mut().map(|core| std::mem::take(&mut core[dir])).collect();
+            match self.seal_dir(dir, of_cores, broker_epoch).await {
+                Ok(()) => sealed.push(log_dir),
+                Err(error) => result = result.and(Err(error)),
+            }
+        }
+        if result.is_ok() {
+            unsynced::clear_marker(&self.partitions.log_dirs).await?;
+        }
+        for log_dir in sealed {
             write_atomically(&*log_dir.disk, CLEAN_SHUTDOWN, print_clean_shutdown(broker_epoch)).await?;
         }
-        Ok(())
+        result
+    }
+
+    /// Writes Kafka's checkpoint files, then every core's sealed catalogue.
+    async fn seal_dir(&self, dir: usize, closed: Vec<ClosedLogs>, broker_epoch: i64) -> Result<(), Error> {
+        let log_dir = &self.partitions.log_dirs[dir];
+        let failures: usize = closed.iter().map(|it| it.failures).sum();
+        let lines = closed.into_iter().flat_map(|it| it.lines).collect();
+        let writer = self.checkpoint_files[dir].writer(&*log_dir.disk).await;
+        let recovery_points_crc = writer.expect("a directory is sealed once").seal(&lines).await?;
+        if failures > 0 {
+            let path = log_dir.location.path.display();
+            return Err(Error::Fenced(format!("{failures} logs in {path} were not closed")));
+        }
+        let seal = Seal { broker_epoch, recovery_points_crc };
+        let sealing = (0..self.context.cores).map(|core| {
+            self.on(core, async move |it| {
+                let log_dir = &it.partitions.log_dirs[dir];
+                log_dir.catalogue.seal(&*log_dir.disk, log_dir.id(), seal).await
+            })
+        });
+        join_all(sealing).await.into_iter().collect()
     }
 }

@@ -1,182 +1,293 @@
-//! Writes `log-start-offset-checkpoint` and the high watermark checkpoint while the broker runs. The former
-//! makes a log start offset set by DeleteRecords permanent, even if the catalogue is lost.
+//! Checkpoints: each core saves its catalogues every few seconds, and has core 0 rewrite Kafka's checkpoint
+//! files when their lines change. Every directory has its own task and locks, so a disk that hangs delays no
+//! other.
 
+use std::collections::HashSet;
+use std::future::ready;
 use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
 
+use futures_util::future::join_all;
 use reactor::host;
+use reactor::timeout::with_timeout;
 use storage::Error;
-use storage::catalogue::Entry;
-use storage::checkpoint::{PartitionOffset, parse_offsets, print_offsets, read_small_file, write_atomically};
-use storage::data_dir::partition_dir_name;
-use storage::format::{HIGH_WATERMARKS, LOG_STARTS};
+use storage::disk::{Class, LocalFuture};
+use storage::log::LogIdentity;
 use tokio::sync::MutexGuard;
 
 use super::Maintenance;
-use crate::partition::kafka_checkpoints::CheckpointedOffsets;
+use super::checkpoint_files::{Lines, LogName};
+use crate::partition::Partition;
 use crate::partition::log_dir::LogDir;
+use crate::partition::log_dir::checkpoints::Checkpoint;
+use crate::promise::{Promised, spawn_task};
 
-/// A size limit far above that of a checkpoint file for any number of partitions that a broker can hold.
-const FILE_BYTES_MAX: usize = 64 << 20;
-
-/// Returns the log start offset unless it follows from the first segment: if DeleteRecords has advanced it,
-/// or if it is in the object store.
-fn advanced_start_offset(entry: &Entry) -> Option<PartitionOffset> {
-    let first = entry.segments.first().map_or(0, |segment| segment.base_offset);
-    let offset = entry.log_start_offset;
-    let (topic, partition) = (entry.topic.clone(), entry.partition);
-    (offset != first).then_some(PartitionOffset { topic, partition, offset })
-}
+const INTERVAL_MIN: Duration = Duration::from_secs(5);
+/// A checkpoint visits every log, so the interval grows with their number.
+const INTERVAL_PER_LOG: Duration = Duration::from_millis(1);
+/// How soon a checkpoint follows a log recovery, so that the next startup does not read the same data again.
+const URGENT_INTERVAL: Duration = Duration::from_millis(200);
+/// How long the application of metadata waits for a disk. It then continues without it.
+const METADATA_WAIT_MAX: Duration = Duration::from_secs(5);
+const LATE_DELETION_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Maintenance {
-    /// Takes the lock for writing this core's catalogues and, on core 0, the checkpoint files, because two
-    /// tasks would write the same file. Returns `None` during shutdown, whose own writes must not be
-    /// overwritten.
-    pub(crate) async fn lock_checkpoints(&self) -> Option<MutexGuard<'_, ()>> {
-        let guard = self.checkpoint_lock.lock().await;
-        (!self.context.is_closing()).then_some(guard)
-    }
-
-    /// Waits for the current holder of the checkpoint lock. During shutdown no other task gets it.
-    pub(crate) async fn finish_checkpoint_writes(&self) {
-        debug_assert!(self.context.is_closing());
-        drop(self.checkpoint_lock.lock().await);
-    }
-
-    /// Returns this core's logs that appear only in the checkpoint files, because they have not been opened
-    /// yet.
-    pub(super) fn logs_only_in_checkpoints(&self, log_dir: &LogDir) -> Vec<CheckpointedOffsets> {
-        let (checkpointed, known) = (log_dir.checkpointed.borrow(), log_dir.entries.borrow());
-        let is_ours = |checkpointed: &CheckpointedOffsets| {
-            let id = self.context.partition_id(&checkpointed.topic, checkpointed.partition);
-            id.is_ok_and(|id| self.context.owner(id) == self.context.core)
-        };
-        let unopened = checkpointed
-            .iter()
-            .filter(|(directory, checkpointed)| !known.contains_key(*directory) && is_ours(checkpointed));
-        unopened.map(|(_, checkpointed)| checkpointed.clone()).collect()
-    }
-
-    /// Has core 0 rewrite `log-start-offset-checkpoint` if a log start offset has changed.
-    pub(super) async fn checkpoint_log_starts(self: &Rc<Self>, log_dir: &LogDir) {
-        let moved: Vec<_> = log_dir.entries.borrow().values().filter_map(advanced_start_offset).collect();
-        if log_dir.checkpointed_log_starts.replace(moved.clone()) == moved {
-            return;
+    pub(super) fn start_checkpoints(self: &Rc<Self>) {
+        for log_dir in &self.partitions.log_dirs {
+            host().spawn(Class::Background, Box::pin(self.clone().run_checkpoints(log_dir.clone())));
+            if self.context.core == 0 && self.context.config.membership.is_some() {
+                host().spawn(Class::Background, Box::pin(self.clone().run_high_watermarks(log_dir.clone())));
+            }
         }
-        let saving = self.context.mailbox.on(0, |maintenance: &Rc<Self>| {
-            let maintenance = maintenance.clone();
-            Box::pin(async move { maintenance.save_log_starts().await })
+    }
+
+    async fn run_checkpoints(self: Rc<Self>, log_dir: Rc<LogDir>) {
+        let mut checkpointed_ns = host().now_ns();
+        while !self.context.is_closing() {
+            host().sleep(URGENT_INTERVAL).await;
+            let interval = INTERVAL_MIN.max(INTERVAL_PER_LOG * self.partitions.created().len() as u32);
+            let is_due = host().now_ns() - checkpointed_ns >= interval.as_nanos() as u64;
+            if log_dir.catalogue.take_urgency() || is_due {
+                checkpointed_ns = host().now_ns();
+                // A follower has stale checkpoints rewritten before it fetches, but a leader does not fetch.
+                self.save_stale_checkpoints();
+                // A failure only makes the next startup slower, and has been logged.
+                let _ = self.checkpoint(&log_dir).await;
+            }
+        }
+    }
+
+    async fn run_high_watermarks(self: Rc<Self>, log_dir: Rc<LogDir>) {
+        while !self.context.is_closing() {
+            host().sleep(self.context.config.replication.checkpoint_interval).await;
+            if self.context.is_cluster_member() && !log_dir.health.is_offline() {
+                let saved = self.save_files(log_dir.location.index, None).await;
+                saved.unwrap_or_else(|error| self.report_unsaved(&error));
+            }
+        }
+    }
+
+    /// Saves this core's catalogue of a directory, and the checkpoint files if this core's lines have
+    /// changed. Do not cancel the future.
+    pub(crate) async fn checkpoint(self: &Rc<Self>, log_dir: &Rc<LogDir>) -> Result<(), Error> {
+        if log_dir.health.is_offline() || self.context.is_closing() {
+            return Err(Error::Fenced("the directory is offline, or the broker is shutting down".to_owned()));
+        }
+        let updating = self.partitions.visit_in_steps(|partition| {
+            if partition.is_stored_in(log_dir)
+                && !log_dir.catalogue.is_closing()
+                && let Some(log) = partition.log()
+            {
+                log_dir.update_entry(log.checkpoint());
+                partition.maintain(&log);
+            }
         });
-        if let Err(error) = saving.await {
-            tracing::warn!(%error, "failed to write log-start-offset-checkpoint");
-            log_dir.checkpointed_log_starts.take();
+        updating.await;
+        let saved = log_dir.catalogue.save(&*log_dir.disk, log_dir.id()).await;
+        if let Err(error) = &saved
+            && !log_dir.probe_failed().await
+            && self.failure_lines.admit(host().now_ns()).is_some()
+        {
+            tracing::warn!(%error, "failed to write the catalogue; the next start may take longer");
+        }
+        if log_dir.checkpoints.take_changes() {
+            self.request_files(log_dir).await?;
+        }
+        saved
+    }
+
+    /// Has core 0 bring a directory's checkpoint files up to date.
+    pub(crate) async fn request_files(&self, log_dir: &LogDir) -> Result<(), Error> {
+        let dir = log_dir.location.index;
+        let saved = self.on(0, async move |it| it.save_files(dir, None).await).await;
+        saved.inspect_err(|error| {
+            log_dir.checkpoints.invalidate_files();
+            self.report_unsaved(error);
+        })
+    }
+
+    fn report_unsaved(&self, error: &Error) {
+        if let Some(suppressed) = self.failure_lines.admit(host().now_ns()) {
+            tracing::warn!(%error, suppressed, "failed to write a checkpoint file");
         }
     }
 
-    /// Core 0 only: writes one file per log directory with the offsets of all cores.
-    async fn save_log_starts(self: &Rc<Self>) -> Result<(), Error> {
-        let Some(_guard) = self.lock_checkpoints().await else { return Ok(()) };
-        let by_core = self
-            .context
-            .mailbox
-            .on_every_core(|maintenance: &Rc<Self>| {
-                let starts: Vec<_> = maintenance
-                    .partitions
-                    .log_dirs
-                    .iter()
-                    .map(|log_dir| maintenance.log_starts(log_dir))
-                    .collect();
-                Box::pin(std::future::ready(starts))
-            })
-            .await;
-        for (dir_index, log_dir) in self.partitions.log_dirs.iter().enumerate() {
-            let starts: Vec<PartitionOffset> =
-                by_core.iter().flat_map(|core| core[dir_index].clone()).collect();
-            write_atomically(&*log_dir.disk, LOG_STARTS, print_offsets(&starts)).await?;
-        }
-        Ok(())
+    /// Runs [`Self::checkpoint`] on every core, because one that owned a partition earlier may still list it.
+    async fn checkpoint_everywhere(&self, dir: usize) -> Result<(), Error> {
+        let checkpoint = move |core| {
+            self.on(core, async move |it| it.checkpoint(&it.partitions.log_dirs[dir].clone()).await)
+        };
+        join_all((0..self.context.cores).map(checkpoint)).await.into_iter().collect()
     }
 
-    /// Loads the high watermark checkpoint, which applies to partitions replicated on other brokers.
-    pub(super) async fn load_high_watermarks(&self, log_dir: &LogDir) -> Result<(), Error> {
-        if self.context.is_single_node() {
-            return Ok(());
-        }
-        let bytes =
-            read_small_file(&*log_dir.disk, HIGH_WATERMARKS, FILE_BYTES_MAX).await?.unwrap_or_default();
-        let checkpointed = parse_offsets(&bytes).unwrap_or_default().into_iter();
-        let checkpointed =
-            checkpointed.map(|line| (partition_dir_name(&line.topic, line.partition), line.offset));
-        *log_dir.high_watermarks.borrow_mut() = checkpointed.collect();
-        Ok(())
+    /// Checkpoints all directories on all cores, but does not wait for a disk that hangs.
+    pub(crate) async fn checkpoint_all(self: &Rc<Self>) {
+        let checkpoint = |log_dir: &Rc<LogDir>| {
+            let (maintenance, dir) = (self.clone(), log_dir.location.index);
+            spawn_task(async move { maintenance.checkpoint_everywhere(dir).await })
+        };
+        let working = self.partitions.log_dirs.iter().filter(|it| {
+            !it.health.hangs() && !self.checkpoint_files[it.location.index].has_late_deletions()
+        });
+        with_timeout(METADATA_WAIT_MAX, join_all(working.map(checkpoint))).await;
     }
 
-    /// Records the current high watermarks of the replicated partitions in a log directory. Returns whether
-    /// any changed, and all of them.
-    pub(super) async fn collect_high_watermarks(&self, log_dir: &Rc<LogDir>) -> (bool, Vec<PartitionOffset>) {
-        let (mut has_moved, mut lines) = (false, Vec::new());
-        let collecting = self.partitions.visit_in_steps(|partition| {
-            if partition.is_sole_replica() || !partition.is_stored_in(log_dir) {
+    /// Rewrites the catalogues and the checkpoint files in the background, for this core's partitions of
+    /// which they may describe an earlier state.
+    pub(crate) fn save_stale_checkpoints(self: &Rc<Self>) {
+        for log_dir in &self.partitions.log_dirs {
+            let is_stale =
+                |it: &&Rc<Partition>| it.history.has_stale_checkpoints() && it.is_stored_in(log_dir);
+            let (dir, created) = (log_dir.location.index, self.partitions.created());
+            let stale: Vec<_> =
+                created.values().filter(is_stale).map(|it| (it.clone(), it.history.generation())).collect();
+            if stale.is_empty() || !self.saving_stale.borrow_mut().insert(dir) {
+                continue;
+            }
+            let (maintenance, log_dir) = (self.clone(), log_dir.clone());
+            let saving = async move {
+                if maintenance.checkpoint_everywhere(dir).await.is_ok()
+                    && maintenance.request_files(&log_dir).await.is_ok()
+                {
+                    stale
+                        .iter()
+                        .for_each(|(it, generation)| it.history.record_checkpoints_saved(*generation));
+                }
+                maintenance.saving_stale.borrow_mut().remove(&dir);
+            };
+            host().spawn(Class::Append, Box::pin(saving));
+        }
+    }
+
+    /// Resolves when the directory with the index `dir` has nothing of an earlier log of this name.
+    pub(crate) fn claim_name(
+        &self,
+        dir: usize,
+        log: &LogIdentity,
+    ) -> LocalFuture<'static, Result<(), Error>> {
+        let name = (log.topic.clone(), log.partition);
+        self.on(0, async move |it| {
+            let files = &it.checkpoint_files[dir];
+            while files.is_being_deleted(&name) {
+                host().sleep(LATE_DELETION_POLL_INTERVAL).await;
+            }
+            // Order: a collection that is in progress may still find the earlier log.
+            drop(it.lock_collection().await);
+            if files.lists(&name) { it.save_files(dir, Some(&name)).await } else { Ok(()) }
+        })
+    }
+
+    /// Deletes a detached partition. Resolves when its name may be used again: once its directory is moved
+    /// away, or on a slow disk once [`Self::claim_name`] is known to wait for that.
+    pub(crate) fn delete_partition(self: &Rc<Self>, partition: Rc<Partition>) -> Promised<()> {
+        let (maintenance, log_dir) = (self.clone(), partition.log_dir());
+        let (dir, name) =
+            (log_dir.location.index, (partition.dir().topic.clone(), partition.dir().partition));
+        let mut deleted = spawn_task(partition.delete());
+        spawn_task(async move {
+            // Waiting for each of several topics would add up to the loss of the broker's session.
+            let is_slow = log_dir.health.hangs()
+                || maintenance.on(0, async move |it| it.checkpoint_files[dir].has_late_deletions()).await;
+            if !is_slow && with_timeout(METADATA_WAIT_MAX, &mut deleted).await.is_some() {
                 return;
             }
-            let (mut checkpointed, directory) =
-                (log_dir.high_watermarks.borrow_mut(), partition.dir().directory());
-            let offset = match partition.log().map(|log| partition.high_watermark(&log)) {
-                Some(offset) => {
-                    has_moved |= checkpointed.insert(directory, offset) != Some(offset);
-                    Some(offset)
-                }
-                None => checkpointed.get(&directory).copied(),
+            let count = move |is_pending| {
+                let name = name.clone();
+                maintenance
+                    .on(0, async move |it| it.checkpoint_files[dir].count_late_deletion(name, is_pending))
             };
-            let (topic, partition) = (partition.topic.to_string(), partition.index);
-            lines.extend(offset.map(|offset| PartitionOffset { topic, partition, offset }));
-        });
-        collecting.await;
-        (has_moved, lines)
+            count(true).await;
+            let finishing = async move {
+                deleted.await;
+                count(false).await;
+            };
+            host().spawn(Class::Append, Box::pin(finishing));
+        })
     }
 
-    /// Core 0 of a cluster member: writes the high watermark checkpoint, `replication-offset-checkpoint`, for
-    /// all cores.
-    pub(crate) async fn save_high_watermarks(self: &Rc<Self>) {
-        let Some(_guard) = self.lock_checkpoints().await else { return };
-        let by_core = self.context.mailbox.on_every_core(|maintenance: &Rc<Self>| {
-            let maintenance = maintenance.clone();
-            Box::pin(async move {
-                let mut by_log_dir = Vec::new();
-                for log_dir in &maintenance.partitions.log_dirs {
-                    by_log_dir.push(maintenance.collect_high_watermarks(log_dir).await);
-                }
-                by_log_dir
-            })
-        });
-        let mut by_core = by_core.await;
-        for (dir_index, log_dir) in self.partitions.log_dirs.iter().enumerate() {
-            if log_dir.has_unsaved_high_watermarks.get() || by_core.iter().any(|core| core[dir_index].0) {
-                let all: Vec<PartitionOffset> =
-                    by_core.iter_mut().flat_map(|core| std::mem::take(&mut core[dir_index].1)).collect();
-                let written = write_atomically(&*log_dir.disk, HIGH_WATERMARKS, print_offsets(&all)).await;
-                log_dir.has_unsaved_high_watermarks.set(written.is_err());
-                if let Err(error) = written
-                    && log_dir.checkpoint_lines.admit(host().now_ns()).is_some()
-                {
-                    tracing::warn!(%error, "failed to write the high watermark checkpoint (replication-offset-checkpoint)");
-                }
-            }
+    /// Core 0 only: excludes the collection of checkpoint lines from the cores. It is never held during I/O.
+    pub(crate) async fn lock_collection(&self) -> MutexGuard<'_, ()> {
+        self.collection_lock.lock().await
+    }
+
+    /// Core 0 only: writes a directory's checkpoint files with the lines of all cores. `claimed` is a name
+    /// that must not be left among the recovery points either.
+    async fn save_files(&self, dir: usize, claimed: Option<&LogName>) -> Result<(), Error> {
+        let files = &self.checkpoint_files[dir];
+        let Some(writer) = files.writer(&*self.partitions.log_dirs[dir].disk).await else { return Ok(()) };
+        // Another partition of the topic has removed its lines meanwhile.
+        if claimed.is_some_and(|name| !files.lists(name)) {
+            return Ok(());
+        }
+        let guard = self.lock_collection().await;
+        let collect = |core| self.on(core, async move |it| it.checkpoint_lines(dir).await);
+        let lines: Lines =
+            join_all((0..self.context.cores).map(collect)).await.into_iter().flatten().collect();
+        files.expect(&lines);
+        drop(guard);
+        writer.write(&lines).await?;
+        match claimed {
+            Some(name) => writer.remove_recovery_points(name).await,
+            None => Ok(()),
         }
     }
 
-    fn log_starts(&self, log_dir: &LogDir) -> Vec<PartitionOffset> {
-        // Not `checkpointed_log_starts`, which is empty until this core first runs `checkpoint_log_starts`.
-        let mut starts: Vec<_> =
-            log_dir.entries.borrow().values().filter_map(advanced_start_offset).collect();
-        let unopened = self
-            .logs_only_in_checkpoints(log_dir)
-            .into_iter()
-            .filter(|checkpointed| checkpointed.start_offset > 0);
-        starts.extend(unopened.map(|checkpointed| PartitionOffset {
-            topic: checkpointed.topic,
-            partition: checkpointed.partition,
-            offset: checkpointed.start_offset,
-        }));
-        starts
+    /// This core's lines for a directory, with the current high watermarks.
+    pub(super) async fn checkpoint_lines(&self, dir: usize) -> Vec<(LogName, Checkpoint)> {
+        let log_dir = &self.partitions.log_dirs[dir];
+        let recording = self.partitions.visit_in_steps(|partition| {
+            if !partition.is_sole_replica()
+                && partition.is_stored_in(log_dir)
+                && let Some(log) = partition.log()
+            {
+                log_dir.checkpoints.set_high_watermark(partition.id(), partition.high_watermark(&log));
+            }
+        });
+        recording.await;
+        let named = log_dir.checkpoints.all().into_iter().filter_map(|(id, checkpoint)| {
+            Some(((self.context.topic_name(id.topic)?.to_string(), id.index), checkpoint))
+        });
+        named.collect()
+    }
+
+    /// Core 0 only, before the catalogues are loaded: gives each core the lines of its logs. `removed` are
+    /// the names of topics that were deleted lately. Recovery points count only in the directories for which
+    /// the previous broker maintained them.
+    pub(crate) async fn load_checkpoints(
+        &self,
+        removed: HashSet<String>,
+        has_recovery_points: &[bool],
+    ) -> Result<(), Error> {
+        for (dir, log_dir) in self.partitions.log_dirs.iter().enumerate() {
+            let mut lines = self.checkpoint_files[dir].load(&*log_dir.disk).await?;
+            for checkpoint in lines.values_mut() {
+                checkpoint.recovery_point.take_if(|_| !has_recovery_points[dir]);
+                checkpoint.high_watermark.take_if(|_| self.context.is_single_node());
+            }
+            lines.retain(|(topic, _), _| !removed.contains(topic));
+            // Lines that no core takes must not outlast the next crash.
+            log_dir.checkpoints.invalidate_files();
+            let lines = Arc::new(lines);
+            let loading = self.context.mailbox.on_every_core(move |maintenance: &Rc<Self>| {
+                maintenance.load_own_lines(dir, &lines);
+                Box::pin(ready(()))
+            });
+            loading.await;
+        }
+        Ok(())
+    }
+
+    fn load_own_lines(&self, dir: usize, lines: &Lines) {
+        let (context, log_dir) = (&self.context, &self.partitions.log_dirs[dir]);
+        for ((topic, partition), checkpoint) in lines {
+            if let Ok(id) = context.partition_id(topic, *partition)
+                && context.owner(id) == context.core
+                && (context.is_single_node() || context.has_replica(id))
+                && self.partitions.log_dir(id).is_some_and(|it| Rc::ptr_eq(&it, log_dir))
+            {
+                log_dir.checkpoints.load(id, *checkpoint);
+            }
+        }
     }
 }

@@ -1,59 +1,72 @@
-//! Creates this core's commit logs and replays those of earlier runs. Leftover commit logs are read before
-//! any log is opened, each log replays its frames when it opens, and the files are removed once all frames
-//! are in the logs' own segments.
+//! Creates this core's commit logs and replays those of earlier runs. These are indexed before any log is
+//! opened, each log replays its frames when it opens, and a file is removed once no log needs it.
 
+use std::collections::BTreeSet;
 use std::future::ready;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
-use protocol::error_code::ErrorCode;
-use protocol::ids::Uuid;
 use reactor::host;
 use storage::Error;
-use storage::commit_log::CommitLog;
+use storage::commit_log::{CommitLog, EarlierFile, Leftover, Scan, ScanOptions, remove_marker};
+use storage::data_dir::list_partitions;
 use storage::disk::Class;
+use storage::lease::{Lease, LeaseFiles};
 
 use super::Maintenance;
 use crate::partition::log_dir::LogDir;
+use crate::partition::recovery_report;
 use crate::placement::PartitionId;
 
 pub(crate) mod files;
 
-use files::{LeftoverFiles, PartitionFrames, remove_markers};
+use files::LeftoverFiles;
 
 /// How many logs a core replays concurrently. A log that a client requests is opened at once, in addition.
 const CONCURRENT_REPLAYS_MAX: usize = 32;
 
+/// A file that could not be read, with the index of its directory.
+pub(crate) type UnreadableFile = (usize, Error);
+
+/// What a core's logs still need after an attempt to replay them.
+#[derive(Default)]
+struct Unreplayed {
+    partitions: usize,
+    /// Indexes into the earlier files.
+    files: BTreeSet<usize>,
+}
+
 impl Maintenance {
     /// Core 0 only, before any log is opened: gives every core the leftover frames of its partitions and a
     /// commit log of its own.
-    pub(crate) async fn load_commit_logs(self: &Rc<Self>) -> Result<(), Error> {
-        let mut all = Vec::new();
-        for log_dir in &self.partitions.log_dirs {
-            all.push(LeftoverFiles::list(&*log_dir.disk).await?);
+    pub(crate) async fn load_commit_logs(self: &Rc<Self>) -> Result<(), UnreadableFile> {
+        let mut listed = Vec::new();
+        for (dir, log_dir) in self.partitions.log_dirs.iter().enumerate() {
+            listed.push(LeftoverFiles::list(&*log_dir.disk).await.map_err(|error| (dir, error))?);
         }
-        self.leftover_commit_logs.replace(all.clone());
-        let all = Arc::new(all);
-        let reading = {
-            let all = all.clone();
-            self.context.mailbox.on_every_core(move |maintenance: &Rc<Self>| {
-                let (maintenance, all) = (maintenance.clone(), all.clone());
-                Box::pin(async move { maintenance.read_leftover_frames(&all).await })
-            })
+        let listed = Arc::new(listed);
+        let scan = |core| {
+            let listed = listed.clone();
+            self.on(core, async move |it| it.scan_own_share(&listed).await)
         };
-        let mut by_owner: Vec<Vec<PartitionFrames>> = (0..self.context.cores).map(|_| Vec::new()).collect();
-        for read in reading.await {
-            for partition_frames in read? {
-                by_owner[self.context.owner(partition_frames.id)].push(partition_frames);
+        let (mut files, mut by_owner) = (Vec::new(), vec![Vec::new(); self.context.cores]);
+        for scans in join_all((0..self.context.cores).map(scan)).await {
+            for Scan { file, logs } in scans? {
+                recovery_report::report_commit_log(&self.partitions.log_dirs[file.dir].location.path, &file);
+                files.push(file);
+                for ((topic, index), leftover) in logs {
+                    let id = PartitionId { topic, index };
+                    by_owner[self.context.owner(id)].push((id, leftover));
+                }
             }
         }
-        let distributing = by_owner.into_iter().enumerate().map(|(core, partition_frames)| {
-            let all = all.clone();
+        let files: Arc<[EarlierFile]> = files.into();
+        let distributing = by_owner.into_iter().enumerate().map(|(core, logs)| {
+            let (listed, files) = (listed.clone(), files.clone());
             self.context.mailbox.on(core, move |maintenance: &Rc<Self>| {
-                maintenance.queue_leftover_frames(partition_frames);
-                maintenance.create_commit_logs(&all);
+                maintenance.start_commit_logs(&listed, files, logs);
                 Box::pin(ready(()))
             })
         });
@@ -61,44 +74,37 @@ impl Maintenance {
         Ok(())
     }
 
-    /// Reads this core's share of the leftover files.
-    async fn read_leftover_frames(&self, all: &[LeftoverFiles]) -> Result<Vec<PartitionFrames>, Error> {
-        let files = all.iter().enumerate().flat_map(|(dir, it)| it.names.iter().map(move |file| (dir, file)));
-        let own_files = files.skip(self.context.core).step_by(self.context.cores);
-        let reading = own_files
-            .map(|(dir, file)| PartitionFrames::read(&*self.partitions.log_dirs[dir].disk, dir, file));
-        let mut partition_frames = Vec::new();
-        for read in join_all(reading).await {
-            partition_frames.extend(read?);
+    /// Reads this core's share of the files, one at a time. A crash leaves about as much unwritten as the
+    /// tails' memory holds, so that much stays in memory.
+    async fn scan_own_share(&self, listed: &[LeftoverFiles]) -> Result<Vec<Scan>, UnreadableFile> {
+        let files = listed.iter().enumerate().flat_map(|(dir, it)| it.names().map(move |name| (dir, name)));
+        let own: Vec<_> = files.skip(self.context.core).step_by(self.context.cores).collect();
+        let cache_bytes =
+            self.context.config.cores[self.context.core].commit_log.unwritten_bytes / own.len().max(1);
+        let (options, mut scans) = (ScanOptions { cache_bytes, is_salvaging: false }, Vec::new());
+        for (dir, name) in own {
+            let scan =
+                Scan::read(&*self.partitions.log_dirs[dir].disk, (dir, name), options, &mut |_| {}).await;
+            scans.push(scan.map_err(|error| (dir, error))?);
         }
-        Ok(partition_frames)
+        Ok(scans)
     }
 
-    fn queue_leftover_frames(&self, partition_frames: Vec<PartitionFrames>) {
-        // The log may have been moved to another directory since.
-        let log_dir = |it: &PartitionFrames| {
-            self.partitions.log_dir(it.id).unwrap_or_else(|| self.partitions.log_dirs[it.dir].clone())
-        };
-        let mut partition_frames: Vec<_> =
-            partition_frames.into_iter().map(|it| (log_dir(&it), it)).collect();
-        // Order: sort the frames in the order written. A log that moved while the broker ran already had in
-        // its segments all the frames that it left in the old directory.
-        partition_frames.sort_by_key(|(log_dir, it)| {
-            (Rc::ptr_eq(log_dir, &self.partitions.log_dirs[it.dir]), it.write_order())
-        });
-        for (log_dir, PartitionFrames { id, frames, .. }) in partition_frames {
-            log_dir.unreplayed.borrow_mut().entry((id.topic, id.index)).or_default().extend(frames);
-        }
-    }
-
-    fn create_commit_logs(&self, all: &[LeftoverFiles]) {
+    fn start_commit_logs(
+        &self,
+        listed: &[LeftoverFiles],
+        files: Arc<[EarlierFile]>,
+        logs: Vec<(PartitionId, Leftover)>,
+    ) {
+        let (log_dirs, leftovers) = (&self.partitions.log_dirs, self.partitions.leftovers());
+        leftovers.load(files, log_dirs.iter().any(|it| it.catalogue.follows_crash()));
+        logs.into_iter().for_each(|(id, leftover)| leftovers.add(id, leftover));
         let Some(mut limits) = self.context.config.commit_log_limits(self.context.core) else { return };
         limits.unwritten_bytes /=
-            self.partitions.log_dirs.iter().filter(|log_dir| log_dir.location.is_log_dir).count().max(1);
-        for (log_dir, files) in self.partitions.log_dirs.iter().zip(all) {
+            log_dirs.iter().filter(|log_dir| log_dir.location.is_log_dir).count().max(1);
+        for (log_dir, files) in log_dirs.iter().zip(listed) {
             let (disk, core, salt) = (log_dir.disk.clone(), self.context.core as u32, host().random());
-            *log_dir.commit_log.borrow_mut() =
-                Some(CommitLog::with_limits(disk, core, files.next_number, salt, limits));
+            log_dir.commit_logs.start(CommitLog::with_limits(disk, core, files.next_number(), salt, limits));
         }
     }
 
@@ -107,77 +113,121 @@ impl Maintenance {
         let maintenance = self.clone();
         let replay = async move {
             maintenance.replay_leftover_commit_logs().await;
-            let has_commit_log = maintenance.context.mailbox.on_every_core(|maintenance: &Rc<Self>| {
-                Box::pin(ready(
-                    maintenance
-                        .partitions
-                        .log_dirs
-                        .iter()
-                        .any(|log_dir| log_dir.commit_log.borrow().is_some()),
-                ))
-            });
+            let has_commit_log = |core| maintenance.context.config.commit_log_limits(core).is_some();
             // If commit logs are enabled, a core may be about to create one and relies on the existing
             // marker.
-            if !has_commit_log.await.contains(&true) {
+            if !(0..maintenance.context.cores).any(has_commit_log) {
                 maintenance.remove_commit_log_markers().await;
             }
         };
         host().spawn(Class::Append, Box::pin(replay));
     }
 
-    /// Core 0 only: opens every log that has frames in leftover commit logs, then removes those files. On
-    /// failure they stay, and the shutdown, `millstream recover` or the next startup tries again.
+    /// Core 0 only: opens every log that has frames in the commit logs of earlier runs or a lease on one,
+    /// then removes the files that no log needs. The shutdown, `millstream recover` or the next startup tries
+    /// the others again.
     pub(crate) async fn replay_leftover_commit_logs(self: &Rc<Self>) {
-        let all = self.leftover_commit_logs.borrow().clone();
-        if all.iter().all(|files| files.names.is_empty()) {
-            return;
-        }
-        let opening = self.context.mailbox.on_every_core(|maintenance: &Rc<Self>| {
-            let maintenance = maintenance.clone();
-            Box::pin(async move { maintenance.open_logs_to_replay().await })
-        });
-        let partitions: usize = opening.await.into_iter().sum();
+        let replay = |core| self.on(core, async |it| it.replay_own_logs().await);
+        let by_core = join_all((0..self.context.cores).map(replay)).await;
+        let partitions: usize = by_core.iter().map(|it| it.partitions).sum();
         if partitions > 0 {
-            return tracing::warn!(partitions, "failed to replay some logs; keeping earlier commit logs");
+            tracing::warn!(partitions, "failed to replay some logs; keeping earlier commit logs");
         }
-        for (log_dir, files) in self.partitions.log_dirs.iter().zip(&all) {
-            if let Err(error) = files.remove(&*log_dir.disk).await {
+        let files = self.partitions.leftovers().files();
+        let is_needed = |at: usize| by_core.iter().any(|it| it.files.contains(&at));
+        for (dir, log_dir) in self.partitions.log_dirs.iter().enumerate() {
+            let unneeded = files.iter().enumerate().filter(|(at, it)| it.dir == dir && !is_needed(*at));
+            if let Err(error) = files::remove(&*log_dir.disk, unneeded.map(|(_, file)| file).collect()).await
+            {
                 let directory = log_dir.location.path.display();
-                return tracing::warn!(%directory, %error, "failed to remove the commit logs of earlier runs");
+                tracing::warn!(%directory, %error, "failed to remove the commit logs of earlier runs");
             }
         }
-        self.leftover_commit_logs.take();
     }
 
-    /// Opens this core's logs that have leftover frames. Returns how many of them could not replay their
-    /// frames.
-    async fn open_logs_to_replay(self: &Rc<Self>) -> usize {
-        let mut leftover: Vec<(&Rc<LogDir>, (Uuid, i32))> = Vec::new();
-        for log_dir in &self.partitions.log_dirs {
-            leftover.extend(log_dir.unreplayed.borrow().keys().map(|key| (log_dir, *key)));
+    async fn replay_own_logs(&self) -> Unreplayed {
+        let (leftovers, mut unreplayed) = (self.partitions.leftovers(), Unreplayed::default());
+        if !leftovers.has_unknown_leases() {
+            return unreplayed;
         }
-        let opening = stream::iter(leftover).for_each_concurrent(
-            CONCURRENT_REPLAYS_MAX,
-            async |(log_dir, (topic, index))| {
-                match self.partitions.get(PartitionId { topic, index }) {
-                    // A failure to open has already been logged.
-                    Ok(partition) => _ = partition.opened().await,
-                    // The partition's log directory is missing, and may come back.
-                    Err(ErrorCode::KAFKA_STORAGE_ERROR) => {}
-                    // The topic was deleted, so drop its frames.
-                    Err(_) => _ = log_dir.unreplayed.borrow_mut().remove(&(topic, index)),
-                }
-            },
-        );
-        opening.await;
-        self.partitions.log_dirs.iter().map(|log_dir| log_dir.unreplayed.borrow().len()).sum()
+        // Clients are more likely to wait for the logs with frames.
+        let mut failed = self.release_leases(leftovers.unreplayed()).await;
+        let (files, mut is_complete) = (leftovers.files(), true);
+        for log_dir in &self.partitions.log_dirs {
+            match self.possible_lease_holders(log_dir).await {
+                Ok(ids) => failed.extend(self.release_leases(ids).await),
+                Err(_) => is_complete = false,
+            }
+        }
+        for id in &failed {
+            let (leftover, lease) = (leftovers.of(*id), self.stored_lease(*id).await.ok().flatten());
+            unreplayed.files.extend((0..files.len()).filter(|at| leftover.needs(lease, &files[*at])));
+        }
+        if !is_complete {
+            unreplayed.files.extend(0..files.len());
+        } else if failed.is_empty() {
+            leftovers.record_leases_released();
+        }
+        Unreplayed { partitions: failed.len(), ..unreplayed }
     }
 
-    /// Core 0 only, once no core will create another commit log: removes the markers from each log
-    /// directory without a commit log.
+    /// This core's logs in a directory that were not closed cleanly.
+    async fn possible_lease_holders(&self, log_dir: &LogDir) -> Result<Vec<PartitionId>, Error> {
+        let listed = list_partitions(&*log_dir.disk).await?.partitions;
+        let entries = log_dir.catalogue.entries();
+        let unclean = listed.iter().filter(|(name, _)| entries.get(name).is_none_or(|entry| !entry.is_clean));
+        let ids = unclean.filter_map(|(_, it)| self.context.partition_id(&it.topic, it.partition).ok());
+        Ok(ids.filter(|id| self.context.owner(*id) == self.context.core).collect())
+    }
+
+    /// Returns the partitions for which it failed.
+    async fn release_leases(&self, ids: Vec<PartitionId>) -> BTreeSet<PartitionId> {
+        let releasing = stream::iter(ids).map(async |id| (!self.release_lease(id).await).then_some(id));
+        releasing.buffer_unordered(CONCURRENT_REPLAYS_MAX).filter_map(ready).collect().await
+    }
+
+    /// Returns whether the partition needs no commit log of an earlier run any more.
+    async fn release_lease(&self, id: PartitionId) -> bool {
+        let leftovers = self.partitions.leftovers();
+        let is_open = self.partitions.existing(id).is_some_and(|partition| partition.log().is_some());
+        let may_have_frames =
+            leftovers.has_frames(id) || leftovers.files().iter().any(EarlierFile::concerns_all_logs);
+        if !is_open && !may_have_frames && self.has_no_lease(id).await {
+            return true;
+        }
+        if !self.context.has_replica(id) {
+            leftovers.drop_frames(id);
+            return true;
+        }
+        let Ok(partition) = self.partitions.get(id) else {
+            // It has released its lease if it has moved to another core. A missing directory may come back.
+            return self.context.owner(id) != self.context.core;
+        };
+        let _guard = partition.stay();
+        // A failure to open has already been logged.
+        let Ok(log) = partition.opened().await else { return false };
+        log.release_earlier_lease().await.is_ok()
+    }
+
+    async fn has_no_lease(&self, id: PartitionId) -> bool {
+        let Some((log_dir, log)) = self.partitions.log_dir(id).zip(self.context.log_identity(id)) else {
+            return true;
+        };
+        LeaseFiles::is_durably_released(&*log_dir.disk, &log.directory()).await.unwrap_or(false)
+    }
+
+    async fn stored_lease(&self, id: PartitionId) -> Result<Option<Lease>, Error> {
+        let Some((log_dir, log)) = self.partitions.log_dir(id).zip(self.context.log_identity(id)) else {
+            return Ok(None);
+        };
+        Ok(LeaseFiles::read(&*log_dir.disk, &log.directory()).await?.lease())
+    }
+
+    /// Core 0 only, once no core will create another commit log: removes the marker from each log directory
+    /// without a commit log.
     pub(crate) async fn remove_commit_log_markers(&self) {
         for log_dir in &self.partitions.log_dirs {
-            if let Err(error) = remove_markers(&*log_dir.disk).await {
+            if let Err(error) = remove_marker(&*log_dir.disk).await {
                 tracing::warn!(
                     directory = %log_dir.location.path.display(),
                     %error,
@@ -187,12 +237,11 @@ impl Maintenance {
         }
     }
 
-    /// Removes this core's commit logs after its logs are closed. A commit log with records that did not
-    /// reach their segments stays for the next startup.
+    /// Removes this core's commit logs after its logs are closed. One that a log still needs stays for the
+    /// next startup.
     pub(super) async fn close_commit_logs(&self) {
         for log_dir in &self.partitions.log_dirs {
-            let Some(commit_log) = log_dir.commit_log.take() else { continue };
-            match commit_log.remove().await {
+            match log_dir.commit_logs.remove().await {
                 Ok(true) => {}
                 Ok(false) => {
                     tracing::error!("a log could not be closed; the commit log stays for the next start")

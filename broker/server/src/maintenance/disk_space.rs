@@ -1,43 +1,86 @@
-//! Watches the free space of the log directories.
+//! Watches the disks: their free space, and operations that do not complete.
 
-use reactor::host;
+use std::future::ready;
+use std::rc::Rc;
+use std::time::Duration;
 
 use super::Maintenance;
-
-/// Below this much free space writes fail, however small the reserve is.
-const WRITABLE_FREE_BYTES_MIN: u64 = 1 << 20;
+use crate::partition::log_dir::LogDir;
+use crate::partition::log_dir::watched_disk::Stall;
 
 impl Maintenance {
     /// Protects the free space reserve. Below it, Produce is rejected with a retriable error while everything
     /// else continues.
-    pub(crate) async fn check_free_space(&self) {
-        for log_dir in self.partitions.log_dirs.iter().filter(|log_dir| !log_dir.is_offline.get()) {
-            match log_dir.disk.space() {
-                Ok(space) => {
-                    // Some filesystems report no size at all, which means unknown rather than full.
-                    let is_full =
-                        space.total_bytes > 0 && space.free_bytes < self.context.config.reserve_bytes;
-                    log_dir
-                        .is_exhausted
-                        .set(space.total_bytes > 0 && space.free_bytes < WRITABLE_FREE_BYTES_MIN);
-                    let is_short = is_full || log_dir.is_exhausted.get();
-                    log_dir
-                        .full_since_ns
-                        .set(is_short.then(|| log_dir.full_since_ns.get().unwrap_or(host().now_ns())));
-                    if log_dir.is_full.replace(is_full) != is_full {
-                        tracing::warn!(
-                            free_bytes = space.free_bytes,
-                            is_full,
-                            "free space (room on the data directory's disk) crossed the reserve; produce \
-                         requests are rejected while it is full"
-                        );
-                    }
+    pub(crate) async fn check_free_space(&self, log_dir: &LogDir) {
+        let (reserve_bytes, cores) = (self.context.config.reserve_bytes, self.context.cores);
+        if log_dir.health.is_offline() {
+            return;
+        }
+        match log_dir.disk.measure_space().await {
+            Ok(space) if log_dir.health.record_space(space, reserve_bytes, cores) => {
+                let is_full = log_dir.health.is_full();
+                tracing::warn!(
+                    free_bytes = space.free_bytes,
+                    is_full,
+                    "free space (room on the data directory's disk) crossed the reserve; produce \
+                     requests are rejected while it is full"
+                );
+                if is_full {
+                    // The logs give back their preallocated space.
+                    self.retry_maintenance();
                 }
-                // Check for a failed directory here, because open files can keep working after their
-                // directory is gone.
-                Err(_) if log_dir.probe_failed().await => {}
-                Err(error) => tracing::warn!(%error, "failed to query the free space of the data directory"),
             }
+            Ok(_) => {}
+            // Check for a failed directory here, because open files can keep working after their directory
+            // is gone.
+            Err(_) if log_dir.probe_failed().await => {}
+            Err(error) => tracing::warn!(%error, "failed to query the free space of the data directory"),
         }
     }
+
+    /// Call once per tick. Notifies every core if a disk has begun or ceased to hang. Returns for how long
+    /// the I/O of the metadata log has stalled; `metadata_timeout` is an earlier deadline for that.
+    pub(crate) async fn check_deadlines(&self, metadata_timeout: Duration) -> Duration {
+        let (timeout, mut metadata_stall) = (self.context.config.disk_timeout(), Duration::ZERO);
+        for log_dir in &self.partitions.log_dirs {
+            let stalls = log_dir.health.tick();
+            let of_metadata = stalls.iter().filter(|it| it.operation.is_urgent).map(|it| it.duration);
+            metadata_stall = of_metadata.fold(metadata_stall, Duration::max);
+            let is_overdue = |it: &&Stall| {
+                it.duration >= timeout || (it.operation.is_urgent && it.duration >= metadata_timeout)
+            };
+            let overdue = stalls.iter().filter(is_overdue).max_by_key(|it| it.duration);
+            if log_dir.health.set_overdue(overdue.is_some()) {
+                overdue.inspect(|stall| report_overdue(log_dir, stall));
+                self.count_overdue_core(log_dir.location.index, overdue.is_some()).await;
+            }
+        }
+        metadata_stall
+    }
+
+    async fn count_overdue_core(&self, dir: usize, is_overdue: bool) {
+        let counting = self.context.mailbox.on_every_core(move |maintenance: &Rc<Self>| {
+            let log_dir = &maintenance.partitions.log_dirs[dir];
+            if log_dir.health.count_overdue_core(is_overdue) {
+                let created = maintenance.partitions.created();
+                created.values().filter(|it| it.is_stored_in(log_dir)).for_each(|it| it.notify_all());
+                if !is_overdue && maintenance.context.core == 0 {
+                    tracing::info!(directory = %log_dir.location.path.display(), "the disk responds again");
+                }
+            }
+            Box::pin(ready(()))
+        });
+        counting.await;
+    }
+}
+
+fn report_overdue(log_dir: &LogDir, Stall { operation, duration }: &Stall) {
+    tracing::warn!(
+        directory = %log_dir.location.path.display(),
+        device = log_dir.disk.device(),
+        operation = operation.name,
+        file = &*operation.path,
+        ?duration,
+        "the disk hangs; the broker is not ready, and leaves its partitions to other replicas"
+    );
 }

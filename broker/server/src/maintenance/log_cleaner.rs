@@ -16,7 +16,6 @@ use std::time::Duration;
 
 use cluster::metadata::Partition as PartitionState;
 use config::LogCleaner;
-use protocol::ids::Uuid;
 use reactor::host;
 use storage::Error;
 use storage::catalogue::Entry;
@@ -31,10 +30,6 @@ use crate::partition::log_dir::LogDir;
 use crate::partition::settings::TopicSettings;
 use crate::placement::PartitionId;
 use crate::promise::{Promise, promise};
-
-mod checkpoints;
-
-use checkpoints::CleanerCheckpoints;
 
 /// How many logs are evaluated before yielding to other tasks.
 const LOGS_PER_STEP: usize = 16;
@@ -52,7 +47,6 @@ pub(crate) struct CleanerState {
     failed: RefCell<BTreeMap<PartitionId, FailedLog>>,
     /// The highest dirty ratio of any log at the last check.
     dirty_ratio_max: Cell<f64>,
-    checkpoints: CleanerCheckpoints,
 }
 
 impl CleanerState {
@@ -62,7 +56,6 @@ impl CleanerState {
             sleeper: RefCell::default(),
             failed: RefCell::default(),
             dirty_ratio_max: Cell::default(),
-            checkpoints: CleanerCheckpoints::default(),
         }
     }
 
@@ -107,7 +100,6 @@ struct Candidate {
 }
 
 pub(super) fn start(maintenance: &Rc<Maintenance>) {
-    host().spawn(Class::Background, Box::pin(checkpoints::run_checkpointer(maintenance.clone())));
     if maintenance.context.config.dynamic.log_cleaner.enable {
         host().spawn(Class::Background, Box::pin(run_cleaner(maintenance.clone())));
     }
@@ -130,10 +122,10 @@ async fn run_cleaner(maintenance: Rc<Maintenance>) {
 async fn dirtiest(maintenance: &Rc<Maintenance>) -> Option<Candidate> {
     let (mut dirtiest, mut ratio_max) = (None::<Candidate>, 0.0_f64);
     let is_same_log = |(partition, generation): &FailedLog| {
-        partition.upgrade().is_some_and(|partition| partition.generation() == *generation)
+        partition.upgrade().is_some_and(|partition| partition.history.generation() == *generation)
     };
     maintenance.log_cleaner.failed.borrow_mut().retain(|_, failed| is_same_log(failed));
-    for log_dir in &maintenance.partitions.log_dirs {
+    for log_dir in maintenance.partitions.log_dirs.iter().filter(|log_dir| !log_dir.health.hangs()) {
         let mut directory = None;
         loop {
             let (candidates, last) = candidates_after(maintenance, log_dir, directory.as_deref());
@@ -164,23 +156,18 @@ fn candidates_after(
     log_dir: &LogDir,
     directory: Option<&str>,
 ) -> (Vec<Candidate>, Option<String>) {
-    let known = log_dir.entries.borrow();
+    let known = log_dir.catalogue.entries();
     let from = directory.map_or(Bound::Unbounded, Bound::Excluded);
     let (mut candidates, mut last) = (Vec::new(), None);
     for (directory, entry) in known.range::<str, _>((from, Bound::Unbounded)).take(LOGS_PER_STEP) {
-        candidates.extend(candidate(maintenance, log_dir, directory, entry));
+        candidates.extend(candidate(maintenance, log_dir, entry));
         last = Some(directory);
     }
     (candidates, last.cloned())
 }
 
-fn candidate(
-    maintenance: &Maintenance,
-    log_dir: &LogDir,
-    directory: &str,
-    entry: &Entry,
-) -> Option<Candidate> {
-    let id = PartitionId { topic: Uuid(entry.topic_id), index: entry.partition };
+fn candidate(maintenance: &Maintenance, log_dir: &LogDir, entry: &Entry) -> Option<Candidate> {
+    let id = PartitionId::of_entry(entry);
     let settings = maintenance.partitions.topic_settings(id.topic)?;
     if !settings.config.cleanup_compact || maintenance.log_cleaner.failed.borrow().contains_key(&id) {
         return None;
@@ -195,7 +182,7 @@ fn candidate(
         None if maintenance.context.partition_state(id)?.replicas.len() > 1 => return None,
         None => entry.compaction_summary(),
     };
-    let checkpoint = log_dir.cleaner_checkpoints.borrow().get(directory).copied().unwrap_or(0);
+    let checkpoint = log_dir.checkpoints.get(id).cleaner_offset.unwrap_or(0);
     let min_lag_ms = settings.config.min_compaction_lag_ms;
     let cleanable = Cleanable::of(&facts, checkpoint, min_lag_ms, host().wall_ms());
     let is_due = cleanable.dirty_ratio() > settings.config.min_cleanable_dirty_ratio;
@@ -234,7 +221,7 @@ async fn clean(maintenance: &Rc<Maintenance>, id: PartitionId) -> bool {
     let metadata_ms = maintenance.controller.metadata_as_of_ms().await;
     // Order: evaluate the log again with no await before compaction starts, because it may have been
     // truncated.
-    let Some(generation) = partition.generation() else { return false };
+    let Some(generation) = partition.history.generation() else { return false };
     let settings = partition.settings.borrow().clone();
     let (checkpoint, min_lag_ms) = (partition.cleaner_checkpoint(), settings.config.min_compaction_lag_ms);
     let cleanable = Cleanable::of(&facts_of(&partition, &log), checkpoint, min_lag_ms, host().wall_ms());
@@ -250,11 +237,11 @@ async fn clean(maintenance: &Rc<Maintenance>, id: PartitionId) -> bool {
     partition.maintain(&log);
     match compacted {
         // The log was truncated meanwhile, so the result's offsets refer to records that are gone.
-        _ if partition.generation() != Some(generation) => false,
+        _ if partition.history.generation() != Some(generation) => false,
         Ok(done) => {
             let took_ms = (host().now_ns() - started_ns) / 1_000_000;
             report_compaction(&partition, &done, took_ms);
-            checkpoints::record_first_dirty(maintenance, &partition, done.first_dirty).await;
+            partition.log_dir().checkpoints.set_cleaner_offset(id, Some(done.first_dirty));
             done.first_dirty > cleanable.first_dirty
         }
         Err(error) => handle_failure(maintenance, id, &partition, &error),
@@ -274,13 +261,13 @@ fn handle_failure(
     if maintenance.context.is_closing() || is_gone || error.is_transient() {
         return false;
     }
-    let topic = &*partition.topic;
-    tracing::error!(topic, partition = partition.index, %error, "log cannot be compacted; it is not retried until the next start");
+    let topic = &*partition.dir().topic;
+    tracing::error!(topic, partition = partition.dir().partition, %error, "log cannot be compacted; it is not retried until the next start");
     maintenance
         .log_cleaner
         .failed
         .borrow_mut()
-        .insert(id, (Rc::downgrade(partition), partition.generation()));
+        .insert(id, (Rc::downgrade(partition), partition.history.generation()));
     partition.repair_if_corrupt(error);
     true
 }
@@ -369,8 +356,8 @@ fn report_compaction(partition: &Partition, done: &CompactionStats, took_ms: u64
     metrics.cleaner_written_bytes.add(done.written_bytes);
     metrics.cleaner_removed_bytes.add(done.bytes_before.saturating_sub(done.bytes_after));
     tracing::info!(
-        topic = &*partition.topic,
-        partition = partition.index,
+        topic = &*partition.dir().topic,
+        partition = partition.dir().partition,
         first_dirty_offset = done.first_dirty,
         bytes_before = done.bytes_before,
         bytes_after = done.bytes_after,

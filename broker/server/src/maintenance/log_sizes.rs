@@ -4,7 +4,6 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use protocol::ids::Uuid;
 use reactor::host;
 use storage::data_dir::list_partitions;
 use storage::disk::Class;
@@ -42,7 +41,7 @@ impl Maintenance {
     async fn open_logs_of_unknown_size(self: Rc<Self>) {
         let mut is_complete = true;
         for log_dir in &self.partitions.log_dirs {
-            if log_dir.is_catalogue_complete.get() || log_dir.is_offline.get() {
+            if log_dir.catalogue.is_complete() || log_dir.health.is_offline() {
                 continue;
             }
             let ids = self.logs_of_unknown_size(log_dir).await;
@@ -65,11 +64,11 @@ impl Maintenance {
     /// This core's logs that have a directory or records in a commit log, and no entry of a clean shutdown.
     async fn logs_of_unknown_size(&self, log_dir: &LogDir) -> Option<Vec<PartitionId>> {
         let directories = list_partitions(&*log_dir.disk).await.ok()?.partitions;
-        let (entries, unreplayed) = (log_dir.entries.borrow(), log_dir.unreplayed.borrow());
+        let entries = log_dir.catalogue.entries();
         let unknown =
             directories.into_iter().filter(|(name, _)| entries.get(name).is_none_or(|it| !it.is_clean));
         let listed = unknown.filter_map(|(_, it)| self.context.partition_id(&it.topic, it.partition).ok());
-        let replayed = unreplayed.keys().map(|&(topic, index): &(Uuid, i32)| PartitionId { topic, index });
+        let replayed = self.partitions.leftovers().unreplayed();
         Some(listed.chain(replayed).filter(|id| self.context.owner(*id) == self.context.core).collect())
     }
 }

@@ -8,7 +8,6 @@ use std::ops::Bound;
 use std::rc::Rc;
 use std::time::Duration;
 
-use protocol::ids::Uuid;
 use reactor::host;
 use storage::catalogue::Entry;
 use storage::data_dir::list_partitions;
@@ -17,34 +16,31 @@ use storage::log::SegmentInfo;
 use storage::retention::deletable_segments;
 
 use super::Maintenance;
+use crate::partition::Partition;
 use crate::partition::log_dir::LogDir;
 use crate::placement::PartitionId;
 
 /// How many logs are evaluated before yielding to other tasks.
 const LOGS_PER_STEP: usize = 16;
 
+/// Each directory has its own task, so that a disk that hangs does not let the others fill up.
 pub(super) fn start(maintenance: &Rc<Maintenance>) {
-    let maintenance = maintenance.clone();
-    host().spawn(
-        Class::Background,
-        Box::pin(async move {
-            host().sleep(Duration::from_millis(maintenance.context.config.log_initial_task_delay_ms)).await;
-            for log_dir in
-                maintenance.partitions.log_dirs.iter().filter(|log_dir| !log_dir.is_catalogue_complete.get())
-            {
-                open_uncatalogued_logs(&maintenance, log_dir).await;
-            }
-            while !maintenance.context.is_closing() {
-                for log_dir in &maintenance.partitions.log_dirs {
-                    apply_retention(&maintenance, log_dir).await;
-                }
-                check_replica_files(&maintenance).await;
-                host()
-                    .sleep(Duration::from_millis(maintenance.context.config.log_retention_check_interval_ms))
-                    .await;
-            }
-        }),
-    );
+    for log_dir in &maintenance.partitions.log_dirs {
+        host().spawn(Class::Background, Box::pin(run(maintenance.clone(), log_dir.clone())));
+    }
+}
+
+async fn run(maintenance: Rc<Maintenance>, log_dir: Rc<LogDir>) {
+    let config = &maintenance.context.config;
+    host().sleep(Duration::from_millis(config.log_initial_task_delay_ms)).await;
+    if !log_dir.catalogue.is_complete() {
+        open_uncatalogued_logs(&maintenance, &log_dir).await;
+    }
+    while !maintenance.context.is_closing() {
+        apply_retention(&maintenance, &log_dir).await;
+        check_replica_files(&maintenance, &log_dir).await;
+        host().sleep(Duration::from_millis(config.log_retention_check_interval_ms)).await;
+    }
 }
 
 /// Applies retention to the logs of a log directory, in the order of their directory names.
@@ -66,11 +62,12 @@ async fn apply_retention(maintenance: &Rc<Maintenance>, log_dir: &Rc<LogDir>) {
 
 /// Checks that the files of open replicas still exist. Otherwise a replica whose files were removed would
 /// stay in the ISR until it is read.
-async fn check_replica_files(maintenance: &Maintenance) {
+async fn check_replica_files(maintenance: &Maintenance, log_dir: &Rc<LogDir>) {
+    let is_replica_here = |it: &&Rc<Partition>| !it.is_sole_replica() && it.is_stored_in(log_dir);
     let replicas: Vec<_> =
-        maintenance.partitions.created().values().filter(|it| !it.is_sole_replica()).cloned().collect();
+        maintenance.partitions.created().values().filter(is_replica_here).cloned().collect();
     for partition in replicas.iter().take_while(|_| !maintenance.context.is_closing()) {
-        if let Some(log) = partition.log().filter(|_| !partition.is_awaiting_repair.get())
+        if let Some(log) = partition.log().filter(|_| !partition.history.is_awaiting_repair())
             && let Err(error) = log.check_files().await
         {
             partition.handle_read_error(&log, &error).await;
@@ -86,11 +83,11 @@ fn overdue_after(
     log_dir: &LogDir,
     directory: Option<&str>,
 ) -> (Vec<PartitionId>, Option<String>) {
-    let known = log_dir.entries.borrow();
+    let known = log_dir.catalogue.entries();
     let from = directory.map_or(Bound::Unbounded, Bound::Excluded);
     let (mut overdue, mut last) = (Vec::new(), None);
     for (directory, entry) in known.range::<str, _>((from, Bound::Unbounded)).take(LOGS_PER_STEP) {
-        let id = PartitionId { topic: Uuid(entry.topic_id), index: entry.partition };
+        let id = PartitionId::of_entry(entry);
         if is_overdue(maintenance, id, entry) {
             overdue.push(id);
         }
@@ -133,7 +130,7 @@ pub(super) async fn open_uncatalogued_logs(maintenance: &Rc<Maintenance>, log_di
         }
     };
     for (name, directory) in directories {
-        if log_dir.entries.borrow().contains_key(&name) {
+        if log_dir.catalogue.entries().contains_key(&name) {
             continue;
         }
         let Ok(id) = maintenance.context.partition_id(&directory.topic, directory.partition) else {

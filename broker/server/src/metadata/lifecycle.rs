@@ -227,8 +227,7 @@ impl BrokerLifecycle {
     }
 
     fn heartbeat_request(&self) -> BrokerHeartbeatRequest {
-        let (target, session_timeout) =
-            (self.target.get(), Duration::from_millis(self.config.session_timeout_ms));
+        let (target, session_timeout) = (self.target.get(), self.session_timeout());
         let want_fence = match target {
             TargetState::Fenced => true,
             TargetState::Serving => self.health.wants_fence(
@@ -247,6 +246,20 @@ impl BrokerLifecycle {
             offline_log_dirs: self.offline_dirs.borrow().clone(),
             cordoned_log_dirs: self.cordoned_dirs.borrow().clone(),
         }
+    }
+
+    /// Records for how long an operation on the metadata log has been waiting for its disk.
+    pub(crate) fn record_disk_stall(&self, duration: Duration) {
+        self.health.record_disk_stall(duration);
+    }
+
+    /// Whether this broker's metadata has been behind for a whole session, through its own fault.
+    pub(crate) fn has_stale_metadata(&self) -> bool {
+        self.health.stalled_for() >= self.session_timeout()
+    }
+
+    pub(crate) fn session_timeout(&self) -> Duration {
+        Duration::from_millis(self.config.session_timeout_ms)
     }
 
     /// Whether the record registers another process under this broker's id. That happens if this one was

@@ -315,7 +315,7 @@ pub(super) async fn open(
         Log::open(disk, dir, config.clone(), known, cache, host().wall_ms())
     };
     let log = open(None).await?;
-    recovery_report::report(&log);
+    recovery_report::report(&log, &[]);
     let Some(snapshot) = snapshot else { return Ok(log) };
     if continues_snapshot(&log, snapshot).await? {
         return Ok(log);

@@ -187,6 +187,8 @@ const LOG_DIRS: &[Metric] = &[
         "Free space below which appends are rejected: the setting `reserve_bytes`."),
     gauge("log_dir_full", LogDir(|it| Some(it.is_full.into())),
         "1 while appends are rejected because the free space is below the reserve."),
+    gauge("log_dir_hung", LogDir(|it| Some(it.hangs.into())),
+        "1 while an operation on the directory's disk has taken longer than `disk_timeout_ms`."),
     gauge("log_dir_offline", LogDir(|it| Some(it.is_offline.into())),
         "1 if the directory has failed. Its partitions are offline until the next start."),
 ];
@@ -197,6 +199,8 @@ const CLEANUP: &[Metric] = &[
         "Segments deleted by retention."),
     counter("deleted_bytes", Core(|it| it.metrics.deleted_bytes.get()),
         "Bytes of segments deleted by retention."),
+    counter("log_losses", Core(|it| it.metrics.log_losses.get()),
+        "Logs that were found to lack acknowledged records, or possibly so, when they were recovered."),
     counter("cleaner_runs", Core(|it| it.metrics.cleaner_runs.get()),
         "Log compaction runs."),
     counter("cleaner_read_bytes", Core(|it| it.metrics.cleaner_read_bytes.get()),

@@ -64,6 +64,7 @@ pub(crate) struct LogDirMetrics {
     pub(crate) reserve_bytes: u64,
     pub(crate) is_offline: bool,
     pub(crate) is_full: bool,
+    pub(crate) hangs: bool,
 }
 
 /// Sums over a core's commit logs, of which there is one per log directory.

@@ -22,6 +22,12 @@ pub(super) fn rejected_request(connections: &Connections, caller: &Caller, reaso
         CloseReason::UnknownApi => "a request cannot be forwarded to the controllers".to_owned(),
         CloseReason::UnsupportedVersion => "the controllers do not support a request's version".to_owned(),
         CloseReason::ProduceFailed => "a Produce request with acks=0 failed".to_owned(),
+        CloseReason::AclsStale => {
+            format!(
+                "{} cannot be authorized while this broker's metadata does not advance",
+                caller.principal()
+            )
+        }
         CloseReason::AclsNotLoaded => format!(
             "{} cannot be authorized until this controller has caught up with the quorum; if it is the \
              principal of a controller, add it to `super.users`",

@@ -24,8 +24,11 @@ use super::meter::Transit;
 use super::validation::Failure;
 use super::waiters::Wait;
 use super::{Partition, error_code};
-use crate::promise::{Promise, promise};
 use reactor::offload::offload;
+
+pub(super) mod queue;
+
+use queue::Arrival;
 
 /// The result of a produce request for one partition.
 #[derive(Clone, Debug)]
@@ -155,29 +158,14 @@ impl Flushing {
             (Ok(()), Some(wait)) => Stage::Replicating(wait, self.appended),
             (Ok(()), None) => Stage::Done(Some(accepted(&self.appended))),
             (Err(error), _) => {
-                self.partition.record_refused_append();
-                if error.is_transient() && self.log_dir.should_log_shortage() {
+                self.partition.core_move.record_refused_append();
+                if error.is_transient() && self.log_dir.health.should_log_shortage() {
                     tracing::error!(partition = %self.partition.dir, %error, "records are refused for now because of a transient storage error");
                 }
                 Stage::Done(Some(ProduceOutcome::rejected(error_code(&error))))
             }
         })
     }
-}
-
-/// An append that has to wait, because the log is not open yet or a batch is being validated on a helper
-/// thread or waits for the schema registry.
-pub(super) struct QueuedAppend {
-    produced: ProducedRecords,
-    arrival: Arrival,
-    appended: Promise<AppendFuture>,
-}
-
-/// The circumstances in which an append was queued.
-#[derive(Clone, Copy)]
-struct Arrival {
-    queued_ns: u64,
-    leader_epoch: i32,
 }
 
 /// Why a batch was not appended immediately.
@@ -197,7 +185,10 @@ impl Partition {
     /// Appends the records of one produce request. Everything before this returns is the ordered part; the
     /// future resolves when the records are durable or rejected.
     pub(crate) fn append(self: &Rc<Self>, produced: ProducedRecords) -> AppendFuture {
-        let is_next = self.queued_appends.borrow().is_empty();
+        if !self.log_dir.borrow().health.admit(produced.records.len()) && self.is_leader() {
+            return AppendFuture::rejected(ProduceOutcome::rejected(ErrorCode::KAFKA_STORAGE_ERROR));
+        }
+        let is_next = self.queued_appends.is_empty();
         if let Some(log) = self.log().filter(|_| is_next) {
             match self.append_to(&log, &produced) {
                 Ok(appended) => {
@@ -207,31 +198,18 @@ impl Partition {
                 Err(NotAppended::NeedsOffload) => {}
             }
         }
-        let (appended, promised) = promise();
         let arrival = Arrival { queued_ns: host().now_ns(), leader_epoch: self.leader_epoch.get() };
-        self.queued_appends.borrow_mut().push_back(QueuedAppend { produced, arrival, appended });
+        let promised = self.queued_appends.push(produced, arrival);
         if is_next {
             host().spawn(Class::Append, Box::pin(self.clone().append_queued()));
         }
         AppendFuture::deferred(promised)
     }
 
-    pub(super) fn has_queued_batch_of(&self, producer_id: i64) -> bool {
-        self.queued_appends.borrow().iter().any(|QueuedAppend { produced, .. }| {
-            only_batch(&produced.records, produced.version).is_ok_and(|it| it.producer_id() == producer_id)
-        })
-    }
-
     async fn append_queued(self: Rc<Self>) {
-        loop {
-            let next = self.queued_appends.borrow().front().map(|next| (next.produced.clone(), next.arrival));
-            let Some((produced, arrival)) = next else { return };
-            let appended =
-                self.append_next_queued(&produced, arrival).await.unwrap_or_else(AppendFuture::rejected);
-            // Order: dequeue only after the append, so that a batch that arrives meanwhile cannot overtake
-            // this one.
-            let done = self.queued_appends.borrow_mut().pop_front().expect("only this task dequeues");
-            done.appended.fulfil(appended);
+        while let Some((produced, arrival)) = self.queued_appends.first() {
+            let appended = self.append_next_queued(&produced, arrival).await;
+            self.queued_appends.complete_first(appended.unwrap_or_else(AppendFuture::rejected));
         }
     }
 
@@ -339,11 +317,10 @@ impl Partition {
         let (settings, log_dir) = (self.settings.borrow(), self.log_dir.borrow());
         let unpacked_bytes_max = batch.batch_len().saturating_mul(INLINE_FACTOR).max(INLINE_BYTES_MIN);
         let rules = Rules { unpacked_bytes_max, ..settings.rules };
-        let decompressor = &mut *log_dir.decompressor.borrow_mut();
-        match &settings.validation {
+        log_dir.with_decompressor(|decompressor| match &settings.validation {
             None => Ok(accept(batch, &rules, now_ms, decompressor)?),
             Some(topic) => log_dir.validator().accept(batch, rules, topic, now_ms, decompressor),
-        }
+        })
     }
 
     /// Rejects a batch that failed validation. The retry of a stored batch succeeds instead, whatever has
@@ -370,7 +347,7 @@ impl Partition {
             }
             Failure::Transient(message) => {
                 log.expect_retry(batch);
-                self.record_refused_append();
+                self.core_move.record_refused_append();
                 // Kafka: clients retry NOT_ENOUGH_REPLICAS, and know that nothing was stored.
                 ProduceOutcome {
                     message: Some(message),
@@ -394,7 +371,7 @@ impl Partition {
         };
         let appended = log.append(batch, stamp, now_ms).map_err(|error| {
             if matches!(error, AppendError::Storage(_)) {
-                self.record_refused_append();
+                self.core_move.record_refused_append();
             }
             rejected(&error, log)
         })?;
@@ -411,8 +388,6 @@ impl Partition {
         log_dir.metrics.produced_batches.add(1);
         log_dir.metrics.produced_records.add(records);
         log_dir.metrics.produced_bytes.add(batch.len() as u64);
-        self.topic_counters.produced_records.add(records);
-        self.topic_counters.produced_bytes.add(batch.len() as u64);
         self.count_producer_write(records, batch.len() as u64);
     }
 

@@ -1,4 +1,4 @@
-//! A replica's side of a move to another core (`mover.rs`): when it may leave, and what stays behind.
+//! A replica's side of a move to another core (`core_moves.rs`): when it may leave, and what stays behind.
 //!
 //! The old core's `Partition` is retired, and the new core creates its own. A task that still holds the
 //! retired one finds its log offline. A task that changes the log across an await holds a [`StayGuard`].
@@ -11,6 +11,7 @@ use reactor::host;
 use storage::Error;
 
 use super::follower::FollowerState;
+use super::open::Opening;
 use super::replica::snapshot::ReplicationSnapshot;
 use super::transactions::{BlockingTransaction, PendingMarkers};
 use super::{Partition, State};
@@ -25,6 +26,17 @@ pub(super) struct CoreMoveState {
     /// Set once the partition is retired.
     moved_to: Cell<Option<usize>>,
     refused_ns: Cell<Option<u64>>,
+}
+
+impl CoreMoveState {
+    pub(super) fn record_refused_append(&self) {
+        self.refused_ns.set(Some(host().now_ns()));
+    }
+
+    fn has_refused_lately(&self) -> bool {
+        let is_recent = |refused_ns| host().now_ns() - refused_ns < REFUSAL_MEMORY.as_nanos() as u64;
+        self.refused_ns.get().is_some_and(is_recent)
+    }
 }
 
 /// Keeps a partition whose log is open on its core.
@@ -57,22 +69,13 @@ impl Partition {
         self.core_move.moved_to.get()
     }
 
-    pub(super) fn record_refused_append(&self) {
-        self.core_move.refused_ns.set(Some(host().now_ns()));
-    }
-
-    fn has_refused_lately(&self) -> bool {
-        let is_recent = |refused_ns| host().now_ns() - refused_ns < REFUSAL_MEMORY.as_nanos() as u64;
-        self.core_move.refused_ns.get().is_some_and(is_recent)
-    }
-
-    /// Whether the log is closed while commit logs hold frames that must first be replayed or revoked here.
+    /// Whether the log is closed while this core has yet to process what earlier runs or replicas left of
+    /// it.
     pub(crate) fn must_open_before_core_move(&self) -> bool {
-        let (log_dir, key) = (self.log_dir(), (self.dir.topic_id, self.dir.partition));
-        let has_frames = log_dir.unreplayed.borrow().contains_key(&key)
-            || log_dir.discarded.borrow().contains(&key)
-            || self.has_unrevoked_frames();
-        has_frames && self.log().is_none()
+        let log_dir = self.log_dir();
+        let has_remains =
+            log_dir.commit_logs.leftovers.has_unknown_leases() || log_dir.catalogue.is_discarded(self.id());
+        has_remains && self.log().is_none()
     }
 
     /// What rules out a move for longer than is worth waiting.
@@ -81,11 +84,13 @@ impl Partition {
             Some("it is moving to another log directory")
         } else if self.log().is_some_and(|log| log.is_compacting()) {
             Some("it is being compacted")
-        } else if self.is_awaiting_repair.get() {
+        } else if self.history.is_awaiting_repair() {
             Some("it is being repaired")
-        } else if self.must_open_before_core_move() || self.has_stale_checkpoints() {
+        } else if self.log_dir().health.hangs() {
+            Some("its disk hangs")
+        } else if self.must_open_before_core_move() || self.history.has_stale_checkpoints() {
             Some("its log is being recovered")
-        } else if self.log_dir().is_full.get() || self.has_refused_lately() {
+        } else if self.log_dir().health.is_full() || self.core_move.has_refused_lately() {
             Some("its disk is full, or it has just refused records")
         } else {
             None
@@ -102,8 +107,8 @@ impl Partition {
         };
         is_settled
             && self.core_move.guards.get() == 0
-            && self.queued_appends.borrow().is_empty()
-            && !self.is_truncating.get()
+            && self.queued_appends.is_empty()
+            && !self.history.is_truncating()
     }
 
     /// Closes the log of a drained partition, and returns whether it was open. On success, whatever needs the
@@ -111,23 +116,18 @@ impl Partition {
     pub(crate) async fn close_for_core_move(self: &Rc<Self>) -> Result<bool, Error> {
         assert!(self.is_drained(), "{} has no work in progress", self.dir);
         let Some(log) = self.log() else {
-            *self.state.borrow_mut() = State::Opening(Vec::new());
+            *self.state.borrow_mut() = State::Opening(Opening::default());
             return Ok(false);
         };
         let end_offset = log.end_offset();
         self.pause_and_sync(&log).await?;
         // The last appends may have been rolled back since the drain, with their successors among the held
         // work.
-        if log.end_offset() < end_offset || self.has_refused_lately() {
+        if log.end_offset() < end_offset || self.core_move.has_refused_lately() {
             self.end_pause(&log);
             return Err(Error::Full);
         }
         let entry = self.close_paused(&log).await?;
-        // Invariant: only the owner's commit log has frames that are not revoked. Replay relies on it.
-        if let Err(error) = self.retry_revocations().await {
-            self.resume_in(self.log_dir(), entry).await;
-            return Err(error);
-        }
         self.log_dir().update_entry(entry);
         Ok(true)
     }

@@ -4,10 +4,10 @@ use std::rc::Rc;
 
 use protocol::error_code::ErrorCode;
 use reactor::host;
-use storage::disk::Class;
+use storage::log::Log;
 
 use super::{Partition, error_code};
-use crate::promise::promise;
+use crate::promise::spawn_task;
 
 const TO_HIGH_WATERMARK: i64 = -1;
 
@@ -29,17 +29,28 @@ impl Partition {
         self.notify_offsets();
         // Run in a separate task: saving may write a segment, which must not be cancelled when the client
         // disconnects.
-        let ((promise, saved), saving) = (promise(), log.clone());
-        host().spawn(
-            Class::Append,
-            Box::pin(async move {
-                saving.save_start().await;
-                drop(guard);
-                promise.fulfil(());
-            }),
-        );
+        let saving = log.clone();
+        let saved = spawn_task(async move {
+            save_start(&saving, offset).await;
+            drop(guard);
+        });
         saved.await;
         self.maintain(&log);
+        if log.saved_start_offset() < offset {
+            if self.log_dir().health.should_log_shortage() {
+                tracing::warn!(partition = %self.dir, offset, "failed to save the log start offset; DeleteRecords fails");
+            }
+            return Err(ErrorCode::KAFKA_STORAGE_ERROR);
+        }
         Ok(offset)
+    }
+}
+
+async fn save_start(log: &Rc<Log>, offset: i64) {
+    log.save_start().await;
+    // On a full disk, the deleted segments free space for the second attempt.
+    if log.saved_start_offset() < offset && log.sweep(i64::MAX).await.is_ok() {
+        log.retry_maintenance();
+        log.save_start().await;
     }
 }

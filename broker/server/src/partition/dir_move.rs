@@ -35,6 +35,7 @@ use storage::log::{Log, Removal};
 use storage::partition_dir;
 
 use super::log_dir::LogDir;
+use super::open::Opening;
 use super::{Partition, State, leftovers};
 
 /// Most bytes left to copy while requests are blocked.
@@ -52,9 +53,17 @@ const CANCELLED: &str = "the move was cancelled";
 pub(super) struct MoveState {
     requested: RefCell<Option<Rc<Move>>>,
     /// True while the log is closed for the switch to another directory or core.
-    pub(super) is_paused: Cell<bool>,
-    /// Closed instances of the log whose frames in a commit log could not be revoked.
-    unrevoked: RefCell<Vec<Rc<Log>>>,
+    is_paused: Cell<bool>,
+}
+
+impl MoveState {
+    pub(super) fn is_paused(&self) -> bool {
+        self.is_paused.get()
+    }
+
+    pub(super) fn set_paused(&self, is_paused: bool) {
+        self.is_paused.set(is_paused);
+    }
 }
 
 /// The destination and progress of a move.
@@ -75,7 +84,7 @@ impl Move {
     fn check(&self) -> Result<(), Error> {
         if self.is_cancelled.get() {
             Err(Error::Fenced(CANCELLED.to_owned()))
-        } else if self.to.is_full.get() {
+        } else if self.to.health.is_full() {
             Err(Error::Full)
         } else {
             Ok(())
@@ -122,7 +131,12 @@ impl Partition {
         let id = Uuid::from_u64_pair(host().random(), host().random());
         let requested = Rc::new(Move {
             to,
-            future_name: suffixed_dir_name(&self.topic, self.index, PartitionDirState::Future, id),
+            future_name: suffixed_dir_name(
+                &self.dir.topic,
+                self.dir.partition,
+                PartitionDirState::Future,
+                id,
+            ),
             copied_bytes: Cell::new(0),
             is_copying: Cell::new(false),
             is_cancelled: Cell::new(false),
@@ -159,7 +173,7 @@ impl Partition {
 
     /// Cancels any move at shutdown, and waits until a log that was closed for the move is open again, so
     /// that it can be closed normally.
-    pub(super) async fn cancel_move_and_wait(self: &Rc<Self>) {
+    pub(crate) async fn cancel_move_and_wait(self: &Rc<Self>) {
         if let Some(dir_move) = self.current_move() {
             dir_move.cancel();
         }
@@ -192,10 +206,12 @@ impl Partition {
     /// one for this move's. A directory with the partition's name and another topic id becomes a stray; its
     /// topic may have been deleted while this log directory was offline.
     async fn clear_destination(&self, dir_move: &Move) -> Result<(), Error> {
+        dir_move.to.cluster().claim_name(dir_move.to.location.index, &self.dir).await?;
         leftovers::rename_if_stray(&*dir_move.to.disk, &self.dir).await?;
         for (name, directory) in list_partitions(&*dir_move.to.disk).await?.set_aside {
-            let is_future = directory.state == PartitionDirState::Future && directory.partition == self.index;
-            if is_future && directory.topic == *self.topic {
+            let is_future =
+                directory.state == PartitionDirState::Future && directory.partition == self.dir.partition;
+            if is_future && directory.topic == self.dir.topic {
                 self.delete_future_directory(&dir_move.to.disk, &name).await?;
             }
         }
@@ -213,7 +229,7 @@ impl Partition {
 
     /// Makes requests wait, and completes the appends to the open log. On failure the requests continue.
     pub(super) async fn pause_and_sync(&self, log: &Rc<Log>) -> Result<(), Error> {
-        *self.state.borrow_mut() = State::Opening(Vec::new());
+        *self.state.borrow_mut() = State::Opening(Opening::default());
         self.move_state.is_paused.set(true);
         // Order: let the group commit finish flushing what was appended.
         while log.is_scheduled() {
@@ -233,12 +249,7 @@ impl Partition {
     /// Closes the log durably after [`Self::pause_and_sync`]. On failure the requests continue.
     pub(super) async fn close_paused(self: &Rc<Self>, log: &Rc<Log>) -> Result<Entry, Error> {
         let known = log.checkpoint();
-        let closed = log.close().await;
-        if let Err(error) = log.revoke_committed().await {
-            tracing::warn!(partition = %self.dir, %error, "failed to revoke a moving log's records in the commit log; if it is truncated, a crash may bring them back");
-            self.move_state.unrevoked.borrow_mut().push(log.clone());
-        }
-        match closed {
+        match log.close().await {
             Ok(entry) => Ok(entry),
             Err(error) if error.is_transient() => {
                 self.resume_in(self.log_dir(), known).await;
@@ -252,35 +263,16 @@ impl Partition {
         }
     }
 
-    pub(super) fn has_unrevoked_frames(&self) -> bool {
-        !self.move_state.unrevoked.borrow().is_empty()
-    }
-
-    /// Repeats the revocations that failed. They also revoke later frames, so the log must be closed.
-    pub(super) async fn retry_revocations(&self) -> Result<(), Error> {
-        let unrevoked = self.move_state.unrevoked.borrow().clone();
-        for log in unrevoked {
-            log.revoke_committed().await?;
-        }
-        self.move_state.unrevoked.take();
-        Ok(())
-    }
-
     /// Opens the log in the given log directory and releases the waiting requests.
     pub(crate) async fn resume_in(self: &Rc<Self>, log_dir: Rc<LogDir>, entry: Entry) {
         let before = self.log_dir.replace(log_dir.clone());
         if !Rc::ptr_eq(&before, &log_dir) {
-            let directory = self.dir.directory();
-            let cleaned = before.cleaner_checkpoints.borrow_mut().remove(&directory);
-            match cleaned {
-                Some(cleaned) => log_dir.cleaner_checkpoints.borrow_mut().insert(directory, cleaned),
-                None => log_dir.cleaner_checkpoints.borrow_mut().remove(&directory),
-            };
+            let cleaner_offset = before.checkpoints.get(self.id()).cleaner_offset;
+            log_dir.checkpoints.set_cleaner_offset(self.id(), cleaner_offset);
             before.forget(&self.dir);
         }
         log_dir.update_entry(entry.clone());
-        log_dir.is_catalogue_dirty.set(true);
-        log_dir.recovered.set(true);
+        log_dir.catalogue.hasten();
         self.clone().open(Some(entry)).await;
     }
 
@@ -300,6 +292,10 @@ impl Partition {
             .map_err(|error| (error, true))?;
         if let Err(error) = partition_dir::rename(&*dir_move.to.disk, &dir_move.future_name, &directory).await
         {
+            if dir_move.to.disk.list(&dir_move.future_name).await.is_err() {
+                // Only the fsync may have failed, and the next start would then find the partition twice.
+                let _ = partition_dir::rename(&*dir_move.to.disk, &directory, &dir_move.future_name).await;
+            }
             let is_back = partition_dir::rename(&*old, &deleted_name, &directory).await.is_ok();
             return Err((error, !is_back));
         }
@@ -320,7 +316,7 @@ impl Partition {
 
     pub(super) fn deleted_name(&self) -> String {
         let id = Uuid::from_u64_pair(host().random(), host().random());
-        suffixed_dir_name(&self.topic, self.index, PartitionDirState::Deleted, id)
+        suffixed_dir_name(&self.dir.topic, self.dir.partition, PartitionDirState::Deleted, id)
     }
 }
 

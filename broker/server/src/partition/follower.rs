@@ -44,7 +44,7 @@ pub(crate) enum ApplyFetchError {
 pub(super) struct FollowerState {
     /// Whether this replica is in the ISR or is an eligible leader replica. It may then become leader at any
     /// moment, and must keep its records.
-    pub(super) is_electable: Cell<bool>,
+    is_electable: Cell<bool>,
     is_in_isr: Cell<bool>,
     /// The leader's log start offset. A fetch session reports it only once, possibly before this log reaches
     /// it.
@@ -81,7 +81,7 @@ impl Partition {
     /// The position for the next fetch. `None` unless the entire log is durable, because the leader treats
     /// the fetch offset as durable.
     pub(crate) fn next_fetch_position(&self) -> Option<FetchPosition> {
-        self.position().filter(|_| !self.has_stale_checkpoints.get() && !self.has_doubtful_start())
+        self.position().filter(|_| !self.history.has_stale_checkpoints() && !self.has_doubtful_start())
     }
 
     /// Like [`Self::next_fetch_position`], but also while stale checkpoints or a doubtful log start delay the
@@ -89,8 +89,9 @@ impl Partition {
     pub(crate) fn position(&self) -> Option<FetchPosition> {
         let log = self.log().filter(|log| log.durable_offset() == log.end_offset())?;
         let is_following =
-            !self.is_leader.get() && !self.is_truncating.get() && !self.is_awaiting_repair.get();
-        is_following.then(|| FetchPosition {
+            !self.is_leader() && !self.history.is_truncating() && !self.history.is_awaiting_repair();
+        // A follower that kept fetching would return to the ISR while its disk hangs.
+        (is_following && !self.log_dir.borrow().health.hangs()).then(|| FetchPosition {
             leader_epoch: self.leader_epoch.get(),
             offset: log.end_offset(),
             last_epoch: log.latest_epoch().unwrap_or(-1),
@@ -188,7 +189,7 @@ impl Partition {
         }
         let records = fetched.records.unwrap_or_default();
         if !records.is_empty() {
-            self.log_dir().record_fetched(&self.dir);
+            self.log_dir().health.record_fetched(self.id());
             self.count_write(records.len());
         }
         let mut appended = append_fetched(&log, records, requested.leader_epoch, host().wall_ms());
@@ -213,7 +214,7 @@ impl Partition {
     }
 
     fn apply_leader_offsets(self: &Rc<Self>, log: &Rc<Log>, fetched: &FetchedPartition<'_>) {
-        if !self.is_leader.get() {
+        if !self.is_leader() {
             self.follower.leader_start.set(fetched.log_start_offset);
         }
         self.set_leader_high_watermark(fetched.high_watermark);
@@ -225,7 +226,7 @@ impl Partition {
     /// Moves the log start offset up to the leader's, as far as the log is durable.
     pub(super) fn advance_log_start(&self, log: &Log) {
         let start_offset = self.follower.leader_start.get().min(log.durable_offset());
-        if start_offset > log.saved_start_offset() && !self.is_truncating.get() {
+        if start_offset > log.saved_start_offset() && !self.history.is_truncating() {
             log.delete_before(start_offset, host().wall_ms()).expect("the offset is durable");
             log.save_start_later();
         }

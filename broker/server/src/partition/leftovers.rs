@@ -12,6 +12,7 @@ use storage::checkpoint::{parse_partition_metadata, read_small_file};
 use storage::data_dir::{PartitionDirState, list_partitions, suffixed_dir_name};
 use storage::disk::{Class, Disk};
 use storage::format::{PARTITION_METADATA, parse_segment_file_name};
+use storage::lease::LeaseFiles;
 use storage::log::{LogIdentity, Removal};
 use storage::partition_dir;
 
@@ -75,8 +76,11 @@ pub(crate) async fn rename_deleted(
     dir: &LogIdentity,
     id: Uuid,
 ) -> Result<Option<Removal>, Error> {
-    if owner(&**disk, dir).await? != Some(dir.topic_id) {
-        return Ok(None);
+    match owner(&**disk, dir).await {
+        Ok(owner) if owner == Some(dir.topic_id) => {}
+        // It would keep a new topic of that name offline.
+        Err(Error::Corrupt { .. }) => return set_aside(&**disk, dir, "unreadable").await.map(|()| None),
+        other => return other.map(|_| None),
     }
     let aside = suffixed_dir_name(&dir.topic, dir.partition, PartitionDirState::Deleted, id);
     partition_dir::delete(disk, &dir.directory(), aside).await.map(Some)
@@ -91,20 +95,29 @@ pub(super) async fn rename_if_stray(disk: &dyn Disk, dir: &LogIdentity) -> Resul
         // Millstream writes the topic id before any segment, so such a directory is not this replica's.
         None => holds_segments(disk, dir).await?,
     };
-    if !is_stale {
-        return Ok(false);
+    if is_stale {
+        set_aside(disk, dir, &owner.map_or_else(|| "unknown".to_owned(), |owner| owner.to_string())).await?;
     }
+    Ok(is_stale)
+}
+
+/// Whether Millstream has stored records in the directory, but its topic id is gone.
+pub(crate) async fn has_lost_owner(disk: &dyn Disk, dir: &LogIdentity) -> Result<bool, Error> {
+    Ok(owner(disk, dir).await?.is_none()
+        && holds_segments(disk, dir).await?
+        && LeaseFiles::read(disk, &dir.directory()).await?.lease().is_some())
+}
+
+async fn set_aside(disk: &dyn Disk, dir: &LogIdentity, owner: &str) -> Result<(), Error> {
     let id = Uuid::from_u64_pair(host().random(), host().random());
     let aside = suffixed_dir_name(&dir.topic, dir.partition, PartitionDirState::Stray, id);
-    let owner = owner.map_or_else(|| "unknown".to_owned(), |owner| owner.to_string());
     tracing::warn!(
         folder = dir.directory(),
         owner,
         aside,
         "the partition's directory has another topic id or none; renaming it as a stray"
     );
-    partition_dir::rename(disk, &dir.directory(), &aside).await?;
-    Ok(true)
+    partition_dir::rename(disk, &dir.directory(), &aside).await
 }
 
 pub(super) async fn holds_segments(disk: &dyn Disk, dir: &LogIdentity) -> Result<bool, Error> {

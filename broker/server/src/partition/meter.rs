@@ -1,20 +1,22 @@
 //! Counts a partition's work for the activity accounting, and times a sample of its appends.
 
 use std::cell::{Cell, RefCell};
+use std::rc::Rc;
 
 use reactor::host;
 use storage::log::Log;
 
 use super::Partition;
 use crate::metrics::recent::{PartitionCounts, Slot};
-use crate::placement::PartitionId;
+use crate::metrics::topics::TopicCounters;
 
 /// Most appends of one partition that are timed at once.
 const TIMED_MAX: usize = 32;
 
 /// The counts themselves are the core's, so that they outlive a partition that moves or is deleted.
-#[derive(Default)]
 pub(super) struct PartitionMeter {
+    topic: Rc<TopicCounters>,
+    flush_started_ns: Cell<u64>,
     slot: Cell<Option<Slot>>,
     /// The appends' futures cannot time them: one is polled only when those before it are complete.
     timed: RefCell<Vec<TimedAppend>>,
@@ -38,6 +40,20 @@ struct TimedAppend {
     awaits_replicas: bool,
 }
 
+impl PartitionMeter {
+    pub(super) fn new(topic: Rc<TopicCounters>) -> Self {
+        Self { topic, flush_started_ns: Cell::new(0), slot: Cell::default(), timed: RefCell::default() }
+    }
+
+    pub(super) fn start_flush(&self) {
+        self.flush_started_ns.set(host().now_ns());
+    }
+
+    pub(super) fn flush_duration_ns(&self, now_ns: u64) -> u64 {
+        now_ns - self.flush_started_ns.get()
+    }
+}
+
 impl Partition {
     pub(crate) fn count_read(&self, bytes: usize) {
         if bytes > 0 {
@@ -51,6 +67,8 @@ impl Partition {
     }
 
     pub(super) fn count_producer_write(&self, records: u64, bytes: u64) {
+        self.meter.topic.produced_records.add(records);
+        self.meter.topic.produced_bytes.add(bytes);
         self.count_operation(|counts| {
             counts.written_bytes += bytes;
             counts.produced_records += records;
@@ -59,8 +77,7 @@ impl Partition {
     }
 
     fn count_operation(&self, add: impl FnOnce(&mut PartitionCounts)) {
-        let (id, log_dir) =
-            (PartitionId { topic: self.dir.topic_id, index: self.index }, self.log_dir.borrow());
+        let (id, log_dir) = (self.id(), self.log_dir.borrow());
         let mut active = log_dir.metrics.recent.partitions.borrow_mut();
         let counts = active.counts_of(id, &self.meter.slot);
         counts.operations += 1;

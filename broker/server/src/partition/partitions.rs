@@ -17,6 +17,7 @@ use storage::log::LogIdentity;
 
 use super::Partition;
 use super::log_dir::LogDir;
+use super::log_dir::commit_logs::Leftovers;
 use super::settings::TopicSettings;
 use crate::context::CoreContext;
 use crate::placement::PartitionId;
@@ -46,6 +47,11 @@ impl Partitions {
     pub(crate) fn new(context: Rc<CoreContext>, log_dirs: Vec<Rc<LogDir>>) -> Self {
         let (created, settings_by_topic, directory_overrides) = Default::default();
         Self { context, created, settings_by_topic, log_dirs, directory_overrides }
+    }
+
+    /// What the commit logs of earlier runs hold for this core's partitions.
+    pub(crate) fn leftovers(&self) -> &Leftovers {
+        &self.log_dirs[0].commit_logs.leftovers
     }
 
     /// The partitions that have been created. Do not hold the result across an await.
@@ -79,7 +85,7 @@ impl Partitions {
     /// kept the id across an await may find that the partition has moved, and gets NOT_LEADER_OR_FOLLOWER.
     pub(crate) fn get(&self, id: PartitionId) -> Result<Rc<Partition>, ErrorCode> {
         if let Some(partition) = self.created().get(&id) {
-            let is_offline = partition.log_dir().is_offline.get();
+            let is_offline = partition.log_dir().health.is_offline();
             return if is_offline { Err(ErrorCode::KAFKA_STORAGE_ERROR) } else { Ok(partition.clone()) };
         }
         // A partition that the image lacks has no override, so its owner is unknown.
@@ -108,7 +114,7 @@ impl Partitions {
         let log_dir = log_dir
             .or_else(|| self.log_dir_of(id, partition_state))
             .ok_or_else(|| self.offline_error(partition_state))?;
-        let known = log_dir.entries.borrow().get(&dir.directory()).cloned();
+        let known = log_dir.catalogue.entry(&dir);
         let partition = Partition::new(dir, partition_state.leader_epoch, settings, known, log_dir);
         if self.context.is_cluster_member() {
             partition.init_role(
@@ -125,7 +131,7 @@ impl Partitions {
     /// runtime gives a storage error; a replica that startup did not find merely has no leader.
     fn offline_error(&self, partition_state: &PartitionState) -> ErrorCode {
         let directory = partition_state.directory_of(self.context.config.node_id);
-        let has_failed = self.log_dirs.iter().any(|log_dir| Some(log_dir.directory_id.get()) == directory);
+        let has_failed = self.log_dirs.iter().any(|log_dir| Some(log_dir.id()) == directory);
         match partition_state.leader {
             NO_LEADER if !has_failed => ErrorCode::NOT_LEADER_OR_FOLLOWER,
             _ => ErrorCode::KAFKA_STORAGE_ERROR,
@@ -169,7 +175,7 @@ impl Partitions {
     pub(crate) fn reload_all_settings(&self, image: &Image) {
         self.settings_by_topic.borrow_mut().clear();
         for (id, partition) in self.created().iter() {
-            partition.apply_settings(self.settings_of(image, id.topic, &partition.topic));
+            partition.apply_settings(self.settings_of(image, id.topic, &partition.dir.topic));
         }
     }
 
@@ -191,9 +197,9 @@ impl Partitions {
                     self.log_dirs.iter().filter(|log_dir| log_dir.location.is_log_dir).count().max(1);
                 self.log_dirs.get(id.index.unsigned_abs() as usize % log_dir_count)
             }
-            _ => self.log_dirs.iter().find(|log_dir| denotes(directory, log_dir.directory_id.get())),
+            _ => self.log_dirs.iter().find(|log_dir| denotes(directory, log_dir.id())),
         };
-        log_dir.filter(|log_dir| !log_dir.is_offline.get()).cloned()
+        log_dir.filter(|log_dir| !log_dir.health.is_offline()).cloned()
     }
 
     pub(crate) fn clear_directory_override(&self, id: PartitionId) {

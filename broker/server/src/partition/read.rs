@@ -348,7 +348,7 @@ impl Partition {
         }
         let log_dir = self.log_dir();
         // If the entire log directory has failed, one line covers all its logs.
-        if is_open && is_fault && log_dir.should_log_shortage() && !log_dir.probe_failed().await {
+        if is_open && is_fault && log_dir.health.should_log_shortage() && !log_dir.probe_failed().await {
             tracing::error!(partition = %self.dir, %error, "records cannot be read");
         }
         error_code(error)

@@ -1,11 +1,34 @@
-//! Logs one line for each truncation or gap that recovery found in a log.
+//! Logs one line for each truncation, loss or corruption that recovery found.
 
+use std::path::Path;
+
+use storage::commit_log::{EarlierFile, Loss};
 use storage::log::Log;
+
+/// Reports what is wrong with a commit log in `directory`. The logs report what they lack because of it.
+pub(crate) fn report_commit_log(directory: &Path, file: &EarlierFile) {
+    let path = directory.join(&file.name);
+    let (path, places) = (path.display(), file.corruption.len());
+    if let Some(error) = &file.error {
+        tracing::error!(%path, %error, "the commit log cannot be read; the partitions that need it stay offline");
+    }
+    if let Some(first) = file.corruption.first() {
+        let (position, found) = (first.position, &first.found);
+        tracing::warn!(%path, position, found, places, "the commit log is corrupt; its intact frames are replayed");
+    }
+    if let Some(position) = file.torn {
+        tracing::warn!(%path, position, "the commit log's last write was in flight when the last run ended");
+    }
+}
 
 /// Call after the commit logs were replayed into `log`. Returns whether records that a client may have read
 /// are lost.
-pub(crate) fn report(log: &Log) -> bool {
-    let mut may_have_lost_records = false;
+pub(crate) fn report(log: &Log, losses: &[Loss]) -> bool {
+    for Loss { first_offset, last_offset, cause } in losses {
+        let certainty = if last_offset.is_some() { "are given up" } else { "may be lost" };
+        tracing::error!(partition = %log.dir(), first_offset, last_offset, "acknowledged records {certainty}: {cause}");
+    }
+    let mut may_have_lost_records = !losses.is_empty();
     for truncation in log.take_truncations() {
         let (partition, path, position, bytes) =
             (log.dir(), &truncation.path, truncation.position, truncation.bytes);

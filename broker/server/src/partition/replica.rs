@@ -65,11 +65,14 @@ impl Partition {
         image: &Rc<RefCell<Image>>,
         lag_max_ms: i64,
     ) {
-        self.is_leader.set(metadata.leader == node_id);
         self.follower.apply_metadata(metadata, node_id);
-        if !self.is_leader.get() || metadata.replicas.len() > 1 {
-            self.enable_replication(metadata, image, lag_max_ms);
+        if metadata.leader != node_id || metadata.replicas.len() > 1 {
+            self.enable_replication(metadata, node_id, image, lag_max_ms);
         }
+    }
+
+    pub(super) fn is_leader(&self) -> bool {
+        self.replica.borrow().as_ref().is_none_or(|replica| matches!(*replica.role.borrow(), Role::Leader(_)))
     }
 
     /// Applies a metadata change to the partition's replicas, ISR or leader.
@@ -81,55 +84,49 @@ impl Partition {
         lag_max_ms: i64,
     ) {
         let is_new_epoch = self.leader_epoch.replace(metadata.leader_epoch) != metadata.leader_epoch;
-        let is_leader = metadata.leader == node_id;
-        let was_leader = self.is_leader.replace(is_leader);
+        let (is_leader, was_leader) = (metadata.leader == node_id, self.is_leader());
         self.follower.apply_metadata(metadata, node_id);
-        if is_leader
-            && is_new_epoch
-            && let Some(log) = self.log()
-        {
+        let replica = self.replica.borrow().clone();
+        let proposed = replica.as_ref().and_then(|replica| replica.proposed_isr());
+        if let Some(replica) = &replica {
+            self.update_role(replica, metadata, node_id, is_new_epoch);
+        } else if !is_leader || metadata.replicas.len() > 1 {
+            self.enable_replication(metadata, node_id, image, lag_max_ms);
+        }
+        assert_eq!(self.is_leader(), is_leader, "the role of {} does not match the metadata", self.dir);
+        self.configure_log();
+        if let Some(log) = self.log().filter(|_| is_leader && is_new_epoch) {
             // Kafka: a leader epoch starts with the leadership, not with its first batch.
             log.assign_epoch(metadata.leader_epoch);
             if self.settings.borrow().tiering.deletes_on_disable {
                 self.end_tiering(&log);
             }
         }
-        let replica = self.replica.borrow().clone();
-        let Some(replica) = replica else {
-            if !is_leader || metadata.replicas.len() > 1 {
-                self.enable_replication(metadata, image, lag_max_ms);
-                self.configure_log();
-            }
-            return;
-        };
-        self.configure_log();
-        let proposed = replica.proposed_isr();
-        if !is_leader {
-            // An existing follower keeps the leader's high watermark, which is still valid and is reported
-            // only once.
-            if was_leader {
-                *replica.role.borrow_mut() = Role::Follower { leader_high_watermark: -1 };
-            }
-        } else if is_new_epoch || !was_leader {
-            let log = self.log();
-            let leadership = log.map(|log| self.leadership(&log, metadata, node_id));
-            *replica.role.borrow_mut() = Role::Leader(leadership);
-        } else if let Role::Leader(Some(leadership)) = &mut *replica.role.borrow_mut() {
-            leadership.apply_metadata(metadata, now_ms());
-        }
-        // Invariant: a follower has no leader state, with which it could advance the high watermark on its
-        // own.
-        assert_eq!(
-            matches!(&*replica.role.borrow(), Role::Leader(_)),
-            is_leader,
-            "the role of {} does not match the metadata",
-            self.dir
-        );
+        let Some(replica) = replica else { return };
         if was_leader && (!is_leader || is_new_epoch) {
             replica.waiters.fail(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
         self.record_isr(&replica, &metadata.isr, proposed.as_deref());
         self.advance_high_watermark();
+    }
+
+    fn update_role(
+        &self,
+        replica: &ReplicationState,
+        metadata: &Registered,
+        node_id: i32,
+        is_new_epoch: bool,
+    ) {
+        let role = &mut *replica.role.borrow_mut();
+        match (&mut *role, metadata.leader == node_id) {
+            // The leader's high watermark is still valid, and is reported only once.
+            (Role::Follower { .. }, false) => {}
+            (Role::Leader(_), false) => *role = Role::Follower { leader_high_watermark: -1 },
+            (Role::Leader(leadership), true) if !is_new_epoch => {
+                leadership.iter_mut().for_each(|it| it.apply_metadata(metadata, now_ms()));
+            }
+            (_, true) => *role = Role::Leader(self.log().map(|log| self.leadership(&log, metadata, node_id))),
+        }
     }
 
     /// Records the ISR and reports changes. A leader uses its own view, which an AlterPartition response may
@@ -140,15 +137,21 @@ impl Partition {
             Role::Leader(None) | Role::Follower { .. } => metadata.to_vec(),
         };
         let before = replica.isr.replace(isr);
-        if self.is_leader.get() {
+        if self.is_leader() {
             self.report_isr_change(&before, &replica.isr.borrow(), proposed);
         }
     }
 
     /// Creates the replication state when the partition gets other replicas.
-    fn enable_replication(&self, metadata: &Registered, image: &Rc<RefCell<Image>>, lag_max_ms: i64) {
+    fn enable_replication(
+        &self,
+        metadata: &Registered,
+        node_id: i32,
+        image: &Rc<RefCell<Image>>,
+        lag_max_ms: i64,
+    ) {
         let log = self.log();
-        let role = match (self.is_leader.get(), &log) {
+        let role = match (metadata.leader == node_id, &log) {
             (false, _) => Role::Follower { leader_high_watermark: -1 },
             (true, None) => Role::Leader(None),
             (true, Some(log)) => Role::Leader(Some(self.leadership(log, metadata, metadata.leader))),
@@ -177,8 +180,7 @@ impl Partition {
         let Some(replica) = self.replica.borrow().clone() else { return };
         // The role may have changed while the log was being opened.
         self.configure_log();
-        let checkpointed =
-            self.log_dir().high_watermarks.borrow().get(&self.dir.directory()).copied().unwrap_or(0);
+        let checkpointed = self.log_dir().checkpoints.get(self.id()).high_watermark.unwrap_or(0);
         let known = replica.high_watermark.get().max(checkpointed);
         replica.high_watermark.set(known.clamp(log.local_start_offset(), log.durable_offset()));
         let has_started = !matches!(&*replica.role.borrow(), Role::Leader(None));
@@ -192,7 +194,8 @@ impl Partition {
         log.assign_epoch(self.leader_epoch.get());
         let Some(replica) = self.replica.borrow().clone() else { return };
         let image = replica.image.borrow();
-        let metadata = image.topics.by_id(self.dir.topic_id).and_then(|topic| topic.partition(self.index));
+        let metadata =
+            image.topics.by_id(self.dir.topic_id).and_then(|topic| topic.partition(self.dir.partition));
         let leadership = metadata.map(|metadata| self.leadership(log, metadata, metadata.leader));
         if let Role::Leader(leading) = &mut *replica.role.borrow_mut() {
             *leading = leadership;
@@ -251,6 +254,11 @@ impl Partition {
         }
     }
 
+    /// Whether the ISR has another member.
+    pub(super) fn is_replaceable(&self) -> bool {
+        self.replica.borrow().as_ref().is_some_and(|replica| replica.isr.borrow().len() > 1)
+    }
+
     /// Whether this is the partition's only replica.
     pub(crate) fn is_sole_replica(&self) -> bool {
         self.replica.borrow().is_none()
@@ -258,7 +266,7 @@ impl Partition {
 
     /// Fails with NOT_LEADER_OR_FOLLOWER unless this broker is the leader.
     pub(crate) fn check_leader(&self) -> Result<(), ErrorCode> {
-        if self.is_leader.get() && !self.is_truncating.get() {
+        if self.is_leader() && !self.history.is_truncating() {
             Ok(())
         } else {
             Err(ErrorCode::NOT_LEADER_OR_FOLLOWER)
@@ -461,7 +469,7 @@ impl Partition {
     /// Whether a broker has reported that the disk with its replica is full.
     fn is_suspended_on(&self, replica: &ReplicationState, broker_id: i32) -> bool {
         let image = replica.image.borrow();
-        let metadata = || image.topics.by_id(self.dir.topic_id)?.partition(self.index);
+        let metadata = || image.topics.by_id(self.dir.topic_id)?.partition(self.dir.partition);
         metadata().is_some_and(|metadata| is_suspended(&image, metadata, broker_id))
     }
 
@@ -495,7 +503,7 @@ impl Partition {
             }
             Role::Leader(None) => true,
             Role::Follower { .. } => {
-                !self.is_truncating.get() && log.saved_start_offset() >= log.start_offset()
+                !self.history.is_truncating() && log.saved_start_offset() >= log.start_offset()
             }
         }
     }

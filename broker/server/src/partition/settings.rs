@@ -91,7 +91,7 @@ impl TopicSettings {
             index_interval_bytes: self.config.index_interval_bytes as u32,
             is_compacted: self.config.cleanup_compact,
             durability: if self.is_tier_metadata { Durability::Synced } else { log_dir.durability },
-            producer_expiry_ms: log_dir.producer_expiry_ms.get(),
+            producer_expiry_ms: log_dir.producer_expiry_ms(),
             file_delete_delay_ms: self.config.file_delete_delay_ms,
             keeps_tail,
         }

@@ -93,10 +93,22 @@ impl Drop for Subscription {
 }
 
 #[derive(Default)]
-pub(super) struct Subscribers {
+pub(crate) struct Subscribers {
     list: RefCell<Vec<Rc<Subscriber>>>,
     /// The offsets at the last notification.
     offsets: Cell<Offsets>,
+    /// Nothing has changed since the periodic replication check last found nothing to wait for.
+    is_checked: Cell<bool>,
+}
+
+impl Subscribers {
+    pub(crate) fn needs_replication_check(&self) -> bool {
+        !self.is_checked.get()
+    }
+
+    pub(crate) fn record_replication_check(&self, is_idle: bool) {
+        self.is_checked.set(is_idle);
+    }
 }
 
 /// The offsets on which a fetch response depends.
@@ -138,7 +150,7 @@ impl Partition {
     /// Call after anything that may have moved a log offset or the high watermark. Consumers are not notified
     /// if only the end offset for followers moved, and no session is if nothing moved.
     pub(crate) fn notify_offsets(&self) {
-        self.needs_replication_check.set(true);
+        self.subscribers.is_checked.set(false);
         if self.subscribers.list.borrow().is_empty() {
             return;
         }
@@ -151,7 +163,7 @@ impl Partition {
 
     /// Call after a change that offsets may not show: the log was truncated, replaced or closed.
     pub(crate) fn notify_all(&self) {
-        self.needs_replication_check.set(true);
+        self.subscribers.is_checked.set(false);
         self.subscribers.offsets.set(self.offsets().unwrap_or_default());
         self.notify(true);
     }

@@ -13,7 +13,11 @@ use super::Partition;
 impl Partition {
     /// The partition as object keys and metadata records name it.
     pub(crate) fn remote_id(&self) -> RemotePartition {
-        RemotePartition { topic_id: self.dir.topic_id, index: self.index, topic: (*self.topic).into() }
+        RemotePartition {
+            topic_id: self.dir.topic_id,
+            index: self.dir.partition,
+            topic: self.dir.topic.as_str().into(),
+        }
     }
 
     pub(crate) fn is_tiered(&self) -> bool {
@@ -43,14 +47,14 @@ impl Partition {
         }
         log.cancel_local_retention();
         self.notify_offsets();
-        if self.is_leader.get() {
+        if self.is_leader() {
             self.log_dir().cluster().confirm_end_of_tiering(self.clone());
         }
     }
 
     /// Advances the log start offset to the local one.
     pub(crate) fn give_up_remote_records(self: &Rc<Self>, log: &Rc<Log>) {
-        if log.is_tiered() && !self.is_tiered() && !self.is_truncating.get() {
+        if log.is_tiered() && !self.is_tiered() && !self.history.is_truncating() {
             log.disable_tiering();
             tracing::info!(partition = %self.dir, log_start_offset = log.start_offset(), "the log is no longer tiered");
             self.notify_offsets();
@@ -77,7 +81,7 @@ impl Partition {
         let (mut segments, offset, now_ms) = (log.segments(), log.local_start_offset(), host().wall_ms());
         segments.iter_mut().filter(|it| it.max_timestamp < 0).for_each(|it| it.max_timestamp = now_ms);
         let due = deletable_segments(&segments, offset, self.high_watermark(log), limits, now_ms);
-        if due.start_offset > offset && !self.is_truncating.get() {
+        if due.start_offset > offset && !self.history.is_truncating() {
             log.delete_before(offset, now_ms).expect("the offset is below the high watermark");
         }
     }

@@ -171,7 +171,7 @@ impl Partition {
             return Err(ErrorCode::INVALID_PRODUCER_EPOCH);
         }
         // A queued batch would be appended after the marker and open a transaction that no coordinator knows.
-        if self.has_queued_batch_of(marker.producer.producer_id) {
+        if self.queued_appends.has_batch_of(marker.producer.producer_id) {
             return Err(ErrorCode::REQUEST_TIMED_OUT);
         }
         Ok(())
@@ -225,6 +225,7 @@ mod tests {
     use protocol::ids::Uuid;
     use protocol::records::builder::BatchBuilder;
     use reactor::{Pin, Plan};
+    use storage::catalogue::Entry;
     use storage::log::LogIdentity;
     use test_support::test_dir::TestDir;
 
@@ -246,11 +247,14 @@ mod tests {
         };
         let config = Config::load(&sources).unwrap();
 
-        let place = DirLocation { path: "data".into(), is_log_dir: true };
+        let place = DirLocation { index: 0, path: "data".into(), is_log_dir: true };
         let log_dir = LogDir::for_all_dirs(&config, &[place], &Rc::default()).remove(0);
         let settings = TopicSettings::of(&Image::new("ours"), &config, "t");
         let dir = LogIdentity { topic: "t".to_owned(), partition: 0, topic_id: Uuid([7; 16]) };
-        Rc::new(Partition::new(dir, 0, Rc::new(settings), None, log_dir))
+        // A log with a clean entry needs nothing from the cluster to open.
+        let known =
+            Entry { topic: dir.topic.clone(), topic_id: dir.topic_id.0, is_clean: true, ..Entry::default() };
+        Rc::new(Partition::new(dir, 0, Rc::new(settings), Some(known), log_dir))
     }
 
     #[test]

@@ -28,20 +28,19 @@ impl Partition {
     /// Truncates the log. Nothing is appended meanwhile, even if this broker becomes the leader.
     pub(crate) async fn truncate(self: &Rc<Self>, log: &Rc<Log>, truncate: Truncation) -> Result<(), Error> {
         // Invariant: a leader's log end offset and high watermark never decrease.
-        assert!(!self.is_leader.get(), "only a follower truncates {}", self.dir);
-        self.is_truncating.set(true);
-        self.generation.set(self.generation.get() + 1);
+        assert!(!self.is_leader(), "only a follower truncates {}", self.dir);
+        self.history.start_truncation();
         let result = match truncate {
             Truncation::To(offset) => log.truncate(offset).await,
             Truncation::RestartAt(offset) => log.restart_at(offset).await,
             Truncation::RestartAfter(prefix) => log.restart_after(prefix).await,
         };
-        self.is_truncating.set(false);
+        self.history.finish_truncation();
         self.forget_offsets_from(log.end_offset());
         self.apply_tiering(log);
         // Have the catalogue and the log start offset checkpoint rewritten promptly.
-        self.log_dir().recovered.set(true);
-        if self.is_leader.get() {
+        self.log_dir().catalogue.hasten();
+        if self.is_leader() {
             self.start_leadership(log);
         }
         result.inspect_err(|error| match error {
@@ -59,7 +58,7 @@ impl Partition {
         let high_watermark = self.high_watermark(log);
         let may_be_compacted = offset < self.cleaner_checkpoint()
             || (offset < high_watermark && self.settings.borrow().config.cleanup_compact);
-        if may_be_compacted && !self.follower.is_electable.get() {
+        if may_be_compacted && !self.is_electable() {
             tracing::warn!(%partition, offset, high_watermark, "the leader lacks committed records of a compacted log; fetching the entire log again");
             return self.truncate(log, Truncation::RestartAt(0)).await;
         }
@@ -81,38 +80,15 @@ impl Partition {
     }
 
     pub(super) fn lower_checkpoints(&self, end_offset: i64) {
-        let (log_dir, directory) = (self.log_dir(), self.dir.directory());
-        if self.cleaner_checkpoint() > end_offset {
-            log_dir.cleaner_checkpoints.borrow_mut().remove(&directory);
-            self.has_stale_checkpoints.set(true);
-        }
-        if let Some(checkpointed) = log_dir.high_watermarks.borrow_mut().get_mut(&directory)
-            && *checkpointed > end_offset
-        {
-            // No log has this high watermark, so the next checkpoint sees a change and writes the file.
-            *checkpointed = -1;
-            self.has_stale_checkpoints.set(true);
+        let log_dir = self.log_dir();
+        if log_dir.checkpoints.lower(self.id(), end_offset) {
+            self.history.invalidate_checkpoints();
+            log_dir.catalogue.hasten();
         }
     }
 
     /// The offset at which the compacted part of the log ends.
     pub(crate) fn cleaner_checkpoint(&self) -> i64 {
-        self.log_dir().cleaner_checkpoints.borrow().get(&self.dir.directory()).copied().unwrap_or(0)
-    }
-
-    /// A number that changes with every truncation; `None` during one.
-    pub(crate) fn generation(&self) -> Option<u64> {
-        (!self.is_truncating.get()).then(|| self.generation.get())
-    }
-
-    pub(crate) fn has_stale_checkpoints(&self) -> bool {
-        self.has_stale_checkpoints.get()
-    }
-
-    /// Records that the checkpoint files were rewritten with the state of `generation`.
-    pub(crate) fn checkpoints_saved(&self, generation: Option<u64>) {
-        if generation.is_some() && generation == self.generation() {
-            self.has_stale_checkpoints.set(false);
-        }
+        self.log_dir().checkpoints.get(self.id()).cleaner_offset.unwrap_or(0)
     }
 }

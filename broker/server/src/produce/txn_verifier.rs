@@ -129,7 +129,7 @@ impl ProduceService {
                 errors[position] = error_code(&error);
             } else if !partition.has_transaction_of(*producer) {
                 positions.push(position);
-                partitions.push((partition.topic.to_string(), partition.index));
+                partitions.push((partition.dir().topic.to_string(), partition.dir().partition));
             }
         }
         let is_added = produced.version >= IMPLICIT_ADD_MIN_VERSION;

@@ -15,6 +15,7 @@ use storage::checkpoint::{parse_partition_metadata, read_small_file};
 use storage::data_dir::{PartitionDirState, list_partitions, partition_dir_name};
 use storage::disk::Disk;
 use storage::format::{PARTITION_METADATA, parse_segment_file_name};
+use storage::lease::LeaseFiles;
 use storage::log::{LogConfig, LogIdentity};
 
 use crate::metadata::Epochs;
@@ -42,6 +43,8 @@ pub(super) struct Layout<'a> {
     dir_ids: Vec<Uuid>,
     /// The indexes of the data directories that have a partition, each with the topic's name.
     stored: BTreeMap<PartitionId, Vec<(usize, String)>>,
+    /// Partitions that hold a lease on a commit log.
+    leased: BTreeSet<PartitionId>,
     /// Partitions with a `-future` directory.
     moving: BTreeSet<PartitionId>,
     /// Partition directories that hold segments and have no readable topic id, by partition index.
@@ -50,8 +53,8 @@ pub(super) struct Layout<'a> {
 
 impl<'a> Layout<'a> {
     pub(super) fn new(metadata: Option<&'a NodeMetadata>) -> Self {
-        let (stored, moving, unidentified) = Default::default();
-        Self { metadata, dir_ids: Vec::new(), stored, moving, unidentified }
+        let (stored, leased, moving, unidentified) = Default::default();
+        Self { metadata, dir_ids: Vec::new(), stored, leased, moving, unidentified }
     }
 
     /// Lists the next data directory.
@@ -62,6 +65,9 @@ impl<'a> Layout<'a> {
             if let Some(topic) = topic_id(disk, &name).await {
                 let id = PartitionId { topic, index: directory.partition };
                 self.stored.entry(id).or_default().push((dir, directory.topic));
+                if !LeaseFiles::is_durably_released(disk, &name).await? {
+                    self.leased.insert(id);
+                }
             } else if may_hold_segments(disk, &name).await {
                 self.unidentified.insert(directory.partition, name);
             }
@@ -75,17 +81,25 @@ impl<'a> Layout<'a> {
         Ok(())
     }
 
-    /// Returns the data directory and log for frames found in directory `found_in`, or `None` if no log needs
-    /// them. An error explains why that cannot be determined, and what to do.
+    pub(super) fn stored(&self) -> impl Iterator<Item = PartitionId> {
+        self.stored.keys().copied()
+    }
+
+    pub(super) fn lease_holders(&self) -> impl Iterator<Item = PartitionId> {
+        self.leased.iter().copied()
+    }
+
+    /// Returns the data directory and log for frames found in the directories `found_in`, or `None` if no log
+    /// needs them. An error explains why that cannot be determined, and what to do.
     pub(super) fn locate(
         &self,
         id: PartitionId,
-        found_in: usize,
+        found_in: &[usize],
     ) -> Result<Option<(usize, LogIdentity)>, String> {
         let stored = self.stored.get(&id).map_or(&[][..], Vec::as_slice);
-        let place = match (stored.iter().find(|(dir, _)| *dir == found_in), stored) {
+        let place = match (stored.iter().find(|(dir, _)| found_in.contains(dir)), stored) {
             (Some(place), _) | (None, [place]) => Some(place.clone()),
-            (None, []) => self.locate_unstored(id, found_in)?,
+            (None, []) => self.locate_unstored(id, found_in[0])?,
             (None, _) => return Err("it is stored in several data directories".to_owned()),
         };
         Ok(place.map(|(dir, topic)| (dir, LogIdentity { topic, partition: id.index, topic_id: id.topic })))
@@ -211,7 +225,7 @@ mod tests {
 
     /// Locates frames that were found in the first directory.
     fn dir(layout: &Layout<'_>, id: PartitionId) -> Result<Option<usize>, String> {
-        Ok(layout.locate(id, 0)?.map(|(dir, _)| dir))
+        Ok(layout.locate(id, &[0])?.map(|(dir, _)| dir))
     }
 
     #[test]

@@ -45,8 +45,8 @@ pub(super) struct DirectoryAssignments {
     /// Followers that had no space for their leader's records. Cleared after each round.
     out_of_space: RefCell<BTreeSet<PartitionId>>,
     next_leave_ns: Cell<u64>,
-    /// Whether a disk was full at the last check, in which case some replicas may be suspended.
-    was_full: Cell<bool>,
+    /// Whether a disk was full or hung at the last check, in which case some replicas may be suspended.
+    was_unwritable: Cell<bool>,
     failures: FailureStreak,
     replaced_log_limit: LogLimit,
     suspended_log_limit: LogLimit,
@@ -85,12 +85,12 @@ impl Replication {
             .skip(self.context.core)
             .take(self.partitions.log_dirs.len());
         let candidates = rotated
-            .filter(|log_dir| log_dir.location.is_log_dir && !log_dir.is_offline.get())
+            .filter(|log_dir| log_dir.location.is_log_dir && !log_dir.health.is_offline())
             .map(|log_dir| {
-                let directory = log_dir.directory_id.get();
+                let directory = log_dir.id();
                 Candidate {
                     directory,
-                    is_full: log_dir.is_full.get(),
+                    is_full: log_dir.health.is_full() || log_dir.health.hangs(),
                     placed: placed.get(&directory).copied().unwrap_or(0),
                 }
             });
@@ -110,20 +110,19 @@ impl Replication {
         }
     }
 
-    /// Hands over the leaderships of replicas on a full disk, and makes them electable again once there is
-    /// free space.
-    pub(crate) fn check_full_disks(self: &Rc<Self>) {
+    /// Hands over the leaderships of replicas on a disk that is full or hangs, and makes them electable again
+    /// once it takes writes.
+    pub(crate) fn check_unwritable_disks(self: &Rc<Self>) {
         let (state, now_ns) = (&self.assignments, host().now_ns());
-        let is_full = self.partitions.log_dirs.iter().any(|log_dir| log_dir.stays_full());
-        if !self.is_started.get() || !(state.was_full.replace(is_full) || is_full) {
+        let disks = || self.partitions.log_dirs.iter().map(|log_dir| &log_dir.health);
+        let is_unwritable = disks().any(|health| health.stays_full() || health.hangs());
+        if !self.is_started.get() || !(state.was_unwritable.replace(is_unwritable) || is_unwritable) {
             return;
         }
-        let rejected: Vec<_> =
-            self.partitions.log_dirs.iter().flat_map(|log_dir| log_dir.fetched_while_full.take()).collect();
+        let rejected: BTreeSet<_> = disks().flat_map(|health| health.take_fetched_while_full()).collect();
         if !rejected.is_empty() && now_ns >= state.next_leave_ns.get() {
             state.next_leave_ns.set(now_ns + LEAVE_INTERVAL_NS);
-            *state.out_of_space.borrow_mut() =
-                rejected.into_iter().map(|(topic, index)| PartitionId { topic, index }).collect();
+            *state.out_of_space.borrow_mut() = rejected;
         }
         for id in self.context.own_replicas() {
             self.check_assignment(id);
@@ -142,7 +141,7 @@ impl Replication {
         };
         let Some(assigned) = partition_state.directory_of(node_id) else { return Action::Keep };
         let partition = self.partitions.existing(id);
-        if partition.as_ref().is_some_and(|it| it.is_awaiting_repair.get()) {
+        if partition.as_ref().is_some_and(|it| it.history.is_awaiting_repair()) {
             // From here on, the repair task manages the assignment.
             self.partitions.clear_directory_override(id);
             return Action::Keep;
@@ -169,13 +168,15 @@ impl Replication {
                 Action::Keep
             };
         };
+        let health = &log_dir.health;
         let stored = ReplicaLocation {
-            directory: log_dir.directory_id.get(),
-            is_full: log_dir.stays_full() && (log_dir.is_exhausted.get() || !self.may_use_reserve(id)),
-            refuses_records: self.assignments.out_of_space.borrow().contains(&id),
+            directory: log_dir.id(),
+            is_full: health.hangs()
+                || (health.stays_full() && (health.is_exhausted() || !self.may_use_reserve(id))),
+            refuses_records: health.hangs() || self.assignments.out_of_space.borrow().contains(&id),
         };
-        let next =
-            next_assignment(&image, partition_state, node_id, stored).filter(|_| !log_dir.is_offline.get());
+        let next = next_assignment(&image, partition_state, node_id, stored)
+            .filter(|_| !log_dir.health.is_offline());
         next.map_or(Action::Keep, Action::Assign)
     }
 
@@ -188,7 +189,7 @@ impl Replication {
     fn is_directory_gone(&self, assigned: Uuid) -> bool {
         let mut log_dirs = self.partitions.log_dirs.iter().filter(|log_dir| log_dir.location.is_log_dir);
         log_dirs.clone().count() == self.context.config.log_dirs.len()
-            && !log_dirs.any(|log_dir| denotes(assigned, log_dir.directory_id.get()))
+            && !log_dirs.any(|log_dir| denotes(assigned, log_dir.id()))
     }
 
     async fn send_assignments(self: Rc<Self>) {
@@ -255,9 +256,8 @@ impl Replication {
     }
 
     fn log_if_suspended(&self, id: PartitionId, directory: Uuid) -> Uuid {
-        if let Some(log_dir) =
-            self.partitions.log_dirs.iter().find(|log_dir| suspended(log_dir.directory_id.get()) == directory)
-        {
+        let log_dir = self.partitions.log_dirs.iter().find(|log_dir| suspended(log_dir.id()) == directory);
+        if let Some(log_dir) = log_dir.filter(|log_dir| !log_dir.health.hangs()) {
             self.context.metrics.membership.full_disk_handovers.add(1);
             if let Some(others) = self.assignments.suspended_log_limit.admit(host().now_ns())
                 && let Some(partition) = self.context.log_identity(id)
@@ -274,14 +274,7 @@ impl Replication {
     /// moved here by hand.
     fn replacement_directory(&self, id: PartitionId) -> Option<Uuid> {
         let partition = self.context.log_identity(id)?;
-        for log_dir in self
-            .partitions
-            .log_dirs
-            .iter()
-            .filter(|log_dir| log_dir.unreplayed.borrow().contains_key(&(id.topic, id.index)))
-        {
-            log_dir.discard(&partition);
-        }
+        self.partitions.leftovers().drop_frames(id);
         if let Some(others) = self.assignments.replaced_log_limit.admit(host().now_ns()) {
             tracing::info!(%partition, others, "the replica's data directory is gone; copying it from its leader");
         }

@@ -28,8 +28,7 @@ impl Replication {
         let entries = value.as_list()?;
         let is_named = |path: &Path| entries.iter().any(|it| it == ALL_LOG_DIRS || Path::new(it) == path);
         let named = self.partitions.log_dirs.iter().filter(|it| is_named(&it.location.path));
-        let log_dirs: Vec<_> =
-            named.map(|it| it.directory_id.get()).filter(|it| broker.log_dirs.contains(it)).collect();
+        let log_dirs: Vec<_> = named.map(|it| it.id()).filter(|it| broker.log_dirs.contains(it)).collect();
         let recorded = broker.cordoned_log_dirs.as_deref().unwrap_or_default();
         let is_reported = broker.log_dirs.iter().all(|it| log_dirs.contains(it) == recorded.contains(it));
         (!is_reported).then_some(CordonDirs { broker_id: broker.id, broker_epoch: broker.epoch, log_dirs })

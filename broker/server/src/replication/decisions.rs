@@ -10,7 +10,7 @@ use storage::disk::Class;
 use super::Replication;
 use crate::metadata::command::Command;
 use crate::partition::Partition;
-use crate::partition::decision::{Decision, topic_is_deleted};
+use crate::partition::open::{Decision, topic_is_deleted};
 
 impl Replication {
     /// Has the controller start a new leader epoch, because the log has lost records that a client may have
@@ -20,7 +20,7 @@ impl Replication {
             broker_id: self.context.config.node_id,
             broker_epoch: self.context.broker_epoch(),
             topic_id: partition.dir().topic_id,
-            partition: partition.index,
+            partition: partition.dir().partition,
         };
         let check = |started: Result<(), ApiError>| {
             started.map_err(|rejection| {

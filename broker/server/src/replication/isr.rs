@@ -8,12 +8,11 @@ use storage::disk::Class;
 
 use super::Replication;
 use crate::partition::Partition;
-use crate::placement::PartitionId;
 
 impl Replication {
     /// Sends an ISR change to the controller and passes the outcome to the partition.
     pub(super) fn send_isr_proposal(&self, partition: Rc<Partition>, proposal: IsrProposal) {
-        let id = PartitionId { topic: partition.dir().topic_id, index: partition.index };
+        let id = partition.id();
         tracing::debug!(partition = %partition.dir(), isr = ?proposal.isr, "proposing an ISR change");
         let deciding = self.controller.alter_partition(id, proposal.clone());
         let guard = partition.stay();
@@ -31,7 +30,7 @@ impl Replication {
             .partitions
             .created()
             .values()
-            .filter(|it| it.needs_replication_check.get())
+            .filter(|it| it.subscribers.needs_replication_check())
             .cloned()
             .collect();
         for partition in &partitions {
@@ -45,7 +44,7 @@ impl Replication {
         // Order: this also reads `needs_replication_check`.
         self.check_follower_health();
         for partition in partitions {
-            partition.needs_replication_check.set(!partition.is_replication_idle());
+            partition.subscribers.record_replication_check(partition.is_replication_idle());
         }
     }
 }

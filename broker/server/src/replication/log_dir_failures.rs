@@ -16,7 +16,7 @@ impl Replication {
     /// Reports the failed log directories that this core has noticed to core 0.
     pub(crate) async fn report_log_dir_failures(self: &Rc<Self>) {
         for (dir_index, log_dir) in self.partitions.log_dirs.iter().enumerate() {
-            if log_dir.has_failed.get() && !log_dir.is_offline.get() {
+            if log_dir.health.has_unreported_failure() {
                 self.context
                     .mailbox
                     .on(0, move |replication: &Rc<Self>| {
@@ -31,7 +31,7 @@ impl Replication {
     /// Core 0 only: takes a log directory offline on every core and reports it to the controller, once.
     async fn take_log_dir_offline(self: &Rc<Self>, dir_index: usize) {
         // An unregistered broker cannot report to the controller; the core will report the failure again.
-        if !self.controller.is_registered() || self.partitions.log_dirs[dir_index].is_offline.replace(true) {
+        if !self.controller.is_registered() || !self.partitions.log_dirs[dir_index].health.take_offline() {
             return;
         }
         let directory = self.partitions.log_dirs[dir_index].location.path.display();
@@ -39,7 +39,7 @@ impl Replication {
         self.context
             .mailbox
             .on_every_core(move |replication: &Rc<Self>| {
-                replication.partitions.log_dirs[dir_index].is_offline.set(true);
+                replication.partitions.log_dirs[dir_index].health.take_offline();
                 replication.partitions.created().values().for_each(|partition| partition.notify_all());
                 replication.coordinators.groups.unload(|id| replication.partitions.log_dir(id).is_none());
                 replication
@@ -53,7 +53,7 @@ impl Replication {
             .partitions
             .log_dirs
             .iter()
-            .any(|log_dir| log_dir.location.is_log_dir && !log_dir.is_offline.get())
+            .any(|log_dir| log_dir.location.is_log_dir && !log_dir.health.is_offline())
         {
             // Kafka: the broker halts when all log directories have failed.
             tracing::error!("no data directory is left: the broker exits");
@@ -62,7 +62,7 @@ impl Replication {
         let command = TakeDirsOffline {
             broker_id: self.context.config.node_id,
             broker_epoch: self.context.broker_epoch(),
-            log_dirs: vec![self.partitions.log_dirs[dir_index].directory_id.get()],
+            log_dirs: vec![self.partitions.log_dirs[dir_index].id()],
         };
         if let Err(error) = self.controller.send(command).await {
             tracing::warn!(%error, "failed to report the offline data directory to the controller; clients are still sent \

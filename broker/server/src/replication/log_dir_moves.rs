@@ -189,7 +189,7 @@ impl Replication {
         log: &Log,
         entry: &Entry,
     ) -> Result<(), SwitchError> {
-        let (old, new) = (partition.log_dir().directory_id.get(), log_move.to.directory_id.get());
+        let (old, new) = (partition.log_dir().id(), log_move.to.id());
         let has_directory = match future.complete(log).await {
             Ok(has_directory) => has_directory,
             Err(error) => {
@@ -201,7 +201,10 @@ impl Replication {
         if entry.segments.first().is_some_and(|first| entry.log_start_offset > first.base_offset) {
             // Order: save the log start offset first, so that deleted records stay deleted when the future
             // replica is opened.
-            self.maintenance.wait_for_checkpoint(&log_move.to).await;
+            if let Err(error) = self.maintenance.checkpoint(&log_move.to).await {
+                let _ = partition.discard_future_replica(log_move).await;
+                return Err(SwitchError { error, is_ambiguous: false });
+            }
         }
         log_move.decide();
         let mut failed = self
@@ -234,9 +237,8 @@ impl Replication {
     ) -> Result<(), Error> {
         let assigned =
             self.context.partition_state(id).and_then(|it| it.directory_of(self.context.config.node_id));
-        let in_repair =
-            cluster::metadata::topics::directory::in_repair(partition.log_dir().directory_id.get());
-        if partition.is_awaiting_repair.get() || assigned == Some(in_repair) {
+        let in_repair = cluster::metadata::topics::directory::in_repair(partition.log_dir().id());
+        if partition.history.is_awaiting_repair() || assigned == Some(in_repair) {
             // The assignment would make an incomplete replica electable.
             return Err(Error::Fenced(
                 "the replica is being repaired; move it once it is in sync".to_owned(),

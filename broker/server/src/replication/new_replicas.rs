@@ -58,7 +58,7 @@ async fn create_directories(replication: Rc<Replication>) {
     while let Some(id) = replication.new_replicas.next().filter(|_| !replication.context.is_closing()) {
         // The partition may have been deleted, reassigned or moved meanwhile.
         let Ok(partition) = replication.partitions.get(id) else { continue };
-        if partition.log_dir().is_full.get() {
+        if partition.log_dir().health.is_full() {
             continue;
         }
         let guard = partition.stay();

@@ -1,15 +1,17 @@
 //! Whether a core is ready, so that a rolling restart may go on to the next broker.
 //!
-//! Only this broker's own start and shutdown count. If later failures did, one lost broker or controller
-//! would take all the others out of a load balancer.
+//! Only this broker's own start, shutdown and disks count. If other failures did, one lost broker or
+//! controller would take all the others out of a load balancer.
 
 use std::cell::{Cell, RefCell};
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use cluster::metadata::NO_LEADER;
 
 use crate::context::CoreContext;
+use crate::partition::partitions::Partitions;
 use crate::placement::PartitionId;
 
 /// Why a core is not ready.
@@ -24,11 +26,14 @@ pub enum NotReady {
         topic: Arc<str>,
         partition: i32,
     },
+    /// The disk of this data directory hangs.
+    HungDisk(PathBuf),
     ShuttingDown,
 }
 
 pub(crate) struct Readiness {
     context: Rc<CoreContext>,
+    partitions: Rc<Partitions>,
     phase: RefCell<Phase>,
     is_open: Cell<bool>,
 }
@@ -41,8 +46,13 @@ enum Phase {
 }
 
 impl Readiness {
-    pub(super) fn new(context: Rc<CoreContext>) -> Self {
-        Self { context, phase: RefCell::new(Phase::Starting(Vec::new())), is_open: Cell::new(false) }
+    pub(super) fn new(context: Rc<CoreContext>, partitions: Rc<Partitions>) -> Self {
+        Self {
+            context,
+            partitions,
+            phase: RefCell::new(Phase::Starting(Vec::new())),
+            is_open: Cell::new(false),
+        }
     }
 
     /// Call when a broker accepts clients, or a controller-only node has caught up with its quorum.
@@ -75,7 +85,8 @@ impl Readiness {
             Phase::Ready => {}
         }
         *phase = Phase::Ready;
-        Ok(())
+        let hung = self.partitions.log_dirs.iter().find(|log_dir| log_dir.health.hangs());
+        hung.map_or(Ok(()), |log_dir| Err(NotReady::HungDisk(log_dir.location.path.clone())))
     }
 
     fn check_start(&self, awaited: &mut Vec<PartitionId>) -> Result<(), NotReady> {
@@ -109,6 +120,7 @@ pub fn explain(reasons: &[NotReady]) -> Option<String> {
     Some(match reason {
         NotReady::ShuttingDown => "the broker is shutting down".to_owned(),
         NotReady::Starting => "the node is starting, or waits for the metadata quorum".to_owned(),
+        NotReady::HungDisk(path) => format!("the disk of {} hangs", path.display()),
         NotReady::Fenced => "the controller has not unfenced this broker".to_owned(),
         NotReady::CatchingUp { topic, partition, .. } => {
             let replicas: usize = reasons.iter().map(behind).sum();

@@ -31,8 +31,8 @@ const RESEND_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Starts repairing a replica. The repair proceeds only once another broker can supply the records.
 pub(super) fn start(replication: Rc<Replication>, partition: Rc<Partition>) {
-    if !partition.is_awaiting_repair.replace(true) {
-        let id = PartitionId { topic: partition.dir().topic_id, index: partition.index };
+    if partition.history.start_repair() {
+        let id = partition.id();
         let repair = Repair { replication, id, partition, failures: FailureStreak::default() };
         repair.replication.context.metrics.replication.repairs.add(1);
         host().spawn(Class::Background, Box::pin(async move { _ = repair.start().await }));
@@ -85,7 +85,7 @@ impl Repair {
             self.partition_state()?;
         }
         tracing::warn!(partition = %dir, "discarded the corrupt replica; replicating it again from the leader");
-        self.partition.is_awaiting_repair.set(false);
+        self.partition.history.finish_repair();
         self.replication.finish_repair(self.id, &self.partition, &self.partition_state()?);
         Some(())
     }
@@ -95,7 +95,7 @@ impl Repair {
             // The leader may have added this replica to the ISR because of a late fetch from before the
             // repair.
             if self.partition.has_caught_up() {
-                self.send_assignment(self.partition.log_dir().directory_id.get()).await;
+                self.send_assignment(self.partition.log_dir().id()).await;
             }
             host().sleep(RESEND_INTERVAL).await;
         }
@@ -105,11 +105,11 @@ impl Repair {
         let node_id = self.replication.context.config.node_id;
         partition_state.directory_of(node_id) == Some(self.in_repair())
             && partition_state.isr.contains(&node_id)
-            && !self.partition.is_awaiting_repair.get()
+            && !self.partition.history.is_awaiting_repair()
     }
 
     fn in_repair(&self) -> Uuid {
-        directory::in_repair(self.partition.log_dir().directory_id.get())
+        directory::in_repair(self.partition.log_dir().id())
     }
 
     /// Returns the partition's metadata; `None` if this broker no longer hosts the replica or is shutting

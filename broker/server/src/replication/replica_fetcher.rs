@@ -88,7 +88,7 @@ impl ReplicaFetcher {
 
     fn mark_unreported(&self) {
         let partitions = self.partitions.borrow();
-        let changed = partitions.iter().filter(|(_, it)| it.partition.needs_replication_check.get());
+        let changed = partitions.iter().filter(|(_, it)| it.partition.subscribers.needs_replication_check());
         let unreported = changed.filter(|(_, it)| it.partition.next_fetch_position() != it.reported.get());
         self.changed.borrow_mut().extend(unreported.map(|(leader_id, _)| leader_id));
     }
@@ -206,11 +206,12 @@ impl Replication {
 
     /// Updates the gauge of stuck replicas and warns about tiered topics. Called periodically.
     pub(super) fn check_follower_health(&self) {
-        let mut stuck = self.partitions.created().values().filter(|it| it.is_awaiting_repair.get()).count();
+        let mut stuck =
+            self.partitions.created().values().filter(|it| it.history.is_awaiting_repair()).count();
         for fetcher in self.replica_fetchers.fetchers.borrow().values() {
             let is_stuck = |it: &&Rc<FollowerState>| {
                 (fetcher.failures.is_lasting() || it.health.borrow().is_stuck())
-                    && !it.partition.is_awaiting_repair.get()
+                    && !it.partition.history.is_awaiting_repair()
             };
             stuck += fetcher.partitions.borrow().values().filter(is_stuck).count();
             // Local retention moves the log start offset of an idle partition, and nothing else reports it.
@@ -359,10 +360,7 @@ impl Replication {
     /// Loads the partition's coordinator if this broker became the leader while the log was being truncated.
     fn resume_leading(self: &Rc<Self>, partition: &Partition) {
         if partition.check_leader().is_ok() {
-            self.coordinators.update_coordinator(
-                PartitionId { topic: partition.dir().topic_id, index: partition.index },
-                true,
-            );
+            self.coordinators.update_coordinator(partition.id(), true);
         }
     }
 

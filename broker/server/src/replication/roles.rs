@@ -4,13 +4,10 @@ use std::rc::Rc;
 
 use cluster::metadata::{MetadataRecord, NO_LEADER};
 use protocol::ids::Uuid;
-use reactor::host;
-use storage::disk::Class;
 
 use super::Replication;
 use crate::partition::Partition;
 use crate::placement::PartitionId;
-use crate::promise::{Promised, promise};
 
 impl Replication {
     /// Starts replication once the logs are available: every replica of this core becomes a leader or a
@@ -151,18 +148,5 @@ impl Replication {
         partition.remove_from_catalogue();
         partition.notify_all();
         Some(partition)
-    }
-
-    /// Deletes a detached partition. Resolves when its directory has been moved away.
-    pub(crate) fn delete_partition(&self, partition: Rc<Partition>) -> Promised<()> {
-        let (promise, promised) = promise();
-        host().spawn(
-            Class::Append,
-            Box::pin(async move {
-                partition.delete().await;
-                promise.fulfil(());
-            }),
-        );
-        promised
     }
 }

@@ -25,7 +25,7 @@ impl Shard {
             changed.track(record);
         }
         self.apply_config_changes(&changed);
-        detached.into_iter().map(|partition| self.replication.delete_partition(partition)).collect()
+        detached.into_iter().map(|partition| self.maintenance.delete_partition(partition)).collect()
     }
 
     /// Applies one record to the image. Returns the partitions that it removes.
@@ -99,7 +99,7 @@ impl Shard {
         self.connections.set_limits(config.current_connection_limits(image));
         self.maintenance.log_cleaner.apply_settings(live.log_cleaner);
         for log_dir in &self.partitions.log_dirs {
-            log_dir.producer_expiry_ms.set(live.producer_id_expiration_ms);
+            log_dir.set_producer_expiry_ms(live.producer_id_expiration_ms);
         }
         // Connection limits may have risen. Only core 0 has waiting connections.
         self.connections.admit_waiting();

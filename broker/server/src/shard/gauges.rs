@@ -89,20 +89,21 @@ fn controller_state(voter: &Voter) -> ControllerState {
 }
 
 fn log_dir_metrics(log_dir: &LogDir, reserve_bytes: u64) -> LogDirMetrics {
-    let is_offline = log_dir.is_offline.get();
+    let is_offline = log_dir.health.is_offline();
     let space = if is_offline { None } else { log_dir.disk.space().ok() };
     LogDirMetrics {
         path: log_dir.location.path.display().to_string(),
         space: space.filter(|space| space.total_bytes > 0),
         reserve_bytes,
         is_offline,
-        is_full: log_dir.is_full.get(),
+        is_full: log_dir.health.is_full(),
+        hangs: log_dir.health.hangs(),
     }
 }
 
 fn commit_log_metrics(log_dirs: &[Rc<LogDir>]) -> CommitLogMetrics {
     let sum = |value: fn(&CommitLog) -> u64| {
-        log_dirs.iter().filter_map(|log_dir| log_dir.commit_log.borrow().as_deref().map(value)).sum()
+        log_dirs.iter().filter_map(|log_dir| log_dir.commit_logs.current().as_deref().map(value)).sum()
     };
     CommitLogMetrics {
         writes: sum(|it| it.written().rounds),

@@ -8,10 +8,9 @@ use storage::disk::Class;
 
 use super::{Shard, core_balancer};
 use crate::context::CoreContext;
+use crate::partition::log_dir::watched_disk;
 
 const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// How soon a checkpoint follows a log recovery, so that the next startup does not read the same data again.
-const RECOVERY_CHECKPOINT_INTERVAL: Duration = Duration::from_millis(200);
 /// Kafka checks only every half of `replica.lag.time.max.ms`, and so may notice a lagging follower late.
 const ISR_SHRINK_INTERVAL: Duration = Duration::from_secs(1);
 const PRODUCER_EXPIRY_INTERVAL: Duration = Duration::from_secs(60);
@@ -31,8 +30,11 @@ const QUOTA_EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
 /// must be loaded first.
 pub(crate) async fn start(shard: &Rc<Shard>) {
     shard.monitoring.activity.start();
-    shard.maintenance.check_free_space().await;
-    every(shard, DISK_CHECK_INTERVAL, async |it| it.maintenance.check_free_space().await);
+    for log_dir in &shard.partitions.log_dirs {
+        shard.maintenance.check_free_space(log_dir).await;
+        let log_dir = log_dir.clone();
+        every(shard, DISK_CHECK_INTERVAL, async move |it| it.maintenance.check_free_space(&log_dir).await);
+    }
     every(shard, DISK_CHECK_INTERVAL, async |it| it.replication.report_log_dir_failures().await);
     every(shard, DISK_CHECK_INTERVAL, async |it| it.maintenance.tick_writes());
     every(shard, PRODUCER_EXPIRY_INTERVAL, async |it| it.partitions.expire_producers());
@@ -60,11 +62,11 @@ pub(crate) async fn start(shard: &Rc<Shard>) {
     }
     shard.maintenance.start();
     shard.tier.iter().for_each(|tier| tier.start());
-    every(shard, RECOVERY_CHECKPOINT_INTERVAL, async |it| it.maintenance.checkpoint_if_due().await);
 }
 
 /// Starts the tasks that a controller-only node needs too.
 pub(crate) fn start_without_broker(shard: &Rc<Shard>) {
+    every(shard, watched_disk::TICK, check_deadlines);
     every(shard, IDLE_CHECK_INTERVAL, async |it| it.connections.close_expired());
     every(shard, STALL_CHECK_INTERVAL, async |it| it.connections.close_stalled());
     every(shard, CACHE_AGING_INTERVAL, async |it| {
@@ -90,16 +92,9 @@ fn start_for_member(shard: &Rc<Shard>) {
     });
     every(shard, DISK_CHECK_INTERVAL, async |it| {
         if it.context.is_cluster_member() {
-            it.replication.check_full_disks();
+            it.replication.check_unwritable_disks();
         }
     });
-    if shard.context.core == 0 {
-        every(shard, shard.context.config.replication.checkpoint_interval, async |it| {
-            if it.context.is_cluster_member() {
-                it.maintenance.save_high_watermarks().await;
-            }
-        });
-    }
 }
 
 fn start_on_core_zero(shard: &Rc<Shard>) {
@@ -108,6 +103,23 @@ fn start_on_core_zero(shard: &Rc<Shard>) {
     every(shard, TLS_RELOAD_INTERVAL, async |it| it.auth.reload_tls_keys().await);
     if config.sasl.values().any(|sasl| sasl.oauthbearer.is_some()) {
         every(shard, JWKS_CHECK_INTERVAL, async |it| it.auth.refresh_jwks().await);
+    }
+}
+
+/// A broker whose metadata has stopped advancing would enforce ACLs that were revoked since.
+async fn check_deadlines(shard: &Shard) {
+    let lifecycle = shard.controller.lifecycle();
+    let session_timeout = lifecycle.as_ref().map_or(Duration::MAX, |it| it.session_timeout());
+    let metadata_stall = shard.maintenance.check_deadlines(session_timeout).await;
+    let Some(lifecycle) = lifecycle else { return };
+    lifecycle.record_disk_stall(metadata_stall);
+    let is_stale = lifecycle.has_stale_metadata();
+    if shard.auth.set_metadata_stale(is_stale) {
+        let informing = shard.context.mailbox.on_every_core(move |shard: &Rc<Shard>| {
+            shard.auth.set_metadata_stale(is_stale);
+            Box::pin(std::future::ready(()))
+        });
+        informing.await;
     }
 }
 

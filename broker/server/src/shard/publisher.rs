@@ -8,7 +8,7 @@ use cluster::metadata::MetadataRecord;
 
 use super::Shard;
 use crate::context::CoreContext;
-use crate::mailbox::Mailbox;
+use crate::mailbox::{self, Mailbox};
 use crate::maintenance::Maintenance;
 use crate::metadata::service::Subscriber;
 use crate::metadata::{CommittedRecords, ControllerClient};
@@ -84,7 +84,7 @@ impl StepwisePublisher {
                 && records.iter().any(|(_, it)| keeps_replica(it, node_id) == Some(true))
             {
                 // Order: no catalogue may describe the old replica once a new one can exist.
-                Maintenance::checkpoint_all(&context.mailbox).await;
+                mailbox::local::<Maintenance>().checkpoint_all().await;
                 self.has_removed.set(false);
             }
             publish(&context.mailbox, CommittedRecords { records: records.into(), kraft_version }).await;

@@ -29,6 +29,7 @@ impl DataDirs {
     /// The path and role of every directory.
     pub(super) fn locations(&self) -> Vec<DirLocation> {
         let location = |(at, dir): (usize, &DataDir)| DirLocation {
+            index: at,
             path: PathBuf::from(&dir.path),
             is_log_dir: at < self.log_dirs,
         };

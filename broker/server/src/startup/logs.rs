@@ -1,9 +1,7 @@
 //! The steps of a startup that load what earlier runs left in the log directories.
 
 use std::collections::{HashMap, HashSet};
-use std::future::ready;
 use std::rc::Rc;
-use std::sync::Arc;
 
 use protocol::ids::Uuid;
 use storage::catalogue;
@@ -25,12 +23,16 @@ pub(super) async fn take_shutdown_markers(shard: &Rc<Shard>) -> Result<Vec<LastS
 }
 
 /// Loads what earlier runs left: the catalogues that describe their logs, and the records that only their
-/// commit logs hold.
+/// commit logs hold. `removed` are the names of topics that were deleted lately.
 pub(super) async fn prepare_logs(
     shard: &Rc<Shard>,
     stops: Vec<LastShutdown>,
     epochs: Epochs,
-) -> Result<(), storage::Error> {
+    removed: HashSet<String>,
+) -> Result<(), ServerError> {
+    let has_recovery_points: Vec<_> =
+        stops.iter().map(|it| it.was_clean() || epochs.kafka_ran_last()).collect();
+    shard.maintenance.load_checkpoints(removed, &has_recovery_points).await?;
     let gathered = shard.maintenance.gather_catalogues(epochs).await?;
     let loading = shard.context.mailbox.on_every_core(move |shard: &Rc<Shard>| {
         let (shard, stops) = (shard.clone(), stops.clone());
@@ -47,31 +49,10 @@ pub(super) async fn prepare_logs(
         written?;
     }
     shard.maintenance.remove_stale_catalogues().await?;
-    shard.maintenance.load_commit_logs().await
-}
-
-/// Filters the offsets from Kafka's checkpoint files, which have no topic ids. An entry is kept only on the
-/// core that owns the partition, and only if no deleted topic had the same name.
-pub(super) async fn filter_checkpointed_offsets(shard: &Rc<Shard>, removed: HashSet<String>) {
-    let removed = Arc::new(removed);
-    shard
-        .context
-        .mailbox
-        .on_every_core(move |shard: &Rc<Shard>| {
-            let is_here = |topic: &str, index: i32| {
-                let is_stored = |id| shard.context.is_single_node() || shard.context.has_replica(id);
-                shard
-                    .context
-                    .partition_id(topic, index)
-                    .is_ok_and(|id| shard.context.owner(id) == shard.context.core && is_stored(id))
-            };
-            for log_dir in &shard.partitions.log_dirs {
-                let mut checkpointed = log_dir.checkpointed.borrow_mut();
-                checkpointed.retain(|_, it| !removed.contains(&it.topic) && is_here(&it.topic, it.partition));
-            }
-            Box::pin(ready(()))
-        })
-        .await;
+    shard.maintenance.load_commit_logs().await.map_err(|(dir, error)| {
+        let path = shard.partitions.log_dirs[dir].location.path.display();
+        ServerError::DataDir(format!("failed to read a commit log in {path}: {error}"))
+    })
 }
 
 /// Removes the directories of deleted topics that earlier runs left behind.

@@ -34,7 +34,7 @@ pub(super) async fn evaluate(
 ) -> Result<DirLayout, ServerError> {
     let node_id = shard.context.config.node_id;
     for (at, directory) in data_dirs::ambiguous_dirs(dirs, image, node_id) {
-        let owner = owner(&shard.partitions.log_dirs[at], &dirs[at], directory).await;
+        let owner = owner(&shard.partitions.log_dirs[at], dirs, (at, directory)).await;
         dirs[at].folders[directory].owner = owner;
     }
     if shard.context.is_cluster_member() {
@@ -74,21 +74,27 @@ pub(super) async fn evaluate(
     Ok(placement)
 }
 
-async fn owner(log_dir: &LogDir, dir: &DataDir, at: usize) -> Owner {
-    let directory = &dir.folders[at];
+async fn owner(log_dir: &LogDir, dirs: &[DataDir], (at, of): (usize, usize)) -> Owner {
+    let (dir, directory) = (&dirs[at], &dirs[at].folders[of]);
+    let is_namesake =
+        |it: &&PartitionDir| (&it.topic, it.partition) == (&directory.topic, directory.partition);
+    let is_alone = || dirs.iter().flat_map(|dir| &dir.folders).filter(is_namesake).count() == 1;
     let log =
         LogIdentity { topic: directory.topic.clone(), partition: directory.partition, topic_id: Uuid::ZERO };
-    match leftovers::owner(&*log_dir.disk, &log).await {
-        Ok(Some(topic)) => Owner::Topic(topic),
-        // Without `partition.metadata`, the topic id in the catalogue is equally valid.
-        Ok(None) => {
-            let known = catalogue::read_all(&*log_dir.disk, dir.id.unwrap_or(dir.fresh_id), 0).await;
-            let entry = known.ok().and_then(|mut known| known.entries.remove(&(log.topic, log.partition)));
-            entry.map_or(Owner::Unknown, |entry| Owner::Topic(Uuid(entry.topic_id)))
+    let fallback = match leftovers::owner(&*log_dir.disk, &log).await {
+        Ok(Some(topic)) => return Owner::Topic(topic),
+        Ok(None)
+            if !leftovers::has_lost_owner(&*log_dir.disk, &log).await.unwrap_or(false) || !is_alone() =>
+        {
+            Owner::Unknown
         }
         // Identify the directory by its name; opening the log will report the error.
-        Err(_) => Owner::Unread,
-    }
+        Ok(None) | Err(_) => Owner::Unread,
+    };
+    // Without `partition.metadata`, the topic id in the catalogue is equally valid.
+    let known = catalogue::read_all(&*log_dir.disk, dir.id.unwrap_or(dir.fresh_id), 0).await;
+    let entry = known.ok().and_then(|mut known| known.entries.remove(&(log.topic, log.partition)));
+    entry.map_or(fallback, |entry| Owner::Topic(Uuid(entry.topic_id)))
 }
 
 /// Completes the moves between log directories that lack only their final renames.
@@ -167,7 +173,7 @@ pub(super) async fn apply(
         .mailbox
         .on_every_core(move |shard: &Rc<Shard>| {
             for (log_dir, id) in shard.partitions.log_dirs.iter().zip(ids.iter()) {
-                log_dir.directory_id.set(*id);
+                log_dir.set_id(*id);
             }
             *shard.partitions.directory_overrides.borrow_mut() = assignments.clone();
             Box::pin(ready(()))

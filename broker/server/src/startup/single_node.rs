@@ -26,7 +26,7 @@ pub(super) async fn locate_replicas(
     // recovery, and free space is needed.
     startup.maintain_ballast();
     placement::apply(shard, &startup.dirs, &layout).await?;
-    startup.node.metadata_dir = startup.metadata_dir().directory_id.get();
+    startup.node.metadata_dir = startup.metadata_dir().id();
     Ok(layout)
 }
 

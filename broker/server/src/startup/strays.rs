@@ -16,7 +16,6 @@ use storage::format::CLEAN_SHUTDOWN;
 use storage::log::LogIdentity;
 use storage::{Error, catalogue, partition_dir};
 
-use crate::maintenance::Maintenance;
 use crate::partition::leftovers;
 use crate::partition::log_dir::LogDir;
 use crate::placement::PartitionId;
@@ -138,14 +137,8 @@ fn random_id() -> Uuid {
 pub(super) async fn forget(shard: &Rc<Shard>, obsolete: &Obsolete) {
     let void = obsolete.replicas.clone();
     let forgetting = shard.context.mailbox.on_every_core(move |shard: &Rc<Shard>| {
-        let unreplayed = shard
-            .partitions
-            .log_dirs
-            .iter()
-            .flat_map(|log_dir| log_dir.unreplayed.borrow().keys().copied().collect::<Vec<_>>());
-        let ids = unreplayed
-            .map(|(topic, index)| PartitionId { topic, index })
-            .filter(|id| !shard.context.has_replica(*id));
+        let unreplayed = shard.partitions.leftovers().unreplayed();
+        let ids = unreplayed.into_iter().filter(|id| !shard.context.has_replica(*id));
         let void = void.iter().map(|&(topic, index)| PartitionId { topic, index });
         let ids: Vec<PartitionId> =
             ids.chain(void).filter(|id| shard.context.owner(*id) == shard.context.core).collect();
@@ -155,5 +148,5 @@ pub(super) async fn forget(shard: &Rc<Shard>, obsolete: &Obsolete) {
         Box::pin(ready(()))
     });
     forgetting.await;
-    Maintenance::checkpoint_all(&shard.context.mailbox).await;
+    shard.maintenance.checkpoint_all().await;
 }

@@ -143,11 +143,12 @@ impl GapChecker {
         let leader = self.context.partition_state(id).map_or(NO_LEADER, |it| it.leader);
         let is_following = ![NO_LEADER, self.context.config.node_id].contains(&leader);
         let log = partition.log().filter(|log| is_following && log.lost_epochs_end().is_none());
-        let (log, generation) = log.zip(partition.generation()).ok_or(TaskError::Interrupted)?;
+        let (log, generation) = log.zip(partition.history.generation()).ok_or(TaskError::Interrupted)?;
         let remote_offsets = log.start_offset()..log.local_start_offset();
         let replica = Replica { remote_offsets, history: log.leader_epochs(), is_leader: false };
         let source = self.find_source(&partition.remote_id(), &replica, &[leader]).await?;
-        let is_unchanged = partition.generation() == Some(generation) && !partition.is_log_replaced(&log);
+        let is_unchanged =
+            partition.history.generation() == Some(generation) && !partition.is_log_replaced(&log);
         if !is_unchanged || !partition.is_tiered() {
             return Err(TaskError::Interrupted);
         }
@@ -203,7 +204,7 @@ impl GapChecker {
 }
 
 fn repair(partition: &Rc<Partition>, peer: i32) {
-    if !partition.is_awaiting_repair.get() {
+    if !partition.history.is_awaiting_repair() {
         tracing::error!(partition = %partition.dir(), broker = peer, "the replica lacks records that are not in the object store, and another broker has them");
         partition.repair();
     }

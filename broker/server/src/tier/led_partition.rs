@@ -136,7 +136,7 @@ impl LedPartition {
 
     fn peek_closed(&self, remote: RemoteLog) -> Option<LeaderLog> {
         let (log_dir, leader_epoch) = (self.partitions.log_dir(self.id)?, self.leader_epoch);
-        let entries = log_dir.entries.borrow();
+        let entries = log_dir.catalogue.entries();
         let (start_offset, end_offset, history, local) =
             match entries.get(&self.context.log_identity(self.id)?.directory()) {
                 Some(it) if it.is_clean && it.topic_id == self.id.topic.0 => {

@@ -140,7 +140,7 @@ impl LocalRetention {
         let _guard = partition.stay();
         let Ok(log) = partition.opened().await else { return };
         let is_unchanged = Rc::ptr_eq(settings, &partition.settings.borrow());
-        if partition.generation().is_none() || !partition.is_tiered() || !is_unchanged {
+        if partition.history.generation().is_none() || !partition.is_tiered() || !is_unchanged {
             return;
         }
         let remote = self.metadata.get(id).unwrap_or_default();
@@ -187,7 +187,7 @@ impl LocalRetention {
             return check(log.segments(), &|| self.copied_offset(id, partition, &log));
         }
         let log_dir = partition.log_dir();
-        let entries = log_dir.entries.borrow();
+        let entries = log_dir.catalogue.entries();
         let Some(entry) = entries.get(&partition.dir().directory()) else { return false };
         let copied_offset = || {
             let start_offset = entry.log_start_offset.max(entry.segments[0].base_offset);
@@ -242,7 +242,7 @@ impl LocalRetention {
 
     /// Without their epochs, a replica cannot recognize its remote segments.
     async fn restore_epochs(&self, id: PartitionId, partition: &Rc<Partition>) -> Result<(), PrefixError> {
-        let current = || Some((partition.generation()?, partition.log()?.lost_epochs_end()?));
+        let current = || Some((partition.history.generation()?, partition.log()?.lost_epochs_end()?));
         let Some(before @ (_, end_offset)) = current() else { return Ok(()) };
         let unchanged_log = || partition.log().filter(|_| current() == Some(before));
         let remote = self.metadata.catch_up(id).await?;

@@ -128,9 +128,9 @@ impl TierMonitor {
             let (start_offset, local_start_offset) = (log.start_offset(), log.local_start_offset());
             return Some(LocalLog { start_offset, local_start_offset, epochs: log.leader_epochs() });
         }
-        let entries = log_dir.entries.borrow();
+        let entries = log_dir.catalogue.entries();
         let entry = entries.get(&partition_dir_name(topic, id.index)).filter(|it| it.topic_id == id.topic.0);
-        let Some(entry) = entry else { return log_dir.is_catalogue_complete.get().then(LocalLog::default) };
+        let Some(entry) = entry else { return log_dir.catalogue.is_complete().then(LocalLog::default) };
         let first_offset = entry.segments.first().map_or(0, |it| it.base_offset);
         Some(LocalLog {
             start_offset: entry.log_start_offset,

@@ -221,8 +221,9 @@ impl TierHooks for TierReader {
         bytes_max: usize,
         committed: bool,
     ) -> Poll<Result<Source, ErrorCode>> {
-        let partition = PartitionId { topic: log.partition.dir().topic_id, index: log.partition.index };
-        let (leader_epoch, generation) = (log.partition.leader_epoch.get(), log.partition.generation());
+        let partition = log.partition.id();
+        let (leader_epoch, generation) =
+            (log.partition.leader_epoch.get(), log.partition.history.generation());
         let key = ReadKey { partition, leader_epoch, generation, offset, committed };
         if let Some(PendingRead::Running { visited_ns }) = self.pending.borrow_mut().get_mut(&key) {
             *visited_ns = host().now_ns();

@@ -12,6 +12,7 @@ use protocol::ids::Uuid;
 use super::directory::{Directory, Identity, PartitionDir};
 use super::groups::Groups;
 use super::metadata::Metadata;
+use crate::offline::commit_logs::Inspection;
 
 #[derive(Debug, Default)]
 pub(super) struct Findings {
@@ -33,8 +34,7 @@ pub(super) fn evaluate(dirs: &[Directory]) -> (Option<Metadata>, Findings) {
         return (None, findings);
     }
     findings.check_message_formats(dirs);
-    let note = |dir: &Directory| Some(format!("{}: {}", dir.path.display(), dir.commit_logs.notice()?));
-    findings.notes.extend(dirs.iter().filter_map(note));
+    findings.check_commit_logs(dirs);
     match Groups::count(dirs) {
         Ok(groups) => findings.groups = groups,
         Err(why) => findings.problems.push(why),
@@ -133,6 +133,23 @@ impl Findings {
             None => {
                 self.notes.push("the directories are empty; a broker would start a new cluster".to_owned())
             }
+        }
+    }
+
+    fn check_commit_logs(&mut self, dirs: &[Directory]) {
+        let note = |dir: &Directory| Some(format!("{}: {}", dir.path.display(), dir.commit_logs.notice()?));
+        self.notes.extend(dirs.iter().filter_map(note));
+        let found = Inspection::of(&dirs.iter().map(|dir| &*dir.path).collect::<Vec<_>>());
+        for (path, why) in &found.unreadable {
+            self.problems.push(format!("{} cannot be read: {why}", path.display()));
+        }
+        for places in found.corruption.chunk_by(|a, b| a.0 == b.0) {
+            let ((path, position, what), count) = (&places[0], places.len());
+            let more = if count > 1 { format!(", and in {} more places", count - 1) } else { String::new() };
+            self.notes.push(format!("{} is corrupt at byte {position} ({what}){more}", path.display()));
+        }
+        for (path, loss) in &found.losses {
+            self.problems.push(format!("{} lacks acknowledged records: {loss}", path.display()));
         }
     }
 

@@ -18,19 +18,22 @@ use protocol::records::compression::{Codec, Decompressor};
 use protocol::records::control::ControlRecord;
 use protocol::records::legacy::Entry;
 use protocol::records::record::Record;
+use storage::commit_log::{KEPT_PREFIX, parse_file_name};
 use storage::format::{self, SegmentFile, parse_segment_file_name};
 use tiering::metadata::Record as TierRecord;
 
 use super::{commit_log_notices, file_name, list_dir, unreadable};
 use crate::offline::batch_file::{BatchFile, Next};
 
+mod commit_log;
 mod small_files;
 
 #[derive(clap::Args, Default)]
 #[command(
     after_help = "Directories are searched for segments (.log), indexes (.index, .timeindex, .txnindex), producer \
-         snapshots (.snapshot), metadata snapshots (.checkpoint), leader epoch checkpoints and Kafka's \
-         other small files. Exits with 1 if a file is corrupt.\n\nExamples:\n  millstream log dump \
+         snapshots (.snapshot), metadata snapshots (.checkpoint), commit logs, leader epoch checkpoints \
+         and Kafka's other small files. The batches of a commit log are printed only if the \
+         file is named itself. Exits with 1 if a file is corrupt.\n\nExamples:\n  millstream log dump \
          data/orders-0 --print-data-log\n  millstream log dump data/__cluster_metadata-0 \
          --cluster-metadata-decoder\n  millstream log dump --deep \
          data/orders-0/00000000000000000000.log\n  millstream log dump \
@@ -125,6 +128,10 @@ fn dump_all(arguments: &Arguments, output: &mut Output<'_>) -> Result<u32, Failu
         output.line(&format!("Dumping {}", path.display()))?;
         let found = match kind(&path) {
             Some(Kind::Batches) => dump_batches(&path, arguments.depth(), &mut progress, output)?,
+            Some(Kind::CommitLog) => {
+                // Beside their segments, the batches would be printed twice.
+                commit_log::dump(&path, arguments.paths.contains(&path).then(|| arguments.depth()), output)?
+            }
             Some(Kind::Small(file)) => small_files::dump(&path, file, output)?,
             None => None,
         };
@@ -141,7 +148,7 @@ fn find(dir: &Path, files: &mut Vec<PathBuf>) -> Result<(), Failure> {
     for path in list_dir(dir)? {
         if path.is_dir() {
             find(&path, files)?;
-        } else if kind(&path).is_some() {
+        } else if kind(&path).is_some() && !file_name(&path).starts_with(KEPT_PREFIX) {
             files.push(path);
         }
     }
@@ -151,6 +158,7 @@ fn find(dir: &Path, files: &mut Vec<PathBuf>) -> Result<(), Failure> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Batches,
+    CommitLog,
     Small(small_files::Kind),
 }
 
@@ -175,6 +183,7 @@ fn kind(path: &Path) -> Option<Kind> {
         format::RECOVERY_POINTS | format::LOG_STARTS | format::HIGH_WATERMARKS | format::CLEANER_OFFSETS => {
             Some(Kind::Small(Small::Text))
         }
+        _ if parse_file_name(name).is_some() || name.starts_with(KEPT_PREFIX) => Some(Kind::CommitLog),
         _ => metadata_snapshot(name).map(|_| Kind::Batches),
     }
 }
@@ -205,16 +214,7 @@ fn dump_batches(
         match file.next().map_err(failed)? {
             Next::Batch(position, entry) => {
                 progress.advance(entry.stored().len() as u64);
-                let batch = entry.batch();
-                let is_valid = batch.verify_crc();
-                output.line(&batch_line(&entry, position, is_valid.is_ok()))?;
-                if let Err(error) = is_valid {
-                    corruption = corruption.or_else(|| Some(format!("at byte {position}: {error}")));
-                } else if depth != Depth::Batch {
-                    let walked = records(&batch, depth, &mut decompressor, output)?;
-                    corruption =
-                        corruption.or_else(|| walked.map(|why| format!("at byte {position}: {why}")));
-                }
+                corruption = corruption.or(dump_batch(&entry, position, depth, &mut decompressor, output)?);
             }
             Next::End => return Ok(corruption),
             Next::Stopped(stopped) => {
@@ -231,6 +231,24 @@ fn dump_batches(
             }
         }
     }
+}
+
+/// Returns a description of the corruption, if any.
+fn dump_batch(
+    entry: &Entry<'_>,
+    position: u64,
+    depth: Depth,
+    decompressor: &mut Decompressor,
+    output: &mut Output<'_>,
+) -> Result<Option<String>, Failure> {
+    let is_valid = entry.batch().verify_crc();
+    output.line(&batch_line(entry, position, is_valid.is_ok()))?;
+    let why = match is_valid {
+        Err(error) => Some(error.to_string()),
+        Ok(()) if depth == Depth::Batch => None,
+        Ok(()) => records(&entry.batch(), depth, decompressor, output)?,
+    };
+    Ok(why.map(|why| format!("at byte {position}: {why}")))
 }
 
 fn batch_line(entry: &Entry<'_>, position: u64, is_valid: bool) -> String {

@@ -12,7 +12,8 @@ use cli::progress::{Progress, Unit};
 use indicatif::HumanBytes;
 
 use self::directory::Directory;
-use super::{commit_log_notices, file_name, list_dir, unreadable};
+use super::{commit_log_notices, data_dirs, file_name, list_dir, unreadable};
+use crate::offline::commit_logs::Inspection;
 use crate::process::dir_lock::{DirLock, LockError};
 
 mod directory;
@@ -25,7 +26,8 @@ mod segment_files;
 #[derive(clap::Args)]
 #[command(
     after_help = "Checks the length, checksum, offsets and leader epoch of every batch, and that indexes, \
-         producer snapshots and checkpoints are consistent with them. An append torn by a crash is \
+         producer snapshots and checkpoints are consistent with them. It reads the commit logs too, and \
+         lists the offsets that their corruption costs each partition. An append torn by a crash is \
          reported as a note, not as corruption; the broker treats it the same way at startup. Nothing is \
          modified. The broker must be stopped. Exits with 1 if corruption is found.\n\nInclude the \
          directory that has the metadata log: it shows whether Apache Kafka has run since Millstream \
@@ -86,7 +88,24 @@ fn verify(arguments: &Arguments, findings: &mut Findings<'_>) -> Result<(), Fail
     for directory in &directories {
         directory.verify(epochs, arguments.deep, findings)?;
     }
-    for (dir, notice) in commit_log_notices(&arguments.dirs) {
+    verify_commit_logs(&arguments.dirs, findings)
+}
+
+fn verify_commit_logs(paths: &[PathBuf], findings: &mut Findings<'_>) -> Result<(), Failure> {
+    let dirs = data_dirs(paths);
+    let found = Inspection::of(&dirs.iter().map(PathBuf::as_path).collect::<Vec<_>>());
+    let requested: Vec<PathBuf> = paths.iter().filter_map(|path| path.canonicalize().ok()).collect();
+    let is_requested = |path: &Path| requested.iter().any(|requested| path.starts_with(requested));
+    for (path, why) in &found.unreadable {
+        findings.report_corruption(path, None, why)?;
+    }
+    for (path, position, what) in found.corruption.iter().filter(|it| is_requested(&it.0)) {
+        findings.report_corruption(path, Some(*position), what)?;
+    }
+    for (path, loss) in found.losses.iter().filter(|it| is_requested(&it.0)) {
+        findings.report_corruption(path, None, &format!("acknowledged records are lost: {loss}"))?;
+    }
+    for (dir, notice) in commit_log_notices(paths) {
         findings.report_note(&dir, None, notice)?;
     }
     Ok(())

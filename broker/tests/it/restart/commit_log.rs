@@ -118,10 +118,11 @@ pub(super) fn older_files() {
     check(&server, &acked);
     produce(&server, 8, &mut acked);
     check(&server, &acked);
-    let reported =
-        server.output().lines().filter(|line| line.contains("acknowledged records are given up")).count();
-    assert_eq!(reported, PARTITIONS as usize, "{}", server.output());
-    assert_detects_truncation(&server, TOPIC, 0, 2 * ROUNDS as i64, ROUNDS as i64);
+    // Only the last partition is sure to have a frame in a live region.
+    let report =
+        format!("partition={TOPIC}-{} first_offset={ROUNDS} last_offset={}", PARTITIONS - 1, 8 * ROUNDS - 1);
+    assert!(server.log().contains(&report), "{}", server.log());
+    assert_detects_truncation(&server, TOPIC, PARTITIONS - 1, 2 * ROUNDS as i64, ROUNDS as i64);
 }
 
 /// The deletion holds the controller's lock and waits for logs that are being opened, which in turn wait for

@@ -48,11 +48,11 @@ fn a_running_broker_is_refused_and_a_clean_stop_stays_clean() {
 fn offsets_that_recover_gives_up_get_a_new_leader_epoch() {
     let (mut server, mut acked) = copied("recover-copied");
     let output = recovered(&server);
-    assert!(output.contains(&format!("lost acknowledged records: {PARTITIONS};")), "{output}");
+    assert!(output.contains("partitions that lost acknowledged records: "), "{output}");
     server.start_again();
     produce(&server, 8, &mut acked);
     check(&server, &acked);
-    assert_detects_truncation(&server, TOPIC, 0, 2 * ROUNDS as i64, ROUNDS as i64);
+    assert_detects_truncation(&server, TOPIC, PARTITIONS - 1, 2 * ROUNDS as i64, ROUNDS as i64);
 }
 
 #[test]

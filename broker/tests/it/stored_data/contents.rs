@@ -1,8 +1,8 @@
 //! Writes the fixtures' data, and checks that clients can read it back.
 
 use std::path::Path;
+use std::thread;
 use std::time::Duration;
-use std::{fs, thread};
 
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
@@ -133,28 +133,6 @@ pub(crate) fn write(wire: &mut Wire, data: &Path) {
         for partition in 0..SMALL_PARTITIONS {
             let record = stored("small", partition, offset);
             append(wire, "small", partition, &batch(BatchHeader::default(), &[record]), offset);
-        }
-    }
-}
-
-/// Simulates a power loss on the files of a killed 0.1.0 broker: zeroes the last batches of `small` that went
-/// through a commit log, because that version wrote them to their segments without an fsync.
-pub(crate) fn lose_page_cache(data: &Path) {
-    for dir in ["a", "b"].map(|dir| data.join(dir)) {
-        let files =
-            fs::read_dir(&dir).expect("a data directory").map(|entry| entry.expect("an entry").path());
-        let commit_logs = files.filter(|path| path.to_string_lossy().contains("/millstream-commit-"));
-        let committed: Vec<u8> = commit_logs.flat_map(|path| fs::read(path).expect("a file")).collect();
-        for partition in 0..SMALL_PARTITIONS {
-            let path = dir.join(format!("small-{partition}/00000000000000000000.log"));
-            let Ok(mut bytes) = fs::read(&path) else { continue };
-            let mut synced: Vec<&[u8]> = batches(&bytes).map_while(Result::ok).map(|it| it.bytes()).collect();
-            while synced.last().is_some_and(|last| committed.windows(last.len()).any(|it| it == *last)) {
-                synced.pop();
-            }
-            let synced_bytes = synced.concat().len();
-            bytes[synced_bytes..].fill(0);
-            fs::write(path, bytes).expect("the broker is stopped");
         }
     }
 }

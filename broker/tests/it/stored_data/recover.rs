@@ -118,6 +118,27 @@ fn a_corrupt_partition_is_named_and_keeps_the_commit_logs_of_its_directory() {
 }
 
 #[test]
+fn a_corrupt_commit_log_of_an_earlier_version_needs_a_salvage() {
+    let directory = extract_as("commit-log-2-killed", "recover-earlier-version");
+    // As after an upgrade and a rollback.
+    for dir in paths(&directory.data())
+        .into_iter()
+        .filter(|it| it.is_dir() && it.to_string_lossy().contains("small-"))
+    {
+        fs::write(dir.join("millstream-lease-0badcafe-1"), "").expect("a file of our own");
+    }
+    for path in paths(&directory.data()).into_iter().filter(|it| it.to_string_lossy().contains("-commit-")) {
+        let mut bytes = fs::read(&path).expect("a file");
+        bytes[..8192].fill(0);
+        fs::write(path, bytes).expect("a file of our own");
+    }
+    assert!(run(&directory, BOTH, 1).contains("would be lost: data/b/small-"));
+    assert!(left(&directory, "b").0);
+    assert!(run(&directory, &[BOTH, &["--salvage"]].concat(), 0).contains("given up: data/b/small-"));
+    assert_eq!([left(&directory, "a"), left(&directory, "b")], [(false, false); 2]);
+}
+
+#[test]
 fn a_log_in_another_data_directory_is_replayed_only_if_that_is_named() {
     let directory = after_power_loss("recover-moved");
     let name = small_in_b(&directory);

@@ -36,7 +36,7 @@ struct Core {
 }
 
 impl Core {
-    /// Creates a core on which every log has its file, with preallocated space.
+    /// Creates a core on which every log has its file, with preallocated space, and a lease.
     fn new(logs: i32, limits: Limits) -> Self {
         Self::on(MemoryDisk::new(1).immediate(), logs, limits)
     }
@@ -57,7 +57,7 @@ impl Core {
         executor.spawn(group_commit.run());
         let mut core =
             Self { disk, executor, commit_log, group_commit, observer: Rc::default(), logs, next: 0 };
-        (0..3).for_each(|_| core.produce(core.logs.len(), &batch(1, 10, NOW_MS)));
+        (0..4).for_each(|_| core.produce(core.logs.len(), &batch(1, 10, NOW_MS)));
         core.disk.reset_counters();
         core
     }
@@ -203,5 +203,6 @@ fn idle_tails_are_written_at_a_bounded_rate() {
         core.maintenance();
         core.disk.counters().total()
     });
-    assert_eq!((writes, core.commit_log.unwritten_bytes()), ([0, 32, 8, 0], 0));
+    // The first write is that of the commit log's header.
+    assert_eq!((writes, core.commit_log.unwritten_bytes()), ([1, 32, 8, 0], 0));
 }

@@ -17,6 +17,8 @@ pub(super) struct HeartbeatHealth {
     /// How long the metadata has not advanced while heartbeats were accepted. Time without any controller
     /// does not count, or all brokers would fence themselves when one comes back.
     stalled_for: Cell<Duration>,
+    /// How long an operation on the metadata log has been waiting for its disk.
+    disk_stall: Cell<Duration>,
     stall_log_limit: LogLimit,
     /// The fencing state in the metadata; `None` until this run is first unfenced.
     is_fenced: Cell<Option<bool>>,
@@ -53,6 +55,15 @@ impl HeartbeatHealth {
         self.stalled_for.set(if is_stalled { self.stalled_for.get() + pause } else { Duration::ZERO });
     }
 
+    pub(super) fn record_disk_stall(&self, duration: Duration) {
+        self.disk_stall.set(duration);
+    }
+
+    /// For how long the metadata has not advanced although it should have.
+    pub(super) fn stalled_for(&self) -> Duration {
+        self.stalled_for.get().max(self.disk_stall.get())
+    }
+
     /// Whether to request fencing. A broker with stale metadata serves stale leaders and ACLs, so it must not
     /// count as live.
     pub(super) fn wants_fence(
@@ -61,11 +72,13 @@ impl HeartbeatHealth {
         session_timeout: Duration,
         now_ns: u64,
     ) -> bool {
-        let Some(cause) = staleness.filter(|_| self.stalled_for.get() >= session_timeout) else {
+        let hangs =
+            (self.disk_stall.get() >= session_timeout).then_some("the disk of the metadata log hangs");
+        let Some(cause) = hangs.or(staleness.filter(|_| self.stalled_for.get() >= session_timeout)) else {
             return false;
         };
         if self.stall_log_limit.admit(now_ns).is_some() {
-            let stalled_for = self.stalled_for.get();
+            let stalled_for = self.stalled_for();
             tracing::warn!(
                 cause,
                 ?stalled_for,

@@ -152,7 +152,14 @@ fn busy_snapshot() -> Snapshot {
     metrics.received_bytes.add(77);
     metrics.count_error(ApiKey::Fetch, ErrorCode::OFFSET_OUT_OF_RANGE);
     let (path, space) = ("/a \"b\"".to_owned(), Some(Space { total_bytes: 9, free_bytes: 8 }));
-    let log_dirs = vec![LogDirMetrics { path, space, reserve_bytes: 1, is_offline: false, is_full: false }];
+    let log_dirs = vec![LogDirMetrics {
+        path,
+        space,
+        reserve_bytes: 1,
+        is_offline: false,
+        is_full: false,
+        hangs: false,
+    }];
     let topics =
         vec![(("t".into(), Uuid::ZERO), TopicUsage { traffic: Traffic::default(), log_bytes: Some(5) })];
     let tiered = TieredPartition {

@@ -32,7 +32,7 @@ impl Partitions {
         let mut stored_replicas = Vec::new();
         let mut unknown = Vec::new();
         for (id, topic, log_dir) in self.local_replicas(filter) {
-            let directory = log_dir.directory_id.get();
+            let directory = log_dir.id();
             let bytes = self.known_bytes(id, &topic, &log_dir);
             stored_replicas.extend(self.future_replica(id, &topic));
             if bytes.is_none() {
@@ -77,7 +77,7 @@ impl Partitions {
         let partition = self.existing(id)?;
         let moving = partition.current_move()?;
         Some(StoredReplica {
-            directory: moving.to.directory_id.get(),
+            directory: moving.to.id(),
             topic: topic.clone(),
             index: id.index,
             bytes: moving.copied_bytes.get(),
@@ -90,12 +90,12 @@ impl Partitions {
         if let Some(log) = self.created().get(&id).and_then(|partition| partition.log()) {
             return Some(log.size_bytes());
         }
-        let known = log_dir.entries.borrow();
+        let known = log_dir.catalogue.entries();
         let entry =
             known.get(&partition_dir_name(topic, id.index)).filter(|entry| entry.topic_id == id.topic.0);
         match entry {
             Some(entry) => Some(entry.segment_infos().map(|segment| u64::from(segment.bytes)).sum()),
-            None => log_dir.is_catalogue_complete.get().then_some(0),
+            None => log_dir.catalogue.is_complete().then_some(0),
         }
     }
 }

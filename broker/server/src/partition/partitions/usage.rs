@@ -34,7 +34,7 @@ impl Partitions {
     /// Opens no log, so after a crash the result may be outdated.
     pub(crate) fn log_totals(&self) -> LogTotals {
         let (mut totals, created, now_ns) = (LogTotals::default(), self.created(), host().now_ns());
-        for (id, partition) in created.iter().filter(|(_, it)| !it.log_dir().is_offline.get()) {
+        for (id, partition) in created.iter().filter(|(_, it)| !it.log_dir().health.is_offline()) {
             let Some(log) = partition.log() else { continue };
             let blocked_for_ns =
                 partition.check_leader().map_or(0, |()| partition.blocked_for_ns(&log, now_ns));
@@ -43,9 +43,9 @@ impl Partitions {
         }
         let is_leader =
             |id| self.context.partition_state(id).is_some_and(|it| it.leader == self.context.config.node_id);
-        for log_dir in self.log_dirs.iter().filter(|log_dir| !log_dir.is_offline.get()) {
-            for entry in log_dir.entries.borrow().values() {
-                let id = PartitionId { topic: Uuid(entry.topic_id), index: entry.partition };
+        for log_dir in self.log_dirs.iter().filter(|log_dir| !log_dir.health.is_offline()) {
+            for entry in log_dir.catalogue.entries().values() {
+                let id = PartitionId::of_entry(entry);
                 if created.get(&id).is_none_or(|partition| partition.log().is_none()) {
                     let bytes = entry.segments.iter().map(|segment| u64::from(segment.bytes)).sum();
                     let is_blocked = first_open_offset(entry).is_some() && is_leader(id);

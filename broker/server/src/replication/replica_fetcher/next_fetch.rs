@@ -94,7 +94,7 @@ impl Replication {
             if !follower.is_due(now_ns) || partition.position().is_none() {
                 continue;
             }
-            if partition.has_stale_checkpoints() {
+            if partition.history.has_stale_checkpoints() {
                 let health = follower.health.borrow();
                 self.replica_fetchers.reporter.report_failure(
                     &health,
@@ -107,7 +107,7 @@ impl Replication {
                 self.back_off_after(checked, fetcher, follower)?;
             }
         }
-        if busy.iter().any(|it| it.partition.has_stale_checkpoints()) {
+        if busy.iter().any(|it| it.partition.history.has_stale_checkpoints()) {
             self.maintenance.save_stale_checkpoints();
         }
         Ok(())
@@ -119,10 +119,10 @@ impl Replication {
         for (index, follower) in busy.iter().enumerate().take_while(|_| !self.context.is_closing()) {
             if index.is_multiple_of(CONCURRENT_OPENS) {
                 let next = busy[index..].iter().take(CONCURRENT_OPENS).map(|it| &it.partition);
-                next.filter(|it| !it.is_awaiting_repair.get()).for_each(|it| it.when_open(|_| ()));
+                next.filter(|it| !it.history.is_awaiting_repair()).for_each(|it| it.when_open(|_| ()));
             }
             let partition = &follower.partition;
-            if partition.is_awaiting_repair.get() {
+            if partition.history.is_awaiting_repair() {
                 self.back_off(fetcher, follower, &FetchError::Corrupt);
             } else if follower.is_slow.get() {
                 let health = follower.health.borrow();

@@ -69,8 +69,9 @@ impl Replication {
         timestamp: i64,
         peer: &mut Peer,
     ) -> Result<i64, FetchError> {
-        let (topic, leader_epoch, config) = (&*partition.topic, position.leader_epoch, &self.context.config);
-        let query = OffsetQuery { topic, partition: partition.index, leader_epoch, timestamp };
+        let (topic, leader_epoch, config) =
+            (&*partition.dir().topic, position.leader_epoch, &self.context.config);
+        let query = OffsetQuery { topic, partition: partition.dir().partition, leader_epoch, timestamp };
         let response = peer.send(&query.request(config.node_id), config.replication.socket_timeout).await?;
         found_offset(&response)
             .map_err(FetchError::of_partition)?

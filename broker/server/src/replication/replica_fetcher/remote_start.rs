@@ -148,9 +148,13 @@ impl Replication {
         peer: &mut Peer,
     ) -> Result<(i32, i64), FetchError> {
         let (config, current_leader_epoch) = (&self.context.config, position.leader_epoch);
-        let query =
-            OffsetForLeaderPartition { partition: partition.index, current_leader_epoch, leader_epoch };
-        let topic = OffsetForLeaderTopic { topic: partition.topic.to_string(), partitions: vec![query] };
+        let query = OffsetForLeaderPartition {
+            partition: partition.dir().partition,
+            current_leader_epoch,
+            leader_epoch,
+        };
+        let topic =
+            OffsetForLeaderTopic { topic: partition.dir().topic.to_string(), partitions: vec![query] };
         let request = OffsetForLeaderEpochRequest { replica_id: config.node_id, topics: vec![topic] };
         let response: OffsetForLeaderEpochResponse =
             peer.send(&request, config.replication.socket_timeout).await?;

@@ -129,7 +129,7 @@ impl Loaders {
         let LoaderContext { topic, unsaved_records, .. } = &*self.context;
         let (Ok(topic_id), Some(log_dir)) = (topic.existing_id(), self.log_dir()) else { return Ok(()) };
         let is_due = unsaved_records.get() >= UNSAVED_RECORDS_MIN.max(self.saved_segments.get() / 4);
-        if !is_due || log_dir.is_full.get() || self.core.is_closing() {
+        if !is_due || log_dir.health.is_full() || self.core.is_closing() {
             return Ok(());
         }
         let snapshots = (0..).zip(&self.loaders).map(|(index, loader)| {
@@ -144,7 +144,7 @@ impl Loaders {
     }
 
     fn log_dir(&self) -> Option<&Rc<LogDir>> {
-        self.partitions.log_dirs.iter().find(|it| !it.is_offline.get())
+        self.partitions.log_dirs.iter().find(|it| !it.health.is_offline())
     }
 }
 

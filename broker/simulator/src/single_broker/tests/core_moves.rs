@@ -5,8 +5,8 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use protocol::messages::{MovePartitionToCoreRequest, MovePartitionToCoreResponse};
+use storage::catalogue;
 use storage::format::CLEAN_SHUTDOWN;
-use storage::{catalogue, commit_log};
 
 use super::*;
 use crate::clients::{create_topic, topic};
@@ -288,14 +288,11 @@ fn a_partition_that_is_being_compacted_is_refused_until_that_is_done() {
 
 #[test]
 fn a_log_that_cannot_be_closed_continues_on_its_core() {
-    // The producer snapshot, and the revocation.
-    for is_revocation in [false, true] {
+    for (operation, path) in [(Operation::Write, ".snapshot"), (Operation::Rename, "lease")] {
         let mut run = Run::for_moves(&[], &[]);
         let core = run.other_core();
-        let path =
-            &if is_revocation { format!("commit-{}-", (core + 2) % 3) } else { ".snapshot".to_owned() };
         let end = run.write_to_commit_log(0);
-        run.node.disk.fail(Fault::on(Operation::Write).path(path).errno(ENOSPC).sticky());
+        run.node.disk.fail(Fault::on(operation).path(path).errno(ENOSPC).sticky());
         assert_eq!(run.try_move(request((TOPIC, 0), core)).0, ErrorCode::KAFKA_STORAGE_ERROR, "{path}");
         run.node.disk.heal();
         assert_eq!(run.end_offset(), end, "{path}");
@@ -385,29 +382,4 @@ fn pins_may_change_after_a_crash_that_follows_a_move() {
         assert_eq!(run.move_to(-1).previous_core, pinned as i32);
         assert_eq!(run.end_offset(), end);
     }
-}
-
-/// Versions without moves read every file with a commit log's name, and refuse to start if one is invalid.
-#[test]
-fn earlier_versions_cannot_replay_the_commit_logs_of_a_run_with_a_move() {
-    let is_refused = |run: &Run| {
-        let disk = run.node.disk.clone();
-        run.clients.wait_for("the files", async move {
-            let mut is_refused = false;
-            for name in disk.paths().iter().filter(|it| commit_log::parse_file_name(it).is_some()) {
-                is_refused |= commit_log::LeftoverCommitLog::read(&disk, name).await.is_err();
-            }
-            is_refused
-        })
-    };
-    let mut run = Run::for_moves(&[], &[]);
-    let (core, end) = (run.other_core(), run.write_to_commit_log(0));
-    assert!(!is_refused(&run));
-    run.move_to(core);
-    run.node.crash(Crash::PowerLoss);
-    assert!(is_refused(&run));
-    run.node.start(3);
-    assert_eq!(run.end_offset(), end);
-    run.world.run_for(Duration::from_secs(1));
-    assert!(!is_refused(&run));
 }

@@ -16,7 +16,7 @@ use super::indexes::Indexes;
 use super::segment_files::SegmentFiles;
 use super::{Findings, Severity, unreadable};
 use crate::offline::batch_file::{BatchFile, Next, Stopped};
-use crate::offline::log::plain_file::{PlainFile, poll_ready};
+use crate::offline::plain_disk::{PlainFile, poll_ready};
 
 /// The state carried from segment to segment while a partition is scanned.
 pub(super) struct Scan {

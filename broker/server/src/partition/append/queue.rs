@@ -1,0 +1,51 @@
+//! The appends that have to wait, because the log is not open yet, or because a batch is being validated on a
+//! helper thread or waits for the schema registry.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+
+use protocol::records::produced::only_batch;
+
+use super::{AppendFuture, ProducedRecords};
+use crate::promise::{Promise, Promised, promise};
+
+/// The circumstances in which an append was queued.
+#[derive(Clone, Copy)]
+pub(super) struct Arrival {
+    pub(super) queued_ns: u64,
+    pub(super) leader_epoch: i32,
+}
+
+/// One task works off the queue. An append stays in it until it has its result, so that no batch that arrives
+/// meanwhile overtakes it.
+#[derive(Default)]
+pub(in crate::partition) struct AppendQueue(
+    RefCell<VecDeque<(ProducedRecords, Arrival, Promise<AppendFuture>)>>,
+);
+
+impl AppendQueue {
+    pub(in crate::partition) fn is_empty(&self) -> bool {
+        self.0.borrow().is_empty()
+    }
+
+    pub(super) fn push(&self, produced: ProducedRecords, arrival: Arrival) -> Promised<AppendFuture> {
+        let (promise, promised) = promise();
+        self.0.borrow_mut().push_back((produced, arrival, promise));
+        promised
+    }
+
+    pub(super) fn first(&self) -> Option<(ProducedRecords, Arrival)> {
+        self.0.borrow().front().map(|(produced, arrival, _)| (produced.clone(), *arrival))
+    }
+
+    pub(super) fn complete_first(&self, appended: AppendFuture) {
+        let (_, _, promise) = self.0.borrow_mut().pop_front().expect("only one task dequeues");
+        promise.fulfil(appended);
+    }
+
+    pub(in crate::partition) fn has_batch_of(&self, producer_id: i64) -> bool {
+        self.0.borrow().iter().any(|(produced, ..)| {
+            only_batch(&produced.records, produced.version).is_ok_and(|it| it.producer_id() == producer_id)
+        })
+    }
+}

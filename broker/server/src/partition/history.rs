@@ -1,0 +1,67 @@
+//! Tracks the truncations and replacements of a replica's log, which invalidate what is known about it.
+
+use std::cell::Cell;
+
+#[derive(Default)]
+pub(crate) struct LogHistory {
+    /// Counts truncations and replacements.
+    generation: Cell<u64>,
+    is_truncating: Cell<bool>,
+    is_awaiting_repair: Cell<bool>,
+    has_stale_checkpoints: Cell<bool>,
+}
+
+impl LogHistory {
+    /// Anything learned about the log in another generation is invalid. `None` during a truncation.
+    pub(crate) fn generation(&self) -> Option<u64> {
+        (!self.is_truncating.get()).then(|| self.generation.get())
+    }
+
+    pub(super) fn start_generation(&self) {
+        self.generation.set(self.generation.get() + 1);
+    }
+
+    pub(super) fn start_truncation(&self) {
+        self.is_truncating.set(true);
+        self.start_generation();
+    }
+
+    pub(super) fn finish_truncation(&self) {
+        self.is_truncating.set(false);
+    }
+
+    pub(super) fn is_truncating(&self) -> bool {
+        self.is_truncating.get()
+    }
+
+    /// Returns false if a repair has started already.
+    pub(crate) fn start_repair(&self) -> bool {
+        !self.is_awaiting_repair.replace(true)
+    }
+
+    pub(crate) fn finish_repair(&self) {
+        assert!(self.is_awaiting_repair.replace(false), "a repair finishes after its start");
+    }
+
+    /// The log is corrupt and about to be recreated; nothing is fetched for it.
+    pub(crate) fn is_awaiting_repair(&self) -> bool {
+        self.is_awaiting_repair.get()
+    }
+
+    pub(super) fn invalidate_checkpoints(&self) {
+        self.has_stale_checkpoints.set(true);
+    }
+
+    /// A catalogue or a checkpoint file may describe records that the log no longer has. Nothing is fetched
+    /// until they are rewritten.
+    pub(crate) fn has_stale_checkpoints(&self) -> bool {
+        self.has_stale_checkpoints.get()
+    }
+
+    /// Records that the files were rewritten with the state of `generation`.
+    pub(crate) fn record_checkpoints_saved(&self, generation: Option<u64>) {
+        if generation.is_some() && generation == self.generation() {
+            self.has_stale_checkpoints.set(false);
+        }
+    }
+}

@@ -1,0 +1,295 @@
+//! A disk whose operations are timed, so that one that hangs is noticed, and whose allocations are counted
+//! against the core's spare space.
+//!
+//! Time is counted in ticks, so an operation reads no clock and a pause of the whole process is no stall. An
+//! operation counts only while a task waits for it: each tick wakes that task, which then polls it again. A
+//! read-ahead that nobody polls may have completed long ago.
+
+use std::cell::{Cell, RefCell};
+use std::io;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use bytes::Bytes;
+use slab::Slab;
+use storage::buffer::Buffer;
+use storage::disk::{Class, Disk, Entry, File, LocalFuture, Mode, Space, Sync};
+
+/// How often [`DiskWatch::tick`] is called.
+pub(crate) const TICK: Duration = Duration::from_millis(500);
+/// An operation that was not polled for this many ticks has no task waiting for it.
+const UNPOLLED_TICKS_MAX: u32 = 4;
+
+/// One core's operations on one disk.
+pub(crate) struct DiskWatch {
+    tick: Cell<u32>,
+    waiting: RefCell<Slab<Waiting>>,
+    spare_bytes: Cell<u64>,
+    space: Cell<Option<Result<Space, io::ErrorKind>>>,
+}
+
+struct Waiting {
+    operation: Operation,
+    since_tick: u32,
+    polled_tick: u32,
+    waker: Waker,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Operation {
+    pub(crate) name: &'static str,
+    pub(crate) path: Rc<str>,
+    /// It belongs to the metadata log.
+    pub(crate) is_urgent: bool,
+}
+
+/// An operation that has not completed for at least a tick.
+#[derive(Clone, Debug)]
+pub(crate) struct Stall {
+    pub(crate) operation: Operation,
+    pub(crate) duration: Duration,
+}
+
+impl DiskWatch {
+    pub(super) fn new() -> Rc<Self> {
+        Rc::new(Self {
+            tick: Cell::new(0),
+            waiting: RefCell::default(),
+            spare_bytes: Cell::new(u64::MAX),
+            space: Cell::new(None),
+        })
+    }
+
+    pub(super) fn set_spare_bytes(&self, bytes: u64) {
+        self.spare_bytes.set(bytes);
+    }
+
+    /// Advances the time, and returns the operations that have stalled.
+    pub(super) fn tick(&self) -> Vec<Stall> {
+        let tick = self.tick.replace(self.tick.get() + 1);
+        let (mut stalls, mut wakers) = (Vec::new(), Vec::new());
+        for (_, it) in self.waiting.borrow().iter().filter(|(_, it)| it.since_tick < tick) {
+            wakers.push(it.waker.clone());
+            if tick - it.polled_tick < UNPOLLED_TICKS_MAX {
+                let duration = TICK * (it.polled_tick - it.since_tick);
+                stalls.push(Stall { operation: it.operation.clone(), duration });
+            }
+        }
+        wakers.into_iter().for_each(Waker::wake);
+        stalls
+    }
+
+    fn watch<'a, T: 'a>(&'a self, operation: Operation, future: LocalFuture<'a, T>) -> LocalFuture<'a, T> {
+        Box::pin(Watched { watch: self, operation, future, key: None })
+    }
+}
+
+struct Watched<'a, T> {
+    watch: &'a DiskWatch,
+    operation: Operation,
+    future: LocalFuture<'a, T>,
+    key: Option<usize>,
+}
+
+impl<T> Watched<'_, T> {
+    fn unregister(&mut self) {
+        let _waiting = self.key.take().map(|key| self.watch.waiting.borrow_mut().remove(key));
+    }
+}
+
+impl<T> Future for Watched<'_, T> {
+    type Output = T;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
+        if let Poll::Ready(result) = self.future.as_mut().poll(context) {
+            self.unregister();
+            return Poll::Ready(result);
+        }
+        let (watch, tick) = (self.watch, self.watch.tick.get());
+        let mut all = watch.waiting.borrow_mut();
+        if let Some(key) = self.key {
+            let waiting = &mut all[key];
+            if tick - waiting.polled_tick > UNPOLLED_TICKS_MAX {
+                waiting.since_tick = tick;
+            }
+            waiting.polled_tick = tick;
+            waiting.waker.clone_from(context.waker());
+        } else {
+            let (operation, waker) = (self.operation.clone(), context.waker().clone());
+            self.key = Some(all.insert(Waiting { operation, since_tick: tick, polled_tick: tick, waker }));
+        }
+        Poll::Pending
+    }
+}
+
+impl<T> Drop for Watched<'_, T> {
+    fn drop(&mut self) {
+        self.unregister();
+    }
+}
+
+pub(super) struct WatchedDisk {
+    disk: Rc<dyn Disk>,
+    watch: Rc<DiskWatch>,
+    is_urgent: bool,
+}
+
+impl WatchedDisk {
+    pub(super) fn new(disk: Rc<dyn Disk>, watch: Rc<DiskWatch>) -> Self {
+        Self { disk, watch, is_urgent: false }
+    }
+
+    fn run<'a, T: 'a>(
+        &'a self,
+        name: &'static str,
+        path: &str,
+        future: LocalFuture<'a, T>,
+    ) -> LocalFuture<'a, T> {
+        self.watch.watch(Operation { name, path: path.into(), is_urgent: self.is_urgent }, future)
+    }
+}
+
+impl Disk for WatchedDisk {
+    fn buffer(&self, bytes: usize) -> Buffer {
+        self.disk.buffer(bytes)
+    }
+
+    fn open(&self, path: &str, mode: Mode) -> LocalFuture<'_, io::Result<Rc<dyn File>>> {
+        let (opening, path) = (self.run("open", path, self.disk.open(path, mode)), Rc::from(path));
+        Box::pin(async move {
+            let (file, watch) = (opening.await?, self.watch.clone());
+            Ok(Rc::new(WatchedFile { file, watch, path, is_urgent: self.is_urgent }) as Rc<dyn File>)
+        })
+    }
+
+    fn list(&self, path: &str) -> LocalFuture<'_, io::Result<Vec<Entry>>> {
+        self.run("list", path, self.disk.list(path))
+    }
+
+    fn create_dir(&self, path: &str) -> LocalFuture<'_, io::Result<()>> {
+        self.run("mkdir", path, self.disk.create_dir(path))
+    }
+
+    fn rename(&self, from: &str, to: &str) -> LocalFuture<'_, io::Result<()>> {
+        self.run("rename", from, self.disk.rename(from, to))
+    }
+
+    fn remove(&self, path: &str) -> LocalFuture<'_, io::Result<()>> {
+        self.run("remove", path, self.disk.remove(path))
+    }
+
+    fn sync_dir(&self, path: &str) -> LocalFuture<'_, io::Result<()>> {
+        self.run("fsync", path, self.disk.sync_dir(path))
+    }
+
+    /// The result of the last measurement, once there is one.
+    fn space(&self) -> io::Result<Space> {
+        self.watch.space.get().map_or_else(|| self.disk.space(), |space| Ok(space?))
+    }
+
+    fn measure_space(&self) -> LocalFuture<'_, io::Result<Space>> {
+        Box::pin(async move {
+            let space = self.run("statfs", "", self.disk.measure_space()).await;
+            self.watch.space.set(Some(space.as_ref().copied().map_err(io::Error::kind)));
+            space
+        })
+    }
+
+    fn spare_bytes(&self) -> u64 {
+        self.watch.spare_bytes.get()
+    }
+
+    fn device(&self) -> Option<String> {
+        self.disk.device()
+    }
+
+    fn urgent(&self) -> Option<Rc<dyn Disk>> {
+        let disk = self.disk.urgent().unwrap_or_else(|| self.disk.clone());
+        Some(Rc::new(Self { disk, watch: self.watch.clone(), is_urgent: true }))
+    }
+}
+
+struct WatchedFile {
+    file: Rc<dyn File>,
+    watch: Rc<DiskWatch>,
+    path: Rc<str>,
+    is_urgent: bool,
+}
+
+impl WatchedFile {
+    fn run<'a, T: 'a>(&'a self, name: &'static str, future: LocalFuture<'a, T>) -> LocalFuture<'a, T> {
+        self.watch.watch(Operation { name, path: self.path.clone(), is_urgent: self.is_urgent }, future)
+    }
+}
+
+impl File for WatchedFile {
+    fn read_at(&self, position: u64, bytes: usize, class: Class) -> LocalFuture<'_, io::Result<Bytes>> {
+        self.run("read", self.file.read_at(position, bytes, class))
+    }
+
+    fn write_at(
+        &self,
+        position: u64,
+        data: Bytes,
+        sync: Sync,
+        class: Class,
+    ) -> LocalFuture<'_, io::Result<()>> {
+        self.run("write", self.file.write_at(position, data, sync, class))
+    }
+
+    fn sync(&self) -> LocalFuture<'_, io::Result<()>> {
+        self.run("fsync", self.file.sync())
+    }
+
+    fn allocate(&self, position: u64, bytes: u64) -> LocalFuture<'_, io::Result<()>> {
+        // Only a measurement of the free space brings it to 0, at which commit logs shrink.
+        let spare_bytes = self.watch.spare_bytes.get();
+        self.watch.spare_bytes.set(spare_bytes.saturating_sub(bytes).max(spare_bytes.min(1)));
+        self.run("fallocate", self.file.allocate(position, bytes))
+    }
+
+    fn truncate(&self, bytes: u64) -> LocalFuture<'_, io::Result<()>> {
+        self.run("truncate", self.file.truncate(bytes))
+    }
+
+    fn len(&self) -> LocalFuture<'_, io::Result<u64>> {
+        self.file.len()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::pending;
+
+    use super::*;
+
+    fn poll(future: &mut LocalFuture<'_, ()>) {
+        assert!(future.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+    }
+
+    fn longest(watch: &DiskWatch) -> Option<Duration> {
+        watch.tick().iter().map(|it| it.duration).max()
+    }
+
+    #[test]
+    fn an_operation_stalls_only_while_a_task_waits_for_it() {
+        let watch = DiskWatch::new();
+        let operation = Operation { name: "read", path: "a".into(), is_urgent: false };
+        let mut future = watch.watch(operation, Box::pin(pending()));
+        for _ in 0..10 {
+            poll(&mut future);
+            watch.tick();
+        }
+        poll(&mut future);
+        assert_eq!(longest(&watch), Some(10 * TICK));
+        (0..UNPOLLED_TICKS_MAX).for_each(|_| drop(watch.tick()));
+        assert_eq!(longest(&watch), None);
+        poll(&mut future);
+        watch.tick();
+        assert_eq!(longest(&watch), Some(Duration::ZERO));
+        drop(future);
+        assert_eq!(longest(&watch), None);
+    }
+}

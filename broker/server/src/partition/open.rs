@@ -1,0 +1,304 @@
+//! Opens a partition's log on first use, and recovers it. Requests that arrive meanwhile are served in order.
+
+use std::rc::Rc;
+
+use reactor::host;
+use storage::catalogue::Entry;
+use storage::disk::{Class, LocalFuture};
+use storage::format::Corruption;
+use storage::log::Log;
+use storage::{Error, retention};
+
+use super::log_dir::LogDir;
+use super::log_dir::checkpoints::Checkpoint;
+use super::{Partition, State, leftovers, recovery_report};
+use crate::promise::{Promise, promise, spawn_task};
+
+/// A callback that runs once the log is open or has failed to open.
+type OpenCallback = Box<dyn FnOnce(&Result<Rc<Log>, Error>)>;
+
+/// The controller's reply to a command for which a log waits.
+pub(crate) type Decision = Result<(), Error>;
+
+/// What waits while a log is being opened, or is closed for a move.
+#[derive(Default)]
+pub(super) struct Opening {
+    callbacks: Vec<OpenCallback>,
+    /// Receives the controller decision that the log itself is waiting for, if any.
+    decision: Option<Promise<Decision>>,
+    /// The replica is deleted, so the log must wait for nothing.
+    is_abandoned: bool,
+}
+
+impl Opening {
+    fn push(&mut self, callback: OpenCallback) {
+        self.callbacks.push(callback);
+    }
+}
+
+pub(crate) fn topic_is_deleted() -> Error {
+    Error::Fenced("the topic is deleted".to_owned())
+}
+
+impl Partition {
+    /// Runs `then` once the log is open: immediately if it is, otherwise in the order of the calls.
+    pub(crate) fn when_open(self: &Rc<Self>, then: impl FnOnce(&Result<Rc<Log>, Error>) + 'static) {
+        let ready = match &mut *self.state.borrow_mut() {
+            State::Open(log) => Ok(log.clone()),
+            State::Offline(error) => Err(error.clone()),
+            State::Opening(opening) => return opening.push(Box::new(then)),
+            state @ State::Closed(_) => {
+                let opening =
+                    State::Opening(Opening { callbacks: vec![Box::new(then)], ..Opening::default() });
+                let State::Closed(known) = std::mem::replace(state, opening) else {
+                    unreachable!("the state was just matched as closed")
+                };
+                let this = self.clone();
+                return host().spawn(Class::Append, Box::pin(async move { this.open(known).await }));
+            }
+        };
+        then(&ready);
+    }
+
+    /// Returns the log, opening it if necessary.
+    pub(crate) fn opened(self: &Rc<Self>) -> LocalFuture<'static, Result<Rc<Log>, Error>> {
+        if let Some(log) = self.log() {
+            return Box::pin(std::future::ready(Ok(log)));
+        }
+        let (promise, promised) = promise();
+        self.when_open(move |opened| promise.fulfil(opened.clone()));
+        Box::pin(promised)
+    }
+
+    /// Lets a log that is being opened wait for the controller. Only deleting the topic ends the wait early,
+    /// because the deletion blocks the controller while it waits for the log.
+    pub(crate) fn expect_decision(&self) -> impl Future<Output = Decision> + use<> {
+        let (promise, promised) = promise();
+        match &mut *self.state.borrow_mut() {
+            State::Opening(opening) if !opening.is_abandoned => opening.decision = Some(promise),
+            _ => promise.fulfil(Err(topic_is_deleted())),
+        }
+        promised
+    }
+
+    /// Ends the present wait and all later ones.
+    pub(super) fn abandon_opening(&self) {
+        if let State::Opening(opening) = &mut *self.state.borrow_mut() {
+            opening.is_abandoned = true;
+        }
+        self.complete_decision(Err(topic_is_deleted()));
+    }
+
+    /// Completes the wait. Only the first result counts.
+    pub(crate) fn complete_decision(&self, decided: Decision) {
+        let promise = match &mut *self.state.borrow_mut() {
+            State::Opening(opening) => opening.decision.take(),
+            _ => None,
+        };
+        if let Some(promise) = promise {
+            promise.fulfil(decided);
+        }
+    }
+
+    pub(super) async fn open(self: Rc<Self>, known: Option<Entry>) {
+        let (opened, log_dir) = (self.open_log(known).await, self.log_dir());
+        // The shutdown waits only for a log that a move has paused.
+        if log_dir.catalogue.is_closing() && !self.move_state.is_paused() {
+            // Nothing would close this log, and a late marker would invalidate its clean catalogue entry.
+            let error = Error::Fenced("the broker is shutting down".to_owned());
+            return self.finish_opening(State::Offline(error.clone()), &Err(error));
+        }
+        let state = match &opened {
+            Ok((log, _)) => {
+                self.start_using(&log_dir, log);
+                State::Open(log.clone())
+            }
+            Err(error) if matches!(&*self.state.borrow(), State::Opening(it) if it.is_abandoned) => {
+                State::Offline(error.clone())
+            }
+            Err(error) if error.is_transient() => {
+                if log_dir.health.should_log_shortage() {
+                    tracing::error!(partition = %self.dir, %error, "log cannot be opened now; the next request will retry");
+                }
+                State::Closed(log_dir.catalogue.entry(&self.dir))
+            }
+            Err(error) => {
+                tracing::error!(partition = %self.dir, %error, "log cannot be opened; the partition is offline");
+                let is_corruption = matches!(error, Error::Corrupt { .. } | Error::Io { .. });
+                if !self.is_sole_replica() && is_corruption && !log_dir.probe_failed().await {
+                    log_dir.cluster().repair(self.clone());
+                }
+                State::Offline(error.clone())
+            }
+        };
+        let has_lost_records = matches!(opened, Ok((_, true)));
+        self.finish_opening(state, &opened.map(|(log, _)| log));
+        // Any other replica fetches what it lacks before it can be elected.
+        if has_lost_records && self.is_electable() && self.is_replaceable() {
+            self.repair();
+        }
+    }
+
+    fn start_using(self: &Rc<Self>, log_dir: &LogDir, log: &Rc<Log>) {
+        if log_dir.catalogue.record_opened(&self.dir) {
+            self.history.invalidate_checkpoints();
+        }
+        if !self.settings.borrow().is_tier_metadata {
+            log_dir.health.protect_reserve_from(log);
+        }
+        self.report_when_fenced(log);
+        self.lower_checkpoints(log.end_offset());
+        self.apply_tiering(log);
+    }
+
+    /// Leaves the `Opening` state and runs the callbacks that waited for the log.
+    pub(super) fn finish_opening(&self, state: State, opened: &Result<Rc<Log>, Error>) {
+        self.move_state.set_paused(false);
+        let State::Opening(opening) = self.state.replace(state) else {
+            unreachable!("the log was being opened")
+        };
+        if let Ok(log) = opened {
+            self.start_replication(log);
+        }
+        self.notify_all();
+        for then in opening.callbacks {
+            then(opened);
+        }
+    }
+
+    /// Also returns whether the log may have lost acknowledged records.
+    async fn open_log(self: &Rc<Self>, known: Option<Entry>) -> Result<(Rc<Log>, bool), Error> {
+        let (log_dir, known_end) = (self.log_dir(), known.as_ref().map_or(0, |known| known.recovery.offset));
+        let (mut known, lacks_files) = match known {
+            Some(known) => (Some(known), false),
+            None => self.prepare_uncatalogued(&log_dir).await?,
+        };
+        // Earlier versions sealed the outdated entry of a log that had failed to close.
+        let has_frames = log_dir.commit_logs.leftovers.has_frames(self.id());
+        known.iter_mut().for_each(|known| known.is_clean &= !has_frames);
+        let is_trusted = known.as_ref().is_some_and(|known| known.is_clean);
+        let start_max = known.as_ref().and_then(|known| self.start_after_retention(known));
+        let open = if self.is_tiered() { Log::open_tiered } else { Log::open };
+        let (disk, cache) = (log_dir.disk.clone(), log_dir.cache.clone());
+        let log = open(disk, self.dir.clone(), self.log_config(), known, cache, host().wall_ms()).await?;
+        if is_trusted && !self.is_sole_replica() {
+            // A replica that is never read never touches its files, and would claim records whose files are
+            // gone.
+            log.check_files().await?;
+        }
+        self.follower.on_open(start_max.is_some_and(|start_max| log.start_offset() > start_max));
+        log_dir.commit_logs.current().into_iter().for_each(|commit_log| log.commit_with(commit_log));
+        let has_lost_records = !is_trusted && self.replay(&log_dir, &log, lacks_files).await?;
+        if self.is_leader() {
+            // Kafka: a leader epoch starts with the leadership, not with its first batch.
+            log.assign_epoch(self.leader_epoch.get());
+        }
+        if log.end_offset() != known_end {
+            log_dir.catalogue.hasten();
+        }
+        Ok((log, has_lost_records))
+    }
+
+    /// Replays the commit logs of earlier runs. Returns whether acknowledged records may be lost.
+    async fn replay(
+        self: &Rc<Self>,
+        log_dir: &LogDir,
+        log: &Rc<Log>,
+        lacks_files: bool,
+    ) -> Result<bool, Error> {
+        let (leftovers, dir) = (&log_dir.commit_logs.leftovers, log_dir.location.index);
+        let losses = leftovers.replay(log, dir).await?;
+        let has_lost_records = recovery_report::report(log, &losses) || lacks_files;
+        if has_lost_records {
+            log_dir.metrics.log_losses.add(1);
+            // Order: raise the epoch before the lost offsets are reused, and before the lease and the
+            // catalogue forget that they were used.
+            log_dir.cluster().start_leader_epoch(self.clone()).await?;
+            log.release_earlier_lease().await?;
+        }
+        log.retire_legacy_frames(&leftovers.of(self.id()), dir).await?;
+        leftovers.drop_frames(self.id());
+        Ok(has_lost_records)
+    }
+
+    /// Prepares a log that no catalogue describes. Returns an entry from Kafka's checkpoint files if they are
+    /// about this replica, and whether its records are missing.
+    async fn prepare_uncatalogued(&self, log_dir: &LogDir) -> Result<(Option<Entry>, bool), Error> {
+        let checkpoint = log_dir.checkpoints.get(self.id());
+        let has_lost_owner = leftovers::has_lost_owner(&*log_dir.disk, &self.dir).await?;
+        if has_lost_owner {
+            tracing::error!(partition = %self.dir, first_offset = 0, "acknowledged records may be lost: the directory has no partition.metadata and is set aside");
+        }
+        if checkpoint != Checkpoint::default()
+            && !leftovers::rename_if_stray(&*log_dir.disk, &self.dir).await?
+        {
+            let entry = checkpoint.entry(&self.dir);
+            if leftovers::holds_segments(&*log_dir.disk, &self.dir).await? {
+                return Ok((entry, false));
+            }
+            let (start, end) = entry.as_ref().map_or((0, 0), |it| (it.log_start_offset, it.recovery.offset));
+            let found = format!("no segment file, but the log ended at offset {end}");
+            if self.is_sole_replica() && entry.is_some() {
+                if start < end {
+                    tracing::error!(partition = %self.dir, first_offset = start, last_offset = end - 1, "acknowledged records are given up: {found}");
+                }
+                return Ok((entry, start < end));
+            }
+            // As leader this replica would truncate the others. If it cannot be elected, it starts from
+            // scratch, because it would otherwise start at an offset that it never reached.
+            if self.is_electable() && start < end {
+                return Err(Corruption::new(0, found).at(&self.dir.directory()));
+            }
+        }
+        log_dir.checkpoints.forget(self.id());
+        // Order: before the first append, or a crash would apply an earlier log's checkpoints to this one.
+        self.claim_name(log_dir).await?;
+        leftovers::rename_if_stray(&*log_dir.disk, &self.dir).await?;
+        Ok((None, has_lost_owner))
+    }
+
+    async fn claim_name(&self, log_dir: &LogDir) -> Result<(), Error> {
+        // The claim waits for the deletions of this name, and this replica's own waits for the log.
+        // A separate task, because its writes must not be cancelled.
+        let claiming = spawn_task(log_dir.cluster().claim_name(log_dir.location.index, &self.dir));
+        let claimed = tokio::select! {
+            biased;
+            abandoned = self.expect_decision() => abandoned,
+            claimed = claiming => claimed,
+        };
+        self.complete_decision(Ok(()));
+        match claimed {
+            // Nothing is wrong with the log itself.
+            Err(Error::Io { path, source }) if !log_dir.probe_failed().await => {
+                Err(Error::Short { path, source })
+            }
+            claimed => claimed,
+        }
+    }
+
+    /// The highest log start offset that retention can explain since the entry was written.
+    fn start_after_retention(&self, known: &Entry) -> Option<i64> {
+        let segments: Vec<_> = known.segment_infos().collect();
+        let (limits, now_ms) = (self.settings.borrow().retention_limits(), host().wall_ms());
+        let due = retention::deletable_segments(&segments, known.log_start_offset, i64::MAX, &limits, now_ms);
+        (!segments.is_empty()).then_some(due.start_offset)
+    }
+
+    /// Logs one line when a failure fences the log, whichever operation hit it, and starts a repair if other
+    /// replicas exist.
+    fn report_when_fenced(self: &Rc<Self>, log: &Rc<Log>) {
+        let (failed, this, log_dir) = (log.failed(), self.clone(), self.log_dir());
+        let reporting = async move {
+            // If the entire log directory has failed, one line covers all its logs.
+            if let Some(error) = failed.await
+                && !log_dir.probe_failed().await
+            {
+                tracing::error!(partition = %this.dir, %error, "the log has failed; records are refused until the broker is started again");
+                if !this.is_sole_replica() {
+                    log_dir.cluster().repair(this);
+                }
+            }
+        };
+        host().spawn(Class::Background, Box::pin(reporting));
+    }
+}
