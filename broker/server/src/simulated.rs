@@ -52,10 +52,19 @@ impl Broker {
         disk: &MemoryDisk,
         random: &mut Random,
     ) -> Result<Self, String> {
-        let config = load_config(settings, cores)?;
-        let (cluster_id, found) = prepare_disk(disk, &config, random)?;
-        let (is_founder, is_tiered) = (is_founder(&config), config.tiering.is_some());
-        let dirs = DataDirs { cluster_id, found: vec![found], log_dirs: 1, metadata_log: 0, is_founder };
+        Self::with_disks(settings, cores, std::slice::from_ref(disk), random)
+    }
+
+    /// Like [`Self::new`], with one data directory per disk. [`data_dir_path`] gives their names.
+    pub fn with_disks(
+        settings: Vec<String>,
+        cores: usize,
+        disks: &[MemoryDisk],
+        random: &mut Random,
+    ) -> Result<Self, String> {
+        let config = load_config(settings, cores, disks.len())?;
+        let dirs = prepare_disks(disks, &config, random)?;
+        let is_tiered = config.tiering.is_some();
         let (launch, reports) = Launch::new(Arc::new(config), dirs, AllKeys::default(), |_| {});
         Ok(Self { launch, is_tiered, reports })
     }
@@ -89,10 +98,15 @@ impl Broker {
     }
 }
 
+/// The path of a broker's data directory with index `at`. Moves between directories need absolute paths.
+pub fn data_dir_path(at: usize, disks: usize) -> String {
+    if disks == 1 { "simulated".to_owned() } else { format!("/simulated-{at}") }
+}
+
 /// Formats the disk of one of the first voters, as `millstream format --initial-controllers` does. `settings`
 /// must include `cluster_id`.
 pub fn format(settings: Vec<String>, disk: &MemoryDisk, initial_controllers: &str) -> Result<(), String> {
-    let config = load_config(settings, 1)?;
+    let config = load_config(settings, 1, 1)?;
     let quorum = InitialQuorum::parse(initial_controllers, &config)?;
     let properties = MetaProperties {
         cluster_id: config.cluster_id.clone().ok_or("`cluster_id` is not set")?,
@@ -190,12 +204,13 @@ impl Here {
     }
 }
 
-fn load_config(settings: Vec<String>, cores: usize) -> Result<Config, String> {
+fn load_config(settings: Vec<String>, cores: usize, disks: usize) -> Result<Config, String> {
     let (tables, settings): (Vec<_>, Vec<_>) =
         settings.into_iter().partition(|it| it.starts_with("[[core]]"));
     let file = tables.join("\n");
+    let log_dirs: Vec<String> = (0..disks).map(|at| data_dir_path(at, disks)).collect();
     let command_line = CommandLine {
-        data_dir: Some(PathBuf::from("simulated")),
+        data_dir: Some(PathBuf::from(log_dirs.join(","))),
         shards: Some(cores),
         settings,
         ..CommandLine::default()
@@ -217,46 +232,48 @@ fn is_founder(config: &Config) -> bool {
     config.other_controllers == OtherControllers::None
 }
 
-/// Lists and formats an in-memory disk, as the process does with real ones.
-fn prepare_disk(
-    disk: &MemoryDisk,
-    config: &Config,
-    random: &mut Random,
-) -> Result<(String, DataDir), String> {
+/// Lists in-memory disks and formats that of a new metadata log, as the process does with real ones.
+fn prepare_disks(disks: &[MemoryDisk], config: &Config, random: &mut Random) -> Result<DataDirs, String> {
     let mut new_id = || Uuid::from_random(Uuid::from_u64_pair(random.any(), random.any()).0);
-    let properties = match disk.contents(META_PROPERTIES) {
-        Some(bytes) => Some(parse_meta_properties(&bytes).map_err(|error| error.to_string())?),
-        None => None,
-    };
-    let mut found = DataDir {
-        path: config.log_dirs[0].display().to_string(),
-        id: properties.as_ref().and_then(|it| it.directory_id),
-        fresh_id: new_id(),
-        ..DataDir::default()
-    };
-    let owner = |directory: &str| {
-        let topic_id = disk.contents(&format!("{directory}/{PARTITION_METADATA}"));
-        let topic_id = topic_id.and_then(|bytes| parse_partition_metadata(&bytes).ok());
-        topic_id.map_or(Owner::Unknown, Owner::Topic)
-    };
-    for name in disk.paths().iter().filter(|path| !path.contains('/')) {
-        data_dirs::add_entry(&mut found, name, disk.contents(name).is_none(), || owner(name));
+    let (mut found, mut cluster_id) = (Vec::new(), None);
+    for (disk, path) in disks.iter().zip(&config.log_dirs) {
+        let properties = disk.contents(META_PROPERTIES).map(|bytes| parse_meta_properties(&bytes));
+        let properties = properties.transpose().map_err(|error| error.to_string())?;
+        let mut dir = DataDir {
+            path: path.display().to_string(),
+            id: properties.as_ref().and_then(|it| it.directory_id),
+            fresh_id: new_id(),
+            ..DataDir::default()
+        };
+        for name in disk.paths().iter().filter(|path| !path.contains('/')) {
+            data_dirs::add_entry(&mut dir, name, disk.contents(name).is_none(), || owner(disk, name));
+        }
+        cluster_id = cluster_id.or(properties.map(|it| it.cluster_id));
+        found.push(dir);
     }
-    let cluster_id = properties.map(|it| it.cluster_id).or_else(|| config.cluster_id.clone());
-    let cluster_id = cluster_id.unwrap_or_else(|| new_id().to_string());
-    if !found.has_metadata_log {
-        for directory in &mut found.folders {
-            directory.owner = owner(&partition_dir_name(&directory.topic, directory.partition));
+    let cluster_id = cluster_id.or_else(|| config.cluster_id.clone()).unwrap_or_else(|| new_id().to_string());
+    if !found.iter().any(|dir| dir.has_metadata_log) {
+        for (disk, dir) in disks.iter().zip(&mut found) {
+            for directory in &mut dir.folders {
+                directory.owner = owner(disk, &partition_dir_name(&directory.topic, directory.partition));
+            }
         }
     }
-    let located =
-        data_dirs::find_metadata_log(config, is_founder(config), std::slice::from_ref(&found), 1, None)?;
-    let is_new = matches!(located, MetadataLog::New(_));
-    if is_new && found.id.is_none() {
-        let (directory_id, node_id) = (Some(found.fresh_id), config.node_id);
-        let properties = MetaProperties { cluster_id: cluster_id.clone(), node_id, directory_id };
-        disk.put(META_PROPERTIES, &print_meta_properties(&properties));
-        found.id = directory_id;
+    let (is_founder, log_dirs) = (is_founder(config), disks.len());
+    let located = data_dirs::find_metadata_log(config, is_founder, &found, log_dirs, None)?;
+    let (MetadataLog::Found(metadata_log) | MetadataLog::New(metadata_log)) = located;
+    let dir = &mut found[metadata_log];
+    if matches!(located, MetadataLog::New(_)) && dir.id.is_none() {
+        dir.id = Some(dir.fresh_id);
+        let properties =
+            MetaProperties { cluster_id: cluster_id.clone(), node_id: config.node_id, directory_id: dir.id };
+        disks[metadata_log].put(META_PROPERTIES, &print_meta_properties(&properties));
     }
-    Ok((cluster_id, found))
+    Ok(DataDirs { cluster_id, found, log_dirs, metadata_log, is_founder })
+}
+
+fn owner(disk: &MemoryDisk, directory: &str) -> Owner {
+    let topic_id = disk.contents(&format!("{directory}/{PARTITION_METADATA}"));
+    let topic_id = topic_id.and_then(|bytes| parse_partition_metadata(&bytes).ok());
+    topic_id.map_or(Owner::Unknown, Owner::Topic)
 }

@@ -27,6 +27,9 @@ pub(crate) struct Events {
     acknowledged: RefCell<BTreeMap<i64, (Value, i32)>>,
     /// The last acknowledged DeleteRecords.
     deleted_before: Cell<(i64, i32)>,
+    /// In a cluster, one that is not confirmed yet. Kafka: it waits only for the brokers that are alive, so
+    /// an eligible leader may lack it until a later write has reached enough replicas.
+    unconfirmed: Cell<Option<(i64, i32)>>,
     /// The highest offset of any DeleteRecords that was sent.
     requested_before: Cell<i64>,
 }
@@ -60,6 +63,9 @@ impl Events {
             if let Some(base_offset) = client.produce(&records, acks).await
                 && acks == ACKS_ALL
             {
+                if let Some(deletion) = self.unconfirmed.take().filter(|it| it.1 == client.leader_epoch) {
+                    self.deleted_before.set(deletion);
+                }
                 let facts = values.iter().map(|value| (*value, client.leader_epoch));
                 self.acknowledged.borrow_mut().extend((base_offset..).zip(facts));
                 if random.one_in(6) {
@@ -78,7 +84,12 @@ impl Events {
         let request = DeleteRecordsRequest { topics, timeout_ms: 2000 };
         let error = |it: &DeleteRecordsResponse| it.topics[0].partitions[0].error_code;
         if client.send(DELETE_RECORDS, &request, error).await.is_some() {
-            self.deleted_before.set((offset, client.leader_epoch));
+            let deletion = (offset, client.leader_epoch);
+            if client.is_of_cluster() {
+                self.unconfirmed.set(Some(deletion))
+            } else {
+                self.deleted_before.set(deletion)
+            }
         }
     }
 

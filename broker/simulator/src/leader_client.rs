@@ -34,6 +34,10 @@ impl LeaderClient {
         Self { brokers, topic, leader_epoch: 0, client: None }
     }
 
+    pub(crate) fn is_of_cluster(&self) -> bool {
+        self.brokers.len() > 1
+    }
+
     /// Returns the batch's base offset, or `None` if the outcome is unknown: the batch may still be written
     /// later.
     pub(crate) async fn produce(&mut self, records: &[Record], acks: i16) -> Option<i64> {

@@ -27,6 +27,7 @@ mod operator;
 mod process;
 mod producer;
 pub mod quorum;
+pub mod recovery;
 #[cfg(test)]
 mod seeds;
 mod share;

@@ -60,7 +60,10 @@ impl Member {
         while !self.is_stopping.get() {
             let response: ConsumerGroupHeartbeatResponse = client.call(HEARTBEAT, heartbeat).await?;
             let error = ErrorCode(response.error_code);
-            if matches!(error, ErrorCode::FENCED_MEMBER_EPOCH | ErrorCode::UNKNOWN_MEMBER_ID) {
+            // Kafka: a deposed coordinator may not know the group, as it may not know the member.
+            let is_group_gone = error == ErrorCode::GROUP_ID_NOT_FOUND && heartbeat.member_epoch > 0;
+            if is_group_gone || matches!(error, ErrorCode::FENCED_MEMBER_EPOCH | ErrorCode::UNKNOWN_MEMBER_ID)
+            {
                 return Ok(());
             }
             check_error_code(response.error_code)?;

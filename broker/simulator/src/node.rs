@@ -1,4 +1,4 @@
-//! A simulated host with one data directory, on which a broker or a controller is started, stopped and
+//! A simulated host with its data directories, on which a broker or a controller is started, stopped and
 //! killed.
 
 use std::cell::Cell;
@@ -16,7 +16,7 @@ use storage::format::{META_PROPERTIES, METADATA_LOG};
 use crate::bucket::Bucket;
 use crate::network::Teardown;
 use crate::process::Process;
-use crate::slow_disk::{Latency, SlowDisk};
+use crate::slow_disk::{Gate, Hang, Latency, SlowDisk};
 use crate::world::World;
 
 pub(crate) struct Node {
@@ -24,7 +24,11 @@ pub(crate) struct Node {
     pub(crate) id: i32,
     /// The address of the client listener, if the node has one.
     pub(crate) address: SocketAddr,
+    /// The first data directory, which has the metadata log.
     pub(crate) disk: MemoryDisk,
+    more_disks: Vec<MemoryDisk>,
+    /// One for each of [`Self::disks`].
+    gates: Vec<Rc<Gate>>,
     /// The usual upper bound for the latency of a disk operation.
     pub(crate) disk_us_max: u64,
     /// Extra latency of each fsync. Reset when the broker exits.
@@ -37,6 +41,8 @@ pub(crate) struct Node {
     running: Option<(Rc<Process>, Broker)>,
     pub(crate) is_stopping: bool,
     clock_offset_ms: i64,
+    /// Why the latest start failed, once [`Self::reap`] has noticed it.
+    pub(crate) refusal: Option<String>,
 }
 
 /// The ways in which a broker can crash.
@@ -75,6 +81,8 @@ impl Node {
             id,
             address,
             disk,
+            more_disks: Vec::new(),
+            gates: vec![Rc::default()],
             disk_us_max,
             sync_delay: Rc::default(),
             settings,
@@ -83,6 +91,44 @@ impl Node {
             running: None,
             is_stopping: false,
             clock_offset_ms: 0,
+            refusal: None,
+        }
+    }
+
+    /// Adds an empty data directory, which the next start uses.
+    pub(crate) fn add_disk(&mut self) {
+        let disk = MemoryDisk::new(self.random.any());
+        disk.set_capacity(DISK_BYTES);
+        self.more_disks.push(disk);
+        self.gates.push(Rc::default());
+    }
+
+    /// All data directories. A crash replaces them, so the handles must not be kept.
+    pub(crate) fn disks(&self) -> Vec<MemoryDisk> {
+        [&self.disk].into_iter().chain(&self.more_disks).cloned().collect()
+    }
+
+    /// The data directories as a process sees them.
+    pub(crate) fn slow_disks(&self) -> Vec<Rc<dyn Disk>> {
+        let slow = |(disk, gate): (MemoryDisk, &Rc<Gate>)| {
+            let (world, sync_delay) = (self.world.clone(), self.sync_delay.clone());
+            let latency = Latency { world, us_max: self.disk_us_max, sync_delay, gate: gate.clone() };
+            Rc::new(SlowDisk { disk, latency }) as Rc<dyn Disk>
+        };
+        self.disks().into_iter().zip(&self.gates).map(slow).collect()
+    }
+
+    /// Keeps new operations on a disk from completing until [`Self::release_disks`], also across restarts.
+    pub(crate) fn hang_disk(&self, at: usize, hang: Hang) {
+        self.world.trace(format_args!("node {}: disk {at} hangs ({hang:?})", self.id));
+        self.gates[at].close(hang);
+    }
+
+    pub(crate) fn release_disks(&self) {
+        for (at, gate) in self.gates.iter().enumerate() {
+            if gate.open() {
+                self.world.trace(format_args!("node {}: disk {at} responds again", self.id));
+            }
         }
     }
 
@@ -95,17 +141,12 @@ impl Node {
     pub(crate) fn start_with(&mut self, cores: usize, settings: Vec<String>) {
         assert!(self.running.is_none(), "the broker is already running");
         self.world.trace(format_args!("node {}: starts with {cores} cores {settings:?}", self.id));
-        let broker =
-            Broker::new([self.settings.clone(), settings].concat(), cores, &self.disk, &mut self.random);
+        self.refusal = None;
+        let settings = [self.settings.clone(), settings].concat();
+        let broker = Broker::with_disks(settings, cores, &self.disks(), &mut self.random);
         let broker = broker.unwrap_or_else(|error| panic!("node {} cannot start: {error}", self.id));
-        let pace = Latency {
-            world: self.world.clone(),
-            us_max: self.disk_us_max,
-            sync_delay: self.sync_delay.clone(),
-        };
-        let disk: Rc<dyn Disk> = Rc::new(SlowDisk { disk: self.disk.clone(), latency: pace });
         let name = format!("node {}", self.id);
-        let process = Process::start(&self.world, &name, self.address.ip(), cores, &[disk]);
+        let process = Process::start(&self.world, &name, self.address.ip(), cores, &self.slow_disks());
         process.set_clock_offset_ms(self.clock_offset_ms);
         for core in 0..cores {
             let store = self.bucket.as_ref().map(|bucket| bucket.store_of(self.id));
@@ -189,6 +230,7 @@ impl Node {
         }
         if refused.is_some() || process.has_exited() || process.has_returned() {
             self.crash(Crash::Killed);
+            self.refusal = refused;
         }
     }
 
@@ -196,14 +238,18 @@ impl Node {
     pub(crate) fn crash(&mut self, crash: Crash) {
         let Some((process, _)) = self.running.take() else { return };
         self.world.trace(format_args!("node {}: terminated ({crash:?})", self.id));
-        let seed = self.random.any();
-        let (disk, teardown) = match crash {
-            Crash::Killed => (self.disk.kill(seed), Teardown::Closed),
-            Crash::PowerLoss => (self.disk.crash(seed), Teardown::Silent),
-        };
-        process.kill(teardown);
+        self.crash_disks(crash);
+        process.kill(if crash == Crash::Killed { Teardown::Closed } else { Teardown::Silent });
         self.sync_delay.take();
-        (self.disk, self.is_stopping) = (disk, false);
+        self.is_stopping = false;
+    }
+
+    /// Replaces each disk with what survives a crash of the process that uses it.
+    pub(crate) fn crash_disks(&mut self, crash: Crash) {
+        for disk in [&mut self.disk].into_iter().chain(&mut self.more_disks) {
+            let seed = self.random.any();
+            *disk = if crash == Crash::Killed { disk.kill(seed) } else { disk.crash(seed) };
+        }
     }
 
     /// Requests a graceful shutdown, like SIGTERM. Returns whether the broker exited within `timeout`.

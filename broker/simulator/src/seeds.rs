@@ -1,11 +1,12 @@
 //! Runs hundreds of simulation seeds. CI runs ten times as many.
 //!
 //! `MILLSTREAM_SEED=n` reruns one seed and prints its trace. `MILLSTREAM_SEEDS_TIMES=n` multiplies the number
-//! of seeds.
+//! of seeds. `MILLSTREAM_SEEDS_FROM=n` makes a fifth of the `recovery` seeds start at `n`; CI derives it from
+//! the commit, so that new seeds run every time.
 
 use std::panic::catch_unwind;
 
-use crate::{quorum, single_broker, three_brokers};
+use crate::{quorum, recovery, single_broker, three_brokers};
 
 /// Takes a seed and whether to print a trace; returns the run's digest.
 type Scenario = fn(u64, bool) -> u64;
@@ -16,6 +17,7 @@ const SINGLE_BROKER_QUEUE_SEEDS: u64 = 20;
 const THREE_BROKERS_QUEUE_SEEDS: u64 = 6;
 const SINGLE_BROKER_TIER_SEEDS: u64 = 3;
 const THREE_BROKERS_TIER_SEEDS: u64 = 2;
+const RECOVERY_SEEDS: u64 = 150;
 const QUORUM_SEEDS: u64 = 200;
 
 fn number(variable: &str) -> Option<u64> {
@@ -24,13 +26,27 @@ fn number(variable: &str) -> Option<u64> {
 
 /// Runs the even or the odd seeds, so that two cores share the work.
 fn run_seeds(run: Scenario, seeds: u64, half: u64) {
+    run_chosen_seeds(run, 0..multiplied(seeds), half);
+}
+
+fn multiplied(seeds: u64) -> u64 {
+    seeds * number("MILLSTREAM_SEEDS_TIMES").unwrap_or(1)
+}
+
+/// The seeds from 0, of which the last fifth is replaced by those that start at `from`.
+fn partly_from(from: Option<u64>, count: u64) -> impl Iterator<Item = u64> {
+    let fixed = count - count / 5;
+    (0..fixed).chain((0..count / 5).map(move |at| from.unwrap_or(fixed).wrapping_add(at)))
+}
+
+fn run_chosen_seeds(run: Scenario, seeds: impl Iterator<Item = u64>, half: u64) {
     if let Some(seed) = number("MILLSTREAM_SEED") {
         if seed % 2 == half {
             run(seed, true);
         }
         return;
     }
-    for seed in (half..seeds * number("MILLSTREAM_SEEDS_TIMES").unwrap_or(1)).step_by(2) {
+    for seed in seeds.filter(|seed| seed % 2 == half) {
         if catch_unwind(|| run(seed, false)).is_err() {
             // Rerun the seed with its trace.
             let _ = catch_unwind(|| run(seed, true));
@@ -77,6 +93,37 @@ fn tiering_invariants_hold_on_one_broker() {
 #[test]
 fn tiering_invariants_hold_on_three_brokers() {
     (0..2).for_each(|half| run_seeds(three_brokers::run_with_tier, THREE_BROKERS_TIER_SEEDS, half));
+}
+
+fn run_recovery_seeds(half: u64) {
+    let seeds = partly_from(number("MILLSTREAM_SEEDS_FROM"), multiplied(RECOVERY_SEEDS));
+    run_chosen_seeds(recovery::run, seeds, half);
+}
+
+#[test]
+fn recovery_invariants_hold_for_even_seeds() {
+    run_recovery_seeds(0);
+}
+
+#[test]
+fn recovery_invariants_hold_for_odd_seeds() {
+    run_recovery_seeds(1);
+}
+
+#[test]
+fn recovery_seeds_are_deterministic_and_reach_replay_and_corruption() {
+    let runs = || (0..RECOVERY_SEEDS).map(|seed| recovery::explore(seed, false));
+    assert!(runs().any(|run| run.replays > 0), "no record depended on a commit log");
+    assert!(runs().any(|run| run.corrupted_files > 0), "no file was corrupted");
+    for seed in 0..4 {
+        assert_eq!(recovery::run(seed, false), recovery::run(seed, false), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_fifth_of_the_seeds_start_at_the_given_number() {
+    assert!(partly_from(None, 10).eq(0..10));
+    assert!(partly_from(Some(700), 10).eq((0..8).chain(700..702)));
 }
 
 #[test]

@@ -1,8 +1,11 @@
-//! An in-memory disk with latency. A write is in flight, and can be torn, for its entire duration.
+//! An in-memory disk with latency, which can also hang. A write is in flight, and can be torn, for its entire
+//! duration.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
 use std::io;
 use std::rc::Rc;
+use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -25,6 +28,62 @@ pub(crate) struct Latency {
     pub(crate) us_max: u64,
     /// Extra latency of each fsync and each synchronous write.
     pub(crate) sync_delay: Rc<Cell<Duration>>,
+    pub(crate) gate: Rc<Gate>,
+}
+
+/// The operations that do not complete on a hung disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Hang {
+    All,
+    /// As on a frozen file system.
+    Writes,
+}
+
+/// Holds back the operations of a hung disk.
+#[derive(Default)]
+pub(crate) struct Gate {
+    hang: Cell<Option<Hang>>,
+    waiting: RefCell<Vec<Waker>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Access {
+    Read,
+    Write,
+}
+
+impl Gate {
+    pub(crate) fn close(&self, hang: Hang) {
+        self.hang.set(Some(hang));
+    }
+
+    /// Returns whether the gate was closed.
+    pub(crate) fn open(&self) -> bool {
+        self.waiting.take().into_iter().for_each(Waker::wake);
+        self.hang.take().is_some()
+    }
+
+    fn holds(&self, access: Access) -> bool {
+        self.hang.get().is_some_and(|hang| hang == Hang::All || access == Access::Write)
+    }
+
+    fn pass<'a, T: 'a>(self: &Rc<Self>, access: Access, operation: LocalFuture<'a, T>) -> LocalFuture<'a, T> {
+        if !self.holds(access) {
+            return operation;
+        }
+        let gate = self.clone();
+        let opened = poll_fn(move |context| {
+            if !gate.holds(access) {
+                return Poll::Ready(());
+            }
+            gate.waiting.borrow_mut().push(context.waker().clone());
+            Poll::Pending
+        });
+        Box::pin(async move {
+            opened.await;
+            operation.await
+        })
+    }
 }
 
 const HANGS_ONE_IN: u64 = 2000;
@@ -32,7 +91,8 @@ const HANG_US_MAX: u64 = 3_000_000;
 
 impl Latency {
     /// Delays the completion of an operation that has already been submitted.
-    fn apply<'a, T: 'a>(&self, operation: LocalFuture<'a, io::Result<T>>) -> LocalFuture<'a, io::Result<T>> {
+    fn apply<'a, T: 'a>(&self, access: Access, operation: LocalFuture<'a, T>) -> LocalFuture<'a, T> {
+        let operation = self.gate.pass(access, operation);
         if self.us_max == 0 {
             return operation;
         }
@@ -46,8 +106,8 @@ impl Latency {
         operation: LocalFuture<'a, io::Result<()>>,
     ) -> LocalFuture<'a, io::Result<()>> {
         match self.sync_delay.get() {
-            Duration::ZERO => self.apply(operation),
-            delay => self.delay(delay, self.apply(operation)),
+            Duration::ZERO => self.apply(Access::Write, operation),
+            delay => self.delay(delay, self.apply(Access::Write, operation)),
         }
     }
 
@@ -66,7 +126,8 @@ impl Disk for SlowDisk {
     }
 
     fn open(&self, path: &str, mode: Mode) -> LocalFuture<'_, io::Result<Rc<dyn File>>> {
-        let opening = self.latency.apply(self.disk.open(path, mode));
+        let access = if matches!(mode, Mode::Direct | Mode::Buffered) { Access::Read } else { Access::Write };
+        let opening = self.latency.apply(access, self.disk.open(path, mode));
         Box::pin(async move {
             let file = opening.await?;
             Ok(Rc::new(SlowFile { file, latency: self.latency.clone() }) as Rc<dyn File>)
@@ -74,23 +135,23 @@ impl Disk for SlowDisk {
     }
 
     fn list(&self, path: &str) -> LocalFuture<'_, io::Result<Vec<Entry>>> {
-        self.latency.apply(self.disk.list(path))
+        self.latency.apply(Access::Read, self.disk.list(path))
     }
 
     fn create_dir(&self, path: &str) -> LocalFuture<'_, io::Result<()>> {
-        self.latency.apply(self.disk.create_dir(path))
+        self.latency.apply(Access::Write, self.disk.create_dir(path))
     }
 
     fn rename(&self, from: &str, to: &str) -> LocalFuture<'_, io::Result<()>> {
-        self.latency.apply(self.disk.rename(from, to))
+        self.latency.apply(Access::Write, self.disk.rename(from, to))
     }
 
     fn remove(&self, path: &str) -> LocalFuture<'_, io::Result<()>> {
-        self.latency.apply(self.disk.remove(path))
+        self.latency.apply(Access::Write, self.disk.remove(path))
     }
 
     fn sync_dir(&self, path: &str) -> LocalFuture<'_, io::Result<()>> {
-        self.latency.apply(self.disk.sync_dir(path))
+        self.latency.apply(Access::Write, self.disk.sync_dir(path))
     }
 
     fn space(&self) -> io::Result<Space> {
@@ -105,7 +166,7 @@ struct SlowFile {
 
 impl File for SlowFile {
     fn read_at(&self, position: u64, bytes: usize, class: Class) -> LocalFuture<'_, io::Result<Bytes>> {
-        self.latency.apply(self.file.read_at(position, bytes, class))
+        self.latency.apply(Access::Read, self.file.read_at(position, bytes, class))
     }
 
     fn write_at(
@@ -119,7 +180,7 @@ impl File for SlowFile {
         if sync == Sync::Durable {
             self.latency.apply_to_sync(operation)
         } else {
-            self.latency.apply(operation)
+            self.latency.apply(Access::Write, operation)
         }
     }
 
@@ -128,14 +189,14 @@ impl File for SlowFile {
     }
 
     fn allocate(&self, position: u64, bytes: u64) -> LocalFuture<'_, io::Result<()>> {
-        self.latency.apply(self.file.allocate(position, bytes))
+        self.latency.apply(Access::Write, self.file.allocate(position, bytes))
     }
 
     fn truncate(&self, bytes: u64) -> LocalFuture<'_, io::Result<()>> {
-        self.latency.apply(self.file.truncate(bytes))
+        self.latency.apply(Access::Write, self.file.truncate(bytes))
     }
 
     fn len(&self) -> LocalFuture<'_, io::Result<u64>> {
-        self.latency.apply(self.file.len())
+        self.latency.apply(Access::Read, self.file.len())
     }
 }

@@ -5,9 +5,12 @@ use std::fmt;
 use std::rc::Rc;
 
 use reactor::host;
+use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;
+use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{Layer, Registry};
 
 thread_local! {
     /// The name of the process that is running.
@@ -43,7 +46,22 @@ pub(crate) fn with_logging<T>(work: impl FnOnce() -> T) -> T {
         .with_timer(VirtualTime)
         .with_writer(std::io::stderr)
         .with_ansi(false)
-        .with_max_level(tracing_subscriber::filter::LevelFilter::DEBUG);
+        .with_max_level(LevelFilter::DEBUG);
     let _guard = lines.finish().set_default();
+    work()
+}
+
+/// Like [`with_logging_if`], and `layer` gets at least the errors in either case.
+pub(crate) fn with_error_layer<T>(
+    layer: impl Layer<Registry> + Send + Sync,
+    is_verbose: bool,
+    work: impl FnOnce() -> T,
+) -> T {
+    // With a single subscriber, tracing lets the first thread to reach a call site disable it for all.
+    let _second = tracing::Dispatch::new(Registry::default().with(LevelFilter::ERROR));
+    let lines = tracing_subscriber::fmt::layer().with_timer(VirtualTime).with_writer(std::io::stderr);
+    let level = if is_verbose { LevelFilter::DEBUG } else { LevelFilter::ERROR };
+    let lines = is_verbose.then(|| lines.with_ansi(false));
+    let _guard = Registry::default().with(layer).with(lines).with(level).set_default();
     work()
 }

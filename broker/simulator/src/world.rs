@@ -78,8 +78,7 @@ impl World {
         self.below(one_in) == 0 && self.0.has_outliers.get()
     }
 
-    /// For tests that measure the broker's own delays.
-    #[cfg(test)]
+    /// For runs that measure the broker's own delays, or expect a response to every request.
     pub(crate) fn end_outliers(&self) {
         self.0.has_outliers.set(false);
     }

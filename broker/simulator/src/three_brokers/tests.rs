@@ -10,6 +10,7 @@ mod disks;
 mod fetches;
 mod followers;
 mod full_metadata;
+mod hung_disks;
 mod last_replica;
 mod metrics;
 mod overlap;

@@ -3,6 +3,7 @@
 use storage::disk::Disk;
 
 use super::*;
+use crate::slow_disk::Hang;
 
 /// The capacity of a full disk. Not 0, which means that the size is unknown.
 const NO_SPACE: u64 = 4096;
@@ -133,4 +134,24 @@ fn assignments_that_the_controller_has_not_recorded_are_counted() {
     cluster.node(1).disk.set_capacity(NO_SPACE);
     cluster.run_seconds(120);
     cluster.scrape(1).assert_values(&[("directory_assignments_pending", 3)]);
+}
+
+#[test]
+fn a_hung_disk_and_lost_records_are_reported() {
+    let (mut cluster, records) = (Cluster::new(&["disk_timeout_ms=2000"]), batch(100, &[-1]));
+    cluster.create(TOPIC, &[&[1]], &[]);
+    (0..80).for_each(|_| cluster.produce(1, TOPIC, &records, -1));
+    cluster.scrape(1).assert_values(&[("log_dir_hung", 0), ("log_losses_total", 0)]);
+    cluster.node(1).hang_disk(0, Hang::Writes);
+    cluster.run_seconds(4);
+    cluster.scrape(1).assert_values(&[("log_dir_hung", 1)]);
+    cluster.node(1).release_disks();
+    cluster.run_seconds(1);
+    cluster.scrape(1).assert_values(&[("log_dir_hung", 0)]);
+
+    cluster.node(1).crash(Crash::Killed);
+    cluster.node(1).keep_only(|path| !path.starts_with("millstream-commit-"));
+    cluster.node(1).start(2);
+    cluster.run_seconds(30);
+    cluster.scrape(1).assert_values(&[("log_losses_total", 1)]);
 }

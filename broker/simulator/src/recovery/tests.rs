@@ -1,0 +1,240 @@
+//! Sequences that the seeds reach rarely, and limits on time and space that their oracle does not check.
+
+use protocol::error_code::ErrorCode;
+use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, MovePartitionToCoreResponse};
+use protocol::records::batch::BatchHeader;
+use storage::commit_log::parse_file_name;
+use storage::disk::Disk;
+use storage::disk::memory::{ENOSPC, Fault, Operation};
+use storage::format::{CLEAN_SHUTDOWN, CLEANER_OFFSETS};
+
+use super::model::Topic;
+use super::partition::{Batch, Record};
+use super::session::TIMEOUT_MS;
+use super::*;
+use crate::clients::topic;
+use crate::core_moves;
+use crate::slow_disk::Hang;
+
+const TOPIC: &str = "alpha";
+const MIB: u64 = 1 << 20;
+
+struct Script {
+    world: World,
+    node: Node,
+    model: Model,
+    session: Session,
+}
+
+impl Script {
+    fn new(seed: u64, settings: &[&str]) -> Self {
+        let world = World::new(seed, false);
+        world.end_outliers();
+        let settings: Vec<_> =
+            ["reserve_bytes=1048576"].iter().chain(settings).map(|it| it.to_string()).collect();
+        let mut node = Node::new(&world, 1, &settings);
+        node.disk_us_max = 50;
+        Self { session: Session::new(&world, node.address), world, node, model: Model::default() }
+    }
+
+    fn start(&mut self, cores: usize) {
+        self.node.start(cores);
+        assert!(self.world.run_until(START_TIMEOUT, || self.node.is_open()));
+        self.session = Session::new(&self.world, self.node.address);
+    }
+
+    fn create(&mut self, partitions: i32, settings: &[(&str, &str)]) {
+        let topics = vec![topic(TOPIC, partitions, 1, settings)];
+        let request = CreateTopicsRequest { topics, timeout_ms: TIMEOUT_MS, ..Default::default() };
+        let response: CreateTopicsResponse = self.session.call(7, request).unwrap();
+        self.model.topics.insert(TOPIC, Topic::Created(response.topics[0].topic_id));
+    }
+
+    /// Returns whether the record was acknowledged.
+    fn append(&mut self, index: i32, bytes: usize) -> bool {
+        self.try_append(index, bytes).unwrap().is_ok()
+    }
+
+    fn try_append(&mut self, index: i32, bytes: usize) -> Option<Result<i64, ErrorCode>> {
+        let (timestamp, value_bytes) = (self.world.wall_ms(), Some(bytes));
+        let record = Record { number: 0, key: 0, value_bytes, timestamp, transaction: None };
+        let batch = Batch::new(BatchHeader::default(), vec![record]);
+        self.session.produce((TOPIC, index), batch.bytes, None)
+    }
+
+    fn fill(&mut self, partitions: i32, rounds: usize, bytes: usize) {
+        for index in (0..rounds).flat_map(|_| 0..partitions) {
+            assert!(self.append(index, bytes));
+        }
+    }
+
+    fn move_to_core(&mut self, core: i32) {
+        self.session
+            .call::<_, MovePartitionToCoreResponse>(0, core_moves::request((TOPIC, 0), core))
+            .unwrap();
+    }
+
+    fn commit_logs(&self) -> Vec<String> {
+        self.node.disk.paths().into_iter().filter(|path| parse_file_name(path).is_some()).collect()
+    }
+
+    fn wait(&self, seconds: u64) {
+        self.world.run_for(Duration::from_secs(seconds));
+    }
+}
+
+#[test]
+fn a_new_topic_takes_no_record_while_the_cleaner_checkpoint_of_its_predecessor_exists() {
+    for seed in 0..6 {
+        let mut run =
+            Script::new(seed, &["log.cleaner.backoff.ms=200", "log.cleaner.dedupe.buffer.size=1048576"]);
+        let has_line = |run: &Script| {
+            String::from_utf8(run.node.disk.contents(CLEANER_OFFSETS).unwrap_or_default())
+                .unwrap()
+                .contains(TOPIC)
+        };
+        run.start(2);
+        run.create(1, &workload::COMPACTION);
+        run.move_to_core(seed as i32 % 2);
+        while !has_line(&run) {
+            run.fill(1, 3, 10);
+            run.wait(1);
+        }
+        workload::delete_topic(&mut run.session, &mut run.model, TOPIC);
+        run.create(1, &[("cleanup.policy", "compact")]);
+        run.fill(1, 1, 10);
+        run.node.crash(Crash::PowerLoss);
+        assert!(!has_line(&run), "seed {seed}");
+    }
+}
+
+#[test]
+fn an_offline_partition_keeps_only_the_commit_log_with_its_records() {
+    let mut run = Script::new(1, &["commit_log_bytes=262144"]);
+    run.start(1);
+    run.create(3, &[]);
+    run.fill(3, 40, 10);
+    run.node.crash(Crash::Killed);
+    run.node.disk.flip_bit("alpha-2/partition.metadata", 0, 1);
+    let needed = run.commit_logs();
+    for _ in 0..2 {
+        run.start(1);
+        run.fill(2, 60, 10);
+        assert!(!run.append(2, 10));
+        run.node.crash(Crash::Killed);
+        assert_ne!(run.commit_logs(), needed);
+    }
+    run.start(1);
+    run.wait(1);
+    assert_eq!((needed.len(), run.commit_logs()), (1, needed));
+}
+
+#[test]
+fn a_start_that_fails_before_it_reads_the_commit_logs_touches_no_log() {
+    let mut run = Script::new(1, &["commit_log_bytes=262144"]);
+    run.start(1);
+    run.create(1, &[]);
+    run.fill(1, 1, 10);
+    run.wait(6);
+    run.fill(1, 120, 10);
+    run.node.crash(Crash::Killed);
+    let files = |run: &Script| {
+        let paths = run.node.disk.paths().into_iter().filter(|path| path.starts_with("alpha-0/"));
+        paths.map(|path| (run.node.disk.contents(&path).map(|it| it.len()), path)).collect::<Vec<_>>()
+    };
+    let before = files(&run);
+    // Another number of cores makes it write the catalogues.
+    run.node.disk.fail(Fault::on(Operation::Write).path("millstream-catalogue-0").sticky());
+    run.node.start(2);
+    run.wait(5);
+    assert!(!run.node.is_open());
+    assert_eq!(files(&run), before);
+}
+
+#[test]
+fn logs_close_concurrently() {
+    let mut run = Script::new(1, &[]);
+    run.start(1);
+    run.create(200, &[]);
+    run.fill(200, 1, 10);
+    // One after the other, their fsyncs alone would take ten seconds.
+    run.node.sync_delay.set(Duration::from_millis(10));
+    assert!(run.node.stop(Duration::from_secs(3)));
+    assert!(run.node.disk.contents(CLEAN_SHUTDOWN).is_some());
+}
+
+#[test]
+fn space_that_was_taken_in_advance_is_given_back_to_a_full_disk() {
+    let mut run = Script::new(1, &["commit_log_bytes=4194304"]);
+    run.start(1);
+    run.create(20, &[]);
+    run.fill(20, 40, 2000);
+    run.wait(2);
+    let used = |run: &Script| run.node.disk.space().map(|it| it.total_bytes - it.free_bytes).unwrap();
+    let commit_log = |run: &Script| run.node.disk.contents(&run.commit_logs()[0]).unwrap().len() as u64;
+    let (before, commit_log_before) = (used(&run), commit_log(&run));
+    run.node.disk.set_capacity(before + MIB / 2);
+    run.wait(5);
+    assert!(before - used(&run) >= MIB / 2, "{before} bytes were used, and now {}", used(&run));
+    assert!(commit_log(&run) < commit_log_before);
+    assert!(run.append(0, 10), "the disk takes records again");
+}
+
+#[test]
+fn a_replay_that_meets_a_full_disk_is_repeated_in_full() {
+    for steps in (0..400).step_by(40) {
+        let mut run = Script::new(steps, &["commit_log_bytes=1048576"]);
+        run.start(1);
+        run.create(1, &[]);
+        run.fill(1, 120, 500);
+        run.node.crash(Crash::Killed);
+        run.node.start(1);
+        run.world.run_steps(steps);
+        run.node.disk.fail(Fault::on(Operation::Write).path("alpha-0").errno(ENOSPC).sticky());
+        run.wait(1);
+        run.node.crash(Crash::Killed);
+        run.start(1);
+        assert_eq!(run.try_append(0, 10), Some(Ok(120)), "after {steps} steps");
+    }
+}
+
+#[test]
+fn a_new_topic_recovers_from_a_failed_write_of_a_checkpoint_file() {
+    let mut run = Script::new(1, &[]);
+    run.start(1);
+    run.create(1, &[]);
+    run.fill(1, 1, 10);
+    assert!(run.node.stop(STOP_TIMEOUT));
+    run.start(1);
+    run.node.disk.fail(Fault::on(Operation::Write).path("checkpoint").sticky());
+    workload::delete_topic(&mut run.session, &mut run.model, TOPIC);
+    run.create(1, &[]);
+    assert!(!run.append(0, 10));
+    run.node.disk.heal();
+    assert_eq!(run.try_append(0, 10), Some(Ok(0)));
+}
+
+#[test]
+fn a_disk_that_hangs_takes_no_records_and_deletions_do_not_block_each_other() {
+    let mut run = Script::new(1, &["disk_timeout_ms=40000"]);
+    run.node.add_disk();
+    run.start(1);
+    run.create(2, &[]);
+    run.fill(2, 1, 10);
+    let index = i32::from(!run.node.disks()[1].paths().contains(&"alpha-0".to_owned()));
+    run.node.hang_disk(1, Hang::Writes);
+    for _ in 0..3 {
+        assert_eq!(run.try_append(index, 10), None);
+        run.session.is_broken = false;
+        // The response to the first deletion comes too late for the client.
+        workload::delete_topic(&mut run.session, &mut run.model, TOPIC);
+        run.wait(3);
+        run.session.is_broken = false;
+        run.create(2, &[]);
+    }
+    run.wait(40);
+    assert_eq!(run.try_append(index, 10), Some(Err(ErrorCode::KAFKA_STORAGE_ERROR)));
+    run.node.release_disks();
+    run.wait(2);
+    assert_eq!(run.try_append(index, 10), Some(Ok(0)));
+}
