@@ -136,7 +136,7 @@ impl Recovery<'_> {
             self.rewrite_unsynced(&*file, &path, scanned.end.position, listed).await?;
         }
         if listed.next.is_none() && self.is_short_of_space() {
-            self.erase_after(&*file, &path, scanned.end.position).await?;
+            self.erase_after(&*file, &path, scanned.end.position, len).await?;
         } else if listed.next.is_none() || needs_truncation {
             truncate_and_sync(&*file, &path, scanned.end.position).await?;
         } else {
@@ -378,7 +378,7 @@ impl Recovery<'_> {
 
     /// As [`truncate_and_sync`], but keeps the preallocated space, which the replay may need. It is slower,
     /// because all that space is read. The block at `end` has been rewritten already.
-    async fn erase_after(&self, file: &dyn File, path: &str, end: u32) -> Result<(), Error> {
+    async fn erase_after(&self, file: &dyn File, path: &str, end: u32, len: u32) -> Result<(), Error> {
         let (from, failed) = (end.next_multiple_of(BLOCK_BYTES as u32), |error| Error::io(path, error));
         let bytes = (content_end(file, path, from).await? - from) as usize;
         if bytes > WRITE_BYTES_MAX {
@@ -392,7 +392,8 @@ impl Recovery<'_> {
                 .await
                 .map_err(failed)?;
         }
-        file.sync().await.map_err(failed)
+        // The length is set again, because it may come from a change whose fsync failed.
+        truncate_and_sync(file, path, len).await
     }
 
     pub(super) async fn open(&self, path: &str) -> Result<Rc<dyn File>, Error> {

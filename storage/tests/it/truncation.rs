@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use protocol::records::batch::BatchHeader;
+use storage::disk::memory::{Fault, Operation};
 use storage::log::{Log, LogConfig, Offsets, Stamp};
 
 use crate::support::world::{NOW_MS, World, batch, of_producer, stamp, stamped};
@@ -156,5 +157,20 @@ fn saved_start_survives_a_crash_unless_truncated_below_it() {
         world.append(&log, &batch(30, 10, 0));
         let world = world.crashed(1);
         assert_eq!(world.open(None).start_offset(), start, "truncated at {offset}");
+    }
+}
+
+#[test]
+fn a_truncation_whose_fsync_failed_is_durable_after_recovery() {
+    for seed in 0..20 {
+        let mut world = World::with(seed, LogConfig::default());
+        let (log, _) = filled(&world, 5);
+        world.disk.fail(Fault::on(Operation::Sync).path(".log").after(seed % 2));
+        assert!(world.executor.block_on(log.truncate(0)).is_err() || seed % 2 == 1);
+        world.executor.kill();
+        world.disk = world.disk.kill(seed);
+        world.disk.set_capacity(1 << 28);
+        let end_offset = world.open(None).end_offset();
+        assert_eq!(world.crashed(seed).open(None).end_offset(), end_offset);
     }
 }
