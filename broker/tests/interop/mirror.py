@@ -10,7 +10,7 @@ import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).parent / "python"))
 
-from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
+from confluent_kafka import OFFSET_BEGINNING, OFFSET_INVALID, Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from kill_nine import QUIET
@@ -56,12 +56,16 @@ def assert_mirrored(west, numbers, offset=OFFSET_BEGINNING):
 
 
 def committed(cluster, topic):
+    """The group's offset, or the error while its coordinator is not ready: the client does not retry those."""
     with consumer(cluster, "billing") as observer:
-        return observer.committed([TopicPartition(topic, 0)], timeout=30)[0].offset
+        try:
+            return observer.committed([TopicPartition(topic, 0)], timeout=30)[0].offset
+        except KafkaException as error:
+            return error
 
 
 def commit(cluster, offset):
-    committed(cluster, "orders")
+    eventually(lambda: committed(cluster, "orders"), OFFSET_INVALID, "the offset of a new group", 120)
     with consumer(cluster, "billing") as member:
         member.commit(offsets=[TopicPartition("orders", 0, offset)], asynchronous=False)
 

@@ -121,7 +121,7 @@ const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Announces the largest frame and sends little of it. Only the bytes sent may cost memory.
 pub(crate) fn announced(server: &mut Server) {
     let address = server.address();
-    let before = server.resident_bytes();
+    let before = server.anonymous_bytes();
     let mut connections: Vec<_> = (0..STALLING)
         .map(|_| {
             let mut wire = Wire::connect(address);
@@ -131,9 +131,10 @@ pub(crate) fn announced(server: &mut Server) {
         })
         .collect();
     thread::sleep(Duration::from_millis(300));
-    let grown = server.resident_bytes().saturating_sub(before);
+    let grown = server.anonymous_bytes().saturating_sub(before);
     println!("announced: {grown} bytes more");
-    assert!(grown < 8 * MIB, "announced bytes cost {grown} bytes");
+    // The healthy client's first appends take a few MiB meanwhile. One frame would take 100.
+    assert!(grown < 24 * MIB, "announced bytes cost {grown} bytes");
     assert!(
         connections
             .iter_mut()
