@@ -25,6 +25,8 @@ pub(super) struct FetchConnection {
     node: i32,
     socket: BrokerSocket,
     session: Session,
+    /// The slots were reassigned after the Fetch in flight was sent, so its session has the wrong ones.
+    is_session_stale: bool,
     /// The slots that are fetched from this broker.
     slots: Vec<u32>,
     /// Slots whose fetch offset has advanced since the last request.
@@ -70,11 +72,7 @@ impl Reader {
     pub(super) fn assign_connections(&mut self, at: usize) {
         let Consumer { membership, connections, .. } = &mut self.consumers[at];
         for conn in &mut *connections {
-            conn.slots.clear();
-            conn.changed.clear();
-            conn.out_of_range.clear();
-            conn.resumes_ns = self.now_ns;
-            conn.session = Session::NEW;
+            conn.clear_slots(self.now_ns);
         }
         for (slot, leader) in self.cluster.leaders.iter().enumerate() {
             let Some(node) = *leader else { continue };
@@ -168,7 +166,7 @@ impl Reader {
             offsets,
         );
         it.changed.clear();
-        it.in_flight = Some((it.correlation_id, clock::now_ns()));
+        it.start_fetch(clock::now_ns());
         if sent.and_then(|()| it.socket.watch_writes(&self.poller, token(at, conn))).is_err() {
             self.on_disconnect(at, conn);
         }
@@ -230,7 +228,7 @@ impl Reader {
             it.previous_response_ns = NO_READER_DELAY;
             return Ok(true);
         }
-        it.session = it.session.after(response.session_id);
+        let session_id = response.session_id;
         let mut has_partition_error = false;
         for topic in response.topics() {
             let name = topic.key.name().unwrap_or_default();
@@ -263,6 +261,7 @@ impl Reader {
                 self.tally.consumer_lag += left - mem::replace(&mut lag[slot as usize], left);
             }
         }
+        it.continue_session(session_id);
         self.handle_partition_errors(at, conn, has_partition_error);
         Ok(true)
     }
@@ -300,6 +299,7 @@ impl FetchConnection {
             node,
             socket: BrokerSocket::default(),
             session: Session::NEW,
+            is_session_stale: false,
             slots: Vec::new(),
             changed: Vec::new(),
             in_flight: None,
@@ -310,8 +310,45 @@ impl FetchConnection {
         }
     }
 
+    fn clear_slots(&mut self, now_ns: i64) {
+        self.slots.clear();
+        self.changed.clear();
+        self.out_of_range.clear();
+        self.resumes_ns = now_ns;
+        self.session = Session::NEW;
+        self.is_session_stale = true;
+    }
+
+    fn start_fetch(&mut self, now_ns: i64) {
+        self.in_flight = Some((self.correlation_id, now_ns));
+        self.is_session_stale = false;
+    }
+
+    fn continue_session(&mut self, id: i32) {
+        if !self.is_session_stale {
+            self.session = self.session.after(id);
+        }
+    }
+
     /// Whether the connection is up or not needed.
     pub(super) fn is_connected(&self) -> bool {
         self.socket.is_up() || self.slots.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reassignment_during_a_fetch_is_followed_by_a_full_fetch() {
+        let mut connection = FetchConnection::new(1);
+        connection.start_fetch(0);
+        connection.clear_slots(1);
+        connection.continue_session(7);
+        assert_eq!(connection.session, Session::NEW);
+        connection.start_fetch(2);
+        connection.continue_session(8);
+        assert_eq!(connection.session, Session::NEW.after(8));
     }
 }
