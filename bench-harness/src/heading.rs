@@ -10,8 +10,8 @@ const FORMAT: u32 = 1;
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct FileHeader {
     format: u32,
-    /// `comparison`, `sweep`, `partitions`, `recovery`, `groups`, `transactions`, `queue`, `lookups`,
-    /// `raw-disk`, `raw-echo` or `raw-floor`.
+    /// `comparison`, `sweep`, `partitions`, `cores`, `recovery`, `groups`, `transactions`, `queue`,
+    /// `lookups`, `raw-disk`, `raw-echo` or `raw-floor`.
     kind: &'static str,
     /// The version of `millstream-bench`.
     harness: &'static str,

@@ -124,6 +124,13 @@ pub(crate) struct CpuUtilization {
     pub(crate) steal: f64,
 }
 
+/// Identifies the physical core that SMT siblings share. Cores sort by socket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct PhysicalCore {
+    socket: u64,
+    first_cpu: usize,
+}
+
 /// The directory that contains `proc` and `sys`.
 #[derive(Clone, Debug)]
 pub(crate) struct Root(pub(crate) PathBuf);
@@ -244,6 +251,18 @@ impl Disk {
             _ => String::new(),
         };
         format!("{}{on}", self.filesystem)
+    }
+}
+
+impl PhysicalCore {
+    /// Returns the core of a CPU. One whose topology is unknown counts as a core of its own.
+    pub(crate) fn of(root: &Root, cpu: usize) -> Self {
+        let topology = format!("sys/devices/system/cpu/cpu{cpu}/topology");
+        let siblings = root.text(&format!("{topology}/thread_siblings_list"));
+        Self {
+            socket: root.number(&format!("{topology}/physical_package_id")).unwrap_or(0),
+            first_cpu: siblings.and_then(|list| list.split([',', '-']).next()?.parse().ok()).unwrap_or(cpu),
+        }
     }
 }
 

@@ -10,6 +10,7 @@ mod broker;
 mod client;
 mod clock;
 mod compare;
+mod cores;
 mod cost;
 mod doctor;
 mod failure;
@@ -67,6 +68,8 @@ enum Command {
     Sweep(sweep::Args),
     /// Measure latency and peak throughput by partition count, with the bare disk as a baseline
     Partitions(partitions::Args),
+    /// Measure peak throughput and latency by the broker's core count
+    Cores(cores::Args),
     /// Start a target and keep it running, so that several commands share one warm broker
     Start(start::Args),
     /// Benchmark the group coordinator: heartbeats, offset commits and rebalances
@@ -108,6 +111,7 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Compare(_)
             | Command::Sweep(_)
             | Command::Partitions(_)
+            | Command::Cores(_)
             | Command::Start(_)
             | Command::Groups(_)
             | Command::Transactions(_)
@@ -122,6 +126,7 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Compare(args) => compare::main(&args),
         Command::Sweep(args) => sweep::main(&args),
         Command::Partitions(args) => partitions::main(&args),
+        Command::Cores(args) => cores::main(&args),
         Command::Start(args) => start::main(&args),
         Command::Groups(args) => groups::main(args),
         Command::Transactions(args) => transactions::main(&args),

@@ -2,14 +2,11 @@
 //! peak. Targets and the bare-disk baseline are interleaved.
 
 use std::fs;
-use std::thread;
-use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
 use self::findings::{BARE_DISK, KIND, Measurement, Pace, PartitionsResult, Sample};
 use crate::client::admin::CREATE_PARTITIONS_MAX;
-use crate::cost;
 use crate::failure::Failure;
 use crate::heading::FileHeader;
 use crate::number;
@@ -87,10 +84,6 @@ struct Sweep<'a> {
 /// count its own section.
 const RUNS: &str = "runs";
 const LARGE_ABOVE: u32 = 1_000;
-/// Longer than the built-in targets' delay before they delete a topic's files.
-const IDLE_WINDOW: Duration = Duration::from_millis(600);
-const IDLE_CPU_SHARE: f64 = 0.1;
-const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(crate) fn main(args: &Args) -> Result<(), Failure> {
     let targets = Target::parse_all(&args.targets)?;
@@ -253,30 +246,10 @@ impl<'a> Sweep<'a> {
         }
     }
 
-    /// Prints the step and waits until the running brokers are idle, because deleting thousands of partitions
-    /// continues long after the response.
     fn start_step(&self, step: Step, name: &str) {
         let partitions = number::with_noun(step.partitions, "partition");
         eprintln!("{partitions}, {}, round {}: {name}", step.pace.name(), step.round);
-        let mut pids = self.session.kept_pids();
-        pids.extend(self.targets.iter().flat_map(|target| &target.pids));
-        pids.sort_unstable();
-        pids.dedup();
-        let cpu_s = || pids.iter().copied().filter_map(cost::cpu_seconds).sum::<f64>();
-        let deadline = Instant::now() + IDLE_TIMEOUT;
-        while !pids.is_empty() && !stop::is_requested() {
-            let before_s = cpu_s();
-            thread::sleep(IDLE_WINDOW);
-            if cpu_s() - before_s <= IDLE_CPU_SHARE * IDLE_WINDOW.as_secs_f64() {
-                return;
-            }
-            if Instant::now() >= deadline {
-                eprintln!(
-                    "warning: brokers are still busy after {IDLE_TIMEOUT:?}; this run shares their CPUs"
-                );
-                return;
-            }
-        }
+        self.session.wait_until_idle(self.targets);
     }
 
     fn save(&self) -> Result<(), Failure> {
@@ -285,4 +258,4 @@ impl<'a> Sweep<'a> {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

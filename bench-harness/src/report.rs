@@ -3,6 +3,8 @@
 //! Invalid runs are listed and marked, but excluded from medians and plots. Runs from different hosts or
 //! workloads never share a plot.
 
+mod cores;
+mod count_sweep;
 mod csv;
 mod description;
 mod groups;
@@ -26,6 +28,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::failure::Failure;
+use cores::CoreSweep;
 use groups::GroupsRun;
 use partitions::PartitionSweep;
 use probe::Probe;
@@ -36,8 +39,8 @@ use section::Machine;
 /// Render result files as HTML, Markdown, CSV or an SVG plot.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Result files of `run`, `compare`, `sweep`, `partitions`, `recovery`, `groups` and `raw`; for a
-    /// directory, all .json files in it.
+    /// Result files of `run`, `compare`, `sweep`, `partitions`, `cores`, `recovery`, `groups` and `raw`; for
+    /// a directory, all .json files in it.
     #[arg(required = true)]
     files: Vec<PathBuf>,
     /// Output file: .html, .md, .csv, or .svg for the first plot only.
@@ -60,6 +63,7 @@ enum Document {
     Recovery(Box<Recovery>),
     Groups(Box<GroupsRun>),
     Partitions(Box<PartitionSweep>),
+    Cores(Box<CoreSweep>),
     /// A summary written by `compare` or `sweep`. It is ignored, because its runs have their own files.
     Summary,
 }
@@ -79,6 +83,9 @@ impl Document {
             Some(crate::partitions::findings::KIND) => {
                 return PartitionSweep::read(value).map(Box::new).map(Self::Partitions);
             }
+            Some(crate::cores::findings::KIND) => {
+                return CoreSweep::read(value).map(Box::new).map(Self::Cores);
+            }
             Some(kind) if SUMMARIES.contains(&kind) => return Ok(Self::Summary),
             _ => {}
         }
@@ -89,7 +96,12 @@ impl Document {
 type Render = fn(&Report) -> Option<String>;
 
 pub(crate) fn main(args: Args) -> Result<(), Failure> {
-    let render: Render = match args.output.extension().and_then(|it| it.to_str()) {
+    write(&args.files, &args.output).map(drop)
+}
+
+/// Writes the report in the format that the output's extension names, and returns it.
+pub(crate) fn write(files: &[PathBuf], output: &Path) -> Result<String, Failure> {
+    let render: Render = match output.extension().and_then(|it| it.to_str()) {
         Some("html") => |report| Some(html::page(report)),
         Some("md") => |report| Some(markdown::page(report)),
         Some("csv") => |report| Some(csv::table(report)),
@@ -97,12 +109,12 @@ pub(crate) fn main(args: Args) -> Result<(), Failure> {
         _ => {
             return Err(Failure::usage(format!(
                 "{}: the output file must end in .html, .md, .csv or .svg",
-                args.output.display()
+                output.display()
             )));
         }
     };
     let mut texts = Vec::new();
-    for path in expand_directories(&args.files)? {
+    for path in expand_directories(files)? {
         let text = fs::read_to_string(&path)
             .map_err(|error| Failure::usage(format!("{}: {error}", path.display())))?;
         texts.push((path.display().to_string(), text));
@@ -115,8 +127,8 @@ pub(crate) fn main(args: Args) -> Result<(), Failure> {
         return Err(Failure::usage("none of the files is the result of a run"));
     }
     let text = render(&report).ok_or_else(|| Failure::usage("these results contain nothing to plot"))?;
-    fs::write(&args.output, text)
-        .map_err(|error| Failure::failed(format!("{}: {error}", args.output.display())))
+    fs::write(output, &text).map_err(|error| Failure::failed(format!("{}: {error}", output.display())))?;
+    Ok(text)
 }
 
 impl Report {
@@ -124,7 +136,7 @@ impl Report {
     fn of(texts: &[(String, String)]) -> Self {
         let (mut runs, mut loads, mut probes, mut recoveries) =
             (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-        let (mut sweeps, mut skipped) = (Vec::new(), Vec::new());
+        let (mut sweeps, mut core_sweeps, mut skipped) = (Vec::new(), Vec::new(), Vec::new());
         for (path, text) in texts {
             let name = path.rsplit('/').next().unwrap_or(path);
             match Document::read(name, text) {
@@ -133,12 +145,18 @@ impl Report {
                 Ok(Document::Recovery(recovery)) => recoveries.push(*recovery),
                 Ok(Document::Groups(groups)) => loads.push(*groups),
                 Ok(Document::Partitions(sweep)) => sweeps.push(*sweep),
+                Ok(Document::Cores(sweep)) => core_sweeps.push(*sweep),
                 Ok(Document::Summary) => {}
                 Err(why) => skipped.push(format!("{path}: {why}")),
             }
         }
         let mut machines = section::group(runs);
-        section::place_sweeps(sweeps, &mut machines);
+        for sweep in sweeps {
+            section::host(&sweep.machine, &mut machines).partition_sweeps.push(sweep);
+        }
+        for sweep in core_sweeps {
+            section::host(&sweep.machine, &mut machines).core_sweeps.push(sweep);
+        }
         section::place_groups(loads, &mut machines);
         for probe in probes {
             match machines

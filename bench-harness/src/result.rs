@@ -272,6 +272,9 @@ pub(crate) struct Generator {
     /// The run is invalid only because of the generator's lag, which its latencies include.
     #[serde(default)]
     pub(crate) is_only_late: bool,
+    /// The fraction of the measurement window in which the busiest sender thread was not waiting.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) sender_busy: Option<f64>,
 }
 
 /// The resource usage of the broker's process in the measurement window, from /proc.

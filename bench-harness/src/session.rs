@@ -7,14 +7,14 @@ use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
-use crate::clock;
 use crate::failure::Failure;
 use crate::number::seconds;
 use crate::target::{BrokerPaths, Limits, RunningBroker, Target};
+use crate::{clock, cost, stop};
 
 /// Arguments shared by the commands that start brokers.
 #[derive(Debug, clap::Args)]
@@ -129,8 +129,28 @@ impl Session {
         self.kept.borrow_mut().remove(&target.label)
     }
 
-    pub(crate) fn kept_pids(&self) -> Vec<u32> {
-        self.kept.borrow().values().flat_map(RunningBroker::pids).collect()
+    /// Waits until the kept and the external brokers are idle, because deleting thousands of partitions
+    /// continues long after the response.
+    pub(crate) fn wait_until_idle(&self, targets: &[Target]) {
+        let mut pids: Vec<u32> = self.kept.borrow().values().flat_map(RunningBroker::pids).collect();
+        pids.extend(targets.iter().flat_map(|target| &target.pids));
+        pids.sort_unstable();
+        pids.dedup();
+        let cpu_s = || pids.iter().copied().filter_map(cost::cpu_seconds).sum::<f64>();
+        let deadline = Instant::now() + IDLE_TIMEOUT;
+        while !pids.is_empty() && !stop::is_requested() {
+            let before_s = cpu_s();
+            thread::sleep(IDLE_WINDOW);
+            if cpu_s() - before_s <= IDLE_CPU_SHARE * IDLE_WINDOW.as_secs_f64() {
+                return;
+            }
+            if Instant::now() >= deadline {
+                eprintln!(
+                    "warning: brokers are still busy after {IDLE_TIMEOUT:?}; this run shares their CPUs"
+                );
+                return;
+            }
+        }
     }
 
     /// The directory for the brokers' data.
@@ -201,6 +221,11 @@ fn is_in_memory(directory: &Path) -> bool {
     const RAMFS: u64 = 0x8584_58f6;
     rustix::fs::statfs(directory).is_ok_and(|facts| [TMPFS, RAMFS].contains(&(facts.f_type as u64)))
 }
+
+/// Longer than the built-in targets' delay before they delete a topic's files.
+const IDLE_WINDOW: Duration = Duration::from_millis(600);
+const IDLE_CPU_SHARE: f64 = 0.1;
+const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[cfg(test)]
 impl Session {

@@ -15,7 +15,7 @@ use crate::session::Session;
 use crate::stop;
 use crate::target::Target;
 use crate::trial::{LoadFn, Options, generator, invalid_reason};
-use crate::workload::{Arrivals, Workload};
+use crate::workload::Workload;
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -259,16 +259,7 @@ impl SweepRunner<'_, '_> {
 
     /// Measures one point and returns its index.
     fn point(&mut self, what: PointKind, rate: Option<f64>, share: Option<f64>) -> Result<usize, Failure> {
-        let mut workload = self.sweep.workload.clone();
-        workload.produce.rate = rate;
-        workload.produce.arrivals = match (rate, workload.produce.arrivals) {
-            (None, _) => Arrivals::Max,
-            (Some(_), Arrivals::Poisson) => Arrivals::Poisson,
-            (Some(_), _) => Arrivals::Fixed,
-        };
-        if rate.is_none() {
-            workload.produce.burst = None;
-        }
+        let workload = self.sweep.workload.at_rate(rate);
         let number = self.sweep.points.len();
         let of = rate
             .map_or_else(|| "maximum rate".to_owned(), |rate| format!("{} records/s", number::plain(rate)));

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use file::{Fsync, SHIPPED, Start, TargetFile};
-pub(crate) use limits::Limits;
+pub(crate) use limits::{Limits, run_on_cpus};
 pub(crate) use process::RunningBroker;
 
 use crate::failure::Failure;
@@ -197,7 +197,8 @@ impl Target {
     /// Rejects options that do not apply to commands that measure a broker only once.
     pub(crate) fn check_fresh(&self) -> Result<(), Failure> {
         if self.run_in_s.is_some() || !self.topic_config.is_empty() {
-            let why = "run-in and topic settings are only supported by compare, sweep, partitions and queue";
+            let why =
+                "run-in and topic settings are only supported by compare, sweep, partitions, cores and queue";
             return Err(Failure::usage(format!("{}: {why}", self.label)));
         }
         Ok(())
@@ -216,6 +217,16 @@ impl Target {
     /// The limits from the command line, falling back to those in the target file.
     pub(crate) fn limits(&self, overrides: &Limits) -> Limits {
         overrides.or_defaults(&self.file.limits)
+    }
+
+    /// Returns this target with the arguments that size it for a number of cores.
+    pub(crate) fn with_cores(&self, cores: u32) -> Self {
+        let mut target = self.clone();
+        if let Some(start) = target.file.start.as_mut().filter(|start| cores >= start.cores_arguments_from) {
+            let added = start.cores_arguments.iter().map(|it| it.replace("{cores}", &cores.to_string()));
+            start.arguments.extend(added);
+        }
+        target
     }
 
     /// Determines the version from the command's output, the jars or the target file.

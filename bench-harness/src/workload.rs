@@ -91,6 +91,10 @@ pub(crate) struct Produce {
     pub(crate) codec: String,
     #[serde(deserialize_with = "units::millis")]
     pub(crate) linger_ms: f64,
+    /// When the linger of a producer's oldest batch ends, all its batches are sent, as by the Java producer.
+    /// Otherwise each waits for its own linger, and a request rarely has more than a few.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) shared_linger: bool,
     #[serde(deserialize_with = "units::bytes")]
     pub(crate) batch_bytes: u32,
     /// The maximum number of requests in flight per connection.
@@ -158,6 +162,21 @@ pub(crate) enum StartPosition {
     Beginning,
 }
 
+impl Workload {
+    /// Returns this workload in an open loop at `rate`, or without one at maximum throughput.
+    pub(crate) fn at_rate(&self, rate: Option<f64>) -> Self {
+        let mut workload = self.clone();
+        workload.produce.rate = rate;
+        workload.produce.arrivals = match (rate, self.produce.arrivals) {
+            (None, _) => Arrivals::Max,
+            (Some(_), Arrivals::Poisson) => Arrivals::Poisson,
+            (Some(_), _) => Arrivals::Fixed,
+        };
+        workload.produce.burst = rate.and(self.produce.burst);
+        workload
+    }
+}
+
 impl Default for Topics {
     fn default() -> Self {
         Self { count: 1, partitions: 1, replication_factor: 1, config: Default::default(), prime: false }
@@ -181,6 +200,7 @@ impl Default for Produce {
             idempotent: false,
             codec: "none".into(),
             linger_ms: 0.0,
+            shared_linger: false,
             batch_bytes: 1 << 20,
             in_flight: 5,
         }

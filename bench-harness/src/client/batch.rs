@@ -24,7 +24,7 @@ pub(crate) struct Batch {
     pub(crate) first_sequence: u64,
     /// Total size of keys and values.
     pub(crate) payload_bytes: u64,
-    /// When the first record was added.
+    /// When the linger began: at the first record, or earlier if it is shared with other batches.
     pub(crate) opened_ns: i64,
     is_sealed: bool,
 }

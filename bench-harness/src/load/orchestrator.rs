@@ -404,6 +404,7 @@ impl Orchestrator<'_> {
             unsent,
             retried,
             nice,
+            sender_idle_ns: facts.sent.iter().filter_map(|report| report.idle_ns).min(),
             first_error: self.signals.first_error(),
             incomplete: self.incomplete,
             is_read,

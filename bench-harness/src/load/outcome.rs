@@ -35,6 +35,8 @@ pub(super) struct Measurements {
     pub(super) retried: u64,
     /// The nice value of the sender threads.
     pub(super) nice: i32,
+    /// The time that the busiest sender thread spent waiting in the measurement window.
+    pub(super) sender_idle_ns: Option<i64>,
     pub(super) first_error: Option<String>,
     pub(super) incomplete: Option<String>,
     /// Consumers reached the end of every partition.
@@ -93,6 +95,9 @@ pub(super) fn result(plan: &Plan, options: &Options, run: Measurements) -> RunRe
             overrun_s: run.overrun_s,
             nice: run.nice,
             is_only_late,
+            sender_busy: run
+                .sender_idle_ns
+                .map(|idle_ns| 1.0 - idle_ns as f64 / run.measured_ns.max(1) as f64),
         },
         all_cpus: run.all_cpus,
         broker: None,

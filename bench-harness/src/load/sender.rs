@@ -79,6 +79,8 @@ pub(crate) struct Sender {
     rejected: u64,
     /// Records that were retried.
     retried: u64,
+    /// The time spent waiting in the measurement window.
+    idle_ns: i64,
     tally: Tally,
     now_ns: i64,
     wall_ms: i64,
@@ -99,6 +101,8 @@ pub(crate) struct SenderReport {
     pub(crate) nice: i32,
     /// Records that were submitted and got no response.
     pub(crate) unacknowledged: u64,
+    /// The time spent waiting in the measurement window; `None` if the client has threads of its own.
+    pub(crate) idle_ns: Option<i64>,
 }
 
 /// Raises this thread's priority, if permitted. A load generator that waits for the broker to yield the CPU
@@ -151,6 +155,7 @@ impl Sender {
             outstanding: 0,
             rejected: 0,
             retried: 0,
+            idle_ns: 0,
             tally: Tally::new(index as usize, Side::Sender, Arc::clone(&signals), Some(ticks)),
             now_ns: clock::now_ns(),
             wall_ms: clock::wall_ms(),
@@ -168,11 +173,13 @@ impl Sender {
             self.advance_phase();
             self.send_dirty();
             let until_ns = self.next_wake_ns();
+            let waits_from_ns = clock::now_ns();
             if let Err(error) = self.poller.wait(until_ns, &mut ready) {
                 self.signals.fail(|| format!("the load generator failed to poll its sockets: {error}"));
                 break;
             }
             self.update_clock();
+            self.add_idle_time(waits_from_ns);
             self.handle_readiness(&ready);
         }
         self.report()
@@ -181,6 +188,12 @@ impl Sender {
     fn update_clock(&mut self) {
         self.now_ns = clock::now_ns();
         self.tally.advance_to(self.now_ns);
+    }
+
+    fn add_idle_time(&mut self, from_ns: i64) {
+        if let Some(times) = self.signals.times() {
+            self.idle_ns += (self.now_ns.min(self.signals.until_ns()) - from_ns.max(times.measure_ns)).max(0);
+        }
     }
 
     fn handle_readiness(&mut self, ready: &[Readiness]) {
@@ -307,6 +320,7 @@ impl Sender {
             retried: self.retried,
             nice: nice(),
             unacknowledged,
+            idle_ns: Some(self.idle_ns),
         }
     }
 }

@@ -77,6 +77,10 @@ pub(crate) struct Point {
 }
 
 impl Pace {
+    pub(crate) fn of(rate: Option<f64>) -> Self {
+        if rate.is_some() { Self::Paced } else { Self::Peak }
+    }
+
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Paced => "paced",
@@ -89,7 +93,7 @@ impl Measurement {
     /// Returns `None` if the run is not counted. Runs that are invalid only because of generator lag do
     /// count: lag only adds latency, and a faster broker tolerates less of it, so dropping them would keep
     /// only a fast broker's worst runs.
-    pub(super) fn of_run(result: &RunResult) -> Option<Self> {
+    pub(crate) fn of_run(result: &RunResult) -> Option<Self> {
         let is_counted = match result.outcome {
             Outcome::Valid => true,
             Outcome::Invalid { .. } => result.generator.is_only_late,

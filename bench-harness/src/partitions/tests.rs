@@ -8,7 +8,7 @@ use crate::result::{
 use crate::stop::Stop;
 use crate::target::tests::{SERVE, fake, scratch};
 
-fn result(workload: &Workload, p99_us: f64) -> RunResult {
+pub(crate) fn result(workload: &Workload, p99_us: f64) -> RunResult {
     let ack = Percentiles { count: 1, p50_us: p99_us / 2.0, p99_us, ..Percentiles::default() };
     RunResult {
         format: FORMAT,

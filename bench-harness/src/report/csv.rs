@@ -2,13 +2,15 @@
 //! those of ordinary runs.
 
 use super::Report;
+use super::cores::CoreSweep;
 use super::groups::GroupsRun;
 use super::partitions::PartitionSweep;
 use super::run::{Run, Validity};
+use crate::cores::findings::Sample as CoresSample;
 use crate::figure::Figure;
 use crate::groups::findings;
 use crate::machine::HostFacts;
-use crate::partitions::findings::Sample;
+use crate::partitions::findings::{Measurement, Pace, Sample};
 use crate::quantity::QUANTITIES;
 use crate::result::TargetFacts;
 
@@ -40,6 +42,7 @@ const OF_GROUPS: &[(&str, Text<GroupsRun>)] = &[
 pub(super) fn table(report: &Report) -> String {
     let mut lines: Vec<Vec<Cell>> = report.runs().map(of_run).chain(report.groups().map(of_groups)).collect();
     lines.extend(report.machines.iter().flat_map(|machine| &machine.partition_sweeps).flat_map(of_sweep));
+    lines.extend(report.machines.iter().flat_map(|machine| &machine.core_sweeps).flat_map(of_core_sweep));
     let mut names: Vec<&str> = Vec::new();
     for (name, _) in lines.iter().flatten() {
         if !names.contains(name) {
@@ -88,28 +91,76 @@ fn of_groups(groups: &GroupsRun) -> Vec<Cell> {
 
 fn of_sweep(sweep: &PartitionSweep) -> Vec<Vec<Cell>> {
     let line = |sample: &Sample| {
-        let validity = match (&sample.trouble, &sample.measurement) {
+        let line = SweepLine {
+            file: sample.file.as_deref(),
+            target: &sample.target,
+            pace: sample.pace,
+            count: ("partitions", sample.partitions),
+            trouble: sample.trouble.as_deref(),
+            measurement: sample.measurement,
+        };
+        line.cells(&sweep.machine, &sweep.findings.workload.name)
+    };
+    sweep.findings.samples.iter().map(line).collect()
+}
+
+fn of_core_sweep(sweep: &CoreSweep) -> Vec<Vec<Cell>> {
+    let line = |sample: &CoresSample| {
+        let line = SweepLine {
+            file: sample.file.as_deref(),
+            target: &sample.target,
+            pace: Pace::of(sample.rate),
+            count: ("cores", sample.cores),
+            trouble: sample.trouble.as_deref(),
+            measurement: sample.measurement,
+        };
+        let mut placements = sweep.findings.placements.iter();
+        let is_oversubscribed = placements.any(|it| it.cores == sample.cores && it.is_oversubscribed);
+        let mut cells = line.cells(&sweep.machine, &sweep.findings.workload.name);
+        cells.extend([
+            ("asked_per_s", figure(sample.rate)),
+            ("is_oversubscribed", is_oversubscribed.to_string()),
+            ("is_generator_limited", sample.is_generator_limited.to_string()),
+        ]);
+        cells
+    };
+    sweep.findings.samples.iter().map(line).collect()
+}
+
+/// One run of a sweep over partition counts or core counts.
+struct SweepLine<'s> {
+    file: Option<&'s str>,
+    target: &'s str,
+    pace: Pace,
+    /// The column and the value of what the sweep varies.
+    count: (&'static str, u32),
+    trouble: Option<&'s str>,
+    measurement: Option<Measurement>,
+}
+
+impl SweepLine<'_> {
+    fn cells(&self, machine: &HostFacts, workload: &str) -> Vec<Cell> {
+        let measured = self.measurement;
+        let validity = match (self.trouble, measured) {
             (None, _) => "VALID",
             (Some(_), Some(_)) => "LATE",
             (Some(_), None) => "INVALID",
         };
-        let measured = sample.measurement.as_ref();
         vec![
-            ("file", quoted(sample.file.as_deref().unwrap_or_default())),
-            ("machine", quoted(&sweep.machine.title())),
-            ("workload", quoted(&format!("{}, {}", sweep.findings.workload.name, sample.pace.name()))),
-            ("target", quoted(&sample.target)),
+            ("file", quoted(self.file.unwrap_or_default())),
+            ("machine", quoted(&machine.title())),
+            ("workload", quoted(&format!("{workload}, {}", self.pace.name()))),
+            ("target", quoted(self.target)),
             ("standing", validity.to_owned()),
-            ("why", quoted(sample.trouble.as_deref().unwrap_or_default())),
-            ("partitions", sample.partitions.to_string()),
+            ("why", quoted(self.trouble.unwrap_or_default())),
+            (self.count.0, self.count.1.to_string()),
             ("acked_per_s", figure(measured.map(|it| it.acked_per_s))),
             ("ack_p50_us", figure(measured.and_then(|it| it.ack_p50_us))),
             ("ack_p99_us", figure(measured.and_then(|it| it.ack_p99_us))),
             ("cpu_us_per_record", figure(measured.and_then(|it| it.cpu_us_per_record))),
             ("resident_mib", figure(measured.and_then(|it| it.resident_mib))),
         ]
-    };
-    sweep.findings.samples.iter().map(line).collect()
+    }
 }
 
 /// The fields that all kinds of run have.

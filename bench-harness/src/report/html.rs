@@ -2,9 +2,9 @@
 
 use std::fmt::Write as _;
 
+use super::count_sweep::CountSweep;
 use super::description::describe_workload;
 use super::loads::{self, GroupsLoad};
-use super::partitions::{self, PartitionSweep};
 use super::run::Validity;
 use super::section::{Machine, Section};
 use super::sentences::{host_problems, machine_title, warnings};
@@ -39,7 +39,7 @@ pub(super) fn page(report: &Report) -> String {
 pub(super) fn picture(report: &Report) -> Option<String> {
     let machines = report.machines.iter();
     let mut plots = machines.flat_map(|machine| {
-        let sweeps = machine.partition_sweeps.iter().flat_map(|sweep| sweep.plots(&machine.targets, "plot"));
+        let sweeps = machine.sweeps().flat_map(|sweep| sweep.plots(&machine.targets, "plot"));
         sweeps.chain(machine.sections.iter().flat_map(|section| plots::of(section, &machine.targets, "plot")))
     });
     plots.next().map(|plot| plot.file(STYLE))
@@ -83,7 +83,7 @@ fn write_machine(machine: &Machine, at: usize, out: &mut String) {
             out.push_str("</ul>\n");
         }
     }
-    for (index, sweep) in machine.partition_sweeps.iter().enumerate() {
+    for (index, sweep) in machine.sweeps().enumerate() {
         write_sweep(sweep, machine, &format!("m{at}p{index}"), out);
     }
     for (index, section) in machine.sections.iter().enumerate() {
@@ -118,11 +118,11 @@ fn warn(validity: &Validity, target: &str, file: &str, out: &mut String) {
     }
 }
 
-fn write_sweep(sweep: &PartitionSweep, machine: &Machine, id: &str, out: &mut String) {
+fn write_sweep(sweep: &dyn CountSweep, machine: &Machine, id: &str, out: &mut String) {
     let _ = writeln!(
         out,
         "<section class=\"workload\">\n<h3>{}</h3>\n<p class=\"description\">{}</p>",
-        partitions::TITLE,
+        sweep.title(),
         escaped(&sweep.description())
     );
     for warning in sweep.warnings() {

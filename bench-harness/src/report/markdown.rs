@@ -7,7 +7,7 @@ use super::loads::{self, GroupsLoad};
 use super::run::Validity;
 use super::section::{Machine, Section};
 use super::sentences::{host_problems, machine_title, warnings};
-use super::{Report, overview, partitions, recovery, summary};
+use super::{Report, overview, recovery, summary};
 
 pub(super) fn page(report: &Report) -> String {
     let mut out = String::from("# millstream-bench\n\n");
@@ -31,8 +31,8 @@ pub(super) fn page(report: &Report) -> String {
             }
             out.push('\n');
         }
-        for sweep in &machine.partition_sweeps {
-            let _ = writeln!(out, "### {}\n\n{}\n", partitions::TITLE, sweep.description());
+        for sweep in machine.sweeps() {
+            let _ = writeln!(out, "### {}\n\n{}\n", sweep.title(), sweep.description());
             for warning in sweep.warnings() {
                 let _ = writeln!(out, "> {warning}\n");
             }

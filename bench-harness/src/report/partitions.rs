@@ -2,6 +2,7 @@
 
 use serde::Deserialize;
 
+use super::count_sweep::{CountSweep, color_of};
 use super::description::describe_workload;
 use super::plot::{Axis, Kind, Plot, Series};
 use super::table::{Column, Row, Table};
@@ -10,8 +11,6 @@ use crate::machine::HostFacts;
 use crate::number;
 use crate::partitions::findings::{BARE_DISK, Pace, PartitionsResult, Point};
 use crate::result::{FORMAT, TargetFacts};
-
-pub(super) const TITLE: &str = "By partition count";
 
 #[derive(Debug, Deserialize)]
 pub(super) struct PartitionSweep {
@@ -36,17 +35,12 @@ const COLUMNS: &[(&str, &str, f64, FigureOf)] = &[
     ("memory", "MiB", 1.0, |point| point.resident_mib.as_ref()),
 ];
 
-impl PartitionSweep {
-    pub(super) fn read(value: serde_json::Value) -> Result<Self, String> {
-        let sweep: Self =
-            serde_json::from_value(value).map_err(|error| format!("not a result of partitions: {error}"))?;
-        if sweep.format != FORMAT {
-            return Err(format!("unsupported format {}; this program reads {FORMAT}", sweep.format));
-        }
-        Ok(sweep)
+impl CountSweep for PartitionSweep {
+    fn title(&self) -> &'static str {
+        "By partition count"
     }
 
-    pub(super) fn description(&self) -> String {
+    fn description(&self) -> String {
         let mut smallest = self.findings.workload.clone();
         smallest.topics.count = 1;
         smallest.topics.partitions = self.counts().first().map_or(0, |count| *count as u32);
@@ -58,7 +52,7 @@ impl PartitionSweep {
         )
     }
 
-    pub(super) fn warnings(&self) -> Vec<String> {
+    fn warnings(&self) -> Vec<String> {
         let findings = &self.findings;
         let mut warnings = Vec::new();
         if !findings.complete {
@@ -88,8 +82,7 @@ impl PartitionSweep {
         warnings
     }
 
-    /// `palette` lists the host's other targets, so that each keeps its color.
-    pub(super) fn plots(&self, palette: &[String], id: &str) -> Vec<Plot> {
+    fn plots(&self, palette: &[String], id: &str) -> Vec<Plot> {
         let values = |series: &[Series]| -> Vec<f64> {
             series.iter().flat_map(|it| it.parts.iter().flatten()).map(|(_, y)| *y).collect()
         };
@@ -123,8 +116,19 @@ impl PartitionSweep {
         plots.into_iter().filter(|plot| !plot.series.is_empty()).collect()
     }
 
-    pub(super) fn tables(&self) -> Vec<Table> {
+    fn tables(&self) -> Vec<Table> {
         [Pace::Paced, Pace::Peak].into_iter().filter_map(|pace| self.table(pace)).collect()
+    }
+}
+
+impl PartitionSweep {
+    pub(super) fn read(value: serde_json::Value) -> Result<Self, String> {
+        let sweep: Self =
+            serde_json::from_value(value).map_err(|error| format!("not a result of partitions: {error}"))?;
+        if sweep.format != FORMAT {
+            return Err(format!("unsupported format {}; this program reads {FORMAT}", sweep.format));
+        }
+        Ok(sweep)
     }
 
     fn table(&self, pace: Pace) -> Option<Table> {
@@ -153,10 +157,7 @@ impl PartitionSweep {
         let mut series = Vec::new();
         for target in self.findings.targets.iter().map(|target| target.name.as_str()).chain([BARE_DISK]) {
             let title = self.title_of(target);
-            let color = palette.iter().position(|known| *known == title).unwrap_or_else(|| {
-                palette.push(title.clone());
-                palette.len() - 1
-            });
+            let color = color_of(&title, &mut palette);
             let points: Vec<&Point> =
                 self.findings.points.iter().filter(|it| it.target == target && it.pace == pace).collect();
             for (suffix, kind, of) in lines {

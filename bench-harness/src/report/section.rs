@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use super::cores::CoreSweep;
+use super::count_sweep::CountSweep;
 use super::groups::GroupsRun;
 use super::partitions::PartitionSweep;
 use super::probe::Probe;
@@ -21,6 +23,7 @@ pub(super) struct Machine {
     pub(super) recoveries: Vec<Recovery>,
     pub(super) groups: Vec<GroupsRun>,
     pub(super) partition_sweeps: Vec<PartitionSweep>,
+    pub(super) core_sweeps: Vec<CoreSweep>,
 }
 
 /// The runs of one workload.
@@ -53,17 +56,15 @@ pub(super) fn group(runs: Vec<Run>) -> Vec<Machine> {
     machines.into_iter().map(|(_, machine)| machine).collect()
 }
 
-/// Adds each partition sweep to its host.
-pub(super) fn place_sweeps(sweeps: Vec<PartitionSweep>, machines: &mut Vec<Machine>) {
-    for sweep in sweeps {
-        let identity = Some(sweep.machine.identity());
-        let at = machines.iter().position(|it| it.facts.as_ref().map(HostFacts::identity) == identity);
-        let at = at.unwrap_or_else(|| {
-            machines.push(Machine { facts: Some(sweep.machine.clone()), ..Machine::default() });
-            machines.len() - 1
-        });
-        machines[at].partition_sweeps.push(sweep);
-    }
+/// Returns the host with these facts, which is added if it is new.
+pub(super) fn host<'m>(facts: &HostFacts, machines: &'m mut Vec<Machine>) -> &'m mut Machine {
+    let identity = Some(facts.identity());
+    let at = machines.iter().position(|it| it.facts.as_ref().map(HostFacts::identity) == identity);
+    let at = at.unwrap_or_else(|| {
+        machines.push(Machine { facts: Some(facts.clone()), ..Machine::default() });
+        machines.len() - 1
+    });
+    &mut machines[at]
 }
 
 /// Adds each `groups` result to its host. A result from an external broker has no disk facts, and is matched
@@ -90,6 +91,11 @@ pub(super) fn place_groups(mut loads: Vec<GroupsRun>, machines: &mut Vec<Machine
 }
 
 impl Machine {
+    pub(super) fn sweeps(&self) -> impl Iterator<Item = &dyn CountSweep> {
+        let partitions = self.partition_sweeps.iter().map(|sweep| sweep as &dyn CountSweep);
+        partitions.chain(self.core_sweeps.iter().map(|sweep| sweep as &dyn CountSweep))
+    }
+
     fn add(&mut self, run: Run) {
         let target = run.target();
         if !self.targets.contains(&target) {

@@ -71,6 +71,12 @@ pub(crate) struct Start {
     pub(crate) command_variable: Option<String>,
     #[serde(default)]
     pub(crate) arguments: Vec<String>,
+    /// Arguments that the `cores` command appends, with `{cores}` replaced by the core count.
+    #[serde(default)]
+    pub(crate) cores_arguments: Vec<String>,
+    /// The smallest core count that gets `cores_arguments`.
+    #[serde(default)]
+    pub(crate) cores_arguments_from: u32,
     #[serde(default)]
     pub(crate) environment: BTreeMap<String, String>,
     /// Commands that initialize a fresh directory, run in order.

@@ -44,7 +44,7 @@ impl Limits {
         }
     }
 
-    fn cpu_list(&self) -> Result<Option<Vec<usize>>, String> {
+    pub(crate) fn cpu_list(&self) -> Result<Option<Vec<usize>>, String> {
         let Some(text) = &self.cpus else { return Ok(None) };
         parsed_cpus(text).map(Some).ok_or_else(|| {
             format!(
@@ -123,6 +123,16 @@ pub(crate) fn spawn_under<T>(
         applied.limits.push(Limit { of: "memory".into(), requested: format!("{mib} MiB"), applied: how });
     }
     Ok((spawned, applied))
+}
+
+/// Calls `work` with this thread, and the threads that it starts, confined to `cpus`.
+pub(crate) fn run_on_cpus<T>(cpus: &[usize], work: impl FnOnce() -> T) -> Result<T, String> {
+    let before =
+        sched_getaffinity(None).map_err(|error| format!("failed to read the CPU affinity: {error}"))?;
+    let done = set_cpus(cpus).map(|()| work());
+    // This cannot fail, because the value was allowed before.
+    let _ = sched_setaffinity(None, &before);
+    done.ok_or_else(|| format!("failed to set the CPU affinity to {cpus:?}"))
 }
 
 /// Sets this thread's CPU affinity. Returns `None` if a CPU does not exist or is not allowed.

@@ -14,6 +14,7 @@ pub(crate) const SHIPPED: &[(&str, &str)] = &[
     ("small-100b", include_str!("../../workloads/small-100b.toml")),
     ("big-1m", include_str!("../../workloads/big-1m.toml")),
     ("partitions-1k", include_str!("../../workloads/partitions-1k.toml")),
+    ("keyed-1k", include_str!("../../workloads/keyed-1k.toml")),
     ("many-partitions", include_str!("../../workloads/many-partitions.toml")),
     ("many-partitions-10k", include_str!("../../workloads/many-partitions-10k.toml")),
     ("many-clients", include_str!("../../workloads/many-clients.toml")),

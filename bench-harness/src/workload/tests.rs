@@ -36,6 +36,9 @@ fn built_in_workloads_have_the_expected_parameters() {
     assert_eq!(load("fan-out").unwrap().consume.consumers, 20);
     assert!(load("catch-up").unwrap().consume.backlog_records > 0);
     assert!(load("burst").unwrap().produce.burst.is_some());
+    let keyed = load("keyed-1k").unwrap();
+    assert_eq!((keyed.produce.producers, keyed.records.bytes, keyed.topics.partitions), (100, 1024, 512));
+    assert!(keyed.produce.shared_linger && matches!(keyed.records.keys, Keys::Uniform { .. }));
     let many = load("many-partitions-10k").unwrap();
     assert_eq!(many.topics.count * many.topics.partitions, 10_000);
 }

@@ -89,6 +89,18 @@ fn groups_requires_exactly_one_broker() {
 }
 
 #[test]
+fn cores_rejects_what_it_cannot_measure() {
+    let check = |arguments: &[&str], expected: &str| {
+        let (code, _, err) = bench(&[&["cores"], arguments].concat());
+        assert!(code == 2 && err.contains(expected), "{arguments:?}: {code}: {err}");
+    };
+    check(&["--target", "kafka", "--target", "external"], "external is an external broker");
+    check(&["--target", "kafka", "--counts", "1,0"], "0 is not in 1..=1024");
+    check(&["--target", "kafka", "--cpus", "x"], "expected a list such as 0-3,6");
+    check(&["--target", "kafka", "--rate", "0"], "produce.rate: 0 records per second");
+}
+
+#[test]
 fn import_omb_converts_a_workload() {
     let yaml = "name: x\ntopics: 1\npartitionsPerTopic: 4\nmessageSize: 100\nsubscriptionsPerTopic: 1\n\
                 producersPerTopic: 1\nproducerRate: 500\ntestDurationMinutes: 1\n";

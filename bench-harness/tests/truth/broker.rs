@@ -80,6 +80,8 @@ struct State {
     injected: Mutex<InjectedFaults>,
     /// Each record's scheduled send time and response time, in `CLOCK_MONOTONIC`.
     response_times: Mutex<Vec<(i64, i64)>>,
+    /// The number of batches in each Produce request.
+    request_batches: Mutex<Vec<usize>>,
 }
 
 /// A response that is waiting to be sent.
@@ -115,6 +117,7 @@ impl FakeBroker {
             is_dead: AtomicBool::new(false),
             injected: Mutex::default(),
             response_times: Mutex::default(),
+            request_batches: Mutex::default(),
         });
         let accepting = Arc::clone(&state);
         thread::spawn(move || {
@@ -133,6 +136,13 @@ impl FakeBroker {
     /// The log end offsets of all partitions.
     pub(crate) fn end_offsets(&self) -> Vec<i64> {
         self.state.topics.lock().unwrap().values().flatten().map(|partition| partition.next_offset).collect()
+    }
+
+    /// The median number of batches in a Produce request.
+    pub(crate) fn batches_per_request(&self) -> usize {
+        let mut counts = self.state.request_batches.lock().unwrap().clone();
+        counts.sort_unstable();
+        counts[counts.len() / 2]
     }
 
     pub(crate) fn injected(&self) -> InjectedFaults {
@@ -369,6 +379,8 @@ impl State {
     }
 
     fn produce(&self, request: ProduceRequest) -> ProduceResponse {
+        let batches = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum();
+        self.request_batches.lock().unwrap().push(batches);
         let mut topics = self.topics.lock().unwrap();
         let mut responses = Vec::new();
         for topic in request.topic_data {

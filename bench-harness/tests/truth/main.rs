@@ -17,6 +17,7 @@ use serde_json::Value;
 use broker::{Behavior, FakeBroker};
 
 mod broker;
+mod keyed;
 
 /// Timing-sensitive tests take the write lock to run alone; all others take the read lock.
 static MACHINE: RwLock<()> = RwLock::new(());

@@ -327,6 +327,7 @@ impl Sender {
             retried: 0,
             nice: 0,
             unacknowledged,
+            idle_ns: None,
         }
     }
 }

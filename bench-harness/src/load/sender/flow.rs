@@ -140,11 +140,34 @@ impl Sender {
         self.pool.used_bytes += record_bytes;
         let lingers = self.plan.linger_ns > 0;
         if is_new && lingers {
-            self.lingering.push_back((self.now_ns + self.plan.linger_ns, at as u32, slot));
+            self.start_linger(at, slot);
         }
         if filled || (is_new && !lingers) {
             self.make_ready(at, slot);
         }
+    }
+
+    fn start_linger(&mut self, at: usize, slot: u32) {
+        let shared = &mut self.producers[at].lingering;
+        if shared.is_empty() {
+            self.lingering.push_back((self.now_ns + self.plan.linger_ns, at as u32, slot));
+        }
+        if self.plan.workload.produce.shared_linger {
+            shared.push(slot);
+        }
+    }
+
+    /// Makes the batches that share a linger deadline due. They stay open, and so keep growing while their
+    /// connection is busy.
+    fn end_shared_linger(&mut self, at: usize) {
+        let mut slots = std::mem::take(&mut self.producers[at].lingering);
+        for slot in slots.drain(..) {
+            if let Some(open) = &mut self.producers[at].queue(slot).open {
+                open.opened_ns = open.opened_ns.min(self.now_ns - self.plan.linger_ns);
+            }
+            self.make_ready(at, slot);
+        }
+        self.producers[at].lingering = slots;
     }
 
     /// Sends one record to each slot from `first_slot` on. Returns the slot to continue with, if any.
@@ -249,6 +272,7 @@ impl Sender {
     pub(super) fn fire_timers(&mut self) {
         let now_ns = self.now_ns;
         while let Some((at, slot)) = take_due(&mut self.lingering, now_ns) {
+            self.end_shared_linger(at);
             self.make_ready(at, slot);
         }
         while let Some((at, slot)) = take_due(&mut self.paused, now_ns) {

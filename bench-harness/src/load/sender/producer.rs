@@ -26,13 +26,17 @@ pub(crate) struct Producer {
     pub(super) connections: Vec<ProduceConnection>,
     /// The round-robin position among slots, or among topics if the key selects the partition.
     pub(super) round_robin: u32,
+    /// With `shared_linger`, the slots whose batches wait for the producer's one linger deadline.
+    pub(super) lingering: Vec<u32>,
 }
 
 impl Producer {
     pub(crate) fn new(id: u32, identity: ProducerIdentity, slots: u32) -> Self {
         let queues = (0..slots).map(|_| None).collect();
         // Producers start at different partitions, so that they do not all hit the same one at once.
-        Self { id, identity, is_broken: false, queues, connections: Vec::new(), round_robin: id % slots }
+        let round_robin = id % slots;
+        let (connections, lingering) = Default::default();
+        Self { id, identity, is_broken: false, queues, connections, round_robin, lingering }
     }
 
     #[inline]
