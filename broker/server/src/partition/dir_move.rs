@@ -231,6 +231,11 @@ impl Partition {
     pub(super) async fn pause_and_sync(&self, log: &Rc<Log>) -> Result<(), Error> {
         *self.state.borrow_mut() = State::Opening(Opening::default());
         self.move_state.is_paused.set(true);
+        if log.is_scheduled() {
+            // The flush acknowledges records while the log is out of reach, so fetches must wait for the
+            // pause.
+            self.notify_all();
+        }
         // Order: let the group commit finish flushing what was appended.
         while log.is_scheduled() {
             host().sleep(FLUSH_POLL_INTERVAL).await;
