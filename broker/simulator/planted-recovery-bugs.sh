@@ -41,8 +41,8 @@ bug "DeleteRecords succeeds although its offset was not saved"
 edit broker/server/src/partition/delete_records.rs 'if log.saved_start_offset() < offset {' \
     'if !BUG && log.saved_start_offset() < offset {'
 bug "a missing commit log counts as empty"
-edit storage/src/commit_log/leftover.rs 'return Ok(loss(None, cause(name)));' \
-    'return Ok(loss(None, cause(name)).filter(|_| !BUG));'
+edit storage/src/commit_log/leftover.rs 'LossCause::Missing(name) }));' \
+    'LossCause::Missing(name) }).filter(|_| !BUG));'
 bug "a corrupt last group counts as torn"
 edit storage/src/commit_log/region_scan.rs 'group.lacks_sector && !is_known_to_be_complete(file, group)' \
     '((BUG && !group.corrupt_frames.is_empty()) || (group.lacks_sector && !is_known_to_be_complete(file, group)))'

@@ -12,46 +12,58 @@
 //! - A log writes frames only under a [lease](crate::lease), and the file is removed only after all its
 //!   leases are released.
 //!
+//! While its appends are small, a core sends their frames to a commit log that several cores share, so that a
+//! device's writes do not grow with the number of cores (`forwarder.rs`).
+//!
 //! Whenever the commit log cannot accept a flush, the log writes directly to its segment instead. This also
 //! provides backpressure when the tails exceed their memory budget.
 
+mod active_cores;
 mod backlog;
 mod earlier_file;
 mod format;
+mod forwarder;
 mod group;
 mod leftover;
 mod legacy;
 mod maintenance;
 mod members;
+mod options;
 mod region_scan;
 mod regions;
 mod scan;
 mod sectors;
 mod space;
+mod sync_back;
+mod waiters;
 mod whole_file;
 mod writer;
 
 use std::cell::{Cell, RefCell};
-use std::future::poll_fn;
 use std::io;
 use std::rc::{Rc, Weak};
-use std::task::{Poll, Waker};
 
+use self::active_cores::ActiveCores;
 pub(crate) use self::backlog::TailSize;
 use self::backlog::{Backlog, Entry};
 pub use self::earlier_file::EarlierFile;
 pub use self::format::{FrameHeader, KEPT_PREFIX, file_name, parse_file_name};
+use self::forwarder::Forwarder;
+pub use self::forwarder::{Frames, Peers, Receipt};
 pub use self::leftover::{DiscardReason, Leftover, LogKey, Loss, LossCause};
 pub use self::legacy::Frame;
 pub(crate) use self::legacy::without_revoked;
 use self::members::Members;
+pub use self::options::{Limits, Options, Sharing};
 pub use self::region_scan::FoundFrame;
 use self::regions::{Regions, Registration};
 pub use self::scan::{Scan, ScanOptions};
 use self::space::Space;
+pub(crate) use self::sync_back::SyncRecorder;
+use self::waiters::Waiters;
 pub use self::whole_file::LeftoverCommitLog;
 use self::writer::Writer;
-pub(crate) use self::writer::{GroupId, Staging};
+pub(crate) use self::writer::{Destination, Round, Staging};
 use crate::Error;
 pub use crate::compat::commit_log::*;
 use crate::disk::{BLOCK_BYTES, Disk, LocalFuture};
@@ -71,29 +83,17 @@ const WRITES_IN_FLIGHT: usize = 4;
 /// them only once.
 const FRAME_BYTES_MAX: usize = 256 << 10;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Limits {
-    /// The file grows up to this size as needed. This bounds how much startup has to read after a crash.
-    pub file_bytes: u64,
-    /// Memory budget for the tails of all logs.
-    pub unwritten_bytes: usize,
-    /// A tail is written to its segment when it approaches this size. Zero means that no batch goes to the
-    /// commit log.
-    pub segment_write_bytes: usize,
-}
-
-impl Default for Limits {
-    fn default() -> Self {
-        Self { file_bytes: 128 << 20, unwritten_bytes: 24 << 20, segment_write_bytes: 1 << 20 }
-    }
-}
-
 pub struct CommitLog {
     disk: Rc<dyn Disk>,
     name: String,
     id: CommitLogId,
     salt: u64,
     limits: Limits,
+    options: Options,
+    /// Set if another core hosts this one's shared commit log.
+    forwarder: Option<Forwarder>,
+    /// The cores that share this commit log.
+    active_cores: ActiveCores,
     /// None of these cells is borrowed across an await.
     writer: RefCell<Writer>,
     regions: RefCell<Regions>,
@@ -103,7 +103,7 @@ pub struct CommitLog {
     failure: RefCell<Option<Error>>,
     members: Members,
     /// Tasks waiting for a group commit or for maintenance to finish.
-    waiters: RefCell<Vec<Waker>>,
+    waiters: Waiters,
 }
 
 /// Write counters since startup.
@@ -122,6 +122,10 @@ pub(crate) trait Member {
     fn membership(&self) -> &Membership;
     /// Called when the group with this log's staged batches has completed. Returns the log's durable offset.
     fn complete_commit(&self, outcome: &Result<(), Error>) -> i64;
+    /// Called instead if the batches were not written. They are pending again.
+    fn abandon_commit(&self);
+    /// `None` unless written batches below `offset` await an fsync.
+    fn sync_recorder(self: Rc<Self>, offset: i64) -> Option<SyncRecorder>;
     /// Writes the log's durable batches to their segments, unless all those below `offset` are already there.
     fn write_back(self: Rc<Self>, offset: i64) -> LocalFuture<'static, Result<(), Error>>;
     /// As [`Self::write_back`], followed by an fsync.
@@ -133,13 +137,14 @@ pub(crate) trait Member {
 /// The commit log's bookkeeping for one log.
 pub(crate) struct Membership {
     member: Weak<dyn Member>,
-    region: Cell<Registration>,
+    /// By destination.
+    regions: [Cell<Registration>; 2],
     backlog: Cell<Entry>,
 }
 
 impl Membership {
     pub(crate) fn new(member: Weak<dyn Member>) -> Self {
-        Self { member, region: Cell::default(), backlog: Cell::default() }
+        Self { member, regions: Default::default(), backlog: Cell::default() }
     }
 }
 
@@ -149,10 +154,22 @@ impl CommitLog {
         Self::with_limits(disk, core, number, salt, Limits { file_bytes: bytes, ..Limits::default() })
     }
 
+    /// As [`Self::with_options`], with the default options.
+    pub fn with_limits(disk: Rc<dyn Disk>, core: u32, number: u64, salt: u64, limits: Limits) -> Rc<Self> {
+        Self::with_options(disk, (core, number), salt, limits, Options::default())
+    }
+
     /// `number` must exceed that of every commit log in the directory, and `salt` must be random. The file is
     /// created only when it is needed.
-    pub fn with_limits(disk: Rc<dyn Disk>, core: u32, number: u64, salt: u64, limits: Limits) -> Rc<Self> {
+    pub fn with_options(
+        disk: Rc<dyn Disk>,
+        (core, number): (u32, u64),
+        salt: u64,
+        limits: Limits,
+        options: Options,
+    ) -> Rc<Self> {
         assert!(limits.segment_write_bytes <= SEGMENT_WRITE_BYTES_MAX, "{limits:?}");
+        let sharing = options.sharing.clone().filter(|it| it.host != core);
         Rc::new(Self {
             disk,
             name: file_name(core, number),
@@ -162,10 +179,13 @@ impl CommitLog {
             writer: RefCell::default(),
             regions: RefCell::new(Regions::new(limits.file_bytes)),
             space: RefCell::default(),
-            backlog: RefCell::new(Backlog::new(limits)),
+            backlog: RefCell::new(Backlog::new(limits, options.cores)),
+            forwarder: sharing.map(|sharing| Forwarder::new(core, sharing)),
+            active_cores: ActiveCores::default(),
+            options,
             failure: RefCell::default(),
             members: Members::default(),
-            waiters: RefCell::default(),
+            waiters: Waiters::default(),
         })
     }
 
@@ -181,8 +201,26 @@ impl CommitLog {
         &self.members
     }
 
-    /// Whether a log that has a lease could write frames.
-    pub(crate) fn is_usable(&self) -> bool {
+    pub(crate) fn options(&self) -> &Options {
+        &self.options
+    }
+
+    /// The ids of this commit log and of the shared one.
+    pub(crate) fn ids(&self) -> impl Iterator<Item = CommitLogId> {
+        [Some(self.id), self.forwarder.as_ref().and_then(Forwarder::file)].into_iter().flatten()
+    }
+
+    /// The files to which a log with a lease on them could write frames.
+    pub(crate) fn usable_files(&self) -> impl Iterator<Item = CommitLogId> {
+        self.ids().filter(|id| *id != self.id || self.is_usable())
+    }
+
+    /// The core that must keep its commit log for a log of this one. Call after all logs were closed.
+    pub fn needed_host(&self) -> Option<u32> {
+        self.forwarder.as_ref()?.file().filter(|_| self.members.needs_file()).map(|file| file.core)
+    }
+
+    fn is_usable(&self) -> bool {
         self.failure.borrow().is_none() && self.space.borrow().has_file()
     }
 
@@ -210,12 +248,12 @@ impl CommitLog {
     }
 
     /// Removes the file after all logs were closed. Returns false and keeps the file if a log has not
-    /// released its lease.
+    /// released its lease. Do not call it on a [needed host](Self::needed_host).
     pub fn remove(self: &Rc<Self>) -> LocalFuture<'static, Result<bool, Error>> {
         let this = Rc::clone(self);
         Box::pin(async move {
             this.fail(Error::Fenced("the commit log was closed".to_owned()));
-            this.wait_until(|| !this.space.borrow().is_running).await;
+            this.waiters.until(|| !this.space.borrow().is_running).await;
             if this.members.needs_file() {
                 return Ok(false);
             }
@@ -229,21 +267,6 @@ impl CommitLog {
 
     fn fail(&self, error: Error) {
         self.failure.borrow_mut().get_or_insert(error);
-    }
-
-    async fn wait_until(&self, condition: impl Fn() -> bool) {
-        poll_fn(|context| {
-            if condition() {
-                return Poll::Ready(());
-            }
-            self.waiters.borrow_mut().push(context.waker().clone());
-            Poll::Pending
-        })
-        .await;
-    }
-
-    fn wake_all(&self) {
-        self.waiters.take().into_iter().for_each(Waker::wake);
     }
 }
 

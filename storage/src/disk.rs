@@ -87,6 +87,11 @@ pub trait Disk {
     fn remove(&self, path: &str) -> LocalFuture<'_, io::Result<()>>;
     /// Fsyncs a directory, which makes creations, renames and removals in it durable.
     fn sync_dir(&self, path: &str) -> LocalFuture<'_, io::Result<()>>;
+    /// Makes all completed direct writes durable, as a [`File::sync`] of every file would. It fails where the
+    /// filesystem is not known to guarantee that.
+    fn sync_file_system(&self) -> LocalFuture<'_, io::Result<()>> {
+        Box::pin(std::future::ready(Err(io::ErrorKind::Unsupported.into())))
+    }
     fn space(&self) -> io::Result<Space>;
     /// As [`Self::space`], without blocking the caller's thread if the filesystem does not respond.
     fn measure_space(&self) -> LocalFuture<'_, io::Result<Space>> {

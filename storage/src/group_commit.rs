@@ -11,10 +11,10 @@ use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::{Poll, Waker};
 
-use futures_util::future::join;
+use futures_util::future::{OptionFuture, join};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
-use crate::commit_log::{CommitLog, GroupId, Staging};
+use crate::commit_log::{CommitLog, Destination, Round, Staging};
 use crate::disk::LocalFuture;
 use crate::log::{Flushed, Log};
 
@@ -53,11 +53,21 @@ struct Scheduled {
     observer: Rc<dyn FlushObserver>,
 }
 
-/// The logs in one group commit.
+/// The logs in one group commit. While their leases differ, some go to either destination.
 #[derive(Default)]
 struct Group {
-    commit: Option<(Rc<CommitLog>, GroupId)>,
-    logs: Vec<(Scheduled, Flushed)>,
+    commit_log: Option<Rc<CommitLog>>,
+    /// By destination.
+    rounds: [Option<Round>; 2],
+    logs: Vec<(Scheduled, Flushed, Destination)>,
+}
+
+impl Group {
+    fn await_round(&mut self, commit_log: Rc<CommitLog>, round: Round) {
+        let known = self.commit_log.get_or_insert_with(|| Rc::clone(&commit_log));
+        assert!(Rc::ptr_eq(known, &commit_log), "all logs share one commit log");
+        self.rounds[round.destination as usize] = Some(round);
+    }
 }
 
 impl GroupCommit {
@@ -108,9 +118,12 @@ impl GroupCommit {
         loop {
             self.until_queued().await;
             self.dispatch(&mut group, &flush_directly);
-            let Some((commit_log, id)) = group.commit.take() else { continue };
-            let is_durable = commit_log.commit(id).await.is_ok();
-            for (scheduled, flushed) in group.logs.drain(..) {
+            let Some(commit_log) = group.commit_log.take() else { continue };
+            let commit = |round: Option<Round>| OptionFuture::from(round.map(|it| commit_log.commit(it)));
+            let [own, shared] = std::mem::take(&mut group.rounds).map(commit);
+            let outcomes: [_; 2] = join(own, shared).await.into();
+            for (scheduled, flushed, destination) in group.logs.drain(..) {
+                let is_durable = outcomes[destination as usize] == Some(true);
                 self.finish(scheduled, if is_durable { flushed } else { Flushed::default() });
             }
         }
@@ -139,14 +152,14 @@ impl GroupCommit {
                 flush_directly(scheduled);
                 continue;
             };
+            commit_log.set_load(load_bytes);
             match scheduled.log.stage(threshold(commit_log.frame_bytes_max(), load_bytes)) {
-                Staging::Staged(id, flushed) => {
-                    let (known, _) = group.commit.get_or_insert((Rc::clone(&commit_log), id));
-                    assert!(Rc::ptr_eq(known, &commit_log), "all logs share one commit log");
-                    group.logs.push((scheduled, flushed));
+                Staging::Staged(round, flushed) => {
+                    group.await_round(commit_log, round);
+                    group.logs.push((scheduled, flushed, round.destination));
                 }
-                Staging::GroupFull(id) => {
-                    group.commit = Some((commit_log, id));
+                Staging::GroupFull(round) => {
+                    group.await_round(commit_log, round);
                     return self.queue.borrow_mut().push_front(scheduled);
                 }
                 Staging::Busy if self.direct_writes.get() >= BUSY_WRITES_MAX => {

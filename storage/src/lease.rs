@@ -1,4 +1,4 @@
-//! A log's *lease* determines which frames of the commit logs belong to it, and which commit log must exist.
+//! A log's *lease* determines which frames of the commit logs belong to it, and which commit logs must exist.
 //!
 //! A log takes a lease before its first frame, and releases it once its segments have all its records: before
 //! it reuses an offset, and when it is closed. So the frames of one lease never contradict each other, their
@@ -43,29 +43,48 @@ impl CommitLogId {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Lease {
     pub(crate) id: LeaseId,
-    /// The commit log that may have records which the segments lack. `None` once the lease is released.
-    pub(crate) commit_log: Option<CommitLogId>,
+    /// The commit logs that may have records which the segments lack: that of the log's core, a shared one,
+    /// or both. None once the lease is released.
+    commit_logs: [Option<CommitLogId>; 2],
 }
 
 impl Lease {
+    pub(crate) fn released(id: LeaseId) -> Self {
+        Self { id, commit_logs: [None; 2] }
+    }
+
+    /// The same lease, on these commit logs too. A run has no more than two for a log.
+    pub(crate) fn with(mut self, commit_logs: impl IntoIterator<Item = CommitLogId>) -> Self {
+        for id in commit_logs {
+            let place = self.commit_logs.iter_mut().find(|it| it.is_none_or(|it| it == id));
+            place.into_iter().for_each(|place| *place = Some(id));
+        }
+        self
+    }
+
+    pub(crate) fn commit_logs(self) -> impl Iterator<Item = CommitLogId> {
+        self.commit_logs.into_iter().flatten()
+    }
+
+    pub(crate) fn names(&self, commit_log: CommitLogId) -> bool {
+        self.commit_logs.contains(&Some(commit_log))
+    }
+
     /// Parses the name of a file in a partition directory.
     pub fn parse(name: &str) -> Option<Self> {
         let words: Vec<&str> = name.strip_prefix(PREFIX)?.split('-').collect();
         let hex = |word| u32::from_str_radix(word, 16).ok();
-        let (lineage, number, commit_log) = match words[..] {
-            [lineage, number] => (lineage, number, None),
-            [lineage, number, core, file, tag] => {
-                let id = CommitLogId { core: core.parse().ok()?, number: file.parse().ok()?, tag: hex(tag)? };
-                (lineage, number, Some(id))
-            }
-            _ => return None,
-        };
-        let lease = Self { id: LeaseId { number: number.parse().ok()?, lineage: hex(lineage)? }, commit_log };
+        let [lineage, number, ref files @ ..] = words[..] else { return None };
+        let mut lease = Self::released(LeaseId { number: number.parse().ok()?, lineage: hex(lineage)? });
+        for [core, file, tag] in files.as_chunks().0 {
+            let id = CommitLogId { core: core.parse().ok()?, number: file.parse().ok()?, tag: hex(tag)? };
+            lease = lease.with([id]);
+        }
         (lease.to_string() == name).then_some(lease)
     }
 
     pub fn is_held(&self) -> bool {
-        self.commit_log.is_some()
+        self.commit_logs[0].is_some()
     }
 
     /// Whether frames of this lease may hold records that the log lacks. A later lease than the directory's
@@ -85,7 +104,7 @@ impl fmt::Display for LeaseId {
 impl fmt::Display for Lease {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{PREFIX}{}", self.id)?;
-        self.commit_log.map_or(Ok(()), |it| write!(f, "-{}-{}-{:08x}", it.core, it.number, it.tag))
+        self.commit_logs().try_for_each(|it| write!(f, "-{}-{}-{:08x}", it.core, it.number, it.tag))
     }
 }
 
@@ -112,7 +131,7 @@ impl LeaseFiles {
             files.replayed.extend(salt.and_then(|salt| u64::from_str_radix(salt, 16).ok()));
         }
         // A release follows the taking of the same lease.
-        files.leases.sort_unstable_by_key(|lease| (lease.id, !lease.is_held()));
+        files.leases.sort_unstable_by_key(|it| (it.id, !it.is_held(), it.commit_logs().count()));
         Ok(files)
     }
 
@@ -178,8 +197,9 @@ mod tests {
 
     #[test]
     fn names_round_trip_and_other_spellings_are_ignored() {
-        for name in ["millstream-lease-00000000-0", "millstream-lease-0badcafe-7-3-12-000000ff"] {
-            assert_eq!(Lease::parse(name).unwrap().to_string(), name);
+        for ending in ["", "-3-12-000000ff", "-3-12-000000ff-63-12-00000abc"] {
+            let name = &format!("millstream-lease-0badcafe-7{ending}");
+            assert_eq!(Lease::parse(name).unwrap().to_string(), *name);
         }
         for name in ["millstream-lease-", "millstream-lease-0-0", "millstream-lease-0badcafe-7-3", "x"] {
             assert_eq!(Lease::parse(name), None, "{name}");
@@ -189,10 +209,10 @@ mod tests {
     #[test]
     fn only_the_held_lease_and_later_ones_of_its_directory_are_admitted() {
         let id = |lineage, number| LeaseId { number, lineage };
-        let held = Lease { id: id(5, 2), commit_log: Some(CommitLogId::new(0, 0, 0)) };
+        let held = Lease::released(id(5, 2)).with([CommitLogId::new(0, 0, 0)]);
         let ids = [id(5, 1), id(5, 2), id(5, 3), id(6, 2), id(6, 3)];
         assert_eq!(ids.map(|it| held.admits(it)), [false, true, true, false, false]);
-        let released = Lease { commit_log: None, ..held };
+        let released = Lease::released(held.id);
         assert_eq!(ids.map(|it| released.admits(it)), [false, false, true, false, false]);
         assert_eq!(ids.map(|it| Lease::default().admits(it)), [false; 5]);
     }

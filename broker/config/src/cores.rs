@@ -113,7 +113,10 @@ fn plan_cores(values: &Values, cores: &[Values], count: usize) -> Vec<Core> {
                 unwritten_bytes: size(UNWRITTEN_BYTES),
                 segment_write_bytes: size(SEGMENT_WRITE_BYTES),
             };
-            Core { plan, tail_cache_bytes: size(TAIL_CACHE_BYTES), commit_log, values: own.clone() }
+            let is_default = |key| own.given(key).or(values.given(key)).is_none();
+            let is_commit_log_elastic = is_default(COMMIT_LOG_BYTES) && is_default(UNWRITTEN_BYTES);
+            let tail_cache_bytes = size(TAIL_CACHE_BYTES);
+            Core { plan, tail_cache_bytes, commit_log, is_commit_log_elastic, values: own.clone() }
         })
         .collect()
 }

@@ -143,6 +143,8 @@ pub struct Core {
     pub plan: CorePlan,
     pub tail_cache_bytes: usize,
     pub commit_log: storage::commit_log::Limits,
+    /// Neither `commit_log_bytes` nor `unwritten_bytes` is configured, so both rise with the number of logs.
+    pub is_commit_log_elastic: bool,
     /// The values of the core's `[[core]]` table.
     pub values: Values,
 }

@@ -133,7 +133,8 @@ table! {
         => TAIL_CACHE_BYTES: usize;
     core("commit_log_bytes", Long, Text("134217728"), AtLeast(0), High, Honoured,
         "Maximum size of a core's commit log (its write-ahead log) in each data directory; 0 disables \
-         it. A larger one fsyncs segments less often, and takes longer to read after a crash.") => COMMIT_LOG_BYTES: usize;
+         it. A larger one fsyncs segments less often, and takes longer to read after a crash. Unless \
+         this or `unwritten_bytes` is set, both rise with the number of partitions in use.") => COMMIT_LOG_BYTES: usize;
     core("unwritten_bytes", Long, Text("25165824"), AtLeast(0), Medium, Honoured,
         "Memory per core for acknowledged records that are in the commit log but not yet in their \
          segments. With many partitions, a larger value makes segment writes fewer and larger.") => UNWRITTEN_BYTES: usize;

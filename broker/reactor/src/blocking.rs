@@ -5,6 +5,7 @@ use std::fs;
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
 use storage::buffer::Buffer;
@@ -12,8 +13,8 @@ use storage::disk::{Class, Disk, Entry, File, LocalFuture, Mode, Space, Sync};
 
 use crate::core_context::CoreContext;
 use crate::dir_ops::{self, DirOps};
-use crate::fsyncs;
 use crate::pool::Priority;
+use crate::{file_system_sync, fsyncs};
 
 /// A core's access to the helper threads for files, at one priority.
 #[derive(Clone)]
@@ -107,6 +108,16 @@ impl Disk for BlockingDisk {
     fn sync_dir(&self, path: &str) -> LocalFuture<'_, io::Result<()>> {
         let (ops, path) = (self.ops.clone(), path.to_owned());
         Box::pin(fsyncs::timed(self.threads.run(move || ops.sync_dir(&path))))
+    }
+
+    fn sync_file_system(&self) -> LocalFuture<'_, io::Result<()>> {
+        if !self.direct {
+            return Box::pin(std::future::ready(Err(io::ErrorKind::Unsupported.into())));
+        }
+        let (ctx, ops, requested) = (&self.threads.ctx, self.ops.clone(), Instant::now());
+        let syncing =
+            ctx.shared.syncs[self.dir()].run(ctx.mailbox(), move || file_system_sync::sync(&ops, requested));
+        Box::pin(fsyncs::timed(syncing))
     }
 
     fn space(&self) -> io::Result<Space> {

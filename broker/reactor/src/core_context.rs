@@ -19,7 +19,7 @@ use crate::clock::{Clock, Random};
 use crate::host::Job;
 use crate::limits;
 use crate::mailbox::Mailbox;
-use crate::plan::{CorePlan, DataDir};
+use crate::plan::{CorePlan, DataDir, Hardware};
 use crate::pool::{Pool, Priority};
 use crate::sys;
 
@@ -34,6 +34,8 @@ pub(crate) struct Shared {
     /// Threads for blocking file operations. Each data directory has its own, so that a disk that hangs
     /// delays no other.
     pub(crate) files: Vec<Pool>,
+    /// One thread per data directory for `syncfs`, which may take long and is requested by all cores at once.
+    pub(crate) syncs: Vec<Pool>,
     /// Threads for long computations.
     pub(crate) workers: Pool,
     /// Threads for short computations. They run at the same priority as cores, so there are few of them.
@@ -48,6 +50,7 @@ pub(crate) struct Shared {
     pub(crate) files_open: Arc<()>,
     /// The CPU of each core. Empty if the cores are not pinned.
     pub(crate) pinned_cpus: Vec<usize>,
+    pub(crate) hardware: Hardware,
     running: AtomicUsize,
     stopping: AtomicBool,
     /// 1 + the index of the core whose task panicked; 0 if none did.
@@ -62,6 +65,7 @@ impl Shared {
             clock: Clock::new(),
             mailboxes,
             files: dirs.iter().map(|_| Pool::new("files", FILE_THREADS_MAX, helper_cpus.clone())).collect(),
+            syncs: dirs.iter().map(|_| Pool::new("syncfs", 1, helper_cpus.clone())).collect(),
             handshakes: Pool::new(
                 "handshake",
                 cores.div_ceil(CORES_PER_HANDSHAKE_THREAD),
@@ -73,6 +77,7 @@ impl Shared {
             dirs,
             files_open: Arc::default(),
             pinned_cpus: Vec::new(),
+            hardware: Hardware::default(),
             running: AtomicUsize::new(cores),
             stopping: AtomicBool::new(false),
             panicked: AtomicUsize::new(0),

@@ -5,6 +5,8 @@ use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Component, Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
@@ -17,11 +19,13 @@ pub(crate) struct DirOps {
     root: PathBuf,
     /// The number of its device. It is read once, because a disk that hangs may not even report that.
     device: Option<u64>,
+    /// A link or a mount point has led to a file on another filesystem.
+    spans_devices: Arc<AtomicBool>,
 }
 
 impl DirOps {
     pub(crate) fn new(root: PathBuf) -> Self {
-        Self { device: fs::metadata(&root).ok().map(|it| it.dev()), root }
+        Self { device: fs::metadata(&root).ok().map(|it| it.dev()), spans_devices: Arc::default(), root }
     }
 
     /// Resolves a relative path, rejecting any that could escape the data directory.
@@ -50,7 +54,11 @@ impl DirOps {
         if direct && is_direct(mode) {
             options.custom_flags(libc::O_DIRECT);
         }
-        options.open(self.path(relative)?)
+        let file = options.open(self.path(relative)?)?;
+        if is_direct(mode) {
+            self.check_device(&file)?;
+        }
+        Ok(file)
     }
 
     pub(crate) fn list(&self, relative: &str) -> io::Result<Vec<Entry>> {
@@ -91,6 +99,21 @@ impl DirOps {
 
     pub(crate) fn sync_dir(&self, relative: &str) -> io::Result<()> {
         File::open(self.path(relative)?)?.sync_all()
+    }
+
+    /// A file through which the filesystem can be synced. That works only for files with direct I/O, whose
+    /// writes report their own errors, and is known to work on ext4 and XFS.
+    pub(crate) fn file_for_sync(&self) -> Option<File> {
+        const MAGIC_NUMBERS: [rustix::fs::FsWord; 2] = [0xef53, 0x5846_5342];
+        let file = File::open(self.root.join(storage::format::META_PROPERTIES)).ok()?;
+        self.check_device(&file).ok()?;
+        let is_supported = MAGIC_NUMBERS.contains(&rustix::fs::fstatfs(&file).ok()?.f_type);
+        (is_supported && !self.spans_devices.load(Ordering::Relaxed)).then_some(file)
+    }
+
+    fn check_device(&self, file: &File) -> io::Result<()> {
+        self.spans_devices.fetch_or(Some(file.metadata()?.dev()) != self.device, Ordering::Relaxed);
+        Ok(())
     }
 
     /// The device's name, such as `nvme0n1p1`, or else its number.

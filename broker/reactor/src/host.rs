@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use storage::disk::{Class, Disk, LocalFuture};
 
-use crate::plan::{Kind, Layout};
+use crate::plan::{Hardware, Kind, Layout};
 
 /// Work sent to another core. It runs there between other tasks, in the order sent.
 pub type Job = Box<dyn FnOnce() + Send>;
@@ -47,6 +47,9 @@ pub trait Host {
     /// The event loop implementation in use, and the CPUs of all cores.
     fn layout(&self) -> Layout {
         Layout { kind: Kind::Portable, pinned_cpus: Vec::new() }
+    }
+    fn hardware(&self) -> Hardware {
+        Hardware::default()
     }
     /// Monotonic nanoseconds.
     fn now_ns(&self) -> u64;

@@ -89,3 +89,13 @@ pub(crate) struct DataDir {
     pub(crate) path: PathBuf,
     pub(crate) direct: bool,
 }
+
+/// The facts about the machine by which the cores divide their work. The default knows nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Hardware {
+    /// The memory that the process may use.
+    pub memory_bytes: u64,
+    /// The NUMA node of each core. Empty if the cores are not pinned.
+    pub numa_nodes: Vec<usize>,
+}

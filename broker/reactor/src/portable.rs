@@ -22,7 +22,7 @@ use crate::clock;
 use crate::core_context::CoreContext;
 use crate::host::{Conn, Host, Job, Listener, Load, Socket, clear_host, set_host};
 use crate::mailbox::{Mailbox, Wakeup};
-use crate::plan::{Kind, Layout};
+use crate::plan::{Hardware, Kind, Layout};
 use crate::pool::Priority;
 use crate::socket;
 
@@ -121,6 +121,10 @@ impl Host for PortableHost {
 
     fn layout(&self) -> Layout {
         Layout { kind: Kind::Portable, pinned_cpus: self.ctx.shared.pinned_cpus.clone() }
+    }
+
+    fn hardware(&self) -> Hardware {
+        self.ctx.shared.hardware.clone()
     }
 
     fn now_ns(&self) -> u64 {

@@ -42,7 +42,7 @@ use crate::clock;
 use crate::core_context::{CoreContext, GuardedTask};
 use crate::host::{Conn, Host, Job, Listener, Load, Socket, clear_host, set_host};
 use crate::mailbox::{Mailbox, Wakeup};
-use crate::plan::{Kind, Layout};
+use crate::plan::{Hardware, Kind, Layout};
 use crate::pool::Priority;
 use crate::socket;
 
@@ -56,7 +56,7 @@ pub(crate) fn mailbox() -> io::Result<(Arc<Mailbox>, OwnedFd)> {
 /// Tests whether a core can sleep in its ring. Returns the missing kernel feature, if any.
 pub(crate) fn probe_sleep() -> io::Result<Option<&'static str>> {
     let wakeup = Eventfd::new()?;
-    let driver = Driver::new(wakeup.try_clone()?, 0, 1)?;
+    let driver = Driver::new(wakeup.try_clone()?, 0, 1, 1)?;
     // The second wakeup distinguishes a multishot poll (Linux 5.13) from one that must be re-armed.
     for _ in 0..2 {
         wakeup.signal();
@@ -116,7 +116,8 @@ fn set_up(ctx: &CoreContext, wakeup: OwnedFd) -> io::Result<(LocalExecutor, Rc<D
     // Set up one core at a time; see `executor`.
     static SETUP_LOCK: Mutex<()> = Mutex::new(());
     let _guard = SETUP_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
-    let driver = Driver::new(wakeup, ctx.plan.registered_bytes, ctx.shared.dirs.len())?;
+    let driver =
+        Driver::new(wakeup, ctx.plan.registered_bytes, ctx.shared.dirs.len(), ctx.shared.mailboxes.len())?;
     let executor = executor::create(ctx.cpu)?;
     Ok((executor, driver))
 }
@@ -200,6 +201,10 @@ impl Host for RingHost {
 
     fn layout(&self) -> Layout {
         Layout { kind: Kind::Ring, pinned_cpus: self.ctx.shared.pinned_cpus.clone() }
+    }
+
+    fn hardware(&self) -> Hardware {
+        self.ctx.shared.hardware.clone()
     }
 
     fn now_ns(&self) -> u64 {

@@ -4,6 +4,7 @@ mod cgroup;
 mod cpus;
 mod dirs;
 mod environment;
+mod hardware;
 mod memory;
 
 use std::fs;
@@ -122,7 +123,7 @@ fn start_on(plan: &Plan, environment: Environment, main: Main) -> io::Result<Run
         }),
     }?;
     // Order: start the helper pools before the cores, which depend on them.
-    for pool in shared.files.iter().chain([&shared.workers, &shared.handshakes]) {
+    for pool in shared.files.iter().chain(&shared.syncs).chain([&shared.workers, &shared.handshakes]) {
         pool.start().map_err(thread_spawn_error)?;
     }
     let threads = launch(&shared, bodies)?;
@@ -212,6 +213,7 @@ fn assemble<B: Send + 'static>(
     if environment.pinned {
         shared.pinned_cpus = assign_cpus(plan, &environment.allowed.cpus);
     }
+    shared.hardware = hardware::inspect(&shared.pinned_cpus);
     let shared = Arc::new(shared);
     let bodies = core_contexts(plan, &shared).into_iter().zip(wakeups).map(|(ctx, wakeup)| {
         let run = run.clone();

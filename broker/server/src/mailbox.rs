@@ -177,6 +177,19 @@ impl Mailbox {
         result_of(promised)
     }
 
+    /// Like [`Self::on`], for work of many requests, whose time counts towards no client's quota.
+    pub(crate) fn on_unmetered<T, R, F>(&self, core: usize, work: F) -> LocalFuture<'static, R>
+    where
+        T: 'static,
+        R: Send + 'static,
+        F: FnOnce(&Rc<T>) -> LocalFuture<'static, R> + Send + 'static,
+    {
+        let was_timed = self.is_timed.replace(false);
+        let result = self.on(core, work);
+        self.is_timed.set(was_timed);
+        result
+    }
+
     /// Sends a job to another core and counts the hop.
     pub(crate) fn post(&self, core: usize, job: Job) {
         self.metrics.hops.add(1);

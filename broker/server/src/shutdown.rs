@@ -113,6 +113,7 @@ pub(crate) async fn shut_down(shard: &Rc<Shard>, was_open: bool) {
         Box::pin(async move { shard.close_partitions().await })
     });
     let closed = closing.await;
+    shard.maintenance.close_commit_logs().await;
     if was_open {
         shard.maintenance.remove_commit_log_markers().await;
     }

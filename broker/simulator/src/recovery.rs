@@ -14,6 +14,7 @@ mod oracle;
 mod partition;
 mod reader;
 mod session;
+pub mod sharing;
 #[cfg(test)]
 mod tests;
 mod transactions;
@@ -56,6 +57,8 @@ struct Run {
 
 /// The possible numbers of restarts. Most runs are short, so that many seeds can be tried.
 const RESTARTS: [u32; 6] = [1, 1, 2, 2, 3, 4];
+/// From three cores on, they share a commit log.
+const CORES: [usize; 6] = [1, 2, 3, 3, 4, 5];
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -113,7 +116,7 @@ impl Run {
         if self.random.one_in(3) {
             settings.push("metadata.log.max.record.bytes.between.snapshots=1".to_owned());
         }
-        self.node.start_with(1 + self.random.below(3) as usize, settings);
+        self.node.start_with(CORES[self.random.below(CORES.len() as u64) as usize], settings);
     }
 
     fn start_and_verify(&mut self, is_last: bool) -> Session {

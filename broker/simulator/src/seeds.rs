@@ -18,6 +18,7 @@ const THREE_BROKERS_QUEUE_SEEDS: u64 = 6;
 const SINGLE_BROKER_TIER_SEEDS: u64 = 3;
 const THREE_BROKERS_TIER_SEEDS: u64 = 2;
 const RECOVERY_SEEDS: u64 = 150;
+const SHARING_SEEDS: u64 = 30;
 const QUORUM_SEEDS: u64 = 200;
 
 fn number(variable: &str) -> Option<u64> {
@@ -118,6 +119,11 @@ fn recovery_seeds_are_deterministic_and_reach_replay_and_corruption() {
     for seed in 0..4 {
         assert_eq!(recovery::run(seed, false), recovery::run(seed, false), "seed {seed}");
     }
+}
+
+#[test]
+fn shared_commit_logs_keep_what_was_acknowledged() {
+    (0..2).for_each(|half| run_seeds(recovery::sharing::run, SHARING_SEEDS, half));
 }
 
 #[test]

@@ -86,7 +86,7 @@ impl Run {
     }
 
     fn start(&mut self) {
-        let cores = 1 + self.random.below(3) as usize;
+        let cores = 1 + self.random.below(4) as usize;
         self.node.start_with(cores, core_moves::random_pins(cores, &mut self.random));
     }
 

@@ -154,6 +154,10 @@ impl Disk for SlowDisk {
         self.latency.apply(Access::Write, self.disk.sync_dir(path))
     }
 
+    fn sync_file_system(&self) -> LocalFuture<'_, io::Result<()>> {
+        self.latency.apply(Access::Write, self.disk.sync_file_system())
+    }
+
     fn space(&self) -> io::Result<Space> {
         self.disk.space()
     }

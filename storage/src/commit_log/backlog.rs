@@ -1,13 +1,20 @@
 //! Chooses the next tail to write to its segment: full tails first, then the oldest. Does no I/O.
+//!
+//! With more tails than the configured memory can keep large, they are written in turn, at a pace that
+//! follows the committed bytes. So their writes do not coincide, and a region is written back before it is
+//! reclaimed.
 
 use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 
+use super::options::PACED_WRITE_BYTES;
 use super::{Limits, Member, Membership};
 
-/// The maximum number of tails written per tick because of age alone. With few logs, segment files catch up
-/// with acknowledgements within two ticks; with many, the extra writes stay bounded.
-const AGED_PER_TICK: usize = 32;
+/// The maximum number of tails that all cores write to a disk per tick because of age alone. With few logs,
+/// segment files catch up with acknowledgements within two ticks; with many, the extra writes stay bounded.
+const AGED_PER_TICK: usize = 64;
+/// How far the paced writes may fall behind the committed bytes, or be ahead of them.
+const CREDIT_BYTES_MAX: isize = 256 * PACED_WRITE_BYTES as isize;
 
 /// The size of a log's tails.
 #[derive(Clone, Copy, Debug, Default)]
@@ -39,21 +46,29 @@ pub(super) struct Backlog {
     next_ticket: u64,
     /// `next_ticket` at the last two ticks, the earlier one first.
     ticks: [u64; 2],
+    aged_per_tick: usize,
     aged_left: usize,
+    /// The memory budget, which follows the number of logs.
+    budget_bytes: usize,
+    /// The committed bytes that no write has been made for.
+    credit_bytes: isize,
     /// Set after a write fails. No further write starts before the next tick.
     pub(super) is_paused: bool,
     pub(super) is_running: bool,
 }
 
 impl Backlog {
-    pub(super) fn new(limits: Limits) -> Self {
+    pub(super) fn new(limits: Limits, cores: usize) -> Self {
         Self {
             limits,
             queue: BTreeMap::new(),
             memory_bytes: 0,
             next_ticket: 0,
             ticks: [0; 2],
+            aged_per_tick: (AGED_PER_TICK / cores.max(2)).max(1),
             aged_left: 0,
+            budget_bytes: limits.unwritten_bytes,
+            credit_bytes: 0,
             is_paused: false,
             is_running: false,
         }
@@ -64,7 +79,7 @@ impl Backlog {
     }
 
     pub(super) fn is_over_budget(&self) -> bool {
-        self.memory_bytes >= self.limits.unwritten_bytes
+        self.memory_bytes >= self.budget_bytes
     }
 
     pub(super) fn track(&mut self, membership: &Membership, size: TailSize, was_written: bool) {
@@ -85,17 +100,25 @@ impl Backlog {
         membership.backlog.set(Entry { key, memory_bytes: size.memory_bytes });
     }
 
-    pub(super) fn tick(&mut self) {
+    pub(super) fn count_committed(&mut self, bytes: usize) {
+        let is_paced = self.queue.len() * PACED_WRITE_BYTES / 2 > self.limits.unwritten_bytes / 4 * 3;
+        self.credit_bytes =
+            if is_paced { (self.credit_bytes + bytes as isize).min(CREDIT_BYTES_MAX) } else { 0 };
+    }
+
+    pub(super) fn tick(&mut self, budget_bytes: usize) {
+        self.budget_bytes = budget_bytes;
         self.ticks = [self.ticks[1], self.next_ticket];
-        self.aged_left = AGED_PER_TICK;
+        self.aged_left = self.aged_per_tick;
         self.is_paused = false;
     }
 
     pub(super) fn has_due(&self) -> bool {
         let Some((first, _)) = self.queue.first_key_value().filter(|_| !self.is_paused) else { return false };
         // The last quarter of the budget is reserved for batches that arrive while writes are in flight.
-        let is_memory_low = self.memory_bytes > self.limits.unwritten_bytes / 4 * 3;
-        !first.can_grow || is_memory_low || (self.aged_left > 0 && first.ticket < self.ticks[0])
+        let is_memory_low = self.memory_bytes > self.budget_bytes / 4 * 3;
+        let is_aged = self.aged_left > 0 && first.ticket < self.ticks[0];
+        !first.can_grow || is_memory_low || is_aged || self.credit_bytes >= PACED_WRITE_BYTES as isize
     }
 
     pub(super) fn take_due(&mut self) -> Option<Rc<dyn Member>> {
@@ -104,6 +127,7 @@ impl Backlog {
         let entry = &member.membership().backlog;
         entry.set(Entry { key: None, ..entry.get() });
         self.aged_left = self.aged_left.saturating_sub(1);
+        self.credit_bytes = (self.credit_bytes - PACED_WRITE_BYTES as isize).max(-CREDIT_BYTES_MAX);
         Some(member)
     }
 }

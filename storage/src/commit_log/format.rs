@@ -3,8 +3,8 @@
 //!
 //! ```text
 //! header magic 8, version 4, checksum 4 (of all that follows), salt 8, region size 8,
-//!        first live generation 8, regions 8, generation 8 and sequence 4 of a completed group;
-//!        repeated in the middle of the block
+//!        first live generation 8, regions 4, 1 if unsynced 4, generation 8 and sequence 4 of a completed
+//!        group; repeated in the middle of the block
 //! group  magic 8, version 4, checksum 4 (of the salt and the rest of this header), generation 8, sequence 4,
 //!        stored bytes after this field 4, sequence of the last completed group 4, frames,
 //!        padding to the block size
@@ -67,7 +67,9 @@ pub(super) struct FileHeader {
     /// Regions of earlier generations were reclaimed.
     pub(super) first_generation: u64,
     /// The file has at least this many regions.
-    pub(super) regions: u64,
+    pub(super) regions: u32,
+    /// Groups are acknowledged without an fsync, so a power loss may tear any after `completed`.
+    pub(super) is_unsynced: bool,
     /// The last group that had completed when the header was written.
     pub(super) completed: GroupNumber,
 }
@@ -81,8 +83,9 @@ pub(super) struct GroupNumber {
 
 impl FileHeader {
     fn encode(&self) -> Vec<u8> {
+        let regions = u64::from(self.regions) | u64::from(self.is_unsynced) << u32::BITS;
         let fields =
-            [self.salt, self.region_bytes, self.first_generation, self.regions, self.completed.generation];
+            [self.salt, self.region_bytes, self.first_generation, regions, self.completed.generation];
         let (fields, sequence) = (fields.map(u64::to_le_bytes), self.completed.sequence.to_le_bytes());
         encode_file_header(COMMIT_LOG_VERSION, &[fields.as_flattened(), &sequence].concat())
     }
@@ -108,14 +111,16 @@ impl FileHeader {
         // Only a file of up to four regions has smaller ones. It is read as one.
         let all = (file_bytes - BLOCK_BYTES as u64).next_multiple_of(BLOCK_BYTES as u64);
         let region_bytes = if all <= 4 * REGION_BYTES_MAX { all } else { REGION_BYTES_MAX };
-        Some(Self { salt, region_bytes, first_generation: 1, regions: 0, completed: GroupNumber::default() })
+        let completed = GroupNumber::default();
+        Some(Self { salt, region_bytes, first_generation: 1, regions: 0, is_unsynced: false, completed })
     }
 
     fn parse(bytes: &[u8]) -> Option<Self> {
         let [salt, region_bytes, first_generation, regions, generation] =
             [16, 24, 32, 40, 48].map(|at| u64::from_le_bytes(bytes_at(bytes, at)));
         let completed = GroupNumber { generation, sequence: u32::from_le_bytes(bytes_at(bytes, 56)) };
-        let header = Self { salt, region_bytes, first_generation, regions, completed };
+        let (regions, is_unsynced) = (regions as u32, regions >> u32::BITS != 0);
+        let header = Self { salt, region_bytes, first_generation, regions, is_unsynced, completed };
         let is_aligned = region_bytes > 0 && region_bytes % BLOCK_BYTES as u64 == 0;
         (bytes == header.encode() && is_aligned).then_some(header)
     }

@@ -28,9 +28,9 @@ impl GroupBuilder {
         padded_bytes(self.frame_bytes)
     }
 
-    /// The group's size in the file if `frame` were added.
-    pub(super) fn bytes_with(&self, frame: FrameHeader) -> usize {
-        padded_bytes(self.frame_bytes + FRAME_HEADER_BYTES + frame.bytes)
+    /// The group's size in the file if frames of this size, with their headers, were added.
+    pub(super) fn bytes_with(&self, frame_bytes: usize) -> usize {
+        padded_bytes(self.frame_bytes + frame_bytes)
     }
 
     pub(super) fn push<'a>(
@@ -38,9 +38,9 @@ impl GroupBuilder {
         disk: &dyn Disk,
         salt: u64,
         header: FrameHeader,
-        batches: impl Iterator<Item = &'a [u8]>,
+        batches: impl Iterator<Item = &'a Bytes>,
     ) {
-        let needed = self.bytes_with(header);
+        let needed = self.bytes_with(FRAME_HEADER_BYTES + header.bytes);
         if self.buffer.as_ref().is_none_or(|buffer| buffer.capacity() < needed) {
             let mut larger = disk.buffer(needed.max(self.last_bytes).next_power_of_two());
             larger.extend(self.buffer.as_ref().map_or(&[][..], Buffer::as_ref));

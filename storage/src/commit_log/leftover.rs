@@ -129,7 +129,7 @@ impl Leftover {
         // A file of version 2 may revoke frames of the others, so they are removed together.
         (file.concerns_all_logs() && (file.is_legacy || lease.is_none_or(|it| it.is_held())))
             || (file.is_legacy && self.legacy.iter().any(LegacyFrames::has_frames))
-            || lease.and_then(|it| it.commit_log).is_some_and(is_named)
+            || lease.is_some_and(|it| it.commit_logs().any(is_named))
             || self.live_runs(lease).iter().any(|(source, _)| is_named(source.id))
     }
 
@@ -150,7 +150,9 @@ impl Leftover {
         // Without a lease in the directory, the frames may be of several replicas. The last one counts.
         let age = |source: &Source, run: &Run| (found.map_or(source.id.number, |_| 0), run.lease);
         let latest = admitted.max_by_key(|(source, run)| age(source, run));
-        latest.map(|(source, run)| Lease { id: run.lease, commit_log: Some(source.id) }).or(found)
+        let Some(id) = latest.map(|(_, run)| run.lease) else { return found };
+        let sources = self.runs.iter().filter(|(_, run)| run.lease == id).map(|(source, _)| source.id);
+        Some(found.filter(|it| it.id == id).unwrap_or(Lease::released(id)).with(sources))
     }
 
     /// The runs that count, by offset.
@@ -170,7 +172,7 @@ impl Leftover {
         files: &[EarlierFile],
         mut end_offset: i64,
     ) -> Result<Option<Loss>, Error> {
-        let Some(id) = self.live_lease(found).and_then(|lease| lease.commit_log) else {
+        let Some(lease) = self.live_lease(found).filter(Lease::is_held) else {
             // A log's first batch never goes to a commit log. After a rollback, it keeps its released lease.
             let is_concerned = |file: &&EarlierFile| {
                 file.concerns_all_logs() && end_offset > 0 && (found.is_none() || file.is_legacy)
@@ -180,32 +182,49 @@ impl Leftover {
             let cause = LossCause::Corrupt(file.name.clone());
             return Ok(Some(Loss { first_offset: end_offset, last_offset: None, cause }));
         };
-        let (runs, name) = (self.live_runs(found), file_name(id.core, id.number));
+        let runs = self.live_runs(found);
         for (_, run) in runs.iter().filter(|(_, run)| !run.places.is_empty()) {
             if run.follows <= end_offset {
                 end_offset = end_offset.max(run.end_offset);
             }
         }
         let loss = |last_offset, cause| Some(Loss { first_offset: end_offset, last_offset, cause });
-        let Some(file) = files.iter().find(|file| file.id == Some(id)) else {
-            let namesake = files.iter().find(|file| file.name == name && file.concerns_all_logs());
-            namesake.and_then(|file| file.error.clone()).map_or(Ok(()), Err)?;
-            let cause = if namesake.is_some() { LossCause::Corrupt } else { LossCause::Missing };
-            return Ok(loss(None, cause(name)));
-        };
-        file.error.clone().map_or(Ok(()), Err)?;
-        // A frame that was written after a hole shows what the log had in it.
-        let last_written = runs.iter().map(|(_, run)| run.order).max().unwrap_or_default();
-        if file.holes.iter().any(|hole| hole.before > last_written) {
-            return Ok(loss(None, LossCause::Corrupt(name)));
+        // Every file is checked, because an unreadable one is an error even if the other has a loss.
+        let gaps = lease.commit_logs().map(|id| unknown_gap(id, &runs, files));
+        if let Some(cause) = gaps.collect::<Result<Vec<_>, _>>()?.into_iter().flatten().next() {
+            return Ok(loss(None, cause));
         }
         let acknowledged = runs.iter().map(|(_, run)| run.end_offset).max().filter(|it| *it > end_offset);
-        let cause = match file.corruption.is_empty() {
-            true => LossCause::Discarded(DiscardReason::Missing),
-            false => LossCause::Corrupt(name),
-        };
+        let corrupt =
+            files.iter().find(|it| it.id.is_some_and(|id| lease.names(id)) && !it.corruption.is_empty());
+        let cause = corrupt.map_or(LossCause::Discarded(DiscardReason::Missing), |file| {
+            LossCause::Corrupt(file.name.clone())
+        });
         Ok(acknowledged.and_then(|acknowledged| loss(Some(acknowledged - 1), cause)))
     }
+}
+
+/// Why the commit log `id` may lack frames of a log that follow all its `runs`, if it may.
+fn unknown_gap(
+    id: CommitLogId,
+    runs: &[(&Source, &Run)],
+    files: &[EarlierFile],
+) -> Result<Option<LossCause>, Error> {
+    let name = file_name(id.core, id.number);
+    let Some(file) = files.iter().find(|file| file.id == Some(id)) else {
+        let namesake = files.iter().find(|file| file.name == name && file.concerns_all_logs());
+        namesake.and_then(|file| file.error.clone()).map_or(Ok(()), Err)?;
+        return Ok(Some(if namesake.is_some() {
+            LossCause::Corrupt(name)
+        } else {
+            LossCause::Missing(name)
+        }));
+    };
+    file.error.clone().map_or(Ok(()), Err)?;
+    // A frame that was written after a hole shows what the log had in it.
+    let in_file = runs.iter().filter(|(source, _)| source.id == id);
+    let last_written = in_file.map(|(_, run)| run.order).max().unwrap_or_default();
+    Ok(file.holes.iter().any(|hole| hole.before > last_written).then_some(LossCause::Corrupt(name)))
 }
 
 /// Collects the runs of one file.

@@ -3,7 +3,7 @@
 
 use std::rc::Rc;
 
-use futures_util::future::{OptionFuture, join};
+use futures_util::future::{OptionFuture, join3};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use super::space::SpaceTask;
@@ -14,7 +14,7 @@ use crate::disk::LocalFuture;
 impl CommitLog {
     /// Whether [`Self::maintain`] has work to do. Cheap enough to call after each flush.
     pub fn needs_maintenance(&self) -> bool {
-        self.needs_space() || self.needs_write_back()
+        self.needs_space() || self.needs_write_back() || self.forwarder.iter().any(|it| it.needs_file())
     }
 
     fn needs_space(&self) -> bool {
@@ -32,16 +32,28 @@ impl CommitLog {
     pub fn maintain(self: &Rc<Self>) -> LocalFuture<'static, Result<(), Error>> {
         let space = self.needs_space().then(|| SpaceTask::try_start(self)).flatten().map(SpaceTask::run);
         let write_back = self.needs_write_back().then(|| WriteBackTask::start(self).run());
+        let joining = self.forwarder.as_ref().filter(|it| it.needs_file()).map(|forwarder| {
+            let (this, request) = (Rc::clone(self), forwarder.request_file());
+            async move { this.forwarder.as_ref().expect("this is a forwarder").record_file(request.await) }
+        });
         Box::pin(async move {
-            let (space, write_back) = join(OptionFuture::from(space), OptionFuture::from(write_back)).await;
+            let (space, write_back) = (OptionFuture::from(space), OptionFuture::from(write_back));
+            let (space, write_back, _) = join3(space, write_back, OptionFuture::from(joining)).await;
             space.unwrap_or(Ok(())).and(write_back.unwrap_or(Ok(())))
         })
     }
 
-    /// Makes old tails and failed work due. Call this about twice a second, followed by [`Self::maintain`].
+    /// Makes old tails and failed work due, and adapts the limits to the number of logs. Call this about
+    /// twice a second, followed by [`Self::maintain`].
     pub fn tick(&self) {
         self.space.borrow_mut().tick(self.writer.borrow().last_written());
-        self.backlog.borrow_mut().tick();
+        let logs = self.members.len();
+        self.regions
+            .borrow_mut()
+            .set_limit(self.options.file_bytes(self.limits, self.active_cores.logs().max(logs)));
+        self.backlog.borrow_mut().tick(self.options.unwritten_bytes(self.limits, logs));
+        self.active_cores.tick();
+        self.forwarder.iter().for_each(|it| it.tick());
     }
 }
 

@@ -10,7 +10,7 @@ use crate::lease::CommitLogId;
 
 #[derive(Default)]
 pub(crate) struct Members {
-    /// The logs whose directories may name the file.
+    /// The logs whose directories may name the file, or the shared one.
     leases: RefCell<BTreeSet<LogKey>>,
     lineages: Cell<u32>,
     /// A log was dropped with batches that only the file holds, so no region may be reclaimed.
@@ -26,6 +26,11 @@ impl Members {
     /// Call once the log's directory durably names the file no more.
     pub(crate) fn remove_lease(&self, log: LogKey) {
         self.leases.borrow_mut().remove(&log);
+    }
+
+    /// The number of logs with a lease.
+    pub(super) fn len(&self) -> usize {
+        self.leases.borrow().len()
     }
 
     /// A number that no earlier directory of any partition is likely to have had. Never 0.

@@ -221,6 +221,7 @@ pub(super) struct Hole {
 
 /// Validates all live groups of a file of `file_bytes`.
 pub(super) fn validate(file: &FileHeader, file_bytes: u64, mut groups: Vec<FoundGroup>) -> Verdict {
+    groups.retain(|it| !file.is_unsynced || !precedes(file.completed.sequence, it.header.number.sequence));
     groups.sort_unstable_by_key(FoundGroup::order);
     let (mut verdict, mut previous) = (Verdict::default(), None::<&FoundGroup>);
     for (at, group) in groups.iter().enumerate() {
@@ -246,11 +247,12 @@ pub(super) fn validate(file: &FileHeader, file_bytes: u64, mut groups: Vec<Found
     }
     let end = previous.map_or(BLOCK_BYTES as u64, FoundGroup::end);
     // What follows a torn group is left of other failed writes.
-    let sequel = previous.filter(|_| verdict.torn.is_none()).map_or(Sequel::Nothing, |last| last.sequel);
+    let last = previous.filter(|_| verdict.torn.is_none() && !file.is_unsynced);
+    let sequel = last.map_or(Sequel::Nothing, |last| last.sequel);
     verdict.torn = verdict.torn.or((sequel == Sequel::Torn).then_some(end));
     let lacks_last = file.completed.generation >= file.first_generation
         && previous.is_none_or(|last| precedes(last.header.number.sequence, file.completed.sequence));
-    let is_short = file_bytes < super::regions::region_position(file.regions, file.region_bytes);
+    let is_short = file_bytes < super::regions::region_position(file.regions.into(), file.region_bytes);
     if is_short || lacks_last || sequel == Sequel::Corrupt {
         let position = if is_short { file_bytes } else { end };
         let is_between_regions = !is_short && sequel != Sequel::Corrupt;

@@ -5,7 +5,8 @@ use std::collections::{BTreeSet, VecDeque};
 use std::rc::Weak;
 
 use super::format::REGION_BYTES_MAX;
-use super::{Member, Membership};
+use super::sync_back::Participant;
+use super::{Destination, Membership};
 use crate::disk::BLOCK_BYTES;
 
 const BLOCK: u64 = BLOCK_BYTES as u64;
@@ -27,17 +28,40 @@ pub(super) struct Regions {
     has_overflowed: bool,
 }
 
-/// A log with batches in a region, and the end offset of its last batch there.
-pub(super) type Participant = (Weak<dyn Member>, i64);
-
 struct Region {
     index: u64,
-    generation: u64,
     used_bytes: u64,
-    members: Vec<Participant>,
+    members: Participants,
+    /// The other cores with frames in the region.
+    forwarders: BTreeSet<u32>,
 }
 
-/// The last region in which a log has batches, and the log's index in that region's `members`.
+/// One core's logs with batches in a region.
+pub(super) struct Participants {
+    pub(super) generation: u64,
+    pub(super) logs: Vec<Participant>,
+}
+
+impl Participants {
+    pub(super) fn new(generation: u64) -> Self {
+        Self { generation, logs: Vec::new() }
+    }
+
+    /// Records that a log has batches up to `offset` in the region.
+    pub(super) fn register(&mut self, membership: &Membership, destination: Destination, offset: i64) {
+        let (last, generation) = (&membership.regions[destination as usize], self.generation);
+        if last.get().generation == generation {
+            // The log may have been truncated since; keeping the larger offset is the safe choice.
+            let (_, known) = &mut self.logs[last.get().index];
+            *known = offset.max(*known);
+        } else {
+            last.set(Registration { generation, index: self.logs.len() });
+            self.logs.push((Weak::clone(&membership.member), offset));
+        }
+    }
+}
+
+/// The last region in which a log has batches, and the log's index in that region's participants.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Registration {
     generation: u64,
@@ -69,12 +93,17 @@ impl Regions {
         let region_bytes = (file_bytes / 4 / BLOCK * BLOCK).clamp(BLOCK, REGION_BYTES_MAX);
         Self {
             region_bytes,
-            count_max: usize::try_from(file_bytes / region_bytes).unwrap_or(usize::MAX).max(COUNT_MIN),
+            count_max: count_max(file_bytes, region_bytes),
             live: VecDeque::new(),
             free: BTreeSet::new(),
             next_generation: 1,
             has_overflowed: false,
         }
+    }
+
+    /// A file that is larger already keeps its size.
+    pub(super) fn set_limit(&mut self, file_bytes: u64) {
+        self.count_max = count_max(file_bytes, self.region_bytes);
     }
 
     pub(super) fn region_bytes(&self) -> u64 {
@@ -112,9 +141,9 @@ impl Regions {
             self.has_overflowed = true;
             return false;
         };
-        let generation = self.next_generation;
+        let members = Participants::new(self.next_generation);
         self.next_generation += 1;
-        self.live.push_back(Region { index, generation, used_bytes: 0, members: Vec::new() });
+        self.live.push_back(Region { index, used_bytes: 0, members, forwarders: BTreeSet::new() });
         true
     }
 
@@ -123,7 +152,7 @@ impl Regions {
         let position = region_position(region.index, self.region_bytes) + region.used_bytes;
         region.used_bytes += bytes;
         assert!(region.used_bytes <= self.region_bytes, "a group must fit in its region");
-        Slot { generation: region.generation, position, bytes }
+        Slot { generation: region.members.generation, position, bytes }
     }
 
     /// Releases the slot of a failed write, so that the next group overwrites it.
@@ -133,25 +162,24 @@ impl Regions {
 
     /// Records that a log has batches up to `offset` in the group at `slot`.
     pub(super) fn register(&mut self, slot: Slot, membership: &Membership, offset: i64) {
-        let (known, generation) = (membership.region.get(), slot.generation);
-        let members = &mut self.region_mut(slot).members;
-        if known.generation == generation {
-            // The log may have been truncated since; keeping the larger offset is the safe choice.
-            members[known.index].1 = members[known.index].1.max(offset);
-        } else {
-            membership.region.set(Registration { generation, index: members.len() });
-            members.push((Weak::clone(&membership.member), offset));
-        }
+        self.region_mut(slot).members.register(membership, Destination::Own, offset);
+    }
+
+    /// Records that another core has frames in the next group. Returns the generation of its region.
+    pub(super) fn register_forwarder(&mut self, core: u32) -> u64 {
+        let region = self.live.back_mut().expect("a staged group has a live region");
+        region.forwarders.insert(core);
+        region.members.generation
     }
 
     fn region_mut(&mut self, slot: Slot) -> &mut Region {
-        let current = self.live.back_mut().filter(|region| region.generation == slot.generation);
+        let current = self.live.back_mut().filter(|region| region.members.generation == slot.generation);
         current.expect("the current region does not change during a write")
     }
 
     /// The oldest live generation.
     pub(super) fn first_generation(&self) -> u64 {
-        self.live.front().map_or(self.next_generation, |oldest| oldest.generation)
+        self.live.front().map_or(self.next_generation, |oldest| oldest.members.generation)
     }
 
     /// The next step towards a file of the minimum size.
@@ -177,23 +205,28 @@ impl Regions {
             return None;
         }
         let oldest = self.live.front().filter(|_| may_reclaim && self.live.len() > 1);
-        let is_cheap = oldest.is_some_and(|oldest| oldest.members.len() <= FEW_MEMBERS);
+        let is_cheap = oldest
+            .is_some_and(|oldest| oldest.members.logs.len() <= FEW_MEMBERS && oldest.forwarders.is_empty());
         if may_grow && self.count() < self.count_max && (!is_cheap || self.has_overflowed) {
             return Some(Step::Grow);
         }
         oldest.map(|_| Step::Reclaim)
     }
 
-    /// The generation of the oldest region, and its members.
-    pub(super) fn oldest(&self) -> (u64, Vec<Participant>) {
+    /// The generation of the oldest region, its logs on this core, and its forwarders.
+    pub(super) fn oldest(&self) -> (u64, Vec<Participant>, BTreeSet<u32>) {
         let oldest = self.live.front().expect("a live region exists to reclaim");
-        (oldest.generation, oldest.members.clone())
+        (oldest.members.generation, oldest.members.logs.clone(), oldest.forwarders.clone())
     }
 
     pub(super) fn free_oldest(&mut self) {
         assert!(self.live.len() > 1, "the current region is never reclaimed");
         self.free.extend(self.live.pop_front().map(|oldest| oldest.index));
     }
+}
+
+fn count_max(file_bytes: u64, region_bytes: u64) -> usize {
+    usize::try_from(file_bytes / region_bytes).unwrap_or(usize::MAX).max(COUNT_MIN)
 }
 
 /// The file position of a region. Regions start after the header block.

@@ -4,13 +4,17 @@
 use std::io;
 use std::rc::Rc;
 
+use futures_util::future::{join, join_all};
 use futures_util::stream::{self, StreamExt};
 
 use super::format::{FileHeader, GroupNumber};
-use super::regions::{COUNT_MIN, Participant, Step};
-use super::{CommitLog, MARKER, Member, WRITES_IN_FLIGHT};
+use super::regions::{COUNT_MIN, Step};
+use super::sync_back::sync_back;
+use super::{CommitLog, MARKER, WRITES_IN_FLIGHT};
 use crate::Error;
+use crate::config::Durability;
 use crate::disk::{BLOCK_BYTES, Class, File, LocalFuture, Mode, Sync};
+use crate::lease::CommitLogId;
 
 /// The file is created only after this many flushes, because a core that rarely flushes needs no commit log.
 const FLUSHES_BEFORE_FILE: u32 = 64;
@@ -18,8 +22,6 @@ const FLUSHES_BEFORE_FILE: u32 = 64;
 /// times.
 const CREATE_BACKOFF_DOUBLINGS_MAX: u32 = 10;
 const ZEROS_BYTES: usize = 256 << 10;
-/// Concurrent fsyncs share the filesystem's journal commit and the device's cache flush.
-const SYNCS_IN_FLIGHT: usize = 32;
 /// The file grows beyond two regions only while the disk has spare space for this many more.
 const SPARE_REGIONS_MIN: u64 = 8;
 
@@ -36,6 +38,10 @@ pub(super) struct Space {
     /// The last completed group according to the header.
     marked: GroupNumber,
     is_mark_due: bool,
+    /// Other steps go first then, because a slow mark is always due.
+    has_just_marked: bool,
+    /// With [`Durability::Written`], the last group that is known to be on stable storage.
+    synced: GroupNumber,
     pub(super) is_running: bool,
 }
 
@@ -46,6 +52,11 @@ impl Space {
 
     pub(super) fn has_file(&self) -> bool {
         self.file.is_some()
+    }
+
+    /// Counts flushes that were small enough for a frame, but whose logs have no lease on the file.
+    pub(super) fn count_missed_flushes(&mut self, flushes: u32) {
+        self.missed_flushes = self.missed_flushes.saturating_add(flushes);
     }
 
     pub(super) fn tick(&mut self, last_written: GroupNumber) {
@@ -61,7 +72,7 @@ pub(super) struct SpaceTask(Rc<CommitLog>);
 impl Drop for SpaceTask {
     fn drop(&mut self) {
         self.0.space.borrow_mut().is_running = false;
-        self.0.wake_all();
+        self.0.waiters.wake_all();
     }
 }
 
@@ -72,7 +83,7 @@ impl SpaceTask {
     }
 
     async fn start(commit_log: &Rc<CommitLog>) -> Self {
-        commit_log.wait_until(|| !commit_log.space.borrow().is_running).await;
+        commit_log.waiters.until(|| !commit_log.space.borrow().is_running).await;
         Self::try_start(commit_log).expect("no other space task is running")
     }
 
@@ -89,11 +100,9 @@ impl SpaceTask {
                     Ok(())
                 }
                 Step::Shrink => self.0.shrink().await,
-                Step::Mark => {
-                    self.0.mark().await;
-                    Ok(())
-                }
+                Step::Mark => self.0.mark().await,
             };
+            self.0.space.borrow_mut().has_just_marked = step == Step::Mark;
             if outcome.is_err() {
                 let mut space = self.0.space.borrow_mut();
                 space.is_growth_paused |= step == Step::Grow;
@@ -119,16 +128,31 @@ impl CommitLog {
                 >= FLUSHES_BEFORE_FILE << space.create_failures.min(CREATE_BACKOFF_DOUBLINGS_MAX);
             return (is_due && may_grow).then_some(Step::Grow);
         }
+        // Without fsyncs, the mark bounds what a power loss takes.
+        if space.is_mark_due && !space.has_just_marked && self.options.durability == Durability::Written {
+            return Some(Step::Mark);
+        }
         let must_shrink = spare_bytes == 0 && !space.is_reclaim_paused;
         let shrinking = must_shrink.then(|| regions.next_step_to_shrink(self.writer.borrow().is_idle()));
         let usual = || regions.next_step(may_grow && !space.is_growth_paused, !space.is_reclaim_paused);
         shrinking.flatten().or_else(usual).or(space.is_mark_due.then_some(Step::Mark))
     }
 
-    /// Counts a flush that was small enough for a frame, but whose log has no lease.
-    pub(crate) fn count_missed_flush(&self) {
-        let mut space = self.space.borrow_mut();
-        space.missed_flushes = space.missed_flushes.saturating_add(1);
+    /// Counts a forwarder's flushes towards creating the file, and returns its id once it exists.
+    pub fn admit_forwarder(&self, flushes: u32) -> Result<Option<CommitLogId>, Error> {
+        self.space.borrow_mut().count_missed_flushes(flushes);
+        self.failure().map_or(Ok(self.is_usable().then_some(self.id)), Err)
+    }
+
+    /// Makes this core's logs independent of the shared commit log's regions up to `generation`.
+    pub fn sync_forwarded(self: &Rc<Self>, generation: u64) -> LocalFuture<'static, Result<(), Error>> {
+        let this = Rc::clone(self);
+        Box::pin(async move {
+            let forwarder = this.forwarder.as_ref().expect("only a forwarder has frames on another core");
+            sync_back(&*this.disk, &this.members, &forwarder.participants(generation).await).await?;
+            forwarder.forget_regions(generation);
+            Ok(())
+        })
     }
 
     /// Creates the file now, instead of waiting until it is needed.
@@ -198,10 +222,17 @@ impl CommitLog {
 
     /// Makes it noticeable if the last groups vanish. The write needs no fsync, and the next tick repeats it
     /// after a failure.
-    async fn mark(&self) {
+    async fn mark(&self) -> Result<(), Error> {
         let (file, (first_generation, count)) = (self.space.borrow().file(), self.extent());
         self.space.borrow_mut().is_mark_due = false;
+        if self.options.durability == Durability::Written {
+            let written = self.writer.borrow().last_written();
+            let failed = |error| Error::io(&self.name, io::Error::other(format!("fsync failed: {error}")));
+            file.sync().await.map_err(failed).inspect_err(|error| self.fail(error.clone()))?;
+            self.space.borrow_mut().synced = written;
+        }
         let _ = self.write_header_with(&*file, first_generation, count, Sync::Later).await;
+        Ok(())
     }
 
     /// The first live generation and the number of regions.
@@ -240,12 +271,18 @@ impl CommitLog {
         regions: usize,
         sync: Sync,
     ) -> io::Result<()> {
+        let is_unsynced = self.options.durability == Durability::Written;
         let header = FileHeader {
             salt: self.salt,
             region_bytes: self.regions.borrow().region_bytes(),
             first_generation,
-            regions: regions as u64,
-            completed: self.writer.borrow().last_written(),
+            regions: u32::try_from(regions).expect("the number of regions fits in u32"),
+            is_unsynced,
+            completed: if is_unsynced {
+                self.space.borrow().synced
+            } else {
+                self.writer.borrow().last_written()
+            },
         };
         let mut block = self.disk.buffer(BLOCK_BYTES);
         block.extend(&header.encode_block());
@@ -255,33 +292,16 @@ impl CommitLog {
     }
 
     async fn reclaim(&self) -> Result<(), Error> {
-        let (generation, members) = self.regions.borrow().oldest();
-        for batch in members.chunks(SYNCS_IN_FLIGHT) {
-            for_each(batch, WRITES_IN_FLIGHT, Member::write_back).await?;
-            for_each(batch, SYNCS_IN_FLIGHT, Member::sync_back).await?;
-        }
-        if self.members.has_orphaned_frames() {
-            return Err(Error::Fenced(
-                "a log was closed with records that only the commit log has".to_owned(),
-            ));
-        }
+        let (generation, logs, forwarders) = self.regions.borrow().oldest();
+        let peers = || &self.options.sharing.as_ref().expect("only a host has forwarders").peers;
+        let of_forwarders = forwarders.iter().map(|core| peers().sync_forwarded(*core, generation));
+        let (own, of_forwarders) =
+            join(sync_back(&*self.disk, &self.members, &logs), join_all(of_forwarders)).await;
+        of_forwarders.into_iter().fold(own, Result::and)?;
         let (file, (_, count)) = (self.space.borrow().file(), self.extent());
         let written = self.write_header(&*file, generation + 1, count).await;
         written.map_err(|error| Error::io(&self.name, error))?;
         self.regions.borrow_mut().free_oldest();
         Ok(())
     }
-}
-
-type Work = fn(Rc<dyn Member>, i64) -> LocalFuture<'static, Result<(), Error>>;
-
-/// Runs `work` to completion for every member. Fails if it failed for a log that still needs the commit log.
-async fn for_each(members: &[Participant], in_flight: usize, work: Work) -> Result<(), Error> {
-    let members = members.iter().filter_map(|(member, offset)| Some((member.upgrade()?, *offset)));
-    let run = |(member, offset): (Rc<dyn Member>, i64)| async move {
-        let outcome = work(Rc::clone(&member), offset).await;
-        if member.needs_commit_log() { outcome } else { Ok(()) }
-    };
-    let results = stream::iter(members).map(run).buffer_unordered(in_flight);
-    results.fold(Ok(()), |first: Result<(), Error>, next| async { first.and(next) }).await
 }

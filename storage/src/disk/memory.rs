@@ -396,6 +396,17 @@ impl Disk for MemoryDisk {
         self.run_operation(Operation::SyncDir, path, move |state| state.sync_dir(&name))
     }
 
+    fn sync_file_system(&self) -> LocalFuture<'_, io::Result<()>> {
+        let marks: Vec<_> =
+            self.state.borrow_mut().files.iter_mut().map(|(node, file)| (*node, file.sync_mark())).collect();
+        self.run_operation(Operation::Sync, "", move |state| {
+            for (node, mark) in marks {
+                state.files.get_mut(&node).into_iter().for_each(|file| file.sync(mark));
+            }
+            Ok(())
+        })
+    }
+
     fn space(&self) -> io::Result<Space> {
         let state = self.state.borrow();
         let block = BLOCK_BYTES as u64;

@@ -5,9 +5,11 @@ use std::cell::{Cell, OnceCell};
 use std::rc::{Rc, Weak};
 
 use super::activity::Activity;
-use super::{Durability, Log, State};
+use super::{Log, State};
 use crate::Error;
-use crate::commit_log::{CommitLog, FrameHeader, LogKey, Member, Membership, Staging, TailSize};
+use crate::commit_log::{
+    CommitLog, FrameHeader, LogKey, Member, Membership, Staging, SyncRecorder, TailSize,
+};
 use crate::disk::{BLOCK_BYTES, LocalFuture};
 use crate::lease::{Lease, LeaseFiles, LeaseId};
 use crate::segment::{Mark, OpenSegment};
@@ -19,7 +21,7 @@ struct Committer {
     staged: Cell<Option<(i64, Mark)>>,
     /// The commit log may hold batches of the current lease up to this offset.
     committed_offset: Cell<i64>,
-    /// A flush was small enough for a frame, but the log had no lease.
+    /// A flush was small enough for a frame, but the log had no lease on the preferred commit log.
     wants_lease: Cell<bool>,
 }
 
@@ -42,6 +44,10 @@ impl LeaseState {
             Self::Released => None,
             Self::Replaying(lease) | Self::Stale(lease) | Self::Held(lease) => Some(lease),
         }
+    }
+
+    fn held(self) -> Option<Lease> {
+        if let Self::Held(lease) = self { Some(lease) } else { None }
     }
 }
 
@@ -67,10 +73,10 @@ impl CommitState {
 }
 
 impl Log {
-    /// Lets future flushes use `commit_log`. Has no effect unless the topic has an id and the log uses
-    /// [`Durability::Synced`]. A log keeps the first commit log that it is given.
+    /// Lets future flushes use `commit_log`. Has no effect unless the topic has an id, and both have the same
+    /// [durability](super::Durability). A log keeps the first commit log that it is given.
     pub fn commit_with(self: &Rc<Self>, commit_log: Rc<CommitLog>) {
-        if !self.dir.topic_id.is_zero() && self.config().durability == Durability::Synced {
+        if !self.dir.topic_id.is_zero() && self.config().durability == commit_log.options().durability {
             let log: Weak<Self> = Rc::downgrade(self);
             let _ = self.commit.committer.set(Box::new(Committer {
                 commit_log,
@@ -103,15 +109,14 @@ impl Log {
         if bytes > bytes_max || open.unwritten_bytes() + bytes > committer.commit_log.tail_bytes_max() {
             return Staging::Rejected;
         }
-        let LeaseState::Held(Lease { id: lease, .. }) = self.commit.lease() else {
-            committer.wants_lease.set(true);
-            committer.commit_log.count_missed_flush();
-            return Staging::Rejected;
-        };
-        let batches = open.tail.batches_from(from.offset).map(|batch| &batch.data[..]);
+        let held = self.commit.lease().held().unwrap_or_default();
+        let (destination, is_preferred) = committer.commit_log.destination(&held);
+        committer.wants_lease.set(committer.wants_lease.get() || !is_preferred);
+        let Some(destination) = destination else { return Staging::Rejected };
+        let batches = open.tail.batches_from(from.offset).map(|batch| &batch.data);
         let ((topic_id, partition), follows, end_offset) = (self.key(), from.offset, to.end.offset);
-        let header = FrameHeader { topic_id, partition, lease, follows, end_offset, bytes };
-        let staging = committer.commit_log.stage(&committer.membership, header, batches);
+        let header = FrameHeader { topic_id, partition, lease: held.id, follows, end_offset, bytes };
+        let staging = committer.commit_log.stage(destination, &committer.membership, header, batches);
         if let Staging::Staged(..) = staging {
             state.activities.start(Activity::Flush);
             committer.staged.set(Some((base_offset, to)));
@@ -128,23 +133,27 @@ impl Log {
     pub(super) fn first_lease(&self) -> Lease {
         self.commit.lease().lease().unwrap_or_else(|| {
             let lineage = self.commit_log().map_or(0, |it| it.members().new_lineage(it.id()));
-            Lease { id: LeaseId { number: 0, lineage }, commit_log: None }
+            Lease::released(LeaseId { number: 0, lineage })
         })
     }
 
     /// Whether maintenance should take a lease.
     pub(super) fn needs_lease(&self) -> bool {
-        self.commit.committer.get().is_some_and(|it| it.wants_lease.get() && it.commit_log.is_usable())
+        let Some(committer) = self.commit.committer.get().filter(|it| it.wants_lease.get()) else {
+            return false;
+        };
+        let held = self.commit.lease().held().unwrap_or_default();
+        committer.commit_log.usable_files().any(|id| !held.names(id))
     }
 
-    /// Takes a new lease, which ends any earlier one.
+    /// Takes a new lease on the commit logs that exist, which ends any earlier one, or extends the held one.
     pub(super) async fn take_lease(&self) -> Result<(), Error> {
         let committer = self.commit.committer.get().expect("only a log with a commit log wants a lease");
         let (commit_log, directory) = (&committer.commit_log, self.dir.directory());
         let _running = self.start(Activity::Lease).await?;
         committer.wants_lease.set(false);
         let known = match self.commit.lease() {
-            LeaseState::Held(_) => return Ok(()),
+            LeaseState::Held(held) => return self.extend_lease(held, commit_log).await,
             state => state.lease(),
         };
         self.sync_durable().await?;
@@ -155,12 +164,25 @@ impl Log {
             lineage => lineage,
         };
         let lease =
-            Lease { id: LeaseId { number: last.number + 1, lineage }, commit_log: Some(commit_log.id()) };
+            Lease::released(LeaseId { number: last.number + 1, lineage }).with(commit_log.usable_files());
+        if !lease.is_held() {
+            return Ok(());
+        }
         commit_log.members().add_lease(self.key());
         self.commit.set_lease(LeaseState::Stale(lease));
         files.replace(&*self.disk, &directory, lease).await?;
         self.commit.set_lease(LeaseState::Held(lease));
         committer.wants_lease.set(false);
+        Ok(())
+    }
+
+    /// Frames continue meanwhile, because the lease keeps its id.
+    async fn extend_lease(&self, held: Lease, commit_log: &CommitLog) -> Result<(), Error> {
+        let (extended, directory) = (held.with(commit_log.usable_files()), self.dir.directory());
+        LeaseFiles::read(&*self.disk, &directory).await?.replace(&*self.disk, &directory, extended).await?;
+        if self.commit.lease() == LeaseState::Held(held) {
+            self.commit.set_lease(LeaseState::Held(extended));
+        }
         Ok(())
     }
 
@@ -203,7 +225,7 @@ impl Log {
         if self.state.borrow().has_directory {
             let directory = self.dir.directory();
             let files = LeaseFiles::read(&*self.disk, &directory).await?;
-            files.replace(&*self.disk, &directory, Lease { commit_log: None, ..lease }).await?;
+            files.replace(&*self.disk, &directory, Lease::released(lease.id)).await?;
         }
         self.forget_lease();
         Ok(())
@@ -275,6 +297,24 @@ impl Member for Log {
         self.finish_activity(Activity::Flush);
         self.report_tail(false);
         self.durable_offset()
+    }
+
+    fn abandon_commit(&self) {
+        self.commit.committer.get().and_then(|it| it.staged.take()).expect("the log has staged batches");
+        self.finish_activity(Activity::Flush);
+    }
+
+    fn sync_recorder(self: Rc<Self>, offset: i64) -> Option<SyncRecorder> {
+        if self.fenced().is_some() {
+            return None;
+        }
+        let ((base_offset, _, mark), swaps) =
+            (self.state.borrow().first_unsynced(offset)?, self.swap_count());
+        Some(Box::new(move |outcome| match outcome {
+            Ok(()) if self.fenced().is_none() => self.record_sync(base_offset, mark, swaps),
+            Ok(()) => {}
+            Err(error) => self.fence(error),
+        }))
     }
 
     fn write_back(self: Rc<Self>, offset: i64) -> LocalFuture<'static, Result<(), Error>> {

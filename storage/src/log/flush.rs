@@ -45,7 +45,9 @@ impl Log {
         if let Some(commit_log) = self.commit_log()
             && let Staging::Staged(group, flushed) = self.stage(commit_log.frame_bytes_max())
         {
-            return commit_log.commit_soon(group).await.map_or(Flushed::default(), |()| flushed);
+            // Other ready tasks may join the group.
+            futures_lite::future::yield_now().await;
+            return if commit_log.commit(group).await { flushed } else { Flushed::default() };
         }
         self.flush_directly().await
     }

@@ -51,8 +51,8 @@ impl Log {
             self.replay_batches(frame.follows, &frame.bytes, &mut discarded, now_ms).await?;
         }
         // A log is opened again in the same run only after its segments were fsynced.
-        let holder = files.lease().and_then(|lease| lease.commit_log);
-        let is_of_this_run = holder.is_some() && holder == self.commit_log().map(|it| it.id());
+        let is_current = |id| self.commit_log().is_some_and(|it| it.ids().any(|own| own == id));
+        let is_of_this_run = files.lease().is_some_and(|lease| lease.commit_logs().any(is_current));
         let mut loss = None;
         if !is_of_this_run {
             loss = leftover.loss(files.lease(), earlier.files, self.end_offset())?;

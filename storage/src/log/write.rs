@@ -179,10 +179,15 @@ impl Log {
             let (next, swaps) = (self.state.borrow().first_unsynced(offset), self.swap_count());
             let Some((base_offset, file, mark)) = next else { return Ok(()) };
             self.sync_segment(base_offset, &*file).await?;
-            // After a swap the segment may have been truncated, which invalidates `mark`.
-            if self.swap_count() == swaps {
-                self.state.borrow_mut().set_synced(base_offset, mark);
-            }
+            self.record_sync(base_offset, mark, swaps);
+        }
+    }
+
+    /// Records a completed fsync, which began after `swaps` swaps.
+    pub(super) fn record_sync(&self, base_offset: i64, mark: Mark, swaps: u64) {
+        // After a swap the segment may have been truncated, which invalidates `mark`.
+        if self.swap_count() == swaps {
+            self.state.borrow_mut().set_synced(base_offset, mark);
         }
     }
 

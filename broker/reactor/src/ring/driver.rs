@@ -79,7 +79,12 @@ pub(super) enum Outcome {
 
 impl Driver {
     /// Must be called on the core's own thread.
-    pub(super) fn new(wakeup: OwnedFd, registered_bytes: usize, dirs: usize) -> io::Result<Rc<Self>> {
+    pub(super) fn new(
+        wakeup: OwnedFd,
+        registered_bytes: usize,
+        dirs: usize,
+        cores: usize,
+    ) -> io::Result<Rc<Self>> {
         let ring = build()?;
         let submitter = ring.submitter();
         raise_worker_limit(&submitter, dirs);
@@ -92,7 +97,7 @@ impl Driver {
         let inbox = Inbox::new(&submitter).ok().map(RefCell::new);
         Ok(Rc::new(Self {
             ring: RefCell::new(ring),
-            state: RefCell::default(),
+            state: RefCell::new(State { lanes: Lanes::new(cores), ..State::default() }),
             arena: RefCell::new(arena),
             inbox,
             slots,
@@ -468,7 +473,7 @@ mod tests {
     #[test]
     fn wakeup_works_with_a_full_submission_queue() {
         let wakeup = Eventfd::new().unwrap();
-        let Ok(driver) = Driver::new(wakeup.try_clone().unwrap(), 0, 1) else {
+        let Ok(driver) = Driver::new(wakeup.try_clone().unwrap(), 0, 1, 1) else {
             return println!("skipped: io_uring is not available");
         };
         let silent = Eventfd::new().unwrap().try_clone().unwrap();

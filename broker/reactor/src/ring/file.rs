@@ -81,6 +81,10 @@ impl Disk for RingDisk {
         self.blocking.sync_dir(path)
     }
 
+    fn sync_file_system(&self) -> LocalFuture<'_, io::Result<()>> {
+        self.blocking.sync_file_system()
+    }
+
     fn space(&self) -> io::Result<Space> {
         self.blocking.space()
     }

@@ -1,5 +1,6 @@
 //! Limits the transfers in flight on a device, with one queue (lane) per data directory and kind of transfer.
-//! So a disk that hangs takes no other's share.
+//! So a disk that hangs takes no other's share. The cores divide a device's limits, so that its queue does
+//! not grow with their number.
 
 use std::collections::VecDeque;
 
@@ -20,8 +21,18 @@ pub(super) struct Lane {
     pub(super) kind: Kind,
 }
 
-#[derive(Default)]
-pub(super) struct Lanes(Vec<[Queue; 4]>);
+pub(super) struct Lanes {
+    queues: Vec<[Queue; 4]>,
+    /// This core's limits, by kind.
+    depths: [usize; 4],
+    bytes: [usize; 4],
+}
+
+impl Default for Lanes {
+    fn default() -> Self {
+        Self::new(1)
+    }
+}
 
 /// The transfers of one lane.
 #[derive(Default)]
@@ -38,19 +49,24 @@ struct Waiting {
 }
 
 impl Lanes {
+    pub(super) fn new(cores: usize) -> Self {
+        let share = |limit: usize| (limit / cores.div_ceil(UNDIVIDED_CORES_MAX)).max(1);
+        Self { queues: Vec::new(), depths: DEPTHS.map(share), bytes: BYTES.map(share) }
+    }
+
     pub(super) fn enqueue(&mut self, lane: Lane, key: usize, bytes: usize) {
-        if self.0.len() <= lane.dir {
-            self.0.resize_with(lane.dir + 1, Default::default);
+        if self.queues.len() <= lane.dir {
+            self.queues.resize_with(lane.dir + 1, Default::default);
         }
-        self.0[lane.dir][lane.kind as usize].waiting.push_back(Waiting { key, bytes });
+        self.queues[lane.dir][lane.kind as usize].waiting.push_back(Waiting { key, bytes });
     }
 
     /// Dequeues a lane's next transfer, if the lane's limits allow it to start.
     pub(super) fn start_next(&mut self, lane: Lane) -> Option<usize> {
-        let queue = &mut self.0[lane.dir][lane.kind as usize];
+        let queue = &mut self.queues[lane.dir][lane.kind as usize];
         let bytes = queue.bytes + queue.waiting.front()?.bytes;
-        if queue.in_flight == DEPTHS[lane.kind as usize]
-            || (queue.in_flight > 0 && bytes > BYTES[lane.kind as usize])
+        if queue.in_flight == self.depths[lane.kind as usize]
+            || (queue.in_flight > 0 && bytes > self.bytes[lane.kind as usize])
         {
             return None;
         }
@@ -59,7 +75,7 @@ impl Lanes {
     }
 
     pub(super) fn complete(&mut self, lane: Lane, bytes: usize) {
-        let queue = &mut self.0[lane.dir][lane.kind as usize];
+        let queue = &mut self.queues[lane.dir][lane.kind as usize];
         queue.in_flight -= 1;
         queue.bytes -= bytes;
     }
@@ -67,12 +83,14 @@ impl Lanes {
     /// Returns the number of transfers in flight and queued.
     pub(super) fn load(&self) -> (usize, usize) {
         (
-            self.0.iter().flatten().map(|queue| queue.in_flight).sum(),
-            self.0.iter().flatten().map(|queue| queue.waiting.len()).sum(),
+            self.queues.iter().flatten().map(|queue| queue.in_flight).sum(),
+            self.queues.iter().flatten().map(|queue| queue.waiting.len()).sum(),
         )
     }
 }
 
+/// Up to this many cores each have the full limits.
+const UNDIVIDED_CORES_MAX: usize = 8;
 /// Maximum transfers in flight per lane. The background limit is low, to leave the device to appends.
 const DEPTHS: [usize; 4] = [128, 32, 4, FSYNCS_MAX];
 /// The most transfers of one data directory that may each occupy a kernel worker thread.
@@ -122,6 +140,15 @@ mod tests {
         (0..10).for_each(|key| lanes.enqueue(BACKGROUND, key, 1));
         let started = std::iter::from_fn(|| lanes.start_next(BACKGROUND));
         assert_eq!(started.count(), 4);
+    }
+
+    #[test]
+    fn many_cores_together_queue_no_more_reads_than_eight() {
+        for cores in [8, 16, 64, 128] {
+            let mut lanes = Lanes::new(cores);
+            (0..100).for_each(|key| lanes.enqueue(READ, key, 256 << 10));
+            assert_eq!(cores * std::iter::from_fn(|| lanes.start_next(READ)).count(), 128);
+        }
     }
 
     #[test]

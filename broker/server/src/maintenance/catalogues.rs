@@ -251,9 +251,7 @@ impl Maintenance {
         for partition in &partitions {
             partition.cancel_move_and_wait().await;
         }
-        let closed = join_all(log_dirs.iter().map(|log_dir| self.close_logs_in(log_dir, &partitions))).await;
-        self.close_commit_logs().await;
-        closed
+        join_all(log_dirs.iter().map(|log_dir| self.close_logs_in(log_dir, &partitions))).await
     }
 
     async fn close_logs_in(&self, log_dir: &Rc<LogDir>, partitions: &[Rc<Partition>]) -> ClosedLogs {

@@ -8,24 +8,34 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
-use reactor::host;
+use reactor::{Hardware, host};
 use storage::Error;
-use storage::commit_log::{CommitLog, EarlierFile, Leftover, Scan, ScanOptions, remove_marker};
+use storage::commit_log::{
+    CommitLog, EarlierFile, Leftover, Options, Scan, ScanOptions, Sharing, file_name, remove_marker,
+};
 use storage::data_dir::list_partitions;
 use storage::disk::Class;
 use storage::lease::{Lease, LeaseFiles};
 
 use super::Maintenance;
+use crate::context::CoreContext;
 use crate::partition::log_dir::LogDir;
 use crate::partition::recovery_report;
 use crate::placement::PartitionId;
 
 pub(crate) mod files;
+mod sharing;
 
 use files::LeftoverFiles;
+use sharing::DirPeers;
 
 /// How many logs a core replays concurrently. A log that a client requests is opened at once, in addition.
 const CONCURRENT_REPLAYS_MAX: usize = 32;
+
+/// With default settings, the tails of all cores may take this fraction of the memory.
+const MEMORY_SHARE: u64 = 8;
+/// With default settings, a commit log may grow to this size. It bounds what a core reads after a crash.
+const ELASTIC_FILE_BYTES_MAX: u64 = 1 << 30;
 
 /// A file that could not be read, with the index of its directory.
 pub(crate) type UnreadableFile = (usize, Error);
@@ -62,11 +72,12 @@ impl Maintenance {
                 }
             }
         }
-        let files: Arc<[EarlierFile]> = files.into();
+        let (files, hardware) = (Arc::<[EarlierFile]>::from(files), host().hardware());
         let distributing = by_owner.into_iter().enumerate().map(|(core, logs)| {
-            let (listed, files) = (listed.clone(), files.clone());
+            let (listed, files, hardware) = (listed.clone(), files.clone(), hardware.clone());
             self.context.mailbox.on(core, move |maintenance: &Rc<Self>| {
-                maintenance.start_commit_logs(&listed, files, logs);
+                maintenance.load_leftovers(files, logs);
+                maintenance.start_commit_logs(&listed, &hardware);
                 Box::pin(ready(()))
             })
         });
@@ -78,9 +89,15 @@ impl Maintenance {
     /// tails' memory holds, so that much stays in memory.
     async fn scan_own_share(&self, listed: &[LeftoverFiles]) -> Result<Vec<Scan>, UnreadableFile> {
         let files = listed.iter().enumerate().flat_map(|(dir, it)| it.names().map(move |name| (dir, name)));
-        let own: Vec<_> = files.skip(self.context.core).step_by(self.context.cores).collect();
-        let cache_bytes =
-            self.context.config.cores[self.context.core].commit_log.unwritten_bytes / own.len().max(1);
+        let own: Vec<_> = files.clone().skip(self.context.core).step_by(self.context.cores).collect();
+        let tails: usize = self
+            .context
+            .config
+            .cores
+            .iter()
+            .map(|it| it.commit_log.unwritten_bytes)
+            .fold(0, usize::saturating_add);
+        let cache_bytes = tails / files.count().max(1);
         let (options, mut scans) = (ScanOptions { cache_bytes, is_salvaging: false }, Vec::new());
         for (dir, name) in own {
             let scan =
@@ -90,21 +107,34 @@ impl Maintenance {
         Ok(scans)
     }
 
-    fn start_commit_logs(
-        &self,
-        listed: &[LeftoverFiles],
-        files: Arc<[EarlierFile]>,
-        logs: Vec<(PartitionId, Leftover)>,
-    ) {
+    fn load_leftovers(&self, files: Arc<[EarlierFile]>, logs: Vec<(PartitionId, Leftover)>) {
         let (log_dirs, leftovers) = (&self.partitions.log_dirs, self.partitions.leftovers());
         leftovers.load(files, log_dirs.iter().any(|it| it.catalogue.follows_crash()));
         logs.into_iter().for_each(|(id, leftover)| leftovers.add(id, leftover));
-        let Some(mut limits) = self.context.config.commit_log_limits(self.context.core) else { return };
-        limits.unwritten_bytes /=
-            log_dirs.iter().filter(|log_dir| log_dir.location.is_log_dir).count().max(1);
-        for (log_dir, files) in log_dirs.iter().zip(listed) {
-            let (disk, core, salt) = (log_dir.disk.clone(), self.context.core as u32, host().random());
-            log_dir.commit_logs.start(CommitLog::with_limits(disk, core, files.next_number(), salt, limits));
+    }
+
+    fn start_commit_logs(&self, listed: &[LeftoverFiles], hardware: &Hardware) {
+        let CoreContext { core, cores, ref config, ref mailbox, .. } = *self.context;
+        let Some(mut limits) = config.commit_log_limits(core) else { return };
+        let dirs = self.partitions.log_dirs.iter().filter(|it| it.location.is_log_dir).count().max(1);
+        limits.unwritten_bytes /= dirs;
+        let mut options = Options { cores, ..Options::default() };
+        if config.cores[core].is_commit_log_elastic {
+            options.file_bytes_max = ELASTIC_FILE_BYTES_MAX;
+            options.unwritten_bytes_max = (hardware.memory_bytes / MEMORY_SHARE) as usize / cores / dirs;
+        }
+        let node =
+            |core| config.commit_log_limits(core).map(|_| *hardware.numa_nodes.get(core).unwrap_or(&0));
+        let nodes: Vec<_> = (0..cores).map(node).collect();
+        for (dir, (log_dir, files)) in self.partitions.log_dirs.iter().zip(listed).enumerate() {
+            let sharing = sharing::host_of(core, dir, &nodes).map(|host| {
+                let (host, mailbox) = (host as u32, mailbox.clone());
+                let file = file_name(host, files.next_number()).into();
+                Sharing { host, peers: Rc::new(DirPeers { mailbox, dir, file }) }
+            });
+            let options = Options { sharing, durability: log_dir.durability, ..options };
+            let (disk, name) = (log_dir.disk.clone(), (core as u32, files.next_number()));
+            log_dir.commit_logs.start(CommitLog::with_options(disk, name, host().random(), limits, options));
         }
     }
 
@@ -237,11 +267,30 @@ impl Maintenance {
         }
     }
 
-    /// Removes this core's commit logs after its logs are closed. One that a log still needs stays for the
-    /// next startup.
-    pub(super) async fn close_commit_logs(&self) {
+    /// Core 0 only, after all cores have closed their logs: removes the commit logs. One that a log still
+    /// needs stays for the next startup.
+    pub(crate) async fn close_commit_logs(&self) {
+        let cores = 0..self.context.cores;
+        let needed = join_all(cores.clone().map(|core| self.on(core, async |it| it.needed_hosts()))).await;
+        let needed = Arc::new(needed.concat());
+        let close = |core| {
+            let needed = needed.clone();
+            self.on(core, async move |it| it.close_own_commit_logs(&needed).await)
+        };
+        join_all(cores.map(close)).await;
+    }
+
+    /// The shared commit logs that this core's logs need, by directory and core.
+    fn needed_hosts(&self) -> Vec<(usize, usize)> {
+        let host =
+            |it: &Rc<LogDir>| Some((it.location.index, it.commit_logs.current()?.needed_host()? as usize));
+        self.partitions.log_dirs.iter().filter_map(host).collect()
+    }
+
+    async fn close_own_commit_logs(&self, needed: &[(usize, usize)]) {
         for log_dir in &self.partitions.log_dirs {
-            match log_dir.commit_logs.remove().await {
+            let is_needed = needed.contains(&(log_dir.location.index, self.context.core));
+            match if is_needed { Ok(false) } else { log_dir.commit_logs.remove().await } {
                 Ok(true) => {}
                 Ok(false) => {
                     tracing::error!("a log could not be closed; the commit log stays for the next start")

@@ -155,14 +155,14 @@ const STORAGE: &[Metric] = &[
     histogram("flush_bytes", CoreHistogram(&BYTES, |it| &it.flushes.bytes),
         "Bytes per flush, rounded up to full blocks if the flush wrote directly to the segment."),
     counter("commit_log_writes", Core(|it| it.state.commit_logs.writes),
-        "Durable writes to the core's commit logs (its write-ahead logs)."),
+        "Durable writes to the core's commit logs (its write-ahead logs), which other cores may share."),
     counter("commit_log_flushes", Core(|it| it.state.commit_logs.flushes),
         "Flushes of partition logs that were part of a commit log write."),
     counter("commit_log_written_bytes", Core(|it| it.state.commit_logs.written_bytes),
         "Bytes written to commit logs, in full blocks."),
     gauge("unwritten_bytes", Core(|it| it.state.commit_logs.unwritten_bytes),
         "Memory for records that are in a commit log and not yet in their segments. Producers are slowed \
-         down when it reaches the setting `unwritten_bytes`."),
+         down when it reaches the limit `unwritten_bytes`."),
     gauge("disk_transfers", Core(|it| it.state.load.transfers as u64),
         "File reads and writes in flight in the core's io_uring. With the portable reactor, core 0 reports \
          the helper threads, which serve all cores."),

@@ -4,8 +4,8 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use storage::cache::TailCache;
-use storage::commit_log::{CommitLog, Limits};
-use storage::disk::memory::{Counters, Executor, MemoryDisk, Operation};
+use storage::commit_log::{CommitLog, LeftoverCommitLog, Limits, Options};
+use storage::disk::memory::{Counters, EIO, ENOSPC, Executor, Fault, MemoryDisk, Operation};
 use storage::group_commit::{FlushObserver, GroupCommit};
 use storage::log::{Flushed, Log, LogConfig, LogIdentity, ReadOutcome};
 
@@ -42,8 +42,12 @@ impl Core {
     }
 
     fn on(disk: MemoryDisk, logs: i32, limits: Limits) -> Self {
+        Self::with_options(disk, logs, limits, Options::default())
+    }
+
+    fn with_options(disk: MemoryDisk, logs: i32, limits: Limits, options: Options) -> Self {
         let executor = Executor::new(1);
-        let commit_log = CommitLog::with_limits(Rc::new(disk.clone()), 0, 1, 99, limits);
+        let commit_log = CommitLog::with_options(Rc::new(disk.clone()), (0, 1), 99, limits, options);
         executor.block_on(commit_log.prepare()).unwrap();
         let cache = Rc::new(TailCache::new(32 << 20));
         let open = |partition| {
@@ -135,7 +139,8 @@ fn one_write_makes_the_appends_of_all_logs_durable() {
     let mut core = Core::new(1000, Limits::default());
     core.produce(1000, &batch(1, 100, NOW_MS));
     let counters = core.disk.counters();
-    assert_eq!((counters.total(), counters.durable_writes), (1, 1));
+    // Three tails are written in the background, one for each 48 KiB.
+    assert_eq!((counters.total(), counters.durable_writes), (1 + 3, 1));
     assert_eq!(core.executor.waiting(), 1, "one task, however many logs");
     assert!(core.commit_log.unwritten_bytes() < 1000 * 600, "{}", core.commit_log.unwritten_bytes());
 }
@@ -205,4 +210,51 @@ fn idle_tails_are_written_at_a_bounded_rate() {
     });
     // The first write is that of the commit log's header.
     assert_eq!((writes, core.commit_log.unwritten_bytes()), ([1, 32, 8, 0], 0));
+}
+
+/// The limits are a tenth of the defaults, so these 500 logs stand for 5,000.
+#[test]
+fn the_writes_of_many_logs_follow_their_bytes() {
+    let limits = Limits { file_bytes: 12 << 20, unwritten_bytes: 2400 << 10, ..Limits::default() };
+    let options = Options { file_bytes_max: 1 << 30, unwritten_bytes_max: 1 << 30, ..Options::default() };
+    let mut core = Core::with_options(MemoryDisk::new(1).immediate(), 500, limits, options);
+    core.commit_log.tick();
+    core.run_for_ms(1500);
+    let rounds = core.commit_log.written().rounds;
+    // The file of 39 MiB is used once more.
+    let (counters, mib) = (core.run_for_ms(1400), 41);
+    let segment_writes = counters.of(Operation::Write) - (core.commit_log.written().rounds - rounds);
+    assert!((20 * mib..=25 * mib).contains(&segment_writes), "{segment_writes} writes");
+    assert!((1..=2 * mib).contains(&counters.of(Operation::Sync)), "{} fsyncs", counters.of(Operation::Sync));
+    assert!(core.commit_log.unwritten_bytes() < 500 * (36 << 10));
+    // Segments that were only synced with their filesystem hold what the reclaimed regions had.
+    core.executor.kill();
+    let (disk, executor) = (core.disk.crash(1), Executor::new(1));
+    let (dir, cache) = (LogIdentity { partition: 7, ..dir(0) }, Rc::new(TailCache::new(0)));
+    let log =
+        executor.block_on(Log::open(Rc::new(disk.clone()), dir, LogConfig::default(), None, cache, NOW_MS));
+    let leftover =
+        executor.block_on(async move { LeftoverCommitLog::read(&disk, "millstream-commit-0-1").await });
+    let (log, mut frames) = (log.unwrap(), leftover.unwrap().frames);
+    frames.retain(|frame| frame.partition == 7);
+    let replaying = Rc::clone(&log);
+    assert_eq!(executor.block_on(async move { replaying.replay(frames, NOW_MS).await }).unwrap(), []);
+    assert_eq!(log.end_offset(), core.logs[7].end_offset());
+}
+
+#[test]
+fn a_failed_sync_of_the_filesystem_fences_the_logs_only_if_the_device_failed() {
+    for (errno, is_fenced) in [(EIO, true), (ENOSPC, false)] {
+        let core = Core::new(300, Limits { file_bytes: 2 << 20, ..Limits::default() });
+        core.disk.fail(Fault::on(Operation::Sync).errno(errno));
+        while core.disk.counters().of(Operation::Sync) == 0 {
+            for log in &core.logs {
+                log.append(&batch(1, 1024, NOW_MS), stamp(), NOW_MS).unwrap();
+                core.group_commit.schedule(log, core.observer.clone());
+            }
+            core.executor.run();
+            assert!(core.executor.block_on(core.commit_log.maintain()).is_ok() || is_fenced);
+        }
+        assert!(core.logs.iter().all(|log| log.fenced().is_some() == is_fenced), "{errno}");
+    }
 }

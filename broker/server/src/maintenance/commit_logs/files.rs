@@ -32,7 +32,7 @@ impl LeftoverFiles {
         Self { next_number: files.last().map_or(0, |(number, _)| number.saturating_add(1)), files }
     }
 
-    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> + Clone {
         self.files.iter().map(|(_, name)| name.as_str())
     }
 

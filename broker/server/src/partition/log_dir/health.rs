@@ -6,11 +6,11 @@ use std::rc::Rc;
 
 use reactor::host;
 use storage::checkpoint::write_atomically;
-use storage::disk::{Disk, Space};
+use storage::disk::{Disk, LocalFuture, Space};
 use storage::log::Log;
 use tokio::sync::Mutex;
 
-use super::watched_disk::{DiskWatch, Stall};
+use super::watched_disk::{DiskWatch, Operation, Stall};
 use crate::placement::PartitionId;
 
 /// The minimum time between two log lines about a resource shortage.
@@ -71,6 +71,11 @@ impl DiskHealth {
             probe_lock: Mutex::default(),
             shortage_logged_ns: Cell::new(None),
         }
+    }
+
+    /// Watches a write that another core makes for this one.
+    pub(crate) async fn watch_write<T>(&self, path: Rc<str>, write: LocalFuture<'_, T>) -> T {
+        self.watch.watch(Operation { name: "write", path, is_urgent: false }, write).await
     }
 
     /// Compares the free space with the reserve, above which each of `cores` gets a share. Returns whether

@@ -81,7 +81,11 @@ impl DiskWatch {
         stalls
     }
 
-    fn watch<'a, T: 'a>(&'a self, operation: Operation, future: LocalFuture<'a, T>) -> LocalFuture<'a, T> {
+    pub(super) fn watch<'a, T: 'a>(
+        &'a self,
+        operation: Operation,
+        future: LocalFuture<'a, T>,
+    ) -> LocalFuture<'a, T> {
         Box::pin(Watched { watch: self, operation, future, key: None })
     }
 }
@@ -182,6 +186,11 @@ impl Disk for WatchedDisk {
 
     fn sync_dir(&self, path: &str) -> LocalFuture<'_, io::Result<()>> {
         self.run("fsync", path, self.disk.sync_dir(path))
+    }
+
+    /// Not watched, because other programs' data can make it slow on a healthy disk.
+    fn sync_file_system(&self) -> LocalFuture<'_, io::Result<()>> {
+        self.disk.sync_file_system()
     }
 
     /// The result of the last measurement, once there is one.

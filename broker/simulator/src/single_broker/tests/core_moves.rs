@@ -42,12 +42,16 @@ impl Run {
 
     /// Writes from `first` on, until the last record is only in a commit log. Returns the end offset.
     fn write_to_commit_log(&self, first: i64) -> i64 {
-        let end = first + FLUSHES_FOR_COMMIT_LOG;
-        self.write(first..end);
-        let last = Value { producer: 7, number: end as u32 - 1 }.to_bytes();
-        let segment = self.node.disk.contents("orders-0/00000000000000000000.log").unwrap();
-        assert!(!segment.windows(last.len()).any(|it| it == last), "the segment has the last record");
-        end
+        let least = first + FLUSHES_FOR_COMMIT_LOG;
+        self.write(first..least - 1);
+        // Reclaiming a region may have just written the tail.
+        let is_only_in_commit_log = |end: &i64| {
+            self.write(end - 1..*end);
+            let last = Value { producer: 7, number: *end as u32 - 1 }.to_bytes();
+            let segment = self.node.disk.contents("orders-0/00000000000000000000.log").unwrap();
+            !segment.windows(last.len()).any(|it| it == last)
+        };
+        (least..least + 4).find(is_only_in_commit_log).expect("the segment has every record")
     }
 
     fn end_offset(&self) -> i64 {

@@ -1,0 +1,190 @@
+//! Simulates cores that share a commit log. Each request writes to many partitions, in sizes that make cores
+//! switch between the shared commit log and their own. Partitions move between cores, disks fail, and the
+//! broker restarts with another number of cores. Every acknowledged batch must stay at its offset.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use protocol::messages::produce_request::PartitionProduceData;
+use protocol::messages::{
+    CreateTopicsRequest, CreateTopicsResponse, FetchResponse, MovePartitionToCoreResponse, ProduceResponse,
+};
+use protocol::records::batch::{BatchHeader, batches};
+use protocol::records::builder::BatchBuilder;
+use storage::disk::memory::Random;
+
+use super::error_log::ErrorLog;
+use super::session::{Session, TIMEOUT_MS};
+use super::{DISK_US_MAX, START_TIMEOUT, STOP_TIMEOUT, faults};
+use crate::clients::topic;
+use crate::consumer::fetch_request;
+use crate::core_moves;
+use crate::node::{Crash, DISK_BYTES, Node};
+use crate::producer::produce_request;
+use crate::world::World;
+
+const TOPIC: &str = "keyed";
+const PARTITIONS: i32 = 6;
+
+/// A broker, and one client that knows what was acknowledged.
+struct Run {
+    world: World,
+    node: Node,
+    session: Session,
+    /// The number of each acknowledged batch, which is its timestamp, by partition and offset.
+    acknowledged: BTreeMap<(i32, i64), i64>,
+    sent: i64,
+}
+
+/// Runs one seed. Returns a digest of the run, which is always the same for the same seed.
+///
+/// # Panics
+/// If an invariant is violated.
+pub fn run(seed: u64, is_verbose: bool) -> u64 {
+    let errors = ErrorLog::default();
+    errors.clone().capture(is_verbose, || {
+        let world = World::new(seed, is_verbose);
+        let mut random = world.fork_random();
+        let is_synced = !random.one_in(4);
+        let mut run = Run::new(world, &settings(is_synced, &mut random));
+        run.start(3 + random.below(4) as usize);
+        run.create(PARTITIONS);
+        let mut expects_errors = false;
+        for _ in 0..=random.below(2) {
+            expects_errors |= run.work(&mut random);
+            let crash = faults::any_crash(&mut random);
+            run.stop(crash, random.one_in(5));
+            if !is_synced && matches!(crash, Crash::PowerLoss) {
+                run.acknowledged.clear();
+                expects_errors = true;
+            }
+            run.start(1 + random.below(6) as usize);
+            run.verify(PARTITIONS);
+            assert!(expects_errors || errors.last_text().is_none(), "{:?}", errors.last_text());
+        }
+        run.node.crash(Crash::Killed);
+        run.world.digest()
+    })
+}
+
+fn settings(is_synced: bool, random: &mut Random) -> Vec<String> {
+    let mut pick = |choices: [u32; 3]| choices[random.below(3) as usize];
+    vec![
+        format!("commit_log_bytes={}", pick([64 << 10, 128 << 10, 1 << 20])),
+        format!("unwritten_bytes={}", pick([64 << 10, 1 << 20, 1 << 20])),
+        format!("durability={}", if is_synced { "synced" } else { "written" }),
+    ]
+}
+
+impl Run {
+    fn new(world: World, settings: &[String]) -> Self {
+        world.end_outliers();
+        let fixed = ["reserve_bytes=1048576", "tail_cache_bytes=1048576", "metadata.max.idle.interval.ms=0"];
+        let mut node = Node::new(&world, 1, &[&fixed.map(str::to_owned), settings].concat());
+        node.disk_us_max = node.disk_us_max.min(DISK_US_MAX);
+        let session = Session::new(&world, node.address);
+        Self { world, node, session, acknowledged: BTreeMap::new(), sent: 0 }
+    }
+
+    fn start(&mut self, cores: usize) {
+        self.node.start(cores);
+        assert!(self.world.run_until(START_TIMEOUT, || self.node.is_open()), "the broker does not start");
+        self.session = Session::new(&self.world, self.node.address);
+    }
+
+    fn create(&mut self, partitions: i32) {
+        let topics = vec![topic(TOPIC, partitions, 1, &[("retention.ms", "-1")])];
+        let request = CreateTopicsRequest { topics, timeout_ms: TIMEOUT_MS, ..Default::default() };
+        let response: CreateTopicsResponse = self.session.call(7, request).expect("a response");
+        assert_eq!(response.topics[0].error_code, 0);
+    }
+
+    /// Returns whether a fault was injected. The last request may still be in progress.
+    fn work(&mut self, random: &mut Random) -> bool {
+        let (steps, mut has_faults) = (15 + random.below(40), false);
+        for _ in 0..steps {
+            match random.below(40) {
+                0 => {
+                    let (index, core) =
+                        (random.below(PARTITIONS as u64), random.below(self.node.cores() as u64));
+                    let request = core_moves::request((TOPIC, index as i32), core as i32);
+                    self.session.call::<_, MovePartitionToCoreResponse>(0, request);
+                }
+                1 => self.world.run_for(Duration::from_millis(random.below(700))),
+                2 if random.one_in(3) => {
+                    faults::inject(&self.world, &self.node, random);
+                    has_faults = true;
+                }
+                3 if has_faults => faults::end(&self.world, &self.node, random),
+                // One core has so much to write, or is alone for so long, that it prefers its own commit log.
+                4 => (0..70).for_each(|_| self.produce(0..1, 10)),
+                5 => (0..3).for_each(|_| self.produce(0..2, 120_000)),
+                _ => self.produce(0..PARTITIONS, random.below(2000) as usize),
+            }
+            self.node.reap();
+            if self.session.is_broken || !self.node.is_running() {
+                return has_faults;
+            }
+        }
+        self.session.steps_left = random.below(300);
+        self.produce(0..PARTITIONS, 100);
+        has_faults
+    }
+
+    /// Sends one request with a batch for each partition.
+    fn produce(&mut self, partitions: impl Iterator<Item = i32>, bytes: usize) {
+        self.sent += 1;
+        let mut batch = BatchBuilder::new(BatchHeader::default());
+        batch.append(self.sent, None, Some(&vec![b'.'; bytes]), &[]).expect("the record is valid");
+        let batch = bytes::Bytes::from(batch.build().expect("the batch is valid"));
+        let mut request = produce_request((TOPIC, 0), batch.clone());
+        request.topic_data[0].partition_data =
+            partitions.map(|index| PartitionProduceData { index, records: Some(batch.clone()) }).collect();
+        let Some(response) = self.session.call::<_, ProduceResponse>(12, request) else { return };
+        for it in response.responses[0].partition_responses.iter().filter(|it| it.error_code == 0) {
+            let earlier = self.acknowledged.insert((it.index, it.base_offset), self.sent);
+            assert_eq!(earlier, None, "partition {} reuses offset {}", it.index, it.base_offset);
+        }
+    }
+
+    fn stop(&mut self, crash: Crash, tries_shutdown: bool) {
+        if tries_shutdown && self.node.is_running() {
+            self.node.stop(STOP_TIMEOUT);
+        }
+        if self.node.is_running() {
+            self.node.crash(crash)
+        } else {
+            self.node.crash_disks(crash)
+        }
+        self.node.release_disks();
+        self.node.disk.set_capacity(DISK_BYTES);
+    }
+
+    fn verify(&mut self, partitions: i32) {
+        let found: BTreeMap<_, _> = (0..partitions).flat_map(|index| self.read(index)).collect();
+        for (place, number) in &self.acknowledged {
+            assert_eq!(found.get(place), Some(number), "the batch at {place:?}");
+        }
+        self.acknowledged = found;
+    }
+
+    fn read(&mut self, index: i32) -> Vec<((i32, i64), i64)> {
+        let mut found = Vec::new();
+        loop {
+            let request = fetch_request((TOPIC, index), found.len() as i64, 0);
+            let response: FetchResponse = self.session.call(12, request).expect("a response");
+            let fetched = &response.responses[0].partitions[0];
+            assert_eq!(fetched.error_code, 0, "partition {index} is not served");
+            for batch in batches(fetched.records.as_deref().unwrap_or_default()).flatten() {
+                assert!(batch.verify_crc().is_ok() && batch.base_offset() == found.len() as i64);
+                found.push(((index, batch.base_offset()), batch.max_timestamp()));
+            }
+            if found.len() as i64 >= fetched.high_watermark {
+                return found;
+            }
+        }
+    }
+}
