@@ -52,6 +52,7 @@ pub(crate) struct FetchService {
     inboxes: RefCell<HashMap<FetcherId, Rc<Inbox>, FixedState>>,
     next_id: Cell<u64>,
     metadata_version: Cell<u64>,
+    leadership_version: Cell<u64>,
 }
 
 /// The result of checking a request against its session.
@@ -77,7 +78,7 @@ impl FetchService {
     ) -> Self {
         let slots = context.config.max_incremental_fetch_session_cache_slots.div_ceil(context.cores);
         let sessions = RefCell::new(FetchSessionCache::new(context.core, context.cores, slots));
-        let (writer, commands, inboxes, next_id, metadata_version) = Default::default();
+        let (writer, commands, inboxes, next_id, metadata_version, leadership_version) = Default::default();
         Self {
             context,
             partitions,
@@ -88,6 +89,7 @@ impl FetchService {
             inboxes,
             next_id,
             metadata_version,
+            leadership_version,
         }
     }
 
@@ -96,10 +98,15 @@ impl FetchService {
         self.inboxes.borrow().values().filter_map(|inbox| inbox.cores_in_use.get()).sum()
     }
 
-    /// A counter that changes with every metadata record that can affect authorization or where a partition
-    /// is read.
+    /// A counter that changes with every metadata record that can affect authorization or the core of an
+    /// existing partition.
     pub(crate) fn metadata_version(&self) -> u64 {
         self.metadata_version.get()
+    }
+
+    /// Like [`Self::metadata_version`], but it also changes with leaders, ISRs and the brokers' states.
+    pub(crate) fn leadership_version(&self) -> u64 {
+        self.leadership_version.get()
     }
 
     /// Call for each metadata record that is applied to this core's image.
@@ -117,7 +124,8 @@ impl FetchService {
             }
             _ => None,
         };
-        self.metadata_version.set(self.metadata_version.get() + 1);
+        self.leadership_version.update(|it| it + 1);
+        self.metadata_version.update(|it| it + u64::from(may_change_routes(record)));
         if let Some(partition) = changed.and_then(|id| self.partitions.existing(id)) {
             partition.notify_all();
         }
@@ -208,6 +216,16 @@ impl FetchService {
         if let Some(commands) = commands {
             commands.push(command);
         }
+    }
+}
+
+/// A partition that did not exist is looked up again by every fetch.
+fn may_change_routes(record: &MetadataRecord) -> bool {
+    match record {
+        MetadataRecord::Partition(it) => it.partition_epoch > 0,
+        MetadataRecord::PartitionChange(it) => it.replicas.is_some(),
+        MetadataRecord::Topic(_) | MetadataRecord::BrokerRegistrationChange(_) => false,
+        _ => true,
     }
 }
 

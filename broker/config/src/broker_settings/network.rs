@@ -55,7 +55,7 @@ table! {
     row("fetch.max.bytes", Int, Text("57671680"), AtLeast(1024), Medium, ReadOnly, Honoured,
         "Maximum size of a fetch response, regardless of the request's limit.") => FETCH_MAX_BYTES: i32, fetch_max_bytes;
     row("max.incremental.fetch.session.cache.slots", Int, Text("1000"), AtLeast(0), Medium, ReadOnly, Honoured,
-        "Maximum number of incremental fetch sessions.")
+        "Maximum number of consumers' incremental fetch sessions. Followers have their own, unless it is 0.")
         => MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS: usize, max_incremental_fetch_session_cache_slots;
     row("max.request.partition.size.limit", Int, Text("2000"), AtLeast(1), Medium, ReadOnly, Honoured,
         "Maximum number of partitions in a DescribeTopicPartitions response.")

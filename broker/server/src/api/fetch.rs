@@ -202,7 +202,10 @@ impl Fetch<'_> {
             principal: caller.principal(),
             address: caller.peer.ip(),
             core: shard.context.core,
-            metadata_version: shard.fetch.metadata_version(),
+            metadata_version: match needs_leader || rack.is_some() {
+                true => shard.fetch.leadership_version(),
+                false => shard.fetch.metadata_version(),
+            },
         };
         let mut may_read = may_read(self.permissions(), self.is_follower());
         let resolve = |key: &PartitionKey| {
@@ -255,8 +258,8 @@ impl Fetch<'_> {
 
     /// Creates a fetch session for these partitions. Returns its id, or 0 if the session cache is full.
     async fn open_session(&self, partitions: &mut CachedPartitions) -> i32 {
-        let is_follower =
-            self.is_follower() && self.permissions().allow(Operation::ClusterAction, Resource::CLUSTER);
+        let is_follower = self.shard.context.image.borrow().brokers.contains_key(&self.request.replica_id)
+            && self.permissions().allow(Operation::ClusterAction, Resource::CLUSTER);
         let opening = NewSession {
             uses_ids: self.header.version >= TOPIC_IDS_FROM,
             is_follower,
@@ -269,14 +272,16 @@ impl Fetch<'_> {
         id
     }
 
-    /// Chooses the core for a new session. Each core of a Millstream follower fetches the partitions of one
-    /// core here, so the session is created on that core and the connection later moves there.
+    /// Chooses the core for a new session. A core of a follower with as many cores often fetches the
+    /// partitions of one core here, so the session is created on that core and the connection later moves
+    /// there.
     fn choose_session_core(&self, partitions: &CachedPartitions) -> usize {
         let shard = self.shard;
         let owner = |key: &PartitionKey| match key.topic {
-            // The topic may not be in this core's image yet.
             TopicRef::Id(topic) if self.is_follower() => {
-                shard.context.owner(PartitionId { topic, index: key.partition })
+                // The topic may not be in this broker's image yet.
+                let id = PartitionId { topic, index: key.partition };
+                if shard.context.has_replica(id) { shard.context.owner(id) } else { shard.context.core }
             }
             TopicRef::Id(_) | TopicRef::Name(_) => shard.context.core,
         };

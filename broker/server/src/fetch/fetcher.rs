@@ -88,8 +88,7 @@ impl Fetcher {
         let started_ns = host().now_ns();
         let mut fetch =
             ActiveFetch { fetcher: self, service, inbox, limits, is_follower, started_ns, spent_ns: 0 };
-        // A follower's fetch also counts for its idle partitions, so every core must be notified.
-        fetch.start(is_new || is_follower || limits.bytes_min == 0 || limits.deadline_ns <= started_ns);
+        fetch.start(is_new || limits.bytes_min == 0 || limits.deadline_ns <= started_ns);
         let mut is_over = false;
         loop {
             fetch.until_replied().await;
@@ -101,7 +100,7 @@ impl Fetcher {
             let awaits_download = service.context.config.tiering.is_some() && partitions.awaits_download();
             if !is_over && (awaits_download || !partitions.has_enough(limits.bytes_min)) {
                 is_over = !fetch.wait(fetch.deadline_ns(awaits_download), connection, timer).await;
-            } else if partitions.bytes() > 0 || !fetch.read_skipped() {
+            } else if partitions.bytes() > 0 || is_follower || !fetch.read_skipped() {
                 break;
             }
         }
@@ -121,7 +120,7 @@ struct ActiveFetch<'a> {
 
 impl ActiveFetch<'_> {
     fn start(&mut self, reads_all: bool) {
-        let mut cores_in_use = 0;
+        let (mut cores_in_use, notice_ns) = (0, self.follower_notice_ns());
         for core in 0..self.service.context.cores {
             let links = &mut self.fetcher.partitions.links;
             let is_in_use = links.0[core].partitions > 0;
@@ -130,7 +129,9 @@ impl ActiveFetch<'_> {
             let link = &mut links.0[core];
             link.is_fresh = false;
             cores_in_use += usize::from(is_in_use);
-            let is_due = is_in_use && (reads_all || link.state != LinkState::Idle);
+            let is_local = core == self.service.context.core;
+            let is_overdue = self.is_follower && (is_local || self.started_ns - link.sent_ns >= notice_ns);
+            let is_due = is_in_use && (reads_all || is_overdue || link.state != LinkState::Idle);
             if is_due || has_new_budget || !link.changes.reads.is_empty() {
                 self.send_read(core);
             }
@@ -138,11 +139,19 @@ impl ActiveFetch<'_> {
         self.inbox.cores_in_use.set(Some(cores_in_use));
     }
 
+    /// A follower's fetch also shows that it is caught up on its idle partitions. Other cores learn of that
+    /// only this often: a tenth of the lag that would shrink the ISR.
+    fn follower_notice_ns(&self) -> u64 {
+        let lag_max_ms = self.service.context.config.replication.lag_max_ms.unsigned_abs();
+        lag_max_ms.saturating_mul(1_000_000) / 10
+    }
+
     fn send_read(&mut self, core: usize) {
         let links = &mut self.fetcher.partitions.links;
         let bytes_max = links.share(core, self.limits.bytes_max);
         let link = &mut links.0[core];
         (link.sequence, link.bytes_max, link.state) = (link.sequence + 1, bytes_max, LinkState::Reading);
+        link.sent_ns = self.started_ns;
         let command = ReadCommand {
             sequence: link.sequence,
             reply_to: self.service.context.core,
@@ -154,7 +163,7 @@ impl ActiveFetch<'_> {
     }
 
     /// Reads from the cores that this fetch skipped, so that an empty response does not miss a push in
-    /// flight. Returns false if none was skipped.
+    /// flight. Returns false if none was skipped. A follower gets such a push with its next fetch.
     fn read_skipped(&mut self) -> bool {
         let mut is_any = false;
         for core in 0..self.service.context.cores {
@@ -234,9 +243,10 @@ impl ActiveFetch<'_> {
             ReportKind::Reply { is_idle: true } => (LinkState::Idle, true),
             ReportKind::Reply { is_idle: false } => (LinkState::Pending, true),
             // Data read before this fetch started may be older than what the client already knows.
-            ReportKind::Push { read_at_ns } => {
-                (LinkState::Pending, link.is_fresh || read_at_ns > self.started_ns)
-            }
+            ReportKind::Push { read_at_ns, is_armed } => (
+                if is_armed { LinkState::Armed } else { LinkState::Pending },
+                link.is_fresh || read_at_ns > self.started_ns,
+            ),
         };
         match report.results.filter(|_| is_fresh) {
             Some(results) => {

@@ -16,6 +16,8 @@ pub(super) struct Link {
     pub(super) sequence: u64,
     /// The byte budget of the last command.
     pub(super) bytes_max: usize,
+    /// When the last command was sent.
+    pub(super) sent_ns: u64,
     pub(super) state: LinkState,
     /// The core has read its partitions since the current fetch started.
     pub(super) is_fresh: bool,

@@ -75,11 +75,11 @@ pub(super) struct Report {
 #[derive(Clone, Copy)]
 pub(super) enum ReportKind {
     /// If no partition is pending, the watch is idle and has armed itself.
-    Reply {
-        is_idle: bool,
-    },
+    Reply { is_idle: bool },
     Push {
         read_at_ns: u64,
+        /// The watch has armed itself again.
+        is_armed: bool,
     },
 }
 

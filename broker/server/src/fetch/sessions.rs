@@ -13,6 +13,8 @@ use super::fetcher::Fetcher;
 /// A session unused for this long may be evicted for any new session; one older than this may be evicted for
 /// a larger one.
 const EVICTABLE_AFTER_MS: i64 = 120_000;
+/// Followers have their own slots on each core. They use about five.
+const FOLLOWER_SLOTS: usize = 256;
 /// The epoch that closes a session, or requests none.
 pub(crate) const FINAL_EPOCH: i32 = -1;
 /// The epoch that requests a full fetch and a new session.
@@ -49,6 +51,7 @@ pub(crate) fn session_core(session_id: i32, cores: usize) -> usize {
 pub(crate) struct FetchSessionCache {
     core: usize,
     cores: usize,
+    /// For consumers. With none, followers get no sessions either.
     slots: usize,
     open: HashMap<i32, Session>,
 }
@@ -68,9 +71,13 @@ impl FetchSessionCache {
         now_ms: i64,
     ) -> Option<(i32, Option<Box<Fetcher>>)> {
         let NewSession { uses_ids, is_follower, partitions } = new_session;
-        let is_full = self.open.len() >= self.slots;
-        let evicted =
-            if is_full { self.close(self.evictable(is_follower, partitions, now_ms)?) } else { None };
+        let slots = if is_follower && self.slots > 0 { FOLLOWER_SLOTS } else { self.slots };
+        let evicted = match self.of_kind(is_follower).count() >= slots {
+            true => Some(self.evictable(is_follower, partitions, now_ms)?),
+            // Followers rarely fill their slots, so nothing else removes the sessions that they abandon.
+            false => self.longest_idle(is_follower, now_ms).filter(|_| is_follower),
+        };
+        let evicted = evicted.and_then(|id| self.close(id));
         let id = loop {
             let cores = self.cores as i32;
             let id = new_id().max(0) % (i32::MAX / cores) * cores + self.core as i32;
@@ -128,18 +135,22 @@ impl FetchSessionCache {
         self.open.remove(&id)?.fetcher
     }
 
-    /// Chooses a session to evict for a new one of this size. Kafka: an idle session, or else a smaller one
-    /// that is not new. A follower displaces any consumer, and no consumer displaces an active follower.
+    fn of_kind(&self, is_follower: bool) -> impl Iterator<Item = (&i32, &Session)> {
+        self.open.iter().filter(move |(_, session)| session.is_follower == is_follower)
+    }
+
+    /// Chooses a session of the same kind to evict for a new one of this size. Kafka: an idle session, or
+    /// else a smaller one that is not new.
     fn evictable(&self, is_follower: bool, partitions: usize, now_ms: i64) -> Option<i32> {
-        let longest_idle = self.open.iter().min_by_key(|(id, session)| (session.used_ms, **id));
-        let idle = longest_idle.filter(|(_, session)| session.used_ms + EVICTABLE_AFTER_MS <= now_ms);
-        let is_new = |session: &Session| session.used_ms - session.created_ms <= EVICTABLE_AFTER_MS;
-        let is_evictable = |session: &Session| !is_new(session) || (is_follower && !session.is_follower);
-        let priority = |session: &Session| (session.is_follower, session.partitions);
-        let evictable = self.open.iter().filter(|(_, session)| is_evictable(session));
-        let smallest = evictable.min_by_key(|(id, session)| (priority(session), **id));
-        let smaller = smallest.filter(|(_, session)| priority(session) < (is_follower, partitions));
-        idle.or(smaller).map(|(id, _)| *id)
+        let old = self.of_kind(is_follower).filter(|(_, it)| it.used_ms - it.created_ms > EVICTABLE_AFTER_MS);
+        let smallest = old.min_by_key(|(id, session)| (session.partitions, **id));
+        let smaller = smallest.filter(|(_, session)| session.partitions < partitions).map(|(id, _)| *id);
+        self.longest_idle(is_follower, now_ms).or(smaller)
+    }
+
+    fn longest_idle(&self, is_follower: bool, now_ms: i64) -> Option<i32> {
+        let idle = self.of_kind(is_follower).filter(|(_, it)| it.used_ms + EVICTABLE_AFTER_MS <= now_ms);
+        idle.min_by_key(|(id, session)| (session.used_ms, **id)).map(|(id, _)| *id)
     }
 }
 
@@ -223,11 +234,16 @@ mod tests {
     }
 
     #[test]
-    fn a_follower_displaces_a_consumer_and_is_not_displaced_by_one() {
-        let mut sessions = with_session_7(1, 3);
-        assert_eq!(open(&mut sessions, NewSession { is_follower: true, ..consumer(1) }, 8, 1), Some(8));
-        let now_ms = 2 * EVICTABLE_AFTER_MS;
-        assert!(sessions.advance(8, 1, false, now_ms).is_ok());
-        assert_eq!(open(&mut sessions, consumer(3), 9, now_ms), None);
+    fn followers_and_consumers_do_not_take_each_others_slots() {
+        let (mut sessions, follower) =
+            (with_session_7(1, 3), NewSession { is_follower: true, ..consumer(1) });
+        for id in 100..300 {
+            assert_eq!(open(&mut sessions, follower, id, 1), Some(id));
+        }
+        assert_eq!(open(&mut sessions, consumer(9), 8, 2), None);
+        assert!((100..300).chain([7]).all(|id| sessions.advance(id, 1, false, id.into()).is_ok()));
+        assert_eq!(open(&mut sessions, follower, 9, EVICTABLE_AFTER_MS + 100), Some(9));
+        let is_open = |id| sessions.advance(id, 2, false, 0).is_ok();
+        assert_eq!([7, 100, 101].map(is_open), [true, false, true], "an abandoned session is removed");
     }
 }

@@ -87,10 +87,14 @@ impl Watch {
         self.is_armed = false;
         let read_at_ns = host().now_ns();
         if read_at_ns > self.command.expires_ns {
-            return self.report(ReportKind::Push { read_at_ns }, None, 0);
+            return self.report(ReportKind::Push { read_at_ns, is_armed: false }, None, 0);
         }
         let (fetched, spent_ns) = self.visit().await;
-        self.report(ReportKind::Push { read_at_ns }, Some(fetched), spent_ns);
+        // A new high watermark alone does not end a follower's wait. Only its command expires, which bounds
+        // the pushes that nobody receives.
+        self.is_armed = self.command.expires_ns != u64::MAX
+            && fetched.iter().all(|(_, it)| it.bytes == 0 && !it.is_urgent());
+        self.report(ReportKind::Push { read_at_ns, is_armed: self.is_armed }, Some(fetched), spent_ns);
     }
 
     fn report(&self, kind: ReportKind, fetched: Option<Vec<(Slot, FetchedData)>>, spent_ns: u64) {
