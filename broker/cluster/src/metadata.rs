@@ -1,5 +1,4 @@
-//! The metadata image: what every broker knows about the cluster. Each core has its own and applies the same
-//! records to it.
+//! The metadata image: what every broker knows about the cluster. Its cores share one.
 
 pub mod bootstrap;
 pub mod brokers;

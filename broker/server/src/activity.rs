@@ -13,6 +13,7 @@ use reactor::host;
 use storage::disk::Class;
 
 use crate::connections::Connections;
+use crate::connections::balancer::load_factor;
 use crate::context::CoreContext;
 use crate::mailbox;
 use crate::maintenance::Maintenance;
@@ -125,7 +126,13 @@ impl Activity {
         let wall_ms = host().wall_ms();
         let window = self.take_window().await;
         let finished = self.interval.borrow_mut().add(&window, wall_ms);
-        self.window.replace(Arc::new(window));
+        let (core, factor) = (self.context.core, load_factor(window.load()));
+        if factor != load_factor(self.window.replace(Arc::new(window)).load()) {
+            host().send(
+                0,
+                Box::new(move || mailbox::local::<Self>().connections.set_load_factor(core, factor)),
+            );
+        }
         if let Some(interval) = finished {
             let record = move || mailbox::local::<Self>().history.borrow_mut().record(&interval);
             host().send(0, Box::new(record));

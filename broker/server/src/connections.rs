@@ -127,7 +127,7 @@ impl Caller {
     pub(crate) fn image<'a>(&'a self, context: &'a CoreContext) -> Ref<'a, Image> {
         match &self.controller {
             Some(connection) => Ref::map(connection.voter.state(), |controller| controller.image()),
-            None => context.image.borrow(),
+            None => Ref::map(context.image.borrow(), |image| &**image),
         }
     }
 

@@ -22,6 +22,9 @@ mod pins;
 
 use metadata_cache::MetadataResponseCache;
 
+/// A core's handle to the latest metadata image.
+pub(crate) type CurrentImage = Rc<RefCell<Arc<Image>>>;
+
 /// The state that all components of one core share.
 pub(crate) struct CoreContext {
     pub(crate) core: usize,
@@ -29,8 +32,8 @@ pub(crate) struct CoreContext {
     pub(crate) config: Arc<Config>,
     /// The current values of the broker settings that can change at runtime.
     pub(crate) live: Cell<DynamicSettings>,
-    /// This core's metadata image. Every core applies the same records.
-    pub(crate) image: Rc<RefCell<Image>>,
+    /// The metadata image, which all cores share. `shard/publisher.rs` replaces it.
+    pub(crate) image: CurrentImage,
     pub(crate) metadata_cache: MetadataResponseCache,
     /// Core 0 only: held while the cores apply metadata, and while a partition changes its core.
     pub(crate) metadata_lock: Mutex<()>,
@@ -51,12 +54,12 @@ impl CoreContext {
         let (core, cores) = (host().core(), host().cores());
         let observer = metrics.clone();
         reactor::fsyncs::observe(move |duration_ns| observer.record_fsync(duration_ns));
-        let placement = Rc::new(Placement::new(cores));
+        let placement = Rc::new(Placement::new(core, cores));
         Self {
             core,
             cores,
             live: Cell::new(config.dynamic),
-            image: Rc::new(RefCell::new(Image::new(cluster_id))),
+            image: Rc::new(RefCell::new(Arc::new(Image::new(cluster_id)))),
             metadata_cache: MetadataResponseCache::default(),
             metadata_lock: Mutex::default(),
             kraft_version: Cell::new(0),

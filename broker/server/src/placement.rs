@@ -1,8 +1,10 @@
-//! Which core owns a partition. By default a hash of the partition's id decides. A partition that is pinned
-//! or has been moved has an override. No file or directory name contains a core, and no override is stored.
+//! Which core owns a partition. By default that is the core which `planner.rs` has assigned. A partition that
+//! is pinned or has been moved has an override. No file or directory name contains a core, and no placement
+//! is stored.
 
 use std::cell::{Cell, RefCell};
-use std::collections::HashMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
 
 use foldhash::fast::FixedState;
 use protocol::ids::Uuid;
@@ -10,6 +12,9 @@ use storage::catalogue::Entry;
 use storage::log::LogIdentity;
 
 pub(crate) mod balancer;
+pub(crate) mod planner;
+
+use planner::Assignments;
 
 /// Identifies a partition by its topic's id, which unlike the name is never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -31,6 +36,7 @@ impl PartitionId {
 /// Why a partition is on its core. The values are those of DescribeActivity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PlacementReason {
+    /// The planner has assigned the core.
     Hash = 0,
     /// The configuration names the core.
     Pinned = 1,
@@ -42,7 +48,11 @@ pub(crate) enum PlacementReason {
 
 /// One core's table of the partitions' owners. Every core has the same, except during a move.
 pub(crate) struct Placement {
+    core: usize,
     cores: usize,
+    assignments: RefCell<Arc<Assignments>>,
+    /// The partitions that are assigned to this core, by topic.
+    assigned: RefCell<BTreeMap<Uuid, Vec<i32>>>,
     /// A lookup in an empty map computes no hash.
     overrides: RefCell<HashMap<PartitionId, Override, FixedState>>,
     /// The partition that is being moved, whose work this core holds.
@@ -58,8 +68,34 @@ struct Override {
 }
 
 impl Placement {
-    pub(crate) fn new(cores: usize) -> Self {
-        Self { cores, overrides: RefCell::default(), paused: Cell::new(None), version: Cell::new(0) }
+    pub(crate) fn new(core: usize, cores: usize) -> Self {
+        let (assignments, assigned, overrides, paused, version) = Default::default();
+        Self { core, cores, assignments, assigned, overrides, paused, version }
+    }
+
+    /// Switches to new assignments, in which the replicas `added` have got their cores.
+    pub(crate) fn assign(&self, assignments: Arc<Assignments>, added: &[(PartitionId, usize)]) {
+        self.assignments.replace(assignments);
+        for (id, _) in added.iter().filter(|(_, core)| *core == self.core) {
+            self.assigned.borrow_mut().entry(id.topic).or_default().push(id.index);
+        }
+    }
+
+    /// Call before all replicas are assigned again.
+    pub(crate) fn clear_assigned(&self) {
+        self.assigned.take();
+    }
+
+    /// This core's partitions, by topic. Some may have been reassigned to other brokers.
+    pub(crate) fn owned(&self) -> BTreeMap<Uuid, Vec<i32>> {
+        let (mut owned, overrides) = (self.assigned.borrow().clone(), self.overrides.borrow());
+        let gained = overrides.keys().filter(|id| self.owner(**id) == self.core);
+        let gained: BTreeSet<&PartitionId> = gained.collect();
+        for (topic, indexes) in owned.iter_mut().filter(|_| !overrides.is_empty()) {
+            indexes.retain(|index| !overrides.contains_key(&PartitionId { topic: *topic, index: *index }));
+        }
+        gained.into_iter().for_each(|id| owned.entry(id.topic).or_default().push(id.index));
+        owned
     }
 
     pub(crate) fn owner(&self, id: PartitionId) -> usize {
@@ -80,7 +116,7 @@ impl Placement {
         found.moved.unwrap_or_else(|| self.unmoved(id, found))
     }
 
-    /// Where the partition is after a restart: on the core that it is pinned to, or else on the hashed one.
+    /// Where the partition is without a move: on the core that it is pinned to, or else on the assigned one.
     pub(crate) fn configured(&self, id: PartitionId) -> (usize, PlacementReason) {
         self.unmoved(id, self.overrides.borrow().get(&id).copied().unwrap_or_default())
     }
@@ -88,7 +124,10 @@ impl Placement {
     fn unmoved(&self, id: PartitionId, found: Override) -> (usize, PlacementReason) {
         match found.pinned {
             Some(core) => (core, PlacementReason::Pinned),
-            None => (hashed_core(id, self.cores), PlacementReason::Hash),
+            None => {
+                let assigned = self.assignments.borrow().core_of(id);
+                (assigned.unwrap_or_else(|| hashed_core(id, self.cores)), PlacementReason::Hash)
+            }
         }
     }
 
@@ -132,14 +171,21 @@ impl Placement {
         self.version.get()
     }
 
-    /// Forgets a partition's pin and move, once its topic is deleted.
-    pub(crate) fn remove(&self, id: PartitionId) {
-        self.overrides.borrow_mut().remove(&id);
+    /// Forgets a topic's partitions, with their pins and moves, once it is deleted.
+    pub(crate) fn remove(&self, topic: Uuid) {
+        self.assigned.borrow_mut().remove(&topic);
+        self.overrides.borrow_mut().retain(|id, _| id.topic != topic);
     }
 }
 
-/// Consecutive partitions of a topic go to consecutive cores. That spreads each topic evenly, and the random
-/// topic id spreads single-partition topics evenly.
+/// From 16 cores on, core 0 takes half as many partitions and connections, because it also serves the whole
+/// broker.
+pub(crate) fn has_half_share(core: usize, cores: usize) -> bool {
+    core == 0 && cores >= 16
+}
+
+/// Consecutive partitions of a topic go to consecutive cores. The planner starts from this, and it gives an
+/// owner to a partition without a replica here.
 fn hashed_core(id: PartitionId, cores: usize) -> usize {
     let [a, b, c, d, e, f, g, h, ..] = id.topic.0;
     let start = u64::from_be_bytes([a, b, c, d, e, f, g, h]);
@@ -151,17 +197,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn partitions_of_a_topic_spread_evenly() {
-        let (placement, mut counts) = (Placement::new(4), [0; 4]);
-        for index in 0..64 {
-            counts[placement.owner(PartitionId { topic: Uuid([7; 16]), index })] += 1;
-        }
-        assert_eq!(counts, [16; 4]);
-    }
-
-    #[test]
     fn a_move_takes_precedence_over_a_pin_and_a_pin_over_the_hash() {
-        let (placement, id) = (Placement::new(4), PartitionId { topic: Uuid([0; 16]), index: 1 });
+        let (placement, id) = (Placement::new(0, 4), PartitionId { topic: Uuid([0; 16]), index: 1 });
         assert_eq!(placement.current(id), (1, PlacementReason::Hash));
         placement.set(id, 2, PlacementReason::Pinned);
         assert_eq!(placement.current(id), (2, PlacementReason::Pinned));
@@ -171,7 +208,7 @@ mod tests {
         assert_eq!(placement.configured(id), (2, PlacementReason::Pinned));
         placement.set_moved(id, 2, PlacementReason::Pinned);
         assert_eq!(placement.current(id), (2, PlacementReason::Pinned));
-        placement.remove(id);
+        placement.remove(id.topic);
         assert_eq!(placement.current(id), (1, PlacementReason::Hash));
     }
 }

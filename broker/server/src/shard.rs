@@ -37,6 +37,7 @@ use crate::tier::Tier;
 mod apply;
 mod core_balancer;
 pub(crate) mod gauges;
+mod images;
 pub(crate) mod periodic;
 pub(crate) mod publisher;
 
@@ -164,6 +165,9 @@ impl Shard {
         let (maintenance, replication) = (self.maintenance.clone(), self.replication.clone());
         let mover = Mover::new(context, partitions, maintenance, replication, self.share.deliveries.clone());
         mailbox::register(&Rc::new(mover));
+        if self.context.core == 0 {
+            mailbox::register(&Rc::new(publisher::Publisher::new(self.context.clone())));
+        }
     }
 
     /// Starts the shutdown: no new connections are accepted, and requests in flight complete. Idempotent.

@@ -1,4 +1,4 @@
-//! Topics and their partitions. The representation is compact, because every core holds all of them.
+//! Topics and their partitions. The representation is compact, because every broker holds all of them.
 
 use std::collections::BTreeMap;
 use std::ops::Deref;

@@ -17,7 +17,7 @@ use crate::placement::PlacementReason;
 use crate::request::{Reply, Request};
 use crate::shard::Shard;
 
-/// Stands for the core that the partition is pinned to, or else the hashed one.
+/// Stands for the core that the partition is pinned to, or else the default one.
 const CONFIGURED_CORE: i32 = -1;
 
 pub(crate) fn handle(

@@ -14,6 +14,7 @@ use reactor::host;
 use storage::disk::LocalFuture;
 
 use super::Connections;
+use crate::placement::has_half_share;
 use crate::promise::{Promise, Promised, promise};
 use crate::quota::now;
 
@@ -22,6 +23,8 @@ use crate::quota::now;
 pub(crate) struct ConnectionBalancer {
     /// Briefly negative if one core reports a connection's close before another has reported its move.
     by_core: Vec<isize>,
+    /// The [`load_factor`] of each core.
+    load_factors: Vec<isize>,
     by_listener: BTreeMap<Arc<str>, usize>,
     by_address: HashMap<IpAddr, usize>,
     total: usize,
@@ -146,6 +149,11 @@ impl Connections {
         }
     }
 
+    /// Core 0 only: takes a core's new [`load_factor`].
+    pub(crate) fn set_load_factor(&self, core: usize, factor: isize) {
+        self.balancer.borrow_mut().load_factors[core] = factor;
+    }
+
     fn is_controller(&self, listener: &str) -> bool {
         self.context.config.listeners.iter().any(|it| it.is_controller && it.name == listener)
     }
@@ -181,9 +189,14 @@ impl Connections {
     }
 }
 
+/// How many times each connection counts on a core with this load. Steps keep a core from reporting often.
+pub(crate) fn load_factor(load: f64) -> isize {
+    1 << [0.5, 0.75, 0.9].iter().filter(|step| load >= **step).count()
+}
+
 impl ConnectionBalancer {
     pub(crate) fn new(cores: usize) -> Self {
-        Self { by_core: vec![0; cores], ..Self::default() }
+        Self { by_core: vec![0; cores], load_factors: vec![1; cores], ..Self::default() }
     }
 
     /// Counts a new connection against the creation rate limits. Returns how long it, and later connections
@@ -276,7 +289,11 @@ impl ConnectionBalancer {
         if count >= limits.of_address(from) {
             return Admission::TooMany;
         }
-        let least_loaded = || (0..self.by_core.len()).min_by_key(|core| self.by_core[*core]);
+        let cores = self.by_core.len();
+        let weight = |core: usize| self.load_factors[core] << usize::from(has_half_share(core, cores));
+        // The factors may be a second old, so no core gets more than twice the mean.
+        let below_limit = (0..cores).filter(|core| self.by_core[*core] <= (2 * self.total / cores) as isize);
+        let least_loaded = || below_limit.min_by_key(|core| (self.by_core[*core] + 1) * weight(*core));
         let core = accepted_on.or_else(least_loaded).unwrap_or(0);
         self.by_core[core] += 1;
         self.total += 1;
@@ -343,6 +360,15 @@ mod tests {
 
     const A: &str = "10.0.0.1";
     const B: &str = "10.0.0.2";
+
+    #[test]
+    fn busy_cores_get_fewer_connections() {
+        let (mut balancer, configured) = (ConnectionBalancer::new(4), limits(100, 100));
+        balancer.load_factors = [0.95, 0.6, 0.4, 0.0].map(load_factor).to_vec();
+        (0..21)
+            .for_each(|_| drop(balancer.assign_connection(new_connection(A, None), effective(&configured))));
+        assert_eq!(balancer.by_core, [1, 4, 8, 8]);
+    }
 
     #[test]
     fn connections_are_balanced_within_limits() {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use client::peer::Address;
 use cluster::controller::is_internal_topic;
-use cluster::metadata::{NO_LEADER, Partition as PartitionState};
+use cluster::metadata::{NO_LEADER, Partition as PartitionState, Topic};
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use protocol::leader_hint::CurrentLeader;
@@ -84,6 +84,9 @@ impl CoreContext {
     /// Counts this core's partitions that have no leader.
     pub(crate) fn offline_partitions(&self) -> usize {
         let image = self.image.borrow();
+        if image.topics.led_by(NO_LEADER) == 0 {
+            return 0;
+        }
         let indexes = image.topics.iter().flat_map(|topic| {
             let leaderless = topic.partitions().iter().filter(|partition| partition.leader == NO_LEADER);
             leaderless.map(|partition| PartitionId { topic: topic.id, index: partition.index })
@@ -93,12 +96,19 @@ impl CoreContext {
 
     /// Returns this broker's replicas that this core owns.
     pub(crate) fn own_replicas(&self) -> Vec<PartitionId> {
+        let mut ids = Vec::new();
+        self.visit_own_replicas(|topic, it| ids.push(PartitionId { topic: topic.id, index: it.index }));
+        ids
+    }
+
+    /// Visits this broker's replicas that this core owns, and no others.
+    pub(crate) fn visit_own_replicas(&self, mut visit: impl FnMut(&Topic, &PartitionState)) {
         let image = self.image.borrow();
-        let ids = image.topics.iter().flat_map(|topic| {
-            let replicas = topic.partitions().iter().filter(|it| it.replicas.contains(&self.config.node_id));
-            replicas.map(|it| PartitionId { topic: topic.id, index: it.index })
-        });
-        ids.filter(|id| self.owner(*id) == self.core).collect()
+        for (topic, indexes) in self.placement.owned() {
+            let Some(topic) = image.topics.by_id(topic) else { continue };
+            let states = indexes.into_iter().filter_map(|index| topic.partition(index));
+            states.filter(|it| it.replicas.contains(&self.config.node_id)).for_each(|it| visit(topic, it));
+        }
     }
 
     pub(crate) fn has_replica(&self, id: PartitionId) -> bool {
@@ -147,9 +157,7 @@ impl CoreContext {
     }
 
     pub(crate) fn count_leaderships(&self) -> usize {
-        let image = self.image.borrow();
-        let partitions = image.topics.iter().flat_map(|topic| topic.partitions());
-        partitions.filter(|partition| partition.leader == self.config.node_id).count()
+        self.image.borrow().topics.led_by(self.config.node_id)
     }
 
     /// Returns the leader of a partition if that is another broker.

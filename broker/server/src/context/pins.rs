@@ -4,7 +4,7 @@ use super::CoreContext;
 use crate::placement::{PartitionId, PlacementReason};
 
 impl CoreContext {
-    /// Every core calls this when it learns of a partition, so all agree without a message.
+    /// Every core calls this when it learns of a replica, so all agree without a message.
     pub(crate) fn apply_pin(&self, id: PartitionId) {
         if self.config.pins.is_empty() {
             return;

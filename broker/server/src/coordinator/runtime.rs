@@ -18,11 +18,11 @@ use std::time::Duration;
 use reactor::host;
 
 use cluster::machine::{Decision, Machine, Moment, Ticket, TicketReply, Timestamp, Uptime};
-use cluster::metadata::Image;
 use protocol::error_code::ErrorCode;
 use storage::disk::{Class, LocalFuture};
 use storage::log::Log;
 
+use crate::context::CurrentImage;
 use crate::partition::Partition;
 use crate::partition::transactions::{MARKER_TIMEOUT, Marker};
 use crate::promise::{Promise, promise};
@@ -71,7 +71,7 @@ pub(crate) struct Coordinator<M: Machine> {
     settings: Arc<M::Settings>,
     /// How long a response may wait for replication.
     replication_timeout: Option<Duration>,
-    image: Rc<RefCell<Image>>,
+    image: CurrentImage,
     on_unload: UnloadHook<M>,
     state: RefCell<State<M>>,
     next_ticket: Cell<u64>,
@@ -104,7 +104,7 @@ impl<M: Machine + 'static> Coordinator<M> {
         partition: Rc<Partition>,
         settings: Arc<M::Settings>,
         replication_timeout: Option<Duration>,
-        image: Rc<RefCell<Image>>,
+        image: CurrentImage,
         on_unload: UnloadHook<M>,
     ) -> Rc<Self> {
         let coordinator = Rc::new(Self {

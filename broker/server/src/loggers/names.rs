@@ -20,6 +20,7 @@ const PUBLIC_PATHS: &[(&str, &str)] = &[
     ("server::partition::log_dir::commit_logs", "millstream::partition::flush"),
     ("server::partition::open", "millstream::partition"),
     ("server::partition::sweep", "millstream::partition"),
+    ("server::shard::images", "millstream::shard::apply"),
     ("server::recovery", "millstream::server::recover"),
     ("server::replication::log_dir_moves", "millstream::replication::moves"),
     ("server::shutdown", "millstream::server"),

@@ -5,7 +5,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use cluster::data_dirs::member::is_suspended;
-use cluster::metadata::{Image, Partition as Registered};
+use cluster::metadata::Partition as Registered;
 use cluster::replication::{FollowerFetch, IsrProposal, Leadership, Limits, ProposalOutcome};
 use protocol::error_code::ErrorCode;
 use reactor::timeout::now_ms;
@@ -15,6 +15,7 @@ use storage::log::Log;
 
 use super::waiters::{Wait, Waiters};
 use super::{Partition, error_code};
+use crate::context::CurrentImage;
 
 pub(super) mod snapshot;
 
@@ -26,7 +27,7 @@ pub(crate) struct ReplicationState {
     /// The last ISR seen, kept to report changes.
     isr: RefCell<Vec<i32>>,
     /// The metadata image, which determines the brokers that may join the ISR.
-    image: Rc<RefCell<Image>>,
+    image: CurrentImage,
     lag_max_ms: i64,
 }
 
@@ -62,7 +63,7 @@ impl Partition {
         &self,
         metadata: &Registered,
         node_id: i32,
-        image: &Rc<RefCell<Image>>,
+        image: &CurrentImage,
         lag_max_ms: i64,
     ) {
         self.follower.apply_metadata(metadata, node_id);
@@ -80,7 +81,7 @@ impl Partition {
         self: &Rc<Self>,
         metadata: &Registered,
         node_id: i32,
-        image: &Rc<RefCell<Image>>,
+        image: &CurrentImage,
         lag_max_ms: i64,
     ) {
         let is_new_epoch = self.leader_epoch.replace(metadata.leader_epoch) != metadata.leader_epoch;
@@ -143,13 +144,7 @@ impl Partition {
     }
 
     /// Creates the replication state when the partition gets other replicas.
-    fn enable_replication(
-        &self,
-        metadata: &Registered,
-        node_id: i32,
-        image: &Rc<RefCell<Image>>,
-        lag_max_ms: i64,
-    ) {
+    fn enable_replication(&self, metadata: &Registered, node_id: i32, image: &CurrentImage, lag_max_ms: i64) {
         let log = self.log();
         let role = match (metadata.leader == node_id, &log) {
             (false, _) => Role::Follower { leader_high_watermark: -1 },

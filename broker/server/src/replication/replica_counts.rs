@@ -10,24 +10,19 @@ impl Replication {
     pub(crate) fn count_replicas(&self) -> ReplicaCounts {
         let mut counts = ReplicaCounts::default();
         let (image, node_id) = (self.context.image.borrow(), self.context.config.node_id);
-        for topic in image.topics.iter() {
-            for it in topic.partitions().iter().filter(|it| it.replicas.contains(&node_id)) {
-                let id = PartitionId { topic: topic.id, index: it.index };
-                if self.context.owner(id) != self.context.core {
-                    continue;
-                }
-                let has_failed = self.partitions.log_dir_of(id, it).is_none()
-                    || self.partitions.existing(id).is_some_and(|partition| partition.has_failed());
-                counts.offline += usize::from(has_failed);
-                counts.out_of_sync +=
-                    usize::from(!it.isr.contains(&node_id) && !it.adding_replicas().contains(&node_id));
-                if it.leader == node_id {
-                    self.count_leader(&mut counts, &image, topic, it);
-                } else {
-                    counts.followers += usize::from(it.leader != NO_LEADER);
-                }
+        self.context.visit_own_replicas(|topic, it| {
+            let id = PartitionId { topic: topic.id, index: it.index };
+            let has_failed = self.partitions.log_dir_of(id, it).is_none()
+                || self.partitions.existing(id).is_some_and(|partition| partition.has_failed());
+            counts.offline += usize::from(has_failed);
+            counts.out_of_sync +=
+                usize::from(!it.isr.contains(&node_id) && !it.adding_replicas().contains(&node_id));
+            if it.leader == node_id {
+                self.count_leader(&mut counts, &image, topic, it);
+            } else {
+                counts.followers += usize::from(it.leader != NO_LEADER);
             }
-        }
+        });
         counts
     }
 

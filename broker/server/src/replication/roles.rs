@@ -130,9 +130,9 @@ impl Replication {
             None => return Vec::new(),
         };
         let ids = indexes.into_iter().map(|index| PartitionId { topic, index });
-        let owned = ids.clone().filter(|id| self.context.owner(*id) == self.context.core);
+        let owned = ids.filter(|id| self.context.owner(*id) == self.context.core);
         let detached = owned.filter_map(|id| self.detach_partition(id)).collect();
-        ids.for_each(|id| self.context.placement.remove(id));
+        self.context.placement.remove(topic);
         self.partitions.forget_topic_settings(topic);
         self.context.metrics.topics.remove(topic);
         detached

@@ -6,70 +6,57 @@ use std::rc::Rc;
 use cluster::metadata::{Image, MetadataRecord, ResourceKind};
 
 use super::Shard;
+use super::images::Update;
 use crate::dynamic_config::broker_changes::log_ignored;
-use crate::metadata::CommittedRecords;
 use crate::partition::Partition;
-use crate::placement::PartitionId;
 use crate::promise::Promised;
 
 impl Shard {
-    /// Applies records to this core's image and partitions. Returns futures that resolve when the directories
-    /// of removed partitions are moved away.
-    pub(super) fn apply_records(&self, committed: &CommittedRecords) -> Vec<Promised<()>> {
-        self.context.kraft_version.set(committed.kraft_version);
-        let (mut detached, mut changed) = (Vec::new(), ConfigChanges::default());
-        for (offset, record) in committed.records.iter() {
-            detached.extend(self.replication.detach_reassigned(record));
-            detached.extend(self.apply_record(record, *offset));
-            self.replication.on_metadata_record(record);
-            changed.track(record);
-        }
+    /// Switches this core to a new image, and updates its partitions. Returns futures that resolve when the
+    /// directories of removed partitions are moved away.
+    pub(super) fn apply_records(&self, update: &Update) -> Vec<Promised<()>> {
+        // Order: detach the partitions while the image still has them.
+        let detached: Vec<_> = update.records().iter().flat_map(|(_, record)| self.detach(record)).collect();
+        let changed = self.switch_image(update);
+        update.records().iter().for_each(|(_, record)| self.replication.on_metadata_record(record));
         self.apply_config_changes(&changed);
         detached.into_iter().map(|partition| self.maintenance.delete_partition(partition)).collect()
     }
 
-    /// Applies one record to the image. Returns the partitions that it removes.
-    fn apply_record(&self, record: &MetadataRecord, offset: i64) -> Vec<Rc<Partition>> {
-        self.fetch.on_metadata_record(record);
-        self.schemas.on_metadata_record(record);
-        // Detach the partitions while the image still has them.
-        let detached = match record {
-            MetadataRecord::RemoveTopic(removed) => {
-                let name = self.context.topic_name(removed.topic_id);
-                if let Some(name) = name {
-                    self.coordinators.notify_groups_of_deleted_topic(&name, removed.topic_id);
-                    self.coordinators.notify_transactions_of_deleted_topic(&name);
-                    self.coordinators.notify_shares_of_deleted_topic(&name, removed.topic_id);
-                }
-                self.replication.detach_topic(removed.topic_id)
-            }
-            _ => Vec::new(),
-        };
-        if let Err(error) = self.context.image.borrow_mut().apply(record, offset) {
-            if self.context.is_cluster_member() {
-                // Kafka: log the fault and continue with the rest of the metadata.
-                tracing::error!(%error, "failed to apply a metadata record that this version does not understand; skipping it");
-                return detached;
-            }
-            // The controller applied the same record to an identical image, so the two have diverged.
-            panic!("failed to apply the metadata record at offset {}: {}", error.offset, error.reason);
-        }
-        if let MetadataRecord::Partition(added) = record {
-            // Order: with the image's change, so that this core never knows a partition without its pin.
-            self.context.apply_pin(PartitionId { topic: added.topic_id, index: added.partition_id });
-        }
-        detached
+    /// Like [`Self::apply_records`], for records whose effects an earlier run has already carried out.
+    pub(super) fn apply_replayed(&self, update: &Update) {
+        self.apply_config_changes(&self.switch_image(update));
     }
 
-    /// Like [`Self::apply_records`], for records whose effects an earlier run has already carried out.
-    pub(super) fn apply_replayed(&self, replayed: &CommittedRecords) {
-        self.context.kraft_version.set(replayed.kraft_version);
-        let mut changed = ConfigChanges::default();
-        for (offset, record) in replayed.records.iter() {
-            self.apply_record(record, *offset);
+    /// Returns the partitions that a record removes.
+    fn detach(&self, record: &MetadataRecord) -> Vec<Rc<Partition>> {
+        let MetadataRecord::RemoveTopic(removed) = record else {
+            return self.replication.detach_reassigned(record).into_iter().collect();
+        };
+        if let Some(name) = self.context.topic_name(removed.topic_id) {
+            self.coordinators.notify_groups_of_deleted_topic(&name, removed.topic_id);
+            self.coordinators.notify_transactions_of_deleted_topic(&name);
+            self.coordinators.notify_shares_of_deleted_topic(&name, removed.topic_id);
+        }
+        self.replication.detach_topic(removed.topic_id)
+    }
+
+    fn switch_image(&self, update: &Update) -> ConfigChanges {
+        let (context, mut changed) = (&self.context, ConfigChanges::default());
+        context.kraft_version.set(update.committed.kraft_version);
+        context.image.replace(update.version.image.clone());
+        if update.is_reassigned {
+            context.placement.clear_assigned();
+        }
+        // Order: with the image's change, so that this core never knows a replica without its owner.
+        context.placement.assign(update.version.assignments.clone(), &update.added);
+        update.added.iter().for_each(|(id, _)| context.apply_pin(*id));
+        for (_, record) in update.records() {
+            self.fetch.on_metadata_record(record);
+            self.schemas.on_metadata_record(record);
             changed.track(record);
         }
-        self.apply_config_changes(&changed);
+        changed
     }
 
     /// Applies changed configs on this core. Group coordinators read their configs from the image.

@@ -148,7 +148,7 @@ async fn try_catch_up(
         false => Duration::from_millis(settings(&context.config).registration_timeout_ms),
     };
     let (committed, _) = service::catch_up(context, feed, offset, timeout).await?;
-    publisher::publish_replayed(&context.mailbox, committed.clone()).await;
+    publisher::publish_replayed(committed.clone()).await;
     Ok(committed)
 }
 

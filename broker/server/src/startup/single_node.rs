@@ -47,7 +47,7 @@ pub(super) async fn lead(
     let topics = removed_topics(replayed.records.iter().map(|(_, record)| record));
     // Order: publish the metadata before the logs are loaded, because a catalogue entry is valid only in the
     // directory that the metadata assigns.
-    publisher::publish_replayed(&startup.shard.context.mailbox, replayed).await;
+    publisher::publish_replayed(replayed).await;
     Ok((
         Controller::Local(voter),
         History { epochs, obsolete: Obsolete { topics, replicas: Arc::default() } },

@@ -140,8 +140,9 @@ pub(super) async fn forget(shard: &Rc<Shard>, obsolete: &Obsolete) {
         let unreplayed = shard.partitions.leftovers().unreplayed();
         let ids = unreplayed.into_iter().filter(|id| !shard.context.has_replica(*id));
         let void = void.iter().map(|&(topic, index)| PartitionId { topic, index });
-        let ids: Vec<PartitionId> =
-            ids.chain(void).filter(|id| shard.context.owner(*id) == shard.context.core).collect();
+        // A replica that has left may get any core when it returns.
+        let is_own = |id| shard.context.owner(id) == shard.context.core || !shard.context.has_replica(id);
+        let ids: Vec<PartitionId> = ids.chain(void).filter(|id| is_own(*id)).collect();
         for dir in ids.into_iter().filter_map(|id| shard.context.log_identity(id)) {
             shard.partitions.log_dirs.iter().for_each(|log_dir| log_dir.discard(&dir));
         }

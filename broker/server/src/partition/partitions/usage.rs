@@ -1,6 +1,6 @@
 //! Sums up this core's logs for the metrics, from the open logs and the catalogue entries of the others.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use foldhash::fast::FixedState;
 use protocol::ids::Uuid;
@@ -60,13 +60,11 @@ impl Partitions {
     /// without `totals`.
     pub(crate) fn topic_usage(&self, totals: Option<&LogTotals>) -> Vec<(TopicIdentity, TopicUsage)> {
         let (context, mut usage) = (&self.context, Vec::new());
+        let mut with_replica = HashSet::<Uuid, FixedState>::default();
+        context.visit_own_replicas(|topic, _| _ = with_replica.insert(topic.id));
         for topic in context.image.borrow().topics.iter() {
             let traffic = context.metrics.topics.traffic(topic.id);
-            let has_replica = topic.partitions().iter().any(|it| {
-                it.replicas.contains(&context.config.node_id)
-                    && context.owner(PartitionId { topic: topic.id, index: it.index }) == context.core
-            });
-            if has_replica || traffic != Traffic::default() {
+            if with_replica.contains(&topic.id) || traffic != Traffic::default() {
                 let log_bytes = totals.map(|it| it.bytes_by_topic.get(&topic.id).copied().unwrap_or(0));
                 usage.push(((topic.name.clone(), topic.id), TopicUsage { traffic, log_bytes }));
             }

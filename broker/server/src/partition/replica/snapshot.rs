@@ -3,10 +3,10 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use cluster::metadata::Image;
 use protocol::error_code::ErrorCode;
 
 use super::{ReplicationState, Role};
+use crate::context::CurrentImage;
 use crate::partition::Partition;
 
 /// Everything but the waits for the high watermark, which belong to tasks of the old core.
@@ -30,7 +30,7 @@ impl Partition {
     pub(in crate::partition) fn restore_replication(
         &self,
         snapshot: ReplicationSnapshot,
-        image: &Rc<RefCell<Image>>,
+        image: &CurrentImage,
     ) {
         *self.replica.borrow_mut() = Some(Rc::new(ReplicationState {
             role: RefCell::new(snapshot.role),

@@ -3,6 +3,7 @@
 mod controllers;
 mod coordinators;
 mod logs;
+mod many_cores;
 
 use protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, MovePartitionToCoreResponse};
@@ -26,10 +27,14 @@ struct Cluster(Run);
 
 impl Cluster {
     fn new(settings: &[&str]) -> Self {
+        Self::with_cores([2; 3], settings)
+    }
+
+    fn with_cores(cores: [usize; 3], settings: &[&str]) -> Self {
         let mut run = Run::with_settings(World::new(1, false), &[SETTINGS, settings].concat());
-        for node in &mut run.nodes {
+        for (node, cores) in run.nodes.iter_mut().zip(cores) {
             node.disk_us_max = 0;
-            node.start(2);
+            node.start(cores);
         }
         run.wait_for_all();
         Self(run)
