@@ -246,6 +246,8 @@ fn a_new_replica_obeys_leader_and_follower_throttles() {
             seed,
             &[(&format!("{side}.replication.throttled.replicas"), "*"), ("retention.ms", "-1")],
         );
+        // A follower whose disk stalls leaves the ISR, and then shares the leader's rate.
+        run.world.end_outliers();
         let rate = MetadataRecord::Config(ConfigRecord {
             resource_type: ResourceKind::Broker as i8,
             resource_name: String::new(),
