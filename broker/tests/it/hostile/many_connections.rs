@@ -133,8 +133,7 @@ pub(crate) fn announced(server: &mut Server) {
     thread::sleep(Duration::from_millis(300));
     let grown = server.anonymous_bytes().saturating_sub(before);
     println!("announced: {grown} bytes more");
-    // The healthy client's first appends take a few MiB meanwhile. One frame would take 100.
-    assert!(grown < 24 * MIB, "announced bytes cost {grown} bytes");
+    assert!(grown < 8 * MIB, "announced bytes cost {grown} bytes");
     assert!(
         connections
             .iter_mut()
