@@ -36,4 +36,5 @@ pub use host::{Conn, Host, Job, Listener, Load, Socket, Stream, host};
 pub use limits::Memlock;
 pub use plan::Hardware;
 pub use plan::Layout;
+pub use ring::background_transfers_max;
 pub use runtime::{CorePlan, Environment, Handle, Kind, Pin, Plan, Runtime, Shares, start};

@@ -3,6 +3,7 @@
 //! There is one queue per receiving core, and jobs from one sender stay in order. A sender wakes the receiver
 //! only if the receiver has announced that it is about to sleep, so a burst of jobs costs one wakeup.
 
+use std::os::fd::RawFd;
 use std::sync::atomic::{AtomicBool, Ordering, fence};
 
 use crossbeam_queue::SegQueue;
@@ -12,6 +13,10 @@ use crate::host::Job;
 /// Wakes the task that drains a core's mailbox. May be called from any thread.
 pub(crate) trait Wakeup: Send + Sync {
     fn signal(&self);
+    /// An eventfd, if writing to it is the same as [`Self::signal`].
+    fn eventfd(&self) -> Option<RawFd> {
+        None
+    }
 }
 
 pub(crate) struct Mailbox {
@@ -42,11 +47,12 @@ impl Mailbox {
 
     /// Wakes the receiver. Returns true if it was still asleep.
     pub(crate) fn wake(&self) -> bool {
-        let was_waiting = self.waiting.swap(false, Ordering::AcqRel);
-        if was_waiting {
-            self.wakeup.signal();
-        }
-        was_waiting
+        self.claim_wakeup().map(Wakeup::signal).is_some()
+    }
+
+    /// If the receiver is still asleep, the caller must wake it, since no other sender will.
+    pub(crate) fn claim_wakeup(&self) -> Option<&dyn Wakeup> {
+        self.waiting.swap(false, Ordering::AcqRel).then_some(&*self.wakeup)
     }
 
     /// Runs queued jobs, up to a limit. Returns true if more may be queued.

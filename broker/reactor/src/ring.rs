@@ -32,6 +32,7 @@ use storage::disk::{Class, Disk, LocalFuture};
 use self::conn::{RingConn, RingListener};
 use self::driver::Driver;
 use self::file::RingDisk;
+pub use self::lanes::background_transfers_max;
 use self::pump::{BackgroundYields, Eventfd};
 use self::tasks::{CountedTask, RunnableCount};
 use self::timers::Timers;
@@ -174,7 +175,7 @@ impl RingHost {
             timers: Rc::default(),
             yields: Rc::new(BackgroundYields::new(ctx.plan.shares)),
             runnable: RunnableCount::new(ctx.mailbox().clone()),
-            wakeups: DeferredWakeups::new(ctx.shared.mailboxes.clone()),
+            wakeups: DeferredWakeups::new(ctx.shared.mailboxes.clone(), Some(driver.clone())),
             busy_clock: BusyClock::default(),
             queues: Queues::new(&ctx),
             disks: disks.collect(),

@@ -14,13 +14,13 @@ use std::fs::File;
 use std::future::Future;
 use std::io;
 use std::net::TcpStream;
-use std::os::fd::{AsRawFd, OwnedFd, RawFd};
+use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd, RawFd};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use io_uring::squeue::Entry;
+use io_uring::squeue::{Entry, Flags};
 use io_uring::types::{SubmitArgs, Timespec};
 use io_uring::{IoUring, cqueue, opcode};
 use slab::Slab;
@@ -165,6 +165,19 @@ impl Driver {
         Some(Pending { driver: self.clone(), key, cancel: true })
     }
 
+    /// Whether [`Self::signal`] works (Linux 5.17). A completion for each signal would end the next wait.
+    pub(super) fn can_signal(&self) -> bool {
+        self.ring.borrow().params().is_feature_skip_cqe_on_success()
+    }
+
+    /// Queues a write to another core's eventfd, which stays open for as long as any core runs.
+    pub(super) fn signal(&self, eventfd: RawFd) {
+        let write = opcode::Write::new(io_uring::types::Fd(eventfd), INCREMENT.as_ptr(), 8).build();
+        self.queue(
+            write.flags(Flags::SKIP_SUCCESS).user_data(FAILED_SIGNAL | u64::from(eventfd.unsigned_abs())),
+        );
+    }
+
     /// Starts a transfer, or queues it behind others in its lane. The transfer continues if the future is
     /// dropped.
     pub(super) fn transfer(self: &Rc<Self>, transfer: Transfer) -> Pending {
@@ -213,7 +226,7 @@ impl Driver {
     fn push(&self, entry: &Entry) -> bool {
         let mut ring = self.ring.borrow_mut();
         // SAFETY: the memory that the entry points to is owned by a transfer in the slab until the completion
-        // has been reaped (see the top of this file); other kinds of entries point to nothing.
+        // has been reaped (see the top of this file); other entries point to static memory or to nothing.
         unsafe { ring.submission().push(entry) }.is_ok()
     }
 
@@ -236,6 +249,11 @@ impl Driver {
             match completion.user_data() {
                 IGNORED => {}
                 WAKEUP => self.is_wakeup_armed.set(cqueue::more(completion.flags())),
+                key if key & FAILED_SIGNAL != 0 => {
+                    // SAFETY: see `signal`.
+                    let eventfd = unsafe { BorrowedFd::borrow_raw((key ^ FAILED_SIGNAL) as RawFd) };
+                    let _ = rustix::io::write(eventfd, &INCREMENT);
+                }
                 key => {
                     let key = usize::try_from(key).expect("user_data is a slab key");
                     self.complete(key, &completion);
@@ -460,6 +478,11 @@ impl Drop for Pending {
 const IGNORED: u64 = u64::MAX;
 /// The `user_data` of the poll on the wakeup eventfd.
 const WAKEUP: u64 = u64::MAX - 1;
+/// Set in the `user_data` of a signal, next to the descriptor. Only a signal that fails has a completion.
+const FAILED_SIGNAL: u64 = 1 << 62;
+static INCREMENT: [u8; 8] = 1_u64.to_ne_bytes();
+
+pub(super) const RING_FAILED: &str = "io_uring_enter failed; a core cannot continue without its ring";
 
 #[cfg(test)]
 mod tests {

@@ -50,7 +50,7 @@ struct Waiting {
 
 impl Lanes {
     pub(super) fn new(cores: usize) -> Self {
-        let share = |limit: usize| (limit / cores.div_ceil(UNDIVIDED_CORES_MAX)).max(1);
+        let share = |limit| share(limit, cores);
         Self { queues: Vec::new(), depths: DEPTHS.map(share), bytes: BYTES.map(share) }
     }
 
@@ -87,6 +87,15 @@ impl Lanes {
             self.queues.iter().flatten().map(|queue| queue.waiting.len()).sum(),
         )
     }
+}
+
+fn share(limit: usize, cores: usize) -> usize {
+    (limit / cores.div_ceil(UNDIVIDED_CORES_MAX)).max(1)
+}
+
+/// How many background transfers each of this many cores may have in flight on one device.
+pub fn background_transfers_max(cores: usize) -> usize {
+    share(DEPTHS[Kind::Background as usize], cores)
 }
 
 /// Up to this many cores each have the full limits.

@@ -10,7 +10,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io;
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -19,7 +19,7 @@ use glommio::executor;
 use rustix::event::{EventfdFlags, eventfd};
 use storage::disk::LocalFuture;
 
-use super::driver::Driver;
+use super::driver::{Driver, RING_FAILED};
 use super::tasks::RunnableCount;
 use super::timers::Timers;
 use super::wakeups::DeferredWakeups;
@@ -44,6 +44,10 @@ impl Wakeup for Eventfd {
     fn signal(&self) {
         // This only fails if the counter overflows, which would take an impossible number of wakeups.
         let _ = rustix::io::write(&self.0, &1_u64.to_ne_bytes());
+    }
+
+    fn eventfd(&self) -> Option<RawFd> {
+        Some(self.0.as_raw_fd())
     }
 }
 
@@ -115,8 +119,6 @@ const SUBMIT_INTERVAL_NS: u64 = 50_000;
 
 /// How often an idle core checks for registered memory to release.
 const RECLAIM_INTERVAL_NS: u64 = 1_000_000_000;
-
-const RING_FAILED: &str = "io_uring_enter failed; a core cannot continue without its ring";
 
 /// Background tasks that have yielded between two chunks of work.
 pub(super) struct BackgroundYields {

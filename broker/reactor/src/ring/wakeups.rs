@@ -1,9 +1,12 @@
 //! Defers waking the sleeping cores that this core has sent jobs to. They are woken after this core's
 //! runnable tasks have run, so that they find all jobs at once instead of falling asleep between two of them.
+//! Several cores are woken through the ring, with one system call.
 
 use std::cell::{Cell, RefCell};
+use std::rc::Rc;
 use std::sync::Arc;
 
+use super::driver::{Driver, RING_FAILED};
 use crate::host::Job;
 use crate::mailbox::Mailbox;
 
@@ -12,14 +15,17 @@ const DELAY_NS: u64 = 50_000;
 
 pub(super) struct DeferredWakeups {
     mailboxes: Vec<Arc<Mailbox>>,
+    /// `None` if the kernel's rings cannot wake other cores.
+    driver: Option<Rc<Driver>>,
     cores: RefCell<Vec<usize>>,
     /// When the first of `cores` was added.
     since_ns: Cell<u64>,
 }
 
 impl DeferredWakeups {
-    pub(super) fn new(mailboxes: Vec<Arc<Mailbox>>) -> Self {
-        Self { mailboxes, cores: RefCell::default(), since_ns: Cell::new(0) }
+    pub(super) fn new(mailboxes: Vec<Arc<Mailbox>>, driver: Option<Rc<Driver>>) -> Self {
+        let driver = driver.filter(|driver| driver.can_signal());
+        Self { mailboxes, driver, cores: RefCell::default(), since_ns: Cell::new(0) }
     }
 
     /// Enqueues a job. Returns true if this job causes the target core to be woken.
@@ -49,8 +55,16 @@ impl DeferredWakeups {
 
     /// Must be called before this core sleeps.
     pub(super) fn flush(&self) {
-        for core in self.cores.borrow_mut().drain(..) {
-            self.mailboxes[core].wake();
+        let mut cores = self.cores.borrow_mut();
+        let driver = self.driver.as_ref().filter(|_| cores.len() > 1);
+        for wakeup in cores.drain(..).filter_map(|core| self.mailboxes[core].claim_wakeup()) {
+            match driver.zip(wakeup.eventfd()) {
+                Some((driver, eventfd)) => driver.signal(eventfd),
+                None => wakeup.signal(),
+            }
+        }
+        if let Some(driver) = driver {
+            driver.submit_queued().expect(RING_FAILED);
         }
     }
 }
@@ -61,11 +75,12 @@ mod tests {
 
     use super::*;
     use crate::mailbox::testing::counting_mailbox;
+    use crate::ring;
 
     #[test]
     fn a_sleeping_core_is_woken_once_when_the_sender_is_done_or_late() {
         let (mailbox, signals) = counting_mailbox();
-        let wakeups = DeferredWakeups::new(vec![mailbox.clone()]);
+        let wakeups = DeferredWakeups::new(vec![mailbox.clone()], None);
         let send = |now_ns| (wakeups.send(0, Box::new(|| {}), || now_ns), signals.load(Ordering::Relaxed));
         assert!(mailbox.begin_wait());
         assert_eq!([send(0), send(1)], [(true, 0), (false, 0)]);
@@ -73,5 +88,23 @@ mod tests {
         assert_eq!(send(2), (false, 1), "the receiver is awake");
         assert!(!mailbox.run_some() && mailbox.begin_wait());
         assert_eq!([send(3), send(2 + DELAY_NS), send(3 + DELAY_NS)], [(true, 1), (false, 1), (false, 2)]);
+    }
+
+    #[test]
+    fn several_cores_are_woken_through_the_ring() {
+        let (mailboxes, mut eventfds): (Vec<_>, Vec<_>) = (0..300).map(|_| ring::mailbox().unwrap()).unzip();
+        let Some(driver) = Driver::new(eventfds.pop().unwrap(), 0, 1, 1).ok().filter(|it| it.can_signal())
+        else {
+            return println!("skipped: io_uring is not available");
+        };
+        let wakeups = DeferredWakeups::new(mailboxes.clone(), Some(driver));
+        for (core, mailbox) in mailboxes.iter().enumerate().take(eventfds.len()) {
+            assert!(mailbox.begin_wait() && wakeups.send(core, Box::new(|| {}), || 0));
+        }
+        wakeups.flush();
+        for eventfd in eventfds {
+            let mut count = [0; 8];
+            assert_eq!((rustix::io::read(eventfd, &mut count), u64::from_ne_bytes(count)), (Ok(8), 1));
+        }
     }
 }
