@@ -35,6 +35,7 @@ mod scan;
 mod sectors;
 mod space;
 mod sync_back;
+mod turns;
 mod waiters;
 mod whole_file;
 mod writer;
@@ -60,6 +61,7 @@ use self::regions::{Regions, Registration};
 pub use self::scan::{Scan, ScanOptions};
 use self::space::Space;
 pub(crate) use self::sync_back::SyncRecorder;
+pub use self::turns::{TurnKind, Turns};
 use self::waiters::Waiters;
 pub use self::whole_file::LeftoverCommitLog;
 use self::writer::Writer;
@@ -126,6 +128,8 @@ pub(crate) trait Member {
     fn abandon_commit(&self);
     /// `None` unless written batches below `offset` await an fsync.
     fn sync_recorder(self: Rc<Self>, offset: i64) -> Option<SyncRecorder>;
+    /// Whether [`Self::write_back`] has anything to write.
+    fn has_unwritten(&self, offset: i64) -> bool;
     /// Writes the log's durable batches to their segments, unless all those below `offset` are already there.
     fn write_back(self: Rc<Self>, offset: i64) -> LocalFuture<'static, Result<(), Error>>;
     /// As [`Self::write_back`], followed by an fsync.

@@ -8,6 +8,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::future::poll_fn;
+use std::ops::RangeInclusive;
 use std::rc::Rc;
 use std::task::{Poll, Waker};
 
@@ -20,8 +21,11 @@ use crate::log::{Flushed, Log};
 
 /// A smaller direct write costs the device and filesystem more than writing the bytes twice.
 const DIRECT_BYTES_MIN: usize = 8 << 10;
-/// Up to this many pending bytes on the core, the device keeps up and the threshold is at its maximum.
-const LIGHT_LOAD_BYTES: usize = 128 << 10;
+/// Up to this many pending bytes on all cores, the device keeps up and the threshold is at its maximum.
+const LIGHT_LOAD_BYTES: usize = 256 << 10;
+/// A core knows only its own load, and assumes that a quarter of all have as much, within this range.
+/// Assuming more would make the only busy core of a large machine write medium batches directly.
+const LOADED_CORES: RangeInclusive<usize> = 2..=8;
 /// While the commit log is busy, only this many logs write directly at a time and the rest wait. A flood of
 /// small writes would starve the maintenance that frees the commit log.
 const BUSY_WRITES_MAX: usize = 8;
@@ -153,7 +157,8 @@ impl GroupCommit {
                 continue;
             };
             commit_log.set_load(load_bytes);
-            match scheduled.log.stage(threshold(commit_log.frame_bytes_max(), load_bytes)) {
+            let cores = (commit_log.options().cores / 4).clamp(*LOADED_CORES.start(), *LOADED_CORES.end());
+            match scheduled.log.stage(threshold(commit_log.frame_bytes_max(), cores * load_bytes)) {
                 Staging::Staged(round, flushed) => {
                     group.await_round(commit_log, round);
                     group.logs.push((scheduled, flushed, round.destination));
@@ -233,7 +238,7 @@ mod tests {
     #[test]
     fn threshold_falls_gradually_as_load_rises() {
         let at = |load_kib: usize| threshold(256 << 10, load_kib << 10) >> 10;
-        assert_eq!([0, 128, 160, 256, 1024, 4096, 65536].map(at), [256, 256, 204, 128, 32, 8, 8]);
+        assert_eq!([0, 256, 320, 512, 2048, 8192, 65536].map(at), [256, 256, 204, 128, 32, 8, 8]);
         assert_eq!(threshold(0, 1 << 30), 0);
     }
 }

@@ -14,7 +14,7 @@ use super::regions::Participants;
 use super::sync_back::Participant;
 use super::waiters::Waiters;
 use super::writer::{Destination, GroupId, Round, Staging};
-use super::{FRAME_BYTES_MAX, Member, Membership, Sharing};
+use super::{FRAME_BYTES_MAX, Member, Membership, Sharing, TurnKind};
 use crate::Error;
 use crate::disk::LocalFuture;
 use crate::flushed::Flushed;
@@ -37,6 +37,10 @@ pub trait Peers {
     fn commit_frames(&self, host: u32, frames: Frames) -> LocalFuture<'static, Receipt>;
     /// Calls [`CommitLog::sync_forwarded`](super::CommitLog::sync_forwarded).
     fn sync_forwarded(&self, forwarder: u32, generation: u64) -> LocalFuture<'static, Result<(), Error>>;
+    /// Calls [`Turns::request`](super::Turns::request) on the host, which may be this core.
+    fn request_turn(&self, host: u32, kind: TurnKind) -> LocalFuture<'static, ()>;
+    /// Calls [`Turns::end`](super::Turns::end) likewise.
+    fn end_turn(&self, host: u32, kind: TurnKind);
 }
 
 /// The frames of one round. The batches are shared with the forwarder's tails.

@@ -71,7 +71,7 @@ impl WriteBackTask {
         loop {
             while writes.len() < WRITES_IN_FLIGHT {
                 let Some(member) = backlog.borrow_mut().take_due() else { break };
-                writes.push(member.write_back(i64::MAX));
+                writes.push(self.0.write_back(member, i64::MAX));
             }
             let Some(written) = writes.next().await else { return result };
             // A non-transient error has fenced that log, which then leaves the backlog.

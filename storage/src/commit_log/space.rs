@@ -10,7 +10,7 @@ use futures_util::stream::{self, StreamExt};
 use super::format::{FileHeader, GroupNumber};
 use super::regions::{COUNT_MIN, Step};
 use super::sync_back::sync_back;
-use super::{CommitLog, MARKER, WRITES_IN_FLIGHT};
+use super::{CommitLog, MARKER, TurnKind, WRITES_IN_FLIGHT};
 use crate::Error;
 use crate::config::Durability;
 use crate::disk::{BLOCK_BYTES, Class, File, LocalFuture, Mode, Sync};
@@ -92,8 +92,7 @@ impl SpaceTask {
         let mut result = Ok(());
         while let Some(step) = self.0.next_step() {
             let outcome = match step {
-                Step::Grow if self.0.space.borrow().file.is_none() => self.0.create().await,
-                Step::Grow => self.0.grow().await,
+                Step::Grow => self.0.create_or_grow().await,
                 Step::Reclaim => self.0.reclaim().await,
                 Step::Vacate => {
                     assert!(self.0.regions.borrow_mut().advance(0), "another region is free");
@@ -149,7 +148,7 @@ impl CommitLog {
         let this = Rc::clone(self);
         Box::pin(async move {
             let forwarder = this.forwarder.as_ref().expect("only a forwarder has frames on another core");
-            sync_back(&*this.disk, &this.members, &forwarder.participants(generation).await).await?;
+            sync_back(&this, &forwarder.participants(generation).await).await?;
             forwarder.forget_regions(generation);
             Ok(())
         })
@@ -167,6 +166,22 @@ impl CommitLog {
             this.failure().map_or(Ok(()), Err)?;
             if is_ready() { Ok(()) } else { this.create().await }
         })
+    }
+
+    async fn create_or_grow(&self) -> Result<(), Error> {
+        let _turn = if self.forwarder.is_some() { self.take_turn(TurnKind::Growth).await } else { None };
+        // The commit log may have been closed meanwhile, or the load that called for a file may be over.
+        if self.failure().is_some() {
+            return Ok(());
+        }
+        if self.space.borrow().has_file() {
+            return self.grow().await;
+        }
+        if self.forwarder.as_ref().is_some_and(|it| it.is_preferred()) {
+            self.space.borrow_mut().missed_flushes = 0;
+            return Ok(());
+        }
+        self.create().await
     }
 
     async fn create(&self) -> Result<(), Error> {
@@ -295,8 +310,7 @@ impl CommitLog {
         let (generation, logs, forwarders) = self.regions.borrow().oldest();
         let peers = || &self.options.sharing.as_ref().expect("only a host has forwarders").peers;
         let of_forwarders = forwarders.iter().map(|core| peers().sync_forwarded(*core, generation));
-        let (own, of_forwarders) =
-            join(sync_back(&*self.disk, &self.members, &logs), join_all(of_forwarders)).await;
+        let (own, of_forwarders) = join(sync_back(self, &logs), join_all(of_forwarders)).await;
         of_forwarders.into_iter().fold(own, Result::and)?;
         let (file, (_, count)) = (self.space.borrow().file(), self.extent());
         let written = self.write_header(&*file, generation + 1, count).await;

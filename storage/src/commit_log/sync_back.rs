@@ -4,10 +4,9 @@ use std::rc::{Rc, Weak};
 
 use futures_util::stream::{self, StreamExt};
 
-use super::members::Members;
-use super::{Member, WRITES_IN_FLIGHT};
+use super::{CommitLog, Member, WRITES_IN_FLIGHT};
 use crate::Error;
-use crate::disk::{Disk, LocalFuture};
+use crate::disk::Disk;
 
 /// Concurrent fsyncs share the filesystem's journal commit and the device's cache flush.
 const SYNCS_IN_FLIGHT: usize = 32;
@@ -21,13 +20,15 @@ pub(super) type Participant = (Weak<dyn Member>, i64);
 pub(crate) type SyncRecorder = Box<dyn FnOnce(&Result<(), Error>)>;
 
 /// Fails if a log of this core may still need its frames.
-pub(super) async fn sync_back(disk: &dyn Disk, all: &Members, logs: &[Participant]) -> Result<(), Error> {
+pub(super) async fn sync_back(commit_log: &CommitLog, logs: &[Participant]) -> Result<(), Error> {
+    let (disk, all) = (&*commit_log.disk, &commit_log.members);
+    let write_back = |member, offset| commit_log.write_back(member, offset);
     if all.len() >= FILE_SYSTEM_SYNC_LOGS_MIN {
-        for_each(logs, WRITES_IN_FLIGHT, Member::write_back).await?;
+        for_each(logs, WRITES_IN_FLIGHT, write_back).await?;
         sync_together(disk, logs).await;
     }
     for batch in logs.chunks(SYNCS_IN_FLIGHT) {
-        for_each(batch, WRITES_IN_FLIGHT, Member::write_back).await?;
+        for_each(batch, WRITES_IN_FLIGHT, write_back).await?;
         for_each(batch, SYNCS_IN_FLIGHT, Member::sync_back).await?;
     }
     if all.has_orphaned_frames() {
@@ -50,10 +51,12 @@ async fn sync_together(disk: &dyn Disk, logs: &[Participant]) {
     }
 }
 
-type Work = fn(Rc<dyn Member>, i64) -> LocalFuture<'static, Result<(), Error>>;
-
 /// Runs `work` to completion for every member. Fails if it failed for a log that still needs the commit log.
-async fn for_each(members: &[Participant], in_flight: usize, work: Work) -> Result<(), Error> {
+async fn for_each<F: Future<Output = Result<(), Error>>>(
+    members: &[Participant],
+    in_flight: usize,
+    work: impl Fn(Rc<dyn Member>, i64) -> F + Copy,
+) -> Result<(), Error> {
     let members = members.iter().filter_map(|(member, offset)| Some((member.upgrade()?, *offset)));
     let run = |(member, offset): (Rc<dyn Member>, i64)| async move {
         let outcome = work(Rc::clone(&member), offset).await;

@@ -317,6 +317,11 @@ impl Member for Log {
         }))
     }
 
+    fn has_unwritten(&self, offset: i64) -> bool {
+        let offset = offset.min(self.durable_offset());
+        self.state.borrow().first_unwritten(offset).is_some()
+    }
+
     fn write_back(self: Rc<Self>, offset: i64) -> LocalFuture<'static, Result<(), Error>> {
         Box::pin(async move {
             let written = self.write_below(offset.min(self.durable_offset())).await;

@@ -4,7 +4,7 @@ use std::future::ready;
 use std::rc::Rc;
 
 use storage::Error;
-use storage::commit_log::{CommitLog, Frames, Peers, Receipt};
+use storage::commit_log::{CommitLog, Frames, Peers, Receipt, TurnKind};
 use storage::disk::LocalFuture;
 use storage::lease::CommitLogId;
 
@@ -75,6 +75,19 @@ impl Peers for DirPeers {
         let calling = self.call(forwarder, move |it| it.sync_forwarded(generation));
         let closed = || Err(Error::Fenced("the commit log was closed".to_owned()));
         Box::pin(async move { calling.await.unwrap_or_else(closed) })
+    }
+
+    fn request_turn(&self, host: u32, kind: TurnKind) -> LocalFuture<'static, ()> {
+        let dir = self.dir;
+        self.mailbox.on_unmetered(host as usize, move |it: &Rc<Partitions>| {
+            it.log_dirs[dir].commit_logs.turns.request(kind)
+        })
+    }
+
+    fn end_turn(&self, host: u32, kind: TurnKind) {
+        let dir = self.dir;
+        let end = move || mailbox::local::<Partitions>().log_dirs[dir].commit_logs.turns.end(kind);
+        reactor::host().send(host as usize, Box::new(end));
     }
 }
 

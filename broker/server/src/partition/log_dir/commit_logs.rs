@@ -10,7 +10,7 @@ use std::sync::Arc;
 use reactor::host;
 use reactor::log_limit::LogLimit;
 use storage::Error;
-use storage::commit_log::{CommitLog, EarlierFile, Leftover, Loss};
+use storage::commit_log::{CommitLog, EarlierFile, Leftover, Loss, Turns};
 use storage::disk::{Class, Disk};
 use storage::group_commit::GroupCommit;
 use storage::log::{EarlierFiles, Log};
@@ -22,6 +22,8 @@ pub(crate) struct CommitLogs {
     current: RefCell<Option<Rc<CommitLog>>>,
     group_commit: OnceCell<Rc<GroupCommit>>,
     failure_lines: Rc<LogLimit>,
+    /// Used if this core hosts a shared commit log.
+    pub(crate) turns: Rc<Turns>,
     /// Shared by the core's directories, because a log may have moved since its frames were written.
     pub(crate) leftovers: Rc<Leftovers>,
 }
@@ -32,6 +34,7 @@ impl CommitLogs {
             current: RefCell::default(),
             group_commit: OnceCell::new(),
             failure_lines: Rc::default(),
+            turns: Rc::default(),
             leftovers,
         }
     }
