@@ -193,6 +193,12 @@ pub async fn fetch_counts() -> (u64, usize) {
         .fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1))
 }
 
+/// The batches and the bytes that producers have appended on this core. Runs on a core.
+pub fn produced() -> (u64, u64) {
+    let metrics = &current_shard().context.metrics;
+    (metrics.produced_batches.get(), metrics.produced_bytes.get())
+}
+
 /// A core's thread-local state.
 #[derive(Default)]
 pub struct Here(Components);

@@ -24,6 +24,7 @@ mod metadata;
 mod network;
 mod node;
 mod operator;
+pub mod performance;
 mod process;
 mod producer;
 pub mod quorum;

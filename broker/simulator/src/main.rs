@@ -1,9 +1,11 @@
-//! Runs a range of simulation seeds.
+//! Runs a range of simulation seeds, or the performance model.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
 
 use allocator as _;
+use simulator::performance::calibration::{self, Device, RealBroker};
+use simulator::performance::sweep;
 use simulator::{quorum, recovery, single_broker, three_brokers};
 
 const USAGE: &str =
@@ -14,10 +16,33 @@ const USAGE: &str =
   cargo run -p simulator -- recovery 1000   # restarts of one broker, with failing disks and corrupted files
   cargo run -p simulator -- sharing 1000    # cores that share a commit log, with crashes and core moves
   cargo run -p simulator -- quorum 100000   # the KRaft state machine alone, and what the runs reached
-  cargo run -p simulator -- three 1 17      # seed 17 with three brokers, with a trace";
+  cargo run -p simulator -- three 1 17      # seed 17 with three brokers, with a trace
+usage: simulator scaling                    # predicts throughput and latency by cores; writes SVG
+       simulator calibration ADDRESS PID CORES LATENCY_US IOPS MB_PER_S
+                                            # compares the predictions with a running broker on such a disk";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
+    match arguments.first().map(String::as_str) {
+        Some("scaling") if arguments.len() == 1 => print!("{}", sweep::run()),
+        Some("calibration") => match real_broker(&arguments[1..]) {
+            Some(broker) => calibration::run(broker),
+            None => return wrong_usage(),
+        },
+        _ => return run_seeds(&arguments),
+    }
+    ExitCode::SUCCESS
+}
+
+fn real_broker(arguments: &[String]) -> Option<RealBroker> {
+    let (address, numbers) = arguments.split_first()?;
+    let numbers = numbers.iter().map(|text| text.parse().ok().filter(|number| *number > 0));
+    let [pid, cores, latency_us, iops, mb_per_s] = numbers.collect::<Option<Vec<u64>>>()?.try_into().ok()?;
+    let device = Device { latency_us, iops, mb_per_s };
+    Some(RealBroker { address: address.parse().ok()?, pid, cores: cores as usize, device })
+}
+
+fn run_seeds(arguments: &[String]) -> ExitCode {
     let mut coverage = None::<quorum::Coverage>;
     let run: &mut dyn FnMut(u64, bool) = match arguments.first().map(String::as_str) {
         Some("single") => &mut |seed, is_traced| _ = single_broker::run(seed, is_traced),

@@ -122,6 +122,10 @@ impl World {
         due
     }
 
+    pub(crate) fn cancel_events(&self) {
+        drop(self.0.events.take());
+    }
+
     pub(crate) fn sleep(&self, duration: Duration) -> Sleep {
         let until_ns = self.now_ns().saturating_add(u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX));
         Sleep { world: self.clone(), until_ns, waker: Rc::default(), due: None }

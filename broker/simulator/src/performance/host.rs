@@ -1,0 +1,122 @@
+//! The `Host` of a modelled core.
+
+use std::cell::RefCell;
+use std::future::ready;
+use std::io;
+use std::net::SocketAddr;
+use std::rc::{Rc, Weak};
+use std::time::Duration;
+
+use reactor::{Conn, Hardware, Host, Job, Listener, Load, Socket};
+use storage::disk::memory::{MemoryDisk, Random, pause};
+use storage::disk::{Class, Disk, LocalFuture};
+
+use super::disk::{ModelDisk, Transfers};
+use super::link;
+use super::machine::Machine;
+use crate::world::World;
+
+const MEMORY_BYTES_PER_CORE: u64 = 4 << 30;
+
+pub(super) struct ModelHost {
+    machine: Weak<Machine>,
+    core: usize,
+    cores: usize,
+    world: World,
+    random: RefCell<Random>,
+    disk: Rc<dyn Disk>,
+}
+
+impl ModelHost {
+    pub(super) fn new(
+        machine: &Weak<Machine>,
+        (core, cores): (usize, usize),
+        world: &World,
+        files: &MemoryDisk,
+    ) -> Self {
+        let transfers = Transfers::new(machine.clone(), core, cores);
+        let (disk, random) = (Rc::new(ModelDisk { files: files.clone(), transfers }), world.fork_random());
+        Self { machine: machine.clone(), core, cores, world: world.clone(), random: random.into(), disk }
+    }
+
+    fn machine(&self) -> Rc<Machine> {
+        self.machine.upgrade().expect("a machine outlives its tasks")
+    }
+}
+
+impl Host for ModelHost {
+    fn core(&self) -> usize {
+        self.core
+    }
+
+    fn cores(&self) -> usize {
+        self.cores
+    }
+
+    fn hardware(&self) -> Hardware {
+        let mut hardware = Hardware::default();
+        hardware.memory_bytes = MEMORY_BYTES_PER_CORE * self.cores as u64;
+        hardware
+    }
+
+    fn now_ns(&self) -> u64 {
+        self.world.now_ns()
+    }
+
+    fn wall_ms(&self) -> i64 {
+        self.world.wall_ms()
+    }
+
+    fn random(&self) -> u64 {
+        self.random.borrow_mut().any()
+    }
+
+    fn sleep(&self, duration: Duration) -> LocalFuture<'static, ()> {
+        Box::pin(self.world.sleep(duration))
+    }
+
+    fn spawn(&self, _class: Class, task: LocalFuture<'static, ()>) {
+        self.machine().spawn(self.core, task);
+    }
+
+    fn breathe(&self) -> LocalFuture<'static, ()> {
+        Box::pin(pause(1))
+    }
+
+    fn send(&self, core: usize, job: Job) -> bool {
+        self.machine().send(self.core, core, job)
+    }
+
+    fn offload(&self, work: Job) -> LocalFuture<'static, ()> {
+        work();
+        Box::pin(pause(1))
+    }
+
+    fn listen(&self, address: SocketAddr, _backlog: i32) -> io::Result<Rc<dyn Listener>> {
+        Ok(self.machine().links.listen(address))
+    }
+
+    fn connect(&self, address: SocketAddr) -> LocalFuture<'static, io::Result<Rc<dyn Conn>>> {
+        Box::pin(ready(link::adopt(&self.machine(), self.core, self.machine().links.connect(address))))
+    }
+
+    fn adopt(&self, socket: Socket) -> io::Result<Rc<dyn Conn>> {
+        link::adopt(&self.machine(), self.core, socket)
+    }
+
+    fn connections_max(&self) -> usize {
+        1 << 20
+    }
+
+    fn disks(&self) -> Vec<Rc<dyn Disk>> {
+        vec![self.disk.clone()]
+    }
+
+    fn load(&self) -> Load {
+        Load::default()
+    }
+
+    fn busy_ns(&self) -> u64 {
+        self.machine().work_of(self.core).cpu_ns()
+    }
+}
