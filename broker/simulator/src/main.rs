@@ -9,10 +9,11 @@ use simulator::performance::sweep;
 use simulator::{quorum, recovery, single_broker, three_brokers};
 
 const USAGE: &str =
-    "usage: simulator single[-queue|-tier]|three[-queue|-tier]|recovery|sharing|quorum COUNT [FIRST_SEED]
+    "usage: simulator single[-queue|-tier]|three[-queue|-tier]|mistakes|recovery|sharing|quorum COUNT [FIRST_SEED]
   cargo run -p simulator -- single 1000     # a thousand runs of a single broker
   cargo run -p simulator -- three-queue 50  # three brokers, with a share group among the clients
   cargo run -p simulator -- three-tier 50   # three brokers, with tiered topics and a faulty object store
+  cargo run -p simulator -- mistakes 200    # three brokers, and an operator who formats or restores wrongly
   cargo run -p simulator -- recovery 1000   # restarts of one broker, with failing disks and corrupted files
   cargo run -p simulator -- sharing 1000    # cores that share a commit log, with crashes and core moves
   cargo run -p simulator -- quorum 100000   # the KRaft state machine alone, and what the runs reached
@@ -51,6 +52,7 @@ fn run_seeds(arguments: &[String]) -> ExitCode {
         Some("three-queue") => &mut |seed, is_traced| _ = three_brokers::run_with_queue(seed, is_traced),
         Some("single-tier") => &mut |seed, is_traced| _ = single_broker::run_with_tier(seed, is_traced),
         Some("three-tier") => &mut |seed, is_traced| _ = three_brokers::run_with_tier(seed, is_traced),
+        Some("mistakes") => &mut |seed, is_traced| _ = three_brokers::mistakes::run(seed, is_traced),
         Some("recovery") => &mut |seed, is_traced| _ = recovery::run(seed, is_traced),
         Some("sharing") => &mut |seed, is_traced| _ = recovery::sharing::run(seed, is_traced),
         Some("quorum") => {

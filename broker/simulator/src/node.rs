@@ -45,6 +45,9 @@ pub(crate) struct Node {
     pub(crate) refusal: Option<String>,
 }
 
+/// The files of a data directory at one moment.
+pub(crate) struct Backup(Vec<(String, Vec<u8>)>);
+
 /// The ways in which a broker can crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Crash {
@@ -284,13 +287,21 @@ impl Node {
     }
 
     pub(crate) fn keep_only(&mut self, is_kept: impl Fn(&str) -> bool) {
+        let Backup(mut files) = self.back_up();
+        files.retain(|(path, _)| is_kept(path));
+        self.restore(&Backup(files));
+    }
+
+    pub(crate) fn back_up(&self) -> Backup {
+        let file = |path: String| self.disk.contents(&path).map(|bytes| (path, bytes));
+        Backup(self.disk.paths().into_iter().filter_map(file).collect())
+    }
+
+    pub(crate) fn restore(&mut self, backup: &Backup) {
         assert!(self.running.is_none(), "the broker must be stopped first");
-        let disk = MemoryDisk::new(self.random.any());
-        disk.set_capacity(DISK_BYTES);
-        for path in self.disk.paths().iter().filter(|path| is_kept(path)) {
-            self.disk.contents(path).into_iter().for_each(|bytes| disk.put(path, &bytes));
-        }
-        self.disk = disk;
+        self.disk = MemoryDisk::new(self.random.any());
+        self.disk.set_capacity(DISK_BYTES);
+        backup.0.iter().for_each(|(path, bytes)| self.disk.put(path, bytes));
     }
 
     /// Makes the wall clock jump.

@@ -3,6 +3,7 @@
 mod controller_faults;
 mod faults;
 mod liveness;
+pub mod mistakes;
 mod operations;
 
 use std::collections::BTreeMap;

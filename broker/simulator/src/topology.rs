@@ -132,7 +132,7 @@ impl Topology {
     }
 
     /// Formats the disk of one of the first voters of a dynamic quorum.
-    fn format(&self, node: &Node) {
+    pub(crate) fn format(&self, node: &Node) {
         let voter = |id: i32| {
             let directory_id = Uuid::from_u64_pair(0xd15c, id.unsigned_abs().into());
             format!("{id}@{}:{directory_id}", controller_address(id))
