@@ -30,6 +30,14 @@ pub(crate) struct TailSize {
 pub(super) struct Entry {
     key: Option<Key>,
     memory_bytes: usize,
+    /// The tail is due and waits for its turn, so it is not queued again.
+    is_taken: bool,
+}
+
+impl Entry {
+    pub(super) fn released(self) -> Self {
+        Self { is_taken: false, ..self }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -86,7 +94,7 @@ impl Backlog {
         let before = membership.backlog.get();
         self.memory_bytes = self.memory_bytes + size.memory_bytes - before.memory_bytes;
         // A tail that is being written leaves the queue; its writer reports the size again afterwards.
-        let key = (size.unwritten_bytes > 0 && !size.is_being_written).then(|| {
+        let key = (size.unwritten_bytes > 0 && !size.is_being_written && !before.is_taken).then(|| {
             let ticket = before.key.filter(|_| !was_written).map_or(self.next_ticket, |key| key.ticket);
             self.next_ticket = self.next_ticket.max(ticket + 1);
             // Count the tail as full slightly early, so that batches arriving before the write starts still
@@ -97,7 +105,7 @@ impl Backlog {
             before.key.map(|key| self.queue.remove(&key));
             key.map(|key| self.queue.insert(key, Weak::clone(&membership.member)));
         }
-        membership.backlog.set(Entry { key, memory_bytes: size.memory_bytes });
+        membership.backlog.set(Entry { key, memory_bytes: size.memory_bytes, ..before });
     }
 
     pub(super) fn count_committed(&mut self, bytes: usize) {
@@ -125,7 +133,7 @@ impl Backlog {
         let (_, member) = self.has_due().then(|| self.queue.pop_first()).flatten()?;
         let member = member.upgrade().expect("a log leaves the backlog when it is dropped");
         let entry = &member.membership().backlog;
-        entry.set(Entry { key: None, ..entry.get() });
+        entry.set(Entry { key: None, is_taken: true, ..entry.get() });
         self.aged_left = self.aged_left.saturating_sub(1);
         self.credit_bytes = (self.credit_bytes - PACED_WRITE_BYTES as isize).max(-CREDIT_BYTES_MAX);
         Some(member)

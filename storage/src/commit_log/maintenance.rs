@@ -3,18 +3,21 @@
 
 use std::rc::Rc;
 
-use futures_util::future::{OptionFuture, join3};
+use futures_util::future::{OptionFuture, join4};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
+use super::CommitLog;
 use super::space::SpaceTask;
-use super::{CommitLog, WRITES_IN_FLIGHT};
 use crate::Error;
 use crate::disk::LocalFuture;
 
 impl CommitLog {
     /// Whether [`Self::maintain`] has work to do. Cheap enough to call after each flush.
     pub fn needs_maintenance(&self) -> bool {
-        self.needs_space() || self.needs_write_back() || self.forwarder.iter().any(|it| it.needs_file())
+        self.needs_space()
+            || self.needs_turn_to_grow()
+            || self.needs_write_back()
+            || self.forwarder.iter().any(|it| it.needs_file())
     }
 
     fn needs_space(&self) -> bool {
@@ -31,6 +34,7 @@ impl CommitLog {
     /// that fences the logs being written.
     pub fn maintain(self: &Rc<Self>) -> LocalFuture<'static, Result<(), Error>> {
         let space = self.needs_space().then(|| SpaceTask::try_start(self)).flatten().map(SpaceTask::run);
+        let growth = OptionFuture::from(self.needs_turn_to_grow().then(|| self.grow_in_turn()));
         let write_back = self.needs_write_back().then(|| WriteBackTask::start(self).run());
         let joining = self.forwarder.as_ref().filter(|it| it.needs_file()).map(|forwarder| {
             let (this, request) = (Rc::clone(self), forwarder.request_file());
@@ -38,8 +42,9 @@ impl CommitLog {
         });
         Box::pin(async move {
             let (space, write_back) = (OptionFuture::from(space), OptionFuture::from(write_back));
-            let (space, write_back, _) = join3(space, write_back, OptionFuture::from(joining)).await;
-            space.unwrap_or(Ok(())).and(write_back.unwrap_or(Ok(())))
+            let (space, growth, write_back, _) =
+                join4(space, growth, write_back, OptionFuture::from(joining)).await;
+            [space, growth, write_back].into_iter().flatten().collect()
         })
     }
 
@@ -69,7 +74,7 @@ impl WriteBackTask {
     async fn run(self) -> Result<(), Error> {
         let (backlog, mut writes, mut result) = (&self.0.backlog, FuturesUnordered::new(), Ok(()));
         loop {
-            while writes.len() < WRITES_IN_FLIGHT {
+            while writes.len() < self.0.write_backs_max() {
                 let Some(member) = backlog.borrow_mut().take_due() else { break };
                 writes.push(self.0.write_back(member, i64::MAX));
             }

@@ -42,6 +42,8 @@ pub(super) struct Space {
     has_just_marked: bool,
     /// With [`Durability::Written`], the last group that is known to be on stable storage.
     synced: GroupNumber,
+    /// Set while a forwarder waits for its turn to grow, to whether a tick has passed since.
+    awaited_turn: Option<bool>,
     pub(super) is_running: bool,
 }
 
@@ -61,6 +63,7 @@ impl Space {
 
     pub(super) fn tick(&mut self, last_written: GroupNumber) {
         self.is_mark_due = last_written != self.marked;
+        self.awaited_turn = self.awaited_turn.map(|_| true);
         self.is_growth_paused = false;
         self.is_reclaim_paused = false;
     }
@@ -114,14 +117,59 @@ impl SpaceTask {
 }
 
 impl CommitLog {
+    /// The next step of the [`SpaceTask`]. A forwarder's file grows in [`Self::grow_in_turn`] instead.
     pub(super) fn next_step(&self) -> Option<Step> {
+        let (step, space) = (self.due_step(true), self.space.borrow());
+        match step {
+            Some(Step::Grow) if self.forwarder.is_some() && space.awaited_turn == Some(true) => {
+                self.due_step(false)
+            }
+            Some(Step::Grow) if self.forwarder.is_some() => space.is_mark_due.then_some(Step::Mark),
+            step => step,
+        }
+    }
+
+    pub(super) fn needs_turn_to_grow(&self) -> bool {
+        let may_request = self.forwarder.is_some() && self.space.borrow().awaited_turn.is_none();
+        may_request && self.due_step(true) == Some(Step::Grow)
+    }
+
+    /// The other steps go on while this waits for its turn.
+    pub(super) fn grow_in_turn(self: &Rc<Self>) -> impl Future<Output = Result<(), Error>> + use<> {
+        self.space.borrow_mut().awaited_turn = Some(false);
+        let this = Rc::clone(self);
+        async move {
+            let _turn = this.take_turn(TurnKind::Growth).await;
+            let _running = SpaceTask::start(&this).await;
+            let is_load_over = this.forwarder.as_ref().is_some_and(|it| it.is_preferred());
+            {
+                let mut space = this.space.borrow_mut();
+                space.awaited_turn = None;
+                if is_load_over && !space.has_file() {
+                    space.missed_flushes = 0;
+                    return Ok(());
+                }
+            }
+            let is_possible = this.failure().is_none() && this.has_spare_space();
+            let outcome = if is_possible { this.create_or_grow().await } else { Ok(()) };
+            this.space.borrow_mut().is_growth_paused |= outcome.is_err();
+            outcome
+        }
+    }
+
+    fn has_spare_space(&self) -> bool {
+        let regions = self.regions.borrow();
+        let spare_regions_min = if regions.count() < COUNT_MIN { 1 } else { SPARE_REGIONS_MIN };
+        self.disk.spare_bytes() >= spare_regions_min * regions.region_bytes()
+    }
+
+    fn due_step(&self, may_grow: bool) -> Option<Step> {
         let space = self.space.borrow();
         if self.failure.borrow().is_some() {
             return None;
         }
         let (regions, spare_bytes) = (self.regions.borrow(), self.disk.spare_bytes());
-        let spare_regions_min = if regions.count() < COUNT_MIN { 1 } else { SPARE_REGIONS_MIN };
-        let may_grow = spare_bytes >= spare_regions_min * regions.region_bytes();
+        let may_grow = may_grow && self.has_spare_space();
         if space.file.is_none() {
             let is_due = space.missed_flushes
                 >= FLUSHES_BEFORE_FILE << space.create_failures.min(CREATE_BACKOFF_DOUBLINGS_MAX);
@@ -169,19 +217,8 @@ impl CommitLog {
     }
 
     async fn create_or_grow(&self) -> Result<(), Error> {
-        let _turn = if self.forwarder.is_some() { self.take_turn(TurnKind::Growth).await } else { None };
-        // The commit log may have been closed meanwhile, or the load that called for a file may be over.
-        if self.failure().is_some() {
-            return Ok(());
-        }
-        if self.space.borrow().has_file() {
-            return self.grow().await;
-        }
-        if self.forwarder.as_ref().is_some_and(|it| it.is_preferred()) {
-            self.space.borrow_mut().missed_flushes = 0;
-            return Ok(());
-        }
-        self.create().await
+        let has_file = self.space.borrow().has_file();
+        if has_file { self.grow().await } else { self.create().await }
     }
 
     async fn create(&self) -> Result<(), Error> {

@@ -4,7 +4,7 @@ use std::rc::{Rc, Weak};
 
 use futures_util::stream::{self, StreamExt};
 
-use super::{CommitLog, Member, WRITES_IN_FLIGHT};
+use super::{CommitLog, Member};
 use crate::Error;
 use crate::disk::Disk;
 
@@ -24,11 +24,11 @@ pub(super) async fn sync_back(commit_log: &CommitLog, logs: &[Participant]) -> R
     let (disk, all) = (&*commit_log.disk, &commit_log.members);
     let write_back = |member, offset| commit_log.write_back(member, offset);
     if all.len() >= FILE_SYSTEM_SYNC_LOGS_MIN {
-        for_each(logs, WRITES_IN_FLIGHT, write_back).await?;
+        for_each(logs, commit_log.write_backs_max(), write_back).await?;
         sync_together(disk, logs).await;
     }
     for batch in logs.chunks(SYNCS_IN_FLIGHT) {
-        for_each(batch, WRITES_IN_FLIGHT, write_back).await?;
+        for_each(batch, commit_log.write_backs_max(), write_back).await?;
         for_each(batch, SYNCS_IN_FLIGHT, Member::sync_back).await?;
     }
     if all.has_orphaned_frames() {

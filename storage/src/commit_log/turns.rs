@@ -7,6 +7,7 @@ use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::{Poll, Waker};
 
+use super::backlog::Entry;
 use super::{CommitLog, Member, Sharing, WRITES_IN_FLIGHT};
 use crate::Error;
 use crate::disk::LocalFuture;
@@ -81,10 +82,17 @@ impl CommitLog {
         Some(turn)
     }
 
+    /// Beyond eight cores, the runtime starts fewer of a core's background writes at a time. More would only
+    /// hold turns.
+    pub(super) fn write_backs_max(&self) -> usize {
+        (WRITES_IN_FLIGHT / self.options.cores.div_ceil(8).max(1)).max(1)
+    }
+
     /// [`Member::write_back`], in a turn. It fails only for a log that still needs the commit log.
     pub(super) async fn write_back(&self, member: Rc<dyn Member>, offset: i64) -> Result<(), Error> {
         let _turn =
             if member.has_unwritten(offset) { self.take_turn(TurnKind::WriteBack).await } else { None };
+        member.membership().backlog.update(Entry::released);
         let outcome = Rc::clone(&member).write_back(offset).await;
         if member.needs_commit_log() { outcome } else { Ok(()) }
     }

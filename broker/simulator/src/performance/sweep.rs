@@ -49,5 +49,7 @@ pub(super) fn predict(model: &Model, fixed_mb_per_s: f64, requests: u64) -> Poin
         model.measure(Phase { mb_per_s, requests }).0
     };
     let peak_mb_per_s = measure(None, requests).mb_per_s;
-    Point { peak_mb_per_s, p99_ms: measure(Some(fixed_mb_per_s), requests / 4).p99_ms }
+    let paced = measure(Some(fixed_mb_per_s), requests / 4);
+    assert!(paced.mb_per_s > 0.9 * fixed_mb_per_s, "the fixed load is not sustained: {paced:?}");
+    Point { peak_mb_per_s, p99_ms: paced.p99_ms }
 }

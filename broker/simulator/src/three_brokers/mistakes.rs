@@ -90,7 +90,8 @@ impl Scenario {
     fn start(world: World, mistake: Mistake) -> Self {
         let mut random = world.fork_random();
         let layout = [Layout::Combined, Layout::Separate(3)][random.below(2) as usize];
-        let is_dynamic = [Mistake::FoundAgain, Mistake::DuplicateId, Mistake::MoveControllers].contains(&mistake);
+        let is_dynamic =
+            [Mistake::FoundAgain, Mistake::DuplicateId, Mistake::MoveControllers].contains(&mistake);
         let choices = if is_dynamic { 2 } else { 3 };
         let voters = [Voters::Dynamic, Voters::AutoJoin, Voters::Static][random.below(choices) as usize];
         let mut settings = SHORT_SESSIONS.to_vec();
