@@ -41,6 +41,8 @@ pub(crate) struct Sample {
     pub(crate) broker_busy: Option<f64>,
     /// The load generator was saturated at peak, or late at a fixed rate.
     pub(crate) is_generator_limited: bool,
+    /// The consumers received clearly less than was acknowledged.
+    pub(crate) is_undelivered: bool,
 }
 
 /// All runs of one target and core count.
@@ -57,6 +59,8 @@ pub(crate) struct Point {
     pub(crate) broker_busy: Option<Figure>,
     /// Counted peak runs in which the load generator was saturated.
     pub(crate) saturated: usize,
+    /// Those in which the consumers fell behind.
+    pub(crate) undelivered: usize,
     /// The offered records per second in the fixed-rate runs, which the remaining fields describe.
     pub(crate) rate: Option<f64>,
     pub(crate) acked_per_s: Option<Figure>,
@@ -110,8 +114,10 @@ impl Sample {
         self.broker_busy = result.broker.as_ref().map(|cost| (cost.user_s + cost.system_s) / cpu_s);
         self.is_generator_limited = match self.rate {
             Some(_) => result.generator.is_only_late,
-            None => is_generator_saturated(result, placement.generator_cpus.len()),
+            None => is_generator_saturated(result, placement.generator_capacity),
         };
+        let is_behind = result.records.delivered_per_s < DELIVERED_SHARE_MIN * result.records.acked_per_s;
+        self.is_undelivered = is_behind && result.workload.consume.consumers > 0;
     }
 }
 
@@ -133,6 +139,7 @@ impl Point {
             efficiency: None,
             broker_busy: Figure::of(peak.iter().filter_map(|sample| sample.broker_busy)),
             saturated: limited(&peak),
+            undelivered: peak.iter().filter(|it| it.is_undelivered).count(),
             rate: samples.iter().find_map(|sample| sample.rate),
             acked_per_s: figure(&paced, |it| Some(it.acked_per_s)),
             ack_p99_us: figure(&paced, |it| it.ack_p99_us),
@@ -160,6 +167,7 @@ fn is_generator_saturated(result: &RunResult, cpus: usize) -> bool {
 }
 
 const BUSY_MAX: f64 = 0.9;
+const DELIVERED_SHARE_MIN: f64 = 0.9;
 /// The same share of seconds with saturated consumers invalidates a fixed-rate run.
 const OVERRUN_SHARE_MAX: f64 = 0.1;
 /// The fraction of the offered rate that must be acknowledged in the measurement window.

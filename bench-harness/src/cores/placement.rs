@@ -26,6 +26,8 @@ pub(crate) struct Placement {
     pub(crate) cores: u32,
     pub(crate) broker_cpus: Vec<usize>,
     pub(crate) generator_cpus: Vec<usize>,
+    /// How many of them can be busy beside the broker's: fewer than all under a cgroup quota.
+    pub(crate) generator_capacity: usize,
     /// There are too few CPUs for each core to have its own, with one left for the load generator.
     pub(crate) is_oversubscribed: bool,
     /// A CPU of the broker is the SMT sibling of another one in use.
@@ -116,6 +118,7 @@ impl Host {
         };
         Placement {
             cores: cores as u32,
+            generator_capacity: generator_cpus.len().min(self.capacity.saturating_sub(cores)).max(1),
             is_oversubscribed: cores > broker_cpus.len() || cores >= self.capacity,
             has_siblings: broker_cpus.iter().any(has_sibling),
             broker_cpus,

@@ -8,7 +8,14 @@ use crate::target::tests::{SERVE, fake, scratch};
 /// A placement on a host with CPUs to spare.
 pub(crate) fn placement(cores: u32) -> Placement {
     let (broker_cpus, generator_cpus) = ((0..cores as usize).collect(), vec![8, 9]);
-    Placement { cores, broker_cpus, generator_cpus, is_oversubscribed: false, has_siblings: false }
+    Placement {
+        cores,
+        broker_cpus,
+        generator_cpus,
+        generator_capacity: 2,
+        is_oversubscribed: false,
+        has_siblings: false,
+    }
 }
 
 fn workload() -> Workload {
@@ -113,6 +120,18 @@ fn the_generator_is_the_limit_if_it_is_saturated_or_late() {
     check(None, Generator { overrun_s: 2, ..calm() }, true);
     check(Some(1.0), Generator { sender_busy: Some(1.0), ..calm() }, false);
     check(Some(1.0), Generator { is_only_late: true, ..calm() }, true);
+}
+
+#[test]
+fn a_peak_that_consumers_do_not_receive_is_marked() {
+    for (delivered_share, expected) in [(0.98, false), (0.8, true)] {
+        let mut result = result(&workload().at_rate(None), 1.0);
+        (result.workload.consume.consumers, result.records.acked_per_s) = (1, 1000.0);
+        result.records.delivered_per_s = 1000.0 * delivered_share;
+        let mut sample = Sample::default();
+        sample.measure(&result, &placement(4));
+        assert_eq!(sample.is_undelivered, expected);
+    }
 }
 
 #[test]

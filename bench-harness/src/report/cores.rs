@@ -112,7 +112,7 @@ impl CountSweep for CoreSweep {
         ];
         let caption =
             "Medians, [min … max] of the counted runs. Efficiency is the peak per core, relative to \
-                       the target's smallest count; 100 is linear. The p99 is at the fixed rate."
+                       the target's smallest count with a peak; 100 is linear. The p99 is at the fixed rate."
                 .to_owned();
         let rows = self.findings.points.iter().map(|point| self.row(point)).collect();
         vec![Table { caption, columns, rows }, self.placement_table()]
@@ -209,6 +209,12 @@ const LIMITATIONS: &[Limitation] = &[
         remark: "generator saturated",
         warning: "The load generator was the limit in peak runs, so the broker's own peak may differ. Leave it \
                   more CPUs with smaller --counts, or change --threads.",
+    },
+    Limitation {
+        applies_to: |point| point.undelivered > 0,
+        remark: "consumers behind",
+        warning: "In peak runs the consumers received less than 90% of what was acknowledged, so the peak is \
+                  that of the writes alone.",
     },
     Limitation {
         applies_to: |point| point.late > 0,
