@@ -27,7 +27,7 @@ const LIGHT_LOAD_BYTES: usize = 256 << 10;
 /// Assuming more would make the only busy core of a large machine write medium batches directly.
 const LOADED_CORES: RangeInclusive<usize> = 2..=8;
 /// While the commit log is busy, only this many logs write directly at a time and the rest wait. A flood of
-/// small writes would starve the maintenance that frees the commit log.
+/// small writes would starve the maintenance that frees the commit log. More than eight cores divide it.
 const BUSY_WRITES_MAX: usize = 8;
 
 /// Notifies a log's owner of its flushes.
@@ -48,8 +48,8 @@ pub struct GroupCommit {
     direct_bytes: Cell<usize>,
     /// A moving average of the pending bytes of all logs.
     load_bytes: Cell<usize>,
-    /// The log at the head of the queue is waiting for a direct write to finish.
-    is_held_back: Cell<bool>,
+    /// The log at the head of the queue is waiting until fewer than this many direct writes are in flight.
+    held_back: Cell<Option<usize>>,
 }
 
 struct Scheduled {
@@ -135,7 +135,7 @@ impl GroupCommit {
 
     async fn until_queued(&self) {
         poll_fn(|context| {
-            let must_wait = self.is_held_back.get() && self.direct_writes.get() >= BUSY_WRITES_MAX;
+            let must_wait = self.held_back.get().is_some_and(|max| self.direct_writes.get() >= max);
             if !must_wait && !self.queue.borrow().is_empty() {
                 return Poll::Ready(());
             }
@@ -148,7 +148,8 @@ impl GroupCommit {
     /// Dispatches queued logs until the group is full or the remaining logs have to wait.
     fn dispatch(&self, group: &mut Group, flush_directly: &impl Fn(Scheduled)) {
         // Do not measure again after each direct write, because the queue may be long.
-        let load_bytes = if self.is_held_back.take() { self.load_bytes.get() } else { self.measure_load() };
+        let load_bytes =
+            if self.held_back.take().is_some() { self.load_bytes.get() } else { self.measure_load() };
         loop {
             let Some(scheduled) = self.queue.borrow_mut().pop_front() else { return };
             scheduled.observer.flush_began();
@@ -157,6 +158,7 @@ impl GroupCommit {
                 continue;
             };
             commit_log.set_load(load_bytes);
+            let busy_writes_max = commit_log.options().share_of(BUSY_WRITES_MAX);
             let cores = (commit_log.options().cores / 4).clamp(*LOADED_CORES.start(), *LOADED_CORES.end());
             match scheduled.log.stage(threshold(commit_log.frame_bytes_max(), cores * load_bytes)) {
                 Staging::Staged(round, flushed) => {
@@ -167,8 +169,8 @@ impl GroupCommit {
                     group.await_round(commit_log, round);
                     return self.queue.borrow_mut().push_front(scheduled);
                 }
-                Staging::Busy if self.direct_writes.get() >= BUSY_WRITES_MAX => {
-                    self.is_held_back.set(true);
+                Staging::Busy if self.direct_writes.get() >= busy_writes_max => {
+                    self.held_back.set(Some(busy_writes_max));
                     return self.queue.borrow_mut().push_front(scheduled);
                 }
                 Staging::Busy | Staging::Rejected => flush_directly(scheduled),
@@ -193,7 +195,7 @@ impl GroupCommit {
             let flushed = scheduled.log.flush_directly().await;
             self.direct_bytes.set(self.direct_bytes.get() - bytes);
             self.direct_writes.set(self.direct_writes.get() - 1);
-            if self.is_held_back.get() {
+            if self.held_back.get().is_some() {
                 self.wake();
             }
             self.finish(scheduled, flushed);

@@ -56,6 +56,12 @@ pub struct Sharing {
 }
 
 impl Options {
+    /// This core's part of a limit on writes in flight. Up to eight cores each have all of it, as in the
+    /// runtime's queues.
+    pub(crate) fn share_of(&self, limit: usize) -> usize {
+        (limit / self.cores.div_ceil(8).max(1)).max(1)
+    }
+
     /// The size limit of a file with the frames of this many logs.
     pub(super) fn file_bytes(&self, limits: Limits, logs: usize) -> u64 {
         (logs as u64 * FILE_BYTES_PER_LOG).min(self.file_bytes_max).max(limits.file_bytes)

@@ -82,10 +82,9 @@ impl CommitLog {
         Some(turn)
     }
 
-    /// Beyond eight cores, the runtime starts fewer of a core's background writes at a time. More would only
-    /// hold turns.
+    /// More would only hold turns while they wait in the runtime's queue.
     pub(super) fn write_backs_max(&self) -> usize {
-        (WRITES_IN_FLIGHT / self.options.cores.div_ceil(8).max(1)).max(1)
+        self.options.share_of(WRITES_IN_FLIGHT)
     }
 
     /// [`Member::write_back`], in a turn. It fails only for a log that still needs the commit log.
