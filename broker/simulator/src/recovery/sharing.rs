@@ -16,7 +16,8 @@ use protocol::records::batch::{BatchHeader, batches};
 use protocol::records::builder::BatchBuilder;
 use storage::disk::memory::Random;
 
-use super::error_log::ErrorLog;
+use super::error_log::{ErrorLine, ErrorLog};
+use super::exceptions::is_doubt_justified;
 use super::session::{Session, TIMEOUT_MS};
 use super::{DISK_US_MAX, START_TIMEOUT, STOP_TIMEOUT, faults};
 use crate::clients::topic;
@@ -62,7 +63,9 @@ pub fn run(seed: u64, is_verbose: bool) -> u64 {
                 expects_errors = true;
             }
             run.start(1 + random.below(6) as usize);
+            let unexpected = run.unjustified(&errors);
             run.verify(PARTITIONS);
+            assert!(expects_errors || unexpected.is_empty(), "{unexpected:?}");
             assert!(expects_errors || errors.last_text().is_none(), "{:?}", errors.last_text());
         }
         run.node.crash(Crash::Killed);
@@ -161,6 +164,18 @@ impl Run {
         }
         self.node.release_disks();
         self.node.disk.set_capacity(DISK_BYTES);
+    }
+
+    /// Takes the errors about partitions, except those that a torn write justifies.
+    fn unjustified(&self, errors: &ErrorLog) -> Vec<ErrorLine> {
+        let mut lines = Vec::new();
+        for index in 0..PARTITIONS {
+            let last = self.acknowledged.range((index, 0)..(index + 1, 0)).next_back();
+            let end = last.map_or(0, |((_, offset), _)| offset + 1);
+            let taken = errors.take(&format!("{TOPIC}-{index}"));
+            lines.extend(taken.into_iter().filter(|line| !is_doubt_justified(line, end)));
+        }
+        lines
     }
 
     fn verify(&mut self, partitions: i32) {
