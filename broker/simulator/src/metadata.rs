@@ -154,7 +154,7 @@ mod tests {
         let history = MetadataHistory::new();
         for (node, applied) in [(1, 3), (2, applied)] {
             let batches = [(0, vec![0]), (3, vec![node as u8])].into();
-            history.observe(node, StoredLog { batches, end_offset: 4 }, applied);
+            history.observe(node, StoredLog { batches, end_offset: 4, start_offset: 0 }, applied);
         }
     }
 

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use protocol::records::batch::batches;
+use storage::checkpoint::parse_log_start;
 use storage::disk::memory::MemoryDisk;
+use storage::format::LOG_START;
 
 /// Acknowledged records may be only in the commit log for this long.
 pub(crate) const SEGMENT_WRITE_DELAY: Duration = Duration::from_secs(4);
@@ -14,6 +16,8 @@ pub(crate) struct StoredLog {
     /// Batches by base offset.
     pub(crate) batches: BTreeMap<i64, Vec<u8>>,
     pub(crate) end_offset: i64,
+    /// As DeleteRecords or the leader has set it.
+    pub(crate) start_offset: i64,
 }
 
 /// What may differ between the replicas of a topic, because each cleans up independently.
@@ -29,7 +33,9 @@ pub(crate) enum Cleanup {
 impl StoredLog {
     /// A directory that does not exist is an empty log.
     pub(crate) fn read(disk: &MemoryDisk, directory: &str) -> Self {
-        let mut log = Self::default();
+        let start =
+            disk.contents(&format!("{directory}/{LOG_START}")).and_then(|it| parse_log_start(&it).ok()?);
+        let mut log = Self { start_offset: start.unwrap_or(0), ..Self::default() };
         for base_offset in base_offsets(disk, directory) {
             let Some(bytes) = disk.contents(&format!("{directory}/{base_offset:020}.log")) else { continue };
             log.end_offset = log.end_offset.max(base_offset);
@@ -48,7 +54,10 @@ impl StoredLog {
         }
         let from = match cleanup {
             Cleanup::None => 0,
-            Cleanup::Delete => self.first_offset().max(other.first_offset()),
+            // A follower does not truncate what diverges below the log start offset, and nobody can read it.
+            Cleanup::Delete => {
+                self.first_offset().max(other.first_offset()).max(self.start_offset.min(other.start_offset))
+            }
             Cleanup::Compact => return None,
         };
         let offsets = self.batches.range(from..).chain(other.batches.range(from..)).map(|(offset, _)| offset);
@@ -74,7 +83,7 @@ mod tests {
 
     fn log(batches: &[(i64, &str)]) -> StoredLog {
         let batches = batches.iter().map(|(offset, bytes)| (*offset, bytes.as_bytes().to_vec())).collect();
-        StoredLog { batches, end_offset: 9 }
+        StoredLog { batches, end_offset: 9, start_offset: 0 }
     }
 
     #[test]
