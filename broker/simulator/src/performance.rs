@@ -27,6 +27,7 @@ use storage::disk::memory::{MemoryDisk, Random};
 
 use self::costs::Work;
 use self::device::Device;
+use self::host::ModelHost;
 use self::load::{Load, Measurement, Phase, Workload};
 use self::machine::Machine;
 use crate::node::host_of;
@@ -47,7 +48,10 @@ impl Model {
         disk.set_capacity(1 << 40);
         let settings = vec!["node.id=1".to_owned(), format!("listeners=PLAINTEXT://{address}")];
         let broker = Broker::new(settings, cores, &disk, &mut Random::new(1)).expect("valid settings");
-        let machine = Machine::start(&World::new(1, false), broker, cores, (disk, device));
+        let (world, links) = (World::new(1, false), Rc::default());
+        let machine = Machine::start(&world, broker, (cores, device), |machine, core| {
+            Rc::new(ModelHost::new(machine, (core, cores), &world, &disk, &links))
+        });
         assert!(machine.run_until(TIMEOUT, || machine.broker().is_open()), "the broker does not start");
         let load = run_client(&machine, Load::prepare(address, workload));
         Self { machine, load }

@@ -6,8 +6,10 @@ use std::rc::Rc;
 use futures_util::future::{OptionFuture, join4};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
-use super::CommitLog;
+use super::backlog::Entry;
 use super::space::SpaceTask;
+use super::turns::{Turn, TurnKind};
+use super::{CommitLog, Member, WRITES_IN_FLIGHT};
 use crate::Error;
 use crate::disk::LocalFuture;
 
@@ -59,6 +61,23 @@ impl CommitLog {
         self.backlog.borrow_mut().tick(self.options.unwritten_bytes(self.limits, logs));
         self.active_cores.tick();
         self.forwarder.iter().for_each(|it| it.tick());
+    }
+
+    /// More would only hold turns while they wait in the runtime's queue.
+    pub(super) fn write_backs_max(&self) -> usize {
+        self.options.share_of(WRITES_IN_FLIGHT)
+    }
+
+    /// [`Member::write_back`], in a turn. It fails only for a log that still needs the commit log.
+    pub(super) async fn write_back(&self, member: Rc<dyn Member>, offset: i64) -> Result<(), Error> {
+        let _turn = if member.has_unwritten(offset) {
+            Turn::take(self.options.sharing.as_ref(), TurnKind::WriteBack).await
+        } else {
+            None
+        };
+        member.membership().backlog.update(Entry::released);
+        let outcome = Rc::clone(&member).write_back(offset).await;
+        if member.needs_commit_log() { outcome } else { Ok(()) }
     }
 }
 

@@ -10,6 +10,7 @@ use futures_util::stream::{self, StreamExt};
 use super::format::{FileHeader, GroupNumber};
 use super::regions::{COUNT_MIN, Step};
 use super::sync_back::sync_back;
+use super::turns::Turn;
 use super::{CommitLog, MARKER, TurnKind, WRITES_IN_FLIGHT};
 use crate::Error;
 use crate::config::Durability;
@@ -139,7 +140,7 @@ impl CommitLog {
         self.space.borrow_mut().awaited_turn = Some(false);
         let this = Rc::clone(self);
         async move {
-            let _turn = this.take_turn(TurnKind::Growth).await;
+            let _turn = Turn::take(this.options.sharing.as_ref(), TurnKind::Growth).await;
             let _running = SpaceTask::start(&this).await;
             let is_load_over = this.forwarder.as_ref().is_some_and(|it| it.is_preferred());
             {

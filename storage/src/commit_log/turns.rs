@@ -7,9 +7,7 @@ use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::{Poll, Waker};
 
-use super::backlog::Entry;
-use super::{CommitLog, Member, Sharing, WRITES_IN_FLIGHT};
-use crate::Error;
+use super::{Sharing, WRITES_IN_FLIGHT};
 use crate::disk::LocalFuture;
 
 /// Each has a queue of its own.
@@ -68,32 +66,18 @@ impl Turns {
 /// Dropping it ends the turn.
 pub(super) struct Turn<'a>(&'a Sharing, TurnKind);
 
-impl Drop for Turn<'_> {
-    fn drop(&mut self) {
-        self.0.peers.end_turn(self.0.host, self.1);
-    }
-}
-
-impl CommitLog {
+impl<'a> Turn<'a> {
     /// `None`, at once, for a core that shares no commit log.
-    pub(super) async fn take_turn(&self, kind: TurnKind) -> Option<Turn<'_>> {
-        let turn = Turn(self.options.sharing.as_ref()?, kind);
+    pub(super) async fn take(sharing: Option<&'a Sharing>, kind: TurnKind) -> Option<Self> {
+        let turn = Self(sharing?, kind);
         turn.0.peers.request_turn(turn.0.host, kind).await;
         Some(turn)
     }
+}
 
-    /// More would only hold turns while they wait in the runtime's queue.
-    pub(super) fn write_backs_max(&self) -> usize {
-        self.options.share_of(WRITES_IN_FLIGHT)
-    }
-
-    /// [`Member::write_back`], in a turn. It fails only for a log that still needs the commit log.
-    pub(super) async fn write_back(&self, member: Rc<dyn Member>, offset: i64) -> Result<(), Error> {
-        let _turn =
-            if member.has_unwritten(offset) { self.take_turn(TurnKind::WriteBack).await } else { None };
-        member.membership().backlog.update(Entry::released);
-        let outcome = Rc::clone(&member).write_back(offset).await;
-        if member.needs_commit_log() { outcome } else { Ok(()) }
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        self.0.peers.end_turn(self.0.host, self.1);
     }
 }
 

@@ -12,7 +12,7 @@ use storage::disk::memory::{MemoryDisk, Random, pause};
 use storage::disk::{Class, Disk, LocalFuture};
 
 use super::disk::{ModelDisk, Transfers};
-use super::link;
+use super::link::Links;
 use super::machine::Machine;
 use crate::world::World;
 
@@ -23,6 +23,7 @@ pub(super) struct ModelHost {
     core: usize,
     cores: usize,
     world: World,
+    links: Rc<Links>,
     random: RefCell<Random>,
     disk: Rc<dyn Disk>,
 }
@@ -33,10 +34,19 @@ impl ModelHost {
         (core, cores): (usize, usize),
         world: &World,
         files: &MemoryDisk,
+        links: &Rc<Links>,
     ) -> Self {
         let transfers = Transfers::new(machine.clone(), core, cores);
         let (disk, random) = (Rc::new(ModelDisk { files: files.clone(), transfers }), world.fork_random());
-        Self { machine: machine.clone(), core, cores, world: world.clone(), random: random.into(), disk }
+        Self {
+            machine: machine.clone(),
+            core,
+            cores,
+            world: world.clone(),
+            links: links.clone(),
+            random: random.into(),
+            disk,
+        }
     }
 
     fn machine(&self) -> Rc<Machine> {
@@ -93,15 +103,15 @@ impl Host for ModelHost {
     }
 
     fn listen(&self, address: SocketAddr, _backlog: i32) -> io::Result<Rc<dyn Listener>> {
-        Ok(self.machine().links.listen(address))
+        Ok(self.links.listen(address))
     }
 
     fn connect(&self, address: SocketAddr) -> LocalFuture<'static, io::Result<Rc<dyn Conn>>> {
-        Box::pin(ready(link::adopt(&self.machine(), self.core, self.machine().links.connect(address))))
+        Box::pin(ready(self.links.adopt(&self.machine(), self.core, self.links.connect(address))))
     }
 
     fn adopt(&self, socket: Socket) -> io::Result<Rc<dyn Conn>> {
-        link::adopt(&self.machine(), self.core, socket)
+        self.links.adopt(&self.machine(), self.core, socket)
     }
 
     fn connections_max(&self) -> usize {

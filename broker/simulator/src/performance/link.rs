@@ -63,6 +63,18 @@ impl Links {
         self.listener.get().expect("the broker listens").sockets.push(accepted);
         Socket { stream: Stream::Simulated(end), peer: to, local: from }
     }
+
+    pub(super) fn adopt(
+        &self,
+        machine: &Rc<Machine>,
+        core: usize,
+        socket: Socket,
+    ) -> io::Result<Rc<dyn Conn>> {
+        let Stream::Simulated(end) = socket.stream else { return Err(io::ErrorKind::Unsupported.into()) };
+        let [incoming, outgoing] = [end, end ^ 1].map(|end| self.ends.borrow()[end as usize].clone());
+        let addresses = (socket.local, socket.peer);
+        Ok(Rc::new(Link { machine: Rc::downgrade(machine), core, end, addresses, incoming, outgoing }))
+    }
 }
 
 struct ModelListener {
@@ -78,13 +90,6 @@ impl Listener for ModelListener {
     fn local(&self) -> SocketAddr {
         self.address
     }
-}
-
-pub(super) fn adopt(machine: &Rc<Machine>, core: usize, socket: Socket) -> io::Result<Rc<dyn Conn>> {
-    let Stream::Simulated(end) = socket.stream else { return Err(io::ErrorKind::Unsupported.into()) };
-    let [incoming, outgoing] = [end, end ^ 1].map(|end| machine.links.ends.borrow()[end as usize].clone());
-    let addresses = (socket.local, socket.peer);
-    Ok(Rc::new(Link { machine: Rc::downgrade(machine), core, end, addresses, incoming, outgoing }))
 }
 
 struct Link {

@@ -6,22 +6,19 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
-use reactor::Job;
 use reactor::host::set_host;
+use reactor::{Host, Job};
 use server::simulated::{Broker, Here, produced};
 use slab::Slab;
 use storage::disk::LocalFuture;
-use storage::disk::memory::MemoryDisk;
 
 use super::costs::Work;
 use super::device::{Device, Queue};
-use super::host::ModelHost;
-use super::link::Links;
 use crate::world::World;
 
 const DEFERRAL_NS: u64 = 50_000;
@@ -30,7 +27,6 @@ const STEP_NS_MIN: u64 = 50;
 
 pub(super) struct Machine {
     pub(super) world: World,
-    pub(super) links: Links,
     broker: Broker,
     cores: Vec<Core>,
     device: Queue,
@@ -38,12 +34,13 @@ pub(super) struct Machine {
 }
 
 type Effect = Box<dyn FnOnce()>;
+type Task = (LocalFuture<'static, ()>, Waker);
 
 struct Core {
-    host: Rc<ModelHost>,
+    host: Rc<dyn Host>,
     locals: RefCell<Here>,
     /// `None` while it is polled.
-    tasks: RefCell<Slab<Option<(LocalFuture<'static, ()>, Waker)>>>,
+    tasks: RefCell<Slab<Option<Task>>>,
     queue: RefCell<VecDeque<Step>>,
     is_awake: Cell<bool>,
     work: Cell<Work>,
@@ -77,22 +74,20 @@ impl Wake for TaskWaker {
 }
 
 impl Machine {
-    pub(super) fn start(world: &World, broker: Broker, cores: usize, disk: (MemoryDisk, Device)) -> Rc<Self> {
+    /// `host` makes each core's `Host`.
+    pub(super) fn start(
+        world: &World,
+        broker: Broker,
+        (cores, device): (usize, Device),
+        host: impl Fn(&Weak<Self>, usize) -> Rc<dyn Host>,
+    ) -> Rc<Self> {
         let machine = Rc::new_cyclic(|machine| {
             let core = |core| {
-                let host = Rc::new(ModelHost::new(machine, (core, cores), world, &disk.0));
                 let (locals, tasks, queue, is_awake, work, sent, deferred) = Default::default();
-                Core { host, locals, tasks, queue, is_awake, work, sent, deferred }
+                Core { host: host(machine, core), locals, tasks, queue, is_awake, work, sent, deferred }
             };
-            let (cores, device) = ((0..=cores).map(core).collect(), Queue::new(disk.1));
-            Self {
-                world: world.clone(),
-                links: Links::default(),
-                broker,
-                cores,
-                device,
-                woken: Arc::default(),
-            }
+            let (cores, device) = ((0..=cores).map(core).collect(), Queue::new(device));
+            Self { world: world.clone(), broker, cores, device, woken: Arc::default() }
         });
         (0..cores).for_each(|core| machine.spawn(core, machine.broker.core()));
         machine

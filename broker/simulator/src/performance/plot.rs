@@ -1,17 +1,33 @@
 //! Draws the sweep in SVG: a column per device, with the peak above the latency. All axes are logarithmic.
 
-use super::sweep::{CORES, Curves, Point, WORKLOADS};
+use super::load::{KEYED, STICKY, Workload};
 
+pub(super) const CORES: [usize; 7] = [1, 2, 4, 8, 16, 32, 64];
+pub(super) const WORKLOADS: [Workload; 2] = [STICKY, KEYED];
 const COLORS: [&str; 2] = ["#0b6bcb", "#c2410c"];
 const PANEL_WIDTH: f64 = 300.0;
 const PANEL_HEIGHT: f64 = 160.0;
+
+/// The predictions for one device.
+pub(super) struct Curves {
+    pub(super) device: &'static str,
+    pub(super) fixed_mb_per_s: f64,
+    /// By workload and number of cores.
+    pub(super) points: [[Point; CORES.len()]; WORKLOADS.len()],
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct Point {
+    pub(super) peak_mb_per_s: f64,
+    pub(super) p99_ms: f64,
+}
 
 pub(super) fn draw(devices: &[Curves; 2]) -> String {
     let mut parts = vec![
         r#"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 760 510" font-family="sans-serif" font-size="12">"#
             .to_owned(),
         r#"<rect width="760" height="510" fill="white"/>"#.to_owned(),
-        text((20.0, 24.0), r#"font-size="15" font-weight="bold""#, "Simulated, not measured: one broker by its number of cores"),
+        text((20.0, 24.0), r#"font-size="15" font-weight="bold""#, "Simulated, not measured: one broker by cores"),
     ];
     for (at, (workload, color)) in WORKLOADS.iter().zip(COLORS).enumerate() {
         let name = format!("● {} producers", workload.name);

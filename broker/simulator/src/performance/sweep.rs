@@ -1,29 +1,14 @@
 //! Predicts the peak throughput, and the latency at a fixed load, for each number of cores.
 
+use super::Model;
 use super::device::{CLOUD_VOLUME, Device, NVME};
-use super::load::{KEYED, Phase, STICKY, Workload};
-use super::{Model, plot};
+use super::load::{Phase, Workload};
+use super::plot::{self, CORES, Curves, Point, WORKLOADS};
 
-pub(super) const CORES: [usize; 7] = [1, 2, 4, 8, 16, 32, 64];
-pub(super) const WORKLOADS: [Workload; 2] = [STICKY, KEYED];
 /// Each with a load in MB/s that one core sustains.
 const DEVICES: [(&str, Device, f64); 2] = [("NVMe", NVME, 100.0), ("3,000 IOPS", CLOUD_VOLUME, 25.0)];
 /// 512 MiB, which is twice what the tails of all partitions can hold.
 const REQUESTS: u64 = 32 << 10;
-
-/// The predictions for one device.
-pub(super) struct Curves {
-    pub(super) device: &'static str,
-    pub(super) fixed_mb_per_s: f64,
-    /// By workload and number of cores.
-    pub(super) points: [[Point; CORES.len()]; WORKLOADS.len()],
-}
-
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) struct Point {
-    pub(super) peak_mb_per_s: f64,
-    pub(super) p99_ms: f64,
-}
 
 /// Prints each prediction to standard error, and returns their plot in SVG.
 pub fn run() -> String {
