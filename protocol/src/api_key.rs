@@ -226,6 +226,7 @@ api_keys! {
     SchemaRegistry = 32002, 0 - 0, Some(0), Broker;
     RestConsumer = 32003, 0 - 0, Some(0), Broker;
     DescribeTiering = 32004, 0 - 0, Some(0), Broker;
+    ReportLogs = 32005, 0 - 0, Some(0), Controller;
 }
 
 #[cfg(test)]

@@ -2,19 +2,22 @@
 //!
 //! [`Quorum::step`] turns an [`Input`] into [`Effect`]s. The driver executes them strictly in order, makes
 //! each write durable before it starts the next effect, and gives no input until all are done. Safety rests
-//! on that order and on five rules, each explained where it is enforced:
+//! on that order and on seven rules, each explained where it is enforced:
 //!
 //! 1. A replica votes once per epoch, and the vote is durable before anyone learns of it (`election.rs`).
 //! 2. It only votes for a log that is at least as recent as its own (`election.rs`).
 //! 3. A fetch acknowledges only durable records that match the leader's (`follower.rs`, `leader.rs`).
 //! 4. A leader commits by counting replicas only from its own epoch's first record on (`leader.rs`).
 //! 5. Voters change one at a time, and only after the leader has committed in its epoch (`membership.rs`).
+//! 6. A replica that may have lost its log has no vote until it has caught up (`election.rs`).
+//! 7. It follows no leader with another history, or without a committed record (`history.rs`, `follower.rs`).
 //!
 //! Timeouts affect only liveness. The state machine keeps an index of the log but none of its records.
 
 mod effect;
 mod election;
 mod follower;
+mod history;
 mod leader;
 mod links;
 mod log_index;
@@ -34,9 +37,10 @@ use protocol::messages::voters_record::{Endpoint, Voter};
 pub use effect::*;
 use election::{Ballot, Resignation};
 use follower::Follower;
+pub use history::{BatchId, OTHER_HISTORY_ADVICE, RecentBatches};
 use leader::Leader;
 use links::{Links, Purpose};
-use log_index::Extension;
+use log_index::{Completeness, Extension};
 pub use log_index::{LogIndex, SnapshotId};
 pub use message::{Request, Response};
 pub use settings::*;
@@ -143,6 +147,7 @@ impl Quorum {
     /// Handles an input, and then whatever is due.
     pub fn step(&mut self, now: Now, input: Input) -> Vec<Effect> {
         self.now = now;
+        self.choose_own_address();
         if matches!(self.state, State::Starting) {
             self.start();
         }
@@ -188,6 +193,22 @@ impl Quorum {
     pub fn leader_address(&self) -> Option<Address> {
         self.leadership().leader_id?;
         self.leader_endpoint(&self.settings.listener).map(voters::address)
+    }
+
+    /// As [`Self::leader_address`], once that leader is known to have this node's history.
+    pub fn verified_leader_address(&self) -> Option<Address> {
+        self.leader_address().filter(|_| !matches!(&self.state, State::Follower(it) if !it.is_verified))
+    }
+
+    /// Whether the log may lack records that this replica has acknowledged. The driver stores that with each
+    /// [`Effect::PersistElection`], for [`LogIndex::set_incomplete`].
+    pub fn is_incomplete(&self) -> bool {
+        self.log.completeness != Completeness::Complete
+    }
+
+    /// The driver stores it from time to time, for [`LogIndex::set_committed`].
+    pub fn last_committed(&self) -> Option<BatchId> {
+        self.log.recent.last_committed().filter(|_| !self.is_incomplete())
     }
 
     /// The local log is committed below this offset. At first, only the snapshot is known to be.
@@ -275,30 +296,39 @@ impl Quorum {
         if matches!(result, Err(SendError::Refused | SendError::Failed)) || error.is_err() {
             self.back_off(channel, self.settings.timeouts.retry_backoff_ms);
         }
-        if message::is_misconfiguration(error) {
+        let is_other_node = error == ErrorCode::INVALID_VOTER_KEY;
+        if let Purpose::Vote(id) | Purpose::Begin(id) = sent.purpose {
+            self.record_reachability(id, &channel.address, &result);
+        }
+        let is_guess = || !self.voter_addresses().contains(&channel.address);
+        if message::is_misconfiguration(error) && !(is_other_node && is_guess()) {
             self.warn(format!(
                 "the controller at {} responded with {}; check its cluster id, its ACLs and the voters",
                 channel.address,
                 error.name()
             ));
         }
-        let claim = result.as_ref().ok().and_then(|it| it.claim(&self.settings.listener));
+        let claim =
+            result.as_ref().ok().filter(|_| !is_other_node).and_then(|it| it.claim(&self.settings.listener));
         let named = claim.as_ref().and_then(|claim| claim.endpoints.first()).map(voters::address);
         let is_current = claim.is_some_and(|claim| self.observe(claim));
+        if matches!(sent.purpose, Purpose::OwnAddress) {
+            return self.record_own_address(&channel.address, result.is_ok());
+        }
         // Any response can name an epoch and its leader. The rest matters only to the state that sent it.
         if sent.generation != self.generation {
             return;
         }
         match sent.purpose {
             Purpose::Vote(id) => self.count_vote(channel, id, is_current, result),
-            Purpose::Announcement => {}
+            Purpose::Announcement | Purpose::Begin(_) | Purpose::OwnAddress => {}
             Purpose::End(id) if is_current => self.record_farewell(id),
             Purpose::Discovery if is_current && error.is_none() => self.follow(),
             Purpose::Discovery if error == ErrorCode::UNKNOWN_LEADER_EPOCH => self.report_later_epoch(named),
             Purpose::End(_) | Purpose::Discovery => self.back_off(channel, STAGGER_MS),
             Purpose::Fetch => self.handle_fetched(channel, sent.at_ms, is_current, result),
             Purpose::Probe(token) => self.handle_probed(token, result),
-            Purpose::Membership => self.handle_membership_result(result.map(|_| error)),
+            Purpose::Membership => self.handle_membership_result(result),
         }
     }
 
@@ -331,6 +361,8 @@ impl Quorum {
         let mut polled = None;
         while self.write.is_none() && polled != Some(self.generation) {
             (polled, self.deadline_ms) = (Some(self.generation), None);
+            self.choose_own_address();
+            self.probe_own_address();
             match self.state {
                 State::Leader(_) => self.poll_leader(),
                 State::Follower(_) => self.poll_follower(),
@@ -377,6 +409,7 @@ impl Quorum {
     fn commit(&mut self, high_watermark: i64) {
         if high_watermark > self.high_watermark {
             self.high_watermark = high_watermark;
+            self.log.recent.commit(high_watermark);
             self.emit(Effect::Commit { high_watermark });
         }
     }

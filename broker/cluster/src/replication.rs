@@ -151,6 +151,12 @@ impl Leadership {
         self.followers.iter().find(|follower| follower.id == id)
     }
 
+    /// When a follower in the ISR last fetched or was caught up. `None` if the leader is alone in it.
+    pub fn last_isr_fetch_ms(&self) -> Option<i64> {
+        let members = self.followers.iter().filter(|it| self.isr.contains(&it.id));
+        members.map(|it| it.fetched_ms.max(it.caught_up_ms)).max()
+    }
+
     pub fn has_replica(&self, id: i32) -> bool {
         self.follower(id).is_some()
     }

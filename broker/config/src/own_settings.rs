@@ -55,6 +55,8 @@ table! {
     node("disk_timeout_ms", Long, Text("30000"), AtLeast(1000), Medium, Honoured,
         "How long an operation on a data directory may take. Beyond that its disk counts as hung: the broker \
          is not ready, and leaves that disk's partitions to other replicas.") => DISK_TIMEOUT_MS: u64, disk_timeout_ms;
+    node("grace_period_ms", Long, Text("604800000"), AtLeast(0), Medium, Honoured,
+        "How long a follower keeps a copy of truncated records that may have been acknowledged.") => GRACE_PERIOD_MS: i64, grace_period_ms;
     node("auto_balance", Boolean, Text("false"), Any, Medium, Honoured,
         "Whether this node, while it is the active controller, reassigns partitions so that all brokers have \
          their share of replicas and leaders.") => AUTO_BALANCE: bool;

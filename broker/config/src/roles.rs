@@ -54,6 +54,16 @@ pub(crate) fn check(values: &Values) -> Vec<Problem> {
     }
     if values.has_role("controller") {
         problems.extend(check_voters(values, node_id).err());
+    } else if values
+        .get(CONTROLLER_QUORUM_VOTERS)
+        .iter()
+        .any(|it| it.split('@').next() == Some(&node_id.to_string()))
+    {
+        let message = format!(
+            "this node is only a broker, but its `node.id` {node_id} is that of a voter, for which its fetches \
+             would count: give it another id"
+        );
+        problems.push(values.problem(CONTROLLER_QUORUM_VOTERS, message));
     }
     problems
 }

@@ -86,6 +86,10 @@ pub trait Host {
         self.offload(work)
     }
     fn listen(&self, address: SocketAddr, backlog: i32) -> io::Result<Rc<dyn Listener>>;
+    /// Like [`Host::listen`], but only reserves the port: connections are refused until [`Listener::listen`].
+    fn bind(&self, address: SocketAddr, backlog: i32) -> io::Result<Rc<dyn Listener>> {
+        self.listen(address, backlog)
+    }
     /// Connects to a peer. Only the kernel's timeout applies, so callers should add their own.
     fn connect(&self, address: SocketAddr) -> LocalFuture<'static, io::Result<Rc<dyn Conn>>>;
     /// Takes over a connection that a listener (possibly on another core) accepted, or that another core
@@ -122,6 +126,10 @@ pub struct Load {
 
 /// A listening socket.
 pub trait Listener {
+    /// Does nothing if the socket listens already.
+    fn listen(&self) -> io::Result<()> {
+        Ok(())
+    }
     fn accept(&self) -> LocalFuture<'_, io::Result<Socket>>;
     fn local(&self) -> SocketAddr;
 }

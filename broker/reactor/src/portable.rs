@@ -178,7 +178,11 @@ impl Host for PortableHost {
     }
 
     fn listen(&self, address: SocketAddr, backlog: i32) -> io::Result<Rc<dyn Listener>> {
-        Ok(Rc::new(EpollListener::new(socket::bind(address, backlog)?)?))
+        self.bind(address, backlog).and_then(|socket| socket.listen().map(|()| socket))
+    }
+
+    fn bind(&self, address: SocketAddr, backlog: i32) -> io::Result<Rc<dyn Listener>> {
+        Ok(Rc::new(EpollListener::new(socket::bind(address)?, backlog)?))
     }
 
     fn connect(&self, address: SocketAddr) -> LocalFuture<'static, io::Result<Rc<dyn Conn>>> {

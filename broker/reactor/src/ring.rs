@@ -258,7 +258,11 @@ impl Host for RingHost {
     }
 
     fn listen(&self, address: SocketAddr, backlog: i32) -> io::Result<Rc<dyn Listener>> {
-        Ok(Rc::new(RingListener::new(self.driver.clone(), socket::bind(address, backlog)?)?))
+        self.bind(address, backlog).and_then(|socket| socket.listen().map(|()| socket))
+    }
+
+    fn bind(&self, address: SocketAddr, backlog: i32) -> io::Result<Rc<dyn Listener>> {
+        Ok(Rc::new(RingListener::new(self.driver.clone(), socket::bind(address)?, backlog)?))
     }
 
     fn connect(&self, address: SocketAddr) -> LocalFuture<'static, io::Result<Rc<dyn Conn>>> {

@@ -9,18 +9,19 @@ use socket2::{Domain, Protocol, SockRef, Type};
 
 use crate::host::{Socket, Stream};
 
-/// Binds a listening socket. `[::]` means all addresses, and falls back to `0.0.0.0` if IPv6 is unavailable.
-pub(crate) fn bind(address: SocketAddr, backlog: i32) -> io::Result<TcpListener> {
-    match bind_exactly(address, backlog) {
+/// Binds a socket that does not listen yet. `[::]` means all addresses, and falls back to `0.0.0.0` if IPv6
+/// is unavailable.
+pub(crate) fn bind(address: SocketAddr) -> io::Result<TcpListener> {
+    match bind_exactly(address) {
         Err(error) if address.ip() == Ipv6Addr::UNSPECIFIED && error.kind() != io::ErrorKind::AddrInUse => {
-            bind_exactly((Ipv4Addr::UNSPECIFIED, address.port()).into(), backlog)
+            bind_exactly((Ipv4Addr::UNSPECIFIED, address.port()).into())
         }
         bound => bound,
     }
 }
 
 /// Does not set `SO_REUSEPORT`, so that a second broker on the same port fails to start.
-fn bind_exactly(address: SocketAddr, backlog: i32) -> io::Result<TcpListener> {
+fn bind_exactly(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = stream_socket(address)?;
     socket.set_reuse_address(true)?;
     if address.is_ipv6() && address.ip().is_unspecified() {
@@ -28,9 +29,17 @@ fn bind_exactly(address: SocketAddr, backlog: i32) -> io::Result<TcpListener> {
         let _ = socket.set_only_v6(false);
     }
     socket.bind(&address.into())?;
-    socket.listen(backlog)?;
+    // With the option, others could bind the port for as long as this socket does not listen.
+    socket.set_reuse_address(false)?;
     socket.set_nonblocking(true)?;
     Ok(socket.into())
+}
+
+pub(crate) fn listen(socket: &impl AsFd, backlog: i32) -> io::Result<()> {
+    let socket = SockRef::from(socket);
+    // The connections of an earlier process may still linger on the port.
+    socket.set_reuse_address(true)?;
+    socket.listen(backlog)
 }
 
 fn stream_socket(address: SocketAddr) -> io::Result<socket2::Socket> {

@@ -91,6 +91,7 @@ mod read_share_group_state;
 mod read_share_group_state_summary;
 mod remove_raft_voter;
 mod renew_delegation_token;
+mod report_logs;
 mod rest_consumer;
 mod sasl_authenticate;
 mod sasl_handshake;
@@ -337,6 +338,7 @@ const CONTROLLER_APIS: &[Api] = &[
         key: ApiKey::AssignReplicasToDirs,
         handle: |s, c, r| decoded(s, c, r, assign_replicas_to_dirs::handle),
     },
+    Api { key: ApiKey::ReportLogs, handle: |s, c, r| decoded(s, c, r, report_logs::handle) },
     Api { key: ApiKey::Envelope, handle: |s, c, r| decoded(s, c, r, envelope::handle) },
 ];
 
@@ -484,6 +486,10 @@ mod tests {
             (ApiKey::SchemaRegistry, "Carries one request of the [schema registry](schemas.md)'s HTTP API"),
             (ApiKey::RestConsumer, "Forwards a request to a consumer instance of the [REST proxy](rest.md)"),
             (ApiKey::DescribeTiering, "Reports the backlog and errors of [tiered topics](tiering.md)"),
+            (
+                ApiKey::ReportLogs,
+                "Lets the controller [compare the replicas](replication.md#elections-after-a-crash)",
+            ),
         ] {
             let (min, max) = key.versions();
             text.push_str(&format!("| {} | {} | {min}-{max} | {purpose} |\n", key.name(), key as i16));

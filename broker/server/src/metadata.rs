@@ -23,6 +23,7 @@ pub(crate) mod client;
 pub(crate) mod command;
 mod duties;
 pub(crate) mod feed;
+mod last_committed;
 mod lifecycle;
 mod local;
 mod lock;

@@ -33,6 +33,7 @@ pub(crate) mod records;
 pub(crate) mod recovery_report;
 pub(crate) mod remote;
 pub(crate) mod replica;
+pub(crate) mod set_aside;
 pub(crate) mod settings;
 pub(crate) mod subscribers;
 mod sweep;

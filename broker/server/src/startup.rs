@@ -7,6 +7,7 @@ use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
 
+use cluster::controller::Integrity;
 use cluster::data_dirs::{Assignment, DataDir};
 use cluster::groups::GroupCoordinator;
 use cluster::share_state::ShareStates;
@@ -173,12 +174,14 @@ enum Controller {
 struct History {
     epochs: Epochs,
     obsolete: Obsolete,
+    /// By directory. Empty on a single node.
+    integrity: Arc<[Integrity]>,
 }
 
 impl<'a> Startup<'a> {
     async fn run(shard: &'a Rc<Shard>, launch: &'a Launch) -> Result<Vec<BoundListener>, ServerError> {
-        // Order: bind before registering, because the registration contains the ports. Clients that connect
-        // already are served later.
+        // Order: bind before registering, because the registration contains the ports. Clients are refused
+        // until the broker is about to serve them.
         let listening = listeners::bind(shard).await?;
         let mut startup = Self::new(shard, launch, &listening);
         if let Some(source) = startup.open_metadata().await? {
@@ -225,10 +228,11 @@ impl<'a> Startup<'a> {
             Source::Quorum(role, replayed) => membership::register(self, role, replayed, &stops).await?,
         };
         self.load_logs(&controller, stops, &history).await?;
-        self.connect(&controller, layout.assignments).await?;
+        self.connect(&controller, layout.assignments, history).await?;
         start_periodic_tasks(self.shard).await;
         let keys = self.shard.auth.load_security_keys().await;
         keys.map_err(|(listener, source)| ServerError::Keys { listener, source })?;
+        listeners::listen(self.shard).await?;
         if let Controller::Remote(_, lifecycle) = &controller {
             // Order: unfence last, because the controller assigns leaderships immediately.
             lifecycle.unfence().await.map_err(ServerError::membership)?;
@@ -264,11 +268,12 @@ impl<'a> Startup<'a> {
         &self,
         controller: &Controller,
         assignments: Vec<Assignment>,
+        history: History,
     ) -> Result<(), ServerError> {
         match controller {
             Controller::Local(voter) => single_node::connect(self, voter, assignments).await,
             Controller::Remote(role, lifecycle) => {
-                membership::connect(self, role, lifecycle, assignments).await
+                membership::connect(self, role, lifecycle, assignments, history.integrity).await
             }
         }
     }

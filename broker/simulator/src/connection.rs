@@ -22,6 +22,12 @@ pub(crate) struct SimulatedListener {
 }
 
 impl Listener for SimulatedListener {
+    fn listen(&self) -> io::Result<()> {
+        self.world.network().listening(self.process, self.address).ok_or(ErrorKind::NotConnected)?.is_open =
+            true;
+        Ok(())
+    }
+
     fn accept(&self) -> LocalFuture<'_, io::Result<Socket>> {
         Box::pin(poll_fn(|context| {
             let mut network = self.world.network();

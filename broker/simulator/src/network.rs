@@ -27,6 +27,8 @@ pub(crate) struct Network {
 #[derive(Default)]
 pub(crate) struct Listening {
     process: u64,
+    /// Until then the port is only bound.
+    pub(crate) is_open: bool,
     pub(crate) arrived: VecDeque<Socket>,
     pub(crate) waker: Option<Waker>,
 }
@@ -113,7 +115,7 @@ impl End {
 }
 
 impl Network {
-    pub(crate) fn listen(&mut self, process: u64, address: SocketAddr) -> io::Result<()> {
+    pub(crate) fn bind(&mut self, process: u64, address: SocketAddr) -> io::Result<()> {
         if self.listening.contains_key(&address) {
             return Err(ErrorKind::AddrInUse.into());
         }
@@ -153,7 +155,8 @@ impl Network {
     pub(crate) fn connect(&mut self, process: u64, from: IpAddr, to: SocketAddr) -> io::Result<u64> {
         let number = 2 * self.connections;
         let local = SocketAddr::new(from, 1024 + (self.connections % 60_000) as u16);
-        let listening = self.listening.get_mut(&to).ok_or(ErrorKind::ConnectionRefused)?;
+        let listening =
+            self.listening.get_mut(&to).filter(|it| it.is_open).ok_or(ErrorKind::ConnectionRefused)?;
         listening.arrived.push_back(Socket { stream: Stream::Simulated(number + 1), peer: local, local: to });
         listening.waker.take().into_iter().for_each(Waker::wake);
         self.connections += 1;

@@ -282,12 +282,16 @@ impl Host for CoreHost {
         })
     }
 
-    fn listen(&self, address: SocketAddr, _backlog: i32) -> io::Result<Rc<dyn Listener>> {
+    fn listen(&self, address: SocketAddr, backlog: i32) -> io::Result<Rc<dyn Listener>> {
+        self.bind(address, backlog).and_then(|socket| socket.listen().map(|()| socket))
+    }
+
+    fn bind(&self, address: SocketAddr, _backlog: i32) -> io::Result<Rc<dyn Listener>> {
         let process = self.process();
         if address.ip() != process.address {
             return Err(io::ErrorKind::AddrNotAvailable.into());
         }
-        self.world.network().listen(process.number, address)?;
+        self.world.network().bind(process.number, address)?;
         Ok(Rc::new(SimulatedListener { world: self.world.clone(), process: process.number, address }))
     }
 

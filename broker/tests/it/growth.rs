@@ -186,6 +186,8 @@ fn a_running_active_controller_is_decommissioned() {
     let first = Node::single("min.insync.replicas = 2\n");
     first.fill();
     let [second, third] = first.join_two();
+    // As a single node of an earlier version has stored it.
+    first.ok("config set broker all min.insync.replicas=1");
     assert_eq!(second.ok("cluster quorum add-controller 2"), "controller 2 added\n");
     fails(&second.run("cluster quorum add-controller 4"), 1, "node 4 is not an observer");
     let warning = "min.insync.replicas=2 in the configuration of node 1 has no effect";

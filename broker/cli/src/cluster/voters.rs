@@ -183,6 +183,7 @@ mod tests {
             endpoints: Vec::new(),
             lag: 0,
             since_last_fetch_ms: Some(age_ms),
+            since_caught_up_ms: None,
         };
         let observers =
             [(2, 3000), (2, 400), (3, 3000), (4, 11_000), (5, 100), (5, 200)].map(observer).into();

@@ -55,6 +55,8 @@ pub struct QuorumReplica {
     /// The time since this replica last fetched from the leader. `None` if it never did or the time is
     /// unknown.
     pub since_last_fetch_ms: Option<i64>,
+    /// Likewise, since it was caught up. Millstream counts only a voter that it can reach as caught up.
+    pub since_caught_up_ms: Option<i64>,
 }
 
 /// The end of a replica's log.
@@ -247,14 +249,15 @@ impl Quorum {
             let listeners = nodes.iter().filter(|node| node.node_id == id).flat_map(|node| &node.listeners);
             listeners.map(|it| format!("{}://{}", it.name, address_of(&it.host, it.port.into()))).collect()
         };
+        let age_ms = |at_ms: i64| (at_ms >= 0 && now_ms >= 0).then(|| (now_ms - at_ms).max(0));
         let replica = |it: &ReplicaState| QuorumReplica {
             id: it.replica_id,
             directory_id: it.replica_directory_id,
             log_end_offset: (it.log_end_offset >= 0).then_some(it.log_end_offset),
             endpoints: endpoints(it.replica_id),
             lag: (end - it.log_end_offset.max(0)).max(0),
-            since_last_fetch_ms: (it.last_fetch_timestamp >= 0 && now_ms >= 0)
-                .then(|| (now_ms - it.last_fetch_timestamp).max(0)),
+            since_last_fetch_ms: age_ms(it.last_fetch_timestamp),
+            since_caught_up_ms: age_ms(it.last_caught_up_timestamp),
         };
         Self {
             leader: log.leader_id,

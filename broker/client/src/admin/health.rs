@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Partition;
-use super::cluster::{Quorum, TopicPartition};
+use super::cluster::{Quorum, QuorumReplica, TopicPartition};
 use super::survey::Survey;
 use crate::Client;
 use crate::error::ClientError;
@@ -117,13 +117,20 @@ impl ProblemCounts {
 }
 
 impl Quorum {
-    /// Describes each voter that does not follow the leader.
+    /// Describes each voter that does not follow the leader, or could not vote.
     pub fn problems(&self) -> Vec<String> {
         let others = self.voters.iter().filter(|voter| voter.id != self.leader);
-        let silent = others.filter(|voter| voter.since_last_fetch_ms.is_none_or(|ms| ms > FETCH_AGE_MAX_MS));
-        silent
-            .map(|voter| format!("controller {} is not fetching from the quorum leader", voter.id))
-            .collect()
+        let is_recent = |age_ms: Option<i64>| age_ms.is_some_and(|ms| ms <= FETCH_AGE_MAX_MS);
+        let problem = |voter: &QuorumReplica| match [voter.since_last_fetch_ms, voter.since_caught_up_ms]
+            .map(is_recent)
+        {
+            [false, _] => Some(format!("controller {} is not fetching from the quorum leader", voter.id)),
+            [true, false] => {
+                Some(format!("controller {} is behind, or unreachable at its recorded address", voter.id))
+            }
+            [true, true] => None,
+        };
+        others.filter_map(problem).collect()
     }
 }
 

@@ -71,7 +71,8 @@ impl Controller {
         let mut proposal = if is_lost {
             // Kafka: a replica that has rejoined the ISR from an offline directory leaves it again.
             Proposal::without(partition, broker)
-        } else if partition.elr().contains(&broker)
+        } else if (partition.elr().contains(&broker)
+            || partition.leader != NO_LEADER && partition.last_known_elr().contains(&broker))
             && !self.image.brokers[&broker].has_replica(partition)
             && !self.is_single_node()
         {

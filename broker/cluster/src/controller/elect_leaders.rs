@@ -1,14 +1,17 @@
-//! Preferred and unclean leader elections, on request (ElectLeaders) and on the active controller's timers.
+//! Preferred and unclean leader elections, on request (ElectLeaders) and on the active controller's timers,
+//! and those that compare the logs that brokers report.
 
 use protocol::error_code::ErrorCode;
 use protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
-use protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
+use protocol::messages::report_logs_request::ReportedLog;
+use protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, ReportLogsRequest};
 
 use super::election::Elector;
+use super::log_reports::{LogReports, choose};
 use super::proposal::{Election, PendingChanges, Proposal};
 use super::{ApiError, Controller};
 use crate::machine::Decision;
-use crate::metadata::{MetadataRecord, NO_LEADER, Partition};
+use crate::metadata::{Broker, MetadataRecord, NO_LEADER, Partition, Topic};
 
 /// Kafka: the most elections in one periodic decision, so that other commands are not delayed.
 const PERIODIC_ELECTIONS_MAX: usize = 1000;
@@ -68,6 +71,58 @@ impl Controller {
         bounded(self.change_partitions(|it| {
             (it.leader == NO_LEADER).then(|| Proposal::new(it, Election::AsConfigured))
         }))
+    }
+
+    /// Adds a broker's reports, and elects the leaders that they determine.
+    pub fn elect_by_logs(
+        &self,
+        reports: &mut LogReports,
+        request: &ReportLogsRequest,
+        now_ms: i64,
+    ) -> Decision<MetadataRecord, Result<(), ApiError>> {
+        let sender = (request.broker_id, request.broker_epoch);
+        if let Err(stale) = self.check_broker_epoch(sender.0, sender.1) {
+            return Decision::reply_only(Err(stale));
+        }
+        let (defaults, mut pending) = (self.elector(), PendingChanges::default());
+        for log in &request.logs {
+            let Some(topic) = self.image.topics.by_id(log.topic_id) else { continue };
+            let partition = pending.partition(topic, log.partition);
+            let is_current =
+                |it: &&Partition| it.leader_epoch == log.leader_epoch && it.replicas.contains(&sender.0);
+            let Some(partition) = partition.filter(is_current).filter(|it| it.awaits_log_reports()) else {
+                continue;
+            };
+            let (elector, has_waited) = (defaults.for_topic(topic), reports.add(sender, log, now_ms));
+            let mut proposal = Proposal::new(partition, Election::AsConfigured);
+            let present = self.present_replicas(&elector, topic, &proposal, reports);
+            proposal.choice = choose(partition, &present, elector.min_isr(&proposal), has_waited);
+            if let Some(change) = proposal.choice.and_then(|_| elector.decide(topic, proposal)) {
+                pending.push(topic, change);
+            }
+        }
+        Decision { records: pending.records, reply: Ok(()) }
+    }
+
+    /// The replicas of running brokers that have reported or never will.
+    fn present_replicas<'r>(
+        &self,
+        elector: &Elector<'_>,
+        topic: &Topic,
+        proposal: &Proposal<'_>,
+        reports: &'r LogReports,
+    ) -> Vec<(i32, Option<&'r ReportedLog>)> {
+        let running =
+            proposal.replicas.iter().filter_map(|id| self.image.brokers.get(id)).filter(|it| it.is_active());
+        let replica = |broker: &Broker| {
+            if !elector.may_lead(proposal, broker.id) || !elector.reports_logs(broker.id) {
+                return Some((broker.id, None));
+            }
+            reports
+                .get((topic.id, proposal.partition.index), broker.id, broker.epoch)
+                .map(|log| (broker.id, Some(log)))
+        };
+        running.filter_map(replica).collect()
     }
 
     fn run_election(

@@ -8,7 +8,7 @@ use protocol::messages::PartitionChangeRecord;
 
 use super::proposal::{Election, Proposal};
 use super::{Controller, empty_change};
-use crate::metadata::features::ELIGIBLE_LEADER_REPLICAS;
+use crate::metadata::features::{ELIGIBLE_LEADER_REPLICAS, LOG_REPORTS};
 use crate::metadata::metadata_version::STABLE_EPOCH_ON_SHRINK_SINCE;
 use crate::metadata::topics::{LeaderRecovery, NO_LEADER_CHANGE};
 use crate::metadata::{Image, MetadataRecord, NO_LEADER, Partition, ResourceKind, Topic};
@@ -77,17 +77,17 @@ impl Elector<'_> {
     /// Returns the record that carries out a proposal, or `None` if nothing changes.
     pub(super) fn decide(&self, topic: &Topic, mut next: Proposal<'_>) -> Option<PartitionChangeRecord> {
         next.complete_reassignment();
-        let mut elr = self.eligible_replicas(&next);
-        let leader = self.choose_leader(&next, &elr);
+        let (mut elr, mut candidates) = self.eligible_replicas(&next);
+        let leader = next.choice.map(|it| it.leader).or_else(|| self.choose_leader(&next, &elr));
+        let is_eligible = |id: i32| elr.contains(&id) || next.choice.is_some_and(|it| it.is_clean);
         match leader {
             Some(leader) if next.isr.contains(&leader) => (),
-            Some(leader) if next.isr.is_empty() && elr.contains(&leader) => {
+            Some(leader) if next.isr.is_empty() && is_eligible(leader) => {
                 next.isr = vec![leader];
-                elr.retain(|id| *id != leader);
+                [&mut elr, &mut candidates].into_iter().for_each(|it| it.retain(|id| *id != leader));
             }
             Some(leader) => {
-                next.isr = vec![leader];
-                elr.clear();
+                (next.isr, elr, candidates) = (vec![leader], Vec::new(), Vec::new());
                 // A single node sends no AlterPartition request, which would end the recovery.
                 if !self.is_single_node {
                     next.recovery = LeaderRecovery::Recovering;
@@ -98,25 +98,26 @@ impl Elector<'_> {
         }
         // The high watermark can advance again, past the replicas outside the ISR.
         if next.isr.len() >= self.min_isr(&next) || !self.is_elr_enabled && !next.isr.is_empty() {
-            elr.clear();
+            (elr, candidates) = (Vec::new(), Vec::new());
         }
         assert!(leader.is_none_or(|id| next.isr.contains(&id)), "leader {leader:?} is not in {:?}", next.isr);
         assert!(!elr.iter().any(|id| next.isr.contains(id)), "ELR {elr:?} overlaps ISR {:?}", next.isr);
         let nothing = empty_change(topic, next.partition);
-        let change = self.record(topic, next, leader.unwrap_or(NO_LEADER), &elr);
+        let change = self.record(topic, next, leader.unwrap_or(NO_LEADER), &elr, &candidates);
         (change != nothing).then_some(change)
     }
 
     /// min.insync.replicas, capped at the replica count as on the partition's leader.
-    fn min_isr(&self, next: &Proposal<'_>) -> usize {
+    pub(super) fn min_isr(&self, next: &Proposal<'_>) -> usize {
         self.min_insync_replicas.min(next.replicas.len())
     }
 
     /// A replica that leaves the ISR stays eligible while the ISR is below its minimum, because the high
-    /// watermark does not advance then.
-    fn eligible_replicas(&self, next: &Proposal<'_>) -> Vec<i32> {
+    /// watermark does not advance then. Returns the ELR, and the replicas that would be in it had they not
+    /// crashed, and that report their logs.
+    fn eligible_replicas(&self, next: &Proposal<'_>) -> (Vec<i32>, Vec<i32>) {
         if next.isr.len() >= self.min_isr(next) {
-            return Vec::new();
+            return Default::default();
         }
         let before = next.partition;
         // While the feature is disabled, a lower min.insync.replicas does not clear the ELR.
@@ -126,15 +127,36 @@ impl Elector<'_> {
         let leaving = before.isr.iter().filter(|id| self.is_elr_enabled && !kept.contains(id));
         let is_eligible =
             |id: &i32| next.replicas.contains(id) && !next.isr.contains(id) && next.crashed != Some(*id);
-        let mut elr: Vec<i32> = kept.iter().chain(leaving).copied().filter(is_eligible).collect();
+        let eligible = kept.iter().chain(leaving).copied().filter(is_eligible);
+        let (mut candidates, mut elr): (Vec<i32>, Vec<i32>) =
+            eligible.partition(|id| next.candidate == Some(*id));
         elr.sort_unstable();
-        elr
+        let earlier = before.last_known_elr().iter().filter(|id| is_valid && self.reports_logs(**id));
+        candidates.extend(earlier.filter(|id| is_eligible(id) && !kept.contains(id)));
+        candidates.retain(|_| self.is_elr_enabled && next.replicas.len() > 1);
+        (elr, candidates)
+    }
+
+    pub(super) fn reports_logs(&self, id: i32) -> bool {
+        self.image.brokers.get(&id).is_some_and(|it| it.features.contains_key(LOG_REPORTS.name))
     }
 
     fn choose_leader(&self, next: &Proposal<'_>, elr: &[i32]) -> Option<i32> {
         let before = next.partition;
         // Kafka: if the ISR and ELR are empty, fall back to the last leader, which has the most records.
-        let last_leader = Some(before.last_known_elr()).filter(|last| last.len() == 1).unwrap_or_default();
+        // One that reports its log waits for the comparison.
+        let needs_no_report =
+            |id: &i32| next.replicas.len() == 1 || self.is_single_node || !self.reports_logs(*id);
+        let last_leader = match before.last_known_elr() {
+            [last, rest @ ..]
+                if before.leader == NO_LEADER
+                    && needs_no_report(last)
+                    && rest.iter().all(|id| self.reports_logs(*id)) =>
+            {
+                std::slice::from_ref(last)
+            }
+            _ => &[],
+        };
         let eligible = [&next.isr[..], elr, last_leader].into_iter().find(|set| !set.is_empty());
         let eligible = eligible.unwrap_or_default();
         let preferred = next.replicas.first().filter(|_| next.election == Election::Preferred);
@@ -149,7 +171,7 @@ impl Elector<'_> {
     }
 
     /// Whether a broker is active and its replica is in an online directory.
-    fn may_lead(&self, next: &Proposal<'_>, id: i32) -> bool {
+    pub(super) fn may_lead(&self, next: &Proposal<'_>, id: i32) -> bool {
         let Some(broker) = self.image.brokers.get(&id) else { return false };
         (broker.is_active() || next.unfenced == Some(id))
             && next.removed != Some(id)
@@ -158,14 +180,21 @@ impl Elector<'_> {
     }
 
     /// Encodes the fields that differ from the partition's current state.
-    fn record(&self, topic: &Topic, next: Proposal<'_>, leader: i32, elr: &[i32]) -> PartitionChangeRecord {
+    fn record(
+        &self,
+        topic: &Topic,
+        next: Proposal<'_>,
+        leader: i32,
+        elr: &[i32],
+        candidates: &[i32],
+    ) -> PartitionChangeRecord {
         let before = next.partition;
         let lacks = |now: &[i32], before: &[i32]| before.iter().any(|id| !now.contains(id));
         // A new epoch makes a removed replica stop fetching. Old brokers also need one when the ISR shrinks.
         let starts_epoch = leader != before.leader
             || lacks(&next.replicas, &before.replicas)
             || self.metadata_version < STABLE_EPOCH_ON_SHRINK_SINCE && lacks(&next.isr, &before.isr);
-        // Kafka: the last known ELR holds one replica, the last leader.
+        // Kafka: the last known ELR holds one replica, the last leader. The candidates follow it.
         let last_known_elr = match (leader, before.leader) {
             // A partition that went offline without an ELR has its last leader in the ISR.
             (NO_LEADER, NO_LEADER) if next.isr.is_empty() && before.isr.len() == 1 => &before.isr[..],
@@ -173,7 +202,9 @@ impl Elector<'_> {
             (NO_LEADER, _) if self.is_elr_enabled => std::slice::from_ref(&before.leader),
             _ => &[],
         };
-        let last_known_elr = if lacks(&next.replicas, last_known_elr) { &[] } else { last_known_elr };
+        let first = last_known_elr.iter().filter(|id| next.replicas.contains(id));
+        let last_known_elr: Vec<i32> =
+            first.chain(candidates.iter().filter(|id| !last_known_elr.contains(id))).copied().collect();
         let changed = |now: &[i32], before: &[i32]| (now != before).then(|| now.to_vec());
         let replicas = changed(&next.replicas, &before.replicas);
         let has_moved = self.names_directories && (replicas.is_some() || !next.placed.is_empty());
@@ -192,7 +223,7 @@ impl Elector<'_> {
             removing_replicas: changed(&next.removing, before.removing_replicas()),
             eligible_leader_replicas: (lacks(elr, before.elr()) || lacks(before.elr(), elr))
                 .then(|| elr.to_vec()),
-            last_known_elr: changed(last_known_elr, before.last_known_elr()),
+            last_known_elr: changed(&last_known_elr, before.last_known_elr()),
             isr: (next.isr[..] != before.isr[..]).then_some(next.isr),
             ..unchanged
         }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use protocol::ids::Uuid;
 use protocol::messages::PartitionChangeRecord;
 
+use super::log_reports::Choice;
 use crate::metadata::topics::{LeaderRecovery, directory};
 use crate::metadata::{Brokers, MetadataRecord, Partition, Topic};
 
@@ -39,6 +40,10 @@ pub(super) struct Proposal<'a> {
     pub(super) removed: Option<i32>,
     /// A broker that may have lost records, and is therefore not eligible.
     pub(super) crashed: Option<i32>,
+    /// A broker that has crashed, and stays a candidate until it reports its log.
+    pub(super) candidate: Option<i32>,
+    /// The outcome of a comparison of the logs.
+    pub(super) choice: Option<Choice>,
 }
 
 impl<'a> Proposal<'a> {
@@ -56,6 +61,8 @@ impl<'a> Proposal<'a> {
             unfenced: None,
             removed: None,
             crashed: None,
+            candidate: None,
+            choice: None,
         }
     }
 

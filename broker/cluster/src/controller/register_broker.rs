@@ -1,7 +1,8 @@
 //! BrokerRegistration: registers a broker's incarnation and assigns its epoch. The broker starts fenced.
 //!
-//! A cluster member's new incarnation first leaves its ISRs, and after an unclean shutdown also its ELRs. A
-//! single node keeps both and its leaderships: it has the only replica, and acknowledges only durable data.
+//! A cluster member's new incarnation first leaves its ISRs, and after an unclean shutdown also its ELRs; see
+//! `log_reports.rs`. A single node keeps both and its leaderships: it has the only replica, and acknowledges
+//! only durable data.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +14,7 @@ use protocol::messages::register_broker_record::{BrokerEndpoint, BrokerFeature};
 use super::proposal::Proposal;
 use super::{ApiError, Controller, RECORDS_MAX, STRING_BYTES_MAX, reject};
 use crate::machine::Decision;
-use crate::metadata::features::{KRAFT_VERSION, METADATA_VERSION};
+use crate::metadata::features::{KRAFT_VERSION, LOG_REPORTS, METADATA_VERSION};
 use crate::metadata::topics::directory;
 use crate::metadata::{Broker, MetadataRecord, SecurityProtocol};
 
@@ -69,10 +70,11 @@ impl Controller {
         }
         let is_clean =
             self.image.brokers.get(&id).is_some_and(|it| it.epoch == request.previous_broker_epoch);
-        let crashed = (!is_clean).then_some(id);
+        let reports_logs = request.features.iter().any(|it| it.name == LOG_REPORTS.name);
+        let [crashed, candidate] = [false, true].map(|it| (!is_clean && reports_logs == it).then_some(id));
         let removals = self.change_partitions(|it| {
             let is_affected = it.isr.contains(&id) || !is_clean && it.elr().contains(&id);
-            is_affected.then(|| Proposal { crashed, ..Proposal::without(it, id) })
+            is_affected.then(|| Proposal { crashed, candidate, ..Proposal::without(it, id) })
         });
         // Order: the registration is last, so that the broker repeats its request if only a prefix commits.
         decision.records.splice(0..0, removals);

@@ -43,6 +43,9 @@ pub const KRAFT_VERSION: Feature =
 pub const SCHEMA_VALIDATION: Feature =
     Feature { name: "millstream.schema.validation", min: 0, max: 1, initial: 0 };
 
+/// Likewise for a broker that reports its logs after a crash, so that an election can compare them.
+pub const LOG_REPORTS: Feature = Feature { name: "millstream.log.reports", min: 0, max: 1, initial: 0 };
+
 /// All of Kafka's features with their supported ranges.
 pub fn supported() -> impl Iterator<Item = &'static Feature> {
     std::iter::once(&KRAFT_VERSION).chain(FEATURES)

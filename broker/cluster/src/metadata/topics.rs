@@ -134,6 +134,14 @@ impl Partition {
         self.rare.as_ref().map_or(&[], |it| &it.last_known_elr)
     }
 
+    /// Whether the partition may get a leader once its replicas have reported their logs.
+    pub fn awaits_log_reports(&self) -> bool {
+        self.leader == NO_LEADER
+            && self.isr.is_empty()
+            && self.replicas.len() > 1
+            && !self.last_known_elr().is_empty()
+    }
+
     pub fn adding_replicas(&self) -> &[i32] {
         self.rare.as_ref().map_or(&[], |it| &it.adding)
     }

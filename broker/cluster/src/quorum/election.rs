@@ -12,7 +12,7 @@ use super::links::Purpose;
 use super::message::Claim;
 use super::settings::STAGGER_MS;
 use super::voters::key;
-use super::{Address, Channel, Election, Lane, Quorum, ReplicaKey, Response, SendError, State};
+use super::{Address, Channel, Completeness, Election, Lane, Quorum, ReplicaKey, Response, SendError, State};
 
 /// One round of pre-votes or votes.
 #[derive(Debug)]
@@ -73,7 +73,8 @@ impl Quorum {
         }
         if self.leader_endpoint(&self.settings.listener).is_some() {
             self.interim_voters = None;
-            self.enter(State::Follower(Follower::new(self.after(self.settings.timeouts.fetch_ms))));
+            let is_empty = self.log.recent.sample(self.election.epoch).is_none();
+            self.enter(State::Follower(Follower::new(self.after(self.settings.timeouts.fetch_ms), is_empty)));
         } else {
             self.detach();
         }
@@ -88,6 +89,11 @@ impl Quorum {
     pub(super) fn observe(&mut self, claim: Claim) -> bool {
         let Claim { epoch, leader_id, endpoints } = claim;
         if epoch < self.election.epoch || epoch == i32::MAX {
+            return false;
+        }
+        let is_rival = ![-1, self.local.voter_id].contains(&leader_id) && epoch > self.election.epoch;
+        if is_rival && self.is_sole_voter() && !self.is_incomplete() {
+            self.warn_of_other_quorum(leader_id);
             return false;
         }
         if epoch > self.election.epoch {
@@ -121,6 +127,25 @@ impl Quorum {
         true
     }
 
+    /// For a sole voter, without which no other node can lead or get ahead.
+    pub(super) fn warn_of_other_quorum(&mut self, id: i32) {
+        self.warn(format!(
+            "this node is the only voter of its metadata log, but node {id} belongs to another quorum with the \
+             same cluster id. If this node was formatted with --standalone again or restored from a backup, \
+             stop it, empty its data directories and format it with --no-initial-controllers"
+        ));
+    }
+
+    /// Rule 6. A replica that has lost its log has also forgotten what it acknowledged, so rule 2 fails. An
+    /// empty one cannot know, and takes part only in an election among empty logs: the first.
+    fn may_vote(&self) -> bool {
+        match self.log.completeness {
+            Completeness::Complete => true,
+            Completeness::Unknown => self.log.end_offset() == 0 && self.is_voter(),
+            Completeness::Incomplete => false,
+        }
+    }
+
     /// A new epoch does not postpone this node's own candidacy, or a voter that cannot win could keep one
     /// that can from standing.
     fn enter_epoch(&mut self, epoch: i32) {
@@ -139,6 +164,18 @@ impl Quorum {
     /// Decides on a vote in the current epoch. The candidate need not be a voter that this node knows of, nor
     /// need this node know that it is one: its log may lack the latest voters record.
     fn grant_vote(&mut self, candidate: ReplicaKey, recency: (i32, i64), is_pre_vote: bool) -> bool {
+        if recency.1 > 0 && self.is_incomplete() {
+            self.log.completeness = Completeness::Incomplete;
+            self.warn(format!(
+                "node {} gets no vote from this controller, whose metadata log is new or was lost, and has not \
+                 caught up. Start a majority of the other voters. If their logs are lost too, use `millstream \
+                 recover-quorum`",
+                candidate.id
+            ));
+        }
+        if !self.may_vote() {
+            return false;
+        }
         // Rule 2. A committed record is on a majority, which overlaps the majority that elects. So the
         // winner's log is at least as recent as one that holds the record, and holds it too.
         if recency < self.log.recency() {
@@ -153,7 +190,7 @@ impl Quorum {
         if !is_free || self.election.leader_id.is_some() {
             return false;
         }
-        self.election.voted = Some(candidate);
+        (self.election.voted, self.log.completeness) = (Some(candidate), Completeness::Complete);
         self.detach();
         true
     }
@@ -196,7 +233,10 @@ impl Quorum {
     pub(super) fn may_stand(&self) -> bool {
         let is_leaving = self.log.changes_voters_from(self.high_watermark)
             && self.log.previous_voters().is_some_and(|voters| voters.contains(self.settings.local));
-        (self.is_voter() || is_leaving) && !self.is_shutting_down && self.election.epoch < i32::MAX - 1
+        (self.is_voter() || is_leaving)
+            && self.may_vote()
+            && !self.is_shutting_down
+            && self.election.epoch < i32::MAX - 1
     }
 
     pub(super) fn become_prospective(&mut self) {
@@ -241,7 +281,10 @@ impl Quorum {
         }
         let (voters, majority) = (self.voters().len(), self.voter_set().majority());
         let (State::Prospective(ballot) | State::Candidate(ballot)) = &mut self.state else { return };
-        ballot.votes.insert(id, vote);
+        // The request may have gone to several addresses.
+        if vote != Vote::Absent || ballot.votes.get(&id) != Some(&Vote::Granted) {
+            ballot.votes.insert(id, vote);
+        }
         let (rejected, absent) = (ballot.count(Vote::Rejected), ballot.count(Vote::Absent));
         if is_pre_vote && voters - rejected < majority {
             self.follow();
@@ -340,7 +383,7 @@ impl Quorum {
                 // A voter that rejected gets the request again: it may not have noticed yet that the leader
                 // is gone.
                 for voter in voters.iter().filter(|voter| !granting.contains(&voter.voter_id)) {
-                    if let Some(channel) = self.ready_channel(voter) {
+                    for channel in self.ready_channels(voter) {
                         let request = self.vote_request(key(voter), is_pre_vote);
                         self.send(channel, Purpose::Vote(voter.voter_id), request);
                     }

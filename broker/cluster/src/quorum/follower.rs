@@ -10,8 +10,8 @@ use super::links::Purpose;
 use super::message::{TOPIC, TOPIC_ID};
 use super::settings::STAGGER_MS;
 use super::{
-    Address, Channel, Effect, Lane, LogIndex, Origin, Quorum, Request, Response, SendError, SnapshotId,
-    State, Write, voters,
+    Address, Channel, Completeness, Effect, Lane, LogIndex, OTHER_HISTORY_ADVICE, Origin, Quorum, Request,
+    Response, SendError, SnapshotId, State, Write, voters,
 };
 use crate::metadata::control;
 
@@ -20,6 +20,8 @@ pub(super) struct Follower {
     /// When to give up on the leader.
     pub(super) deadline_ms: u64,
     contact: Contact,
+    /// Whether the leader is known to have this node's history (rule 7).
+    pub(super) is_verified: bool,
     /// `None` while a fetch is in flight. Its response is about the log as it was sent, so no second one may
     /// overtake it, not even to a new address of the leader.
     next_fetch_ms: Option<u64>,
@@ -31,6 +33,8 @@ pub(super) struct Follower {
     pub(super) next_membership_ms: u64,
     /// Whether the leader of a static quorum has received this node's directory id.
     pub(super) has_reported: bool,
+    /// How many membership requests have failed in a row.
+    pub(super) refusals: u32,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,15 +46,17 @@ enum Contact {
 }
 
 impl Follower {
-    pub(super) fn new(deadline_ms: u64) -> Self {
+    pub(super) fn new(deadline_ms: u64, is_verified: bool) -> Self {
         Self {
             deadline_ms,
             contact: Contact::NotYet,
+            is_verified,
             next_fetch_ms: Some(0),
             download: None,
             leader_high_watermark: -1,
             next_membership_ms: 0,
             has_reported: false,
+            refusals: 0,
         }
     }
 
@@ -92,7 +98,8 @@ impl Quorum {
 
     pub(super) fn poll_follower(&mut self) {
         let State::Follower(follower) = &self.state else { return };
-        let Follower { deadline_ms, next_fetch_ms, download, leader_high_watermark, .. } = *follower;
+        let Follower { deadline_ms, next_fetch_ms, download, leader_high_watermark, is_verified, .. } =
+            *follower;
         let is_caught_up =
             follower.has_contact() && (0..=self.high_watermark).contains(&leader_high_watermark);
         let Some(address) = self.leader_address().filter(|_| !self.is_due(deadline_ms)) else {
@@ -108,9 +115,13 @@ impl Quorum {
         {
             follower.next_fetch_ms = None;
             let wait_ms = FETCH_WAIT_MS.min(self.settings.timeouts.fetch_ms / 4).max(1);
-            let request = match download {
-                Some((id, position)) => self.fetch_snapshot_request(id, position),
-                None => self.fetch_request(wait_ms as i32, leader_high_watermark),
+            let sample = self.log.recent.sample(self.election.epoch).filter(|_| !is_verified);
+            let request = match (sample, download) {
+                (Some(sample), _) => {
+                    Request::Fetch(FetchRequest { max_bytes: 1, ..self.anonymous_fetch(sample) })
+                }
+                (None, Some((id, position))) => self.fetch_snapshot_request(id, position),
+                (None, None) => self.fetch_request(wait_ms as i32, leader_high_watermark),
             };
             self.send(channel, Purpose::Fetch, request);
         }
@@ -129,17 +140,23 @@ impl Quorum {
             ..FetchPartition::default()
         };
         Request::Fetch(FetchRequest {
-            cluster_id: Some(self.settings.cluster_id.clone()),
             replica_state: ReplicaState { replica_id: self.settings.local.id, replica_epoch: -1 },
             max_wait_ms,
             max_bytes: self.settings.fetch_bytes_max,
+            ..self.anonymous_fetch(partition)
+        })
+    }
+
+    fn anonymous_fetch(&self, partition: FetchPartition) -> FetchRequest {
+        FetchRequest {
+            cluster_id: Some(self.settings.cluster_id.clone()),
             topics: vec![FetchTopic {
                 topic_id: TOPIC_ID,
                 partitions: vec![partition],
                 ..Default::default()
             }],
             ..FetchRequest::default()
-        })
+        }
     }
 
     fn fetch_snapshot_request(&self, id: SnapshotId, position: u64) -> Request {
@@ -171,10 +188,11 @@ impl Quorum {
         follower.next_fetch_ms = Some(0);
         // After any error, the next Fetch names the snapshot again. A lost response only repeats one part.
         let download = if result.is_ok() { follower.download.take() } else { None };
-        let contact = follower.contact;
+        let (contact, is_verified) = (follower.contact, follower.is_verified);
         let handled = match (result.map(|response| (response.error(), response)), download) {
             (Ok((ErrorCode::NONE, Response::Fetch(mut response))), None) if is_current => {
-                self.handle_records(response.responses.swap_remove(0).partitions.swap_remove(0), sent_ms)
+                let response = response.responses.swap_remove(0).partitions.swap_remove(0);
+                if is_verified { self.handle_records(response, sent_ms) } else { self.verify(&response) }
             }
             (Ok((ErrorCode::NONE, Response::FetchSnapshot(mut response))), Some((id, position)))
                 if is_current =>
@@ -198,6 +216,32 @@ impl Quorum {
         if let Err(why) = handled {
             self.warn(format!("rejected a fetch response from the controller at {}: {why}", channel.address));
             self.back_off(channel, PAUSE_MS);
+        }
+    }
+
+    fn verify(&mut self, response: &PartitionData) -> Result<(), String> {
+        self.log.recent.compare(response).map_err(|why| format!("{why}. {OTHER_HISTORY_ADVICE}"))?;
+        self.record_contact();
+        if let State::Follower(follower) = &mut self.state {
+            follower.is_verified = true;
+        }
+        Ok(())
+    }
+
+    /// A leader that has trimmed its log cannot be compared. Before its snapshot replaces committed records,
+    /// the driver checks here that it does not come from a node that was formatted again as a founder.
+    pub fn check_snapshot(&self, quorum: &control::Quorum) -> Result<(), String> {
+        let (Some(own), Some(Ok(theirs))) = (self.log.voter_set(), quorum.voters_record()) else {
+            return Ok(());
+        };
+        let has_committed = self.log.recent.committed_offset().max(self.high_watermark) > 0;
+        let is_leader_known = self.election.leader_id.is_some_and(|id| own.get(id).is_some());
+        let is_related = theirs.voters.iter().any(|voter| own.contains(voters::key(voter)));
+        match self.is_voter() && has_committed && is_leader_known && !is_related {
+            true => {
+                Err(format!("the leader's snapshot has none of this node's voters. {OTHER_HISTORY_ADVICE}"))
+            }
+            false => Ok(()),
         }
     }
 
@@ -231,6 +275,16 @@ impl Quorum {
         if (0..=self.high_watermark).contains(&high_watermark) {
             self.current_as_of_ms = Some(sent_ms);
         }
+        // Order: durable before the next fetch, after which the leader may count on this node's vote.
+        let has_caught_up =
+            high_watermark <= self.high_watermark && self.log.last_epoch() == self.election.epoch;
+        if has_caught_up && self.is_incomplete() {
+            self.log.completeness = Completeness::Complete;
+            self.emit(Effect::PersistElection {
+                election: self.election,
+                kraft_version: self.kraft_version(),
+            });
+        }
     }
 
     /// Removes records that the leader lacks. It has every committed record, so these are not.
@@ -240,11 +294,11 @@ impl Quorum {
             Some((_, own)) => own,
             None => -1,
         };
-        if !(self.high_watermark..self.log.end_offset()).contains(&end_offset) {
+        let committed_offset = self.high_watermark.max(self.log.recent.committed_offset());
+        if !(committed_offset..self.log.end_offset()).contains(&end_offset) {
             return Err(format!(
                 "its epoch {epoch} ends at offset {leader_end_offset}, but the local log is committed up \
-                 to {} and ends at {}; if the quorum was restored from a backup, format this node again",
-                self.high_watermark,
+                 to {committed_offset} and ends at {}. {OTHER_HISTORY_ADVICE}",
                 self.log.end_offset()
             ));
         }
@@ -256,7 +310,8 @@ impl Quorum {
 
     /// A snapshot replaces the whole log, so it must be more recent, or acknowledged records would be lost.
     fn start_download(&mut self, id: SnapshotId) -> Result<(), String> {
-        let is_newer = (id.epoch, id.end_offset) > self.log.recency() && id.end_offset > self.high_watermark;
+        let committed_offset = self.high_watermark.max(self.log.recent.committed_offset());
+        let is_newer = (id.epoch, id.end_offset) > self.log.recency() && id.end_offset > committed_offset;
         if !is_newer || id.epoch > self.election.epoch {
             return Err(format!(
                 "its snapshot at offset {} in epoch {} does not fit the log",
@@ -291,10 +346,15 @@ impl Quorum {
     }
 
     pub(super) fn install_snapshot(&mut self, id: SnapshotId, quorum: &control::Quorum) {
+        let completeness = self.log.completeness;
         self.log = LogIndex::new(Some(id), quorum).unwrap_or_else(|why| {
             self.warn(format!("ignoring the voters in the snapshot at offset {}: {why}", id.end_offset));
             LogIndex::after(Some(id))
         });
+        self.log.completeness = completeness;
+        if let State::Follower(follower) = &mut self.state {
+            follower.leader_high_watermark = -1;
+        }
         self.record_contact();
         self.commit(id.end_offset);
     }

@@ -15,7 +15,9 @@ use protocol::records::control::ControlRecord;
 use super::links::Purpose;
 use super::voter_change::VoterChange;
 use super::voters::{VoterSet, key};
-use super::{Effect, Election, Origin, ProposeError, Quorum, ReplicaKey, State, Token, Write};
+use super::{
+    Address, Completeness, Effect, Election, Origin, ProposeError, Quorum, ReplicaKey, State, Token, Write,
+};
 use crate::metadata::control::KRAFT_VERSION;
 use fetches::ParkedFetches;
 
@@ -35,6 +37,8 @@ pub(super) struct Leader {
     pub(super) change: Option<VoterChange>,
     /// What the voters of a static quorum have reported about themselves, for the first voters record.
     pub(super) reported: BTreeMap<i32, Voter>,
+    /// Whether a voter responded at an address, when it was last tried there.
+    pub(super) reachability: BTreeMap<(i32, Address), bool>,
 }
 
 /// What the leader knows of another replica.
@@ -49,11 +53,17 @@ pub(super) struct Progress {
 }
 
 impl Leader {
-    /// A static voter is whichever replica with its id fetched last.
+    /// A static voter is the replica that has reported itself, or else whichever with its id fetched last.
     pub(super) fn progress(&self, voter: ReplicaKey) -> Option<&Progress> {
+        let voter = self.reported.get(&voter.id).filter(|_| voter.directory_id.is_zero()).map_or(voter, key);
         let from = ReplicaKey { directory_id: Uuid::ZERO, ..voter };
         let replicas = self.replicas.range(from..).take_while(|(it, _)| it.id == voter.id);
         replicas.filter(|(it, _)| voter.names(**it)).map(|(_, it)| it).max_by_key(|it| it.fetch_ms)
+    }
+
+    /// A replica that has had no chance to fetch counts as having done so.
+    pub(super) fn has_fetched(&self, replica: ReplicaKey, since_ms: u64) -> bool {
+        self.progress(replica).map_or(self.since_ms, |it| it.fetch_ms) >= since_ms
     }
 }
 
@@ -61,6 +71,7 @@ impl Quorum {
     pub(super) fn become_leader(&mut self, granting: Vec<i32>) {
         self.election = Election { leader_id: Some(self.local.voter_id), voted: None, ..self.election };
         self.has_joined |= self.is_voter();
+        self.log.completeness = Completeness::Complete;
         let leader = Leader { since_ms: self.now.monotonic_ms, granting, ..Leader::default() };
         self.enter(State::Leader(Box::new(leader)));
     }
@@ -96,6 +107,7 @@ impl Quorum {
             self.resign();
         } else if self.write.is_none() {
             self.announce_epoch();
+            self.update_own_record();
         }
     }
 
@@ -152,21 +164,36 @@ impl Quorum {
         (contact_ms != u64::MAX).then(|| contact_ms + self.settings.timeouts.fetch_ms * 3 / 2)
     }
 
-    /// Sends BeginQuorumEpoch to the voters that do not fetch.
+    /// Sends BeginQuorumEpoch to the voters that do not fetch. It also probes those that do, since a fetch
+    /// does not show that their votes could be requested.
     fn announce_epoch(&mut self) {
-        let interval_ms = self.settings.timeouts.fetch_ms.div_ceil(2);
+        let timeout_ms = self.settings.timeouts.fetch_ms;
         for voter in self.voter_set().clone().iter() {
             let State::Leader(leader) = &self.state else { return };
             let fetch_ms = leader.progress(key(voter)).map(|it| it.fetch_ms);
-            let last_ms = fetch_ms.max(leader.begun_ms.get(&voter.voter_id).copied());
-            if self.is_due(last_ms.map_or(0, |it| it + interval_ms))
-                && let Some(channel) = self.ready_channel(voter)
-                && let State::Leader(leader) = &mut self.state
-            {
-                leader.begun_ms.insert(voter.voter_id, self.now.monotonic_ms);
-                self.send(channel, Purpose::Announcement, self.begin_request(key(voter)));
+            let begun_ms = leader.begun_ms.get(&voter.voter_id).copied();
+            let is_recovering = fetch_ms > begun_ms && self.is_unreachable(key(voter));
+            let probe_ms =
+                begun_ms.map(|it| it + if is_recovering { timeout_ms.div_ceil(16) } else { timeout_ms });
+            let silent_ms = fetch_ms.max(begun_ms).map(|it| it + timeout_ms.div_ceil(2));
+            if !self.is_due(probe_ms.min(silent_ms).unwrap_or(0)) {
+                continue;
+            }
+            for channel in self.ready_channels(voter) {
+                if let State::Leader(leader) = &mut self.state {
+                    leader.begun_ms.insert(voter.voter_id, self.now.monotonic_ms);
+                }
+                self.send(channel, Purpose::Begin(voter.voter_id), self.begin_request(key(voter)));
             }
         }
+    }
+
+    /// Whether this leader has failed to reach a voter at its recorded address.
+    fn is_unreachable(&self, replica: ReplicaKey) -> bool {
+        let State::Leader(leader) = &self.state else { return false };
+        let voter = self.voter_set().get(replica.id).filter(|it| key(it).names(replica));
+        let address = voter.and_then(|it| self.address_of(it));
+        address.is_some_and(|it| leader.reachability.get(&(replica.id, it)) == Some(&false))
     }
 
     pub(super) fn propose(

@@ -5,6 +5,7 @@ use protocol::records::batch::{BatchView, batches};
 use protocol::records::compression::Decompressor;
 use protocol::records::control::ControlRecord;
 
+use super::history::{BatchId, RecentBatches};
 use super::voters::VoterSet;
 use crate::metadata::control::{self, KRAFT_VERSION};
 
@@ -26,6 +27,18 @@ pub struct LogIndex {
     /// The voters records with their offsets. The one from a snapshot has offset -1.
     voters: Vec<(i64, VoterSet)>,
     snapshot: Option<SnapshotId>,
+    pub(super) recent: RecentBatches,
+    pub(super) completeness: Completeness,
+}
+
+/// Whether a log has every record that this replica has ever acknowledged.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Completeness {
+    #[default]
+    Complete,
+    /// It is empty: either the quorum is new too, or the log was lost.
+    Unknown,
+    Incomplete,
 }
 
 /// What verified batches add to the index once they are durable.
@@ -35,6 +48,7 @@ pub(super) struct Extension {
     last_epoch: i32,
     epochs: Vec<(i32, i64)>,
     voters: Vec<(i64, VoterSet)>,
+    batches: Vec<BatchId>,
 }
 
 impl LogIndex {
@@ -65,6 +79,21 @@ impl LogIndex {
             self.extend(extension);
         }
         Ok(())
+    }
+
+    /// Records that the log was begun again, and has not caught up since. That is so for a new directory.
+    pub fn set_incomplete(&mut self) {
+        self.completeness =
+            if self.end_offset == 0 { Completeness::Unknown } else { Completeness::Incomplete };
+    }
+
+    /// Records a batch that an earlier run saw committed. A log that ends before it is incomplete.
+    pub fn set_committed(&mut self, batch: BatchId) {
+        if self.recent.contains(batch) {
+            self.recent.commit(batch.end_offset);
+        } else if self.end_offset < batch.end_offset {
+            self.completeness = Completeness::Incomplete;
+        }
     }
 
     pub fn end_offset(&self) -> i64 {
@@ -141,13 +170,14 @@ impl LogIndex {
 
     fn extension(&self) -> Extension {
         let (last_epoch, end_offset) = self.recency();
-        Extension { end_offset, last_epoch, epochs: Vec::new(), voters: Vec::new() }
+        Extension { end_offset, last_epoch, epochs: Vec::new(), voters: Vec::new(), batches: Vec::new() }
     }
 
     pub(super) fn extend(&mut self, extension: Extension) {
         self.end_offset = extension.end_offset;
         self.epochs.extend(extension.epochs);
         self.voters.extend(extension.voters);
+        extension.batches.into_iter().for_each(|batch| self.recent.push(batch));
     }
 
     /// The voters fall back to the last record that remains.
@@ -155,6 +185,7 @@ impl LogIndex {
         self.end_offset = end_offset;
         self.epochs.retain(|(_, start)| *start < end_offset);
         self.voters.retain(|(offset, _)| *offset < end_offset);
+        self.recent.truncate(end_offset);
     }
 
     pub(super) fn record_snapshot(&mut self, id: SnapshotId) {
@@ -190,6 +221,7 @@ impl Extension {
         if batch.is_control() {
             self.push_voters(batch).map_err(|why| format!("the control batch at offset {offset}: {why}"))?;
         }
+        self.batches.push(BatchId::of(batch, self.last_epoch));
         if epoch > self.last_epoch {
             self.epochs.push((epoch, offset));
         }

@@ -6,7 +6,7 @@ use protocol::messages::*;
 
 use super::leader::{Leader, version_record};
 use super::links::Purpose;
-use super::message::endpoints;
+use super::message::{endpoints, probe};
 use super::voter_change::{Stage, VoterChange};
 use super::voters::{self, VoterSet, key};
 use super::{
@@ -112,16 +112,33 @@ impl Quorum {
             );
             return Some(change_response(false, Err((ErrorCode::VOTER_NOT_FOUND, Some(why)))));
         }
-        // The new voters apply at once. Without their majority, nothing could commit or undo the change.
-        if self.majority_expiry_ms(&rest).is_some_and(|at_ms| at_ms <= self.now.monotonic_ms) {
-            let why = format!(
-                "Cannot remove {voter}: too few of the other voters are running; start or remove those first"
-            );
+        if let Some(obstacle) = self.removal_obstacle(voter, &rest) {
+            let why = format!("Cannot remove {voter}: {obstacle}");
             return Some(change_response(false, Err((ErrorCode::REQUEST_TIMED_OUT, Some(why)))));
         }
         self.begin_change(token, true, Stage::Appended);
         self.append_control(&[rest.to_record()], Origin::VoterChange);
         None
+    }
+
+    fn removal_obstacle(&self, voter: ReplicaKey, rest: &VoterSet) -> Option<&'static str> {
+        let State::Leader(leader) = &self.state else { return None };
+        let since_ms = self.now.monotonic_ms.saturating_sub(self.settings.timeouts.fetch_ms);
+        let is_running = voter == self.settings.local || leader.has_fetched(voter, since_ms);
+        let mut twins = leader.replicas.keys().filter(|it| it.id == voter.id && **it != voter);
+        let has_caught_up = |it: ReplicaKey| {
+            it == self.settings.local || leader.progress(it).is_some_and(|it| it.caught_up_ms.is_some())
+        };
+        // The new voters apply at once. Without their majority, nothing could commit or undo the change.
+        if self.majority_expiry_ms(rest).is_some_and(|at_ms| at_ms <= self.now.monotonic_ms) {
+            Some("too few of the other voters are running; start or remove those first")
+        } else if !rest.reached_by_majority(has_caught_up) {
+            Some("too few of the other voters are reachable and have caught up; try again")
+        } else if is_running && twins.any(|twin| leader.has_fetched(*twin, since_ms)) {
+            Some("it is running, and so is another node with the same node.id; stop one of the two")
+        } else {
+            None
+        }
     }
 
     fn begin_change(&mut self, token: Token, acks_when_committed: bool, stage: Stage) {
@@ -152,12 +169,7 @@ impl Quorum {
         if let Stage::Unprobed(voter, channel) = &change.stage
             && self.is_ready(channel)
         {
-            let request = ApiVersionsRequest {
-                client_software_name: "millstream".to_owned(),
-                client_software_version: env!("CARGO_PKG_VERSION").to_owned(),
-                ..ApiVersionsRequest::default()
-            };
-            self.send(channel.clone(), Purpose::Probe(change.token), Request::ApiVersions(request));
+            self.send(channel.clone(), Purpose::Probe(change.token), probe());
             change.stage = Stage::Probing(voter.clone());
         }
         if let State::Leader(leader) = &mut self.state {
@@ -255,22 +267,55 @@ impl Quorum {
             kraft_version_feature: KRaftVersionFeature { min_supported_version, max_supported_version },
         };
         let is_supported = min_supported_version >= 0 && voters::supports(&voter, self.kraft_version());
-        if voter.voter_directory_id.is_zero()
-            || !is_supported
-            || self.usable_address(&voter.endpoints).is_none()
-        {
-            return Err(ErrorCode::INVALID_REQUEST);
-        }
+        let address = self.usable_address(&voter.endpoints);
+        let address = address.filter(|_| is_supported && !voter.voter_directory_id.is_zero());
+        let address = address.ok_or(ErrorCode::INVALID_REQUEST)?;
         self.check_changeable().map_err(|(error, _)| error)?;
         if !self.voter_set().contains(key(&voter)) {
             return Err(ErrorCode::VOTER_NOT_FOUND);
         }
         if let (0, State::Leader(leader)) = (self.log.kraft_version(), &mut self.state) {
+            let since_ms = self.now.monotonic_ms.saturating_sub(2 * self.settings.timeouts.fetch_ms);
+            let other = leader.reported.get(&voter.voter_id).map(key).filter(|it| *it != key(&voter));
+            if voter.voter_id == self.local.voter_id
+                || other.is_some_and(|it| leader.has_fetched(it, since_ms))
+            {
+                return Err(ErrorCode::DUPLICATE_VOTER);
+            }
             leader.reported.insert(voter.voter_id, voter);
         } else if let Some(voters) = self.voter_set().updated(&voter) {
+            self.check_reachable(key(&voter), address)?;
             self.append_control(&[voters.to_record()], Origin::VoterChange);
         }
         Ok(())
+    }
+
+    /// A new address is stored only after the voter has responded there (KAFKA-20661).
+    fn check_reachable(&mut self, voter: ReplicaKey, address: Address) -> Result<(), ErrorCode> {
+        let is_recorded =
+            self.voter_set().get(voter.id).and_then(|it| self.address_of(it)).as_ref() == Some(&address);
+        let reachability = (voter.id, address.clone());
+        if is_recorded
+            || matches!(&self.state, State::Leader(it) if it.reachability.get(&reachability) == Some(&true))
+        {
+            return Ok(());
+        }
+        let channel = Channel { address, lane: Lane::Election };
+        if self.is_ready(&channel) {
+            self.send(channel, Purpose::Begin(voter.id), self.begin_request(voter));
+        }
+        Err(ErrorCode::REQUEST_TIMED_OUT)
+    }
+
+    /// A leader records its own address when that has been probed.
+    pub(super) fn update_own_record(&mut self) {
+        if self.kraft_version() > 0
+            && let Some(voters) = self.voter_set().updated(&self.local)
+            && self.check_changeable().is_ok()
+            && !self.is_sole_voter()
+        {
+            self.append_control(&[voters.to_record()], Origin::VoterChange);
+        }
     }
 
     /// Records the static voters in the log. They stay the same nodes, so their majorities do too.
@@ -291,7 +336,7 @@ impl Quorum {
         }
     }
 
-    /// A static voter as the first voters record lists it.
+    /// A static voter as the first voters record lists it: at its configured address, which is known to work.
     fn upgraded(&self, leader: &Leader, voter: &Voter) -> Result<Voter, ProposeError> {
         match voter.voter_id {
             _ if self.kraft_version() > 0 => Ok(voter.clone()),
@@ -300,7 +345,13 @@ impl Quorum {
             }
             id if id == self.local.voter_id => Ok(self.local.clone()),
             id => match leader.reported.get(&id) {
-                Some(reported) if voters::supports(reported, KRAFT_VERSION) => Ok(reported.clone()),
+                Some(reported) if voters::supports(reported, KRAFT_VERSION) => {
+                    let mut reported = reported.clone();
+                    if let Some(address) = self.address_of(voter) {
+                        voters::set_address(&mut reported, &self.settings.listener, address);
+                    }
+                    Ok(reported)
+                }
                 _ => Err(ProposeError::Invalid(format!(
                     "voter {id} has not reported that it supports kraft.version 1; check that it is running"
                 ))),
@@ -367,16 +418,38 @@ impl Quorum {
         })
     }
 
-    pub(super) fn handle_membership_result(&mut self, result: Result<ErrorCode, SendError>) {
-        let next_ms = self.after(MEMBERSHIP_INTERVAL_MS);
-        if let State::Follower(follower) = &mut self.state {
-            follower.next_membership_ms = next_ms;
-            // Kafka: a leader that cannot upgrade a static quorum does not support the report.
-            follower.has_reported |= matches!(
-                result,
-                Ok(ErrorCode::NONE | ErrorCode::UNSUPPORTED_VERSION) | Err(SendError::Unsupported)
-            );
+    pub(super) fn handle_membership_result(&mut self, result: Result<Response, SendError>) {
+        let (next_ms, code) = (self.after(MEMBERSHIP_INTERVAL_MS), result.as_ref().map(Response::error));
+        let State::Follower(follower) = &mut self.state else { return };
+        // Kafka: a leader that cannot upgrade a static quorum does not support the report.
+        let is_done = matches!(
+            code,
+            Ok(ErrorCode::NONE | ErrorCode::UNSUPPORTED_VERSION) | Err(SendError::Unsupported)
+        );
+        (follower.next_membership_ms, follower.has_reported) = (next_ms, follower.has_reported || is_done);
+        follower.refusals = if is_done { 0 } else { follower.refusals + 1 };
+        if let Ok(response) = result.as_ref()
+            && follower.refusals > SILENT_REFUSALS_MAX
+        {
+            self.warn(explain_refusal(response));
         }
+    }
+}
+
+fn explain_refusal(response: &Response) -> String {
+    let error = response.error();
+    match response {
+        Response::AddRaftVoter(AddRaftVoterResponse { error_message, .. })
+        | Response::RemoveRaftVoter(RemoveRaftVoterResponse { error_message, .. }) => {
+            let why = error_message.as_deref().unwrap_or(error.name());
+            format!("this controller has no vote, because the active controller does not let it join: {why}")
+        }
+        _ if error == ErrorCode::DUPLICATE_VOTER => "another running controller has this node.id".to_owned(),
+        _ => format!(
+            "the active controller does not record this voter's address ({}); check that it can connect to \
+             the controller listener in `advertised.listeners`",
+            error.name()
+        ),
     }
 }
 
@@ -390,5 +463,7 @@ fn change_response(is_addition: bool, result: Result<(), Rejection>) -> Response
 }
 
 const MEMBERSHIP_INTERVAL_MS: u64 = 250;
+/// A replaced disk has to wait for its predecessor to fall silent.
+const SILENT_REFUSALS_MAX: u32 = 10;
 const ENDPOINTS_MAX: usize = 64;
 const NAME_BYTES_MAX: usize = 1024;

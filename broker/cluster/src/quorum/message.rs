@@ -20,7 +20,7 @@ pub enum Request {
     AddRaftVoter(AddRaftVoterRequest),
     RemoveRaftVoter(RemoveRaftVoterRequest),
     UpdateRaftVoter(UpdateRaftVoterRequest),
-    /// Only sent: the leader checks which levels of `kraft.version` a new voter supports.
+    /// Only sent: it probes an address, and which levels of `kraft.version` a new voter supports.
     ApiVersions(ApiVersionsRequest),
 }
 
@@ -129,6 +129,14 @@ pub(super) fn is_misconfiguration(error: ErrorCode) -> bool {
             | ErrorCode::INVALID_VOTER_KEY
             | ErrorCode::INVALID_REQUEST
     )
+}
+
+pub(super) fn probe() -> Request {
+    Request::ApiVersions(ApiVersionsRequest {
+        client_software_name: "millstream".to_owned(),
+        client_software_version: env!("CARGO_PKG_VERSION").to_owned(),
+        ..ApiVersionsRequest::default()
+    })
 }
 
 /// The part of this node's ApiVersions response that concerns the quorum.

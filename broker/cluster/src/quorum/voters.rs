@@ -93,6 +93,12 @@ pub(super) fn address(endpoint: &Endpoint) -> Address {
     Address { host: endpoint.host.clone(), port: endpoint.port }
 }
 
+pub(super) fn set_address(voter: &mut Voter, listener: &str, Address { host, port }: Address) {
+    if let Some(endpoint) = voter.endpoints.iter_mut().find(|it| it.name.eq_ignore_ascii_case(listener)) {
+        (endpoint.host, endpoint.port) = (host, port);
+    }
+}
+
 pub(super) fn supports(voter: &Voter, level: i16) -> bool {
     let range = &voter.kraft_version_feature;
     (range.min_supported_version..=range.max_supported_version).contains(&level)

@@ -1,6 +1,6 @@
 //! Sockets on epoll.
 
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell};
 use std::io;
 use std::net::{self, SocketAddr};
 use std::rc::Rc;
@@ -17,19 +17,22 @@ use crate::socket;
 use crate::sys::{self, Cursor};
 
 pub(super) struct EpollListener {
-    listener: TcpListener,
+    bound: Cell<Option<net::TcpListener>>,
+    /// Registered only once it listens, because epoll reports a hangup before that.
+    listener: OnceCell<TcpListener>,
     local: SocketAddr,
+    backlog: i32,
 }
 
 impl EpollListener {
-    pub(super) fn new(listener: net::TcpListener) -> io::Result<Self> {
+    pub(super) fn new(listener: net::TcpListener, backlog: i32) -> io::Result<Self> {
         let local = listener.local_addr()?;
-        Ok(Self { listener: TcpListener::from_std(listener)?, local })
+        Ok(Self { bound: Cell::new(Some(listener)), listener: OnceCell::new(), local, backlog })
     }
 
     async fn next(&self) -> io::Result<Socket> {
         loop {
-            match self.listener.accept().await {
+            match self.listener.get().ok_or(io::ErrorKind::InvalidInput)?.accept().await {
                 Ok((stream, peer)) => return socket::with_addresses(stream.into_std()?, peer),
                 Err(error) if socket::is_transient_accept_error(&error) => {}
                 Err(error) => return Err(error),
@@ -39,6 +42,14 @@ impl EpollListener {
 }
 
 impl Listener for EpollListener {
+    fn listen(&self) -> io::Result<()> {
+        let Some(bound) = self.bound.take() else { return Ok(()) };
+        socket::listen(&bound, self.backlog)?;
+        let listener = TcpListener::from_std(bound)?;
+        self.listener.get_or_init(|| listener);
+        Ok(())
+    }
+
     fn accept(&self) -> LocalFuture<'_, io::Result<Socket>> {
         Box::pin(self.next())
     }

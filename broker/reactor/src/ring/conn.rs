@@ -41,12 +41,13 @@ pub(super) struct RingListener {
     driver: Rc<Driver>,
     listener: TcpListener,
     local: SocketAddr,
+    backlog: i32,
 }
 
 impl RingListener {
-    pub(super) fn new(driver: Rc<Driver>, listener: TcpListener) -> io::Result<Self> {
+    pub(super) fn new(driver: Rc<Driver>, listener: TcpListener, backlog: i32) -> io::Result<Self> {
         let local = listener.local_addr()?;
-        Ok(Self { driver, listener, local })
+        Ok(Self { driver, listener, local, backlog })
     }
 
     async fn next(&self) -> io::Result<Socket> {
@@ -64,6 +65,10 @@ impl RingListener {
 }
 
 impl Listener for RingListener {
+    fn listen(&self) -> io::Result<()> {
+        socket::listen(&self.listener, self.backlog)
+    }
+
     fn accept(&self) -> LocalFuture<'_, io::Result<Socket>> {
         Box::pin(self.next())
     }

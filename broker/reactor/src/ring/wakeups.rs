@@ -57,7 +57,8 @@ impl DeferredWakeups {
     pub(super) fn flush(&self) {
         let mut cores = self.cores.borrow_mut();
         let driver = self.driver.as_ref().filter(|_| cores.len() > 1);
-        // Order: first the file I/O, whose submission may be slow. Until a wakeup is claimed, others can send it.
+        // Order: first the file I/O, whose submission may be slow. Until a wakeup is claimed, others can send
+        // it.
         driver.iter().for_each(|driver| driver.submit_queued().expect(RING_FAILED));
         for wakeup in cores.drain(..).filter_map(|core| self.mailboxes[core].claim_wakeup()) {
             match driver.zip(wakeup.eventfd()) {

@@ -16,7 +16,7 @@ use protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey,
 use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, Message};
 use protocol::primitives::Reader;
 
-use super::{BROKER_APIS, controller_api, is_available};
+use super::{BROKER_APIS, CONTROLLER_APIS, controller_api, is_available};
 use crate::connections::Caller;
 use crate::request::{CloseReason, Reply, Request};
 use crate::shard::Shard;
@@ -75,10 +75,11 @@ fn is_expected_node(shard: &Shard, caller: &Caller, request: &ApiVersionsRequest
 fn build_response(shard: &Shard, caller: &Caller, version: i16) -> ApiVersionsResponse {
     let image = caller.image(&shard.context);
     let (keys, kraft_version): (Vec<_>, _) = match &caller.controller {
-        Some(connection) => (
-            ApiKey::all().filter(|key| controller_api(*key).is_some()).collect(),
-            connection.voter.status().kraft_version,
-        ),
+        Some(connection) => {
+            let private = CONTROLLER_APIS.iter().map(|api| api.key).filter(|key| key.is_private());
+            let keys = ApiKey::all().filter(|key| controller_api(*key).is_some()).chain(private);
+            (keys.collect(), connection.voter.status().kraft_version)
+        }
         None => (
             BROKER_APIS.iter().map(|api| api.key).filter(|key| is_advertised(shard, *key)).collect(),
             shard.context.kraft_version.get(),

@@ -16,8 +16,8 @@ use storage::log::SegmentInfo;
 use storage::retention::deletable_segments;
 
 use super::Maintenance;
-use crate::partition::Partition;
 use crate::partition::log_dir::LogDir;
+use crate::partition::{Partition, set_aside};
 use crate::placement::PartitionId;
 
 /// How many logs are evaluated before yielding to other tasks.
@@ -39,6 +39,9 @@ async fn run(maintenance: Rc<Maintenance>, log_dir: Rc<LogDir>) {
     while !maintenance.context.is_closing() {
         apply_retention(&maintenance, &log_dir).await;
         check_replica_files(&maintenance, &log_dir).await;
+        if maintenance.context.core == 0 && maintenance.context.is_cluster_member() {
+            set_aside::expire(&*log_dir.disk, config.grace_period_ms).await;
+        }
         host().sleep(Duration::from_millis(config.log_retention_check_interval_ms)).await;
     }
 }

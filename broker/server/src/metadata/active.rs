@@ -113,6 +113,12 @@ impl ActiveController {
         self.leader.take();
     }
 
+    /// Also forgets its epoch, which may be above that of the real leader.
+    pub(super) fn reject_leader(&self) {
+        self.forget_leader();
+        self.epoch.set(0);
+    }
+
     /// Waits until the leader's address is known.
     async fn wait_for_leader(&self) -> Address {
         self.changes.until(|| self.leader_address()).await
@@ -123,7 +129,11 @@ impl ActiveController {
         self.changes.until(|| self.leader_address().filter(|leader| leader != address)).await;
     }
 
-    fn leader_address(&self) -> Option<Address> {
+    pub(super) fn is_led_at(&self, address: &Address, epoch: i32) -> bool {
+        self.epoch() == epoch && self.leader.borrow().as_ref().is_some_and(|it| it.address == *address)
+    }
+
+    pub(super) fn leader_address(&self) -> Option<Address> {
         self.leader.borrow().as_ref().map(|leader| leader.address.clone())
     }
 }

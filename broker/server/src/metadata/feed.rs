@@ -32,6 +32,8 @@ pub(crate) enum CatchUpError {
         .timeout.as_millis()
     )]
     TimedOut { timeout: Duration, cause: String },
+    #[error("{0}")]
+    Refused(String),
     #[error("the metadata log has failed: {0}")]
     Log(storage::Error),
 }

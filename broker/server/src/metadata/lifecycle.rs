@@ -11,8 +11,10 @@ use cluster::metadata::{Broker, Image, MetadataRecord};
 use config::membership::Membership;
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
+use protocol::messages::report_logs_request::ReportedLog;
 use protocol::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest, BrokerRegistrationResponse,
+    ReportLogsRequest, ReportLogsResponse,
 };
 use storage::disk::Class;
 
@@ -46,6 +48,8 @@ pub(crate) struct BrokerLifecycle {
     cordoned_dirs: RefCell<Option<Vec<Uuid>>>,
     /// Notified to send a heartbeat before the next one is due.
     news: Notifier,
+    /// The idle connections for log reports.
+    report_channels: RefCell<Vec<ControllerChannel>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,6 +87,7 @@ impl BrokerLifecycle {
             offline_dirs: RefCell::default(),
             cordoned_dirs: RefCell::default(),
             news: Notifier::default(),
+            report_channels: RefCell::default(),
             feed,
         })
     }
@@ -258,6 +263,12 @@ impl BrokerLifecycle {
         self.health.stalled_for() >= self.session_timeout()
     }
 
+    /// Whether no heartbeat has been accepted for a whole session, so that this broker may have been fenced.
+    /// `None` if neither that is so, nor was at the last call.
+    pub(crate) fn check_contact(&self) -> Option<bool> {
+        self.health.check_contact(self.session_timeout(), host().now_ns())
+    }
+
     pub(crate) fn session_timeout(&self) -> Duration {
         Duration::from_millis(self.config.session_timeout_ms)
     }
@@ -365,6 +376,21 @@ impl BrokerLifecycle {
         if self.cordoned_dirs.replace(Some(dirs.clone())) != Some(dirs) {
             self.news.notify_all();
         }
+    }
+
+    /// Apache Kafka's controllers, and those of earlier versions, take no reports and wait for none.
+    pub(super) async fn report_logs(&self, logs: Vec<ReportedLog>) {
+        let request =
+            ReportLogsRequest { broker_id: self.node_id, broker_epoch: self.broker_epoch.get(), logs };
+        let idle = self.report_channels.borrow_mut().pop();
+        let mut channel = idle.unwrap_or_else(|| self.new_channel());
+        let response: Result<ReportLogsResponse, _> = channel.send(&request, REQUEST_TIMEOUT).await;
+        tracing::debug!(
+            logs = request.logs.len(),
+            ?response,
+            "reported the logs of partitions without a leader"
+        );
+        self.report_channels.borrow_mut().push(channel);
     }
 
     /// Reports failed log directories with an immediate heartbeat.

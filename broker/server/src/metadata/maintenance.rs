@@ -39,6 +39,8 @@ pub(super) struct MetadataMaintenance {
     last_snapshot_ns: Cell<u64>,
     /// When retention was last checked.
     retention_checked_ns: Cell<Option<u64>>,
+    /// An offset at which the log could not be read. A snapshot of the state in memory takes its place.
+    unreadable_offset: Cell<Option<i64>>,
 }
 
 /// The newest valid snapshot found at startup.
@@ -82,6 +84,7 @@ impl MetadataMaintenance {
             new_bytes: Cell::new(newest.new_bytes),
             last_snapshot_ns: Cell::new(host().now_ns()),
             retention_checked_ns: Cell::new(None),
+            unreadable_offset: Cell::new(None),
         })
     }
 
@@ -100,7 +103,25 @@ impl MetadataMaintenance {
         self.new_bytes.set(self.new_bytes.get() + bytes as u64);
     }
 
+    pub(super) fn record_unreadable(&self, offset: i64) {
+        self.unreadable_offset.update(|it| it.max(Some(offset)));
+    }
+
+    /// The end of the newest snapshot, once after it has come to cover an unreadable offset.
+    pub(super) fn take_readable_start(&self) -> Option<i64> {
+        let end_offset = self.newest()?.offset;
+        self.unreadable_offset.get().filter(|it| *it < end_offset)?;
+        self.unreadable_offset.take().map(|_| end_offset)
+    }
+
     fn is_due(&self) -> bool {
+        if self
+            .unreadable_offset
+            .get()
+            .is_some_and(|offset| self.newest().is_none_or(|it| it.offset <= offset))
+        {
+            return true;
+        }
         let waited_ms = (host().now_ns() - self.last_snapshot_ns.get()) / 1_000_000;
         let has_waited = self.config.snapshot_interval_ms.is_some_and(|interval_ms| waited_ms >= interval_ms);
         self.new_bytes.get() >= self.config.bytes_between_snapshots

@@ -6,13 +6,15 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::controller::{ApiError, BrokerEpoch, Command, Controller, RegisterBroker, Reply};
+use cluster::controller::{ApiError, BrokerEpoch, Command, Controller, LogReports, RegisterBroker, Reply};
 use cluster::machine::{Decision, Uptime};
 use cluster::metadata::MetadataRecord;
 use cluster::quota::Mutations;
 use cluster::sessions::{BrokerSessions, ControllerRole, Failure, Probe, Transition};
 use protocol::error_code::ErrorCode;
-use protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest};
+use protocol::messages::{
+    BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest, ReportLogsRequest,
+};
 use reactor::host;
 use reactor::log_limit::{CauseLimit, FailureStreak};
 use reactor::timeout::{now_ms, with_deadline};
@@ -28,6 +30,7 @@ pub(super) struct BrokerMonitor {
     context: Rc<CoreContext>,
     voter: Rc<Voter>,
     sessions: RefCell<BrokerSessions>,
+    log_reports: RefCell<LogReports>,
     /// The brokers that have a request waiting for the controller's lock. They retry when it takes long, so
     /// each may have only one.
     waiting: RefCell<BTreeSet<i32>>,
@@ -49,6 +52,7 @@ impl BrokerMonitor {
             context,
             voter,
             sessions: RefCell::new(sessions),
+            log_reports: RefCell::new(LogReports::new(timeout_ms)),
             waiting: RefCell::default(),
             is_fencing: Cell::new(false),
             wakeups: Notifier::default(),
@@ -173,6 +177,18 @@ impl BrokerMonitor {
             }
         }
         Ok(())
+    }
+
+    pub(super) fn elect_by_logs(
+        self: Rc<Self>,
+        request: ReportLogsRequest,
+    ) -> impl Future<Output = Result<(), ErrorCode>> {
+        spawn_task(async move {
+            let deciding = self.voter.decide_with(|controller, _| {
+                controller.elect_by_logs(&mut self.log_reports.borrow_mut(), &request, now_ms())
+            });
+            deciding.await.map_err(|error| error.code())?.map_err(|rejection| rejection.code)
+        })
     }
 
     pub(super) fn connection_closed(&self, connection: u64) {

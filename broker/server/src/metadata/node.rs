@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use cluster::controller::{RegisterBroker, Settings, UnfenceBroker};
 use cluster::metadata::control::{Quorum, Voter};
-use cluster::metadata::features::{FEATURES, KRAFT_VERSION, SCHEMA_VALIDATION};
+use cluster::metadata::features::{FEATURES, KRAFT_VERSION, LOG_REPORTS, SCHEMA_VALIDATION};
 use cluster::metadata::{Endpoint, Image};
 use config::Config;
 use config::metadata_log::MetadataLog;
@@ -110,7 +110,7 @@ impl Node {
         previous_epoch: i64,
     ) -> BrokerRegistrationRequest {
         let RegisterBroker { mut request, .. } = self.registration(incarnation_id, -1);
-        request.features.extend([&KRAFT_VERSION, &SCHEMA_VALIDATION].map(supported_range));
+        request.features.extend([&KRAFT_VERSION, &SCHEMA_VALIDATION, &LOG_REPORTS].map(supported_range));
         request.log_dirs.sort_unstable();
         request.previous_broker_epoch = previous_epoch;
         request

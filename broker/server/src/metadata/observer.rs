@@ -3,14 +3,15 @@
 //!
 //! Records above the high watermark may still be truncated, so they are stored but not applied. If a power
 //! loss drops the end of the local log, that part is fetched again. The entire log is fetched again if it is
-//! missing, corrupt or diverges from the controllers' log.
+//! missing or corrupt, or if the quorum was rebuilt. A controller with another history is not followed.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
 use reactor::host;
 
+use cluster::quorum::{OTHER_HISTORY_ADVICE, RecentBatches};
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use storage::data_dir::{PartitionDirState, suffixed_dir_name};
@@ -21,6 +22,7 @@ use storage::{Error, partition_dir};
 
 use super::active::ActiveController;
 use super::feed::MetadataFeed;
+use super::last_committed::LastCommittedFile;
 use super::maintenance::{MetadataMaintenance, NewestSnapshot, SnapshotPoint};
 use super::quorum_state::{KnownEpoch, QuorumState};
 use super::reader::MetadataReader;
@@ -35,6 +37,7 @@ mod backlog;
 mod discovery;
 mod fetch_snapshot;
 mod fetcher;
+mod verification;
 
 use fetcher::Fetcher;
 
@@ -43,6 +46,8 @@ pub(crate) struct Observer {
     log: Rc<Log>,
     maintenance: MetadataMaintenance,
     feed: Rc<MetadataFeed>,
+    recent: RefCell<RecentBatches>,
+    last_committed: LastCommittedFile,
     node_id: i32,
     cluster_id: String,
     metadata_dir: Uuid,
@@ -114,6 +119,8 @@ impl Observer {
         Ok(Rc::new(Self {
             maintenance: MetadataMaintenance::new(disk.clone(), log.clone(), node.metadata_log, newest)
                 .await?,
+            recent: RefCell::new(recent_batches(&*disk, &log).await),
+            last_committed: LastCommittedFile::default(),
             is_new: log.end_offset() == 0,
             is_closing: Cell::new(false),
             disk,
@@ -163,6 +170,7 @@ impl Observer {
                     let offset = observer.feed.applied_end_offset().min(observer.log.durable_offset());
                     observer.maintenance.run_due(async || SnapshotPoint { offset, contents: None }).await;
                 }
+                observer.record_committed().await;
                 drop(observer);
                 host().sleep(MAINTENANCE_INTERVAL).await;
             }
@@ -172,10 +180,28 @@ impl Observer {
 
     /// Closes the local log, leaving its files as Kafka would.
     pub(crate) async fn close(&self) -> Result<(), ControllerError> {
+        self.record_committed().await;
         self.is_closing.set(true);
         self.log.close().await?;
         Ok(())
     }
+
+    async fn record_committed(&self) {
+        let batch = self.recent.borrow().last_committed().filter(|_| !self.is_closing.get());
+        self.last_committed.update(&*self.disk, batch).await;
+    }
+}
+
+/// The batch that an earlier run saw committed, unless the log contradicts it. The log may have lost it.
+async fn recent_batches(disk: &dyn Disk, log: &Log) -> RecentBatches {
+    let mut recent = RecentBatches::default();
+    let batch = LastCommittedFile::read(disk).await.filter(|_| log.end_offset() > 0);
+    if let Some(batch) = batch.filter(|it| log.epoch_at(it.base_offset).is_none_or(|epoch| epoch <= it.epoch))
+    {
+        recent.push(batch);
+        recent.commit(batch.end_offset);
+    }
+    recent
 }
 
 /// Whether the error comes from the local log's content rather than from the disk.
@@ -221,6 +247,13 @@ enum FetchError {
         "the local metadata log differs from the controllers' ({0}); restart the broker to fetch it again"
     )]
     Diverged(String),
+    #[error("a controller is not followed, because {0}. {OTHER_HISTORY_ADVICE}")]
+    OtherHistory(String),
+    #[error(
+        "this node is only a broker, but its node.id {0} is that of a voter. Give it another id, or remove that \
+         voter first"
+    )]
+    IsVoter(i32),
     #[error("the metadata log cannot be written and the in-memory backlog is full; free space on its disk")]
     BacklogFull,
     #[error("failed to fetch the metadata snapshot: {0}")]

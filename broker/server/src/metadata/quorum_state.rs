@@ -1,9 +1,10 @@
 //! Kafka's `quorum-state` file, which is stored next to the metadata log and records its epoch, its leader
 //! and this node's vote.
 //!
-//! Millstream adds two fields. Kafka ignores them, and rewrites the file whenever it becomes leader or
+//! Millstream adds three fields. Kafka ignores them, and rewrites the file whenever it becomes leader or
 //! follower. So if `millstreamSince` is present, only Millstream has run on this data since the epoch that it
-//! names. `millstreamSoleVoter` is for `replay/electorate.rs`.
+//! names. `millstreamSoleVoter` is for `replay/electorate.rs`. `millstreamIncomplete` is present while a new
+//! or lost log has not caught up.
 
 use std::io;
 
@@ -75,6 +76,7 @@ pub(super) struct QuorumState {
     pub(super) leader_id: Option<i32>,
     voted: Option<ReplicaKey>,
     pub(super) writer: Writer,
+    pub(super) is_incomplete: bool,
     /// The file's format: 0 for a static quorum, 1 if the log lists the voters.
     version: i64,
 }
@@ -102,6 +104,7 @@ pub(super) struct Ballot {
     pub(super) is_sole_voter: bool,
     /// The log still names other voters.
     pub(super) is_taking_over: bool,
+    pub(super) is_incomplete: bool,
 }
 
 impl QuorumState {
@@ -149,6 +152,7 @@ impl QuorumState {
             leader_id: None,
             voted: None,
             writer: Writer::Standalone,
+            is_incomplete: false,
             version: VERSION_MAX,
         }
     }
@@ -161,6 +165,7 @@ impl QuorumState {
             leader_id: None,
             voted: None,
             writer: Writer::Other,
+            is_incomplete: false,
             version: lists_voters.into(),
         }
     }
@@ -190,6 +195,7 @@ impl QuorumState {
             leader_id: id(LEADER_ID),
             voted: id(VOTED_ID).map(|id| ReplicaKey { id, directory_id: directory_id.unwrap_or(Uuid::ZERO) }),
             writer,
+            is_incomplete: fields.contains_key(MILLSTREAM_INCOMPLETE),
             version,
         })
     }
@@ -234,7 +240,8 @@ impl QuorumState {
             (false, false) => Writer::Voter,
         };
         let version = self.version.max(ballot.kraft_version.into()).min(VERSION_MAX);
-        let next = Self { epoch, leader_id, voted, writer, version, ..self };
+        let next =
+            Self { epoch, leader_id, voted, writer, is_incomplete: ballot.is_incomplete, version, ..self };
         next.write_file(disk, &ballot.voter_ids).await.map(|()| next)
     }
 
@@ -268,6 +275,9 @@ impl QuorumState {
         if matches!(self.writer, Writer::SoleVoter | Writer::Voter) {
             fields[MILLSTREAM_SOLE_VOTER] = json!(self.writer == Writer::SoleVoter);
         }
+        if self.is_incomplete {
+            fields[MILLSTREAM_INCOMPLETE] = json!(true);
+        }
         if self.version == 0 {
             fields["clusterId"] = json!("");
             fields["appliedOffset"] = json!(0);
@@ -295,7 +305,8 @@ pub fn recovered_quorum_state(
     // If Apache Kafka ran last, the next start must still see that.
     let millstream_since = if last.millstream_since > last.epoch { epoch + 1 } else { last.millstream_since };
     let (leader_id, writer) = (Some(node_id), Writer::Standalone);
-    let state = QuorumState { epoch, millstream_since, leader_id, voted: None, writer, ..last };
+    let state =
+        QuorumState { epoch, millstream_since, leader_id, voted: None, writer, is_incomplete: false, ..last };
     Ok(state.to_json(&[node_id]).to_string().into_bytes())
 }
 
@@ -328,6 +339,7 @@ const VERSION: &str = "data_version";
 const VERSION_MAX: i64 = 1;
 const MILLSTREAM_SINCE: &str = "millstreamSince";
 const MILLSTREAM_SOLE_VOTER: &str = "millstreamSoleVoter";
+const MILLSTREAM_INCOMPLETE: &str = "millstreamIncomplete";
 const BYTES_MAX: usize = 1 << 20;
 const SECTOR_BYTES: usize = 512;
 
@@ -398,8 +410,14 @@ mod tests {
             let log = KnownEpoch { lists_voters: kraft_version > 0, ..known(3, true) };
             let election = Election { epoch: 4, leader_id: None, voted: Some(voted) };
             let voter_ids = vec![1, 2, 3];
-            let ballot =
-                Ballot { election, kraft_version, voter_ids, is_sole_voter: false, is_taking_over: false };
+            let ballot = Ballot {
+                election,
+                kraft_version,
+                voter_ids,
+                is_sole_voter: false,
+                is_taking_over: false,
+                is_incomplete: false,
+            };
             let (state, task_disk) = (read(&disk, log).unwrap(), disk.clone());
             Executor::new(1).block_on(async move { state.write_ballot(&task_disk, &ballot).await.unwrap() });
             let voted = Some(ReplicaKey { id: 2, directory_id });

@@ -19,6 +19,7 @@ use storage::disk::Disk;
 use storage::format::{METADATA_LOG, parse_segment_file_name};
 use storage::log::{Durability, Log, LogConfig, LogIdentity};
 
+use super::last_committed::LastCommittedFile;
 use super::maintenance::NewestSnapshot;
 use super::node::was_registered_by_millstream;
 use super::quorum_state::{self, KnownEpoch, QuorumState, Writer};
@@ -57,7 +58,7 @@ impl ReplayedMetadata {
         let directory = MetadataDirListing::read(&*disk).await?;
         let mut contents = ReplayState::newest_snapshot(&*disk, &directory, node, node.is_broker()).await?;
         let log = open(log_dir, node, contents.snapshot, Durability::Synced).await?;
-        let (index, is_joining) = contents.index(&log, &*disk, &directory, node).await?;
+        let (mut index, is_joining) = contents.index(&log, &*disk, &directory, node).await?;
         let epochs = directory.snapshots.iter().map(|snapshot| snapshot.id.epoch).chain(log.latest_epoch());
         let (epoch, lists_voters) = (epochs.max().unwrap_or(0), index.voters().is_some());
         let file = quorum_state::read_file(&*disk).await?;
@@ -69,7 +70,15 @@ impl ReplayedMetadata {
         let (settings, recovered) =
             electorate::starting_point(node, index.clone(), is_joining, &quorum_state);
         // To the quorum, a node that knows no controller is a sole voter, even one formatted to join.
-        let is_sole_voter = quorum::Quorum::new(settings, recovered).is_sole_voter() && !is_joining;
+        let is_catching_up = quorum_state.is_incomplete && log.end_offset() > 0;
+        let is_sole_voter =
+            quorum::Quorum::new(settings, recovered).is_sole_voter() && !is_joining && !is_catching_up;
+        if !is_sole_voter {
+            if quorum_state.is_incomplete || log.end_offset() == 0 && file.is_none() {
+                index.set_incomplete();
+            }
+            LastCommittedFile::read(&*disk).await.into_iter().for_each(|batch| index.set_committed(batch));
+        }
         quorum_state.check_usable(is_sole_voter)?;
         // Only a broker needs the metadata before its quorum runs, to learn whether it is a single node.
         let is_single_node = is_sole_voter && node.is_broker();
@@ -77,7 +86,7 @@ impl ReplayedMetadata {
             contents.read_log(&log).await?;
             quorum_state = parse(contents.state_machine.image())?;
         }
-        let bootstrap_records = contents.bootstrap_records(&*disk, &directory, node, is_single_node).await?;
+        let bootstrap_records = contents.bootstrap_records(&*disk, &directory, node).await?;
         let metrics = log_dir.metrics.clone();
         Ok(Self {
             disk,
@@ -278,7 +287,6 @@ impl ReplayState {
         disk: &dyn Disk,
         directory: &MetadataDirListing,
         node: &Node,
-        is_single_node: bool,
     ) -> Result<Vec<MetadataRecord>, ControllerError> {
         let image = self.state_machine.image();
         if has_writable_version(image) {
@@ -290,9 +298,7 @@ impl ReplayState {
         let formatted = BootstrapMetadata::read(disk, directory).await?.map(|formatted| formatted.records);
         let mut records =
             formatted.filter(|it| !it.is_empty()).unwrap_or_else(|| bootstrap::records(FEATURES));
-        if !is_single_node || node.quorum.auto_join {
-            bootstrap::set_min_insync_replicas(&mut records, &node.settings.statics);
-        }
+        bootstrap::set_min_insync_replicas(&mut records, &node.settings.statics);
         Ok(records)
     }
 }

@@ -174,9 +174,23 @@ impl Voter {
                 if self.store.log.start_offset() > start_offset {
                     self.driver.submit(Input::LogTrimmed { start_offset: self.store.log.start_offset() });
                 }
+                if let Some(start_offset) = maintenance.take_readable_start() {
+                    tracing::warn!(
+                        start_offset,
+                        "sending other nodes a snapshot instead of unreadable metadata"
+                    );
+                    self.driver.submit(Input::LogTrimmed { start_offset });
+                }
             }
+            self.record_committed().await;
             host().sleep(MAINTENANCE_INTERVAL).await;
         }
+    }
+
+    /// Nobody can overrule a sole voter.
+    async fn record_committed(&self) {
+        let batch = self.driver.quorum().last_committed().filter(|_| !self.driver.quorum().is_sole_voter());
+        self.store.record_committed(batch).await;
     }
 
     /// Waits until `check` has an outcome or the driver has stopped.
@@ -270,6 +284,7 @@ impl Voter {
     /// Closes the metadata log, leaving its files as Kafka would.
     pub(crate) async fn close(&self) -> Result<(), ControllerError> {
         self.driver.close().await;
+        self.record_committed().await;
         self.store.log.close().await?;
         Ok(())
     }

@@ -25,25 +25,38 @@ use security::tls::conn::{Session, Tls};
 use security::tls::subject;
 
 /// How long the kernel may take to release the port of a killed process. Sockets registered with an io_uring
-/// close some milliseconds after their process exits.
-const PORT_RELEASE_MAX: Duration = Duration::from_secs(1);
+/// close some milliseconds after their process exits, or seconds on an overloaded machine.
+const PORT_RELEASE_MAX: Duration = Duration::from_secs(5);
+/// After this long the wait is logged, and a listener that the node can do without is given up.
+const PORT_RELEASE_USUAL: Duration = Duration::from_secs(1);
 
 /// Binds all of a listener's addresses that exist on this host, on one port. Called on the core that will
-/// accept on them.
-pub(crate) async fn open(listener: &config::Listener, backlog: i32) -> io::Result<Vec<Rc<dyn Listener>>> {
-    open_all(listener.addresses()?, backlog).await
+/// accept on them. Only a controller listener listens at once.
+pub(crate) async fn open(
+    listener: &config::Listener,
+    backlog: i32,
+    is_optional: bool,
+) -> io::Result<Vec<Rc<dyn Listener>>> {
+    let timeout = if is_optional { PORT_RELEASE_USUAL } else { PORT_RELEASE_MAX };
+    let sockets = open_all(listener.addresses()?, backlog, timeout).await?;
+    sockets.iter().filter(|_| listener.is_controller).try_for_each(|socket| socket.listen())?;
+    Ok(sockets)
 }
 
 /// Succeeds if at least one address binds: a name may resolve to an address family that this host or
 /// container lacks.
-async fn open_all(addresses: Vec<SocketAddr>, backlog: i32) -> io::Result<Vec<Rc<dyn Listener>>> {
+async fn open_all(
+    addresses: Vec<SocketAddr>,
+    backlog: i32,
+    timeout: Duration,
+) -> io::Result<Vec<Rc<dyn Listener>>> {
     let mut opened: Vec<Rc<dyn Listener>> = Vec::new();
     let mut first_error = None;
     for mut address in addresses {
         if let Some(first) = opened.first() {
             address.set_port(first.local().port());
         }
-        match listen(address, backlog).await {
+        match bind(address, backlog, timeout).await {
             Ok(listening) => opened.push(listening),
             // Another process serves this port; binding the other addresses would hide the conflict.
             Err(error) if is_in_use(&error) && opened.is_empty() => return Err(error),
@@ -56,15 +69,19 @@ async fn open_all(addresses: Vec<SocketAddr>, backlog: i32) -> io::Result<Vec<Rc
     first_error.filter(|_| opened.is_empty()).map_or(Ok(opened), Err)
 }
 
-/// Binds a listening socket. If the port is in use, retries for [`PORT_RELEASE_MAX`].
-async fn listen(address: SocketAddr, backlog: i32) -> io::Result<Rc<dyn Listener>> {
-    let until_ns = host().now_ns() + PORT_RELEASE_MAX.as_nanos() as u64;
+/// If the port is in use, retries for `timeout`.
+async fn bind(address: SocketAddr, backlog: i32, timeout: Duration) -> io::Result<Rc<dyn Listener>> {
+    let (started_ns, mut has_logged) = (host().now_ns(), false);
     loop {
-        match host().listen(address, backlog) {
-            Err(error) if is_in_use(&error) && host().now_ns() < until_ns => {
+        let waited = Duration::from_nanos(host().now_ns() - started_ns);
+        match host().bind(address, backlog) {
+            Err(error) if is_in_use(&error) && waited < timeout => {
+                if waited >= PORT_RELEASE_USUAL && !std::mem::replace(&mut has_logged, true) {
+                    tracing::info!(%address, ?timeout, "the port is in use; waiting for it to be released");
+                }
                 host().sleep(Duration::from_millis(5)).await;
             }
-            listening => return listening,
+            bound => return bound,
         }
     }
 }
@@ -331,14 +348,18 @@ mod tests {
                 // 192.0.2.1 is reserved for documentation, so no host has it.
                 let [nowhere, here] =
                     ["192.0.2.1:0", "127.0.0.1:0"].map(|it| it.parse::<SocketAddr>().unwrap());
-                let opened = open_all(vec![nowhere, here], 1).await.unwrap();
+                let opened = open_all(vec![nowhere, here], 1, Duration::ZERO).await.unwrap();
+                opened[0].listen().unwrap();
                 let there: Vec<_> = opened.iter().map(|it| it.local()).collect();
                 assert_eq!((there.len(), there[0].ip()), (1, here.ip()));
                 assert_eq!(
-                    open_all(vec![there[0], nowhere], 1).await.err().map(|it| is_in_use(&it)),
+                    open_all(vec![there[0], nowhere], 1, Duration::ZERO).await.err().map(|it| is_in_use(&it)),
                     Some(true)
                 );
-                assert_eq!(open_all(vec![nowhere], 1).await.err().map(|it| is_in_use(&it)), Some(false));
+                assert_eq!(
+                    open_all(vec![nowhere], 1, Duration::ZERO).await.err().map(|it| is_in_use(&it)),
+                    Some(false)
+                );
             })
         };
         let plan = Plan { pin: Pin::Off, ..Plan::new(1, Vec::new()) };

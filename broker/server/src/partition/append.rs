@@ -287,6 +287,9 @@ impl Partition {
     /// Checks that this broker is the leader and, for acks=all, that the ISR is large enough.
     fn check_can_append(&self, log: &Log, acks_all: bool) -> Result<(), ProduceOutcome> {
         self.check_leader().map_err(ProduceOutcome::rejected)?;
+        if self.is_abandoned() {
+            return Err(ProduceOutcome::rejected(ErrorCode::NOT_LEADER_OR_FOLLOWER));
+        }
         if acks_all && !self.has_min_isr() {
             return Err(ProduceOutcome::rejected(ErrorCode::NOT_ENOUGH_REPLICAS).with_log_start(log));
         }

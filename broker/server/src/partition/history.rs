@@ -30,7 +30,7 @@ impl LogHistory {
         self.is_truncating.set(false);
     }
 
-    pub(super) fn is_truncating(&self) -> bool {
+    pub(crate) fn is_truncating(&self) -> bool {
         self.is_truncating.get()
     }
 

@@ -29,6 +29,8 @@ pub(crate) struct ReplicationState {
     /// The metadata image, which determines the brokers that may join the ISR.
     image: CurrentImage,
     lag_max_ms: i64,
+    /// See [`Partition::check_abandoned`].
+    is_abandoned: Cell<bool>,
 }
 
 #[derive(Clone)]
@@ -160,6 +162,7 @@ impl Partition {
             isr: RefCell::new(metadata.isr.to_vec()),
             image: image.clone(),
             lag_max_ms,
+            is_abandoned: Cell::new(false),
         }));
     }
 
@@ -266,6 +269,33 @@ impl Partition {
         } else {
             Err(ErrorCode::NOT_LEADER_OR_FOLLOWER)
         }
+    }
+
+    /// Whether this replica has fetched since the broker started, or since it was the leader.
+    pub(super) fn knows_leader_high_watermark(&self) -> bool {
+        let Some(replica) = &*self.replica.borrow() else { return false };
+        matches!(&*replica.role.borrow(), Role::Follower { leader_high_watermark: 0.. })
+    }
+
+    /// A leader that has lost both the controller and all its in-sync followers has probably been replaced,
+    /// and what it appends would be truncated. `timeout_ms` is set while the controller is lost. Returns
+    /// whether the partition has just been abandoned.
+    pub(crate) fn check_abandoned(&self, timeout_ms: Option<i64>) -> bool {
+        let Some(replica) = &*self.replica.borrow() else { return false };
+        let fetched_ms = match &*replica.role.borrow() {
+            Role::Leader(Some(leadership)) => leadership.last_isr_fetch_ms(),
+            Role::Leader(None) | Role::Follower { .. } => None,
+        };
+        // An idle core learns of a session's fetches only a few times per permitted lag.
+        let is_abandoned = fetched_ms.zip(timeout_ms).is_some_and(|(fetched_ms, timeout_ms)| {
+            now_ms() - fetched_ms.max(self.subscribers.last_follower_fetch_ms())
+                > timeout_ms + replica.lag_max_ms / 5
+        });
+        !replica.is_abandoned.replace(is_abandoned) && is_abandoned
+    }
+
+    pub(super) fn is_abandoned(&self) -> bool {
+        self.replica.borrow().as_ref().is_some_and(|replica| replica.is_abandoned.get())
     }
 
     /// Whether the ISR is large enough for acks=all (`min.insync.replicas`).

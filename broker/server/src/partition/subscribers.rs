@@ -106,6 +106,12 @@ impl Subscribers {
         !self.is_checked.get()
     }
 
+    /// When a follower's session that includes the partition last fetched.
+    pub(super) fn last_follower_fetch_ms(&self) -> i64 {
+        let list = self.list.borrow();
+        list.iter().filter(|it| it.is_follower).map(|it| it.ready.fetched_ms.get()).max().unwrap_or(i64::MIN)
+    }
+
     pub(crate) fn record_replication_check(&self, is_idle: bool) {
         self.is_checked.set(is_idle);
     }

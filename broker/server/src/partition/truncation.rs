@@ -11,7 +11,7 @@ use std::rc::Rc;
 use storage::Error;
 use storage::log::{Log, RemotePrefix};
 
-use super::Partition;
+use super::{Partition, set_aside};
 
 /// How a follower's log is truncated.
 #[derive(Debug)]
@@ -55,7 +55,23 @@ impl Partition {
     /// values in favor of those records, so a compacted log is fetched again from its start.
     pub(crate) async fn truncate_diverged(self: &Rc<Self>, log: &Rc<Log>, offset: i64) -> Result<(), Error> {
         let (partition, end_offset) = (&self.dir, log.end_offset());
-        let high_watermark = self.high_watermark(log);
+        let (high_watermark, leader_epoch) = (self.high_watermark(log), self.leader_epoch.get());
+        // After a crash, the high watermark is only that of the last checkpoint.
+        if offset < high_watermark || offset < end_offset && !self.knows_leader_high_watermark() {
+            match set_aside::copy(&*self.log_dir().disk, partition, log, offset).await {
+                Ok(file) => {
+                    let kept_as = self.log_dir().location.path.join(file);
+                    tracing::warn!(%partition, kept_as = %kept_as.display(), "set aside records that the leader lacks");
+                }
+                Err(error) => {
+                    tracing::warn!(%partition, %error, "failed to set aside records that the leader lacks")
+                }
+            }
+            // The next fetch finds out again what the present leader lacks.
+            if self.leader_epoch.get() != leader_epoch || self.is_log_replaced(log) {
+                return Ok(());
+            }
+        }
         let may_be_compacted = offset < self.cleaner_checkpoint()
             || (offset < high_watermark && self.settings.borrow().config.cleanup_compact);
         if may_be_compacted && !self.is_electable() {

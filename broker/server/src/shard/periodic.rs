@@ -3,6 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use cluster::metadata::Image;
 use reactor::host;
 use storage::disk::Class;
 
@@ -52,6 +53,7 @@ pub(crate) async fn start(shard: &Rc<Shard>) {
     }
     if context.core == 0 {
         log_unmatched_pins(context);
+        warn_of_weakened_settings(context);
         shard.replication.warn_of_tiered_topics();
         core_balancer::start(context);
         shard.schemas.preload();
@@ -113,6 +115,13 @@ async fn check_deadlines(shard: &Shard) {
     let metadata_stall = shard.maintenance.check_deadlines(session_timeout).await;
     let Some(lifecycle) = lifecycle else { return };
     lifecycle.record_disk_stall(metadata_stall);
+    if let Some(is_isolated) = lifecycle.check_contact() {
+        let checking = shard.context.mailbox.on_every_core(move |shard: &Rc<Shard>| {
+            check_followers(shard, is_isolated.then_some(session_timeout));
+            Box::pin(std::future::ready(()))
+        });
+        checking.await;
+    }
     let is_stale = lifecycle.has_stale_metadata();
     if shard.auth.set_metadata_stale(is_stale) {
         let informing = shard.context.mailbox.on_every_core(move |shard: &Rc<Shard>| {
@@ -123,12 +132,45 @@ async fn check_deadlines(shard: &Shard) {
     }
 }
 
+/// `session_timeout` is set while this broker is isolated from the controller.
+fn check_followers(shard: &Shard, session_timeout: Option<Duration>) {
+    let timeout_ms = session_timeout.map(|it| it.as_millis() as i64);
+    let partitions = shard.partitions.created().values().filter(|it| it.check_abandoned(timeout_ms)).count();
+    if partitions > 0 {
+        tracing::warn!(
+            partitions,
+            "neither the controller nor the followers of some partitions are reachable; rejecting writes to \
+             them, because another broker may lead them by now"
+        );
+    }
+}
+
 /// A misspelled topic in a pin cannot be an error, because the topic may be created later.
 fn log_unmatched_pins(context: &CoreContext) {
     let pins =
         context.config.pins.unmatched(|topic, index| context.partition_id(topic, index).is_ok()).join(", ");
     if !pins.is_empty() {
         tracing::info!(pins, "some pinned partitions do not exist; they are pinned when they are created");
+    }
+}
+
+/// A dynamic config overrides the file, which an operator who relies on the file would not notice.
+fn warn_of_weakened_settings(context: &CoreContext) {
+    let (config, image) = (&context.config, context.image.borrow());
+    let effective = image.topic_config("", config.node_id, &config.statics);
+    let in_file = Image::new("").topic_config("", config.node_id, &config.statics);
+    let unclean = "unclean.leader.election.enable";
+    let is_unclean = effective.unclean_leader_election_enable && !in_file.unclean_leader_election_enable;
+    for (setting, is_weaker) in [
+        ("min.insync.replicas", effective.min_insync_replicas < in_file.min_insync_replicas),
+        (unclean, is_unclean && config.statics.get(unclean).is_some()),
+    ] {
+        if is_weaker && let Some(value) = config.statics.get(setting) {
+            tracing::warn!(
+                "`{setting}={value}` in this node's configuration has no effect, because a weaker dynamic config \
+                 overrides it. Run `millstream config set broker all {setting}={value}`"
+            );
+        }
     }
 }
 

@@ -44,10 +44,24 @@ pub(super) async fn bind(shard: &Rc<Shard>) -> Result<Vec<BoundListener>, Server
 
 async fn bind_here(shard: Rc<Shard>, index: usize) -> std::io::Result<Vec<SocketAddr>> {
     let config = &shard.context.config;
-    let sockets = open(&config.listeners[index], config.socket_listen_backlog).await?;
+    let listener = &config.listeners[index];
+    let is_optional = listener.is_controller && config.may_be_single_node();
+    let sockets = open(listener, config.socket_listen_backlog, is_optional).await?;
     let addresses = sockets.iter().map(|socket| socket.local()).collect();
     shard.connections.bound_listeners.borrow_mut().extend(sockets.into_iter().map(|socket| (index, socket)));
     Ok(addresses)
+}
+
+/// From now on the kernel queues the connections of clients, instead of refusing them.
+pub(super) async fn listen(shard: &Rc<Shard>) -> Result<(), ServerError> {
+    let listening = shard.context.mailbox.on_every_core(|shard: &Rc<Shard>| {
+        let bound = shard.connections.bound_listeners.borrow();
+        let failure = bound.iter().find_map(|(index, socket)| Some((*index, socket.listen().err()?)));
+        Box::pin(std::future::ready(failure))
+    });
+    listening.await.into_iter().flatten().next().map_or(Ok(()), |(index, source)| {
+        Err(ServerError::Listen { address: shard.context.config.listeners[index].to_string(), source })
+    })
 }
 
 /// Starts accepting clients on this core's sockets.

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster::controller::Integrity;
 use cluster::data_dirs::member::superseded;
 use cluster::data_dirs::reassigned::stale_replicas;
 use cluster::data_dirs::{Assignment, DirLayout};
@@ -20,10 +21,15 @@ use super::{Controller, History, Source, Startup, exit_on_failure, logs, placeme
 use crate::ServerError;
 use crate::context::CoreContext;
 use crate::maintenance::catalogues::LastShutdown;
+use crate::maintenance::unsynced;
 use crate::metadata::feed::CatchUpError;
 use crate::metadata::observer::Observer;
 use crate::metadata::service::{self, Role};
-use crate::metadata::{BrokerLifecycle, CommittedRecords, MetadataFeed, MetadataService, removed_topics};
+use crate::metadata::{
+    BrokerLifecycle, CommittedRecords, Epochs, MetadataFeed, MetadataService, removed_topics,
+};
+use crate::replication::integrity;
+use crate::replication::log_reports::LogReporter;
 use crate::shard::{Shard, publisher};
 
 const WAITING_LOG_INTERVAL: Duration = Duration::from_secs(60);
@@ -84,6 +90,7 @@ pub(super) async fn register(
         Role::Voter(voter) => (voter.feed().clone(), voter.epochs()),
         Role::Observer(observer) => (observer.feed().clone(), observer.epochs()),
     };
+    let integrity = check_integrity(shard, stops, epochs).await?;
     let lifecycle =
         BrokerLifecycle::new(context.config.node_id, settings(&context.config).clone(), feed.clone());
     let incarnation = Uuid::from_u64_pair(host().random(), host().random());
@@ -95,7 +102,7 @@ pub(super) async fn register(
         history.push(catch_up(context, &feed, feed.delivered_offset().max(broker_epoch) + 1).await?);
     }
     let obsolete = obsolete(shard, history, feed.has_gap());
-    Ok((Controller::Remote(role, lifecycle), History { epochs, obsolete }))
+    Ok((Controller::Remote(role, lifecycle), History { epochs, obsolete, integrity }))
 }
 
 /// Also starts the replication.
@@ -104,6 +111,7 @@ pub(super) async fn connect(
     role: &Role,
     lifecycle: &Rc<BrokerLifecycle>,
     assignments: Vec<Assignment>,
+    integrity: Arc<[Integrity]>,
 ) -> Result<(), ServerError> {
     let service = MetadataService::new(shard.context.clone(), role.clone(), publisher::subscriber(shard));
     service.feed().set_applied(service.feed().delivered_offset());
@@ -112,8 +120,17 @@ pub(super) async fn connect(
     service.start();
     shard.replication.assign_to_dirs(assignments).await.map_err(ServerError::membership)?;
     lifecycle.resign_inherited_leaderships(&shard.context).await.map_err(ServerError::membership)?;
-    let replicate = |shard: &Rc<Shard>| -> LocalFuture<'static, ()> {
+    unsynced::mark_run(&shard.partitions.log_dirs).await?;
+    let replicate = move |shard: &Rc<Shard>| -> LocalFuture<'static, ()> {
         shard.replication.start_replication();
+        let (context, partitions) = (shard.context.clone(), shard.partitions.clone());
+        LogReporter {
+            context,
+            partitions,
+            controller: shard.controller.clone(),
+            integrity: integrity.clone(),
+        }
+        .start();
         Box::pin(ready(()))
     };
     shard.context.mailbox.on_every_core(replicate).await;
@@ -161,6 +178,27 @@ fn obsolete(shard: &Shard, history: Vec<CommittedRecords>, has_gap: bool) -> Obs
     let replicas =
         stale_replicas(records(), has_gap, &shard.context.image.borrow(), shard.context.config.node_id);
     Obsolete { topics: removed_topics(records()), replicas: Arc::new(replicas) }
+}
+
+/// What the last run may have lost, by directory. Call it while the metadata shows that run's registration.
+async fn check_integrity(
+    shard: &Shard,
+    stops: &[LastShutdown],
+    epochs: Epochs,
+) -> Result<Arc<[Integrity]>, ServerError> {
+    let is_unsynced =
+        unsynced::has_leftover_marker(&shard.partitions.log_dirs).await? || epochs.kafka_ran_last();
+    let found = |stop: &LastShutdown| match stop.broker_epoch() {
+        // Each run removes the marker before it registers.
+        Some(epoch) if (0..shard.context.broker_epoch()).contains(&epoch) => Integrity::Restored,
+        None if is_unsynced => Integrity::Unsynced,
+        _ => Integrity::Intact,
+    };
+    let mut all = Vec::new();
+    for (log_dir, stop) in shard.partitions.log_dirs.iter().zip(stops) {
+        all.push(integrity::remember(&*log_dir.disk, found(stop)).await?);
+    }
+    Ok(all.into())
 }
 
 /// The broker epoch of the last clean shutdown, or -1. Kafka: a shutdown is clean only if all directories

@@ -50,7 +50,11 @@ pub(super) async fn lead(
     publisher::publish_replayed(replayed).await;
     Ok((
         Controller::Local(voter),
-        History { epochs, obsolete: Obsolete { topics, replicas: Arc::default() } },
+        History {
+            epochs,
+            obsolete: Obsolete { topics, replicas: Arc::default() },
+            integrity: Arc::default(),
+        },
     ))
 }
 

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use cluster::metadata::control;
-use cluster::quorum::{Election, LogIndex, Recovered, ReplicaKey, SnapshotId};
+use cluster::quorum::{BatchId, Election, LogIndex, Recovered, ReplicaKey, SnapshotId};
 use protocol::ids::Uuid;
 use protocol::messages::VotersRecord;
 use protocol::messages::voters_record::{Endpoint, KRaftVersionFeature, Voter};
@@ -20,6 +20,9 @@ pub(super) const HOSTS: [&str; 2] = ["host", "alias"];
 pub(super) struct Disk {
     pub(super) key: ReplicaKey,
     pub(super) election: Election,
+    /// Stored with the election. A new disk starts with it.
+    pub(super) is_incomplete: bool,
+    pub(super) last_committed: Option<BatchId>,
     pub(super) log: Vec<Rc<Batch>>,
     /// How many batches the log no longer has, and how many the newest snapshot covers.
     pub(super) trimmed: usize,
@@ -55,6 +58,8 @@ impl Disk {
         Self {
             key,
             election: Election::default(),
+            is_incomplete: true,
+            last_committed: None,
             log: Vec::new(),
             trimmed: 0,
             snapshotted: 0,
@@ -78,6 +83,10 @@ impl Disk {
         for batch in &self.log[self.trimmed..] {
             log.push(&BatchView::parse(&batch.bytes).expect("the batch is whole")).expect("the log is valid");
         }
+        if self.is_incomplete {
+            log.set_incomplete();
+        }
+        self.last_committed.into_iter().for_each(|batch| log.set_committed(batch));
         Recovered { election: self.election, log, takes_over: false }
     }
 

@@ -12,6 +12,15 @@ use super::disk::{Disk, HOSTS, LISTENER, control_records};
 use super::{Event, Reached, World};
 
 pub(super) const CLUSTER_ID: &str = "simulated";
+/// A lost disk or a network partition explains these. No leader has another history.
+const EXPECTED_WARNINGS: [&str; 6] = [
+    "INVALID_VOTER_KEY",
+    "gets no vote",
+    "does not let it join",
+    "does not record",
+    "cannot reach itself",
+    "belongs to another quorum",
+];
 
 pub(super) struct Node {
     pub(super) disk: Disk,
@@ -185,6 +194,7 @@ impl World {
             Effect::PersistElection { election, .. } => {
                 self.check_election(id, election);
                 self.nodes[id].disk.election = election;
+                self.nodes[id].disk.is_incomplete = self.process(id).quorum.is_incomplete();
                 self.sync(id);
             }
             Effect::Truncate { end_offset } => self.truncate(id, end_offset),
@@ -205,13 +215,18 @@ impl World {
                 assert_eq!(self.process(id).tokens.remove(&token), Some(None), "a proposal has one result");
                 assert!(result.is_err() || result == Ok(self.nodes[id].disk.recency().1));
             }
-            Effect::Commit { high_watermark } => self.check_commit(id, high_watermark),
+            Effect::Commit { high_watermark } => {
+                self.check_commit(id, high_watermark);
+                if self.random.one_in(2) {
+                    self.nodes[id].disk.last_committed = self.process(id).quorum.last_committed();
+                }
+            }
             Effect::LeadershipChanged(leadership) => self.check_leadership(id, leadership),
             Effect::Warn(message) if message.starts_with("resigning") => {
                 self.coverage.count(Reached::LostMajority)
             }
             Effect::Warn(message) => {
-                assert!(message.contains("INVALID_VOTER_KEY"), "node {id} warns: {message}")
+                assert!(EXPECTED_WARNINGS.iter().any(|it| message.contains(it)), "node {id} warns: {message}")
             }
         }
         None

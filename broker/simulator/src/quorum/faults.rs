@@ -201,14 +201,15 @@ impl World {
         self.propose(id);
     }
 
-    /// Once per run, and only where KRaft can survive it: with three voters or more, none of them static, and
-    /// not in the middle of a voter change, when the most recent log can be that of a node that does not
-    /// stand.
+    /// Once per run, and only where KRaft can survive it: with three voters or more that have all caught up
+    /// once, none of them static, and not in the middle of a voter change, when the most recent log can be
+    /// that of a node that does not stand.
     fn lose_disk(&mut self, id: usize) {
         let committed = &self.history.committed;
         let is_redundant = |disk: &Disk| {
             let is_changing = disk.log.iter().skip(committed.len().max(1)).any(|it| it.has_voters_record);
-            !disk.holds(committed) || !is_changing && !matches!(disk.voters().len(), 1 | 2)
+            let lacks_vote = disk.is_incomplete && disk.voters().contains(&disk.key);
+            !lacks_vote && (!disk.holds(committed) || !is_changing && !matches!(disk.voters().len(), 1 | 2))
         };
         if self.plan.is_static
             || self.lost_disk.is_some()

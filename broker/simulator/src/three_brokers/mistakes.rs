@@ -95,7 +95,9 @@ impl Scenario {
         let choices = if is_dynamic { 2 } else { 3 };
         let voters = [Voters::Dynamic, Voters::AutoJoin, Voters::Static][random.below(choices) as usize];
         let mut settings = SHORT_SESSIONS.to_vec();
-        settings.extend(FREQUENT_SNAPSHOTS.iter().filter(|_| random.one_in(3)));
+        // A log that ends at its snapshot has no batch to compare with a new founder's; see controllers.md.
+        let has_snapshots = |_: &&&str| random.one_in(3) && mistake != Mistake::FoundAgain;
+        settings.extend(FREQUENT_SNAPSHOTS.iter().filter(has_snapshots));
         world.trace(format_args!("{mistake:?} {layout:?} {voters:?} {settings:?}"));
         world.end_outliers();
         let mut run = Run::of(world, Topology::new(layout, voters), &settings);
@@ -152,6 +154,14 @@ impl Scenario {
         self.crash_brokers();
         self.run.nodes[victim].restore(&backup);
         self.start_one_by_one();
+        // A restored voter may elect one that lags. The third then keeps what it has committed, and waits for
+        // the operator, who does as its warning advises.
+        self.run.world.run_for(Duration::from_secs(20));
+        let is_combined = self.run.controllers.is_empty();
+        for node in self.run.nodes.iter_mut().filter(|it| is_combined && !it.is_open()) {
+            node.crash(Crash::Killed);
+            node.remove_directory(METADATA_LOG);
+        }
     }
 
     fn forget_broker(&mut self) {

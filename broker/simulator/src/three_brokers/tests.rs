@@ -13,6 +13,7 @@ mod full_metadata;
 mod hung_disks;
 mod last_replica;
 mod metrics;
+mod outdated_nodes;
 mod overlap;
 mod power_loss;
 mod schema_validation;

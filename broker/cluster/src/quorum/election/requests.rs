@@ -63,6 +63,11 @@ impl Quorum {
         self.check_sender(request.replica_id, epoch)?;
         // A replaced disk has forgotten its votes and records, so it must not vote in place of the old one.
         self.check_receiver(voter_id, request.voter_directory_id)?;
+        let is_ahead = (last_epoch, request.last_offset) > (self.election.epoch, self.log.end_offset());
+        if is_ahead && self.is_sole_voter() && self.established_epoch().is_some() {
+            self.warn_of_other_quorum(request.replica_id);
+            return Err(ErrorCode::INVALID_VOTER_KEY);
+        }
         self.observe(Claim { epoch, leader_id: -1, endpoints: Vec::new() });
         let candidate = ReplicaKey { id: request.replica_id, directory_id: request.replica_directory_id };
         Ok(self.grant_vote(candidate, (last_epoch, request.last_offset), request.pre_vote))
@@ -75,9 +80,13 @@ impl Quorum {
     ) -> BeginQuorumEpochResponse {
         let partition = partition_or_return!(self, request, BeginQuorumEpochResponse);
         let endpoints = endpoints!(request.leader_endpoints, Endpoint);
-        let result = self
-            .accept_leader(Claim { epoch: partition.leader_epoch, leader_id: partition.leader_id, endpoints })
-            .and_then(|()| self.check_receiver(request.voter_id, partition.voter_directory_id));
+        let (epoch, leader_id) = (partition.leader_epoch, partition.leader_id);
+        // Order: a leader that means another replica is not followed. It may have another history.
+        let addressed = self.check_receiver(request.voter_id, partition.voter_directory_id);
+        if addressed.is_err() && request.voter_id == self.local.voter_id && self.is_sole_voter() {
+            self.warn_of_other_quorum(leader_id);
+        }
+        let result = addressed.and_then(|()| self.accept_leader(Claim { epoch, leader_id, endpoints }));
         response!(self, listener, begin_quorum_epoch_response::BeginQuorumEpochResponse, result)
     }
 

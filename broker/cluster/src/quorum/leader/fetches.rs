@@ -66,10 +66,12 @@ impl Quorum {
         }
         let position = self.position(offset, last_fetched_epoch);
         let matching = matches!(position, Position::Prefix).then_some(offset);
-        self.record_fetch(
-            ReplicaKey { id: replica_id, directory_id: partition.replica_directory_id },
-            matching,
-        );
+        // A new replica has no vote until it has learned that it has caught up. Old versions send the
+        // maximum.
+        let is_informed =
+            (0..=offset).contains(&partition.high_watermark) || partition.high_watermark == i64::MAX;
+        let replica = ReplicaKey { id: replica_id, directory_id: partition.replica_directory_id };
+        self.record_fetch(replica, matching, is_informed);
         if matching.is_none() {
             return Some(self.fetch_response(&fetch, ErrorCode::NONE, position));
         }
@@ -105,9 +107,10 @@ impl Quorum {
     }
 
     /// `matching` is the offset below which the replica has the leader's records.
-    fn record_fetch(&mut self, replica: ReplicaKey, matching: Option<i64>) {
+    fn record_fetch(&mut self, replica: ReplicaKey, matching: Option<i64>, is_informed: bool) {
         let (voters, now_ms, end_offset) =
             (self.voter_set().clone(), self.now.monotonic_ms, self.log.end_offset());
+        let is_unreachable = self.is_unreachable(replica);
         let State::Leader(leader) = &mut self.state else { return };
         if replica.id < 0 || replica == self.settings.local {
             return;
@@ -124,7 +127,9 @@ impl Quorum {
             Progress { end_offset: -1, fetch_ms: now_ms, leader_end_offset: end_offset, caught_up_ms: None };
         let progress = leader.replicas.entry(replica).or_insert(new);
         if let Some(offset) = matching {
-            if offset >= end_offset {
+            if is_unreachable || !is_informed {
+                // It could not vote, so operators must not count on it.
+            } else if offset >= end_offset {
                 progress.caught_up_ms = Some(now_ms);
             } else if offset >= progress.leader_end_offset {
                 progress.caught_up_ms = Some(progress.fetch_ms);
@@ -261,6 +266,7 @@ impl Quorum {
         self.record_fetch(
             ReplicaKey { id: request.replica_id, directory_id: wanted.replica_directory_id },
             None,
+            false,
         );
         let (position, bytes_max) = (wanted.position as u64, bytes_max(request.max_bytes));
         self.emit(Effect::RespondWithSnapshot {

@@ -1,11 +1,14 @@
-//! Passes the registrations and heartbeats that arrive at this node's controller listener to its monitor.
+//! Passes the registrations, heartbeats and log reports that arrive at this node's controller listener to its
+//! monitor, and sends this broker's log reports.
 
 use std::future::ready;
 use std::rc::Rc;
 
 use protocol::error_code::ErrorCode;
+use protocol::messages::report_logs_request::ReportedLog;
 use protocol::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest, BrokerRegistrationResponse,
+    ReportLogsRequest,
 };
 use storage::disk::LocalFuture;
 
@@ -51,6 +54,24 @@ impl ControllerClient {
         let rejection =
             |code: ErrorCode| BrokerHeartbeatResponse { error_code: code.0, ..Default::default() };
         Box::pin(async move { responding.await.unwrap_or_else(rejection) })
+    }
+
+    pub(crate) fn elect_by_logs(
+        &self,
+        request: ReportLogsRequest,
+    ) -> LocalFuture<'static, Result<(), ErrorCode>> {
+        self.context.mailbox.on(0, move |client: &Rc<Self>| match client.monitor.get() {
+            Some(monitor) => Box::pin(monitor.clone().elect_by_logs(request)),
+            None => Box::pin(ready(Err(ErrorCode::NOT_CONTROLLER))),
+        })
+    }
+
+    /// Makes one attempt.
+    pub(crate) fn report_logs(&self, logs: Vec<ReportedLog>) -> LocalFuture<'static, ()> {
+        self.context.mailbox.on_unmetered(0, move |client: &Rc<Self>| match client.lifecycle() {
+            Some(lifecycle) if !logs.is_empty() => Box::pin(async move { lifecycle.report_logs(logs).await }),
+            _ => Box::pin(ready(())),
+        })
     }
 
     /// Core 0 only: reports that a connection of the controller listener has closed.

@@ -13,6 +13,8 @@ pub(super) struct HeartbeatHealth {
     failures: FailureStreak,
     /// Why the last heartbeat failed.
     failure: RefCell<Option<String>>,
+    accepted_ns: Cell<Option<u64>>,
+    was_isolated: Cell<bool>,
     applied_offset: Cell<i64>,
     /// How long the metadata has not advanced while heartbeats were accepted. Time without any controller
     /// does not count, or all brokers would fence themselves when one comes back.
@@ -48,11 +50,19 @@ impl HeartbeatHealth {
     /// may be newer metadata.
     pub(super) fn succeeded(&self, applied_offset: i64, is_delayed: bool, pause: Duration, now_ns: u64) {
         self.failure.take();
+        self.accepted_ns.set(Some(now_ns));
         if let Some(lasted) = self.failures.succeeded(now_ns) {
             tracing::info!(?lasted, "heartbeats to the controller work again");
         }
         let is_stalled = self.applied_offset.replace(applied_offset) == applied_offset && is_delayed;
         self.stalled_for.set(if is_stalled { self.stalled_for.get() + pause } else { Duration::ZERO });
+    }
+
+    pub(super) fn check_contact(&self, session_timeout: Duration, now_ns: u64) -> Option<bool> {
+        let has_expired =
+            self.accepted_ns.get().is_some_and(|it| Duration::from_nanos(now_ns - it) > session_timeout);
+        let is_isolated = has_expired && self.failure.borrow().is_some();
+        (self.was_isolated.replace(is_isolated) || is_isolated).then_some(is_isolated)
     }
 
     pub(super) fn record_disk_stall(&self, duration: Duration) {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use reactor::host;
 
 use cluster::metadata::MetadataRecord;
+use cluster::quorum::{BatchId, ReplicaKey};
 use protocol::error_code::ErrorCode;
 use protocol::messages::FetchRequest;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
@@ -15,6 +16,7 @@ use storage::Error;
 
 use super::backlog::Backlog;
 use super::discovery::{Fetched, fetch_from_any};
+use super::verification::{check_history, check_not_voter};
 use super::{FETCH_MAX_BYTES, FetchError, Observer};
 use crate::metadata::METADATA_TOPIC;
 use crate::metadata::feed::CatchUpError;
@@ -36,6 +38,8 @@ pub(super) struct Fetcher {
     backlog: Backlog,
     /// The epoch last written to `quorum-state`.
     persisted_epoch: Option<i32>,
+    /// The address and the epoch of the last leader that has passed `verification.rs`.
+    verified: Option<(Address, i32)>,
     fetch_failures: FailureStreak,
     write_failures: FailureStreak,
     failing_since_ns: Option<u64>,
@@ -44,7 +48,7 @@ pub(super) struct Fetcher {
 /// The outcome of a successful fetch.
 enum FetchOutcome {
     FromLeader,
-    /// The response only announced a newer epoch.
+    /// The response only announced a newer epoch, or showed that its sender may be fetched from.
     Redirect,
 }
 
@@ -54,6 +58,7 @@ impl Fetcher {
             observer,
             backlog: Backlog::default(),
             persisted_epoch: None,
+            verified: None,
             fetch_failures: FailureStreak::default(),
             write_failures: FailureStreak::default(),
             failing_since_ns: None,
@@ -74,6 +79,9 @@ impl Fetcher {
                 Ok(FetchOutcome::Redirect) => {}
                 Err(error @ FetchError::Diverged(_)) if !observer.feed.is_in_use() => {
                     return observer.feed.end(CatchUpError::Diverged(error.to_string()));
+                }
+                Err(error @ FetchError::IsVoter(_)) => {
+                    return observer.feed.end(CatchUpError::Refused(error.to_string()));
                 }
                 Err(error) => host().sleep(self.record_failure(&error)).await,
             }
@@ -97,6 +105,8 @@ impl Fetcher {
         let (observer, now_ns) = (&self.observer, host().now_ns());
         if matches!(error, FetchError::Peer(_) | FetchError::OtherCluster(_) | FetchError::Snapshot(_)) {
             observer.feed.active().forget_leader();
+        } else if matches!(error, FetchError::OtherHistory(_)) {
+            observer.feed.active().reject_leader();
         }
         observer.feed.set_failure(Some(error.to_string()));
         observer.feed.metrics().membership.metadata_fetch_failures.add(1);
@@ -140,7 +150,10 @@ impl Fetcher {
         }
         let active = self.observer.feed.active().clone();
         let (request_epoch, sent_ns) = (active.epoch(), host().now_ns());
-        let (peer, response) = self.send_fetch(cached_peer.take()).await;
+        let is_verified =
+            self.verified.as_ref().is_some_and(|(address, epoch)| active.is_led_at(address, *epoch));
+        let request = if is_verified { self.request() } else { self.sample_request() };
+        let (peer, response) = self.send_fetch(&request, cached_peer.take()).await;
         let peer = cached_peer.insert(peer);
         let (address, response) = (peer.address().clone(), response?);
         let rejected = |code| FetchError::Rejected { address: address.clone(), code: ErrorCode(code) };
@@ -167,18 +180,47 @@ impl Fetcher {
             }
             return Err(rejected(partition.error_code));
         }
+        if !is_verified {
+            return self.verify(peer, &partition).await.map(|()| FetchOutcome::Redirect);
+        }
         self.handle_response(peer, &partition, sent_ns).await?;
         Ok(FetchOutcome::FromLeader)
     }
 
-    async fn send_fetch(&self, cached_peer: Option<Peer>) -> Fetched {
+    async fn verify(&mut self, peer: &mut Peer, sample: &PartitionData) -> Result<(), FetchError> {
+        let observer = &self.observer;
+        check_history(&observer.recent.borrow(), sample)?;
+        if self.verified.is_none() {
+            check_not_voter(peer, ReplicaKey { id: observer.node_id, directory_id: observer.metadata_dir })
+                .await?;
+        }
+        let active = observer.feed.active();
+        self.verified = active.leader_address().map(|address| (address, active.epoch()));
+        Ok(())
+    }
+
+    /// Without a batch to compare, it only finds the leader.
+    fn sample_request(&self) -> FetchRequest {
+        let mut request = FetchRequest {
+            replica_state: ReplicaState::default(),
+            max_wait_ms: 0,
+            max_bytes: 1,
+            ..self.request()
+        };
+        if let Some(sample) = self.observer.recent.borrow().sample(self.observer.feed.active().epoch()) {
+            request.topics[0].partitions = vec![sample];
+        }
+        request
+    }
+
+    async fn send_fetch(&self, request: &FetchRequest, cached_peer: Option<Peer>) -> Fetched {
         let active = self.observer.feed.active();
         let client_id = || format!("raft-client-{}", self.observer.node_id);
         let peer_at = |address| Peer::new(address, client_id(), &active.credentials);
         let address = active.fetch_address();
         let others = active.alternatives_to(&address).into_iter().map(peer_at).collect();
         let first = cached_peer.filter(|peer| *peer.address() == address).unwrap_or_else(|| peer_at(address));
-        fetch_from_any(&self.request(), first, others).await
+        fetch_from_any(request, first, others).await
     }
 
     async fn handle_response(
@@ -199,6 +241,7 @@ impl Fetcher {
                 SnapshotId { offset: partition.snapshot_id.end_offset, epoch: partition.snapshot_id.epoch };
             self.observer.install_snapshot(peer, id).await?;
             self.backlog = Backlog::default();
+            self.observer.recent.take();
             Ok(())
         } else if partition.diverging_epoch.end_offset >= 0 {
             self.truncate(partition.diverging_epoch.epoch, partition.diverging_epoch.end_offset).await
@@ -268,6 +311,7 @@ impl Fetcher {
         decoded.retain(|(offset, _)| *offset < end_offset);
         self.observer.feed.append(decoded);
         self.observer.feed.commit(partition.high_watermark.min(end_offset));
+        self.observer.recent.borrow_mut().commit(partition.high_watermark.min(end_offset));
         result
     }
 
@@ -292,6 +336,7 @@ impl Fetcher {
                 return Err(FetchError::Diverged(why));
             }
             reader.batch(&batch, None).await?;
+            self.observer.recent.borrow_mut().push(BatchId::of(&batch, self.end().1));
             self.backlog.push(&batch);
             self.observer.feed.raise_kraft_version(reader.quorum.level());
             self.observer.feed.record_progress();
@@ -331,6 +376,7 @@ impl Fetcher {
         // Drop pending records even after an error, because truncation can fail after removing them from the
         // log.
         observer.feed.truncate(self.end().0);
+        observer.recent.borrow_mut().truncate(self.end().0);
         Ok(truncated?)
     }
 }

@@ -256,6 +256,9 @@ impl QuorumDriver {
                     self.store.read_records(read.offset, read.bytes_max).await.inspect_err(|error| {
                         self.report
                             .warn(&format!("failed to read the metadata log for another node: {error}"));
+                        if !error.is_transient() {
+                            self.store.maintenance.record_unreadable(read.offset);
+                        }
                     });
                 self.responses.fulfil(token, Ok(read.into_response(records.ok())));
             }
@@ -298,6 +301,7 @@ impl QuorumDriver {
             voter_ids: quorum.voters().iter().map(|voter| voter.voter_id).collect(),
             is_sole_voter: quorum.is_sole_voter(),
             is_taking_over: self.is_taking_over.get(),
+            is_incomplete: quorum.is_incomplete(),
         }
     }
 
@@ -362,7 +366,7 @@ impl QuorumDriver {
         self.committed.feed().record_progress();
         let loaded = match self.store.write_snapshot(id, position, bytes).await {
             Ok(()) if !is_last => return Ok(Input::SnapshotWritten),
-            Ok(()) => self.store.finish_snapshot().await,
+            Ok(()) => self.store.finish_snapshot(|it| self.quorum().check_snapshot(it)).await,
             Err(error) => Err(error),
         };
         let (controller, quorum) = match loaded {
@@ -414,7 +418,7 @@ impl QuorumDriver {
     fn update_feed(&self) {
         let (quorum, feed) = (self.quorum(), self.committed.feed());
         let leadership = quorum.leadership();
-        match leadership.leader_id.zip(quorum.leader_address()) {
+        match leadership.leader_id.zip(quorum.verified_leader_address()) {
             Some((id, address)) => {
                 let address = Address { host: address.host, port: address.port };
                 feed.active().update_leader(id, leadership.epoch, Some(address));

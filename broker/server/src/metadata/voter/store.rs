@@ -7,6 +7,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use cluster::controller::{Controller, Settings};
 use cluster::metadata::{MetadataRecord, control};
+use cluster::quorum::BatchId;
 use protocol::records::batch::batches;
 use reactor::host;
 use storage::Error;
@@ -14,6 +15,7 @@ use storage::disk::{Class, Disk, File, Mode, Sync};
 use storage::format::{BALLAST, METADATA_LOG};
 use storage::log::{AppendError, Log, Offsets, ReadOutcome, Stamp};
 
+use crate::metadata::last_committed::LastCommittedFile;
 use crate::metadata::maintenance::MetadataMaintenance;
 use crate::metadata::quorum_state::{Ballot, QuorumState};
 use crate::metadata::reader::MetadataReader;
@@ -26,6 +28,7 @@ pub(super) struct MetadataStore {
     pub(super) maintenance: MetadataMaintenance,
     /// What `quorum-state` holds.
     quorum_state: Cell<QuorumState>,
+    last_committed: LastCommittedFile,
     /// The snapshot that is being fetched.
     download: RefCell<Option<(SnapshotId, Rc<dyn File>)>>,
     cluster_id: String,
@@ -45,6 +48,7 @@ impl MetadataStore {
             log,
             maintenance,
             quorum_state: Cell::new(quorum_state),
+            last_committed: LastCommittedFile::default(),
             download: RefCell::default(),
             cluster_id: node.cluster_id.clone(),
             settings: node.settings.clone(),
@@ -62,6 +66,10 @@ impl MetadataStore {
     pub(super) async fn persist(&self, ballot: &Ballot) -> Result<(), Error> {
         self.quorum_state.set(self.quorum_state.get().write_ballot(&*self.disk, ballot).await?);
         Ok(())
+    }
+
+    pub(super) async fn record_committed(&self, batch: Option<BatchId>) {
+        self.last_committed.update(&*self.disk, batch).await;
     }
 
     /// Appends batches that have their offsets. After an error, some of them may remain in the log.
@@ -140,8 +148,11 @@ impl MetadataStore {
         Ok(file.write_at(position, bytes, Sync::Later, Class::Append).await.map_err(failed)?)
     }
 
-    /// Loads the fetched snapshot, and gives it its final name if it is valid.
-    pub(super) async fn finish_snapshot(&self) -> Result<(Controller, control::Quorum), ControllerError> {
+    /// Loads the fetched snapshot, and gives it its final name if it is valid and passes `check`.
+    pub(super) async fn finish_snapshot(
+        &self,
+        check: impl Fn(&control::Quorum) -> Result<(), String>,
+    ) -> Result<(Controller, control::Quorum), ControllerError> {
         let (id, file) = self.download.borrow().clone().expect("a download starts at position 0");
         let (path, unfinished) = (id.path(), id.unfinished_path());
         let failed = |error| Error::io(&path, error);
@@ -152,6 +163,7 @@ impl MetadataStore {
             reader.file(&*self.disk, &unfinished, id.offset - 1).await?;
             reader.quorum
         };
+        check(&quorum).map_err(|why| ControllerError::Record { offset: id.offset, why })?;
         self.disk.rename(&unfinished, &path).await.map_err(failed)?;
         self.disk.sync_dir(METADATA_LOG).await.map_err(failed)?;
         self.download.take();

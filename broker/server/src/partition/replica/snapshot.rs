@@ -39,6 +39,7 @@ impl Partition {
             isr: RefCell::new(snapshot.isr),
             image: image.clone(),
             lag_max_ms: snapshot.lag_max_ms,
+            is_abandoned: Cell::new(false),
         }));
     }
 

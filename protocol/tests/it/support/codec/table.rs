@@ -213,6 +213,8 @@ pub(crate) const MESSAGES: &[Codec] = &[
     codec::<RemoveUserScramCredentialRecord>(),
     codec::<RenewDelegationTokenRequest>(),
     codec::<RenewDelegationTokenResponse>(),
+    codec::<ReportLogsRequest>(),
+    codec::<ReportLogsResponse>(),
     codec::<RequestHeader>(),
     codec::<ResponseHeader>(),
     codec::<RestConsumerRequest>(),
