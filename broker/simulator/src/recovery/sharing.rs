@@ -63,14 +63,24 @@ pub fn run(seed: u64, is_verbose: bool) -> u64 {
                 expects_errors = true;
             }
             run.start(1 + random.below(6) as usize);
-            let unexpected = run.unjustified(&errors);
+            let ends: Vec<i64> = (0..PARTITIONS).map(|index| run.acknowledged_end(index)).collect();
             run.verify(PARTITIONS);
+            let unexpected = unjustified(&errors, &ends);
             assert!(expects_errors || unexpected.is_empty(), "{unexpected:?}");
             assert!(expects_errors || errors.last_text().is_none(), "{:?}", errors.last_text());
         }
         run.node.crash(Crash::Killed);
         run.world.digest()
     })
+}
+
+/// Takes the errors about partitions, except those that a torn write justifies.
+fn unjustified(errors: &ErrorLog, acknowledged_ends: &[i64]) -> Vec<ErrorLine> {
+    let of_partition = |(index, end): (usize, &i64)| {
+        let (lines, end) = (errors.take(&format!("{TOPIC}-{index}")), *end);
+        lines.into_iter().filter(move |line| !is_doubt_justified(line, end))
+    };
+    acknowledged_ends.iter().enumerate().flat_map(of_partition).collect()
 }
 
 fn settings(is_synced: bool, random: &mut Random) -> Vec<String> {
@@ -166,16 +176,9 @@ impl Run {
         self.node.disk.set_capacity(DISK_BYTES);
     }
 
-    /// Takes the errors about partitions, except those that a torn write justifies.
-    fn unjustified(&self, errors: &ErrorLog) -> Vec<ErrorLine> {
-        let mut lines = Vec::new();
-        for index in 0..PARTITIONS {
-            let last = self.acknowledged.range((index, 0)..(index + 1, 0)).next_back();
-            let end = last.map_or(0, |((_, offset), _)| offset + 1);
-            let taken = errors.take(&format!("{TOPIC}-{index}"));
-            lines.extend(taken.into_iter().filter(|line| !is_doubt_justified(line, end)));
-        }
-        lines
+    fn acknowledged_end(&self, index: i32) -> i64 {
+        let last = self.acknowledged.range((index, 0)..(index + 1, 0)).next_back();
+        last.map_or(0, |((_, offset), _)| offset + 1)
     }
 
     fn verify(&mut self, partitions: i32) {
