@@ -43,4 +43,5 @@ mod vec_pool;
 
 pub use auth::tls_keys::ssl_settings;
 pub use error::ServerError;
+pub use partition::set_aside::TRUNCATED_PREFIX;
 pub use shutdown::stop;

@@ -220,7 +220,8 @@ impl Quorum {
     }
 
     fn verify(&mut self, response: &PartitionData) -> Result<(), String> {
-        self.log.recent.compare(response).map_err(|why| format!("{why}. {OTHER_HISTORY_ADVICE}"))?;
+        let leader = (self.election.epoch, self.election.leader_id);
+        self.log.recent.verify(leader, response).map_err(|why| format!("{why}. {OTHER_HISTORY_ADVICE}"))?;
         self.record_contact();
         if let State::Follower(follower) = &mut self.state {
             follower.is_verified = true;

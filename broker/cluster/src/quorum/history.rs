@@ -33,11 +33,19 @@ impl BatchId {
 pub struct RecentBatches {
     batches: VecDeque<BatchId>,
     committed_offset: i64,
+    /// The epoch and the id of the last leader whose log differed.
+    rejected: Option<(i32, Option<i32>)>,
 }
 
 impl RecentBatches {
     pub fn push(&mut self, batch: BatchId) {
         self.batches.push_back(batch);
+    }
+
+    /// Adds a batch that a snapshot has replaced, since the log may have no other.
+    pub(super) fn prepend_committed(&mut self, batch: BatchId) {
+        self.batches.push_front(batch);
+        self.commit(batch.end_offset);
     }
 
     pub fn commit(&mut self, offset: i64) {
@@ -72,6 +80,18 @@ impl RecentBatches {
             last_fetched_epoch: batch.previous_epoch.min(epoch),
             ..FetchPartition::default()
         })
+    }
+
+    /// Like [`Self::compare`], but a leader that was rejected does not pass by trimming the batch.
+    pub(super) fn verify(
+        &mut self,
+        leader: (i32, Option<i32>),
+        response: &PartitionData,
+    ) -> Result<(), String> {
+        if self.rejected == Some(leader) && response.snapshot_id.end_offset >= 0 {
+            return Err("its log differed before a snapshot replaced it".to_owned());
+        }
+        self.compare(response).inspect_err(|_| self.rejected = Some(leader))
     }
 
     /// Checks the leader's response to [`Self::sample`]. A leader that has trimmed the batch passes.

@@ -93,6 +93,8 @@ impl LogIndex {
             self.recent.commit(batch.end_offset);
         } else if self.end_offset < batch.end_offset {
             self.completeness = Completeness::Incomplete;
+        } else if batch.end_offset <= self.start.end_offset {
+            self.recent.prepend_committed(batch);
         }
     }
 

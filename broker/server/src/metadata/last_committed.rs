@@ -7,6 +7,8 @@ use std::io;
 use bytes::{Buf, BufMut};
 use cluster::quorum::BatchId;
 use protocol::crc32c::crc32c;
+use reactor::host;
+use reactor::log_limit::LogLimit;
 use storage::checkpoint::read_small_file;
 use storage::disk::{Class, Disk, Mode, Sync};
 use storage::format::METADATA_LOG;
@@ -18,6 +20,7 @@ const BYTES: usize = 36;
 #[derive(Default)]
 pub(super) struct LastCommittedFile {
     written: Cell<Option<BatchId>>,
+    failure_log: LogLimit,
 }
 
 impl LastCommittedFile {
@@ -32,7 +35,9 @@ impl LastCommittedFile {
         match write(disk, batch).await {
             Ok(()) => self.written.set(Some(batch)),
             Err(error) => {
-                tracing::debug!(%error, "failed to record the committed offset of the metadata log")
+                if let Some(suppressed) = self.failure_log.admit(host().now_ns()) {
+                    tracing::warn!(%error, suppressed, "failed to record the committed offset of the metadata log");
+                }
             }
         }
     }

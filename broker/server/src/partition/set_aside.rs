@@ -9,7 +9,8 @@ use reactor::host;
 use storage::disk::{Class, Disk, Mode, Sync};
 use storage::log::{Log, LogIdentity, ReadOutcome};
 
-const PREFIX: &str = "millstream-truncated-";
+/// How the names of the copies start.
+pub const TRUNCATED_PREFIX: &str = "millstream-truncated-";
 const READ_BYTES: usize = 1 << 20;
 
 /// Copies the batches from `offset` on, and returns the name of the file.
@@ -19,7 +20,8 @@ pub(super) async fn copy(
     log: &Rc<Log>,
     offset: i64,
 ) -> io::Result<String> {
-    let name = format!("{PREFIX}{}-{}-{}-{offset:020}.log", host().wall_ms(), id.topic_id, id.partition);
+    let name =
+        format!("{TRUNCATED_PREFIX}{}-{}-{}-{offset:020}.log", host().wall_ms(), id.topic_id, id.partition);
     let written = write(disk, &name, log, offset.max(log.local_start_offset())).await;
     if written.is_err() {
         let _ = disk.remove(&name).await;
@@ -53,8 +55,10 @@ async fn write(disk: &dyn Disk, name: &str, log: &Rc<Log>, mut offset: i64) -> i
 /// Removes the copies that are older than `grace_ms`. A failure is retried by the next call.
 pub(crate) async fn expire(disk: &dyn Disk, grace_ms: i64) {
     for entry in disk.list("").await.unwrap_or_default() {
-        let created_ms =
-            entry.name.strip_prefix(PREFIX).and_then(|it| it.split('-').next()?.parse::<i64>().ok());
+        let created_ms = entry
+            .name
+            .strip_prefix(TRUNCATED_PREFIX)
+            .and_then(|it| it.split('-').next()?.parse::<i64>().ok());
         if created_ms.is_some_and(|it| host().wall_ms().saturating_sub(it) > grace_ms)
             && !entry.is_dir
             && disk.remove(&entry.name).await.is_ok()

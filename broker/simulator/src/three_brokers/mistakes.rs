@@ -9,6 +9,8 @@ use protocol::ids::Uuid;
 use protocol::messages::ProduceResponse;
 use protocol::records::batch::{BatchHeader, batches};
 use protocol::records::builder::BatchBuilder;
+use protocol::records::record::records;
+use reactor::host;
 use storage::format::METADATA_LOG;
 
 use super::{FREQUENT_SNAPSHOTS, Run, SHORT_SESSIONS};
@@ -60,7 +62,7 @@ struct Scenario {
     run: Run,
     /// The index of the node that the mistake is made on, among the brokers or the controllers.
     victim: usize,
-    /// The acknowledged records are numbered by their timestamps, from 0 to this.
+    /// The acknowledged records are numbered by their values, from 0 to this.
     acknowledged: i64,
 }
 
@@ -95,9 +97,7 @@ impl Scenario {
         let choices = if is_dynamic { 2 } else { 3 };
         let voters = [Voters::Dynamic, Voters::AutoJoin, Voters::Static][random.below(choices) as usize];
         let mut settings = SHORT_SESSIONS.to_vec();
-        // A log that ends at its snapshot has no batch to compare with a new founder's; see controllers.md.
-        let has_snapshots = |_: &&&str| random.one_in(3) && mistake != Mistake::FoundAgain;
-        settings.extend(FREQUENT_SNAPSHOTS.iter().filter(has_snapshots));
+        settings.extend(FREQUENT_SNAPSHOTS.iter().filter(|_| random.one_in(3)));
         world.trace(format_args!("{mistake:?} {layout:?} {voters:?} {settings:?}"));
         world.end_outliers();
         let mut run = Run::of(world, Topology::new(layout, voters), &settings);
@@ -224,9 +224,9 @@ impl Scenario {
         self.settle();
         self.write();
         let brokers = self.brokers();
-        let read = async move { retry_until_ok(async || read_timestamps(&brokers).await).await };
-        let timestamps = self.run.clients.wait_for("the records", read);
-        let lost = (0..self.acknowledged).find(|number| !timestamps.contains(number));
+        let read = async move { retry_until_ok(async || read_numbers(&brokers).await).await };
+        let numbers = self.run.clients.wait_for("the records", read);
+        let lost = (0..self.acknowledged).find(|number| !numbers.contains(number));
         assert_eq!(lost, None, "an acknowledged record is lost");
         self.run.eventually(|run| run.all_nodes().find_map(|node| run.metadata().difference_at(node)));
         self.run.check_metadata_logs();
@@ -262,7 +262,7 @@ impl Scenario {
 
     fn write(&mut self) {
         let (brokers, number) = (self.brokers(), self.acknowledged);
-        let writing = async move { retry_until_ok(async || write(&brokers, number).await).await };
+        let writing = async move { retry_until_ok(async || write(&brokers, TOPIC, number).await).await };
         self.run.clients.wait_for("an acknowledgement", writing);
         self.acknowledged += 1;
     }
@@ -301,27 +301,28 @@ impl Scenario {
     }
 }
 
-async fn write(brokers: &[SocketAddr], number: i64) -> io::Result<()> {
+pub(super) async fn write(brokers: &[SocketAddr], name: &'static str, number: i64) -> io::Result<()> {
     let mut batch = BatchBuilder::new(BatchHeader::default());
-    batch.append(number, None, Some(b"value"), &[]).expect("it is small");
-    let request = produce_request((TOPIC, 0), batch.build().expect("it is small").into());
-    let mut client = Client::connect_to_leader(brokers, (TOPIC, 0), &mut 0, "writer").await?;
+    batch.append(host().wall_ms(), None, Some(&number.to_be_bytes()), &[]).expect("it is small");
+    let request = produce_request((name, 0), batch.build().expect("it is small").into());
+    let mut client = Client::connect_to_leader(brokers, (name, 0), &mut 0, "writer").await?;
     let response: ProduceResponse = client.call(9, &request).await?;
     check_error_code(response.responses[0].partition_responses[0].error_code)
 }
 
-async fn read_timestamps(brokers: &[SocketAddr]) -> io::Result<Vec<i64>> {
+pub(super) async fn read_numbers(brokers: &[SocketAddr]) -> io::Result<Vec<i64>> {
     let mut client = Client::connect_to_leader(brokers, (TOPIC, 0), &mut 0, "reader").await?;
-    let (mut timestamps, mut position) = (Vec::new(), 0);
+    let (mut numbers, mut position) = (Vec::new(), 0);
     loop {
         let found = fetch_once(&mut client, &fetch_request((TOPIC, 0), position, 0)).await?;
         check_error_code(found.error_code)?;
         for batch in batches(found.records.as_deref().unwrap_or_default()).map_while(Result::ok) {
-            timestamps.push(batch.max_timestamp());
+            let values = records(batch.records_bytes(), batch.count()).filter_map(|it| it.ok()?.value);
+            numbers.extend(values.filter_map(|it| Some(i64::from_be_bytes(it.try_into().ok()?))));
             position = batch.next_offset();
         }
         if position >= found.high_watermark {
-            return Ok(timestamps);
+            return Ok(numbers);
         }
     }
 }

@@ -148,7 +148,9 @@ fn find(dir: &Path, files: &mut Vec<PathBuf>) -> Result<(), Failure> {
     for path in list_dir(dir)? {
         if path.is_dir() {
             find(&path, files)?;
-        } else if kind(&path).is_some() && !file_name(&path).starts_with(KEPT_PREFIX) {
+        } else if kind(&path).is_some()
+            && ![KEPT_PREFIX, server::TRUNCATED_PREFIX].iter().any(|it| file_name(&path).starts_with(it))
+        {
             files.push(path);
         }
     }
@@ -184,6 +186,7 @@ fn kind(path: &Path) -> Option<Kind> {
             Some(Kind::Small(Small::Text))
         }
         _ if parse_file_name(name).is_some() || name.starts_with(KEPT_PREFIX) => Some(Kind::CommitLog),
+        _ if name.starts_with(server::TRUNCATED_PREFIX) => Some(Kind::Batches),
         _ => metadata_snapshot(name).map(|_| Kind::Batches),
     }
 }

@@ -254,6 +254,10 @@ impl QuorumDriver {
             Effect::RespondWithRecords { token, read } => {
                 let records =
                     self.store.read_records(read.offset, read.bytes_max).await.inspect_err(|error| {
+                        // A snapshot has just replaced the records, and the next fetch is sent there.
+                        if matches!(error, storage::Error::OutOfRange { .. }) {
+                            return;
+                        }
                         self.report
                             .warn(&format!("failed to read the metadata log for another node: {error}"));
                         if !error.is_transient() {
