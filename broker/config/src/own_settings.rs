@@ -56,7 +56,8 @@ table! {
         "How long an operation on a data directory may take. Beyond that its disk counts as hung: the broker \
          is not ready, and leaves that disk's partitions to other replicas.") => DISK_TIMEOUT_MS: u64, disk_timeout_ms;
     node("grace_period_ms", Long, Text("604800000"), AtLeast(0), Medium, Honoured,
-        "How long a follower keeps a copy of truncated records that may have been acknowledged.") => GRACE_PERIOD_MS: i64, grace_period_ms;
+        "How long data is kept that only looks obsolete: truncated records that may have been acknowledged, \
+         remote segments that are abandoned, orphaned or of an unknown topic, and older backups.") => GRACE_PERIOD_MS: i64, grace_period_ms;
     node("auto_balance", Boolean, Text("false"), Any, Medium, Honoured,
         "Whether this node, while it is the active controller, reassigns partitions so that all brokers have \
          their share of replicas and leaders.") => AUTO_BALANCE: bool;
@@ -123,13 +124,16 @@ table! {
          authentication. Whoever reaches it can then do what anonymous clients can.") => CONSOLE_ALLOW_ANONYMOUS: bool;
     node("tier_upload_bytes", Long, Text("67108864"), AtLeast(1), Low, Honoured,
         "Memory for segments that are being copied to the object store, for all cores together.") => TIER_UPLOAD_BYTES: usize;
+    node("tier_upload_interval_ms", Long, Text("3600000"), AtLeast(0), Medium, Honoured,
+        "How long a tiered partition's active segment may hold a record before it is rolled, so that it can be \
+         copied. A lower `segment.ms` applies instead. 0 disables both.") => TIER_UPLOAD_INTERVAL_MS: Duration;
     node("tier_backup_interval_ms", Long, Text("300000"), AtLeast(0), Low, Honoured,
         "How often committed offsets are backed up to the object store. Changes of topics, schemas, users and \
          ACLs follow within `remote.log.manager.task.interval.ms`. 0 disables the backup.") => TIER_BACKUP_INTERVAL_MS: Duration;
     node("tier_sweep_interval_ms", Long, Text("21600000"), AtLeast(0), Low, Honoured,
         "How often the object store is searched for orphaned objects; 0 disables the sweep.") => TIER_SWEEP_INTERVAL_MS: Duration;
     node("tier_sweep_min_age_ms", Long, Text("86400000"), AtLeast(0), Low, Honoured,
-        "The age from which an orphaned object is deleted.") => TIER_SWEEP_MIN_AGE_MS: Duration;
+        "The age from which an orphaned object is deleted. A complete segment waits for `grace_period_ms` too.") => TIER_SWEEP_MIN_AGE_MS: Duration;
     core("tail_cache_bytes", Long, Text("33554432"), AtLeast(1 << 20), High, Honoured,
         "Memory per core for caching the newest records, from which consumers at the end of a log are served.")
         => TAIL_CACHE_BYTES: usize;

@@ -8,7 +8,7 @@ use cluster::quota::Window;
 use cluster::tiering_settings::{self, TOPIC_ENABLE};
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use tiering::metadata::METADATA_TOPIC;
-use tiering::store::config::{Location, StoreConfig};
+use tiering::store::config::{DiskCacheConfig, Location, StoreConfig};
 
 use super::keys::*;
 use super::own_settings::PLUGIN_SETTINGS;
@@ -26,6 +26,8 @@ pub struct TieringConfig {
     pub sweep_interval: Option<Duration>,
     pub sweep_min_age: Duration,
     pub backup_interval: Option<Duration>,
+    pub upload_interval: Option<Duration>,
+    pub grace_period: Duration,
     pub copy_window: Window,
     pub fetch_window: Window,
     pub chunk_bytes: usize,
@@ -74,13 +76,15 @@ impl TieringConfig {
         )?;
         let interval = |name| Some(duration(values, name)).filter(|it| !it.is_zero());
         Ok(Some(Self {
-            store: store(values, sources)?,
+            store: StoreConfig { disk_cache: disk_cache(values, warnings), ..store(values, sources)? },
             task_interval: duration(values, REMOTE_LOG_MANAGER_TASK_INTERVAL_MS),
             retry_backoff: duration(values, REMOTE_LOG_MANAGER_TASK_RETRY_BACKOFF_MS),
             retry_backoff_max: duration(values, REMOTE_LOG_MANAGER_TASK_RETRY_BACKOFF_MAX_MS),
             sweep_interval: interval(TIER_SWEEP_INTERVAL_MS),
             sweep_min_age: duration(values, TIER_SWEEP_MIN_AGE_MS),
             backup_interval: interval(TIER_BACKUP_INTERVAL_MS),
+            upload_interval: interval(TIER_UPLOAD_INTERVAL_MS),
+            grace_period: Duration::from_millis(values.get(GRACE_PERIOD_MS).unsigned_abs()).min(DURATION_MAX),
             copy_window: window(
                 values,
                 REMOTE_LOG_MANAGER_COPY_QUOTA_WINDOW_NUM,
@@ -92,7 +96,7 @@ impl TieringConfig {
                 REMOTE_LOG_MANAGER_FETCH_QUOTA_WINDOW_SIZE_SECONDS,
             ),
             chunk_bytes: values.get(RSM_CONFIG_CHUNK_SIZE),
-            chunk_cache_bytes: chunk_cache_bytes(values, warnings),
+            chunk_cache_bytes: chunk_cache_bytes(values),
             index_cache_bytes: cache_bytes(values, RSM_CONFIG_FETCH_INDEXES_CACHE_SIZE),
             prefetch_bytes: values.get(RSM_CONFIG_FETCH_CHUNK_CACHE_PREFETCH_MAX_SIZE),
             upload_bytes: values.get(TIER_UPLOAD_BYTES),
@@ -228,14 +232,26 @@ fn default_root(values: &Values) -> PathBuf {
     root.into()
 }
 
-/// A size that was chosen for a disk could exceed the machine's memory.
-fn chunk_cache_bytes(values: &Values, warnings: &mut Vec<String>) -> usize {
-    let name = RSM_CONFIG_FETCH_CHUNK_CACHE_SIZE;
-    if values.get(RSM_CONFIG_FETCH_CHUNK_CACHE_CLASS).is_some_and(|class| class.contains("Disk")) {
-        warnings.push(format!("ignored, chunks are cached in memory and not on disk: {name}"));
-        return name.default_value() as usize;
+fn has_disk_cache(values: &Values) -> bool {
+    values.get(RSM_CONFIG_FETCH_CHUNK_CACHE_CLASS).is_some_and(|class| class.contains("Disk"))
+}
+
+fn disk_cache(values: &Values, warnings: &mut Vec<String>) -> Option<DiskCacheConfig> {
+    let (class, path) = (RSM_CONFIG_FETCH_CHUNK_CACHE_CLASS, RSM_CONFIG_FETCH_CHUNK_CACHE_PATH);
+    let bytes = cache_bytes(values, RSM_CONFIG_FETCH_CHUNK_CACHE_SIZE) as u64;
+    match (has_disk_cache(values), values.get(path).filter(|it| !it.is_empty())) {
+        (true, Some(path)) => return Some(DiskCacheConfig { path: path.into(), bytes }),
+        (true, None) => warnings.push(format!("ignored, `{path}` is not set: {class}")),
+        (false, Some(_)) => warnings.push(format!("ignored, `{class}` is not DiskChunkCache: {path}")),
+        (false, None) => {}
     }
-    cache_bytes(values, name)
+    None
+}
+
+/// A size that was chosen for a disk could exceed the machine's memory.
+fn chunk_cache_bytes(values: &Values) -> usize {
+    let name = RSM_CONFIG_FETCH_CHUNK_CACHE_SIZE;
+    if has_disk_cache(values) { name.default_value() as usize } else { cache_bytes(values, name) }
 }
 
 /// For Aiven's plug-in, -1 is no limit.

@@ -214,6 +214,7 @@ impl Metrics {
             Source::Tier(read) if state.tier.is_some() => {
                 Some((metric.name, Number::Integer(read(&self.tier))))
             }
+            Source::TierGauge(read) => Some((metric.name, Number::Integer(read(state.tier.as_ref()?)))),
             Source::TierSum(read) => Some((metric.name, Number::Integer(state.tier.as_ref()?.sum(read)?))),
             _ => None,
         });

@@ -4,6 +4,7 @@
 
 use std::rc::Rc;
 
+use cluster::metadata::MetadataRecord;
 use tiering::store::Store;
 
 use crate::auto_creation::AutoCreation;
@@ -14,8 +15,10 @@ use crate::metadata::ControllerClient;
 use crate::partition::partitions::Partitions;
 
 mod backup;
+mod clearance;
 pub mod cluster_backup;
 mod copier;
+mod copy_check;
 mod error;
 mod expiry;
 mod gaps;
@@ -23,6 +26,7 @@ mod leader_tasks;
 mod led_partition;
 mod local_retention;
 pub(crate) mod metadata;
+mod missing_copies;
 mod monitor;
 mod ownership;
 mod quota;
@@ -30,14 +34,16 @@ mod reader;
 pub(crate) mod remote_prefix;
 mod remote_storage;
 pub(crate) mod status;
-mod store_probe;
+mod store_check;
 mod sweeper;
 mod topic_deletion;
+mod waiting;
 
 use backup::BackupWriter;
+use clearance::Clearance;
+use copy_check::CopyCheck;
 use gaps::GapChecker;
 use leader_tasks::LeaderTasks;
-pub(crate) use led_partition::await_current_image;
 use local_retention::LocalRetention;
 use metadata::TierMetadata;
 use monitor::TierMonitor;
@@ -46,7 +52,8 @@ use reader::TierReader;
 use remote_prefix::PrefixLoader;
 use remote_storage::RemoteStorage;
 use status::TierStatus;
-use store_probe::StoreProbe;
+use store_check::StoreCheck;
+pub(crate) use waiting::await_current_image;
 
 /// Exists only on a broker that has tiered storage enabled.
 pub(crate) struct Tier {
@@ -54,6 +61,7 @@ pub(crate) struct Tier {
     pub(crate) metadata: Rc<TierMetadata>,
     pub(crate) prefixes: Rc<PrefixLoader>,
     local_retention: Rc<LocalRetention>,
+    store_check: Rc<StoreCheck>,
     leader_tasks: Rc<LeaderTasks>,
     backup: Rc<BackupWriter>,
     reader: Rc<TierReader>,
@@ -71,18 +79,43 @@ impl Tier {
     ) -> Rc<Self> {
         let status = Rc::new(TierStatus::default());
         let metadata = Rc::new(TierMetadata::new(context, partitions, controller, auto_creation, brokers));
-        let ownership = Rc::new(Ownership::new(context, &store, &metadata));
-        let remote = RemoteStorage::new(context, &store, &status, &metadata, &ownership);
+        let (prefixes, clearance) = (PrefixLoader::new(&store, &metadata), Clearance::new(context));
+        let ownership = Rc::new(Ownership::new(context, &store, &metadata, &clearance));
+        let remote = Rc::new(RemoteStorage::new(context, &store, &status, &metadata, &ownership));
         let gaps = GapChecker::new(context, brokers, &metadata, &status);
-        let leader_tasks = Rc::new(LeaderTasks::new(remote, partitions, &gaps));
+        let (store_check, copy_check) =
+            (StoreCheck::new(&remote, &prefixes, &clearance), CopyCheck::new(&remote));
+        let leader_tasks = Rc::new(LeaderTasks::new(remote, partitions, &gaps, &clearance, &store_check));
         let backup = BackupWriter::new(context, &store, &ownership, &status);
-        let reader = TierReader::install(context, partitions, &store, &metadata, &status);
+        let reader = TierReader::install(context, partitions, &store, &metadata, &prefixes, &status);
         let monitor = TierMonitor::new(context, partitions, &metadata, &status);
-        let prefixes = PrefixLoader::new(&store, &metadata);
-        let probe = StoreProbe::new(context.config.node_id, &store, &status);
         let local_retention =
-            LocalRetention::new(context, partitions, &metadata, &prefixes, probe, gaps, &status);
-        Rc::new(Self { status, metadata, reader, prefixes, local_retention, leader_tasks, backup, monitor })
+            LocalRetention::new(context, partitions, &metadata, &prefixes, copy_check, gaps, &status);
+        Rc::new(Self {
+            status,
+            metadata,
+            reader,
+            prefixes,
+            local_retention,
+            store_check,
+            leader_tasks,
+            backup,
+            monitor,
+        })
+    }
+
+    /// Call this before the image changes.
+    pub(crate) fn on_metadata_record(&self, record: &MetadataRecord) {
+        if let (MetadataRecord::RemoveTopic(removal), Some(deletion)) =
+            (record, &self.leader_tasks.topic_deletion)
+        {
+            deletion.record_removal(removal.topic_id);
+        }
+    }
+
+    /// The image has the records of earlier runs, and none of this one.
+    pub(crate) fn on_replayed_metadata(&self) {
+        self.store_check.on_replayed_metadata();
     }
 
     pub(crate) fn register_components(self: &Rc<Self>) {

@@ -215,7 +215,7 @@ impl Upload for NodeUpload {
     }
 }
 
-fn result_of<T>(mut future: StoreFuture<T>) -> Result<T, StoreError> {
+pub(crate) fn result_of<T>(mut future: StoreFuture<T>) -> Result<T, StoreError> {
     match future.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(result) => result,
         Poll::Pending => unreachable!("the memory store completes at once"),

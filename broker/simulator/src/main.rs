@@ -9,7 +9,7 @@ use simulator::performance::sweep;
 use simulator::{quorum, recovery, single_broker, three_brokers};
 
 const USAGE: &str =
-    "usage: simulator single[-queue|-tier]|three[-queue|-tier]|mistakes|recovery|sharing|quorum COUNT [FIRST_SEED]
+    "usage: simulator single[-queue|-tier]|three[-queue|-tier]|[tier-]mistakes|recovery|sharing|quorum COUNT [FIRST_SEED]
   cargo run -p simulator -- single 1000     # a thousand runs of a single broker
   cargo run -p simulator -- three-queue 50  # three brokers, with a share group among the clients
   cargo run -p simulator -- three-tier 50   # three brokers, with tiered topics and a faulty object store
@@ -51,6 +51,9 @@ fn run_seeds(arguments: &[String]) -> ExitCode {
         Some("single-queue") => &mut |seed, is_traced| _ = single_broker::run_with_queue(seed, is_traced),
         Some("three-queue") => &mut |seed, is_traced| _ = three_brokers::run_with_queue(seed, is_traced),
         Some("single-tier") => &mut |seed, is_traced| _ = single_broker::run_with_tier(seed, is_traced),
+        Some("tier-mistakes") => {
+            &mut |seed, is_traced| _ = three_brokers::tier_mistakes::run(seed, is_traced)
+        }
         Some("three-tier") => &mut |seed, is_traced| _ = three_brokers::run_with_tier(seed, is_traced),
         Some("mistakes") => &mut |seed, is_traced| _ = three_brokers::mistakes::run(seed, is_traced),
         Some("recovery") => &mut |seed, is_traced| _ = recovery::run(seed, is_traced),

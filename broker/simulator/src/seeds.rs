@@ -15,9 +15,10 @@ const SINGLE_BROKER_SEEDS: u64 = 150;
 const THREE_BROKERS_SEEDS: u64 = 40;
 const SINGLE_BROKER_QUEUE_SEEDS: u64 = 20;
 const THREE_BROKERS_QUEUE_SEEDS: u64 = 6;
-const SINGLE_BROKER_TIER_SEEDS: u64 = 3;
-const THREE_BROKERS_TIER_SEEDS: u64 = 2;
+const SINGLE_BROKER_TIER_SEEDS: u64 = 12;
+const THREE_BROKERS_TIER_SEEDS: u64 = 4;
 const MISTAKES_SEEDS: u64 = 32;
+const TIER_MISTAKES_SEEDS: u64 = 60;
 const RECOVERY_SEEDS: u64 = 150;
 const SHARING_SEEDS: u64 = 30;
 const QUORUM_SEEDS: u64 = 200;
@@ -100,6 +101,11 @@ fn tiering_invariants_hold_on_three_brokers() {
 #[test]
 fn mistakes_of_an_operator_destroy_nothing() {
     (0..2).for_each(|half| run_seeds(three_brokers::mistakes::run, MISTAKES_SEEDS, half));
+}
+
+#[test]
+fn mistakes_of_an_operator_destroy_no_remote_record() {
+    (0..2).for_each(|half| run_seeds(three_brokers::tier_mistakes::run, TIER_MISTAKES_SEEDS, half));
 }
 
 fn run_recovery_seeds(half: u64) {

@@ -5,6 +5,7 @@ mod faults;
 mod liveness;
 pub mod mistakes;
 mod operations;
+pub mod tier_mistakes;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

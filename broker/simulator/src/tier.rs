@@ -62,7 +62,7 @@ impl Tier {
     /// Gives a bucket to brokers that have not started yet.
     pub(crate) fn new(world: &World, brokers: &mut [Node]) -> Self {
         let (bucket, mut random) = (Bucket::new(world), world.fork_random());
-        let mut settings = Vec::from(FREQUENT_SWEEPS);
+        let mut settings = [&FREQUENT_SWEEPS[..], &["grace_period_ms=20000"]].concat();
         for (one_in, setting) in [
             (2, "follower.fetch.last.tiered.offset.enable=true"),
             (2, "rsm.config.chunk.size=4096"),

@@ -12,6 +12,7 @@ use tiering::store::service::StoreService;
 use crate::process::command::{SettingFlags, load_config};
 
 mod restore;
+mod resume;
 mod verify;
 
 /// About ten seconds, because a command starts over after a failure, and S3 throttles bursts of requests.
@@ -27,6 +28,8 @@ pub(crate) struct Arguments {
 enum Command {
     /// Build the first node of a new cluster from the object store alone
     Restore(restore::Arguments),
+    /// Let a cluster that is behind its object store continue, and give up what only the store has
+    Resume(resume::Arguments),
     /// Compare the object store with a running cluster's metadata
     Verify(verify::Arguments),
 }
@@ -50,6 +53,7 @@ struct NodeFlags {
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     match &arguments.command {
         Command::Restore(arguments) => restore::run(arguments),
+        Command::Resume(arguments) => resume::run(arguments),
         Command::Verify(arguments) => verify::run(arguments),
     }
 }
@@ -64,7 +68,7 @@ impl NodeFlags {
                 "pass a broker's file with --config; it must set remote.log.storage.system.enable=true",
             ));
         };
-        let store = StoreConfig { retries: RETRIES, ..tiering.store.clone() };
+        let store = StoreConfig { retries: RETRIES, disk_cache: None, ..tiering.store.clone() };
         let service = StoreService::start(&store, None).map_err(store_failure)?;
         Ok((config, service))
     }

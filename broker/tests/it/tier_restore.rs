@@ -9,7 +9,13 @@ use std::time::Duration;
 use rdkafka::config::ClientConfig;
 use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer, ThreadedProducer};
 use serde_json::{Value, json};
+use storage::checkpoint::EpochStart;
+use storage::leader_epochs::LeaderEpochs;
 use test_support::test_dir::{TestDir, copy_dir};
+use tiering::backup::PartitionState;
+use tiering::segment::RemotePartition;
+use tiering::store::memory::MemoryStore;
+use tiering::store::service::block_on;
 
 use crate::support::commands::{BINARY, Outcome, fails, run};
 use crate::support::polling::wait_until;
@@ -37,7 +43,8 @@ impl Node {
              http_listen = '127.0.0.1:0'\nlog.dirs = '{data}/a,{data}/b'\noffsets.topic.num.partitions = 2\n\
              transaction.state.log.num.partitions = 1\nremote.log.storage.system.enable = true\n\
              rsm.config.storage.root = '{root}'\nrlmm.config.remote.log.metadata.topic.num.partitions = 2\n\
-             remote.log.manager.task.interval.ms = 100\ntier_backup_interval_ms = 200\n{settings}"
+             remote.log.manager.task.interval.ms = 100\ntier_backup_interval_ms = 200\n\
+             tier_upload_interval_ms = 0\n{settings}"
         );
         Self { server: Server::prepare_config(BINARY.as_ref(), &dir, &settings), controller }
     }
@@ -254,6 +261,66 @@ fn a_gap_must_be_accepted_and_an_interrupted_restore_repeated() {
     assert_eq!(node.verify(""), (json!(["gap"]), 2));
     node.ok("topic delete-records orders:0 --before-offset 20 --yes");
     assert_eq!(node.committed_values("orders -p 0"), "committed ".repeat(8));
+}
+
+#[test]
+fn a_backup_of_the_disks_waits_for_a_decision_that_can_be_undone() {
+    let bucket = TestDir::new("bucket");
+    let (mut node, other) = (Node::new(1, &bucket, "").started(), Node::new(1, &bucket, ""));
+    fails(&other.tier("resume --yes --set rsm.config.key.prefix=other/"), 1, "no cluster has used");
+    node.ok(&format!("topic create orders {TIERED}"));
+    node.produce("orders", "a b");
+    other.await_plan(&["orders\t0\t0\t1\t"]);
+    node.server.kill();
+    ["a", "b"].iter().for_each(|dir| copy_dir(&node.path(dir), &node.path(&format!("{dir}.backup"))));
+    node.server.start_again();
+    node.produce("orders", "c d e f g");
+    other.await_plan(&["orders\t0\t0\t6\t"]);
+    node.server.kill();
+    for dir in ["a", "b"] {
+        fs::remove_dir_all(node.path(dir)).unwrap();
+        fs::rename(node.path(&format!("{dir}.backup")), node.path(dir)).unwrap();
+    }
+    node.server.start_again();
+    wait_until(TIMEOUT, "the node refuses", || node.ok("topic describe orders").contains("tier resume"));
+    assert_eq!(node.verify("").0, json!(["ahead"]));
+    node.produce("orders", "x y");
+    let before_ms = cli::time::now_ms();
+
+    fails(&node.tier("resume"), 2, "add --yes");
+    assert_eq!(node.tier("resume --yes").code, 0);
+    other.await_plan(&["orders\t0\t0\t3\t", "5 segments that an operator gave up"]);
+    assert_eq!(node.verify("--deep").0, json!([]));
+    node.server.kill();
+    fails(&other.tier("restore --yes --as-of 2020-01-01"), 1, "--as-of");
+    other.restore(&format!("--as-of {before_ms}"));
+    assert_eq!(other.started().committed_values("orders"), "a b c d e f ");
+}
+
+#[test]
+fn a_branch_that_the_last_leader_lacked_needs_a_choice() {
+    let bucket = bucket_of_kafka();
+    let node = Node::new(1, &bucket, "");
+    // As an earlier version stored it for a partition that had lost its disk.
+    let history = LeaderEpochs::new([EpochStart { epoch: 9, start_offset: 0 }]);
+    let topic_id = "I83y81ajTqa6GTtLHfcobA".parse().unwrap();
+    let state = PartitionState { leader_epoch: 9, start_offset: 0, history };
+    let (store, partition) =
+        (MemoryStore::new(), RemotePartition { topic_id, index: 0, topic: "orders".into() });
+    block_on(state.write(&store, &partition, Duration::ZERO)).unwrap();
+    let key = store.keys().remove(0);
+    fs::create_dir_all(bucket.join(&key).parent().unwrap()).unwrap();
+    fs::write(bucket.join(&key), store.contents(&key).unwrap()).unwrap();
+
+    let refused = node.tier("restore --yes --force");
+    assert!(
+        refused.out.contains("orders-0: 3 segments of another branch, within the offsets 0 to 29"),
+        "{refused:?}"
+    );
+    assert!(refused.code == 1 && refused.err.contains("--branch longest"), "{refused:?}");
+    assert!(node.tier("restore --dry-run --branch latest").out.contains("orders\t0\t0\t0\t"));
+    node.restore("--branch longest");
+    assert_eq!(node.started().committed_values("orders"), "committed ".repeat(32));
 }
 
 #[test]

@@ -4,16 +4,21 @@
 //! Each subject has a directory of objects that are named by their revision, and the highest one counts. So a
 //! deposed leader or a delayed request cannot replace a newer backup, and no write has to be conditional.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use protocol::ids::Uuid;
 
 use crate::segment::RemotePartition;
-use crate::store::{ErrorKind, Object, Store, StoreError};
+use crate::store::{ErrorKind, Object, Store, StoreError, list_all};
 
+mod abandoned;
 mod compacted_log;
 mod format;
 mod partition_state;
+mod pruning;
 
+pub use abandoned::AbandonedSegments;
 pub use compacted_log::CompactedLog;
 pub use format::{Backup, Revision};
 pub use partition_state::PartitionState;
@@ -21,8 +26,8 @@ pub use partition_state::PartitionState;
 pub const PREFIX: &str = "_millstream/backup/";
 /// The size limit of one backup.
 pub const BYTES_MAX: usize = 512 << 20;
-/// The second one is for an operator who finds the newest corrupt.
-const REVISIONS_KEPT: usize = 2;
+/// A decision is about one incident. It must not cover a backup that is tested months later.
+const RESUMPTION_VALID_MS: i64 = 86_400_000;
 const NAME_KEY: &str = "name";
 
 /// What a backup is of. Partitions are named by topic id and index.
@@ -36,6 +41,19 @@ pub enum Subject {
     Log(Uuid, i32),
     /// A tombstone. It stays, because a deposed leader may upload segments of the topic at any later time.
     DeletedTopic(Uuid),
+    /// A marker from when the cluster first had segments of a topic that it did not know.
+    UnknownTopic(Uuid),
+    /// A marker from when an operator last decided that the cluster overrules what the store has.
+    Resumption,
+    /// A partition's [`AbandonedSegments`].
+    Abandoned(Uuid, i32),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct StoredRevision {
+    pub revision: Revision,
+    /// By the store's clock.
+    pub modified_ms: i64,
 }
 
 impl Subject {
@@ -50,6 +68,9 @@ impl Subject {
             ["partitions", id, index] => Self::Partition(id.parse().ok()?, index.parse().ok()?),
             ["logs", id, index] => Self::Log(id.parse().ok()?, index.parse().ok()?),
             ["deleted", id] => Self::DeletedTopic(id.parse().ok()?),
+            ["unknown", id] => Self::UnknownTopic(id.parse().ok()?),
+            ["resumed"] => Self::Resumption,
+            ["abandoned", id, index] => Self::Abandoned(id.parse().ok()?, index.parse().ok()?),
             _ => return None,
         };
         let (epoch, offset) = name.split_once('-')?;
@@ -57,8 +78,14 @@ impl Subject {
         (subject.key(revision) == key).then_some((subject, revision))
     }
 
-    /// Stores an encoded [`Backup`], and deletes old revisions.
-    pub async fn write(self, store: &dyn Store, revision: Revision, bytes: Bytes) -> Result<(), StoreError> {
+    /// Stores an encoded [`Backup`], and thins out the revisions of the last `kept_for`.
+    pub async fn write(
+        self,
+        store: &dyn Store,
+        revision: Revision,
+        bytes: Bytes,
+        kept_for: Duration,
+    ) -> Result<(), StoreError> {
         let key = self.key(revision);
         if bytes.len() > BYTES_MAX {
             let message = format!("{key} would exceed the limit of {BYTES_MAX} bytes");
@@ -66,7 +93,7 @@ impl Subject {
         }
         store.put(&key, vec![bytes]).await?;
         // The backup is complete, and the next one prunes again.
-        _ = self.prune(store, REVISIONS_KEPT).await;
+        _ = self.delete(store, |stored| pruning::obsolete(stored, kept_for)).await;
         Ok(())
     }
 
@@ -79,29 +106,53 @@ impl Subject {
         }
     }
 
+    /// Stores an empty backup, of which only the time counts.
+    pub async fn mark(self, store: &dyn Store) -> Result<(), StoreError> {
+        store.put(&self.key(Revision::default()), vec![Backup::default().encode()]).await
+    }
+
+    /// The highest revision.
+    pub async fn newest(self, store: &dyn Store) -> Result<Option<StoredRevision>, StoreError> {
+        Ok(self.revisions(store).await?.pop())
+    }
+
+    /// Deletes all revisions.
+    pub async fn remove(self, store: &dyn Store) -> Result<(), StoreError> {
+        self.delete(store, |stored| stored.iter().map(|it| it.revision).collect()).await
+    }
+
     /// In ascending order.
-    pub async fn revisions(self, store: &dyn Store) -> Result<Vec<Revision>, StoreError> {
-        let revision_of = |object: &Object| Some(Self::parse_key(&object.key)?.1);
-        let page = store.list(&self.directory(), None).await?;
-        let mut revisions: Vec<_> = page.objects.iter().filter_map(revision_of).collect();
+    async fn revisions(self, store: &dyn Store) -> Result<Vec<StoredRevision>, StoreError> {
+        let mut revisions = Vec::new();
+        let add = |Object { key, modified_ms, .. }| {
+            revisions
+                .extend(Self::parse_key(&key).map(|(_, revision)| StoredRevision { revision, modified_ms }));
+        };
+        list_all(store, &self.directory(), add).await?;
         revisions.sort_unstable();
         Ok(revisions)
     }
 
-    async fn prune(self, store: &dyn Store, kept: usize) -> Result<(), StoreError> {
-        let revisions = self.revisions(store).await?;
-        for revision in &revisions[..revisions.len().saturating_sub(kept)] {
-            store.delete(&self.key(*revision)).await?;
+    async fn delete(
+        self,
+        store: &dyn Store,
+        select: impl FnOnce(&[StoredRevision]) -> Vec<Revision>,
+    ) -> Result<(), StoreError> {
+        for revision in select(&self.revisions(store).await?) {
+            store.delete(&self.key(revision)).await?;
         }
         Ok(())
     }
 
-    fn directory(self) -> String {
+    pub(crate) fn directory(self) -> String {
         match self {
             Self::Cluster => format!("{PREFIX}cluster/"),
             Self::Partition(id, index) => format!("{PREFIX}partitions/{id}/{index}/"),
             Self::Log(id, index) => format!("{PREFIX}logs/{id}/{index}/"),
             Self::DeletedTopic(id) => format!("{PREFIX}deleted/{id}/"),
+            Self::UnknownTopic(id) => format!("{PREFIX}unknown/{id}/"),
+            Self::Resumption => format!("{PREFIX}resumed/"),
+            Self::Abandoned(id, index) => format!("{PREFIX}abandoned/{id}/{index}/"),
         }
     }
 }
@@ -112,7 +163,15 @@ pub async fn mark_deleted(store: &dyn Store, partition: &RemotePartition) -> Res
     let tombstone = Backup { revision: Revision::default(), entries: vec![(NAME_KEY.into(), name)] };
     let key = Subject::DeletedTopic(partition.topic_id).key(tombstone.revision);
     store.put(&key, vec![tombstone.encode()]).await?;
-    Subject::Partition(partition.topic_id, partition.index).prune(store, 0).await
+    let (id, index) = (partition.topic_id, partition.index);
+    Subject::Abandoned(id, index).remove(store).await?;
+    Subject::Partition(id, index).remove(store).await
+}
+
+/// Whether an operator has lately overruled what was stored at `modified_ms`.
+pub async fn is_overruled(store: &dyn Store, modified_ms: i64, now_ms: i64) -> Result<bool, StoreError> {
+    let decided_ms = Subject::Resumption.newest(store).await?.map(|it| it.modified_ms);
+    Ok(decided_ms.is_some_and(|ms| modified_ms <= ms && now_ms - ms < RESUMPTION_VALID_MS))
 }
 
 /// The name in a topic's tombstone.

@@ -7,8 +7,10 @@ use storage::log::SegmentInfo;
 use crate::leader_log::LeaderLog;
 use crate::segment::SegmentEpoch;
 
+mod uncopied;
 mod verifier;
 
+pub use uncopied::UncopiedSegments;
 pub use verifier::SegmentVerifier;
 
 /// A segment is due once it reaches either lag, and at once if there is neither.
@@ -20,11 +22,12 @@ pub struct CopyLag {
     pub bytes: Option<u64>,
 }
 
-/// The local segments to copy now, oldest first. They include those that fill a gap in the remote log.
+/// The local segments to copy, oldest first. They include those that fill a gap in the remote log, and those
+/// that have to wait for the stable offset.
 pub fn due_segments(log: &LeaderLog, lag: CopyLag, now_ms: i64) -> Vec<SegmentInfo> {
     let mut later_bytes: u64 = log.local.iter().map(|segment| u64::from(segment.bytes)).sum();
-    let (mut due, end_offset) = (Vec::new(), log.stable_offset.min(log.sealed_offset));
-    for segment in log.local.iter().take_while(|it| !it.is_active && it.next_offset <= end_offset) {
+    let mut due = Vec::new();
+    for segment in log.local.iter().take_while(|it| !it.is_active && it.next_offset <= log.sealed_offset) {
         later_bytes -= u64::from(segment.bytes);
         if log.is_copied(segment.base_offset..segment.next_offset) {
             continue;
@@ -72,9 +75,8 @@ mod tests {
     }
 
     #[test]
-    fn sealed_stable_segments_in_the_log_are_due() {
+    fn sealed_segments_in_the_log_are_due() {
         check(&log(&[], LOCAL), &[0, 10, 20]);
-        check(&LeaderLog { stable_offset: 29, ..log(&[], LOCAL) }, &[0, 10]);
         check(&LeaderLog { sealed_offset: 10, ..log(&[], LOCAL) }, &[0]);
         check(&LeaderLog { start_offset: 15, ..log(&[], LOCAL) }, &[10, 20]);
     }

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use protocol::ids::Uuid;
 
 use crate::backup::{Backup, PartitionState, Revision, Subject};
-use crate::layout::{ObjectKind, SegmentKey};
+use crate::layout::{ObjectKind, SegmentKey, partition_prefix};
 use crate::segment::RemotePartition;
-use crate::store::{ErrorKind, Object, Store, StoreError};
+use crate::store::{ErrorKind, Object, Store, StoreError, list_all};
 
 #[derive(Debug, Default)]
 pub struct Inventory {
@@ -15,26 +15,51 @@ pub struct Inventory {
     pub partitions: BTreeMap<RemotePartition, BTreeMap<Uuid, ListedSegment>>,
     /// The newest revision of each subject.
     pub backups: BTreeMap<Subject, Revision>,
+    backup_times: BTreeMap<Subject, WriteTimes>,
+    until_ms: Option<i64>,
 }
+
+/// When the highest revision of a subject was written, and when any was last.
+#[derive(Debug, Default)]
+struct WriteTimes {
+    highest_ms: i64,
+    last_ms: i64,
+}
+
+const LATE_WRITE_MS: i64 = 120_000;
 
 /// Those of a segment's objects that exist.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ListedSegment {
-    start_offset: i64,
+    pub start_offset: i64,
+    /// When the last of them was written.
+    pub modified_ms: i64,
     sizes: [Option<u64>; ObjectKind::ALL.len()],
 }
 
 impl Inventory {
-    pub async fn list(store: &dyn Store) -> Result<Self, StoreError> {
-        let (mut inventory, mut token) = (Self::default(), None);
-        loop {
-            let page = store.list("", token).await?;
-            page.objects.iter().for_each(|object| inventory.add(object));
-            token = page.next;
-            if token.is_none() {
-                return Ok(inventory);
-            }
+    /// With `until_ms`, objects that were written later are ignored.
+    pub async fn list(store: &dyn Store, until_ms: Option<i64>) -> Result<Self, StoreError> {
+        let mut inventory = Self { until_ms, ..Self::default() };
+        list_all(store, "", |object| inventory.add(&object)).await?;
+        Ok(inventory)
+    }
+
+    /// Lists only what a restore of one partition needs.
+    pub async fn of_partition(store: &dyn Store, partition: &RemotePartition) -> Result<Self, StoreError> {
+        let (mut inventory, id, index) = (Self::default(), partition.topic_id, partition.index);
+        let subjects = [Subject::Partition(id, index), Subject::Abandoned(id, index)];
+        for prefix in subjects.map(Subject::directory).into_iter().chain([partition_prefix(partition)]) {
+            list_all(store, &prefix, |object| inventory.add(&object)).await?;
         }
+        Ok(inventory)
+    }
+
+    /// The keys of the highest revisions after which a lower one was written, for longer than a deposed
+    /// leader would. Two clusters with one identity have used the store then.
+    pub fn contested_backups(&self) -> impl Iterator<Item = String> {
+        let contested = self.backup_times.iter().filter(|(_, it)| it.last_ms - it.highest_ms > LATE_WRITE_MS);
+        contested.map(|(subject, _)| subject.key(self.backups[subject]))
     }
 
     pub fn segments(&self, partition: &RemotePartition) -> impl Iterator<Item = (Uuid, ListedSegment)> {
@@ -55,10 +80,12 @@ impl Inventory {
         let Some(revision) = self.backups.get(&subject) else { return Ok(None) };
         match subject.read(store, *revision).await {
             // A running cluster has replaced it since the listing.
-            Err(error) if error.kind == ErrorKind::NotFound => match subject.revisions(store).await?.pop() {
-                Some(newest) => subject.read(store, newest).await.map(Some),
-                None => Ok(None),
-            },
+            Err(error) if error.kind == ErrorKind::NotFound && self.until_ms.is_none() => {
+                match subject.newest(store).await? {
+                    Some(newest) => subject.read(store, newest.revision).await.map(Some),
+                    None => Ok(None),
+                }
+            }
             read => read.map(Some),
         }
     }
@@ -76,14 +103,22 @@ impl Inventory {
             .ok_or_else(|| StoreError::new(ErrorKind::Corrupt, message()))
     }
 
-    fn add(&mut self, object: &Object) {
+    pub fn add(&mut self, object: &Object) {
+        if self.until_ms.is_some_and(|ms| object.modified_ms > ms) {
+            return;
+        }
         if let Some(key) = SegmentKey::parse(&object.key) {
             let listed = self.partitions.entry(key.partition).or_default().entry(key.segment_id).or_default();
             listed.start_offset = key.start_offset;
+            listed.modified_ms = listed.modified_ms.max(object.modified_ms);
             listed.sizes[key.kind as usize] = Some(object.bytes);
         } else if let Some((subject, revision)) = Subject::parse_key(&object.key) {
             let newest = self.backups.entry(subject).or_insert(revision);
-            *newest = revision.max(*newest);
+            let times = self.backup_times.entry(subject).or_default();
+            times.last_ms = times.last_ms.max(object.modified_ms);
+            if revision >= *newest {
+                (*newest, times.highest_ms) = (revision, object.modified_ms);
+            }
         }
     }
 }

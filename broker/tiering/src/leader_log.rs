@@ -52,6 +52,20 @@ impl LeaderLog {
         (offset > self.start_offset && !self.has_lost_epochs()).then_some(offset)
     }
 
+    /// The epochs that a restore needs: those of the offsets that have, or may soon have, a copy. A later one
+    /// would end the restored log where this leader started, even if it is only a backup that is being
+    /// tested.
+    pub fn stored_history(&self) -> LeaderEpochs {
+        let listed_end = self.remote.segments().next_back().map_or(0, |last| last.last_offset + 1);
+        let mut history = self.history.clone();
+        history.truncate_end(self.sealed_offset.max(listed_end));
+        history
+    }
+
+    pub fn end_offset(&self) -> i64 {
+        self.local.last().map_or(self.stable_offset, |last| last.next_offset)
+    }
+
     pub fn local_start_offset(&self) -> i64 {
         self.local.first().map_or(self.start_offset, |first| first.base_offset)
     }

@@ -2,6 +2,7 @@
 //! and the rules for copying and deleting them. Only the implementations in `store/` have threads or a clock.
 
 pub mod backup;
+pub mod comparison;
 pub mod copy;
 pub mod inventory;
 pub mod layout;

@@ -12,15 +12,25 @@ use storage::leader_epochs::LeaderEpochs;
 use storage::log::RemotePrefix;
 use storage::producers::{SnapshotEntry, decode_snapshot};
 
-use crate::backup::PartitionState;
+use crate::backup::{AbandonedSegments, PartitionState, Subject};
 use crate::inventory::Inventory;
 use crate::layout::{ObjectKind, fetch_indexes, fetch_manifest, object_key};
 use crate::metadata::{Extent, RemoteLog};
-use crate::segment::{RemotePartition, RemoteSegment};
+use crate::segment::{RemotePartition, RemoteSegment, SegmentState};
 use crate::store::{Store, StoreError};
 use crate::verify::{check_sizes, gaps, is_verdict, latest_history};
 
 const CONCURRENT_MANIFESTS: usize = 16;
+
+/// Which branch of a log to restore, if its segments have several.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Branch {
+    /// That of the last leader.
+    #[default]
+    Latest,
+    /// The one that reaches the highest offset.
+    Longest,
+}
 
 #[derive(Clone, Debug)]
 pub struct RestoredPartition {
@@ -32,6 +42,12 @@ pub struct RestoredPartition {
     pub gaps: Vec<Range<i64>>,
     /// Why segments were left out.
     pub errors: Vec<StoreError>,
+    /// The complete segments with records of other branches, which retention has not deleted.
+    pub other_branches: Vec<Arc<RemoteSegment>>,
+    /// The number of segments that an operator has abandoned.
+    pub abandoned: usize,
+    /// The number of segments from the end of `prefix` on that lack their manifests.
+    pub unfinished: usize,
     /// Whether the last leader stored the log start offset. If not, deleted records may be included.
     pub is_start_known: bool,
     /// Includes abandoned branches.
@@ -47,15 +63,22 @@ struct SegmentEnd {
 }
 
 impl RestoredPartition {
+    /// The manifests of the segments in `known` are not read.
     pub async fn read(
         store: &dyn Store,
         inventory: &Inventory,
         partition: RemotePartition,
+        known: &RemoteLog,
+        branch: Branch,
     ) -> Result<Self, StoreError> {
         let state = inventory.state(store, &partition).await?;
-        let mut errors = Vec::new();
-        let log = read_manifests(store, inventory, &partition, &mut errors).await?;
-        let history = latest_history(state.as_ref(), &log);
+        let (mut log, mut errors) = read_manifests(store, inventory, &partition, known).await?;
+        let abandoned =
+            inventory.backup(store, Subject::Abandoned(partition.topic_id, partition.index)).await?;
+        let mut abandoned = abandoned.as_ref().map(AbandonedSegments::from_backup).unwrap_or_default().ids;
+        abandoned.retain(|id| log.get(*id).is_some());
+        abandoned.iter().for_each(|id| log.remove(*id));
+        let history = history_of(branch, state.as_ref(), &log);
         let start_offset = state.as_ref().map_or(0, |it| it.start_offset);
         // Only the end of a whole segment has a producer snapshot.
         let whole: Vec<_> = log.readable(start_offset, &history).filter(Extent::is_whole).collect();
@@ -70,7 +93,15 @@ impl RestoredPartition {
                 Err(error) => return Err(error),
             }
         }
-        Ok(Self { errors, ..Self::new(partition, state.as_ref(), &log, history, end) })
+        let later = inventory.segments(&partition).filter(|(_, it)| it.start_offset >= end.offset);
+        let unfinished = later.filter(|(_, it)| it.size(ObjectKind::Manifest).is_none()).count();
+        let restored = Self::new(partition, state.as_ref(), &log, history, end);
+        Ok(Self { errors, abandoned: abandoned.len(), unfinished, ..restored })
+    }
+
+    /// Whether another branch has offsets beyond the restored ones.
+    pub fn has_longer_branch(&self) -> bool {
+        self.other_branches.iter().any(|it| it.last_offset >= self.prefix.offsets.end)
     }
 
     /// The producers whose transactions end in records that were not copied.
@@ -85,7 +116,8 @@ impl RestoredPartition {
         history: LeaderEpochs,
         end: SegmentEnd,
     ) -> Self {
-        let highest_epoch = history.latest().unwrap_or(0);
+        let highest_epoch =
+            log.segments().map(|it| last_epoch(it)).chain(history.latest()).max().unwrap_or(0);
         let is_start_known = state.is_some_and(|it| it.leader_epoch >= highest_epoch);
         let mut start_offset = state.map_or(0, |it| it.start_offset);
         let first = log.find_from(start_offset, &history).map_or(0, |it| it.segment.start_offset);
@@ -94,7 +126,13 @@ impl RestoredPartition {
         }
         let offsets = start_offset.max(first).min(end.offset)..end.offset;
         let needed = log.readable(start_offset, &history).filter(|it| it.segment.start_offset < end.offset);
+        let is_other = |it: &&Arc<RemoteSegment>| {
+            it.last_offset >= start_offset && !Extent::of(it, &history).is_some_and(|it| it.is_whole())
+        };
         Self {
+            other_branches: log.segments().filter(is_other).cloned().collect(),
+            abandoned: 0,
+            unfinished: 0,
             partition,
             segments: needed.filter(|_| !offsets.is_empty()).map(|it| it.segment.clone()).collect(),
             gaps: gaps(log, &history, start_offset..end.offset),
@@ -106,18 +144,39 @@ impl RestoredPartition {
     }
 }
 
-/// A segment without a manifest is no error: its copy or its deletion was interrupted.
-async fn read_manifests(
+fn history_of(branch: Branch, state: Option<&PartitionState>, log: &RemoteLog) -> LeaderEpochs {
+    let latest = latest_history(state, log);
+    let longest = log.segments().max_by_key(|it| (it.last_offset, last_epoch(it)));
+    let is_latest = |it: &&Arc<RemoteSegment>| Extent::of(it, &latest).is_some_and(|it| it.is_whole());
+    let Some(longest) = longest.filter(|it| branch == Branch::Longest && !is_latest(it)) else {
+        return latest;
+    };
+    let mut earlier = log.clone();
+    log.segments().filter(|it| last_epoch(it) > last_epoch(longest)).for_each(|it| earlier.remove(it.id));
+    latest_history(None, &earlier)
+}
+
+fn last_epoch(segment: &RemoteSegment) -> i32 {
+    segment.epochs.last().map_or(0, |it| it.epoch)
+}
+
+/// Returns a partition's complete segments, and why others are unusable. A segment without a manifest is no
+/// error: its copy or its deletion was interrupted. The manifests of the segments in `known` are not read.
+pub async fn read_manifests(
     store: &dyn Store,
     inventory: &Inventory,
     partition: &RemotePartition,
-    errors: &mut Vec<StoreError>,
-) -> Result<RemoteLog, StoreError> {
+    known: &RemoteLog,
+) -> Result<(RemoteLog, Vec<StoreError>), StoreError> {
     let complete = inventory.segments(partition).filter(|(_, it)| it.size(ObjectKind::Manifest).is_some());
     let reads = complete.map(|(id, listed)| async move {
-        let segment = fetch_manifest(store, &listed.key(partition, id, ObjectKind::Manifest)).await?.segment;
+        let segment = match known.get(id) {
+            Some(known) => RemoteSegment { state: SegmentState::CopyFinished, ..RemoteSegment::clone(known) },
+            None => fetch_manifest(store, &listed.key(partition, id, ObjectKind::Manifest)).await?.segment,
+        };
         check_sizes(partition, &segment, &listed).map(|()| segment)
     });
+    let mut errors = Vec::new();
     let (mut reads, mut log) = (stream::iter(reads).buffered(CONCURRENT_MANIFESTS), RemoteLog::default());
     while let Some(read) = reads.next().await {
         let inserted = read.and_then(|segment| {
@@ -129,7 +188,7 @@ async fn read_manifests(
             other => other?,
         }
     }
-    Ok(log)
+    Ok((log, errors))
 }
 
 impl SegmentEnd {

@@ -85,6 +85,23 @@ pub enum ErrorKind {
     Unavailable,
 }
 
+/// Lists all pages. Any of them may be empty, as where a versioned bucket has many delete markers.
+pub async fn list_all(
+    store: &dyn Store,
+    prefix: &str,
+    mut visit: impl FnMut(Object),
+) -> Result<(), StoreError> {
+    let mut token = None;
+    loop {
+        let page = store.list(prefix, token).await?;
+        page.objects.into_iter().for_each(&mut visit);
+        token = page.next;
+        if token.is_none() {
+            return Ok(());
+        }
+    }
+}
+
 impl StoreError {
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
         Self { kind, message: message.into() }

@@ -9,7 +9,7 @@ use storage::leader_epochs::LeaderEpochs;
 
 use crate::backup::PartitionState;
 use crate::inventory::ListedSegment;
-use crate::layout::{CHECKSUM_CHUNK_BYTES, ObjectKind, corrupt, fetch_indexes, object_key};
+use crate::layout::{CHECKSUM_CHUNK_BYTES, ObjectKind, corrupt, fetch_indexes, fetch_manifest, object_key};
 use crate::metadata::RemoteLog;
 use crate::segment::{RemotePartition, RemoteSegment, SegmentState};
 use crate::store::{ErrorKind, Store, StoreError};
@@ -39,6 +39,20 @@ pub fn check_sizes(
         return Err(StoreError::new(error_kind, message));
     }
     Ok(())
+}
+
+/// Checks that a segment's objects exist, each up to its last byte.
+pub async fn check_presence(
+    store: &dyn Store,
+    partition: &RemotePartition,
+    segment: &RemoteSegment,
+) -> Result<(), StoreError> {
+    let key = |kind| object_key(partition, segment, kind);
+    let last_byte = |kind, bytes: u64| store.get_range(&key(kind), bytes.saturating_sub(1)..bytes, None);
+    let manifest = fetch_manifest(store, &key(ObjectKind::Manifest)).await?;
+    let (log, indexes) =
+        (last_byte(ObjectKind::Log, segment.bytes), last_byte(ObjectKind::Indexes, manifest.indexes_bytes()));
+    log.await.and(indexes.await).map(drop)
 }
 
 /// Downloads a segment's objects, and verifies every checksum that they have.

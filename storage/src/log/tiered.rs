@@ -34,9 +34,19 @@ impl Log {
         self.state.borrow().epochs.clone()
     }
 
-    /// Allows the local log start offset to pass the log start offset.
+    /// Allows the local log start offset to pass the log start offset. Copies are recognized by their leader
+    /// epochs, so messages of the old formats, which have none, get the epoch 0.
     pub fn enable_tiering(&self) {
-        self.state.borrow_mut().set_tiered(true);
+        let end_offset = self.end_offset();
+        let mut state = self.state.borrow_mut();
+        state.set_tiered(true);
+        let known_from = state.epochs.entries().first().map_or(end_offset, |first| first.start_offset);
+        if state.start_offset == state.local_start_offset && state.start_offset < known_from {
+            let mut epochs = LeaderEpochs::default();
+            epochs.assign(0, state.start_offset);
+            epochs.extend_from(&state.epochs, 0, i64::MAX);
+            (state.epochs, state.epochs_changed) = (epochs, true);
+        }
     }
 
     /// Gives up the records that are only in the object store: the log start offset becomes the local one.
@@ -123,6 +133,14 @@ impl Log {
             self.write_snapshot(offset, self.rebuild_snapshot(offset).await?).await?;
         }
         Ok(())
+    }
+
+    /// Rolls the active segment, so that it can be copied, unless it is empty or has an append in flight. Do
+    /// not cancel the future.
+    pub async fn roll_if_idle(&self, now_ms: i64) -> Result<(), Error> {
+        let _running = self.start(Activity::Maintenance).await?;
+        self.fenced().map_or(Ok(()), Err)?;
+        if self.is_running(Activity::Truncate) { Ok(()) } else { self.roll_idle_segment(now_ms).await }
     }
 
     async fn roll_idle_segment(&self, now_ms: i64) -> Result<(), Error> {

@@ -320,6 +320,18 @@ const LEGACY_MESSAGES: [&str; 2] = [
 const LEGACY_TIME: i64 = 1_700_000_000_000;
 
 #[test]
+fn legacy_messages_of_a_tiered_log_get_a_leader_epoch() {
+    let byte = |pair: &[u8]| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap();
+    let disk = MemoryDisk::new(1);
+    let message = Vec::from_iter(LEGACY_MESSAGES[0].as_bytes().chunks(2).map(byte));
+    disk.put("topic-3/00000000000000001000.log", &message);
+    let log = World::on(disk, 1, LogConfig::default()).open(None);
+    log.assign_epoch(4);
+    log.enable_tiering();
+    assert_eq!([1000, 1003].map(|offset| log.leader_epochs().epoch_at(offset)), [Some(0), Some(4)]);
+}
+
+#[test]
 fn legacy_messages_are_served_unchanged_and_can_be_followed_by_batches() {
     let byte = |pair: &[u8]| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap();
     let bytes = |hex: &str| -> Vec<u8> { hex.as_bytes().chunks(2).map(byte).collect() };

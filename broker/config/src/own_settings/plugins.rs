@@ -31,6 +31,11 @@ table! {
         "Whether the bucket is in a URL's path instead of its host; true if only an endpoint is set.");
     plugin("rsm.config.storage.s3.storage.class", String, Null, Any,
         "The storage class of new objects, such as `STANDARD_IA`.");
+    plugin("rsm.config.storage.s3.sse.algorithm", String, Null, Any,
+        "The server-side encryption of new objects: `AES256`, `aws:kms` or `aws:kms:dsse`. Aiven's plug-in \
+         does not have it.");
+    plugin("rsm.config.storage.s3.sse.kms.key.id", String, Null, Any,
+        "The id, alias or ARN of the KMS key for new objects. It implies `aws:kms`.");
     plugin("rsm.config.storage.s3.multipart.upload.part.size", Int, Text("8388608"), AtLeast(5 << 20),
         "The size of the parts in which a segment is uploaded.");
     plugin("rsm.config.storage.s3.api.call.attempt.timeout", Long, Text("30000"), AtLeast(1),
@@ -51,13 +56,15 @@ table! {
     plugin("rsm.config.storage.aws.credentials.file", String, Null, Any,
         "A file with the access key, which can be replaced while the broker runs.");
     plugin("rsm.config.storage.aws.credentials.provider.class", String, Null, Any,
-        "Takes credentials from the environment, the instance's role or a web identity. There is no \
-         default.");
+        "Takes credentials from the environment, the instance's role, the container's or a web identity. \
+         There is no default.");
     plugin("rsm.config.chunk.size", Int, Text("4194304"), AtLeast(1),
         "The size of the ranges in which segments are downloaded and cached.") => RSM_CONFIG_CHUNK_SIZE: usize;
     plugin("rsm.config.fetch.chunk.cache.class", String, Null, Any,
-        "Chunks are always cached in memory. With Aiven's `DiskChunkCache`, the cache's size is ignored.")
-        => RSM_CONFIG_FETCH_CHUNK_CACHE_CLASS: Option<String>;
+        "With `DiskChunkCache`, downloaded records are also cached on a disk. The cache's size then applies to \
+         that, and the memory has the default size.") => RSM_CONFIG_FETCH_CHUNK_CACHE_CLASS: Option<String>;
+    plugin("rsm.config.fetch.chunk.cache.path", String, Null, Any,
+        "The directory of a `DiskChunkCache`, for this broker alone.") => RSM_CONFIG_FETCH_CHUNK_CACHE_PATH: Option<String>;
     plugin("rsm.config.fetch.chunk.cache.size", Long, Text("268435456"), AtLeast(-1),
         "Memory for downloaded records, divided among the cores; -1 is the default.") => RSM_CONFIG_FETCH_CHUNK_CACHE_SIZE: i64;
     plugin("rsm.config.fetch.chunk.cache.prefetch.max.size", Int, Text("33554432"), AtLeast(0),

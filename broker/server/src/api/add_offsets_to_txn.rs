@@ -32,10 +32,15 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<AddOff
     if body.transactional_id.is_empty() {
         return header.reply(&response(ErrorCode::INVALID_REQUEST));
     }
-    let Some(partition) = shard.coordinators.coordinator_partition::<GroupCoordinator>(&body.group_id) else {
-        return header.reply(&response(ErrorCode::COORDINATOR_NOT_AVAILABLE));
-    };
     Reply::Later(Box::pin(async move {
+        let find = || shard.coordinators.coordinator_partition::<GroupCoordinator>(&body.group_id);
+        if find().is_none() {
+            // A producer looks for the group's coordinator only after this request.
+            shard.coordinators.create_coordinator_topic::<GroupCoordinator>().await;
+        }
+        let Some(partition) = find() else {
+            return header.reply(&response(ErrorCode::COORDINATOR_NOT_AVAILABLE));
+        };
         let request = AddPartitions {
             id: body.transactional_id,
             producer: ProducerEpoch { producer_id: body.producer_id, epoch: body.producer_epoch },

@@ -8,7 +8,7 @@ use super::histogram::{Buckets, Histogram};
 use super::process::ProcessMetrics;
 use super::quotas::Throttled;
 use super::state::{CoreState, LogDirMetrics};
-use super::tier::TierMetrics;
+use super::tier::{TierGauges, TierMetrics};
 use super::topics::TopicUsage;
 use super::{ApiMetrics, Metrics, Snapshot};
 
@@ -75,12 +75,13 @@ pub(crate) enum Source {
     /// Summed over the cores, to keep the number of series small.
     Topic(fn(&TopicUsage) -> Option<u64>),
     LogDir(fn(&LogDirMetrics) -> Option<u64>),
-    /// One number per core. Like the next three, it is absent without tiered storage.
+    /// One number per core. Like the next four, it is absent without tiered storage.
     Tier(fn(&TierMetrics) -> u64),
     /// One series per tiered partition that the broker leads. A negative value is unknown.
     TierPartition(fn(&TieredPartition) -> i64),
     /// The sum over a core's tiered partitions.
     TierSum(fn(&TieredPartition) -> i64),
+    TierGauge(fn(&TierGauges) -> u64),
     TierErrors,
     /// One number per node, and none on a node without the controller role.
     Controller(fn(&ControllerState) -> Option<Number>),
@@ -103,7 +104,7 @@ impl Source {
             Self::Offset(_) => &["group", "topic", "partition"],
             Self::Topic(_) => &["topic"],
             Self::LogDir(_) => &["dir"],
-            Self::Tier(_) | Self::TierSum(_) => &["core"],
+            Self::Tier(_) | Self::TierSum(_) | Self::TierGauge(_) => &["core"],
             Self::TierPartition(_) => &["core", "topic", "partition"],
             Self::TierErrors => &["core", "operation"],
             Self::QuorumRole => &["role"],

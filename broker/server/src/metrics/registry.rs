@@ -7,8 +7,8 @@ use super::histogram::{BATCHES, BYTES, LATENCY};
 use super::metric::Number::{Float, Integer, Signed};
 use super::metric::Source::{
     self, Api, ApiErrors, ApiHistogram, Controller, ControllerHistogram, Core, CoreHistogram, CoreIfKnown,
-    GroupState, LogDir, Offset, Process, QuorumRole, Quota, Readiness, Tier, TierErrors, TierPartition,
-    TierSum, Topic, VoterLag,
+    GroupState, LogDir, Offset, Process, QuorumRole, Quota, Readiness, Tier, TierErrors, TierGauge,
+    TierPartition, TierSum, Topic, VoterLag,
 };
 use super::metric::{Kind, Metric, PREFIX};
 
@@ -357,9 +357,12 @@ const TIER: &[Metric] = &[
     gauge("tier_remote_bytes", TierSum(|it| it.remote_bytes),
         "Bytes of records in those segments."),
     gauge("tier_copy_backlog_segments", TierSum(|it| it.copy_backlog_segments),
-        "Sealed segments that wait to be copied. Local retention cannot delete them."),
+        "Sealed segments that wait to be copied, also behind an open transaction. Local retention cannot delete them."),
     gauge("tier_copy_backlog_bytes", TierSum(|it| it.copy_backlog_bytes),
         "Size of the segments that wait to be copied."),
+    gauge("tier_uncopied_age_seconds", TierGauge(|it| it.uncopied_seconds),
+        "How long the oldest record of the partitions led here has been without a copy. After an election it \
+         counts from the newest timestamp of that record's segment."),
     gauge("tier_delete_backlog_segments", TierSum(|it| it.delete_backlog_segments),
         "Expired remote segments that wait to be deleted."),
     gauge("tier_failing_partitions", TierSum(|it| it.is_failing.into()),
@@ -372,8 +375,8 @@ const TIER: &[Metric] = &[
     gauge("tier_partition_last_error_time_seconds", TierPartition(|it| it.last_error_ms.div_euclid(1000)),
         "When an operation of the partition last failed, in seconds since the Unix epoch."),
     counter("tier_errors", TierErrors,
-        "Failed operations: `copy`, `delete`, `read`, `follow` (starting a replica from the tier), \
-         `backup` and `sweep`."),
+        "Failed operations: `copy`, `delete`, `read`, `follow` (starting a replica from the tier, or checking \
+         a copy before local retention), `backup` and `sweep`."),
     counter("tier_copied_segments", Tier(|it| it.copied_segments.get()),
         "Segments whose copy is confirmed."),
     counter("tier_copied_bytes", Tier(|it| it.copied_bytes.get()),
@@ -383,7 +386,7 @@ const TIER: &[Metric] = &[
     counter("tier_swept_objects", Tier(|it| it.swept_objects.get()),
         "Orphaned objects deleted."),
     counter("tier_downloaded_bytes", Tier(|it| it.downloaded_bytes.get()),
-        "Bytes of records downloaded, including prefetched ones."),
+        "Bytes of records downloaded, including prefetched ones and those from the disk cache."),
     counter("tier_fetched_bytes", Tier(|it| it.fetched_bytes.get()),
         "Bytes of remote records returned to readers."),
     gauge("tier_cache_bytes", Tier(|it| it.cache_bytes.get()),

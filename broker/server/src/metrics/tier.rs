@@ -34,12 +34,17 @@ pub(crate) struct TierGauges {
     partitions: Vec<TieredPartition>,
     /// The failures since startup, by operation.
     pub(crate) errors: Vec<(&'static str, u64)>,
+    pub(crate) uncopied_seconds: u64,
 }
 
 impl TierGauges {
-    pub(crate) fn new(mut partitions: Vec<TieredPartition>, errors: Vec<(&'static str, u64)>) -> Self {
+    pub(crate) fn new(
+        mut partitions: Vec<TieredPartition>,
+        errors: Vec<(&'static str, u64)>,
+        uncopied_seconds: u64,
+    ) -> Self {
         partitions.sort_by_key(|it| Reverse((it.is_failing, it.copy_backlog_bytes)));
-        Self { partitions, errors }
+        Self { partitions, errors, uncopied_seconds }
     }
 
     pub(crate) fn exported(&self) -> impl Iterator<Item = &TieredPartition> {

@@ -178,6 +178,7 @@ impl Partition {
         known.iter_mut().for_each(|known| known.is_clean &= !has_frames);
         let is_trusted = known.as_ref().is_some_and(|known| known.is_clean);
         let start_max = known.as_ref().and_then(|known| self.start_after_retention(known));
+        let stored = self.find_stored_prefix().await?;
         let open = if self.is_tiered() { Log::open_tiered } else { Log::open };
         let (disk, cache) = (log_dir.disk.clone(), log_dir.cache.clone());
         let log = open(disk, self.dir.clone(), self.log_config(), known, cache, host().wall_ms()).await?;
@@ -189,6 +190,10 @@ impl Partition {
         self.follower.on_open(start_max.is_some_and(|start_max| log.start_offset() > start_max));
         log_dir.commit_logs.current().into_iter().for_each(|commit_log| log.commit_with(commit_log));
         let has_lost_records = !is_trusted && self.replay(&log_dir, &log, lacks_files).await?;
+        if let Some(prefix) = stored.filter(|it| self.can_continue_after(&log, it)) {
+            self.report_continuation(&prefix);
+            log.restart_after(prefix).await?;
+        }
         if self.is_leader() {
             // Kafka: a leader epoch starts with the leadership, not with its first batch.
             log.assign_epoch(self.leader_epoch.get());

@@ -12,9 +12,10 @@ use std::task::Poll;
 use protocol::error_code::ErrorCode;
 use storage::Error;
 use storage::disk::LocalFuture;
-use storage::log::{Log, ReadOutcome, Slices, TimestampAndOffset};
+use storage::log::{Log, ReadOutcome, RemotePrefix, Slices, TimestampAndOffset};
 use storage::segment::aborted_index::AbortedTransaction;
 use tiering::read::Chunk;
+use tiering::store::StoreError;
 
 use super::Partition;
 
@@ -42,6 +43,12 @@ pub(crate) trait TierHooks {
     -> RemoteFuture<Option<TimestampAndOffset>>;
 
     fn last_tiered_offset(self: Rc<Self>, log: TieredLog) -> RemoteFuture<Option<i64>>;
+
+    /// What the store has of a partition whose leader has no files. Fails only if it is known to have copies.
+    fn stored_prefix(
+        &self,
+        partition: &Partition,
+    ) -> LocalFuture<'static, Result<Option<RemotePrefix>, StoreError>>;
 }
 
 /// A replica with its open log.

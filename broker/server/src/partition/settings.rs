@@ -46,7 +46,8 @@ impl TopicSettings {
         // Kafka: ignores the config on these topics, which are loaded from their local logs.
         tiering.is_enabled &= !is_internal && !is_tier_metadata;
         let is_tiered = tiering.is_enabled && config.tiering.is_some();
-        let is_copied = is_tiered && !tiering.is_copy_disabled;
+        let is_storable = config.tiering.as_ref().is_some_and(|it| it.store.accepts_topic(topic));
+        let is_copied = is_tiered && is_storable && !tiering.is_copy_disabled;
         let mut config = image.topic_config(topic, config.node_id, &config.statics);
         // A broker's default can change later. Compaction would drop the tombstones of remote records.
         config.cleanup_compact &= !is_tiered;

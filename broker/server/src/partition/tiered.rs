@@ -1,14 +1,17 @@
-//! The local side of a tiered replica: enabling and disabling tiering, and local retention.
+//! The local side of a tiered replica: enabling and disabling tiering, local retention, and continuing
+//! after the copies of a lost log.
 
+use std::io;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use reactor::host;
 use storage::Error;
-use storage::log::Log;
+use storage::log::{Log, RemotePrefix};
 use storage::retention::{Limits, deletable_segments};
 use tiering::segment::RemotePartition;
 
-use super::Partition;
+use super::{Partition, leftovers};
 
 impl Partition {
     /// The partition as object keys and metadata records name it.
@@ -84,6 +87,42 @@ impl Partition {
         if due.start_offset > offset && !self.history.is_truncating() {
             log.delete_before(offset, now_ms).expect("the offset is below the high watermark");
         }
+    }
+
+    /// What the store has of a log that this leader is about to open without any files. Requests wait for it,
+    /// or they would reuse those offsets. A partition in its first leader epoch is merely new.
+    pub(super) async fn find_stored_prefix(&self) -> Result<Option<RemotePrefix>, Error> {
+        let (log_dir, may_be_lost) = (self.log_dir(), self.is_tiered() && self.leader_epoch.get() > 0);
+        let Some(tier) = log_dir.tier().filter(|_| may_be_lost && self.is_leader()) else { return Ok(None) };
+        if leftovers::holds_segments(&*log_dir.disk, &self.dir).await? {
+            return Ok(None);
+        }
+        let found = tokio::select! {
+            biased;
+            abandoned = self.expect_decision() => return abandoned.map(|()| None),
+            found = tier.stored_prefix(self) => found,
+        };
+        self.complete_decision(Ok(()));
+        found.map_err(|error| {
+            let source =
+                io::Error::other(format!("the log is lost, and its remote segments cannot be read: {error}"));
+            Error::Short { path: self.dir.directory(), source: Arc::new(source) }
+        })
+    }
+
+    /// Whether the log would lose no record by that, and issue no leader epoch again.
+    pub(crate) fn can_continue_after(&self, log: &Log, prefix: &RemotePrefix) -> bool {
+        let mut epochs = prefix.epochs.clone();
+        epochs.truncate_end(prefix.offsets.end);
+        self.check_leader().is_ok()
+            && log.local_start_offset() == log.end_offset()
+            && log.end_offset() < prefix.offsets.end
+            && epochs.latest() < Some(self.leader_epoch.get())
+    }
+
+    pub(crate) fn report_continuation(&self, prefix: &RemotePrefix) {
+        tracing::error!(partition = %self.dir, first_offset = prefix.offsets.end, "acknowledged records may be lost: the log has no files, and continues after its remote segments");
+        self.log_dir().metrics.log_losses.add(1);
     }
 
     /// Deletes the segments below `copied_offset` that are past the local retention limits.

@@ -28,7 +28,7 @@ impl Partition {
     /// Truncates the log. Nothing is appended meanwhile, even if this broker becomes the leader.
     pub(crate) async fn truncate(self: &Rc<Self>, log: &Rc<Log>, truncate: Truncation) -> Result<(), Error> {
         // Invariant: a leader's log end offset and high watermark never decrease.
-        assert!(!self.is_leader(), "only a follower truncates {}", self.dir);
+        assert!(!self.is_leader() || log.end_offset() == 0, "only a follower truncates {}", self.dir);
         self.history.start_truncation();
         let result = match truncate {
             Truncation::To(offset) => log.truncate(offset).await,

@@ -26,6 +26,7 @@ impl Shard {
     /// Like [`Self::apply_records`], for records whose effects an earlier run has already carried out.
     pub(super) fn apply_replayed(&self, update: &Update) {
         self.apply_config_changes(&self.switch_image(update));
+        self.tier.iter().for_each(|tier| tier.on_replayed_metadata());
     }
 
     /// Returns the partitions that a record removes.
@@ -43,6 +44,9 @@ impl Shard {
 
     fn switch_image(&self, update: &Update) -> ConfigChanges {
         let (context, mut changed) = (&self.context, ConfigChanges::default());
+        if let Some(tier) = &self.tier {
+            update.records().iter().for_each(|(_, record)| tier.on_metadata_record(record));
+        }
         context.kraft_version.set(update.committed.kraft_version);
         context.image.replace(update.version.image.clone());
         if update.is_reassigned {

@@ -16,13 +16,15 @@ use config::schema_registry::SCHEMAS_TOPIC;
 use reactor::host;
 use reactor::offload::offload;
 use storage::disk::Class;
-use tiering::backup::{PREFIX, Revision, Subject};
+use tiering::backup::{Revision, StoredRevision, Subject, is_overruled};
 use tiering::metadata::METADATA_TOPIC;
-use tiering::store::Store;
+use tiering::store::{Store, StoreError};
 
 use super::cluster_backup::{self, Header};
+use super::error::TaskError;
 use super::ownership::Ownership;
 use super::status::{Operation, TierStatus};
+use super::waiting::await_current_image;
 use crate::context::CoreContext;
 use crate::placement::PartitionId;
 use crate::topic_client::local_log::{Leader, LocalLog};
@@ -112,7 +114,7 @@ impl BackupWriter {
         // An unchanged backup is written again when due, so that its age shows how much a restore loses.
         let last = progress.cluster.take().filter(|_| !is_due);
         if let Some(leader) = self.led(METADATA_TOPIC).into_iter().find(|it| it.partition.index == 0) {
-            progress.cluster = Some(self.back_up_cluster(leader, last).await?);
+            progress.cluster = self.back_up_cluster(leader, last).await?;
         }
         let led_of = |topic| self.led(topic).into_iter().map(move |leader| (topic, leader));
         let led: Vec<_> = [SCHEMAS_TOPIC, OFFSETS_TOPIC].into_iter().flat_map(led_of).collect();
@@ -129,10 +131,21 @@ impl BackupWriter {
                     let subject = Subject::Log(id.topic, id.index);
                     // An operator may have removed a corrupt object, and an idle log has no next revision.
                     let is_stored = log.stored == Some(revision)
-                        && (!is_due || subject.revisions(&*self.store).await?.contains(&revision));
-                    if !is_stored {
-                        self.write(subject, revision, log.encode().await).await?;
-                        log.stored = Some(revision);
+                        && (!is_due
+                            || subject
+                                .newest(&*self.store)
+                                .await?
+                                .is_some_and(|it| it.revision.offset == revision.offset));
+                    if is_stored {
+                        continue;
+                    }
+                    match self.outrank(subject, subject.newest(&*self.store).await?, leader, revision).await {
+                        Ok(ranked) => {
+                            self.write(subject, ranked, log.encode(ranked).await).await?;
+                            log.stored = Some(revision);
+                        }
+                        Err(error @ TaskError::Behind(_)) => result = Err(error.into()),
+                        Err(error) => return Err(error.into()),
                     }
                 }
                 Err(error) => {
@@ -148,36 +161,61 @@ impl BackupWriter {
         &self,
         leader: Leader,
         last: Option<(i64, u64)>,
-    ) -> Result<(i64, u64), Box<dyn Error>> {
-        let revision = Revision { epoch: leader.epoch, offset: self.context.image.borrow().offset };
-        if let Some(last) = last.filter(|(offset, _)| *offset == revision.offset) {
+    ) -> Result<Option<(i64, u64)>, TaskError> {
+        if last.is_some_and(|(offset, _)| offset == self.context.image.borrow().offset) {
             return Ok(last);
         }
         let image = self.context.image.borrow().clone();
-        let header = Header::new(&image, &self.context.config, host().wall_ms());
-        let (hash, bytes) = offload(move || {
+        let (offset, header) = (image.offset, Header::new(&image, &self.context.config, host().wall_ms()));
+        let (hash, records) = offload(move || {
             let records = cluster_backup::records(&image);
-            let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(&records);
-            (hash, cluster_backup::encode(revision, &header, records))
+            (BuildHasherDefault::<DefaultHasher>::default().hash_one(&records), records)
         })
         .await;
         if last.is_none_or(|(_, last_hash)| last_hash != hash) {
-            self.write(Subject::Cluster, revision, bytes).await?;
-            if let Some(later) =
-                Subject::Cluster.revisions(&*self.store).await?.pop().filter(|it| *it > revision)
-            {
-                let key = Subject::Cluster.key(later);
-                return Err(
-                    format!("{key} supersedes this backup; if it is another cluster's, move all of {PREFIX} away and restart the brokers").into()
-                );
+            let stored = Subject::Cluster.newest(&*self.store).await?;
+            if let Some(stored) = stored.filter(|it| it.revision.offset > offset) {
+                // The previous leader's image may merely have been more recent. The next round has caught up.
+                await_current_image(&self.context).await?;
+                if !self.context.is_single_node()
+                    && stored.revision.offset <= self.context.image.borrow().offset
+                {
+                    return Ok(None);
+                }
             }
+            let revision = self
+                .outrank(Subject::Cluster, stored, leader, Revision { epoch: leader.epoch, offset })
+                .await?;
+            let bytes = offload(move || cluster_backup::encode(revision, &header, records)).await;
+            self.write(Subject::Cluster, revision, bytes).await?;
         }
-        Ok((revision.offset, hash))
+        Ok(Some((offset, hash)))
     }
 
-    async fn write(&self, subject: Subject, revision: Revision, bytes: Bytes) -> Result<(), Box<dyn Error>> {
+    /// Returns the revision under which a restore prefers `own` to `stored`. Fails if that knows more.
+    async fn outrank(
+        &self,
+        subject: Subject,
+        stored: Option<StoredRevision>,
+        leader: Leader,
+        own: Revision,
+    ) -> Result<Revision, TaskError> {
         self.ownership.confirm().await?;
-        subject.write(&*self.store, revision, bytes).await?;
+        let Some(StoredRevision { revision, modified_ms }) = stored else { return Ok(own) };
+        if own.above(revision) != own {
+            await_current_image(&self.context).await?;
+            let state = self.context.partition_state(leader.partition);
+            state.filter(|it| it.leader_epoch == leader.epoch).ok_or(TaskError::Interrupted)?;
+        }
+        if revision.offset > own.offset && !is_overruled(&*self.store, modified_ms, host().wall_ms()).await? {
+            return Err(TaskError::Behind(format!("the later backup {}", subject.key(revision))));
+        }
+        Ok(own.above(revision))
+    }
+
+    async fn write(&self, subject: Subject, revision: Revision, bytes: Bytes) -> Result<(), StoreError> {
+        let kept_for = self.context.config.tiering.as_ref().map_or(Duration::ZERO, |it| it.grace_period);
+        subject.write(&*self.store, revision, bytes, kept_for).await?;
         self.context.metrics.tier.backups.add(1);
         Ok(())
     }

@@ -10,6 +10,7 @@ use config::tiering::TieringConfig;
 use protocol::ids::Uuid;
 use reactor::host;
 use reactor::offload::offload;
+use reactor::timeout::now_ms;
 use storage::checkpoint::print_epochs;
 use storage::log::{ExportedSegment, SegmentInfo};
 use tiering::copy::{CopyLag, due_segments, segment_epochs};
@@ -31,12 +32,20 @@ use uploader::Uploader;
 
 /// Per core. Each holds a segment's indexes in memory.
 const CONCURRENT_COPIES_MAX: usize = 4;
+/// Each segment costs three objects, however small it is.
+const ROLL_INTERVAL_MS_MIN: i64 = 2000;
 
 pub(super) struct Copier {
     remote: Rc<RemoteStorage>,
     uploader: Uploader,
     /// A partition queues again for each segment, so that a long backlog does not delay the others.
     turns: Semaphore,
+}
+
+struct Work {
+    /// Those to copy now.
+    segments: Vec<SegmentInfo>,
+    is_roll_due: bool,
 }
 
 /// A copy that has failed. Its retries continue it, so that an outage adds nothing to the metadata.
@@ -57,11 +66,12 @@ impl Copier {
         self.uploader.register_components();
     }
 
-    /// Reports the backlog without I/O, and returns whether there may be one. Until the metadata is loaded,
+    /// Reports the backlog without I/O, and returns whether there may be work. Until the metadata is loaded,
     /// no segment counts as copied.
     pub(super) fn check_backlog(&self, led: &LedPartition) -> bool {
-        let log = led.peek(self.remote.metadata.get(led.id).unwrap_or_default());
-        log.map_or_else(|| copy_lag(led).is_ok(), |log| !self.backlog(led, &log).is_empty())
+        let listed = self.remote.metadata.get(led.id).unwrap_or_default();
+        let work = led.peek(self.remote.missing.exclude(led.id, listed)).map(|log| self.find_work(led, &log));
+        work.map_or_else(|| copy_lag(led).is_ok(), |it| it.is_roll_due || !it.segments.is_empty())
     }
 
     pub(super) async fn run(
@@ -75,13 +85,16 @@ impl Copier {
         }
         let mut remote_log = self.remote.metadata.catch_up(led.id).await?;
         let turn = self.turns.acquire().await;
-        let log = led.describe(remote_log.clone()).await?;
-        let backlog = self.backlog(led, &log);
-        if !backlog.is_empty() {
-            led.save_state(&log, &*self.remote.store, &self.remote.ownership).await?;
+        let log = led.describe(self.remote.missing.exclude(led.id, remote_log.clone())).await?;
+        let Work { segments, is_roll_due } = self.find_work(led, &log);
+        if is_roll_due {
+            roll(led).await?;
+        }
+        if !segments.is_empty() {
+            led.save_state(&log, &self.remote).await?;
         }
         drop((turn, log));
-        for info in backlog {
+        for info in segments {
             attempt.take_if(|it| !it.can_continue(&info, &remote_log));
             remote_log = self.copy(led, &info, attempt).await?;
             *attempt = None;
@@ -93,11 +106,25 @@ impl Copier {
         Ok(())
     }
 
-    fn backlog(&self, led: &LedPartition, log: &LeaderLog) -> Vec<SegmentInfo> {
-        let due = copy_lag(led).map(|lag| due_segments(log, lag, host().wall_ms())).unwrap_or_default();
-        let bytes = due.iter().map(|it| u64::from(it.bytes)).sum();
-        self.remote.status.set_copy_backlog(led.id, due.len() as u64, bytes);
-        due
+    /// Also reports the backlog, which includes the segments behind an open transaction.
+    fn find_work(&self, led: &LedPartition, log: &LeaderLog) -> Work {
+        let (lag, status) = (copy_lag(led).ok(), &self.remote.status);
+        let mut segments = lag.map(|lag| due_segments(log, lag, host().wall_ms())).unwrap_or_default();
+        status.set_copy_backlog(
+            led.id,
+            segments.len() as u64,
+            segments.iter().map(|it| u64::from(it.bytes)).sum(),
+        );
+        segments.retain(|it| it.next_offset <= log.stable_offset);
+        let (oldest_ms, active_ms) = lag.map(|_| led.observe_uncopied(log)).unwrap_or_default();
+        status.set_uncopied_since(led.id, oldest_ms);
+        let is_due = |since_ms: i64| self.roll_interval_ms(led).is_some_and(|ms| now_ms() - since_ms >= ms);
+        Work { segments, is_roll_due: active_ms.is_some_and(is_due) }
+    }
+
+    fn roll_interval_ms(&self, led: &LedPartition) -> Option<i64> {
+        let upload_ms = self.remote.config().upload_interval?.as_millis() as i64;
+        Some(led.settings().ok()?.config.segment_ms.min(upload_ms).max(ROLL_INTERVAL_MS_MIN))
     }
 
     async fn copy(
@@ -189,6 +216,15 @@ impl Attempt {
         (start_offset, last_offset + 1, bytes) == (info.base_offset, info.next_offset, info.bytes.into())
             && remote_log.get(id).is_some_and(|it| it.state == SegmentState::CopyStarted)
     }
+}
+
+/// The next round copies the segment, once it is sealed.
+async fn roll(led: &LedPartition) -> Result<(), TaskError> {
+    let (partition, log) = led.open().await?;
+    let _guard = partition.stay();
+    let rolled = log.roll_if_idle(host().wall_ms()).await;
+    partition.maintain(&log);
+    Ok(rolled?)
 }
 
 /// Fails if this core is not to copy the partition.

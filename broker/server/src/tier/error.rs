@@ -28,6 +28,19 @@ pub(crate) enum TaskError {
          replica back, or delete the records below offset {}", .offsets.start, .offsets.end - 1, .offsets.end
     )]
     Gap { offsets: Range<i64>, broker: i32, reason: String },
+    #[error(
+        "the object store is ahead of this broker, which therefore changes nothing there: it has {0}; if this is \
+         a test of a backup, stop it; otherwise run `millstream tier restore` on empty data directories to get \
+         that back, or `millstream tier resume` to give it up"
+    )]
+    Behind(String),
+    #[error(
+        "the cluster does not know the topic {0}, and has not seen its deletion; its remote segments are deleted in \
+         {1} hours, unless the metadata is restored"
+    )]
+    UnknownTopic(String, i64),
+    #[error("the topic's name is too long for a directory store, so its records expire without a copy")]
+    LongName,
     #[error("timed out waiting for {0}")]
     Timeout(&'static str),
     #[error("the leader epochs of the records from offset {0} are unknown")]

@@ -63,6 +63,8 @@ impl Expiry {
         let visit = |object: Object| has_unlisted |= SegmentKey::parse(&object.key).is_some_and(is_unlisted);
         self.remote.list(&partition_prefix(&led.name), visit).await?;
         if has_unlisted {
+            // The comparison lists those again that are complete.
+            led.set_checked(false);
             return Err(TaskError::UnlistedSegments(offset));
         }
         led.confirm().await?;
@@ -73,7 +75,7 @@ impl Expiry {
     }
 
     async fn expire(&self, led: &LedPartition) -> Result<(), TaskError> {
-        let RemoteStorage { store, status, metadata, ownership, .. } = &*self.remote;
+        let RemoteStorage { status, metadata, .. } = &*self.remote;
         loop {
             let remote_log = match metadata.get(led.id) {
                 Some(remote_log) => remote_log,
@@ -88,7 +90,7 @@ impl Expiry {
                 && self.plan(led, &log, policy(led)?).await.is_none()
             {
                 let _turn = self.turns.acquire().await;
-                return led.save_state(&log, &**store, ownership).await;
+                return led.save_state(&log, &self.remote).await;
             }
             let (log, policy) = (led.describe(metadata.catch_up(led.id).await?).await?, policy(led)?);
             if policy != Policy::DeleteAll && has_pending_deletions(&log) {
@@ -105,8 +107,16 @@ impl Expiry {
     async fn plan(&self, led: &LedPartition, log: &LeaderLog, policy: Policy) -> Option<Plan> {
         let (owned, now_ms) = (log.clone(), host().wall_ms());
         let plan = move || retention::plan(owned, policy, now_ms);
-        let plan =
+        let mut plan =
             if log.remote.segments().len() > INLINE_SEGMENTS_MAX { offload(plan).await } else { plan() };
+        let missing = self.remote.missing.of(led.id);
+        if policy != Policy::DeleteAll && missing.iter().any(|id| log.remote.get(*id).is_some()) {
+            // A copy that replaces a missing one only looks redundant.
+            let present =
+                LeaderLog { remote: self.remote.missing.exclude(led.id, log.remote.clone()), ..log.clone() };
+            plan.obsolete
+                .retain(|it| it.state != SegmentState::CopyStarted || retention::is_redundant(&present, it));
+        }
         self.remote.status.set_delete_backlog(led.id, plan.obsolete.len() as u64);
         (plan.start_offset > log.start_offset || !plan.obsolete.is_empty()).then_some(plan)
     }
@@ -129,9 +139,8 @@ impl Expiry {
         };
         led.await_durable_start(start_offset).await?;
         let _turn = self.turns.acquire().await;
-        let RemoteStorage { store, ownership, .. } = &*self.remote;
-        led.save_state(&led.describe(log.remote).await?, &**store, ownership).await?;
-        ownership.confirm().await?;
+        led.save_state(&led.describe(log.remote).await?, &self.remote).await?;
+        self.remote.ownership.confirm().await?;
         plan.obsolete.truncate(DELETION_SEGMENTS_MAX);
         match planned_by {
             Policy::Retain(_) => confirm_policy(led, planned_by).await?,

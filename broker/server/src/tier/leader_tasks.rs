@@ -10,6 +10,7 @@ use protocol::backoff::Backoff;
 use reactor::host;
 use storage::disk::Class;
 
+use super::clearance::Clearance;
 use super::copier::Copier;
 use super::error::TaskError;
 use super::expiry::Expiry;
@@ -17,8 +18,10 @@ use super::gaps::GapChecker;
 use super::led_partition::LedPartition;
 use super::remote_storage::RemoteStorage;
 use super::status::Operation;
+use super::store_check::StoreCheck;
 use super::sweeper::Sweeper;
-use super::topic_deletion;
+use super::topic_deletion::TopicDeletion;
+use crate::mailbox;
 use crate::partition::partitions::Partitions;
 use crate::placement::PartitionId;
 
@@ -34,19 +37,31 @@ pub(super) struct LeaderTasks {
     remote: Rc<RemoteStorage>,
     partitions: Rc<Partitions>,
     gaps: Rc<GapChecker>,
+    clearance: Rc<Clearance>,
+    store_check: Rc<StoreCheck>,
+    /// Only on core 0.
+    pub(super) topic_deletion: Option<TopicDeletion>,
     copier: Copier,
     expiry: Expiry,
     sweeper: Sweeper,
 }
 
 impl LeaderTasks {
-    pub(super) fn new(remote: RemoteStorage, partitions: &Rc<Partitions>, gaps: &Rc<GapChecker>) -> Self {
-        let remote = Rc::new(remote);
+    pub(super) fn new(
+        remote: Rc<RemoteStorage>,
+        partitions: &Rc<Partitions>,
+        gaps: &Rc<GapChecker>,
+        clearance: &Rc<Clearance>,
+        store_check: &Rc<StoreCheck>,
+    ) -> Self {
         Self {
+            clearance: clearance.clone(),
+            store_check: store_check.clone(),
+            topic_deletion: (remote.context.core == 0).then(|| TopicDeletion::new(&remote)),
             gaps: gaps.clone(),
-            copier: Copier::new(&remote, config(&remote)),
+            copier: Copier::new(&remote, remote.config()),
             expiry: Expiry::new(&remote),
-            sweeper: Sweeper::new(&remote, config(&remote).sweep_min_age),
+            sweeper: Sweeper::new(&remote, remote.config().sweep_min_age),
             partitions: partitions.clone(),
             remote,
         }
@@ -54,13 +69,31 @@ impl LeaderTasks {
 
     pub(super) fn register_components(&self) {
         self.copier.register_components();
+        mailbox::register(&self.clearance);
     }
 
     pub(super) fn start(self: &Rc<Self>) {
         host().spawn(Class::Background, Box::pin(self.clone().follow_leaderships()));
         if self.remote.context.core == 0 {
-            self.repeat(None, Operation::Delete, async |it| topic_deletion::run(&it.remote).await);
+            host().spawn(Class::Background, Box::pin(self.clone().check_cluster()));
+            self.repeat(None, Operation::Delete, async |it| {
+                it.topic_deletion.as_ref().expect("this is core 0").run().await
+            });
             self.repeat(None, Operation::Sweep, async |it| it.sweeper.sweep_deleted_topics().await);
+        }
+    }
+
+    async fn check_cluster(self: Rc<Self>) {
+        let &TieringConfig { retry_backoff, retry_backoff_max, .. } = self.remote.config();
+        for retries in 0..u32::MAX {
+            let Err(error) = self.store_check.check_cluster().await else { return };
+            self.report(None, Operation::Backup, &Err(error));
+            if !self
+                .sleep(None, Backoff::new(retry_backoff, retry_backoff_max).delay(retries, host().random()))
+                .await
+            {
+                return;
+            }
         }
     }
 
@@ -77,8 +110,10 @@ impl LeaderTasks {
                 }
                 host().breathe().await;
             }
-            former.into_values().for_each(|led| led.end());
-            host().sleep(config(&self.remote).task_interval.min(SCAN_INTERVAL_MAX)).await;
+            former.values().for_each(|led| led.end());
+            former.keys().for_each(|id| self.remote.missing.clear(*id));
+            self.clearance.retain_leaderships(|id| all.contains_key(id));
+            host().sleep(self.remote.config().task_interval.min(SCAN_INTERVAL_MAX)).await;
         }
     }
 
@@ -91,18 +126,28 @@ impl LeaderTasks {
 
     fn start_partition(self: &Rc<Self>, id: PartitionId) -> Option<Rc<LedPartition>> {
         let led = Rc::new(LedPartition::new(&self.remote.context, &self.partitions, id)?);
+        self.clearance.add_leadership(id);
         let (own, mut attempt) = (led.clone(), None);
         self.repeat(Some(&led), Operation::Copy, async move |it| {
+            if !own.is_checked() {
+                it.store_check.check_partition(&own).await?;
+            }
             it.gaps.check_leader(&own).await?;
-            it.copier.run(&own, &mut attempt).await
+            it.copier.run(&own, &mut attempt).await?;
+            it.store_check.unlist_replaced(&own).await
         });
         let own = led.clone();
         self.repeat(Some(&led), Operation::Delete, async move |it| {
+            own.require_checked()?;
             it.gaps.check_leader(&own).await?;
             it.expiry.run(&own).await
         });
         let own = led.clone();
-        self.repeat(Some(&led), Operation::Sweep, async move |it| it.sweeper.sweep_partition(&own).await);
+        self.repeat(Some(&led), Operation::Sweep, async move |it| {
+            own.require_checked()?;
+            it.store_check.check_partition(&own).await?;
+            it.sweeper.sweep_partition(&own).await
+        });
         Some(led)
     }
 
@@ -114,7 +159,7 @@ impl LeaderTasks {
         mut task: impl AsyncFnMut(&Self) -> Result<(), TaskError> + 'static,
     ) {
         let &TieringConfig { task_interval, sweep_interval, retry_backoff, retry_backoff_max, .. } =
-            config(&self.remote);
+            self.remote.config();
         let (interval, backoff_max) = match (operation, sweep_interval) {
             (Operation::Sweep, None) => return,
             (Operation::Sweep, Some(interval)) => (interval, interval.min(SWEEP_BACKOFF_MAX)),
@@ -122,8 +167,11 @@ impl LeaderTasks {
         };
         let (this, led, backoff) = (self.clone(), led.cloned(), Backoff::new(retry_backoff, backoff_max));
         let repeating = async move {
-            // The random start spreads the tasks of many partitions over the interval.
-            let (led, mut delay, mut retries) = (led.as_deref(), random_up_to(interval), 0);
+            // A random delay spreads the tasks of many partitions over the interval. The copy task runs once
+            // before it, because the others wait for its comparison.
+            let (led, mut retries) = (led.as_deref(), 0);
+            let mut spread = Some(random_up_to(interval));
+            let mut delay = spread.take_if(|_| operation != Operation::Copy).unwrap_or_default();
             while this.sleep(led, delay).await {
                 // Boxed, so that a sleeping task is small.
                 let result = Box::pin(task(&this)).await;
@@ -133,7 +181,7 @@ impl LeaderTasks {
                     retries = 0;
                 }
                 (delay, retries) = match result {
-                    Ok(()) => (interval, 0),
+                    Ok(()) => (spread.take().unwrap_or(interval), 0),
                     Err(_) => (backoff.delay(retries, host().random()), retries.saturating_add(1)),
                 };
             }
@@ -164,10 +212,6 @@ impl LeaderTasks {
             (None, Err(error)) => status.broker_failed(operation, error),
         }
     }
-}
-
-fn config(remote: &RemoteStorage) -> &TieringConfig {
-    remote.context.config.tiering.as_ref().expect("only a broker with tiered storage has a tier")
 }
 
 fn random_up_to(limit: Duration) -> Duration {

@@ -1,33 +1,28 @@
 //! A partition for as long as this core leads it in one leader epoch. Its copy, expiry and sweep tasks share
 //! this handle, and end with it.
 
-use std::cell::Cell;
-use std::future::ready;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
-use std::time::Duration;
 
 use reactor::host;
+use reactor::timeout::now_ms;
 use storage::leader_epochs::LeaderEpochs;
 use storage::log::Log;
 use tiering::backup::PartitionState;
+use tiering::copy::UncopiedSegments;
 use tiering::leader_log::LeaderLog;
 use tiering::metadata::RemoteLog;
 use tiering::segment::RemotePartition;
-use tiering::store::Store;
 use tokio::sync::Mutex;
 
 use super::error::TaskError;
-use super::ownership::Ownership;
+use super::remote_storage::RemoteStorage;
+use super::waiting::{await_current_image, poll};
 use crate::context::CoreContext;
-use crate::metadata::ControllerClient;
 use crate::partition::Partition;
 use crate::partition::partitions::Partitions;
 use crate::partition::settings::TopicSettings;
 use crate::placement::PartitionId;
-
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Outlasts an election, and the removal of a dead follower from the ISR.
-const WAIT_NS_MAX: u64 = 60_000_000_000;
 
 pub(super) struct LedPartition {
     context: Rc<CoreContext>,
@@ -39,6 +34,8 @@ pub(super) struct LedPartition {
     /// A segment was copied since the copy task last reset its backoff.
     pub(super) has_copied: Cell<bool>,
     pub(super) has_checked_gap: Cell<bool>,
+    is_checked: Cell<bool>,
+    uncopied: RefCell<UncopiedSegments>,
     /// What this leader last stored for a restore.
     saved_state: Mutex<Option<PartitionState>>,
 }
@@ -62,6 +59,8 @@ impl LedPartition {
             has_ended: Cell::new(false),
             has_copied: Cell::new(false),
             has_checked_gap: Cell::new(false),
+            is_checked: Cell::new(false),
+            uncopied: RefCell::default(),
             saved_state: Mutex::default(),
         })
     }
@@ -129,8 +128,7 @@ impl LedPartition {
             }
             None => self.peek_closed(remote)?,
         };
-        let end_offset = described.local.last().map_or(described.stable_offset, |last| last.next_offset);
-        described.history.assign(self.leader_epoch, end_offset);
+        described.history.assign(self.leader_epoch, described.end_offset());
         Some(described)
     }
 
@@ -151,25 +149,61 @@ impl LedPartition {
         Some(LeaderLog { leader_epoch, start_offset, stable_offset, sealed_offset, history, local, remote })
     }
 
+    /// Whether the log has been compared with the store.
+    pub(super) fn is_checked(&self) -> bool {
+        self.is_checked.get()
+    }
+
+    /// A topic that is not tiered needs no comparison.
+    pub(super) fn require_checked(&self) -> Result<(), TaskError> {
+        if self.is_checked() || !self.settings()?.tiering.is_enabled {
+            Ok(())
+        } else {
+            Err(TaskError::Interrupted)
+        }
+    }
+
+    pub(super) fn set_checked(&self, is_checked: bool) {
+        self.is_checked.set(is_checked);
+    }
+
+    /// Returns since when the log has had an uncopied record, and since when its active segment has.
+    pub(super) fn observe_uncopied(&self, log: &LeaderLog) -> (Option<i64>, Option<i64>) {
+        let mut uncopied = self.uncopied.borrow_mut();
+        uncopied.observe(log, now_ms(), host().wall_ms());
+        (uncopied.since_ms(0), log.local.last().and_then(|active| uncopied.since_ms(active.base_offset)))
+    }
+
     /// Stores the log start offset and the epoch history for a restore, if they have changed.
-    pub(super) async fn save_state(
-        &self,
-        log: &LeaderLog,
-        store: &dyn Store,
-        ownership: &Ownership,
-    ) -> Result<(), TaskError> {
+    pub(super) async fn save_state(&self, log: &LeaderLog, remote: &RemoteStorage) -> Result<(), TaskError> {
         if log.has_lost_epochs() {
             return Err(TaskError::UnknownEpochs(log.start_offset));
         }
-        let (leader_epoch, start_offset) = (log.leader_epoch, log.start_offset);
-        let state = PartitionState { leader_epoch, start_offset, history: log.history.clone() };
+        let (store, start_offset) = (&*remote.store, log.start_offset);
+        let mut state =
+            PartitionState { leader_epoch: log.leader_epoch, start_offset, history: log.stored_history() };
         let mut saved = self.saved_state.lock().await;
-        if saved.as_ref().is_none_or(|saved| *saved != state && saved.start_offset <= start_offset) {
-            ownership.confirm().await?;
-            self.check()?;
-            state.write(store, &self.name).await?;
-            *saved = Some(state);
+        let stored = match saved.clone() {
+            // Another task may have stored a later description.
+            Some(saved) if saved.includes(&state) => return Ok(()),
+            None => PartitionState::fetch(store, &self.name).await?,
+            saved => saved,
+        };
+        if stored.as_ref().is_some_and(|it| (it.start_offset, &it.history) == (start_offset, &state.history))
+        {
+            *saved = stored;
+            return Ok(());
         }
+        state.leader_epoch =
+            stored.map_or(state.revision(), |it| state.revision().above(it.revision())).epoch;
+        remote.ownership.confirm().await?;
+        if state.leader_epoch > log.leader_epoch {
+            self.confirm().await?
+        } else {
+            self.check()?
+        }
+        state.write(store, &self.name, remote.config().grace_period).await?;
+        *saved = Some(state);
         Ok(())
     }
 
@@ -183,35 +217,6 @@ impl LedPartition {
             }
             Ok(partition.isr_start_offset(&log).max(0) >= offset)
         };
-        poll("the in-sync replicas to save the log start offset", is_durable).await
+        poll(&self.context, "the in-sync replicas to save the log start offset", is_durable).await
     }
-}
-
-/// Waits until the image has all that the controller committed before this call.
-pub(crate) async fn await_current_image(context: &CoreContext) -> Result<(), TaskError> {
-    let called_ns = host().now_ns();
-    let is_current = async || {
-        if context.is_closing() {
-            return Err(TaskError::Interrupted);
-        }
-        let querying = context.mailbox.on(0, move |controller: &Rc<ControllerClient>| {
-            Box::pin(ready(controller.has_metadata_as_of(called_ns)))
-        });
-        Ok(querying.await)
-    };
-    poll("the controller's latest metadata", is_current).await
-}
-
-async fn poll(
-    what: &'static str,
-    is_done: impl AsyncFn() -> Result<bool, TaskError>,
-) -> Result<(), TaskError> {
-    let deadline_ns = host().now_ns() + WAIT_NS_MAX;
-    while !is_done().await? {
-        if host().now_ns() >= deadline_ns {
-            return Err(TaskError::Timeout(what));
-        }
-        host().sleep(POLL_INTERVAL).await;
-    }
-    Ok(())
 }

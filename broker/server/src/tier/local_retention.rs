@@ -1,9 +1,11 @@
 //! Local retention: every replica deletes the segments that are past `local.retention.*`, as far as the
-//! metadata confirms copies of its own records. A closed log is opened only if it has something to do.
+//! metadata lists copies of its own records, and the store has them. A closed log is opened only if it has
+//! something to do.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::metadata::ResourceKind;
@@ -13,27 +15,31 @@ use storage::Error;
 use storage::disk::Class;
 use storage::leader_epochs::LeaderEpochs;
 use storage::log::{Log, SegmentInfo};
-use storage::retention::deletable_segments;
+use storage::retention::{DeletableSegments, deletable_segments};
+use tiering::segment::RemoteSegment;
 use tokio::sync::Mutex;
 
+use super::copy_check::CopyCheck;
 use super::error::TaskError;
 use super::gaps::GapChecker;
 use super::metadata::TierMetadata;
 use super::remote_prefix::{PrefixError, PrefixLoader, restart_segments};
 use super::status::{Operation, TierStatus};
-use super::store_probe::StoreProbe;
 use crate::context::CoreContext;
 use crate::partition::Partition;
 use crate::partition::partitions::Partitions;
 use crate::partition::settings::TopicSettings;
 use crate::placement::PartitionId;
 
+/// For one partition in one round.
+const CHECKED_COPIES_MAX: usize = 1000;
+
 pub(super) struct LocalRetention {
     context: Rc<CoreContext>,
     partitions: Rc<Partitions>,
     metadata: Rc<TierMetadata>,
     prefixes: Rc<PrefixLoader>,
-    probe: Rc<StoreProbe>,
+    copy_check: CopyCheck,
     gaps: Rc<GapChecker>,
     status: Rc<TierStatus>,
     is_restoring_epochs: Cell<bool>,
@@ -49,7 +55,7 @@ impl LocalRetention {
         partitions: &Rc<Partitions>,
         metadata: &Rc<TierMetadata>,
         prefixes: &Rc<PrefixLoader>,
-        probe: Rc<StoreProbe>,
+        copy_check: CopyCheck,
         gaps: Rc<GapChecker>,
         status: &Rc<TierStatus>,
     ) -> Rc<Self> {
@@ -58,7 +64,7 @@ impl LocalRetention {
             partitions: partitions.clone(),
             metadata: metadata.clone(),
             prefixes: prefixes.clone(),
-            probe,
+            copy_check,
             gaps,
             status: status.clone(),
             is_restoring_epochs: Cell::new(false),
@@ -118,11 +124,37 @@ impl LocalRetention {
         let log = partition.log().filter(|_| settings.tiering.is_enabled);
         let offset = log.map_or(i64::MAX, |log| log.local_start_offset());
         match self.metadata.cancel_deletions(&partition.remote_id(), offset).await {
-            Ok(_) => self.delete_segments(id, &partition, &settings).await,
+            Ok(_) => {
+                let due = self.due_copies(id, &partition).await;
+                let present_end = self.copy_check.present_end(&partition, &due).await;
+                self.delete_segments(id, &partition, &settings, present_end).await;
+            }
             Err(_) if self.context.is_closing() => {}
             Err(error) => self.status.failed(&partition.remote_id(), Operation::Delete, &error),
         }
         self.in_progress.borrow_mut().remove(&id);
+    }
+
+    /// The copies on whose strength segments are about to be deleted.
+    async fn due_copies(&self, id: PartitionId, partition: &Rc<Partition>) -> Vec<Arc<RemoteSegment>> {
+        let _access = self.disk_access.lock().await;
+        if !self.is_hosted(id, partition) {
+            return Vec::new();
+        }
+        let _guard = partition.stay();
+        let Ok(log) = partition.opened().await else { return Vec::new() };
+        let due_end =
+            due_segments(partition, log.segments(), self.copied_offset(id, partition, &log)).start_offset;
+        let (remote, epochs) = (self.metadata.get(id).unwrap_or_default(), log.leader_epochs());
+        let mut offset = log.local_start_offset();
+        let copies = restart_segments(&remote, offset, &epochs);
+        let needed = copies.take_while(|it| std::mem::replace(&mut offset, it.last_offset + 1) < due_end);
+        needed.take(CHECKED_COPIES_MAX).cloned().collect()
+    }
+
+    fn is_hosted(&self, id: PartitionId, partition: &Rc<Partition>) -> bool {
+        !self.context.is_closing()
+            && self.partitions.existing(id).is_some_and(|it| Rc::ptr_eq(&it, partition))
     }
 
     /// `settings` are those from before the catch-up, which does not cover a later disabling.
@@ -131,10 +163,10 @@ impl LocalRetention {
         id: PartitionId,
         partition: &Rc<Partition>,
         settings: &Rc<TopicSettings>,
+        present_end: i64,
     ) {
         let _access = self.disk_access.lock().await;
-        let is_hosted = self.partitions.existing(id).is_some_and(|it| Rc::ptr_eq(&it, partition));
-        if !is_hosted || self.context.is_closing() {
+        if !self.is_hosted(id, partition) {
             return;
         }
         let _guard = partition.stay();
@@ -148,7 +180,8 @@ impl LocalRetention {
             // The log was closed a moment ago, or the intent is new. The next round cancels it.
             return;
         }
-        match partition.enforce_local_retention(&log, self.copied_offset(id, partition, &log)).await {
+        let copied_offset = self.copied_offset(id, partition, &log).min(present_end);
+        match partition.enforce_local_retention(&log, copied_offset).await {
             // On a leader, the expiry task reports for the same operation.
             Ok(()) if !self.context.leads(id) => self.status.succeeded(id, Operation::Delete),
             // The log is closing, or its failure has been logged.
@@ -175,12 +208,8 @@ impl LocalRetention {
 
     /// Whether a segment may have to be deleted or rolled.
     fn is_overdue(&self, id: PartitionId, partition: &Partition) -> bool {
-        let limits = partition.settings.borrow().local_retention_limits();
-        let check = |mut segments: Vec<SegmentInfo>, copied_offset: &dyn Fn() -> i64| {
-            let now_ms = host().wall_ms();
-            // Only their files show the age of segments with future timestamps.
-            segments.iter_mut().filter(|it| it.max_timestamp > now_ms).for_each(|it| it.max_timestamp = -1);
-            let due = deletable_segments(&segments, 0, i64::MAX, &limits, now_ms).segments;
+        let check = |segments: Vec<SegmentInfo>, copied_offset: &dyn Fn() -> i64| {
+            let due = due_segments(partition, segments.clone(), i64::MAX).segments;
             due > 0 && (due == segments.len() || segments[0].next_offset <= copied_offset())
         };
         if let Some(log) = partition.log() {
@@ -191,26 +220,14 @@ impl LocalRetention {
         let Some(entry) = entries.get(&partition.dir().directory()) else { return false };
         let copied_offset = || {
             let start_offset = entry.log_start_offset.max(entry.segments[0].base_offset);
-            self.copied_end(
-                id,
-                partition,
-                start_offset,
-                entry.recovery.offset,
-                &LeaderEpochs::new(entry.epochs()),
-            )
+            self.copied_end(id, start_offset, entry.recovery.offset, &LeaderEpochs::new(entry.epochs()))
         };
         // After a crash, the log may have segments that the entry lacks.
         !entry.is_clean || check(entry.segment_infos().collect(), &copied_offset)
     }
 
     fn copied_offset(&self, id: PartitionId, partition: &Partition, log: &Log) -> i64 {
-        self.copied_end(
-            id,
-            partition,
-            log.local_start_offset(),
-            partition.high_watermark(log),
-            &log.leader_epochs(),
-        )
+        self.copied_end(id, log.local_start_offset(), partition.high_watermark(log), &log.leader_epochs())
     }
 
     /// How far the records from `start_offset` on may be deleted. A copy that reaches beyond the replica's
@@ -218,14 +235,13 @@ impl LocalRetention {
     fn copied_end(
         &self,
         id: PartitionId,
-        partition: &Partition,
         start_offset: i64,
         high_watermark: i64,
         epochs: &LeaderEpochs,
     ) -> i64 {
         let remote = self.metadata.get(id).unwrap_or_default();
         restart_segments(&remote, start_offset, epochs)
-            .take_while(|it| it.last_offset < high_watermark && self.probe.check(partition, it))
+            .take_while(|it| it.last_offset < high_watermark)
             .last()
             .map_or(start_offset, |it| it.last_offset + 1)
     }
@@ -265,4 +281,12 @@ impl LocalRetention {
         tracing::info!(partition = %partition.dir(), end_offset, "restored lost leader epochs from the object store");
         Ok(())
     }
+}
+
+/// The most that local retention may delete below `end_offset`.
+fn due_segments(partition: &Partition, mut segments: Vec<SegmentInfo>, end_offset: i64) -> DeletableSegments {
+    let (limits, now_ms) = (partition.settings.borrow().local_retention_limits(), host().wall_ms());
+    // Only their files show the age of segments with future timestamps.
+    segments.iter_mut().filter(|it| it.max_timestamp > now_ms).for_each(|it| it.max_timestamp = -1);
+    deletable_segments(&segments, 0, end_offset, &limits, now_ms)
 }

@@ -84,7 +84,12 @@ impl TierMonitor {
     }
 
     pub(crate) async fn gauges(&self) -> TierGauges {
-        TierGauges::new(self.describe(&self.topics(|_| true)).await, self.status.error_counts())
+        let uncopied_seconds = self.status.uncopied_seconds(|id| self.leader_epoch(id).is_some());
+        TierGauges::new(
+            self.describe(&self.topics(|_| true)).await,
+            self.status.error_counts(),
+            uncopied_seconds,
+        )
     }
 
     fn describe_partition(&self, id: PartitionId) -> Option<TieredPartition> {

@@ -6,22 +6,26 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use futures_util::future::OptionFuture;
 use protocol::error_code::ErrorCode;
 use reactor::host;
 use reactor::timeout::{with_deadline, with_timeout};
-use storage::disk::Class;
-use storage::log::{Slices, TimestampAndOffset};
-use tiering::store::Store;
+use storage::disk::{Class, LocalFuture};
+use storage::log::{RemotePrefix, Slices, TimestampAndOffset};
+use tiering::store::{Store, StoreError};
 
 use super::metadata::TierMetadata;
+use super::remote_prefix::PrefixLoader;
 use super::status::{Operation, TierStatus};
 use crate::context::CoreContext;
 use crate::mailbox;
+use crate::partition::Partition;
 use crate::partition::partitions::Partitions;
 use crate::partition::read::Reader;
 use crate::partition::remote::{
@@ -32,10 +36,12 @@ use crate::promise::{Promise, promise};
 
 mod cache;
 mod downloads;
+mod slow_readers;
 mod timestamps;
 mod view;
 
 use downloads::Downloads;
+use slow_readers::SlowReaders;
 use view::{Found, ReadError, View};
 
 /// Further reads are not started until their fetches come again.
@@ -51,7 +57,9 @@ pub(crate) struct TierReader {
     context: Rc<CoreContext>,
     metadata: Rc<TierMetadata>,
     status: Rc<TierStatus>,
+    prefixes: Rc<PrefixLoader>,
     downloads: Rc<Downloads>,
+    slow_readers: Rc<SlowReaders>,
     pending: RefCell<BTreeMap<ReadKey, PendingRead>>,
 }
 
@@ -65,9 +73,10 @@ struct ReadKey {
     committed: bool,
 }
 
-enum PendingRead {
-    Running { visited_ns: u64 },
-    Finished { result: Result<Source, ErrorCode>, taken: Promise<()> },
+struct PendingRead {
+    visited_ns: u64,
+    /// The result, and a promise that a fetch fulfils by taking it.
+    finished: Option<(Result<Source, ErrorCode>, Promise<()>)>,
 }
 
 #[derive(Clone, Copy)]
@@ -86,13 +95,17 @@ impl TierReader {
         partitions: &Partitions,
         store: &Rc<dyn Store>,
         metadata: &Rc<TierMetadata>,
+        prefixes: &Rc<PrefixLoader>,
         status: &Rc<TierStatus>,
     ) -> Rc<Self> {
+        let downloads = Rc::new(Downloads::new(context.clone(), store.clone()));
         let reader = Rc::new(Self {
             context: context.clone(),
             metadata: metadata.clone(),
             status: status.clone(),
-            downloads: Rc::new(Downloads::new(context.clone(), store.clone())),
+            prefixes: prefixes.clone(),
+            slow_readers: Rc::new(SlowReaders::new(downloads.capacity())),
+            downloads,
             pending: RefCell::default(),
         });
         partitions.log_dirs.iter().for_each(|log_dir| log_dir.set_tier(Rc::<Self>::downgrade(&reader)));
@@ -103,37 +116,74 @@ impl TierReader {
         mailbox::register(&self.downloads);
     }
 
-    /// Completes a read that has missed the caches.
-    async fn finish_read(self: Rc<Self>, key: ReadKey, log: TieredLog, mut reading: RemoteFuture<Source>) {
-        let result = loop {
-            if let Some(result) = with_timeout(VISIT_CHECK_INTERVAL, &mut reading).await {
-                break result;
+    /// Completes a read that has missed the caches. A slow reader has a `timeout` of its own.
+    async fn finish_read(
+        self: Rc<Self>,
+        key: ReadKey,
+        log: TieredLog,
+        reading: RemoteFuture<Source>,
+        timeout: Option<Duration>,
+    ) {
+        let mut reading = pin!(async {
+            let turn = OptionFuture::from(timeout.map(|_| self.slow_readers.turn())).await;
+            (reading.await, turn)
+        });
+        let (result, _turn) = loop {
+            if let Some(finished) = with_timeout(VISIT_CHECK_INTERVAL, &mut reading).await {
+                break finished;
             }
             // The reads of a consumer that has left would each take a turn in the cache, ahead of all others.
-            if self.downloads.is_saturated() && !self.check_wanted(key, &log) {
-                self.pending.borrow_mut().remove(&key);
-                return;
+            if (timeout.is_some() || self.downloads.is_saturated())
+                && self.check_absence(key, &log) >= timeout.unwrap_or(VISIT_TIMEOUT)
+            {
+                return self.abandon(key);
             }
         };
+        let wait = timeout
+            .map_or(VISIT_TIMEOUT, |it| it.saturating_sub(self.check_absence(key, &log)).max(VISIT_TIMEOUT));
         let (taken, is_taken) = promise();
-        self.pending.borrow_mut().insert(key, PendingRead::Finished { result, taken });
+        let result = self.follow_reader(key, result, timeout);
+        self.pending.borrow_mut().entry(key).and_modify(|it| it.finished = Some((result, taken)));
         log.partition.notify_download();
         drop(log);
-        if with_timeout(VISIT_TIMEOUT, is_taken).await.is_none() {
-            self.pending.borrow_mut().remove(&key);
+        if with_timeout(wait, is_taken).await.is_none() {
+            self.abandon(key);
         }
     }
 
-    /// Whether a fetch has visited a running read lately. One that is waiting is woken, so that it does.
-    fn check_wanted(&self, key: ReadKey, log: &TieredLog) -> bool {
-        let Some(&PendingRead::Running { visited_ns }) = self.pending.borrow().get(&key) else {
-            return false;
-        };
-        let unvisited = Duration::from_nanos(host().now_ns().saturating_sub(visited_ns));
-        if unvisited >= VISIT_CHECK_INTERVAL {
+    /// How long no fetch has visited a read. One that is waiting is woken, so that it does.
+    fn check_absence(&self, key: ReadKey, log: &TieredLog) -> Duration {
+        let visited_ns = self.pending.borrow().get(&key).map_or(0, |it| it.visited_ns);
+        let absence = Duration::from_nanos(host().now_ns().saturating_sub(visited_ns));
+        if absence >= VISIT_CHECK_INTERVAL {
             log.partition.notify_download();
         }
-        unvisited < VISIT_TIMEOUT
+        absence
+    }
+
+    fn abandon(&self, key: ReadKey) {
+        let abandoned = self.pending.borrow_mut().remove(&key);
+        abandoned.iter().for_each(|it| self.slow_readers.expect(key.partition, key.offset, it.visited_ns));
+    }
+
+    /// Has a slow reader recognized at its next offset too.
+    fn follow_reader(
+        &self,
+        key: ReadKey,
+        result: Result<Source, ErrorCode>,
+        timeout: Option<Duration>,
+    ) -> Result<Source, ErrorCode> {
+        match result {
+            Ok(Source::Remote(batches)) if timeout.is_some() => {
+                let (on_read, slow_readers) = (batches.on_read, self.slow_readers.clone());
+                let on_read = Box::new(move |slices: &Slices| {
+                    on_read(slices);
+                    slow_readers.expect(key.partition, slices.next_offset, host().now_ns());
+                });
+                Ok(Source::Remote(RemoteBatches { on_read, ..batches }))
+            }
+            other => other,
+        }
     }
 
     async fn read_for(
@@ -225,12 +275,12 @@ impl TierHooks for TierReader {
         let (leader_epoch, generation) =
             (log.partition.leader_epoch.get(), log.partition.history.generation());
         let key = ReadKey { partition, leader_epoch, generation, offset, committed };
-        if let Some(PendingRead::Running { visited_ns }) = self.pending.borrow_mut().get_mut(&key) {
-            *visited_ns = host().now_ns();
+        if let Some(running) = self.pending.borrow_mut().get_mut(&key).filter(|it| it.finished.is_none()) {
+            running.visited_ns = host().now_ns();
             return Poll::Pending;
         }
         let finished = self.pending.borrow_mut().remove(&key);
-        if let Some(PendingRead::Finished { result, taken }) = finished {
+        if let Some((result, taken)) = finished.and_then(|it| it.finished) {
             taken.fulfil(());
             if !matches!(result, Ok(Source::Local(next)) if log.local.is_remote(next)) {
                 return Poll::Ready(result);
@@ -241,12 +291,18 @@ impl TierHooks for TierReader {
         }
         // A limit of one byte requests a single batch, as another broker does to measure a group's lag.
         let purpose = Purpose::Fetch { committed, prefetches: bytes_max > 1 };
-        let mut reading = Box::pin(self.clone().read_for(purpose, log.clone(), offset));
+        let start_reading = || Box::pin(self.clone().read_for(purpose, log.clone(), offset));
+        let (mut reading, timeout) =
+            (start_reading(), self.slow_readers.next_timeout(partition, offset, VISIT_TIMEOUT));
         if let Some(result) = reading.as_mut().now_or_never() {
-            return Poll::Ready(result);
+            return Poll::Ready(self.follow_reader(key, result, timeout));
         }
-        self.pending.borrow_mut().insert(key, PendingRead::Running { visited_ns: host().now_ns() });
-        host().spawn(Class::Read, Box::pin(self.finish_read(key, log, reading)));
+        if timeout.is_some() {
+            // It must not hold a place in the cache's queue while it waits for its turn.
+            reading = start_reading();
+        }
+        self.pending.borrow_mut().insert(key, PendingRead { visited_ns: host().now_ns(), finished: None });
+        host().spawn(Class::Read, Box::pin(self.finish_read(key, log, reading, timeout)));
         Poll::Pending
     }
 
@@ -268,6 +324,14 @@ impl TierHooks for TierReader {
     fn last_tiered_offset(self: Rc<Self>, log: TieredLog) -> RemoteFuture<Option<i64>> {
         let view = self.view(&log);
         Box::pin(async move { self.run(&view, self.lookup_timeout(), view.last_tiered_offset()).await })
+    }
+
+    fn stored_prefix(
+        &self,
+        partition: &Partition,
+    ) -> LocalFuture<'static, Result<Option<RemotePrefix>, StoreError>> {
+        let (prefixes, partition) = (self.prefixes.clone(), partition.remote_id());
+        Box::pin(async move { prefixes.load_stored(&partition).await })
     }
 }
 

@@ -4,19 +4,29 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use reactor::offload::offload_lookup;
+use reactor::timeout::with_timeout;
 use storage::checkpoint::parse_epochs;
 use storage::format::Corruption;
 use storage::leader_epochs::LeaderEpochs;
 use storage::log::RemotePrefix;
 use storage::producers::decode_snapshot;
-use tiering::layout::{IndexObjects, ObjectKind, object_key};
+use tiering::inventory::Inventory;
+use tiering::layout::{IndexObjects, ObjectKind, object_key, partition_prefix};
 use tiering::metadata::RemoteLog;
+use tiering::restore::{Branch, RestoredPartition};
 use tiering::segment::{RemotePartition, RemoteSegment, SegmentState};
 use tiering::store::{ErrorKind, Store, StoreError};
 
 use super::metadata::{MetadataError, TierMetadata};
+use crate::placement::PartitionId;
+
+/// How long the first request for an empty partition waits for a store that hangs.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Enough for the manifests of a hundred thousand segments.
+const STORED_TIMEOUT: Duration = Duration::from_secs(300);
 
 pub(crate) struct PrefixLoader {
     store: Rc<dyn Store>,
@@ -64,6 +74,37 @@ impl PrefixLoader {
         let segment = if wants_longest { segments.last() } else { segments.next() };
         let segment = segment.ok_or(PrefixError::NoSegment(leader.required_offset))?;
         Ok(self.download(partition, leader.start_offset, segment).await?)
+    }
+
+    /// Loads what a restore would bring back of a partition. One that was never written must not depend on
+    /// the store, so an outage is an error only if the metadata lists segments.
+    pub(super) async fn load_stored(
+        &self,
+        partition: &RemotePartition,
+    ) -> Result<Option<RemotePrefix>, StoreError> {
+        let id = PartitionId { topic: partition.topic_id, index: partition.index };
+        let timed_out = || StoreError::new(ErrorKind::Unavailable, "the object store does not respond");
+        match with_timeout(PROBE_TIMEOUT, self.store.list(&partition_prefix(partition), None)).await {
+            Some(Ok(page)) if page.objects.is_empty() && page.next.is_none() => return Ok(None),
+            Some(Ok(_)) => {}
+            failed => {
+                if self.metadata.get(id).is_none() {
+                    with_timeout(PROBE_TIMEOUT, self.metadata.catch_up(id)).await;
+                }
+                let has_copies = self.metadata.get(id).is_some_and(|it| it.totals().segments > 0);
+                return if has_copies {
+                    Err(failed.and_then(Result::err).unwrap_or_else(timed_out))
+                } else {
+                    Ok(None)
+                };
+            }
+        }
+        let (store, known) = (&*self.store, self.metadata.get(id).unwrap_or_default());
+        let reading = async {
+            let inventory = Inventory::of_partition(store, partition).await?;
+            RestoredPartition::read(store, &inventory, partition.clone(), &known, Branch::Latest).await
+        };
+        Ok(Some(with_timeout(STORED_TIMEOUT, reading).await.ok_or_else(timed_out)??.prefix))
     }
 
     /// Loads the epochs below `end_offset`, for a replica that has lost them. After an unclean election the

@@ -3,6 +3,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
+use config::tiering::TieringConfig;
 use futures_util::future::join_all;
 use reactor::host;
 use tiering::layout::delete_segment;
@@ -12,6 +13,7 @@ use tiering::store::{Object, Store};
 
 use super::error::TaskError;
 use super::metadata::TierMetadata;
+use super::missing_copies::MissingCopies;
 use super::ownership::Ownership;
 use super::status::TierStatus;
 use crate::context::CoreContext;
@@ -27,6 +29,7 @@ pub(super) struct RemoteStorage {
     pub(super) status: Rc<TierStatus>,
     pub(super) metadata: Rc<TierMetadata>,
     pub(super) ownership: Rc<Ownership>,
+    pub(super) missing: Rc<MissingCopies>,
 }
 
 impl RemoteStorage {
@@ -38,7 +41,18 @@ impl RemoteStorage {
         ownership: &Rc<Ownership>,
     ) -> Self {
         let (context, store, status) = (context.clone(), store.clone(), status.clone());
-        Self { context, store, status, metadata: metadata.clone(), ownership: ownership.clone() }
+        Self {
+            context,
+            store,
+            status,
+            metadata: metadata.clone(),
+            ownership: ownership.clone(),
+            missing: Rc::default(),
+        }
+    }
+
+    pub(super) fn config(&self) -> &TieringConfig {
+        self.context.config.tiering.as_ref().expect("only a broker with tiered storage has a tier")
     }
 
     pub(super) async fn list(&self, prefix: &str, mut visit: impl FnMut(Object)) -> Result<(), TaskError> {

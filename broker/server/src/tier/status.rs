@@ -7,6 +7,7 @@ use std::fmt::Display;
 
 use reactor::host;
 use reactor::log_limit::{LogBudget, LogLimit};
+use reactor::timeout::now_ms;
 use tiering::segment::RemotePartition;
 
 use crate::placement::PartitionId;
@@ -26,7 +27,7 @@ pub(crate) enum Operation {
     Copy,
     Delete,
     Read,
-    /// Starting a follower's log from the tier.
+    /// Starting a follower's log from the tier, or checking a copy before local segments are deleted.
     Follow,
     Backup,
     Sweep,
@@ -38,6 +39,8 @@ pub(super) struct Backlog {
     pub(super) copy_segments: Option<u64>,
     pub(super) copy_bytes: Option<u64>,
     pub(super) delete_segments: Option<u64>,
+    /// By the monotonic clock.
+    uncopied_since_ms: Option<i64>,
 }
 
 pub(super) struct LastError {
@@ -70,6 +73,18 @@ impl TierStatus {
         if let Backlog { copy_segments: Some(segments), copy_bytes: Some(total), .. } = self.backlog(id) {
             self.set_copy_backlog(id, segments.saturating_sub(1), total.saturating_sub(bytes));
         }
+    }
+
+    pub(super) fn set_uncopied_since(&self, id: PartitionId, since_ms: Option<i64>) {
+        self.backlogs.borrow_mut().entry(id).or_default().uncopied_since_ms = since_ms;
+    }
+
+    /// How long the oldest record of the partitions that are still led has been without a copy.
+    pub(super) fn uncopied_seconds(&self, is_led: impl Fn(PartitionId) -> bool) -> u64 {
+        let backlogs = self.backlogs.borrow();
+        let since_ms =
+            backlogs.iter().filter_map(|(id, it)| it.uncopied_since_ms.filter(|_| is_led(*id))).min();
+        since_ms.map_or(0, |ms| now_ms().abs_diff(ms) / 1000)
     }
 
     pub(crate) fn set_delete_backlog(&self, id: PartitionId, segments: u64) {

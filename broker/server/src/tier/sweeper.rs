@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use protocol::ids::Uuid;
 use reactor::host;
-use tiering::backup::{self, Subject};
-use tiering::layout::{ObjectKind, SegmentKey, fetch_manifest, partition_prefix};
+use tiering::backup::{self, AbandonedSegments, Subject};
+use tiering::layout::{Manifest, ObjectKind, SegmentKey, fetch_manifest, partition_prefix};
 use tiering::leader_log::LeaderLog;
 use tiering::retention::is_redundant;
 use tiering::store::{ErrorKind, Object};
@@ -52,13 +52,17 @@ impl Sweeper {
         if orphans.is_empty() {
             return Ok(());
         }
-        let log = led.describe(self.remote.metadata.catch_up(led.id).await?).await?;
+        let RemoteStorage { metadata, missing, store, .. } = &*self.remote;
+        let log = led.describe(missing.exclude(led.id, metadata.catch_up(led.id).await?)).await?;
+        let abandoned = AbandonedSegments::fetch(&**store, &led.name).await?;
         led.await_durable_start(log.start_offset).await?;
         led.confirm().await?;
         let settings = led.settings()?.tiering;
         for orphan in orphans {
             led.check()?;
-            if !settings.is_enabled && settings.deletes_on_disable || !self.is_needed(&orphan, &log).await? {
+            if !settings.is_enabled && settings.deletes_on_disable
+                || !self.is_needed(&orphan, &log, &abandoned).await?
+            {
                 self.delete(orphan).await?;
             }
         }
@@ -71,13 +75,18 @@ impl Sweeper {
         if !metadata.topic_id().is_some_and(|topic| context.leads(PartitionId { topic, index: 0 })) {
             return Ok(());
         }
-        let mut deleted = BTreeSet::new();
-        let add_tombstone = |object: Object| {
-            if let Some((Subject::DeletedTopic(id), _)) = Subject::parse_key(&object.key) {
-                deleted.insert(id);
-            }
+        let (mut deleted, mut unknown) = (BTreeSet::new(), Vec::new());
+        let add_marker = |object: Object| match Subject::parse_key(&object.key) {
+            Some((Subject::DeletedTopic(id), _)) => _ = deleted.insert(id),
+            Some((Subject::UnknownTopic(id), _)) => unknown.push(id),
+            _ => {}
         };
-        self.remote.list(backup::PREFIX, add_tombstone).await?;
+        self.remote.list(backup::PREFIX, add_marker).await?;
+        // A topic that has come back gets a new grace period if it vanishes again.
+        for id in unknown.into_iter().filter(|id| deleted.contains(id) || context.topic_name(*id).is_some()) {
+            self.remote.ownership.confirm().await?;
+            Subject::UnknownTopic(id).remove(&**store).await?;
+        }
         deleted.retain(|id| context.topic_name(*id).is_none());
         if deleted.is_empty() {
             return Ok(());
@@ -130,9 +139,20 @@ impl Sweeper {
     }
 
     /// If the metadata topic has lost records, an orphan may be the only copy, which a restore can recover.
-    async fn is_needed(&self, orphan: &Orphan, log: &LeaderLog) -> Result<bool, TaskError> {
+    /// Any other complete segment has a grace period, unless retention has passed it.
+    async fn is_needed(
+        &self,
+        orphan: &Orphan,
+        log: &LeaderLog,
+        abandoned: &AbandonedSegments,
+    ) -> Result<bool, TaskError> {
+        let is_recent = |since_ms: i64| {
+            i128::from(host().wall_ms() - since_ms) < self.remote.config().grace_period.as_millis() as i128
+        };
         match fetch_manifest(&*self.remote.store, &orphan.key(ObjectKind::Manifest)).await {
-            Ok(manifest) => Ok(!is_redundant(log, &manifest.segment)),
+            Ok(manifest) if abandoned.ids.contains(&manifest.segment.id) => Ok(is_recent(abandoned.since_ms)),
+            Ok(Manifest { segment, .. }) => Ok(!is_redundant(log, &segment)
+                || segment.last_offset >= log.start_offset && is_recent(orphan.modified_ms)),
             Err(error) => match error.kind {
                 ErrorKind::NotFound | ErrorKind::Corrupt => Ok(false),
                 ErrorKind::Unsupported => Ok(true),

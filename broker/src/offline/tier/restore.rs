@@ -8,11 +8,13 @@ use std::sync::Arc;
 use cli::consent::{Consent, DRY_RUN};
 use cli::failure::Failure;
 use cli::output::Output;
-use cli::time::now_ms;
+use cli::time::{now_ms, parse_time};
 use config::Config;
+use tiering::backup::Subject;
+use tiering::restore::Branch;
 use tiering::store::service::block_on;
 
-use super::{NodeFlags, store_failure};
+use super::{NodeFlags, name_of, store_failure};
 use crate::offline::format::random_id;
 
 mod bucket;
@@ -42,6 +44,12 @@ pub(super) struct Arguments {
     /// Set retention.ms and retention.bytes of all tiered topics to -1, so that nothing expires at the start
     #[arg(long)]
     unlimited_retention: bool,
+    /// Ignore the objects that were written after this time, such as "2026-12-26 10:00" or "3h ago"
+    #[arg(long, value_name = "TIME")]
+    as_of: Option<String>,
+    /// Which branch to restore of a log whose last leader lacked segments of an earlier one
+    #[arg(long, value_enum)]
+    branch: Option<BranchFlag>,
     /// Restore although segments are missing or corrupt
     #[arg(long)]
     force: bool,
@@ -52,6 +60,14 @@ pub(super) struct Arguments {
     consent: Consent,
 }
 
+#[derive(Clone, Copy, clap::ValueEnum)]
+enum BranchFlag {
+    /// That of the last leader
+    Latest,
+    /// The one that reaches the highest offset
+    Longest,
+}
+
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let (config, service) = arguments.node.open_store()?;
     let (store, directories) = (service.store(), Directories::of(&config)?);
@@ -59,7 +75,11 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         check_can_lead(&config)?;
         directories.check_unused()?;
     }
-    let bucket = block_on(Bucket::read(&*store))?;
+    let until_ms = arguments.as_of.as_deref().map(|text| parse_time(text, now_ms())).transpose();
+    let until_ms = until_ms.map_err(|why| Failure::usage(format!("--as-of: {why}")))?;
+    let branch =
+        if let Some(BranchFlag::Longest) = arguments.branch { Branch::Longest } else { Branch::Latest };
+    let bucket = block_on(Bucket::read(&*store, until_ms, branch))?;
     let target = Target {
         config: &config,
         cluster_id: config.cluster_id.clone().unwrap_or(random_id()?.to_string()),
@@ -71,14 +91,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let plan = Arc::new(Plan::new(bucket, &target).map_err(Failure::failed)?);
     let mut output = Output::report();
     report::print(&plan, &target, &mut output)?;
-    if !arguments.allow_weaker_authorization && report::weakens_authorization(&plan, &target) {
-        return Err(Failure::failed("nothing was restored, because authorization would be weaker")
-            .hint("correct the settings, or accept that with --allow-weaker-authorization"));
-    }
-    if !arguments.force && !report::segment_errors(&plan).is_empty() {
-        return Err(Failure::failed("nothing was restored, because of the errors above")
-            .hint("correct them, or accept them with --force"));
-    }
+    check_accepted(arguments, &plan, &target)?;
     if !arguments.consent.confirm("taking the object store over from the old cluster", "yes")? {
         output.line(DRY_RUN)?;
         return output.flush();
@@ -87,6 +100,8 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     directories.write(&plan, &target)?;
     // Order: the old cluster keeps the bucket if writing fails, and the new one cannot start without it.
     block_on(plan.owner.take_over(&*store)).map_err(store_failure)?;
+    // The new node is behind the old cluster's backups, and behind the segments that the plan leaves out.
+    block_on(Subject::Resumption.mark(&*store)).map_err(store_failure)?;
     directories.commit(&target)?;
     output.message(&format!(
         "Restored node {} of the new cluster {}. Start it now.",
@@ -100,6 +115,28 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         ))?;
     }
     output.flush()
+}
+
+fn check_accepted(arguments: &Arguments, plan: &Plan, target: &Target<'_>) -> Result<(), Failure> {
+    if !arguments.allow_weaker_authorization && report::weakens_authorization(plan, target) {
+        return Err(Failure::failed("nothing was restored, because authorization would be weaker")
+            .hint("correct the settings, or accept that with --allow-weaker-authorization"));
+    }
+    let mut branched = plan.partitions.values().filter(|it| it.has_longer_branch());
+    if let Some(first) = branched.next().filter(|_| arguments.branch.is_none()) {
+        let (name, last) =
+            (name_of(&first.partition), first.other_branches.iter().map(|it| it.last_offset).max());
+        return Err(Failure::failed(format!(
+            "nothing was restored, because {name} has segments up to offset {} that its last leader lacked",
+            last.unwrap_or(0)
+        ))
+        .hint("compare --branch longest and --branch latest with --dry-run, and choose one"));
+    }
+    if !arguments.force && !report::segment_errors(plan).is_empty() {
+        return Err(Failure::failed("nothing was restored, because of the errors above")
+            .hint("correct them, or accept them with --force"));
+    }
+    Ok(())
 }
 
 fn check_can_lead(config: &Config) -> Result<(), Failure> {

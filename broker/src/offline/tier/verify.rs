@@ -10,15 +10,16 @@ use cli::cluster::format_size;
 use cli::failure::Failure;
 use cli::output::{JSON_VERSION, Output, count};
 use cli::progress::{Progress, Unit};
-use client::admin::{EARLIEST, EARLIEST_LOCAL};
+use client::admin::{EARLIEST, EARLIEST_LOCAL, LATEST};
 use client::error::ClientError;
-use futures_util::{StreamExt, stream};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use protocol::ids::Uuid;
 use serde::Serialize;
 use tiering::backup::Subject;
 use tiering::inventory::Inventory;
 use tiering::layout::ObjectKind;
 use tiering::owner::Owner;
+use tiering::restore::{Branch, RestoredPartition};
 use tiering::segment::{RemotePartition, SegmentState};
 use tiering::store::service::block_on;
 use tiering::store::{ErrorKind, Store, StoreError};
@@ -31,12 +32,14 @@ mod cluster_view;
 use cluster_view::ClusterView;
 
 const CONCURRENT_READS: usize = 8;
+/// The timestamp of ListOffsets for the last offset that has a copy.
+const LAST_TIERED: i64 = -5;
 
 #[derive(clap::Args)]
 #[command(after_help = "\
 Takes the object store from a broker's configuration, and the metadata from the cluster. Changes nothing. Exits \
-with 1 if an object is missing or corrupt, if offsets are in neither tier, or if another cluster owns the \
-objects. Orphans are only counted; --json lists them.
+with 1 if an object is missing or corrupt, if offsets are in neither tier, if a restore would lack copied \
+records, if the store is ahead of the cluster, or if another cluster owns it. Orphans are only counted; --json lists them.
 
 Examples:
   millstream tier verify --config /etc/millstream/broker.toml
@@ -92,11 +95,13 @@ struct Verification<'a> {
 
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let (_, service) = arguments.node.open_store()?;
-    let (store, cluster) = (service.store(), ClusterView::read(arguments.brokers.connect()?)?);
-    let inventory = block_on(Inventory::list(&*store)).map_err(store_failure)?;
+    let (store, mut cluster) = (service.store(), ClusterView::read(arguments.brokers.connect()?)?);
+    // Order: these were copied before the listing.
+    let last_tiered = arguments.offsets(&mut cluster, LAST_TIERED)?;
+    let inventory = block_on(Inventory::list(&*store, None)).map_err(store_failure)?;
     let has_backup = inventory.backups.contains_key(&Subject::Cluster);
     let report = Report { version: JSON_VERSION, has_backup, ..Report::default() };
-    let report = Verification { arguments, store: &*store, cluster, inventory, report }.run()?;
+    let report = Verification { arguments, store: &*store, cluster, inventory, report }.run(&last_tiered)?;
     let mut output = Output::report();
     match arguments.json {
         true => output.json(&report)?,
@@ -110,17 +115,34 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 impl Arguments {
+    fn offsets(
+        &self,
+        cluster: &mut ClusterView,
+        timestamp: i64,
+    ) -> Result<BTreeMap<RemotePartition, i64>, Failure> {
+        let (named, mut offsets) = (&self.topics, BTreeMap::new());
+        for topic in if named.is_empty() { cluster.topic_names()? } else { named.clone() } {
+            match cluster.offsets(&topic, timestamp) {
+                // It was deleted meanwhile.
+                Err(ClientError::NoSuchTopic(_)) if named.is_empty() => {}
+                found => offsets.extend(found?),
+            }
+        }
+        Ok(offsets)
+    }
+
     fn selects(&self, partition: &RemotePartition) -> bool {
         self.topics.is_empty() || self.topics.iter().any(|name| **name == *partition.topic)
     }
 }
 
 impl Verification<'_> {
-    fn run(mut self) -> Result<Report, Failure> {
+    fn run(mut self, last_tiered: &BTreeMap<RemotePartition, i64>) -> Result<Report, Failure> {
         // Order: whatever is below a local log start was copied before the metadata is read again, and what
         // that shows as deleted is below the log start that is read after it.
         let local_starts = self.offsets(EARLIEST_LOCAL)?;
         let suspects = block_on(self.check_segments()).map_err(store_failure)?;
+        let restored = block_on(self.plan_restore(last_tiered)).map_err(store_failure)?;
         self.forget_known_segments();
         self.cluster.catch_up()?;
         self.forget_known_segments();
@@ -129,26 +151,69 @@ impl Verification<'_> {
                 self.report.add_verdict(Some(&partition), error).map_err(store_failure)?;
             }
         }
-        for (partition, start) in self.offsets(EARLIEST)? {
-            if let Some(local_start) = local_starts.get(&partition).filter(|it| **it > start) {
-                self.check_coverage(&partition, start..*local_start);
+        let (starts, ends) = (self.offsets(EARLIEST)?, self.offsets(LATEST)?);
+        for (partition, start) in &starts {
+            if let Some(local_start) = local_starts.get(partition).filter(|it| *it > start) {
+                self.check_coverage(partition, *start..*local_start);
             }
         }
+        for restored in &restored {
+            if let Some((start, end)) = starts.get(&restored.partition).zip(ends.get(&restored.partition)) {
+                self.report.check_restore(restored, *start..*end, last_tiered[&restored.partition]);
+            }
+        }
+        self.check_topics().map_err(Failure::from)?;
         block_on(self.check_owner_and_backups()).map_err(store_failure)?;
         self.list_orphans();
         Ok(self.report)
     }
 
     fn offsets(&mut self, timestamp: i64) -> Result<BTreeMap<RemotePartition, i64>, Failure> {
-        let (named, mut offsets) = (&self.arguments.topics, BTreeMap::new());
-        for topic in if named.is_empty() { self.cluster.topic_names()? } else { named.clone() } {
-            match self.cluster.offsets(&topic, timestamp) {
-                // It was deleted meanwhile.
-                Err(ClientError::NoSuchTopic(_)) if named.is_empty() => {}
-                found => offsets.extend(found?),
+        self.arguments.offsets(&mut self.cluster, timestamp)
+    }
+
+    async fn plan_restore(
+        &self,
+        partitions: &BTreeMap<RemotePartition, i64>,
+    ) -> Result<Vec<RestoredPartition>, StoreError> {
+        let stored = partitions.keys().filter(|it| self.inventory.partitions.contains_key(it));
+        let reads = stream::iter(stored).map(|it| async move {
+            match RestoredPartition::read(
+                self.store,
+                &self.inventory,
+                it.clone(),
+                &self.cluster.log(it),
+                Branch::Latest,
+            )
+            .await
+            {
+                // The check of the backups reports it.
+                Err(error) if is_verdict(&error) => Ok(None),
+                read => read.map(Some),
             }
+        });
+        reads.buffered(CONCURRENT_READS).try_filter_map(async |it| Ok(it)).try_collect().await
+    }
+
+    /// Reports the topics that wait for the end of their grace period.
+    fn check_topics(&mut self) -> Result<(), ClientError> {
+        let known = self.cluster.topic_ids()?;
+        let is_waiting = |id| {
+            self.inventory.backups.contains_key(&Subject::UnknownTopic(id)) && !self.inventory.is_deleted(id)
+        };
+        let unknown = self
+            .inventory
+            .partitions
+            .keys()
+            .filter(|it| !known.contains(&it.topic_id) && is_waiting(it.topic_id));
+        for partition in unknown.filter(|it| self.arguments.selects(it)) {
+            let message = format!(
+                "{}: the cluster does not know this topic, and has not seen its deletion",
+                name_of(partition)
+            );
+            self.report.add("ahead", Some(partition), message);
         }
-        Ok(offsets)
+        Ok(())
     }
 
     /// Returns the segments that have a missing or corrupt object.
@@ -214,6 +279,13 @@ impl Verification<'_> {
             Ok(_) => {}
             Err(error) => self.report.add_verdict(None, error)?,
         }
+        for key in self.inventory.contested_backups().filter(|_| self.arguments.topics.is_empty()) {
+            self.report.add(
+                "restore",
+                None,
+                format!("a restore would use {key}, although a lower revision is newer"),
+            );
+        }
         let subjects = self.inventory.backups.keys().filter(|_| self.arguments.topics.is_empty());
         let mut reads = stream::iter(subjects)
             .map(|it| self.inventory.backup(self.store, *it))
@@ -239,6 +311,32 @@ impl Report {
     fn add(&mut self, kind: &'static str, of: Option<&RemotePartition>, message: String) {
         let (topic, partition) = of.map(|it| (it.topic.to_string(), it.index)).unzip();
         self.problems.push(Problem { kind, topic, partition, message });
+    }
+
+    /// Compares what a restore would bring back with a partition's log, unless a problem explains the
+    /// difference.
+    fn check_restore(&mut self, restored: &RestoredPartition, log: std::ops::Range<i64>, last_tiered: i64) {
+        let (of, end) = (&restored.partition, restored.prefix.offsets.end);
+        if self
+            .problems
+            .iter()
+            .any(|it| it.topic.as_deref() == Some(&of.topic) && it.partition == Some(of.index))
+        {
+            return;
+        }
+        let (kind, finding) = match restored.gaps.iter().find(|gap| gap.end > log.start) {
+            _ if end > log.end => {
+                ("ahead", format!("the store has offsets up to {}, but the log ends at {}", end - 1, log.end))
+            }
+            _ if end.max(log.start) <= last_tiered => {
+                ("restore", format!("a restore would end at offset {end}, although {last_tiered} is copied"))
+            }
+            Some(gap) => {
+                ("restore", format!("a restore would lack the offsets {} to {}", gap.start, gap.end - 1))
+            }
+            None => return,
+        };
+        self.add(kind, Some(of), format!("{}: {finding}", name_of(of)));
     }
 
     /// Returns an error that is no verdict.

@@ -14,6 +14,7 @@ export default async function () {
       'rsm.config.storage.root': root,
       'rlmm.config.remote.log.metadata.topic.num.partitions': 1,
       'remote.log.manager.task.interval.ms': 100,
+      tier_upload_interval_ms: 0,
       'remote.log.manager.task.retry.backoff.max.ms': 500,
     },
   ]);

@@ -21,6 +21,17 @@ pub struct Backup {
     pub entries: Vec<(Bytes, Bytes)>,
 }
 
+impl Revision {
+    /// Raises the epoch so that `stored` does not outrank this revision. A cluster that continues from a
+    /// backup of its disks has lower epochs than the store has seen.
+    pub fn above(self, stored: Self) -> Self {
+        Self {
+            epoch: self.epoch.max(stored.epoch.saturating_add((stored.offset > self.offset).into())),
+            ..self
+        }
+    }
+}
+
 impl Backup {
     pub fn encode(&self) -> Bytes {
         let mut bytes = MAGIC.to_vec();

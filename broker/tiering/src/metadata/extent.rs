@@ -21,6 +21,10 @@ impl<'a> Extent<'a> {
     /// Returns `None` if the segment has diverged from `history`, or ends before that starts. The latest
     /// epoch of `history` is taken to have no end.
     pub fn of(segment: &'a Arc<RemoteSegment>, history: &LeaderEpochs) -> Option<Self> {
+        Some(Self { segment, end_offset: Self::end_in(segment, history)? })
+    }
+
+    pub(crate) fn end_in(segment: &RemoteSegment, history: &LeaderEpochs) -> Option<i64> {
         // Two logs that have the same epoch at an offset are identical up to there.
         let (entries, mut epoch_end) = (history.entries(), segment.last_offset.saturating_add(1));
         for epoch in segment.epochs.iter().rev() {
@@ -28,7 +32,7 @@ impl<'a> Extent<'a> {
                 let start_offset = entries[at].start_offset.max(epoch.start_offset).max(segment.start_offset);
                 let end_offset = entries.get(at + 1).map_or(i64::MAX, |it| it.start_offset).min(epoch_end);
                 if start_offset < end_offset {
-                    return Some(Self { segment, end_offset });
+                    return Some(end_offset);
                 }
             }
             epoch_end = epoch_end.min(epoch.start_offset);

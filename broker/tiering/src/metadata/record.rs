@@ -67,6 +67,14 @@ impl PartitionDeletion {
 }
 
 impl Event {
+    /// Lists a segment whose objects are complete.
+    pub fn of_finished_copy(segment: &RemoteSegment) -> [Self; 2] {
+        [
+            Self::Add(RemoteSegment { state: SegmentState::CopyStarted, ..segment.clone() }),
+            Self::update(segment, SegmentState::CopyFinished, segment.broker_id, segment.event_ms),
+        ]
+    }
+
     /// Moves `segment` to `state`.
     pub fn update(segment: &RemoteSegment, state: SegmentState, broker_id: i32, event_ms: i64) -> Self {
         let custom_metadata = segment.custom_metadata.clone();

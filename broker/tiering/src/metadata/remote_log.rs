@@ -173,7 +173,8 @@ impl RemoteLog {
         self.insert(RemoteSegment { state, broker_id, event_ms, custom_metadata, ..segment })
     }
 
-    fn remove(&mut self, id: Uuid) {
+    /// Forgets a segment, whatever its state.
+    pub fn remove(&mut self, id: Uuid) {
         let Some(segment) = self.get(id).cloned() else { return };
         if segment.state == SegmentState::CopyFinished {
             self.finished.segments -= 1;

@@ -12,8 +12,9 @@ use storage::log::{Slices, TimestampAndOffset, TimestampQuery, max_timestamp_in,
 
 use crate::layout::{CHECKSUM_CHUNK_BYTES, LogChecksums};
 
-/// A smaller part of a chunk is copied, so that a response to a slow client does not keep the chunk alive.
-const SHARED_BYTES_MIN: usize = 32 << 10;
+/// A response keeps all that it refers to alive, outside the cache, for as long as its client takes. So a
+/// part of a chunk is copied unless the rest is at most this fraction of it.
+const SHARED_EXCESS_DIVISOR: usize = 8;
 
 /// Where a chunk is in its segment, and what it must contain.
 #[derive(Clone, Debug)]
@@ -154,9 +155,10 @@ impl Chunk {
             return Slices { first_offset: offsets.start, next_offset: offsets.start, ..Slices::default() };
         };
         let part = self.data.slice(start..last.end as usize);
+        let is_shared = self.memory_bytes - part.len() <= part.len() / SHARED_EXCESS_DIVISOR;
         Slices {
             bytes: part.len(),
-            parts: vec![if part.len() < SHARED_BYTES_MIN { Bytes::copy_from_slice(&part) } else { part }],
+            parts: vec![if is_shared { part } else { Bytes::copy_from_slice(&part) }],
             first_offset: batches[0].base_offset,
             next_offset: last.next_offset,
         }

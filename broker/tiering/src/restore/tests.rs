@@ -1,4 +1,5 @@
 use std::cell::Cell;
+use std::time::Duration;
 
 use futures_util::FutureExt;
 use protocol::ids::Uuid;
@@ -70,7 +71,7 @@ impl Bucket {
     fn lead(&self, epoch: i32, offsets: Range<i64>, epochs: &[(i32, i64)]) {
         let history = history(&[epochs, &[(epoch, offsets.end)]].concat());
         let state = PartitionState { leader_epoch: epoch, start_offset: offsets.start, history };
-        now(state.write(&self.store, &self.partition)).unwrap();
+        now(state.write(&self.store, &self.partition, Duration::ZERO)).unwrap();
     }
 
     fn key(&self, segment: &RemoteSegment, kind: ObjectKind) -> String {
@@ -78,8 +79,18 @@ impl Bucket {
     }
 
     fn restore(&self) -> Result<RestoredPartition, StoreError> {
-        let inventory = now(Inventory::list(&self.store))?;
-        now(RestoredPartition::read(&self.store, &inventory, self.partition.clone()))
+        self.restore_with(Branch::Latest, None)
+    }
+
+    fn restore_with(&self, branch: Branch, until_ms: Option<i64>) -> Result<RestoredPartition, StoreError> {
+        let inventory = now(Inventory::list(&self.store, until_ms))?;
+        now(RestoredPartition::read(
+            &self.store,
+            &inventory,
+            self.partition.clone(),
+            &RemoteLog::default(),
+            branch,
+        ))
     }
 
     #[track_caller]
@@ -121,6 +132,28 @@ fn an_abandoned_branch_is_left_out() {
 }
 
 #[test]
+fn a_branch_that_a_later_leader_lacked_is_named_and_can_be_chosen() {
+    let bucket = Bucket::new();
+    bucket.lead(0, 0..20, &[(0, 0)]);
+    let old = [0..10, 10..20].map(|offsets| bucket.copy(offsets, &[(0, 0)]));
+    bucket.store.set_now_ms(1000);
+    bucket.lead(1, 0..0, &[]);
+    let new = bucket.copy(0..1, &[(1, 0)]);
+    let latest = bucket.check(0..1, &[&new]);
+    assert!(latest.has_longer_branch() && latest.other_branches.len() == 2);
+    for (branch, until_ms, others) in [(Branch::Longest, None, 1), (Branch::Latest, Some(999), 0)] {
+        let restored = bucket.restore_with(branch, until_ms).unwrap();
+        assert!(restored.segments.iter().map(|it| &**it).eq(&old) && !restored.has_longer_branch());
+        assert_eq!((restored.prefix.offsets, restored.other_branches.len()), (0..20, others));
+    }
+
+    let abandoned = AbandonedSegments { ids: old.iter().map(|it| it.id).collect(), since_ms: 1000 };
+    now(abandoned.write(&bucket.store, &bucket.partition)).unwrap();
+    let restored = bucket.check(0..1, &[&new]);
+    assert_eq!((restored.has_longer_branch(), restored.abandoned), (false, 2));
+}
+
+#[test]
 fn after_a_kafka_leader_the_log_starts_where_it_did_at_the_last_copy() {
     let bucket = Bucket::new();
     bucket.lead(0, 0..20, &[(0, 0)]);
@@ -135,7 +168,8 @@ fn unusable_segments_are_reported() {
     let bucket = Bucket::new();
     let copies = [0..10, 10..20, 20..30, 30..40, 40..50].map(|offsets| bucket.copy(offsets, &[(0, 0)]));
     bucket.store.remove(&bucket.key(&copies[4], ObjectKind::Manifest));
-    assert_eq!(bucket.restore().unwrap().errors, []);
+    let restored = bucket.restore().unwrap();
+    assert_eq!((restored.errors, restored.unfinished), (Vec::new(), 1));
 
     bucket.store.remove(&bucket.key(&copies[1], ObjectKind::Log));
     bucket.store.insert(&bucket.key(&copies[3], ObjectKind::Indexes), "short");
@@ -155,7 +189,7 @@ fn a_corrupt_state_is_not_replaced_by_an_older_one() {
     assert_eq!(bucket.restore().unwrap_err().kind, ErrorKind::Corrupt);
 
     now(backup::mark_deleted(&bucket.store, &bucket.partition)).unwrap();
-    assert!(now(Inventory::list(&bucket.store)).unwrap().is_deleted(bucket.partition.topic_id));
+    assert!(now(Inventory::list(&bucket.store, None)).unwrap().is_deleted(bucket.partition.topic_id));
     assert_eq!(bucket.store.keys().len(), 1);
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -22,6 +23,13 @@ pub struct StoreConfig {
     pub attempt_timeout: Duration,
     /// How often a transient failure is retried.
     pub retries: u32,
+    pub disk_cache: Option<DiskCacheConfig>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DiskCacheConfig {
+    pub path: PathBuf,
+    pub bytes: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,6 +53,9 @@ pub struct S3Config {
     pub ca_file: Option<PathBuf>,
     pub verifies_certificate: bool,
     pub storage_class: Option<String>,
+    /// The server-side encryption of new objects, and its key in KMS.
+    pub encryption: Option<String>,
+    pub kms_key_id: Option<String>,
 }
 
 /// The only source of credentials. There is no fallback to another.
@@ -54,6 +65,14 @@ pub enum CredentialSource {
     File(PathBuf),
     InstanceRole { endpoint: Option<String> },
     WebIdentity { token_file: String, role_arn: String, endpoint: Option<String> },
+    Container { url: String, token: Option<ContainerToken> },
+}
+
+/// What a request for a container's credentials is authorized with.
+#[derive(Clone, PartialEq, Eq)]
+pub enum ContainerToken {
+    File(PathBuf),
+    Text(String),
 }
 
 #[derive(Clone, PartialEq, Eq)]
@@ -81,8 +100,14 @@ impl StoreConfig {
         values: &BTreeMap<String, String>,
         default_root: &Path,
     ) -> Result<Self, ConfigError> {
-        let environment = &|name: &str| (!name.contains("ENDPOINT")).then(|| "unknown".to_owned());
+        let environment = &|name: &str| (!name.contains("ENDPOINT")).then(|| "/unknown".to_owned());
         Settings { values, environment }.parse(default_root)
+    }
+
+    /// Whether the store can hold a topic's objects. A directory's name has the topic's name and id.
+    pub fn accepts_topic(&self, name: &str) -> bool {
+        let prefix = self.key_prefix.rsplit('/').next().unwrap_or_default();
+        matches!(self.location, Location::S3(_)) || prefix.len() + name.len() <= DIRECTORY_TOPIC_BYTES_MAX
     }
 }
 
@@ -98,6 +123,12 @@ impl fmt::Display for Location {
 impl fmt::Debug for AccessKey {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_struct("AccessKey").finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for ContainerToken {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("ContainerToken").finish_non_exhaustive()
     }
 }
 
@@ -129,6 +160,7 @@ impl Settings<'_> {
             timeout: timeout("storage.s3.api.call.timeout")?.unwrap_or(attempt_timeout * 2),
             attempt_timeout,
             retries: RETRIES,
+            disk_cache: None,
         })
     }
 
@@ -163,7 +195,10 @@ impl Settings<'_> {
         if matches!(storage_class, Some("GLACIER" | "DEEP_ARCHIVE")) {
             return Err(invalid(STORAGE_CLASS, "is an archive class, from which consumers could not read"));
         }
+        let (encryption, kms_key_id) = self.encryption()?;
         Ok(S3Config {
+            encryption,
+            kms_key_id,
             bucket: bucket.to_owned(),
             region: region.to_owned(),
             bucket_url: self.bucket_url(bucket, region)?,
@@ -172,6 +207,21 @@ impl Settings<'_> {
             verifies_certificate: self.boolean("storage.aws.certificate.check.enabled")?.unwrap_or(true),
             storage_class: storage_class.map(str::to_owned),
         })
+    }
+
+    /// A key alone selects KMS.
+    fn encryption(&self) -> Result<(Option<String>, Option<String>), ConfigError> {
+        let key_id = self.get(KMS_KEY_ID);
+        match self.get(ENCRYPTION).or(key_id.and(Some("aws:kms"))) {
+            _ if key_id.is_some_and(|id| !consists_of(id, ":/_-")) => {
+                Err(invalid(KMS_KEY_ID, "must be the id, the alias or the ARN of a key"))
+            }
+            Some("AES256") if key_id.is_some() => Err(invalid(KMS_KEY_ID, "has no effect with AES256")),
+            kind @ (None | Some("AES256" | "aws:kms" | "aws:kms:dsse")) => {
+                Ok((kind.map(str::to_owned), key_id.map(str::to_owned)))
+            }
+            Some(_) => Err(invalid(ENCRYPTION, "must be AES256, aws:kms or aws:kms:dsse")),
+        }
     }
 
     fn bucket_url(&self, bucket: &str, region: &str) -> Result<String, ConfigError> {
@@ -238,11 +288,17 @@ impl Settings<'_> {
                 role_arn: required("AWS_ROLE_ARN")?,
                 endpoint: endpoint("AWS_ENDPOINT_URL_STS")?,
             }),
+            CONTAINER_CLASS => Ok(CredentialSource::Container {
+                url: container_url(optional(CONTAINER_PATH), optional(CONTAINER_URL))?,
+                token: optional("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE")
+                    .map(|path| ContainerToken::File(path.into()))
+                    .or_else(|| optional("AWS_CONTAINER_AUTHORIZATION_TOKEN").map(ContainerToken::Text)),
+            }),
             _ => Err(invalid(
                 PROVIDER,
                 format!(
-                    "is {class:?}, which is not supported: use {ENVIRONMENT_CLASS}, {INSTANCE_ROLE_CLASS} or \
-                     {WEB_IDENTITY_CLASS}"
+                    "is {class:?}, which is not supported: use {ENVIRONMENT_CLASS}, {INSTANCE_ROLE_CLASS}, \
+                     {CONTAINER_CLASS} or {WEB_IDENTITY_CLASS}"
                 ),
             )),
         }
@@ -276,6 +332,23 @@ impl Settings<'_> {
     }
 }
 
+/// As in Amazon's SDK, plain HTTP is only for loopback and for the agents of ECS and EKS.
+fn container_url(path: Option<String>, url: Option<String>) -> Result<String, ConfigError> {
+    let url = path.map(|path| format!("http://{}{path}", CONTAINER_AGENTS[0])).or(url);
+    let is_local = |host: &str| {
+        let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
+        host == "localhost" || CONTAINER_AGENTS.contains(&host) || ip.is_ok_and(|it| it.is_loopback())
+    };
+    let is_trusted =
+        |url: &Url| url.scheme() == "https" || url.scheme() == "http" && url.host_str().is_some_and(is_local);
+    let error =
+        || format!("needs {CONTAINER_PATH}, or {CONTAINER_URL} with https:// or the local agent's address");
+    url.and_then(|it| Url::parse(&it).ok())
+        .filter(is_trusted)
+        .map(String::from)
+        .ok_or_else(|| invalid(PROVIDER, error()))
+}
+
 /// Normalizes an endpoint, and removes its trailing slash.
 fn parse_url(text: &str) -> Option<String> {
     let url = Url::parse(text).ok().filter(|url| matches!(url.scheme(), "http" | "https"))?;
@@ -293,6 +366,7 @@ fn invalid(name: &'static str, reason: impl Into<String>) -> ConfigError {
 
 pub const DIRECTORY_CLASS: &str = "io.aiven.kafka.tieredstorage.storage.filesystem.FileSystemStorage";
 pub const S3_CLASS: &str = "io.aiven.kafka.tieredstorage.storage.s3.S3Storage";
+const CONTAINER_CLASS: &str = "ContainerCredentialsProvider";
 const ENVIRONMENT_CLASS: &str = "EnvironmentVariableCredentialsProvider";
 const INSTANCE_ROLE_CLASS: &str = "InstanceProfileCredentialsProvider";
 const WEB_IDENTITY_CLASS: &str = "WebIdentityTokenFileCredentialsProvider";
@@ -300,9 +374,11 @@ const WEB_IDENTITY_CLASS: &str = "WebIdentityTokenFileCredentialsProvider";
 const BACKEND: &str = "storage.backend.class";
 const BUCKET: &str = "storage.s3.bucket.name";
 const CREDENTIALS_FILE: &str = "storage.aws.credentials.file";
+const ENCRYPTION: &str = "storage.s3.sse.algorithm";
 const ENDPOINT: &str = "storage.s3.endpoint.url";
 const KEY_ID: &str = "storage.aws.access.key.id";
 const KEY_PREFIX: &str = "key.prefix";
+const KMS_KEY_ID: &str = "storage.s3.sse.kms.key.id";
 const PATH_STYLE: &str = "storage.s3.path.style.access.enabled";
 const PROVIDER: &str = "storage.aws.credentials.provider.class";
 const REGION: &str = "storage.s3.region";
@@ -310,7 +386,13 @@ const SECRET: &str = "storage.aws.secret.access.key";
 const SESSION_TOKEN: &str = "storage.aws.session.token";
 const STORAGE_CLASS: &str = "storage.s3.storage.class";
 
+const CONTAINER_AGENTS: [&str; 3] = ["169.254.170.2", "169.254.170.23", "[fd00:ec2::23]"];
+const CONTAINER_PATH: &str = "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI";
+const CONTAINER_URL: &str = "AWS_CONTAINER_CREDENTIALS_FULL_URI";
+
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
+/// A file name has at most 255 bytes, of which the id and its dash take 23.
+const DIRECTORY_TOPIC_BYTES_MAX: usize = 232;
 const PART_BYTES: usize = 8 << 20;
 /// About a second. A broker reports a longer outage, and tries again later.
 const RETRIES: u32 = 3;

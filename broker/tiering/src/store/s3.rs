@@ -2,6 +2,7 @@
 #![allow(clippy::disallowed_methods, reason = "this runs on the transfer threads, which have no reactor")]
 
 mod client;
+mod container;
 mod credentials;
 mod errors;
 mod signer;
@@ -35,15 +36,21 @@ impl S3 {
     pub(super) fn new(config: &S3Config) -> Attempt<Self> {
         let credentials = credentials::provider(config)?;
         let signer = Signer::new(client::for_bucket(config)?, credentials.clone(), config.region.clone());
-        let bucket = client::s3_builder(config, HttpClient::new(signer))
+        let mut builder = client::s3_builder(config, HttpClient::new(signer))
             // Without credentials, the builder would fall back to the instance metadata service.
             .with_credentials(credentials)
             .with_skip_signature(true)
             // Not every compatible server has DeleteObjects.
-            .with_disable_bulk_delete(true)
-            .build()?;
+            .with_disable_bulk_delete(true);
+        for (name, value) in
+            [("server_side_encryption", &config.encryption), ("sse_kms_key_id", &config.kms_key_id)]
+        {
+            if let Some(value) = value {
+                builder = builder.with_config(name.parse()?, value);
+            }
+        }
         let storage_class = config.storage_class.clone().map(|class| (Attribute::StorageClass, class));
-        Ok(Self { bucket, attributes: storage_class.into_iter().collect() })
+        Ok(Self { bucket: builder.build()?, attributes: storage_class.into_iter().collect() })
     }
 }
 

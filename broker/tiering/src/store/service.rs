@@ -4,6 +4,7 @@
 //! at a lower priority than the cores.
 
 mod completion;
+mod disk_cache;
 mod lane;
 mod upload;
 
@@ -21,6 +22,7 @@ use super::directory::Directory;
 use super::s3::S3;
 use super::{ErrorKind, Object, Page, Store, StoreError, StoreFuture, Upload, Verifier};
 pub use completion::{CoreSender, block_on};
+use disk_cache::DiskCache;
 use lane::{Lane, Priority, Threads};
 use upload::{OpenUpload, PartWriter};
 
@@ -29,6 +31,7 @@ use upload::{OpenUpload, PartWriter};
 pub struct StoreService {
     downloads: Arc<Lane>,
     background: Arc<Lane>,
+    disk_cache: Option<Arc<DiskCache>>,
     _threads: Arc<[Threads; 2]>,
 }
 
@@ -40,7 +43,13 @@ impl StoreService {
         let [for_downloads, for_background] = backends(config, state_dir)?;
         let (downloads, download_threads) = Lane::start(config, for_downloads, Priority::Normal)?;
         let (background, background_threads) = Lane::start(config, for_background, Priority::Low)?;
-        Ok(Self { downloads, background, _threads: Arc::new([download_threads, background_threads]) })
+        let disk_cache = config.disk_cache.as_ref().map(DiskCache::new);
+        Ok(Self {
+            downloads,
+            background,
+            disk_cache,
+            _threads: Arc::new([download_threads, background_threads]),
+        })
     }
 
     /// Reads the local files that the settings name, as [`StoreService::start`] does.
@@ -103,12 +112,23 @@ impl StoreHandle {
     }
 
     fn read(&self, key: &str, selection: Selection, verifier: Option<Verifier>) -> StoreFuture<Bytes> {
+        // Only what can be verified is cached: the chunks of segments, which never change.
+        let cached = match (&self.service.disk_cache, &selection, &verifier) {
+            (Some(cache), Selection::Range(range), Some(_)) => Some(cache.entry(key, range)),
+            _ => None,
+        };
         self.service.downloads.spawn(&self.sender, "read", key, async move |lane, key| {
+            if let (Some(entry), Some(verify)) = (&cached, &verifier)
+                && let Some(bytes) = entry.read().await.filter(|it| verify(it).is_ok())
+            {
+                return Ok(bytes);
+            }
             let key = lane.full_key(&key)?;
             let bytes = lane.retry(|| lane.backend.get(&key, selection.clone())).await?;
             if let Some(verify) = verifier {
                 verify(&bytes).map_err(|why| Failure::permanent(ErrorKind::Corrupt, why))?;
             }
+            cached.into_iter().for_each(|entry| entry.write(bytes.clone()));
             Ok(bytes)
         })
     }

@@ -171,7 +171,7 @@ fn busy_snapshot() -> Snapshot {
         last_error_ms: 6,
         ..TieredPartition::default()
     };
-    let tier = Some(TierGauges::new(vec![tiered], vec![("copy", 1)]));
+    let tier = Some(TierGauges::new(vec![tiered], vec![("copy", 1)], 0));
     metrics.snapshot(CoreState { log_bytes: Some(5), log_dirs, topics, tier, ..CoreState::default() })
 }
 

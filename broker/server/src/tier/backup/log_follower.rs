@@ -74,8 +74,8 @@ impl LogFollower {
         Ok(self.revision())
     }
 
-    pub(super) async fn encode(&mut self) -> Bytes {
-        let (revision, contents) = (self.revision(), take(&mut self.contents));
+    pub(super) async fn encode(&mut self, revision: Revision) -> Bytes {
+        let contents = take(&mut self.contents);
         let (bytes, contents) =
             offload(move || (Backup { revision, entries: contents.entries() }.encode(), contents)).await;
         self.contents = contents;

@@ -61,6 +61,10 @@ impl<T> Cache<T> {
         self.bytes
     }
 
+    pub(super) fn bytes_max(&self) -> usize {
+        self.bytes_max
+    }
+
     pub(super) fn get(&mut self, key: Key) -> Option<Rc<Download<T>>> {
         let entry = self.entries.get_mut(&key)?;
         self.uses += 1;

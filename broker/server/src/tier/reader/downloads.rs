@@ -71,6 +71,11 @@ impl Downloads {
         }
     }
 
+    /// How many chunks of the usual size the cache holds.
+    pub(super) fn capacity(&self) -> usize {
+        self.chunks.borrow().bytes_max() / self.chunk_bytes as usize
+    }
+
     /// How far ahead of a reader chunks are downloaded. More than a second of the quota would delay others.
     pub(super) fn prefetch_bytes(&self) -> u64 {
         self.prefetch_bytes.min(self.bytes_per_second().unwrap_or(u64::MAX))

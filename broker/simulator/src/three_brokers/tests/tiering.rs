@@ -6,6 +6,7 @@ mod crashes;
 mod expiry;
 mod gaps;
 mod metadata_topic;
+mod outdated;
 mod reads;
 mod replicas;
 mod status;

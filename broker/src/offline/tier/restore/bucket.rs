@@ -12,9 +12,9 @@ use protocol::ids::Uuid;
 use server::tier::cluster_backup::ClusterBackup;
 use tiering::backup::Subject;
 use tiering::inventory::Inventory;
-use tiering::metadata::METADATA_TOPIC;
+use tiering::metadata::{METADATA_TOPIC, RemoteLog};
 use tiering::owner::Owner;
-use tiering::restore::RestoredPartition;
+use tiering::restore::{Branch, RestoredPartition};
 use tiering::segment::RemotePartition;
 use tiering::store::{ErrorKind, Store, StoreError};
 
@@ -34,15 +34,24 @@ pub(super) struct Bucket {
 }
 
 impl Bucket {
-    pub(super) async fn read(store: &dyn Store) -> Result<Self, Failure> {
-        let inventory = Inventory::list(store).await.map_err(store_failure)?;
+    pub(super) async fn read(
+        store: &dyn Store,
+        until_ms: Option<i64>,
+        branch: Branch,
+    ) -> Result<Self, Failure> {
+        let inventory = Inventory::list(store, until_ms).await.map_err(store_failure)?;
         let backup = inventory.backup(store, Subject::Cluster).await.map_err(read_failure)?;
         let backup = backup.as_ref().map(ClusterBackup::decode).transpose();
         let backup =
             backup.map_err(|why| Failure::failed(format!("cannot read the cluster's backup: {why}")))?;
         if backup.is_none() && inventory.partitions.is_empty() {
-            return Err(Failure::failed("the object store has neither segments nor a backup")
-                .hint("check the bucket or the directory, and rsm.config.key.prefix"));
+            return Err(Failure::failed("the object store has neither segments nor a backup").hint(
+                if until_ms.is_some() {
+                    "check --as-of"
+                } else {
+                    "check the bucket or the directory, and rsm.config.key.prefix"
+                },
+            ));
         }
         let mut partitions: BTreeSet<_> = inventory.partitions.keys().cloned().collect();
         let mut logs = BTreeMap::new();
@@ -57,7 +66,9 @@ impl Bucket {
             }
         }
         partitions.retain(|it| !inventory.is_deleted(it.topic_id));
-        let reads = stream::iter(partitions).map(|it| RestoredPartition::read(store, &inventory, it));
+        let known = RemoteLog::default();
+        let reads =
+            stream::iter(partitions).map(|it| RestoredPartition::read(store, &inventory, it, &known, branch));
         let partitions = reads.buffered(CONCURRENT_PARTITIONS).try_collect().await.map_err(read_failure)?;
         let owner = match Owner::fetch(store).await {
             // The restore replaces it.

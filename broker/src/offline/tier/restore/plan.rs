@@ -13,7 +13,6 @@ use server::tier::cluster_backup::ClusterBackup;
 use tiering::metadata::{Event, METADATA_TOPIC, Record, metadata_partition};
 use tiering::owner::Owner;
 use tiering::restore::RestoredPartition;
-use tiering::segment::{RemoteSegment, SegmentState};
 
 use super::bucket::Bucket;
 use crate::offline::recover_quorum::recovery_epoch;
@@ -43,6 +42,8 @@ pub(super) struct Plan {
     pub(super) owner: Owner,
     /// See [`Bucket::successor`].
     pub(super) successor: Option<String>,
+    /// See [`Inventory::contested_backups`](tiering::inventory::Inventory::contested_backups).
+    pub(super) contested_backups: Vec<String>,
     pub(super) image: Image,
     pub(super) backup: Option<ClusterBackup>,
     pub(super) selection: Selection,
@@ -66,6 +67,7 @@ impl Plan {
             },
             partitions: keyed.filter(|((id, _), _)| image.topics.by_id(*id).is_some()).collect(),
             successor,
+            contested_backups: bucket.inventory.contested_backups().collect(),
             image,
             backup: bucket.backup,
             selection,
@@ -153,11 +155,7 @@ impl Plan {
                 .entry((topic.id, metadata_partition(topic_id, index, topic.partitions().len() as i32)))
                 .or_default();
             for segment in &restored.segments {
-                let started =
-                    RemoteSegment { state: SegmentState::CopyStarted, ..RemoteSegment::clone(segment) };
-                let finished =
-                    Event::update(segment, SegmentState::CopyFinished, segment.broker_id, segment.event_ms);
-                for event in [Event::Add(started), finished] {
+                for event in Event::of_finished_copy(segment) {
                     let value = Record { partition: restored.partition.clone(), event }.encode();
                     log.push((None, value.map_err(|why| format!("segment {}: {why}", segment.id))?.into()));
                 }

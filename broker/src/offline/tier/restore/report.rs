@@ -109,7 +109,12 @@ fn contents(plan: &Plan) -> String {
 }
 
 fn missing(plan: &Plan) -> Vec<String> {
+    let left_out = plan.partitions.values().flat_map(left_out_segments);
     let mut lines = vec!["the records from END on, which had not been copied".to_owned()];
+    lines.extend(left_out);
+    if lines.len() > 1 {
+        lines[0] = "the records that had not been copied".to_owned();
+    }
     lines.extend(listing(plan, "all records of the topics that are not tiered", |it| {
         !is_tiered_in(&plan.image, it)
     }));
@@ -131,6 +136,19 @@ fn missing(plan: &Plan) -> Vec<String> {
         "share groups, transactional IDs, delegation tokens and the settings of single brokers".to_owned(),
     );
     lines
+}
+
+fn left_out_segments(restored: &RestoredPartition) -> Vec<String> {
+    let (name, others) = (name_of(&restored.partition), &restored.other_branches);
+    let first = others.iter().map(|it| it.start_offset).min().unwrap_or(0);
+    let last = others.iter().map(|it| it.last_offset).max().unwrap_or(0);
+    let kinds = [
+        (others.len(), format!("of another branch, within the offsets {first} to {last}; see --branch")),
+        (restored.abandoned, "that an operator gave up; see --as-of".to_owned()),
+        (restored.unfinished, "from END on without a manifest, as after an interrupted copy".to_owned()),
+    ];
+    let found = kinds.into_iter().filter(|(segments, _)| *segments > 0);
+    found.map(|(segments, what)| format!("{name}: {} {what}", count(segments as u64, "segment"))).collect()
 }
 
 fn warnings(plan: &Plan, target: &Target<'_>) -> Vec<String> {
@@ -167,6 +185,9 @@ pub(super) fn activity_warnings(plan: &Plan, now_ms: i64) -> Vec<String> {
              one node, and let the others join it"
         ));
     }
+    lines.extend(plan.contested_backups.iter().map(|key| {
+        format!("{key} is used, but a lower revision was written after it; if it is from a test of a backup, remove it")
+    }));
     let copied_ms = plan.selection.topics.values().filter_map(|it| Some(it.copied_ms?.1)).max();
     let backup_ms = plan.backup.as_ref().map(|it| it.header.created_ms);
     if let Some((copied_ms, backup_ms)) = copied_ms.zip(backup_ms)

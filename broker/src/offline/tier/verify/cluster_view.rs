@@ -1,6 +1,6 @@
 //! Reads from a running cluster which segments it has, and which offsets it needs from them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cli::failure::Failure;
 use client::Client;
@@ -71,6 +71,10 @@ impl ClusterView {
     pub(super) fn log(&self, of: &RemotePartition) -> RemoteLog {
         let at = metadata_partition(of.topic_id, of.index, self.snapshots.len() as i32);
         self.snapshots[at as usize].metadata.get(of.topic_id, of.index).cloned().unwrap_or_default()
+    }
+
+    pub(super) fn topic_ids(&mut self) -> Result<BTreeSet<Uuid>, ClientError> {
+        Ok(self.client.retry(Client::topics)?.into_iter().map(|topic| topic.id).collect())
     }
 
     pub(super) fn topic_names(&mut self) -> Result<Vec<String>, ClientError> {

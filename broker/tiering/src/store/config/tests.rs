@@ -57,6 +57,8 @@ fn an_invalid_or_unsupported_setting_is_named() {
         "s3.multipart.upload.part.size=1024",
         "s3.api.call.timeout=0",
         "s3.storage.class=GLACIER",
+        "s3.sse.algorithm=kms",
+        "s3.sse.kms.key.id=k s3.sse.algorithm=AES256",
         "aws.secret.access.key=",
         "aws.credentials.file=/keys",
     ] {
@@ -77,8 +79,21 @@ fn credentials_are_never_found_implicitly() {
 }
 
 #[test]
+fn a_containers_token_is_sent_in_the_clear_only_to_a_local_agent() {
+    let url =
+        |path: Option<&str>, url: &str| container_url(path.map(str::to_owned), Some(url.to_owned())).ok();
+    assert_eq!(url(Some("/v2/id"), "").unwrap(), "http://169.254.170.2/v2/id");
+    for valid in
+        ["http://169.254.170.23/v1", "http://[fd00:ec2::23]/v1", "http://[::1]:80/", "https://a.test/"]
+    {
+        assert!(url(None, valid).is_some(), "{valid}");
+    }
+    assert_eq!([url(None, "http://a.test/"), url(Some("@a.test/"), ""), url(None, "")], [None, None, None]);
+}
+
+#[test]
 fn an_offline_check_needs_no_environment() {
-    for class in [ENVIRONMENT_CLASS, WEB_IDENTITY_CLASS] {
+    for class in [CONTAINER_CLASS, ENVIRONMENT_CLASS, WEB_IDENTITY_CLASS] {
         let values = [(BUCKET, "b"), (ENDPOINT, "http://127.0.0.1:1"), (PROVIDER, class)];
         let values = values.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
         assert_eq!(StoreConfig::parse_offline(&values, Path::new("")).err(), None);

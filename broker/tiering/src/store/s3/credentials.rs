@@ -12,6 +12,7 @@ use object_store::client::{HttpClient, HttpError, HttpRequest, HttpResponse, Htt
 use object_store::{CredentialProvider, StaticCredentialProvider};
 
 use super::client;
+use super::container::ContainerCredentials;
 use super::errors::rejection;
 use super::signer::{http_error, read_document};
 use crate::store::ErrorKind;
@@ -25,6 +26,10 @@ pub(super) fn provider(config: &S3Config) -> Attempt<AwsCredentialProvider> {
             return Ok(Arc::new(StaticCredentialProvider::new(credential)));
         }
         CredentialSource::File(path) => return Ok(Arc::new(CredentialsFile(path))),
+        CredentialSource::Container { url, token } => {
+            let client = HttpClient::new(IdentityClient(client::for_credentials(config)?));
+            return Ok(Arc::new(ContainerCredentials::new(client, url, token)));
+        }
         CredentialSource::InstanceRole { endpoint } => vec![(MetadataEndpoint, endpoint)],
         CredentialSource::WebIdentity { token_file, role_arn, endpoint } => {
             vec![(WebIdentityTokenFile, Some(token_file)), (RoleArn, Some(role_arn)), (StsEndpoint, endpoint)]

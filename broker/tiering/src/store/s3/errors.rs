@@ -21,7 +21,7 @@ pub(super) fn rejection(status: StatusCode, body: &str) -> Failure {
             Failure::permanent(ErrorKind::AccessDenied, reason)
         }
         (416, _) => Failure::permanent(ErrorKind::Corrupt, reason),
-        (501, _) => Failure::permanent(ErrorKind::Unsupported, reason),
+        (501, _) | (400, "NotImplemented") => Failure::permanent(ErrorKind::Unsupported, reason),
         (408 | 409 | 429 | 500.., _) | (400, "BadDigest" | "IncompleteBody" | "RequestTimeout") => {
             Failure::transient(ErrorKind::Unavailable, reason)
         }

@@ -5,12 +5,14 @@ use std::fs;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::rc::Rc;
+use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use test_support::test_dir::TestDir;
 
-use crate::store::config::StoreConfig;
+use crate::backup::{Revision, Subject};
 use crate::store::config::tests::{KEYS, parse};
+use crate::store::config::{DiskCacheConfig, StoreConfig};
 use crate::store::service::{StoreService, block_on};
 use crate::store::{ErrorKind, Object, Store};
 
@@ -57,7 +59,8 @@ fn open(settings: &str) -> (Rc<dyn Store>, Mock, Mock) {
     let (s3, identity) = (Mock::new(), Mock::new());
     let config = parse(&format!(
         "s3.bucket.name=b key.prefix=p/ s3.endpoint.url={} {settings} \
-         AWS_EC2_METADATA_SERVICE_ENDPOINT={1} AWS_ENDPOINT_URL_STS={1}",
+         AWS_EC2_METADATA_SERVICE_ENDPOINT={1} AWS_ENDPOINT_URL_STS={1} \
+         AWS_CONTAINER_CREDENTIALS_FULL_URI={1}/v1/credentials",
         s3.url(),
         identity.url(),
     ));
@@ -92,7 +95,7 @@ fn a_write_has_a_signed_checksum_and_is_retried() {
 fn a_server_without_conditional_writes_can_create_objects() {
     let (store, s3, _identity) = open(KEYS);
     let create = store.create("k", "abc".into());
-    s3.serve(&["if-none-match: *"], "501", &error("NotImplemented"));
+    s3.serve(&["if-none-match: *"], "400", &error("NotImplemented"));
     s3.serve(&["GET /b/p/k "], "404", &error("NoSuchKey"));
     s3.serve(&["PUT /b/p/k "], OK, "");
     block_on(create).unwrap();
@@ -282,4 +285,90 @@ fn a_web_identity_is_used_if_a_setting_names_it() {
     identity.serve(&["RoleArn=arn", "WebIdentityToken=hunter2"], OK, key);
     s3.serve(&["Credential=WEB/"], OK, "");
     block_on(delete).unwrap();
+}
+
+#[test]
+fn container_credentials_are_fetched_with_the_token_and_cached() {
+    let dir = TestDir::new("store-container");
+    fs::write(dir.join("token"), "from-file\n").unwrap();
+    let file = format!("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE={}", dir.join("token").display());
+    for (variable, header) in [
+        (&file[..], "authorization: from-file\r"),
+        ("AWS_CONTAINER_AUTHORIZATION_TOKEN=text", "authorization: text\r"),
+        ("", ""),
+    ] {
+        let (store, s3, identity) =
+            open(&format!("aws.credentials.provider.class=ContainerCredentialsProvider {variable}"));
+        let deletes = [store.delete("a"), store.delete("b")];
+        identity.serve(
+            &["GET /v1/credentials ", header],
+            OK,
+            r#"{"AccessKeyId":"POD","SecretAccessKey":"s","Token":"t"}"#,
+        );
+        (0..2).for_each(|_| s3.serve(&["Credential=POD/", "x-amz-security-token: t"], OK, ""));
+        assert!(deletes.map(block_on).iter().all(Result::is_ok) && identity.is_idle());
+    }
+}
+
+#[test]
+fn new_objects_are_encrypted_with_the_key_and_throttling_keeps_finished_parts() {
+    let (store, s3, _identity) = open(&format!("{KEYS} s3.sse.kms.key.id=alias/tier"));
+    let headers = ["x-amz-server-side-encryption: aws:kms\r", "aws-kms-key-id: alias/tier\r"];
+    let put = store.put("k", vec!["abc".into()]);
+    s3.serve(&headers, OK, "");
+    block_on(put).unwrap();
+
+    let upload = store.upload("k");
+    s3.serve(&headers, OK, STARTED);
+    let part = block_on(upload).unwrap().put_part(vec!["abc".into()]);
+    (0..4).for_each(|_| s3.serve(&["partNumber=1&uploadId=u"], "503", &error("SlowDown")));
+    s3.serve(&["partNumber=1&uploadId=u"], OK, "");
+    block_on(part).unwrap();
+}
+
+#[test]
+fn the_revisions_of_a_backup_are_found_behind_an_empty_page() {
+    let (store, s3, _identity) = open(KEYS);
+    let revision = Revision { epoch: 1, offset: 2 };
+    let page = |content: &str| format!("<ListBucketResult>{content}</ListBucketResult>");
+    let entry = format!(
+        "<Contents><Key>p/{}</Key><Size>1</Size><LastModified>1970-01-01T00:00:01Z</LastModified></Contents>",
+        Subject::Cluster.key(revision)
+    );
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            s3.serve(&[], OK, &page("<NextContinuationToken>n</NextContinuationToken>"));
+            s3.serve(&["continuation-token=n"], OK, &page(&entry));
+        });
+        assert_eq!(block_on(Subject::Cluster.newest(&*store)).unwrap().unwrap().revision, revision);
+    });
+}
+
+#[test]
+fn the_disk_cache_serves_intact_chunks_within_its_size() {
+    let (s3, dir) = (Mock::new(), TestDir::new("store-cache"));
+    let config = parse(&format!("s3.bucket.name=b s3.endpoint.url={} {KEYS}", s3.url())).unwrap();
+    let disk_cache = Some(DiskCacheConfig { path: dir.path().to_owned(), bytes: 4096 });
+    let store = StoreService::start(&StoreConfig { disk_cache, ..config }, None).unwrap().store();
+    let files = || {
+        Vec::from_iter(
+            fs::read_dir(dir.join("millstream-chunks")).into_iter().flatten().map(|it| it.unwrap().path()),
+        )
+    };
+    let read = |content: &'static str, is_downloaded: bool| {
+        let verify = move |bytes: &[u8]| (bytes == content.as_bytes()).then_some(()).ok_or_else(String::new);
+        let reading = store.get_range(content, 0..3, Some(Box::new(verify)));
+        is_downloaded.then(|| s3.serve(&[content], "206\r\ncontent-range: bytes 0-2/9", content));
+        assert_eq!(block_on(reading).unwrap(), content);
+        let is_cached = |_| {
+            std::thread::sleep(Duration::from_millis(5));
+            matches!(&files()[..], [file] if fs::read(file).is_ok_and(|it| it == content.as_bytes()))
+        };
+        assert!((0..10_000).any(is_cached) && s3.is_idle());
+    };
+    read("one", true);
+    read("one", false);
+    fs::write(&files()[0], "bad").unwrap();
+    read("one", true);
+    read("two", true);
 }

@@ -108,6 +108,23 @@ impl Lane {
         within(self.timeout, attempts).await
     }
 
+    /// Like [`Self::retry`], but it outlasts throttling and short outages, for a request whose failure would
+    /// discard much other work.
+    pub(super) async fn persist<T, F: Future<Output = Attempt<T>>>(
+        &self,
+        attempt: impl Fn() -> F,
+    ) -> Attempt<T> {
+        let started = Instant::now();
+        loop {
+            match self.retry(&attempt).await {
+                Err(failure) if failure.is_transient && started.elapsed() < PERSISTENCE => {
+                    sleep(BACKOFF.delay(self.retries, random())).await;
+                }
+                result => return result,
+            }
+        }
+    }
+
     pub(super) fn full_key(&self, key: &str) -> Attempt<String> {
         self.prefixed(key, key::validate)
     }
@@ -141,6 +158,7 @@ fn printable(reason: &str) -> String {
 const BACKOFF: Backoff = Backoff::from_millis(45, 2_880).with_factor(4);
 /// Not the lowest priority, at which busy cores would starve the uploads until the disk is full.
 const NICE: i32 = 10;
+const PERSISTENCE: Duration = Duration::from_secs(180);
 const REASON_CHARS_MAX: usize = 500;
 /// Also limits a lane's connections.
 const REQUESTS_MAX: usize = 64;

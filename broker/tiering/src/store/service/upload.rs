@@ -32,7 +32,7 @@ impl OpenUpload {
 
     async fn put_part(self: Arc<Self>, part: Part) -> Attempt<()> {
         let Self { lane, full_key, id, .. } = &*self;
-        let tag = lane.retry(|| lane.backend.put_part(full_key, id, part.clone())).await?;
+        let tag = lane.persist(|| lane.backend.put_part(full_key, id, part.clone())).await?;
         self.tags.lock().await.insert(part.index, tag);
         Ok(())
     }
@@ -43,7 +43,7 @@ impl OpenUpload {
         if tags.len() < parts {
             return Err(Failure::permanent(ErrorKind::Unavailable, "a part has not been written"));
         }
-        lane.retry(|| lane.backend.complete_upload(full_key, id, tags.clone())).await?;
+        lane.persist(|| lane.backend.complete_upload(full_key, id, tags.clone())).await?;
         self.is_complete.store(true, Ordering::Relaxed);
         Ok(())
     }

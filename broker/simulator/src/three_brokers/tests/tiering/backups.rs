@@ -56,16 +56,17 @@ fn a_cluster_that_has_lost_the_prefix_writes_no_backup() {
 }
 
 #[test]
-fn a_backup_that_a_restore_would_not_use_is_an_error() {
+fn a_stored_backup_is_outranked_only_if_it_knows_no_more() {
     let cluster = Cluster::of_one(&["tier_backup_interval_ms=1000"]);
     cluster.await_first_backup();
-    let before = cluster.metrics(1);
-    cluster
-        .bucket
-        .objects
-        .insert(&Subject::Cluster.key(Revision { epoch: 99, offset: 0 }), "of an earlier owner");
-    cluster.run_seconds(3);
-    assert!(cluster.metrics(1).since(&before).get("tier_errors_total operation=backup") > 0.0);
+    for (offset, topic, is_outranked) in [(0, "second", true), (1 << 40, "third", false)] {
+        let before = cluster.metrics(1);
+        cluster.bucket.objects.insert(&Subject::Cluster.key(Revision { epoch: 99, offset }), "of a twin");
+        cluster.create(topic, &[&[1]], &[]);
+        cluster.run_seconds(3);
+        let errors = cluster.metrics(1).since(&before).get("tier_errors_total operation=backup");
+        assert_eq!([cluster.has_backup_of(topic), errors == 0.0], [is_outranked; 2]);
+    }
 }
 
 #[test]

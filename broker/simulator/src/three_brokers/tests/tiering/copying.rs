@@ -213,7 +213,8 @@ fn a_copied_segment_resets_the_backoff() {
     let cluster = Cluster::of_one(&["remote.log.manager.task.retry.backoff.max.ms=30000"]);
     let mut fails = [true, false].into_iter().cycle();
     cluster.bucket.fail_with(move |it| {
-        (it.key.ends_with(".log") && fails.next()?).then_some(StoreFault::Refuse(ErrorKind::Unavailable))
+        (it.operation == Operation::Put && it.key.ends_with(".log") && fails.next()?)
+            .then_some(StoreFault::Refuse(ErrorKind::Unavailable))
     });
     cluster.create(TOPIC, &[&[1]], &[]);
     cluster.produce(ORDERS, 33);

@@ -190,7 +190,7 @@ fn enable_again(delay: Duration, leader: i32, has_new_disk: bool) -> bool {
 }
 
 #[test]
-fn segments_whose_metadata_is_lost_are_neither_swept_nor_skipped() {
+fn segments_whose_metadata_is_lost_are_listed_again() {
     let mut cluster = Cluster::of_one(&tier::FREQUENT_SWEEPS);
     fill(&cluster, &[1], &[]);
     let node = cluster.node(1);
@@ -203,5 +203,6 @@ fn segments_whose_metadata_is_lost_are_neither_swept_nor_skipped() {
     cluster.produce(ORDERS, 4);
     cluster.run_seconds(20);
     assert_eq!((cluster.list_offset(ORDERS, EARLIEST), cluster.keys(TOPIC, "").len()), (Ok(0), 12));
-    assert!(cluster.tier_state().violation().unwrap().contains("is copied up to 0, but broker 1 has only"));
+    cluster.check_tier();
+    cluster.check_records(1, ORDERS, 0..17);
 }

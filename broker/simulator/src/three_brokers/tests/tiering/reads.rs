@@ -24,6 +24,8 @@ fn with_remote_records(settings: &[&str], count: usize) -> Cluster {
     cluster.create(TOPIC, &[&[1], &[1]], &[("index.interval.bytes", "1")]);
     cluster.produce(ORDERS, count + 1);
     cluster.wait_for_local_start(1, ORDERS, count as i64);
+    // Local retention has checked the copies.
+    cluster.bucket.requests.take();
     cluster
 }
 
@@ -92,6 +94,21 @@ fn reads_keep_their_turns_only_while_a_fetch_wants_them() {
     let (found, elapsed_ms) = timed_fetch(&cluster, fetch_request(ORDERS, 44, 15_000));
     assert_eq!(offsets(&found[0]).first(), Some(&44));
     assert!(elapsed_ms < 10_000 && downloads(&cluster)[0] <= 4, "{elapsed_ms} ms, {:?}", downloads(&cluster));
+}
+
+#[test]
+fn a_slow_consumer_advances_while_others_fill_the_cache() {
+    let cluster = with_remote_records(&[&TINY_CACHES[..], &["remote.fetch.max.wait.ms=1"]].concat(), 16);
+    let mut offset = 0;
+    for _ in 0..8 {
+        let found = timed_fetch(&cluster, fetch_request(ORDERS, offset, 0)).0;
+        offset += offsets(&found[0]).len() as i64;
+        for other in [8, 10, 12, 14].into_iter().cycle().take(16) {
+            timed_fetch(&cluster, fetch_request(ORDERS, other, 0));
+            cluster.run.world.run_for(Duration::from_millis(500));
+        }
+    }
+    assert!(offset >= 4, "{offset}");
 }
 
 #[test]
@@ -189,6 +206,7 @@ fn aborts_are_found_in_later_remote_and_local_segments() {
         cluster.produce(ORDERS, 3);
         cluster.end(&transactions[2], false);
         cluster.wait_for_local_start(1, ORDERS, last_remote + 1);
+        cluster.bucket.requests.take();
         assert_eq!(aborted_at(&cluster, 2), [1, 2]);
         assert_eq!(downloads(&cluster)[1], 2, "segments without aborts are skipped");
         assert_eq!([0, 1, last_remote].map(|offset| aborted_at(&cluster, offset)), [&[][..], &[1], &[2]]);

@@ -1,7 +1,9 @@
 //! What an operator sets and sees: defaults, metrics, DescribeTiering and log lines.
 
 use protocol::messages::describe_tiering_response::TieredPartition;
-use protocol::messages::{DescribeTieringRequest, DescribeTieringResponse};
+use protocol::messages::{
+    AddOffsetsToTxnRequest, AddOffsetsToTxnResponse, DescribeTieringRequest, DescribeTieringResponse,
+};
 
 use super::*;
 use crate::three_brokers::tests::followers::logged;
@@ -113,6 +115,7 @@ fn a_follower_whose_local_retention_stalls_reports_it() {
         ("min.insync.replicas", "1"),
     ];
     cluster.create(TOPIC, &[&[1, 2]], &compacted);
+    [2, 1].into_iter().for_each(|leader| cluster.elect(TOPIC, leader));
     assert!(cluster.node(2).stop(TIMEOUT));
     for key in [0; 6].into_iter().chain(1..8) {
         let mut batch = BatchBuilder::new(BatchHeader::default());
@@ -153,4 +156,53 @@ fn backups_are_counted() {
     let before = cluster.metrics(1);
     cluster.run_seconds(120);
     cluster.metrics(1).since(&before).assert_values(&[("tier_backups_total", 2)]);
+}
+
+#[test]
+fn a_quiet_partition_is_copied_after_the_upload_interval() {
+    for (settings, segment_ms) in [(&[][..], "60000"), (&["tier_upload_interval_ms=60000"], "604800000")] {
+        let cluster = Cluster::of_one(settings);
+        cluster.create(TOPIC, &[&[1]], &[("local.retention.bytes", "-2"), ("segment.ms", segment_ms)]);
+        cluster.produce(ORDERS, 1);
+        cluster.run_seconds(50);
+        // A later record does not postpone the copy.
+        cluster.produce(ORDERS, 1);
+        assert_eq!(cluster.list_offset(ORDERS, -5), Ok(-1));
+        let page = cluster.metrics(1);
+        cluster.run_seconds(15);
+        assert_eq!(cluster.list_offset(ORDERS, -5), Ok(1));
+        page.assert_within("tier_uncopied_age_seconds", 49.0..=50.0);
+        cluster.metrics(1).assert_values(&[("tier_uncopied_age_seconds", 0)]);
+    }
+}
+
+#[test]
+fn segments_behind_an_open_transaction_are_a_backlog() {
+    let cluster = Cluster::of_one(&[]);
+    cluster.create(TOPIC, &[&[1]], &[]);
+    cluster.produce_in(&mut cluster.begin("open"), ORDERS);
+    cluster.produce(ORDERS, 8);
+    cluster.run_seconds(3);
+    cluster.metrics(1).assert_values(&[("tier_copy_backlog_segments", 2), ("tier_remote_segments", 0)]);
+}
+
+#[test]
+fn a_topic_whose_name_is_too_long_for_the_store_still_expires() {
+    let (cluster, partition) = (Cluster::of_one(&[]), (&*"t".repeat(240).leak(), 0));
+    cluster.bucket.fail_with(|it| (it.key.len() > 255).then_some(StoreFault::Refuse(ErrorKind::Unsupported)));
+    cluster.create(partition.0, &[&[1]], &[("retention.ms", "10000")]);
+    cluster.produce(partition, 5);
+    cluster.run_seconds(5);
+    let error = describe(&cluster, 1).remove(0).last_error.unwrap();
+    cluster.wait_until("the records expire", || cluster.list_offset(partition, EARLIEST) == Ok(5));
+    assert!(error.contains("name is too long"), "{error}");
+}
+
+#[test]
+fn offsets_can_be_added_to_the_first_transaction_of_a_cluster() {
+    let cluster = Cluster::of_one(&[]);
+    let Transaction { id, header: BatchHeader { producer_id, producer_epoch, .. } } = cluster.begin("first");
+    let (transactional_id, group_id) = (id.to_owned(), "group".to_owned());
+    let request = AddOffsetsToTxnRequest { transactional_id, producer_id, producer_epoch, group_id };
+    assert_eq!(cluster.call::<_, AddOffsetsToTxnResponse>(1, 3, request).error_code, 0);
 }

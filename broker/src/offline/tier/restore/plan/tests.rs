@@ -7,7 +7,7 @@ use server::tier::cluster_backup::{Authorization, Header};
 use storage::leader_epochs::LeaderEpochs;
 use storage::log::RemotePrefix;
 use tiering::backup::{Revision, Subject};
-use tiering::segment::{RemotePartition, SegmentEpoch};
+use tiering::segment::{RemotePartition, RemoteSegment, SegmentEpoch, SegmentState};
 
 use super::*;
 use crate::offline::tier::restore::report::activity_warnings;
@@ -71,6 +71,9 @@ fn copied(topic: &str, number: u64, hour: i64) -> RestoredPartition {
         custom_metadata: None,
     };
     RestoredPartition {
+        other_branches: Vec::new(),
+        abandoned: 0,
+        unfinished: 0,
         partition: RemotePartition { topic_id: id(number), index: 1, topic: topic.into() },
         prefix: RemotePrefix { offsets: 0..10, epochs: LeaderEpochs::default(), producers: Vec::new() },
         segments: vec![Arc::new(segment)],

@@ -1,0 +1,285 @@
+//! Compares this broker with the store: the cluster's metadata at startup, and each partition when its
+//! leadership starts and before every sweep. The rules are in `tiering::comparison`.
+//!
+//! What the metadata topic has lost is listed again, and what the store has lost is copied again. If the
+//! store is ahead, only an operator can know whether this is a test of a backup, or all that is left.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use reactor::host;
+use reactor::offload::offload;
+use tiering::backup::{AbandonedSegments, Subject, is_overruled};
+use tiering::comparison::{self, Comparison};
+use tiering::inventory::Inventory;
+use tiering::layout::partition_prefix;
+use tiering::leader_log::LeaderLog;
+use tiering::metadata::{Event, RemoteLog};
+use tiering::restore::read_manifests;
+use tiering::segment::{RemoteSegment, SegmentState};
+use tiering::store::ErrorKind;
+use tokio::sync::Semaphore;
+
+use super::clearance::{Clearance, Conflict, Scope};
+use super::error::TaskError;
+use super::led_partition::LedPartition;
+use super::ownership::metadata_topic_in;
+use super::remote_prefix::PrefixLoader;
+use super::remote_storage::{DELETION_SEGMENTS_MAX, RemoteStorage};
+use super::waiting::await_current_image;
+use crate::partition::truncation::Truncation;
+
+/// Per core.
+const CONCURRENT_READS_MAX: usize = 8;
+
+pub(super) struct StoreCheck {
+    remote: Rc<RemoteStorage>,
+    prefixes: Rc<PrefixLoader>,
+    clearance: Rc<Clearance>,
+    turns: Semaphore,
+    /// The last offset of the metadata that this run found on its disk.
+    replayed_offset: Cell<i64>,
+}
+
+impl StoreCheck {
+    pub(super) fn new(
+        remote: &Rc<RemoteStorage>,
+        prefixes: &Rc<PrefixLoader>,
+        clearance: &Rc<Clearance>,
+    ) -> Rc<Self> {
+        let (remote, prefixes, clearance) = (remote.clone(), prefixes.clone(), clearance.clone());
+        let turns = Semaphore::new(CONCURRENT_READS_MAX);
+        Rc::new(Self { remote, prefixes, clearance, turns, replayed_offset: Cell::new(0) })
+    }
+
+    pub(super) fn on_replayed_metadata(&self) {
+        self.replayed_offset.set(self.remote.context.image.borrow().offset);
+    }
+
+    pub(super) async fn check_cluster(&self) -> Result<(), TaskError> {
+        if self.clearance.conflict(None).is_none() {
+            self.clearance.set_conflict(None, self.compare_cluster().await?);
+        }
+        self.require_decision(None).await?;
+        self.clearance.set_checked(None);
+        Ok(())
+    }
+
+    pub(super) async fn check_partition(&self, led: &LedPartition) -> Result<(), TaskError> {
+        let result = match led.settings()?.tiering.is_enabled {
+            true if self.remote.config().store.accepts_topic(&led.name.topic) => self.check_tiered(led).await,
+            true => Err(TaskError::LongName),
+            false => {
+                self.clearance.set_conflict(Some(led.id), None);
+                Ok(())
+            }
+        };
+        // A partition that fails by itself must not hold up the others.
+        match &result {
+            Err(TaskError::Interrupted) => {}
+            Err(TaskError::Store(error)) if error.kind == ErrorKind::Unavailable => {}
+            _ => self.clearance.set_checked(Some(led.id)),
+        }
+        result
+    }
+
+    /// Unlists the missing copies whose records have others by now.
+    pub(super) async fn unlist_replaced(&self, led: &LedPartition) -> Result<(), TaskError> {
+        let RemoteStorage { metadata, missing, ownership, .. } = &*self.remote;
+        let (ids, listed) = (missing.of(led.id), metadata.get(led.id).unwrap_or_default());
+        let mut segments: Vec<Arc<RemoteSegment>> =
+            ids.iter().filter_map(|id| listed.get(*id)).cloned().collect();
+        let Some(log) = segments.first().and_then(|_| led.peek(missing.exclude(led.id, listed))) else {
+            return Ok(());
+        };
+        segments.retain(|it| log.is_copied(it.start_offset..it.last_offset + 1));
+        for replaced in segments.chunks(DELETION_SEGMENTS_MAX) {
+            ownership.confirm().await?;
+            led.confirm().await?;
+            self.remote.delete(&led.name, replaced).await?;
+        }
+        Ok(())
+    }
+
+    async fn compare_cluster(&self) -> Result<Option<Conflict>, TaskError> {
+        let RemoteStorage { context, store, metadata, .. } = &*self.remote;
+        let Some(topic_id) = metadata.topic_id() else { return Ok(None) };
+        let Some(stored) = Subject::Cluster.newest(&**store).await? else { return Ok(None) };
+        // The records that a single node has added since its start prove nothing about its history.
+        let known = || {
+            if context.is_single_node() { self.replayed_offset.get() } else { context.image.borrow().offset }
+        };
+        if stored.revision.offset > known() && !context.is_single_node() {
+            await_current_image(context).await?;
+        }
+        let (offset, known) = (stored.revision.offset, known());
+        if offset <= known {
+            return Ok(None);
+        }
+        let is_own = match metadata_topic_in(&**store, stored.revision).await {
+            Err(error) if error.kind == ErrorKind::Corrupt => false,
+            found => found? == Some(topic_id),
+        };
+        let description =
+            format!("the cluster's metadata up to offset {offset}, and this broker only up to {known}");
+        Ok(is_own.then(|| Conflict {
+            description,
+            segments: Vec::new(),
+            modified_ms: stored.modified_ms,
+            is_overruled: false,
+        }))
+    }
+
+    async fn check_tiered(&self, led: &LedPartition) -> Result<(), TaskError> {
+        let (scope, store) = (Some(led.id), &*self.remote.store);
+        if self.clearance.conflict(scope).is_none()
+            && let conflict @ Some(_) = self.compare_partition(led).await?
+        {
+            led.set_checked(false);
+            self.clearance.set_conflict(scope, conflict);
+        }
+        if let Some(conflict) = self.require_decision(scope).await? {
+            // Order: after every other conflict is decided too. This may be a backup that an old decision
+            // fits.
+            self.remote.ownership.confirm().await?;
+            led.confirm().await?;
+            let mut abandoned = AbandonedSegments::fetch(store, &led.name).await?;
+            abandoned.ids.extend(conflict.segments);
+            abandoned.since_ms = host().wall_ms().max(abandoned.since_ms + 1);
+            abandoned.write(store, &led.name).await?;
+            tracing::warn!(
+                store_has = conflict.description,
+                "abandoned remote segments by the operator's decision"
+            );
+            self.clearance.set_conflict(scope, None);
+        }
+        led.set_checked(true);
+        Ok(())
+    }
+
+    /// Fails while the scope has a conflict that no operator has decided. Returns one that is decided.
+    async fn require_decision(&self, scope: Scope) -> Result<Option<Conflict>, TaskError> {
+        let Some(conflict) = self.clearance.conflict(scope) else { return Ok(None) };
+        if !is_overruled(&*self.remote.store, conflict.modified_ms, host().wall_ms()).await? {
+            return Err(TaskError::Behind(conflict.description));
+        }
+        self.clearance.set_conflict(scope, Some(Conflict { is_overruled: true, ..conflict.clone() }));
+        self.clearance.set_checked(scope);
+        Ok(Some(conflict))
+    }
+
+    async fn compare_partition(&self, led: &LedPartition) -> Result<Option<Conflict>, TaskError> {
+        let RemoteStorage { context, store, metadata, ownership, .. } = &*self.remote;
+        let before = match metadata.get(led.id) {
+            Some(before) => before,
+            None => metadata.catch_up(led.id).await?,
+        };
+        let (turn, mut inventory) = (self.turns.acquire().await, Inventory::default());
+        led.check()?;
+        self.remote.list(&partition_prefix(&led.name), |object| inventory.add(&object)).await?;
+        drop(turn);
+        if inventory.partitions.is_empty() && before.is_empty() {
+            return Ok(None);
+        }
+        // Order: a copy is recorded before its first object, so metadata from after the listing has it.
+        let listed = metadata.catch_up(led.id).await?;
+        let (inventory, unfinished) = self.find_missing(led, inventory, before, &listed).await;
+        let turn = self.turns.acquire().await;
+        let abandoned = AbandonedSegments::fetch(&**store, &led.name).await?.ids;
+        let (mut stored, _) = read_manifests(&**store, &unfinished, &led.name, &listed).await?;
+        abandoned.iter().for_each(|id| stored.remove(*id));
+        let log = self.describe(led, self.remote.missing.exclude(led.id, listed)).await?;
+        drop(turn);
+        let is_sole_replica = context.partition_state(led.id).is_some_and(|it| it.replicas.len() == 1);
+        let Comparison { unlisted, mut ahead } =
+            offload(move || comparison::compare(&log, &stored, is_sole_replica)).await;
+        ahead.retain(|it| !abandoned.contains(&it.id));
+        if !unlisted.is_empty() || !ahead.is_empty() {
+            ownership.verify().await?;
+            led.confirm().await?;
+            self.list_again(led, unlisted).await?;
+        }
+        Ok(conflict_of(led, &ahead, &inventory))
+    }
+
+    /// Records the copies that the listing lacks. Also returns its segments that are not listed as finished.
+    async fn find_missing(
+        &self,
+        led: &LedPartition,
+        inventory: Inventory,
+        before: RemoteLog,
+        listed: &RemoteLog,
+    ) -> (Inventory, Inventory) {
+        let (name, listed) = (led.name.clone(), listed.clone());
+        let (missing, inventory, unfinished) = offload(move || {
+            let is_unfinished = |id| listed.get(id).is_none_or(|it| it.state == SegmentState::CopyStarted);
+            let mut unfinished = Inventory::default();
+            unfinished.partitions.insert(
+                name.clone(),
+                inventory.segments(&name).filter(|(id, _)| is_unfinished(*id)).collect(),
+            );
+            (comparison::missing(&name, &before, &listed, &inventory), inventory, unfinished)
+        })
+        .await;
+        if !missing.is_empty() {
+            tracing::error!(
+                prefix = partition_prefix(&led.name),
+                segments = missing.len(),
+                "the object store lacks segments; those that are still local are copied again, and `millstream tier verify` lists the rest"
+            );
+        }
+        self.remote.missing.clear(led.id);
+        self.remote.missing.add(led.id, missing);
+        (inventory, unfinished)
+    }
+
+    /// An empty log first continues after the stored segments. It does so on opening, unless it was a
+    /// follower then, or the store was down.
+    async fn describe(&self, led: &LedPartition, remote: RemoteLog) -> Result<LeaderLog, TaskError> {
+        if let Some(log) = led.peek(remote.clone()).filter(|log| log.end_offset() > 0) {
+            return Ok(log);
+        }
+        if led.open().await?.1.end_offset() == 0
+            && let Some(prefix) = self.prefixes.load_stored(&led.name).await?
+        {
+            let (partition, log) = led.open().await?;
+            let _guard = partition.stay();
+            if log.end_offset() == 0 && partition.can_continue_after(&log, &prefix) {
+                partition.report_continuation(&prefix);
+                partition.truncate(&log, Truncation::RestartAfter(prefix)).await?;
+            }
+        }
+        led.describe(remote).await
+    }
+
+    async fn list_again(&self, led: &LedPartition, segments: Vec<RemoteSegment>) -> Result<(), TaskError> {
+        if segments.is_empty() {
+            return Ok(());
+        }
+        // Order: the oldest last, so that after an interruption a gap still shows that the metadata is
+        // incomplete.
+        let events = segments.iter().rev().flat_map(Event::of_finished_copy).collect();
+        self.remote.metadata.append(&led.name, events).await?;
+        tracing::warn!(
+            prefix = partition_prefix(&led.name),
+            segments = segments.len(),
+            "listed remote segments again from their manifests"
+        );
+        Ok(())
+    }
+}
+
+fn conflict_of(led: &LedPartition, ahead: &[RemoteSegment], inventory: &Inventory) -> Option<Conflict> {
+    let (first, last) =
+        (ahead.iter().map(|it| it.start_offset).min()?, ahead.iter().map(|it| it.last_offset).max()?);
+    Some(Conflict {
+        description: format!(
+            "other records of {}-{} for the offsets {first} to {last}",
+            led.name.topic, led.name.index
+        ),
+        segments: ahead.iter().map(|it| it.id).collect(),
+        modified_ms: ahead.iter().map(|it| inventory.segment(&led.name, it.id).modified_ms).max()?,
+        is_overruled: false,
+    })
+}

@@ -1,0 +1,130 @@
+//! Compares a leader's log and its metadata with what the store really has.
+//!
+//! Either side may know less. The metadata topic may have lost records, the store may be an incomplete copy,
+//! and the whole node may be a backup from before the store's newest segments.
+
+use protocol::ids::Uuid;
+
+use crate::inventory::Inventory;
+use crate::leader_log::LeaderLog;
+use crate::metadata::{Extent, RemoteLog};
+use crate::retention::is_redundant;
+use crate::segment::{RemotePartition, RemoteSegment, SegmentState};
+use crate::verify::check_sizes;
+
+#[derive(Debug, Default)]
+pub struct Comparison {
+    /// Complete segments of this log that the metadata has lost.
+    pub unlisted: Vec<RemoteSegment>,
+    /// Complete segments that show that this leader knows less than their writer.
+    pub ahead: Vec<RemoteSegment>,
+}
+
+/// Sorts out the `stored` segments, which are complete but not listed as finished. An unclean election
+/// explains why a replicated log lacks segments that the metadata lists, but nothing explains that for a log
+/// with `is_sole_replica`.
+pub fn compare(log: &LeaderLog, stored: &RemoteLog, is_sole_replica: bool) -> Comparison {
+    let is_needed = |it: &&RemoteSegment| it.last_offset >= log.start_offset && own_end(log, it).is_some();
+    let mut unlisted: Vec<_> = stored.segments().map(|it| &**it).filter(is_needed).cloned().collect();
+    let is_only_copy = |it: &RemoteSegment| {
+        own_end(log, it).is_some_and(|end| !log.is_copied(it.start_offset..end.min(log.local_start_offset())))
+    };
+    if !unlisted.iter().any(is_only_copy) {
+        // Local records are rather copied again, since a delayed deletion may still remove these objects.
+        unlisted.clear();
+    }
+    let mut repaired = log.clone();
+    unlisted.iter().for_each(|it| _ = repaired.remote.insert(it.clone()));
+    let last_listed_ms = repaired.remote.segments().map(|it| it.event_ms).max().unwrap_or(i64::MAX);
+    let is_ahead = |it: &&RemoteSegment| {
+        let is_own = own_end(log, it).is_some_and(|end| end > it.last_offset);
+        let is_ahead = match log.remote.get(it.id) {
+            Some(listed) => listed.state == SegmentState::CopyFinished && !is_own,
+            // Its epochs may be this log's only by number.
+            None => !is_own || it.event_ms > last_listed_ms,
+        };
+        is_ahead && it.last_offset >= log.start_offset && !is_redundant(&repaired, it)
+    };
+    let listed = log.remote.segments().filter(|_| is_sole_replica);
+    Comparison {
+        ahead: stored.segments().chain(listed).map(|it| &**it).filter(is_ahead).cloned().collect(),
+        unlisted,
+    }
+}
+
+/// The copies that were finished `before` the listing and still are, but whose objects are not all in it.
+pub fn missing(
+    partition: &RemotePartition,
+    before: &RemoteLog,
+    after: &RemoteLog,
+    inventory: &Inventory,
+) -> Vec<Uuid> {
+    let is_finished =
+        |log: &RemoteLog, id| log.get(id).is_some_and(|it| it.state == SegmentState::CopyFinished);
+    let finished = before.segments().filter(|it| is_finished(before, it.id) && is_finished(after, it.id));
+    finished
+        .filter(|it| check_sizes(partition, it, &inventory.segment(partition, it.id)).is_err())
+        .map(|it| it.id)
+        .collect()
+}
+
+/// How far a segment has records of this log, if it has any.
+fn own_end(log: &LeaderLog, segment: &RemoteSegment) -> Option<i64> {
+    // The log may have lost its earlier epochs, which are then restored from such a segment.
+    let known_from = log.history.entries().first().map_or(i64::MAX, |first| first.start_offset);
+    if segment.last_offset < known_from.min(log.local_start_offset()) {
+        return Some(segment.last_offset + 1);
+    }
+    let end_offset = Extent::end_in(segment, &log.history)?.min(log.end_offset());
+    (end_offset > segment.start_offset).then_some(end_offset)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::leader_log::tests::{history, log, segment};
+
+    const NONE: Vec<i64> = Vec::new();
+
+    /// `stored` has the offsets and the epoch of each segment. Returns the start offsets of those that are
+    /// unlisted, and of those that are ahead.
+    fn check(log: &LeaderLog, stored: &[(i64, i64, i32)], is_sole_replica: bool) -> [Vec<i64>; 2] {
+        let mut all = RemoteLog::default();
+        for &(start, end, epoch) in stored {
+            all.insert(RemoteSegment {
+                event_ms: 1,
+                ..segment(start..end, epoch, SegmentState::CopyFinished)
+            })
+            .unwrap();
+        }
+        let Comparison { unlisted, ahead } = compare(log, &all, is_sole_replica);
+        [unlisted, ahead].map(|segments| segments.iter().map(|it| it.start_offset).collect())
+    }
+
+    #[test]
+    fn lost_metadata_is_rebuilt_only_if_records_depend_on_it() {
+        let stored = [(0, 10, 0), (10, 20, 0)];
+        assert_eq!(check(&log(&[], &[10, 20, 25]), &stored, true), [vec![0, 10], NONE]);
+        assert_eq!(check(&log(&[], &[0, 20, 25]), &stored, true), [NONE, NONE]);
+    }
+
+    #[test]
+    fn a_backup_is_behind_whether_or_not_it_has_reused_the_offsets() {
+        for local in [&[10, 12], &[10, 30]] {
+            assert_eq!(check(&log(&[0, 10], local), &[(10, 20, 0)], false), [NONE, vec![10]]);
+        }
+        assert_eq!(check(&log(&[], &[0, 5]), &[(0, 10, 3)], false), [NONE, vec![0]]);
+    }
+
+    #[test]
+    fn leftovers_and_unclean_elections_are_not_ahead() {
+        assert_eq!(check(&log(&[0, 20], &[20, 25]), &[(5, 15, 0)], true), [NONE, NONE]);
+        let elected = LeaderLog {
+            leader_epoch: 1,
+            history: history(&[(0, 0), (1, 10)]),
+            ..log(&[0, 10, 20], &[10, 12])
+        };
+        assert_eq!(check(&elected, &[], false), [NONE, NONE]);
+        assert_eq!(check(&elected, &[], true), [NONE, vec![10]]);
+    }
+}

@@ -1,0 +1,78 @@
+//! The credentials that ECS and EKS Pod Identity serve to a container. `object_store` has providers for both,
+//! but none for a token in the environment, or for a full URL without a token.
+
+use std::error::Error;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use object_store::CredentialProvider;
+use object_store::aws::AwsCredential;
+use object_store::client::{HttpClient, HttpRequest, HttpRequestBody};
+use serde::Deserialize;
+use tokio::sync::Mutex;
+use tokio::task::spawn_blocking;
+use tokio::time::Instant;
+
+use crate::store::config::ContainerToken;
+
+/// The agent renews the credentials much longer before they expire.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
+
+#[derive(Debug)]
+pub(super) struct ContainerCredentials {
+    client: HttpClient,
+    url: String,
+    token: Option<ContainerToken>,
+    cached: Mutex<Option<(Instant, Arc<AwsCredential>)>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Document {
+    access_key_id: String,
+    secret_access_key: String,
+    token: Option<String>,
+}
+
+impl ContainerCredentials {
+    pub(super) fn new(client: HttpClient, url: String, token: Option<ContainerToken>) -> Self {
+        Self { client, url, token, cached: Mutex::default() }
+    }
+
+    async fn fetch(&self) -> Result<AwsCredential, Box<dyn Error + Send + Sync>> {
+        let mut request = HttpRequest::new(HttpRequestBody::empty());
+        *request.uri_mut() = self.url.parse()?;
+        if let Some(token) = self.token.clone() {
+            let token = match token {
+                ContainerToken::Text(text) => text,
+                // The file is replaced whenever the token is rotated.
+                ContainerToken::File(path) => spawn_blocking(move || std::fs::read_to_string(path))
+                    .await?
+                    .map_err(|error| format!("cannot read the container's token file: {error}"))?,
+            };
+            request.headers_mut().insert("authorization", token.trim().parse()?);
+        }
+        let body = self.client.execute(request).await?.into_body().bytes().await?;
+        // The parser's message could quote a secret.
+        let document: Document =
+            json::from_slice(&body).map_err(|_| "the agent's response has no access key")?;
+        let Document { access_key_id, secret_access_key, token } = document;
+        Ok(AwsCredential { key_id: access_key_id, secret_key: secret_access_key, token })
+    }
+}
+
+#[async_trait]
+impl CredentialProvider for ContainerCredentials {
+    type Credential = AwsCredential;
+
+    async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
+        let mut cached = self.cached.lock().await;
+        if let Some((_, credential)) = cached.as_ref().filter(|(time, _)| time.elapsed() < REFRESH_INTERVAL) {
+            return Ok(credential.clone());
+        }
+        let fetched =
+            self.fetch().await.map_err(|source| object_store::Error::Generic { store: "S3", source });
+        Ok(cached.insert((Instant::now(), Arc::new(fetched?))).1.clone())
+    }
+}
