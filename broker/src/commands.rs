@@ -224,7 +224,7 @@ mod tests {
     fn every_listing_accepts_json() {
         const ACTIONS: &str = "abort add add-controller add-partitions check commit create delete disable \
             downgrade expire format move recover remove remove-controller remove-members renew set start \
-            recover-quorum restore unregister unset upgrade use verify";
+            recover-quorum restore resume unregister unset upgrade use verify";
         // Their output has a format that others defined.
         const OTHER_FORMATS: &str = "completions dump man-pages";
         fn without_json(command: &clap::Command, path: &str) -> Vec<String> {

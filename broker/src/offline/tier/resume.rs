@@ -18,7 +18,7 @@ segments that the cluster lacks are deleted after \
 grace_period_ms; until then, `millstream tier restore --as-of` can bring them back. The decision holds for a day, \
 and for no object that is written after it.
 
-Example:
+Examples:
   millstream tier resume --config /etc/millstream/broker.toml --yes")]
 #[group(id = "resume")]
 pub(super) struct Arguments {
