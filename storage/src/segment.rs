@@ -5,6 +5,7 @@
 //! appends.
 
 pub mod aborted_index;
+mod age;
 pub(crate) mod index_files;
 pub(crate) mod info;
 pub mod offset_index;
@@ -18,6 +19,7 @@ use std::rc::Rc;
 use protocol::records::batch::NO_TIMESTAMP;
 
 use self::aborted_index::AbortedIndex;
+use self::age::SegmentAge;
 use self::offset_index::OffsetIndex;
 use self::tail::{BatchBoundary, Tail};
 use self::time_index::TimeIndex;
@@ -70,9 +72,7 @@ pub(crate) struct OpenSegment {
     pub(crate) durable: Mark,
     /// The end of the fsynced data, which survives a power loss in this file.
     pub(crate) synced: Mark,
-    /// The first batch's max timestamp, for time-based rolling, or -1 if there is none.
-    pub(crate) first_timestamp: i64,
-    pub(crate) created_ms: i64,
+    pub(crate) age: SegmentAge,
     pub(crate) on_disk: OnDisk,
     pub(crate) preallocation: Preallocation,
     /// The producer snapshot for the base offset, until it has been written to its file.
@@ -242,8 +242,7 @@ impl Segment {
             indexes: Indexes::new(base_offset, config),
             durable: start,
             synced: start,
-            first_timestamp: NO_TIMESTAMP,
-            created_ms: now_ms,
+            age: SegmentAge::new(now_ms),
             on_disk: OnDisk::NotCreated,
             preallocation: Preallocation::default(),
             snapshot: None,
@@ -277,7 +276,7 @@ impl Segment {
         self.bytes = position + batch.bytes;
         if let Some(open) = &mut self.open {
             if position == 0 {
-                open.first_timestamp = batch.max_timestamp;
+                open.age.set_first_timestamp(batch.max_timestamp);
             }
             open.indexes.record_batch(batch, position, self.latest);
         }
@@ -305,7 +304,7 @@ impl Segment {
         open.tail.truncate(mark.end.position);
         open.indexes.truncate(mark.end.offset);
         if mark.end.position == 0 {
-            open.first_timestamp = NO_TIMESTAMP;
+            open.age.set_first_timestamp(NO_TIMESTAMP);
         }
         self.bytes = mark.end.position;
         self.latest = mark.latest;

@@ -17,6 +17,7 @@ use crate::partition::partitions::Partitions;
 mod backup;
 mod clearance;
 pub mod cluster_backup;
+mod cluster_check;
 mod copier;
 mod copy_check;
 mod error;
@@ -52,7 +53,6 @@ use reader::TierReader;
 use remote_prefix::PrefixLoader;
 use remote_storage::RemoteStorage;
 use status::TierStatus;
-use store_check::StoreCheck;
 pub(crate) use waiting::await_current_image;
 
 /// Exists only on a broker that has tiered storage enabled.
@@ -61,7 +61,6 @@ pub(crate) struct Tier {
     pub(crate) metadata: Rc<TierMetadata>,
     pub(crate) prefixes: Rc<PrefixLoader>,
     local_retention: Rc<LocalRetention>,
-    store_check: Rc<StoreCheck>,
     leader_tasks: Rc<LeaderTasks>,
     backup: Rc<BackupWriter>,
     reader: Rc<TierReader>,
@@ -83,25 +82,14 @@ impl Tier {
         let ownership = Rc::new(Ownership::new(context, &store, &metadata, &clearance));
         let remote = Rc::new(RemoteStorage::new(context, &store, &status, &metadata, &ownership));
         let gaps = GapChecker::new(context, brokers, &metadata, &status);
-        let (store_check, copy_check) =
-            (StoreCheck::new(&remote, &prefixes, &clearance), CopyCheck::new(&remote));
-        let leader_tasks = Rc::new(LeaderTasks::new(remote, partitions, &gaps, &clearance, &store_check));
+        let copy_check = CopyCheck::new(&remote);
+        let leader_tasks = Rc::new(LeaderTasks::new(remote, partitions, &gaps, &clearance, &prefixes));
         let backup = BackupWriter::new(context, &store, &ownership, &status);
         let reader = TierReader::install(context, partitions, &store, &metadata, &prefixes, &status);
         let monitor = TierMonitor::new(context, partitions, &metadata, &status);
         let local_retention =
             LocalRetention::new(context, partitions, &metadata, &prefixes, copy_check, gaps, &status);
-        Rc::new(Self {
-            status,
-            metadata,
-            reader,
-            prefixes,
-            local_retention,
-            store_check,
-            leader_tasks,
-            backup,
-            monitor,
-        })
+        Rc::new(Self { status, metadata, reader, prefixes, local_retention, leader_tasks, backup, monitor })
     }
 
     /// Call this before the image changes.
@@ -115,7 +103,7 @@ impl Tier {
 
     /// The image has the records of earlier runs, and none of this one.
     pub(crate) fn on_replayed_metadata(&self) {
-        self.store_check.on_replayed_metadata();
+        self.leader_tasks.cluster_check.on_replayed_metadata();
     }
 
     pub(crate) fn register_components(self: &Rc<Self>) {

@@ -4,7 +4,7 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::thread::sleep;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use rdkafka::config::ClientConfig;
 use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer, ThreadedProducer};
@@ -289,12 +289,47 @@ fn a_backup_of_the_disks_waits_for_a_decision_that_can_be_undone() {
 
     fails(&node.tier("resume"), 2, "add --yes");
     assert_eq!(node.tier("resume --yes").code, 0);
-    other.await_plan(&["orders\t0\t0\t3\t", "5 segments that an operator gave up"]);
+    other.await_plan(&["orders\t0\t0\t3\t", "4 segments that an operator gave up"]);
     assert_eq!(node.verify("--deep").0, json!([]));
     node.server.kill();
     fails(&other.tier("restore --yes --as-of 2020-01-01"), 1, "--as-of");
     other.restore(&format!("--as-of {before_ms}"));
-    assert_eq!(other.started().committed_values("orders"), "a b c d e f ");
+    let other = other.started();
+    assert_eq!(other.committed_values("orders"), "a b c d e f ");
+    other.await_plan(&["orders\t0\t0\t6\t"]);
+    assert_eq!(other.verify("").0, json!([]));
+}
+
+#[test]
+fn what_a_restore_ignores_as_too_late_does_not_count_afterwards() {
+    let bucket = TestDir::new("bucket");
+    let (mut old, new) = (Node::new(1, &bucket, "").started(), Node::new(1, &bucket, ""));
+    old.ok(&format!("topic create deleted empty {TIERED}"));
+    old.produce("deleted", "a b");
+    new.await_plan(&["deleted\t0\t0\t1\t", "2 topics"]);
+    // The next backups prune these, which are only seconds older.
+    old.server.kill();
+    let snapshot = TestDir::new("snapshot");
+    copy_dir(&bucket.join("_millstream/backup/cluster"), snapshot.path());
+    old.server.start_again();
+    old.ok("topic delete deleted --yes");
+    old.produce("empty", "x y z");
+    new.await_plan(&["empty\t0\t0\t2\t", "1 topic,"]);
+    old.server.kill();
+    for entry in fs::read_dir(snapshot.path()).unwrap().map(Result::unwrap) {
+        let path = bucket.join("_millstream/backup/cluster").join(entry.file_name());
+        fs::copy(entry.path(), &path).unwrap();
+        fs::File::open(path).unwrap().set_modified(UNIX_EPOCH + Duration::from_secs(1_600_000_000)).unwrap();
+    }
+    new.restore("--as-of 2021-01-01");
+    let new = new.started();
+    new.produce("deleted", "c d");
+    new.await_plan(&[
+        "deleted\t0\t0\t1\t",
+        "empty\t0\t0\t0\t",
+        "empty-0: 2 segments that an operator gave up",
+    ]);
+    assert_eq!([new.committed_values("deleted"), new.committed_values("empty")], ["c d ", ""]);
 }
 
 #[test]

@@ -26,8 +26,6 @@ pub use partition_state::PartitionState;
 pub const PREFIX: &str = "_millstream/backup/";
 /// The size limit of one backup.
 pub const BYTES_MAX: usize = 512 << 20;
-/// A decision is about one incident. It must not cover a backup that is tested months later.
-const RESUMPTION_VALID_MS: i64 = 86_400_000;
 const NAME_KEY: &str = "name";
 
 /// What a backup is of. Partitions are named by topic id and index.
@@ -168,10 +166,10 @@ pub async fn mark_deleted(store: &dyn Store, partition: &RemotePartition) -> Res
     Subject::Partition(id, index).remove(store).await
 }
 
-/// Whether an operator has lately overruled what was stored at `modified_ms`.
-pub async fn is_overruled(store: &dyn Store, modified_ms: i64, now_ms: i64) -> Result<bool, StoreError> {
+/// Whether an operator has overruled what was stored at `modified_ms`, at `since_ms` or later.
+pub async fn is_overruled(store: &dyn Store, modified_ms: i64, since_ms: i64) -> Result<bool, StoreError> {
     let decided_ms = Subject::Resumption.newest(store).await?.map(|it| it.modified_ms);
-    Ok(decided_ms.is_some_and(|ms| modified_ms <= ms && now_ms - ms < RESUMPTION_VALID_MS))
+    Ok(decided_ms.is_some_and(|ms| modified_ms.max(since_ms) <= ms))
 }
 
 /// The name in a topic's tombstone.

@@ -4,6 +4,7 @@
 //! and the whole node may be a backup from before the store's newest segments.
 
 use protocol::ids::Uuid;
+use storage::leader_epochs::LeaderEpochs;
 
 use crate::inventory::Inventory;
 use crate::leader_log::LeaderLog;
@@ -20,12 +21,20 @@ pub struct Comparison {
     pub ahead: Vec<RemoteSegment>,
 }
 
-/// Sorts out the `stored` segments, which are complete but not listed as finished. An unclean election
-/// explains why a replicated log lacks segments that the metadata lists, but nothing explains that for a log
-/// with `is_sole_replica`.
-pub fn compare(log: &LeaderLog, stored: &RemoteLog, is_sole_replica: bool) -> Comparison {
-    let is_needed = |it: &&RemoteSegment| it.last_offset >= log.start_offset && own_end(log, it).is_some();
-    let mut unlisted: Vec<_> = stored.segments().map(|it| &**it).filter(is_needed).cloned().collect();
+/// Sorts out the `stored` segments, which are complete, for the leader `broker_id`.
+///
+/// `expected` is the history that the store has, if no election can explain why the log would lack any of it.
+pub fn compare(
+    log: &LeaderLog,
+    broker_id: i32,
+    stored: &RemoteLog,
+    expected: Option<&LeaderEpochs>,
+) -> Comparison {
+    let stored = || stored.segments().map(|it| &**it).filter(|it| it.last_offset >= log.start_offset);
+    let is_unfinished =
+        |it: &&RemoteSegment| log.remote.get(it.id).is_none_or(|it| it.state == SegmentState::CopyStarted);
+    let mut unlisted: Vec<_> =
+        stored().filter(is_unfinished).filter(|it| own_end(log, it).is_some()).cloned().collect();
     let is_only_copy = |it: &RemoteSegment| {
         own_end(log, it).is_some_and(|end| !log.is_copied(it.start_offset..end.min(log.local_start_offset())))
     };
@@ -36,18 +45,16 @@ pub fn compare(log: &LeaderLog, stored: &RemoteLog, is_sole_replica: bool) -> Co
     let mut repaired = log.clone();
     unlisted.iter().for_each(|it| _ = repaired.remote.insert(it.clone()));
     let last_listed_ms = repaired.remote.segments().map(|it| it.event_ms).max().unwrap_or(i64::MAX);
-    let is_ahead = |it: &&RemoteSegment| {
-        let is_own = own_end(log, it).is_some_and(|end| end > it.last_offset);
-        let is_ahead = match log.remote.get(it.id) {
-            Some(listed) => listed.state == SegmentState::CopyFinished && !is_own,
-            // Its epochs may be this log's only by number.
-            None => !is_own || it.event_ms > last_listed_ms,
-        };
-        is_ahead && it.last_offset >= log.start_offset && !is_redundant(&repaired, it)
+    let is_own = |it: &RemoteSegment| own_end(log, it).is_some_and(|end| end > it.last_offset);
+    // A backup issues the same epochs again, so they do not show that these are the same records.
+    let is_doubtful = |it: &RemoteSegment| {
+        (it.event_ms > last_listed_ms || it.broker_id == broker_id) && !is_local(log, it)
     };
-    let listed = log.remote.segments().filter(|_| is_sole_replica);
+    let unknown = stored().filter(|it| log.remote.get(it.id).is_none() && (!is_own(it) || is_doubtful(it)));
+    let listed = expected.into_iter().flat_map(|history| log.remote.readable(log.start_offset, history));
+    let lost = listed.filter(|it| it.is_whole() && !is_own(it.segment)).map(|it| &**it.segment);
     Comparison {
-        ahead: stored.segments().chain(listed).map(|it| &**it).filter(is_ahead).cloned().collect(),
+        ahead: unknown.chain(lost).filter(|it| !is_redundant(&repaired, it)).cloned().collect(),
         unlisted,
     }
 }
@@ -66,6 +73,16 @@ pub fn missing(
         .filter(|it| check_sizes(partition, it, &inventory.segment(partition, it.id)).is_err())
         .map(|it| it.id)
         .collect()
+}
+
+/// Whether a local segment has the same offsets, size and newest timestamp.
+fn is_local(log: &LeaderLog, copy: &RemoteSegment) -> bool {
+    let found =
+        log.local.binary_search_by_key(&copy.start_offset, |it| it.base_offset).map(|at| log.local[at]);
+    found.is_ok_and(|it| {
+        (it.next_offset - 1, it.bytes.into(), it.max_timestamp)
+            == (copy.last_offset, copy.bytes, copy.max_timestamp_ms)
+    })
 }
 
 /// How far a segment has records of this log, if it has any.
@@ -97,7 +114,8 @@ mod tests {
             })
             .unwrap();
         }
-        let Comparison { unlisted, ahead } = compare(log, &all, is_sole_replica);
+        let Comparison { unlisted, ahead } =
+            compare(log, 1, &all, is_sole_replica.then_some(&history(&[(0, 0)])));
         [unlisted, ahead].map(|segments| segments.iter().map(|it| it.start_offset).collect())
     }
 
@@ -105,7 +123,8 @@ mod tests {
     fn lost_metadata_is_rebuilt_only_if_records_depend_on_it() {
         let stored = [(0, 10, 0), (10, 20, 0)];
         assert_eq!(check(&log(&[], &[10, 20, 25]), &stored, true), [vec![0, 10], NONE]);
-        assert_eq!(check(&log(&[], &[0, 20, 25]), &stored, true), [NONE, NONE]);
+        assert_eq!(check(&log(&[], &[0, 10, 20, 25]), &stored, true), [NONE, NONE]);
+        assert_eq!(check(&log(&[0, 10], &[0, 10, 20, 25]), &stored, true), [NONE, NONE]);
     }
 
     #[test]
@@ -113,6 +132,7 @@ mod tests {
         for local in [&[10, 12], &[10, 30]] {
             assert_eq!(check(&log(&[0, 10], local), &[(10, 20, 0)], false), [NONE, vec![10]]);
         }
+        assert_eq!(check(&log(&[], &[0, 15, 20]), &[(0, 10, 0)], false), [NONE, vec![0]]);
         assert_eq!(check(&log(&[], &[0, 5]), &[(0, 10, 3)], false), [NONE, vec![0]]);
     }
 
@@ -126,5 +146,6 @@ mod tests {
         };
         assert_eq!(check(&elected, &[], false), [NONE, NONE]);
         assert_eq!(check(&elected, &[], true), [NONE, vec![10]]);
+        assert_eq!(compare(&elected, 1, &RemoteLog::default(), Some(&elected.history)).ahead, []);
     }
 }

@@ -15,6 +15,8 @@ pub struct Inventory {
     pub partitions: BTreeMap<RemotePartition, BTreeMap<Uuid, ListedSegment>>,
     /// The newest revision of each subject.
     pub backups: BTreeMap<Subject, Revision>,
+    /// When the first backup of the cluster was written that is ignored as too late.
+    pub later_backup_ms: Option<i64>,
     backup_times: BTreeMap<Subject, WriteTimes>,
     until_ms: Option<i64>,
 }
@@ -105,6 +107,9 @@ impl Inventory {
 
     pub fn add(&mut self, object: &Object) {
         if self.until_ms.is_some_and(|ms| object.modified_ms > ms) {
+            if let Some((Subject::Cluster, _)) = Subject::parse_key(&object.key) {
+                self.later_backup_ms = Some(self.later_backup_ms.unwrap_or(i64::MAX).min(object.modified_ms));
+            }
             return;
         }
         if let Some(key) = SegmentKey::parse(&object.key) {

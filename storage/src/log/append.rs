@@ -5,7 +5,7 @@ use protocol::records::batch::{self, BatchError};
 use protocol::records::legacy::Entry;
 
 use super::activity::{Activity, closing_error};
-use super::{Log, State, Undo, has_timestamp};
+use super::{Log, State, Undo};
 use crate::Error;
 use crate::batch_info::{BatchInfo, BatchOrigin};
 use crate::config::LogConfig;
@@ -151,14 +151,10 @@ impl Log {
         if active.bytes == 0 {
             return overflows_offsets;
         }
-        let age_ms = if has_timestamp(open.first_timestamp) {
-            info.max_timestamp.saturating_sub(open.first_timestamp)
-        } else {
-            now_ms.saturating_sub(open.created_ms)
-        };
+        let segment_ms = config.segment_ms.saturating_sub(self.jitter_ms(active.base_offset, config));
         u64::from(active.bytes) + u64::from(info.bytes)
             > u64::from(config.segment_bytes).min(SEGMENT_BYTES_MAX)
-            || age_ms > config.segment_ms.saturating_sub(self.jitter_ms(active.base_offset, config))
+            || open.age.exceeds(segment_ms, info.max_timestamp, now_ms)
             || open.indexes.are_full()
             || overflows_offsets
     }

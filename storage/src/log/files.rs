@@ -303,7 +303,7 @@ impl Segment {
     ) -> Rc<dyn File> {
         let Some(open) = self.open.as_mut() else { return file };
         open.indexes.prepend(loaded, self.base_offset, config);
-        open.first_timestamp = first_timestamp;
+        open.age.set_first_timestamp(first_timestamp);
         open.on_disk = OnDisk::Ready(Rc::clone(&file));
         file
     }

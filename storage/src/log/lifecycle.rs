@@ -311,7 +311,7 @@ impl Segment {
             open.indexes.aborted.entries().partition_point(|entry| entry.last_offset < mark.end.offset);
         let count = |entries: usize| u32::try_from(entries).expect("the entry count fits in u32");
         catalogue::Segment {
-            first_timestamp: open.first_timestamp,
+            first_timestamp: open.age.first_timestamp(),
             offset_index_entries: count(open.indexes.offsets.len()),
             time_index_entries: count(open.indexes.times.len()),
             aborted_index_entries: count(aborted),

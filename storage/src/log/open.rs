@@ -237,7 +237,7 @@ fn unopened_active_segment(active: &catalogue::Segment, config: &LogConfig, now_
     segment.latest = latest(active);
     if let Some(open) = &mut segment.open {
         open.continue_at(active.base_offset, Mark { end, latest: segment.latest });
-        open.first_timestamp = active.first_timestamp;
+        open.age.set_first_timestamp(active.first_timestamp);
         open.on_disk = OnDisk::Unopened;
         open.indexed_bytes = active.bytes;
     }

@@ -135,12 +135,18 @@ impl Log {
         Ok(())
     }
 
-    /// Rolls the active segment, so that it can be copied, unless it is empty or has an append in flight. Do
-    /// not cancel the future.
-    pub async fn roll_if_idle(&self, now_ms: i64) -> Result<(), Error> {
+    /// Rolls the active segment, so that it can be copied: now if it is idle, and otherwise with the next
+    /// append. Do not cancel the future.
+    pub async fn roll_soon(&self, now_ms: i64) -> Result<(), Error> {
         let _running = self.start(Activity::Maintenance).await?;
         self.fenced().map_or(Ok(()), Err)?;
-        if self.is_running(Activity::Truncate) { Ok(()) } else { self.roll_idle_segment(now_ms).await }
+        if self.is_running(Activity::Truncate) {
+            return Ok(());
+        }
+        if let Some(active) = self.state.borrow_mut().segments.last_mut().filter(|it| it.bytes > 0) {
+            active.open.iter_mut().for_each(|open| open.age.expire());
+        }
+        self.roll_idle_segment(now_ms).await
     }
 
     async fn roll_idle_segment(&self, now_ms: i64) -> Result<(), Error> {

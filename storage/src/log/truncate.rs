@@ -268,7 +268,7 @@ impl Log {
     async fn reload(&self) -> Result<(), Error> {
         let (log_start_offset, created_ms) = {
             let state = self.state.borrow();
-            (state.start_offset, state.active().open.as_ref().map_or(0, |open| open.created_ms))
+            (state.start_offset, state.active().open.as_ref().map_or(0, |open| open.age.created_ms()))
         };
         let known = Entry { log_start_offset, ..Entry::default() };
         let recovered =

@@ -173,7 +173,7 @@ impl Recovery<'_> {
         let open = segment.open.as_mut().expect("a new segment is open");
         open.continue_at(listed.base_offset, Mark { end: scanned.end, latest: scanned.latest });
         open.indexes = scanned.indexes;
-        open.first_timestamp = first_timestamp;
+        open.age.set_first_timestamp(first_timestamp);
         open.on_disk = OnDisk::Ready(file);
         segment
     }

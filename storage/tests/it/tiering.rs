@@ -264,3 +264,16 @@ fn a_restart_after_the_tier_is_complete_or_claims_nothing() {
         }
     }
 }
+
+#[test]
+fn a_requested_roll_does_not_wait_for_an_idle_moment() {
+    let world = World::with(1, LogConfig::default());
+    let log = open_tiered(&world, None);
+    let append = || log.append(&of_producer(BatchHeader::default(), 1, 300, 0), stamp(), NOW_MS).unwrap();
+    append();
+    world.executor.block_on(log.roll_soon(NOW_MS)).unwrap();
+    (0..2).for_each(|_| _ = append());
+    world.settle(&log);
+    world.executor.block_on(log.roll_soon(NOW_MS)).unwrap();
+    assert_eq!(Vec::from_iter(log.segments().iter().map(|it| it.base_offset)), [0, 1, 3]);
+}

@@ -169,16 +169,21 @@ impl Partition {
     /// Also returns whether the log may have lost acknowledged records.
     async fn open_log(self: &Rc<Self>, known: Option<Entry>) -> Result<(Rc<Log>, bool), Error> {
         let (log_dir, known_end) = (self.log_dir(), known.as_ref().map_or(0, |known| known.recovery.offset));
+        let stored = self.find_stored_prefix().await?;
+        let has_frames = log_dir.commit_logs.leftovers.has_frames(self.id());
         let (mut known, lacks_files) = match known {
+            // The store has at least as much as the missing files had.
+            Some(_) if !has_frames && stored.as_ref().is_some_and(|it| known_end <= it.offsets.end) => {
+                log_dir.discard(&self.dir);
+                self.prepare_uncatalogued(&log_dir).await?
+            }
             Some(known) => (Some(known), false),
             None => self.prepare_uncatalogued(&log_dir).await?,
         };
         // Earlier versions sealed the outdated entry of a log that had failed to close.
-        let has_frames = log_dir.commit_logs.leftovers.has_frames(self.id());
         known.iter_mut().for_each(|known| known.is_clean &= !has_frames);
         let is_trusted = known.as_ref().is_some_and(|known| known.is_clean);
         let start_max = known.as_ref().and_then(|known| self.start_after_retention(known));
-        let stored = self.find_stored_prefix().await?;
         let open = if self.is_tiered() { Log::open_tiered } else { Log::open };
         let (disk, cache) = (log_dir.disk.clone(), log_dir.cache.clone());
         let log = open(disk, self.dir.clone(), self.log_config(), known, cache, host().wall_ms()).await?;

@@ -91,7 +91,7 @@ impl Partition {
 
     /// What the store has of a log that this leader is about to open without any files. Requests wait for it,
     /// or they would reuse those offsets. A partition in its first leader epoch is merely new.
-    pub(super) async fn find_stored_prefix(&self) -> Result<Option<RemotePrefix>, Error> {
+    pub(super) async fn find_stored_prefix(self: &Rc<Self>) -> Result<Option<RemotePrefix>, Error> {
         let (log_dir, may_be_lost) = (self.log_dir(), self.is_tiered() && self.leader_epoch.get() > 0);
         let Some(tier) = log_dir.tier().filter(|_| may_be_lost && self.is_leader()) else { return Ok(None) };
         if leftovers::holds_segments(&*log_dir.disk, &self.dir).await? {
@@ -103,21 +103,31 @@ impl Partition {
             found = tier.stored_prefix(self) => found,
         };
         self.complete_decision(Ok(()));
-        found.map_err(|error| {
-            let source =
-                io::Error::other(format!("the log is lost, and its remote segments cannot be read: {error}"));
-            Error::Short { path: self.dir.directory(), source: Arc::new(source) }
-        })
+        let unavailable = |why: String| Error::Short {
+            path: self.dir.directory(),
+            source: Arc::new(io::Error::other(format!("the log is lost, and {why}"))),
+        };
+        let found =
+            found.map_err(|error| unavailable(format!("its remote segments cannot be read: {error}")))?;
+        // The metadata may be a backup too, whose next leader epochs the segments already have.
+        let stored_epoch = found.as_ref().and_then(last_epoch).unwrap_or(-1);
+        for _ in (self.leader_epoch.get()..=stored_epoch).take(SKIPPED_EPOCHS_MAX) {
+            log_dir.cluster().start_leader_epoch(self.clone()).await?;
+        }
+        if self.leader_epoch.get() <= stored_epoch {
+            return Err(unavailable(format!(
+                "its leader epoch is still to pass {stored_epoch}, that of its remote segments"
+            )));
+        }
+        Ok(found)
     }
 
     /// Whether the log would lose no record by that, and issue no leader epoch again.
     pub(crate) fn can_continue_after(&self, log: &Log, prefix: &RemotePrefix) -> bool {
-        let mut epochs = prefix.epochs.clone();
-        epochs.truncate_end(prefix.offsets.end);
         self.check_leader().is_ok()
             && log.local_start_offset() == log.end_offset()
             && log.end_offset() < prefix.offsets.end
-            && epochs.latest() < Some(self.leader_epoch.get())
+            && last_epoch(prefix) < Some(self.leader_epoch.get())
     }
 
     pub(crate) fn report_continuation(&self, prefix: &RemotePrefix) {
@@ -151,3 +161,10 @@ impl Partition {
         Ok(())
     }
 }
+
+fn last_epoch(prefix: &RemotePrefix) -> Option<i32> {
+    prefix.epochs.epoch_at(prefix.offsets.end - 1)
+}
+
+/// For one attempt to open a log.
+const SKIPPED_EPOCHS_MAX: usize = 100;

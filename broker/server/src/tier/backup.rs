@@ -207,7 +207,7 @@ impl BackupWriter {
             let state = self.context.partition_state(leader.partition);
             state.filter(|it| it.leader_epoch == leader.epoch).ok_or(TaskError::Interrupted)?;
         }
-        if revision.offset > own.offset && !is_overruled(&*self.store, modified_ms, host().wall_ms()).await? {
+        if revision.offset > own.offset && !is_overruled(&*self.store, modified_ms, 0).await? {
             return Err(TaskError::Behind(format!("the later backup {}", subject.key(revision))));
         }
         Ok(own.above(revision))

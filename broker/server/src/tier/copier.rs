@@ -222,7 +222,7 @@ impl Attempt {
 async fn roll(led: &LedPartition) -> Result<(), TaskError> {
     let (partition, log) = led.open().await?;
     let _guard = partition.stay();
-    let rolled = log.roll_if_idle(host().wall_ms()).await;
+    let rolled = log.roll_soon(host().wall_ms()).await;
     partition.maintain(&log);
     Ok(rolled?)
 }

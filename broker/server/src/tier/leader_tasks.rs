@@ -11,11 +11,13 @@ use reactor::host;
 use storage::disk::Class;
 
 use super::clearance::Clearance;
+use super::cluster_check::ClusterCheck;
 use super::copier::Copier;
 use super::error::TaskError;
 use super::expiry::Expiry;
 use super::gaps::GapChecker;
 use super::led_partition::LedPartition;
+use super::remote_prefix::PrefixLoader;
 use super::remote_storage::RemoteStorage;
 use super::status::Operation;
 use super::store_check::StoreCheck;
@@ -38,7 +40,8 @@ pub(super) struct LeaderTasks {
     partitions: Rc<Partitions>,
     gaps: Rc<GapChecker>,
     clearance: Rc<Clearance>,
-    store_check: Rc<StoreCheck>,
+    pub(super) cluster_check: ClusterCheck,
+    store_check: StoreCheck,
     /// Only on core 0.
     pub(super) topic_deletion: Option<TopicDeletion>,
     copier: Copier,
@@ -52,11 +55,12 @@ impl LeaderTasks {
         partitions: &Rc<Partitions>,
         gaps: &Rc<GapChecker>,
         clearance: &Rc<Clearance>,
-        store_check: &Rc<StoreCheck>,
+        prefixes: &Rc<PrefixLoader>,
     ) -> Self {
         Self {
             clearance: clearance.clone(),
-            store_check: store_check.clone(),
+            cluster_check: ClusterCheck::new(&remote, partitions, clearance),
+            store_check: StoreCheck::new(&remote, prefixes, clearance),
             topic_deletion: (remote.context.core == 0).then(|| TopicDeletion::new(&remote)),
             gaps: gaps.clone(),
             copier: Copier::new(&remote, remote.config()),
@@ -86,7 +90,7 @@ impl LeaderTasks {
     async fn check_cluster(self: Rc<Self>) {
         let &TieringConfig { retry_backoff, retry_backoff_max, .. } = self.remote.config();
         for retries in 0..u32::MAX {
-            let Err(error) = self.store_check.check_cluster().await else { return };
+            let Err(error) = self.cluster_check.run().await else { return };
             self.report(None, Operation::Backup, &Err(error));
             if !self
                 .sleep(None, Backoff::new(retry_backoff, retry_backoff_max).delay(retries, host().random()))

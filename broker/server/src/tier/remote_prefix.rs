@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::try_join;
 use reactor::offload::offload_lookup;
 use reactor::timeout::with_timeout;
 use storage::checkpoint::parse_epochs;
@@ -13,6 +14,7 @@ use storage::format::Corruption;
 use storage::leader_epochs::LeaderEpochs;
 use storage::log::RemotePrefix;
 use storage::producers::decode_snapshot;
+use tiering::backup::Subject;
 use tiering::inventory::Inventory;
 use tiering::layout::{IndexObjects, ObjectKind, object_key, partition_prefix};
 use tiering::metadata::RemoteLog;
@@ -84,8 +86,11 @@ impl PrefixLoader {
     ) -> Result<Option<RemotePrefix>, StoreError> {
         let id = PartitionId { topic: partition.topic_id, index: partition.index };
         let timed_out = || StoreError::new(ErrorKind::Unavailable, "the object store does not respond");
-        match with_timeout(PROBE_TIMEOUT, self.store.list(&partition_prefix(partition), None)).await {
-            Some(Ok(page)) if page.objects.is_empty() && page.next.is_none() => return Ok(None),
+        let state = Subject::Partition(partition.topic_id, partition.index);
+        let probing =
+            try_join(self.store.list(&partition_prefix(partition), None), state.newest(&*self.store));
+        match with_timeout(PROBE_TIMEOUT, probing).await {
+            Some(Ok((page, None))) if page.objects.is_empty() && page.next.is_none() => return Ok(None),
             Some(Ok(_)) => {}
             failed => {
                 if self.metadata.get(id).is_none() {

@@ -1,16 +1,15 @@
-//! Compares this broker with the store: the cluster's metadata at startup, and each partition when its
-//! leadership starts and before every sweep. The rules are in `tiering::comparison`.
+//! Compares a partition with the store, when its leadership starts and before every sweep. The rules are in
+//! `tiering::comparison`.
 //!
 //! What the metadata topic has lost is listed again, and what the store has lost is copied again. If the
 //! store is ahead, only an operator can know whether this is a test of a backup, or all that is left.
 
-use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use reactor::host;
 use reactor::offload::offload;
-use tiering::backup::{AbandonedSegments, Subject, is_overruled};
+use tiering::backup::{AbandonedSegments, PartitionState, is_overruled};
 use tiering::comparison::{self, Comparison};
 use tiering::inventory::Inventory;
 use tiering::layout::partition_prefix;
@@ -21,25 +20,24 @@ use tiering::segment::{RemoteSegment, SegmentState};
 use tiering::store::ErrorKind;
 use tokio::sync::Semaphore;
 
-use super::clearance::{Clearance, Conflict, Scope};
+use super::clearance::{Clearance, Conflict};
 use super::error::TaskError;
 use super::led_partition::LedPartition;
-use super::ownership::metadata_topic_in;
 use super::remote_prefix::PrefixLoader;
 use super::remote_storage::{DELETION_SEGMENTS_MAX, RemoteStorage};
-use super::waiting::await_current_image;
 use crate::partition::truncation::Truncation;
 
 /// Per core.
 const CONCURRENT_READS_MAX: usize = 8;
+/// A decision is about one incident. It must not cover the old segments of a backup that is tested months
+/// later.
+const DECISION_VALID_MS: i64 = 86_400_000;
 
 pub(super) struct StoreCheck {
     remote: Rc<RemoteStorage>,
     prefixes: Rc<PrefixLoader>,
     clearance: Rc<Clearance>,
     turns: Semaphore,
-    /// The last offset of the metadata that this run found on its disk.
-    replayed_offset: Cell<i64>,
 }
 
 impl StoreCheck {
@@ -47,23 +45,10 @@ impl StoreCheck {
         remote: &Rc<RemoteStorage>,
         prefixes: &Rc<PrefixLoader>,
         clearance: &Rc<Clearance>,
-    ) -> Rc<Self> {
+    ) -> Self {
         let (remote, prefixes, clearance) = (remote.clone(), prefixes.clone(), clearance.clone());
         let turns = Semaphore::new(CONCURRENT_READS_MAX);
-        Rc::new(Self { remote, prefixes, clearance, turns, replayed_offset: Cell::new(0) })
-    }
-
-    pub(super) fn on_replayed_metadata(&self) {
-        self.replayed_offset.set(self.remote.context.image.borrow().offset);
-    }
-
-    pub(super) async fn check_cluster(&self) -> Result<(), TaskError> {
-        if self.clearance.conflict(None).is_none() {
-            self.clearance.set_conflict(None, self.compare_cluster().await?);
-        }
-        self.require_decision(None).await?;
-        self.clearance.set_checked(None);
-        Ok(())
+        Self { remote, prefixes, clearance, turns }
     }
 
     pub(super) async fn check_partition(&self, led: &LedPartition) -> Result<(), TaskError> {
@@ -102,35 +87,6 @@ impl StoreCheck {
         Ok(())
     }
 
-    async fn compare_cluster(&self) -> Result<Option<Conflict>, TaskError> {
-        let RemoteStorage { context, store, metadata, .. } = &*self.remote;
-        let Some(topic_id) = metadata.topic_id() else { return Ok(None) };
-        let Some(stored) = Subject::Cluster.newest(&**store).await? else { return Ok(None) };
-        // The records that a single node has added since its start prove nothing about its history.
-        let known = || {
-            if context.is_single_node() { self.replayed_offset.get() } else { context.image.borrow().offset }
-        };
-        if stored.revision.offset > known() && !context.is_single_node() {
-            await_current_image(context).await?;
-        }
-        let (offset, known) = (stored.revision.offset, known());
-        if offset <= known {
-            return Ok(None);
-        }
-        let is_own = match metadata_topic_in(&**store, stored.revision).await {
-            Err(error) if error.kind == ErrorKind::Corrupt => false,
-            found => found? == Some(topic_id),
-        };
-        let description =
-            format!("the cluster's metadata up to offset {offset}, and this broker only up to {known}");
-        Ok(is_own.then(|| Conflict {
-            description,
-            segments: Vec::new(),
-            modified_ms: stored.modified_ms,
-            is_overruled: false,
-        }))
-    }
-
     async fn check_tiered(&self, led: &LedPartition) -> Result<(), TaskError> {
         let (scope, store) = (Some(led.id), &*self.remote.store);
         if self.clearance.conflict(scope).is_none()
@@ -139,7 +95,12 @@ impl StoreCheck {
             led.set_checked(false);
             self.clearance.set_conflict(scope, conflict);
         }
-        if let Some(conflict) = self.require_decision(scope).await? {
+        if let Some(conflict) = self.clearance.conflict(scope) {
+            if !is_overruled(store, conflict.modified_ms, host().wall_ms() - DECISION_VALID_MS).await? {
+                return Err(TaskError::Behind(conflict.description));
+            }
+            self.clearance.set_conflict(scope, Some(Conflict { is_overruled: true, ..conflict.clone() }));
+            self.clearance.set_checked(scope);
             // Order: after every other conflict is decided too. This may be a backup that an old decision
             // fits.
             self.remote.ownership.confirm().await?;
@@ -156,17 +117,6 @@ impl StoreCheck {
         }
         led.set_checked(true);
         Ok(())
-    }
-
-    /// Fails while the scope has a conflict that no operator has decided. Returns one that is decided.
-    async fn require_decision(&self, scope: Scope) -> Result<Option<Conflict>, TaskError> {
-        let Some(conflict) = self.clearance.conflict(scope) else { return Ok(None) };
-        if !is_overruled(&*self.remote.store, conflict.modified_ms, host().wall_ms()).await? {
-            return Err(TaskError::Behind(conflict.description));
-        }
-        self.clearance.set_conflict(scope, Some(Conflict { is_overruled: true, ..conflict.clone() }));
-        self.clearance.set_checked(scope);
-        Ok(Some(conflict))
     }
 
     async fn compare_partition(&self, led: &LedPartition) -> Result<Option<Conflict>, TaskError> {
@@ -189,11 +139,16 @@ impl StoreCheck {
         let abandoned = AbandonedSegments::fetch(&**store, &led.name).await?.ids;
         let (mut stored, _) = read_manifests(&**store, &unfinished, &led.name, &listed).await?;
         abandoned.iter().for_each(|id| stored.remove(*id));
-        let log = self.describe(led, self.remote.missing.exclude(led.id, listed)).await?;
+        let log = self.describe(led, metadata.get(led.id).unwrap_or(listed), &stored).await?;
+        // An unclean election explains why a replicated log lacks what its predecessor has copied.
+        let expected = match context.partition_state(led.id).is_some_and(|it| it.replicas.len() == 1) {
+            true => PartitionState::fetch(&**store, &led.name).await?.map(|it| it.history),
+            false => None,
+        };
         drop(turn);
-        let is_sole_replica = context.partition_state(led.id).is_some_and(|it| it.replicas.len() == 1);
+        let node_id = context.config.node_id;
         let Comparison { unlisted, mut ahead } =
-            offload(move || comparison::compare(&log, &stored, is_sole_replica)).await;
+            offload(move || comparison::compare(&log, node_id, &stored, expected.as_ref())).await;
         ahead.retain(|it| !abandoned.contains(&it.id));
         if !unlisted.is_empty() || !ahead.is_empty() {
             ownership.verify().await?;
@@ -234,10 +189,22 @@ impl StoreCheck {
         (inventory, unfinished)
     }
 
-    /// An empty log first continues after the stored segments. It does so on opening, unless it was a
+    /// A lost log first continues after the stored segments. It does so on opening, unless it was a
     /// follower then, or the store was down.
-    async fn describe(&self, led: &LedPartition, remote: RemoteLog) -> Result<LeaderLog, TaskError> {
-        if let Some(log) = led.peek(remote.clone()).filter(|log| log.end_offset() > 0) {
+    async fn describe(
+        &self,
+        led: &LedPartition,
+        listed: RemoteLog,
+        unlisted: &RemoteLog,
+    ) -> Result<LeaderLog, TaskError> {
+        let remote = self.remote.missing.exclude(led.id, listed);
+        let last_offset = [&remote, unlisted]
+            .iter()
+            .filter_map(|it| it.segments().next_back())
+            .map(|it| it.last_offset)
+            .max();
+        if let Some(log) = led.peek(remote.clone()).filter(|log| log.end_offset() > last_offset.unwrap_or(0))
+        {
             return Ok(log);
         }
         if led.open().await?.1.end_offset() == 0

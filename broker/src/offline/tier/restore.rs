@@ -1,7 +1,7 @@
 //! `millstream tier restore`: writes the data directories of a new cluster's first node from a bucket.
 //!
 //! It reads the bucket (`bucket.rs`), decides what the cluster has (`plan.rs`) and shows that (`report.rs`).
-//! Only then does it write (`directories.rs`, `logs.rs`). Records stay in the bucket.
+//! Only then does it write (`directories.rs`, `logs.rs`, `takeover.rs`). Records stay in the bucket.
 
 use std::sync::Arc;
 
@@ -10,7 +10,6 @@ use cli::failure::Failure;
 use cli::output::Output;
 use cli::time::{now_ms, parse_time};
 use config::Config;
-use tiering::backup::Subject;
 use tiering::restore::Branch;
 use tiering::store::service::block_on;
 
@@ -22,6 +21,7 @@ mod directories;
 mod logs;
 mod plan;
 mod report;
+mod takeover;
 
 use bucket::Bucket;
 use directories::Directories;
@@ -99,9 +99,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let _locks = directories.begin()?;
     directories.write(&plan, &target)?;
     // Order: the old cluster keeps the bucket if writing fails, and the new one cannot start without it.
-    block_on(plan.owner.take_over(&*store)).map_err(store_failure)?;
-    // The new node is behind the old cluster's backups, and behind the segments that the plan leaves out.
-    block_on(Subject::Resumption.mark(&*store)).map_err(store_failure)?;
+    block_on(takeover::run(&*store, &plan, &target)).map_err(store_failure)?;
     directories.commit(&target)?;
     output.message(&format!(
         "Restored node {} of the new cluster {}. Start it now.",

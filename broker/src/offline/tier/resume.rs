@@ -15,8 +15,8 @@ A broker that finds newer segments or backups in the store than it knows of chan
 happens after its disks or the metadata log are restored from a backup. Run this if that cluster is to continue, \
 and no other runs on the same store. `millstream tier restore --dry-run` shows what the store has. The \
 segments that the cluster lacks are deleted after \
-grace_period_ms; until then, `millstream tier restore --as-of` can bring them back. The decision holds for a day, \
-and for no object that is written after it.
+grace_period_ms; until then, `millstream tier restore --as-of` can bring them back. The decision covers no \
+object that is written after it, and segments only for a day.
 
 Examples:
   millstream tier resume --config /etc/millstream/broker.toml --yes")]

@@ -74,6 +74,7 @@ fn quorum_is_rebuilt_from_one_survivor_and_from_a_backup() {
     // The backup is another node's, and older than the partitions.
     servers.iter_mut().for_each(Server::kill);
     nodes.iter().for_each(|node| fs::remove_dir_all(node.metadata_log()).unwrap());
+    fails(&nodes[0].recover_quorum(&["--yes"]), 1, "copy it from another node");
     fs::rename(backup, nodes[0].metadata_log()).unwrap();
     assert_eq!(nodes[0].recover_quorum(&["--yes"]).code, 0);
     servers.iter_mut().for_each(Server::start_again);

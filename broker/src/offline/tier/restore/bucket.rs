@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use cli::failure::Failure;
+use cli::output::format_time;
 use cluster::metadata::Topic;
 use config::groups::OFFSETS_TOPIC;
 use config::schema_registry::SCHEMAS_TOPIC;
@@ -44,6 +45,10 @@ impl Bucket {
         let backup = backup.as_ref().map(ClusterBackup::decode).transpose();
         let backup =
             backup.map_err(|why| Failure::failed(format!("cannot read the cluster's backup: {why}")))?;
+        if let (None, Some(later_ms)) = (&backup, inventory.later_backup_ms) {
+            return Err(Failure::failed(format!("the oldest backup is of {}", format_time(later_ms)))
+                .hint("choose a later time for --as-of"));
+        }
         if backup.is_none() && inventory.partitions.is_empty() {
             return Err(Failure::failed("the object store has neither segments nor a backup").hint(
                 if until_ms.is_some() {

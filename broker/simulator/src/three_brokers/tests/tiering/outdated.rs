@@ -109,3 +109,70 @@ fn a_partition_that_was_never_written_takes_records_while_the_store_hangs() {
     cluster.start(1);
     assert_eq!(cluster.produce_at(ORDERS, cluster.run.world.wall_ms()), 0);
 }
+
+#[test]
+fn restarts_do_not_end_a_conflict() {
+    for has_segments in [false, true] {
+        let mut cluster = Cluster::of_one(&[]);
+        cluster.create(TOPIC, &[&[1]], &[]);
+        cluster.produce(ORDERS, 1);
+        cluster.run_seconds(3);
+        let backup = cluster.node(1).back_up();
+        cluster.node(1).crash(Crash::Killed);
+        cluster.start(1);
+        cluster.produce(ORDERS, if has_segments { 8 } else { 0 });
+        cluster.run_seconds(3);
+        cluster.node(1).crash(Crash::Killed);
+        cluster.node(1).restore(&backup);
+        if has_segments {
+            // Only the segments are left to show it.
+            let backups = cluster.bucket.objects.keys().into_iter().filter(|it| it.contains("/cluster/"));
+            backups.for_each(|key| _ = cluster.bucket.objects.remove(&key));
+        }
+        let before = cluster.bucket.objects.keys();
+        for _ in 0..4 {
+            cluster.start(1);
+            cluster.produce(ORDERS, 9);
+            cluster.run_seconds(3);
+            cluster.node(1).crash(Crash::Killed);
+        }
+        assert_eq!(cluster.bucket.objects.keys(), before);
+    }
+}
+
+#[test]
+fn a_restored_partition_continues_after_the_store_once_its_directory_is_moved_away() {
+    let mut cluster = Cluster::of_one(&[]);
+    fill(&cluster, ORDERS);
+    assert!(cluster.node(1).stop(TIMEOUT));
+    let backup = cluster.node(1).back_up();
+    for end_offset in [12, 16, 20] {
+        cluster.start(1);
+        cluster.produce(ORDERS, 4);
+        cluster.wait_for_local_start(1, ORDERS, end_offset);
+        assert!(cluster.node(1).stop(TIMEOUT));
+    }
+    cluster.node(1).restore(&backup);
+    cluster.node(1).remove_directory(&partition_dir_name(TOPIC, 0));
+    cluster.start(1);
+    // The metadata log is behind too.
+    resume(&cluster);
+    assert_eq!(cluster.produce_at(ORDERS, cluster.run.world.wall_ms()), 20);
+    cluster.produce(ORDERS, 4);
+    cluster.node(1).crash(Crash::PowerLoss);
+    cluster.start(1);
+    cluster.wait_for_local_start(1, ORDERS, 24);
+    cluster.check_records(1, ORDERS, 0..25);
+}
+
+#[test]
+fn a_lost_partition_whose_segments_have_expired_keeps_its_start() {
+    let mut cluster = Cluster::of_one(&[]);
+    fill(&cluster, ORDERS);
+    assert_eq!(cluster.delete_records(ORDERS, 9), ErrorCode::NONE);
+    cluster.check_tier();
+    assert!(cluster.node(1).stop(TIMEOUT));
+    cluster.node(1).keep_only(|path| path.starts_with(METADATA_LOG) || path == "meta.properties");
+    cluster.start(1);
+    assert_eq!(cluster.produce_at(ORDERS, cluster.run.world.wall_ms()), 9);
+}
