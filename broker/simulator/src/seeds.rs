@@ -154,6 +154,12 @@ fn quorum_invariants_hold_for_odd_seeds() {
     run_seeds(quorum::run, QUORUM_SEEDS, 1);
 }
 
+/// Without pre-votes, a voter that lacks the latest voters record stands against an absent one only.
+#[test]
+fn a_candidate_that_cannot_win_does_not_outrun_one_that_can() {
+    quorum::run(33305, false);
+}
+
 #[test]
 fn quorum_seeds_reach_every_fault_and_transition() {
     let mut coverage = quorum::Coverage::default();

@@ -293,7 +293,11 @@ fn a_backup_of_the_disks_waits_for_a_decision_that_can_be_undone() {
     assert_eq!(node.verify("--deep").0, json!([]));
     node.server.kill();
     fails(&other.tier("restore --yes --as-of 2020-01-01"), 1, "--as-of");
-    other.restore(&format!("--as-of {before_ms}"));
+    for _ in 0..3 {
+        let repeated = Node::new(1, &bucket, "");
+        assert!(repeated.restore("").contains("orders\t0\t0\t3\t"));
+    }
+    assert!(other.restore(&format!("--as-of {before_ms}")).contains("undoes that"));
     let other = other.started();
     assert_eq!(other.committed_values("orders"), "a b c d e f ");
     other.await_plan(&["orders\t0\t0\t6\t"]);
@@ -342,7 +346,7 @@ fn a_branch_that_the_last_leader_lacked_needs_a_choice() {
     let state = PartitionState { leader_epoch: 9, start_offset: 0, history };
     let (store, partition) =
         (MemoryStore::new(), RemotePartition { topic_id, index: 0, topic: "orders".into() });
-    block_on(state.write(&store, &partition, Duration::ZERO)).unwrap();
+    block_on(state.write(&store, &partition, None)).unwrap();
     let key = store.keys().remove(0);
     fs::create_dir_all(bucket.join(&key).parent().unwrap()).unwrap();
     fs::write(bucket.join(&key), store.contents(&key).unwrap()).unwrap();

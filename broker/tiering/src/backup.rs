@@ -76,13 +76,14 @@ impl Subject {
         (subject.key(revision) == key).then_some((subject, revision))
     }
 
-    /// Stores an encoded [`Backup`], and thins out the revisions of the last `kept_for`.
+    /// Stores an encoded [`Backup`], and thins out the revisions of the last `kept_for`. Without that, all
+    /// stay.
     pub async fn write(
         self,
         store: &dyn Store,
         revision: Revision,
         bytes: Bytes,
-        kept_for: Duration,
+        kept_for: Option<Duration>,
     ) -> Result<(), StoreError> {
         let key = self.key(revision);
         if bytes.len() > BYTES_MAX {
@@ -90,8 +91,10 @@ impl Subject {
             return Err(StoreError::new(ErrorKind::Unsupported, message));
         }
         store.put(&key, vec![bytes]).await?;
-        // The backup is complete, and the next one prunes again.
-        _ = self.delete(store, |stored| pruning::obsolete(stored, kept_for)).await;
+        if let Some(kept_for) = kept_for {
+            // The backup is complete, and the next one prunes again.
+            _ = self.delete(store, |stored| pruning::obsolete(stored, kept_for)).await;
+        }
         Ok(())
     }
 

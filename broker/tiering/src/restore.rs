@@ -75,11 +75,15 @@ impl RestoredPartition {
         let (mut log, mut errors) = read_manifests(store, inventory, &partition, known).await?;
         let abandoned =
             inventory.backup(store, Subject::Abandoned(partition.topic_id, partition.index)).await?;
-        let mut abandoned = abandoned.as_ref().map(AbandonedSegments::from_backup).unwrap_or_default().ids;
-        abandoned.retain(|id| log.get(*id).is_some());
+        let abandoned = abandoned.as_ref().map(AbandonedSegments::from_backup).unwrap_or_default().ids;
+        let start_offset = state.as_ref().map_or(0, |it| it.start_offset);
+        let retained = abandoned
+            .iter()
+            .filter_map(|id| log.get(*id))
+            .filter(|it| it.last_offset >= start_offset)
+            .count();
         abandoned.iter().for_each(|id| log.remove(*id));
         let history = history_of(branch, state.as_ref(), &log);
-        let start_offset = state.as_ref().map_or(0, |it| it.start_offset);
         // Only the end of a whole segment has a producer snapshot.
         let whole: Vec<_> = log.readable(start_offset, &history).filter(Extent::is_whole).collect();
         let mut end = SegmentEnd { offset: start_offset, producers: Vec::new(), log_start_offset: 0 };
@@ -96,7 +100,7 @@ impl RestoredPartition {
         let later = inventory.segments(&partition).filter(|(_, it)| it.start_offset >= end.offset);
         let unfinished = later.filter(|(_, it)| it.size(ObjectKind::Manifest).is_none()).count();
         let restored = Self::new(partition, state.as_ref(), &log, history, end);
-        Ok(Self { errors, abandoned: abandoned.len(), unfinished, ..restored })
+        Ok(Self { errors, abandoned: retained, unfinished, ..restored })
     }
 
     /// Whether another branch has offsets beyond the restored ones.

@@ -286,10 +286,11 @@ impl Quorum {
             ballot.votes.insert(id, vote);
         }
         let (rejected, absent) = (ballot.count(Vote::Rejected), ballot.count(Vote::Absent));
+        // Absent voters alone split nothing, and quick retries would only outrun a voter that can win.
+        let is_split = rejected > 0 && (absent > 0 || rejected < majority);
         if is_pre_vote && voters - rejected < majority {
             self.follow();
-        } else if !is_pre_vote && voters - rejected - absent < majority && (absent > 0 || rejected < majority)
-        {
+        } else if !is_pre_vote && voters - rejected - absent < majority && is_split {
             // The vote is probably split. The candidates try again in the order of their ids.
             let earlier = ballot.votes.range(..self.local.voter_id).filter(|(_, it)| **it == Vote::Rejected);
             let retry_ms = self.now.monotonic_ms + (1 + 2 * earlier.count() as u64) * STAGGER_MS;

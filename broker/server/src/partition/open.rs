@@ -173,7 +173,11 @@ impl Partition {
         let has_frames = log_dir.commit_logs.leftovers.has_frames(self.id());
         let (mut known, lacks_files) = match known {
             // The store has at least as much as the missing files had.
-            Some(_) if !has_frames && stored.as_ref().is_some_and(|it| known_end <= it.offsets.end) => {
+            Some(entry)
+                if !has_frames
+                    && (entry.is_clean || self.is_sole_replica())
+                    && stored.as_ref().is_some_and(|it| known_end <= it.offsets.end) =>
+            {
                 log_dir.discard(&self.dir);
                 self.prepare_uncatalogued(&log_dir).await?
             }

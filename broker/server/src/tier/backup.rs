@@ -214,7 +214,7 @@ impl BackupWriter {
     }
 
     async fn write(&self, subject: Subject, revision: Revision, bytes: Bytes) -> Result<(), StoreError> {
-        let kept_for = self.context.config.tiering.as_ref().map_or(Duration::ZERO, |it| it.grace_period);
+        let kept_for = self.context.config.tiering.as_ref().map(|it| it.grace_period);
         subject.write(&*self.store, revision, bytes, kept_for).await?;
         self.context.metrics.tier.backups.add(1);
         Ok(())

@@ -1,12 +1,11 @@
 //! Compares the cluster's metadata with its backup in the store, once at startup on core 0.
 //!
-//! Every start adds records, so an older log would soon pass. A conflict is therefore kept in a file next to
-//! that log, until an operator decides it or replaces the log.
+//! Every start adds records, so an older log would soon pass. A conflict, or an offset that is not compared
+//! yet, is therefore kept in a file next to that log, until an operator decides it or replaces the log.
 
 use std::cell::Cell;
 use std::rc::Rc;
 
-use storage::checkpoint::{read_small_file, write_atomically};
 use storage::disk::Disk;
 use storage::format::METADATA_LOG;
 use tiering::backup::{Subject, is_overruled};
@@ -19,8 +18,9 @@ use super::remote_storage::RemoteStorage;
 use super::waiting::await_current_image;
 use crate::partition::partitions::Partitions;
 
-const FILE: &str = "millstream-behind-store";
-const FILE_BYTES_MAX: usize = 4096;
+mod note;
+
+use note::{Note, NoteFile};
 
 pub(super) struct ClusterCheck {
     remote: Rc<RemoteStorage>,
@@ -46,47 +46,50 @@ impl ClusterCheck {
 
     /// Fails until the broker is known not to be behind, or an operator has overruled the store.
     pub(super) async fn run(&self) -> Result<(), TaskError> {
-        let (disk, path) = (self.metadata_disk().await, format!("{METADATA_LOG}/{FILE}"));
-        let saved = match &disk {
-            Some(disk) => read_small_file(&**disk, &path, FILE_BYTES_MAX).await?.and_then(|it| parse(&it)),
-            None => None,
-        };
-        let is_saved = saved.is_some();
-        let conflict = match saved.or_else(|| self.clearance.conflict(None)) {
-            None => self.compare().await?,
-            known => known,
+        let file = NoteFile(self.metadata_disk().await);
+        let note = file.read().await?;
+        let conflict = match (&note, self.clearance.conflict(None)) {
+            (Some(Note::Behind { modified_ms, description }), _) => {
+                Some(conflict(description.clone(), *modified_ms))
+            }
+            (_, known @ Some(_)) => known,
+            (Some(Note::Unchecked { offset }), None) => self.compare(*offset).await?,
+            (None, None) => match self.compare(self.replayed_offset.get()).await {
+                Err(error) if self.remote.context.is_single_node() => {
+                    // The next attempt tries to write it again.
+                    _ = file.write(&Note::Unchecked { offset: self.replayed_offset.get() }).await;
+                    return Err(error);
+                }
+                compared => compared?,
+            },
         };
         self.clearance.set_conflict(None, conflict.clone());
         if let Some(Conflict { description, modified_ms, .. }) = conflict {
+            if !matches!(note, Some(Note::Behind { .. })) {
+                file.write(&Note::Behind { modified_ms, description: description.clone() }).await?;
+            }
             if !is_overruled(&*self.remote.store, modified_ms, 0).await? {
-                if let Some(disk) = disk.filter(|_| !is_saved) {
-                    write_atomically(
-                        &*disk,
-                        &path,
-                        format!("0\n{modified_ms}\n{description}\n").into_bytes(),
-                    )
-                    .await?;
-                }
                 return Err(TaskError::Behind(description));
             }
-            if let Some(disk) = disk.filter(|_| is_saved) {
-                // If the file stays, the same decision covers it.
-                _ = disk.remove(&path).await;
-            }
-            self.clearance.set_conflict(None, None);
+        } else if note.is_none() {
+            self.clearance.set_checked(None);
+            return Ok(());
         }
+        // Order: before the first backup, which an old offset would not explain.
+        file.remove().await?;
+        self.clearance.set_conflict(None, None);
         self.clearance.set_checked(None);
         Ok(())
     }
 
-    async fn compare(&self) -> Result<Option<Conflict>, TaskError> {
+    async fn compare(&self, replayed_offset: i64) -> Result<Option<Conflict>, TaskError> {
         let RemoteStorage { context, store, metadata, .. } = &*self.remote;
         let Some(topic_id) = metadata.topic_id() else { return Ok(None) };
         let Some(stored) = Subject::Cluster.newest(&**store).await? else { return Ok(None) };
         // A single node's backups are all of earlier runs. In a cluster, another broker may just have written
         // one.
         let known = || {
-            if context.is_single_node() { self.replayed_offset.get() } else { context.image.borrow().offset }
+            if context.is_single_node() { replayed_offset } else { context.image.borrow().offset }
         };
         if stored.revision.offset > known() && !context.is_single_node() {
             await_current_image(context).await?;
@@ -112,11 +115,6 @@ impl ClusterCheck {
         }
         None
     }
-}
-
-fn parse(bytes: &[u8]) -> Option<Conflict> {
-    let (modified_ms, description) = str::from_utf8(bytes).ok()?.strip_prefix("0\n")?.split_once('\n')?;
-    Some(conflict(description.trim_end().to_owned(), modified_ms.parse().ok()?))
 }
 
 fn conflict(description: String, modified_ms: i64) -> Conflict {

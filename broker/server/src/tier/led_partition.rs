@@ -202,7 +202,7 @@ impl LedPartition {
         } else {
             self.check()?
         }
-        state.write(store, &self.name, remote.config().grace_period).await?;
+        state.write(store, &self.name, Some(remote.config().grace_period)).await?;
         *saved = Some(state);
         Ok(())
     }

@@ -92,6 +92,14 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut output = Output::report();
     report::print(&plan, &target, &mut output)?;
     check_accepted(arguments, &plan, &target)?;
+    if until_ms.is_some() || arguments.branch.is_some() {
+        output.message(&format!(
+            "WARNING: the segments that this leaves out are given up, also for a later restore, and deleted after \
+             grace_period_ms; until then, --as-of {} undoes that",
+            target.now_ms
+        ))?;
+        output.flush()?;
+    }
     if !arguments.consent.confirm("taking the object store over from the old cluster", "yes")? {
         output.line(DRY_RUN)?;
         return output.flush();
@@ -99,7 +107,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let _locks = directories.begin()?;
     directories.write(&plan, &target)?;
     // Order: the old cluster keeps the bucket if writing fails, and the new one cannot start without it.
-    block_on(takeover::run(&*store, &plan, &target)).map_err(store_failure)?;
+    block_on(takeover::run(&*store, &plan, target.now_ms)).map_err(store_failure)?;
     directories.commit(&target)?;
     output.message(&format!(
         "Restored node {} of the new cluster {}. Start it now.",

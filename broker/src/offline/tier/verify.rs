@@ -18,6 +18,7 @@ use serde::Serialize;
 use tiering::backup::Subject;
 use tiering::inventory::Inventory;
 use tiering::layout::ObjectKind;
+use tiering::metadata::RemoteLog;
 use tiering::owner::Owner;
 use tiering::restore::{Branch, RestoredPartition};
 use tiering::segment::{RemotePartition, SegmentState};
@@ -159,7 +160,12 @@ impl Verification<'_> {
         }
         for restored in &restored {
             if let Some((start, end)) = starts.get(&restored.partition).zip(ends.get(&restored.partition)) {
-                self.report.check_restore(restored, *start..*end, last_tiered[&restored.partition]);
+                self.report.check_restore(
+                    restored,
+                    &self.cluster.log(&restored.partition),
+                    *start..*end,
+                    last_tiered[&restored.partition],
+                );
             }
         }
         self.check_topics().map_err(Failure::from)?;
@@ -315,7 +321,13 @@ impl Report {
 
     /// Compares what a restore would bring back with a partition's log, unless a problem explains the
     /// difference.
-    fn check_restore(&mut self, restored: &RestoredPartition, log: std::ops::Range<i64>, last_tiered: i64) {
+    fn check_restore(
+        &mut self,
+        restored: &RestoredPartition,
+        listed: &RemoteLog,
+        log: std::ops::Range<i64>,
+        last_tiered: i64,
+    ) {
         let (of, end) = (&restored.partition, restored.prefix.offsets.end);
         if self
             .problems
@@ -324,18 +336,33 @@ impl Report {
         {
             return;
         }
-        let (kind, finding) = match restored.gaps.iter().find(|gap| gap.end > log.start) {
-            _ if end > log.end => {
-                ("ahead", format!("the store has offsets up to {}, but the log ends at {}", end - 1, log.end))
-            }
-            _ if end.max(log.start) <= last_tiered => {
-                ("restore", format!("a restore would end at offset {end}, although {last_tiered} is copied"))
-            }
-            Some(gap) => {
-                ("restore", format!("a restore would lack the offsets {} to {}", gap.start, gap.end - 1))
-            }
-            None => return,
-        };
+        let mut unlisted = restored.segments.iter().filter(|it| listed.get(it.id).is_none());
+        let unlisted = unlisted.find(|it| it.last_offset > last_tiered && it.last_offset >= log.start);
+        // The listing is not atomic, so a segment that was being copied may look like a gap.
+        let (kind, finding) =
+            match restored.gaps.iter().find(|gap| gap.end > log.start && gap.start <= last_tiered) {
+                _ if end > log.end => (
+                    "ahead",
+                    format!("the store has offsets up to {}, but the log ends at {}", end - 1, log.end),
+                ),
+                _ if end.max(log.start) <= last_tiered => (
+                    "restore",
+                    format!("a restore would end at offset {end}, although {last_tiered} is copied"),
+                ),
+                Some(gap) => {
+                    ("restore", format!("a restore would lack the offsets {} to {}", gap.start, gap.end - 1))
+                }
+                None => match unlisted {
+                    Some(it) => (
+                        "ahead",
+                        format!(
+                            "the store has a segment from offset {} that the cluster does not know",
+                            it.start_offset
+                        ),
+                    ),
+                    None => return,
+                },
+            };
         self.add(kind, Some(of), format!("{}: {finding}", name_of(of)));
     }
 

@@ -2,7 +2,6 @@
 //! show that, because a cluster that was restored from a backup of its disks issues the same ones again.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use bytes::Bytes;
 use protocol::ids::Uuid;
@@ -25,14 +24,15 @@ impl AbandonedSegments {
         Ok(Self::from_backup(&subject.read(store, newest.revision).await?))
     }
 
+    /// Earlier revisions stay: without them, a restore as of their time would mix two branches.
     pub async fn write(&self, store: &dyn Store, partition: &RemotePartition) -> Result<(), StoreError> {
         let revision = Revision { epoch: 0, offset: self.since_ms };
         let entries = self.ids.iter().map(|id| (Bytes::from_owner(id.0), Bytes::new())).collect();
         let subject = Subject::Abandoned(partition.topic_id, partition.index);
-        subject.write(store, revision, Backup { revision, entries }.encode(), Duration::ZERO).await
+        subject.write(store, revision, Backup { revision, entries }.encode(), None).await
     }
 
-    pub(crate) fn from_backup(backup: &Backup) -> Self {
+    pub fn from_backup(backup: &Backup) -> Self {
         let ids = backup.entries.iter().filter_map(|(key, _)| key[..].try_into().ok().map(Uuid)).collect();
         Self { ids, since_ms: backup.revision.offset }
     }

@@ -37,7 +37,7 @@ impl PartitionState {
         &self,
         store: &dyn Store,
         partition: &RemotePartition,
-        kept_for: Duration,
+        kept_for: Option<Duration>,
     ) -> Result<(), StoreError> {
         let revision = self.revision();
         let entry = |it: &EpochStart| {

@@ -3,10 +3,12 @@
 
 use std::collections::VecDeque;
 use std::rc::Rc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use config::tiering::TieringConfig;
 use reactor::offload::offload;
+use reactor::timeout::with_timeout;
 use storage::format::{Corruption, SegmentFile, segment_file_name};
 use storage::log::ExportedSegment;
 use tiering::copy::SegmentVerifier;
@@ -22,6 +24,7 @@ use crate::tier::error::TaskError;
 /// Larger reads would delay the disk's fsyncs.
 const READ_BYTES: usize = 512 << 10;
 const PARTS_IN_FLIGHT_MAX: usize = 8;
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct Uploader {
     store: Rc<dyn Store>,
@@ -65,11 +68,11 @@ impl Uploader {
             if in_flight.len() == PARTS_IN_FLIGHT_MAX
                 && let Some(oldest) = in_flight.pop_front()
             {
-                oldest.await?;
+                await_part(oldest, check).await?;
             }
         }
         for sent in in_flight {
-            sent.await?;
+            await_part(sent, check).await?;
         }
         let checksums = verifier.finish().map_err(|found| corrupt(segment, found))?;
         if let Some(upload) = multipart {
@@ -86,6 +89,19 @@ impl Uploader {
             budget.release(bytes);
             sent
         })
+    }
+}
+
+/// The store may retry a part for minutes.
+async fn await_part(
+    mut sent: Promised<Result<(), StoreError>>,
+    check: &dyn Fn() -> Result<(), TaskError>,
+) -> Result<(), TaskError> {
+    loop {
+        match with_timeout(CHECK_INTERVAL, &mut sent).await {
+            Some(result) => return Ok(result?),
+            None => check()?,
+        }
     }
 }
 

@@ -10,11 +10,11 @@ use tiering::layout::ObjectKind;
 use tiering::segment::RemotePartition;
 use tiering::store::{Store, StoreError};
 
-use super::plan::{Plan, Target};
+use super::plan::Plan;
 
 const CONCURRENT_PARTITIONS: usize = 8;
 
-pub(super) async fn run(store: &dyn Store, plan: &Plan, target: &Target<'_>) -> Result<(), StoreError> {
+pub(super) async fn run(store: &dyn Store, plan: &Plan, now_ms: i64) -> Result<(), StoreError> {
     plan.owner.take_over(store).await?;
     let inventory = Inventory::list(store, None).await?;
     let mut partitions = Vec::new();
@@ -28,7 +28,7 @@ pub(super) async fn run(store: &dyn Store, plan: &Plan, target: &Target<'_>) -> 
         partitions.extend(topic.partitions().iter().map(|it| (name(it.index), it.leader_epoch)));
     }
     let writes = stream::iter(partitions)
-        .map(|(name, epoch)| take_partition(store, &inventory, plan, target, name, epoch));
+        .map(|(name, epoch)| take_partition(store, &inventory, plan, now_ms, name, epoch));
     writes.buffer_unordered(CONCURRENT_PARTITIONS).try_collect::<()>().await?;
     // The new node's logs are shorter than the old cluster's backups.
     Subject::Resumption.mark(store).await
@@ -38,7 +38,7 @@ async fn take_partition(
     store: &dyn Store,
     inventory: &Inventory,
     plan: &Plan,
-    target: &Target<'_>,
+    now_ms: i64,
     partition: RemotePartition,
     leader_epoch: i32,
 ) -> Result<(), StoreError> {
@@ -47,27 +47,20 @@ async fn take_partition(
     let (start_offset, history) =
         restored.map(|it| (it.prefix.offsets.start, it.prefix.epochs.clone())).unwrap_or_default();
     let kept: BTreeSet<_> = restored.iter().flat_map(|it| &it.segments).map(|it| it.id).collect();
-    // Retention has passed the earlier ones.
-    let complete = inventory
-        .segments(&partition)
-        .filter(|(_, it)| it.start_offset >= start_offset && it.size(ObjectKind::Manifest).is_some());
+    let complete = inventory.segments(&partition).filter(|(_, it)| it.size(ObjectKind::Manifest).is_some());
     let ids: BTreeSet<_> = complete.map(|(id, _)| id).filter(|id| !kept.contains(id)).collect();
-    let earlier = inventory.backups.get(&Subject::Abandoned(topic_id, index));
-    if earlier.is_some() || !ids.is_empty() {
-        let since_ms = target.now_ms.max(earlier.map_or(0, |it| it.offset + 1));
-        AbandonedSegments { ids, since_ms }.write(store, &partition).await?;
+    let earlier = inventory.backup(store, Subject::Abandoned(topic_id, index)).await?;
+    let earlier = earlier.as_ref().map(AbandonedSegments::from_backup).unwrap_or_default();
+    if ids != earlier.ids {
+        AbandonedSegments { ids, since_ms: now_ms.max(earlier.since_ms + 1) }
+            .write(store, &partition)
+            .await?;
     }
     let stored = inventory.backups.get(&Subject::Partition(topic_id, index));
     if let Some(stored) = stored.filter(|it| it.offset > start_offset) {
         let state =
             PartitionState { leader_epoch: leader_epoch.max(stored.epoch + 1), start_offset, history };
-        state
-            .write(
-                store,
-                &partition,
-                target.config.tiering.as_ref().map(|it| it.grace_period).unwrap_or_default(),
-            )
-            .await?;
+        state.write(store, &partition, None).await?;
     }
     Ok(())
 }

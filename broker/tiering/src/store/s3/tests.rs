@@ -320,10 +320,15 @@ fn new_objects_are_encrypted_with_the_key_and_throttling_keeps_finished_parts() 
 
     let upload = store.upload("k");
     s3.serve(&headers, OK, STARTED);
-    let part = block_on(upload).unwrap().put_part(vec!["abc".into()]);
+    let mut upload = block_on(upload).unwrap();
+    let part = upload.put_part(vec!["abc".into()]);
     (0..4).for_each(|_| s3.serve(&["partNumber=1&uploadId=u"], "503", &error("SlowDown")));
     s3.serve(&["partNumber=1&uploadId=u"], OK, "");
     block_on(part).unwrap();
+
+    drop((upload.put_part(vec!["def".into()]), upload));
+    (0..4).for_each(|_| s3.serve(&["partNumber=2&uploadId=u"], "503", &error("SlowDown")));
+    s3.serve(&["DELETE /b/p/k?uploadId=u"], OK, "");
 }
 
 #[test]

@@ -112,12 +112,21 @@ impl Lane {
     /// discard much other work.
     pub(super) async fn persist<T, F: Future<Output = Attempt<T>>>(
         &self,
+        key: &str,
+        is_wanted: impl Fn() -> bool,
         attempt: impl Fn() -> F,
     ) -> Attempt<T> {
-        let started = Instant::now();
+        let (started, mut is_reported) = (Instant::now(), false);
         loop {
             match self.retry(&attempt).await {
-                Err(failure) if failure.is_transient && started.elapsed() < PERSISTENCE => {
+                Err(failure) if failure.is_transient && started.elapsed() < PERSISTENCE && is_wanted() => {
+                    if !std::mem::replace(&mut is_reported, true) {
+                        tracing::warn!(
+                            key,
+                            error = printable(&failure.reason),
+                            "an upload is delayed; retrying"
+                        );
+                    }
                     sleep(BACKOFF.delay(self.retries, random())).await;
                 }
                 result => return result,

@@ -21,18 +21,33 @@ pub(super) struct OpenUpload {
     /// Of the parts that have succeeded, by index.
     tags: Mutex<BTreeMap<usize, String>>,
     is_complete: AtomicBool,
+    /// Nobody waits for its parts any more.
+    is_dropped: AtomicBool,
 }
 
 impl OpenUpload {
     pub(super) async fn start(lane: Arc<Lane>, key: String) -> Attempt<Self> {
         let full_key = lane.full_key(&key)?;
         let id = lane.retry(|| lane.backend.start_upload(&full_key)).await?;
-        Ok(Self { lane, full_key, id, tags: Mutex::default(), is_complete: AtomicBool::new(false) })
+        Ok(Self {
+            lane,
+            full_key,
+            id,
+            tags: Mutex::default(),
+            is_complete: false.into(),
+            is_dropped: false.into(),
+        })
     }
 
     async fn put_part(self: Arc<Self>, part: Part) -> Attempt<()> {
         let Self { lane, full_key, id, .. } = &*self;
-        let tag = lane.persist(|| lane.backend.put_part(full_key, id, part.clone())).await?;
+        let tag = lane
+            .persist(
+                full_key,
+                || !self.is_dropped.load(Ordering::Relaxed),
+                || lane.backend.put_part(full_key, id, part.clone()),
+            )
+            .await?;
         self.tags.lock().await.insert(part.index, tag);
         Ok(())
     }
@@ -43,7 +58,7 @@ impl OpenUpload {
         if tags.len() < parts {
             return Err(Failure::permanent(ErrorKind::Unavailable, "a part has not been written"));
         }
-        lane.persist(|| lane.backend.complete_upload(full_key, id, tags.clone())).await?;
+        lane.persist(full_key, || true, || lane.backend.complete_upload(full_key, id, tags.clone())).await?;
         self.is_complete.store(true, Ordering::Relaxed);
         Ok(())
     }
@@ -75,6 +90,12 @@ impl PartWriter {
 
     fn spawn(&self, work: impl Future<Output = Attempt<()>> + Send + 'static) -> StoreFuture<()> {
         self.upload.lane.spawn(&self.sender, "write", &self.key, |_, _| work)
+    }
+}
+
+impl Drop for PartWriter {
+    fn drop(&mut self) {
+        self.upload.is_dropped.store(true, Ordering::Relaxed);
     }
 }
 

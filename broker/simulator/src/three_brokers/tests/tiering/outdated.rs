@@ -112,7 +112,7 @@ fn a_partition_that_was_never_written_takes_records_while_the_store_hangs() {
 
 #[test]
 fn restarts_do_not_end_a_conflict() {
-    for has_segments in [false, true] {
+    for (has_segments, starts_without_store) in [(false, 0), (false, 3), (true, 0)] {
         let mut cluster = Cluster::of_one(&[]);
         cluster.create(TOPIC, &[&[1]], &[]);
         cluster.produce(ORDERS, 1);
@@ -130,7 +130,12 @@ fn restarts_do_not_end_a_conflict() {
             backups.for_each(|key| _ = cluster.bucket.objects.remove(&key));
         }
         let before = cluster.bucket.objects.keys();
-        for _ in 0..4 {
+        for start in 0..5 {
+            if start < starts_without_store {
+                cluster.stop_store()
+            } else {
+                cluster.bucket.heal()
+            }
             cluster.start(1);
             cluster.produce(ORDERS, 9);
             cluster.run_seconds(3);
