@@ -34,9 +34,18 @@ pub(super) fn run(sampler: Sampler, view: View, interval: Duration) -> Result<()
     let failure = |error: io::Error| Failure::failed(format!("cannot use the terminal: {error}"));
     let sample = move || sample_repeatedly(sampler, view, interval, &wanted, &sampled);
     thread::Builder::new().spawn(sample).map_err(failure)?;
+    thread::Builder::new().spawn(exit_after_hangup).map_err(failure)?;
     let _full_screen = FullScreen::enter().map_err(failure)?;
     interact(Screen::new(view), interval, &views, &samples, &interrupt).map_err(failure)?;
     interrupt.check()
+}
+
+/// The terminal may hang up between the check in [`next_event`] and crossterm's read, which then never
+/// returns.
+fn exit_after_hangup() {
+    while !becomes_ready(&io::stdin(), PollFlags::empty(), Duration::from_secs(3600)) {}
+    thread::sleep(Duration::from_secs(1));
+    std::process::exit(1);
 }
 
 /// Samples after each interval, and at once when another view is wanted.

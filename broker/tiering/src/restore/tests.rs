@@ -1,4 +1,5 @@
 use std::cell::Cell;
+use std::time::Duration;
 
 use futures_util::FutureExt;
 use protocol::ids::Uuid;
@@ -70,7 +71,7 @@ impl Bucket {
     fn lead(&self, epoch: i32, offsets: Range<i64>, epochs: &[(i32, i64)]) {
         let history = history(&[epochs, &[(epoch, offsets.end)]].concat());
         let state = PartitionState { leader_epoch: epoch, start_offset: offsets.start, history };
-        now(state.write(&self.store, &self.partition, None)).unwrap();
+        now(state.write(&self.store, &self.partition, Some(Duration::ZERO))).unwrap();
     }
 
     fn key(&self, segment: &RemoteSegment, kind: ObjectKind) -> String {
