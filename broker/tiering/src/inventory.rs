@@ -17,6 +17,8 @@ pub struct Inventory {
     pub backups: BTreeMap<Subject, Revision>,
     /// When the first backup of the cluster was written that is ignored as too late.
     pub later_backup_ms: Option<i64>,
+    /// When any object was last written, by the store's clock.
+    pub last_write_ms: i64,
     backup_times: BTreeMap<Subject, WriteTimes>,
     until_ms: Option<i64>,
 }
@@ -106,6 +108,7 @@ impl Inventory {
     }
 
     pub fn add(&mut self, object: &Object) {
+        self.last_write_ms = self.last_write_ms.max(object.modified_ms);
         if self.until_ms.is_some_and(|ms| object.modified_ms > ms) {
             if let Some((Subject::Cluster, _)) = Subject::parse_key(&object.key) {
                 self.later_backup_ms = Some(self.later_backup_ms.unwrap_or(i64::MAX).min(object.modified_ms));

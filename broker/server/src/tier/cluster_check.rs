@@ -47,21 +47,20 @@ impl ClusterCheck {
     /// Fails until the broker is known not to be behind, or an operator has overruled the store.
     pub(super) async fn run(&self) -> Result<(), TaskError> {
         let file = NoteFile(self.metadata_disk().await);
-        let note = file.read().await?;
+        let mut note = file.read().await?;
+        if note.is_none() && self.remote.context.is_single_node() && self.remote.metadata.topic_id().is_some()
+        {
+            // Order: before the first request, which may hang. A full disk must not prevent the check.
+            let unchecked = Note::Unchecked { offset: self.replayed_offset.get() };
+            note = file.write(&unchecked).await.ok().map(|()| unchecked);
+        }
         let conflict = match (&note, self.clearance.conflict(None)) {
             (Some(Note::Behind { modified_ms, description }), _) => {
                 Some(conflict(description.clone(), *modified_ms))
             }
             (_, known @ Some(_)) => known,
             (Some(Note::Unchecked { offset }), None) => self.compare(*offset).await?,
-            (None, None) => match self.compare(self.replayed_offset.get()).await {
-                Err(error) if self.remote.context.is_single_node() => {
-                    // The next attempt tries to write it again.
-                    _ = file.write(&Note::Unchecked { offset: self.replayed_offset.get() }).await;
-                    return Err(error);
-                }
-                compared => compared?,
-            },
+            (None, None) => self.compare(self.replayed_offset.get()).await?,
         };
         self.clearance.set_conflict(None, conflict.clone());
         if let Some(Conflict { description, modified_ms, .. }) = conflict {

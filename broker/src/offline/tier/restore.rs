@@ -4,6 +4,7 @@
 //! Only then does it write (`directories.rs`, `logs.rs`, `takeover.rs`). Records stay in the bucket.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use cli::consent::{Consent, DRY_RUN};
 use cli::failure::Failure;
@@ -80,6 +81,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let branch =
         if let Some(BranchFlag::Longest) = arguments.branch { Branch::Longest } else { Branch::Latest };
     let bucket = block_on(Bucket::read(&*store, until_ms, branch))?;
+    let last_write_ms = bucket.inventory.last_write_ms;
     let target = Target {
         config: &config,
         cluster_id: config.cluster_id.clone().unwrap_or(random_id()?.to_string()),
@@ -93,12 +95,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     report::print(&plan, &target, &mut output)?;
     check_accepted(arguments, &plan, &target)?;
     if until_ms.is_some() || arguments.branch.is_some() {
-        output.message(&format!(
-            "WARNING: the segments that this leaves out are given up, also for a later restore, and deleted after \
-             grace_period_ms; until then, --as-of {} undoes that",
-            target.now_ms
-        ))?;
-        output.flush()?;
+        warn_of_abandonment(last_write_ms, &mut output)?;
     }
     if !arguments.consent.confirm("taking the object store over from the old cluster", "yes")? {
         output.line(DRY_RUN)?;
@@ -143,6 +140,17 @@ fn check_accepted(arguments: &Arguments, plan: &Plan, target: &Target<'_>) -> Re
             .hint("correct them, or accept them with --force"));
     }
     Ok(())
+}
+
+#[allow(clippy::disallowed_methods, reason = "commands run without a reactor")]
+fn warn_of_abandonment(last_write_ms: i64, output: &mut Output<'_>) -> Result<(), Failure> {
+    output.message(&format!(
+        "WARNING: the segments that this leaves out are given up, also for a later restore, and deleted after \
+         grace_period_ms; until then, --as-of {last_write_ms} undoes that"
+    ))?;
+    // S3 has whole seconds, and the takeover must be later than that time.
+    std::thread::sleep(Duration::from_secs(1));
+    output.flush()
 }
 
 fn check_can_lead(config: &Config) -> Result<(), Failure> {

@@ -11,7 +11,7 @@ const NAME: &str = "millstream-store-check";
 const BYTES_MAX: usize = 4096;
 
 pub(super) enum Note {
-    /// The store has been unavailable since a start that found the metadata up to this offset.
+    /// The store has not responded since a start that found the metadata up to this offset.
     Unchecked {
         offset: i64,
     },

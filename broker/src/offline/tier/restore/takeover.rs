@@ -8,7 +8,7 @@ use tiering::backup::{AbandonedSegments, PartitionState, Subject};
 use tiering::inventory::Inventory;
 use tiering::layout::ObjectKind;
 use tiering::segment::RemotePartition;
-use tiering::store::{Store, StoreError};
+use tiering::store::{ErrorKind, Store, StoreError};
 
 use super::plan::Plan;
 
@@ -49,12 +49,15 @@ async fn take_partition(
     let kept: BTreeSet<_> = restored.iter().flat_map(|it| &it.segments).map(|it| it.id).collect();
     let complete = inventory.segments(&partition).filter(|(_, it)| it.size(ObjectKind::Manifest).is_some());
     let ids: BTreeSet<_> = complete.map(|(id, _)| id).filter(|id| !kept.contains(id)).collect();
-    let earlier = inventory.backup(store, Subject::Abandoned(topic_id, index)).await?;
-    let earlier = earlier.as_ref().map(AbandonedSegments::from_backup).unwrap_or_default();
-    if ids != earlier.ids {
-        AbandonedSegments { ids, since_ms: now_ms.max(earlier.since_ms + 1) }
-            .write(store, &partition)
-            .await?;
+    let subject = Subject::Abandoned(topic_id, index);
+    let earlier = match inventory.backup(store, subject).await {
+        // The plan has ignored it as too late.
+        Err(error) if error.kind == ErrorKind::Corrupt => None,
+        read => Some(read?.as_ref().map(AbandonedSegments::from_backup).unwrap_or_default().ids),
+    };
+    if earlier.as_ref() != Some(&ids) {
+        let since_ms = now_ms.max(inventory.backups.get(&subject).map_or(0, |it| it.offset + 1));
+        AbandonedSegments { ids, since_ms }.write(store, &partition).await?;
     }
     let stored = inventory.backups.get(&Subject::Partition(topic_id, index));
     if let Some(stored) = stored.filter(|it| it.offset > start_offset) {

@@ -132,7 +132,7 @@ fn restarts_do_not_end_a_conflict() {
         let before = cluster.bucket.objects.keys();
         for start in 0..5 {
             if start < starts_without_store {
-                cluster.stop_store()
+                cluster.bucket.fail_with(|_| Some(StoreFault::Hold))
             } else {
                 cluster.bucket.heal()
             }
