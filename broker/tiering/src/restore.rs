@@ -121,7 +121,7 @@ impl RestoredPartition {
         end: SegmentEnd,
     ) -> Self {
         let highest_epoch =
-            log.segments().map(|it| last_epoch(it)).chain(history.latest()).max().unwrap_or(0);
+            log.segments().map(|it| it.last_epoch()).chain(history.latest()).max().unwrap_or(0);
         let is_start_known = state.is_some_and(|it| it.leader_epoch >= highest_epoch);
         let mut start_offset = state.map_or(0, |it| it.start_offset);
         let first = log.find_from(start_offset, &history).map_or(0, |it| it.segment.start_offset);
@@ -150,18 +150,14 @@ impl RestoredPartition {
 
 fn history_of(branch: Branch, state: Option<&PartitionState>, log: &RemoteLog) -> LeaderEpochs {
     let latest = latest_history(state, log);
-    let longest = log.segments().max_by_key(|it| (it.last_offset, last_epoch(it)));
+    let longest = log.segments().max_by_key(|it| (it.last_offset, it.last_epoch()));
     let is_latest = |it: &&Arc<RemoteSegment>| Extent::of(it, &latest).is_some_and(|it| it.is_whole());
     let Some(longest) = longest.filter(|it| branch == Branch::Longest && !is_latest(it)) else {
         return latest;
     };
     let mut earlier = log.clone();
-    log.segments().filter(|it| last_epoch(it) > last_epoch(longest)).for_each(|it| earlier.remove(it.id));
+    log.segments().filter(|it| it.last_epoch() > longest.last_epoch()).for_each(|it| earlier.remove(it.id));
     latest_history(None, &earlier)
-}
-
-fn last_epoch(segment: &RemoteSegment) -> i32 {
-    segment.epochs.last().map_or(0, |it| it.epoch)
 }
 
 /// Returns a partition's complete segments, and why others are unusable. A segment without a manifest is no

@@ -47,3 +47,9 @@ pub struct RemoteSegment {
     /// What the plug-in of an Apache Kafka broker has attached.
     pub custom_metadata: Option<Box<[u8]>>,
 }
+
+impl RemoteSegment {
+    pub fn last_epoch(&self) -> i32 {
+        self.epochs.last().map_or(0, |it| it.epoch)
+    }
+}

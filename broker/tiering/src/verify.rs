@@ -78,10 +78,9 @@ pub async fn check_contents(
 /// The epoch history that the last leader had, as far as the bucket shows it. Apache Kafka stores no `state`,
 /// but each segment that a later leader copied overrules those of its predecessors.
 pub fn latest_history(state: Option<&PartitionState>, log: &RemoteLog) -> LeaderEpochs {
-    let last_epoch = |segment: &RemoteSegment| segment.epochs.last().map(|it| it.epoch);
     let mut later: Vec<_> = log.segments().filter(|it| it.state == SegmentState::CopyFinished).collect();
-    later.retain(|it| last_epoch(it) >= state.map(|state| state.leader_epoch));
-    later.sort_by_key(|it| (last_epoch(it), it.start_offset));
+    later.retain(|it| state.is_none_or(|state| it.last_epoch() >= state.leader_epoch));
+    later.sort_by_key(|it| (it.last_epoch(), it.start_offset));
     let mut history = state.map(|state| state.history.clone()).unwrap_or_default();
     for entry in later.iter().flat_map(|segment| &segment.epochs) {
         history.assign(entry.epoch, entry.start_offset);

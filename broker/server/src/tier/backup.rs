@@ -83,7 +83,10 @@ impl BackupWriter {
                 Ok(()) if is_due => {
                     due_ns =
                         host().now_ns().saturating_add(interval.as_nanos().try_into().unwrap_or(u64::MAX));
-                    self.status.broker_succeeded(Operation::Backup);
+                    // A core with nothing to back up must not end the failure of the cluster's check.
+                    if progress.cluster.is_some() || !progress.logs.is_empty() {
+                        self.status.broker_succeeded(Operation::Backup);
+                    }
                 }
                 Err(error) if !self.context.is_closing() => {
                     due_ns = 0;

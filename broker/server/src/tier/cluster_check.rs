@@ -65,7 +65,9 @@ impl ClusterCheck {
         self.clearance.set_conflict(None, conflict.clone());
         if let Some(Conflict { description, modified_ms, .. }) = conflict {
             if !matches!(note, Some(Note::Behind { .. })) {
-                file.write(&Note::Behind { modified_ms, description: description.clone() }).await?;
+                // The backlog may have filled the disk, which only the decision can end. Each retry writes
+                // again.
+                _ = file.write(&Note::Behind { modified_ms, description: description.clone() }).await;
             }
             if !is_overruled(&*self.remote.store, modified_ms, 0).await? {
                 return Err(TaskError::Behind(description));

@@ -1,5 +1,6 @@
 //! What the comparison of the cluster's metadata with the store keeps across restarts.
 
+use std::io::ErrorKind;
 use std::rc::Rc;
 
 use storage::Error;
@@ -41,8 +42,11 @@ impl NoteFile {
 
     pub(super) async fn remove(&self) -> Result<(), Error> {
         let Some(disk) = &self.0 else { return Ok(()) };
-        let removing = async { disk.remove(&path()).await.and(disk.sync_dir(METADATA_LOG).await) };
-        removing.await.map_err(|error| Error::io(&path(), error))
+        match disk.remove(&path()).await {
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
+            _ => disk.sync_dir(METADATA_LOG).await,
+        }
+        .map_err(|error| Error::io(&path(), error))
     }
 }
 
