@@ -21,6 +21,7 @@ use crate::limits;
 use crate::mailbox::Mailbox;
 use crate::plan::{CorePlan, DataDir, Hardware};
 use crate::pool::{Pool, Priority};
+use crate::stalls::{StallDetector, Work};
 use crate::sys;
 
 const CORES_PER_HANDSHAKE_THREAD: usize = 4;
@@ -116,6 +117,7 @@ pub(crate) struct CoreContext {
     pub(crate) plan: CorePlan,
     pub(crate) shared: Arc<Shared>,
     pub(crate) random: Random,
+    pub(crate) stalls: StallDetector,
     scratch: RefCell<Box<[u8]>>,
     received: RefCell<BytesPool>,
 }
@@ -123,7 +125,17 @@ pub(crate) struct CoreContext {
 impl CoreContext {
     pub(crate) fn new(core: usize, cpu: Option<usize>, plan: CorePlan, shared: Arc<Shared>) -> Self {
         let scratch = RefCell::new(vec![0; SCRATCH_BYTES].into());
-        Self { core, cpu, plan, shared, random: Random::default(), scratch, received: RefCell::default() }
+        let stalls = StallDetector::new(shared.clock);
+        Self {
+            core,
+            cpu,
+            plan,
+            shared,
+            random: Random::default(),
+            stalls,
+            scratch,
+            received: RefCell::default(),
+        }
     }
 
     /// Receives without blocking. Returns the number of bytes and whether the socket was drained. If `into`
@@ -146,6 +158,11 @@ impl CoreContext {
 
     pub(crate) fn mailbox(&self) -> &Arc<Mailbox> {
         &self.shared.mailboxes[self.core]
+    }
+
+    /// Returns true if more jobs may be queued.
+    pub(crate) fn run_jobs(&self) -> bool {
+        self.mailbox().run_some(|| _ = self.stalls.end_slice(Work::MESSAGE))
     }
 
     pub(crate) fn send(&self, core: usize, job: Job) -> bool {

@@ -58,9 +58,23 @@ pub trait Host {
     fn random(&self) -> u64;
     fn sleep(&self, duration: Duration) -> LocalFuture<'static, ()>;
     /// Runs a task on this core. `Background` tasks must await [`Host::breathe`] after every 50 us of work.
+    /// A stall of the task is reported with the place of this call.
+    #[track_caller]
     fn spawn(&self, class: Class, task: LocalFuture<'static, ()>);
     /// Yields, so that all other work on this core runs first.
     fn breathe(&self) -> LocalFuture<'static, ()>;
+    /// See [`crate::budget`].
+    fn is_budget_spent(&self) -> bool {
+        false
+    }
+    /// Yields in work that a client is waiting for. On a busy core it continues within the share of appends.
+    fn yield_now(&self) -> LocalFuture<'static, ()> {
+        self.breathe()
+    }
+    /// Like [`Host::yield_now`], but until the task next waits, its time counts towards the share of reads.
+    fn yield_as_read(&self) -> LocalFuture<'static, ()> {
+        self.yield_now()
+    }
     /// Runs a job on another core (or later on this one). Order is preserved per pair of cores. Returns true
     /// if the target core was asleep.
     fn send(&self, core: usize, job: Job) -> bool;

@@ -7,6 +7,7 @@
 #![allow(clippy::disallowed_methods, reason = "this crate provides time, threads, files and sockets")]
 
 mod blocking;
+pub mod budget;
 mod busy;
 mod bytes_pool;
 mod clock;
@@ -27,6 +28,7 @@ pub mod probe;
 mod ring;
 pub mod runtime;
 mod socket;
+pub mod stalls;
 mod sys;
 pub mod timeout;
 

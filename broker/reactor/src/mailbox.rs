@@ -56,12 +56,11 @@ impl Mailbox {
     }
 
     /// Runs queued jobs, up to a limit. Returns true if more may be queued.
-    pub(crate) fn run_some(&self) -> bool {
+    pub(crate) fn run_some(&self, after_each: impl Fn()) -> bool {
         for _ in 0..JOBS_PER_BATCH {
-            match self.jobs.pop() {
-                Some(job) => job(),
-                None => return false,
-            }
+            let Some(job) = self.jobs.pop() else { return false };
+            job();
+            after_each();
         }
         true
     }
@@ -125,7 +124,7 @@ mod tests {
         assert!(!mailbox.post(Box::new(|| {})));
         assert_eq!(signals.load(Ordering::Relaxed), 0);
         assert!(!mailbox.begin_wait(), "a job is queued");
-        assert!(!mailbox.run_some());
+        assert!(!mailbox.run_some(|| {}));
         assert!(mailbox.begin_wait());
         let woke = (0..10).filter(|_| mailbox.post(Box::new(|| {}))).count();
         assert_eq!(woke, 1);
@@ -138,7 +137,7 @@ mod tests {
         for _ in 0..=JOBS_PER_BATCH {
             mailbox.post(Box::new(|| {}));
         }
-        assert!(mailbox.run_some());
-        assert!(!mailbox.run_some());
+        assert!(mailbox.run_some(|| {}));
+        assert!(!mailbox.run_some(|| {}));
     }
 }

@@ -3,8 +3,10 @@
 
 mod conn;
 
+use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,12 +21,13 @@ use tokio::task::{LocalSet, spawn_local, yield_now};
 use self::conn::{EpollConn, EpollListener};
 use crate::blocking::BlockingDisk;
 use crate::clock;
-use crate::core_context::CoreContext;
+use crate::core_context::{CoreContext, GuardedTask};
 use crate::host::{Conn, Host, Job, Listener, Load, Socket, clear_host, set_host};
 use crate::mailbox::{Mailbox, Wakeup};
 use crate::plan::{Hardware, Kind, Layout};
 use crate::pool::Priority;
 use crate::socket;
+use crate::stalls::Work;
 
 impl Wakeup for Arc<Notify> {
     fn signal(&self) {
@@ -60,7 +63,7 @@ pub(crate) fn run(
     set_host(Rc::new(PortableHost::new(ctx.clone())));
     let local = LocalSet::new();
     local.block_on(&runtime, async {
-        spawn_local(ctx.main(main()));
+        spawn_timed(ctx.clone(), ctx.main(main()));
         serve(&ctx, &wakeup).await;
     });
     // Order: drop the tasks first, while the host that they use still exists.
@@ -81,7 +84,8 @@ fn set_up(ctx: &CoreContext) -> io::Result<Runtime> {
 async fn serve(ctx: &CoreContext, wakeup: &Notify) {
     let mailbox = ctx.mailbox();
     loop {
-        let more = mailbox.run_some();
+        ctx.stalls.start_slice();
+        let more = ctx.run_jobs();
         // Order: check after running the jobs, since the stop notification may have been one of them.
         if ctx.shared.is_stopping() {
             return;
@@ -92,6 +96,17 @@ async fn serve(ctx: &CoreContext, wakeup: &Notify) {
             wakeup.notified().await;
         }
     }
+}
+
+#[track_caller]
+fn spawn_timed(ctx: Rc<CoreContext>, mut task: GuardedTask) {
+    let work = Work::of_caller();
+    spawn_local(poll_fn(move |context| {
+        ctx.stalls.start_slice();
+        let polled = Pin::new(&mut task).poll(context);
+        ctx.stalls.end_slice(work);
+        polled
+    }));
 }
 
 struct PortableHost {
@@ -145,12 +160,16 @@ impl Host for PortableHost {
 
     fn spawn(&self, _class: Class, task: LocalFuture<'static, ()>) {
         // tokio has no task classes, so fairness relies on `breathe`.
-        spawn_local(self.ctx.guard(task));
+        spawn_timed(self.ctx.clone(), self.ctx.guard(task));
     }
 
     fn breathe(&self) -> LocalFuture<'static, ()> {
         // The task resumes only after tokio has polled epoll and the timers.
         Box::pin(yield_now())
+    }
+
+    fn is_budget_spent(&self) -> bool {
+        self.ctx.stalls.is_budget_spent()
     }
 
     fn send(&self, core: usize, job: Job) -> bool {

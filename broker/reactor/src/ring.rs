@@ -18,10 +18,13 @@ mod tasks;
 mod timers;
 mod transfer;
 mod wakeups;
+mod yields;
 
+use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
+use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -33,10 +36,11 @@ use self::conn::{RingConn, RingListener};
 use self::driver::Driver;
 use self::file::RingDisk;
 pub use self::lanes::background_transfers_max;
-use self::pump::{BackgroundYields, Eventfd};
+use self::pump::Eventfd;
 use self::tasks::{CountedTask, RunnableCount};
 use self::timers::Timers;
 use self::wakeups::DeferredWakeups;
+use self::yields::Yields;
 use crate::blocking::BlockingDisk;
 use crate::busy::{BusyClock, thread_cpu_ns};
 use crate::clock;
@@ -46,6 +50,7 @@ use crate::mailbox::{Mailbox, Wakeup};
 use crate::plan::{Hardware, Kind, Layout};
 use crate::pool::Priority;
 use crate::socket;
+use crate::stalls::Work;
 
 /// Creates a mailbox and the eventfd that wakes its core.
 pub(crate) fn mailbox() -> io::Result<(Arc<Mailbox>, OwnedFd)> {
@@ -156,7 +161,7 @@ struct RingHost {
     ctx: Rc<CoreContext>,
     driver: Rc<Driver>,
     timers: Rc<Timers>,
-    yields: Rc<BackgroundYields>,
+    yields: Rc<Yields>,
     runnable: Arc<RunnableCount>,
     wakeups: DeferredWakeups,
     busy_clock: BusyClock,
@@ -173,7 +178,7 @@ impl RingHost {
         });
         Self {
             timers: Rc::default(),
-            yields: Rc::new(BackgroundYields::new(ctx.plan.shares)),
+            yields: Rc::new(Yields::new(ctx.plan.shares)),
             runnable: RunnableCount::new(ctx.mailbox().clone()),
             wakeups: DeferredWakeups::new(ctx.shared.mailboxes.clone(), Some(driver.clone())),
             busy_clock: BusyClock::default(),
@@ -184,8 +189,16 @@ impl RingHost {
         }
     }
 
+    #[track_caller]
     fn spawn_into(&self, queue: TaskQueueHandle, task: GuardedTask) {
-        spawn_local_into(CountedTask::new(task, &self.runnable), queue).expect(QUEUE).detach();
+        let (ctx, yields, work) = (self.ctx.clone(), self.yields.clone(), Work::of_caller());
+        let mut task = CountedTask::new(task, &self.runnable);
+        let timed = poll_fn(move |context| {
+            let polled = Pin::new(&mut task).poll(context);
+            yields.charge(ctx.stalls.end_slice(work));
+            polled
+        });
+        spawn_local_into(timed, queue).expect(QUEUE).detach();
     }
 }
 
@@ -230,7 +243,19 @@ impl Host for RingHost {
     }
 
     fn breathe(&self) -> LocalFuture<'static, ()> {
-        self.yields.wait()
+        self.yields.wait(Class::Background)
+    }
+
+    fn is_budget_spent(&self) -> bool {
+        self.ctx.stalls.is_budget_spent()
+    }
+
+    fn yield_now(&self) -> LocalFuture<'static, ()> {
+        self.yields.wait(Class::Append)
+    }
+
+    fn yield_as_read(&self) -> LocalFuture<'static, ()> {
+        self.yields.wait(Class::Read)
     }
 
     fn send(&self, core: usize, job: Job) -> bool {

@@ -1,32 +1,29 @@
 //! The event loop task of a core. It runs mailbox jobs, submits and reaps ring operations, fires timers and
-//! schedules background work. When no task is runnable it sleeps in the ring, which blocks the whole core.
+//! resumes tasks that yielded. When no task is runnable it sleeps in the ring, which blocks the whole core.
 //!
 //! As a result glommio itself never sleeps. Each of its sleeps costs a dozen system calls on three rings,
 //! partly for its own timers, and it polls none of those rings while any task is runnable. Its preempt timer
 //! is meant to fix that, but if the timer fires before the first task of a round has run, glommio sleeps
 //! despite runnable tasks. So the timer is disabled (see `executor.rs`).
 
-use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
-use std::rc::Rc;
-use std::task::{Context, Poll, Waker};
+use std::task::Poll;
 use std::time::Duration;
 
 use glommio::executor;
 use rustix::event::{EventfdFlags, eventfd};
-use storage::disk::LocalFuture;
 
 use super::driver::{Driver, RING_FAILED};
 use super::tasks::RunnableCount;
 use super::timers::Timers;
 use super::wakeups::DeferredWakeups;
+use super::yields::Yields;
 use crate::busy::BusyClock;
 use crate::core_context::CoreContext;
 use crate::mailbox::Wakeup;
-use crate::plan::Shares;
+use crate::stalls::Work;
 
 pub(super) struct Eventfd(OwnedFd);
 
@@ -56,22 +53,28 @@ pub(super) async fn pump(
     ctx: &CoreContext,
     driver: &Driver,
     timers: &Timers,
-    yields: &BackgroundYields,
+    yields: &Yields,
     runnable: &RunnableCount,
     wakeups: &DeferredWakeups,
     busy_clock: &BusyClock,
 ) {
     let mailbox = ctx.mailbox();
-    let mut now_ns = ctx.shared.clock.now_ns();
+    let mut now_ns = ctx.stalls.start_slice();
     let mut submitted_ns = now_ns;
     let mut reclaimed_ns = now_ns;
     let spin_ns = ctx.plan.spin.as_nanos() as u64;
     let mut worked_ns = now_ns;
     loop {
-        let more = mailbox.run_some();
+        let more = ctx.run_jobs();
         // Order: check after running the jobs, since the stop notification may have been one of them.
         if ctx.shared.is_stopping() {
             return;
+        }
+        if yields.any() && (now_ns - submitted_ns >= SUBMIT_INTERVAL_NS || !runnable.any()) {
+            // Order: start and collect I/O first, or it would wait for a resumed task's whole budget.
+            driver.submit_queued().expect(RING_FAILED);
+            ctx.stalls.end_slice(Work::EVENT_LOOP);
+            submitted_ns = now_ns;
         }
         driver.reap();
         timers.fire(now_ns);
@@ -88,6 +91,7 @@ pub(super) async fn pump(
             worked_ns = now_ns;
             if now_ns - submitted_ns >= SUBMIT_INTERVAL_NS {
                 driver.submit_queued().expect(RING_FAILED);
+                ctx.stalls.end_slice(Work::EVENT_LOOP);
                 submitted_ns = now_ns;
             }
             executor().yield_task_queue_now().await;
@@ -95,21 +99,22 @@ pub(super) async fn pump(
             // While spinning, the core counts as awake, so senders skip the wakeup.
             driver.submit_queued().expect(RING_FAILED);
             std::hint::spin_loop();
-            let started_ns = std::mem::replace(&mut now_ns, ctx.shared.clock.now_ns());
-            busy_clock.add_spin(now_ns - started_ns);
-            continue;
+            busy_clock.add_spin(ctx.stalls.end_slice(Work::EVENT_LOOP));
         } else if mailbox.begin_wait() {
             if now_ns - reclaimed_ns >= RECLAIM_INTERVAL_NS {
                 driver.reclaim_memory();
                 reclaimed_ns = now_ns;
             }
-            let timeout = timers.next_ns().map(|at_ns| Duration::from_nanos(at_ns.saturating_sub(now_ns)));
+            now_ns = ctx.stalls.slice_started_ns();
+            let deadline_ns = timers.next_ns();
+            let timeout = deadline_ns.map(|at_ns| Duration::from_nanos(at_ns.saturating_sub(now_ns)));
             driver.wait(timeout).expect(RING_FAILED);
             mailbox.end_wait();
-            submitted_ns = ctx.shared.clock.now_ns();
+            submitted_ns = ctx.stalls.end_sleep(deadline_ns);
             busy_clock.add_sleep(submitted_ns - now_ns);
         }
-        now_ns = ctx.shared.clock.now_ns();
+        // Every task, message and sleep ends with a clock read.
+        now_ns = ctx.stalls.slice_started_ns();
     }
 }
 
@@ -119,60 +124,6 @@ const SUBMIT_INTERVAL_NS: u64 = 50_000;
 
 /// How often an idle core checks for registered memory to release.
 const RECLAIM_INTERVAL_NS: u64 = 1_000_000_000;
-
-/// Background tasks that have yielded between two chunks of work.
-pub(super) struct BackgroundYields {
-    waiting: RefCell<VecDeque<Rc<YieldedTask>>>,
-    released_ns: Cell<u64>,
-    /// The longest time that a busy core may keep background work waiting.
-    gap_ns: u64,
-}
-
-#[derive(Default)]
-struct YieldedTask {
-    released: Cell<bool>,
-    waker: RefCell<Option<Waker>>,
-}
-
-impl BackgroundYields {
-    pub(super) fn new(shares: Shares) -> Self {
-        let all = shares.append + shares.read + shares.background;
-        let gap_ns = CHUNK_NS.saturating_mul(all as u64) / shares.background.max(1) as u64;
-        Self { waiting: RefCell::default(), released_ns: Cell::new(0), gap_ns }
-    }
-
-    /// Waits until the core is otherwise idle, or until background work is due its CPU share.
-    pub(super) fn wait(self: &Rc<Self>) -> LocalFuture<'static, ()> {
-        let task = Rc::new(YieldedTask::default());
-        let yields = self.clone();
-        let mut queued = false;
-        Box::pin(poll_fn(move |context: &mut Context<'_>| {
-            if task.released.get() {
-                return Poll::Ready(());
-            }
-            *task.waker.borrow_mut() = Some(context.waker().clone());
-            if !std::mem::replace(&mut queued, true) {
-                yields.waiting.borrow_mut().push_back(task.clone());
-            }
-            Poll::Pending
-        }))
-    }
-
-    /// Resumes one background task, if one may run. Returns false if none was resumed.
-    fn release(&self, busy: bool, now_ns: u64) -> bool {
-        if busy && now_ns - self.released_ns.get() < self.gap_ns {
-            return false;
-        }
-        let Some(task) = self.waiting.borrow_mut().pop_front() else { return false };
-        self.released_ns.set(now_ns);
-        task.released.set(true);
-        let waker = task.waker.borrow_mut().take();
-        if let Some(waker) = waker {
-            waker.wake();
-        }
-        true
-    }
-}
 
 /// Yields to the tasks that are currently runnable.
 pub(super) async fn yield_now() {
@@ -186,6 +137,3 @@ pub(super) async fn yield_now() {
     })
     .await;
 }
-
-/// How long a background task may run between two yields.
-const CHUNK_NS: u64 = 50_000;

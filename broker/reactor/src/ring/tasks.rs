@@ -189,7 +189,7 @@ mod tests {
         let waker = task.waker.clone();
         thread::spawn(move || waker.wake()).join().unwrap();
         assert!(!runnable.any(), "only the core's own thread updates the count");
-        assert!(!ctx.mailbox().run_some());
+        assert!(!ctx.mailbox().run_some(|| {}));
         assert!(runnable.any());
     }
 }

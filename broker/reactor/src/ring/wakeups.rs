@@ -87,7 +87,7 @@ mod tests {
         assert_eq!([send(0), send(1)], [(true, 0), (false, 0)]);
         wakeups.flush();
         assert_eq!(send(2), (false, 1), "the receiver is awake");
-        assert!(!mailbox.run_some() && mailbox.begin_wait());
+        assert!(!mailbox.run_some(|| {}) && mailbox.begin_wait());
         assert_eq!([send(3), send(2 + DELAY_NS), send(3 + DELAY_NS)], [(true, 1), (false, 1), (false, 2)]);
     }
 

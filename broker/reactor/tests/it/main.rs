@@ -6,6 +6,7 @@ mod conn;
 mod disk;
 mod limits;
 mod scheduling;
+mod stalls;
 
 use std::io;
 use std::rc::Rc;

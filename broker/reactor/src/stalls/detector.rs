@@ -1,0 +1,121 @@
+//! Times each *slice* of a core: one poll of a task, one message, or a step of the event loop.
+//!
+//! A slice starts where the previous one ended, so it costs one clock read. The thread's CPU time and its
+//! wait for a CPU take system calls. They are read after a long slice or sleep, and otherwise just often
+//! enough to have a recent value to subtract.
+
+use std::cell::{Cell, OnceCell};
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+
+use super::{STALL_NS, Stall, WORK, Work, report};
+use crate::budget::BUDGET_NS;
+use crate::busy::thread_cpu_ns;
+use crate::clock::Clock;
+
+/// Only a sleep of this length is checked for a late wakeup, which bounds the rate of checks.
+const CHECKED_SLEEP_NS: u64 = 2_000_000;
+const UNCHECKED_SLEEPS_MAX: u32 = 64;
+
+pub(crate) struct StallDetector {
+    clock: Clock,
+    slice_started_ns: Cell<u64>,
+    /// The last reading of the CPU time, and the length of all slices since.
+    cpu_ns: Cell<u64>,
+    awake_ns: Cell<u64>,
+    run_queue: RunQueueClock,
+}
+
+impl StallDetector {
+    pub(crate) fn new(clock: Clock) -> Self {
+        let (cpu_ns, awake_ns, run_queue) = Default::default();
+        Self { clock, slice_started_ns: Cell::new(clock.now_ns()), cpu_ns, awake_ns, run_queue }
+    }
+
+    pub(crate) fn slice_started_ns(&self) -> u64 {
+        self.slice_started_ns.get()
+    }
+
+    pub(crate) fn is_budget_spent(&self) -> bool {
+        self.clock.now_ns() - self.slice_started_ns.get() >= BUDGET_NS
+    }
+
+    /// Starts a slice after the core may have been idle. Returns the time.
+    pub(crate) fn start_slice(&self) -> u64 {
+        self.slice_started_ns.set(self.clock.now_ns());
+        self.slice_started_ns.get()
+    }
+
+    /// Ends a slice, which did `work` unless it named other work, and starts the next. Returns its length.
+    #[inline]
+    pub(crate) fn end_slice(&self, work: Work) -> u64 {
+        let started_ns = self.slice_started_ns.get();
+        let duration_ns = self.start_slice() - started_ns;
+        self.awake_ns.set(self.awake_ns.get() + duration_ns);
+        if self.awake_ns.get() > STALL_NS {
+            self.check_slice(WORK.get().unwrap_or(work), started_ns, duration_ns);
+        }
+        WORK.set(None);
+        duration_ns
+    }
+
+    #[cold]
+    fn check_slice(&self, work: Work, started_ns: u64, duration_ns: u64) {
+        let (earlier_ns, before_ns) =
+            (self.awake_ns.take() - duration_ns, self.cpu_ns.replace(thread_cpu_ns()));
+        if duration_ns > STALL_NS {
+            let cpu_ns = (self.cpu_ns.get() - before_ns).saturating_sub(earlier_ns).min(duration_ns);
+            // A preemption in this slice must not count towards the next wakeup.
+            self.run_queue.take_wait_ns();
+            report(Stall { work, started_ns, duration_ns, cpu_ns });
+        }
+    }
+
+    /// Starts a slice after a sleep that was to end by `deadline_ns`. Returns the time.
+    pub(crate) fn end_sleep(&self, deadline_ns: Option<u64>) -> u64 {
+        let (asleep_ns, now_ns) = (self.slice_started_ns.get(), self.start_slice());
+        let slept_ns = now_ns - asleep_ns;
+        if slept_ns < CHECKED_SLEEP_NS {
+            self.run_queue.count_unchecked_sleep();
+            return now_ns;
+        }
+        // A stopped process or a paused virtual machine is in no run queue, but misses its deadline.
+        let overdue_ns = deadline_ns.map_or(0, |deadline_ns| now_ns.saturating_sub(deadline_ns));
+        let duration_ns = self.run_queue.take_wait_ns().max(overdue_ns).min(slept_ns);
+        if duration_ns > STALL_NS {
+            report(Stall { work: Work::WAKEUP, started_ns: now_ns - duration_ns, duration_ns, cpu_ns: 0 });
+        }
+        now_ns
+    }
+}
+
+/// The time that this thread has been runnable without a CPU. It stands still if the kernel does not tell.
+#[derive(Default)]
+struct RunQueueClock {
+    schedstat: OnceCell<Option<File>>,
+    waited_ns: Cell<Option<u64>>,
+    unchecked_sleeps: Cell<u32>,
+}
+
+impl RunQueueClock {
+    /// Keeps the ordinary delays of many wakeups from adding up to a stall.
+    fn count_unchecked_sleep(&self) {
+        if self.unchecked_sleeps.replace(self.unchecked_sleeps.get() + 1) == UNCHECKED_SLEEPS_MAX {
+            self.take_wait_ns();
+        }
+    }
+
+    /// The wait since the last call.
+    fn take_wait_ns(&self) -> u64 {
+        self.unchecked_sleeps.set(0);
+        let before_ns = self.waited_ns.replace(self.read());
+        self.waited_ns.get().zip(before_ns).map_or(0, |(now_ns, before_ns)| now_ns.saturating_sub(before_ns))
+    }
+
+    fn read(&self) -> Option<u64> {
+        let file = self.schedstat.get_or_init(|| File::open("/proc/thread-self/schedstat").ok()).as_ref()?;
+        let mut text = [0; 64];
+        let length = file.read_at(&mut text, 0).ok()?;
+        str::from_utf8(&text[..length]).ok()?.split(' ').nth(1)?.parse().ok()
+    }
+}
