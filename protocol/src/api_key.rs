@@ -227,6 +227,7 @@ api_keys! {
     RestConsumer = 32003, 0 - 0, Some(0), Broker;
     DescribeTiering = 32004, 0 - 0, Some(0), Broker;
     ReportLogs = 32005, 0 - 0, Some(0), Controller;
+    DescribeSlowRequests = 32006, 0 - 0, Some(0), Broker;
 }
 
 #[cfg(test)]

@@ -219,6 +219,11 @@ impl CommitLog {
         self.ids().filter(|id| *id != self.id || self.is_usable())
     }
 
+    /// The core whose commit log this one may use instead of its own file.
+    pub fn shared_host(&self) -> Option<u32> {
+        self.options().sharing.as_ref().map(|it| it.host)
+    }
+
     /// The core that must keep its commit log for a log of this one. Call after all logs were closed.
     pub fn needed_host(&self) -> Option<u32> {
         self.forwarder.as_ref()?.file().filter(|_| self.members.needs_file()).map(|file| file.core)

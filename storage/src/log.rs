@@ -220,6 +220,11 @@ impl Log {
         state.segments.iter().zip(ends).enumerate().map(info).collect()
     }
 
+    /// The base offset of the segment that takes appends.
+    pub fn active_base_offset(&self) -> i64 {
+        self.state.borrow().active().base_offset
+    }
+
     /// The part of each segment that only compaction can still change, oldest first.
     pub fn stable_segments(&self) -> Vec<StableSegment> {
         let stable_segments = |segment: &Segment| StableSegment {

@@ -1,9 +1,10 @@
 //! The state of a running cluster, for `millstream doctor --bundle`.
 
 use client::Client;
+use client::admin::slow_requests::{REQUESTS_MAX, SlowRequests};
 use client::admin::{Resource, ResourceKind, Setting};
 use client::error::ClientError;
-use protocol::messages::{DescribeActivityRequest, DescribeActivityResponse};
+use protocol::messages::{DescribeActivityRequest, DescribeActivityResponse, DescribeSlowRequestsRequest};
 use serde_json::{Value, json};
 
 use crate::brokers::Brokers;
@@ -32,6 +33,7 @@ pub struct BrokerState {
     /// As the broker describes them: the caller decides which may be disclosed.
     pub settings: Result<Vec<Setting>, Missing>,
     pub activity: Result<Value, Missing>,
+    pub slow_requests: Result<Value, Missing>,
 }
 
 /// How many of each core's busiest partitions and clients are included.
@@ -56,6 +58,10 @@ impl LiveState {
                 address: node.address,
                 rack: node.rack,
                 settings,
+                slow_requests: activity
+                    .as_ref()
+                    .map_err(Clone::clone)
+                    .and_then(|_| slow_requests(&mut client, node.id)),
                 activity,
             });
         }
@@ -84,6 +90,14 @@ fn query(client: &mut Client, node: i32) -> (Result<Vec<Setting>, Missing>, Resu
             .map_err(|error| missing(&format!("the settings of broker {node}"), &error)),
     };
     (settings, activity.map(|response| activity_document(&response)))
+}
+
+fn slow_requests(client: &mut Client, node: i32) -> Result<Value, Missing> {
+    let request = DescribeSlowRequestsRequest { max_requests: REQUESTS_MAX.into(), ..Default::default() };
+    let response = client.slow_requests_of(node, &request);
+    let response =
+        response.map_err(|error| missing(&format!("the slow requests of broker {node}"), &error))?;
+    Ok(json!(SlowRequests::merge(vec![response], REQUESTS_MAX)))
 }
 
 fn missing(what: &str, error: &ClientError) -> Missing {

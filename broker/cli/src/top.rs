@@ -1,13 +1,16 @@
-//! `millstream top`: a live view of the cores, topics and groups of a cluster.
+//! `millstream top`: a live view of the cores, topics, groups and slow requests of a cluster.
 
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
+use client::admin::slow_requests::parse_api;
 use cluster::units::parse_duration;
+use protocol::messages::DescribeSlowRequestsRequest;
 
 use crate::brokers::Brokers;
 use crate::failure::Failure;
 use crate::output::{Output, remark};
+use crate::time::{now_ms, parse_time};
 
 mod groups;
 mod sampler;
@@ -16,17 +19,18 @@ mod sections;
 mod snapshot;
 mod terminal;
 
-use sampler::Sampler;
+use sampler::{SLOW_REQUESTS, Sampler};
 use snapshot::View;
 
 #[derive(clap::Args)]
 #[command(after_help = "\
-Keys: c, t and g or Tab select a view, the arrow keys scroll, and q quits. LOAD is a share of one core. If \
+Keys: c, t, g and s or Tab select a view, the arrow keys scroll, and q quits. LOAD is a share of one core. If \
 standard output is not a terminal, the view is printed once.
 
 Examples:
   millstream top
   millstream top topics --interval 5s
+  millstream top slow --api Produce --since now-1m --once
   millstream top --json | jq '.partitions[0], .clients[0]'")]
 pub struct Arguments {
     /// What to show
@@ -41,6 +45,12 @@ pub struct Arguments {
     /// Print the view once, as JSON
     #[arg(long)]
     json: bool,
+    /// In the view `slow`, show only this API, such as Produce
+    #[arg(long, value_name = "NAME", value_parser = parse_api)]
+    api: Option<i16>,
+    /// In the view `slow`, show only requests since this time, such as now-1m
+    #[arg(long, value_name = "TIME", value_parser = |text: &str| parse_time(text, now_ms()))]
+    since: Option<i64>,
     #[command(flatten)]
     brokers: Brokers,
 }
@@ -49,7 +59,13 @@ const INTERVAL_MIN: Duration = Duration::from_millis(100);
 const INTERVAL_MAX: Duration = Duration::from_secs(3_600);
 
 pub fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let mut sampler = Sampler::new(arguments.brokers.connect()?);
+    let slow_query = DescribeSlowRequestsRequest {
+        max_requests: SLOW_REQUESTS.into(),
+        since_ms: arguments.since.unwrap_or(-1),
+        api_key: arguments.api.unwrap_or(-1),
+        core: -1,
+    };
+    let mut sampler = Sampler::new(arguments.brokers.connect()?, slow_query);
     let is_interactive = io::stdout().is_terminal() && io::stdin().is_terminal();
     if is_interactive && !arguments.once && !arguments.json {
         return terminal::run(sampler, arguments.view, arguments.interval);

@@ -41,6 +41,7 @@ pub mod quotas;
 pub mod reassignments;
 mod registry;
 pub mod share_groups;
+pub mod slow_requests;
 mod streams_groups;
 pub mod survey;
 pub mod tiering;

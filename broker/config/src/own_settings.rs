@@ -55,6 +55,9 @@ table! {
     node("disk_timeout_ms", Long, Text("30000"), AtLeast(1000), Medium, Honoured,
         "How long an operation on a data directory may take. Beyond that its disk counts as hung: the broker \
          is not ready, and leaves that disk's partitions to other replicas.") => DISK_TIMEOUT_MS: u64, disk_timeout_ms;
+    node("stall_warning_us", Long, Text("10000"), AtLeast(500), Low, Honoured,
+        "A task that holds a core for this much CPU time is logged, at most every 30 s for the same work. \
+         Shorter stalls are only counted and recorded.") => STALL_WARNING_US: u64, stall_warning_us;
     node("grace_period_ms", Long, Text("604800000"), AtLeast(0), Medium, Honoured,
         "How long data is kept that only looks obsolete: truncated records that may have been acknowledged, \
          remote segments that are abandoned, orphaned or of an unknown topic, and older backups.") => GRACE_PERIOD_MS: i64, grace_period_ms;
@@ -153,7 +156,7 @@ table! {
     core("append_shares", Int, Text("1000"), AtLeast(1), Low, Honoured,
         "Relative share of a busy core for appends and other work that clients wait for.") => APPEND_SHARES: usize;
     core("read_shares", Int, Text("400"), AtLeast(1), Low, Honoured,
-        "Relative share of a busy core for reading old records from disk.") => READ_SHARES: usize;
+        "Relative share of a busy core for consumers that are catching up: reading, copying and encrypting.") => READ_SHARES: usize;
     core("background_shares", Int, Text("50"), AtLeast(1), Low, Honoured,
         "Relative share of a busy core for recovery, retention and other maintenance.") => BACKGROUND_SHARES: usize;
     core("spin_us", Int, Text("0"), AtLeast(0), Medium, Honoured,

@@ -63,6 +63,7 @@ static FILES: &[(&str, &[u8])] = embed! {
     "pages/cores/causes.js",
     "pages/cores/load-history.js",
     "pages/cores/model.js",
+    "pages/cores/slow-requests.js",
     "pages/cores/stages.js",
     "pages/cores/tiles.js",
     "pages/group.js",

@@ -9,6 +9,7 @@ mod groups;
 mod messages;
 mod quotas;
 mod schemas;
+mod slow_requests;
 mod topics;
 mod transactions;
 mod users;
@@ -16,6 +17,7 @@ mod users;
 pub(crate) fn all() -> Vec<Route> {
     let mut routes = cluster::routes();
     routes.extend(activity::routes());
+    routes.extend(slow_requests::routes());
     routes.extend(topics::routes());
     routes.extend(messages::routes());
     routes.extend(groups::routes());

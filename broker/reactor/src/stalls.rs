@@ -30,8 +30,9 @@ impl Stall {
 /// What a core is doing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Work {
+    /// Plain words, or the type name of a closure.
     Named(&'static str),
-    /// A task or a message, by the place that started it.
+    /// A task, by the place that spawned it.
     At(&'static Location<'static>),
 }
 
@@ -49,7 +50,7 @@ impl Work {
 impl fmt::Display for Work {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Named(name) => f.write_str(name),
+            Self::Named(name) => f.write_str(&name.replace("::{{closure}}", "")),
             Self::At(place) => {
                 let file = place.file().rsplit_once("src/").map_or(place.file(), |(_, file)| file);
                 write!(f, "{file}:{}", place.line())

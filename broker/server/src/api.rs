@@ -55,6 +55,7 @@ mod describe_log_dirs;
 mod describe_producers;
 mod describe_quorum;
 mod describe_share_group_offsets;
+mod describe_slow_requests;
 mod describe_tiering;
 mod describe_topic_partitions;
 mod describe_transactions;
@@ -309,6 +310,10 @@ const BROKER_APIS: &[Api] = &[
     Api { key: ApiKey::DescribeActivity, handle: describe_activity::handle },
     Api { key: ApiKey::DescribeTiering, handle: |s, c, r| decoded(s, c, r, describe_tiering::handle) },
     Api {
+        key: ApiKey::DescribeSlowRequests,
+        handle: |s, c, r| decoded(s, c, r, describe_slow_requests::handle),
+    },
+    Api {
         key: ApiKey::MovePartitionToCore,
         handle: |s, c, r| decoded(s, c, r, move_partition_to_core::handle),
     },
@@ -486,6 +491,7 @@ mod tests {
             (ApiKey::SchemaRegistry, "Carries one request of the [schema registry](schemas.md)'s HTTP API"),
             (ApiKey::RestConsumer, "Forwards a request to a consumer instance of the [REST proxy](rest.md)"),
             (ApiKey::DescribeTiering, "Reports the backlog and errors of [tiered topics](tiering.md)"),
+            (ApiKey::DescribeSlowRequests, "Reads the [flight recorder](latency.md)"),
             (
                 ApiKey::ReportLogs,
                 "Lets the controller [compare the replicas](replication.md#elections-after-a-crash)",

@@ -10,6 +10,7 @@ use config::{Config, DynamicSettings};
 use reactor::host;
 use tokio::sync::Mutex;
 
+use crate::flight_recorder::FlightRecorder;
 use crate::mailbox::Mailbox;
 use crate::metrics::Metrics;
 use crate::placement::Placement;
@@ -41,6 +42,7 @@ pub(crate) struct CoreContext {
     pub(crate) kraft_version: Cell<i16>,
     is_single_node: Cell<bool>,
     pub(crate) metrics: Rc<Metrics>,
+    pub(crate) recorder: FlightRecorder,
     pub(crate) placement: Rc<Placement>,
     pub(crate) mailbox: Rc<Mailbox>,
     /// The shutdown has started: no new connections are accepted, and requests in flight complete.
@@ -67,6 +69,7 @@ impl CoreContext {
             mailbox: Rc::new(Mailbox::new(core, cores, metrics.clone(), placement.clone())),
             placement,
             metrics,
+            recorder: FlightRecorder::new(config.stall_warning_us),
             closing: Signal::default(),
             released: Signal::default(),
             config,

@@ -13,6 +13,7 @@ mod core_moves;
 mod dynamic_config;
 mod error;
 mod fetch;
+mod flight_recorder;
 pub mod loggers;
 mod mailbox;
 mod maintenance;

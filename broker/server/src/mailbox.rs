@@ -4,11 +4,13 @@
 //! The synchronous part of the work runs on the target core in the order sent, per pair of cores. Its future
 //! completes there, and the result comes back as another message.
 
-use std::any::{Any, TypeId};
+use std::any::{Any, TypeId, type_name};
 use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
 use std::rc::Rc;
 
 use foldhash::HashMap;
+use reactor::stalls::{Work, name_work};
 use reactor::{Handle, Job, host};
 use storage::disk::{Class, LocalFuture};
 
@@ -172,8 +174,9 @@ impl Mailbox {
             return work(&local());
         }
         let (id, promised) = self.expect_result();
-        let sender = Sender { core: self.core, id, is_timed: self.is_timed() };
-        self.post(core, Box::new(move || sender.reply(sender.clock_ns(), work(&local()))));
+        let sender =
+            Sender { core: self.core, id, is_timed: self.is_timed(), work: Work::Named(type_name::<F>()) };
+        self.post(core, Box::new(move || sender.reply(sender.start(), work(&local()))));
         result_of(promised)
     }
 
@@ -227,9 +230,15 @@ struct Sender {
     core: usize,
     id: u64,
     is_timed: bool,
+    work: Work,
 }
 
 impl Sender {
+    fn start(self) -> u64 {
+        name_work(self.work);
+        self.clock_ns()
+    }
+
     /// Stands still unless the work is timed.
     fn clock_ns(self) -> u64 {
         if self.is_timed { host().now_ns() } else { 0 }
@@ -237,8 +246,12 @@ impl Sender {
 
     /// Completes the work that started at `started_ns`, and sends its result.
     #[inline(never)]
-    fn reply<R: Send + 'static>(self, started_ns: u64, running: LocalFuture<'static, R>) {
+    fn reply<R: Send + 'static>(self, started_ns: u64, mut running: LocalFuture<'static, R>) {
         let spent_ns = Cell::new(self.clock_ns() - started_ns);
+        let running = poll_fn(move |context| {
+            name_work(self.work);
+            running.as_mut().poll(context)
+        });
         let completing = async move {
             let output = if self.is_timed {
                 timed(running, |time_ns| spent_ns.set(spent_ns.get() + time_ns)).await

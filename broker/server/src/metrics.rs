@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use cluster::share_partition::Tally;
 use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
+use reactor::stalls::{self, Work};
 use storage::log::Flushed;
 
 pub(crate) mod auth;
@@ -138,9 +139,17 @@ pub(crate) struct FlushMetrics {
 /// Measurement state of one request in flight.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RequestTiming {
-    api: i16,
+    pub(crate) api: i16,
+    api_name: &'static str,
     request_bytes: u32,
-    started_ns: u64,
+    pub(crate) started_ns: u64,
+}
+
+impl RequestTiming {
+    /// Attributes a stall of the running task to this request's API.
+    pub(crate) fn name_work(&self) {
+        stalls::name_work(Work::Named(self.api_name));
+    }
 }
 
 impl Metrics {
@@ -148,8 +157,9 @@ impl Metrics {
     /// clients cannot create arbitrary series.
     pub(crate) fn request_started(&self, frame: &[u8], now_ns: u64) -> RequestTiming {
         let key = frame.first_chunk::<2>().map_or(UNKNOWN_API, |key| i16::from_be_bytes(*key));
-        let api = if ApiKey::from_i16(key).is_some() { key } else { UNKNOWN_API };
-        RequestTiming { api, request_bytes: frame.len() as u32, started_ns: now_ns }
+        let (api, api_name) =
+            ApiKey::from_i16(key).map_or((UNKNOWN_API, "an unknown API"), |it| (key, it.name()));
+        RequestTiming { api, api_name, request_bytes: frame.len() as u32, started_ns: now_ns }
     }
 
     pub(crate) fn request_completed(&self, timing: &RequestTiming, response_bytes: usize, now_ns: u64) {

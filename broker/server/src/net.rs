@@ -5,6 +5,8 @@ mod close_log;
 pub(crate) mod connection;
 pub(crate) mod controller_listener;
 mod frames;
+mod large_write;
 pub(crate) mod listener;
+mod recording;
 mod replies;
 mod throttle;

@@ -28,6 +28,7 @@ pub(crate) mod maintenance_report;
 pub(crate) mod meter;
 pub(crate) mod open;
 pub(crate) mod partitions;
+pub(crate) mod progress;
 pub(crate) mod read;
 pub(crate) mod records;
 pub(crate) mod recovery_report;

@@ -17,6 +17,7 @@ use reactor::timeout::Timer;
 
 use crate::context::CoreContext;
 use crate::coordinator::Coordinators;
+use crate::flight_recorder::request::AppendTrace;
 use crate::mailbox;
 use crate::partition::append::{AppendFuture, ProduceOutcome};
 use crate::partition::partitions::Partitions;
@@ -26,10 +27,11 @@ use crate::vec_pool::VecPool;
 mod batch;
 mod responders;
 pub(crate) mod retries;
+mod trace;
 mod txn_verifier;
 
 pub(crate) use batch::ProduceParams;
-use batch::{Batch, Entry};
+use batch::{Batch, Entry, Finished};
 use responders::{Origin, Responders};
 use retries::RetriableErrors;
 use txn_verifier::TxnVerifier;
@@ -52,8 +54,8 @@ pub(crate) struct ProduceService {
 
 enum RemoteBatch {
     Waiting(Waker),
-    /// The entries, and the nanoseconds that the other core spent on them if quotas are set.
-    Returned(Vec<Entry>, u64),
+    /// With the nanoseconds that the other core spent on it if quotas are set.
+    Returned(Finished, u64),
 }
 
 impl ProduceService {
@@ -79,8 +81,8 @@ impl ProduceService {
 
     /// Stores a batch that another core has returned. If the connection has closed, the request is gone and
     /// the batch is dropped.
-    fn deliver(&self, batch_id: u64, entries: Vec<Entry>, spent_ns: u64) {
-        let returned = RemoteBatch::Returned(entries, spent_ns);
+    fn deliver(&self, batch_id: u64, finished: Finished, spent_ns: u64) {
+        let returned = RemoteBatch::Returned(finished, spent_ns);
         let previous = self.remote.borrow_mut().get_mut(&batch_id).map(|it| std::mem::replace(it, returned));
         if let Some(RemoteBatch::Waiting(waker)) = previous {
             waker.wake();
@@ -103,14 +105,14 @@ impl ProduceService {
         self.context.mailbox.post(core, Box::new(serve));
     }
 
-    fn poll_remote(&self, batch_id: u64, context: &Context<'_>) -> Poll<(Vec<Entry>, u64)> {
+    fn poll_remote(&self, batch_id: u64, context: &Context<'_>) -> Poll<(Finished, u64)> {
         let mut remote = self.remote.borrow_mut();
         if let Some(RemoteBatch::Waiting(waker)) = remote.get_mut(&batch_id) {
             waker.clone_from(context.waker());
             return Poll::Pending;
         }
         match remote.remove(&batch_id) {
-            Some(RemoteBatch::Returned(entries, spent_ns)) => Poll::Ready((entries, spent_ns)),
+            Some(RemoteBatch::Returned(finished, spent_ns)) => Poll::Ready((finished, spent_ns)),
             _ => unreachable!("a batch is awaited once"),
         }
     }
@@ -174,6 +176,7 @@ impl<'a> RequestBuilder<'a> {
             local,
             remote: first..service.next_batch_id.get(),
             held,
+            trace: None,
         }
     }
 }
@@ -187,6 +190,8 @@ pub(crate) struct Request {
     remote: Range<u64>,
     /// The id and the deadline of a batch that was held for a move. It is the last of `remote`.
     held: Option<(u64, u64)>,
+    /// Of the batch that finished last, if it was slow.
+    trace: Option<Box<AppendTrace>>,
 }
 
 impl Request {
@@ -198,8 +203,8 @@ impl Request {
         retries: &RefCell<RetriableErrors>,
     ) -> &[ProduceOutcome] {
         if let Some(batch) = &mut self.local {
-            let entries = batch.finish(&self.service, timer).await;
-            self.collect(entries, retries);
+            let finished = batch.finish(&self.service, timer).await;
+            self.collect(finished, retries);
         }
         while !self.remote.is_empty() {
             let (service, batch_id) = (&self.service, self.remote.start);
@@ -209,15 +214,24 @@ impl Request {
                 }
                 (returned, _) => returned.map(Some),
             });
-            let Some((entries, spent_ns)) = returning.await else { break };
+            let Some((finished, spent_ns)) = returning.await else { break };
             self.remote.start += 1;
             self.service.context.mailbox.add_spent_ns(spent_ns);
-            self.collect(entries, retries);
+            self.collect(finished, retries);
         }
         &self.outcomes
     }
 
-    fn collect(&mut self, mut entries: Vec<Entry>, retries: &RefCell<RetriableErrors>) {
+    pub(crate) fn take_trace(&mut self) -> Option<Box<AppendTrace>> {
+        self.trace.take()
+    }
+
+    fn collect(&mut self, Finished { mut entries, trace }: Finished, retries: &RefCell<RetriableErrors>) {
+        if let Some(trace) =
+            trace.filter(|it| self.trace.as_ref().is_none_or(|last| it.ended_ns() > last.ended_ns()))
+        {
+            self.trace = Some(trace);
+        }
         let mut retries = retries.borrow_mut();
         for Entry { position, id, outcome, .. } in entries.drain(..) {
             self.outcomes[position] = retries.adjust_outcome(id, outcome);

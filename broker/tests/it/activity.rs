@@ -10,7 +10,7 @@ use protocol::error_code::ErrorCode;
 use protocol::messages::create_acls_request::AclCreation;
 use protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, CreateAclsRequest, CreateAclsResponse, DescribeActivityRequest,
-    DescribeActivityResponse,
+    DescribeActivityResponse, DescribeSlowRequestsRequest, DescribeSlowRequestsResponse,
 };
 use protocol::records::compression::Codec;
 use test_support::test_dir::TestDir;
@@ -134,6 +134,16 @@ fn a_user_sees_only_what_it_may_describe() {
             let is_shown = [seen.cores.len(), seen.clients.len(), seen.history.len()].map(|count| count > 0);
             assert_eq!(is_shown, [sees_cluster; 3], "{host}");
         }
+        // At least the requests that created the logs were slow.
+        let request = DescribeSlowRequestsRequest { max_requests: 100, ..Default::default() };
+        let slow: DescribeSlowRequestsResponse = user.call(0, &request);
+        assert_eq!(slow.error_code == 0, sees_cluster, "{host}");
+        assert_eq!(slow.requests.iter().any(|it| it.partition_core >= 0), sees_cluster, "{host}");
+        assert_eq!(
+            ["public", "secret"].iter().any(|it| format!("{slow:?}").contains(it)),
+            host == admin,
+            "{slow:?}"
+        );
     }
     assert!(!broker.log().contains("is Denied"), "{}", broker.log());
 }

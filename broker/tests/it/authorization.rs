@@ -136,6 +136,8 @@ fn every_documented_permission_is_enforced() {
     }
     // It only reveals the text of errors, which console/tiering.rs checks.
     without_effect.remove(&("DescribeTiering", ("DESCRIBE_CONFIGS".to_owned(), "CLUSTER".to_owned())));
+    // It only reveals the names of topics, which activity.rs checks.
+    without_effect.remove(&("DescribeSlowRequests", ("DESCRIBE".to_owned(), "TOPIC".to_owned())));
     let probed: BTreeSet<&str> = probes.iter().map(|probe| probe.api).collect();
     for (probe, callers) in probes.iter().zip(&callers) {
         let responses: Vec<String> =

@@ -30,6 +30,7 @@ mod dynamic_config;
 mod effective_settings;
 mod exactly_once;
 mod fetch_waits;
+mod flight_recorder;
 mod gateways;
 mod groups;
 mod growth;

@@ -40,7 +40,7 @@ const LAYERS: &[&[&str]] = &[
     &["metadata"],
     &["partition"],
     &["context"],
-    &["mailbox"],
+    &["flight_recorder", "mailbox"],
     &["loggers", "metrics", "placement", "promise", "retries", "vec_pool"],
 ];
 

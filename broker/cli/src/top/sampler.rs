@@ -7,8 +7,9 @@ use std::{slice, thread};
 
 use client::Client;
 use client::admin::cluster::Node;
+use client::admin::slow_requests::SlowRequests;
 use client::error::ClientError;
-use protocol::messages::{DescribeActivityRequest, DescribeActivityResponse};
+use protocol::messages::{DescribeActivityRequest, DescribeActivityResponse, DescribeSlowRequestsRequest};
 
 use super::groups::{self, Groups};
 use super::snapshot::{GroupRow, Rows, Snapshot, View};
@@ -17,6 +18,7 @@ use super::snapshot::{GroupRow, Rows, Snapshot, View};
 const BROKER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How many of each core's partitions and clients are shown.
 const BUSIEST_PER_CORE: i32 = 10;
+pub(super) const SLOW_REQUESTS: u8 = 50;
 
 pub(super) struct Sampler {
     bootstrap: Client,
@@ -24,11 +26,12 @@ pub(super) struct Sampler {
     brokers: BTreeMap<String, Client>,
     /// With `core_nodes`, the node IDs that lead to a broker which is queried under another ID.
     aliases: BTreeSet<i32>,
+    slow_query: DescribeSlowRequestsRequest,
 }
 
 impl Sampler {
-    pub(super) fn new(bootstrap: Client) -> Self {
-        Self { bootstrap, brokers: BTreeMap::new(), aliases: BTreeSet::new() }
+    pub(super) fn new(bootstrap: Client, slow_query: DescribeSlowRequestsRequest) -> Self {
+        Self { bootstrap, brokers: BTreeMap::new(), aliases: BTreeSet::new(), slow_query }
     }
 
     pub(super) fn sample(&mut self, view: View) -> Result<Snapshot, ClientError> {
@@ -52,6 +55,7 @@ impl Sampler {
                 let request = DescribeActivityRequest { topics: None, ..nothing };
                 Rows::of_topics(self.activity(&request, &mut problems)?)
             }
+            View::Slow => Rows::Slow(self.slow_requests(&mut problems)?),
             View::Groups => Rows::Groups { groups: self.groups(&mut problems)? },
         };
         Ok(Snapshot::new(rows, problems))
@@ -62,18 +66,41 @@ impl Sampler {
         request: &DescribeActivityRequest,
         problems: &mut Vec<String>,
     ) -> Result<Vec<DescribeActivityResponse>, ClientError> {
+        let brokers =
+            self.query_brokers(|client, node| client.activity_of(node, request), |it| it.node_id, problems)?;
+        for broker in &brokers {
+            let stuck = broker.cores.iter().filter(|it| !it.is_responsive);
+            problems.extend(stuck.map(|it| unresponsive(broker.node_id, it.core)));
+        }
+        Ok(brokers)
+    }
+
+    fn slow_requests(&mut self, problems: &mut Vec<String>) -> Result<SlowRequests, ClientError> {
+        let request = self.slow_query.clone();
+        let brokers = self.query_brokers(
+            |client, node| client.slow_requests_of(node, &request),
+            |it| it.node_id,
+            problems,
+        )?;
+        let slowest = SlowRequests::merge(brokers, SLOW_REQUESTS);
+        problems.extend(slowest.unresponsive_cores.iter().map(|it| unresponsive(it.broker, it.core)));
+        Ok(slowest)
+    }
+
+    /// Returns one response per broker, in the order of their IDs.
+    fn query_brokers<T: Send>(
+        &mut self,
+        query: impl Fn(&mut Client, i32) -> Result<T, ClientError> + Sync,
+        broker_of: fn(&T) -> i32,
+        problems: &mut Vec<String>,
+    ) -> Result<Vec<T>, ClientError> {
         let mut nodes = self.running_nodes(problems)?;
         nodes.retain(|node| !self.aliases.contains(&node.id));
-        let query = |client: &mut Client, node: i32| client.activity_of(node, request);
         let mut by_broker = BTreeMap::new();
         for (node, response) in self.query_each(&nodes, query, problems) {
-            if by_broker.insert(response.node_id, response).is_some() {
+            if by_broker.insert(broker_of(&response), response).is_some() {
                 self.aliases.insert(node);
             }
-        }
-        for (id, broker) in &by_broker {
-            let stuck = broker.cores.iter().filter(|it| !it.is_responsive);
-            problems.extend(stuck.map(|it| format!("core {} of broker {id} does not respond", it.core)));
         }
         Ok(by_broker.into_values().collect())
     }
@@ -145,4 +172,8 @@ impl Sampler {
         });
         results
     }
+}
+
+fn unresponsive(broker: i32, core: i32) -> String {
+    format!("core {core} of broker {broker} does not respond")
 }

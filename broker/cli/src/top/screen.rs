@@ -2,7 +2,7 @@
 
 use unicode_width::UnicodeWidthStr;
 
-use super::sections::Section;
+use super::sections::{CAUSE, Section};
 use super::snapshot::View;
 use crate::printable::printable;
 
@@ -69,8 +69,14 @@ impl Screen {
 
     fn title(&self) -> String {
         let tab = |(view, name)| if view == self.view { format!("[{name}]") } else { format!(" {name} ") };
-        let tabs = [(View::Cores, "cores"), (View::Topics, "topics"), (View::Groups, "groups")].map(tab);
-        format!("{}   c/t/g: view   arrows: scroll   q: quit", tabs.join(""))
+        let tabs = [
+            (View::Cores, "cores"),
+            (View::Topics, "topics"),
+            (View::Groups, "groups"),
+            (View::Slow, "slow"),
+        ]
+        .map(tab);
+        format!("{}   c/t/g/s: view   arrows: scroll   q: quit", tabs.join(""))
     }
 }
 
@@ -88,18 +94,18 @@ fn share(mut lines: usize, counts: &[usize]) -> Vec<usize> {
 
 /// Aligns the header and the rows in those columns that fit. A long name must not push out the figures.
 fn align(header: &[&str], rows: &[Vec<String>], width: usize) -> Vec<String> {
-    let cell = |text: &str| truncate(&printable(text), (width * 2 / 5).max(1));
-    let mut table: Vec<Vec<String>> = vec![header.iter().map(|it| cell(it)).collect()];
-    table.extend(rows.iter().map(|row| row.iter().map(|it| cell(it)).collect()));
-    let (mut lines, mut used) = (vec![String::new(); table.len()], 0);
-    for column in 0..header.len() {
-        let column_width = table.iter().map(|row| row[column].width()).max().unwrap_or(0);
+    let (mut lines, mut used) = (vec![String::new(); 1 + rows.len()], 0);
+    for (column, title) in header.iter().enumerate() {
+        let width_max = if *title == CAUSE { width.saturating_sub(used) } else { width * 2 / 5 };
+        let texts = [*title].into_iter().chain(rows.iter().map(|row| row[column].as_str()));
+        let cells: Vec<String> = texts.map(|text| truncate(&printable(text), width_max.max(1))).collect();
+        let column_width = cells.iter().map(|it| it.width()).max().unwrap_or(0);
         if used + column_width > width {
             break;
         }
         used += column_width + COLUMN_GAP.len();
-        for (line, row) in lines.iter_mut().zip(&table) {
-            line.extend([&row[column], &" ".repeat(column_width - row[column].width()), COLUMN_GAP]);
+        for (line, cell) in lines.iter_mut().zip(&cells) {
+            line.extend([cell, &" ".repeat(column_width - cell.width()), COLUMN_GAP]);
         }
     }
     lines.iter().map(|line| line.trim_end().to_owned()).collect()

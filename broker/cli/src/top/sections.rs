@@ -1,9 +1,11 @@
 //! The tables of each view, as text.
 
+use client::admin::slow_requests::SlowRequest;
 use indicatif::{HumanBytes, HumanCount};
 
 use super::snapshot::{ClientRow, CoreRow, GroupRow, PartitionRow, Rows, Snapshot, TopicRow};
 use crate::output::{Table, cell};
+use crate::time::now_ms;
 
 /// One table. Its columns are ordered by importance, because a narrow terminal drops the last ones.
 pub(super) struct Section {
@@ -43,6 +45,10 @@ const CLIENT_HEADER: &[&str] =
     &["CLIENT", "BROKER", "CORE", "LOAD", "REQUESTS", "IN", "OUT", "HOST", "PRINCIPAL"];
 const TOPIC_HEADER: &[&str] = &["TOPIC", "RECORDS", "IN", "OUT", "SIZE"];
 const GROUP_HEADER: &[&str] = &["GROUP", "LAG", "STATE", "MEMBERS", "TOPICS"];
+const SLOW_HEADER: &[&str] =
+    &["AGE", "TIME", "API", CAUSE, "BROKER", "CORE", "PARTITION", "CLIENT", "STAGES"];
+/// A column of sentences, which may take the rest of a line.
+pub(super) const CAUSE: &str = "CAUSE";
 
 pub(super) fn of(snapshot: &Snapshot) -> Vec<Section> {
     match &snapshot.rows {
@@ -53,6 +59,7 @@ pub(super) fn of(snapshot: &Snapshot) -> Vec<Section> {
         ],
         Rows::Topics { topics } => vec![Section::new(TOPIC_HEADER, topics, topic_cells)],
         Rows::Groups { groups } => vec![Section::new(GROUP_HEADER, groups, group_cells)],
+        Rows::Slow(slowest) => vec![Section::new(SLOW_HEADER, &slowest.requests, slow_cells)],
     }
 }
 
@@ -111,6 +118,22 @@ fn group_cells(group: &GroupRow) -> Vec<String> {
         group.state.clone(),
         cell(group.members, "?"),
         group.topics.join(","),
+    ]
+}
+
+fn slow_cells(request: &SlowRequest) -> Vec<String> {
+    let notable = request.stages.iter().filter(|it| it.duration_us * 20 >= request.duration_us);
+    let partition = request.topic.as_ref().zip(request.partition);
+    vec![
+        format!("{} s", (now_ms() - request.timestamp_ms).max(0) / 1000),
+        duration(request.duration_us),
+        request.api.clone(),
+        request.cause.clone(),
+        request.broker.to_string(),
+        request.core.to_string(),
+        cell(partition.map(|(topic, index)| format!("{topic}-{index}")), "-"),
+        request.client_id.clone(),
+        notable.map(|it| format!("{} {}", it.name, duration(it.duration_us))).collect::<Vec<_>>().join(", "),
     ]
 }
 

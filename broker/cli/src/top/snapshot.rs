@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use client::admin::activity::placement_name;
+use client::admin::slow_requests::SlowRequests;
 use protocol::messages::DescribeActivityResponse;
 use protocol::messages::describe_activity_response::{ClientActivity, CoreActivity, PartitionActivity};
 use serde::Serialize;
@@ -17,6 +18,8 @@ pub(super) enum View {
     Topics,
     /// Each consumer group's lag
     Groups,
+    /// The slowest requests of the last ten minutes, and their causes
+    Slow,
 }
 
 #[derive(Serialize)]
@@ -34,6 +37,7 @@ pub(super) enum Rows {
     Cores { cores: Vec<CoreRow>, partitions: Vec<PartitionRow>, clients: Vec<ClientRow> },
     Topics { topics: Vec<TopicRow> },
     Groups { groups: Vec<GroupRow> },
+    Slow(SlowRequests),
 }
 
 #[derive(Serialize)]

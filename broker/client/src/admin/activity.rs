@@ -1,8 +1,8 @@
-//! Millstream's private requests: DescribeActivity and MovePartitionToCore.
+//! Millstream's private requests: DescribeActivity, DescribeSlowRequests and MovePartitionToCore.
 
 use protocol::messages::{
-    DescribeActivityRequest, DescribeActivityResponse, MovePartitionToCoreRequest,
-    MovePartitionToCoreResponse,
+    DescribeActivityRequest, DescribeActivityResponse, DescribeSlowRequestsRequest,
+    DescribeSlowRequestsResponse, MovePartitionToCoreRequest, MovePartitionToCoreResponse,
 };
 
 use super::Target;
@@ -34,6 +34,19 @@ impl Client {
         let response: DescribeActivityResponse = self.request(Target::Node(node), request, i16::MAX)?;
         let what = || format!("activity of node {node}");
         ClientError::check(response.error_code, response.error_message.as_deref(), what)?;
+        Ok(response)
+    }
+
+    /// Reads one broker's flight recorders. Fails with [`ClientError::Unsupported`] if it has none.
+    pub fn slow_requests_of(
+        &mut self,
+        node: i32,
+        request: &DescribeSlowRequestsRequest,
+    ) -> Result<DescribeSlowRequestsResponse, ClientError> {
+        let response: DescribeSlowRequestsResponse = self.request(Target::Node(node), request, i16::MAX)?;
+        ClientError::check(response.error_code, None, || {
+            "slow requests require Describe on the cluster".to_owned()
+        })?;
         Ok(response)
     }
 

@@ -14,6 +14,7 @@ import { name } from '../lib/text.js';
 import { clientsCard, partitionsCard } from './cores/causes.js';
 import { LoadHistory } from './cores/load-history.js';
 import { busiestFirst, causes, coresOf } from './cores/model.js';
+import { slowRequestsCard } from './cores/slow-requests.js';
 import { stagesCard } from './cores/stages.js';
 import { legend, tiles } from './cores/tiles.js';
 
@@ -44,6 +45,7 @@ function content(activity) {
     tiles(activity.brokers, cores, selected),
     h('div.columns', partitionsCard(shown, scope), clientsCard(shown, scope)),
     h('div.columns', loadCard(history, compared, shown.length), stagesCard(compared)),
+    slowRequestsCard(selected),
   ];
 }
 

@@ -21,6 +21,7 @@ use reactor::host;
 
 use crate::auth::authorization::Permissions;
 use crate::connections::Caller;
+use crate::flight_recorder::request::Category;
 use crate::partition::append::ProduceOutcome;
 use crate::partition::meter::Transit;
 use crate::produce::{ProduceParams, RequestBuilder};
@@ -68,19 +69,26 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
         }
     }
     let transactional_id = parsed.transactional_id.map(|id| String::from_utf8_lossy(id).into());
+    let read_ns = caller.meter.read_ns.get();
+    // Appends that take less than half of a slow request are not its cause.
+    let slow_from_ns = read_ns + shard.context.recorder.threshold_ns(Category::Produce, read_ns) / 2;
     let params = ProduceParams {
         version: header.version,
         acks_all: acks == -1,
         transactional_id,
         started_ns,
         deadline_ns,
-        transit: Transit { read_ns: caller.meter.read_ns.get(), hop_ns: 0 },
+        slow_from_ns: if acks == 0 { u64::MAX } else { slow_from_ns },
+        transit: Transit { read_ns, hop_ns: 0 },
     };
     let (mut appends, shard) = (builder.start(&params), shard.clone());
     let (listener, timer, retries) = (caller.listener.clone(), caller.timer.clone(), caller.retries.clone());
+    let meter = caller.meter.clone();
     Reply::Later(Box::pin(async move {
         let outcomes = appends.outcomes(&timer, &retries).await;
-        build_reply(&shard, &listener, &header, acks, &body, outcomes)
+        let reply = build_reply(&shard, &listener, &header, acks, &body, outcomes);
+        meter.set_append_trace(appends.take_trace());
+        reply
     }))
 }
 

@@ -10,6 +10,7 @@ use protocol::primitives::Reader;
 use reactor::host;
 
 use super::{Caller, Connections};
+use crate::flight_recorder::request::AppendTrace;
 
 /// A longer client id is truncated to this many bytes.
 const CLIENT_ID_BYTES_MAX: usize = 255;
@@ -26,6 +27,22 @@ pub(crate) struct ConnectionMeter {
     client_id: RefCell<Option<Arc<str>>>,
     /// The client id is read once per tick, not from every request.
     is_client_id_current: Cell<bool>,
+    /// Passed from a slow Produce request to the writer of its response.
+    append_trace: Cell<Option<Box<AppendTrace>>>,
+}
+
+impl ConnectionMeter {
+    pub(crate) fn client_id(&self) -> Option<Arc<str>> {
+        self.client_id.borrow().clone()
+    }
+
+    pub(crate) fn set_append_trace(&self, trace: Option<Box<AppendTrace>>) {
+        self.append_trace.set(trace);
+    }
+
+    pub(crate) fn take_append_trace(&self) -> Option<Box<AppendTrace>> {
+        self.append_trace.take()
+    }
 }
 
 /// The traffic of one or more connections.
@@ -125,7 +142,7 @@ impl Connections {
 fn take_counts(caller: &Caller) -> Option<(ClientKey, ClientCounts)> {
     let counts = Some(caller.meter.counts.take()).filter(|counts| counts.connections > 0)?;
     caller.meter.is_client_id_current.set(false);
-    let client_id = caller.meter.client_id.borrow().clone();
+    let client_id = caller.meter.client_id();
     Some((
         ClientKey { host: caller.peer.ip().to_canonical(), client_id, principal: caller.principal() },
         counts,

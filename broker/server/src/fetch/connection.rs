@@ -20,6 +20,9 @@ pub(crate) struct ConnectionFetchState {
     /// The fetcher of the last fetch outside a session, and when that fetch ended.
     cached: RefCell<Option<(FetcherLease, u64)>>,
     is_disconnected: Cell<bool>,
+    is_follower: Cell<bool>,
+    /// When the current fetch first waited for records.
+    wait_start_ns: Cell<Option<u64>>,
     /// The waker of the waiting fetch. There is at most one, because a connection's responses are processed
     /// in order.
     waker: RefCell<Option<Waker>>,
@@ -33,6 +36,23 @@ impl ConnectionFetchState {
 
     pub(crate) fn keep(&self, lease: FetcherLease) {
         self.cached.replace(Some((lease, host().now_ns())));
+    }
+
+    pub(super) fn set_follower(&self, is_follower: bool) {
+        self.is_follower.set(is_follower);
+    }
+
+    /// Whether the last fetch was a follower's.
+    pub(crate) fn is_follower(&self) -> bool {
+        self.is_follower.get()
+    }
+
+    pub(super) fn record_wait(&self, now_ns: u64) {
+        self.wait_start_ns.set(self.wait_start_ns.get().or(Some(now_ns)));
+    }
+
+    pub(crate) fn take_wait_start_ns(&self) -> Option<u64> {
+        self.wait_start_ns.take()
     }
 
     /// Records that the client has stopped sending, and ends the wait of its fetch, whose length the client

@@ -85,6 +85,7 @@ impl Fetcher {
     ) -> u64 {
         let (inbox, is_new) = service.inbox(self.id);
         let is_follower = self.context.as_ref().is_some_and(|context| context.mode.follower.is_some());
+        connection.set_follower(is_follower);
         let started_ns = host().now_ns();
         let mut fetch =
             ActiveFetch { fetcher: self, service, inbox, limits, is_follower, started_ns, spent_ns: 0 };
@@ -211,9 +212,11 @@ impl ActiveFetch<'_> {
 
     /// Waits for a push. Returns false if the fetch has to end instead.
     async fn wait(&mut self, deadline_ns: u64, connection: &ConnectionFetchState, timer: &Timer) -> bool {
-        if host().now_ns() >= deadline_ns {
+        let now_ns = host().now_ns();
+        if now_ns >= deadline_ns {
             return false;
         }
+        connection.record_wait(now_ns);
         for (core, link) in self.fetcher.partitions.links.0.iter_mut().enumerate() {
             if link.partitions > 0 && link.state == LinkState::Pending {
                 link.state = LinkState::Armed;

@@ -73,6 +73,7 @@ const TESTS: &[&str] = &[
     include_str!("../../../tests/it/schema_registry.rs"),
     include_str!("../../../simulator/src/three_brokers/tests/metrics/controllers.rs"),
     include_str!("../../../simulator/src/three_brokers/tests/metrics/coordinators.rs"),
+    include_str!("../../../simulator/src/three_brokers/tests/metrics/flight_recorder.rs"),
     include_str!("../../../simulator/src/three_brokers/tests/metrics/logs.rs"),
     include_str!("../../../simulator/src/three_brokers/tests/tiering/expiry.rs"),
     include_str!("../../../simulator/src/three_brokers/tests/tiering/status.rs"),

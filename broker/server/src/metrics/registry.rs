@@ -92,6 +92,10 @@ const REQUESTS: &[Metric] = &[
         "Partitions moved to this core from another."),
     histogram("partition_move_pause_seconds", CoreHistogram(&LATENCY, |it| &it.move_pause_ns),
         "Time for which the requests of a partition were held while it moved to this core."),
+    histogram("core_stall_seconds", CoreHistogram(&LATENCY, |it| &it.state.stalls.held_ns),
+        "Times above 0.5 ms for which one task or message held the core."),
+    histogram("core_descheduled_seconds", CoreHistogram(&LATENCY, |it| &it.state.stalls.descheduled_ns),
+        "Times above 0.5 ms for which the core had work, but its thread did not run."),
     gauge("mailbox_jobs", Core(|it| it.state.load.mailbox as u64),
         "Jobs sent to this core that have not run yet."),
 ];

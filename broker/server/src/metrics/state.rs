@@ -2,11 +2,13 @@
 
 use cluster::transactions;
 use reactor::Load;
+use reactor::stalls::Stall;
 use storage::disk::Space;
 
 use super::clients::ClientMetrics;
 use super::controller::ControllerState;
 use super::groups::GroupMetrics;
+use super::histogram::{Histogram, LATENCY};
 use super::quotas::QuotaMetrics;
 use super::tier::TierGauges;
 use super::topics::{TopicIdentity, TopicUsage};
@@ -15,6 +17,7 @@ use super::topics::{TopicIdentity, TopicUsage};
 #[derive(Debug, Default)]
 pub(crate) struct CoreState {
     pub(crate) load: Load,
+    pub(crate) stalls: StallMetrics,
     pub(crate) connections: usize,
     pub(crate) fetches_waiting: usize,
     pub(crate) offline_partitions: usize,
@@ -40,6 +43,20 @@ pub(crate) struct CoreState {
     pub(crate) tier: Option<TierGauges>,
     /// `None` except on core 0 of a controller node.
     pub(crate) controller: Option<ControllerState>,
+}
+
+/// The times in which a core did not respond.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct StallMetrics {
+    pub(crate) held_ns: Histogram,
+    pub(crate) descheduled_ns: Histogram,
+}
+
+impl StallMetrics {
+    pub(crate) fn record(&mut self, stall: Stall) {
+        let histogram = if stall.is_descheduled() { &mut self.descheduled_ns } else { &mut self.held_ns };
+        histogram.record(&LATENCY, stall.duration_ns);
+    }
 }
 
 /// Counts of this broker's replicas by role and health.

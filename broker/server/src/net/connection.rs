@@ -8,16 +8,19 @@ use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::time::Duration;
 
-use reactor::{Conn, Socket, host};
+use reactor::{Conn, Socket, budget, host};
 
 use bytes::{Buf, Bytes};
+use protocol::api_key::ApiKey;
 
 use super::affinity::Affinity;
 use super::frames::{FrameError, FrameReader};
-use super::replies::{ResponseQueue, WriteAction};
-use super::{close_log, throttle};
+use super::recording::{Departure, NextArrival};
+use super::replies::{Batch, ResponseQueue, WriteAction};
+use super::{close_log, large_write, throttle};
 use crate::api;
 use crate::connections::Connection;
+use crate::flight_recorder::request::Stage;
 use crate::shard::Shard;
 use reactor::timeout::with_timeout;
 use security::tls::conn::Session;
@@ -26,6 +29,7 @@ use security::tls::conn::Session;
 const LAST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often a connection that is not being read is checked for disconnection or shutdown.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const LARGE_READ_BYTES: usize = 16 << 10;
 /// Responses up to these limits are first offered to the socket directly, which needs no boxed future.
 const DIRECT_PARTS_MAX: usize = 32;
 const DIRECT_BYTES_MAX: usize = 64 << 10;
@@ -37,6 +41,7 @@ pub(crate) struct ConnectionTask {
     /// Identifies the connection on its core.
     number: u64,
     replies: ResponseQueue,
+    next_arrival: NextArrival,
     /// True while a socket write is in progress.
     is_sending: Cell<bool>,
 }
@@ -45,7 +50,14 @@ impl ConnectionTask {
     pub(crate) fn new(shard: Rc<Shard>, connection: Rc<Connection>, number: u64) -> Self {
         shard.auth.require_authentication(&connection.caller);
         let replies = ResponseQueue::new(shard.context.metrics.clone());
-        Self { shard, connection, number, replies, is_sending: Cell::new(false) }
+        Self {
+            shard,
+            connection,
+            number,
+            replies,
+            next_arrival: NextArrival::default(),
+            is_sending: Cell::new(false),
+        }
     }
 
     /// Serves the connection from the first byte to the last response, then calls `on_end`: either the
@@ -144,6 +156,9 @@ impl ConnectionTask {
                         affinity: affinity.after_migration(),
                     }));
                 }
+                if frames.held_bytes() > 0 {
+                    budget::yield_if_spent().await;
+                }
             }
             if replies.has_ended() || self.is_closing() {
                 return Ok(None);
@@ -153,19 +168,33 @@ impl ConnectionTask {
             if read == 0 {
                 return Ok(None);
             }
-            shard.context.metrics.received_bytes.add(read as u64);
-            connection.active_ns.set(host().now_ns());
-            connection.caller.meter.read_ns.set(connection.active_ns.get());
+            self.record_read(read, frames.held_bytes() == read);
+            // A socket that stays readable never makes this task wait.
+            if read >= LARGE_READ_BYTES {
+                budget::yield_if_spent().await;
+            }
         }
+    }
+
+    fn record_read(&self, bytes: usize, starts_request: bool) {
+        let (Self { shard, connection, .. }, now_ns) = (self, host().now_ns());
+        shard.context.metrics.received_bytes.add(bytes as u64);
+        let active_ns = connection.active_ns.replace(now_ns);
+        connection.caller.meter.read_ns.set(now_ns);
+        let earliest_ns =
+            starts_request.then(|| shard.context.recorder.unresponsive_since_ns(now_ns).max(active_ns));
+        self.next_arrival.record_read(earliest_ns, now_ns);
     }
 
     /// Waits until another request may be handled. Returns false if the connection has ended.
     async fn wait_until_ready(&self) -> bool {
         if self.connection.caller.quota_state.muted_for().is_some() {
             Box::pin(self.wait_until_unmuted()).await;
+            self.next_arrival.record_pause(Stage::Throttle);
         }
         if self.replies.is_full() {
             Box::pin(self.wait_for_capacity()).await;
+            self.next_arrival.record_pause(Stage::EarlierRequests);
         }
         !self.replies.has_ended()
     }
@@ -196,6 +225,7 @@ impl ConnectionTask {
         let Self { shard, connection, replies, .. } = self;
         let request_bytes = frame.len();
         let timing = shard.context.metrics.request_started(&frame, host().now_ns());
+        timing.name_work();
         shard.connections.count_request(self.number, &connection.caller, &frame);
         let is_only_request = replies.len() == 0;
         shard.context.mailbox.take_cores_used();
@@ -203,7 +233,11 @@ impl ConnectionTask {
         let reply = dispatch(shard, &connection.caller, frame);
         let target_core = affinity.record_request(shard.context.mailbox.take_cores_used(), is_only_request);
         connection.in_flight.set(replies.len() + 1);
-        if replies.push(reply, request_bytes, timing) { Ok(target_core) } else { Err(ReadError::Rejected) }
+        if replies.push(reply, request_bytes, timing, self.next_arrival.take()) {
+            Ok(target_core)
+        } else {
+            Err(ReadError::Rejected)
+        }
     }
 
     /// Releases the socket for migration once all responses are written. `None` if the connection must stay.
@@ -217,8 +251,9 @@ impl ConnectionTask {
 
     async fn write_responses(&self) {
         let Self { shard, connection, replies, .. } = self;
+        let mut first_in_line_ns = 0;
         loop {
-            let mut batch = match replies.next().await {
+            let mut batch = match replies.next(&connection.caller).await {
                 WriteAction::Write(batch) => batch,
                 WriteAction::Done(reason) => {
                     if let Some(reason) = reason {
@@ -229,9 +264,13 @@ impl ConnectionTask {
                 }
             };
             self.is_sending.set(true);
-            let parts = &mut batch.responses.parts;
-            let written = match write_directly(&*connection.conn, parts) {
-                Ok(()) if !parts.is_empty() => connection.conn.write(parts).await,
+            let mut ready_ns = None;
+            let written = match write_directly(&*connection.conn, &mut batch.responses.parts) {
+                Ok(()) if !batch.responses.parts.is_empty() => {
+                    ready_ns = Some(host().now_ns());
+                    let is_consumer = self.is_for_consumer(&batch);
+                    large_write::write(&*connection.conn, &mut batch.responses.parts, is_consumer).await
+                }
                 written => written,
             };
             self.is_sending.set(false);
@@ -241,18 +280,38 @@ impl ConnectionTask {
                 tracing::debug!(peer = %connection.caller.peer, %error, "failed to write responses");
                 break;
             }
-            let now_ns = host().now_ns();
-            connection.active_ns.set(now_ns);
-            let sent_bytes = batch.bytes() as u64;
-            shard.context.metrics.sent_bytes.add(sent_bytes);
-            shard.connections.count_sent(self.number, &connection.caller, sent_bytes);
-            for (timing, bytes) in &batch.timings {
-                shard.context.metrics.request_completed(timing, *bytes, now_ns);
-            }
-            batch.recycle();
+            let sent_ns = host().now_ns();
+            self.record_sent(
+                batch,
+                Departure { first_in_line_ns, ready_ns: ready_ns.unwrap_or(sent_ns), sent_ns },
+            );
+            first_in_line_ns = sent_ns;
         }
         replies.end();
         connection.conn.close();
+    }
+
+    fn is_for_consumer(&self, batch: &Batch) -> bool {
+        let (caller, fetches) = (&self.connection.caller, [ApiKey::Fetch as i16, ApiKey::ShareFetch as i16]);
+        let is_node = caller.controller.is_some() || caller.fetch_state.is_follower();
+        !is_node && batch.requests.iter().any(|it| fetches.contains(&it.timing.api))
+    }
+
+    fn record_sent(&self, mut batch: Batch, mut departure: Departure) {
+        let (Self { shard, connection, .. }, sent_bytes) = (self, batch.bytes() as u64);
+        connection.active_ns.set(departure.sent_ns);
+        shard.context.metrics.sent_bytes.add(sent_bytes);
+        shard.connections.count_sent(self.number, &connection.caller, sent_bytes);
+        for request in batch.requests.drain(..) {
+            shard.context.metrics.request_completed(
+                &request.timing,
+                request.response_bytes,
+                departure.sent_ns,
+            );
+            request.record(&shard.context.recorder, &connection.caller, departure);
+            departure.first_in_line_ns = departure.ready_ns;
+        }
+        batch.recycle();
     }
 }
 

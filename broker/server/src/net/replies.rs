@@ -9,6 +9,8 @@ use std::task::{Context, Poll, Waker};
 use reactor::host;
 use storage::disk::LocalFuture;
 
+use super::recording::{Arrival, Completed, Detail};
+use crate::connections::Caller;
 use crate::metrics::{Metrics, RequestTiming};
 use crate::request::response::Response;
 use crate::request::{CloseReason, Reply};
@@ -25,7 +27,7 @@ const WRITE_BYTES_MAX: usize = 1 << 20;
 // Pools of vectors, so that idle connections, which are the majority, hold none.
 thread_local! {
     static QUEUES: VecPool<Queued> = VecPool::default();
-    static TIMINGS: VecPool<(RequestTiming, usize)> = VecPool::default();
+    static COMPLETED: VecPool<Completed> = VecPool::default();
 }
 
 enum Entry {
@@ -37,6 +39,7 @@ struct Queued {
     entry: Entry,
     held_bytes: usize,
     timing: RequestTiming,
+    arrival: Arrival,
 }
 
 /// The queue between a connection's reader and writer. The writer is polled after every poll of the reader,
@@ -62,29 +65,29 @@ pub(crate) enum WriteAction {
 pub(crate) struct Batch {
     /// The responses, concatenated.
     pub(crate) responses: Response,
-    pub(crate) timings: Vec<(RequestTiming, usize)>,
+    pub(super) requests: Vec<Completed>,
     held_bytes: usize,
 }
 
 impl Batch {
     fn new() -> Self {
-        Self { responses: Response::empty(), timings: TIMINGS.with(VecPool::take), held_bytes: 0 }
+        Self { responses: Response::empty(), requests: COMPLETED.with(VecPool::take), held_bytes: 0 }
     }
 
-    fn add(&mut self, mut response: Response, held_bytes: usize, timing: RequestTiming) {
+    fn add(&mut self, mut response: Response, held_bytes: usize, request: Completed) {
         self.held_bytes += held_bytes;
-        self.timings.push((timing, response.bytes()));
+        self.requests.push(request);
         self.responses.parts.append(&mut response.parts);
         response.recycle();
     }
 
     pub(crate) fn recycle(self) {
         self.responses.recycle();
-        TIMINGS.with(|spares| spares.put(self.timings));
+        COMPLETED.with(|spares| spares.put(self.requests));
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        self.timings.iter().map(|(_, bytes)| bytes).sum()
+        self.requests.iter().map(|it| it.response_bytes).sum()
     }
 }
 
@@ -113,7 +116,13 @@ impl ResponseQueue {
 
     /// Queues a reply. Returns false if it closes the connection, in which case no further request is
     /// handled.
-    pub(crate) fn push(&self, reply: Reply, request_bytes: usize, timing: RequestTiming) -> bool {
+    pub(super) fn push(
+        &self,
+        reply: Reply,
+        request_bytes: usize,
+        timing: RequestTiming,
+        arrival: Arrival,
+    ) -> bool {
         let closes = matches!(reply, Reply::Close(_) | Reply::Last(_));
         let (entry, held_bytes) = match reply {
             Reply::Nothing => {
@@ -133,7 +142,7 @@ impl ResponseQueue {
         if queue.capacity() == 0 {
             *queue = QUEUES.with(VecPool::take).into();
         }
-        queue.push_back(Queued { entry, held_bytes, timing });
+        queue.push_back(Queued { entry, held_bytes, timing, arrival });
         !closes
     }
 
@@ -164,23 +173,24 @@ impl ResponseQueue {
         self.ended.get()
     }
 
-    pub(crate) async fn next(&self) -> WriteAction {
-        poll_fn(|context| self.poll_next(context)).await
+    pub(crate) async fn next(&self, caller: &Caller) -> WriteAction {
+        poll_fn(|context| self.poll_next(caller, context)).await
     }
 
-    fn poll_next(&self, context: &mut Context<'_>) -> Poll<WriteAction> {
+    fn poll_next(&self, caller: &Caller, context: &mut Context<'_>) -> Poll<WriteAction> {
         let mut batch: Option<Batch> = None;
         let (mut parts, mut bytes) = (0, 0);
         while parts < WRITE_PARTS_MAX && bytes < WRITE_BYTES_MAX {
             // Remove the entry while polling it, because a handler's future may access this queue.
             let Some(queued) = self.queue.borrow_mut().pop_front() else { break };
-            let Queued { entry, held_bytes, timing } = queued;
+            let Queued { entry, held_bytes, timing, arrival } = queued;
+            timing.name_work();
             let response = match entry {
                 Entry::Ready(response) => response,
                 Entry::Waiting(mut waiting) => match waiting.as_mut().poll(context) {
                     Poll::Pending => {
                         let entry = Entry::Waiting(waiting);
-                        self.queue.borrow_mut().push_front(Queued { entry, held_bytes, timing });
+                        self.queue.borrow_mut().push_front(Queued { entry, held_bytes, timing, arrival });
                         break;
                     }
                     Poll::Ready(Reply::Now(response)) => response,
@@ -188,7 +198,7 @@ impl ResponseQueue {
                         let close = Entry::Waiting(Box::pin(async {
                             Reply::Close(CloseReason::AuthenticationFailed)
                         }));
-                        let closing = Queued { entry: close, held_bytes: 0, timing };
+                        let closing = Queued { entry: close, held_bytes: 0, timing, arrival };
                         self.queue.borrow_mut().push_front(closing);
                         response
                     }
@@ -201,7 +211,7 @@ impl ResponseQueue {
                     }
                     Poll::Ready(Reply::Close(reason)) => {
                         let entry = Entry::Waiting(Box::pin(async move { Reply::Close(reason) }));
-                        self.queue.borrow_mut().push_front(Queued { entry, held_bytes, timing });
+                        self.queue.borrow_mut().push_front(Queued { entry, held_bytes, timing, arrival });
                         break;
                     }
                     Poll::Ready(Reply::Nothing) => {
@@ -215,8 +225,10 @@ impl ResponseQueue {
                 },
             };
             parts += response.parts.len();
-            bytes += response.bytes();
-            batch.get_or_insert_with(Batch::new).add(response, held_bytes, timing);
+            let request =
+                Completed { timing, arrival, detail: Detail::take(caller), response_bytes: response.bytes() };
+            bytes += request.response_bytes;
+            batch.get_or_insert_with(Batch::new).add(response, held_bytes, request);
         }
         if let Some(batch) = batch {
             return Poll::Ready(WriteAction::Write(batch));

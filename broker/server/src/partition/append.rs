@@ -95,7 +95,7 @@ enum Stage {
     /// The append is queued and not in the log yet.
     Deferred(LocalFuture<'static, AppendFuture>),
     Flushing(Flushing),
-    Replicating(Wait, Appended),
+    Replicating(Wait, Appended, u64),
     /// None once the outcome has been returned.
     Done(Option<ProduceOutcome>),
 }
@@ -120,6 +120,15 @@ impl AppendFuture {
     pub(crate) fn deferred(appended: impl Future<Output = Self> + 'static) -> Self {
         Self(Stage::Deferred(Box::pin(appended)))
     }
+
+    /// The offset of the records and the time at which they entered the log, while they are waited for.
+    pub(crate) fn appended(&self) -> Option<(i64, u64)> {
+        match &self.0 {
+            Stage::Flushing(Flushing { appended, started_ns, .. })
+            | Stage::Replicating(_, appended, started_ns) => Some((appended.last_offset, *started_ns)),
+            Stage::Deferred(_) | Stage::Done(_) => None,
+        }
+    }
 }
 
 impl Future for AppendFuture {
@@ -130,7 +139,7 @@ impl Future for AppendFuture {
             self.0 = match &mut self.0 {
                 Stage::Deferred(appended) => ready!(appended.as_mut().poll(context)).0,
                 Stage::Flushing(flushing) => ready!(flushing.poll(context)),
-                Stage::Replicating(wait, appended) => {
+                Stage::Replicating(wait, appended, _) => {
                     let replicated = ready!(Pin::new(wait).poll(context));
                     Stage::Done(Some(
                         replicated.map_or_else(ProduceOutcome::rejected, |()| accepted(appended)),
@@ -155,7 +164,7 @@ impl Flushing {
             }
         }
         Poll::Ready(match (durable, self.replicated.take()) {
-            (Ok(()), Some(wait)) => Stage::Replicating(wait, self.appended),
+            (Ok(()), Some(wait)) => Stage::Replicating(wait, self.appended, self.started_ns),
             (Ok(()), None) => Stage::Done(Some(accepted(&self.appended))),
             (Err(error), _) => {
                 self.partition.core_move.record_refused_append();

@@ -7,6 +7,7 @@ use reactor::host;
 use storage::log::Log;
 
 use super::Partition;
+use super::progress::Progress;
 use crate::metrics::recent::{PartitionCounts, Slot};
 use crate::metrics::topics::TopicCounters;
 
@@ -16,7 +17,7 @@ const TIMED_MAX: usize = 32;
 /// The counts themselves are the core's, so that they outlive a partition that moves or is deleted.
 pub(super) struct PartitionMeter {
     topic: Rc<TopicCounters>,
-    flush_started_ns: Cell<u64>,
+    progress: Progress,
     slot: Cell<Option<Slot>>,
     /// The appends' futures cannot time them: one is polled only when those before it are complete.
     timed: RefCell<Vec<TimedAppend>>,
@@ -42,19 +43,15 @@ struct TimedAppend {
 
 impl PartitionMeter {
     pub(super) fn new(topic: Rc<TopicCounters>) -> Self {
-        Self { topic, flush_started_ns: Cell::new(0), slot: Cell::default(), timed: RefCell::default() }
-    }
-
-    pub(super) fn start_flush(&self) {
-        self.flush_started_ns.set(host().now_ns());
-    }
-
-    pub(super) fn flush_duration_ns(&self, now_ns: u64) -> u64 {
-        now_ns - self.flush_started_ns.get()
+        Self { topic, progress: Progress::default(), slot: Cell::default(), timed: RefCell::default() }
     }
 }
 
 impl Partition {
+    pub(crate) fn progress(&self) -> &Progress {
+        &self.meter.progress
+    }
+
     pub(crate) fn count_read(&self, bytes: usize) {
         if bytes > 0 {
             self.count_operation(|counts| counts.read_bytes += bytes as u64);

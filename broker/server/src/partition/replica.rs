@@ -470,6 +470,7 @@ impl Partition {
             };
             leadership.expand(fetched.replica_id, replica.high_watermark.get(), may_join)
         };
+        self.progress().record_follower(fetched.replica_id, fetched.offset, replica.high_watermark.get());
         self.advance_high_watermark();
         Ok(proposal)
     }

@@ -14,7 +14,9 @@ use protocol::records::batch::BatchView;
 use reactor::timeout::Timer;
 
 use super::ProduceService;
+use super::trace::{Awaited, Tracer};
 use super::txn_verifier::TransactionalBatch;
+use crate::flight_recorder::request::AppendTrace;
 use crate::partition::append::{AppendFuture, ProduceOutcome, ProducedRecords};
 use crate::partition::meter::Transit;
 use crate::placement::PartitionId;
@@ -29,6 +31,8 @@ pub(crate) struct ProduceParams {
     /// When the handler started.
     pub(crate) started_ns: u64,
     pub(crate) deadline_ns: u64,
+    /// A batch that ends after this time is traced for the flight recorder.
+    pub(crate) slow_from_ns: u64,
     pub(crate) transit: Transit,
 }
 
@@ -56,6 +60,13 @@ pub(super) struct Batch {
     /// The index of the first entry without an outcome.
     next: usize,
     deadline_ns: u64,
+    tracer: Tracer,
+}
+
+/// A batch whose entries have their outcomes.
+pub(super) struct Finished {
+    pub(super) entries: Vec<Entry>,
+    pub(super) trace: Option<Box<AppendTrace>>,
 }
 
 impl Batch {
@@ -68,14 +79,22 @@ impl Batch {
         waits.extend(
             entries.iter_mut().map(|it| append(service, it.id, std::mem::take(&mut it.records), params)),
         );
-        Self { entries, waits, next: 0, deadline_ns: params.deadline_ns }
+        let mut batch =
+            Self { entries, waits, next: 0, deadline_ns: params.deadline_ns, tracer: Tracer::new(params) };
+        batch.trace_next();
+        batch
     }
 
     /// Waits for all outcomes, or until the deadline. Must be called only once.
-    pub(super) async fn finish(&mut self, service: &ProduceService, timer: &Timer) -> Vec<Entry> {
+    pub(super) async fn finish(&mut self, service: &ProduceService, timer: &Timer) -> Finished {
         poll_fn(|context| self.poll(timer, context)).await;
         service.wait_pool.put(std::mem::take(&mut self.waits));
-        std::mem::take(&mut self.entries)
+        Finished { entries: std::mem::take(&mut self.entries), trace: self.tracer.finish(service) }
+    }
+
+    fn trace_next(&mut self) {
+        let (id, appended) = (self.entries[self.next].id, self.waits[self.next].appended());
+        self.tracer.set_awaited(Awaited { id, appended });
     }
 
     /// Only the first unfinished append is polled: the others make progress without it.
@@ -87,7 +106,10 @@ impl Batch {
                 Poll::Pending if is_expired || timer.poll_until(self.deadline_ns, context).is_ready() => {
                     is_expired = true;
                 }
-                Poll::Pending => return Poll::Pending,
+                Poll::Pending => {
+                    self.trace_next();
+                    return Poll::Pending;
+                }
             }
             self.next += 1;
         }
@@ -164,7 +186,7 @@ mod tests {
         let id = PartitionId { topic: Uuid([1; 16]), index: 0 };
         let entries = (0..waits.len()).map(|position| Entry::new(position, id, Bytes::new())).collect();
         let deadline_ns = host().now_ns() + timeout_ms * 1_000_000;
-        let mut batch = Batch { entries, waits, next: 0, deadline_ns };
+        let mut batch = Batch { entries, waits, next: 0, deadline_ns, tracer: Tracer::default() };
         let finished = poll_fn(|context| batch.poll(timer, context));
         with_timeout(Duration::from_secs(60), finished).await.unwrap();
         batch.entries.iter().map(|entry| entry.outcome.error).collect()

@@ -6,7 +6,7 @@ use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::{Poll, Waker};
 
-use reactor::host;
+use reactor::{host, stalls};
 
 use storage::disk::Class;
 
@@ -52,6 +52,7 @@ pub(super) fn serve(
     entries: Vec<Entry>,
     mut params: ProduceParams,
 ) {
+    stalls::name_work(stalls::Work::Named("Produce"));
     let started_ns = host().now_ns();
     params.transit.hop_ns = started_ns.saturating_sub(params.started_ns);
     let batch = Batch::append(service, entries, &params);
@@ -75,13 +76,13 @@ impl Responder {
             let Work { origin, mut batch, spent_ns } = self.next_work().await;
             let (service, spent_ns) = (mailbox::local::<ProduceService>(), Cell::new(spent_ns));
             let finishing = batch.finish(&service, &timer);
-            let entries = if origin.is_timed {
+            let finished = if origin.is_timed {
                 timed(finishing, |time_ns| spent_ns.set(spent_ns.get() + time_ns)).await
             } else {
                 finishing.await
             };
             let deliver =
-                move || mailbox::local::<ProduceService>().deliver(origin.batch_id, entries, spent_ns.get());
+                move || mailbox::local::<ProduceService>().deliver(origin.batch_id, finished, spent_ns.get());
             host().send(origin.core, Box::new(deliver));
             let mut idle = service.responders.idle.borrow_mut();
             if idle.len() == IDLE_MAX {

@@ -31,6 +31,7 @@ pub(crate) async fn collect_metrics(shard: Rc<Shard>) -> Snapshot {
     let log_dir = |it: &Rc<LogDir>| log_dir_metrics(it, shard.context.config.reserve_bytes);
     shard.context.metrics.snapshot(CoreState {
         load: host().load(),
+        stalls: shard.context.recorder.metrics(),
         connections: shard.connections.len(),
         fetches_waiting: shard.fetch.waiting(),
         offline_partitions: shard.context.offline_partitions(),

@@ -68,6 +68,7 @@ pub(crate) async fn start(shard: &Rc<Shard>) {
 
 /// Starts the tasks that a controller-only node needs too.
 pub(crate) fn start_without_broker(shard: &Rc<Shard>) {
+    reactor::stalls::observe(|stall| super::current_shard().context.recorder.record_stall(stall));
     every(shard, watched_disk::TICK, check_deadlines);
     every(shard, IDLE_CHECK_INTERVAL, async |it| it.connections.close_expired());
     every(shard, STALL_CHECK_INTERVAL, async |it| it.connections.close_stalled());
@@ -174,6 +175,7 @@ fn warn_of_weakened_settings(context: &CoreContext) {
     }
 }
 
+#[track_caller]
 fn every(shard: &Rc<Shard>, period: Duration, task: impl AsyncFn(&Shard) + 'static) {
     let shard = shard.clone();
     let repeating = async move {

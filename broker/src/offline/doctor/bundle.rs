@@ -92,7 +92,8 @@ fn broker_document(broker: &BrokerState, local: &Settings) -> Value {
         json!(settings.iter().map(disclose).collect::<Settings>())
     });
     let activity = or_missing(broker.activity.clone());
-    json!({ "id": broker.id, "settings": or_missing(settings), "activity": activity })
+    let slow = or_missing(broker.slow_requests.clone());
+    json!({ "id": broker.id, "settings": or_missing(settings), "activity": activity, "slow_requests": slow })
 }
 
 /// Returns the texts that may come from a broker's config providers, and may appear outside its settings.

@@ -63,6 +63,14 @@ async function cores(tab, { admin }) {
     await becomes(async () => (await tab.column('Where a write’s time goes', 'Fsync'))[0], /^[\d.]+ [µm]?s$/);
   });
 
+  await check('Cores explains the slowest Produce requests', async () => {
+    await tab.link('Produce').click();
+    await becomes(async () => [...new Set(await tab.column('Slowest requests', 'API'))], ['Produce']);
+    await tab.page.locator('td.cause a').first().click();
+    await becomes(() => tab.text('.request-details'), /Client:.*127\.0\.0\.1.*Stages:.*[\d.]+ [µm]?s/s);
+    await tab.link('Cores').click();
+  });
+
   await check('a core’s tile shows only that core, and has an address', async () => {
     const {
       topics: [{ partitions }],

@@ -463,6 +463,7 @@ fn admin_probes() -> Vec<Probe> {
         probe::<_, AlterUserScramCredentialsResponse>(0, password),
         probe::<_, DescribeActivityResponse>(0, activity),
         probe::<_, DescribeTieringResponse>(0, |_| DescribeTieringRequest { topics: None }),
+        probe::<_, DescribeSlowRequestsResponse>(0, |_| DescribeSlowRequestsRequest::default()),
         probe::<_, DescribeQuorumResponse>(0, |_| DescribeQuorumRequest::default()),
         probe::<_, UpdateFeaturesResponse>(1, features),
         probe::<_, DescribeClusterResponse>(0, cluster),

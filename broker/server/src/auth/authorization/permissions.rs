@@ -147,6 +147,8 @@ pub(crate) const REQUIRED_PERMISSIONS: &[(ApiKey, Operation, ResourceType)] = &[
     // For each topic; and for the text of errors.
     (ApiKey::DescribeTiering, Describe, Topic),
     (ApiKey::DescribeTiering, DescribeConfigs, Cluster),
+    (ApiKey::DescribeSlowRequests, Describe, Cluster),
+    (ApiKey::DescribeSlowRequests, Describe, Topic),
     // On `_schemas/<subject>`, or on `_schemas` for global operations.
     (ApiKey::SchemaRegistry, Read, Topic),
     (ApiKey::SchemaRegistry, Write, Topic),

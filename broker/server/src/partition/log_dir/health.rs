@@ -11,6 +11,7 @@ use storage::log::Log;
 use tokio::sync::Mutex;
 
 use super::watched_disk::{DiskWatch, Operation, Stall};
+use crate::flight_recorder::events::Events;
 use crate::placement::PartitionId;
 
 /// The minimum time between two log lines about a resource shortage.
@@ -26,6 +27,7 @@ const PROBE_FILE: &str = ".millstream_trial";
 
 pub(crate) struct DiskHealth {
     watch: Rc<DiskWatch>,
+    pub(crate) slow_writes: Events,
     condition: Cell<Condition>,
     /// This core has an operation that is past its deadline.
     is_overdue: Cell<bool>,
@@ -60,6 +62,7 @@ impl DiskHealth {
     pub(super) fn new(watch: Rc<DiskWatch>) -> Self {
         Self {
             watch,
+            slow_writes: Events::default(),
             condition: Cell::new(Condition::Working),
             is_overdue: Cell::new(false),
             stalled_bytes: Cell::new(None),

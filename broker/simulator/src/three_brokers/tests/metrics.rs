@@ -2,6 +2,7 @@
 
 mod controllers;
 mod coordinators;
+mod flight_recorder;
 mod logs;
 mod many_cores;
 

@@ -113,6 +113,8 @@ pub(crate) const MESSAGES: &[Codec] = &[
     codec::<DescribeQuorumResponse>(),
     codec::<DescribeShareGroupOffsetsRequest>(),
     codec::<DescribeShareGroupOffsetsResponse>(),
+    codec::<DescribeSlowRequestsRequest>(),
+    codec::<DescribeSlowRequestsResponse>(),
     codec::<DescribeTieringRequest>(),
     codec::<DescribeTieringResponse>(),
     codec::<DescribeTopicPartitionsRequest>(),

@@ -1,0 +1,100 @@
+//! A core's slowest recent requests and longest stalls, in fixed memory. See docs/latency.md.
+//!
+//! A request only carries timestamps. If it turns out to be among the slowest of its period, `net/recording.rs`
+//! divides its time into stages. Its cause is worked out when somebody asks (`diagnosis.rs`).
+
+use std::cell::{Cell, RefCell};
+use std::ops::Range;
+use std::sync::Arc;
+
+use reactor::log_limit::CauseLimit;
+use reactor::stalls::Stall;
+
+use crate::metrics::state::StallMetrics;
+
+pub(crate) mod diagnosis;
+pub(crate) mod events;
+pub(crate) mod request;
+mod slowest;
+
+use events::{Event, EventKind, Events};
+use request::{Category, SlowRequest};
+use slowest::Slowest;
+
+/// A core has caught up with its sockets this long after a stall.
+const AFTER_STALL_NS: u64 = 1_000_000;
+
+#[derive(Default)]
+pub(crate) struct FlightRecorder {
+    /// By category.
+    requests: [Slowest<Arc<SlowRequest>>; 4],
+    stalls: Events,
+    /// The start and the end of the last stall, with those directly before it.
+    last_stall_ns: Cell<(u64, u64)>,
+    metrics: RefCell<StallMetrics>,
+    warning_ns: u64,
+    warnings: CauseLimit,
+}
+
+impl FlightRecorder {
+    pub(crate) fn new(stall_warning_us: u64) -> Self {
+        Self { warning_ns: stall_warning_us.saturating_mul(1000), ..Self::default() }
+    }
+
+    /// A request that was read at `read_ns` is kept only if it takes longer than this. The value never falls.
+    pub(crate) fn threshold_ns(&self, category: Category, read_ns: u64) -> u64 {
+        self.requests[category as usize].threshold_ns(read_ns)
+    }
+
+    pub(crate) fn record_request(&self, request: SlowRequest, read_ns: u64) {
+        self.requests[request.category() as usize].insert(
+            read_ns,
+            request.timeline.total_ns(),
+            request.into(),
+        );
+    }
+
+    pub(crate) fn record_stall(&self, stall: Stall) {
+        let time = stall.started_ns..stall.started_ns + stall.duration_ns;
+        self.last_stall_ns.set((self.unresponsive_since_ns(time.start), time.end));
+        self.metrics.borrow_mut().record(stall);
+        if stall.cpu_ns >= self.warning_ns
+            && let Some(suppressed) = self.warnings.admit(stall.work.to_string(), time.end)
+        {
+            let (core, duration_us, cpu_us) =
+                (reactor::host().core(), stall.duration_ns / 1000, stall.cpu_ns / 1000);
+            tracing::warn!(
+                core,
+                work = stall.work.to_string(),
+                duration_us,
+                cpu_us,
+                suppressed,
+                "core stalled"
+            );
+        }
+        let kind = if stall.is_descheduled() { EventKind::Descheduled } else { EventKind::Stall };
+        self.stalls.record(kind, time, || stall.work.to_string());
+    }
+
+    /// The start of a stall that has only just ended, and otherwise `now_ns`.
+    pub(crate) fn unresponsive_since_ns(&self, now_ns: u64) -> u64 {
+        let (started_ns, ended_ns) = self.last_stall_ns.get();
+        if ended_ns > 0 && now_ns < ended_ns + AFTER_STALL_NS { started_ns.min(now_ns) } else { now_ns }
+    }
+
+    pub(crate) fn requests(&self, now_ns: u64) -> Vec<Arc<SlowRequest>> {
+        self.requests.iter().flat_map(|it| it.select(now_ns, |_| true)).collect()
+    }
+
+    pub(crate) fn stalls_during(&self, times: &[Range<u64>], now_ns: u64) -> Vec<Event> {
+        self.stalls.during(times, now_ns)
+    }
+
+    pub(crate) fn metrics(&self) -> StallMetrics {
+        self.metrics.borrow().clone()
+    }
+}
+
+fn overlap_ns(a: &Range<u64>, b: &Range<u64>) -> u64 {
+    a.end.min(b.end).saturating_sub(a.start.max(b.start))
+}

@@ -1,0 +1,76 @@
+//! Follows what a batch waits for, and describes that to the flight recorder if the batch was slow.
+
+use reactor::host;
+
+use super::ProduceService;
+use super::batch::ProduceParams;
+use crate::flight_recorder::request::{AppendTrace, Stage};
+use crate::placement::PartitionId;
+
+#[derive(Default)]
+pub(super) struct Tracer {
+    /// When the batch reached this core.
+    arrived_ns: u64,
+    slow_from_ns: u64,
+    acks_all: bool,
+    /// The last append that the batch had to wait for, or else its first.
+    awaited: Option<Awaited>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Awaited {
+    pub(super) id: PartitionId,
+    /// Its offset and the time at which it entered the log, unless it is still queued.
+    pub(super) appended: Option<(i64, u64)>,
+}
+
+impl Tracer {
+    pub(super) fn new(params: &ProduceParams) -> Self {
+        let arrived_ns = params.started_ns + params.transit.hop_ns;
+        Self { arrived_ns, slow_from_ns: params.slow_from_ns, acks_all: params.acks_all, awaited: None }
+    }
+
+    pub(super) fn set_awaited(&mut self, awaited: Awaited) {
+        self.awaited = Some(awaited);
+    }
+
+    pub(super) fn finish(&self, service: &ProduceService) -> Option<Box<AppendTrace>> {
+        let now_ns = host().now_ns();
+        if now_ns < self.slow_from_ns { None } else { self.trace(service, now_ns) }
+    }
+
+    #[cold]
+    fn trace(&self, service: &ProduceService, now_ns: u64) -> Option<Box<AppendTrace>> {
+        let (Awaited { id, appended }, context) = (self.awaited?, &service.context);
+        let partition = service.partitions.existing(id)?;
+        let (progress, log_dir, image) = (partition.progress(), partition.log_dir(), context.image.borrow());
+        let (offset, appended_ns) = appended.unwrap_or((i64::MAX, now_ns));
+        let flush = progress.flush_of(offset, appended_ns, now_ns);
+        let replicas = image.topics.by_id(id.topic)?.partition(id.index)?.replicas.iter();
+        let followers =
+            replicas.filter(|it| self.acks_all && appended.is_some() && **it != context.config.node_id);
+        let followers: Vec<_> =
+            followers.map(|it| (*it, progress.follower_time(*it, offset, appended_ns))).collect();
+        let last_stage =
+            if followers.is_empty() { (Stage::Queue, flush.end) } else { (Stage::Replication, now_ns) };
+        Some(Box::new(AppendTrace {
+            id,
+            core: context.core,
+            commit_log_core: log_dir
+                .commit_logs
+                .current()
+                .and_then(|it| it.shared_host())
+                .map(|it| it as usize),
+            log_dir: log_dir.location.path.clone(),
+            follows_roll: progress.has_rolled_since(appended_ns),
+            stages: [
+                (Stage::OtherCore, self.arrived_ns),
+                (Stage::Append, appended_ns),
+                (Stage::CommitLog, flush.start),
+                (Stage::Device, flush.end),
+                last_stage,
+            ],
+            followers,
+        }))
+    }
+}

@@ -1,0 +1,43 @@
+//! The causes that only a real kernel has, through `millstream top`. The simulator checks the others.
+
+use std::process::Command;
+use std::thread::sleep;
+use std::time::Duration;
+
+use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
+use serde_json::Value;
+use test_support::wire::Wire;
+
+use crate::support::polling::wait_until;
+use crate::support::server::Server;
+
+fn slowest(broker: &Server, api: &str) -> Value {
+    let printed = broker.stdout_of(&["top", "slow", "--api", api, "--json"], "");
+    serde_json::from_str::<Value>(&printed).unwrap()["requests"][0].take()
+}
+
+#[test]
+fn a_request_to_a_stopped_process_is_blamed_on_the_missing_cpu() {
+    if let Err(obstacle) = reactor::probe::io_uring(1) {
+        return println!("skipped: the portable reactor does not time its wakeups: {obstacle}");
+    }
+    let broker = Server::start("recorder-stopped", &["--shards", "1"]);
+    let mut wire = Wire::connect(broker.address());
+    let signal = |name: &str| {
+        assert!(Command::new("kill").args([name, &broker.pid().to_string()]).status().unwrap().success())
+    };
+    // On a busy machine, the broker may read the request before it stops, or too long after.
+    wait_until(Duration::from_secs(60), "a slow request", || {
+        wire.call::<_, ApiVersionsResponse>(0, &ApiVersionsRequest::default());
+        signal("-STOP");
+        std::thread::scope(|scope| {
+            scope.spawn(|| wire.call::<_, ApiVersionsResponse>(0, &ApiVersionsRequest::default()));
+            sleep(Duration::from_millis(1600));
+            signal("-CONT");
+        });
+        slowest(&broker, "apiversions")["duration_us"].as_i64() > Some(1_000_000)
+    });
+    assert_eq!(slowest(&broker, "ApiVersions")["cause_kind"], "descheduled");
+    assert!(broker.stdout_of(&["top", "slow", "--once"], "").contains("core 0 was off its CPU for"));
+    assert_eq!(slowest(&broker, "Produce"), Value::Null);
+}
