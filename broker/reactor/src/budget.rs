@@ -3,7 +3,7 @@
 
 use crate::host::host;
 
-/// How long a task may hold its core. The rest of [`crate::stalls::STALL_NS`] is for the step that exceeds it.
+/// How long a task may hold its core. The rest of [`crate::stalls::STALL_NS`] is for its last step.
 pub const BUDGET_NS: u64 = 200_000;
 
 /// Whether the running task should yield. Reads the clock.

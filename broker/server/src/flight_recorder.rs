@@ -1,7 +1,7 @@
 //! A core's slowest recent requests and longest stalls, in fixed memory. See docs/latency.md.
 //!
-//! A request only carries timestamps. If it turns out to be among the slowest of its period, `net/recording.rs`
-//! divides its time into stages. Its cause is worked out when somebody asks (`diagnosis.rs`).
+//! A request only carries timestamps. If it is among the slowest of its period, `net/recording.rs`
+//! divides its time into stages. Its cause is worked out on demand (`diagnosis.rs`).
 
 use std::cell::{Cell, RefCell};
 use std::ops::Range;

@@ -66,7 +66,7 @@ impl Yields {
         self.waiting.get() > 0
     }
 
-    /// Charges a poll to the class as which its task has resumed, if it has. The debt is limited, so that time
+    /// Charges a poll to the class as which its task has resumed, if any. The debt is limited, so that time
     /// which no other task wanted is soon forgiven.
     pub(super) fn charge(&self, duration_ns: u64) {
         if let Some(class) = self.resumed.take() {

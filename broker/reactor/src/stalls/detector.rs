@@ -89,7 +89,7 @@ impl StallDetector {
     }
 }
 
-/// The time that this thread has been runnable without a CPU. It stands still if the kernel does not tell.
+/// The time that this thread has been runnable without a CPU. It stands still if the kernel lacks it.
 #[derive(Default)]
 struct RunQueueClock {
     schedstat: OnceCell<Option<File>>,

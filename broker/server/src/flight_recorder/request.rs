@@ -76,7 +76,7 @@ pub(crate) enum Stage {
     Throttle,
 }
 
-/// Consecutive spans of time. A wait that the request asked for is a gap between two.
+/// Consecutive spans of time. A wait that the client requested is a gap between two.
 #[derive(Debug)]
 pub(crate) struct Timeline {
     spans: Vec<(Stage, Range<u64>)>,

@@ -28,14 +28,14 @@ pub(super) async fn write(conn: &dyn Conn, mut parts: &mut [Bytes], is_consumer:
     Ok(())
 }
 
-/// Shortens the last part of the first piece. Returns its index, and what was cut off.
+/// Shortens the last part of the first piece. Returns its index, and its remainder.
 fn split_piece(parts: &mut [Bytes]) -> (usize, Bytes) {
-    let mut room = PIECE_BYTES;
+    let mut capacity = PIECE_BYTES;
     for (index, part) in parts.iter_mut().enumerate() {
-        if part.len() >= room {
-            return (index, part.split_off(room));
+        if part.len() >= capacity {
+            return (index, part.split_off(capacity));
         }
-        room -= part.len();
+        capacity -= part.len();
     }
     (parts.len() - 1, Bytes::new())
 }

@@ -4,10 +4,13 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use reactor::host;
-use storage::log::Log;
+use reactor::stalls::STALL_NS;
+use storage::log::{Flushed, Log};
 
 use super::Partition;
+use super::log_dir::LogDir;
 use super::progress::Progress;
+use crate::flight_recorder::events::EventKind;
 use crate::metrics::recent::{PartitionCounts, Slot};
 use crate::metrics::topics::TopicCounters;
 
@@ -44,6 +47,20 @@ struct TimedAppend {
 impl PartitionMeter {
     pub(super) fn new(topic: Rc<TopicCounters>) -> Self {
         Self { topic, progress: Progress::default(), slot: Cell::default(), timed: RefCell::default() }
+    }
+
+    pub(super) fn start_flush(&self) {
+        self.progress.start_flush(host().now_ns());
+    }
+
+    pub(super) fn end_flush(&self, log: &Log, log_dir: &LogDir, flushed: Flushed, now_ns: u64) {
+        let time = self.progress.end_flush(log.durable_offset(), now_ns);
+        log_dir.metrics.flushed(flushed, time.end - time.start);
+        if time.end - time.start > STALL_NS {
+            let is_roll = self.progress.check_roll(log.active_base_offset());
+            let kind = if is_roll { EventKind::SegmentRoll } else { EventKind::SlowWrite };
+            log_dir.health.slow_writes.record(kind, time, || log_dir.location.path.display().to_string());
+        }
     }
 }
 

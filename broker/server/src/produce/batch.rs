@@ -79,8 +79,9 @@ impl Batch {
         waits.extend(
             entries.iter_mut().map(|it| append(service, it.id, std::mem::take(&mut it.records), params)),
         );
-        let mut batch =
-            Self { entries, waits, next: 0, deadline_ns: params.deadline_ns, tracer: Tracer::new(params) };
+        let tracer =
+            Tracer::new(params.started_ns + params.transit.hop_ns, params.slow_from_ns, params.acks_all);
+        let mut batch = Self { entries, waits, next: 0, deadline_ns: params.deadline_ns, tracer };
         batch.trace_next();
         batch
     }

@@ -3,7 +3,6 @@
 use reactor::host;
 
 use super::ProduceService;
-use super::batch::ProduceParams;
 use crate::flight_recorder::request::{AppendTrace, Stage};
 use crate::placement::PartitionId;
 
@@ -25,9 +24,8 @@ pub(super) struct Awaited {
 }
 
 impl Tracer {
-    pub(super) fn new(params: &ProduceParams) -> Self {
-        let arrived_ns = params.started_ns + params.transit.hop_ns;
-        Self { arrived_ns, slow_from_ns: params.slow_from_ns, acks_all: params.acks_all, awaited: None }
+    pub(super) fn new(arrived_ns: u64, slow_from_ns: u64, acks_all: bool) -> Self {
+        Self { arrived_ns, slow_from_ns, acks_all, awaited: None }
     }
 
     pub(super) fn set_awaited(&mut self, awaited: Awaited) {

@@ -56,7 +56,7 @@ impl Recorded {
         response.requests
     }
 
-    /// Stops core 0 while requests arrive, and tells it so, as the runtime would.
+    /// Stops core 0 while requests arrive, and reports that, as the runtime would.
     fn hold_core(&self, cpu_ns: Option<u64>) {
         self.produce(request_to(TOPIC, &[0, 1]), (100, 2));
         self.0.0.world.run_for(DELAY);
@@ -86,7 +86,7 @@ fn stage_us(request: &DescribedSlowRequest, name: &str) -> f64 {
 }
 
 #[test]
-fn a_slow_device_and_the_wait_for_an_earlier_write_are_told_apart() {
+fn a_slow_device_and_the_wait_for_an_earlier_write_are_distinguished() {
     let run = Recorded::new(&[]);
     for partition in 0..2 {
         let slowest = run.slowest(ApiKey::Produce, || {
@@ -135,7 +135,7 @@ fn a_slow_or_lost_follower_is_named() {
 }
 
 #[test]
-fn a_stall_is_named_counted_and_told_from_a_descheduled_thread() {
+fn a_stall_is_named_counted_and_distinguished_from_a_descheduled_thread() {
     let run = Recorded::new(&[]);
     let lines = followers::logged(|| {
         for (cpu_ns, kind, cause) in [
