@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
 use config::{Config, GatewayKind};
-use reactor::runtime::{Main, start_inspected};
+use reactor::runtime::{Main, start_with};
 use reactor::{Handle, Plan};
 use server::ServerError;
 use server::startup::{Launch, Progress};
@@ -32,7 +32,11 @@ use preflight::Preflight;
 /// Runs the broker until it is stopped.
 fn run(mut config: Config) -> Result<(), ServerError> {
     signals::survive_incidental_signals()?;
-    let Preflight { keys, host: inspected, dirs } = preflight::before_start(&mut config)?;
+    let Preflight { keys, host: inspected, options, dirs } = preflight::before_start(&mut config)?;
+    // Order: before any thread is started, so that all but the cores inherit these CPUs.
+    if let Err(error) = options.affinity.bind_helper() {
+        tracing::warn!("{error}");
+    }
     let config = Arc::new(config);
     let (dirs, locks) = dirs.prepare(&config)?;
     let data_dirs: Vec<PathBuf> = dirs.found.iter().map(|dir| PathBuf::from(&dir.path)).collect();
@@ -43,9 +47,8 @@ fn run(mut config: Config) -> Result<(), ServerError> {
     // accept clients.
     let cores = Arc::new(OnceLock::new());
     signals::stop_on_signal(cores.clone(), launch.clone(), config.shutdown_timeout())?;
-    // The transfer threads start from the main thread, which is not pinned.
     let service = object_store::start(&config, &metadata_dir)?;
-    let runtime = start_inspected(plan, inspected, core_main(launch, service, cores.clone()))?;
+    let runtime = start_with(plan, inspected, options, core_main(launch, service, cores.clone()))?;
     cores.get_or_init(|| runtime.handle());
     let mut early_control = None;
     let listening = loop {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use reactor::topology::parse_cpu_list;
 use reactor::{CorePlan, Pin, Shares};
 use storage::commit_log::Limits;
 
@@ -22,11 +23,26 @@ pub(crate) fn planned_cores(
 ) -> Vec<Core> {
     let count = or_record(core_count(values, own.len(), cpus).map(Some), problems);
     let cores = count.map(|count| plan_cores(values, own, count)).unwrap_or_default();
+    problems.extend(helper_cpus(values, &cores).err());
     // Skip this check after an error, or it would report listeners that merely failed to parse as missing.
     if problems.is_empty() {
         problems.extend(check_core_nodes(values, listeners, cores.len()).err());
     }
     cores
+}
+
+/// Empty if the setting is absent.
+pub(crate) fn helper_cpus(values: &Values, cores: &[Core]) -> Result<Vec<usize>, Problem> {
+    let text = values.get(HELPER_CPUS).join(",");
+    let Some(cpus) = parse_cpu_list(&text) else {
+        return Err(values.problem(HELPER_CPUS, format!("`{text}` is not a list of CPUs, such as `0-1,16`")));
+    };
+    match cores.iter().position(|core| core.plan.cpu.is_some_and(|cpu| cpus.contains(&cpu))) {
+        Some(core) => {
+            Err(values.problem(HELPER_CPUS, format!("`helper_cpus` includes the `cpu` of core {core}")))
+        }
+        None => Ok(cpus),
+    }
 }
 
 pub(crate) fn count_source(values: &Values, tables: usize) -> CoreCountSource {
@@ -116,7 +132,14 @@ fn plan_cores(values: &Values, cores: &[Values], count: usize) -> Vec<Core> {
             let is_default = |key| own.given(key).or(values.given(key)).is_none();
             let is_commit_log_elastic = is_default(COMMIT_LOG_BYTES) && is_default(UNWRITTEN_BYTES);
             let tail_cache_bytes = size(TAIL_CACHE_BYTES);
-            Core { plan, tail_cache_bytes, commit_log, is_commit_log_elastic, values: own.clone() }
+            Core {
+                plan,
+                napi_busy_poll_us: size(NAPI_BUSY_POLL_US) as u32,
+                tail_cache_bytes,
+                commit_log,
+                is_commit_log_elastic,
+                values: own.clone(),
+            }
         })
         .collect()
 }

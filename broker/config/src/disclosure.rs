@@ -22,8 +22,8 @@ pub struct Disclosed {
 /// The settings with free text that holds no credentials. URLs, commands and mapping rules may.
 const PLAIN_TEXT: &str = "advertised.listeners authorizer.class.name broker.rack cluster_id compression.type \
     config.providers controller.listener.names controller.quorum.bootstrap.servers controller.quorum.voters \
-    cordoned.log.dirs cores early.start.listeners http_listen inter.broker.listener.name listener \
-    listener.security.protocol.map listeners log.dir log.dirs metadata.log.dir partitions \
+    cordoned.log.dirs cores early.start.listeners helper_cpus http_listen inter.broker.listener.name \
+    listener listener.security.protocol.map listeners log.dir log.dirs metadata.log.dir partitions \
     sasl.enabled.mechanisms sasl.mechanism.controller.protocol sasl.mechanism.inter.broker.protocol \
     security.inter.broker.protocol ssl.cipher.suites ssl.client.auth ssl.enabled.protocols \
     ssl.endpoint.identification.algorithm ssl.keystore.type ssl.protocol ssl.truststore.type \

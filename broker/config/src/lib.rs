@@ -104,6 +104,8 @@ pub struct Config {
     pub gateways: Vec<Gateway>,
     pub console: console::Console,
     pub cores: Vec<Core>,
+    /// The CPUs for threads other than the cores; empty if not set. A start puts those in effect here.
+    pub helper_cpus: Vec<usize>,
     pub core_count_source: CoreCountSource,
     pub pins: pins::Pins,
     /// The load, as a fraction of a core, from which a core gives up partitions. `None` disables balancing.
@@ -141,6 +143,8 @@ pub struct Config {
 #[derive(Clone, Debug)]
 pub struct Core {
     pub plan: CorePlan,
+    /// A start sets this to zero if the host cannot poll.
+    pub napi_busy_poll_us: u32,
     pub tail_cache_bytes: usize,
     pub commit_log: storage::commit_log::Limits,
     /// Neither `commit_log_bytes` nor `unwritten_bytes` is configured, so both rise with the number of logs.
@@ -356,6 +360,7 @@ fn build(layers: Layers, parts: Parts, sources: &Sources<'_>) -> Config {
         http: parts.http,
         gateways: parts.gateways,
         console,
+        helper_cpus: cores::helper_cpus(&values, &cores).unwrap_or_default(),
         cores,
         core_count_source: cores::count_source(&values, tables.len()),
         pins,

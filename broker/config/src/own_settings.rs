@@ -37,6 +37,9 @@ table! {
          of its CPUs.") => PINNING: Pin, pinning;
     node("cores", String, Text("auto"), Any, High, Honoured,
         "Number of cores if there is no `[[core]]` table; `auto` uses all CPUs available to this process.") => CORES: String;
+    node("helper_cpus", List, Null, Elements { may_be_empty: false }, Medium, Honoured,
+        "The CPUs for all threads other than pinned cores, such as `0-1,16-17`. By default, those of the \
+         affinity mask that have no core, preferably neither isolated nor SMT siblings of a core.") => HELPER_CPUS: Vec<String>;
     node("core_nodes", Boolean, Text("false"), Any, Medium, Honoured,
         "Whether each core is advertised as a cluster node to clients that connect to a per-core \
          `listener`, so that they send each request to the core that owns its partition. Every core then \
@@ -162,6 +165,9 @@ table! {
     core("spin_us", Int, Text("0"), AtLeast(0), Medium, Honoured,
         "How long an idle core busy-polls before it sleeps. Polling avoids a wakeup, which saves tens of \
          microseconds, but keeps the CPU busy; use it only on dedicated CPUs.") => SPIN_US: usize;
+    core("napi_busy_poll_us", Int, Text("0"), Between(0, 10_000), Low, Honoured,
+        "How long an idle core polls the network card's receive queues before it sleeps, instead of waiting \
+         for an interrupt. Needs io_uring and Linux 6.9; use it only on dedicated CPUs.") => NAPI_BUSY_POLL_US: usize;
     only_core("cpu", Int, Null, AtLeast(0), Medium, Honoured,
         "The CPU that this core is pinned to, if pinning is enabled.") => CPU: Option<usize>;
     only_core("listener", String, Null, Any, Medium, Honoured,

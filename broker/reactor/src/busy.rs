@@ -17,6 +17,8 @@ pub(crate) struct BusyClock {
     spun_ns: Cell<u64>,
     slept_ns: Cell<u64>,
     last: Cell<Reading>,
+    /// With NAPI busy polling, the thread also uses CPU time while it counts as asleep.
+    polls_in_kernel: bool,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -27,6 +29,10 @@ struct Reading {
 }
 
 impl BusyClock {
+    pub(crate) fn new(polls_in_kernel: bool) -> Self {
+        Self { polls_in_kernel, ..Self::default() }
+    }
+
     pub(crate) fn add_spin(&self, time_ns: u64) {
         self.spun_ns.set(self.spun_ns.get() + time_ns);
     }
@@ -41,7 +47,8 @@ impl BusyClock {
         let last = self.last.get();
         let awake_ns = (now_ns - last.now_ns).saturating_sub(self.slept_ns.take()).max(1);
         let spin_share = (self.spun_ns.take() as f64 / awake_ns as f64).min(1.0);
-        let busy_ns = last.busy_ns + ((cpu_ns - last.cpu_ns) as f64 * (1.0 - spin_share)) as u64;
+        let used_ns = (cpu_ns - last.cpu_ns).min(if self.polls_in_kernel { awake_ns } else { u64::MAX });
+        let busy_ns = last.busy_ns + (used_ns as f64 * (1.0 - spin_share)) as u64;
         self.last.set(Reading { now_ns, cpu_ns, busy_ns });
         busy_ns
     }
@@ -61,5 +68,8 @@ mod tests {
         assert_eq!(clock.read(2000, 1100), 500, "with a CPU of its own");
         clock.add_spin(750);
         assert_eq!(clock.read(3000, 1500), 600, "with 40 % of a CPU");
+        let clock = BusyClock::new(true);
+        clock.add_sleep(700);
+        assert_eq!(clock.read(1000, 950), 300, "with polling in the kernel");
     }
 }

@@ -6,6 +6,7 @@
 //! either.
 #![allow(clippy::disallowed_methods, reason = "this crate provides time, threads, files and sockets")]
 
+mod affinity;
 mod blocking;
 pub mod budget;
 mod busy;
@@ -20,6 +21,7 @@ pub mod host;
 mod limits;
 pub mod log_limit;
 mod mailbox;
+pub mod network_card;
 pub mod offload;
 mod plan;
 mod pool;
@@ -31,7 +33,9 @@ mod socket;
 pub mod stalls;
 mod sys;
 pub mod timeout;
+pub mod topology;
 
+pub use affinity::Affinity;
 pub use bytes_pool::BytesPool;
 pub use compat::root::*;
 pub use host::{Conn, Host, Job, Listener, Load, Socket, Stream, host};

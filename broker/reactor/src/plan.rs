@@ -3,6 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::affinity::Affinity;
+
 /// The configuration of a runtime.
 #[derive(Clone, Debug)]
 pub struct Plan {
@@ -18,6 +20,30 @@ impl Plan {
     /// A plan for `cores` identical cores, with kind and pinning chosen automatically.
     pub fn new(cores: usize, data_dirs: Vec<PathBuf>) -> Self {
         Self { kind: Kind::Auto, cores: vec![CorePlan::default(); cores], data_dirs, pin: Pin::Auto }
+    }
+
+    pub(crate) fn cpus(&self) -> Vec<Option<usize>> {
+        self.cores.iter().map(|core| core.cpu).collect()
+    }
+}
+
+/// Further settings of a runtime, which depend on what the host offers.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Options {
+    /// The result of [`crate::runtime::plan_affinity`].
+    pub affinity: Affinity,
+    /// How long each core polls its sockets' receive queues before it sleeps, in µs. Zero if absent.
+    pub napi_busy_poll_us: Vec<u32>,
+}
+
+impl Options {
+    pub fn new(affinity: Affinity) -> Self {
+        Self { affinity, napi_busy_poll_us: Vec::new() }
+    }
+
+    pub(crate) fn napi_us(&self, core: usize) -> Option<u32> {
+        self.napi_busy_poll_us.get(core).copied().filter(|micros| *micros > 0)
     }
 }
 

@@ -13,10 +13,10 @@ use std::thread;
 use std::time::Duration;
 
 use rustix::process::setpriority_process;
-use rustix::thread::{CpuSet, sched_setaffinity};
 
 use crate::host::Job;
 use crate::mailbox::Mailbox;
+use crate::{affinity, sys};
 
 #[derive(Clone)]
 pub(crate) struct Pool {
@@ -161,14 +161,19 @@ impl Pool {
         let thread = thread::Builder::new().name(shared.name.into());
         let started = thread.spawn(move || {
             // If setting the affinity fails, for example in a sandbox, only performance suffers.
-            let _ = set_affinity(&shared.cpus);
+            let _ = affinity::bind(&shared.cpus);
             if shared.is_nice {
                 // On Linux the nice value applies to this thread only.
                 let _ = setpriority_process(None, NICEST);
             }
             shared.serve();
-        });
-        started.map(drop)
+        })?;
+        // A thread that a core starts is queued on that core's CPU, and would need a time slice to leave it.
+        // It has not exited: the caller holds the lock, or it is the permanent thread.
+        if !self.shared.cpus.is_empty() {
+            sys::move_thread(&started, &self.shared.cpus);
+        }
+        Ok(())
     }
 }
 
@@ -194,16 +199,6 @@ impl Shared {
             }
         }
     }
-}
-
-/// Sets the current thread's CPU affinity.
-fn set_affinity(cpus: &[usize]) -> io::Result<()> {
-    if cpus.is_empty() {
-        return Ok(());
-    }
-    let mut mask = CpuSet::new();
-    cpus.iter().for_each(|cpu| mask.set(*cpu));
-    Ok(sched_setaffinity(None, &mask)?)
 }
 
 struct Slot<T> {

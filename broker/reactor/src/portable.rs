@@ -11,7 +11,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustix::thread::{CpuSet, sched_setaffinity};
 use storage::disk::{Class, Disk, LocalFuture};
 use tokio::net::TcpStream;
 use tokio::runtime::{Builder, Runtime};
@@ -19,6 +18,7 @@ use tokio::sync::Notify;
 use tokio::task::{LocalSet, spawn_local, yield_now};
 
 use self::conn::{EpollConn, EpollListener};
+use crate::affinity;
 use crate::blocking::BlockingDisk;
 use crate::clock;
 use crate::core_context::{CoreContext, GuardedTask};
@@ -72,11 +72,7 @@ pub(crate) fn run(
 }
 
 fn set_up(ctx: &CoreContext) -> io::Result<Runtime> {
-    if let Some(cpu) = ctx.cpu {
-        let mut set = CpuSet::new();
-        set.set(cpu);
-        sched_setaffinity(None, &set)?;
-    }
+    affinity::bind(ctx.cpu.as_slice())?;
     Builder::new_current_thread().enable_io().enable_time().build()
 }
 

@@ -41,13 +41,14 @@ use self::tasks::{CountedTask, RunnableCount};
 use self::timers::Timers;
 use self::wakeups::DeferredWakeups;
 use self::yields::Yields;
+use crate::affinity;
 use crate::blocking::BlockingDisk;
 use crate::busy::{BusyClock, thread_cpu_ns};
 use crate::clock;
 use crate::core_context::{CoreContext, GuardedTask};
 use crate::host::{Conn, Host, Job, Listener, Load, Socket, clear_host, set_host};
 use crate::mailbox::{Mailbox, Wakeup};
-use crate::plan::{Hardware, Kind, Layout};
+use crate::plan::{Hardware, Kind, Layout, Options};
 use crate::pool::Priority;
 use crate::socket;
 use crate::stalls::Work;
@@ -83,10 +84,11 @@ pub(crate) fn probe_sleep() -> io::Result<Option<&'static str>> {
 pub(crate) fn run(
     ctx: CoreContext,
     eventfd: OwnedFd,
+    options: &Options,
     main: &dyn Fn() -> LocalFuture<'static, ()>,
     ready: &dyn Fn(io::Result<()>) -> bool,
 ) {
-    let (executor, driver) = match set_up(&ctx, eventfd) {
+    let (executor, driver) = match set_up(&ctx, eventfd, options) {
         Ok(parts) => parts,
         Err(error) => {
             ready(Err(error));
@@ -99,7 +101,7 @@ pub(crate) fn run(
     let ctx = Rc::new(ctx);
     let _panic_guard = ctx.panic_guard();
     executor.run(async {
-        let ring = Rc::new(RingHost::new(ctx.clone(), driver.clone()));
+        let ring = Rc::new(RingHost::new(ctx.clone(), driver.clone(), options));
         set_host(ring.clone());
         ring.spawn_into(ring.queues.append, ctx.main(main()));
         let queue = ring.queues.append;
@@ -118,13 +120,18 @@ pub(crate) fn run(
     }
 }
 
-fn set_up(ctx: &CoreContext, wakeup: OwnedFd) -> io::Result<(LocalExecutor, Rc<Driver>)> {
+fn set_up(ctx: &CoreContext, wakeup: OwnedFd, options: &Options) -> io::Result<(LocalExecutor, Rc<Driver>)> {
     // Set up one core at a time; see `executor`.
     static SETUP_LOCK: Mutex<()> = Mutex::new(());
     let _guard = SETUP_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
+    // Order: allocate the ring on the core's NUMA node, but start glommio's thread from the helper CPUs.
+    affinity::bind(ctx.cpu.as_slice())?;
     let driver =
         Driver::new(wakeup, ctx.plan.registered_bytes, ctx.shared.dirs.len(), ctx.shared.mailboxes.len())?;
-    let executor = executor::create(ctx.cpu)?;
+    driver.apply_options(options, ctx.core);
+    options.affinity.bind_helper()?;
+    let executor = executor::create()?;
+    affinity::bind(ctx.cpu.as_slice())?;
     Ok((executor, driver))
 }
 
@@ -170,7 +177,7 @@ struct RingHost {
 }
 
 impl RingHost {
-    fn new(ctx: Rc<CoreContext>, driver: Rc<Driver>) -> Self {
+    fn new(ctx: Rc<CoreContext>, driver: Rc<Driver>, options: &Options) -> Self {
         let disks = (0..ctx.shared.dirs.len()).map(|dir| {
             let blocking = BlockingDisk::new(ctx.clone(), dir);
             let disk: Rc<dyn Disk> = Rc::new(RingDisk::new(ctx.clone(), driver.clone(), blocking));
@@ -181,7 +188,7 @@ impl RingHost {
             yields: Rc::new(Yields::new(ctx.plan.shares)),
             runnable: RunnableCount::new(ctx.mailbox().clone()),
             wakeups: DeferredWakeups::new(ctx.shared.mailboxes.clone(), Some(driver.clone())),
-            busy_clock: BusyClock::default(),
+            busy_clock: BusyClock::new(options.napi_us(ctx.core).is_some()),
             queues: Queues::new(&ctx),
             disks: disks.collect(),
             ctx,

@@ -4,11 +4,11 @@ mod cgroup;
 mod cpus;
 mod dirs;
 mod environment;
-mod hardware;
 mod memory;
 
 use std::fs;
 use std::io;
+use std::path::Path;
 use std::sync::{Arc, mpsc};
 use std::thread::{self, JoinHandle};
 
@@ -18,15 +18,17 @@ pub use self::cpus::{AllowedCpus, allowed_cpus};
 pub use self::dirs::{DirInfo, DirectIo, WriteCache};
 pub use self::environment::Environment;
 pub use self::memory::Memory;
+use crate::affinity::{self, Affinity};
 use crate::core_context::{CoreContext, Shared};
 use crate::host::Job;
 use crate::limits;
 use crate::mailbox::Mailbox;
-pub use crate::plan::{CorePlan, Kind, Pin, Plan, Shares};
-use crate::plan::{DataDir, Layout};
+pub use crate::plan::{CorePlan, Kind, Options, Pin, Plan, Shares};
+use crate::plan::{DataDir, Hardware, Layout};
 use crate::portable;
 use crate::probe::{self, ProbeError};
 use crate::ring;
+use crate::topology::Topology;
 
 /// The main task that every core runs, with [`crate::host()`] set.
 pub type Main = Arc<dyn Fn() -> LocalFuture<'static, ()> + Send + Sync>;
@@ -97,29 +99,41 @@ pub fn start(plan: Plan, main: Main) -> io::Result<Runtime> {
 
 /// Like [`start`], with the result of an earlier [`inspect_host`] for the same cores.
 pub fn start_inspected(plan: Plan, host: Environment, main: Main) -> io::Result<Runtime> {
+    let options = Options::new(plan_affinity(&plan, &host, &[])?);
+    start_with(plan, host, options, main)
+}
+
+/// Like [`start_inspected`], with options.
+pub fn start_with(plan: Plan, host: Environment, mut options: Options, main: Main) -> io::Result<Runtime> {
     let mut environment = inspect_dirs(&plan, host)?;
     let auto = plan.kind == Kind::Auto && environment.kind == Kind::Ring;
-    match start_on(&plan, environment.clone(), main.clone()) {
+    match start_on(&plan, environment.clone(), options.clone(), main.clone()) {
         Err(error) if auto => {
             environment.kind = Kind::Portable;
             environment.io_uring = Err(ProbeError::Start(error.to_string()));
             if plan.pin == Pin::Auto {
+                if environment.pinned {
+                    // Unpinned cores inherit the mask of this thread, which may be on the helper CPUs. If
+                    // binding is what failed, it never went there.
+                    let _ = affinity::bind(&environment.allowed.cpus);
+                }
+                options.affinity = Affinity::default();
                 (environment.pinned, environment.pinning) = (false, environment::UNPINNED_PORTABLE.into());
             }
-            start_on(&plan, environment, main)
+            start_on(&plan, environment, options, main)
         }
         result => result,
     }
 }
 
-fn start_on(plan: &Plan, environment: Environment, main: Main) -> io::Result<Runtime> {
-    let cores = plan.cores.len();
+fn start_on(plan: &Plan, environment: Environment, options: Options, main: Main) -> io::Result<Runtime> {
+    let (cores, affinity) = (0..plan.cores.len(), options.affinity.clone());
     let (shared, bodies) = match environment.kind {
-        Kind::Portable => assemble(plan, &environment, (0..cores).map(|_| Ok(portable::mailbox())), {
+        Kind::Portable => assemble(plan, &environment, &affinity, cores.map(|_| Ok(portable::mailbox())), {
             move |ctx, wakeup, ready| portable::run(ctx, wakeup, &*main, ready)
         }),
-        Kind::Auto | Kind::Ring => assemble(plan, &environment, (0..cores).map(|_| ring::mailbox()), {
-            move |ctx, wakeup, ready| ring::run(ctx, wakeup, &*main, ready)
+        Kind::Auto | Kind::Ring => assemble(plan, &environment, &affinity, cores.map(|_| ring::mailbox()), {
+            move |ctx, wakeup, ready| ring::run(ctx, wakeup, &options, &*main, ready)
         }),
     }?;
     // Order: start the helper pools before the cores, which depend on them.
@@ -144,14 +158,17 @@ pub fn inspect_host(plan: &Plan) -> io::Result<Environment> {
             return Err(io::Error::new(io::ErrorKind::Unsupported, obstacle.clone()));
         }
     };
-    let allowed = allowed_cpus()?;
-    let online = thread::available_parallelism().map_or(allowed.cpus.len(), usize::from);
-    let online =
-        fs::read_to_string("/sys/devices/system/cpu/online").map_or(online, |text| count_cpus(&text));
+    let (mut allowed, topology) = (allowed_cpus()?, Topology::read_cpus(Path::new("/")));
+    let is_set_aside = topology.is_set_aside(&allowed.cpus);
+    let claimed = topology.claimed_cpus(&plan.cpus(), &allowed.cpus);
+    if plan.pin == Pin::On && !claimed.is_empty() {
+        allowed.cpus.extend(affinity::permitted()?.into_iter().filter(|cpu| claimed.contains(cpu)));
+        allowed.cpus.sort_unstable();
+    }
     let pressure =
         fs::read_to_string("/proc/pressure/cpu").ok().and_then(|text| environment::pressure(&text));
     let (pinned, pinning) =
-        environment::pinning(plan.pin, kind, plan.cores.len(), &allowed, online, pressure);
+        environment::pinning(plan.pin, kind, plan.cores.len(), &allowed, is_set_aside, pressure);
     if pinned {
         check_cpus(plan, &allowed)?;
     }
@@ -170,12 +187,29 @@ pub fn inspect_host(plan: &Plan) -> io::Result<Environment> {
     })
 }
 
+/// Chooses the CPUs of all threads on an inspected host. `helper_cpus` is empty unless it is configured.
+pub fn plan_affinity(plan: &Plan, host: &Environment, helper_cpus: &[usize]) -> io::Result<Affinity> {
+    // The set is checked even if `Auto` does not pin, which may be different at the next start.
+    let is_checked = !helper_cpus.is_empty() && plan.pin != Pin::Off;
+    if !host.pinned && !is_checked {
+        return Ok(Affinity::default());
+    }
+    let topology = Topology::read_cpus(Path::new("/"));
+    let chosen = Affinity::new(&topology, &plan.cpus(), helper_cpus, &host.allowed.cpus);
+    if is_checked {
+        chosen
+            .check(&affinity::permitted()?)
+            .map_err(|why| io::Error::new(io::ErrorKind::InvalidInput, why))?;
+    }
+    Ok(if host.pinned { chosen } else { Affinity::default() })
+}
+
 fn inspect_dirs(plan: &Plan, host: Environment) -> io::Result<Environment> {
     let dirs = plan.data_dirs.iter().map(|path| dirs::inspect(path)).collect::<io::Result<_>>()?;
     Ok(Environment { dirs, ..host })
 }
 
-/// Rejects a plan that pins a core to a CPU outside this process's affinity mask.
+/// Rejects a plan that pins a core to a CPU that this process may not use.
 fn check_cpus(plan: &Plan, allowed: &AllowedCpus) -> io::Result<()> {
     for (core, cpu) in plan.cores.iter().enumerate().filter_map(|(core, plan)| Some((core, plan.cpu?))) {
         if !allowed.cpus.contains(&cpu) {
@@ -187,19 +221,11 @@ fn check_cpus(plan: &Plan, allowed: &AllowedCpus) -> io::Result<()> {
     Ok(())
 }
 
-/// Counts the CPUs in a list like `0-3,8`.
-fn count_cpus(list: &str) -> usize {
-    let range = |range: &str| -> Option<usize> {
-        let (first, last) = range.split_once('-').unwrap_or((range, range));
-        Some(last.parse::<usize>().ok()? + 1 - first.parse::<usize>().ok()?)
-    };
-    list.trim().split(',').filter_map(range).sum()
-}
-
 /// Creates the shared state, including the mailboxes, and each core's thread function.
 fn assemble<B: Send + 'static>(
     plan: &Plan,
     environment: &Environment,
+    affinity: &Affinity,
     mailboxes: impl Iterator<Item = io::Result<(Arc<Mailbox>, B)>>,
     run: impl Fn(CoreContext, B, &Ready) + Clone + Send + 'static,
 ) -> io::Result<(Arc<Shared>, Vec<CoreThread>)> {
@@ -207,13 +233,10 @@ fn assemble<B: Send + 'static>(
         mailboxes.collect::<io::Result<Vec<_>>>()?.into_iter().unzip();
     let dir = |info: &DirInfo| DataDir { path: info.path.clone(), direct: info.direct.is_used() };
     let dirs = environment.dirs.iter().map(dir).collect();
-    // A thread inherits its creator's affinity mask, which for a pinned core is a single CPU.
-    let helper_cpus = environment.pinned.then(|| environment.allowed.cpus.clone());
-    let mut shared = Shared::new(mailboxes, dirs, helper_cpus.unwrap_or_default());
-    if environment.pinned {
-        shared.pinned_cpus = assign_cpus(plan, &environment.allowed.cpus);
-    }
-    shared.hardware = hardware::inspect(&shared.pinned_cpus);
+    let mut shared = Shared::new(mailboxes, dirs, affinity.helpers().to_vec());
+    shared.pinned_cpus = affinity.cores().to_vec();
+    let memory_bytes = environment.memory.limit_bytes.unwrap_or(environment.memory.total_bytes);
+    shared.hardware = Hardware { memory_bytes, numa_nodes: affinity.numa_nodes().to_vec() };
     let shared = Arc::new(shared);
     let bodies = core_contexts(plan, &shared).into_iter().zip(wakeups).map(|(ctx, wakeup)| {
         let run = run.clone();
@@ -230,17 +253,6 @@ fn core_contexts(plan: &Plan, shared: &Arc<Shared>) -> Vec<CoreContext> {
         CoreContext::new(core, cpu, plan.clone(), shared.clone())
     };
     plan.cores.iter().enumerate().map(new_context).collect()
-}
-
-/// Returns the CPU to pin each core to: the configured one, otherwise one that no core is configured for,
-/// while any are left.
-fn assign_cpus(plan: &Plan, allowed: &[usize]) -> Vec<usize> {
-    let is_configured = |cpu: &usize| plan.cores.iter().any(|core| core.cpu == Some(*cpu));
-    let mut free = allowed.iter().copied().filter(|cpu| !is_configured(cpu));
-    let pin = |(core, plan): (usize, &CorePlan)| {
-        plan.cpu.or_else(|| free.next()).unwrap_or(allowed[core % allowed.len()])
-    };
-    plan.cores.iter().enumerate().map(pin).collect()
 }
 
 /// A core's thread function. It calls its argument once initialized, and continues only if that returns true.
@@ -323,7 +335,7 @@ mod tests {
                     assert_eq!(file.len().await.unwrap(), 10_077);
                 })
             });
-            start_on(&plan, environment, main).unwrap().join().unwrap();
+            start_on(&plan, environment, Options::default(), main).unwrap().join().unwrap();
             fs::remove_file(dir.join("log")).unwrap();
         }
         fs::remove_dir_all(dir).unwrap();
@@ -333,19 +345,12 @@ mod tests {
     fn cpu_assignment_avoids_configured_cpus() {
         let mut plan = Plan::new(3, Vec::new());
         plan.cores[0].cpu = Some(4);
-        assert_eq!(assign_cpus(&plan, &[2, 4, 6]), [4, 2, 6]);
-        assert_eq!(assign_cpus(&plan, &[2, 4]), [4, 2, 2]);
+        assert_eq!(Topology::default().core_cpus(&plan.cpus(), &[2, 4, 6]), [4, 2, 6]);
+        assert_eq!(Topology::default().core_cpus(&plan.cpus(), &[2, 4]), [4, 2, 2]);
         let allowed = AllowedCpus { cpus: vec![2, 4], quota: None };
         check_cpus(&plan, &allowed).unwrap();
         plan.cores[1].cpu = Some(5);
         let error = check_cpus(&plan, &allowed).unwrap_err().to_string();
         assert_eq!(error, "cannot pin core 1 to CPU 5: the allowed CPUs are [2, 4]");
-    }
-
-    #[test]
-    fn lists_of_cpus_are_counted() {
-        assert_eq!(count_cpus("0-3,8\n"), 5);
-        assert_eq!(count_cpus("0\n"), 1);
-        assert_eq!(count_cpus(""), 0);
     }
 }

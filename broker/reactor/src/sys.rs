@@ -5,9 +5,45 @@
 use std::io::{self, IoSlice};
 use std::net::TcpStream;
 use std::os::fd::{AsFd, AsRawFd};
+use std::os::unix::thread::JoinHandleExt;
+use std::thread::JoinHandle;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use socket2::SockRef;
+use socket2::{Domain, SockRef, Socket, Type};
+
+pub(crate) fn cpu_set(cpus: &[usize]) -> libc::cpu_set_t {
+    // SAFETY: the set is an array of integers, and is empty if they are zero.
+    let mut set: libc::cpu_set_t = unsafe { std::mem::zeroed() };
+    for cpu in cpus.iter().filter(|cpu| **cpu < 8 * size_of::<libc::cpu_set_t>()) {
+        // SAFETY: the bit is within the set.
+        unsafe { libc::CPU_SET(*cpu, &mut set) };
+    }
+    set
+}
+
+/// Tries to set the affinity mask of a thread that has not exited.
+pub(crate) fn move_thread(thread: &JoinHandle<()>, cpus: &[usize]) {
+    let (thread, set) = (thread.as_pthread_t() as libc::pthread_t, cpu_set(cpus));
+    // SAFETY: the handle keeps the thread's ID valid, and the set is read only during the call.
+    unsafe { libc::pthread_setaffinity_np(thread, size_of_val(&set), &set) };
+}
+
+/// Returns the fields of a network interface's `struct ethtool_coalesce`. Needs no privileges.
+pub(crate) fn ethtool_coalesce(interface: &str) -> io::Result<[u32; 23]> {
+    const ETHTOOL_GCOALESCE: u32 = 0x0e;
+    let socket = Socket::new(Domain::IPV4, Type::DGRAM, None)?;
+    let mut fields = [0; 23];
+    fields[0] = ETHTOOL_GCOALESCE;
+    // SAFETY: the request consists of integers and a raw pointer, all of which may be zero.
+    let mut request: libc::ifreq = unsafe { std::mem::zeroed() };
+    for (to, from) in request.ifr_name[..libc::IFNAMSIZ - 1].iter_mut().zip(interface.bytes()) {
+        *to = from as libc::c_char;
+    }
+    request.ifr_ifru.ifru_data = fields.as_mut_ptr().cast();
+    // SAFETY: the kernel accesses the request and one `ethtool_coalesce`, during the call.
+    let result = unsafe { libc::ioctl(socket.as_raw_fd(), libc::SIOCETHTOOL as _, &raw mut request) };
+    if result == 0 { Ok(fields) } else { Err(io::Error::last_os_error()) }
+}
 
 /// Receives into the spare capacity of `into` without waiting.
 pub(crate) fn receive(stream: &impl AsFd, into: &mut BytesMut) -> io::Result<usize> {

@@ -24,6 +24,7 @@ pub(crate) fn of(config: &Config, has_arguments: bool) -> Setup {
         data_dirs: config.log_dirs.iter().chain(metadata_dir).cloned().collect(),
         cores: (0..config.cores.len()).map(core).collect(),
         has_core_per_cpu: config.core_count_source == CoreCountSource::Cpus,
+        helper_cpus: config.helper_cpus.clone(),
         reactor: config.reactor,
         pinning: config.pinning,
         reserve_bytes: config.reserve_bytes,

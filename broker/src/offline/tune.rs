@@ -50,6 +50,10 @@ pub(crate) struct Arguments {
     /// Other programs use these CPUs: leave some to them [default if FILE has pinning = "off"]
     #[arg(long, conflicts_with = "action")]
     shared: bool,
+    /// The expected number of partition replicas on this broker, which sizes the write path [default: as many
+    /// as the data directories hold]
+    #[arg(long, value_name = "N", conflicts_with = "action")]
+    partitions: Option<u32>,
     /// How long to measure, in total
     #[arg(long, value_name = "N", default_value = "5", value_parser = seconds, conflicts_with = "action")]
     seconds: Duration,
@@ -92,6 +96,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let stated = [(arguments.dedicated, Tenancy::Dedicated), (arguments.shared, Tenancy::Shared)];
     let request = settings::Request {
         tenancy: stated.into_iter().find_map(|(is_given, tenancy)| is_given.then_some(tenancy)),
+        partitions: arguments.partitions,
         time: arguments.seconds,
         output: arguments.output.as_deref(),
         consent: &arguments.consent,

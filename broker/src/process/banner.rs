@@ -8,6 +8,7 @@ use cluster::metadata::SecurityProtocol;
 use config::tiering::TieringConfig;
 use config::{Config, Durability};
 use indicatif::HumanBytes;
+use reactor::topology::name_cpus;
 use reactor::{Kind, Layout, Runtime};
 use server::startup::BoundListener;
 
@@ -51,6 +52,11 @@ fn settings(config: &Config, layout: &Layout) -> String {
             .map(|cpus| format!("cpu {}, ", cpus.iter().map(usize::to_string).collect::<Vec<_>>().join(" ")));
         lines.push(format!("{label:<9} {}{settings}", cpus.unwrap_or_default()));
     }
+    if !layout.pinned_cpus.is_empty() && !config.helper_cpus.is_empty() {
+        let is_shared = config.helper_cpus.iter().any(|cpu| layout.pinned_cpus.contains(cpu));
+        let shared = if is_shared { ", shared with the cores" } else { "" };
+        lines.push(format!("helpers   {}{shared}", name_cpus(&config.helper_cpus)));
+    }
     lines.join("\n") + "\n"
 }
 
@@ -75,6 +81,9 @@ fn core_settings(config: &Config, kind: Kind, core: usize) -> String {
     settings.extend(commit_log.map(|it| format!("unwritten_bytes {}", size(it.unwritten_bytes as u64))));
     if kind == Kind::Ring && !own.plan.spin.is_zero() {
         settings.push(format!("spin_us {}", own.plan.spin.as_micros()));
+    }
+    if kind == Kind::Ring && own.napi_busy_poll_us > 0 {
+        settings.push(format!("napi_busy_poll_us {}", own.napi_busy_poll_us));
     }
     settings.join(", ")
 }

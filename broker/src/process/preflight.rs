@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use config::Config;
 use indicatif::HumanBytes;
+use reactor::runtime::Options;
 use reactor::{Environment, Plan};
 use security::jaas::JaasFile;
 use security::java_options::JavaOptions;
@@ -30,6 +31,7 @@ use super::dir_access::split_existing;
 pub(super) struct Preflight {
     pub(super) keys: AllKeys,
     pub(super) host: Environment,
+    pub(super) options: Options,
     pub(super) dirs: Survey,
 }
 
@@ -76,13 +78,14 @@ fn run(config: &mut Config, access: Access, findings: &mut Findings) -> Result<P
     config.tiering.iter().try_for_each(|tiering| StoreService::check(&tiering.store))?;
     let host = reactor::runtime::inspect_host(&Plan { data_dirs: Vec::new(), ..config.runtime_plan() })?;
     cores::check(config, &host, findings);
+    let options = cores::resolve_options(config, &host, findings)?;
     let dirs = Survey::of(config, access, founder::is_only_controller(config))?;
     findings.warnings.extend(dirs.separate_cluster_warning(config));
     // A dynamic setting may replace this key, which only a start finds out by loading the metadata.
     if access == Access::ReadOnly || (dirs.is_new && config.may_be_single_node()) {
         keys::check_http(config)?;
     }
-    Ok(Preflight { keys, host, dirs })
+    Ok(Preflight { keys, host, options, dirs })
 }
 
 /// Loads the keys and checks the addresses. A node that may be a single node closes its controller listeners

@@ -54,6 +54,7 @@ fn check_and_start_fail_with_the_same_message() {
         (&one_port, "has the same port"),
         (&format!("{provider}\nbroker.rack = '${{f:DIR/none:rack}}'"), "No such file"),
         ("pinning = 'on'\n[[core]]\ncpu = 5000", "cannot pin core 0 to CPU 5000"),
+        ("helper_cpus = '5000'", "`helper_cpus` names CPU 5000"),
         ("log.dirs = 'DIR/broker.toml'", "File exists"),
         ("log.dirs = 'DIR/broker.toml/data'", "Not a directory"),
         ("log.dirs = ['DIR/data', 'DIR/./data/']", "are the same"),

@@ -41,6 +41,7 @@ mod log_dir_moves;
 mod metadata;
 mod metrics;
 mod operators;
+mod pinning;
 mod placement;
 mod produce;
 mod queue_commands;

@@ -1,18 +1,23 @@
 //! Where the broker's cores run, or would run. `doctor` checks these CPUs, and `tune` prepares them.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
-use reactor::{Kind, Pin};
+use reactor::{Affinity, Kind, Pin};
 
 use crate::running_broker::{RunningBroker, select_broker};
 use crate::setup::{CoreSetup, Setup};
-use crate::system::{Process, System, UNLIMITED, format_cpu_list};
+use crate::system::{Process, System, Topology, UNLIMITED, name_cpus};
 
 pub(crate) struct Cores {
     pub(crate) each: Vec<CoreSetup>,
     /// The CPUs that they are pinned to, or else may use. Empty if unknown.
     pub(crate) cpus: Vec<usize>,
     pub(crate) are_pinned: bool,
+    /// The CPUs that the process may use. Empty if unknown.
+    pub(crate) allowed: Vec<usize>,
+    /// What a start that pins would choose.
+    pub(crate) planned: Affinity,
 }
 
 impl Cores {
@@ -21,7 +26,7 @@ impl Cores {
         setup: &Setup,
         broker: Option<&RunningBroker>,
         process: &Process,
-        online_cpus: usize,
+        topology: &Topology,
         has_io_uring: bool,
     ) -> Self {
         let allowed = process.allowed_cpus.clone().unwrap_or_default();
@@ -35,24 +40,27 @@ impl Cores {
         };
         let each: Vec<_> = (0..count).map(|core| setup.cores[core.min(setup.cores.len() - 1)]).collect();
         // `auto` also requires idle CPUs at startup, which is assumed.
-        let is_dedicated = quota.is_none() && (count..online_cpus).contains(&allowed.len());
+        let is_dedicated = quota.is_none() && count <= allowed.len() && topology.is_set_aside(&allowed);
         let would_pin = match setup.pinning {
             Pin::Auto => is_dedicated && has_io_uring && setup.reactor != Kind::Portable,
             Pin::On => true,
             Pin::Off => false,
         };
-        let (mut cpus, are_pinned) = match broker {
-            Some(broker) => (broker.cores.concat(), broker.cores.iter().all(|cpus| cpus.len() == 1)),
-            None if would_pin => {
-                let mut free =
-                    allowed.iter().copied().filter(|cpu| each.iter().all(|it| it.cpu != Some(*cpu)));
-                (each.iter().filter_map(|core| core.cpu.or_else(|| free.next())).collect(), true)
-            }
-            None => (allowed, false),
+        let configured: Vec<_> = each.iter().map(|core| core.cpu).collect();
+        let beyond_mask = match broker {
+            Some(broker) => broker.cores.concat(),
+            None if setup.pinning == Pin::On => topology.claimed_cpus(&configured, &allowed),
+            None => Vec::new(),
         };
-        cpus.sort_unstable();
-        cpus.dedup();
-        Self { each, cpus, are_pinned }
+        let beyond_mask = beyond_mask.into_iter().filter(|cpu| process.cgroup.permits(*cpu));
+        let allowed = ascending(allowed.into_iter().chain(beyond_mask));
+        let planned = Affinity::new(topology, &configured, &setup.helper_cpus, &allowed);
+        let (cpus, are_pinned) = match broker {
+            Some(broker) => (broker.cores.concat(), broker.cores.iter().all(|cpus| cpus.len() == 1)),
+            None if would_pin => (planned.cores().to_vec(), true),
+            None => (allowed.clone(), false),
+        };
+        Self { each, cpus: ascending(cpus), are_pinned, allowed, planned }
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -80,12 +88,10 @@ pub fn pinned_cpus(system: &System, setup: &Setup) -> Vec<usize> {
         Pin::Off => false,
     };
     let broker = is_open.then(|| select_broker(system, setup, None).ok()?.0).flatten();
-    let cores = Cores::of(setup, broker.as_ref(), &system.process(None), system.cpus().len(), true);
+    let cores = Cores::of(setup, broker.as_ref(), &system.process(None), &system.topology(), true);
     if cores.are_pinned { cores.cpus } else { Vec::new() }
 }
 
-/// Formats CPUs as `CPU 3` or `CPUs 0-3,8`.
-pub(crate) fn name_cpus(cpus: &[usize]) -> String {
-    let list = format_cpu_list(cpus);
-    format!("CPU{} {list}", if list.contains([',', '-']) { "s" } else { "" })
+fn ascending(cpus: impl IntoIterator<Item = usize>) -> Vec<usize> {
+    BTreeSet::from_iter(cpus).into_iter().collect()
 }

@@ -14,6 +14,8 @@ pub struct Setup {
     pub cores: Vec<CoreSetup>,
     /// Whether the number of cores follows the CPUs. Any further core is like the last of `cores`.
     pub has_core_per_cpu: bool,
+    /// Empty if not configured.
+    pub helper_cpus: Vec<usize>,
     pub reactor: Kind,
     pub pinning: Pin,
     pub reserve_bytes: u64,

@@ -15,8 +15,9 @@ mod root;
 mod tests;
 
 pub use block::{Disk, Mount};
-pub use cpus::{Cpu, NumaNode, format_cpu_list, parse_cpu_list};
-pub use devices::{Irq, NetworkCard};
+pub use cpus::{IdleState, Processors};
+pub use devices::{Coalescing, NetworkCard};
 pub use kernel::{Kernel, Memory, Platform};
 pub use process::{Cgroup, Limit, Process, UNLIMITED};
+pub use reactor::topology::{Cpu, Irq, Topology, format_cpu_list, name_cpus, parse_cpu_list};
 pub use root::{Choice, System};

@@ -4,6 +4,7 @@
 use cluster::metadata::configs::DescribedSynonym;
 use cluster::metadata::{DescribedConfig, Source};
 use cluster::setting::Setting;
+use reactor::topology::format_cpu_list;
 use reactor::{Kind, Layout};
 
 use crate::Config;
@@ -51,6 +52,7 @@ fn node_setting(setting: &Setting, config: &Config, layout: &Layout, cluster_id:
         "schema_registry" => Some(config.schema_registry.is_enabled.to_string()),
         "cores" => Some(config.cores.len().to_string()),
         "reactor" => Some(if layout.kind == Kind::Ring { "ring" } else { "portable" }.to_owned()),
+        "helper_cpus" => (!layout.pinned_cpus.is_empty()).then(|| format_cpu_list(&config.helper_cpus)),
         "pinning" => Some(if layout.pinned_cpus.is_empty() { "off" } else { "on" }.to_owned()),
         _ => line.value,
     };
@@ -64,7 +66,8 @@ fn core_setting(setting: &Setting, config: &Config, layout: &Layout, core: usize
         "cpu" => layout.pinned_cpus.get(core).map(usize::to_string),
         "commit_log_bytes" if config.commit_log_limits(core).is_none() => Some("0".to_owned()),
         // The portable reactor does not poll, schedule by shares or register buffers.
-        "spin_us" if is_portable => Some("0".to_owned()),
+        "spin_us" | "napi_busy_poll_us" if is_portable => Some("0".to_owned()),
+        "napi_busy_poll_us" => Some(config.cores[core].napi_busy_poll_us.to_string()),
         "append_shares" | "read_shares" | "background_shares" | "registered_buffer_bytes" if is_portable => {
             None
         }

@@ -29,9 +29,10 @@ use storage::buffer::Buffer;
 use super::arena::{Arena, NewChunk};
 use super::inbox::{Inbox, Received};
 use super::lanes::{Lane, Lanes};
-use super::setup::{build, explain_error, is_transient, raise_worker_limit};
+use super::setup::{apply_options, build, explain_error, is_transient, raise_worker_limit};
 use super::slots::{FileSlots, Released};
 use super::transfer::{Progress, Transfer};
+use crate::plan::Options;
 
 pub(super) struct Driver {
     ring: RefCell<IoUring>,
@@ -104,6 +105,10 @@ impl Driver {
             wakeup,
             is_wakeup_armed: Cell::new(false),
         }))
+    }
+
+    pub(super) fn apply_options(&self, options: &Options, core: usize) {
+        apply_options(&self.ring.borrow().submitter(), options, core);
     }
 
     pub(super) fn buffer(&self, bytes: usize) -> Buffer {

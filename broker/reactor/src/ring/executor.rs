@@ -13,17 +13,15 @@ use std::time::Duration;
 
 use glommio::{LocalExecutor, LocalExecutorBuilder, Placement, PoolPlacement};
 
-/// Creates an executor, pinned to `cpu` if given. No other ring may be set up in this process concurrently,
-/// or its buffers would be unregistered too.
-pub(super) fn create(cpu: Option<usize>) -> io::Result<LocalExecutor> {
+/// Creates an executor, whose idle helper thread inherits the caller's CPUs. No other ring may be set up in
+/// this process concurrently, or its buffers would be unregistered too.
+pub(super) fn create() -> io::Result<LocalExecutor> {
     probe_thread_spawn()?;
     let before = rings();
-    let placement = cpu.map_or(Placement::Unbound, Placement::Fixed);
-    let builder = LocalExecutorBuilder::new(placement)
+    let builder = LocalExecutorBuilder::new(Placement::Unbound)
         .io_memory(MEMORY_BYTES)
         .ring_depth(RING_DEPTH)
         .preempt_timer(PREEMPT)
-        // Otherwise glommio's helper thread would share this core's CPU.
         .blocking_thread_pool_placement(PoolPlacement::Unbound(1));
     // glommio does not name its helper thread, which would inherit `core-N` and be mistaken for the core.
     let core_name = rustix::thread::name()?;

@@ -2,9 +2,12 @@
 
 use std::io;
 
+use io_uring::types::Napi;
 use io_uring::{IoUring, Submitter};
 
 use super::lanes::{FSYNCS_MAX, IN_FLIGHT_MAX};
+use crate::plan::Options;
+use crate::sys;
 
 /// Creates the ring with as many of the useful setup flags as this kernel supports.
 pub(super) fn build() -> io::Result<IoUring> {
@@ -44,6 +47,24 @@ pub(super) fn raise_worker_limit(submitter: &Submitter<'_>, dirs: usize) {
     let mut limits = [0, 0];
     if submitter.register_iowq_max_workers(&mut limits).is_ok() {
         let _ = submitter.register_iowq_max_workers(&mut [limits[0] + more, 0]);
+    }
+}
+
+/// Places this thread's kernel workers, and enables NAPI busy polling. A core works without either.
+pub(super) fn apply_options(submitter: &Submitter<'_>, options: &Options, core: usize) {
+    // The workers ignore the process's affinity mask. Kernels before 5.14 reject the call.
+    let cpus = options.affinity.io_workers(core);
+    if !cpus.is_empty()
+        && let Err(error) = submitter.register_iowq_aff(&sys::cpu_set(&cpus))
+    {
+        tracing::warn!(%error, core, "failed to move io_uring's workers to the helper CPUs");
+    }
+    if let Some(micros) = options.napi_us(core) {
+        // The preference only matters on a card that defers its interrupts, which then stay masked.
+        let mut napi = Napi::new().set_busy_poll_timeout(micros).set_prefer_busy_poll(true);
+        if let Err(error) = submitter.register_napi(&mut napi) {
+            tracing::warn!(%error, core, "failed to enable NAPI busy polling");
+        }
     }
 }
 

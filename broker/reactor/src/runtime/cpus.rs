@@ -4,9 +4,8 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-use rustix::thread::{CpuSet, sched_getaffinity};
-
 use super::cgroup::{self, smallest};
+use crate::affinity;
 
 /// The CPUs that this process may use.
 #[derive(Clone, Debug, PartialEq)]
@@ -32,8 +31,7 @@ fn cores_for_quota(quota: f64) -> usize {
 
 /// Reads this process's affinity mask and cgroup (v1 or v2) quota.
 pub fn allowed_cpus() -> io::Result<AllowedCpus> {
-    let mask = sched_getaffinity(None)?;
-    let cpus: Vec<usize> = (0..CpuSet::MAX_CPU).filter(|cpu| mask.is_set(*cpu)).collect();
+    let cpus = affinity::mask()?;
     if cpus.is_empty() {
         return Err(io::Error::other("the CPU affinity mask is empty"));
     }

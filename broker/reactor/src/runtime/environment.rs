@@ -115,13 +115,13 @@ impl fmt::Display for Environment {
 }
 
 /// Decides whether to pin cores, and returns the reason. `pressure` is the percentage of the last ten seconds
-/// in which some task on the host waited for a CPU. `online` is the host's total number of CPUs.
+/// in which some task on the host waited for a CPU.
 pub(super) fn pinning(
     pin: Pin,
     kind: Kind,
     cores: usize,
     allowed: &AllowedCpus,
-    online: usize,
+    is_set_aside: bool,
     pressure: Option<f64>,
 ) -> (bool, String) {
     match pin {
@@ -130,7 +130,7 @@ pub(super) fn pinning(
         Pin::Auto if kind == Kind::Portable => (false, UNPINNED_PORTABLE.into()),
         Pin::Auto if cores > allowed.cpus.len() => (false, "there are fewer CPUs than cores".into()),
         Pin::Auto if allowed.quota.is_some() => (false, "the CPUs are shared under a cgroup quota".into()),
-        Pin::Auto if allowed.cpus.len() >= online => {
+        Pin::Auto if !is_set_aside => {
             (false, "no CPUs were set aside for this process (taskset, cpuset)".into())
         }
         Pin::Auto => match pressure {
@@ -163,7 +163,7 @@ mod tests {
     fn auto_pins_only_dedicated_uncontended_cpus() {
         let allowed = |cpus: usize, quota| AllowedCpus { cpus: (0..cpus).collect(), quota };
         let check = |expected, pin, cores, allowed: &AllowedCpus, pressure| {
-            let (pinned, reason) = pinning(pin, Kind::Ring, cores, allowed, 8, pressure);
+            let (pinned, reason) = pinning(pin, Kind::Ring, cores, allowed, allowed.cpus.len() < 8, pressure);
             assert_eq!(pinned, expected, "{reason}");
         };
         check(true, Pin::Auto, 4, &allowed(4, None), Some(0.2));
@@ -174,7 +174,7 @@ mod tests {
         check(false, Pin::Auto, 2, &allowed(4, Some(2.0)), Some(0.0));
         check(true, Pin::On, 8, &allowed(8, None), Some(90.0));
         check(false, Pin::Off, 4, &allowed(4, None), Some(0.0));
-        let portable = |pin| pinning(pin, Kind::Portable, 4, &allowed(4, None), 8, Some(0.0)).0;
+        let portable = |pin| pinning(pin, Kind::Portable, 4, &allowed(4, None), true, Some(0.0)).0;
         assert!(!portable(Pin::Auto) && portable(Pin::On));
     }
 

@@ -15,6 +15,7 @@ use config::Config;
 use config::values::Origin;
 use reactor::{Kind, Pin};
 use serde::Serialize;
+use storage::data_dir::parse_partition_dir_name;
 use tuning::measure::{Budget, format_duration};
 use tuning::system::{System, format_cpu_list};
 use tuning::tune::machine::Machine;
@@ -27,6 +28,7 @@ use super::source::{self, Source, failure};
 pub(super) struct Request<'a> {
     /// `None` leaves it to the configuration's `pinning`.
     pub(super) tenancy: Option<Tenancy>,
+    pub(super) partitions: Option<u32>,
     pub(super) time: Duration,
     pub(super) output: Option<&'a Path>,
     pub(super) consent: &'a Consent,
@@ -59,7 +61,7 @@ pub(super) fn tune(system: &System, source: &Source, request: &Request<'_>) -> R
     let destination = request.output.map(|path| Destination::approve(path, source, request.consent));
     let destination = destination.transpose()?.flatten();
     let measurements = measure(&machine, &source.config, request.time)?;
-    let current = current(&source.config, request.tenancy);
+    let current = current(&source.config, request);
     let mut recommendation = Recommendation::of(&machine, &measurements, &current);
     let text = document::retune(&source.toml, &recommendation).map_err(failure)?;
     let tuned = validate(&text, source)?;
@@ -135,7 +137,7 @@ fn measure(machine: &Machine, config: &Config, time: Duration) -> Result<Measure
     measured.map_err(failure)
 }
 
-fn current(config: &Config, tenancy: Option<Tenancy>) -> Current {
+fn current(config: &Config, request: &Request<'_>) -> Current {
     let commit_logs: Vec<_> = (0..config.cores.len()).map(|core| config.commit_log_limits(core)).collect();
     let unwritten_bytes = commit_logs.iter().flatten().map(|limits| limits.unwritten_bytes as u64).max();
     let cores = config.cores.iter().map(|core| CurrentCore {
@@ -143,7 +145,7 @@ fn current(config: &Config, tenancy: Option<Tenancy>) -> Current {
         settings: core.values.iter().map(|(name, _)| name).collect(),
     });
     Current {
-        tenancy: tenancy.unwrap_or(match config.pinning {
+        tenancy: request.tenancy.unwrap_or(match config.pinning {
             Pin::On => Tenancy::Dedicated,
             Pin::Off => Tenancy::Shared,
             Pin::Auto => Tenancy::Unknown,
@@ -152,7 +154,15 @@ fn current(config: &Config, tenancy: Option<Tenancy>) -> Current {
         has_core_nodes: config.core_nodes,
         kept_unwritten_bytes: commit_logs.iter().any(Option::is_none).then(|| unwritten_bytes.unwrap_or(0)),
         cores: cores.collect(),
+        helper_cpus: config.helper_cpus.clone(),
+        has_napi: config.cores.iter().all(|core| core.napi_busy_poll_us > 0),
+        partitions: request.partitions.map_or_else(|| count_partitions(&config.log_dirs), u64::from),
     }
+}
+
+fn count_partitions(log_dirs: &[PathBuf]) -> u64 {
+    let entries = log_dirs.iter().flat_map(fs::read_dir).flatten().flatten();
+    entries.filter_map(|entry| parse_partition_dir_name(entry.file_name().to_str()?)).count() as u64
 }
 
 /// Loads the result as a broker would, so that a file that it would reject is never written.
@@ -180,15 +190,17 @@ fn print_summary(
     recommendation: &Recommendation,
     file: Option<&str>,
 ) -> Result<(), Failure> {
-    let plain = |value: Value| value.to_string().replace('"', "");
+    let plain = |value: &Value| value.to_string().replace('"', "");
     let mut table = Table::new(&["SETTING", "BEFORE", "AFTER", "REASON"]);
     for Setting { name, value, reason } in &recommendation.settings {
         let previous = before.values.given(name).map_or("-", |given| given.text.as_str());
         let previous = match (value, previous.parse()) {
-            (Value::Bytes(_), Ok(bytes)) if u64::is_multiple_of(bytes, 1 << 20) => plain(Value::Bytes(bytes)),
+            (Value::Bytes(_), Ok(bytes)) if u64::is_multiple_of(bytes, 1 << 20) => {
+                plain(&Value::Bytes(bytes))
+            }
             _ => previous.to_owned(),
         };
-        table.row(vec![(*name).to_owned(), previous, plain(*value), reason.clone()]);
+        table.row(vec![(*name).to_owned(), previous, plain(value), reason.clone()]);
     }
     let old: Vec<usize> = before.cores.iter().filter_map(|core| core.plan.cpu).collect();
     let new: Vec<usize> = recommendation.cores.iter().filter_map(|core| core.cpu).collect();

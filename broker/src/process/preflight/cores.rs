@@ -1,9 +1,14 @@
 //! Compares the per-core settings with the host's CPUs and memory.
 
+use std::io;
+use std::path::Path;
+
 use config::{Config, CoreCountSource};
 use indicatif::HumanBytes;
-use reactor::runtime::Memory;
-use reactor::{Environment, Pin};
+use reactor::network_card::probe_napi;
+use reactor::runtime::{Memory, Options, plan_affinity};
+use reactor::topology::{Topology, name_cpus};
+use reactor::{Environment, Kind, Pin};
 
 use super::Findings;
 
@@ -23,6 +28,50 @@ pub(super) fn check(config: &Config, host: &Environment, findings: &mut Findings
              table adds a core with the default settings"
         ));
     }
+}
+
+/// Resolves `helper_cpus` and `napi_busy_poll_us` for this host, and leaves the values in effect in `config`.
+pub(super) fn resolve_options(
+    config: &mut Config,
+    host: &Environment,
+    findings: &mut Findings,
+) -> io::Result<Options> {
+    let affinity = plan_affinity(&config.runtime_plan(), host, &config.helper_cpus)?;
+    if host.pinned {
+        findings.notes.extend(interrupt_note(&Topology::read(Path::new("/")), affinity.cores()));
+    } else if !config.helper_cpus.is_empty() {
+        let reason = &host.pinning;
+        findings
+            .warnings
+            .push(format!("`helper_cpus` has no effect, because the cores are not pinned: {reason}"));
+    }
+    config.helper_cpus = affinity.helpers().to_vec();
+    if config.cores.iter().any(|core| core.napi_busy_poll_us > 0)
+        && let Some(obstacle) = napi_obstacle(host.kind)
+    {
+        findings.warnings.push(format!("`napi_busy_poll_us` has no effect: it needs {obstacle}"));
+        config.cores.iter_mut().for_each(|core| core.napi_busy_poll_us = 0);
+    }
+    let mut options = Options::new(affinity);
+    options.napi_busy_poll_us = config.cores.iter().map(|core| core.napi_busy_poll_us).collect();
+    Ok(options)
+}
+
+fn interrupt_note(topology: &Topology, cores: &[usize]) -> Option<String> {
+    let spare = topology.interrupt_cpus(cores);
+    (!spare.is_empty() && !topology.irqs_on(cores).is_empty()).then(|| {
+        format!(
+            "devices interrupt the pinned cores instead of {}: see `millstream doctor`",
+            name_cpus(&spare)
+        )
+    })
+}
+
+fn napi_obstacle(kind: Kind) -> Option<String> {
+    if kind != Kind::Ring {
+        return Some("the io_uring backend".to_owned());
+    }
+    probe_napi().err().map(|error| format!("Linux 6.9 or newer with CONFIG_NET_RX_BUSY_POLL ({error})"))
 }
 
 fn memory_warning(config: &Config, memory: Memory) -> Option<String> {

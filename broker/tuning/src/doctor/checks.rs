@@ -6,6 +6,8 @@ mod disks;
 mod kernel;
 mod limits;
 mod memory;
+mod network;
+mod placement;
 mod unread;
 
 use super::data_dir::DataDir;
@@ -16,7 +18,7 @@ use crate::cores::Cores;
 type MachineCheck = fn(&Facts, &Cores) -> Verdict;
 type DirCheck = fn(&Facts, &DataDir) -> Verdict;
 
-const OF_MACHINE: [(&str, MachineCheck); 14] = [
+const OF_MACHINE: [(&str, MachineCheck); 19] = [
     ("broker", broker),
     ("open-files", limits::open_files),
     ("locked-memory", limits::locked_memory),
@@ -25,7 +27,12 @@ const OF_MACHINE: [(&str, MachineCheck); 14] = [
     ("kernel", kernel::version),
     ("io-uring", kernel::io_uring),
     ("governor", cpus::governor),
+    ("c-states", cpus::idle_states),
+    ("smt", placement::siblings),
+    ("isolation", placement::isolation),
+    ("helper-cpus", placement::helpers),
     ("interrupts", cpus::interrupts),
+    ("nic-coalescing", network::coalescing),
     ("numa", cpus::numa),
     ("swap", memory::swap),
     ("huge-pages", memory::huge_pages),
@@ -33,8 +40,9 @@ const OF_MACHINE: [(&str, MachineCheck); 14] = [
     ("clock-sync", clock::synchronization),
 ];
 
-const OF_DATA_DIR: [(&str, DirCheck); 6] = [
+const OF_DATA_DIR: [(&str, DirCheck); 7] = [
     ("file-system", disks::file_system),
+    ("mount-options", disks::mount_options),
     ("direct-io", disks::direct_io),
     ("free-space", disks::free_space),
     ("fsync", disks::fsync),

@@ -12,7 +12,7 @@ use super::data_dir::{DataDir, Writes};
 use crate::cores::Cores;
 use crate::running_broker::{RunningBroker, select_broker};
 use crate::setup::Setup;
-use crate::system::{Cpu, Irq, Kernel, Memory, NetworkCard, NumaNode, Platform, Process, System};
+use crate::system::{Kernel, Memory, NetworkCard, Platform, Process, Processors, System, Topology};
 
 /// Serialized into the support bundle, so no field may hold free text from a process or a configuration.
 #[derive(Clone, Debug, Serialize)]
@@ -23,9 +23,8 @@ pub struct Facts {
     pub(super) platform: Platform,
     pub(super) kernel: Kernel,
     pub(super) memory: Memory,
-    pub(super) cpus: Vec<Cpu>,
-    pub(super) numa_nodes: Vec<NumaNode>,
-    pub(super) irqs: Option<Vec<Irq>>,
+    #[serde(flatten)]
+    pub(super) processors: Processors,
     pub(super) has_irqbalance: bool,
     pub(super) network_cards: Vec<NetworkCard>,
     pub(super) time_daemon: Option<&'static str>,
@@ -56,9 +55,7 @@ impl Facts {
             platform: system.platform(),
             kernel: system.kernel(),
             memory: system.memory(),
-            cpus: system.cpus(),
-            numa_nodes: system.numa_nodes(),
-            irqs: system.irqs(),
+            processors: system.processors(),
             has_irqbalance: system.is_running("irqbalance"),
             network_cards: system.network_cards(),
             time_daemon: TIME_DAEMONS.into_iter().find(|name| system.is_running(name)),
@@ -77,9 +74,13 @@ impl Facts {
         self.broker.as_ref().map(|broker| broker.pid)
     }
 
+    pub(super) fn topology(&self) -> &Topology {
+        &self.processors.topology
+    }
+
     pub(super) fn cores(&self) -> Cores {
         let has_io_uring = self.io_uring.as_ref().is_none_or(Result::is_ok);
-        Cores::of(&self.setup, self.broker.as_ref(), &self.process, self.cpus.len(), has_io_uring)
+        Cores::of(&self.setup, self.broker.as_ref(), &self.process, self.topology(), has_io_uring)
     }
 
     /// Whether a container runtime sets the limits, also if this command runs on the container's host.

@@ -9,8 +9,8 @@ use super::data_dir::{DataDir, Space, Writes};
 use super::*;
 use crate::cores::pinned_cpus;
 use crate::setup::{CoreSetup, Setup};
-use crate::system::System;
 use crate::system::fixture::Fixture;
+use crate::system::{Coalescing, System};
 use crate::tune::plan::{Host, Plan};
 use crate::tune::tuner::Tuner;
 
@@ -23,6 +23,7 @@ fn setup(dir: &str) -> Setup {
         data_dirs: vec![dir.into()],
         cores: vec![CORE],
         has_core_per_cpu: true,
+        helper_cpus: Vec::new(),
         reactor: Kind::Auto,
         pinning: Pin::Auto,
         reserve_bytes: 256 << 20,
@@ -74,8 +75,11 @@ fn what_cannot_be_read_is_never_fine() {
 fn a_server_as_installed() {
     let facts = facts(&Fixture::bare_metal(), setup("/mnt/nvme/logs"));
     assert_eq!(names(&facts, Warning), "governor numa");
-    assert_eq!(names(&facts, Note), "locked-memory swap scheduler");
-    assert_eq!(names(&facts, Unknown), "io-uring clock-sync direct-io free-space fsync");
+    assert_eq!(names(&facts, Note), "locked-memory swap mount-options scheduler");
+    assert_eq!(
+        names(&facts, Unknown),
+        "io-uring c-states nic-coalescing clock-sync direct-io free-space fsync"
+    );
     check(&facts, "open-files", FINE, &["524288 file descriptors"]);
     check(&facts, "locked-memory", Note, &["8 MiB may", "up to 1 GiB", "$USER - memlock unlimited"]);
     check(&facts, "memory-limit", FINE, &["1.9 GiB of the machine's 128 GiB"]);
@@ -101,7 +105,8 @@ fn a_virtual_machine() {
 fn a_container() {
     let fixture = Fixture::container();
     let on_volume = facts(&fixture, setup("/var/lib/millstream"));
-    let unknown = "io-uring governor interrupts clock-sync direct-io free-space fsync scheduler write-cache";
+    let unknown = "io-uring governor c-states interrupts nic-coalescing clock-sync direct-io free-space \
+                   fsync scheduler write-cache";
     assert_eq!(names(&on_volume, Unknown), unknown);
     check(&on_volume, "cpu-limit", Warning, &["1.5 CPUs for 2 cores", "--cpus=2"]);
     check(&on_volume, "memory-limit", FINE, &["240 MiB of the cgroup's 1 GiB"]);
@@ -126,7 +131,8 @@ fn pasting_the_remedies_resolves_the_findings() {
     fixture.write("/sys/devices/system/clocksource/clocksource0/current_clocksource", "hpet");
     fixture.write("/sys/block/nvme1n1/queue/scheduler", "none [bfq]");
     let collect = || facts(&fixture, pinned("/mnt/lvm/logs", &[2, 3, 6]));
-    let checks = ["governor", "interrupts", "huge-pages", "clock-source", "scheduler"];
+    [2, 3, 6].into_iter().for_each(|cpu| fixture.idle_states(cpu));
+    let checks = ["governor", "c-states", "interrupts", "huge-pages", "clock-source", "scheduler"];
     for finding in diagnose(&collect()).into_iter().filter(|finding| checks.contains(&finding.check)) {
         let writes = finding.remedy.unwrap().commands.into_iter().filter(|it| it.starts_with("echo"));
         let script = writes.map(|it| it.replace("sudo tee /", "tee ./")).collect::<Vec<_>>().join("\n");
@@ -193,6 +199,69 @@ fn pinned_cores_are_compared_with_interrupts_and_numa_nodes() {
     let masked = facts(&fixture, setup("/mnt/lvm"));
     check(&masked, "broker", FINE, &["2 cores pinned to CPUs 4-5"]);
     check(&Facts { io_uring: Some(Err("no".into())), ..masked }, "broker", FINE, &["(2 cores)"]);
+}
+
+#[test]
+fn cores_on_smt_siblings_are_reported() {
+    let fixture = Fixture::virtual_machine();
+    let on = |cpus: &[usize]| facts(&fixture, pinned("/", cpus));
+    check(&on(&[0, 2]), "smt", FINE, &[]);
+    check(&on(&[0, 1]), "smt", Warning, &["CPUs 0-1 share", "Unused: CPU 2."]);
+    check(&on(&[0, 1, 2, 3]), "smt", Note, &["CPUs 0-3 share"]);
+}
+
+#[test]
+fn threads_are_compared_with_the_isolated_cpus() {
+    let fixture = Fixture::isolated_server();
+    let with =
+        |helpers: &[usize]| facts(&fixture, Setup { helper_cpus: helpers.to_vec(), ..pinned("/", &[2, 3]) });
+    let (default, tuned) = (facts(&fixture, setup("/")), with(&[]));
+    check(&default, "broker", FINE, &["(2 cores)"]);
+    check(&default, "isolation", Note, &["share CPUs 0,8", "isolated CPUs 1-7,9-15"]);
+    check(&tuned, "cpu-limit", FINE, &["CPUs 0,2-3,8"]);
+    check(&tuned, "isolation", FINE, &["CPUs 2-3"]);
+    check(&tuned, "helper-cpus", FINE, &["CPUs 0,8"]);
+    check(&tuned, "interrupts", Warning, &["echo 0,8 |"]);
+    check(&with(&[4, 5]), "helper-cpus", Note, &["does not spread"]);
+    check(&with(&[0, 16]), "helper-cpus", Problem, &["names CPU 16"]);
+    fixture.write("/sys/fs/cgroup/cpuset.cpus.effective", "0-2,8");
+    check(&with(&[]), "cpu-limit", Problem, &["names CPU 3"]);
+    fixture.replace("/proc/self/status", "0,8", "1-2");
+    check(&facts(&fixture, setup("/")), "helper-cpus", Note, &["preempt"]);
+    check(&facts(&fixture, Setup { pinning: Pin::Off, ..setup("/") }), "isolation", Warning, &["CPUs 1-2"]);
+}
+
+#[test]
+fn only_c_states_that_a_core_can_enter_count() {
+    let fixture = Fixture::virtual_machine();
+    (0..4).for_each(|cpu| fixture.idle_states(cpu));
+    fixture.write("/sys/devices/system/cpu/cpu0/cpuidle/state2/disable", "1");
+    fixture.write("/sys/devices/system/cpu/cpu1/power/pm_qos_resume_latency_us", "n/a");
+    check(&facts(&fixture, pinned("/", &[0, 1, 2])), "c-states", Note, &["CPU 2 may enter C6", "133 µs"]);
+    fixture.write("/dev/cpu_dma_latency", "\0\0\0\0");
+    check(&facts(&fixture, setup("/")), "c-states", FINE, &[]);
+}
+
+#[test]
+fn coalescing_and_mount_options_are_checked() {
+    let fixture = Fixture::virtual_machine();
+    for (mount, severity, text) in [
+        ("xfs /dev/vda1 rw,inode64", Note, "remount,lazytime /"),
+        ("xfs /dev/vda1 rw,lazytime,inode64", FINE, "none"),
+        ("ext4 /dev/vda1 rw,sync", Note, "remount,async /"),
+    ] {
+        fixture.mounts(&[&format!("252:1 / / rw - {mount}")]);
+        check(&facts(&fixture, setup("/")), "mount-options", severity, &[text]);
+    }
+    let mut facts = facts(&fixture, setup("/"));
+    for (rx_us, is_adaptive, severity, text) in [
+        (10, false, FINE, "rx-usecs 10 on ens4"),
+        (50, false, Note, "ethtool -C ens4 rx-usecs 10"),
+        (8, true, Note, "ethtool -C ens4 adaptive-rx off rx-usecs 10"),
+    ] {
+        facts.network_cards[0].coalescing = Some(Coalescing { rx_us, is_adaptive });
+        check(&facts, "nic-coalescing", severity, &[text]);
+    }
 }
 
 #[test]

@@ -126,6 +126,6 @@ fn parse_mount(line: &str) -> Option<Mount> {
 
 const BLOCK: &str = "/sys/class/block";
 const OPTIONS: &str = "ro sync noatime relatime discard nobarrier barrier=0 data=journal data=writeback \
-                       volatile fsync=volatile";
+                       lazytime volatile fsync=volatile";
 /// Ends the descent if the links of a copied tree form a cycle.
 const STACK_DEPTH_MAX: usize = 8;

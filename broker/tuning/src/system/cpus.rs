@@ -1,60 +1,43 @@
-//! CPUs, their frequency governors and NUMA nodes.
+//! The topology that the runtime also uses, and the power management of its CPUs.
 
-use std::path::Path;
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Read;
 
-use serde::Serialize;
+use reactor::topology::Topology;
+use serde::{Serialize, Serializer};
+use serde_json::json;
 
-use super::root::{Choice, System, kilobytes};
+use super::root::{Choice, System};
 
-/// An online CPU, which is one hardware thread.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Cpu {
-    pub id: usize,
-    /// The hardware threads of the same physical core, including this one. Empty if unknown.
-    pub siblings: Vec<usize>,
-    pub node: Option<usize>,
-    /// `None` if this kernel does not control the frequency, as in most virtual machines.
-    pub governor: Option<Choice>,
+#[derive(Clone, Debug)]
+pub struct Processors {
+    pub topology: Topology,
+    /// By CPU. Absent if this kernel does not control the frequency, as in most virtual machines.
+    pub governors: BTreeMap<usize, Choice>,
+    /// By CPU, the C-states that it may enter. Absent if this kernel does not control them.
+    pub idle_states: BTreeMap<usize, Vec<IdleState>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct NumaNode {
-    pub id: usize,
-    pub cpus: Vec<usize>,
-    pub memory_bytes: Option<u64>,
+pub struct IdleState {
+    pub name: String,
+    pub exit_latency_us: u32,
 }
 
 impl System {
-    /// The online CPUs, ascending. Empty if unknown.
-    pub fn cpus(&self) -> Vec<Cpu> {
-        let nodes = self.numa_nodes();
-        let cpu = |id| Cpu {
-            id,
-            siblings: self
-                .cpu_list(format!("{CPUS}/cpu{id}/topology/thread_siblings_list"))
-                .unwrap_or_default(),
-            node: nodes.iter().find(|node| node.cpus.contains(&id)).map(|node| node.id),
-            governor: self.governor(id),
-        };
-        self.cpu_list(format!("{CPUS}/online")).unwrap_or_default().into_iter().map(cpu).collect()
+    pub fn topology(&self) -> Topology {
+        Topology::read(&self.path("/"))
     }
 
-    /// Empty if unknown, or if the kernel lacks NUMA support.
-    pub fn numa_nodes(&self) -> Vec<NumaNode> {
-        let node = |id| {
-            let meminfo = self.read(format!("{NODES}/node{id}/meminfo")).unwrap_or_default();
-            NumaNode {
-                id,
-                cpus: self.cpu_list(format!("{NODES}/node{id}/cpulist")).unwrap_or_default(),
-                memory_bytes: meminfo.lines().find_map(|line| kilobytes(line.split_once("MemTotal:")?.1)),
-            }
-        };
-        self.numbered::<usize>(NODES, "node").into_iter().map(node).collect()
-    }
-
-    /// Reads a file that holds a list such as `0-3,8`.
-    pub fn cpu_list(&self, path: impl AsRef<Path>) -> Option<Vec<usize>> {
-        parse_cpu_list(&self.read(path)?)
+    pub fn processors(&self) -> Processors {
+        let (topology, limit_us) = (self.topology(), self.exit_latency_limit_us().unwrap_or(u32::MAX));
+        let ids = || topology.cpus.iter().map(|cpu| cpu.id);
+        Processors {
+            governors: ids().filter_map(|id| Some((id, self.governor(id)?))).collect(),
+            idle_states: ids().filter_map(|id| Some((id, self.idle_states(id, limit_us)?))).collect(),
+            topology,
+        }
     }
 
     fn governor(&self, cpu: usize) -> Option<Choice> {
@@ -63,35 +46,57 @@ impl System {
         let available = available.split_whitespace().map(str::to_owned).collect();
         Some(Choice { current: read("scaling_governor")?, available })
     }
-}
 
-/// Parses the kernel's list format, such as `0-3,8`, into ascending CPU numbers.
-pub fn parse_cpu_list(text: &str) -> Option<Vec<usize>> {
-    let mut cpus = std::collections::BTreeSet::new();
-    for range in text.trim().split(',').filter(|range| !range.is_empty()) {
-        let (first, last) = range.split_once('-').unwrap_or((range, range));
-        let (first, last): (usize, usize) = (first.parse().ok()?, last.parse().ok()?);
-        if first > last || last >= CPUS_MAX {
-            return None;
-        }
-        cpus.extend(first..=last);
+    /// The limit for all CPUs that a program such as tuned holds. Only root can read it.
+    fn exit_latency_limit_us(&self) -> Option<u32> {
+        let mut bytes = [0; 4];
+        File::open(self.path("/dev/cpu_dma_latency")).ok()?.read_exact(&mut bytes).ok()?;
+        Some(u32::from_ne_bytes(bytes))
     }
-    Some(cpus.into_iter().collect())
+
+    fn idle_states(&self, cpu: usize, limit_us: u32) -> Option<Vec<IdleState>> {
+        // In this file, 0 is no limit and `n/a` permits no latency.
+        let limit_us = match self.read(format!("{CPUS}/cpu{cpu}/power/pm_qos_resume_latency_us")).as_deref() {
+            None | Some("0") => limit_us,
+            Some("n/a") => 0,
+            Some(own) => limit_us.min(own.parse().ok()?),
+        };
+        let dir = format!("{CPUS}/cpu{cpu}/cpuidle");
+        let (numbers, mut states) = (self.numbered::<u32>(&dir, "state"), Vec::new());
+        for number in &numbers {
+            let read = |name| self.read(format!("{dir}/state{number}/{name}"));
+            let exit_latency_us = read("latency")?.parse().ok()?;
+            if exit_latency_us <= limit_us && read("disable")? == "0" {
+                states.push(IdleState { name: read("name")?, exit_latency_us });
+            }
+        }
+        (!numbers.is_empty()).then_some(states)
+    }
 }
 
-/// Formats CPU numbers in the kernel's list format.
-pub fn format_cpu_list(cpus: &[usize]) -> String {
-    let mut cpus = cpus.to_vec();
-    cpus.sort_unstable();
-    cpus.dedup();
-    let range = |run: &[usize]| match run {
-        [first, .., last] => format!("{first}-{last}"),
-        _ => run[0].to_string(),
-    };
-    cpus.chunk_by(|cpu, next| cpu + 1 == *next).map(range).collect::<Vec<_>>().join(",")
+/// The keys `cpus`, `numa_nodes` and `irqs` of the support bundle.
+impl Serialize for Processors {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Topology { cpus, nodes, irqs, .. } = &self.topology;
+        let cpus = Vec::from_iter(cpus.iter().map(|cpu| {
+            json!({
+                "id": cpu.id, "siblings": cpu.siblings, "node": cpu.node, "is_isolated": cpu.is_isolated,
+                "is_tickless": cpu.is_tickless, "is_efficiency_core": cpu.is_efficiency_core,
+                "governor": self.governors.get(&cpu.id), "idle_states": self.idle_states.get(&cpu.id),
+            })
+        }));
+        let nodes =
+            nodes.iter().map(|it| json!({ "id": it.id, "cpus": it.cpus, "memory_bytes": it.memory_bytes }));
+        let irqs = irqs.as_ref().map(|irqs| {
+            Vec::from_iter(irqs.iter().map(|irq| {
+                json!({
+                    "number": irq.number, "name": irq.name, "counts": irq.counts, "affinity": irq.affinity,
+                    "effective_affinity": irq.effective_affinity, "is_managed": irq.is_managed,
+                })
+            }))
+        });
+        json!({ "cpus": cpus, "numa_nodes": Vec::from_iter(nodes), "irqs": irqs }).serialize(serializer)
+    }
 }
 
 const CPUS: &str = "/sys/devices/system/cpu";
-const NODES: &str = "/sys/devices/system/node";
-/// The kernel's own limit, `CONFIG_NR_CPUS`.
-const CPUS_MAX: usize = 8192;

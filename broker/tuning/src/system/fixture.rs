@@ -94,6 +94,40 @@ impl Fixture {
         it
     }
 
+    /// Boots the bare-metal server with all but its first physical core isolated. A shell has CPUs 0 and 8.
+    pub(crate) fn isolated_server() -> Self {
+        let it = Self::bare_metal();
+        it.write(&format!("{CPUS}/isolated"), "1-7,9-15");
+        it.write(&format!("{CPUS}/nohz_full"), "(null)");
+        it.replace("/proc/self/status", "0-15", "0,8");
+        it
+    }
+
+    /// A desktop with four performance cores, CPUs 0-7 in pairs, and eight efficiency cores, CPUs 8-15.
+    pub(crate) fn hybrid() -> Self {
+        let it = Self::empty();
+        it.kernel("6.8.0-45-generic", "tsc", "tsc", 64, 0);
+        it.cpus(
+            16,
+            |cpu| if cpu < 8 { format!("{}-{}", cpu & !1, cpu | 1) } else { cpu.to_string() },
+            &["0-15"],
+            64,
+        );
+        it.write("/sys/devices/cpu_atom/cpus", "8-15");
+        it
+    }
+
+    /// Gives a CPU the C-states of a Xeon.
+    pub(crate) fn idle_states(&self, cpu: usize) {
+        self.write(&format!("{CPUS}/cpu{cpu}/power/pm_qos_resume_latency_us"), "0");
+        for (state, (name, latency)) in [("POLL", "0"), ("C1E", "10"), ("C6", "133")].into_iter().enumerate()
+        {
+            for (file, text) in [("name", name), ("latency", latency), ("disable", "0")] {
+                self.write(&format!("{CPUS}/cpu{cpu}/cpuidle/state{state}/{file}"), text);
+            }
+        }
+    }
+
     /// Adds a broker that runs as `millstream.service`, with the affinity of the process and of each core.
     pub(crate) fn broker(&self, pid: u32, allowed: &str, cores: &[&str], open_files: u64) {
         let group = "/system.slice/millstream.service";

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use reactor::topology::parse_cpu_list;
 use serde::Serialize;
 
-use super::cpus::parse_cpu_list;
 use super::root::{System, field, kilobytes};
 
 /// The value of a limit that is not set.
@@ -45,6 +45,14 @@ pub struct Cgroup {
     pub cpu_millis: Option<u64>,
     /// The memory limit, or [`UNLIMITED`].
     pub memory_bytes: Option<u64>,
+    /// The CPUs beyond which no affinity mask can be widened.
+    pub cpuset: Option<Vec<usize>>,
+}
+
+impl Cgroup {
+    pub fn permits(&self, cpu: usize) -> bool {
+        self.cpuset.as_ref().is_none_or(|cpus| cpus.contains(&cpu))
+    }
 }
 
 impl System {
@@ -104,6 +112,10 @@ impl System {
         let smallest = |controller, read: &dyn Fn(&Path) -> Option<u64>| {
             self.cgroup_dirs(groups, controller).iter().map(|dir| read(dir).unwrap_or(UNLIMITED)).min()
         };
+        let cpuset = |dir: &PathBuf| {
+            let v1 = || self.read(dir.join("cpuset.effective_cpus"));
+            parse_cpu_list(&self.read(dir.join("cpuset.cpus.effective")).or_else(v1)?)
+        };
         let mut names = groups.lines().filter_map(|line| line.rsplit('/').next());
         Cgroup {
             service: names.find(|name| name.ends_with(".service")).map(str::to_owned),
@@ -112,6 +124,7 @@ impl System {
                 .any(|it| groups.contains(it)),
             cpu_millis: smallest("cpu", &cpu),
             memory_bytes: smallest("memory", &memory),
+            cpuset: self.cgroup_dirs(groups, "cpuset").iter().find_map(cpuset),
         }
     }
 

@@ -23,11 +23,17 @@ fn cpu_lists_are_parsed_and_formatted() {
 fn topology_and_interrupts_are_read() {
     let fixture = Fixture::bare_metal();
     let system = System::new(&fixture.root);
-    let cpus = system.cpus();
+    let Processors { topology: Topology { cpus, nodes, .. }, governors, .. } = system.processors();
     assert_eq!((cpus.len(), &cpus[13].siblings, cpus[13].node), (16, &vec![5, 13], Some(1)));
-    assert_eq!(cpus[13].governor.as_ref().unwrap().current, "powersave");
-    assert_eq!(system.numa_nodes()[1].memory_bytes, Some(64 << 30));
-    let card = NetworkCard { name: "eth0".into(), is_up: true, node: Some(0), irqs: vec![70, 71, 72, 73] };
+    assert_eq!(governors[&13].current, "powersave");
+    assert_eq!(nodes[1].memory_bytes, Some(64 << 30));
+    let card = NetworkCard {
+        name: "eth0".into(),
+        is_up: true,
+        node: Some(0),
+        irqs: vec![70, 71, 72, 73],
+        coalescing: None,
+    };
     assert_eq!(system.network_cards(), [card]);
     let irqs = system.irqs().unwrap();
     let irq = |number| irqs.iter().find(|irq| irq.number == number).unwrap();
@@ -102,7 +108,27 @@ fn what_a_platform_hides_is_none() {
     assert_eq!((container.irqs(), disks(&container, "/var/lib/millstream")), (None, vec![]));
     assert_eq!(container.process(None).has_seccomp_filter, Some(true));
     assert_eq!(machine.platform(), Platform { is_virtual: true, is_container: false });
-    assert_eq!((&machine.cpus()[0].governor, disks(&machine, "/")[0].node), (&None, None));
+    assert_eq!((machine.processors().governors.get(&0), disks(&machine, "/")[0].node), (None, None));
     assert_eq!(machine.process(None).open_files, Some(Limit { soft: 1024, hard: 1_048_576 }));
     assert_eq!((machine.kernel().version(), machine.memory().total_bytes), (Some((5, 15)), Some(16 << 30)));
+}
+
+#[test]
+fn threads_are_placed_by_the_topology() {
+    let place = |fixture: &Fixture, cores: usize, allowed: &str| {
+        let (topology, allowed) = (System::new(&fixture.root).topology(), parse_cpu_list(allowed).unwrap());
+        let it = reactor::Affinity::new(&topology, &vec![None; cores], &[], &allowed);
+        [it.cores(), it.helpers()].map(format_cpu_list)
+    };
+    let (hybrid, isolated) = (Fixture::hybrid(), Fixture::isolated_server());
+    assert_eq!(place(&hybrid, 5, "0-15"), ["0,2,4,6,8", "9-15"]);
+    assert_eq!(place(&hybrid, 2, "0-3"), ["0,2", "1,3"]);
+    assert_eq!(place(&hybrid, 4, "0-3"), ["0-3", "0-3"]);
+    assert_eq!(place(&isolated, 2, "0-15"), ["1-2", "0,8"]);
+    assert_eq!(place(&isolated, 2, "4-6"), ["4-5", "6"]);
+    hybrid.remove("/sys/devices/cpu_atom");
+    for (cpu, capacity) in [(8, "446"), (9, "1000"), (10, "1024")] {
+        hybrid.write(&format!("/sys/devices/system/cpu/cpu{cpu}/cpu_capacity"), capacity);
+    }
+    assert_eq!(place(&hybrid, 2, "8-10"), ["9-10", "8"]);
 }

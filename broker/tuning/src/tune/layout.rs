@@ -36,6 +36,8 @@ pub(super) struct Constraints {
     pub(super) is_count_fixed: bool,
     /// The configured CPUs, if every core has one.
     pub(super) cpus: Option<Vec<usize>>,
+    /// The configured `helper_cpus`, which get no core.
+    pub(super) helper_cpus: Vec<usize>,
 }
 
 pub(super) struct Layout {
@@ -46,24 +48,39 @@ pub(super) struct Layout {
     pub(super) pinning_reason: String,
     /// Whether the cores are pinned, and leave a physical core to the kernel and the helper threads.
     pub(super) may_spin: bool,
+    /// The value to set `helper_cpus` to. Empty if the configured one or the broker's default suits.
+    pub(super) helper_cpus: Vec<usize>,
 }
 
 impl Layout {
     pub(super) fn of(machine: &Machine, constraints: &Constraints) -> Self {
+        let cpus = candidates(machine, constraints);
         let (pinning, reason) = match (constraints.tenancy, machine.quota_millis) {
             (Tenancy::Shared, _) => ("off", "other programs use these CPUs, and a pinned core would wait"),
             (_, Some(_)) => ("auto", "does not pin: the cgroup has a CPU quota, so the CPUs are shared"),
             _ if !constraints.has_io_uring => ("auto", "does not pin: the backend is epoll, not io_uring"),
             (Tenancy::Unknown, _) => ("auto", "pins only to CPUs that an affinity mask sets aside"),
-            _ if constraints.cores_min > machine.cpus.len() => ("auto", "does not pin: more cores than CPUs"),
-            (Tenancy::Dedicated, _) => return pinned(machine, constraints),
+            _ if constraints.cores_min > cpus.len() => ("auto", "does not pin: more cores than CPUs"),
+            (Tenancy::Dedicated, _) => return pinned(machine, &cpus, constraints),
         };
         let (cores, count_reason) = unpinned(machine, constraints);
-        Self { cores, count_reason, pinning, pinning_reason: reason.to_owned(), may_spin: false }
+        Self {
+            cores,
+            count_reason,
+            pinning,
+            pinning_reason: reason.to_owned(),
+            may_spin: false,
+            helper_cpus: Vec::new(),
+        }
     }
 }
 
 impl Constraints {
+    fn without_helpers<'a>(&self, mut cpus: Vec<&'a Cpu>) -> Vec<&'a Cpu> {
+        cpus.retain(|cpu| !self.helper_cpus.contains(&cpu.id));
+        cpus
+    }
+
     /// Adjusts the number of cores that the CPUs suggest, and its reason.
     fn limit(&self, wanted: usize, reason: String) -> (usize, String) {
         let count = wanted.min(self.cores_max).min(CORES_MAX).max(self.cores_min);
@@ -92,7 +109,9 @@ fn unpinned(machine: &Machine, constraints: &Constraints) -> (Vec<Core>, String)
         let kept = |cpu: &usize| Core { cpu: Some(*cpu), reason: None };
         return (cpus.iter().map(kept).collect(), "kept, as the configuration names their CPUs".to_owned());
     }
-    let cpus = machine.cpus.len();
+    let all = machine.cpus.iter().collect();
+    let usable = if constraints.tenancy == Tenancy::Shared { all } else { constraints.without_helpers(all) };
+    let cpus = usable.len().max(1);
     let (wanted, reason) = match machine.quota_millis {
         Some(millis) if millis < cpus as u64 * 1000 => {
             let reason = format!("the cgroup's quota is {} of {cpus} CPUs", millis as f64 / 1000.0);
@@ -101,25 +120,40 @@ fn unpinned(machine: &Machine, constraints: &Constraints) -> (Vec<Core>, String)
         _ if constraints.tenancy == Tenancy::Shared && cpus >= 4 => {
             (cpus - cpus / 4, format!("{cpus} usable CPUs, less a quarter for other programs"))
         }
-        _ => (cpus, format!("one per usable CPU: {}", list(&machine.cpus))),
+        _ => (cpus, format!("one per usable CPU: {}", list(&usable))),
     };
     let (count, reason) = constraints.limit(wanted, reason);
     (vec![Core { cpu: None, reason: None }; count], reason)
 }
 
-fn pinned(machine: &Machine, constraints: &Constraints) -> Layout {
-    let (leaders, siblings): (Vec<&Cpu>, Vec<&Cpu>) = machine.cpus.iter().partition(|cpu| {
-        !machine.cpus.iter().any(|other| other.id < cpu.id && cpu.siblings.contains(&other.id))
-    });
-    let (physical, is_small) = (leaders.len(), leaders.len() <= SMALL_MACHINE_CORES);
-    // With an affinity mask, the CPUs outside it serve the kernel.
-    let has_outside = machine.cpus.len() < machine.online_cpus;
-    let reserved = if is_small || has_outside { BTreeSet::new() } else { reserved(&leaders) };
+/// The CPUs that pinned cores are chosen from: the isolated ones if there are enough.
+fn candidates<'a>(machine: &'a Machine, constraints: &Constraints) -> Vec<&'a Cpu> {
+    let isolated = constraints.without_helpers(machine.isolated_cpus());
+    if isolated.len() >= constraints.cores_min {
+        isolated
+    } else {
+        constraints.without_helpers(machine.cpus.iter().collect())
+    }
+}
+
+fn pinned(machine: &Machine, cpus: &[&Cpu], constraints: &Constraints) -> Layout {
+    let (mut leaders, siblings): (Vec<&Cpu>, Vec<&Cpu>) = cpus
+        .iter()
+        .partition(|cpu| !cpus.iter().any(|other| other.id < cpu.id && cpu.siblings.contains(&other.id)));
+    leaders.sort_by_key(|cpu| cpu.is_efficiency_core);
+    let helper_cpus = outside_helper_cpus(machine, constraints);
+    let has_helper_cpus = !helper_cpus.is_empty()
+        || !constraints.helper_cpus.is_empty()
+        || machine.cpus.iter().any(|cpu| !cpus.contains(&cpu));
+    let (physical, is_small) = (leaders.len(), leaders.len() <= SMALL_MACHINE_CORES && !has_helper_cpus);
+    // The CPUs outside an affinity mask serve the kernel, and SMT siblings then suffice for helper threads.
+    let has_spare = has_helper_cpus || (machine.is_set_aside && !siblings.is_empty());
+    let reserved = if is_small || has_spare { BTreeSet::new() } else { reserved(&leaders) };
     let (mut order, spare): (Vec<&Cpu>, Vec<&Cpu>) =
         leaders.iter().partition(|it| !reserved.contains(&it.id));
     let (wanted, reason) = match (is_small, spare.len()) {
-        (true, _) => (machine.cpus.len(), format!("one per usable CPU: {}", list(&machine.cpus))),
-        (false, 0) => (physical, format!("one per physical core of CPUs {}", list(&machine.cpus))),
+        (true, _) => (cpus.len(), format!("one per usable CPU: {}", list(cpus))),
+        (false, 0) => (physical, format!("one per physical core of CPUs {}", list(cpus))),
         (false, spare) => (
             order.len(),
             format!("{physical} physical cores, less {spare} for interrupts and helper threads"),
@@ -134,14 +168,27 @@ fn pinned(machine: &Machine, constraints: &Constraints) -> Layout {
         count_reason,
         pinning: "on",
         pinning_reason: "the CPUs are dedicated, have no quota, and the backend is io_uring".to_owned(),
-        may_spin: count < physical || has_outside,
+        may_spin: count < physical || has_helper_cpus || (has_spare && count < cpus.len()),
+        helper_cpus,
     }
 }
 
-/// Returns the first eighth of each NUMA node's physical cores, so that every device has a CPU near it.
+/// Returns the housekeeping CPUs if the affinity mask has none. The scheduler would not spread helper threads
+/// over isolated ones.
+fn outside_helper_cpus(machine: &Machine, constraints: &Constraints) -> Vec<usize> {
+    if !constraints.helper_cpus.is_empty() || machine.cpus.iter().any(Cpu::is_housekeeping) {
+        return Vec::new();
+    }
+    machine.outside.iter().filter(|cpu| cpu.is_housekeeping()).map(|cpu| cpu.id).collect()
+}
+
+/// Returns an eighth of each NUMA node's physical cores, so that every device has a CPU near it. Efficiency
+/// cores are taken first.
 fn reserved(leaders: &[&Cpu]) -> BTreeSet<usize> {
+    let mut leaders = leaders.to_vec();
+    leaders.sort_by_key(|cpu| !cpu.is_efficiency_core);
     let mut nodes: BTreeMap<Option<usize>, Vec<usize>> = BTreeMap::new();
-    for cpu in leaders {
+    for cpu in &leaders {
         nodes.entry(cpu.node).or_default().push(cpu.id);
     }
     let large = nodes.values().filter(|cpus| cpus.len() > SMALL_MACHINE_CORES);
@@ -159,10 +206,12 @@ fn pinned_core(cpu: &Cpu, chosen: &[&Cpu]) -> Core {
         list => format!("SMT sibling {list} has no core"),
     };
     let node = cpu.node.map(|node| format!("NUMA node {node}; ")).unwrap_or_default();
-    Core { cpu: Some(cpu.id), reason: Some(node + &smt) }
+    let isolated = if cpu.is_housekeeping() { "" } else { "isolated; " };
+    let kind = if cpu.is_efficiency_core { "efficiency core; " } else { "" };
+    Core { cpu: Some(cpu.id), reason: Some(format!("{isolated}{kind}{node}{smt}")) }
 }
 
-fn list(cpus: &[Cpu]) -> String {
+pub(super) fn list(cpus: &[&Cpu]) -> String {
     format_cpu_list(&cpus.iter().map(|cpu| cpu.id).collect::<Vec<_>>())
 }
 

@@ -7,6 +7,10 @@ use crate::system::{Cpu, System, UNLIMITED};
 pub struct Machine {
     /// The online CPUs in this process's affinity mask, ascending. Never empty.
     pub cpus: Vec<Cpu>,
+    /// The other online CPUs that its cpuset permits.
+    pub outside: Vec<Cpu>,
+    /// Whether the mask was chosen for this process.
+    pub is_set_aside: bool,
     pub online_cpus: usize,
     /// The cgroup's CPU quota, in thousandths of a CPU.
     pub quota_millis: Option<u64>,
@@ -21,9 +25,12 @@ impl Machine {
             let text = format!("cannot read {}", system.path(path).display());
             Error::new(text, "mount /sys and /proc; the directory of --root must hold a copy of both")
         };
-        let (mut cpus, process) = (system.cpus(), system.process(None));
-        let online_cpus = cpus.len();
-        cpus.retain(|cpu| process.allowed_cpus.as_ref().is_none_or(|allowed| allowed.contains(&cpu.id)));
+        let (topology, process) = (system.topology(), system.process(None));
+        let mask = process.allowed_cpus.unwrap_or_else(|| topology.select(|_| true));
+        let (online_cpus, is_set_aside) = (topology.cpus.len(), topology.is_set_aside(&mask));
+        let (cpus, mut outside): (Vec<_>, Vec<_>) =
+            topology.cpus.into_iter().partition(|cpu| mask.contains(&cpu.id));
+        outside.retain(|cpu| process.cgroup.permits(cpu.id));
         if cpus.is_empty() {
             return Err(unreadable("/sys/devices/system/cpu/online"));
         }
@@ -31,10 +38,20 @@ impl Machine {
         let limit_bytes = process.cgroup.memory_bytes.filter(|limit| *limit < total_bytes);
         Ok(Self {
             cpus,
+            outside,
+            is_set_aside,
             online_cpus,
             quota_millis: process.cgroup.cpu_millis.filter(|millis| *millis != UNLIMITED),
             memory_bytes: limit_bytes.unwrap_or(total_bytes),
             is_memory_limited: limit_bytes.is_some(),
         })
+    }
+
+    /// The isolated CPUs that cores may be pinned to, ascending.
+    pub(super) fn isolated_cpus(&self) -> Vec<&Cpu> {
+        let reachable = self.cpus.iter().chain(self.outside.iter().filter(|_| !self.is_set_aside));
+        let mut cpus: Vec<&Cpu> = reachable.filter(|cpu| !cpu.is_housekeeping()).collect();
+        cpus.sort_by_key(|cpu| cpu.id);
+        cpus
     }
 }

@@ -1,20 +1,19 @@
 //! Decides which kernel settings to change for a broker, and why.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use serde::Serialize;
 
 use super::tunable::Tunable;
-use crate::system::{Cpu, Disk, Irq, System, format_cpu_list};
+use crate::system::{Choice, Disk, Irq, Processors, System, Topology, format_cpu_list};
 
 /// The state of the machine that a plan starts from.
 #[derive(Clone, Debug)]
 pub struct Host {
-    /// The online CPUs.
-    cpus: Vec<Cpu>,
+    topology: Topology,
+    governors: BTreeMap<usize, Choice>,
     allowed_cpus: Option<Vec<usize>>,
-    /// `None` if the interrupts are hidden.
-    irqs: Option<Vec<Irq>>,
     has_irqbalance: bool,
     /// The disks below each data directory.
     disks: Vec<(PathBuf, Vec<Disk>)>,
@@ -38,10 +37,11 @@ pub struct Change {
 impl Host {
     pub fn read(system: &System, dirs: &[PathBuf]) -> Self {
         let disks = |dir: &PathBuf| system.mount_of(dir).map(|mount| system.disks_of(&mount));
+        let Processors { topology, governors, .. } = system.processors();
         Self {
-            cpus: system.cpus(),
+            topology,
+            governors,
             allowed_cpus: system.process(None).allowed_cpus,
-            irqs: system.irqs(),
             has_irqbalance: system.is_running("irqbalance"),
             disks: dirs.iter().map(|dir| (dir.clone(), disks(dir).unwrap_or_default())).collect(),
         }
@@ -53,7 +53,7 @@ impl Plan {
     pub fn of(host: &Host, pinned: &[usize]) -> Self {
         let mut plan = Self::default();
         let offline: Vec<usize> =
-            pinned.iter().copied().filter(|id| !host.cpus.iter().any(|cpu| cpu.id == *id)).collect();
+            pinned.iter().copied().filter(|id| host.topology.cpu(*id).is_none()).collect();
         if !offline.is_empty() {
             let cpus = format_cpu_list(&offline);
             plan.notes.push(format!("the configuration names CPUs that are offline or do not exist: {cpus}"));
@@ -70,8 +70,8 @@ impl Plan {
             _ => (Some(pinned), "a core runs here, and would start slowly after idling"),
         };
         let mut lacking = Vec::new();
-        for cpu in host.cpus.iter().filter(|cpu| used.is_none_or(|used| used.contains(&cpu.id))) {
-            match &cpu.governor {
+        for cpu in host.topology.cpus.iter().filter(|cpu| used.is_none_or(|used| used.contains(&cpu.id))) {
+            match host.governors.get(&cpu.id) {
                 Some(governor) if governor.current == PERFORMANCE => {}
                 Some(governor) if governor.available.iter().any(|it| it == PERFORMANCE) => {
                     self.add(Tunable::Governor { cpu: cpu.id }, &governor.current, PERFORMANCE, reason);
@@ -102,15 +102,17 @@ impl Plan {
     }
 
     fn add_irqs(&mut self, host: &Host, pinned: &[usize]) {
-        let spare = spare_cpus(&host.cpus, pinned);
-        let obstacle = match &host.irqs {
+        let spare = host.topology.interrupt_cpus(pinned);
+        // An explicit list replaces the default of irqbalance, which bans the isolated CPUs.
+        let banned = host.topology.select(|cpu| pinned.contains(&cpu.id) || !cpu.is_housekeeping());
+        let obstacle = match &host.topology.irqs {
             _ if pinned.is_empty() => "the cores are not pinned".to_owned(),
-            _ if spare.is_empty() => "every CPU has a core".to_owned(),
+            _ if spare.is_empty() => "every CPU has a core or is isolated".to_owned(),
             None => "they are not visible here".to_owned(),
             Some(_) if host.has_irqbalance => format!(
                 "irqbalance would move them back. Stop it (systemctl disable --now irqbalance), or set \
                  IRQBALANCE_BANNED_CPULIST={} in its environment",
-                format_cpu_list(pinned)
+                format_cpu_list(&banned)
             ),
             Some(irqs) => return self.move_irqs(host, irqs, pinned, &spare),
         };
@@ -128,7 +130,7 @@ impl Plan {
             }
             let tunable = Tunable::IrqAffinity { irq: irq.number, name: irq.name.clone() };
             let reason = format!("it can interrupt a core on CPU {}", format_cpu_list(&disturbed));
-            let to = format_cpu_list(&destination(&host.cpus, affinity, spare));
+            let to = format_cpu_list(&host.topology.destination(irq, spare));
             self.add(tunable, &format_cpu_list(affinity), &to, &reason);
         }
         if managed > 0 {
@@ -155,25 +157,6 @@ pub(crate) fn better_scheduler(disk: &Disk) -> Option<(&'static str, &'static st
     };
     (scheduler.current != wanted && scheduler.available.iter().any(|it| it == wanted))
         .then_some((wanted, why))
-}
-
-/// Returns the CPUs for interrupts: those that share no physical core with a core, or else all without one.
-pub(crate) fn spare_cpus(cpus: &[Cpu], pinned: &[usize]) -> Vec<usize> {
-    let is_free = |id: &usize| !pinned.contains(id);
-    let apart = ids(cpus, |cpu| is_free(&cpu.id) && cpu.siblings.iter().all(is_free));
-    if apart.is_empty() { ids(cpus, |cpu| is_free(&cpu.id)) } else { apart }
-}
-
-/// Prefers the spare CPUs that the interrupt already has, then those of the same NUMA nodes.
-pub(crate) fn destination(cpus: &[Cpu], affinity: &[usize], spare: &[usize]) -> Vec<usize> {
-    let nodes: Vec<_> = cpus.iter().filter(|cpu| affinity.contains(&cpu.id)).map(|cpu| cpu.node).collect();
-    let own = ids(cpus, |cpu| spare.contains(&cpu.id) && affinity.contains(&cpu.id));
-    let near = ids(cpus, |cpu| spare.contains(&cpu.id) && nodes.contains(&cpu.node));
-    [own, near].into_iter().find(|cpus| !cpus.is_empty()).unwrap_or_else(|| spare.to_vec())
-}
-
-fn ids(cpus: &[Cpu], is_included: impl Fn(&Cpu) -> bool) -> Vec<usize> {
-    cpus.iter().filter(|cpu| is_included(cpu)).map(|cpu| cpu.id).collect()
 }
 
 const PERFORMANCE: &str = "performance";

@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::layout::{Constraints, Layout};
+use super::layout::{Constraints, Layout, list};
 pub use super::layout::{Core, Tenancy};
 use super::machine::Machine;
 use super::measurements::{DiskMeasurement, Measurements};
 use crate::measure::{Latency, format_bytes, format_duration};
+use crate::system::format_cpu_list;
 
 /// What matters of the configuration that is tuned.
 #[derive(Clone, Debug)]
@@ -24,6 +25,12 @@ pub struct Current {
     /// so the commit log's settings are then kept. The value is the largest `unwritten_bytes` in effect.
     pub kept_unwritten_bytes: Option<u64>,
     pub cores: Vec<CurrentCore>,
+    /// Empty if not configured.
+    pub helper_cpus: Vec<usize>,
+    /// Whether every core has `napi_busy_poll_us`.
+    pub has_napi: bool,
+    /// The expected number of partition replicas on the broker.
+    pub partitions: u64,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -50,10 +57,10 @@ pub struct Setting {
 }
 
 /// Displays as TOML.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(untagged)]
 pub enum Value {
-    Word(&'static str),
+    Word(String),
     Number(u64),
     /// A multiple of 1 MiB.
     Bytes(u64),
@@ -70,20 +77,29 @@ impl Recommendation {
         let (registered, registered_reason) = capped(registered_buffers(disks, cores), buffer_bytes_max);
         let (unwritten, commit_log_settings) = match current.kept_unwritten_bytes {
             Some(bytes) => (bytes, Vec::new()),
-            None => commit_log_settings(disks, cores, buffer_bytes_max),
+            None => commit_log_settings(disks, cores, current.partitions, buffer_bytes_max),
         };
         let tail_cache = round_down(core_bytes.saturating_sub(registered + unwritten));
         let tail_cache_reason = format!("{}, divided by {cores}, less the buffers", memory.reason);
-        let spin = spin(&measurements.wakeup, &layout);
+        let spin = spin(&measurements.wakeup, &layout, current.has_napi);
         let mut settings = vec![
             Setting::new("cores", Value::Number(cores), layout.count_reason),
-            Setting::new("pinning", Value::Word(layout.pinning), layout.pinning_reason),
+            Setting::new("pinning", Value::Word(layout.pinning.to_owned()), layout.pinning_reason),
             spin,
             Setting::new("tail_cache_bytes", Value::Bytes(tail_cache), tail_cache_reason),
             Setting::new("registered_buffer_bytes", Value::Bytes(registered), registered_reason),
         ];
         settings.extend(commit_log_settings);
-        Self { settings, cores: layout.cores, notes: notes(machine, disks, current) }
+        if !layout.helper_cpus.is_empty() {
+            let cpus = Value::Word(format_cpu_list(&layout.helper_cpus));
+            settings.push(Setting::new("helper_cpus", cpus, "the CPUs that are not isolated".to_owned()));
+        }
+        let mut notes = notes(machine, disks, current);
+        notes.extend(isolation_note(machine, &layout.cores));
+        if current.kept_unwritten_bytes.is_none() {
+            notes.extend(partition_note(cores * unwritten / UNWRITTEN_BYTES_PER_LOG, current.partitions));
+        }
+        Self { settings, cores: layout.cores, notes }
     }
 
     /// Whether this decides the setting, so that a value in a `[[core]]` table is replaced or removed.
@@ -101,7 +117,7 @@ impl Setting {
 impl fmt::Display for Value {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
-            Self::Word(word) => write!(f, "\"{word}\""),
+            Self::Word(ref word) => write!(f, "\"{word}\""),
             Self::Number(number) => write!(f, "{number}"),
             Self::Bytes(bytes) if bytes.is_multiple_of(GIB) => write!(f, "\"{} GiB\"", bytes / GIB),
             Self::Bytes(bytes) => write!(f, "\"{} MiB\"", bytes / MIB),
@@ -118,10 +134,11 @@ struct Memory {
 impl Memory {
     fn of(machine: &Machine, tenancy: Tenancy) -> Self {
         let size = format_bytes(machine.memory_bytes);
+        let cpus = machine.cpus.len().max(machine.isolated_cpus().len());
         let (divisor, reason) = match tenancy {
             _ if machine.is_memory_limited => (2, format!("half of the cgroup's limit of {size}")),
             // A broker with some of the CPUs is not alone on the machine.
-            Tenancy::Dedicated if machine.cpus.len() * 2 > machine.online_cpus => {
+            Tenancy::Dedicated if cpus * 2 > machine.online_cpus => {
                 (2, format!("half of the {size} of memory"))
             }
             _ => (4, format!("a quarter of the {size} of memory")),
@@ -138,6 +155,7 @@ fn constraints(current: &Current, memory: &Memory) -> Constraints {
         has_io_uring: current.has_io_uring,
         cores_min: last_kept.map_or(1, |index| index + 1),
         cores_max: usize::try_from(memory.bytes / CORE_BYTES_MIN).unwrap_or(usize::MAX),
+        helper_cpus: current.helper_cpus.clone(),
         is_count_fixed: current.has_core_nodes,
         cpus: current
             .cores
@@ -159,9 +177,10 @@ fn is_tuned(name: &str, current: &Current) -> bool {
 }
 
 /// Polling for about as long as a wakeup takes costs at most as much as it can save. A hop takes two.
-fn spin(wakeup: &Latency, layout: &Layout) -> Setting {
+fn spin(wakeup: &Latency, layout: &Layout, has_napi: bool) -> Setting {
     let measured = format!("a wakeup takes {}", format_duration(wakeup.median));
     let (micros, reason) = match wakeup.median {
+        _ if has_napi => (0, "the cores poll in the kernel instead, for `napi_busy_poll_us`".to_owned()),
         _ if !layout.may_spin => {
             (0, format!("{measured}, but polling needs dedicated CPUs and one to spare"))
         }
@@ -185,9 +204,20 @@ fn registered_buffers(disks: &[DiskMeasurement], cores: u64) -> (u64, String) {
 }
 
 /// Returns `unwritten_bytes`, and the three settings.
-fn commit_log_settings(disks: &[DiskMeasurement], cores: u64, buffer_bytes_max: u64) -> (u64, Vec<Setting>) {
-    let (commit_log, commit_log_reason) = commit_log(disks, cores);
-    let (unwritten, unwritten_reason) = capped(unwritten(disks, commit_log), buffer_bytes_max);
+fn commit_log_settings(
+    disks: &[DiskMeasurement],
+    cores: u64,
+    partitions: u64,
+    buffer_bytes_max: u64,
+) -> (u64, Vec<Setting>) {
+    // A core has a commit log in each directory, and divides `unwritten_bytes` among them.
+    let dirs = disks.iter().map(|disk| disk.dirs.len() as u64).sum::<u64>();
+    let logs = partitions.div_ceil(cores * dirs);
+    let (commit_log, commit_log_reason) = commit_log(disks, cores, logs);
+    let by_rate = unwritten(disks, commit_log);
+    let by_partitions = unwritten_for_partitions(logs, dirs, commit_log);
+    let larger = if by_partitions.0 > by_rate.0 { by_partitions } else { by_rate };
+    let (unwritten, unwritten_reason) = capped(larger, buffer_bytes_max);
     let (segment_write, segment_write_reason) = segment_write(disks);
     let settings = vec![
         Setting::new("commit_log_bytes", Value::Bytes(commit_log), commit_log_reason),
@@ -197,11 +227,18 @@ fn commit_log_settings(disks: &[DiskMeasurement], cores: u64, buffer_bytes_max: 
     (unwritten, settings)
 }
 
-/// Reclaiming a commit log fsyncs segments, so a slow fsync calls for a large one.
-fn commit_log(disks: &[DiskMeasurement], cores: u64) -> (u64, String) {
+/// Reclaiming a commit log fsyncs segments, so a slow fsync or many logs call for a large one.
+fn commit_log(disks: &[DiskMeasurement], cores: u64, logs: u64) -> (u64, String) {
     let slowest = disks.iter().map(|disk| disk.fsync).max_by_key(|it| it.median).expect("there is a disk");
     let wanted = if slowest.median < FSYNC_FAST { 32 * MIB } else { 128 * MIB };
-    let reason = format!("fsync: {slowest}");
+    let (wanted, reason) = match (logs * COMMIT_LOG_BYTES_PER_LOG).next_multiple_of(MIB) {
+        bytes if bytes > wanted => {
+            let each = format_bytes(COMMIT_LOG_BYTES_PER_LOG);
+            // A start after a crash reads all of it.
+            (bytes.min(GIB), format!("{each} for each of its {logs} partitions, up to 1 GiB"))
+        }
+        _ => (wanted, format!("fsync: {slowest}")),
+    };
     let share = |disk: &DiskMeasurement| Some(disk.capacity_bytes? / 20 / cores / disk.dirs.len() as u64);
     match disks.iter().filter_map(share).min().filter(|share| *share < wanted) {
         Some(share) => (round_down(share).max(16 * MIB), format!("{reason}; limited by the disk's size")),
@@ -224,6 +261,15 @@ fn unwritten(disks: &[DiskMeasurement], commit_log_bytes: u64) -> (u64, String) 
         (wanted, limit) if wanted > limit => (limit, format!("{reason}; limited by the commit log")),
         (wanted, _) => (wanted, reason),
     }
+}
+
+/// With less memory for each log, its tail is written while it is still small.
+fn unwritten_for_partitions(logs: u64, dirs: u64, commit_log_bytes: u64) -> (u64, String) {
+    let (partitions, each) = (logs * dirs, format_bytes(UNWRITTEN_BYTES_PER_LOG));
+    let reason = format!("{each} for each of a core's {partitions} partitions");
+    let wanted = (partitions * UNWRITTEN_BYTES_PER_LOG).next_multiple_of(MIB);
+    let limit = round_down(dirs * commit_log_bytes / 4 * 3);
+    if wanted > limit { (limit, format!("{reason}; limited by the commit log")) } else { (wanted, reason) }
 }
 
 /// Never below the default: smaller writes cost CPU time, which these measurements do not show.
@@ -283,8 +329,35 @@ fn notes(machine: &Machine, disks: &[DiskMeasurement], current: &Current) -> Vec
     notes
 }
 
+fn isolation_note(machine: &Machine, cores: &[Core]) -> Option<String> {
+    let isolated = machine.isolated_cpus();
+    let is_used = isolated.iter().any(|cpu| cores.iter().any(|core| core.cpu == Some(cpu.id)));
+    let advice = match is_used {
+        _ if isolated.is_empty() => return None,
+        true if machine.is_set_aside => return None,
+        true => "if other programs use some, run this command under taskset with the broker's CPUs",
+        false => "no core is pinned to them, which needs --dedicated and one for each core",
+    };
+    Some(format!("isolated CPUs: {}; {advice}", list(&isolated)))
+}
+
+/// Configured sizes do not rise with the partitions, unlike the defaults, so the user must know their limit.
+fn partition_note(capacity: u64, expected: u64) -> Option<String> {
+    let suits = format!("the write path suits up to {capacity} partitions in use");
+    match expected {
+        0 => Some(format!("{suits}; for more, pass --partitions")),
+        _ if expected > capacity => Some(format!("{suits}; with {expected}, segment writes are smaller")),
+        _ => None,
+    }
+}
+
 const MIB: u64 = 1 << 20;
 const GIB: u64 = 1 << 30;
+/// What the broker's default grows by.
+const UNWRITTEN_BYTES_PER_LOG: u64 = 48 << 10;
+/// With that memory, a tail is written at about 72 KiB. The live regions of the commit log must hold it
+/// until then, with the frames' headers and padding.
+const COMMIT_LOG_BYTES_PER_LOG: u64 = 128 << 10;
 /// The least memory with which another core is worthwhile.
 const CORE_BYTES_MIN: u64 = 32 * MIB;
 /// Only a disk with power-loss protection completes an fsync faster.

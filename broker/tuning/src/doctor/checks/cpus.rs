@@ -1,27 +1,23 @@
-//! Checks of the CPUs that the cores run on: frequency, interrupts and NUMA.
+//! Checks of the CPUs that the cores run on: frequency, C-states, interrupts and NUMA.
 
 use std::collections::BTreeSet;
 
 use super::unread::unread;
-use crate::cores::{Cores, name_cpus};
+use crate::cores::Cores;
 use crate::doctor::facts::Facts;
 use crate::doctor::finding::Severity::{Note, Unknown, Warning};
 use crate::doctor::finding::{Remedy, Verdict};
-use crate::system::{Cpu, Irq, format_cpu_list};
-use crate::tune::plan::{destination, spare_cpus};
+use crate::system::{Irq, format_cpu_list, name_cpus};
 
 pub(super) fn governor(facts: &Facts, cores: &Cores) -> Verdict {
-    let cpus: Vec<&Cpu> = facts.cpus.iter().filter(|cpu| cores.cpus.contains(&cpu.id)).collect();
-    let known = cpus.iter().filter_map(|cpu| Some((cpu.id, cpu.governor.as_ref()?.current.as_str())));
+    let (cpus, governors) =
+        (facts.topology().select(|cpu| cores.cpus.contains(&cpu.id)), &facts.processors.governors);
+    let known = cpus.iter().filter_map(|id| Some((*id, governors.get(id)?.current.as_str())));
     let (slow, names): (Vec<usize>, BTreeSet<&str>) =
         known.filter(|(_, name)| *name != "performance").unzip();
     if !slow.is_empty() {
-        let ids: Vec<String> = slow.iter().map(usize::to_string).collect();
-        // A list with one element would not be expanded.
-        let pattern = if let [id] = &ids[..] { id.clone() } else { format!("{{{}}}", ids.join(",")) };
-        let remedy = Remedy::new("Select `performance` on the host, until the next boot:").command(format!(
-            "echo performance | sudo tee /sys/devices/system/cpu/cpu{pattern}/cpufreq/scaling_governor"
-        ));
+        let remedy = Remedy::new("Select `performance` on the host, until the next boot:")
+            .command(write_to_cpus(&slow, "cpufreq/scaling_governor", "performance"));
         let names = Vec::from_iter(names).join(", ");
         return Warning.because(
             format!("{names} on {}; a core is slow after an idle period", name_cpus(&slow)),
@@ -30,7 +26,7 @@ pub(super) fn governor(facts: &Facts, cores: &Cores) -> Verdict {
     }
     if cpus.is_empty() {
         unread(facts, "the list of CPUs")
-    } else if cpus.iter().all(|cpu| cpu.governor.is_some()) {
+    } else if cpus.iter().all(|id| governors.contains_key(id)) {
         Verdict::ok(format!("performance on {}", name_cpus(&cores.cpus)))
     } else if facts.platform.is_virtual {
         let remedy = Remedy::new("If you run the hypervisor, select `performance` there.");
@@ -41,24 +37,49 @@ pub(super) fn governor(facts: &Facts, cores: &Cores) -> Verdict {
     }
 }
 
+pub(super) fn idle_states(facts: &Facts, cores: &Cores) -> Verdict {
+    let states = &facts.processors.idle_states;
+    let deepest = |id: &usize| Some((*id, states.get(id)?.iter().max_by_key(|it| it.exit_latency_us)?));
+    let slow =
+        cores.cpus.iter().filter_map(deepest).filter(|(_, it)| it.exit_latency_us > EXIT_LATENCY_US_MAX);
+    let (cpus, slow): (Vec<_>, Vec<_>) = slow.unzip();
+    if let Some(state) = slow.iter().max_by_key(|it| it.exit_latency_us) {
+        let (name, micros) = (&state.name, state.exit_latency_us);
+        let command =
+            write_to_cpus(&cpus, "power/pm_qos_resume_latency_us", &EXIT_LATENCY_US_MAX.to_string());
+        return Note.because(
+            format!("{} may enter {name}, from which a wakeup takes {micros} µs", name_cpus(&cpus)),
+            Remedy::new("If latency matters more than power, limit it until the next boot:").command(command),
+        );
+    }
+    if cores.cpus.is_empty() {
+        unread(facts, "the list of CPUs")
+    } else if cores.cpus.iter().all(|id| states.contains_key(id)) {
+        Verdict::ok(format!(
+            "none on {} takes more than {EXIT_LATENCY_US_MAX} µs to leave",
+            name_cpus(&cores.cpus)
+        ))
+    } else {
+        let remedy =
+            Remedy::new("Limit them in the hypervisor or the firmware, unless `idle=` already does.");
+        Unknown.because("the kernel shows no control of C-states", remedy)
+    }
+}
+
 pub(super) fn interrupts(facts: &Facts, cores: &Cores) -> Verdict {
-    let Some(irqs) = facts.irqs.as_ref().filter(|_| !cores.cpus.is_empty() && !facts.cpus.is_empty()) else {
+    let topology = facts.topology();
+    let Some(irqs) = topology.irqs.as_ref().filter(|_| !cores.cpus.is_empty() && !topology.cpus.is_empty())
+    else {
         return unread(facts, "the assignment of interrupts to CPUs");
     };
     if !cores.are_pinned {
         return Verdict::ok("the cores are not pinned, so they can leave a CPU that interrupts keep busy");
     }
-    // A managed interrupt completes the I/O of its own CPU, which is where it belongs.
-    let is_active =
-        |irq: &&Irq| irq.is_movable() && irq.counts.values().sum::<u64>() >= ACTIVE_INTERRUPTS_MIN;
-    let mut on_cores = Vec::new();
-    for irq in irqs.iter().filter(is_active) {
-        let Some(cpus) = irq.cpus() else {
-            return unread(facts, &format!("the affinity of IRQ {}", irq.number));
-        };
-        on_cores.extend(cpus.iter().any(|cpu| cores.cpus.contains(cpu)).then_some(irq));
+    if let Some(irq) = irqs.iter().find(|irq| irq.is_disturbing() && irq.cpus().is_none()) {
+        return unread(facts, &format!("the affinity of IRQ {}", irq.number));
     }
-    let (pinned, spare) = (name_cpus(&cores.cpus), spare_cpus(&facts.cpus, &cores.cpus));
+    let on_cores = topology.irqs_on(&cores.cpus);
+    let (pinned, spare) = (name_cpus(&cores.cpus), topology.interrupt_cpus(&cores.cpus));
     if on_cores.is_empty() {
         return Verdict::ok(format!("no active, movable interrupt is on {pinned}"));
     }
@@ -80,19 +101,19 @@ pub(super) fn interrupts(facts: &Facts, cores: &Cores) -> Verdict {
         false => Remedy::new("Move them to other CPUs, until the next boot:"),
     };
     let add_move = |remedy: Remedy, irq: &Irq| {
-        let cpus = destination(&facts.cpus, irq.affinity.as_deref().unwrap_or_default(), &spare);
+        let cpus = topology.destination(irq, &spare);
         remedy.write(&irq.affinity_path(), &format_cpu_list(&cpus))
     };
     Warning.because(fact, on_cores.into_iter().fold(remedy, add_move))
 }
 
 pub(super) fn numa(facts: &Facts, cores: &Cores) -> Verdict {
-    let cpus = facts.cpus.iter().filter(|cpu| cores.cpus.contains(&cpu.id));
+    let cpus = facts.topology().cpus.iter().filter(|cpu| cores.cpus.contains(&cpu.id));
     let used: BTreeSet<usize> = cpus.filter_map(|cpu| cpu.node).collect();
     if used.is_empty() {
         return unread(facts, "the NUMA topology");
     }
-    if facts.numa_nodes.len() == 1 {
+    if facts.topology().nodes.len() == 1 {
         return Verdict::ok(if facts.platform.is_virtual {
             "the virtual machine has one node"
         } else {
@@ -106,7 +127,7 @@ pub(super) fn numa(facts: &Facts, cores: &Cores) -> Verdict {
     let disks = facts.data_dirs.iter().flat_map(|dir| &dir.disks);
     let mut placed = disks.filter_map(|disk| Some((&disk.name, disk.node?)));
     if let Some((disk, node)) = placed.find(|(_, node)| !used.contains(node)) {
-        let near: Vec<usize> = facts.cpus.iter().filter(|it| it.node == Some(node)).map(|it| it.id).collect();
+        let near = facts.topology().select(|cpu| cpu.node == Some(node));
         let remedy =
             format!("Choose the cores' CPUs from {}, or a disk on their node.", format_cpu_list(&near));
         return Note
@@ -121,6 +142,14 @@ pub(super) fn numa(facts: &Facts, cores: &Cores) -> Verdict {
     }
 }
 
-/// A device with fewer interrupts since boot, such as a serial port, is not worth moving.
-const ACTIVE_INTERRUPTS_MIN: u64 = 10_000;
+/// Returns the command that writes a value to a file of each CPU.
+fn write_to_cpus(cpus: &[usize], file: &str, value: &str) -> String {
+    let ids: Vec<String> = cpus.iter().map(usize::to_string).collect();
+    // A list with one element would not be expanded.
+    let pattern = if let [id] = &ids[..] { id.clone() } else { format!("{{{}}}", ids.join(",")) };
+    format!("echo {value} | sudo tee /sys/devices/system/cpu/cpu{pattern}/{file}")
+}
+
+/// Admits C1 and C1E, which keep the caches.
+const EXIT_LATENCY_US_MAX: u32 = 10;
 const NAMES_MAX: usize = 4;

@@ -43,6 +43,21 @@ pub(super) fn file_system(facts: &Facts, dir: &DataDir) -> Verdict {
     severity.because(format!("{fact}; {consequence}"), relocate(facts))
 }
 
+/// The options that cost time. [`file_system`] reports those that endanger records.
+pub(super) fn mount_options(facts: &Facts, dir: &DataDir) -> Verdict {
+    let Some(mount) = &dir.mount else { return unread(facts, "the mount") };
+    let has = |option: &str| mount.options.iter().any(|it| it == option);
+    let (fact, option) = if has("sync") {
+        ("sync; every background write also flushes the disk", "async")
+    } else if mount.file_system == "xfs" && !has("lazytime") {
+        ("xfs without lazytime; many commit log writes wait for a kernel worker thread", "lazytime")
+    } else {
+        return Verdict::ok("none is known to delay writes");
+    };
+    let remedy = Remedy::new(format!("Select {option} in /etc/fstab, and remount:"));
+    Note.because(fact, remedy.command(format!("sudo mount -o remount,{option} {}", quote(&mount.point))))
+}
+
 pub(super) fn direct_io(facts: &Facts, dir: &DataDir) -> Verdict {
     match dir.writes {
         Writes::Measured { is_direct: true, .. } => Verdict::ok("supported"),

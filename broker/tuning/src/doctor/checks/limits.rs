@@ -1,12 +1,12 @@
 //! Checks of resource limits. The broker raises its soft limits to the hard ones at startup.
 
 use super::unread::unread;
-use crate::cores::{Cores, name_cpus};
+use crate::cores::Cores;
 use crate::doctor::facts::Facts;
 use crate::doctor::finding::Severity::{Note, Problem, Warning};
 use crate::doctor::finding::{Remedy, Verdict, quote};
 use crate::measure::format_bytes;
-use crate::system::{Limit, UNLIMITED};
+use crate::system::{Limit, UNLIMITED, name_cpus};
 
 pub(super) fn open_files(facts: &Facts, _: &Cores) -> Verdict {
     let Some(limit) = facts.process.open_files.map(|limit| effective(facts, limit)) else {
@@ -61,9 +61,10 @@ pub(super) fn locked_memory(facts: &Facts, cores: &Cores) -> Verdict {
 }
 
 pub(super) fn cpu(facts: &Facts, cores: &Cores) -> Verdict {
-    let Some(allowed) = facts.process.allowed_cpus.as_ref().filter(|cpus| !cpus.is_empty()) else {
+    let allowed = &cores.allowed;
+    if allowed.is_empty() {
         return unread(facts, "the CPU affinity");
-    };
+    }
     let (count, named) = (cores.count(), name_cpus(allowed));
     let forbidden: Vec<usize> = cores.cpus.iter().copied().filter(|cpu| !allowed.contains(cpu)).collect();
     if !forbidden.is_empty() && facts.broker.is_none() {

@@ -87,3 +87,19 @@ fn only_the_disks_of_data_directories_change_their_scheduler() {
     let expected = ["I/O scheduler of nvme1n1: kyber > none", "I/O scheduler of sda: bfq > mq-deadline"];
     assert_eq!(schedulers(&["/mnt/lvm", "/var/lib"]), expected);
 }
+
+#[test]
+fn interrupts_never_move_to_isolated_cpus() {
+    let fixture = Fixture::isolated_server();
+    let notes = plan(&fixture, &[], &[2]).notes;
+    assert!(notes[0].contains("IRQBALANCE_BANNED_CPULIST=1-7,9-15 "), "{notes:?}");
+    fixture.remove("/proc/812");
+    let moves = |pinned| changes(&plan(&fixture, &[], pinned), "IRQ");
+    assert_eq!(
+        moves(&[4]),
+        ["affinity of IRQ 50 (nvme1q0): 4 > 0,8", "affinity of IRQ 60 (nvme2q0): 4 > 0,8"]
+    );
+    assert_eq!(moves(&[0, 8]), [""; 0]);
+    fixture.write("/sys/devices/system/cpu/nohz_full", "8");
+    assert_eq!(moves(&[2]), ["affinity of IRQ 72 (eth0-TxRx-2): 2 > 0"]);
+}

@@ -35,6 +35,9 @@ fn current(tenancy: Tenancy) -> Current {
         has_core_nodes: false,
         kept_unwritten_bytes: None,
         cores: Vec::new(),
+        helper_cpus: Vec::new(),
+        has_napi: false,
+        partitions: 0,
     }
 }
 
@@ -44,14 +47,22 @@ fn read(fixture: &Fixture) -> Machine {
 
 /// A machine whose CPU `n` is a thread of physical core `n % physical`.
 fn machine(physical: usize, threads: usize, nodes: usize, memory_bytes: u64) -> Machine {
-    let cpu = |id| Cpu {
-        id,
-        siblings: (0..threads).map(|thread| id % physical + thread * physical).collect(),
-        node: Some(id % physical * nodes / physical),
-        governor: None,
+    let cpu = |id| {
+        let mut cpu = Cpu::default();
+        (cpu.id, cpu.node) = (id, Some(id % physical * nodes / physical));
+        cpu.siblings = (0..threads).map(|thread| id % physical + thread * physical).collect();
+        cpu
     };
     let cpus: Vec<Cpu> = (0..physical * threads).map(cpu).collect();
-    Machine { online_cpus: cpus.len(), cpus, quota_millis: None, memory_bytes, is_memory_limited: false }
+    Machine {
+        online_cpus: cpus.len(),
+        cpus,
+        outside: Vec::new(),
+        is_set_aside: false,
+        quota_millis: None,
+        memory_bytes,
+        is_memory_limited: false,
+    }
 }
 
 /// The values in their order, then the CPUs.
@@ -115,6 +126,45 @@ fn offline_cpus_and_those_outside_the_affinity_mask_get_no_core() {
     assert_eq!(layout(&read(&fixture), &dedicated), "5 on 50 [1,3,5-6,10]");
     fixture.replace("/proc/self/status", "0-15", "3-7,12");
     assert_eq!(layout(&read(&fixture), &dedicated), "4 on 50 [3-6]");
+}
+
+#[test]
+fn isolated_cpus_get_the_cores_and_no_helper_thread() {
+    let (fixture, dedicated) = (Fixture::isolated_server(), current(Tenancy::Dedicated));
+    let recommend = |current: &Current| Recommendation::of(&read(&fixture), &nvme(), current);
+    assert_eq!(layout(&read(&fixture), &dedicated), "7 on 50 [1-7]");
+    assert!(!recommend(&dedicated).decides("helper_cpus"));
+    assert!(recommend(&current(Tenancy::Unknown)).notes[1].starts_with("isolated CPUs: 1-7,9-15; no core"));
+    fixture.replace("/proc/self/status", "0,8", "4-7");
+    assert_eq!(layout(&read(&fixture), &dedicated), "4 on 50 [4-7]");
+    assert_eq!(recommend(&dedicated).settings.pop().unwrap().value, Value::Word("0,8".into()));
+    fixture.write("/sys/fs/cgroup/user.slice/cpuset.cpus.effective", "4-7");
+    assert_eq!(layout(&read(&fixture), &dedicated), "3 on 50 [5-7]");
+    assert!(!recommend(&dedicated).decides("helper_cpus"));
+}
+
+#[test]
+fn helper_threads_get_efficiency_cores_or_the_configured_cpus() {
+    let (hybrid, dedicated) = (read(&Fixture::hybrid()), current(Tenancy::Dedicated));
+    assert_eq!(layout(&hybrid, &dedicated), "10 on 50 [0,2,4,6,10-15]");
+    let configured = Current { helper_cpus: (9..16).collect(), has_napi: true, ..dedicated };
+    assert_eq!(layout(&hybrid, &configured), "5 on 0 [0,2,4,6,8]");
+}
+
+#[test]
+fn the_write_path_grows_with_the_partitions() {
+    let check = |partitions, dirs, memory, expected: &str| {
+        let mut measurements = nvme();
+        measurements.disks[0].dirs = vec!["/disk".into(); dirs];
+        let current = Current { partitions, ..current(Tenancy::Unknown) };
+        let found = summary(&machine(4, 1, 1, memory), &measurements, &current);
+        assert!(found.ends_with(&format!(" {expected} []")), "{found}");
+    };
+    check(1000, 1, 64 * GIB, "32MiB 1MiB 24MiB");
+    check(16_384, 1, 64 * GIB, "512MiB 1MiB 192MiB");
+    check(16_384, 2, 64 * GIB, "256MiB 1MiB 192MiB");
+    check(16_384, 1, 4 * GIB, "512MiB 1MiB 64MiB");
+    check(u32::MAX.into(), 1, 64 * GIB, "1GiB 1MiB 768MiB");
 }
 
 #[test]
