@@ -5,6 +5,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
+use crate::client::security::{Security, SecurityArgs};
 use crate::cost::{self, ProcessMonitor};
 use crate::failure::Failure;
 use crate::machine;
@@ -17,6 +18,8 @@ pub(crate) struct BrokerArgs {
     /// Bootstrap servers, separated by commas
     #[arg(short, long, value_name = "HOST:PORT", required_unless_present = "target")]
     bootstrap: Option<String>,
+    #[command(flatten)]
+    security: SecurityArgs,
     /// Name of the broker in the result; defaults to its address
     #[arg(long, value_name = "NAME", conflicts_with = "target")]
     label: Option<String>,
@@ -24,7 +27,7 @@ pub(crate) struct BrokerArgs {
     #[arg(long, value_name = "N", conflicts_with = "target")]
     pid: Option<u32>,
     /// Start this target instead, as in `compare`; its log is kept next to the result and its data is deleted
-    #[arg(short, long, value_name = "TARGET", conflicts_with = "bootstrap", requires = "output")]
+    #[arg(short, long, value_name = "TARGET", conflicts_with_all = ["bootstrap", "command_config"], requires = "output")]
     target: Option<String>,
     #[command(flatten)]
     site: HostArgs,
@@ -32,6 +35,7 @@ pub(crate) struct BrokerArgs {
 
 pub(crate) struct Broker {
     pub(crate) facts: TargetFacts,
+    pub(crate) security: Security,
     pub(crate) machine: serde_json::Value,
     /// `None` for an external broker, which is left running.
     started: Option<(RunningBroker, Session)>,
@@ -68,6 +72,7 @@ impl BrokerArgs {
         match session.start(&target, &target.limits(session.limits()), &name) {
             Ok(running) => Ok(Broker {
                 facts: running.facts().clone(),
+                security: running.security().clone(),
                 machine: session.machine().clone(),
                 started: Some((running, session)),
             }),
@@ -82,13 +87,15 @@ impl BrokerArgs {
         if self.site.has_overrides() {
             return Err(Failure::usage("--scratch, --cpus, --memory-mib and --open-files require --target"));
         }
+        let security = self.security.load()?;
         let facts = TargetFacts {
             name: self.label.clone().unwrap_or_default(),
             bootstrap: self.bootstrap.clone().unwrap_or_default(),
             pid: self.pid,
+            security: security.name(),
             ..TargetFacts::default()
         };
-        Ok(Broker { facts, machine: machine::facts(None), started: None })
+        Ok(Broker { facts, security, machine: machine::facts(None), started: None })
     }
 }
 

@@ -20,6 +20,7 @@ mod table;
 #[command(
     after_help = "A target is NAME-OR-FILE[,fsync=every-ack|os][,label=NAME][,run-in=TIME][,topic.KEY=VALUE]; a broker that
 is already running is external,bootstrap=HOST:PORT[,pid=N][,data=DIR][,version=V][,profile=NAME]. The first target is the baseline.
+For TLS and SASL, add command-config=FILE with a Kafka client's properties.
 Each run gets a fresh broker. With run-in, one broker is warmed up for TIME and serves all runs; a JVM needs minutes.
 
 Examples:

@@ -11,10 +11,9 @@ use crate::failure::Failure;
 use crate::heading::FileHeader;
 use crate::load::Observer;
 use crate::partitions::findings::Pace;
-use crate::result::TargetFacts;
 use crate::session::Session;
 use crate::stop::{self, Stop};
-use crate::target::{Limits, Target, run_on_cpus, same_limits};
+use crate::target::{Limits, RunningBroker, Target, run_on_cpus, same_limits};
 use crate::trial::{LoadFn, Options, generator};
 use crate::workload::Workload;
 use crate::{number, report};
@@ -166,8 +165,8 @@ impl Sweep<'_> {
         let limits = Limits { cpus: Some(placement::list(&placement.broker_cpus)), ..self.limits.clone() };
         // The generator's threads inherit this thread's CPUs, and their default number follows from them.
         let mut pinned =
-            |workload: &Workload, facts: &TargetFacts, stop: &Stop, observer: &mut dyn Observer| {
-                run_on_cpus(&placement.generator_cpus, || load(workload, facts, stop, observer))?
+            |workload: &Workload, broker: &RunningBroker, stop: &Stop, observer: &mut dyn Observer| {
+                run_on_cpus(&placement.generator_cpus, || load(workload, broker, stop, observer))?
             };
         let trial = self.session.run(&target.with_cores(cores), &limits, workload, &name, &mut pinned);
         eprintln!("  {}", trial.summary());

@@ -149,8 +149,7 @@ fn steady(load: &SteadyArgs, kind: Kind, broker: &Broker) -> Result<GroupsResult
     let common = &load.place;
     let meter = broker.meter()?;
     let mut findings = common.findings(kind, load.groups, load.members, broker);
-    let mut driver =
-        GroupDriver::open(&broker.facts.bootstrap, common.protocol, findings.partitions, SESSION_TIMEOUT_MS)?;
+    let mut driver = GroupDriver::open(broker, common.protocol, findings.partitions, SESSION_TIMEOUT_MS)?;
     let found = (|| {
         driver.add_groups(load.groups, load.members, load.sets)?;
         findings.connections = driver.pool.connections();
@@ -224,8 +223,7 @@ fn rebalance(changes: &RebalanceArgs, broker: &Broker) -> Result<GroupsResult, F
     let session_timeout_s = changes.session_timeout;
     findings.leavers = Some(Leavers { count: changes.lose, crash: changes.crash, session_timeout_s });
     let session_timeout_ms = (session_timeout_s * 1e3) as i32;
-    let mut driver =
-        GroupDriver::open(&broker.facts.bootstrap, common.protocol, findings.partitions, session_timeout_ms)?;
+    let mut driver = GroupDriver::open(broker, common.protocol, findings.partitions, session_timeout_ms)?;
     if let Some(meter) = &mut meter {
         meter.watch.start_measuring();
     }

@@ -13,6 +13,7 @@ use self::plan::Plan;
 use crate::client::admin::{Admin, Bound};
 use crate::client::batch::ProducerIdentity;
 use crate::client::error::ClientError;
+use crate::client::security::Security;
 use crate::result::{RunResult, Second, TargetFacts};
 use crate::stop::Stop;
 use crate::workload::Workload;
@@ -36,6 +37,7 @@ mod tally;
 pub(crate) struct Options {
     /// `HOST:PORT`, several separated by commas.
     pub(crate) bootstrap: String,
+    pub(crate) security: Security,
     pub(crate) target: TargetFacts,
     pub(crate) client: Client,
     /// Survives broker restarts, and reads all records back at the end.
@@ -106,7 +108,7 @@ pub(crate) fn run(
     observer: &mut dyn Observer,
 ) -> Result<RunResult, LoadError> {
     let mut plan = Plan::new(workload, options)?;
-    let mut admin = Admin::new(&plan.bootstrap, ADMIN_TIMEOUT);
+    let mut admin = Admin::new(&plan.bootstrap, &plan.security, ADMIN_TIMEOUT);
     let topics = plan.topics.clone();
     admin.retry(plan.outage_timeout.min(FIRST_REQUEST_TIMEOUT), |admin| {
         admin.create(&topics, workload.topics.replication_factor, &workload.topics.config)

@@ -4,8 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::io::{self, Read, Write};
-use std::net::TcpStream;
+use std::io::{self, Read};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -19,8 +18,9 @@ use serde::Serialize;
 use crate::broker::{Broker, BrokerArgs, Usage};
 use crate::client::CLIENT_ID;
 use crate::client::admin::{Admin, TopicSet};
-use crate::client::connection::{Connection, RESPONSE_BYTES_MAX};
+use crate::client::connection::{self, Connection, RESPONSE_BYTES_MAX};
 use crate::client::error::ClientError;
+use crate::client::security::Security;
 use crate::clock;
 use crate::failure::Failure;
 use crate::heading::FileHeader;
@@ -99,7 +99,7 @@ pub(crate) fn main(args: &Args) -> Result<(), Failure> {
 
 fn measure(args: &Args, broker: &Broker, heading: FileHeader) -> Result<Document, Failure> {
     let failed = |error: ClientError| Failure::failed(format!("lookups: {error}"));
-    let mut admin = Admin::new(&broker.facts.bootstrap, TIMEOUT);
+    let mut admin = Admin::new(&broker.facts.bootstrap, &broker.security, TIMEOUT);
     let run = clock::wall_ms();
     let topics = TopicSet {
         names: (0..args.topics).map(|at| format!("lookups-{run}-{at:05}")).collect(),
@@ -112,7 +112,7 @@ fn measure(args: &Args, broker: &Broker, heading: FileHeader) -> Result<Document
     }
     admin.wait_for_leaders(&topics, TIMEOUT).map_err(failed)?;
     let first = broker.facts.bootstrap.split(',').next().unwrap_or_default();
-    let frame = request(args.what, first, &topics).map_err(failed)?;
+    let frame = request(args.what, first, &broker.security, &topics).map_err(failed)?;
     let mut meter = broker.meter()?;
     let (mut responses, mut response_bytes, mut ns) = (0, 0, 0);
     meter.iter_mut().for_each(|meter| meter.watch.start_measuring());
@@ -120,7 +120,7 @@ fn measure(args: &Args, broker: &Broker, heading: FileHeader) -> Result<Document
         if stop::is_requested() {
             break;
         }
-        let (bytes, took_ns) = round(first, args.clients, &frame)
+        let (bytes, took_ns) = round(first, &broker.security, args.clients, &frame)
             .map_err(|error| Failure::failed(format!("lookups: {error}")))?;
         responses += u64::from(args.clients);
         response_bytes += bytes;
@@ -148,12 +148,17 @@ fn measure(args: &Args, broker: &Broker, heading: FileHeader) -> Result<Document
 }
 
 /// Builds the request frame that every client sends.
-fn request(what: LookupKind, address: &str, topics: &TopicSet) -> Result<Bytes, ClientError> {
+fn request(
+    what: LookupKind,
+    address: &str,
+    security: &Security,
+    topics: &TopicSet,
+) -> Result<Bytes, ClientError> {
     match what {
         LookupKind::Metadata => {
             let request =
                 MetadataRequest { topics: None, allow_auto_topic_creation: false, ..Default::default() };
-            encode_request(address, ApiKey::Metadata, &request)
+            encode_request(address, security, ApiKey::Metadata, &request)
         }
         LookupKind::Configs => {
             const TOPIC: i8 = 2;
@@ -165,6 +170,7 @@ fn request(what: LookupKind, address: &str, topics: &TopicSet) -> Result<Bytes, 
             let resources = topics.names.iter().map(resource).collect();
             encode_request(
                 address,
+                security,
                 ApiKey::DescribeConfigs,
                 &DescribeConfigsRequest { resources, ..Default::default() },
             )
@@ -173,8 +179,13 @@ fn request(what: LookupKind, address: &str, topics: &TopicSet) -> Result<Bytes, 
 }
 
 /// Encodes a request in the newest version that the broker supports.
-fn encode_request<Q: Message>(address: &str, key: ApiKey, request: &Q) -> Result<Bytes, ClientError> {
-    let connection = Connection::open(address, TIMEOUT)?;
+fn encode_request<Q: Message>(
+    address: &str,
+    security: &Security,
+    key: ApiKey,
+    request: &Q,
+) -> Result<Bytes, ClientError> {
+    let connection = Connection::open(address, security, TIMEOUT)?;
     let unsupported = || ClientError::UnsupportedApi { address: address.to_owned(), api: key.name() };
     let version = connection.versions().version(key, i16::MAX).ok_or_else(unsupported)?;
     let head = RequestHead { key, version, correlation_id: 1, client_id: Some(CLIENT_ID.into()) };
@@ -187,12 +198,11 @@ fn encode_request<Q: Message>(address: &str, key: ApiKey, request: &Q) -> Result
 
 /// Connects all clients and sends their requests, then reads the responses. Returns the response bytes and
 /// the elapsed nanoseconds.
-fn round(address: &str, clients: u32, frame: &[u8]) -> io::Result<(u64, i64)> {
+fn round(address: &str, security: &Security, clients: u32, frame: &[u8]) -> io::Result<(u64, i64)> {
     let mut streams = Vec::with_capacity(clients as usize);
     let started_ns = clock::now_ns();
     for _ in 0..clients {
-        let mut stream = TcpStream::connect(address)?;
-        stream.set_read_timeout(Some(TIMEOUT))?;
+        let mut stream = connection::connect(address, security, TIMEOUT).map_err(io::Error::other)?;
         stream.write_all(frame)?;
         streams.push(stream);
     }

@@ -27,6 +27,7 @@ mod number;
 mod omb;
 mod partitions;
 mod payload;
+mod properties;
 mod quantity;
 mod queue;
 mod random;

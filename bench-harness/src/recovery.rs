@@ -24,7 +24,6 @@ use crate::heading::FileHeader;
 use crate::number;
 use crate::result::TargetFacts;
 use crate::session::{Session, SessionArgs};
-use crate::target::client::BlockingClient;
 use crate::target::{Limits, RunningBroker, Target};
 
 #[derive(Debug, clap::Args)]
@@ -152,13 +151,13 @@ fn measure(
     let facts = running.facts().clone();
     let mut times = RoundResult { empty_response_ms: start_up_ms(&running), ..RoundResult::default() };
     let ready_at = Instant::now();
-    let mut client = BlockingClient::connect(&facts.bootstrap, TIMEOUT).map_err(failed)?;
+    let mut client = running.connect(TIMEOUT).map_err(failed)?;
     client.create_topic(TOPIC, args.partitions).map_err(failed)?;
-    first_acks(&facts.bootstrap, 1, |_, _| {}).map_err(failed)?;
+    first_acks(&running, 1, |_, _| {}).map_err(failed)?;
     times.empty_first_ack_ms = times.empty_response_ms + ready_at.elapsed().as_secs_f64() * 1e3;
-    first_acks(&facts.bootstrap, args.partitions, |_, _| {}).map_err(failed)?;
+    first_acks(&running, args.partitions, |_, _| {}).map_err(failed)?;
 
-    let load = Filler::start(&facts.bootstrap, args.partitions).map_err(failed)?;
+    let load = Filler::start(&running, args.partitions).map_err(failed)?;
     let started = Instant::now();
     times.filled_bytes = load.wait_for((args.gib * GIB) as u64).map_err(failed)?;
     times.fill_mib_per_s = times.filled_bytes as f64 / started.elapsed().as_secs_f64() / MIB;
@@ -173,7 +172,7 @@ fn measure(
     let started = Instant::now();
     running.restart(limits)?;
     times.killed_response_ms = start_up_ms(&running);
-    let all = first_acks(&facts.bootstrap, args.partitions, |partition, base_offset| {
+    let all = first_acks(&running, args.partitions, |partition, base_offset| {
         if times.killed_first_ack_ms == 0.0 {
             times.killed_first_ack_ms = started.elapsed().as_secs_f64() * 1e3;
         }
@@ -195,11 +194,11 @@ fn start_up_ms(running: &RunningBroker) -> f64 {
 
 /// Produces one record to each partition, retrying until it is acknowledged. Calls `on_ack` with the
 /// partition and offset.
-fn first_acks(bootstrap: &str, partitions: i32, mut on_ack: impl FnMut(i32, i64)) -> io::Result<()> {
+fn first_acks(broker: &RunningBroker, partitions: i32, mut on_ack: impl FnMut(i32, i64)) -> io::Result<()> {
     let batch = batch(1)?;
     let started = Instant::now();
     let mut waiting: Vec<i32> = (0..partitions).collect();
-    let mut client = BlockingClient::connect(bootstrap, TIMEOUT)?;
+    let mut client = broker.connect(TIMEOUT)?;
     loop {
         let mut left = Vec::new();
         let mut last = None;
@@ -210,7 +209,7 @@ fn first_acks(bootstrap: &str, partitions: i32, mut on_ack: impl FnMut(i32, i64)
                     last = Some(error);
                     left.push(partition);
                     // Reconnect, so that a late response is not mistaken for the next request's.
-                    client = BlockingClient::connect(bootstrap, TIMEOUT)?;
+                    client = broker.connect(TIMEOUT)?;
                 }
             }
         }
@@ -236,9 +235,9 @@ struct Filled {
 }
 
 impl Filler {
-    fn start(bootstrap: &str, partitions: i32) -> io::Result<Self> {
+    fn start(broker: &RunningBroker, partitions: i32) -> io::Result<Self> {
         let batch = batch(BATCH_RECORDS)?;
-        let mut client = BlockingClient::connect(bootstrap, TIMEOUT)?;
+        let mut client = broker.connect(TIMEOUT)?;
         let bytes = Arc::new(AtomicU64::new(0));
         let counted = bytes.clone();
         let thread = thread::Builder::new().name("filler".into()).spawn(move || {

@@ -60,6 +60,9 @@ pub(crate) struct TargetFacts {
     /// `every-ack`, `os`, or unknown.
     #[serde(default)]
     pub(crate) fsync: Option<String>,
+    /// The security protocol and SASL mechanism; `None` for plaintext.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) security: Option<String>,
     #[serde(default)]
     pub(crate) pid: Option<u32>,
     /// The time from the start of the broker's process to its first response.
@@ -80,6 +83,7 @@ impl TargetFacts {
             _ => "fsync policy unknown",
         };
         let mut text = format!("{} {version}: {fsync}", self.name);
+        text.extend(self.security.iter().map(|it| format!("; {it}")));
         for limit in &self.limits {
             let how = limit.applied.as_deref().unwrap_or("NOT enforced: unsupported on this host");
             text += &format!("; {} {} ({how})", limit.of, limit.requested);
@@ -90,12 +94,13 @@ impl TargetFacts {
         text
     }
 
-    /// The name, version and fsync policy, which distinguish targets of the same name.
+    /// The name, version, fsync policy and security, which distinguish targets of the same name.
     pub(crate) fn title(&self) -> String {
         let version = self.version.as_deref().map(|it| format!(" {it}")).unwrap_or_default();
         let fsync = self.fsync.as_deref().unwrap_or("unknown");
         let build = self.slow_profile().map(|it| format!(" ({it} build, not dist)")).unwrap_or_default();
-        format!("{}{version}{build}, fsync: {fsync}", self.name())
+        let security = self.security.as_deref().map(|it| format!(", {it}")).unwrap_or_default();
+        format!("{}{version}{build}, fsync: {fsync}{security}", self.name())
     }
 
     /// A warning if the broker was not built with the `dist` profile, which published figures use.

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use crate::client::security::SecurityArgs;
 use crate::cost::ProcessMonitor;
 use crate::failure::Failure;
 use crate::live::Progress;
@@ -22,6 +23,8 @@ pub(crate) struct Args {
     /// Bootstrap servers, separated by commas
     #[arg(short, long, value_name = "HOST:PORT")]
     bootstrap: String,
+    #[command(flatten)]
+    security: SecurityArgs,
     /// Records per second; overrides the workload
     #[arg(long, value_name = "N")]
     rate: Option<f64>,
@@ -74,6 +77,7 @@ pub(crate) fn main(args: Args) -> Result<(), Failure> {
     let stop = Stop::default();
     let options = Options {
         bootstrap: args.bootstrap,
+        security: args.security.load()?,
         client: args.client,
         verify: args.verify,
         outage_timeout: args.outage_timeout.map(Duration::from_secs_f64),

@@ -60,6 +60,7 @@ fn as_external(target: &Target, running: &RunningBroker) -> String {
     parts.extend(facts.build_profile.iter().map(|profile| format!("profile={profile}")));
     parts.extend(facts.pid.map(|pid| format!("pid={pid}")));
     parts.extend(running.directory().map(|directory| format!("data={}", directory.display())));
+    parts.extend(target.command_config.iter().map(|path| format!("command-config={path}")));
     parts.join(",")
 }
 

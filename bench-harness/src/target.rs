@@ -8,6 +8,7 @@ use file::{Fsync, SHIPPED, Start, TargetFile};
 pub(crate) use limits::{Limits, run_on_cpus};
 pub(crate) use process::RunningBroker;
 
+use crate::client::security::Security;
 use crate::failure::Failure;
 use crate::number::seconds;
 use crate::result::TargetFacts;
@@ -74,9 +75,10 @@ pub(crate) fn main(args: Args) -> Result<(), Failure> {
 }
 
 /// A target as specified on the command line:
-/// `NAME-OR-PATH[,fsync=...][,label=...][,run-in=TIME][,topic.KEY=VALUE]`. An external broker also accepts
-/// `bootstrap=HOST:PORT`, `pid=N` (`pid=N+N+N` for a cluster), `data=DIR`, `version=V` and `profile=NAME`.
-#[derive(Clone, Debug, PartialEq)]
+/// `NAME-OR-PATH[,fsync=...][,label=...][,run-in=TIME][,topic.KEY=VALUE][,command-config=FILE]`. An external
+/// broker also accepts `bootstrap=HOST:PORT`, `pid=N` (`pid=N+N+N` for a cluster), `data=DIR`,
+/// `version=V` and `profile=NAME`.
+#[derive(Clone, Debug)]
 pub(crate) struct Target {
     pub(crate) label: String,
     pub(crate) file: TargetFile,
@@ -88,6 +90,9 @@ pub(crate) struct Target {
     pub(crate) run_in_s: Option<f64>,
     /// Topic settings that override the workload's.
     pub(crate) topic_config: BTreeMap<String, String>,
+    /// The file that `security` was read from.
+    pub(crate) command_config: Option<String>,
+    security: Security,
     bootstrap: Option<String>,
     /// The process IDs of an external broker or cluster.
     pub(crate) pids: Vec<u32>,
@@ -113,6 +118,8 @@ impl Target {
             build_profile: None,
             run_in_s: None,
             topic_config: BTreeMap::new(),
+            command_config: None,
+            security: Security::default(),
             bootstrap: None,
             pids: Vec::new(),
             data: None,
@@ -134,6 +141,10 @@ impl Target {
                 "label" if is_name(value) => value.clone_into(&mut target.label),
                 "label" => return Err(invalid("a label may contain only letters, digits, `-`, `_` and `.`")),
                 "run-in" => target.run_in_s = Some(seconds(value).map_err(|why| invalid(&why))?),
+                "command-config" => {
+                    target.security = Security::load(value.as_ref())?;
+                    target.command_config = Some(value.to_owned());
+                }
                 "bootstrap" | "pid" | "data" | "version" | "profile" if is_started => {
                     return Err(invalid("this key is only valid for an external broker"));
                 }
@@ -169,6 +180,7 @@ impl Target {
             version: self.version.clone(),
             build_profile: self.build_profile.clone(),
             fsync: Some(self.fsync.name().to_owned()),
+            security: self.security.name(),
             ..TargetFacts::default()
         }
     }
@@ -277,8 +289,7 @@ pub(crate) fn same_limits(targets: &[Target], overrides: &Limits) -> Result<Limi
     }
 }
 
-const KNOWN_KEYS: &str =
-    "known keys are fsync, label, run-in, topic.KEY, bootstrap, pid, data, version and profile";
+const KNOWN_KEYS: &str = "known keys are fsync, label, run-in, topic.KEY, command-config, bootstrap, pid, data, version and profile";
 
 fn is_name(text: &str) -> bool {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);

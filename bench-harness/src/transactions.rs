@@ -134,9 +134,9 @@ pub(crate) fn main(args: &Args) -> Result<(), Failure> {
 }
 
 fn measure(args: &Args, broker: &Broker, heading: FileHeader) -> Result<Document, Failure> {
-    let (load, bootstrap) = (&args.load, &broker.facts.bootstrap);
+    let (load, bootstrap, security) = (&args.load, &broker.facts.bootstrap, &broker.security);
     let failed = |error: ClientError| Failure::failed(format!("transactions: {error}"));
-    let mut admin = Admin::new(bootstrap, TIMEOUT);
+    let mut admin = Admin::new(bootstrap, security, TIMEOUT);
     let run = clock::wall_ms();
     let mut topics = TopicSet { names: vec![format!("transactions-{run}")], partitions: load.partitions };
     if load.consume {
@@ -145,9 +145,10 @@ fn measure(args: &Args, broker: &Broker, heading: FileHeader) -> Result<Document
     admin.retry(TIMEOUT, |admin| admin.create(&topics, 1, &BTreeMap::new())).map_err(failed)?;
     admin.wait_for_leaders(&topics, TIMEOUT).map_err(failed)?;
     if let Some(input) = topics.names.get(1) {
-        producer::fill(bootstrap, input, load).map_err(failed)?;
+        producer::fill(bootstrap, security, input, load).map_err(failed)?;
     }
-    let producers = (0..load.producers).map(|number| Producer::init(bootstrap, number, &topics, load));
+    let producers =
+        (0..load.producers).map(|number| Producer::init(bootstrap, security, number, &topics, load));
     let producers = producers.collect::<Result<Vec<_>, _>>().map_err(failed)?;
     let mut meter = broker.meter()?;
     eprintln!(
@@ -174,7 +175,7 @@ fn measure(args: &Args, broker: &Broker, heading: FileHeader) -> Result<Document
         (stats.collect::<Result<Vec<_>, _>>(), all_cpus)
     });
     let stats = stats.map_err(failed)?;
-    let wrong = read_back::check(bootstrap, &topics.names[0], load, &stats).map_err(failed)?;
+    let wrong = read_back::check(bootstrap, security, &topics.names[0], load, &stats).map_err(failed)?;
     if let Err(error) = admin.delete(&topics) {
         eprintln!("warning: {error}");
     }

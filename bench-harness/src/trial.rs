@@ -8,7 +8,7 @@ use crate::failure::Failure;
 use crate::live::Progress;
 use crate::load::{self, Client, Observer};
 use crate::number::seconds;
-use crate::result::{Outcome, RunResult, Second, TargetFacts};
+use crate::result::{Outcome, RunResult, Second};
 use crate::session::{Session, SessionArgs};
 use crate::stop::{self, Stop};
 use crate::target::{Limits, RunningBroker, Target};
@@ -41,19 +41,21 @@ pub(crate) struct Options {
 }
 
 /// A function that runs a workload against a ready broker. Tests substitute their own.
-pub(crate) type LoadFn<'l> = dyn FnMut(&Workload, &TargetFacts, &Stop, &mut dyn Observer) -> LoadResult + 'l;
+pub(crate) type LoadFn<'l> =
+    dyn FnMut(&Workload, &RunningBroker, &Stop, &mut dyn Observer) -> LoadResult + 'l;
 
 pub(crate) type LoadResult = Result<RunResult, String>;
 
 /// Returns the real load generator, configured by `options`.
 pub(crate) fn generator(
     options: &Options,
-) -> impl FnMut(&Workload, &TargetFacts, &Stop, &mut dyn Observer) -> LoadResult + use<> {
+) -> impl FnMut(&Workload, &RunningBroker, &Stop, &mut dyn Observer) -> LoadResult + use<> {
     let (threads, spin, client) = (options.threads, options.spin, options.client);
-    move |workload, facts, stop, observer| {
+    move |workload, broker, stop, observer| {
         let options = load::Options {
-            bootstrap: facts.bootstrap.clone(),
-            target: facts.clone(),
+            bootstrap: broker.facts().bootstrap.clone(),
+            security: broker.security().clone(),
+            target: broker.facts().clone(),
             threads,
             spin,
             client,
@@ -114,7 +116,7 @@ impl Session {
         configured.topics.config.extend(target.topic_config.clone());
         let warm_up = |running: &RunningBroker| {
             let mut progress = Progress::new(workload, &format!("{}, warming up (run-in)", target.label));
-            load(&configured, running.facts(), &Stop::default(), &mut progress).map_err(Failure::failed)?;
+            load(&configured, running, &Stop::default(), &mut progress).map_err(Failure::failed)?;
             Ok(workload.warm_up_s + workload.duration_s)
         };
         let mut running = match self.broker(target, limits, name, warm_up) {
@@ -126,7 +128,7 @@ impl Session {
         let mut progress = Progress::new(workload, &target.label);
         let stop = Stop::default();
         let mut observer = MonitoringObserver { watch, progress: &mut progress, stop: stop.clone() };
-        let loaded = load(&configured, running.facts(), &stop, &mut observer);
+        let loaded = load(&configured, &running, &stop, &mut observer);
         let watch = observer.watch;
         let exit_reason = running.exit_reason();
         if let Some(why) = &exit_reason {

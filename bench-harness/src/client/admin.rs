@@ -19,6 +19,7 @@ use protocol::messages::{
 
 use super::connection::{Connection, SupportedVersions};
 use super::error::ClientError;
+use super::security::Security;
 
 const KAFKA_PORT: u16 = 9092;
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
@@ -34,6 +35,7 @@ pub(crate) const CREATE_PARTITIONS_MAX: u32 = 5_000;
 #[derive(Debug)]
 pub(crate) struct Admin {
     bootstrap: Vec<String>,
+    security: Security,
     timeout: Duration,
     /// Addresses by node ID, from the latest Metadata response.
     nodes: BTreeMap<i32, String>,
@@ -88,9 +90,20 @@ pub(crate) enum Bound {
 }
 
 impl Admin {
-    pub(crate) fn new(bootstrap: &str, timeout: Duration) -> Self {
+    pub(crate) fn new(bootstrap: &str, security: &Security, timeout: Duration) -> Self {
         let bootstrap = bootstrap.split(',').map(with_port).collect();
-        Self { bootstrap, timeout, nodes: BTreeMap::new(), controller: -1, connections: BTreeMap::new() }
+        Self {
+            bootstrap,
+            security: security.clone(),
+            timeout,
+            nodes: BTreeMap::new(),
+            controller: -1,
+            connections: BTreeMap::new(),
+        }
+    }
+
+    pub(crate) fn security(&self) -> &Security {
+        &self.security
     }
 
     /// Retries `attempt` until it succeeds, fails with a non-retriable error, or times out.
@@ -145,7 +158,7 @@ impl Admin {
             if self.connections.contains_key(&address) {
                 return Ok(address);
             }
-            match Connection::open(&address, self.timeout) {
+            match Connection::open(&address, &self.security, self.timeout) {
                 Ok(connection) => {
                     self.connections.insert(address.clone(), connection);
                     return Ok(address);

@@ -1,22 +1,30 @@
-//! A blocking connection with API version negotiation.
+//! A blocking connection with TLS, SASL and API version negotiation.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::net::{TcpStream, ToSocketAddrs};
+use std::sync::Once;
 use std::time::Duration;
 
 use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
 use protocol::frame::{self, RequestHead};
-use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, Message};
+use protocol::messages::{
+    ApiVersionsRequest, ApiVersionsResponse, Message, SaslAuthenticateRequest, SaslAuthenticateResponse,
+    SaslHandshakeRequest, SaslHandshakeResponse,
+};
 use protocol::primitives::Reader;
 
 use super::CLIENT_ID;
 use super::error::ClientError;
+use super::security::Security;
+use super::stream::{Stream, TlsSession};
 
 /// The largest response length that is accepted.
 pub(crate) const RESPONSE_BYTES_MAX: usize = 256 << 20;
+/// The version of both SASL requests, which brokers support since Kafka 2.2.
+const SASL_VERSION: i16 = 1;
 
 /// The lowest and highest version that a broker supports, by API key.
 #[derive(Clone, Debug, Default)]
@@ -34,19 +42,16 @@ impl SupportedVersions {
 #[derive(Debug)]
 pub(crate) struct Connection {
     address: String,
-    stream: TcpStream,
+    stream: Stream,
     timeout: Duration,
     versions: SupportedVersions,
     correlation_id: i32,
 }
 
 impl Connection {
-    /// Connects and sends ApiVersions.
-    pub(crate) fn open(address: &str, timeout: Duration) -> Result<Self, ClientError> {
-        let stream = connect(address, timeout)
-            .map_err(|source| ClientError::Unreachable { address: address.to_owned(), source })?;
-        let versions = SupportedVersions::default();
-        let mut it = Self { address: address.to_owned(), stream, timeout, versions, correlation_id: 0 };
+    /// Connects, authenticates and sends ApiVersions.
+    pub(crate) fn open(address: &str, security: &Security, timeout: Duration) -> Result<Self, ClientError> {
+        let mut it = Self::establish(address, security, timeout)?;
         it.negotiate()?;
         Ok(it)
     }
@@ -56,8 +61,48 @@ impl Connection {
     }
 
     /// Returns the socket, for callers that pipeline their requests.
-    pub(crate) fn into_stream(self) -> (TcpStream, SupportedVersions) {
+    pub(crate) fn into_stream(self) -> (Stream, SupportedVersions) {
         (self.stream, self.versions)
+    }
+
+    fn establish(address: &str, security: &Security, timeout: Duration) -> Result<Self, ClientError> {
+        let socket = connect_socket(address, timeout)
+            .map_err(|source| ClientError::Unreachable { address: address.to_owned(), source })?;
+        let (stream, versions) = (Stream { socket, tls: None }, SupportedVersions::default());
+        let mut it = Self { address: address.to_owned(), stream, timeout, versions, correlation_id: 0 };
+        if let Some(config) = &security.tls {
+            let session = TlsSession::handshake(&mut it.stream.socket, address, config);
+            it.stream.tls = Some(Box::new(session.map_err(|error| it.io_error(error))?));
+        }
+        if let Some(sasl) = &security.sasl {
+            it.sasl_handshake(sasl.mechanism())?;
+            sasl.authenticate(address, |message| it.sasl_exchange(message))?;
+        }
+        Ok(it)
+    }
+
+    fn sasl_handshake(&mut self, mechanism: &str) -> Result<(), ClientError> {
+        let request = SaslHandshakeRequest { mechanism: mechanism.to_owned() };
+        let response = self.exchange(ApiKey::SaslHandshake, SASL_VERSION, &request)?;
+        let response: SaslHandshakeResponse = self.decode(ApiKey::SaslHandshake, SASL_VERSION, &response)?;
+        ClientError::check(response.error_code, None, || {
+            format!("{} offers [{}], not {mechanism}", self.address, response.mechanisms.join(", "))
+        })
+    }
+
+    fn sasl_exchange(&mut self, message: String) -> Result<String, ClientError> {
+        let (api, request) =
+            (ApiKey::SaslAuthenticate, SaslAuthenticateRequest { auth_bytes: message.into() });
+        let response = self.exchange(api, SASL_VERSION, &request)?;
+        let response: SaslAuthenticateResponse = self.decode(api, SASL_VERSION, &response)?;
+        // The broker's message is left out, because it may quote the request.
+        ClientError::check(response.error_code, None, || {
+            format!("{} rejected the credentials", self.address)
+        })?;
+        if response.session_lifetime_ms > 0 {
+            warn_of_session_lifetime(response.session_lifetime_ms);
+        }
+        Ok(String::from_utf8_lossy(&response.auth_bytes).into_owned())
     }
 
     fn negotiate(&mut self) -> Result<(), ClientError> {
@@ -114,10 +159,7 @@ impl Connection {
             frame::frame_len(prefix, RESPONSE_BYTES_MAX).map_err(|error| self.malformed(api, &error))?;
         // The buffer grows as bytes arrive, because the length prefix is not trusted.
         let mut response = Vec::new();
-        (&mut self.stream)
-            .take(bytes as u64)
-            .read_to_end(&mut response)
-            .map_err(|error| self.io_error(error))?;
+        self.stream.read_up_to(bytes as u64, &mut response).map_err(|error| self.io_error(error))?;
         if response.len() < bytes {
             return Err(self.io_error(io::ErrorKind::UnexpectedEof.into()));
         }
@@ -147,13 +189,29 @@ impl Connection {
             io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => {
                 ClientError::TimedOut { address, timeout: self.timeout }
             }
+            io::ErrorKind::InvalidData => ClientError::Tls { address, source },
             _ => ClientError::Disconnected { address, source },
         }
     }
 }
 
+/// Connects and authenticates, for callers that need no API versions.
+pub(crate) fn connect(address: &str, security: &Security, timeout: Duration) -> Result<Stream, ClientError> {
+    Connection::establish(address, security, timeout).map(|it| it.stream)
+}
+
+fn warn_of_session_lifetime(lifetime_ms: i64) {
+    static WARNING: Once = Once::new();
+    WARNING.call_once(|| {
+        let seconds = lifetime_ms / 1000;
+        eprintln!(
+            "warning: the broker ends SASL sessions after {seconds} s; a longer run loses its connections"
+        );
+    });
+}
+
 /// Connects with `TCP_NODELAY` and with read and write timeouts.
-pub(crate) fn connect(address: &str, timeout: Duration) -> io::Result<TcpStream> {
+fn connect_socket(address: &str, timeout: Duration) -> io::Result<TcpStream> {
     let mut failed = io::Error::other("the host name resolves to no address");
     for candidate in address.to_socket_addrs()? {
         match TcpStream::connect_timeout(&candidate, timeout) {

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::net::TcpStream;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 use std::time::Duration;
@@ -11,6 +10,8 @@ use std::time::Duration;
 use super::admin::{Admin, Bound, TopicSet};
 use super::connection::{self, SupportedVersions};
 use super::error::ClientError;
+use super::security::Security;
+use super::stream::Stream;
 
 /// The timeout of a lookup or a connection attempt, after which the caller retries.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -53,7 +54,7 @@ pub(crate) enum ConnectorResult {
 /// A newly opened connection and the broker's API versions.
 #[derive(Debug)]
 pub(crate) struct OpenConnection {
-    pub(crate) stream: TcpStream,
+    pub(crate) stream: Stream,
     pub(crate) versions: SupportedVersions,
 }
 
@@ -67,12 +68,12 @@ pub(crate) struct Connector {
 }
 
 impl Connector {
-    pub(crate) fn spawn(bootstrap: &str, topics: TopicSet) -> Self {
+    pub(crate) fn spawn(bootstrap: &str, security: &Security, topics: TopicSet) -> Self {
         let (tasks, inbox) = channel();
         let (outbox, results) = channel();
-        let bootstrap = bootstrap.to_owned();
+        let admin = Admin::new(bootstrap, security, TIMEOUT);
         // The thread exits when the task sender is dropped.
-        thread::spawn(move || run(Admin::new(&bootstrap, TIMEOUT), &topics, &inbox, &outbox));
+        thread::spawn(move || run(admin, &topics, &inbox, &outbox));
         Self { tasks, results, pending: 0 }
     }
 
@@ -142,12 +143,12 @@ fn connect_to_node(
         Entry::Occupied(known) => known.get().clone(),
         Entry::Vacant(place) => place.insert(admin.node(node)?).clone(),
     };
-    match connection::connect(&address, TIMEOUT) {
+    match connection::connect(&address, admin.security(), TIMEOUT) {
         Ok(stream) => Ok(OpenConnection { stream, versions }),
-        Err(source) => {
+        Err(error) => {
             admin.disconnect(&address);
             nodes.remove(&node);
-            Err(ClientError::Unreachable { address, source })
+            Err(error)
         }
     }
 }

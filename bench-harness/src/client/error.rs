@@ -13,6 +13,10 @@ pub(crate) enum ClientError {
     Unreachable { address: String, source: io::Error },
     #[error("lost the connection to {address}: {source}")]
     Disconnected { address: String, source: io::Error },
+    #[error("TLS with {address} failed: {source}")]
+    Tls { address: String, source: io::Error },
+    #[error("authentication with {address} failed: {why}")]
+    Authentication { address: String, why: String },
     #[error("{address} did not respond within {} s", .timeout.as_secs_f64())]
     TimedOut { address: String, timeout: Duration },
     #[error("{address} and this client have no version of {api} in common")]
@@ -39,13 +43,19 @@ impl ClientError {
     pub(crate) fn is_retriable(&self) -> bool {
         match self {
             Self::Unreachable { .. } | Self::Disconnected { .. } | Self::TimedOut { .. } => true,
-            Self::UnsupportedApi { .. } | Self::Malformed { .. } => false,
+            Self::UnsupportedApi { .. }
+            | Self::Malformed { .. }
+            | Self::Tls { .. }
+            | Self::Authentication { .. } => false,
             Self::Rejected { code, .. } => code.is_retriable(),
         }
     }
 
     pub(crate) fn closes_connection(&self) -> bool {
-        matches!(self, Self::Disconnected { .. } | Self::TimedOut { .. } | Self::Malformed { .. })
+        matches!(
+            self,
+            Self::Disconnected { .. } | Self::TimedOut { .. } | Self::Malformed { .. } | Self::Tls { .. }
+        )
     }
 }
 

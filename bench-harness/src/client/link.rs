@@ -9,6 +9,7 @@ use protocol::frame::{self, LENGTH_BYTES};
 use rustix::buffer::spare_capacity;
 
 use super::connection::RESPONSE_BYTES_MAX;
+use super::stream::{Stream, TlsSession};
 
 const READ_BYTES_MIN: usize = 16 << 10;
 /// An empty buffer is shrunk to this capacity.
@@ -16,7 +17,8 @@ const KEPT_BYTES: usize = 4 << 20;
 
 #[derive(Debug)]
 pub(crate) struct Link {
-    stream: TcpStream,
+    socket: TcpStream,
+    tls: Option<Box<TlsSession>>,
     input: Vec<u8>,
     /// The bytes of `input` that were already returned as frames.
     consumed: usize,
@@ -26,16 +28,20 @@ pub(crate) struct Link {
 }
 
 impl Link {
-    pub(crate) fn new(stream: TcpStream) -> io::Result<Self> {
-        stream.set_nonblocking(true)?;
-        Ok(Self { stream, input: Vec::new(), consumed: 0, output: Vec::new(), written: 0 })
+    pub(crate) fn new(Stream { socket, tls }: Stream) -> io::Result<Self> {
+        socket.set_nonblocking(true)?;
+        Ok(Self { socket, tls, input: Vec::new(), consumed: 0, output: Vec::new(), written: 0 })
     }
 
     /// Sends `parts` in one vectored write. Bytes that the kernel does not accept are buffered for `flush`.
     pub(crate) fn send(&mut self, parts: &[IoSlice<'_>]) -> io::Result<()> {
+        if let Some(tls) = &mut self.tls {
+            tls.encrypt(parts, &mut self.output)?;
+            return self.flush();
+        }
         let mut sent = 0;
         if self.output.is_empty() {
-            sent = match self.stream.write_vectored(parts) {
+            sent = match self.socket.write_vectored(parts) {
                 Ok(sent) => sent,
                 Err(error) if should_retry(&error) => 0,
                 Err(error) => return Err(error),
@@ -55,7 +61,7 @@ impl Link {
 
     pub(crate) fn flush(&mut self) -> io::Result<()> {
         while self.written < self.output.len() {
-            match self.stream.write(&self.output[self.written..]) {
+            match self.socket.write(&self.output[self.written..]) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Ok(sent) => self.written += sent,
                 Err(error) if should_retry(&error) => return Ok(()),
@@ -71,10 +77,14 @@ impl Link {
     /// Reads available bytes with one system call.
     pub(crate) fn fill(&mut self) -> io::Result<()> {
         self.reserve_input();
-        match rustix::io::read(&self.stream, spare_capacity(&mut self.input)) {
+        let received = match &mut self.tls {
+            None => rustix::io::read(&self.socket, spare_capacity(&mut self.input)).map_err(io::Error::from),
+            Some(tls) => tls.receive(&self.socket, &mut self.input),
+        };
+        match received {
             Ok(0) => Err(io::ErrorKind::UnexpectedEof.into()),
-            Ok(_) | Err(rustix::io::Errno::AGAIN | rustix::io::Errno::INTR) => Ok(()),
-            Err(error) => Err(error.into()),
+            Err(error) if !should_retry(&error) => Err(error),
+            _ => Ok(()),
         }
     }
 
@@ -117,7 +127,7 @@ impl Link {
 
 impl AsFd for Link {
     fn as_fd(&self) -> BorrowedFd<'_> {
-        self.stream.as_fd()
+        self.socket.as_fd()
     }
 }
 
@@ -135,7 +145,7 @@ mod tests {
     fn pair() -> (Link, TcpStream) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let ours = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-        (Link::new(ours).unwrap(), listener.accept().unwrap().0)
+        (Link::new(Stream { socket: ours, tls: None }).unwrap(), listener.accept().unwrap().0)
     }
 
     #[test]

@@ -4,6 +4,7 @@ use super::*;
 use crate::load::Observer;
 use crate::result::{Generator, Latencies, Outcome, Percentiles, RecordCounts};
 use crate::stop::Stop;
+use crate::target::RunningBroker;
 use crate::target::tests::{SERVE, fake, scratch};
 
 fn workload() -> Workload {
@@ -71,11 +72,11 @@ fn targets_are_interleaved_and_all_results_saved() {
     let mut targets = vec![fake(SERVE, ""), fake(SERVE, "")];
     (targets[0].label, targets[1].label) = ("a".into(), "b".into());
     let mut order = Vec::new();
-    let mut load = |_: &Workload, facts: &TargetFacts, _: &Stop, observer: &mut dyn Observer| {
-        order.push(facts.name.clone());
+    let mut load = |_: &Workload, broker: &RunningBroker, _: &Stop, observer: &mut dyn Observer| {
+        order.push(broker.facts().name.clone());
         observer.measuring();
         observer.measured();
-        Ok(result(if facts.name == "a" { 1000.0 } else { 5000.0 }))
+        Ok(result(if broker.facts().name == "a" { 1000.0 } else { 5000.0 }))
     };
     let comparison = run(&session, &targets, &Limits::default(), &workload(), 2, &mut load).unwrap();
     assert_eq!(order, ["a", "b", "a", "b"]);
@@ -102,8 +103,8 @@ fn run_in_reuses_the_broker_and_discards_warm_up_runs() {
     let mut kept = fake(SERVE, "");
     (kept.label, kept.run_in_s) = ("kept".into(), Some(25.0));
     let mut pids = Vec::new();
-    let mut load = |_: &Workload, facts: &TargetFacts, _: &Stop, _: &mut dyn Observer| {
-        pids.push(facts.pid.unwrap());
+    let mut load = |_: &Workload, broker: &RunningBroker, _: &Stop, _: &mut dyn Observer| {
+        pids.push(broker.facts().pid.unwrap());
         Ok(result(pids.len() as f64))
     };
     let comparison =
@@ -126,10 +127,12 @@ fn broker_crash_leaves_an_incomplete_result() {
     let session = Session::of_test(&output);
     let mut targets = vec![fake(SERVE, ""), fake(SERVE, "")];
     (targets[0].label, targets[1].label) = ("a".into(), "b".into());
-    let mut load = |_: &Workload, facts: &TargetFacts, _: &Stop, _: &mut dyn Observer| {
-        if facts.name == "b" {
-            let pid =
-                i32::try_from(facts.pid.unwrap()).ok().and_then(rustix::process::Pid::from_raw).unwrap();
+    let mut load = |_: &Workload, broker: &RunningBroker, _: &Stop, _: &mut dyn Observer| {
+        if broker.facts().name == "b" {
+            let pid = i32::try_from(broker.facts().pid.unwrap())
+                .ok()
+                .and_then(rustix::process::Pid::from_raw)
+                .unwrap();
             rustix::process::kill_process(pid, rustix::process::Signal::KILL).unwrap();
             // Ensure that the broker is dead before the load finishes.
             std::thread::sleep(std::time::Duration::from_millis(300));

@@ -48,11 +48,11 @@ fn targets_get_the_same_cpus_and_the_same_rate() {
     (targets[0].label, targets[1].label) = ("a".into(), "b".into());
     let before = cpus_of("thread-self");
     let (mut peaks, mut runs, mut cpus) = ([1000.0, 400.0, 1500.0, 1600.0].into_iter(), vec![], vec![]);
-    let mut load = |workload: &Workload, facts: &TargetFacts, _: &Stop, _: &mut dyn Observer| {
-        let pid = facts.pid.unwrap().to_string();
+    let mut load = |workload: &Workload, broker: &RunningBroker, _: &Stop, _: &mut dyn Observer| {
+        let pid = broker.facts().pid.unwrap().to_string();
         let command = fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap();
         let cores = command.split('\0').find(|argument| argument.starts_with("cores=")).unwrap_or("-");
-        runs.push(format!("{} {cores} {}", facts.name, workload.produce.rate.unwrap_or(0.0)));
+        runs.push(format!("{} {cores} {}", broker.facts().name, workload.produce.rate.unwrap_or(0.0)));
         cpus.push((cpus_of(&pid), cpus_of("thread-self")));
         let mut result = result(workload, runs.len() as f64);
         result.records.acked_per_s = workload.produce.rate.unwrap_or_else(|| peaks.next().unwrap());
@@ -77,8 +77,8 @@ fn a_warmed_up_broker_is_replaced_at_each_count() {
     let mut target = fake(SERVE, "");
     target.run_in_s = Some(1.0);
     let (mut pids, mut rates) = (Vec::new(), Vec::new());
-    let mut load = |workload: &Workload, facts: &TargetFacts, _: &Stop, _: &mut dyn Observer| {
-        pids.push(facts.pid);
+    let mut load = |workload: &Workload, broker: &RunningBroker, _: &Stop, _: &mut dyn Observer| {
+        pids.push(broker.facts().pid);
         rates.push(workload.produce.rate);
         Ok(result(workload, 1.0))
     };
@@ -90,7 +90,7 @@ fn a_warmed_up_broker_is_replaced_at_each_count() {
 #[test]
 fn a_count_without_a_peak_gets_no_fixed_rate_runs() {
     let mut runs = 0;
-    let mut load = |workload: &Workload, _: &TargetFacts, _: &Stop, _: &mut dyn Observer| {
+    let mut load = |workload: &Workload, _: &RunningBroker, _: &Stop, _: &mut dyn Observer| {
         runs += 1;
         if runs == 1 { Err("refused".to_owned()) } else { Ok(result(workload, 1.0)) }
     };

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::findings::Round;
 use super::member_pool::MemberPool;
 use super::{FAST_HEARTBEAT_NS, FORM_TIMEOUT_NS, POLL_INTERVAL_NS, admin_timeout};
+use crate::broker::Broker;
 use crate::client::admin::{Admin, TopicSet};
 use crate::client::error::ClientError;
 use crate::client::group::{GroupConfig, Member, Protocol};
@@ -44,14 +45,14 @@ const LEAVE_NS: i64 = 10 * NS_PER_S;
 impl GroupDriver {
     /// Creates the topic that the groups subscribe to.
     pub(super) fn open(
-        bootstrap: &str,
+        broker: &Broker,
         protocol: Protocol,
         partitions: u32,
         session_timeout_ms: i32,
     ) -> Result<Self, Failure> {
         let run = Random::new(clock::wall_ms() as u64 ^ u64::from(std::process::id()) << 40).bits();
         let topics = TopicSet { names: vec![format!("bench-groups-{:08x}", run as u32)], partitions };
-        let mut admin = Admin::new(bootstrap, admin_timeout());
+        let mut admin = Admin::new(&broker.facts.bootstrap, &broker.security, admin_timeout());
         let failed = |error: ClientError| Failure::failed(error.to_string());
         let broker_default = -1;
         let create = |admin: &mut Admin| admin.create(&topics, broker_default, &Default::default());
@@ -96,7 +97,7 @@ impl GroupDriver {
         let (address, _) = self.admin.node(node).map_err(|error| error.to_string())?;
         let first = self.pool.connections();
         for _ in 0..members {
-            self.pool.connect(&address).map_err(|error| error.to_string())?;
+            self.pool.connect(&address, self.admin.security()).map_err(|error| error.to_string())?;
         }
         Ok(first..self.pool.connections())
     }

@@ -19,6 +19,7 @@ use crate::client::group::{self, GroupRequest, Member, ResponseOutcome};
 use crate::client::link::Link;
 use crate::client::pipeline::{InFlightRequest, Pipeline};
 use crate::client::poller::{Poller, Readiness};
+use crate::client::security::Security;
 use crate::clock;
 use crate::latency::{self, Histogram};
 
@@ -107,8 +108,8 @@ impl MemberPool {
     /// Opens a connection and returns its index. Waiting for the first response paces the connects:
     /// overflowing the broker's accept queue (Kafka's `socket.listen.backlog.size` is 50) would delay the
     /// next connection by a second.
-    pub(super) fn connect(&mut self, address: &str) -> Result<usize, ClientError> {
-        let (stream, versions) = Connection::open(address, CONNECT_TIMEOUT)?.into_stream();
+    pub(super) fn connect(&mut self, address: &str, security: &Security) -> Result<usize, ClientError> {
+        let (stream, versions) = Connection::open(address, security, CONNECT_TIMEOUT)?.into_stream();
         let lost = |source| ClientError::Disconnected { address: address.to_owned(), source };
         let link = Link::new(stream).map_err(lost)?;
         self.poller.add(&link, self.connections.len() as u64).map_err(lost)?;

@@ -52,7 +52,7 @@ impl ClusterView {
         Self {
             plan: Arc::clone(plan),
             signals: Arc::clone(signals),
-            connector: Connector::spawn(&plan.bootstrap, plan.topics.clone()),
+            connector: Connector::spawn(&plan.bootstrap, &plan.security, plan.topics.clone()),
             leaders: vec![None; plan.topics.slots() as usize],
             is_refreshing: false,
             refresh_at_ns: 0,

@@ -71,6 +71,7 @@ pub(super) fn result(plan: &Plan, options: &Options, run: Measurements) -> RunRe
     let cpu = run.cpu;
     let mut target = options.target.clone();
     target.bootstrap.clone_from(&plan.bootstrap);
+    target.security = plan.security.name();
     RunResult {
         format: FORMAT,
         harness: env!("CARGO_PKG_VERSION").to_owned(),

@@ -11,6 +11,7 @@ use super::{Client, LoadError, Options};
 use crate::client::admin::TopicSet;
 use crate::client::batch::ProducerIdentity;
 use crate::client::group::{GroupConfig, Protocol, SESSION_TIMEOUT_MS};
+use crate::client::security::Security;
 use crate::clock;
 use crate::random::Random;
 use crate::workload::{KEY_BYTES, Keys, Workload};
@@ -28,6 +29,7 @@ const DRAIN_BEHIND: Duration = Duration::from_secs(120);
 pub(crate) struct Plan {
     pub(crate) workload: Workload,
     pub(crate) bootstrap: String,
+    pub(crate) security: Security,
     pub(crate) client: Client,
     /// A random run ID, used in every payload and in topic names.
     pub(crate) run: u32,
@@ -55,32 +57,11 @@ impl Plan {
             return Err(LoadError::Workload(format!("{}: {}", violation.keys.join("."), violation.message)));
         }
         if options.client == Client::Librdkafka {
-            if !cfg!(feature = "librdkafka") {
-                let why = "this program was built without librdkafka: cargo build --features librdkafka";
-                return Err(LoadError::Workload(why.to_owned()));
-            }
-            if options.spin {
-                return Err(LoadError::Workload(
-                    "--spin is not supported with --client librdkafka".to_owned(),
-                ));
-            }
-            if workload.topics.prime {
-                let why =
-                    "topics.prime is not supported with --client librdkafka; remove it from the workload";
-                return Err(LoadError::Workload(why.to_owned()));
-            }
-            if workload.consume.group.is_some() {
-                return Err(LoadError::Workload(
-                    "consume.group is not supported with --client librdkafka".to_owned(),
-                ));
-            }
+            check_librdkafka(workload, options).map_err(LoadError::Workload)?;
         }
         if options.bootstrap.contains("://") {
-            let why = format!(
-                "{}: TLS and SASL are not supported yet; use a plaintext HOST:PORT",
-                options.bootstrap
-            );
-            return Err(LoadError::Workload(why));
+            let why = "the bootstrap address must be HOST:PORT; set TLS and SASL with --command-config";
+            return Err(LoadError::Workload(why.to_owned()));
         }
         let codec = Codec::from_name(&workload.produce.codec).expect("the codec was validated above");
         let run = Random::new(clock::wall_ms() as u64 ^ u64::from(std::process::id()) << 40).bits() as u32;
@@ -91,6 +72,7 @@ impl Plan {
         Ok(Self {
             workload: workload.clone(),
             bootstrap: options.bootstrap.clone(),
+            security: options.security.clone(),
             client: options.client,
             run,
             topics: TopicSet { names, partitions: workload.topics.partitions },
@@ -172,5 +154,21 @@ impl Plan {
     /// Whether the topics are compacted, so that records may legitimately disappear.
     pub(crate) fn is_compacted(&self) -> bool {
         self.workload.topics.config.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"))
+    }
+}
+
+fn check_librdkafka(workload: &Workload, options: &Options) -> Result<(), String> {
+    if !cfg!(feature = "librdkafka") {
+        return Err("this program was built without librdkafka: cargo build --features librdkafka".to_owned());
+    }
+    let unsupported = [
+        (options.spin, "--spin"),
+        (options.security.name().is_some(), "TLS or SASL"),
+        (workload.topics.prime, "topics.prime"),
+        (workload.consume.group.is_some(), "consume.group"),
+    ];
+    match unsupported.into_iter().find(|(is_used, _)| *is_used) {
+        Some((_, what)) => Err(format!("{what} is not supported with --client librdkafka")),
+        None => Ok(()),
     }
 }

@@ -6,6 +6,7 @@ use crate::result::{
     FORMAT, Generator, Latencies, Outcome, Percentiles, RecordCounts, RunResult, TargetFacts,
 };
 use crate::stop::Stop;
+use crate::target::RunningBroker;
 use crate::target::tests::{SERVE, fake, scratch};
 
 pub(crate) fn result(workload: &Workload, p99_us: f64) -> RunResult {
@@ -58,13 +59,13 @@ fn targets_are_interleaved_at_ascending_partition_counts() {
     (targets[0].label, targets[1].label) = ("a".into(), "b".into());
     targets[1].topic_config = Target::parse("external,topic.flush.messages=1").unwrap().topic_config;
     let mut order = Vec::new();
-    let mut load = |workload: &Workload, facts: &TargetFacts, _: &Stop, _: &mut dyn Observer| {
+    let mut load = |workload: &Workload, broker: &RunningBroker, _: &Stop, _: &mut dyn Observer| {
         let (topics, arrivals) = (&workload.topics, workload.produce.arrivals);
         assert_eq!(
             topics.config.get("flush.messages").map(String::as_str),
-            (facts.name == "b").then_some("1")
+            (broker.facts().name == "b").then_some("1")
         );
-        order.push(format!("{} {}x{} {arrivals:?}", facts.name, topics.count, topics.partitions));
+        order.push(format!("{} {}x{} {arrivals:?}", broker.facts().name, topics.count, topics.partitions));
         Ok(result(workload, order.len() as f64))
     };
     let findings = sweep(&targets, &steps(&[10_000, 8], 2, 1), &mut load);
@@ -79,7 +80,7 @@ fn targets_are_interleaved_at_ascending_partition_counts() {
 #[test]
 fn only_generator_lag_leaves_an_invalid_run_counted() {
     let mut round = 0;
-    let mut load = |workload: &Workload, _: &TargetFacts, _: &Stop, _: &mut dyn Observer| {
+    let mut load = |workload: &Workload, _: &RunningBroker, _: &Stop, _: &mut dyn Observer| {
         round += 1;
         let mut result = result(workload, f64::from(round));
         result.generator.is_only_late = round % 2 == 0;

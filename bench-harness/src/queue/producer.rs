@@ -9,6 +9,7 @@ use super::load::{Load, TIMEOUT};
 use crate::client::batch::{BatchPool, ProducerIdentity};
 use crate::client::connection::Connection;
 use crate::client::error::ClientError;
+use crate::client::security::Security;
 use crate::clock;
 use crate::payload::{Bodies, Stamp};
 use crate::random::Random;
@@ -20,12 +21,13 @@ const BATCH_BYTES_MAX: usize = 1_000_000;
 
 pub(super) fn fill(
     leader: &str,
+    security: &Security,
     topic: &str,
     slot: u32,
     load: &Load,
     stop: &Stop,
 ) -> Result<(), ClientError> {
-    let mut connection = Connection::open(leader, TIMEOUT)?;
+    let mut connection = Connection::open(leader, security, TIMEOUT)?;
     let mut bodies = Bodies::new(load.size, 1.0, false, Random::new(slot.into()));
     let (mut pool, mut sequence) = (BatchPool::default(), 0);
     while sequence < load.records_per_partition() && !stop.is_set() {

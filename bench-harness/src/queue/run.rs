@@ -14,6 +14,7 @@ use super::producer;
 use super::worker::Worker;
 use crate::client::admin::{Admin, Bound, TopicSet};
 use crate::client::error::ClientError;
+use crate::client::security::Security;
 use crate::cost::ProcessMonitor;
 use crate::failure::Failure;
 use crate::machine::{CpuTimes, CpuUtilization, Root};
@@ -42,6 +43,7 @@ struct Run<'a> {
     topic_id: Uuid,
     /// The address of each partition's leader.
     leaders: Vec<String>,
+    security: Security,
     ledger: Ledger,
     /// Set at the end, and by the first thread that fails.
     stop: Stop,
@@ -52,7 +54,7 @@ pub(super) fn measure(
     broker: &RunningBroker,
     topic_config: &BTreeMap<String, String>,
 ) -> Result<Measurement, Failure> {
-    let mut admin = Admin::new(&broker.facts().bootstrap, TIMEOUT);
+    let mut admin = Admin::new(&broker.facts().bootstrap, broker.security(), TIMEOUT);
     let topics = TopicSet { names: vec![format!("queue-{}", clock::wall_ms())], partitions: load.partitions };
     let warn = |error: ClientError| eprintln!("warning: {error}");
     admin.retry(TIMEOUT, |admin| admin.create(&topics, 1, topic_config))?;
@@ -76,6 +78,7 @@ impl<'a> Run<'a> {
             name: &topics.names[0],
             topic_id: admin.topic_ids(topics)?[0],
             leaders: nodes.map(|node| admin.node(node).map(|it| it.0)).collect::<Result<_, _>>()?,
+            security: admin.security().clone(),
             ledger: Ledger::new(load.partitions, load.records_per_partition()),
             stop: Stop::default(),
         })
@@ -111,7 +114,8 @@ impl<'a> Run<'a> {
 
     fn produce(&self) -> Result<(), Failure> {
         let fill = |slot: u32| {
-            let filled = producer::fill(&self.leaders[slot as usize], self.name, slot, self.load, &self.stop);
+            let leader = &self.leaders[slot as usize];
+            let filled = producer::fill(leader, &self.security, self.name, slot, self.load, &self.stop);
             filled.map_err(Failure::from).inspect_err(|_| self.stop.set())
         };
         let slots = 0..self.load.partitions;
@@ -127,7 +131,13 @@ impl<'a> Run<'a> {
             }
         }
         let workers = sessions.into_iter().map(|((member, leader), partitions)| {
-            Worker::connect(leader, (self.name, member), (self.topic_id, &partitions), self.load)
+            Worker::connect(
+                leader,
+                &self.security,
+                (self.name, member),
+                (self.topic_id, &partitions),
+                self.load,
+            )
         });
         workers.collect()
     }

@@ -12,6 +12,7 @@ use super::ledger::Ledger;
 use super::load::{Load, NEWEST, TIMEOUT};
 use crate::client::connection::{Connection, RESPONSE_BYTES_MAX};
 use crate::client::error::ClientError;
+use crate::client::security::Security;
 use crate::clock;
 use crate::failure::Failure;
 use crate::latency::{self, Histogram};
@@ -44,6 +45,7 @@ pub(super) struct WorkerStats {
 impl<'a> Worker<'a> {
     pub(super) fn connect(
         leader: &str,
+        security: &Security,
         (group, member): (&str, &str),
         (topic_id, partitions): (Uuid, &[i32]),
         load: &'a Load,
@@ -63,7 +65,7 @@ impl<'a> Worker<'a> {
         };
         Ok(Self {
             load,
-            connection: Connection::open(leader, TIMEOUT)?,
+            connection: Connection::open(leader, security, TIMEOUT)?,
             request,
             accepting: Vec::new(),
             decompressor: Decompressor::new(),

@@ -1,7 +1,6 @@
 //! A minimal blocking Kafka client, for readiness probes and the `recovery` command.
 
-use std::io::{self, Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
+use std::io::{self, Read};
 use std::time::Duration;
 
 use protocol::api_key::ApiKey;
@@ -15,28 +14,21 @@ use protocol::messages::{
 };
 use protocol::primitives::Reader;
 
+use crate::client::connection;
+use crate::client::security::Security;
+use crate::client::stream::Stream;
+
 /// A connection to one broker.
 pub(crate) struct BlockingClient {
-    stream: TcpStream,
+    stream: Stream,
     correlation_id: i32,
 }
 
 impl BlockingClient {
     /// Connects. `timeout` applies to connecting and to each later read and write.
-    pub(crate) fn connect(address: &str, timeout: Duration) -> io::Result<Self> {
-        let mut last = io::Error::other(format!("{address} resolves to no address"));
-        for address in address.to_socket_addrs()? {
-            match TcpStream::connect_timeout(&address, timeout) {
-                Ok(stream) => {
-                    stream.set_nodelay(true)?;
-                    stream.set_read_timeout(Some(timeout))?;
-                    stream.set_write_timeout(Some(timeout))?;
-                    return Ok(Self { stream, correlation_id: 0 });
-                }
-                Err(error) => last = error,
-            }
-        }
-        Err(last)
+    pub(crate) fn connect(address: &str, security: &Security, timeout: Duration) -> io::Result<Self> {
+        let stream = connection::connect(address, security, timeout).map_err(io::Error::other)?;
+        Ok(Self { stream, correlation_id: 0 })
     }
 
     pub(crate) fn call<Q: Message, A: Message>(&mut self, version: i16, request: &Q) -> io::Result<A> {

@@ -18,6 +18,7 @@ use super::executable::{in_path, is_executable};
 use super::file::{Start, expanded};
 use super::limits::{Applied, Limits, spawn_under};
 use super::{BrokerPaths, Target, jars};
+use crate::client::security::Security;
 use crate::failure::Failure;
 use crate::random;
 use crate::result::TargetFacts;
@@ -64,8 +65,7 @@ impl RunningBroker {
         };
         self.facts.bootstrap.clone_from(bootstrap);
         self.facts.pid = self.target.pids.first().copied();
-        let probe =
-            BlockingClient::connect(bootstrap, EXTERNAL_TIMEOUT).and_then(|mut client| client.api_versions());
+        let probe = self.connect(EXTERNAL_TIMEOUT).and_then(|mut client| client.api_versions());
         probe.map_err(|error| {
             Failure::failed(format!("{}: no response from {bootstrap}: {error}", self.facts.name))
         })
@@ -129,7 +129,7 @@ impl RunningBroker {
         process.applied = applied;
         let timeout = Duration::from_secs_f64(start.ready_timeout_s);
         process
-            .wait_until_ready(started, timeout)
+            .wait_until_ready(&self.target.security, started, timeout)
             .map_err(|why| Failure::failed(format!("{label} {why}")))?;
         self.facts.start_up_us = Some(u64::try_from(started.elapsed().as_micros()).unwrap_or(u64::MAX));
         Ok(())
@@ -137,6 +137,14 @@ impl RunningBroker {
 
     pub(crate) fn facts(&self) -> &TargetFacts {
         &self.facts
+    }
+
+    pub(crate) fn security(&self) -> &Security {
+        &self.target.security
+    }
+
+    pub(crate) fn connect(&self, timeout: Duration) -> io::Result<BlockingClient> {
+        BlockingClient::connect(&self.facts.bootstrap, self.security(), timeout)
     }
 
     /// The broker's process ID, or those of an external cluster.
@@ -158,8 +166,7 @@ impl RunningBroker {
         match &mut self.process {
             Some(process) => process.exit_reason().map(|why| format!("{} {why}", self.facts.name)),
             None => {
-                let probe = BlockingClient::connect(&self.facts.bootstrap, EXTERNAL_TIMEOUT)
-                    .and_then(|mut client| client.api_versions());
+                let probe = self.connect(EXTERNAL_TIMEOUT).and_then(|mut client| client.api_versions());
                 probe.err().map(|error| format!("{} no longer responds: {error}", self.facts.name))
             }
         }
@@ -256,7 +263,12 @@ impl BrokerProcess {
         Ok(command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log))
     }
 
-    fn wait_until_ready(&mut self, started: Instant, timeout: Duration) -> Result<(), String> {
+    fn wait_until_ready(
+        &mut self,
+        security: &Security,
+        started: Instant,
+        timeout: Duration,
+    ) -> Result<(), String> {
         let address = self.placeholders["address"].clone();
         loop {
             if let Some(why) = self.exit_reason() {
@@ -265,8 +277,8 @@ impl BrokerProcess {
             if stop::is_requested() {
                 return Err("was still starting when a stop signal arrived".to_owned());
             }
-            let probe =
-                BlockingClient::connect(&address, PROBE_TIMEOUT).and_then(|mut client| client.api_versions());
+            let probe = BlockingClient::connect(&address, security, PROBE_TIMEOUT)
+                .and_then(|mut client| client.api_versions());
             match probe {
                 Ok(()) => return Ok(()),
                 Err(error) if started.elapsed() >= timeout => {

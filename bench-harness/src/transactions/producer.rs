@@ -20,6 +20,7 @@ use super::{Load, PhaseTimes, TIMEOUT};
 use crate::client::admin::TopicSet;
 use crate::client::connection::Connection;
 use crate::client::error::ClientError;
+use crate::client::security::Security;
 use crate::clock;
 use crate::latency::{self, Histogram};
 use crate::stop;
@@ -76,13 +77,14 @@ pub(super) fn stamp(producer: u32, transaction: u32, at: u32, size: u32) -> Vec<
 impl Producer {
     pub(super) fn init(
         bootstrap: &str,
+        security: &Security,
         number: u32,
         topics: &TopicSet,
         load: &Load,
     ) -> Result<Self, ClientError> {
         let first = bootstrap.split(',').next().unwrap_or_default();
         let mut it = Self {
-            connection: Connection::open(first, TIMEOUT)?,
+            connection: Connection::open(first, security, TIMEOUT)?,
             load: load.clone(),
             topics: topics.names.clone(),
             number,
@@ -330,10 +332,15 @@ fn batch(header: BatchHeader, values: &[Vec<u8>]) -> Bytes {
 }
 
 /// Fills the input topic.
-pub(super) fn fill(bootstrap: &str, topic: &str, load: &Load) -> Result<(), ClientError> {
+pub(super) fn fill(
+    bootstrap: &str,
+    security: &Security,
+    topic: &str,
+    load: &Load,
+) -> Result<(), ClientError> {
     const BATCH: i64 = 500;
     let first = bootstrap.split(',').next().unwrap_or_default();
-    let mut connection = Connection::open(first, TIMEOUT)?;
+    let mut connection = Connection::open(first, security, TIMEOUT)?;
     let values = vec![stamp(0, 0, 0, load.size); BATCH as usize];
     let records = batch(BatchHeader::default(), &values);
     for index in 0..load.partitions as i32 {

@@ -15,18 +15,20 @@ use super::producer::{FETCH_MAX, ProducerStats};
 use super::{Load, TIMEOUT};
 use crate::client::connection::Connection;
 use crate::client::error::ClientError;
+use crate::client::security::Security;
 
 const FETCH_BYTES: i32 = 16 << 20;
 
 /// Returns a description of the first discrepancy, if any.
 pub(super) fn check(
     bootstrap: &str,
+    security: &Security,
     topic: &str,
     load: &Load,
     stats: &[ProducerStats],
 ) -> Result<Option<String>, ClientError> {
     let first = bootstrap.split(',').next().unwrap_or_default();
-    let mut connection = Connection::open(first, TIMEOUT)?;
+    let mut connection = Connection::open(first, security, TIMEOUT)?;
     let mut found: BTreeMap<(u32, u32), u32> = BTreeMap::new();
     for index in 0..load.partitions as i32 {
         read(&mut connection, topic, index, &mut found)?;
