@@ -148,6 +148,10 @@ pub(crate) struct Ledger {
     last: Option<(Stream, usize)>,
     seen: Vec<SequenceSet>,
     slots: Vec<SlotCounts>,
+    /// The offsets that were read, by slot.
+    offsets: Vec<SequenceSet>,
+    /// Their number, with repetitions.
+    offsets_read: u64,
     /// Slots in which retention deleted unread records. Records missing there do not count as lost.
     ignored_slots: BTreeSet<u32>,
     pub(crate) delivered: u64,
@@ -176,6 +180,8 @@ impl Ledger {
             indexes: HashMap::new(),
             last: None,
             seen: Vec::new(),
+            offsets: vec![SequenceSet::default(); slots.len()],
+            offsets_read: 0,
             slots,
             ignored_slots: BTreeSet::new(),
             delivered: 0,
@@ -216,6 +222,19 @@ impl Ledger {
         Delivery::First
     }
 
+    /// Records that the offsets `from..to` were read.
+    pub(crate) fn read_offsets(&mut self, slot: u32, from: u64, to: u64) {
+        self.offsets[slot as usize].insert_range(from, to);
+        self.offsets_read += to - from;
+    }
+
+    /// The duplicates that are in the log. The others come from reading an offset again, as a group may after
+    /// a rebalance.
+    pub(crate) fn stored_duplicates(&self) -> u64 {
+        let reread = self.offsets_read - self.offsets.iter().map(SequenceSet::count).sum::<u64>();
+        self.slots.iter().map(|counts| counts.duplicated).sum::<u64>().saturating_sub(reread)
+    }
+
     /// Counts the records of an unreadable batch as corrupt.
     pub(crate) fn corrupted(&mut self, slot: u32, records: u64) {
         self.slots[slot as usize].corrupted += records;
@@ -252,6 +271,8 @@ impl Ledger {
             ours.reordered += theirs.reordered;
             ours.corrupted += theirs.corrupted;
         }
+        self.offsets.iter_mut().zip(&other.offsets).for_each(|(ours, theirs)| ours.extend(theirs));
+        self.offsets_read += other.offsets_read;
         self.ignored_slots.extend(other.ignored_slots);
         self.delivered += other.delivered - duplicates;
         duplicates

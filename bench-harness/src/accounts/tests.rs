@@ -209,3 +209,19 @@ fn records_seen_by_two_group_members_are_duplicates() {
     let verdicts = find_faults(&acknowledged, &ledgers[1..], &[]);
     assert_eq!((verdicts[&0].lost, verdicts[&0].duplicated), (1, 10));
 }
+
+#[test]
+fn offsets_that_a_group_reads_again_are_not_stored_duplicates() {
+    for (log, expected) in [([0, 1, 2, 3, 4], 0), ([0, 1, 2, 3, 0], 1), ([0, 1, 1, 2, 2], 2)] {
+        let member = |offsets: &[u64]| {
+            let mut ledger = Ledger::new(RUN, 1);
+            for &offset in offsets {
+                ledger.read_offsets(0, offset, offset + 1);
+                ledger.deliver(0, Some(&stamp(0, 0, log[offset as usize])));
+            }
+            (Some(0), ledger)
+        };
+        let (groups, _) = by_group(vec![member(&[0, 1, 2, 0]), member(&[1, 2, 3, 4])]);
+        assert_eq!(groups[0].stored_duplicates(), expected, "{log:?}");
+    }
+}

@@ -409,6 +409,12 @@ impl Orchestrator<'_> {
             incomplete: self.incomplete,
             is_read,
             overtaken,
+            stored_duplicates: consumers
+                .iter()
+                .chain(&others)
+                .map(Ledger::stored_duplicates)
+                .max()
+                .unwrap_or(0),
             verdicts,
             total: self.total,
             seconds: self.seconds,

@@ -43,6 +43,8 @@ pub(super) struct Measurements {
     pub(super) is_read: bool,
     /// Partitions in which retention deleted unread records, counted per consumer.
     pub(super) overtaken: usize,
+    /// Extra copies of records in the log, according to the reader that found the most.
+    pub(super) stored_duplicates: u64,
     pub(super) verdicts: BTreeMap<u32, PartitionFaults>,
     pub(super) total: Interval,
     pub(super) seconds: Vec<Second>,
@@ -155,6 +157,9 @@ fn faults(plan: &Plan, run: &Measurements, records: &RecordCounts) -> Vec<String
         (records.corrupted > 0).then(|| format!("{} records were corrupt when consumed", records.corrupted)),
         (plan.workload.produce.idempotent && records.reordered > 0).then(|| {
             format!("{} records were reordered although the producers are idempotent", records.reordered)
+        }),
+        (plan.workload.produce.idempotent && run.stored_duplicates > 0).then(|| {
+            format!("{} records were duplicated although the producers are idempotent", run.stored_duplicates)
         }),
         (run.unsent > 0)
             .then(|| format!("the load generator failed to send {} scheduled records in time", run.unsent)),

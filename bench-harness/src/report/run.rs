@@ -135,6 +135,11 @@ fn validity(result: &RunResult) -> Validity {
     if records.corrupted > 0 {
         return validity.invalidate("CORRUPTED", format!("{} records corrupted", records.corrupted));
     }
+    // Older results call such a run valid. In a group, a rebalance may be the cause.
+    let forbids_duplicates = result.workload.produce.idempotent && result.workload.consume.group.is_none();
+    if forbids_duplicates && records.duplicated > 0 && validity == Validity::Valid {
+        return validity.invalidate("INVALID", "records of idempotent producers were duplicated".to_owned());
+    }
     if result.latency.is_none() {
         return validity.invalidate("NO LATENCY", "no latency was measured".to_owned());
     }

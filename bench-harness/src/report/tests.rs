@@ -501,3 +501,12 @@ fn slow_target_is_flagged_and_unnamed_target_shows_its_address() {
     assert!(page.contains("did not keep up: 71 % of the offered rate was acknowledged in time"));
     assert!(page.contains("<td>host:9092, fsync: every-ack</td>"), "{page}");
 }
+
+#[test]
+fn stored_result_with_duplicates_of_an_idempotent_producer_is_invalid() {
+    for idempotent in [false, true] {
+        let mut result = result("a", 1000.0, 10);
+        (result.workload.produce.idempotent, result.records.duplicated) = (idempotent, 25);
+        assert_eq!(Run::of("a.json", result).is_valid(), !idempotent);
+    }
+}

@@ -426,6 +426,17 @@ fn check_retry_reordering(in_flight: u32) -> Result<(), String> {
 }
 
 #[test]
+fn duplicates_of_an_idempotent_producer_invalidate_the_run() {
+    let _machine = MACHINE.read().unwrap_or_else(PoisonError::into_inner);
+    let broker = FakeBroker::start(Behavior { duplicates: vec![2, 3], ..Default::default() });
+    let workload = "duration_s = 1\nwarm_up_s = 0\n[topics]\n[records]\n\
+                    [produce]\nrate = 200\nidempotent = true\n[consume]\nconsumers = 2\n";
+    let run = run("duplicates", &broker.address.to_string(), workload, &[]);
+    let expected = format!("invalid: {} records were duplicated", broker.injected().duplicated);
+    assert!(run.errors().contains(&expected), "{}", run.errors());
+}
+
+#[test]
 fn records_deleted_by_retention_are_unread_but_not_lost() {
     let _machine = MACHINE.read().unwrap_or_else(PoisonError::into_inner);
     let config = "config = { \"retention.bytes\" = \"1000\" }";

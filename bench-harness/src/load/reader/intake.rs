@@ -63,6 +63,7 @@ impl Intake<'_> {
     fn process_batch(&mut self, batch: &BatchView<'_>, decompressor: &mut Decompressor) {
         let from = *self.offset;
         *self.offset = batch.next_offset();
+        self.ledger.read_offsets(self.slot, from as u64, batch.next_offset() as u64);
         if batch.is_control() {
             return;
         }
