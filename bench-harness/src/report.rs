@@ -12,6 +12,7 @@ mod histogram;
 mod html;
 mod loads;
 mod markdown;
+mod origins;
 mod overview;
 mod partitions;
 mod plot;
@@ -30,6 +31,7 @@ use std::path::{Path, PathBuf};
 use crate::failure::Failure;
 use cores::CoreSweep;
 use groups::GroupsRun;
+use origins::Origins;
 use partitions::PartitionSweep;
 use probe::Probe;
 use recovery::Recovery;
@@ -54,6 +56,8 @@ struct Report {
     machines: Vec<Machine>,
     /// The files that were skipped, each with the reason.
     skipped: Vec<String>,
+    /// The targets that were numbered to keep them apart.
+    numbered: Vec<String>,
 }
 
 /// One parsed result file.
@@ -137,13 +141,14 @@ impl Report {
         let (mut runs, mut loads, mut probes, mut recoveries) =
             (Vec::new(), Vec::new(), Vec::new(), Vec::new());
         let (mut sweeps, mut core_sweeps, mut skipped) = (Vec::new(), Vec::new(), Vec::new());
+        let mut origins = Origins::default();
         for (path, text) in texts {
             let name = path.rsplit('/').next().unwrap_or(path);
             match Document::read(name, text) {
-                Ok(Document::Run(run)) => runs.push(*run),
+                Ok(Document::Run(run)) => runs.push(origins.separate_run(path, *run)),
                 Ok(Document::Probe(probe)) => probes.push(*probe),
                 Ok(Document::Recovery(recovery)) => recoveries.push(*recovery),
-                Ok(Document::Groups(groups)) => loads.push(*groups),
+                Ok(Document::Groups(groups)) => loads.push(origins.separate_groups(path, *groups)),
                 Ok(Document::Partitions(sweep)) => sweeps.push(*sweep),
                 Ok(Document::Cores(sweep)) => core_sweeps.push(*sweep),
                 Ok(Document::Summary) => {}
@@ -178,7 +183,7 @@ impl Report {
                 None => skipped.push(format!("{}: the report has no runs from this host", recovery.file)),
             }
         }
-        Self { machines, skipped }
+        Self { machines, skipped, numbered: origins.into_notes() }
     }
 
     fn groups(&self) -> impl Iterator<Item = &GroupsRun> {

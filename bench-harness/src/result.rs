@@ -15,6 +15,9 @@ pub(crate) struct RunResult {
     /// The version of `millstream-bench`.
     pub(crate) harness: String,
     pub(crate) command: Vec<String>,
+    /// An ID that the runs of one comparison or sweep share.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) session: Option<String>,
     /// The start time, in milliseconds since the Unix epoch.
     pub(crate) began_ms: i64,
     pub(crate) outcome: Outcome,

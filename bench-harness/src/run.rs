@@ -25,6 +25,10 @@ pub(crate) struct Args {
     bootstrap: String,
     #[command(flatten)]
     security: SecurityArgs,
+    /// Name of the broker in the result; defaults to its address. A report takes medians only over runs with
+    /// the same label and address
+    #[arg(long, value_name = "NAME")]
+    label: Option<String>,
     /// Records per second; overrides the workload
     #[arg(long, value_name = "N")]
     rate: Option<f64>,
@@ -86,7 +90,11 @@ pub(crate) fn main(args: Args) -> Result<(), Failure> {
         hlog: args.hlog,
         command: std::env::args().collect(),
         stop: stop.clone(),
-        target: TargetFacts { pid: args.pid.first().copied(), ..TargetFacts::default() },
+        target: TargetFacts {
+            name: args.label.unwrap_or_default(),
+            pid: args.pid.first().copied(),
+            ..TargetFacts::default()
+        },
     };
     let mut progress = Progress::new(&workload, &workload.name);
     let mut observer = MonitoringObserver { watch, progress: &mut progress, stop };

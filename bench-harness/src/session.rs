@@ -14,7 +14,7 @@ use serde::Serialize;
 use crate::failure::Failure;
 use crate::number::seconds;
 use crate::target::{BrokerPaths, Limits, RunningBroker, Target};
-use crate::{clock, cost, stop};
+use crate::{clock, cost, random, stop};
 
 /// Arguments shared by the commands that start brokers.
 #[derive(Debug, clap::Args)]
@@ -41,6 +41,7 @@ pub(crate) struct HostArgs {
 
 /// The directories and settings shared by all runs of one command.
 pub(crate) struct Session {
+    pub(crate) id: String,
     pub(crate) output: PathBuf,
     scratch: PathBuf,
     settle: Duration,
@@ -76,6 +77,7 @@ impl HostArgs {
         let machine = crate::machine::facts(Some(&scratch));
         let settle = Duration::from_secs_f64(self.settle);
         Ok(Session {
+            id: random::new_id().to_string(),
             output: output.to_owned(),
             scratch,
             settle,
@@ -233,7 +235,15 @@ impl Session {
     pub(crate) fn of_test(output: &Path) -> Self {
         let (scratch, settle) = (output.join("scratch"), Duration::ZERO);
         let (machine, limits) = (serde_json::Value::Null, Limits::default());
-        Self { output: output.to_owned(), scratch, settle, machine, limits, kept: RefCell::default() }
+        Self {
+            id: String::new(),
+            output: output.to_owned(),
+            scratch,
+            settle,
+            machine,
+            limits,
+            kept: RefCell::default(),
+        }
     }
 }
 

@@ -144,6 +144,7 @@ impl Session {
             // targets.
             result.workload.topics.config.clone_from(&workload.topics.config);
             result.target = running.facts().clone();
+            result.session = Some(self.id.clone());
             result.machine = self.machine().clone();
             result.command = std::env::args().collect();
             if let Some(why) = exit_reason.clone() {

@@ -20,6 +20,7 @@ fn result(p99_us: f64) -> RunResult {
         format: crate::result::FORMAT,
         harness: "0".into(),
         command: vec![],
+        session: None,
         began_ms: 0,
         outcome: Outcome::Valid,
         target: TargetFacts::default(),

@@ -78,6 +78,7 @@ pub(super) fn result(plan: &Plan, options: &Options, run: Measurements) -> RunRe
         format: FORMAT,
         harness: env!("CARGO_PKG_VERSION").to_owned(),
         command: options.command.clone(),
+        session: None,
         began_ms: run.began_ms,
         outcome,
         target,

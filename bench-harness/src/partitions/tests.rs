@@ -15,6 +15,7 @@ pub(crate) fn result(workload: &Workload, p99_us: f64) -> RunResult {
         format: FORMAT,
         harness: "0".into(),
         command: vec![],
+        session: None,
         began_ms: 0,
         outcome: Outcome::Valid,
         target: TargetFacts::default(),

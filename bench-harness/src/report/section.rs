@@ -165,7 +165,7 @@ impl Section {
 }
 
 /// Returns the run's workload without its rate, seed and description, for grouping.
-fn work(run: &Run) -> crate::workload::Workload {
+pub(super) fn work(run: &Run) -> crate::workload::Workload {
     let mut work = run.result.workload.clone();
     work.produce.rate = None;
     work.seed = 0;

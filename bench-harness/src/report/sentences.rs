@@ -21,6 +21,12 @@ pub(super) fn warnings(report: &Report) -> Vec<String> {
             "Some results do not record their machine, so they may come from different ones.".to_owned(),
         );
     }
+    if !report.numbered.is_empty() {
+        warnings.push(format!(
+            "Results of different comparisons or brokers, or without a --label, are kept apart: {}.",
+            report.numbered.join(", ")
+        ));
+    }
     let validities =
         || report.runs().map(|run| &run.validity).chain(report.groups().map(|groups| &groups.validity));
     let (bad, all) = (validities().filter(|it| **it != Validity::Valid).count(), validities().count());

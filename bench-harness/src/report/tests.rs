@@ -56,6 +56,7 @@ fn result(target: &str, rate: f64, step_us: u64) -> RunResult {
         format: FORMAT,
         harness: "0.1.0".into(),
         command: vec!["millstream-bench".into(), "run".into()],
+        session: None,
         began_ms: 1_700_000_000_000,
         outcome: Outcome::Valid,
         target: TargetFacts {
@@ -509,4 +510,23 @@ fn stored_result_with_duplicates_of_an_idempotent_producer_is_invalid() {
         (result.workload.produce.idempotent, result.records.duplicated) = (idempotent, 25);
         assert_eq!(Run::of("a.json", result).is_valid(), !idempotent);
     }
+}
+
+#[test]
+fn runs_of_different_brokers_or_comparisons_are_separate_targets() {
+    // Four runs alternate between two values.
+    let check = |change: fn(&mut RunResult, String), expected: &[&str]| {
+        let mut results = vec![result("a", 1000.0, 10); 4];
+        (0..).zip(&mut results).for_each(|(at, it)| change(it, (at % 2).to_string()));
+        let targets = report(results).machines.remove(0).targets;
+        assert_eq!(Vec::from_iter(targets.iter().map(|it| it.replace(", fsync: every-ack", ""))), expected);
+    };
+    check(|it, value| it.command.push(value), &["a"]);
+    check(|it, value| it.session = Some(value), &["a", "a #2"]);
+    check(|it, value| it.command = vec![String::new(), "compare".into(), value], &["a", "a #2"]);
+    check(|it, value| it.target.bootstrap = value, &["a", "a #2"]);
+    check(|it, value| (it.session, it.target.bootstrap) = (Some("one".into()), value), &["a"]);
+    check(|it, value| (it.session, it.workload.name) = (Some(value.clone()), value), &["a"]);
+    check(|it, value| it.target.security = Some(value), &["a, 0", "a, 1"]);
+    check(|it, _| it.target.bootstrap = std::mem::take(&mut it.target.name), &["a", "a #2", "a #3", "a #4"]);
 }

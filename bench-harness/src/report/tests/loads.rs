@@ -228,3 +228,9 @@ fn csv_appends_groups_columns_after_run_columns() {
     assert_eq!((cell(2, "cpu_us_per_commit"), cell(2, "cpu_us_per_heartbeat")), ("3", ""));
     assert_eq!((cell(2, "resident_growth_mib"), cell(2, "sent")), ("-1", ""));
 }
+
+#[test]
+fn unlabeled_results_have_no_common_median() {
+    let report = report(&[findings("", Kind::Commits, 7.0), findings("", Kind::Commits, 9.0)]);
+    assert_eq!(cells(&comparison(&report, 0), "broker CPU µs/commit")[..2], ["7.00", "9.00"]);
+}
