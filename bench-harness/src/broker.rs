@@ -10,7 +10,7 @@ use crate::cost::{self, ProcessMonitor};
 use crate::failure::Failure;
 use crate::machine;
 use crate::result::{BrokerCost, RecordCounts, TargetFacts};
-use crate::session::{HostArgs, Session};
+use crate::session::{HostArgs, Session, prepare_output};
 use crate::target::{RunningBroker, Target};
 
 #[derive(Debug, clap::Args)]
@@ -60,6 +60,7 @@ pub(crate) struct Usage {
 impl BrokerArgs {
     /// Returns the broker to test. If this starts the broker, it waits until the broker responds.
     pub(crate) fn start_or_attach(&self, output: Option<&Path>) -> Result<Broker, Failure> {
+        prepare_output(output)?;
         let Some(target) = &self.target else { return self.attach() };
         let target = Target::parse(target)?;
         target.check_fresh()?;

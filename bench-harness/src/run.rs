@@ -11,7 +11,7 @@ use crate::load::{self, Client, LoadError, Options};
 use crate::machine;
 use crate::number::seconds;
 use crate::result::{Outcome, Percentiles, RunResult, TargetFacts};
-use crate::session::write_json;
+use crate::session::{prepare_output, write_json};
 use crate::stop::Stop;
 use crate::trial::MonitoringObserver;
 use crate::workload::{self, Workload};
@@ -74,6 +74,7 @@ pub(crate) struct Args {
 
 pub(crate) fn main(args: Args) -> Result<(), Failure> {
     let workload = load_with_overrides(&args)?;
+    prepare_output(args.output.as_deref())?;
     let watch = match &args.pid[..] {
         [] => None,
         pids => Some(start_monitor(pids, args.data_dir.as_deref())?),

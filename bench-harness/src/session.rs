@@ -4,7 +4,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::Write;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -177,16 +177,33 @@ impl Session {
     }
 }
 
+/// Creates the directory of a result file and checks that [`write_json`] can write it, so that no measurement
+/// is lost to a wrong path.
+pub(crate) fn prepare_output(path: Option<&Path>) -> Result<(), Failure> {
+    let Some(path) = path else { return Ok(()) };
+    let failed = |error: io::Error| Failure::usage(format!("cannot write {}: {error}", path.display()));
+    if path.is_dir() || path.to_string_lossy().ends_with('/') {
+        return Err(failed(io::ErrorKind::IsADirectory.into()));
+    }
+    let Some(part) = temporary_file(path) else { return Ok(()) };
+    path.parent().map_or(Ok(()), fs::create_dir_all).map_err(failed)?;
+    File::create(&part).and_then(|_| fs::remove_file(&part)).map_err(failed)
+}
+
 /// Writes JSON atomically by renaming a temporary file. Pipes and terminals are written directly.
 pub(crate) fn write_json<T: Serialize>(path: &Path, document: &T) -> Result<(), Failure> {
-    let is_stream = fs::metadata(path).is_ok_and(|facts| !facts.is_file());
-    let part = if is_stream { path.to_owned() } else { path.with_extension("json.part") };
-    let written = File::create(&part).and_then(|mut file| {
+    let part = temporary_file(path);
+    let written = File::create(part.as_deref().unwrap_or(path)).and_then(|mut file| {
         serde_json::to_writer_pretty(&mut file, document)?;
         file.write_all(b"\n")?;
-        if is_stream { Ok(()) } else { fs::rename(&part, path) }
+        part.map_or(Ok(()), |part| fs::rename(part, path))
     });
     written.map_err(|error| Failure::failed(format!("{}: {error}", path.display())))
+}
+
+fn temporary_file(path: &Path) -> Option<PathBuf> {
+    let is_stream = fs::metadata(path).is_ok_and(|facts| !facts.is_file());
+    (!is_stream).then(|| path.with_extension("json.part"))
 }
 
 /// The current UTC time, as in 20260131-235959.

@@ -28,12 +28,12 @@ mod process;
   millstream-bench target get kafka")]
 pub(crate) struct Args {
     #[command(subcommand)]
-    command: Action,
+    command: Option<Action>,
 }
 
 #[derive(Debug, clap::Subcommand)]
 enum Action {
-    /// List the built-in targets
+    /// List the built-in targets; the default
     List,
     /// Print a built-in target's file, as a template for your own
     Show { name: String },
@@ -50,7 +50,7 @@ Examples:
 }
 
 pub(crate) fn main(args: Args) -> Result<(), Failure> {
-    match args.command {
+    match args.command.unwrap_or(Action::List) {
         Action::List => {
             for (name, _) in SHIPPED {
                 println!("{name:<12} {}", TargetFile::load(name)?.about);

@@ -28,7 +28,9 @@ pub(crate) struct Workload {
     /// The random seed for arrivals, keys and payloads.
     #[serde(default)]
     pub(crate) seed: u64,
+    #[serde(default)]
     pub(crate) topics: Topics,
+    #[serde(default)]
     pub(crate) records: Records,
     pub(crate) produce: Produce,
     #[serde(default)]

@@ -21,6 +21,7 @@ use super::aligned::{Aligned, BLOCK_BYTES};
 use super::{Times, histogram, write_document};
 use crate::failure::Failure;
 use crate::number;
+use crate::session::prepare_output;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
@@ -73,6 +74,7 @@ struct Row {
 }
 
 pub(crate) fn main(args: &Args) -> Result<(), Failure> {
+    prepare_output(args.output.as_deref())?;
     check(args)?;
     let failed = |error: io::Error| Failure::failed(format!("{}: {error}", args.directory.display()));
     println!("{TITLE}");

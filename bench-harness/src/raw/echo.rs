@@ -20,6 +20,7 @@ use serde::Serialize;
 use super::{Times, histogram, write_document};
 use crate::failure::Failure;
 use crate::number;
+use crate::session::prepare_output;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
@@ -75,6 +76,7 @@ struct Row {
 }
 
 pub(crate) fn main(args: &Args) -> Result<(), Failure> {
+    prepare_output(args.output.as_deref())?;
     let failed = |error: io::Error| Failure::failed(format!("raw echo: {error}"));
     if let Some(address) = &args.serve {
         let listener = TcpListener::bind(address);

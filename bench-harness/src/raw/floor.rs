@@ -13,6 +13,7 @@ use super::{Times, write_document};
 use crate::clock::{self, CpuTime, NS_PER_MS};
 use crate::failure::Failure;
 use crate::number::{self, seconds};
+use crate::session::prepare_output;
 use crate::stop;
 
 mod device;
@@ -78,6 +79,7 @@ const RATE_MAX: f64 = 1e8;
 const POLL_NS: i64 = 100 * NS_PER_MS;
 
 pub(crate) fn main(args: &Args) -> Result<(), Failure> {
+    prepare_output(args.output.as_deref())?;
     let appends =
         |partitions, rate| Appends { partitions, record_bytes: args.bytes, rate, duration_s: args.duration };
     let mut all: Vec<Appends> =

@@ -71,7 +71,7 @@ fn unknown_keys_are_rejected_with_their_location() {
     let text = MINIMAL.replace("[topics]", "[topics]\npartitons = 3");
     assert!(error_of(&text).ends_with("; did you mean `partitions`?"), "{}", error_of(&text));
     check("name = 'x'\n[topics\n", "w.toml:2:");
-    check("name = 'x'", "w.toml:1:1: missing field `topics`");
+    check("name = 'x'", "w.toml:1:1: missing field `produce`");
     check(&MINIMAL.replace("10.0", "'fast'"), "w.toml:5:8: invalid type");
 }
 
@@ -134,4 +134,11 @@ fn workloads_round_trip_through_toml() {
         let text = toml::to_string(&workload).unwrap();
         assert_eq!(parse("again.toml", &text).unwrap(), workload, "{text}");
     }
+}
+
+#[test]
+fn tables_with_only_defaults_may_be_omitted() {
+    let parse = |text: &str| file::parse("w.toml", text).unwrap();
+    let short = "name = 'x'\n[produce]\nrate = 10\n";
+    assert_eq!(parse(short), parse(&format!("{short}[topics]\n[records]\n[consume]\n")));
 }

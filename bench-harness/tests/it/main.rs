@@ -151,3 +151,24 @@ fn the_machine_describes_itself_as_json() {
     assert!(facts["cpu"]["logical"].as_u64().unwrap() > 0, "{out}");
     assert!(facts["disk"]["filesystem"].is_string(), "{out}");
 }
+
+#[test]
+fn target_lists_the_targets_by_default() {
+    let (code, out, _) = bench(&["target"]);
+    assert!(code == 0 && out.contains("kafka-tuned"), "{out}");
+}
+
+#[test]
+fn output_is_checked_before_the_measurement() {
+    let directory = TempDir::new("output", &[("file", "")]);
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let bootstrap = format!("--bootstrap={}", listener.local_addr().unwrap());
+    let commands =
+        [["run", "paced-1k", &bootstrap], ["groups", "steady", &bootstrap], ["raw", "disk", "missing"]];
+    for command in commands {
+        for output in ["", "new/", "file/result.json"] {
+            let (code, _, err) = bench(&[&command[..], &["--output", &directory.at(output)]].concat());
+            assert!(code == 2 && err.contains("cannot write"), "{command:?} {output}: {err}");
+        }
+    }
+}
