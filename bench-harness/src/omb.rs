@@ -10,6 +10,7 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::PathBuf;
 
+use crate::client::group::Protocol;
 use crate::failure::Failure;
 use crate::toml_file::{self, Problem};
 use crate::workload::check::VALUE_BYTES_MIN;
@@ -115,7 +116,7 @@ fn convert(path: &str, text: &str) -> Result<Converted, Problem> {
     };
     let records = records(&fields, &mut notes)?;
     let produce = produce(&fields, topics.count, &mut notes)?;
-    let consume = consume(&fields, records.bytes, &mut notes)?;
+    let consume = consume(&fields, topics.count, records.bytes, &mut notes)?;
     let workload = Workload {
         about: format!("Converted from the OpenMessaging Benchmark workload {}.", file_name(path)),
         name,
@@ -182,12 +183,20 @@ fn produce(fields: &Fields<'_>, topics: u32, notes: &mut Vec<String>) -> Result<
     })
 }
 
-fn consume(fields: &Fields<'_>, record_bytes: u32, notes: &mut Vec<String>) -> Result<Consume, Problem> {
-    let consumers = fields.number("subscriptionsPerTopic")?.unwrap_or(1);
+fn consume(
+    fields: &Fields<'_>,
+    topics: u32,
+    record_bytes: u32,
+    notes: &mut Vec<String>,
+) -> Result<Consume, Problem> {
+    let subscriptions: u32 = fields.number("subscriptionsPerTopic")?.unwrap_or(1);
     let members: u32 = fields.number("consumerPerSubscription")?.unwrap_or(1);
-    if members > 1 && consumers > 0 {
+    let consumers = subscriptions.saturating_mul(members);
+    let group = (members > 1 && subscriptions > 0).then_some(Protocol::Classic);
+    let groups = if group.is_some() { subscriptions } else { 1 };
+    if group.is_some() && topics > 1 {
         notes.push(format!(
-            "consumerPerSubscription {members}: each subscription is one consumer here, which reads all partitions"
+            "consumerPerSubscription {members}: each group subscribes to all {topics} topics, not to one"
         ));
     }
     let backlog_gib: u64 = fields.number("consumerBacklogSizeGB")?.unwrap_or(0);
@@ -199,7 +208,7 @@ fn consume(fields: &Fields<'_>, record_bytes: u32, notes: &mut Vec<String>) -> R
         ));
     }
     let from = if backlog_records > 0 { StartPosition::Beginning } else { StartPosition::End };
-    Ok(Consume { consumers, from, backlog_records, ..Consume::default() })
+    Ok(Consume { consumers, group, groups, from, backlog_records, ..Consume::default() })
 }
 
 /// The settings of one OMB workload file.

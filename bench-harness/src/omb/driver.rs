@@ -1,9 +1,13 @@
 //! Applies an OMB Kafka driver file, which has Kafka client settings as `key=value` lines in YAML block
 //! scalars.
+//!
+//! Any setting that is not known here may hold a secret, so notes never quote its value.
 
 use std::str::FromStr;
 
 use super::{Converted, yaml};
+use crate::client::group::Protocol;
+use crate::properties::{self, Property};
 use crate::toml_file::Problem;
 use yaml::Entry;
 
@@ -52,12 +56,11 @@ impl File<'_> {
             }
             "topicConfig" => {
                 let config = &mut self.converted.workload.topics.config;
-                config
-                    .extend(properties(&entry.value).map(|(key, value)| (key.to_owned(), value.to_owned())));
+                config.extend(properties::parse(&entry.value).into_iter().map(|it| (it.key, it.value)));
             }
             "commonConfig" | "producerConfig" | "consumerConfig" => {
-                for (key, value) in properties(&entry.value) {
-                    self.client_setting(entry, key, value)?;
+                for property in properties::parse(&entry.value) {
+                    self.client_setting(entry, &property)?;
                 }
             }
             other => self.converted.notes.push(format!("the driver's `{other}` is ignored")),
@@ -65,7 +68,12 @@ impl File<'_> {
         Ok(())
     }
 
-    fn client_setting(&mut self, entry: &Entry, key: &str, value: &str) -> Result<(), Problem> {
+    fn client_setting(&mut self, entry: &Entry, property: &Property) -> Result<(), Problem> {
+        let (key, value) = (property.key.as_str(), property.value.as_str());
+        // A folded block (`>`) joins all settings into the value of the first.
+        if value.contains('=') && !entry.value.contains('\n') && !key.starts_with("sasl.") {
+            return Err(self.problem(entry, format!("`{}` needs one setting per line, after `|`", entry.key)));
+        }
         let is_producer = entry.key != "consumerConfig";
         let is_consumer = entry.key != "producerConfig";
         match key {
@@ -94,11 +102,24 @@ impl File<'_> {
             "fetch.max.wait.ms" if is_consumer => {
                 self.converted.workload.consume.max_wait_ms = self.read(entry, key, value)?;
             }
+            "group.protocol" if is_consumer && value.eq_ignore_ascii_case("consumer") => {
+                let consume = &mut self.converted.workload.consume;
+                consume.groups =
+                    if consume.group.is_some() { consume.groups } else { consume.consumers.max(1) };
+                consume.group = (consume.consumers > 0).then_some(Protocol::Consumer);
+            }
+            "security.protocol" => {
+                self.converted.notes.push("pass the TLS and SASL settings with --command-config".into())
+            }
             "bootstrap.servers" => {
                 self.converted.notes.push(format!("bootstrap.servers {value}: pass it with --bootstrap"));
             }
             _ if SILENT.contains(&key) => {}
-            _ => self.converted.notes.push(format!("{}: `{key}={value}` is ignored", entry.key)),
+            _ => {
+                let name = property.printable_key().map(|key| format!("`{key}`"));
+                let name = name.unwrap_or_else(|| format!("line {}", entry.line + property.line));
+                self.converted.notes.push(format!("{}: {name} is ignored", entry.key));
+            }
         }
         Ok(())
     }
@@ -118,12 +139,4 @@ impl File<'_> {
     fn problem(&self, entry: &Entry, message: String) -> Problem {
         Problem { path: self.path.to_owned(), line: entry.line, column: 1, message }
     }
-}
-
-fn properties(text: &str) -> impl Iterator<Item = (&str, &str)> {
-    let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
-    lines.map(|line| {
-        let (key, value) = line.split_once(['=', ':']).unwrap_or((line, ""));
-        (key.trim(), value.trim())
-    })
 }

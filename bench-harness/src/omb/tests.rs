@@ -78,7 +78,7 @@ fn driver_settings_are_applied() {
     assert_eq!((workload.topics.replication_factor, workload.consume.min_bytes), (3, 7));
     let config: Vec<_> = workload.topics.config.iter().map(|(k, v)| (k.as_str(), v.as_str())).collect();
     assert_eq!(config, [("flush.messages", "1"), ("min.insync.replicas", "2")]);
-    assert!(notes.contains(&"producerConfig: `buffer.memory=1` is ignored".to_owned()), "{notes:?}");
+    assert!(notes.contains(&"producerConfig: `buffer.memory` is ignored".to_owned()), "{notes:?}");
     assert!(
         notes.contains(&"bootstrap.servers localhost:9092: pass it with --bootstrap".to_owned()),
         "{notes:?}"
@@ -139,5 +139,31 @@ fn flat_yaml_is_parsed() {
     check("a:\nb: ~\nc: # none\n", &[("a", ""), ("b", ""), ("c", "")]);
     for text in ["a: \"x", "- a", "a: {b: 1}", "a: |2\n  x", "\ta: 1", "a: 'it''s'"] {
         assert!(yaml::parse("f", text).is_err(), "{text:?}");
+    }
+}
+
+#[test]
+fn subscriptions_keep_their_consumers() {
+    let mut both = converted(&WORKLOAD.replace("PerSubscription: 1", "PerSubscription: 16"));
+    let shape = |it: &Consume| (it.consumers, it.groups, it.group);
+    assert_eq!(shape(&both.workload.consume), (48, 3, Some(Protocol::Classic)));
+    driver::apply("d.yaml", "consumerConfig: |\n  group.protocol=consumer\n", &mut both).unwrap();
+    assert_eq!(shape(&both.workload.consume), (48, 3, Some(Protocol::Consumer)));
+}
+
+#[test]
+fn secrets_of_a_driver_are_never_quoted() {
+    for block in [
+        "|\n  sasl.jaas.config=M required password=\"secret\";",
+        "|\n  vendor.api.key=secret",
+        "|\n  ssl.keystore.key=a \\\n    secret==",
+        "|\n  ssl.keystore.key=a\n  secret",
+        "|\nssl.key.password=secret",
+        ">\n  bootstrap.servers=a:1\n  ssl.key.password=secret",
+    ] {
+        let mut both = converted(WORKLOAD);
+        let applied = driver::apply("d.yaml", &format!("commonConfig: {block}\n"), &mut both);
+        let shown = format!("{applied:?} {}", to_toml(&both).unwrap());
+        assert!(!shown.contains("secret"), "{shown}");
     }
 }

@@ -36,7 +36,9 @@ pub(super) fn parse(path: &str, text: &str) -> Result<Vec<Entry>, Problem> {
             return Err(problem(number, "only `key: value` lines are supported".into()));
         }
         let Some((key, rest)) = split(line) else {
-            return Err(problem(number, format!("`{line}` is not `key: value`")));
+            // The rest may be a client's secret that lacks its indentation.
+            let start = line.split(['=', ':', ' ']).next().unwrap_or_default();
+            return Err(problem(number, format!("`{start}` is not `key: value`")));
         };
         if entries.iter().any(|entry| entry.key == key) {
             return Err(problem(number, format!("`{key}` is given twice")));
