@@ -12,6 +12,11 @@ use std::path::{Path, PathBuf};
 
 use crate::result::{BrokerCost, RecordCounts};
 
+/// Shown with the broker's CPU time. Since Linux 5.12, io_uring's workers are threads of their process. Other
+/// kernel threads serve the whole host, and the kernel does not record for whom they work.
+pub(crate) const CPU_SCOPE: &str =
+    "Broker CPU includes io_uring's workers, but not the kernel's shared threads (kworker, ksoftirqd, jbd2).";
+
 /// Monitors a broker's process, or all processes of a cluster, during a load.
 pub(crate) struct ProcessMonitor {
     pids: Vec<u32>,

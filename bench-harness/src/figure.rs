@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use serde::{Deserialize, Serialize};
 
+use crate::cost::CPU_SCOPE;
 use crate::number;
 
 /// The minimum number of runs needed to estimate noise.
@@ -143,7 +144,7 @@ pub(crate) fn markdown(labels: &[String], rows: &[Row]) -> String {
 pub(crate) fn legend() -> String {
     format!(
         "Median [min … max] of the counted runs. A ratio is marked as noise if the two ranges overlap, and \
-         with ? if a target has fewer than {ROUNDS_MIN} runs."
+         with ? if a target has fewer than {ROUNDS_MIN} runs. {CPU_SCOPE}"
     )
 }
 

@@ -22,6 +22,7 @@ use crate::client::connection::{self, Connection, RESPONSE_BYTES_MAX};
 use crate::client::error::ClientError;
 use crate::client::security::Security;
 use crate::clock;
+use crate::cost::CPU_SCOPE;
 use crate::failure::Failure;
 use crate::heading::FileHeader;
 use crate::number;
@@ -247,6 +248,7 @@ fn markdown(it: &Document) -> String {
         row("responses per broker CPU second", "", 1e6 / cpu_us);
         row("broker memory before", "MiB", broker.resident_before_bytes as f64 / 1_048_576.0);
         row("broker memory, peak", "MiB", broker.cost.peak_resident_bytes as f64 / 1_048_576.0);
+        let _ = write!(text, "\n{CPU_SCOPE}");
     }
     text + "\n"
 }

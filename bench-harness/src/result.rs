@@ -2,6 +2,8 @@
 //!
 //! Readers reject documents of another `format`. Adding an optional field does not change the format.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::machine::CpuUtilization;
@@ -77,6 +79,14 @@ pub(crate) struct TargetFacts {
 }
 
 impl TargetFacts {
+    /// Overrides the broker's fsync policy if these topic settings turn it off.
+    pub(crate) fn with_topic_config(mut self, config: &BTreeMap<String, String>) -> Self {
+        if config.get("write.caching").is_some_and(|value| value.trim().eq_ignore_ascii_case("true")) {
+            self.fsync = Some("os".to_owned());
+        }
+        self
+    }
+
     /// The version, durability and limits with which the target was measured.
     pub(crate) fn conditions(&self) -> String {
         let version = self.version.as_deref().unwrap_or("of unknown version");

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::client::security::SecurityArgs;
-use crate::cost::ProcessMonitor;
+use crate::cost::{CPU_SCOPE, ProcessMonitor};
 use crate::failure::Failure;
 use crate::live::Progress;
 use crate::load::{self, Client, LoadError, Options};
@@ -188,6 +188,7 @@ fn summary(result: &RunResult) -> String {
     text += &result.all_cpus.map_or_else(String::new, |cpus| {
         format!("all CPUs    {:.0} % busy, {:.1} % stolen\n", cpus.busy * 100.0, cpus.steal * 100.0)
     });
+    text.extend(result.broker.as_ref().map(|_| format!("{CPU_SCOPE}\n")));
     text
 }
 

@@ -183,6 +183,7 @@ impl Target {
             security: self.security.name(),
             ..TargetFacts::default()
         }
+        .with_topic_config(&self.topic_config)
     }
 
     /// Parses several targets and makes their labels unique. A target may be compared with itself to measure
@@ -192,7 +193,7 @@ impl Target {
         let labels: Vec<String> = targets.iter().map(|target| target.label.clone()).collect();
         for target in &mut targets {
             if labels.iter().filter(|label| **label == target.label).count() > 1 {
-                target.label = format!("{}-{}", target.label, target.fsync.name());
+                target.label = format!("{}-{}", target.label, target.facts().fsync.unwrap_or_default());
             }
         }
         for at in 1..targets.len() {

@@ -15,6 +15,7 @@ use crate::broker::{Broker, BrokerArgs, Usage};
 use crate::client::admin::{Admin, TopicSet};
 use crate::client::error::ClientError;
 use crate::clock;
+use crate::cost::CPU_SCOPE;
 use crate::failure::Failure;
 use crate::heading::FileHeader;
 use crate::latency::{self, Histogram};
@@ -250,6 +251,9 @@ fn markdown(it: &Document) -> String {
     }
     for (error, count) in &it.again {
         row(&format!("retried: {error}"), "responses", *count as f64);
+    }
+    if it.broker.is_some() {
+        let _ = writeln!(text, "\n{CPU_SCOPE}");
     }
     let verdict = it.wrong.as_ref().map_or(
         "Verified: every committed record was read exactly once, and no other record.".to_owned(),

@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 
 use super::findings::{GroupsResult, QUANTITIES};
+use crate::cost::CPU_SCOPE;
 use crate::figure::Figure;
 use crate::number;
 
@@ -23,6 +24,9 @@ pub(super) fn markdown(findings: &GroupsResult) -> String {
     }
     for (error, count) in &findings.again {
         row(&format!("retried: {error}"), "responses", &number::integer(*count));
+    }
+    if findings.broker.is_some() {
+        let _ = write!(text, "\n\n{CPU_SCOPE}");
     }
     if let Some(why) = &findings.why_incomplete {
         let _ = write!(text, "\n\nIncomplete: {why}.");

@@ -10,6 +10,7 @@ use super::section::{Machine, Section};
 use super::sentences::{host_problems, machine_title, warnings};
 use super::table::escaped;
 use super::{Report, overview, plots, recovery, summary};
+use crate::cost::CPU_SCOPE;
 use crate::number;
 
 const STYLE: &str = include_str!("style.css");
@@ -28,7 +29,8 @@ pub(super) fn page(report: &Report) -> String {
     }
     let _ = writeln!(
         out,
-        "</main>\n<footer>Made by millstream-bench {}. Method and limits: docs/benchmarking.md.</footer>\n\
+        "</main>\n<footer>Made by millstream-bench {}. {CPU_SCOPE} \
+         Method and limits: docs/benchmarking.md.</footer>\n\
          </body>\n</html>",
         env!("CARGO_PKG_VERSION")
     );

@@ -8,6 +8,7 @@ use super::run::Validity;
 use super::section::{Machine, Section};
 use super::sentences::{host_problems, machine_title, warnings};
 use super::{Report, overview, recovery, summary};
+use crate::cost::CPU_SCOPE;
 
 pub(super) fn page(report: &Report) -> String {
     let mut out = String::from("# millstream-bench\n\n");
@@ -51,7 +52,7 @@ pub(super) fn page(report: &Report) -> String {
             out.push_str(&probe.table().markdown());
         }
     }
-    out
+    out + CPU_SCOPE + "\n"
 }
 
 fn format_section(section: &Section, machine: &Machine) -> String {

@@ -187,3 +187,10 @@ fn duplicate_labels_are_made_unique() {
     assert_eq!(labels(&["kafka", "kafka,fsync=os"]), ["kafka-every-ack", "kafka-os"]);
     assert_eq!(labels(&["kafka", "kafka"]), ["kafka-every-ack", "kafka-every-ack-2"]);
 }
+
+#[test]
+fn write_caching_is_never_labeled_as_fsyncing() {
+    let texts = ["false", "true"].map(|it| format!("external,fsync=every-ack,topic.write.caching={it}"));
+    let titles = Vec::from_iter(Target::parse_all(&texts).unwrap().iter().map(|it| it.facts().title()));
+    assert_eq!(titles, ["external-every-ack, fsync: every-ack", "external-os, fsync: os"]);
+}
