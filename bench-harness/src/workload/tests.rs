@@ -138,7 +138,7 @@ fn workloads_round_trip_through_toml() {
 
 #[test]
 fn tables_with_only_defaults_may_be_omitted() {
-    let parse = |text: &str| file::parse("w.toml", text).unwrap();
+    let parse = |text: &str| parse("w.toml", text).unwrap();
     let short = "name = 'x'\n[produce]\nrate = 10\n";
     assert_eq!(parse(short), parse(&format!("{short}[topics]\n[records]\n[consume]\n")));
 }

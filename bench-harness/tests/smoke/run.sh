@@ -23,3 +23,4 @@ python3 "$here/check.py" "$output" millstream kafka
 # This fails unless every record is accepted exactly once.
 "$bench" queue --target millstream --rounds 1 --records 200000 --max-records 30 --record-limit --releases 5 --live \
   --settle 0s --output "$output/queue"
+python3 "$here/secured.py" "$MILLSTREAM_BIN" "$bench" "$output/secured"
