@@ -15,20 +15,18 @@ import json
 import os
 import random
 import signal
-import socket
 import string
 import struct
-import subprocess
 import sys
 import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing
+from contextlib import closing
 from pathlib import Path
 from statistics import median
 from typing import NamedTuple
 
-from scripting import HOST, TIMEOUT_S, record_batch, require, sized, varint, wait_until
+from scripting import TIMEOUT_S, Broker, record_batch, require, sized, varint, wait_until
 
 TOPIC = "orders"
 PARTITIONS, BATCH_RECORDS, IN_FLIGHT = 4, 64, 32
@@ -175,74 +173,6 @@ def stream(broker, chunks):
         connection.sendall(b"0\r\n\r\n")
         require(accepted.result() == sent * REQUEST_RECORDS, "the REST proxy did not accept every record")
         return sent
-
-
-class Broker:
-    def __init__(self, binary, directory):
-        self.binary, self.data, self.log = binary, directory / "data", directory / "log"
-        self.process = self.cluster_id = None
-        with ExitStack() as held:
-            self.ports = {
-                name: held.enter_context(socket.create_server((HOST, 0))).getsockname()[1]
-                for name in ("kafka", "metrics", "registry", "rest")
-            }
-
-    def address(self, name):
-        return f"{HOST}:{self.ports[name]}"
-
-    def connect(self, name):
-        connection = socket.create_connection((HOST, self.ports[name]), TIMEOUT_S)
-        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        return connection
-
-    def start(self):
-        command = [self.binary, "start", "--dev", "--shards", "1", "--data-dir", self.data]
-        command += ["--listen", self.address("kafka"), "--http", self.address("metrics")]
-        command += ["--set", f"schema_registry_listen={self.address('registry')}"]
-        command += ["--set", f"rest_listen={self.address('rest')}"]
-        with self.log.open("w") as log:
-            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-        wait_until("the broker listens", self.is_listening)
-        self.cluster_id = json.loads(self.http("rest", "/v3/clusters"))["data"][0]["cluster_id"]
-
-    def is_listening(self):
-        require(self.process.poll() is None, f"the broker exited:\n{self.log.read_text()}")
-        try:
-            for name in self.ports:
-                self.connect(name).close()
-        except ConnectionRefusedError:
-            return False
-        return True
-
-    def stop(self):
-        self.process.terminate()
-        require(self.process.wait(TIMEOUT_S) == 0, f"the broker failed:\n{self.log.read_text()}")
-
-    def close(self):
-        if self.process:
-            self.process.kill()
-            self.process.wait()
-
-    def run(self, *arguments, stdin=""):
-        command = [self.binary, *arguments, "--bootstrap", self.address("kafka")]
-        done = subprocess.run(command, input=stdin, text=True, capture_output=True, timeout=TIMEOUT_S)
-        require(done.returncode == 0, done.stderr)
-
-    def http(self, name, path, body=None):
-        with closing(http.client.HTTPConnection(self.address(name), timeout=TIMEOUT_S)) as connection:
-            connection.request("POST" if body else "GET", path, body, {"Content-Type": "application/json"})
-            response = connection.getresponse()
-            text = response.read().decode()
-        require(response.status == 200, f"{path}: {text}")
-        return text
-
-    def produced_records(self):
-        lines = self.http("metrics", "/metrics").splitlines()
-        return sum(int(it.split()[-1]) for it in lines if it.startswith("millstream_produced_records_total"))
-
-    def cpu_seconds(self):
-        fields = Path(f"/proc/{self.process.pid}/stat").read_text().rpartition(")")[2].split()
-        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
 class Load:
