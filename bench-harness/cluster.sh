@@ -1,14 +1,15 @@
 #!/usr/bin/env bash
-# Compares three Millstream brokers with three Apache Kafka brokers, at replication factor 3. Each cluster has
-# its own Kafka controller, whose resource usage is not counted. Millstream fsyncs before it acknowledges;
-# Kafka, as by default, does not.
+# Compares three Millstream nodes with three Apache Kafka nodes, at replication factor 3. Each node is a broker
+# and a controller. Millstream fsyncs before it acknowledges; Kafka, as by default, does not.
 #
 #   bench-harness/cluster.sh RESULTS [SCRATCH [ARGUMENT of compare ...]]
+#   bench-harness/cluster.sh --start [SCRATCH]    prints the two clusters' targets, and runs them until it is stopped
 #
 #  SCRATCH                    a directory on the disk to measure (target/cluster)
 #  WARM_SECONDS               Kafka's warm-up (180), because three JVMs on few CPUs compile for minutes
 #  MILLSTREAM_BIN, BENCH_BIN  the binaries, by default those of `cargo build --profile dist`
 #  KAFKA_LIB                  a directory with Kafka's jars; otherwise they are downloaded
+#  PORT                       the first of 12 ports on 127.0.0.1; random by default
 set -euo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
 results=${1:?the directory for the results} scratch=${2:-$root/target/cluster}
@@ -22,72 +23,73 @@ mkdir -p "$scratch"
 dir=$(mktemp -d "$scratch/cluster.XXXX")
 nodes=()
 end() {
-  trap - EXIT INT TERM
+  trap '' INT TERM
   kill -9 "${nodes[@]}" 2> /dev/null || true
   wait "${nodes[@]}" 2> /dev/null || true
   rm -rf "$dir"
 }
-trap end EXIT INT TERM
+trap end EXIT
+trap 'exit 1' INT TERM
 
-# properties KIND NODE ROLE PORT CONTROLLER-PORT
+# properties KIND NODE
 properties() {
-  local listener=PLAINTEXT
-  [ "$3" = broker ] || listener=CONTROLLER
-  mkdir -p "$dir/$1-$2"
-  cat > "$dir/$1-$2/server.properties" << PROPERTIES
+  cat << PROPERTIES
 node.id=$2
-process.roles=$3
-listeners=$listener://127.0.0.1:$4
-controller.quorum.bootstrap.servers=127.0.0.1:$5
+process.roles=broker,controller
+listeners=PLAINTEXT://127.0.0.1:$((port + $2 - 1)),CONTROLLER://127.0.0.1:$((port + $2 + 2))
+controller.quorum.voters=1@127.0.0.1:$((port + 3)),2@127.0.0.1:$((port + 4)),3@127.0.0.1:$((port + 5))
 controller.listener.names=CONTROLLER
 listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT
-log.dirs=$dir/$1-$2/data
+log.dirs=$dir/$1-$2
 min.insync.replicas=2
 offsets.topic.replication.factor=3
 group.initial.rebalance.delay.ms=0
+log.segment.delete.delay.ms=500
 PROPERTIES
 }
 
-format() { java -cp "$jars/*" kafka.tools.StorageTool format -t "$2" -c "$dir/$1/server.properties" "${@:3}" > "$dir/$1/format.log"; }
+# run_KIND PROPERTIES    formats a node and becomes its process
+run_millstream() {
+  "$millstream" format --cluster-id "$id" --config "$1"
+  exec "$millstream" start --config "$1"
+}
 
-kafka() { java "$1" "${options[@]}" -cp "$jars/*" kafka.Kafka "$dir/$2/server.properties" > "$dir/$2/log" 2>&1 < /dev/null & }
+run_kafka() {
+  java -XX:TieredStopAtLevel=1 -cp "$jars/*" kafka.tools.StorageTool format --cluster-id="$id" --config "$1"
+  exec java -Xmx1g "${options[@]}" -cp "$jars/*" kafka.Kafka "$1"
+}
 
-wait_for_port() {
-  for _ in $(seq 600); do
-    if (exec 3<> "/dev/tcp/127.0.0.1/$1") 2> /dev/null; then return; fi
-    sleep 0.1
+# start KIND FACTS    adds a cluster to `targets`, once it acknowledges a record on three replicas
+start() {
+  local id node pids='' deadline=$((SECONDS + 300))
+  id=$("$millstream" format --random-id)
+  for node in 1 2 3; do
+    properties "$1" $node > "$dir/$1-$node.properties"
+    "run_$1" "$dir/$1-$node.properties" > "$dir/$1-$node.log" 2>&1 < /dev/null &
+    nodes+=($!) pids=$pids+$!
   done
-  echo "no broker at port $1: see $dir" >&2
-  return 1
+  until "$bench" run replicated-single --bootstrap "127.0.0.1:$port" --warm-up 0s --duration 1s > "$dir/$1-probe.log" 2>&1; do
+    if [ $SECONDS -gt $deadline ] || [ "$(jobs -pr | wc -l)" -lt ${#nodes[@]} ]; then
+      tail -n 5 "$dir/$1"-*.log >&2
+      echo "cluster.sh: the $1 cluster did not start" >&2
+      exit 1
+    fi
+    sleep 0.5
+  done
+  targets+=("external,label=three-$1,$2,bootstrap=127.0.0.1:$port,pid=${pids#+},data=$dir")
+  port=$((port + 6))
 }
 
 profile=$("$millstream" --help | sed -n 's/^Build profile: //p')
-targets=() port=$((20000 + RANDOM % 20000))
-for kind in millstream kafka; do
-  controller=$port id=$(java -cp "$jars/*" kafka.tools.StorageTool random-uuid)
-  properties $kind 100 controller "$controller" "$controller"
-  format $kind-100 "$id" --standalone
-  kafka -Xmx256m $kind-100
-  nodes+=($!)
-  pids=
-  for node in 1 2 3; do
-    properties $kind $node broker $((port + node)) "$controller"
-    if [ $kind = kafka ]; then
-      format kafka-$node "$id"
-      kafka -Xmx1g kafka-$node
-    else
-      "$millstream" start --config "$dir/$kind-$node/server.properties" --set "cluster_id=$id" > "$dir/$kind-$node/log" 2>&1 < /dev/null &
-    fi
-    nodes+=($!) pids=$pids+$!
-  done
-  for node in 1 2 3; do wait_for_port $((port + node)); done
-  if [ $kind = kafka ]; then
-    # A warm-up run, whose validity does not matter.
-    "$bench" run replicated --bootstrap "127.0.0.1:$((port + 1))" --duration "${WARM_SECONDS:-180}s" || true
-  fi
-  fsync=os
-  [ $kind = kafka ] || fsync=every-ack${profile:+,profile=$profile}
-  targets+=(--target "external,label=three-$kind,fsync=$fsync,bootstrap=127.0.0.1:$((port + 1)),pid=${pids#+},data=$dir")
-  port=$((port + 10))
-done
-"$bench" compare "${targets[@]}" --workload replicated --output "$results" "$@"
+read -r _ version _ < <("$millstream" --version)
+kafka_version=$(basename "$jars"/kafka_2.13-*.jar .jar)
+targets=() port=${PORT:-$((20000 + RANDOM % 10000))}
+start millstream "fsync=every-ack,version=$version${profile:+,profile=$profile}"
+start kafka "fsync=os,version=${kafka_version#*-}"
+if [ "$results" = --start ]; then
+  printf '%s\n' "${targets[@]}"
+  wait
+else
+  "$bench" compare --target "${targets[0]}" --target "${targets[1]},run-in=${WARM_SECONDS:-180}s" --workload replicated \
+    --output "$results" "$@"
+fi

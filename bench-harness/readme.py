@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""The text that publish.sh derives from its results. Medians are the harness's own, so they equal the report's.
+"""The text that publish.sh derives from its results. Medians are the harness's own, so they equal the report's,
+except that the table with three replicas also counts late runs, and marks them.
 
     readme.py section RESULTS               print the section "Results" of docs/benchmarking.md
     readme.py update RESULTS ROOT           rewrite that section and the README's headline figures in a checkout
@@ -17,6 +18,8 @@ from pathlib import Path
 RESULTS_LINK = "../bench-harness/results"
 OURS, FSYNCING, DEFAULT, DISK = "millstream", "kafka", "kafka-default", "bare disk"
 TARGETS = {OURS: "Millstream", FSYNCING: "Kafka, fsync before ack", DEFAULT: "Kafka default, no fsync"}
+CACHING = "millstream-caching"
+LATE = "The load generator was late in some of these runs; its delay is included."
 MISSING = "–"
 # Below this share of the rate, latency is that of a growing queue. The report uses the same limit.
 KEPT_UP = 0.97
@@ -70,7 +73,7 @@ def sweep_table(sweep):
         rows.append(["&ensp;peak, records/s", *(number(median(it, count, "peak", "acked_per_s")) for it in targets)])
     text = table([TARGETS[OURS], TARGETS[DEFAULT], "Bare disk, with fsync"], rows)
     notes = {
-        "†": "The load generator was late in some of these runs; its delay is included.",
+        "†": LATE,
         "‡": f"Less than {KEPT_UP:.0%} of the rate was acknowledged in time: latency may grow with the length of the run.",
         MISSING: "No valid run; the report gives the reason.",
     }
@@ -122,6 +125,42 @@ def other_table(results):
     return table(TARGETS.values(), rows)
 
 
+def latency_and_cpu(results, part, target):
+    """Two cells. Late runs count, as in the partition sweep: the faster a broker, the more it would lose."""
+    listed = (load(results / part / "comparison.json") or {}).get("runs", [])
+    runs = [load(results / part / it["file"]) for it in listed if it["target"] == target and it["file"]]
+    late = [it for it in runs if it["outcome"]["kind"] == "invalid" and it["generator"]["is_only_late"]]
+    runs = late + [it for it in runs if it["outcome"]["kind"] == "valid"]
+    if not runs:
+        return MISSING, MISSING
+    p50, p99 = (statistics.median(it["latency"]["ack"][name] for it in runs) for name in ("p50_us", "p99_us"))
+    cpu = statistics.median(it["broker"]["cpu_us_per_record"] for it in runs)
+    return latencies(p50, p99) + (" †" if late else ""), number(cpu, "µs")
+
+
+def replication(results, setting):
+    """The paragraphs on three replicas and write caching, if they were measured."""
+    paced = load(results / "replicated" / "comparison.json")
+    if not paced:
+        return []
+    rate, partitions = paced["workload"]["produce"]["rate"], paced["workload"]["topics"]["partitions"]
+    targets = {OURS: TARGETS[OURS], CACHING: "Millstream, `write.caching`, no fsync before ack", DEFAULT: TARGETS[DEFAULT]}
+    parts = {
+        "durable": "One node, one record at a time",
+        "replicated-single": "Three replicas, one record at a time",
+        "replicated": f"Three replicas, {rate:,.0f} records/s over {partitions} partitions",
+    }
+    rows = []
+    for part, name in parts.items():
+        latency, cpu = zip(*(latency_and_cpu(results, part, it) for it in targets))
+        rows += [[f"{name}: ack latency p50 / p99", *latency], ["&ensp;CPU per record, all nodes", *cpu]]
+    text = table(targets.values(), rows)
+    method = f"""Each cluster is three nodes on the same machine and disk, each a broker and a controller. Kafka's are
+        warmed up for {setting["CLUSTER_RUN_IN"]} s. Records have 1 KiB. With `write.caching=true`, a topic acknowledges
+        from memory, as Kafka does by default."""
+    return ["### Replication", paragraph(method), text, *([f"† {LATE}"] if "†" in text else [])]
+
+
 def setup(sweep):
     """Kafka's version, and a description of the machine."""
     machine = sweep["machine"]
@@ -157,8 +196,9 @@ def section(results):
     recoveries = len((load(results / "recovery" / f"recovery-{OURS}.json") or {}).get("rounds", []))
     parts = [
         paragraph(f"""Millstream and Apache Kafka {version} on {machine} ({sweep["machine"]["cpu"]["model"]}),
-            shared by the broker and the load generator, with `acks=all`. Millstream always fsyncs before it
-            acknowledges. Kafka does so with `flush.messages=1`, but not by default."""),
+            shared by the broker and the load generator, with `acks=all`. By default, Millstream fsyncs before it
+            acknowledges. Kafka does so with `flush.messages=1`, but not by default. CPU figures
+            [exclude](#resource-usage) the kernel's shared threads."""),
         *build_warning(sweep),
         f"![Ack latency by the number of partitions]({RESULTS_LINK}/latency.svg)",
         paragraph(f"""Latency and CPU are measured at {workload["produce"]["rate"]:,.0f} records/s of
@@ -173,6 +213,7 @@ def section(results):
             [The\0report]({RESULTS_LINK}/report.md) has the spread of each figure (with plots:
             `bench-harness/results/report.html`), and [these\0notes]({RESULTS_LINK}/README.md) describe the build and
             the machine. `bench-harness/publish.sh\0--quick` regenerates this section on your machine.""").replace("\0", " "),
+        *replication(results, setting),
     ]
     return "\n\n".join(parts)
 

@@ -29,6 +29,7 @@ pub(crate) const SHIPPED: &[(&str, &str)] = &[
     ("in-groups", include_str!("../../workloads/in-groups.toml")),
     ("mixed", include_str!("../../workloads/mixed.toml")),
     ("replicated", include_str!("../../workloads/replicated.toml")),
+    ("replicated-single", include_str!("../../workloads/replicated-single.toml")),
     ("durable-single", include_str!("../../workloads/durable-single.toml")),
     ("soak", include_str!("../../workloads/soak.toml")),
 ];
