@@ -190,6 +190,11 @@ impl Connection {
                 ClientError::TimedOut { address, timeout: self.timeout }
             }
             io::ErrorKind::InvalidData => ClientError::Tls { address, source },
+            // A listener that requires SASL still responds to the first request, ApiVersions.
+            io::ErrorKind::UnexpectedEof if self.correlation_id <= 2 => {
+                let why = "the broker closed it at once; check that security.protocol matches the listener";
+                ClientError::Disconnected { address, source: io::Error::new(source.kind(), why) }
+            }
             _ => ClientError::Disconnected { address, source },
         }
     }
