@@ -290,7 +290,8 @@ pub(crate) fn same_limits(targets: &[Target], overrides: &Limits) -> Result<Limi
     }
 }
 
-const KNOWN_KEYS: &str = "known keys are fsync, label, run-in, topic.KEY, command-config, bootstrap, pid, data, version and profile";
+const KNOWN_KEYS: &str = "known keys are fsync, label, run-in, topic.KEY, command-config, bootstrap, pid, \
+                          data, version and profile";
 
 fn is_name(text: &str) -> bool {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);

@@ -74,7 +74,7 @@ impl Origin {
     }
 }
 
-/// Returns the index of `origin` among those of the results that `result` collides with, and whether it is new.
+/// Returns the index of `origin` among those that `result` collides with, and whether it is new.
 fn register<T: Clone>(
     known: &mut Vec<(T, Origin)>,
     result: &T,
