@@ -167,6 +167,11 @@ pub trait Conn {
     fn write_now(&self, _gather: &[IoSlice<'_>]) -> io::Result<usize> {
         Ok(0)
     }
+    /// Whether [`Conn::write`] would now share a system call with other connections, which
+    /// [`Conn::write_now`] never does.
+    fn would_batch(&self, _gather: &[Bytes]) -> bool {
+        false
+    }
     /// Whether the peer has closed its sending side. Data it sent earlier may still be unread.
     fn peer_is_done(&self) -> bool;
     /// Shuts down both directions; pending reads and writes return. Does nothing after `release`.

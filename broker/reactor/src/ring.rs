@@ -12,6 +12,7 @@ mod file;
 mod inbox;
 mod lanes;
 mod pump;
+mod sends;
 mod setup;
 mod slots;
 mod tasks;
@@ -298,16 +299,17 @@ impl Host for RingHost {
     }
 
     fn connect(&self, address: SocketAddr) -> LocalFuture<'static, io::Result<Rc<dyn Conn>>> {
-        let (ctx, driver) = (self.ctx.clone(), self.driver.clone());
+        let (ctx, driver, runnable) = (self.ctx.clone(), self.driver.clone(), self.runnable.clone());
         Box::pin(async move {
             let stream = conn::connect(&driver, address).await?;
-            let conn: Rc<dyn Conn> = Rc::new(RingConn::new(ctx, driver, stream)?);
+            let conn: Rc<dyn Conn> = Rc::new(RingConn::new(ctx, driver, runnable, stream)?);
             Ok(conn)
         })
     }
 
     fn adopt(&self, socket: Socket) -> io::Result<Rc<dyn Conn>> {
-        Ok(Rc::new(RingConn::new(self.ctx.clone(), self.driver.clone(), socket.stream.into_tcp()?)?))
+        let stream = socket.stream.into_tcp()?;
+        Ok(Rc::new(RingConn::new(self.ctx.clone(), self.driver.clone(), self.runnable.clone(), stream)?))
     }
 
     fn connections_max(&self) -> usize {

@@ -113,7 +113,7 @@ pub(crate) fn send(stream: &impl AsFd, gather: &[Bytes], cursor: &mut Cursor) ->
 
 /// Sends as much as the socket accepts without blocking.
 pub(crate) fn send_slices(stream: &impl AsFd, slices: &[IoSlice<'_>]) -> io::Result<usize> {
-    SockRef::from(stream).send_vectored_with_flags(slices, libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL)
+    SockRef::from(stream).send_vectored_with_flags(slices, SEND_FLAGS)
 }
 
 /// How far a gather list has been sent.
@@ -128,7 +128,7 @@ impl Cursor {
         self.part >= gather.len()
     }
 
-    fn advance(&mut self, gather: &[Bytes], mut sent: usize) {
+    pub(crate) fn advance(&mut self, gather: &[Bytes], mut sent: usize) {
         while let Some(part) = gather.get(self.part) {
             let remaining = part.len() - self.byte;
             if sent < remaining {
@@ -143,4 +143,5 @@ impl Cursor {
 }
 
 /// Maximum slices per system call: enough for a full pipeline of responses. The kernel's limit is 1024.
-const SLICES_MAX: usize = 256;
+pub(crate) const SLICES_MAX: usize = 256;
+pub(crate) const SEND_FLAGS: libc::c_int = libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL;

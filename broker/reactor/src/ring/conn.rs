@@ -1,7 +1,7 @@
 //! Sockets on io_uring. Data from a low-traffic client is received through the core's ring. If the caller
-//! supplies buffer space, the ring only reports readiness and a non-blocking system call fills the buffer;
-//! responses are sent with such calls too. The kernel never accesses a caller's memory asynchronously, so
-//! read and write futures can be dropped at any time.
+//! supplies buffer space, the ring only reports readiness and a non-blocking system call fills the buffer.
+//! Responses are sent with such calls too, unless they join a [batch](super::sends). The kernel never
+//! accesses borrowed memory asynchronously, so read and write futures can be dropped at any time.
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
@@ -10,6 +10,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::fd::{AsRawFd, RawFd};
 use std::pin::Pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::{Poll, ready};
 
 use bytes::{Bytes, BytesMut};
@@ -18,6 +19,7 @@ use storage::disk::LocalFuture;
 use super::driver::{Driver, Outcome, Pending};
 use super::inbox::{BUFFER_BYTES, Received};
 use super::pump::yield_now;
+use super::tasks::RunnableCount;
 use crate::core_context::CoreContext;
 use crate::host::{Conn, Listener, Socket};
 use crate::socket;
@@ -92,6 +94,7 @@ pub(super) async fn connect(driver: &Rc<Driver>, address: SocketAddr) -> io::Res
 pub(super) struct RingConn {
     ctx: Rc<CoreContext>,
     driver: Rc<Driver>,
+    runnable: Arc<RunnableCount>,
     stream: Rc<TcpStream>,
     /// The ring receive in flight. It outlives the future that started it, since the data it takes from the
     /// socket would otherwise be lost.
@@ -104,11 +107,17 @@ pub(super) struct RingConn {
 }
 
 impl RingConn {
-    pub(super) fn new(ctx: Rc<CoreContext>, driver: Rc<Driver>, stream: TcpStream) -> io::Result<Self> {
+    pub(super) fn new(
+        ctx: Rc<CoreContext>,
+        driver: Rc<Driver>,
+        runnable: Arc<RunnableCount>,
+        stream: TcpStream,
+    ) -> io::Result<Self> {
         socket::configure(&stream)?;
         Ok(Self {
             ctx,
             driver,
+            runnable,
             stream: Rc::new(stream),
             receiving: RefCell::default(),
             drained: Cell::new(true),
@@ -183,8 +192,12 @@ impl RingConn {
 
     async fn write_all(&self, gather: &[Bytes]) -> io::Result<()> {
         let mut cursor = Cursor::default();
+        if self.would_batch(gather) {
+            cursor.advance(gather, self.send_batched(gather).await?);
+        }
         let mut bytes_since_yield = 0;
         while !cursor.is_done(gather) {
+            self.driver.begin_direct_send();
             match sys::send(&*self.stream, gather, &mut cursor) {
                 Ok(sent) => bytes_since_yield += sent,
                 Err(error) if socket::is_try_again(&error) => {
@@ -199,6 +212,15 @@ impl RingConn {
             }
         }
         Ok(())
+    }
+
+    /// Returns the number of bytes that the socket accepted.
+    async fn send_batched(&self, gather: &[Bytes]) -> io::Result<usize> {
+        let (result, _) = self.driver.send(&self.stream, gather).await;
+        match usize::try_from(result).map_err(|_| io::Error::from_raw_os_error(-result)) {
+            Err(error) if socket::is_try_again(&error) => Ok(0),
+            sent => sent,
+        }
     }
 }
 
@@ -216,10 +238,15 @@ impl Conn for RingConn {
     }
 
     fn write_now(&self, gather: &[IoSlice<'_>]) -> io::Result<usize> {
+        self.driver.begin_direct_send();
         match sys::send_slices(&*self.stream, gather) {
             Err(error) if socket::is_try_again(&error) => Ok(0),
             sent => sent,
         }
+    }
+
+    fn would_batch(&self, gather: &[Bytes]) -> bool {
+        self.driver.would_batch(gather, self.runnable.any())
     }
 
     fn peer_is_done(&self) -> bool {
@@ -228,6 +255,8 @@ impl Conn for RingConn {
 
     fn close(&self) {
         if !self.released.get() {
+            // Order: a response that waits in the batch would fail after the shutdown.
+            self.driver.submit_sends();
             socket::shutdown(&*self.stream);
         }
     }

@@ -1,4 +1,4 @@
-//! A core's io_uring, for socket readiness and direct reads and writes. Used by that core only.
+//! A core's io_uring, for sockets and direct reads and writes. Used by that core only.
 //!
 //! Tasks queue operations. The pump submits them to the kernel, reaps completions and waits: the ring is the
 //! only place where a core sleeps.
@@ -6,7 +6,8 @@
 //! Soundness: memory that the kernel may access belongs to a [`Transfer`]. A transfer stays in the slab from
 //! before its entry is queued until its last completion has been reaped, even if the future waiting for it is
 //! dropped. The driver lives at least as long, because a transfer holds its file and the file holds the
-//! driver.
+//! driver. The [`Message`] of a send stays in the slab likewise, and the kernel reads it only during a
+//! submission.
 
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::VecDeque;
@@ -20,6 +21,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use bytes::Bytes;
 use io_uring::squeue::{Entry, Flags};
 use io_uring::types::{SubmitArgs, Timespec};
 use io_uring::{IoUring, cqueue, opcode};
@@ -29,6 +31,7 @@ use storage::buffer::Buffer;
 use super::arena::{Arena, NewChunk};
 use super::inbox::{Inbox, Received};
 use super::lanes::{Lane, Lanes};
+use super::sends::{Message, SendBatch};
 use super::setup::{apply_options, build, explain_error, is_transient, raise_worker_limit};
 use super::slots::{FileSlots, Released};
 use super::transfer::{Progress, Transfer};
@@ -41,6 +44,7 @@ pub(super) struct Driver {
     /// `None` if the kernel does not support provided buffer rings.
     inbox: Option<RefCell<Inbox>>,
     slots: FileSlots,
+    sends: SendBatch,
     /// The eventfd that other threads wake this core with.
     wakeup: OwnedFd,
     /// Whether the ring is polling the wakeup eventfd.
@@ -67,6 +71,7 @@ enum OpState {
     /// Keeps the socket open; otherwise a new socket with the same descriptor could lose data to this
     /// operation.
     Receive(#[expect(dead_code, reason = "held")] Rc<TcpStream>),
+    Send(Message),
     Transfer(Transfer),
     Finished(i32, Outcome),
 }
@@ -75,6 +80,7 @@ enum OpState {
 pub(super) enum Outcome {
     Nothing,
     Received(Received),
+    Sent(#[expect(dead_code, reason = "dropped once the state is no longer borrowed")] Message),
     Transfer(Transfer),
 }
 
@@ -102,6 +108,7 @@ impl Driver {
             arena: RefCell::new(arena),
             inbox,
             slots,
+            sends: SendBatch::default(),
             wakeup,
             is_wakeup_armed: Cell::new(false),
         }))
@@ -170,6 +177,43 @@ impl Driver {
         Some(Pending { driver: self.clone(), key, cancel: true })
     }
 
+    /// See [`SendBatch::admits`].
+    pub(super) fn would_batch(&self, gather: &[Bytes], may_others_follow: bool) -> bool {
+        self.sends.admits(gather, may_others_follow)
+    }
+
+    /// Queues a send, which may be short. It takes place even if the future is dropped.
+    pub(super) fn send(self: &Rc<Self>, socket: &Rc<TcpStream>, gather: &[Bytes]) -> Pending {
+        let message = Message::new(socket.clone(), gather);
+        let entry = message.entry();
+        let key = self.insert(OpState::Send(message));
+        self.queue(entry.user_data(key as u64));
+        self.sends.add(gather);
+        if self.sends.is_full() {
+            self.submit_sends();
+        }
+        Pending { driver: self.clone(), key, cancel: false }
+    }
+
+    /// Must precede a send that bypasses the ring. That may take long, so the batch goes first.
+    pub(super) fn begin_direct_send(&self) {
+        self.submit_sends();
+        self.sends.record_direct_send();
+    }
+
+    /// Must be called after each round of tasks.
+    pub(super) fn end_round(&self) {
+        self.submit_sends();
+        self.sends.end_round();
+    }
+
+    /// Submits all queued entries if a send is among them.
+    pub(super) fn submit_sends(&self) {
+        if !self.sends.is_empty() {
+            self.submit().expect(RING_FAILED);
+        }
+    }
+
     /// Whether [`Self::signal`] works (Linux 5.17). A completion for each signal would end the next wait.
     pub(super) fn can_signal(&self) -> bool {
         self.ring.borrow().params().is_feature_skip_cqe_on_success()
@@ -230,8 +274,8 @@ impl Driver {
     /// Returns false if the submission queue is full.
     fn push(&self, entry: &Entry) -> bool {
         let mut ring = self.ring.borrow_mut();
-        // SAFETY: the memory that the entry points to is owned by a transfer in the slab until the completion
-        // has been reaped (see the top of this file); other entries point to static memory or to nothing.
+        // SAFETY: the memory that the entry points to is static, or owned by a transfer or a message in the
+        // slab until the completion has been reaped (see the top of this file).
         unsafe { ring.submission().push(entry) }.is_ok()
     }
 
@@ -310,6 +354,7 @@ impl Driver {
     }
 
     fn submit(&self) -> io::Result<()> {
+        self.sends.clear();
         loop {
             let mut ring = self.ring.borrow_mut();
             let queue = ring.submission();
@@ -348,7 +393,7 @@ impl Driver {
         let mut state = self.state.borrow_mut();
         let op = &mut state.ops[key];
         let result = match &mut op.body {
-            OpState::Poll | OpState::Receive(_) => result,
+            OpState::Poll | OpState::Receive(_) | OpState::Send(_) => result,
             OpState::Transfer(transfer) => match transfer.completed(result) {
                 Progress::Again => {
                     drop(state);
@@ -361,6 +406,7 @@ impl Driver {
         };
         let outcome = match std::mem::replace(&mut op.body, OpState::Finished(result, Outcome::Nothing)) {
             OpState::Transfer(transfer) => Outcome::Transfer(transfer),
+            OpState::Send(message) => Outcome::Sent(message),
             OpState::Receive(_) => {
                 let inbox = self.inbox.as_ref().expect("a receive is only submitted if there is an inbox");
                 Outcome::Received(inbox.borrow_mut().take(result, completion.flags()))

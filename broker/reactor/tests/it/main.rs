@@ -6,6 +6,7 @@ mod conn;
 mod disk;
 mod limits;
 mod scheduling;
+mod sends;
 mod stalls;
 
 use std::io;

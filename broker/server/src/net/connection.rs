@@ -317,7 +317,8 @@ impl ConnectionTask {
 
 /// Writes as much as the socket accepts without blocking, and removes that from `parts`.
 fn write_directly(conn: &dyn Conn, parts: &mut Vec<Bytes>) -> io::Result<()> {
-    if parts.len() > DIRECT_PARTS_MAX || parts.iter().map(Bytes::len).sum::<usize>() > DIRECT_BYTES_MAX {
+    let bytes: usize = parts.iter().map(Bytes::len).sum();
+    if parts.len() > DIRECT_PARTS_MAX || bytes > DIRECT_BYTES_MAX || conn.would_batch(parts) {
         return Ok(());
     }
     let mut slices = [IoSlice::new(&[]); DIRECT_PARTS_MAX];
