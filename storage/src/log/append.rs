@@ -9,6 +9,7 @@ use super::{Log, State, Undo};
 use crate::Error;
 use crate::batch_info::{BatchInfo, BatchOrigin};
 use crate::config::LogConfig;
+use crate::disk::Disk;
 use crate::format::SEGMENT_BYTES_MAX;
 use crate::producers::{Check, CheckMarker};
 use crate::segment::{OnDisk, Segment};
@@ -109,7 +110,7 @@ impl Log {
         if self.must_roll(state.active(), &info, &config, now_ms) {
             state.roll_for(&info, &config, now_ms);
         }
-        state.push_batch(batch, &info, &stamp, now_ms);
+        state.push_batch(&*self.disk, batch, &info, &stamp, now_ms);
         Ok(Appended {
             base_offset: info.base_offset,
             last_offset: info.last_offset,
@@ -219,7 +220,7 @@ impl State {
         self.segments.push(segment);
     }
 
-    fn push_batch(&mut self, batch: &[u8], info: &BatchInfo, stamp: &Stamp, now_ms: i64) {
+    fn push_batch(&mut self, disk: &dyn Disk, batch: &[u8], info: &BatchInfo, stamp: &Stamp, now_ms: i64) {
         assert!(info.base_offset >= self.end_offset, "an append must not reuse an offset");
         if let Some(producer_id) = info.origin.producer_id() {
             let before = self.producers.get(producer_id).cloned();
@@ -238,7 +239,7 @@ impl State {
         assert_eq!(end.position, segment.bytes, "the tail must end where the segment ends");
         let mut latest = segment.latest;
         latest.record_batch(info);
-        open.tail.push(batch, info.base_offset..info.last_offset + 1, latest, |copy| {
+        open.tail.push(disk, batch, info.base_offset..info.last_offset + 1, latest, |copy| {
             if stamp.offsets == Offsets::Assign {
                 batch::stamp(copy, info.base_offset, stamp.leader_epoch, stamp.log_append_time);
             }

@@ -80,7 +80,7 @@ impl Log {
         self.fenced().map_or(Ok(()), Err)?;
         let PreparedWrite { write, pending_batches, .. } = prepared;
         let (mark, bytes) = (write.mark, write.bytes() as u64);
-        self.state.borrow_mut().complete_write(base_offset, &write, is_synced);
+        self.state.borrow_mut().complete_write(base_offset, &write, scope, is_synced);
         if self.config().keeps_tail {
             write.chunks.into_iter().for_each(|chunk| self.cache.insert_tail(&self.tails, chunk));
         }
@@ -217,8 +217,9 @@ impl Log {
 }
 
 impl State {
-    fn complete_write(&mut self, base_offset: i64, write: &SegmentWrite, is_synced: bool) {
-        self.open_mut(base_offset).expect("a segment with a tail stays open").tail.complete(write);
+    fn complete_write(&mut self, base_offset: i64, write: &SegmentWrite, scope: WriteScope, is_synced: bool) {
+        let open = self.open_mut(base_offset).expect("a segment with a tail stays open");
+        open.tail.complete(write, scope == WriteScope::Pending);
         if is_synced {
             self.set_synced(base_offset, write.mark);
         }

@@ -3,6 +3,9 @@
 //! A tail uses ordinary heap memory in proportion to its content, and readers share it without copying. A
 //! write gathers batches into block-aligned buffers. They leave the tail only after the write succeeds, so a
 //! failed write can be retried.
+//!
+//! A large batch that is expected to have such a buffer to itself is appended directly into one, which saves
+//! the second copy. If the write then includes its neighbors, it is gathered like any other.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -10,6 +13,7 @@ use std::ops::Range;
 use bytes::{Bytes, BytesMut};
 
 use super::{Mark, MaxTimestamp};
+use crate::buffer::Buffer;
 use crate::cache::Chunk;
 use crate::disk::{BLOCK_BYTES, Disk};
 
@@ -20,6 +24,8 @@ pub(crate) const WRITE_BYTES_MAX: usize = 4 << 20;
 const BUFFER_BYTES_MAX: usize = 1 << 20;
 /// Small batches share allocations of up to this size.
 const SHARED_BYTES_MAX: usize = 64 << 10;
+/// For smaller batches, padding would be much of an aligned buffer.
+const ALIGNED_BYTES_MIN: usize = 8 << 10;
 const RECENT_BATCHES: usize = 32;
 const BLOCK: u32 = BLOCK_BYTES as u32;
 
@@ -41,6 +47,24 @@ pub(crate) struct Tail {
     last_block: Option<Bytes>,
     /// The first batch that starts in `last_block`, or `written` if none does.
     block_first: BatchBoundary,
+    /// The buffers of the batches that can be written without a copy, by the batch's end position.
+    aligned: Vec<(u32, Blocks)>,
+    /// The last write bypassed the commit log, and had one batch per buffer.
+    writes_batches_singly: bool,
+}
+
+/// A block-aligned buffer, padded with zeros.
+#[derive(Clone)]
+struct Blocks {
+    data: Bytes,
+    memory_bytes: usize,
+}
+
+impl Blocks {
+    fn new(mut buffer: Buffer) -> Self {
+        buffer.pad_to_block();
+        Self { memory_bytes: buffer.capacity(), data: buffer.freeze() }
+    }
 }
 
 pub(crate) struct TailBatch {
@@ -82,6 +106,8 @@ impl Tail {
             spare: BytesMut::new(),
             last_block: written.end.position.is_multiple_of(BLOCK).then(Bytes::new),
             block_first: written.end,
+            aligned: Vec::new(),
+            writes_batches_singly: false,
         }
     }
 
@@ -95,7 +121,11 @@ impl Tail {
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.held_bytes() + self.spare.capacity() + self.batches.capacity() * size_of::<TailBatch>()
+        let padding_max = self.aligned.len() * 2 * BLOCK_BYTES;
+        self.held_bytes()
+            + padding_max
+            + self.spare.capacity()
+            + self.batches.capacity() * size_of::<TailBatch>()
     }
 
     fn held_bytes(&self) -> usize {
@@ -105,16 +135,50 @@ impl Tail {
     /// Appends a copy of `batch` and lets `stamp` modify the copy.
     pub(crate) fn push(
         &mut self,
+        disk: &dyn Disk,
         batch: &[u8],
         offsets: Range<i64>,
         latest: MaxTimestamp,
         stamp: impl FnOnce(&mut [u8]),
     ) {
+        let end =
+            BatchBoundary { position: self.end().end.position + position(batch.len()), offset: offsets.end };
+        let data = if self.expects_own_buffer(batch.len())
+            && let Some(head) = self.partial_block()
+        {
+            let mut buffer = disk.buffer(head.len() + batch.len());
+            buffer.extend(head);
+            buffer.extend(batch);
+            stamp(&mut buffer.as_mut()[head.len()..]);
+            let blocks = Blocks::new(buffer);
+            let data = blocks.data.slice(head.len()..head.len() + batch.len());
+            self.aligned.push((end.position, blocks));
+            data
+        } else {
+            self.copy_to_heap(batch, stamp)
+        };
+        self.batches.push_back(TailBatch { data, base_offset: offsets.start, mark: Mark { end, latest } });
+    }
+
+    /// Whether the next batch will probably be written from a buffer of its own: it follows at most the batch
+    /// that is being written, or two of its size do not fit in one.
+    fn expects_own_buffer(&self, bytes: usize) -> bool {
+        let bytes_min = if self.batches.len() <= 1 { ALIGNED_BYTES_MIN } else { BUFFER_BYTES_MAX / 2 };
+        self.writes_batches_singly && bytes >= bytes_min
+    }
+
+    /// The bytes from the last block boundary to the end of the tail, if they are contiguous in memory.
+    fn partial_block(&self) -> Option<&[u8]> {
+        let last = self.batches.back().map(|batch| &batch.data).or(self.last_block.as_ref())?;
+        Some(&last[last.len().checked_sub((self.end().end.position % BLOCK) as usize)?..])
+    }
+
+    fn copy_to_heap(&mut self, batch: &[u8], stamp: impl FnOnce(&mut [u8])) -> Bytes {
         let shared_bytes = (self.held_bytes() / 2).min(SHARED_BYTES_MAX);
         if self.spare.capacity() < batch.len() && shared_bytes >= 4 * batch.len() {
             self.spare = BytesMut::with_capacity(shared_bytes - shared_bytes % batch.len());
         }
-        let data = if self.spare.capacity() >= batch.len() {
+        if self.spare.capacity() >= batch.len() {
             self.spare.extend_from_slice(batch);
             stamp(&mut self.spare);
             self.spare.split().freeze()
@@ -122,10 +186,7 @@ impl Tail {
             let mut own = Box::<[u8]>::from(batch);
             stamp(&mut own);
             Bytes::from(own)
-        };
-        let end =
-            BatchBoundary { position: self.end().end.position + position(batch.len()), offset: offsets.end };
-        self.batches.push_back(TailBatch { data, base_offset: offsets.start, mark: Mark { end, latest } });
+        }
     }
 
     /// The batch that holds `offset`, or else the next one, and all later batches.
@@ -184,8 +245,7 @@ impl Tail {
         self.batches.partition_point(|batch| batch.mark.end.position as usize <= limit).max(first + 1)
     }
 
-    /// Copies `head` and then the batches into one buffer. Returns it padded to the block size, and as a
-    /// cache chunk.
+    /// Returns `head` and then the batches in one buffer: padded to the block size, and as a cache chunk.
     fn gather(&self, disk: &dyn Disk, head: &[u8], batches: Range<usize>) -> (Bytes, Chunk) {
         let (first, end) = (self.start_of(batches.start), self.batches[batches.end - 1].mark.end);
         let start = block_of(first.position);
@@ -196,12 +256,16 @@ impl Tail {
         );
         let first = if batches.start == 0 { self.block_first } else { first };
         let bytes = (end.position - start) as usize;
-        let mut buffer = disk.buffer(bytes);
-        buffer.extend(head);
-        self.batches.range(batches).for_each(|batch| buffer.extend(&batch.data));
-        buffer.pad_to_block();
-        let memory_bytes = buffer.capacity();
-        let blocks = buffer.freeze();
+        let aligned = self.aligned.iter().find(|(at, _)| *at == end.position);
+        let Blocks { data: blocks, memory_bytes } = match aligned {
+            Some((_, blocks)) if batches.len() == 1 => blocks.clone(),
+            _ => {
+                let mut buffer = disk.buffer(bytes);
+                buffer.extend(head);
+                self.batches.range(batches).for_each(|batch| buffer.extend(&batch.data));
+                Blocks::new(buffer)
+            }
+        };
         let chunk = Chunk {
             segment: self.segment,
             start,
@@ -219,8 +283,8 @@ impl Tail {
         index.checked_sub(1).map_or(self.written.end, |before| self.batches[before].mark.end)
     }
 
-    /// Removes a completed write's batches from the tail.
-    pub(crate) fn complete(&mut self, write: &SegmentWrite) {
+    /// Removes a completed write's batches from the tail. A direct write is one that bypassed the commit log.
+    pub(crate) fn complete(&mut self, write: &SegmentWrite, is_direct: bool) {
         let end = write.mark.end.position;
         let count = self.batches.partition_point(|batch| batch.mark.end.position <= end);
         assert_eq!(self.start_of(count), write.mark.end, "the tail must still hold the written batches");
@@ -231,6 +295,7 @@ impl Tail {
         let last = &write.chunks.last().expect("a write has a chunk").data;
         self.last_block = Some(Bytes::copy_from_slice(&last[last.len() - last.len() % BLOCK_BYTES..]));
         self.written = write.mark;
+        self.writes_batches_singly = is_direct && count == write.chunks.len();
         self.batches.drain(..count);
         self.release_spare_memory();
     }
@@ -242,6 +307,9 @@ impl Tail {
     }
 
     fn release_spare_memory(&mut self) {
+        let (start, end) = (self.written.end.position, self.end().end.position);
+        self.aligned.retain(|(at, _)| start < *at && *at <= end);
+        self.aligned.shrink_to(2 * self.aligned.len());
         self.spare = BytesMut::new();
         self.batches.shrink_to(2 * self.batches.len());
     }
@@ -266,7 +334,8 @@ mod tests {
 
     fn push(tail: &mut Tail, bytes: usize, fill: u8) {
         let offset = tail.end().end.offset;
-        tail.push(&vec![0; bytes], offset..offset + 1, MaxTimestamp::NONE, |copy| copy.fill(fill));
+        let (disk, batch) = (MemoryDisk::new(1), vec![0; bytes]);
+        tail.push(&disk, &batch, offset..offset + 1, MaxTimestamp::NONE, |copy| copy.fill(fill));
     }
 
     /// Applies the next write to `file`, and checks that it writes no block twice.
@@ -283,7 +352,7 @@ mod tests {
         for chunk in &write.chunks {
             assert_eq!(chunk.data, file[chunk.start as usize..chunk.end() as usize]);
         }
-        tail.complete(&write);
+        tail.complete(&write, true);
         Some(write)
     }
 
@@ -331,6 +400,68 @@ mod tests {
         let mut file = vec![1; 5000];
         assert_eq!(write(&mut tail, &mut file).unwrap().chunks[0].first_position, 5000);
         assert_eq!((file[4999], file[5000], file[5100], file[14_099]), (1, 2, 3, 3));
+    }
+
+    /// A tail that has written one batch directly, and its file.
+    fn after_a_direct_write() -> (Tail, Vec<u8>) {
+        let (mut tail, mut file) = (tail_at(0, 0), Vec::new());
+        push(&mut tail, 100, 1);
+        write(&mut tail, &mut file).unwrap();
+        (tail, file)
+    }
+
+    #[test]
+    fn a_large_batch_is_written_and_cached_from_where_it_was_appended() {
+        let (mut tail, mut file) = after_a_direct_write();
+        let mut expected = vec![1; 100];
+        // The sizes of a write's batches, and how many of them it does not copy.
+        let writes: [(&[usize], _); 6] = [
+            (&[16_000], 1),
+            (&[600_000; 3], 3),
+            (&[9000; 2], 0),
+            (&[9000], 0),
+            (&[9000], 1),
+            (&[100, 9000], 0),
+        ];
+        for (sizes, in_place) in writes {
+            for bytes in sizes {
+                let fill = tail.end().end.offset as u8 + 1;
+                push(&mut tail, *bytes, fill);
+                expected.extend(vec![fill; *bytes]);
+            }
+            let appended: Vec<_> = tail.batches.iter().map(|batch| batch.data.clone()).collect();
+            let write = write(&mut tail, &mut file).unwrap();
+            let is_shared =
+                |data: &Bytes| appended.iter().any(|it| data.as_ptr_range().contains(&it.as_ptr()));
+            assert_eq!(
+                write.buffers.iter().filter(|(_, data)| is_shared(data)).count(),
+                in_place,
+                "{sizes:?}"
+            );
+            assert_eq!(write.chunks.iter().filter(|chunk| is_shared(&chunk.data)).count(), in_place);
+            let (content, padding) = file.split_at(expected.len());
+            assert!(content == expected && padding.iter().all(|byte| *byte == 0));
+            assert_eq!(tail.memory_bytes(), 0);
+        }
+    }
+
+    #[test]
+    fn a_truncated_batch_is_not_written_in_place_of_its_successor() {
+        let (mut tail, mut file) = after_a_direct_write();
+        push(&mut tail, 9000, 2);
+        tail.truncate(100);
+        push(&mut tail, 9000, 3);
+        write(&mut tail, &mut file).unwrap();
+        assert_eq!(file[100..9100], [3; 9000]);
+    }
+
+    #[test]
+    fn batches_that_wait_for_a_background_write_are_not_padded() {
+        let (mut tail, _) = after_a_direct_write();
+        push(&mut tail, 9000, 2);
+        tail.complete(&tail.next_write(&MemoryDisk::new(1), u32::MAX).unwrap(), false);
+        push(&mut tail, 9000, 3);
+        assert!(tail.memory_bytes() < 9500);
     }
 
     #[test]
