@@ -262,13 +262,7 @@ impl Peer {
                 Received::Missing(bytes) => bytes,
             };
             let buffer = open.connection.read_buffer();
-            if buffer.is_empty() && !buffer.try_reclaim(READ_BYTES) {
-                // With an empty buffer the reactor allocates on arrival, and a small response needs no system
-                // call of its own.
-                *buffer = BytesMut::new();
-            } else {
-                buffer.reserve(missing.min(READ_BYTES));
-            }
+            prepare_read(buffer, missing);
             match open.socket.read(buffer).await {
                 Ok(0) => return Err(self.unreachable("the node has closed the connection".to_owned())),
                 Ok(_) => {}
@@ -308,6 +302,19 @@ impl Peer {
     }
 }
 
+fn prepare_read(buffer: &mut BytesMut, missing: usize) {
+    if !buffer.is_empty() {
+        return buffer.reserve(missing.min(READ_BYTES));
+    }
+    // Reclaiming more than is left rewinds the buffer. A response that started near its end would be moved.
+    let _ = buffer.try_reclaim(buffer.capacity() + 1);
+    if buffer.capacity() < READ_BYTES {
+        // With an empty buffer the reactor allocates on arrival, and a small response needs no system call of
+        // its own.
+        *buffer = BytesMut::new();
+    }
+}
+
 /// Resolves a host name on a helper thread, because DNS lookups block.
 pub async fn resolve(address: &Address) -> Result<Vec<SocketAddr>, String> {
     if let Ok(ip) = address.host.parse() {
@@ -339,6 +346,17 @@ mod tests {
         let response = ApiVersionsResponse::default();
         let frame = frame::response_frame(ApiKey::ApiVersions, 3, 1, &response).unwrap();
         conn.write(&[frame]).await.unwrap();
+    }
+
+    #[test]
+    fn each_response_starts_with_the_entire_buffer() {
+        let mut buffer = BytesMut::with_capacity(5 * READ_BYTES);
+        for bytes in [3 * READ_BYTES, 100, 5 * READ_BYTES] {
+            buffer.extend_from_slice(&vec![7; bytes]);
+            drop(buffer.split_to(bytes).freeze());
+            prepare_read(&mut buffer, 4);
+            assert_eq!(buffer.capacity(), 5 * READ_BYTES, "after {bytes} bytes");
+        }
     }
 
     #[test]

@@ -13,10 +13,14 @@ use reactor::timeout::with_timeout;
 /// the length that a frame announces.
 const READ_BYTES_MIN: usize = 1 << 10;
 const READ_BYTES_MAX: usize = 256 << 10;
-/// The buffer for a frame is at most this many times the bytes received of it.
+/// The buffer for a frame is at most this many times the bytes received of it, or of the previous frame.
 const GROWTH_FACTOR: usize = 4;
 /// Copying up to this many bytes is cheaper than an additional read.
 const COPIED_BYTES_MAX: usize = 16 << 10;
+/// After a frame of this size, the next one is read into a buffer that is allocated once its length is known.
+const LARGE_BYTES_MIN: usize = 64 << 10;
+/// The most that the previous frame justifies reserving: a little more than clients send by default.
+const PRESIZED_BYTES_MAX: usize = 1280 << 10;
 
 /// If at least this much of a frame is missing, the core is not woken for every packet.
 const AWAITED_BYTES_MIN: usize = 32 << 10;
@@ -33,6 +37,7 @@ pub(super) struct FrameReader {
     buffer: BytesMut,
     /// Buffer space for the next read, adapted to the size of recent reads.
     read_bytes: usize,
+    previous_frame_bytes: usize,
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -50,7 +55,7 @@ pub(super) enum FrameError {
 
 impl Default for FrameReader {
     fn default() -> Self {
-        Self { buffer: BytesMut::new(), read_bytes: READ_BYTES_MIN }
+        Self { buffer: BytesMut::new(), read_bytes: READ_BYTES_MIN, previous_frame_bytes: 0 }
     }
 }
 
@@ -67,6 +72,7 @@ impl FrameReader {
                 if self.buffer.len() < 4 + bytes {
                     return Ok(None);
                 }
+                self.previous_frame_bytes = bytes;
                 self.buffer.advance(4);
                 Ok(Some(self.buffer.split_to(bytes).freeze()))
             }
@@ -92,6 +98,12 @@ impl FrameReader {
 
     fn grow(&mut self) {
         let received = self.buffer.len();
+        if self.previous_frame_bytes >= LARGE_BYTES_MIN {
+            let presized_max = (GROWTH_FACTOR * self.previous_frame_bytes).min(PRESIZED_BYTES_MAX);
+            if received + self.missing() <= presized_max {
+                return self.presize();
+            }
+        }
         if received == 0 && self.read_bytes == READ_BYTES_MIN {
             // An idle connection holds no buffer; the reactor allocates one when data arrives.
             self.buffer = BytesMut::new();
@@ -106,11 +118,23 @@ impl FrameReader {
         let wanted = self.read_bytes.max(next - received);
         let needed = if received > COPIED_BYTES_MAX { (next - received).max(1) } else { wanted };
         if self.spare_capacity() < needed && !self.buffer.try_reclaim(wanted) {
-            // Avoid `reserve`, which may also copy the frames that were already split off.
-            let mut larger = BytesMut::with_capacity(received + wanted);
-            larger.extend_from_slice(&self.buffer);
-            self.buffer = larger;
+            self.reallocate(wanted);
         }
+    }
+
+    /// Makes space for the rest of the frame and only the start of the next one, which will be copied.
+    fn presize(&mut self) {
+        // Between frames the buffer is always replaced, or an idle connection would keep a large one alive.
+        if self.length().is_none() || self.spare_capacity() < self.missing() {
+            self.reallocate(self.missing() + READ_BYTES_MIN);
+        }
+    }
+
+    /// Unlike `reserve`, this never copies the frames that were already split off.
+    fn reallocate(&mut self, spare_capacity: usize) {
+        let mut buffer = BytesMut::with_capacity(self.buffer.len() + spare_capacity);
+        buffer.extend_from_slice(&self.buffer);
+        self.buffer = buffer;
     }
 
     fn spare_capacity(&self) -> usize {
@@ -146,6 +170,46 @@ mod tests {
         assert_eq!(reader_with(b"GET / HTTP/1.1").next(100), Err(FrameError::Http));
         for bad in [0i32, -1, i32::MIN, 101] {
             assert_eq!(reader_with(&bad.to_be_bytes()).next(100), Err(FrameError::Size(bad, 100)));
+        }
+    }
+
+    fn frame(bytes: usize) -> Vec<u8> {
+        [&i32::try_from(bytes).unwrap().to_be_bytes()[..], &vec![7; bytes]].concat()
+    }
+
+    #[test]
+    fn only_the_start_of_consecutive_large_frames_is_copied() {
+        let sizes = [100_000, 300_000, 1_050_000, 70_000];
+        for piece in [1448, usize::MAX] {
+            let (mut frames, mut socket) =
+                (reader_with(&frame(70_000)), Bytes::from(sizes.map(frame).concat()));
+            frames.next(usize::MAX).unwrap().unwrap();
+            for bytes in sizes {
+                let mut copied = 0;
+                while frames.held_bytes() < 4 + bytes {
+                    let before = frames.buffer.as_ptr();
+                    frames.grow();
+                    copied += if frames.buffer.as_ptr() == before { 0 } else { frames.held_bytes() };
+                    let read = frames.spare_capacity().min(piece).min(socket.len());
+                    frames.buffer.put(socket.split_to(read.max(1)));
+                }
+                assert!(copied <= READ_BYTES_MIN, "{copied} bytes were copied for {bytes}");
+                assert!(frames.next(bytes).unwrap().unwrap() == frame(bytes)[4..]);
+            }
+        }
+    }
+
+    #[test]
+    fn a_large_frame_is_not_kept_alive_and_justifies_a_limited_reservation() {
+        for (previous, announced) in [(70_000, 280_001), (1 << 20, 2 << 20)] {
+            let mut frames = reader_with(&frame(previous));
+            frames.buffer.reserve(READ_BYTES_MIN);
+            let previous = frames.next(previous).unwrap().unwrap();
+            frames.grow();
+            assert!(previous.is_unique());
+            frames.buffer.put_i32(announced);
+            frames.grow();
+            assert_eq!(frames.spare_capacity(), READ_BYTES_MIN);
         }
     }
 
