@@ -200,13 +200,27 @@ impl RingHost {
     #[track_caller]
     fn spawn_into(&self, queue: TaskQueueHandle, task: GuardedTask) {
         let (ctx, yields, work) = (self.ctx.clone(), self.yields.clone(), Work::of_caller());
+        let driver = self.driver.clone();
         let mut task = CountedTask::new(task, &self.runnable);
         let timed = poll_fn(move |context| {
             let polled = Pin::new(&mut task).poll(context);
-            yields.charge(ctx.stalls.end_slice(work));
+            let duration_ns = ctx.stalls.end_slice(work);
+            yields.charge(duration_ns);
+            if driver.end_poll(duration_ns) {
+                ctx.stalls.end_slice(Work::EVENT_LOOP);
+            }
             polled
         });
         spawn_local_into(timed, queue).expect(QUEUE).detach();
+    }
+
+    fn yield_as(&self, class: Class) -> LocalFuture<'static, ()> {
+        let (resumed, driver) = (self.yields.wait(class), self.driver.clone());
+        Box::pin(async move {
+            resumed.await;
+            // The task is likely to use its whole budget again, which no response should wait for.
+            driver.submit_sends();
+        })
     }
 }
 
@@ -251,7 +265,7 @@ impl Host for RingHost {
     }
 
     fn breathe(&self) -> LocalFuture<'static, ()> {
-        self.yields.wait(Class::Background)
+        self.yield_as(Class::Background)
     }
 
     fn is_budget_spent(&self) -> bool {
@@ -259,11 +273,11 @@ impl Host for RingHost {
     }
 
     fn yield_now(&self) -> LocalFuture<'static, ()> {
-        self.yields.wait(Class::Append)
+        self.yield_as(Class::Append)
     }
 
     fn yield_as_read(&self) -> LocalFuture<'static, ()> {
-        self.yields.wait(Class::Read)
+        self.yield_as(Class::Read)
     }
 
     fn send(&self, core: usize, job: Job) -> bool {

@@ -189,7 +189,7 @@ impl Driver {
         let key = self.insert(OpState::Send(message));
         self.queue(entry.user_data(key as u64));
         self.sends.add(gather);
-        if self.sends.is_full() {
+        if self.sends.is_due() {
             self.submit_sends();
         }
         Pending { driver: self.clone(), key, cancel: false }
@@ -201,17 +201,26 @@ impl Driver {
         self.sends.record_direct_send();
     }
 
-    /// Must be called after each round of tasks.
-    pub(super) fn end_round(&self) {
-        self.submit_sends();
-        self.sends.end_round();
+    /// Must be called after each poll of a task, so that a long round does not hold back the batch. Returns
+    /// whether that was submitted.
+    pub(super) fn end_poll(&self, duration_ns: u64) -> bool {
+        self.sends.add_delay(duration_ns);
+        self.sends.is_due() && self.submit_sends()
     }
 
-    /// Submits all queued entries if a send is among them.
-    pub(super) fn submit_sends(&self) {
-        if !self.sends.is_empty() {
+    /// Must be called after each round of tasks. Returns whether a batch was submitted.
+    pub(super) fn end_round(&self) -> bool {
+        self.sends.end_round();
+        self.submit_sends()
+    }
+
+    /// Submits all queued entries if a send is among them, and returns whether one was.
+    pub(super) fn submit_sends(&self) -> bool {
+        let has_sends = !self.sends.is_empty();
+        if has_sends {
             self.submit().expect(RING_FAILED);
         }
+        has_sends
     }
 
     /// Whether [`Self::signal`] works (Linux 5.17). A completion for each signal would end the next wait.

@@ -95,7 +95,10 @@ pub(super) async fn pump(
                 submitted_ns = now_ns;
             }
             executor().yield_task_queue_now().await;
-            driver.end_round();
+            if driver.end_round() {
+                ctx.stalls.end_slice(Work::EVENT_LOOP);
+                submitted_ns = ctx.stalls.slice_started_ns();
+            }
         } else if now_ns - worked_ns < spin_ns {
             // While spinning, the core counts as awake, so senders skip the wakeup.
             driver.submit_queued().expect(RING_FAILED);

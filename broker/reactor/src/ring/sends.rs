@@ -13,6 +13,7 @@ use io_uring::opcode;
 use io_uring::squeue::Entry;
 use io_uring::types::Fd;
 
+use crate::budget::BUDGET_NS;
 use crate::sys::{SEND_FLAGS, SLICES_MAX};
 
 /// Decides which sends are batched, and when the batch is submitted.
@@ -21,6 +22,7 @@ pub(super) struct SendBatch {
     has_sent_this_round: Cell<bool>,
     sends: Cell<usize>,
     bytes: Cell<usize>,
+    delay_ns: Cell<u64>,
 }
 
 impl SendBatch {
@@ -36,17 +38,26 @@ impl SendBatch {
         self.bytes.set(self.bytes.get() + total_bytes(gather));
     }
 
+    pub(super) fn add_delay(&self, delay_ns: u64) {
+        if !self.is_empty() {
+            self.delay_ns.set(self.delay_ns.get() + delay_ns);
+        }
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.sends.get() == 0
     }
 
-    pub(super) fn is_full(&self) -> bool {
-        self.sends.get() >= BATCH_SENDS_MAX || self.bytes.get() >= BATCH_BYTES_MAX
+    pub(super) fn is_due(&self) -> bool {
+        self.sends.get() >= BATCH_SENDS_MAX
+            || self.bytes.get() >= BATCH_BYTES_MAX
+            || self.delay_ns.get() >= BUDGET_NS
     }
 
     pub(super) fn clear(&self) {
         self.sends.set(0);
         self.bytes.set(0);
+        self.delay_ns.set(0);
     }
 
     pub(super) fn record_direct_send(&self) {

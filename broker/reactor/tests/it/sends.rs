@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures_lite::future::{poll_once, yield_now};
 use reactor::{Conn, Kind, host};
 
-use super::{kinds, run, sleep_ms, spawn};
+use super::{both, kinds, run, sleep_ms, spawn};
 
 fn check<F: Future<Output = ()> + 'static>(main: fn() -> F) {
     if kinds().contains(&Kind::Ring) {
@@ -96,6 +96,27 @@ fn a_batched_send_precedes_a_large_send_and_a_close() {
         conn.close();
         assert_arrives(&peer, b"ok");
         assert_eq!(conn.write(&["ok".into()]).await.unwrap_err().kind(), std::io::ErrorKind::BrokenPipe);
+    });
+}
+
+#[test]
+fn a_batch_is_submitted_after_a_long_poll_and_before_a_task_resumes() {
+    check(|| async {
+        let (conn, peer) = pair().await;
+        let mut resumed = host().yield_now();
+        assert!(poll_once(&mut resumed).await.is_none());
+        sleep_ms(1).await;
+        open_batch().await;
+        assert!(poll_once(conn.write(&["ok".into()])).await.is_none());
+        resumed.await;
+        assert_arrives(&peer, b"ok");
+        // These two run in the same round.
+        let slow = async move {
+            conn.write(&["direct".into()]).await.unwrap();
+            assert!(poll_once(conn.write(&["ok".into()])).await.is_none());
+            std::thread::sleep(Duration::from_millis(1));
+        };
+        both(slow, async move { assert_arrives(&peer, b"directok") }).await;
     });
 }
 
