@@ -130,6 +130,9 @@ fn set_up(ctx: &CoreContext, wakeup: OwnedFd, options: &Options) -> io::Result<(
     let driver =
         Driver::new(wakeup, ctx.plan.registered_bytes, ctx.shared.dirs.len(), ctx.shared.mailboxes.len())?;
     driver.apply_options(options, ctx.core);
+    if options.napi_us(ctx.core).is_some() {
+        ctx.stalls.expect_kernel_polling();
+    }
     options.affinity.bind_helper()?;
     let executor = executor::create()?;
     affinity::bind(ctx.cpu.as_slice())?;

@@ -23,13 +23,20 @@ pub(crate) struct StallDetector {
     /// The last reading of the CPU time, and the length of all slices since.
     cpu_ns: Cell<u64>,
     awake_ns: Cell<u64>,
+    /// With NAPI busy polling, the length of the sleeps whose CPU time the last reading may lack.
+    polled_ns: Cell<Option<u64>>,
     run_queue: RunQueueClock,
 }
 
 impl StallDetector {
     pub(crate) fn new(clock: Clock) -> Self {
-        let (cpu_ns, awake_ns, run_queue) = Default::default();
-        Self { clock, slice_started_ns: Cell::new(clock.now_ns()), cpu_ns, awake_ns, run_queue }
+        let (cpu_ns, awake_ns, polled_ns, run_queue) = Default::default();
+        Self { clock, slice_started_ns: Cell::new(clock.now_ns()), cpu_ns, awake_ns, polled_ns, run_queue }
+    }
+
+    /// Declares that the thread uses CPU time while it sleeps.
+    pub(crate) fn expect_kernel_polling(&self) {
+        self.polled_ns.set(Some(0));
     }
 
     pub(crate) fn slice_started_ns(&self) -> u64 {
@@ -75,6 +82,7 @@ impl StallDetector {
     pub(crate) fn end_sleep(&self, deadline_ns: Option<u64>) -> u64 {
         let (asleep_ns, now_ns) = (self.slice_started_ns.get(), self.start_slice());
         let slept_ns = now_ns - asleep_ns;
+        self.exclude_polling(slept_ns);
         if slept_ns < CHECKED_SLEEP_NS {
             self.run_queue.count_unchecked_sleep();
             return now_ns;
@@ -86,6 +94,17 @@ impl StallDetector {
             report(Stall { work: Work::WAKEUP, started_ns: now_ns - duration_ns, duration_ns, cpu_ns: 0 });
         }
         now_ns
+    }
+
+    /// Keeps the CPU time of polling from counting towards the next stall.
+    fn exclude_polling(&self, slept_ns: u64) {
+        let Some(mut polled_ns) = self.polled_ns.get().map(|sum_ns| sum_ns + slept_ns) else { return };
+        if polled_ns > STALL_NS / 2 {
+            self.cpu_ns.set(thread_cpu_ns());
+            self.awake_ns.set(0);
+            polled_ns = 0;
+        }
+        self.polled_ns.set(Some(polled_ns));
     }
 }
 
@@ -117,5 +136,28 @@ impl RunQueueClock {
         let mut text = [0; 64];
         let length = file.read_at(&mut text, 0).ok()?;
         str::from_utf8(&text[..length]).ok()?.split(' ').nth(1)?.parse().ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::stalls::observe;
+
+    #[test]
+    fn polling_in_the_kernel_does_not_count_towards_the_next_stall() {
+        thread_local!(static LAST: Cell<Option<Stall>> = const { Cell::new(None) });
+        observe(|stall| LAST.set(Some(stall)));
+        let detector = StallDetector::new(Clock::new());
+        detector.expect_kernel_polling();
+        let until_ns = thread_cpu_ns() + 10_000_000;
+        while thread_cpu_ns() < until_ns {}
+        detector.end_sleep(None);
+        std::thread::sleep(Duration::from_millis(10));
+        detector.end_slice(Work::MESSAGE);
+        let stall = LAST.get().unwrap();
+        assert!(stall.work == Work::MESSAGE && stall.cpu_ns < 5_000_000, "{stall:?}");
     }
 }
