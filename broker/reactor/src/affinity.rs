@@ -4,7 +4,7 @@ use std::io;
 
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
-use crate::topology::{Topology, name_cpus};
+use crate::topology::{Topology, helper_cpus_needed, name_cpus};
 
 /// The CPUs of a runtime's threads. The default binds no thread.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -79,9 +79,18 @@ impl Affinity {
     /// The CPUs of the kernel threads that do a core's blocking io_uring operations. Clients wait for those,
     /// so they may use their own core's CPU too if the default leaves few others.
     pub(crate) fn io_workers(&self, core: usize) -> Vec<usize> {
-        let are_few = self.helpers.len() * CORES_PER_HELPER_CPU < self.cores.len();
-        let own = self.cores.get(core).filter(|_| are_few && !self.are_helpers_configured);
-        self.helpers.iter().chain(own).copied().collect()
+        self.helpers.iter().chain(self.overflow_cpus().get(core)).copied().collect()
+    }
+
+    /// Likewise for the file threads, which do every read, write and fsync of all cores with epoll.
+    pub(crate) fn epoll_file_threads(&self) -> Vec<usize> {
+        [self.helpers(), self.overflow_cpus()].concat()
+    }
+
+    /// The cores' CPUs if the default leaves too few others, or else none.
+    fn overflow_cpus(&self) -> &[usize] {
+        let are_few = self.helpers.len() < helper_cpus_needed(self.cores.len());
+        if are_few && !self.are_helpers_configured { &self.cores } else { &[] }
     }
 }
 
@@ -113,9 +122,6 @@ pub(crate) fn permitted() -> io::Result<Vec<usize>> {
     permitted
 }
 
-/// The most cores whose io_uring workers are confined to one helper CPU.
-const CORES_PER_HELPER_CPU: usize = 8;
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -127,5 +133,14 @@ mod tests {
             Affinity::new(&Topology::default(), &vec![None; cores], helpers, &allowed).io_workers(3)
         };
         assert_eq!((workers(8, &[]), workers(9, &[]), workers(9, &[0])), (vec![8], vec![9, 3], vec![0]));
+    }
+
+    #[test]
+    fn the_file_io_of_many_epoll_cores_is_not_confined_to_one_cpu() {
+        let cpus = |cores: usize| {
+            let allowed = Vec::from_iter(0..=cores);
+            Affinity::new(&Topology::default(), &vec![None; cores], &[], &allowed).epoll_file_threads().len()
+        };
+        assert_eq!([cpus(63), cpus(8)], [64, 1]);
     }
 }

@@ -14,12 +14,13 @@ use std::thread;
 use bytes::BytesMut;
 use storage::disk::LocalFuture;
 
+use crate::affinity::Affinity;
 use crate::bytes_pool::BytesPool;
 use crate::clock::{Clock, Random};
 use crate::host::Job;
 use crate::limits;
 use crate::mailbox::Mailbox;
-use crate::plan::{CorePlan, DataDir, Hardware};
+use crate::plan::{CorePlan, DataDir, Hardware, Kind};
 use crate::pool::{Pool, Priority};
 use crate::stalls::{StallDetector, Work};
 use crate::sys;
@@ -59,13 +60,20 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    /// `helper_cpus` is the CPU affinity for helper threads if cores are pinned, otherwise empty.
-    pub(crate) fn new(mailboxes: Vec<Arc<Mailbox>>, dirs: Vec<DataDir>, helper_cpus: Vec<usize>) -> Self {
+    pub(crate) fn new(
+        mailboxes: Vec<Arc<Mailbox>>,
+        dirs: Vec<DataDir>,
+        affinity: &Affinity,
+        kind: Kind,
+    ) -> Self {
+        let helper_cpus = affinity.helpers().to_vec();
+        let file_cpus =
+            if kind == Kind::Portable { affinity.epoll_file_threads() } else { helper_cpus.clone() };
         let cores = mailboxes.len();
         Self {
             clock: Clock::new(),
             mailboxes,
-            files: dirs.iter().map(|_| Pool::new("files", FILE_THREADS_MAX, helper_cpus.clone())).collect(),
+            files: dirs.iter().map(|_| Pool::new("files", FILE_THREADS_MAX, file_cpus.clone())).collect(),
             syncs: dirs.iter().map(|_| Pool::new("syncfs", 1, helper_cpus.clone())).collect(),
             handshakes: Pool::new(
                 "handshake",
@@ -77,7 +85,7 @@ impl Shared {
             workers: Pool::new("worker", cores.max(2), helper_cpus).with_lowest_priority(),
             dirs,
             files_open: Arc::default(),
-            pinned_cpus: Vec::new(),
+            pinned_cpus: affinity.cores().to_vec(),
             hardware: Hardware::default(),
             running: AtomicUsize::new(cores),
             stopping: AtomicBool::new(false),

@@ -233,8 +233,7 @@ fn assemble<B: Send + 'static>(
         mailboxes.collect::<io::Result<Vec<_>>>()?.into_iter().unzip();
     let dir = |info: &DirInfo| DataDir { path: info.path.clone(), direct: info.direct.is_used() };
     let dirs = environment.dirs.iter().map(dir).collect();
-    let mut shared = Shared::new(mailboxes, dirs, affinity.helpers().to_vec());
-    shared.pinned_cpus = affinity.cores().to_vec();
+    let mut shared = Shared::new(mailboxes, dirs, affinity, environment.kind);
     let memory_bytes = environment.memory.limit_bytes.unwrap_or(environment.memory.total_bytes);
     shared.hardware = Hardware { memory_bytes, numa_nodes: affinity.numa_nodes().to_vec() };
     let shared = Arc::new(shared);

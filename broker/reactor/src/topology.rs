@@ -89,7 +89,8 @@ impl Topology {
     /// isolated.
     pub fn is_set_aside(&self, mask: &[usize]) -> bool {
         let online = self.select(|cpu| mask.contains(&cpu.id));
-        online.len() < self.cpus.len() && online != self.select(|cpu| !cpu.is_isolated)
+        // lxcfs shows a container's CPUs as the only ones, under other numbers than its mask has.
+        mask.len() < self.cpus.len() && online != self.select(|cpu| !cpu.is_isolated)
     }
 
     /// Returns the isolated CPUs that cores are `configured` for, and that their affinity mask lacks. They
@@ -122,10 +123,14 @@ impl Topology {
     }
 
     /// Returns the CPUs for threads other than the cores, which share the cores' CPUs only if no other is
-    /// allowed.
+    /// allowed. They avoid the cores' SMT siblings too, unless that leaves too few.
     pub fn helper_cpus(&self, cores: &[usize], allowed: &[usize]) -> Vec<usize> {
-        let free = allowed.iter().copied().filter(|id| !cores.contains(id)).collect();
-        first_non_empty([self.spare_cpus(cores, allowed), free, allowed.to_vec()])
+        let free: Vec<usize> = allowed.iter().copied().filter(|id| !cores.contains(id)).collect();
+        let mut spare = self.spare_cpus(cores, allowed);
+        if spare.len() < helper_cpus_needed(cores.len()) {
+            spare = self.select(|cpu| cpu.is_housekeeping() && free.contains(&cpu.id));
+        }
+        first_non_empty([spare, free, allowed.to_vec()])
     }
 
     /// Returns the CPUs for device interrupts. Empty if every housekeeping CPU has a core.
@@ -156,6 +161,11 @@ impl Topology {
         let is_apart = |cpu: &Cpu| is_free(cpu) && !cpu.siblings.iter().any(|id| cores.contains(id));
         first_non_empty([self.select(is_apart), self.select(is_free)])
     }
+}
+
+/// The fewest CPUs on which helper threads can be expected to keep up with this many cores.
+pub fn helper_cpus_needed(cores: usize) -> usize {
+    cores.div_ceil(CORES_PER_HELPER_CPU)
 }
 
 fn first_non_empty(choices: impl IntoIterator<Item = Vec<usize>>) -> Vec<usize> {
@@ -192,4 +202,5 @@ fn read_efficiency_cpus(root: &Path, online: &[usize]) -> Vec<usize> {
     first_non_empty([read_cpu_list(&root.join("sys/devices/cpu_atom/cpus")), slow.collect()])
 }
 
+const CORES_PER_HELPER_CPU: usize = 8;
 const CPUS: &str = "sys/devices/system/cpu";

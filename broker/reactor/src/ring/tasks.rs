@@ -142,10 +142,11 @@ mod tests {
     use crate::core_context::{CoreContext, Shared};
     use crate::mailbox::testing::counting_mailbox;
     use crate::plan::CorePlan;
+    use crate::{Affinity, Kind};
 
     fn test_context() -> Rc<CoreContext> {
         let (mailbox, _) = counting_mailbox();
-        let shared = Shared::new(vec![mailbox], Vec::new(), Vec::new());
+        let shared = Shared::new(vec![mailbox], Vec::new(), &Affinity::default(), Kind::Ring);
         Rc::new(CoreContext::new(0, None, CorePlan::default(), Arc::new(shared)))
     }
 

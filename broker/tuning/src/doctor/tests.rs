@@ -208,6 +208,26 @@ fn cores_on_smt_siblings_are_reported() {
     check(&on(&[0, 2]), "smt", FINE, &[]);
     check(&on(&[0, 1]), "smt", Warning, &["CPUs 0-1 share", "Unused: CPU 2."]);
     check(&on(&[0, 1, 2, 3]), "smt", Note, &["CPUs 0-3 share"]);
+    // Kubernetes gives a pod both threads of a physical core, and no way to use another.
+    fixture.replace("/proc/self/status", "0-3", "0-1");
+    check(&facts(&fixture, setup("/")), "smt", Note, &["CPUs 0-1 share"]);
+}
+
+#[test]
+fn cpus_that_lxcfs_renumbers_are_not_set_aside() {
+    let fixture = Fixture::virtual_machine();
+    fixture.replace("/proc/self/status", "0-3", "2,9-11");
+    assert!(!facts(&fixture, setup("/")).cores().are_pinned);
+}
+
+#[test]
+fn too_few_helper_cpus_are_extended_by_smt_siblings_or_reported() {
+    let fixture = Fixture::hybrid();
+    fixture.write("/proc/self/status", "Cpus_allowed_list:\t0-15");
+    let on = |cpus: &[usize]| facts(&fixture, pinned("/", cpus));
+    check(&on(&[0, 2, 4, 6, 10, 11, 12, 13, 14, 15]), "helper-cpus", FINE, &["CPUs 8-9"]);
+    check(&on(&[0, 2, 4, 6, 9, 10, 11, 12, 13, 14, 15]), "helper-cpus", FINE, &["CPUs 1,3,5,7-8"]);
+    check(&on(&Vec::from_iter(0..15)), "helper-cpus", Note, &["CPU 15 for the work of 15 cores", "2 CPUs"]);
 }
 
 #[test]

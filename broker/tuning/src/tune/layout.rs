@@ -126,10 +126,15 @@ fn unpinned(machine: &Machine, constraints: &Constraints) -> (Vec<Core>, String)
     (vec![Core { cpu: None, reason: None }; count], reason)
 }
 
-/// The CPUs that pinned cores are chosen from: the isolated ones if there are enough.
+/// The CPUs that pinned cores are chosen from: the isolated ones if there are enough. A minority is
+/// presumably for another program, unless the configuration or a chosen affinity mask names it.
 fn candidates<'a>(machine: &'a Machine, constraints: &Constraints) -> Vec<&'a Cpu> {
     let isolated = constraints.without_helpers(machine.isolated_cpus());
-    if isolated.len() >= constraints.cores_min {
+    let is_configured = |cpu: &&Cpu| constraints.cpus.as_ref().is_some_and(|cpus| cpus.contains(&cpu.id));
+    let is_for_broker = machine.is_set_aside
+        || isolated.len() * 2 >= machine.online_cpus
+        || isolated.iter().any(is_configured);
+    if is_for_broker && isolated.len() >= constraints.cores_min {
         isolated
     } else {
         constraints.without_helpers(machine.cpus.iter().collect())

@@ -336,7 +336,7 @@ fn isolation_note(machine: &Machine, cores: &[Core]) -> Option<String> {
         _ if isolated.is_empty() => return None,
         true if machine.is_set_aside => return None,
         true => "if other programs use some, run this command under taskset with the broker's CPUs",
-        false => "no core is pinned to them, which needs --dedicated and one for each core",
+        false => "no core is pinned to them; to use them, pass --dedicated under taskset with these CPUs",
     };
     Some(format!("isolated CPUs: {}; {advice}", list(&isolated)))
 }

@@ -1,6 +1,7 @@
 //! Checks of what the cores share their CPUs with: each other, the system, and the broker's other threads.
 
 use reactor::Pin;
+use reactor::topology::helper_cpus_needed;
 
 use super::unread::unread;
 use crate::cores::Cores;
@@ -23,7 +24,9 @@ pub(super) fn siblings(facts: &Facts, cores: &Cores) -> Verdict {
         return Verdict::ok("no core is on an SMT sibling of another");
     }
     let fact = format!("the cores on {} share physical cores, and slow each other", name_cpus(&shared));
-    let idle = topology.select(|cpu| occupants(cpu) == 0 && cpu.siblings.first() == Some(&cpu.id));
+    let is_usable = |id: &&usize| cores.allowed.contains(id) && !facts.setup.helper_cpus.contains(id);
+    let idle =
+        topology.select(|cpu| occupants(cpu) == 0 && cpu.siblings.iter().find(is_usable) == Some(&cpu.id));
     if idle.is_empty() {
         return Note.because(fact, Remedy::new("If latency matters most, run one core per physical core."));
     }
@@ -56,7 +59,7 @@ pub(super) fn isolation(facts: &Facts, cores: &Cores) -> Verdict {
             name_cpus(&shared),
             name_cpus(&isolated)
         ),
-        Remedy::new("If the isolated CPUs are for the broker, `millstream tune --dedicated` selects them."),
+        Remedy::new("If those are for the broker, run `millstream tune --dedicated` on them with taskset."),
     )
 }
 
@@ -85,6 +88,12 @@ pub(super) fn helpers(facts: &Facts, cores: &Cores) -> Verdict {
         let remedy = Remedy::new("Set `helper_cpus` to CPUs that are not isolated.");
         return Note
             .because(format!("{fact}, but the scheduler does not spread them over isolated CPUs"), remedy);
+    }
+    let needed = helper_cpus_needed(cores.count());
+    if helpers.len() < needed {
+        let remedy =
+            format!("If compaction, TLS handshakes or validation fall behind, leave them {needed} CPUs.");
+        return Note.because(format!("{fact} for the work of {} cores", cores.count()), Remedy::new(remedy));
     }
     Verdict::ok(fact)
 }

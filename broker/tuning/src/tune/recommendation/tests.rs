@@ -144,6 +144,18 @@ fn isolated_cpus_get_the_cores_and_no_helper_thread() {
 }
 
 #[test]
+fn a_few_isolated_cpus_get_the_cores_only_if_they_are_named() {
+    let (fixture, dedicated) = (Fixture::bare_metal(), current(Tenancy::Dedicated));
+    fixture.write("/sys/devices/system/cpu/isolated", "7,15");
+    fixture.replace("/proc/self/status", "0-15", "0-6,8-14");
+    assert_eq!(layout(&read(&fixture), &dedicated), "5 on 50 [1-3,5-6]");
+    let cores = vec![CurrentCore { cpu: Some(7), settings: vec!["cpu"] }];
+    assert_eq!(layout(&read(&fixture), &Current { cores, ..dedicated.clone() }), "1 on 50 [7]");
+    fixture.replace("/proc/self/status", "0-6,8-14", "7,15");
+    assert_eq!(layout(&read(&fixture), &dedicated), "1 on 50 [7]");
+}
+
+#[test]
 fn helper_threads_get_efficiency_cores_or_the_configured_cpus() {
     let (hybrid, dedicated) = (read(&Fixture::hybrid()), current(Tenancy::Dedicated));
     assert_eq!(layout(&hybrid, &dedicated), "10 on 50 [0,2,4,6,10-15]");
