@@ -71,7 +71,8 @@ impl File<'_> {
     fn client_setting(&mut self, entry: &Entry, property: &Property) -> Result<(), Problem> {
         let (key, value) = (property.key.as_str(), property.value.as_str());
         // A folded block (`>`) joins all settings into the value of the first.
-        if value.contains('=') && !entry.value.contains('\n') && !key.starts_with("sasl.") {
+        let has_more = value.split_once(' ').is_some_and(|(_, rest)| rest.contains('='));
+        if has_more && !entry.value.contains('\n') && !key.starts_with("sasl.") {
             return Err(self.problem(entry, format!("`{}` needs one setting per line, after `|`", entry.key)));
         }
         let is_producer = entry.key != "consumerConfig";

@@ -114,7 +114,7 @@ fn invalid_input_is_rejected_with_its_line() {
         "topics:\n  - 2",
         "w.yaml:8:1: indented lines are supported only in a block scalar (`key: |`)",
     );
-    check("topics: 2", "topics", "w.yaml:7:1: `topics` is not `key: value`");
+    check("topics: 2", "topics", "w.yaml:7:1: the line is not `key: value`");
     check("testDurationMinutes: 15", "", "w.yaml:1:1: `testDurationMinutes` is missing");
     assert_eq!(error_of(DRIVER), "w.yaml:2:1: this is a driver file; pass it with --driver");
     let pulsar = DRIVER.replace("driver.kafka.Kafka", "driver.pulsar.Pulsar");
@@ -152,6 +152,11 @@ fn subscriptions_keep_their_consumers() {
 }
 
 #[test]
+fn single_setting_may_contain_an_equals_sign() {
+    driver::apply("d.yaml", "commonConfig: |\n  client.id=zone=a\n", &mut converted(WORKLOAD)).unwrap();
+}
+
+#[test]
 fn secrets_of_a_driver_are_never_quoted() {
     for block in [
         "|\n  sasl.jaas.config=M required password=\"secret\";",
@@ -159,6 +164,8 @@ fn secrets_of_a_driver_are_never_quoted() {
         "|\n  ssl.keystore.key=a \\\n    secret==",
         "|\n  ssl.keystore.key=a\n  secret",
         "|\nssl.key.password=secret",
+        "|\nssl.key.password=secret: a",
+        "|\n  ssl.key.password=\\\nsecret",
         ">\n  bootstrap.servers=a:1\n  ssl.key.password=secret",
     ] {
         let mut both = converted(WORKLOAD);

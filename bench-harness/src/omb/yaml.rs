@@ -36,9 +36,8 @@ pub(super) fn parse(path: &str, text: &str) -> Result<Vec<Entry>, Problem> {
             return Err(problem(number, "only `key: value` lines are supported".into()));
         }
         let Some((key, rest)) = split(line) else {
-            // The rest may be a client's secret that lacks its indentation.
-            let start = line.split(['=', ':', ' ']).next().unwrap_or_default();
-            return Err(problem(number, format!("`{start}` is not `key: value`")));
+            // Not quoted, because it may be a client's secret that lacks its indentation.
+            return Err(problem(number, "the line is not `key: value`".into()));
         };
         if entries.iter().any(|entry| entry.key == key) {
             return Err(problem(number, format!("`{key}` is given twice")));
@@ -62,7 +61,7 @@ fn split(line: &str) -> Option<(&str, &str)> {
         rest.is_empty() || rest.starts_with([' ', '\t'])
     })?;
     let key = line[..at].trim().trim_matches(['"', '\'']);
-    (!key.is_empty()).then(|| (key, line[at + 1..].trim()))
+    (!key.is_empty() && !key.contains('=')).then(|| (key, line[at + 1..].trim()))
 }
 
 fn scalar(text: &str) -> Result<String, String> {
