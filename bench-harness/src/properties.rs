@@ -15,6 +15,19 @@ impl Property {
     }
 }
 
+/// Decodes UTF-8, the UTF-16 that PowerShell writes, or else Latin-1, which is Java's own encoding.
+pub(crate) fn decode(bytes: &[u8]) -> String {
+    let utf16 = |read: fn([u8; 2]) -> u16| {
+        String::from_utf16_lossy(&Vec::from_iter(bytes.as_chunks().0.iter().copied().map(read)))
+    };
+    match (bytes, str::from_utf8(bytes)) {
+        (_, Ok(text)) => text.to_owned(),
+        ([0xff, 0xfe, ..], _) => utf16(u16::from_le_bytes),
+        ([0xfe, 0xff, ..], _) => utf16(u16::from_be_bytes),
+        _ => bytes.iter().copied().map(char::from).collect(),
+    }
+}
+
 pub(crate) fn parse(text: &str) -> Vec<Property> {
     let mut properties = Vec::new();
     let mut lines = (1..).zip(text.trim_start_matches('\u{feff}').lines().map(str::trim));
@@ -59,6 +72,15 @@ fn unescape(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn files_are_read_in_every_common_encoding() {
+        for bytes in ["\u{feff}a=ö".as_bytes(), b"a=\xf6", b"\xff\xfea\0=\0\xf6\0", b"\xfe\xff\0a\0=\0\xf6"]
+        {
+            let found = parse(&decode(bytes)).remove(0);
+            assert_eq!([found.key, found.value], ["a", "ö"], "{bytes:?}");
+        }
+    }
 
     #[test]
     fn separators_escapes_and_continued_lines_are_read_as_by_java() {

@@ -9,6 +9,7 @@ use std::{fmt, fs};
 use rustls::ClientConfig;
 
 use crate::failure::Failure;
+use crate::properties;
 use sasl::Sasl;
 use settings::Settings;
 
@@ -41,8 +42,8 @@ pub(crate) struct Security {
 impl Security {
     pub(crate) fn load(path: &Path) -> Result<Self, Failure> {
         let invalid = |why: String| Failure::usage(format!("{}: {why}", path.display()));
-        let text = fs::read_to_string(path).map_err(|error| invalid(error.to_string()))?;
-        let mut settings = Settings::parse(&text);
+        let bytes = fs::read(path).map_err(|error| invalid(error.to_string()))?;
+        let mut settings = Settings::parse(&properties::decode(&bytes));
         let security = Self::from_settings(&mut settings).map_err(invalid)?;
         let ignored = settings.remaining();
         if !ignored.is_empty() {

@@ -108,7 +108,7 @@ def check(command, settings, error=None, host="127.0.0.1"):
 
 
 def check_all():
-    check("run workload.toml --verify", MUTUAL)
+    check("run workload.toml --verify", MUTUAL + f"ssl.keystore.password={SECRET}")
     check("compare --target TARGET --target TARGET --workload workload.toml", sasl("SCRAM-SHA-512"))
     check("groups commits --groups 1 --members 1 --warm-up 0s --duration 0.2s", sasl("SCRAM-SHA-256"))
     check("transactions --producers 1 --partitions 1 --consume --warm-up 0s --duration 0.2s", sasl("PLAIN"))

@@ -25,8 +25,9 @@ pub(super) fn config(settings: &mut Settings) -> Result<ClientConfig, String> {
     let identification = settings.take(&["ssl.endpoint.identification.algorithm"]);
     let checks_name = !matches!(identification.as_deref(), Some("" | "none"));
     let versions = versions(settings);
-    // The stores have proved to be PEM.
+    // The stores have proved to be unencrypted PEM, so these are left over from their conversion.
     settings.take(&["ssl.truststore.type", "ssl.keystore.type"]);
+    settings.take(&["ssl.truststore.password", "ssl.keystore.password", "ssl.key.password"]);
     settings.reject("ssl.")?;
 
     let provider = Arc::new(crypto::aws_lc_rs::default_provider());
