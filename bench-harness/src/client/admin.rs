@@ -113,9 +113,15 @@ impl Admin {
         mut attempt: impl FnMut(&mut Self) -> Result<T, ClientError>,
     ) -> Result<T, ClientError> {
         let deadline = Instant::now() + timeout;
+        let mut has_warned = false;
         loop {
             match attempt(self) {
                 Err(error) if error.is_retriable() && Instant::now() + RETRY_BACKOFF < deadline => {
+                    // A wrong security protocol looks like a restart, and the timeout may be minutes.
+                    if !has_warned && matches!(error, ClientError::Disconnected { .. }) {
+                        eprintln!("warning: {error}; retrying for up to {} s", timeout.as_secs());
+                        has_warned = true;
+                    }
                     thread::sleep(RETRY_BACKOFF)
                 }
                 done => return done,

@@ -191,7 +191,7 @@ impl Connection {
             }
             io::ErrorKind::InvalidData => ClientError::Tls { address, source },
             // A listener that requires SASL still responds to the first request, ApiVersions.
-            io::ErrorKind::UnexpectedEof if self.correlation_id <= 2 => {
+            io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset if self.correlation_id <= 2 => {
                 let why = "the broker closed it at once; check that security.protocol matches the listener";
                 ClientError::Disconnected { address, source: io::Error::new(source.kind(), why) }
             }

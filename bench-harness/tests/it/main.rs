@@ -4,7 +4,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 /// Runs `millstream-bench`, and returns its exit code, standard output and standard error.
 fn bench(arguments: &[&str]) -> (i32, String, String) {
@@ -171,4 +171,19 @@ fn output_is_checked_before_the_measurement() {
             assert!(code == 2 && err.contains("cannot write"), "{command:?} {output}: {err}");
         }
     }
+}
+
+#[test]
+fn wrong_security_protocol_is_suggested_before_the_retries() {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let bootstrap = format!("--bootstrap={}", listener.local_addr().unwrap());
+    let mut command = Command::new(env!("CARGO_BIN_EXE_millstream-bench"));
+    let mut child = command.args(["lookups", "metadata", &bootstrap]).stderr(Stdio::piped()).spawn().unwrap();
+    for connection in listener.incoming().take(3) {
+        // Closing with an unread request resets the connection.
+        connection.unwrap().peek(&mut [0]).unwrap();
+    }
+    child.kill().unwrap();
+    let err = String::from_utf8(child.wait_with_output().unwrap().stderr).unwrap();
+    assert_eq!(err.matches("check that security.protocol").count(), 1, "{err}");
 }
