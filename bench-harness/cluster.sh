@@ -56,7 +56,7 @@ run_millstream() {
 
 run_kafka() {
   java -XX:TieredStopAtLevel=1 -cp "$jars/*" kafka.tools.StorageTool format --cluster-id="$id" --config "$1"
-  exec java -Xmx1g "${options[@]}" -cp "$jars/*" kafka.Kafka "$1"
+  exec java -Xmx1g -Xms1g "${options[@]}" -cp "$jars/*" kafka.Kafka "$1"
 }
 
 # start KIND FACTS    adds a cluster to `targets`, once it acknowledges a record on three replicas
@@ -68,7 +68,7 @@ start() {
     "run_$1" "$dir/$1-$node.properties" > "$dir/$1-$node.log" 2>&1 < /dev/null &
     nodes+=($!) pids=$pids+$!
   done
-  until "$bench" run replicated-single --bootstrap "127.0.0.1:$port" --warm-up 0s --duration 1s > "$dir/$1-probe.log" 2>&1; do
+  until "$bench" run replicated-single --bootstrap "127.0.0.1:$port" --warm-up 0s --duration 3s > "$dir/$1-probe.log" 2>&1; do
     if [ $SECONDS -gt $deadline ] || [ "$(jobs -pr | wc -l)" -lt ${#nodes[@]} ]; then
       tail -n 5 "$dir/$1"-*.log >&2
       echo "cluster.sh: the $1 cluster did not start" >&2

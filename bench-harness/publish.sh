@@ -87,15 +87,15 @@ stop() {
 # One record at a time comes first, because its many requests warm up the JVMs fastest.
 replicated() {
   local millstream kafka
+  # The warm-up is longer, because followers may take a second or two to fetch new partitions.
+  local timed=(--duration "${SECONDS_EACH}s" --warm-up 3s --rounds "$ROUNDS" --scratch "$scratch")
   start env BENCH_BIN="$bench" "$root/bench-harness/cluster.sh" --start "$scratch"
   if read_target millstream && read_target kafka; then
     millstream+=,label=millstream,run-in=1s kafka+=,label=kafka-default
     part replicated-single compare --settle 0.5s --target "$millstream" --target "$millstream,$caching" \
       --target "$kafka,run-in=${CLUSTER_RUN_IN}s" --workload replicated-single "${timed[@]}" --output replicated-single
-    # The warm-up is longer, because followers may take a second or two to fetch new partitions.
     part replicated compare --settle 0.5s --target "$millstream" --target "$kafka,run-in=$(((CLUSTER_RUN_IN + 5) / 6))s" \
-      --workload replicated --rate "$CLUSTER_RATE" --duration "${SECONDS_EACH}s" --warm-up 3s --rounds "$ROUNDS" \
-      --scratch "$scratch" --output replicated
+      --workload replicated --rate "$CLUSTER_RATE" "${timed[@]}" --output replicated
   else
     echo "== the clusters did not start"
     failures=$((failures + 1))

@@ -134,7 +134,8 @@ def latency_and_cpu(results, part, target):
     if not runs:
         return MISSING, MISSING
     p50, p99 = (statistics.median(it["latency"]["ack"][name] for it in runs) for name in ("p50_us", "p99_us"))
-    cpu = statistics.median(it["broker"]["cpu_us_per_record"] for it in runs)
+    costs = [it["broker"]["cpu_us_per_record"] for it in runs if it["broker"]]
+    cpu = statistics.median(costs) if costs else None
     return latencies(p50, p99) + (" †" if late else ""), number(cpu, "µs")
 
 
