@@ -83,6 +83,10 @@ impl BatchOrigin {
         }
     }
 
+    pub(crate) fn is_transactional(&self) -> bool {
+        matches!(self, Self::Coordinator(_) | Self::Producer(Batch { is_transactional: true, .. }))
+    }
+
     fn of(batch: &BatchView<'_>) -> Self {
         if !batch.has_producer_id() {
             return Self::Anonymous;

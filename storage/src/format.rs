@@ -53,6 +53,8 @@ pub const LOG_START: &str = "millstream-log-start";
 /// Millstream only: the log may start before its first segment. The file holds only its version.
 pub const TIERED: &str = "millstream-tiered";
 pub const TIERED_VERSION: u32 = 0;
+/// Millstream only: the log may have acknowledged records that were not durable. The file is empty.
+pub const WRITE_CACHING: &str = "millstream-write-caching";
 
 /// This and the following files are at the top of the data directory.
 pub const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";

@@ -76,7 +76,7 @@ impl Group {
 
 impl GroupCommit {
     /// Schedules a log, so that [`Self::run`] makes all its appends durable, including those that arrive in
-    /// the meantime. All logs share one commit log, or have none.
+    /// the meantime, unless its write cache defers them. All logs share one commit log, or have none.
     pub fn schedule(&self, log: &Rc<Log>, observer: Rc<dyn FlushObserver>) {
         if !log.is_scheduled.replace(true) {
             self.enqueue(Scheduled { log: Rc::clone(log), observer });
@@ -204,7 +204,7 @@ impl GroupCommit {
 
     fn finish(&self, scheduled: Scheduled, flushed: Flushed) {
         let (log, observer) = (Rc::clone(&scheduled.log), Rc::clone(&scheduled.observer));
-        if log.needs_flush() {
+        if log.needs_flush() && !log.write_cache().defers_flush() {
             self.enqueue(scheduled);
         } else {
             log.is_scheduled.set(false);

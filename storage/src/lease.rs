@@ -10,6 +10,7 @@ use std::io;
 
 use crate::Error;
 use crate::disk::{Disk, Mode};
+use crate::format::WRITE_CACHING;
 
 const PREFIX: &str = "millstream-lease-";
 const REPLAYED_PREFIX: &str = "millstream-replayed-";
@@ -108,13 +109,14 @@ impl fmt::Display for Lease {
     }
 }
 
-/// What a partition directory records about commit logs.
+/// What a partition directory records about acknowledged batches that its segments may lack.
 #[derive(Debug, Default)]
 pub struct LeaseFiles {
     /// Oldest first. There are several only if one directory's files were added to another's.
     leases: Vec<Lease>,
     /// The salts of the commit logs of versions 1 and 2 whose frames are no longer needed.
     replayed: Vec<u64>,
+    has_cache_marker: bool,
 }
 
 impl LeaseFiles {
@@ -127,6 +129,7 @@ impl LeaseFiles {
         let mut files = Self::default();
         for entry in &entries {
             files.leases.extend(Lease::parse(&entry.name));
+            files.has_cache_marker |= entry.name == WRITE_CACHING;
             let salt = entry.name.strip_prefix(REPLAYED_PREFIX);
             files.replayed.extend(salt.and_then(|salt| u64::from_str_radix(salt, 16).ok()));
         }
@@ -150,6 +153,11 @@ impl LeaseFiles {
     /// `None` in a directory of Apache Kafka or an earlier version, or if the file was lost.
     pub fn lease(&self) -> Option<Lease> {
         self.leases.last().copied()
+    }
+
+    /// Whether the directory has the file [`WRITE_CACHING`].
+    pub fn has_cache_marker(&self) -> bool {
+        self.has_cache_marker
     }
 
     pub(crate) fn has_replayed(&self, salt: u64) -> bool {

@@ -6,6 +6,7 @@
 //! [`Log::read`] can return the batch. The batch leaves the tail when it is written to its segment.
 //! [`Log::maintain`] does the work that is not urgent: preallocation, sealing rolled segments and removing
 //! deleted ones. The caller decides when each of these runs; a log has no clock and spawns no task.
+//! Its [`WriteCache`] can make batches readable before their flush.
 //!
 //! A failed write or fsync fences the log: durable data stays readable, but appends are rejected until the
 //! log is reopened. A full disk does not fence it: the appends that did not fit are rolled back and can be
@@ -34,6 +35,7 @@ mod tiered;
 mod truncate;
 mod waiters;
 mod write;
+mod write_cache;
 
 use std::cell::{Cell, OnceCell, Ref, RefCell};
 use std::collections::VecDeque;
@@ -45,7 +47,7 @@ use protocol::records::batch::NO_TIMESTAMP;
 use self::activity::{Activities, Activity};
 pub use self::append::{AppendError, Appended, Offsets, Stamp};
 use self::commit::CommitState;
-use self::deferred::DeferredJob;
+use self::deferred::{DeferredJob, Pauses};
 pub use self::export::ExportedSegment;
 pub use self::lookup::{TimestampAndOffset, TimestampQuery, max_timestamp_in, record_in};
 pub use self::read::{ReadOutcome, Slices};
@@ -56,6 +58,8 @@ pub use self::replay::{DiscardedRange, EarlierFiles};
 pub use self::truncate::RemotePrefix;
 pub use self::waiters::Durable;
 use self::waiters::Waiters;
+use self::write_cache::CacheState;
+pub use self::write_cache::{CacheLimits, WriteCache};
 use crate::Error;
 use crate::cache::{ChunkList, TailCache};
 pub use crate::commit_log::DiscardReason;
@@ -138,11 +142,7 @@ struct State {
     unsynced_deletions: Vec<UnsyncedDeletion>,
     /// Segments renamed to `.deleted` that are waiting for their deletion delay, oldest first.
     renamed: VecDeque<RenamedSegment>,
-    /// Maintenance hit a full disk and is paused until a write succeeds.
-    is_maintenance_paused: bool,
-    /// Segment removal also hit a full disk, for example when creating the file that must exist before the
-    /// last segment is deleted.
-    is_removal_paused: bool,
+    pauses: Pauses,
     readers: files::Readers,
     /// Offset of the producer snapshot from the last clean close. It is obsolete once a newer one exists.
     stray_snapshot: Option<NonZero<i64>>,
@@ -157,6 +157,7 @@ struct RareState {
     /// Maintenance jobs that failed and will be retried.
     deferred: Vec<DeferredJob>,
     rejected: RejectedProducers,
+    cache: CacheState,
 }
 
 struct Undo {
@@ -181,6 +182,15 @@ impl Log {
     /// Everything below this offset is as durable as the log's [`Durability`] requires, and may be read.
     pub fn durable_offset(&self) -> i64 {
         self.state.borrow().durable_offset
+    }
+
+    /// Everything below this offset is durable or in the write cache, and may be acknowledged and read.
+    pub fn acknowledged_offset(&self) -> i64 {
+        self.state.borrow().acknowledged_offset()
+    }
+
+    pub fn write_cache(&self) -> WriteCache<'_> {
+        WriteCache(self)
     }
 
     /// Total size of the batches in all segments.
@@ -350,6 +360,15 @@ impl Log {
         Durable::new(Rc::clone(self), next_offset, id)
     }
 
+    /// As [`Self::durable`], but ready at once if the write cache has the batches.
+    pub fn acknowledged(self: &Rc<Self>, next_offset: i64) -> Durable {
+        if next_offset <= self.acknowledged_offset() {
+            Durable::ready(Ok(()))
+        } else {
+            self.durable(next_offset)
+        }
+    }
+
     fn config(&self) -> Rc<LogConfig> {
         Rc::clone(&self.config.borrow())
     }
@@ -366,9 +385,9 @@ impl Log {
             if state.fence.is_none() {
                 state.fence = Some(Error::Fenced(reason.to_string()));
             }
-            for segment in &mut state.segments {
-                // Pending batches will never become durable, so free their memory.
-                segment.drop_pending();
+            // Pending batches will never become durable, so free their memory, unless some are readable.
+            if !state.has_cached() {
+                state.segments.iter_mut().for_each(Segment::drop_pending);
             }
             state.is_stalled = false;
             state.fence.clone()
@@ -382,6 +401,14 @@ impl Log {
 }
 
 impl State {
+    fn acknowledged_offset(&self) -> i64 {
+        CacheState::of(self).and_then(CacheState::end_offset).unwrap_or(self.durable_offset)
+    }
+
+    fn has_cached(&self) -> bool {
+        self.acknowledged_offset() > self.durable_offset
+    }
+
     fn active(&self) -> &Segment {
         self.segments.last().expect("a log has a segment")
     }

@@ -251,6 +251,10 @@ impl State {
         self.epochs_changed |= self.epochs.assign(info.leader_epoch, info.base_offset);
         segment.record_batch(info, end.position);
         self.end_offset = info.last_offset + 1;
+        if let Some(rare) = self.rare.as_mut().filter(|_| info.origin.is_transactional()) {
+            // A transaction would commit without the records that a crash has lost.
+            rare.cache.require_durable(self.end_offset);
+        }
     }
 }
 

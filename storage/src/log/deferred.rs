@@ -1,4 +1,4 @@
-//! Maintenance jobs that failed for a reason other than a resource shortage. A failed write or fsync of a
+//! Maintenance jobs that failed, and are retried later. A failed write or fsync of a
 //! `.log` file fences the log immediately. Every other file can be written later: its content is in memory,
 //! and after a crash recovery rebuilds it from the batches.
 
@@ -13,14 +13,44 @@ pub(super) struct DeferredJob {
     is_due: bool,
 }
 
+/// The jobs that wait after a resource shortage.
+#[derive(Default)]
+pub(super) struct Pauses {
+    /// Maintenance hit a full disk and is paused until a write succeeds.
+    is_maintenance_paused: bool,
+    /// Segment removal also hit a full disk, for example when creating the file that must exist before the
+    /// last segment is deleted.
+    is_removal_paused: bool,
+}
+
+impl Pauses {
+    pub(super) fn pause(&mut self, failed: MaintenanceJob) {
+        match failed {
+            MaintenanceJob::RenameDeleted | MaintenanceJob::WriteLastTail => self.is_removal_paused = true,
+            _ => self.is_maintenance_paused = true,
+        }
+    }
+
+    pub(super) fn resume(&mut self) {
+        *self = Self::default();
+    }
+
+    pub(super) fn allows_writes(&self) -> bool {
+        !self.is_maintenance_paused
+    }
+
+    pub(super) fn allows_removal(&self) -> bool {
+        !self.is_removal_paused
+    }
+}
+
 impl Log {
     /// Makes failed maintenance due again, after time has passed or space was freed. A successful append does
     /// the same for jobs that failed for lack of space.
     pub fn retry_maintenance(&self) {
         let mut state = self.state.borrow_mut();
         let state = &mut *state;
-        state.is_maintenance_paused = false;
-        state.is_removal_paused = false;
+        state.pauses.resume();
         let open: Vec<i64> = state.open_segments().map(|segment| segment.base_offset).collect();
         if let Some(rare) = &mut state.rare {
             let is_open = |deferred: &DeferredJob| {

@@ -111,8 +111,8 @@ impl Log {
                 "the durable offset must not pass the log end"
             );
             state.prune_undo(before);
-            state.is_maintenance_paused = false;
-            state.is_removal_paused = false;
+            state.rare.iter_mut().for_each(|rare| rare.cache.advance_durable(mark.end.offset));
+            state.pauses.resume();
         }
         self.waiters.advance(mark.end.offset);
     }
@@ -128,7 +128,9 @@ impl Log {
             let mut state = self.state.borrow_mut();
             // Reusing offsets that a follower has fetched would make the replicas diverge within one leader
             // epoch.
-            if state.replicated_offset > state.durable_offset && !state.activities.has(Activity::Truncate) {
+            let is_replicated =
+                state.replicated_offset > state.durable_offset && !state.activities.has(Activity::Truncate);
+            if is_replicated || state.has_cached() {
                 state.is_stalled = true;
                 return;
             }
@@ -140,8 +142,8 @@ impl Log {
         self.waiters.fail(durable_offset, false, &error);
     }
 
-    /// Whether a flush found no space for batches that a follower has already fetched. They stay pending, and
-    /// appends are rejected until [`Self::resume`].
+    /// Whether a flush found no space for batches that are cached, or that a follower has already fetched.
+    /// They stay pending, and appends are rejected until [`Self::resume`].
     pub fn is_stalled(&self) -> bool {
         self.state.borrow().is_stalled
     }
@@ -211,6 +213,7 @@ impl State {
         }
         self.end_offset = durable_offset;
         self.replicated_offset = 0;
+        self.rare.iter_mut().for_each(|rare| rare.cache.rewind());
     }
 
     /// Drops unneeded undo entries from `offset` on. Durable batches are undone only for a checkpoint, and

@@ -60,6 +60,8 @@ impl Log {
         Box::pin(async move {
             log.start_closing().await;
             log.flush_to_segments().await.inspect_err(|error| log.fence(error))?;
+            log.write_cache().disable();
+            log.write_cache().save_marker().await.inspect_err(|error| log.fence(error))?;
             log.release_lease(|_| true).await.inspect_err(|error| log.fence(error))?;
             log.remove_all_deleted().await.inspect_err(|error| log.fence(error))?;
             log.write_files_on_close().await.inspect_err(|error| log.fence(error))?;

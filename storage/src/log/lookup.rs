@@ -36,7 +36,7 @@ pub enum TimestampQuery {
 }
 
 impl Log {
-    /// Finds the first durable record whose timestamp is at least `timestamp`.
+    /// Finds the first readable record whose timestamp is at least `timestamp`.
     pub fn offset_for_timestamp(
         self: &Rc<Self>,
         timestamp: i64,
@@ -59,7 +59,7 @@ impl Log {
         Ok(None)
     }
 
-    /// Finds the first durable record with the largest timestamp. `None` if no record has a timestamp.
+    /// Finds the first readable record with the largest timestamp. `None` if no record has a timestamp.
     pub fn max_timestamp(self: &Rc<Self>) -> LocalFuture<'static, Result<Option<TimestampAndOffset>, Error>> {
         let log = Rc::clone(self);
         Box::pin(async move { log.retry_on_swap(async || log.find_max_timestamp().await).await })
@@ -147,12 +147,16 @@ impl Log {
         Ok(aborted.collect(from, before, found))
     }
 
-    /// Each segment's base offset, largest durable timestamp and next base offset, oldest first.
-    fn durable_max_timestamps(&self) -> Vec<(i64, i64, Option<i64>)> {
+    /// Each segment's base offset, largest readable timestamp and next base offset, oldest first.
+    fn readable_max_timestamps(&self) -> Vec<(i64, i64, Option<i64>)> {
         let state = self.state.borrow();
         let nexts = state.segments.iter().skip(1).map(|next| Some(next.base_offset)).chain([None]);
         let latest = |segment: &crate::segment::Segment| match &segment.open {
-            Some(open) => open.durable.latest.timestamp,
+            Some(open) => {
+                let pending = open.tail.batches_from(open.durable.end.offset).map(|batch| batch.mark);
+                let cached = pending.take_while(|mark| mark.end.offset <= state.acknowledged_offset());
+                cached.last().unwrap_or(open.durable).latest.timestamp
+            }
             None => segment.latest.timestamp,
         };
         state
@@ -167,7 +171,7 @@ impl Log {
     /// `predicate`.
     fn find_segment(&self, from: i64, predicate: impl Fn(i64) -> bool) -> Option<SegmentExtent> {
         let ahead = self
-            .durable_max_timestamps()
+            .readable_max_timestamps()
             .into_iter()
             .filter(|(_, _, next)| next.is_none_or(|next| next > from));
         let (base_offset, _, _) = ahead.into_iter().find(|(_, latest, _)| predicate(*latest))?;
@@ -179,7 +183,7 @@ impl Log {
     /// has it.
     fn largest_from(&self, from: i64) -> Option<(SegmentExtent, i64)> {
         let ahead = self
-            .durable_max_timestamps()
+            .readable_max_timestamps()
             .into_iter()
             .filter(|(_, _, next)| next.is_none_or(|next| next > from));
         let largest = ahead.map(|(_, latest, _)| latest).max().filter(|latest| has_timestamp(*latest))?;
@@ -188,6 +192,10 @@ impl Log {
 
     /// An offset in the segment below which all records are older than `timestamp`.
     async fn offset_before(&self, extent: SegmentExtent, timestamp: i64) -> Result<i64, Error> {
+        if extent.bytes == 0 {
+            // A segment with only cached batches may have no file yet.
+            return Ok(extent.base_offset);
+        }
         if self.is_open(extent.base_offset) {
             self.open_file(extent.base_offset).await?;
             let state = self.state.borrow();
@@ -206,7 +214,7 @@ impl Log {
         query: TimestampQuery,
     ) -> Result<Option<TimestampAndOffset>, Error> {
         let path = self.path(extent.base_offset, SegmentFile::Log);
-        let mut cursor = self.durable_cursor(extent, from).await?;
+        let mut cursor = self.readable_cursor(extent, from).await?;
         let mut validator = BatchValidator { path: &path, expected: extent.base_offset, next: extent.next };
         let mut decompressor = Decompressor::new();
         loop {
@@ -227,13 +235,13 @@ impl Log {
     }
 }
 
-/// Iterates over a segment's durable batches: first those in its file, then those in its tail.
-struct DurableCursor {
+/// Iterates over a segment's readable batches: first those in its file, then those in its tail.
+struct ReadableCursor {
     file: Option<BatchCursor>,
     tail: VecDeque<Step>,
 }
 
-impl DurableCursor {
+impl ReadableCursor {
     async fn next(&mut self) -> io::Result<Step> {
         let step = match &mut self.file {
             Some(cursor) => cursor.next().await?,
@@ -245,23 +253,23 @@ impl DurableCursor {
 
 impl Log {
     /// Returns a cursor that starts at or before the batch that holds `from`.
-    async fn durable_cursor(&self, extent: SegmentExtent, from: i64) -> Result<DurableCursor, Error> {
+    async fn readable_cursor(&self, extent: SegmentExtent, from: i64) -> Result<ReadableCursor, Error> {
         // Order: capture the file's extent and the tail without an await in between, since a write moves
         // batches from the tail to the file.
         let (extent, tail, needs_file) = {
             let state = self.state.borrow();
             let open = state.segment(extent.base_offset).and_then(|segment| segment.open.as_ref());
-            let durable = open.into_iter().flat_map(|open| {
+            let readable = open.into_iter().flat_map(|open| {
                 let batches = open.tail.batches_from(from);
-                batches.take_while(|batch| batch.mark.end.offset <= open.durable.end.offset)
+                batches.take_while(|batch| batch.mark.end.offset <= state.acknowledged_offset())
             });
-            let tail = durable.map(|it| Step::Batch { position: it.position(), bytes: it.data.clone() });
+            let tail = readable.map(|it| Step::Batch { position: it.position(), bytes: it.data.clone() });
             let bytes = state.segment_extent(extent.base_offset).map_or(extent.bytes, |now| now.bytes);
             let needs_file = open.is_none_or(|open| from < open.tail.written().end.offset);
             (SegmentExtent { bytes, ..extent }, tail.collect(), needs_file)
         };
         let file = if needs_file { Some(self.seek(extent, from, |_| SEARCH_BYTES).await?) } else { None };
-        Ok(DurableCursor { file, tail })
+        Ok(ReadableCursor { file, tail })
     }
 }
 
@@ -282,7 +290,7 @@ impl Log {
         from: i64,
     ) -> Result<Option<TimestampAndOffset>, Error> {
         let path = self.path(extent.base_offset, SegmentFile::Log);
-        let mut cursor = self.durable_cursor(extent, from).await?;
+        let mut cursor = self.readable_cursor(extent, from).await?;
         let mut validator = BatchValidator { path: &path, expected: extent.base_offset, next: extent.next };
         let mut largest = MaxTimestampCandidates::default();
         loop {

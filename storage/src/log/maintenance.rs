@@ -25,6 +25,7 @@ pub(super) enum MaintenanceJob {
     /// Gives preallocated space back to a full disk.
     Trim(i64),
     TakeLease,
+    SaveCacheMarker,
     SaveStart,
     SaveTieredMarker,
     SaveEpochs,
@@ -52,6 +53,7 @@ impl MaintenanceJob {
             | Self::Seal(base_offset)
             | Self::SaveIndexes(base_offset) => Some(base_offset),
             Self::TakeLease
+            | Self::SaveCacheMarker
             | Self::SaveStart
             | Self::SaveTieredMarker
             | Self::SaveEpochs
@@ -75,8 +77,11 @@ impl Log {
         }
         let trim = state.active().unused_preallocation().filter(|_| self.is_disk_full());
         let trim = trim.map(|_| MaintenanceJob::Trim(state.active().base_offset));
-        let lease = (self.needs_lease() && !state.is_maintenance_paused).then_some(MaintenanceJob::TakeLease);
-        trim.or(lease).filter(|job| !state.is_deferred(*job)).or_else(|| state.next_job(&self.config()))
+        let lease = (self.needs_lease() && state.pauses.allows_writes()).then_some(MaintenanceJob::TakeLease);
+        let marker = (self.write_cache().is_marker_stale() && state.pauses.allows_writes())
+            .then_some(MaintenanceJob::SaveCacheMarker);
+        let mut urgent = trim.or(lease).into_iter().chain(marker);
+        urgent.find(|job| !state.is_deferred(*job)).or_else(|| state.next_job(&self.config()))
     }
 
     /// Runs all due maintenance jobs. Returns immediately if maintenance is already running. Spawn it at
@@ -115,10 +120,7 @@ impl Log {
                 None => state.clear_deferred(job),
                 // No data is lost; the job is only delayed.
                 Some(error) if !error.is_transient() => state.defer(job, error),
-                Some(_) if matches!(job, MaintenanceJob::RenameDeleted | MaintenanceJob::WriteLastTail) => {
-                    state.is_removal_paused = true
-                }
-                Some(_) => state.is_maintenance_paused = true,
+                Some(_) => state.pauses.pause(job),
             }
         }
     }
@@ -128,6 +130,7 @@ impl Log {
             MaintenanceJob::Preallocate(base_offset) => self.preallocate(base_offset).await,
             MaintenanceJob::Trim(base_offset) => self.trim(base_offset).await,
             MaintenanceJob::TakeLease => self.take_lease().await,
+            MaintenanceJob::SaveCacheMarker => self.write_cache().save_marker().await,
             MaintenanceJob::SaveStart => self.write_start().await,
             MaintenanceJob::SaveTieredMarker => self.save_tiered_marker().await,
             MaintenanceJob::SaveEpochs => self.save_epochs().await,
@@ -328,9 +331,11 @@ impl Log {
 
 impl State {
     fn next_job(&self, config: &LogConfig) -> Option<MaintenanceJob> {
-        let writing_job = if self.is_maintenance_paused { None } else { self.next_job_needing_space(config) };
-        writing_job
-            .or_else(|| self.next_removal().filter(|job| !self.is_removal_paused && !self.is_deferred(*job)))
+        let writing_job =
+            if self.pauses.allows_writes() { self.next_job_needing_space(config) } else { None };
+        writing_job.or_else(|| {
+            self.next_removal().filter(|job| self.pauses.allows_removal() && !self.is_deferred(*job))
+        })
     }
 
     fn next_removal(&self) -> Option<MaintenanceJob> {

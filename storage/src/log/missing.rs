@@ -7,7 +7,7 @@ use std::io;
 use super::Log;
 use super::activity::Activity;
 use crate::Error;
-use crate::format::{Corruption, FileState, SegmentFile, parse_segment_file_name};
+use crate::format::{Corruption, FileState, SegmentFile, WRITE_CACHING, parse_segment_file_name};
 use crate::segment::{OnDisk, Segment};
 
 impl Log {
@@ -56,6 +56,9 @@ impl Log {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             listed => listed.map_err(|error| Error::opening(&directory, error))?,
         };
+        if entries.iter().any(|entry| entry.name == WRITE_CACHING) {
+            self.write_cache().note_marker();
+        }
         let length = |entry: crate::disk::Entry| match parse_segment_file_name(&entry.name)? {
             (base_offset, SegmentFile::Log, FileState::InUse) => Some((base_offset, entry.bytes)),
             _ => None,

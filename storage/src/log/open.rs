@@ -7,6 +7,7 @@ use std::rc::Rc;
 
 use super::activity::Activities;
 use super::commit::CommitState;
+use super::deferred::Pauses;
 use super::remove::PendingDeletion;
 use super::waiters::Waiters;
 use super::{Log, LogConfig, LogIdentity, RareState, State, files};
@@ -146,8 +147,7 @@ impl State {
             pending_deletion: VecDeque::new(),
             unsynced_deletions: Vec::new(),
             renamed: VecDeque::new(),
-            is_maintenance_paused: false,
-            is_removal_paused: false,
+            pauses: Pauses::default(),
             readers: files::Readers::default(),
             stray_snapshot: None,
             rare: None,

@@ -44,9 +44,9 @@ struct ReadRequest {
 }
 
 impl Log {
-    /// Reads durable batches below `before`, starting with the one that holds `from`, up to `bytes_max`. With
-    /// `at_least_one`, the first batch is returned however large it is. May return less than the limit, but
-    /// returns something if anything qualifies.
+    /// Reads acknowledged batches below `before`, starting with the one that holds `from`, up to `bytes_max`.
+    /// With `at_least_one`, the first batch is returned however large it is. May return less than the limit,
+    /// but returns something if anything qualifies.
     pub fn read(
         self: &Rc<Self>,
         from: i64,
@@ -57,7 +57,7 @@ impl Log {
         self.read_range(ReadRequest {
             from,
             bytes_max,
-            before: before.min(self.durable_offset()),
+            before: before.min(self.acknowledged_offset()),
             at_least_one,
         })
     }
@@ -72,11 +72,11 @@ impl Log {
         at_least_one: bool,
     ) -> ReadOutcome {
         let is_fenced = self.state.borrow().fence.is_some();
-        let before = if is_fenced { self.durable_offset() } else { self.end_offset() };
+        let before = if is_fenced { self.acknowledged_offset() } else { self.end_offset() };
         // A disk read may continue into the tail later, when pending batches may already have been rolled
         // back.
         let is_in_memory = !self.state.borrow().is_in_file(from) || self.tails.find(from).is_some();
-        let before = if is_in_memory { before } else { self.durable_offset() };
+        let before = if is_in_memory { before } else { self.acknowledged_offset() };
         let outcome = self.read_range(ReadRequest { from, bytes_max, before, at_least_one });
         if let ReadOutcome::Now(Ok(slices)) = &outcome
             && slices.bytes > 0

@@ -46,6 +46,9 @@ impl Log {
     ) -> Result<Vec<Loss>, Error> {
         let (directory, mut discarded) = (self.dir.directory(), Vec::new());
         let files = LeaseFiles::read(&*self.disk, &directory).await?;
+        if files.has_cache_marker() {
+            self.write_cache().note_marker();
+        }
         self.adopt_lease(leftover.live_lease(files.lease()));
         for frame in without_revoked(leftover.legacy_frames(earlier.dir, &files).0) {
             self.replay_batches(frame.follows, &frame.bytes, &mut discarded, now_ms).await?;

@@ -312,6 +312,7 @@ impl State {
         self.end_offset = read.end_offset;
         self.durable_offset = read.durable_offset;
         self.replicated_offset = 0;
+        self.rare.iter_mut().for_each(|rare| rare.cache.rewind());
         self.last_write_offset = read.last_write_offset;
         self.epochs_changed = true;
         self.undo.clear();

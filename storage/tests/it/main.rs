@@ -18,3 +18,4 @@ mod support;
 mod tiering;
 mod torn_tail;
 mod truncation;
+mod write_cache;

@@ -1,0 +1,110 @@
+//! Batches that are acknowledged before their flush.
+
+use std::rc::Rc;
+
+use protocol::records::batch::BatchHeader;
+use protocol::records::control::end_transaction;
+use storage::disk::memory::{Fault, Operation};
+use storage::log::{CacheLimits, Log, LogConfig};
+
+use crate::support::world::{NOW_MS, World, batch, of_producer, stamp};
+
+const LIMITS: CacheLimits = CacheLimits { age_ns: 100, bytes: 200_000, records: 10 };
+const MARKER: &str = "topic-3/millstream-write-caching";
+
+fn admit(log: &Log, batch: &[u8], now_ns: u64) -> bool {
+    log.append(batch, stamp(), NOW_MS).unwrap();
+    log.write_cache().admit(LIMITS, now_ns)
+}
+
+/// A log with one durable record, which caches the next ones.
+fn caching_log(world: &World) -> Rc<Log> {
+    let log = world.open(None);
+    assert!(!admit(&log, &batch(1, 10, 0), 0));
+    world.settle(&log);
+    assert!(world.disk.is_durable(MARKER));
+    log
+}
+
+#[test]
+fn each_limit_stops_caching_until_the_next_flush() {
+    let world = World::new(1);
+    let log = caching_log(&world);
+    for (count, bytes, step_ns, expected) in [(1, 10, 25, 4), (2, 10, 0, 5), (1, 60_000, 0, 3)] {
+        let admitted = (0..20).take_while(|at| admit(&log, &batch(count, bytes, 0), at * step_ns)).count();
+        assert_eq!(admitted, expected);
+        assert_eq!(log.acknowledged_offset() - log.durable_offset(), (admitted * count) as i64);
+        assert!(!log.write_cache().defers_flush());
+        world.settle(&log);
+    }
+}
+
+#[test]
+fn a_flush_is_due_at_half_of_a_limit() {
+    let log = caching_log(&World::new(1));
+    let defers = |count| admit(&log, &batch(count, 10, 0), 0) && log.write_cache().defers_flush();
+    assert_eq!([5, 1].map(defers), [true, false]);
+}
+
+#[test]
+fn nothing_is_cached_behind_a_pending_batch_or_marker_of_a_transaction() {
+    let world = World::new(1);
+    let log = caching_log(&world);
+    let header = BatchHeader { producer_id: 7, producer_epoch: 0, ..BatchHeader::default() };
+    let records = of_producer(BatchHeader { transactional: true, base_sequence: 0, ..header }, 1, 10, 0);
+    for transactional in [records, end_transaction(header, 0, true, 0)] {
+        let plain = batch(1, 10, 0);
+        assert_eq!([&plain, &transactional, &plain].map(|it| admit(&log, it, 0)), [true, false, false]);
+        world.settle(&log);
+    }
+}
+
+#[test]
+fn cached_batches_are_found_before_their_segment_has_a_file() {
+    let world = World::with(1, LogConfig { segment_bytes: 1100, ..LogConfig::default() });
+    let log = caching_log(&world);
+    assert!(admit(&log, &batch(1, 1000, 50), 0));
+    assert!(!admit(&log, &batch(1, 10, 60), LIMITS.age_ns));
+    assert_eq!(world.read(&log, 1, 1 << 20).unwrap().next_offset, 2);
+    let lookups = [log.offset_for_timestamp(50), log.offset_for_timestamp(51), log.max_timestamp()];
+    let found = lookups.map(|it| world.executor.block_on(it).unwrap().map(|found| found.offset));
+    assert_eq!(found, [Some(1), None, Some(1)]);
+}
+
+#[test]
+fn a_full_disk_does_not_roll_back_cached_batches() {
+    let world = World::new(1);
+    let log = caching_log(&world);
+    world.disk.set_capacity(0);
+    assert!(admit(&log, &batch(1, 150_000, 0), 0));
+    log.write_cache().disable();
+    world.settle(&log);
+    assert!(log.is_stalled() && world.disk.contents(MARKER).is_some());
+    assert!(world.executor.block_on(log.truncate(2)).is_err());
+    world.disk.set_capacity(1 << 30);
+    log.resume();
+    world.settle(&log);
+    assert_eq!((log.durable_offset(), world.disk.contents(MARKER)), (2, None));
+}
+
+#[test]
+fn a_fenced_log_serves_its_cached_batches_and_keeps_its_marker() {
+    let world = World::new(1);
+    let log = caching_log(&world);
+    assert!(admit(&log, &batch(1, 10, 0), 0));
+    world.disk.fail(Fault::on(Operation::Write).sticky());
+    assert!(world.executor.block_on(log.close()).is_err());
+    assert_eq!(world.read(&log, 1, 1 << 20).unwrap().next_offset, 2);
+    assert!(world.disk.is_durable(MARKER));
+}
+
+#[test]
+fn nothing_is_cached_without_a_durable_marker() {
+    let world = World::new(1);
+    world.disk.fail(Fault::on(Operation::Rename).path("write-caching").sticky());
+    let log = world.open(None);
+    for _ in 0..3 {
+        assert!(!admit(&log, &batch(1, 10, 0), 0));
+        world.settle(&log);
+    }
+}
