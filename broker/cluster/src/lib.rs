@@ -44,3 +44,4 @@ pub mod tiering_settings;
 pub mod topic_settings;
 pub mod transactions;
 pub mod units;
+pub mod write_caching;

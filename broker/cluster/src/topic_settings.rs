@@ -51,10 +51,9 @@ pub fn find(name: &str) -> Option<&'static TopicSetting> {
 }
 
 /// Finds the dynamic broker setting of this name that changes the default of a topic config. Only configs
-/// that take effect are found.
+/// that take effect are found. Kafka: only the first synonym is dynamic.
 pub fn dynamic_default(name: &str) -> Option<Setting> {
-    let of_that_name =
-        |topic: &TopicSetting| topic.synonyms.iter().any(|one| one.name == name && one.factor == 1);
+    let of_that_name = |topic: &TopicSetting| topic.synonyms.first().is_some_and(|one| one.name == name);
     let topic = TOPIC_SETTINGS.iter().find(|topic| of_that_name(topic))?;
     let synonym = topic.synonyms.iter().find(|one| one.name == name)?;
     (topic.setting.standing == Honoured).then_some(Setting { name: synonym.name, ..topic.setting })
@@ -96,7 +95,6 @@ const TIMESTAMPS: Validator = OneOf(&["CreateTime", "LogAppendTime"]);
 
 const ALWAYS_PREALLOCATED: SupportLevel =
     Accepted("segments are always preallocated; appends never extend a file");
-const ALWAYS_SYNCED: SupportLevel = Accepted("the broker's `durability` setting applies to every write");
 
 topic_table! {
     topic("segment.bytes", Int, Text("1073741824"), AtLeast(1_048_576), Honoured,
@@ -116,13 +114,14 @@ topic_table! {
         &[same("log.index.size.max.bytes", "10485760")],
         "The maximum size of a segment's offset index. A full index rolls the segment.")
         => segment_index_bytes: i32;
-    topic("flush.messages", Long, Text(FOREVER), AtLeast(1), ALWAYS_SYNCED,
+    topic("flush.messages", Long, Text(FOREVER), AtLeast(1), Honoured,
         &[same("log.flush.interval.messages", FOREVER)],
-        "The number of records after which an fsync is forced.")
+        "With write.caching, the number of unsynced records at which acknowledgements wait for an fsync.")
         => flush_messages: i64;
-    topic("flush.ms", Long, Text(FOREVER), AtLeast(0), ALWAYS_SYNCED,
+    topic("flush.ms", Long, Text(FOREVER), AtLeast(0), Honoured,
         &[unset("log.flush.interval.ms", 1), same("log.flush.scheduler.interval.ms", FOREVER)],
-        "The time after which an fsync is forced.")
+        "With write.caching, the age of an unsynced record at which acknowledgements wait for an fsync; at \
+         most 100 ms apply.")
         => flush_ms: i64;
     topic("retention.bytes", Long, Text("-1"), Any, Honoured, &[same("log.retention.bytes", "-1")],
         "How much of a partition is kept before its oldest segments are deleted; -1 keeps all.")
@@ -241,6 +240,7 @@ topic_table! {
     VALUE_VALIDATION.id;
     VALUE_VALIDATION.payload;
     VALUE_VALIDATION.strategy;
+    WRITE_CACHING;
 }
 
 impl TopicConfig {
@@ -262,6 +262,12 @@ pub const ACCEPTS_DEAD_LETTERS: TopicSetting = topic(
     Honoured,
     &[],
     "Whether share groups may use this topic as a dead-letter topic.",
+);
+
+pub const WRITE_CACHING: TopicSetting = own_switch(
+    "write.caching",
+    "Whether records are acknowledged from memory, before their fsync. If all in-sync replicas crash, a \
+     partition can lose its last 100 ms or 256 KiB of acknowledged records.",
 );
 
 /// Kafka: allows small segments in tests.
@@ -289,11 +295,11 @@ pub struct ValidationSettings {
 }
 
 pub const KEY_VALIDATION: ValidationSettings = ValidationSettings {
-    id: validation_switch(
+    id: own_switch(
         "confluent.key.schema.validation",
         "Whether a record's key must carry the id of a schema that is registered under its subject.",
     ),
-    payload: validation_switch(
+    payload: own_switch(
         "millstream.key.payload.validation",
         "Whether a record's key must also match its schema. Implies confluent.key.schema.validation.",
     ),
@@ -304,11 +310,11 @@ pub const KEY_VALIDATION: ValidationSettings = ValidationSettings {
 };
 
 pub const VALUE_VALIDATION: ValidationSettings = ValidationSettings {
-    id: validation_switch(
+    id: own_switch(
         "confluent.value.schema.validation",
         "Whether a record's value must carry the id of a schema that is registered under its subject.",
     ),
-    payload: validation_switch(
+    payload: own_switch(
         "millstream.value.payload.validation",
         "Whether a record's value must also match its schema. Implies confluent.value.schema.validation.",
     ),
@@ -322,7 +328,8 @@ pub const TOPIC_NAME_STRATEGY: &str = "io.confluent.kafka.serializers.subject.To
 pub const RECORD_NAME_STRATEGY: &str = "io.confluent.kafka.serializers.subject.RecordNameStrategy";
 pub const TOPIC_RECORD_NAME_STRATEGY: &str = "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy";
 
-const fn validation_switch(name: &'static str, doc: &'static str) -> TopicSetting {
+/// A boolean config that Kafka does not have.
+const fn own_switch(name: &'static str, doc: &'static str) -> TopicSetting {
     TopicSetting { is_internal: true, ..topic(name, Boolean, Text("false"), Any, Honoured, &[], doc) }
 }
 
@@ -353,6 +360,6 @@ mod tests {
             };
             assert_eq!(expected, default, "{name}");
         }
-        assert_eq!(TOPIC_SETTINGS.len(), 44);
+        assert_eq!(TOPIC_SETTINGS.len(), 45);
     }
 }

@@ -215,6 +215,7 @@ impl Partition {
         self.configure_log();
         if let Some(log) = self.log() {
             self.apply_tiering(&log);
+            self.update_write_cache(&log);
         }
     }
 

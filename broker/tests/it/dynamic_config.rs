@@ -471,8 +471,7 @@ fn settings_without_effect_are_stored_described_and_logged() {
     for (resource, name, text) in [
         ("", "num.io.threads", "9"),
         ("1", "log.cleaner.threads", "2"),
-        ("1", "log.flush.interval.messages", "1234"),
-        ("1", "log.flush.interval.ms", "9223372036854775807"),
+        ("1", "log.preallocate", "true"),
         ("1", "listener.name.plaintext.num.network.threads", "4"),
     ] {
         alter(wire, BROKER, resource, &[(name, Some(text))]);

@@ -69,3 +69,4 @@ mod top;
 mod transaction_costs;
 mod transactions;
 mod tune;
+mod write_caching;

@@ -8,6 +8,8 @@ use client::admin::log_offsets::available_ranges;
 use client::admin::{self, Resource, ResourceKind, Setting, Topic};
 use client::error::ClientError;
 use cluster::tiering_settings::TOPIC_ENABLE;
+use cluster::topic_settings::WRITE_CACHING;
+use cluster::write_caching::{AGE_MS_MAX, BYTES_MAX};
 use serde::Serialize;
 
 use crate::brokers::Brokers;
@@ -267,7 +269,20 @@ fn print(output: &mut Output<'_>, topic: &Description) -> Result<(), Failure> {
     for config in configs {
         table.row(vec![config.name.clone(), config.shown.clone(), config.source.to_owned()]);
     }
-    output.table(&table)
+    output.table(&table)?;
+    if configs.iter().any(|it| it.name == WRITE_CACHING.setting.name && it.shown == "true") {
+        output.line("")?;
+        output.line("Write caching is on: records are acknowledged before they are on disk.")?;
+        let cause = if topic.replication_factor > 1 {
+            "all its in-sync replicas crash"
+        } else {
+            "its broker crashes"
+        };
+        let kib = BYTES_MAX >> 10;
+        output
+            .line(&format!("A partition can lose up to {AGE_MS_MAX} ms or {kib} KiB of them if {cause}."))?;
+    }
+    Ok(())
 }
 
 fn ids(ids: &[i32]) -> String {

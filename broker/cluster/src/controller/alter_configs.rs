@@ -20,6 +20,7 @@ use crate::metadata::features::ELIGIBLE_LEADER_REPLICAS;
 use crate::metadata::metadata_version::CORDONED_SINCE;
 use crate::metadata::{Image, Layers, MetadataRecord, NO_LEADER, Overrides, ResourceKind};
 use crate::setting::{Kind, Setting, has_reference};
+use crate::write_caching;
 use crate::{group_settings, live_settings, tiering_settings, topic_settings};
 
 /// The resources to change. The reply has one result per resource, in the same order.
@@ -195,6 +196,8 @@ impl Controller {
         self.check_overrides(
             &after.iter().filter(|(name, _)| topic_settings::find(name).is_some()).collect(),
         )?;
+        write_caching::check(name, after)
+            .map_err(|message| ApiError::new(ErrorCode::INVALID_CONFIG, message))?;
         tiering_settings::check_change(before, after)
             .map_err(|invalid| ApiError::new(ErrorCode::INVALID_CONFIG, invalid.0))?;
         match self.image.topics.by_name(name) {

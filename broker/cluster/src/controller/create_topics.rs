@@ -21,6 +21,7 @@ use crate::quota::Mutations;
 use crate::setting::Value;
 use crate::tiering_settings;
 use crate::topic_settings::{self, TOPIC_SETTINGS};
+use crate::write_caching;
 
 /// The topics to create. Each succeeds or fails on its own.
 #[derive(Clone, Debug)]
@@ -183,6 +184,8 @@ impl Controller {
             overrides.set(&config.name, config.value.as_deref().expect("null values were rejected above"));
         }
         self.check_overrides(&overrides)?;
+        write_caching::check(&topic.name, &overrides)
+            .map_err(|message| ApiError::new(ErrorCode::INVALID_CONFIG, message))?;
         self.check_new_validation(&Overrides::default(), &overrides)?;
         Ok(overrides)
     }

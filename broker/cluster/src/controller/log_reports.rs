@@ -19,6 +19,8 @@ pub enum Integrity {
     Unsynced = 1,
     /// Its directory is not the one that the broker last ran with.
     Restored = 2,
+    /// It lacks at most what its write cache held, and so no record of a transaction.
+    Cached = 3,
 }
 
 /// The active controller's transient state. Brokers repeat their reports for as long as there is no leader.
@@ -106,12 +108,14 @@ pub(super) fn choose(
         0 if logs().count() == partition.replicas.len() => true,
         0 => {
             let has_last_leader = logs().any(|(id, _)| partition.last_known_elr().first() == Some(&id));
-            let has_unsynced = candidates(Integrity::Unsynced).next().is_some();
+            let has_unsynced =
+                candidates(Integrity::Unsynced).chain(candidates(Integrity::Cached)).next().is_some();
             has_waited && are_eligible_present && has_last_leader && has_unsynced
         }
     };
     let intact = most_recent(candidates(Integrity::Intact));
-    let (id, best) = intact.or_else(|| most_recent(logs())).filter(|_| may_elect)?;
+    let trusted = intact.or_else(|| most_recent(candidates(Integrity::Cached)));
+    let (id, best) = trusted.or_else(|| most_recent(logs())).filter(|_| may_elect)?;
     // A later epoch is not enough: its records may have displaced some that were committed afterwards. A log
     // that starts earlier may have missed a DeleteRecords.
     let extends = |log: &ReportedLog| {
@@ -179,6 +183,14 @@ mod tests {
         assert_eq!(choices(&[3], &[(1, &full), (3, &short)]), [None, Some(1)], "the same log, but longer");
         let deposed = log((2, 6), (1, 5), Integrity::Intact);
         assert_eq!(choices(&[3], &[(1, &deposed), (3, &full)]), [None, Some(3)]);
+    }
+
+    #[test]
+    fn a_candidate_with_a_write_cache_is_unclean_but_beats_a_deposed_leader() {
+        let (short, long) = (log((1, 7), (1, 2), Integrity::Cached), log((1, 9), (1, 2), Integrity::Cached));
+        assert_eq!(choices(&[3, 2], &[(2, &long), (3, &short)]), [None, Some(-2)]);
+        let deposed = log((2, 4), (1, 2), Integrity::Intact);
+        assert_eq!(choices(&[3, 2], &[(1, &deposed), (2, &long), (3, &short)]), [Some(-2); 2]);
     }
 
     #[test]

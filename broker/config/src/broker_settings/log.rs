@@ -29,9 +29,9 @@ table! {
     row("log.preallocate", Boolean, Text("false"), Any, Medium, ClusterWide, as_topic("log.preallocate"),
         "Whether a new segment file is preallocated to its full size.");
     row("log.flush.interval.messages", Long, Text("9223372036854775807"), AtLeast(1), High, ClusterWide, as_topic("log.flush.interval.messages"),
-        "Number of records after which an fsync is forced.");
+        "The default of flush.messages, for topics with write.caching.");
     row("log.flush.interval.ms", Long, Null, Any, High, ClusterWide, as_topic("log.flush.interval.ms"),
-        "Time after which an fsync is forced; defaults to log.flush.scheduler.interval.ms.");
+        "The default of flush.ms, for topics with write.caching. Unset: log.flush.scheduler.interval.ms.");
     row("log.flush.scheduler.interval.ms", Long, Text("9223372036854775807"), Any, High, ReadOnly, as_topic("log.flush.scheduler.interval.ms"),
         "How often to check whether a log needs an fsync.");
     row("log.flush.offset.checkpoint.interval.ms", Int, Text("60000"), AtLeast(0), High, ReadOnly, Accepted(CATALOGUE),

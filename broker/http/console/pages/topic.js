@@ -1,7 +1,7 @@
 // One topic: its figures, and a tab each for messages, partitions, tiering, groups and settings.
 
 import { button, card, figures, pageHeader, tabs } from '../components/panels.js';
-import { loaded } from '../components/states.js';
+import { loaded, notice } from '../components/states.js';
 import { topicPath } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import { byteRate, count, rate } from '../lib/format.js';
@@ -47,6 +47,7 @@ export function topicPage(topicName, tab = '') {
   return [
     header,
     loaded(state, () => [
+      cachingNotice(topic),
       totals(topic),
       tabs(
         'Topic',
@@ -55,6 +56,19 @@ export function topicPage(topicName, tab = '') {
       h('div', { key: tab }, view(topic)),
     ]),
   ];
+}
+
+function cachingNotice(topic) {
+  if (!topic.operations.includes('describe_configs')) return null;
+  const q = 'write.caching';
+  const { data } = poll(topicPath(topic.name, '/configs'), { q }, { everyMs: 15_000, identity: q });
+  if (!data?.items.some((it) => it.name === q && it.value === 'true')) return null;
+  const cause = topic.replication_factor > 1 ? 'all its in-sync replicas crash' : 'its broker crashes';
+  return notice(
+    'info',
+    'Write caching is on: records are acknowledged before they are on disk. ' +
+      `A partition can lose up to 100 ms or 256 KiB of them if ${cause}.`,
+  );
 }
 
 function totals(topic) {

@@ -241,7 +241,9 @@ impl Maintenance {
                 && partition.is_stored_in(log_dir)
                 && let Some(log) = partition.log()
             {
-                log_dir.checkpoints.set_high_watermark(partition.id(), partition.high_watermark(&log));
+                log_dir
+                    .checkpoints
+                    .set_high_watermark(partition.id(), partition.durable_high_watermark(&log));
             }
         });
         recording.await;

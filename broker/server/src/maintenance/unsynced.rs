@@ -22,7 +22,7 @@ const BYTES_MAX: usize = 4096;
 /// At startup, returns whether an earlier run left its marker behind.
 pub(crate) async fn has_leftover_marker(log_dirs: &[Rc<LogDir>]) -> Result<bool, Error> {
     for log_dir in log_dirs {
-        if is_marked(&*log_dir.disk).await? {
+        if is_marked(&*log_dir.disk, UNSYNCED).await? {
             return Ok(true);
         }
     }
@@ -33,7 +33,7 @@ pub(crate) async fn has_leftover_marker(log_dirs: &[Rc<LogDir>]) -> Result<bool,
 /// before any record is served.
 pub(crate) async fn mark_run(log_dirs: &[Rc<LogDir>]) -> Result<(), Error> {
     for log_dir in log_dirs {
-        mark(&*log_dir.disk, log_dir.durability == Durability::Written).await?;
+        mark(&*log_dir.disk, UNSYNCED, log_dir.durability == Durability::Written).await?;
     }
     Ok(())
 }
@@ -41,20 +41,21 @@ pub(crate) async fn mark_run(log_dirs: &[Rc<LogDir>]) -> Result<(), Error> {
 /// Removes the marker at a clean shutdown, when every log is closed and therefore synced.
 pub(crate) async fn clear_marker(log_dirs: &[Rc<LogDir>]) -> Result<(), Error> {
     for log_dir in log_dirs {
-        mark(&*log_dir.disk, false).await?;
+        mark(&*log_dir.disk, UNSYNCED, false).await?;
     }
     Ok(())
 }
 
-async fn is_marked(disk: &dyn Disk) -> Result<bool, Error> {
-    Ok(read_small_file(disk, UNSYNCED, BYTES_MAX).await?.is_some())
+pub(crate) async fn is_marked(disk: &dyn Disk, name: &str) -> Result<bool, Error> {
+    Ok(read_small_file(disk, name, BYTES_MAX).await?.is_some())
 }
 
-async fn mark(disk: &dyn Disk, may_lose: bool) -> Result<(), Error> {
-    match (may_lose, is_marked(disk).await?) {
-        (true, false) => write_atomically(disk, UNSYNCED, Vec::new()).await,
+/// Durably creates or removes an empty file in a data directory.
+pub(crate) async fn mark(disk: &dyn Disk, name: &str, is_wanted: bool) -> Result<(), Error> {
+    match (is_wanted, is_marked(disk, name).await?) {
+        (true, false) => write_atomically(disk, name, Vec::new()).await,
         (false, true) => {
-            disk.remove(UNSYNCED).await.map_err(|error| Error::io(UNSYNCED, error))?;
+            disk.remove(name).await.map_err(|error| Error::io(name, error))?;
             disk.sync_dir("").await.map_err(|error| Error::io("", error))
         }
         (true, true) | (false, false) => Ok(()),
@@ -73,8 +74,8 @@ mod tests {
         let run = |may_lose: bool, expected: bool| {
             let disk = disk.clone();
             Executor::new(1).block_on(async move {
-                assert_eq!(is_marked(&disk).await.unwrap(), expected);
-                mark(&disk, may_lose).await.unwrap();
+                assert_eq!(is_marked(&disk, UNSYNCED).await.unwrap(), expected);
+                mark(&disk, UNSYNCED, may_lose).await.unwrap();
             });
         };
         run(false, false);

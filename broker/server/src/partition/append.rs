@@ -102,6 +102,8 @@ enum Stage {
 
 struct Flushing {
     durable: Durable,
+    /// False if the write cache has taken the records.
+    awaits_flush: bool,
     /// For acks=all, if other replicas lack the records.
     replicated: Option<Wait>,
     /// For acks=all, if there was no other replica at the time of the append.
@@ -154,7 +156,7 @@ impl Future for AppendFuture {
 impl Flushing {
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Stage> {
         let durable = ready!(Pin::new(&mut self.durable).poll(context));
-        if durable.is_ok() && !self.appended.duplicate {
+        if durable.is_ok() && self.awaits_flush && !self.appended.duplicate {
             self.log_dir.metrics.record_durable_latency(host().now_ns() - self.started_ns);
         }
         if durable.is_ok() && self.was_sole_replica {
@@ -432,13 +434,18 @@ impl Partition {
         // Order: register with no await after the append, or the offsets could belong to another batch by
         // then.
         let next_offset = appended.last_offset + 1;
-        let (durable, started_ns) = (log.durable(next_offset), host().now_ns());
+        let (durable, started_ns) = (log.acknowledged(next_offset), host().now_ns());
         let replicated = acks_all.then(|| self.replica_wait(log, next_offset)).flatten();
         if !appended.duplicate {
             self.time_append(transit, next_offset, replicated.is_some(), started_ns);
         }
+        let awaits_flush = next_offset > log.acknowledged_offset();
+        if !awaits_flush {
+            self.advance_timed_appends(log, None);
+        }
         AppendFuture(Stage::Flushing(Flushing {
             durable,
+            awaits_flush,
             replicated,
             was_sole_replica: acks_all && self.is_sole_replica(),
             appended,

@@ -228,7 +228,8 @@ impl Partition {
     }
 
     /// Makes requests wait, and completes the appends to the open log. On failure the requests continue.
-    pub(super) async fn pause_and_sync(&self, log: &Rc<Log>) -> Result<(), Error> {
+    pub(super) async fn pause_and_sync(self: &Rc<Self>, log: &Rc<Log>) -> Result<(), Error> {
+        self.flush_cache(log);
         *self.state.borrow_mut() = State::Opening(Opening::default());
         self.move_state.is_paused.set(true);
         if log.is_scheduled() {
@@ -247,7 +248,8 @@ impl Partition {
     }
 
     /// Lets the waiting requests continue with the same instance of the log.
-    pub(super) fn end_pause(&self, log: &Rc<Log>) {
+    pub(super) fn end_pause(self: &Rc<Self>, log: &Rc<Log>) {
+        self.update_write_cache(log);
         self.finish_opening(State::Open(log.clone()), &Ok(log.clone()));
     }
 

@@ -1,8 +1,11 @@
-//! Passes a partition's appends to its core's group commit, and handles their completion.
+//! Passes a partition's appends to its core's group commit, and handles their completion. With write caching,
+//! a timer passes them on later.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use reactor::host;
+use storage::disk::Class;
 use storage::group_commit::FlushObserver;
 use storage::log::{Flushed, Log};
 
@@ -12,9 +15,66 @@ impl Partition {
     /// Schedules everything appended to become durable. Followers replicate it meanwhile: their waiting
     /// fetches are woken, and run once the appending task has finished its request.
     pub(super) fn flush(self: &Rc<Self>, log: &Rc<Log>) {
-        self.log_dir.borrow().commit_logs.group_commit().schedule(log, self.clone());
-        self.notify_offsets();
+        let (cache, limits) = (log.write_cache(), self.settings.borrow().write_cache);
+        let Some(limits) = limits.filter(|limits| cache.admit(*limits, host().now_ns())) else {
+            self.schedule_flush(log);
+            return self.notify_offsets();
+        };
+        if !cache.defers_flush() {
+            self.schedule_flush(log);
+        }
+        if !cache.replace_timer(true) {
+            host()
+                .spawn(Class::Append, Box::pin(self.clone().flush_periodically(log.clone(), limits.age_ns)));
+        }
+        self.advance_high_watermark();
     }
+
+    /// Schedules the records in the write cache to become durable now. Returns whether there are any.
+    pub(super) fn flush_cache(self: &Rc<Self>, log: &Rc<Log>) -> bool {
+        let has_records = log.write_cache().expire();
+        if has_records {
+            self.schedule_flush(log);
+        }
+        has_records
+    }
+
+    /// Passes the topic's setting and the ISR on to the log's write cache.
+    pub(super) fn update_write_cache(self: &Rc<Self>, log: &Rc<Log>) {
+        let cache = log.write_cache();
+        if self.settings.borrow().write_cache.is_none() {
+            cache.disable();
+        }
+        // A crashed replica returns to the ISR by catching up, or as the leader of a new epoch.
+        if self.follower.is_in_isr() {
+            cache.forget_loss();
+        }
+        if cache.is_marker_stale() {
+            self.maintain(log);
+        }
+    }
+
+    fn schedule_flush(self: &Rc<Self>, log: &Rc<Log>) {
+        self.log_dir.borrow().commit_logs.group_commit().schedule(log, self.clone());
+    }
+
+    async fn flush_periodically(self: Rc<Self>, log: Rc<Log>, mut age_ns: u64) {
+        loop {
+            host().sleep(flush_delay(age_ns, host().now_ns(), host().random())).await;
+            if !self.flush_cache(&log) {
+                break;
+            }
+            age_ns = self.settings.borrow().write_cache.map_or(age_ns, |limits| limits.age_ns);
+        }
+        log.write_cache().replace_timer(false);
+    }
+}
+
+/// A quarter to a half of the age limit, which leaves the rest for the fsync. Logs share a few instants, and
+/// so their group commits, but not all the same one: that burst would delay the appends of other topics.
+fn flush_delay(age_ns: u64, now_ns: u64, random: u64) -> Duration {
+    let step_ns = age_ns / 20;
+    Duration::from_nanos((6 + random % 5) * step_ns - now_ns % step_ns)
 }
 
 impl FlushObserver for Partition {

@@ -66,6 +66,10 @@ impl FollowerState {
         }
     }
 
+    pub(super) fn is_in_isr(&self) -> bool {
+        self.is_in_isr.get()
+    }
+
     pub(super) fn on_open(&self, lacks_segments: bool) {
         self.lacks_segments.set(lacks_segments);
         self.needs_gap_check.set(true);
@@ -78,8 +82,8 @@ impl FollowerState {
 }
 
 impl Partition {
-    /// The position for the next fetch. `None` unless the entire log is durable, because the leader treats
-    /// the fetch offset as durable.
+    /// The position for the next fetch. `None` unless the entire log is durable or in the write cache,
+    /// because the fetch offset acknowledges it.
     pub(crate) fn next_fetch_position(&self) -> Option<FetchPosition> {
         self.position().filter(|_| !self.history.has_stale_checkpoints() && !self.has_doubtful_start())
     }
@@ -87,7 +91,7 @@ impl Partition {
     /// Like [`Self::next_fetch_position`], but also while stale checkpoints or a doubtful log start delay the
     /// next fetch.
     pub(crate) fn position(&self) -> Option<FetchPosition> {
-        let log = self.log().filter(|log| log.durable_offset() == log.end_offset())?;
+        let log = self.log().filter(|log| log.acknowledged_offset() == log.end_offset())?;
         let is_following =
             !self.is_leader() && !self.history.is_truncating() && !self.history.is_awaiting_repair();
         // A follower that kept fetching would return to the ISR while its disk hangs.
@@ -124,7 +128,7 @@ impl Partition {
     pub(crate) fn is_opening_or_writing(&self) -> bool {
         match &*self.state.borrow() {
             State::Opening(_) => true,
-            State::Open(log) => log.durable_offset() < log.end_offset() && log.fenced().is_none(),
+            State::Open(log) => log.acknowledged_offset() < log.end_offset() && log.fenced().is_none(),
             State::Closed(_) | State::Offline(_) => false,
         }
     }
@@ -206,7 +210,7 @@ impl Partition {
             }
             appended = append_fetched(&log, records, requested.leader_epoch, host().wall_ms());
         }
-        if log.durable_offset() < log.end_offset() {
+        if log.acknowledged_offset() < log.end_offset() {
             self.flush(&log);
         }
         self.apply_leader_offsets(&log, fetched);
@@ -232,13 +236,13 @@ impl Partition {
         }
     }
 
-    /// Waits until the log is open and everything appended is durable, or until that fails.
+    /// Waits until the log is open and everything appended may be acknowledged, or until that fails.
     pub(crate) async fn until_written(self: &Rc<Self>) -> Result<(), Error> {
         let log = match self.log() {
             Some(log) => log,
             None => self.opened().await?,
         };
-        log.durable(log.end_offset()).await?;
+        log.acknowledged(log.end_offset()).await?;
         self.advance_high_watermark();
         Ok(())
     }

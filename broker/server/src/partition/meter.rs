@@ -131,7 +131,7 @@ impl Partition {
         timed.retain_mut(|append| {
             let has_failed =
                 append.leader_epoch != self.leader_epoch.get() || append.next_offset > log.end_offset();
-            if has_failed || append.next_offset > log.durable_offset() {
+            if has_failed || append.next_offset > log.acknowledged_offset() {
                 return !has_failed;
             }
             if !append.is_durable {

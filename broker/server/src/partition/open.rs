@@ -149,6 +149,7 @@ impl Partition {
         self.report_when_fenced(log);
         self.lower_checkpoints(log.end_offset());
         self.apply_tiering(log);
+        self.update_write_cache(log);
     }
 
     /// Leaves the `Opening` state and runs the callbacks that waited for the log.
@@ -222,7 +223,8 @@ impl Partition {
     ) -> Result<bool, Error> {
         let (leftovers, dir) = (&log_dir.commit_logs.leftovers, log_dir.location.index);
         let losses = leftovers.replay(log, dir).await?;
-        let has_lost_records = recovery_report::report(log, &losses) || lacks_files;
+        let has_lost_cache = recovery_report::report_write_cache(log);
+        let has_lost_records = recovery_report::report(log, &losses) || has_lost_cache || lacks_files;
         if has_lost_records {
             log_dir.metrics.log_losses.add(1);
             // Order: raise the epoch before the lost offsets are reused, and before the lease and the

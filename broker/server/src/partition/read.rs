@@ -153,7 +153,7 @@ impl Partition {
     pub(crate) fn readable_end(&self, log: &Log, reader: Reader) -> i64 {
         match reader {
             // A fenced log has dropped its pending batches.
-            Reader::Follower if log.fenced().is_some() => log.durable_offset(),
+            Reader::Follower if log.fenced().is_some() => log.acknowledged_offset(),
             Reader::Follower => log.end_offset(),
             Reader::Consumer { committed: false } => self.high_watermark(log),
             Reader::Consumer { committed: true } => log.last_stable_offset(self.high_watermark(log)),

@@ -21,6 +21,15 @@ pub(crate) fn report_commit_log(directory: &Path, file: &EarlierFile) {
     }
 }
 
+/// Call after the replay. Returns whether the last run may have ended with records in the write cache.
+pub(crate) fn report_write_cache(log: &Log) -> bool {
+    let may_have_lost = log.write_cache().may_have_lost();
+    if may_have_lost {
+        tracing::error!(partition = %log.dir(), first_offset = log.end_offset(), "acknowledged records may be lost: the replica used write.caching and was not closed cleanly");
+    }
+    may_have_lost
+}
+
 /// Call after the commit logs were replayed into `log`. Returns whether records that a client may have read
 /// are lost.
 pub(crate) fn report(log: &Log, losses: &[Loss]) -> bool {

@@ -1,5 +1,5 @@
 //! A partition's replication state: its role as leader or follower, its ISR and its high watermark. A
-//! partition with a single replica needs none of this; its high watermark is its durable offset.
+//! partition with a single replica needs none of this; its high watermark is its acknowledged offset.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -98,6 +98,7 @@ impl Partition {
         }
         assert_eq!(self.is_leader(), is_leader, "the role of {} does not match the metadata", self.dir);
         self.configure_log();
+        self.log().inspect(|log| self.update_write_cache(log));
         if let Some(log) = self.log().filter(|_| is_leader && is_new_epoch) {
             // Kafka: a leader epoch starts with the leadership, not with its first batch.
             log.assign_epoch(metadata.leader_epoch);
@@ -153,8 +154,8 @@ impl Partition {
             (true, None) => Role::Leader(None),
             (true, Some(log)) => Role::Leader(Some(self.leadership(log, metadata, metadata.leader))),
         };
-        // Until now this was the only replica, so everything durable was committed.
-        let high_watermark = log.map_or(0, |log| log.durable_offset());
+        // Until now this was the only replica, so everything acknowledged was committed.
+        let high_watermark = log.map_or(0, |log| log.acknowledged_offset());
         *self.replica.borrow_mut() = Some(Rc::new(ReplicationState {
             role: RefCell::new(role),
             high_watermark: Cell::new(high_watermark),
@@ -180,7 +181,7 @@ impl Partition {
         self.configure_log();
         let checkpointed = self.log_dir().checkpoints.get(self.id()).high_watermark.unwrap_or(0);
         let known = replica.high_watermark.get().max(checkpointed);
-        replica.high_watermark.set(known.clamp(log.local_start_offset(), log.durable_offset()));
+        replica.high_watermark.set(known.clamp(log.local_start_offset(), log.acknowledged_offset()));
         let has_started = !matches!(&*replica.role.borrow(), Role::Leader(None));
         if !has_started {
             self.start_leadership(log);
@@ -203,11 +204,17 @@ impl Partition {
     /// The offset below which the entire ISR has the records, and up to which consumers may read.
     pub(crate) fn high_watermark(&self, log: &Log) -> i64 {
         match &*self.replica.borrow() {
-            None => log.durable_offset(),
+            None => log.acknowledged_offset(),
             Some(replica) => {
-                replica.high_watermark.get().max(log.local_start_offset()).min(log.durable_offset())
+                replica.high_watermark.get().max(log.local_start_offset()).min(log.acknowledged_offset())
             }
         }
+    }
+
+    /// The part of the high watermark that survives a crash of this broker. Whatever stores an offset, or
+    /// deletes records, must stay below it.
+    pub(crate) fn durable_high_watermark(&self, log: &Log) -> i64 {
+        self.high_watermark(log).min(log.durable_offset())
     }
 
     /// The lowest log start offset among the replicas on unfenced brokers.
@@ -232,7 +239,7 @@ impl Partition {
     pub(crate) fn has_caught_up(&self) -> bool {
         let (Some(replica), Some(log)) = (self.replica.borrow().clone(), self.log()) else { return false };
         let role = replica.role.borrow();
-        matches!(&*role, Role::Follower { leader_high_watermark } if (0..=log.durable_offset()).contains(leader_high_watermark))
+        matches!(&*role, Role::Follower { leader_high_watermark } if (0..=log.acknowledged_offset()).contains(leader_high_watermark))
     }
 
     /// Starts a repair if a read error shows corruption or a lost file.
@@ -345,8 +352,8 @@ impl Partition {
             }
             Some(_) => Box::pin(std::future::ready(Ok(()))),
             None => {
-                let durable = log.durable(next_offset);
-                Box::pin(async move { durable.await.map_err(|error| error_code(&error)) })
+                let stored = log.acknowledged(next_offset);
+                Box::pin(async move { stored.await.map_err(|error| error_code(&error)) })
             }
         }
     }
@@ -379,7 +386,7 @@ impl Partition {
     /// Recomputes the high watermark after followers or the local log have progressed.
     pub(crate) fn advance_high_watermark(&self) {
         let Some(log) = self.log() else { return };
-        let end = log.durable_offset();
+        let end = log.acknowledged_offset();
         // Update the log even without replication, or its state of completed transactions would grow until
         // the next read.
         let Some(replica) = self.replica.borrow().clone() else {
@@ -397,11 +404,11 @@ impl Partition {
             Role::Leader(None) => before,
             Role::Follower { leader_high_watermark } => (*leader_high_watermark).min(end).max(before),
         };
-        // Invariant: consumers see only what is durable here, however far ahead followers are.
+        // Invariant: consumers see only what is acknowledged here, however far ahead followers are.
         assert!(now >= before, "the high watermark of {} fell from {before} to {now}", self.dir);
         assert!(
             now <= end || self.check_leader().is_err(),
-            "the high watermark of {} is {now}, above the durable offset {end}",
+            "the high watermark of {} is {now}, above the acknowledged offset {end}",
             self.dir
         );
         replica.high_watermark.set(now);
@@ -457,7 +464,7 @@ impl Partition {
                 return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
             };
             // Kafka: a broker that is not a replica gets UNKNOWN_LEADER_EPOCH.
-            if !leadership.fetched(fetched, log.durable_offset(), now_ms()) {
+            if !leadership.fetched(fetched, log.acknowledged_offset(), now_ms()) {
                 return Err(ErrorCode::UNKNOWN_LEADER_EPOCH);
             }
             // A follower whose disk is full joins only if it has nothing left to write.
@@ -513,14 +520,14 @@ impl Partition {
         self.notify_offsets();
         let mut role = replica.role.borrow_mut();
         let Role::Leader(Some(leadership)) = &mut *role else { return None };
-        leadership.shrink(log.durable_offset(), self.limits_of(&replica), now_ms())
+        leadership.shrink(log.acknowledged_offset(), self.limits_of(&replica), now_ms())
     }
 
     /// Whether time alone changes nothing: no ISR member can start to lag, the high watermark waits for
     /// nobody, and a follower has no log start offset left to save and report.
     pub(crate) fn is_replication_idle(&self) -> bool {
         let (Some(replica), Some(log)) = (self.replica.borrow().clone(), self.log()) else { return true };
-        let end = log.durable_offset();
+        let end = log.acknowledged_offset();
         match &*replica.role.borrow() {
             Role::Leader(Some(leadership)) => {
                 let has_all =

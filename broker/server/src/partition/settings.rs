@@ -4,10 +4,11 @@ use cluster::controller::is_internal_topic;
 use cluster::metadata::{CompressionType, Image, ResourceKind, TimestampType, TopicConfig};
 use cluster::share_state::SHARE_STATE_TOPIC;
 use cluster::tiering_settings::TieringSettings;
+use cluster::write_caching;
 use config::Config;
 use protocol::records::compression::Codec;
 use protocol::records::produced::Rules;
-use storage::log::{Durability, LogConfig};
+use storage::log::{CacheLimits, Durability, LogConfig};
 use storage::retention::Limits;
 use tiering::metadata::METADATA_TOPIC;
 
@@ -33,6 +34,8 @@ pub(crate) struct TopicSettings {
     /// The rules by which produced batches are validated.
     pub(crate) rules: Rules,
     pub(super) validation: Option<TopicValidation>,
+    /// Set if records are acknowledged before their fsync.
+    pub(super) write_cache: Option<CacheLimits>,
 }
 
 impl TopicSettings {
@@ -63,8 +66,10 @@ impl TopicSettings {
             (config.cleanup_delete, config.cleanup_compact) = (false, false);
         }
         let rules = rules(&config);
-        let validation =
-            image.configs.of(ResourceKind::Topic, topic).and_then(|own| TopicValidation::of(topic, own));
+        let own = image.configs.of(ResourceKind::Topic, topic);
+        let validation = own.and_then(|own| TopicValidation::of(topic, own));
+        let write_cache =
+            cache_limits(&config).filter(|_| own.is_some_and(|own| write_caching::is_enabled(topic, own)));
         Self {
             config,
             tiering,
@@ -74,6 +79,7 @@ impl TopicSettings {
             allows_follower_fetch,
             rules,
             validation,
+            write_cache,
         }
     }
 
@@ -129,6 +135,14 @@ impl TopicSettings {
             bytes: u64::try_from(self.config.retention_bytes).ok(),
         }
     }
+}
+
+/// `None` if the topic requires an fsync of every record.
+fn cache_limits(config: &TopicConfig) -> Option<CacheLimits> {
+    let age_ns = config.flush_ms.clamp(0, write_caching::AGE_MS_MAX).unsigned_abs() * 1_000_000;
+    // Kafka: the record that reaches `flush.messages` waits for the fsync.
+    let records = config.flush_messages - 1;
+    (age_ns > 0 && records > 0).then_some(CacheLimits { age_ns, bytes: write_caching::BYTES_MAX, records })
 }
 
 fn rules(config: &TopicConfig) -> Rules {

@@ -123,6 +123,8 @@ struct Offsets {
     /// Log start offset, high watermark and last stable offset: reported to every reader.
     reported: [i64; 3],
     follower_end: i64,
+    /// Share groups do not read from the write cache.
+    share_end: i64,
 }
 
 impl Partition {
@@ -163,7 +165,7 @@ impl Partition {
         let Some(now) = self.offsets() else { return };
         let before = self.subscribers.offsets.replace(now);
         if before != now {
-            self.notify(before.reported != now.reported);
+            self.notify(before.reported != now.reported || before.share_end != now.share_end);
         }
     }
 
@@ -184,6 +186,7 @@ impl Partition {
         let high_watermark = self.high_watermark(&log);
         Some(Offsets {
             reported: [log.start_offset(), high_watermark, log.last_stable_offset(high_watermark)],
+            share_end: high_watermark.min(log.durable_offset()),
             follower_end: self.readable_end(&log, Reader::Follower),
         })
     }

@@ -43,7 +43,7 @@ pub(super) struct Layout<'a> {
     dir_ids: Vec<Uuid>,
     /// The indexes of the data directories that have a partition, each with the topic's name.
     stored: BTreeMap<PartitionId, Vec<(usize, String)>>,
-    /// Partitions that hold a lease on a commit log.
+    /// Partitions that hold a lease on a commit log, or may have lost a write cache.
     leased: BTreeSet<PartitionId>,
     /// Partitions with a `-future` directory.
     moving: BTreeSet<PartitionId>,
@@ -65,7 +65,9 @@ impl<'a> Layout<'a> {
             if let Some(topic) = topic_id(disk, &name).await {
                 let id = PartitionId { topic, index: directory.partition };
                 self.stored.entry(id).or_default().push((dir, directory.topic));
-                if !LeaseFiles::is_durably_released(disk, &name).await? {
+                if !LeaseFiles::is_durably_released(disk, &name).await?
+                    || LeaseFiles::read(disk, &name).await?.has_cache_marker()
+                {
                     self.leased.insert(id);
                 }
             } else if may_hold_segments(disk, &name).await {
@@ -128,6 +130,10 @@ impl<'a> Layout<'a> {
             false => self.dir_ids.iter().position(|id| denotes(assigned, *id)).ok_or(NOT_ALL_DIRS)?,
         };
         Ok(Some((dir, topic.name.to_string())))
+    }
+
+    pub(super) fn has_other_brokers(&self) -> bool {
+        self.metadata.is_some_and(|metadata| metadata.image.brokers.len() > 1)
     }
 
     /// Whether the log has a directory.

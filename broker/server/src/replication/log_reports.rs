@@ -81,9 +81,13 @@ impl LogReporter {
         if partition.history.is_awaiting_repair() || partition.history.is_truncating() {
             return None;
         }
-        let (end_offset, high_watermark) = (log.durable_offset(), partition.high_watermark(&log));
+        let (end_offset, high_watermark) = (log.acknowledged_offset(), partition.high_watermark(&log));
         let epoch_before =
             |offset: i64| log.epoch_at(offset - 1).filter(|_| offset > log.start_offset()).unwrap_or(-1);
+        let integrity = match self.integrity[partition.log_dir().location.index] {
+            Integrity::Intact if log.write_cache().may_have_lost() => Integrity::Cached,
+            of_directory => of_directory,
+        };
         Some(ReportedLog {
             topic_id: id.topic,
             partition: id.index,
@@ -93,7 +97,7 @@ impl LogReporter {
             last_epoch: epoch_before(end_offset),
             high_watermark,
             committed_epoch: epoch_before(high_watermark),
-            integrity: self.integrity[partition.log_dir().location.index] as i8,
+            integrity: integrity as i8,
         })
     }
 }

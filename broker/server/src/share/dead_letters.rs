@@ -230,7 +230,7 @@ impl DeadLetterWriter {
             |error: &dyn Display| Failure::Transient(format!("the records cannot be read: {error}"));
         let partition = self.source(key)?;
         let log = partition.opened().await.map_err(|error| unreadable(&error))?;
-        let (start, end) = (log.start_offset(), log.durable_offset());
+        let (start, end) = (log.start_offset(), log.acknowledged_offset());
         if offset.max(start) >= end {
             return Ok((start, Vec::new()));
         }

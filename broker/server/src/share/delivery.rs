@@ -239,6 +239,8 @@ impl Delivery {
     fn backlog(&self, log: &Log) -> Range<i64> {
         let end =
             self.partition.readable_end(log, Reader::Consumer { committed: self.config().is_read_committed });
+        // The group would skip the records that get the offsets of a lost write cache.
+        let end = end.min(log.durable_offset());
         let next = self.with_state(|state, config| state.next_read(1, config)).flatten();
         next.map_or(end, |next| next.start)..end
     }

@@ -227,7 +227,12 @@ impl LocalRetention {
     }
 
     fn copied_offset(&self, id: PartitionId, partition: &Partition, log: &Log) -> i64 {
-        self.copied_end(id, log.local_start_offset(), partition.high_watermark(log), &log.leader_epochs())
+        self.copied_end(
+            id,
+            log.local_start_offset(),
+            partition.durable_high_watermark(log),
+            &log.leader_epochs(),
+        )
     }
 
     /// How far the records from `start_offset` on may be deleted. A copy that reaches beyond the replica's

@@ -53,12 +53,12 @@ impl Replication {
             let is_due = follower.is_due(now_ns)
                 && !self.throttles.is_throttled(ThrottleSide::Follower, id, self.context.config.node_id);
             let position = is_due.then(|| partition.start_fetch()).flatten();
-            // Invariant: the leader takes the fetch offset as proof that all below it is durable here.
-            let is_durable =
-                |it: FetchPosition| partition.log().is_some_and(|log| it.offset <= log.durable_offset());
+            // Invariant: the leader takes the fetch offset as proof that all below it is durable or cached.
+            let is_stored =
+                |it: FetchPosition| partition.log().is_some_and(|log| it.offset <= log.acknowledged_offset());
             assert!(
-                position.is_none_or(is_durable),
-                "the fetch offset of {} is not durable",
+                position.is_none_or(is_stored),
+                "the fetch offset of {} is neither durable nor cached",
                 partition.dir()
             );
             session.update(id, position);

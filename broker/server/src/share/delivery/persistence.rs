@@ -207,7 +207,7 @@ impl Delivery {
 
     /// Applies `share.auto.offset.reset`.
     async fn reset_offset(&self, log: &Rc<Log>) -> Result<i64, Failure> {
-        let end = self.partition.high_watermark(log);
+        let end = self.partition.durable_high_watermark(log);
         match self.config().offset_reset {
             OffsetReset::Earliest => Ok(log.start_offset()),
             _ if !self.partition.is_high_watermark_current(log) => {
