@@ -9,13 +9,14 @@ use simulator::performance::sweep;
 use simulator::{quorum, recovery, single_broker, three_brokers};
 
 const USAGE: &str =
-    "usage: simulator single[-queue|-tier]|three[-queue|-tier]|[tier-]mistakes|recovery|sharing|quorum COUNT [FIRST_SEED]
+    "usage: simulator single[-queue|-tier]|three[-queue|-tier]|[tier-]mistakes|recovery|sharing|caching|quorum COUNT [FIRST_SEED]
   cargo run -p simulator -- single 1000     # a thousand runs of a single broker
   cargo run -p simulator -- three-queue 50  # three brokers, with a share group among the clients
   cargo run -p simulator -- three-tier 50   # three brokers, with tiered topics and a faulty object store
   cargo run -p simulator -- mistakes 200    # three brokers, and an operator who formats or restores wrongly
   cargo run -p simulator -- recovery 1000   # restarts of one broker, with failing disks and corrupted files
   cargo run -p simulator -- sharing 1000    # cores that share a commit log, with crashes and core moves
+  cargo run -p simulator -- caching 200     # topics with and without write.caching, on one node and on three
   cargo run -p simulator -- quorum 100000   # the KRaft state machine alone, and what the runs reached
   cargo run -p simulator -- three 1 17      # seed 17 with three brokers, with a trace
 usage: simulator scaling                    # predicts throughput and latency by cores; writes SVG
@@ -58,6 +59,7 @@ fn run_seeds(arguments: &[String]) -> ExitCode {
         Some("mistakes") => &mut |seed, is_traced| _ = three_brokers::mistakes::run(seed, is_traced),
         Some("recovery") => &mut |seed, is_traced| _ = recovery::run(seed, is_traced),
         Some("sharing") => &mut |seed, is_traced| _ = recovery::sharing::run(seed, is_traced),
+        Some("caching") => &mut |seed, is_traced| _ = three_brokers::write_caching::run(seed, is_traced),
         Some("quorum") => {
             &mut |seed, is_traced| coverage.get_or_insert_default().add(&quorum::explore(seed, is_traced))
         }

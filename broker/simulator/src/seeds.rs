@@ -21,6 +21,7 @@ const MISTAKES_SEEDS: u64 = 32;
 const TIER_MISTAKES_SEEDS: u64 = 60;
 const RECOVERY_SEEDS: u64 = 150;
 const SHARING_SEEDS: u64 = 30;
+const CACHING_SEEDS: u64 = 12;
 const QUORUM_SEEDS: u64 = 200;
 
 fn number(variable: &str) -> Option<u64> {
@@ -136,6 +137,11 @@ fn recovery_seeds_are_deterministic_and_reach_replay_and_corruption() {
 #[test]
 fn shared_commit_logs_keep_what_was_acknowledged() {
     (0..2).for_each(|half| run_seeds(recovery::sharing::run, SHARING_SEEDS, half));
+}
+
+#[test]
+fn write_caching_loses_no_more_than_its_limits() {
+    (0..2).for_each(|half| run_seeds(three_brokers::write_caching::run, CACHING_SEEDS, half));
 }
 
 #[test]

@@ -6,6 +6,7 @@ mod liveness;
 pub mod mistakes;
 mod operations;
 pub mod tier_mistakes;
+pub mod write_caching;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -1,0 +1,89 @@
+//! What write caching saves, and how it changes elections.
+
+use cluster::metadata::NO_LEADER;
+use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
+
+use super::*;
+
+/// Both kinds of topic, each with some durable records.
+fn warm_cluster(brokers: i32) -> Run {
+    let run = start_cluster(World::new(1, false), brokers);
+    for (name, value) in [(TOPIC, "false"), (CACHED, "true")] {
+        create(&run, name, 1, &[(CACHING.0, value), ("min.insync.replicas", "3")]);
+        for _ in 0..5 {
+            produce(&run, name, 1);
+            run.world.run_for(Duration::from_millis(300));
+        }
+    }
+    run
+}
+
+/// Sends records one at a time, and returns how many were acknowledged.
+fn produce(run: &Run, name: &'static str, count: usize) -> usize {
+    let mut client = LeaderClient::new(run.clients.brokers.clone(), name);
+    run.clients.wait_for(name, async move {
+        let mut acknowledged = 0;
+        while acknowledged < count && client.produce(&[(None, None)], ACKS_ALL).await.is_some() {
+            acknowledged += 1;
+        }
+        acknowledged
+    })
+}
+
+fn markers(run: &Run) -> usize {
+    run.nodes.iter().filter(|node| node.disk.contents("cached-0/millstream-write-caching").is_some()).count()
+}
+
+#[test]
+fn records_share_their_writes_and_need_no_disk_until_one_is_overdue() {
+    for brokers in [1, 3] {
+        let run = warm_cluster(brokers);
+        run.nodes.iter().for_each(|node| node.disk.reset_counters());
+        let started_ns = run.world.now_ns();
+        assert_eq!(produce(&run, CACHED, 100), 100);
+        let flushes_max = (run.world.now_ns() - started_ns) / 25_000_000 + 1;
+        run.world.run_for(Duration::from_millis(100));
+        for writes in run.nodes.iter().map(|node| node.disk.counters().durable_writes) {
+            assert!((1..=flushes_max.min(50)).contains(&writes), "{writes} writes, {flushes_max} expected");
+        }
+        run.nodes.iter().for_each(|node| node.hang_disk(0, Hang::All));
+        assert_eq!(produce(&run, CACHED, 3), 3);
+        run.world.run_for(Duration::from_millis(100));
+        assert_eq!([produce(&run, CACHED, 1), produce(&run, TOPIC, 1)], [0, 0]);
+    }
+}
+
+#[test]
+fn crashed_replicas_count_as_incomplete_until_they_are_in_sync_again() {
+    let mut run = warm_cluster(3);
+    let have_leaders = |run: &Run| {
+        run.world.run_for(Duration::from_secs(20));
+        [TOPIC, CACHED].map(|name| run.metadata().first_partition(name).unwrap().leader != NO_LEADER)
+    };
+    run.nodes.iter_mut().for_each(|node| node.crash(Crash::PowerLoss));
+    (0..2).for_each(|at| run.start(at));
+    assert_eq!(have_leaders(&run), [true, false]);
+    set_caching(&run, "false");
+    run.nodes[..2].iter_mut().for_each(|node| assert!(node.stop(TIMEOUT)));
+    (0..2).for_each(|at| run.start(at));
+    assert_eq!((have_leaders(&run), markers(&run)), ([true, false], 3));
+    run.start(2);
+    assert_eq!((have_leaders(&run), markers(&run)), ([true, true], 0));
+}
+
+#[test]
+fn cached_records_can_be_deleted() {
+    for brokers in [1, 3] {
+        let run = warm_cluster(brokers);
+        let mut client = LeaderClient::new(run.clients.brokers.clone(), CACHED);
+        run.clients.wait_for("DeleteRecords", async move {
+            let offset = client.produce(&[(None, None)], ACKS_ALL).await.unwrap() + 1;
+            let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset }];
+            let topics = vec![DeleteRecordsTopic { name: CACHED.to_owned(), partitions }];
+            let error = |it: &DeleteRecordsResponse| it.topics[0].partitions[0].error_code;
+            let response = client.send(2, &DeleteRecordsRequest { topics, timeout_ms: 2500 }, error).await;
+            assert_eq!(response.unwrap().topics[0].partitions[0].low_watermark, offset);
+        });
+    }
+}
