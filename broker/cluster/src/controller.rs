@@ -79,7 +79,7 @@ pub use unfence_broker::UnfenceBroker;
 pub use update_features::UpdateFeatures;
 
 /// The state machine that owns a cluster's metadata.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Controller {
     settings: Settings,
     image: Image,

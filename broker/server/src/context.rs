@@ -36,6 +36,8 @@ pub(crate) struct CoreContext {
     /// The metadata image, which all cores share. `shard/publisher.rs` replaces it.
     pub(crate) image: CurrentImage,
     pub(crate) metadata_cache: MetadataResponseCache,
+    /// Held while a large response is built.
+    pub(crate) large_response_lock: Mutex<()>,
     /// Core 0 only: held while the cores apply metadata, and while a partition changes its core.
     pub(crate) metadata_lock: Mutex<()>,
     /// The level of the `kraft.version` feature; 0 with a static quorum.
@@ -63,6 +65,7 @@ impl CoreContext {
             live: Cell::new(config.dynamic),
             image: Rc::new(RefCell::new(Arc::new(Image::new(cluster_id)))),
             metadata_cache: MetadataResponseCache::default(),
+            large_response_lock: Mutex::default(),
             metadata_lock: Mutex::default(),
             kraft_version: Cell::new(0),
             is_single_node: Cell::new(config.may_be_single_node()),

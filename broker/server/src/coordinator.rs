@@ -8,6 +8,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use reactor::budget;
 use reactor::host;
 
 use cluster::controller::is_internal_topic;
@@ -27,6 +28,7 @@ use crate::auto_creation::AutoCreation;
 use crate::broker_connections::BrokerConnections;
 use crate::context::CoreContext;
 use crate::metrics::coordinators::UnloadedTallies;
+use crate::pacer::Pacer;
 use crate::partition::partitions::Partitions;
 use crate::placement::PartitionId;
 
@@ -60,6 +62,8 @@ pub(crate) struct Coordinators {
     pub(crate) share_state: Rc<ShareStateClient>,
     pub(crate) txn_watches: TxnEndWatches,
     pub(crate) lag: LagTracker,
+    /// Paces the requests and responses of groups that rebalance.
+    pub(crate) rebalance_pacer: Rc<Pacer>,
     marker_health: MarkerHealth,
     /// Partitions of `__transaction_state` on other brokers whose last response was slow, because they wait
     /// for their replicas.
@@ -155,6 +159,7 @@ impl Coordinators {
             )),
             txn_watches: TxnEndWatches::default(),
             lag: LagTracker::new(context.clone(), partitions.clone(), brokers.clone()),
+            rebalance_pacer: Rc::default(),
             marker_health: MarkerHealth::default(),
             slow_txn_coordinators: RefCell::default(),
             context,
@@ -201,9 +206,13 @@ impl Coordinators {
         Box::pin(async move {
             let pending = mailbox.on_every_core(move |coordinators: &Rc<Self>| {
                 let own = coordinators.own_coordinators::<C::Machine>();
-                let pending: Vec<_> =
-                    own.iter().map(|it| it.submit(command.clone().into_builder())).collect();
+                let command = command.clone();
                 Box::pin(async move {
+                    let mut pending = Vec::with_capacity(own.len());
+                    for coordinator in own {
+                        pending.push(coordinator.submit(command.clone().into_builder()));
+                        budget::yield_if_spent().await;
+                    }
                     let mut responses = Vec::with_capacity(pending.len());
                     for response in pending {
                         responses.push(response.await);

@@ -20,6 +20,7 @@ mod maintenance;
 pub mod metadata;
 pub mod metrics;
 mod net;
+mod pacer;
 mod partition;
 mod placement;
 mod produce;
@@ -41,6 +42,7 @@ mod telemetry;
 pub mod tier;
 mod topic_client;
 mod vec_pool;
+mod workload;
 
 pub use auth::tls_keys::ssl_settings;
 pub use error::ServerError;

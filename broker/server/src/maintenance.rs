@@ -11,6 +11,7 @@ use tokio::sync::Mutex;
 
 use crate::context::CoreContext;
 use crate::metadata::ControllerClient;
+use crate::partition::Partition;
 use crate::partition::partitions::Partitions;
 
 pub(crate) mod catalogues;
@@ -85,12 +86,13 @@ impl Maintenance {
     }
 
     /// Retries failed writes of the logs' auxiliary files.
-    pub(crate) fn retry_maintenance(&self) {
-        for partition in self.partitions.created().values() {
+    pub(crate) async fn retry_maintenance(&self) {
+        let mut retry = |partition: &Rc<Partition>| {
             if let Some(log) = partition.log() {
                 log.retry_maintenance();
                 partition.maintain(&log);
             }
-        }
+        };
+        self.partitions.scan(&mut retry).await;
     }
 }

@@ -21,6 +21,7 @@ mod active;
 mod balancer;
 pub(crate) mod client;
 pub(crate) mod command;
+pub(crate) mod cost;
 mod duties;
 pub(crate) mod feed;
 mod last_committed;
@@ -59,7 +60,7 @@ pub const METADATA_NAME: &str = "__cluster_metadata";
 /// Committed metadata records, each with its offset.
 #[derive(Clone)]
 pub(crate) struct CommittedRecords {
-    pub(crate) records: Arc<[(i64, MetadataRecord)]>,
+    pub(crate) records: Arc<Vec<(i64, MetadataRecord)>>,
     /// The level of `kraft.version`, the only feature that no metadata record carries.
     pub(crate) kraft_version: i16,
 }

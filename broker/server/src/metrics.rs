@@ -177,9 +177,13 @@ impl Metrics {
 
     /// Counts an error code in a response, unless it is NONE.
     pub(crate) fn count_error(&self, api: ApiKey, error: ErrorCode) {
+        self.count_errors(api, error, 1);
+    }
+
+    pub(crate) fn count_errors(&self, api: ApiKey, error: ErrorCode, count: u64) {
         if error.is_err() {
             let mut apis = self.apis.borrow_mut();
-            *apis.entry(api as i16).or_default().errors.entry(error.name()).or_default() += 1;
+            *apis.entry(api as i16).or_default().errors.entry(error.name()).or_default() += count;
         }
     }
 

@@ -14,6 +14,7 @@ use storage::log::LogIdentity;
 pub(crate) mod balancer;
 pub(crate) mod planner;
 
+use crate::workload::ENTRIES_PER_CHECK;
 use planner::Assignments;
 
 /// Identifies a partition by its topic's id, which unlike the name is never reused.
@@ -76,8 +77,11 @@ impl Placement {
     /// Switches to new assignments, in which the replicas `added` have got their cores.
     pub(crate) fn assign(&self, assignments: Arc<Assignments>, added: &[(PartitionId, usize)]) {
         self.assignments.replace(assignments);
-        for (id, _) in added.iter().filter(|(_, core)| *core == self.core) {
-            self.assigned.borrow_mut().entry(id.topic).or_default().push(id.index);
+        for of_topic in added.chunk_by(|(a, _), (b, _)| a.topic == b.topic) {
+            let mut own = of_topic.iter().filter(|(_, core)| *core == self.core).peekable();
+            if let Some(topic) = own.peek().map(|(id, _)| id.topic) {
+                self.assigned.borrow_mut().entry(topic).or_default().extend(own.map(|(id, _)| id.index));
+            }
         }
     }
 
@@ -86,16 +90,23 @@ impl Placement {
         self.assigned.take();
     }
 
-    /// This core's partitions, by topic. Some may have been reassigned to other brokers.
-    pub(crate) fn owned(&self) -> BTreeMap<Uuid, Vec<i32>> {
-        let (mut owned, overrides) = (self.assigned.borrow().clone(), self.overrides.borrow());
-        let gained = overrides.keys().filter(|id| self.owner(**id) == self.core);
-        let gained: BTreeSet<&PartitionId> = gained.collect();
-        for (topic, indexes) in owned.iter_mut().filter(|_| !overrides.is_empty()) {
-            indexes.retain(|index| !overrides.contains_key(&PartitionId { topic: *topic, index: *index }));
-        }
-        gained.into_iter().for_each(|id| owned.entry(id.topic).or_default().push(id.index));
-        owned
+    /// This core's partitions, in small chunks of one topic. Some may have been reassigned to other brokers.
+    /// The iterator may be kept across an await, but does not follow the moves made meanwhile.
+    pub(crate) fn owned(&self) -> impl Iterator<Item = (Uuid, Vec<i32>)> {
+        let overridden: BTreeSet<PartitionId> = self.overrides.borrow().keys().copied().collect();
+        let gained: Vec<_> = overridden.iter().copied().filter(|id| self.owner(*id) == self.core).collect();
+        let (mut current, mut visited) = (Uuid::ZERO, 0);
+        let assigned = std::iter::from_fn(move || {
+            let assigned = self.assigned.borrow();
+            let (topic, at, chunk) = assigned.range(current..).find_map(|(topic, indexes)| {
+                let at = if *topic == current { visited } else { 0 };
+                Some((*topic, at, indexes.chunks(ENTRIES_PER_CHECK).nth(at)?))
+            })?;
+            (current, visited) = (topic, at + 1);
+            let stays = |&index: &i32| !overridden.contains(&PartitionId { topic, index });
+            Some((topic, chunk.iter().copied().filter(stays).collect()))
+        });
+        assigned.chain(gained.into_iter().map(|id| (id.topic, vec![id.index])))
     }
 
     pub(crate) fn owner(&self, id: PartitionId) -> usize {

@@ -27,6 +27,7 @@ pub(crate) fn promise<T>() -> (Promise<T>, Promised<T>) {
 }
 
 /// Spawns `work` as its own task, so that it runs whether or not the result is being awaited.
+#[track_caller]
 pub(crate) fn spawn_task<T: 'static>(work: impl Future<Output = T> + 'static) -> Promised<T> {
     let (promise, promised) = promise();
     host().spawn(Class::Append, Box::pin(async move { promise.fulfil(work.await) }));

@@ -14,10 +14,12 @@ use reactor::host;
 use storage::disk::LocalFuture;
 
 use crate::connections::Caller;
+use crate::context::metadata_cache::EncodedBody;
 use crate::metrics::Metrics;
 
 pub(crate) mod forward;
 pub(crate) mod group;
+pub(crate) mod large;
 pub(crate) mod offset_commit;
 pub(crate) mod quorum;
 pub(crate) mod records;
@@ -157,13 +159,13 @@ impl Header {
         encoded.map_or_else(|error| self.encoding_failed(&error), Reply::Now)
     }
 
-    /// Replies with an already encoded body, which may be shared with other responses. The caller counts the
-    /// errors.
-    pub(crate) fn reply_shared(&self, body: Result<Bytes, EncodeError>) -> Reply {
-        let body = match body {
-            Ok(body) => body,
+    /// Replies with an already encoded body, which may be shared with other responses.
+    pub(crate) fn reply_encoded(&self, encoded: Result<EncodedBody, EncodeError>) -> Reply {
+        let EncodedBody { body, errors } = match encoded {
+            Ok(encoded) => encoded,
             Err(error) => return self.encoding_failed(&error),
         };
+        errors.iter().for_each(|(error, count)| self.metrics.count_errors(self.key, *error, *count));
         let mut writer = Writer::with_capacity(16);
         writer.i32(0);
         self.write(&mut writer);

@@ -199,6 +199,11 @@ impl Node {
         self.disk.paths().iter().filter_map(parse).collect()
     }
 
+    #[cfg(test)]
+    pub(crate) fn process(&self) -> &Process {
+        &self.running.as_ref().expect("the broker runs").0
+    }
+
     /// How many tasks and timers the broker has started.
     #[cfg(test)]
     pub(crate) fn tasks_and_timers(&self) -> u64 {

@@ -14,6 +14,8 @@ use reactor::{Conn, Host, Job, Listener, Load, Socket, Stream};
 use server::simulated::Here;
 use storage::disk::memory::{Executor, Random, pause};
 use storage::disk::{Class, Disk, LocalFuture};
+#[cfg(test)]
+use test_support::allocations::HeapTraffic;
 
 use crate::connection::{self, SimulatedConn, SimulatedListener};
 use crate::network::Teardown;
@@ -38,6 +40,12 @@ pub(crate) struct Process {
     has_exited: Cell<bool>,
     /// The number of tasks and timers that the process has started.
     pub(crate) tasks_and_timers: Cell<u64>,
+    /// A step takes no virtual time while it runs, so its budget is spent after this many checks.
+    budget_checks: Cell<u32>,
+    checks_left: Cell<u32>,
+    /// The most that one job or poll has done.
+    #[cfg(test)]
+    largest_step: Cell<HeapTraffic>,
 }
 
 struct Core {
@@ -75,10 +83,11 @@ impl Process {
             disks: RefCell::new(disks.to_vec()),
         };
         let all = (0..cores).map(|_| core()).collect();
+        let number = random.any();
         let process = Rc::new(Self {
             name: Rc::from(name),
             address,
-            number: random.any(),
+            number,
             world: world.clone(),
             cores: all,
             random: RefCell::new(random),
@@ -88,6 +97,10 @@ impl Process {
             returned: Cell::new(0),
             has_exited: Cell::new(false),
             tasks_and_timers: Cell::new(0),
+            budget_checks: Cell::new(BUDGET_CHECKS[number as usize % BUDGET_CHECKS.len()]),
+            checks_left: Cell::new(0),
+            #[cfg(test)]
+            largest_step: Cell::default(),
         });
         world.network().set_power(address, true);
         world.add(process.clone());
@@ -142,6 +155,15 @@ impl Process {
         self.cores[core].is_stuck.set(is_stuck);
     }
 
+    /// Returns the most that one step does during `run`, with the smallest budget. Offloaded work is no step.
+    #[cfg(test)]
+    pub(crate) fn largest_step_of(&self, run: impl FnOnce()) -> HeapTraffic {
+        self.budget_checks.set(BUDGET_CHECKS[0]);
+        self.largest_step.take();
+        run();
+        self.largest_step.get()
+    }
+
     /// Runs one job, or polls one task.
     pub(crate) fn step(self: &Rc<Self>, core: usize) {
         let job = self.next_job(core);
@@ -149,6 +171,9 @@ impl Process {
             Some(job) => job(),
             None => _ = self.cores[core].executor.step(),
         };
+        #[cfg(test)]
+        let step = || self.largest_step.update(|it| it.max_with(step));
+        self.checks_left.set(self.budget_checks.get());
         if let Err(panic) = catch_unwind(AssertUnwindSafe(|| self.on(core, step))) {
             if !panic.is::<Exit>() {
                 resume_unwind(panic);
@@ -253,6 +278,11 @@ impl Host for CoreHost {
         Box::pin(pause(1))
     }
 
+    fn is_budget_spent(&self) -> bool {
+        let left = &self.process().checks_left;
+        left.replace(left.get().saturating_sub(1)) == 0
+    }
+
     fn send(&self, core: usize, job: Job) -> bool {
         let process = self.process();
         if process.is_dead.get() {
@@ -329,6 +359,7 @@ impl Host for CoreHost {
     }
 }
 
+const BUDGET_CHECKS: [u32; 4] = [1, 4, 32, 1000];
 const CONNECTIONS_MAX: usize = 1000;
 /// How long a helper thread may take for its work.
 const OFFLOADED_NS_MAX: u64 = 3_000_000;

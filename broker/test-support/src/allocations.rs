@@ -15,6 +15,7 @@ thread_local! {
     static HELD: Cell<isize> = const { Cell::new(0) };
     static PEAK: Cell<isize> = const { Cell::new(0) };
     static COUNT: Cell<usize> = const { Cell::new(0) };
+    static TRAFFIC: Cell<HeapTraffic> = const { Cell::new(HeapTraffic { operations: 0, allocated_bytes: 0 }) };
 }
 
 fn account(bytes: isize) {
@@ -22,6 +23,11 @@ fn account(bytes: isize) {
     let _ = HELD.try_with(|held| {
         held.set(held.get() + bytes);
         PEAK.with(|peak| peak.set(peak.get().max(held.get())));
+        let HeapTraffic { operations, allocated_bytes } = TRAFFIC.get();
+        TRAFFIC.set(HeapTraffic {
+            operations: operations + 1,
+            allocated_bytes: allocated_bytes + bytes.max(0) as usize,
+        });
         if bytes > 0 {
             COUNT.with(|count| count.set(count.get() + 1));
             ALL_THREADS_COUNT.fetch_add(1, Ordering::Relaxed);
@@ -64,4 +70,25 @@ pub fn allocations_of_others(work: impl FnOnce()) -> usize {
     let before = ALL_THREADS_COUNT.load(Ordering::Relaxed);
     let ((), own) = cost_of(work);
     ALL_THREADS_COUNT.load(Ordering::Relaxed) - before - own.allocations
+}
+
+/// A measure of work that is the same in every run.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct HeapTraffic {
+    /// Allocations and frees.
+    pub operations: usize,
+    pub allocated_bytes: usize,
+}
+
+impl HeapTraffic {
+    /// Runs `work`, and raises each field to what it has caused on this thread.
+    pub fn max_with(self, work: impl FnOnce()) -> Self {
+        TRAFFIC.take();
+        work();
+        let Self { operations, allocated_bytes } = TRAFFIC.get();
+        Self {
+            operations: self.operations.max(operations),
+            allocated_bytes: self.allocated_bytes.max(allocated_bytes),
+        }
+    }
 }

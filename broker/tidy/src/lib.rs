@@ -41,7 +41,7 @@ const LAYERS: &[&[&str]] = &[
     &["partition"],
     &["context"],
     &["flight_recorder", "mailbox"],
-    &["loggers", "metrics", "placement", "promise", "retries", "vec_pool"],
+    &["loggers", "metrics", "pacer", "placement", "promise", "retries", "vec_pool", "workload"],
 ];
 
 /// The workspace's crates: directory, package, and the workspace crates that it may depend on.

@@ -271,9 +271,13 @@ impl ClassicGroup {
     /// Restarts the member's session timeout.
     fn renew_session(&mut self, id: &str, ctx: &mut DecisionContext<'_>) {
         if let Some(member) = self.members.get_mut(id) {
-            let due = ctx.after(member.session_timeout_ms);
-            Self::set_session_alarm(&self.id, &member.id, &mut member.session, due, ctx.timers);
+            Self::renew_session_of(&self.id, member, ctx);
         }
+    }
+
+    fn renew_session_of(group: &Name, member: &mut Member, ctx: &mut DecisionContext<'_>) {
+        let due = ctx.after(member.session_timeout_ms);
+        Self::set_session_alarm(group, &member.id, &mut member.session, due, ctx.timers);
     }
 
     fn set_session_alarm(group: &Name, member: &Name, alarm: &mut Alarm, due: Uptime, timers: &mut Timers) {

@@ -16,6 +16,7 @@ pub(super) mod heartbeat;
 mod leave;
 mod member;
 mod offsets;
+mod owner_counts;
 mod patterns;
 #[cfg(test)]
 mod properties;
@@ -34,7 +35,8 @@ use super::assignment::Assignment;
 use super::member_error::MemberError;
 use super::name::Name;
 use super::record::{CoordinatorRecord, GroupRecord};
-use member::{Member, OwnedPartitions, epoch};
+use member::{Member, epoch};
+use owner_counts::OwnerCounts;
 
 #[derive(Debug)]
 pub(super) struct ConsumerGroup {
@@ -55,7 +57,7 @@ pub(super) struct ConsumerGroup {
     /// How many members have each pattern.
     patterns: BTreeMap<Box<str>, usize>,
     /// Owner count per partition, never more than one.
-    owned: BTreeMap<(Uuid, i32), usize>,
+    owned: OwnerCounts,
     classic_members: usize,
     /// Not logged: the image offset at which the metadata hash was last checked, and the resulting group
     /// epoch.
@@ -94,7 +96,7 @@ impl ConsumerGroup {
             has_partition_metadata: false,
             topics: BTreeMap::new(),
             patterns: BTreeMap::new(),
-            owned: BTreeMap::new(),
+            owned: OwnerCounts::default(),
             classic_members: 0,
             hash_checked_at: Cell::new(NEVER),
         }
@@ -154,7 +156,7 @@ impl ConsumerGroup {
     }
 
     fn is_owned(&self, topic: Uuid, partition: i32) -> bool {
-        self.owned.contains_key(&(topic, partition))
+        self.owned.is_owned(topic, partition)
     }
 
     // Applying records.
@@ -258,9 +260,7 @@ impl ConsumerGroup {
     fn count(&mut self, member: &Member) {
         member.topics().iter().for_each(|topic| count_up(&mut self.topics, topic));
         member.pattern().into_iter().for_each(|pattern| count_up(&mut self.patterns, pattern));
-        for (topic, partition) in owned_partitions(member) {
-            *self.owned.entry((topic, partition)).or_default() += 1;
-        }
+        self.owned.add(&owned_partitions(member), 1);
         self.classic_members += usize::from(member.is_classic());
         if let Some(instance) = member.instance() {
             self.instances.insert(instance.into(), member.id.clone());
@@ -270,24 +270,14 @@ impl ConsumerGroup {
     fn uncount(&mut self, member: &Member) {
         member.topics().iter().for_each(|topic| count_down(&mut self.topics, topic));
         member.pattern().into_iter().for_each(|pattern| count_down(&mut self.patterns, pattern));
-        for part in owned_partitions(member) {
-            if let Some(count) = self.owned.get_mut(&part) {
-                *count -= 1;
-                if *count == 0 {
-                    self.owned.remove(&part);
-                }
-            }
-        }
+        self.owned.add(&owned_partitions(member), -1);
         self.classic_members -= usize::from(member.is_classic());
     }
 }
 
 /// The partitions that a member owns, including those pending revocation.
-fn owned_partitions(member: &Member) -> impl Iterator<Item = (Uuid, i32)> {
-    let parts = |owned: &'_ OwnedPartitions| -> Vec<(Uuid, i32)> {
-        owned.iter().map(|(topic, it, _)| (topic, it)).collect()
-    };
-    parts(&member.assigned).into_iter().chain(parts(&member.revoking))
+fn owned_partitions(member: &Member) -> Vec<(Uuid, i32)> {
+    member.assigned.iter().chain(member.revoking.iter()).map(|(topic, it, _)| (topic, it)).collect()
 }
 
 fn count_up(counts: &mut BTreeMap<Box<str>, usize>, of: &str) {

@@ -29,7 +29,7 @@ pub(crate) fn handle(
         return request.header.reply(&error_response(ErrorCode::TOPIC_AUTHORIZATION_FAILED));
     }
     let (requester, group) = (Requester::new(caller, &request), request.body.group_id.clone());
-    let pending = requester.send(&shard.coordinators, &group, request.body);
+    let pending = requester.send_paced(&shard.coordinators, &group, request.body);
     Reply::Later(Box::pin(async move { request.header.reply(&pending.await.unwrap_or_else(error_response)) }))
 }
 

@@ -20,6 +20,7 @@ use crate::connections::Caller;
 use crate::metadata::METADATA_NAME;
 use crate::request::{Reply, Request, random_ids};
 use crate::shard::Shard;
+use crate::workload::Workload;
 
 /// The first version in which a request over the controller mutation quota is rejected (KIP-599).
 const STRICT_QUOTA_FROM: i16 = 6;
@@ -42,7 +43,8 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Create
             Ok(mut response) => {
                 redact_configs(shard.auth.permissions(&caller, header.key), &mut response);
                 response.topics.extend(denied);
-                header.reply(&response)
+                let configs = response.topics.iter().flat_map(|topic| &topic.configs).map(Vec::len);
+                header.reply_sized(Workload::of(configs.sum()), move || response).await
             }
             Err(error) => {
                 if error.code() != ErrorCode::NOT_CONTROLLER {

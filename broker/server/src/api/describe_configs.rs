@@ -24,14 +24,33 @@ use reactor::host;
 use crate::auth::authorization::denial_message;
 use crate::connections::Caller;
 use crate::loggers;
-use crate::request::{Reply, Request};
+use crate::request::{Reply, Request, large};
 use crate::shard::Shard;
+use crate::workload::Workload;
+
+/// A topic has about this many configs.
+const ENTRIES_PER_RESOURCE: usize = 40;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<DescribeConfigsRequest>) -> Reply {
+    let workload = Workload::of(request.body.resources.len() * ENTRIES_PER_RESOURCE);
+    large::build_reply(
+        shard,
+        caller,
+        workload,
+        Box::pin(respond(shard.clone(), caller.clone(), request, workload)),
+    )
+}
+
+async fn respond(
+    shard: Rc<Shard>,
+    caller: Caller,
+    request: Request<DescribeConfigsRequest>,
+    workload: Workload,
+) -> Reply {
     let (header, body) = (request.header, request.body);
     // Unlike Kafka, describe a repeated resource only once, so that a small request cannot cause a huge
     // response.
-    let permissions = shard.auth.permissions(caller, header.key);
+    let permissions = shard.auth.permissions(&caller, header.key);
     let mut seen = HashSet::new();
     let unique = body.resources.iter().filter(|resource| seen.insert(dedup_key(resource)));
     let may_describe = |it: &DescribeConfigsResource| {
@@ -39,8 +58,9 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Descri
             permissions.allow_configs(Operation::DescribeConfigs, it.resource_type, &it.resource_name).err();
         denial.map_or(Ok(()), |error| Err((error, denial_message(error).unwrap_or_default())))
     };
-    let results = unique.map(|resource| {
-        match may_describe(resource).and_then(|()| describe(shard, caller, resource)) {
+    let mut results = Vec::new();
+    for resource in unique {
+        results.push(match may_describe(resource).and_then(|()| describe(&shard, &caller, resource)) {
             Ok(entries) => resource_result(&body, resource, entries),
             Err((error, message)) => DescribeConfigsResult {
                 error_code: error.0,
@@ -49,10 +69,11 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Descri
                 resource_name: resource.resource_name.clone(),
                 configs: Vec::new(),
             },
-        }
-    });
-    header
-        .reply(&DescribeConfigsResponse { results: results.collect(), ..DescribeConfigsResponse::default() })
+        });
+        workload.yield_if_spent().await;
+    }
+    workload.discard(body);
+    header.reply_sized(workload, move || DescribeConfigsResponse { results, ..Default::default() }).await
 }
 
 /// The key by which resources are deduplicated. A broker id is parsed, because one number has many spellings.

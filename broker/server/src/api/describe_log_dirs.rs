@@ -4,7 +4,7 @@
 //! total and usable bytes (KIP-827). v5: whether the directory is cordoned. A replica that is being moved is
 //! also listed in its destination, as a future replica with an approximate offset lag.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -16,12 +16,17 @@ use protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 use protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
+use storage::disk::LocalFuture;
 
 use crate::connections::Caller;
 use crate::partition::log_dir::LogDir;
 use crate::partition::partitions::stored_replicas::{PartitionFilter, StoredReplica};
 use crate::request::{Reply, Request};
 use crate::shard::Shard;
+use crate::workload::Workload;
+
+/// How often the replicas are collected again because one has moved between cores meanwhile.
+const REPEATS_MAX: usize = 2;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<DescribeLogDirsRequest>) -> Reply {
     let (header, body) = (request.header, request.body);
@@ -32,47 +37,78 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Descri
     let wanted = wanted(body);
     let shard = shard.clone();
     Reply::Later(Box::pin(async move {
-        let stored = shard
-            .context
-            .mailbox
-            .on_every_core(move |shard: &Rc<Shard>| {
-                let (shard, wanted) = (shard.clone(), wanted.clone());
-                Box::pin(async move { shard.partitions.stored_replicas(wanted).await })
-            })
-            .await;
-        let mut by_directory: HashMap<Uuid, BTreeMap<Arc<str>, Vec<DescribeLogDirsPartition>>> =
-            HashMap::new();
-        // A replica that is moving between cores may be on both.
-        let mut listed = HashSet::new();
-        let is_new =
-            |it: &StoredReplica| listed.insert((it.topic.clone(), it.index, it.future_lag.is_some()));
-        for replica in stored.into_iter().flatten().filter(is_new) {
-            let partition = DescribeLogDirsPartition {
-                partition_index: replica.index,
-                partition_size: i64::try_from(replica.bytes).unwrap_or(i64::MAX),
-                offset_lag: replica.future_lag.unwrap_or(0),
-                is_future_key: replica.future_lag.is_some(),
-            };
-            by_directory
-                .entry(replica.directory)
-                .or_default()
-                .entry(replica.topic)
-                .or_default()
-                .push(partition);
-        }
-        let results = shard.context.config.log_dirs.iter().map(|path| {
-            let log_dir = shard
-                .partitions
-                .log_dirs
-                .iter()
-                .find(|log_dir| log_dir.location.is_log_dir && log_dir.location.path == *path);
-            let Some(log_dir) = log_dir else { return offline_result(path) };
-            let topics = by_directory.remove(&log_dir.id()).unwrap_or_default();
-            describe_log_dir(&shard, log_dir, topics)
-        });
-        let results = results.collect();
-        header.reply(&DescribeLogDirsResponse { results, ..DescribeLogDirsResponse::default() })
+        let stored = stored_replicas(&shard, wanted).await;
+        let describe = |path: &PathBuf| {
+            let mut log_dirs = shard.partitions.log_dirs.iter();
+            match log_dirs.find(|it| it.location.is_log_dir && it.location.path == *path) {
+                Some(log_dir) => (log_dir.id(), describe_log_dir(&shard, log_dir)),
+                None => (Uuid::ZERO, offline_result(path)),
+            }
+        };
+        let results = shard.context.config.log_dirs.iter().map(describe).collect();
+        header.reply_sized(workload(&stored), move || response(results, stored)).await
     }))
+}
+
+async fn stored_replicas(shard: &Shard, wanted: PartitionFilter) -> Vec<Vec<StoredReplica>> {
+    let of_core = move |shard: &Rc<Shard>| -> LocalFuture<'static, _> {
+        let (shard, wanted) = (shard.clone(), wanted.clone());
+        Box::pin(async move { shard.partitions.stored_replicas(wanted).await })
+    };
+    let mut repeats = 0;
+    loop {
+        let version = shard.context.placement.version();
+        let stored: Vec<_> =
+            shard.context.mailbox.on_every_core(of_core.clone()).await.into_iter().flatten().collect();
+        if shard.context.placement.version() == version || repeats == REPEATS_MAX {
+            return stored;
+        }
+        workload(&stored).discard(stored);
+        repeats += 1;
+    }
+}
+
+fn workload(stored: &[Vec<StoredReplica>]) -> Workload {
+    Workload::of(stored.iter().map(Vec::len).sum())
+}
+
+/// Adds the replicas to the results of their directories.
+fn response(
+    results: Vec<(Uuid, DescribeLogDirsResult)>,
+    stored: Vec<Vec<StoredReplica>>,
+) -> DescribeLogDirsResponse {
+    let mut stored: Vec<_> = stored.into_iter().flatten().collect();
+    stored.sort_by(|a, b| identity(a).cmp(&identity(b)));
+    // A replica that is moving between cores may be on both.
+    stored.dedup_by(|a, b| identity(a) == identity(b));
+    let results = results.into_iter().map(|(directory, mut result)| {
+        let topics = stored.chunk_by(|a, b| a.topic == b.topic).map(|replicas| DescribeLogDirsTopic {
+            name: replicas[0].topic.to_string(),
+            partitions: replicas
+                .iter()
+                .filter(|it| it.directory == directory)
+                .map(describe_replica)
+                .collect(),
+        });
+        if result.error_code == ErrorCode::NONE.0 {
+            result.topics = topics.filter(|topic| !topic.partitions.is_empty()).collect();
+        }
+        result
+    });
+    DescribeLogDirsResponse { results: results.collect(), ..DescribeLogDirsResponse::default() }
+}
+
+fn identity(replica: &StoredReplica) -> (&str, i32, bool) {
+    (&replica.topic, replica.index, replica.future_lag.is_some())
+}
+
+fn describe_replica(replica: &StoredReplica) -> DescribeLogDirsPartition {
+    DescribeLogDirsPartition {
+        partition_index: replica.index,
+        partition_size: i64::try_from(replica.bytes).unwrap_or(i64::MAX),
+        offset_lag: replica.future_lag.unwrap_or(0),
+        is_future_key: replica.future_lag.is_some(),
+    }
 }
 
 /// The requested partitions by topic, with repeated topics merged; `None` selects all.
@@ -81,27 +117,21 @@ fn wanted(request: DescribeLogDirsRequest) -> PartitionFilter {
     for topic in request.topics? {
         wanted.entry(topic.topic).or_default().extend(topic.partitions);
     }
-    wanted.values_mut().for_each(|partitions| partitions.sort_unstable());
+    for partitions in wanted.values_mut() {
+        partitions.sort_unstable();
+        partitions.dedup();
+    }
     Some(Arc::new(wanted))
 }
 
-fn describe_log_dir(
-    shard: &Shard,
-    log_dir: &LogDir,
-    topics: BTreeMap<Arc<str>, Vec<DescribeLogDirsPartition>>,
-) -> DescribeLogDirsResult {
+fn describe_log_dir(shard: &Shard, log_dir: &LogDir) -> DescribeLogDirsResult {
     let Ok(space) = log_dir.disk.space() else { return offline_result(&log_dir.location.path) };
     let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
-    let topics = topics.into_iter().map(|(name, mut partitions)| {
-        partitions.sort_unstable_by_key(|partition| partition.partition_index);
-        DescribeLogDirsTopic { name: name.to_string(), partitions }
-    });
     let image = shard.context.image.borrow();
     let cordoned =
         image.brokers.get(&shard.context.config.node_id).and_then(|it| it.cordoned_log_dirs.as_ref());
     DescribeLogDirsResult {
         log_dir: absolute(&log_dir.location.path),
-        topics: topics.collect(),
         total_bytes: bytes(space.total_bytes),
         usable_bytes: bytes(space.free_bytes),
         is_cordoned: cordoned.is_some_and(|cordoned| cordoned.contains(&log_dir.id())),

@@ -25,7 +25,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<JoinGr
         return reject(&request.header, ErrorCode::INVALID_GROUP_ID);
     }
     let (requester, group) = (Requester::new(caller, &request), request.body.group_id.clone());
-    let pending = requester.send(&shard.coordinators, &group, request.body);
+    let pending = requester.send_paced(&shard.coordinators, &group, request.body);
     Reply::Later(Box::pin(async move {
         let mut response = pending.await.unwrap_or_else(error_response);
         if response.error_code != ErrorCode::NONE.0 {

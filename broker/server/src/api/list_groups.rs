@@ -14,6 +14,7 @@ use crate::connections::Caller;
 use crate::request::group::Requester;
 use crate::request::{Reply, Request};
 use crate::shard::Shard;
+use crate::workload::Workload;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ListGroupsRequest>) -> Reply {
     let requester = Requester::new(caller, &request);
@@ -23,14 +24,14 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ListGr
         shard.auth.permissions(caller, header.key).is_visible(Operation::Describe, Resource::CLUSTER);
     let (shard, caller) = (shard.clone(), caller.clone());
     Reply::Later(Box::pin(async move {
-        let mut response = response(pending.await);
-        if !sees_all {
-            let permissions = shard.auth.permissions(&caller, header.key);
-            response
-                .groups
-                .retain(|it| permissions.is_visible(Operation::Describe, Resource::group(&it.group_id)));
+        let mut replies = pending.await;
+        let workload = Workload::of(replies.iter().flatten().map(Vec::len).sum());
+        let permissions = shard.auth.permissions(&caller, header.key);
+        for groups in replies.iter_mut().flatten().filter(|_| !sees_all) {
+            groups.retain(|it| permissions.is_visible(Operation::Describe, Resource::group(&it.group_id)));
+            workload.yield_if_spent().await;
         }
-        header.reply(&response)
+        header.reply_sized(workload, move || response(replies)).await
     }))
 }
 

@@ -14,18 +14,21 @@ use protocol::error_code::ErrorCode;
 use protocol::messages::list_offsets_request::ListOffsetsPartition;
 use protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
+use reactor::budget;
 use reactor::host;
 use reactor::timeout::with_deadline;
 use storage::disk::LocalFuture;
 use storage::log::{Log, TimestampAndOffset};
 
+use crate::auth::authorization::Permissions;
 use crate::connections::Caller;
 use crate::partition::read::Reader;
 use crate::partition::{Partition, error_code};
 use crate::placement::PartitionId;
 use crate::promise::spawn_task;
-use crate::request::{Reply, Request};
+use crate::request::{CloseReason, Header, Reply, Request};
 use crate::shard::Shard;
+use crate::workload::Workload;
 
 const MAX_TIMESTAMP: i64 = -3;
 const LATEST_TIERED: i64 = -5;
@@ -33,6 +36,7 @@ const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
 const LEADER_EPOCHS_FROM: i16 = 4;
 const OFFSET_NOT_AVAILABLE_FROM: i16 = 5;
+const LOOKUPS_PER_ROUND: usize = 128;
 
 /// The lookup that is sent to a partition's owning core.
 #[derive(Clone)]
@@ -46,7 +50,6 @@ struct OffsetLookup {
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ListOffsetsRequest>) -> Reply {
     let (header, body) = (request.header, request.body);
-    let version = header.version;
     if body.replica_id == CONSUMER_REPLICA_ID && !matches!(body.isolation_level, 0 | 1) {
         return header.reply(&invalid_isolation_response(&body));
     }
@@ -56,45 +59,119 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ListOf
     };
     let needs_leader = body.replica_id != DEBUGGING_REPLICA_ID;
     let deadline_ns = (body.timeout_ms > 0).then(|| host().now_ns() + body.timeout_ms as u64 * 1_000_000);
-    let permissions = shard.auth.permissions(caller, header.key);
-    let mut response = ListOffsetsResponse::default();
-    let (mut work_items, mut positions) = (Vec::new(), Vec::new());
-    for (topic_index, (name, topic)) in deduplicate(body).into_iter().enumerate() {
-        let mut partitions = Vec::with_capacity(topic.len());
-        let may_describe = permissions.allow(Operation::Describe, Resource::topic(&name));
-        for (at, (index, partition)) in topic.into_iter().enumerate() {
-            let found = match partition {
-                _ if !may_describe => Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
-                None => Err(ErrorCode::INVALID_REQUEST),
-                Some(partition) if !is_supported_timestamp(partition.timestamp, version) => {
-                    Err(ErrorCode::UNSUPPORTED_VERSION)
-                }
-                Some(partition) => shard
-                    .context
-                    .partition_id(&name, index)
-                    .map(|id| (id, OffsetLookup { partition, reader, needs_leader, deadline_ns })),
-            };
-            let error = found.map(|work| {
-                work_items.push(work);
-                positions.push((topic_index, at));
-            });
-            partitions.push(error_response(index, error.err().unwrap_or(ErrorCode::NONE)));
-        }
-        response.topics.push(ListOffsetsTopicResponse { name, partitions });
+    let lookup =
+        OffsetLookup { partition: ListOffsetsPartition::default(), reader, needs_leader, deadline_ns };
+    if body.topics.iter().map(|topic| 1 + topic.partitions.len()).sum::<usize>() > LOOKUPS_PER_ROUND {
+        return Reply::Later(Box::pin(respond_in_rounds(
+            shard.clone(),
+            caller.clone(),
+            header,
+            body,
+            lookup,
+        )));
     }
-    let lookups = shard.context.mailbox.scatter_repeatable(work_items, look_up, |it| it.error_code != 0);
-    let has_epochs = version >= LEADER_EPOCHS_FROM;
+    let mut lookups = Lookups::new(header.version, lookup);
+    for (name, partitions) in deduplicate(body) {
+        let may_describe = lookups.add_topic(shard.auth.permissions(caller, header.key), name);
+        partitions.into_iter().for_each(|partition| lookups.add(shard, may_describe, partition));
+    }
+    let running = lookups.start(shard);
     Reply::Later(Box::pin(async move {
-        for ((topic, at), found) in positions.into_iter().zip(lookups.await) {
-            let leader_epoch = if has_epochs { found.leader_epoch } else { -1 };
-            let is_too_new =
-                found.error_code == ErrorCode::OFFSET_NOT_AVAILABLE.0 && version < OFFSET_NOT_AVAILABLE_FROM;
+        lookups.complete(running.await);
+        header.reply(&lookups.response)
+    }))
+}
+
+/// Serves a large request, so that no core gets more lookups at once than fit into its time slice.
+async fn respond_in_rounds(
+    shard: Rc<Shard>,
+    caller: Caller,
+    header: Header,
+    body: ListOffsetsRequest,
+    lookup: OffsetLookup,
+) -> Reply {
+    let workload = Workload::of(body.topics.iter().map(|topic| 1 + topic.partitions.len()).sum());
+    let mut lookups = Lookups::new(header.version, lookup);
+    for (name, partitions) in workload.run(move || deduplicate(body)).await {
+        if !shard.auth.can_authorize(&caller) {
+            return Reply::Close(CloseReason::AclsStale);
+        }
+        let may_describe = lookups.add_topic(shard.auth.permissions(&caller, header.key), name);
+        for partition in partitions {
+            lookups.add(&shard, may_describe, partition);
+            if lookups.positions.len() == LOOKUPS_PER_ROUND {
+                let found = lookups.start(&shard).await;
+                lookups.complete(found);
+            }
+            budget::yield_if_spent().await;
+        }
+    }
+    let found = lookups.start(&shard).await;
+    lookups.complete(found);
+    header.reply_sized(workload, move || lookups.response).await
+}
+
+/// A response, and the lookups whose results it still lacks.
+struct Lookups {
+    version: i16,
+    /// What all lookups of the request have in common.
+    template: OffsetLookup,
+    response: ListOffsetsResponse,
+    work_items: Vec<(PartitionId, OffsetLookup)>,
+    positions: Vec<(usize, usize)>,
+}
+
+impl Lookups {
+    fn new(version: i16, template: OffsetLookup) -> Self {
+        let (response, work_items, positions) = Default::default();
+        Self { version, template, response, work_items, positions }
+    }
+
+    /// Returns whether the caller may describe the topic.
+    fn add_topic(&mut self, permissions: Permissions<'_>, name: String) -> bool {
+        let may_describe = permissions.allow(Operation::Describe, Resource::topic(&name));
+        self.response.topics.push(ListOffsetsTopicResponse { name, partitions: Vec::new() });
+        may_describe
+    }
+
+    /// Adds a partition of the last topic.
+    fn add(
+        &mut self,
+        shard: &Shard,
+        may_describe: bool,
+        (index, partition): (i32, Option<ListOffsetsPartition>),
+    ) {
+        let topic_index = self.response.topics.len() - 1;
+        let topic = &mut self.response.topics[topic_index];
+        let added = match partition {
+            _ if !may_describe => Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
+            None => Err(ErrorCode::INVALID_REQUEST),
+            Some(partition) if !is_supported_timestamp(partition.timestamp, self.version) => {
+                Err(ErrorCode::UNSUPPORTED_VERSION)
+            }
+            Some(partition) => shard.context.partition_id(&topic.name, index).map(|id| {
+                self.work_items.push((id, OffsetLookup { partition, ..self.template }));
+                self.positions.push((topic_index, topic.partitions.len()));
+            }),
+        };
+        topic.partitions.push(error_response(index, added.err().unwrap_or(ErrorCode::NONE)));
+    }
+
+    fn start(&mut self, shard: &Shard) -> LocalFuture<'static, Vec<ListOffsetsPartitionResponse>> {
+        let work_items = std::mem::take(&mut self.work_items);
+        shard.context.mailbox.scatter_repeatable(work_items, look_up, |it| it.error_code != 0)
+    }
+
+    fn complete(&mut self, results: Vec<ListOffsetsPartitionResponse>) {
+        for ((topic, at), found) in self.positions.drain(..).zip(results) {
+            let leader_epoch = if self.version >= LEADER_EPOCHS_FROM { found.leader_epoch } else { -1 };
+            let is_too_new = found.error_code == ErrorCode::OFFSET_NOT_AVAILABLE.0
+                && self.version < OFFSET_NOT_AVAILABLE_FROM;
             let error_code = if is_too_new { ErrorCode::LEADER_NOT_AVAILABLE.0 } else { found.error_code };
-            response.topics[topic].partitions[at] =
+            self.response.topics[topic].partitions[at] =
                 ListOffsetsPartitionResponse { error_code, leader_epoch, ..found };
         }
-        header.reply(&response)
-    }))
+    }
 }
 
 /// Kafka: an invalid isolation level fails each requested partition.

@@ -9,8 +9,8 @@
 
 use std::collections::HashSet;
 use std::rc::Rc;
+use std::sync::Arc;
 
-use bytes::Bytes;
 use cluster::access::{Operation, Resource};
 use cluster::controller::{invalid_topic_name, is_internal_topic};
 use cluster::groups::GroupCoordinator;
@@ -26,81 +26,101 @@ use protocol::messages::metadata_request::MetadataRequestTopic;
 use protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
-use protocol::messages::{Message, MetadataRequest, MetadataResponse};
-use protocol::primitives::EncodeError;
+use protocol::messages::{MetadataRequest, MetadataResponse};
 
 use crate::auth::authorization::Permissions;
 use crate::auto_creation::{Creator, default_topic};
 use crate::connections::Caller;
 use crate::context::core_nodes::CoreNodes;
-use crate::context::metadata_cache::{CachedResponse, MetadataCacheKey};
+use crate::context::metadata_cache::MetadataCacheKey;
 use crate::coordinator::Coordinated;
 use crate::placement::PartitionId;
-use crate::request::{Header, Reply, Request};
+use crate::request::{Header, Reply, Request, large};
 use crate::shard::Shard;
+use crate::workload::{ENTRIES_PER_CHECK, Workload};
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<MetadataRequest>) -> Reply {
-    let (header, body) = (request.header, request.body);
-    if let Some(error) = validation_error(&body, header.version) {
-        return header.reply(&error_response(&body, error));
+    if let Some(error) = validation_error(&request.body, request.header.version) {
+        return request.header.reply(&error_response(&request.body, error));
     }
-    let (image, permissions) = (shard.context.image.borrow(), shard.auth.permissions(caller, header.key));
-    let operations = operations(&header, &body);
-    let topics = match &body.topics {
-        // Version 0 has no null list, so an empty list selects all topics.
-        Some(topics) if !topics.is_empty() || header.version > 0 => topics,
-        _ if permissions.is_unrestricted() => {
-            return header.reply_shared(encode_all_topics(shard, caller, &image, &header, operations));
-        }
-        _ => {
-            let seen = image
-                .topics
-                .iter()
-                .filter(|it| permissions.is_visible(Operation::Describe, Resource::topic(&it.name)));
-            let topics = seen.map(|topic| describe_topic(&image, caller, topic)).collect();
-            return header.reply(&response(shard, caller, &image, topics, operations, header.version));
-        }
-    };
-    let creates = shard.context.config.auto_create_topics_enable && body.allow_auto_topic_creation;
-    let mut missing = Vec::new();
-    let topics = deduplicate(topics)
-        .into_iter()
-        .map(|topic| look_up_topic(&image, caller, permissions, topic, &mut missing));
-    let mut response = response(shard, caller, &image, topics.collect(), operations, header.version);
-    drop(image);
-    if creates {
-        let create = creatable(permissions, missing, &mut response.topics);
-        auto_create(shard, caller, &request.client_id, create);
+    if let Some(reply) = cached_reply(shard, caller, &request) {
+        return reply;
     }
-    header.reply(&response)
+    let workload = workload(&shard.context.image.borrow(), named_topics(&request));
+    large::build_reply(
+        shard,
+        caller,
+        workload,
+        Box::pin(respond(shard.clone(), caller.clone(), request, workload)),
+    )
 }
 
-/// The encoded response body for all topics, cached per metadata offset.
-fn encode_all_topics(
-    shard: &Shard,
-    caller: &Caller,
-    image: &Image,
-    header: &Header,
-    operations: IncludedOperations,
-) -> Result<Bytes, EncodeError> {
-    let cache_key = MetadataCacheKey {
-        version: header.version,
+/// `None` selects all topics. Version 0 has no null list, so there an empty list does.
+fn named_topics(request: &Request<MetadataRequest>) -> Option<&[MetadataRequestTopic]> {
+    request.body.topics.as_deref().filter(|topics| !topics.is_empty() || request.header.version > 0)
+}
+
+fn cached_reply(shard: &Shard, caller: &Caller, request: &Request<MetadataRequest>) -> Option<Reply> {
+    let key = cache_key(shard, caller, request)?;
+    let cached = shard.context.metadata_cache.get(shard.context.image.borrow().offset, &key)?;
+    Some(request.header.reply_encoded(Ok(cached)))
+}
+
+/// Only a response for all topics that no ACL filters is cached.
+fn cache_key(shard: &Shard, caller: &Caller, request: &Request<MetadataRequest>) -> Option<MetadataCacheKey> {
+    let operations = operations(&request.header, &request.body);
+    let is_cached =
+        named_topics(request).is_none() && shard.auth.permissions(caller, ApiKey::Metadata).is_unrestricted();
+    is_cached.then(|| MetadataCacheKey {
+        version: request.header.version,
         listener: caller.listener.clone(),
         includes_topic_operations: operations.of_topics,
         includes_cluster_operations: operations.of_cluster,
         placement_version: shard.context.placement.version(),
+    })
+}
+
+fn workload(image: &Image, named: Option<&[MetadataRequestTopic]>) -> Workload {
+    let Some(named) = named else { return Workload::of(image.topics.len() + image.topics.partition_count()) };
+    if Workload::of(named.len()) == Workload::Large {
+        return Workload::Large;
+    }
+    let find = |it: &MetadataRequestTopic| match it.topic_id.is_zero() {
+        true => image.topics.by_name(it.name.as_ref()?),
+        false => image.topics.by_id(it.topic_id),
     };
-    let cached = shard.context.metadata_cache.cached_response(image.offset, cache_key, || {
-        let topics = image.topics.iter().map(|topic| describe_topic(image, caller, topic)).collect();
-        let response = response(shard, caller, image, topics, operations, header.version);
-        let mut errors = Vec::new();
-        response.for_each_error_code(header.version, |code| {
-            errors.extend((code != 0).then_some(ErrorCode(code)))
-        });
-        response.to_bytes(header.version).map(|body| CachedResponse { body, errors: errors.into() })
-    })?;
-    cached.errors.iter().for_each(|error| header.count_error(*error));
-    Ok(cached.body)
+    Workload::of(named.len() + named.iter().filter_map(find).map(|it| it.partitions().len()).sum::<usize>())
+}
+
+async fn respond(
+    shard: Rc<Shard>,
+    caller: Caller,
+    request: Request<MetadataRequest>,
+    workload: Workload,
+) -> Reply {
+    // An identical request may have been served while this one waited.
+    if let Some(reply) = cached_reply(&shard, &caller, &request) {
+        return reply;
+    }
+    let (image, header) = (Arc::clone(&shard.context.image.borrow()), &request.header);
+    let (offset, key, version) = (image.offset, cache_key(&shard, &caller, &request), header.version);
+    let permissions = shard.auth.permissions(&caller, header.key);
+    let (cores, operations) = (shard.context.core_nodes(&caller.listener), operations(header, &request.body));
+    let view = View { image: &image, caller: &caller, permissions, cores, operations, version, workload };
+    let (mut response, mut missing) = (view.without_topics(&shard), Vec::new());
+    response.topics = match named_topics(&request) {
+        Some(named) => view.named_topics(named, &mut missing).await,
+        None => view.all_topics().await,
+    };
+    // The cores may have switched to another image meanwhile.
+    Arc::into_inner(image).into_iter().for_each(|last| workload.discard(last));
+    if shard.context.config.auto_create_topics_enable && request.body.allow_auto_topic_creation {
+        let create = creatable(permissions, missing, &mut response.topics);
+        auto_create(&shard, &caller, &request.client_id, create);
+    }
+    let Some(key) = key else { return header.reply_sized(workload, move || response).await };
+    let encoded = workload.run(move || large::encode(&response, version)).await;
+    header.reply_encoded(encoded.inspect(|it| shard.context.metadata_cache.insert(offset, key, it.clone())))
 }
 
 /// Which authorized operations the request wants included.
@@ -117,49 +137,123 @@ fn operations(header: &Header, request: &MetadataRequest) -> IncludedOperations 
     }
 }
 
-fn response(
-    shard: &Shard,
-    caller: &Caller,
-    image: &Image,
-    topics: Vec<MetadataResponseTopic>,
+/// One image, as one request sees it.
+struct View<'a> {
+    image: &'a Image,
+    caller: &'a Caller,
+    permissions: Permissions<'a>,
+    cores: Option<CoreNodes<'a>>,
     operations: IncludedOperations,
     version: i16,
-) -> MetadataResponse {
-    let brokers = image.brokers.values().filter(|broker| !broker.is_fenced);
-    let brokers = brokers.filter_map(|broker| {
-        let endpoint = broker.endpoint(&caller.listener)?;
-        Some(MetadataResponseBroker {
-            node_id: broker.id,
-            host: endpoint.host.clone(),
-            port: i32::from(endpoint.port),
-            rack: broker.rack.clone(),
-        })
-    });
-    let mut response = MetadataResponse {
-        brokers: brokers.collect(),
-        cluster_id: Some(image.cluster_id.clone()),
-        controller_id: shard.context.advertised_controller_id(),
-        topics,
-        ..MetadataResponse::default()
-    };
-    if version == 0 {
-        omit_unlisted_replicas(&mut response);
+    workload: Workload,
+}
+
+impl View<'_> {
+    fn without_topics(&self, shard: &Shard) -> MetadataResponse {
+        let brokers = self.image.brokers.values().filter(|broker| !broker.is_fenced);
+        let brokers = brokers.filter_map(|broker| {
+            let endpoint = broker.endpoint(&self.caller.listener)?;
+            Some(MetadataResponseBroker {
+                node_id: broker.id,
+                host: endpoint.host.clone(),
+                port: i32::from(endpoint.port),
+                rack: broker.rack.clone(),
+            })
+        });
+        let mut response = MetadataResponse {
+            brokers: brokers.collect(),
+            cluster_id: Some(self.image.cluster_id.clone()),
+            controller_id: shard.context.advertised_controller_id(),
+            ..MetadataResponse::default()
+        };
+        if let Some(cores) = &self.cores {
+            advertise_cores(cores, self.image, shard.context.config.node_id, &mut response);
+        }
+        if self.operations.of_cluster {
+            response.cluster_authorized_operations = self.permissions.cluster_operations();
+        }
+        response
     }
-    if let Some(cores) = shard.context.core_nodes(&caller.listener) {
-        advertise_cores(&cores, image, shard.context.config.node_id, &mut response);
-    }
-    let permissions = shard.auth.permissions(caller, ApiKey::Metadata);
-    if operations.of_topics {
-        for topic in response.topics.iter_mut().filter(|topic| topic.error_code != DENIED.0) {
-            if let Some(name) = &topic.name {
-                topic.topic_authorized_operations = permissions.authorized_operations(Resource::topic(name));
+
+    async fn all_topics(&self) -> Vec<MetadataResponseTopic> {
+        let mut described = Vec::with_capacity(self.image.topics.len());
+        let sees_all = self.permissions.is_unrestricted();
+        for topic in self.image.topics.iter() {
+            if sees_all || self.permissions.is_visible(Operation::Describe, Resource::topic(&topic.name)) {
+                described.push(self.with_operations(self.topic(topic).await));
             }
+            self.workload.yield_if_spent().await;
+        }
+        described
+    }
+
+    async fn named_topics(
+        &self,
+        named: &[MetadataRequestTopic],
+        missing: &mut Vec<String>,
+    ) -> Vec<MetadataResponseTopic> {
+        let mut described = Vec::new();
+        for requested in deduplicate(named) {
+            let topic = match look_up_topic(self.image, self.permissions, requested, missing) {
+                Ok(topic) => self.topic(topic).await,
+                Err(failed) => failed,
+            };
+            described.push(self.with_operations(topic));
+            self.workload.yield_if_spent().await;
+        }
+        described
+    }
+
+    fn with_operations(&self, mut topic: MetadataResponseTopic) -> MetadataResponseTopic {
+        if self.operations.of_topics
+            && topic.error_code != DENIED.0
+            && let Some(name) = &topic.name
+        {
+            topic.topic_authorized_operations = self.permissions.authorized_operations(Resource::topic(name));
+        }
+        topic
+    }
+
+    async fn topic(&self, topic: &Topic) -> MetadataResponseTopic {
+        let mut partitions = Vec::with_capacity(topic.partitions().len());
+        for chunk in topic.partitions().chunks(ENTRIES_PER_CHECK) {
+            partitions.extend(chunk.iter().map(|partition| self.partition(topic.id, partition)));
+            self.workload.yield_if_spent().await;
+        }
+        MetadataResponseTopic {
+            name: Some(topic.name.to_string()),
+            topic_id: topic.id,
+            is_internal: is_internal_topic(&topic.name),
+            partitions,
+            ..MetadataResponseTopic::default()
         }
     }
-    if operations.of_cluster {
-        response.cluster_authorized_operations = permissions.cluster_operations();
+
+    fn partition(&self, topic: Uuid, partition: &Partition) -> MetadataResponsePartition {
+        let mut described = describe_partition(self.image, self.caller, partition);
+        if self.version == 0 {
+            self.omit_unlisted_replicas(&mut described);
+        }
+        if let Some(cores) = &self.cores {
+            let replicas = described.replica_nodes.iter_mut().chain(&mut described.isr_nodes);
+            let nodes = replicas.chain(&mut described.offline_replicas).chain([&mut described.leader_id]);
+            cores.replace(PartitionId { topic, index: partition.index }, nodes);
+        }
+        described
     }
-    response
+
+    /// Kafka: version 0 clients fail on a replica that is not in the broker list.
+    fn omit_unlisted_replicas(&self, partition: &mut MetadataResponsePartition) {
+        let is_listed = |id: &i32| {
+            let broker = self.image.brokers.get(id);
+            broker.is_some_and(|it| !it.is_fenced && it.endpoint(&self.caller.listener).is_some())
+        };
+        if partition.error_code == 0 && !partition.replica_nodes.iter().all(is_listed) {
+            partition.error_code = ErrorCode::REPLICA_NOT_AVAILABLE.0;
+        }
+        partition.replica_nodes.retain(is_listed);
+        partition.isr_nodes.retain(is_listed);
+    }
 }
 
 /// Replaces this broker with one node per core.
@@ -174,28 +268,6 @@ fn advertise_cores(cores: &CoreNodes<'_>, image: &Image, broker_id: i32, respons
         rack: rack.clone(),
     }));
     response.controller_id = cores.id(0);
-    for topic in &mut response.topics {
-        for partition in &mut topic.partitions {
-            let id = PartitionId { topic: topic.topic_id, index: partition.partition_index };
-            let replicas = partition.replica_nodes.iter_mut().chain(&mut partition.isr_nodes);
-            cores.replace(
-                id,
-                replicas.chain(&mut partition.offline_replicas).chain([&mut partition.leader_id]),
-            );
-        }
-    }
-}
-
-/// Kafka: version 0 clients fail on a replica that is not in the broker list, so such replicas are omitted.
-fn omit_unlisted_replicas(response: &mut MetadataResponse) {
-    let is_listed = |id: &i32| response.brokers.iter().any(|broker| broker.node_id == *id);
-    for partition in response.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
-        if partition.error_code == 0 && !partition.replica_nodes.iter().all(is_listed) {
-            partition.error_code = ErrorCode::REPLICA_NOT_AVAILABLE.0;
-        }
-        partition.replica_nodes.retain(is_listed);
-        partition.isr_nodes.retain(is_listed);
-    }
 }
 
 /// Returns the error for an invalid request: one with topic ids before version 12, or with neither an id nor
@@ -224,23 +296,18 @@ fn error_response(request: &MetadataRequest, error: ErrorCode) -> MetadataRespon
 fn deduplicate(topics: &[MetadataRequestTopic]) -> Vec<&MetadataRequestTopic> {
     let by_id = topics.iter().any(|topic| !topic.topic_id.is_zero());
     let mut seen = HashSet::with_capacity(topics.len());
-    let dedup_key = |topic: &MetadataRequestTopic| match by_id {
-        true => (topic.topic_id, None),
-        false => (Uuid::default(), topic.name.clone()),
-    };
     let topics = topics.iter().filter(|topic| !by_id || !topic.topic_id.is_zero());
-    topics.filter(|topic| seen.insert(dedup_key(topic))).collect()
+    topics.filter(|topic| seen.insert((topic.topic_id, topic.name.as_deref().filter(|_| !by_id)))).collect()
 }
 
-/// Describes one topic, requested by name or id. An unauthorized caller cannot learn whether a topic name
+/// Finds one topic, requested by name or id. An unauthorized caller cannot learn whether a topic name
 /// exists, but can learn whether an id does.
-fn look_up_topic(
-    image: &Image,
-    caller: &Caller,
+fn look_up_topic<'i>(
+    image: &'i Image,
     permissions: Permissions<'_>,
     request: &MetadataRequestTopic,
     absent: &mut Vec<String>,
-) -> MetadataResponseTopic {
+) -> Result<&'i Topic, MetadataResponseTopic> {
     let may_describe = |name: &str| permissions.allow(Operation::Describe, Resource::topic(name));
     let unknown = |error: ErrorCode, name: Option<String>| MetadataResponseTopic {
         error_code: error.0,
@@ -251,23 +318,23 @@ fn look_up_topic(
     // For a topic requested by id, the Java client sends an empty name instead of null.
     let Some(name) = request.name.as_ref().filter(|_| request.topic_id.is_zero()) else {
         return match image.topics.by_id(request.topic_id) {
-            Some(topic) if may_describe(&topic.name) => describe_topic(image, caller, topic),
-            Some(_) => unknown(DENIED, None),
-            None => unknown(ErrorCode::UNKNOWN_TOPIC_ID, None),
+            Some(topic) if may_describe(&topic.name) => Ok(topic),
+            Some(_) => Err(unknown(DENIED, None)),
+            None => Err(unknown(ErrorCode::UNKNOWN_TOPIC_ID, None)),
         };
     };
     if !may_describe(name) {
-        return unknown(DENIED, Some(name.clone()));
+        return Err(unknown(DENIED, Some(name.clone())));
     }
     if let Some(topic) = image.topics.by_name(name) {
-        return describe_topic(image, caller, topic);
+        return Ok(topic);
     }
     let mut missing = unknown(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, Some(name.clone()));
     absent.push(name.clone());
     if invalid_topic_name(name).is_some() {
         missing.error_code = ErrorCode::INVALID_TOPIC_EXCEPTION.0;
     }
-    missing
+    Err(missing)
 }
 
 const DENIED: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
@@ -296,21 +363,6 @@ fn creatable(
     }
     absent.retain(|name| invalid_topic_name(name).is_none());
     absent
-}
-
-fn describe_topic(image: &Image, caller: &Caller, topic: &Topic) -> MetadataResponseTopic {
-    MetadataResponseTopic {
-        error_code: ErrorCode::NONE.0,
-        name: Some(topic.name.to_string()),
-        topic_id: topic.id,
-        is_internal: is_internal_topic(&topic.name),
-        partitions: topic
-            .partitions()
-            .iter()
-            .map(|partition| describe_partition(image, caller, partition))
-            .collect(),
-        ..MetadataResponseTopic::default()
-    }
 }
 
 fn describe_partition(image: &Image, caller: &Caller, partition: &Partition) -> MetadataResponsePartition {

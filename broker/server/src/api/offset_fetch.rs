@@ -25,6 +25,7 @@ use crate::connections::Caller;
 use crate::request::group::Requester;
 use crate::request::{Reply, Request, check_group_count, check_partition_count};
 use crate::shard::Shard;
+use crate::workload::Workload;
 
 const TOP_LEVEL_ERROR_FROM: i16 = 2;
 const SEVERAL_GROUPS_FROM: i16 = 8;
@@ -68,10 +69,13 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Offset
         if version >= TOPIC_IDS_FROM {
             groups.iter_mut().for_each(|group| fill_topic_ids(&shard.context.image.borrow(), group));
         }
-        if version >= SEVERAL_GROUPS_FROM {
-            return header.reply(&OffsetFetchResponse { groups, ..OffsetFetchResponse::default() });
-        }
-        header.reply(&single_group_response(groups.remove(0)))
+        let workload =
+            Workload::of(groups.iter().flat_map(|it| &it.topics).map(|it| it.partitions.len()).sum());
+        let finish = move || match version {
+            SEVERAL_GROUPS_FROM.. => OffsetFetchResponse { groups, ..OffsetFetchResponse::default() },
+            _ => single_group_response(groups.remove(0)),
+        };
+        header.reply_sized(workload, finish).await
     }))
 }
 

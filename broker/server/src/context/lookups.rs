@@ -9,6 +9,7 @@ use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use protocol::leader_hint::CurrentLeader;
 use protocol::topic_key::TopicKey;
+use reactor::budget;
 use storage::log::LogIdentity;
 
 use super::CoreContext;
@@ -82,16 +83,33 @@ impl CoreContext {
     }
 
     /// Counts this core's partitions that have no leader.
-    pub(crate) fn offline_partitions(&self) -> usize {
-        let image = self.image.borrow();
-        if image.topics.led_by(NO_LEADER) == 0 {
+    pub(crate) async fn offline_partitions(&self) -> usize {
+        if self.image.borrow().topics.led_by(NO_LEADER) == 0 {
             return 0;
         }
-        let indexes = image.topics.iter().flat_map(|topic| {
+        let mut count = 0;
+        let mut add = |topic: &Topic| {
             let leaderless = topic.partitions().iter().filter(|partition| partition.leader == NO_LEADER);
-            leaderless.map(|partition| PartitionId { topic: topic.id, index: partition.index })
-        });
-        indexes.filter(|id| self.owner(*id) == self.core).count()
+            let ids = leaderless.map(|partition| PartitionId { topic: topic.id, index: partition.index });
+            count += ids.filter(|id| self.owner(*id) == self.core).count();
+        };
+        self.scan_topics(&mut add).await;
+        count
+    }
+
+    /// Visits the topics by name, and yields whenever the budget is spent. It continues in the latest image.
+    pub(crate) async fn scan_topics(&self, visit: &mut dyn FnMut(&Topic)) {
+        let mut visit_from = |name: &str| {
+            let image = self.image.borrow();
+            let mut topics = image.topics.from(name);
+            topics.by_ref().inspect(|topic| visit(topic)).find(|_| budget::is_spent())?;
+            topics.next().map(|topic| topic.name.clone())
+        };
+        let mut next = visit_from("");
+        while let Some(name) = next {
+            budget::yield_if_spent().await;
+            next = visit_from(&name);
+        }
     }
 
     /// Returns this broker's replicas that this core owns.
@@ -103,12 +121,22 @@ impl CoreContext {
 
     /// Visits this broker's replicas that this core owns, and no others.
     pub(crate) fn visit_own_replicas(&self, mut visit: impl FnMut(&Topic, &PartitionState)) {
-        let image = self.image.borrow();
+        self.placement.owned().for_each(|(topic, indexes)| self.visit_replicas(topic, &indexes, &mut visit));
+    }
+
+    /// Like [`Self::visit_own_replicas`], but yields whenever the budget is spent.
+    pub(crate) async fn scan_own_replicas(&self, visit: &mut dyn FnMut(&Topic, &PartitionState)) {
         for (topic, indexes) in self.placement.owned() {
-            let Some(topic) = image.topics.by_id(topic) else { continue };
-            let states = indexes.into_iter().filter_map(|index| topic.partition(index));
-            states.filter(|it| it.replicas.contains(&self.config.node_id)).for_each(|it| visit(topic, it));
+            self.visit_replicas(topic, &indexes, visit);
+            budget::yield_if_spent().await;
         }
+    }
+
+    fn visit_replicas(&self, topic: Uuid, indexes: &[i32], visit: &mut dyn FnMut(&Topic, &PartitionState)) {
+        let image = self.image.borrow();
+        let Some(topic) = image.topics.by_id(topic) else { return };
+        let states = indexes.iter().filter_map(|index| topic.partition(*index));
+        states.filter(|it| it.replicas.contains(&self.config.node_id)).for_each(|it| visit(topic, it));
     }
 
     pub(crate) fn has_replica(&self, id: PartitionId) -> bool {

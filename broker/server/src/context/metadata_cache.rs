@@ -21,9 +21,9 @@ pub(crate) struct MetadataCacheKey {
 
 /// An encoded response, with the errors to count each time that it is sent.
 #[derive(Clone)]
-pub(crate) struct CachedResponse {
+pub(crate) struct EncodedBody {
     pub(crate) body: Bytes,
-    pub(crate) errors: Arc<[ErrorCode]>,
+    pub(crate) errors: Arc<[(ErrorCode, u64)]>,
 }
 
 /// This core's cached responses, valid for one offset of the metadata log.
@@ -33,32 +33,27 @@ pub(crate) struct MetadataResponseCache(RefCell<CachedResponses>);
 #[derive(Default)]
 struct CachedResponses {
     offset: i64,
-    responses: VecDeque<(MetadataCacheKey, CachedResponse)>,
+    responses: VecDeque<(MetadataCacheKey, EncodedBody)>,
 }
 
 /// A small limit suffices, because few kinds of clients request all topics.
 const RESPONSES_MAX: usize = 4;
 
 impl MetadataResponseCache {
-    /// Returns the response as of `offset`, building it if it is not cached.
-    pub(crate) fn cached_response<E>(
-        &self,
-        offset: i64,
-        key: MetadataCacheKey,
-        build: impl FnOnce() -> Result<CachedResponse, E>,
-    ) -> Result<CachedResponse, E> {
+    /// Returns the response as of `offset`.
+    pub(crate) fn get(&self, offset: i64, key: &MetadataCacheKey) -> Option<EncodedBody> {
+        let cached = self.0.borrow();
+        let (_, response) = cached.responses.iter().find(|(cached_key, _)| cached_key == key)?;
+        (cached.offset == offset).then(|| response.clone())
+    }
+
+    pub(crate) fn insert(&self, offset: i64, key: MetadataCacheKey, response: EncodedBody) {
         let mut cached = self.0.borrow_mut();
         if cached.offset != offset {
             *cached = CachedResponses { offset, responses: VecDeque::new() };
         }
-        if let Some((_, cached_response)) = cached.responses.iter().find(|(cached_key, _)| *cached_key == key)
-        {
-            return Ok(cached_response.clone());
-        }
-        let cached_response = build()?;
         cached.responses.truncate(RESPONSES_MAX - 1);
-        cached.responses.push_front((key, cached_response.clone()));
-        Ok(cached_response)
+        cached.responses.push_front((key, response));
     }
 
     /// Drops the cached responses. Called periodically to free their memory.
@@ -82,9 +77,11 @@ mod tests {
             placement_version: 0,
         };
         let get = |offset, version, text: &'static str| {
-            let response =
-                CachedResponse { body: Bytes::from_static(text.as_bytes()), errors: Arc::default() };
-            cache.cached_response(offset, key(version), || Ok::<_, ()>(response)).unwrap().body
+            let response = EncodedBody { body: Bytes::from_static(text.as_bytes()), errors: Arc::default() };
+            if cache.get(offset, &key(version)).is_none() {
+                cache.insert(offset, key(version), response);
+            }
+            cache.get(offset, &key(version)).unwrap().body
         };
         assert_eq!(get(7, 12, "first"), "first");
         assert_eq!(get(7, 12, "second"), "first");

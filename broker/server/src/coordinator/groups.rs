@@ -9,6 +9,7 @@ use config::Config;
 use config::groups::OFFSETS_TOPIC;
 use protocol::ids::Uuid;
 use protocol::messages::create_topics_request::CreatableTopic;
+use reactor::budget;
 use reactor::host;
 use storage::disk::Class;
 
@@ -67,11 +68,21 @@ impl Coordinators {
         found.await == Some(true)
     }
 
-    pub(crate) fn group_metrics(&self) -> GroupMetrics {
+    pub(crate) async fn group_metrics(&self) -> GroupMetrics {
+        loop {
+            if let Some(metrics) = self.try_group_metrics().await {
+                return metrics;
+            }
+        }
+    }
+
+    /// `None` if a coordinator was unloaded meanwhile, because its counters may be missing.
+    async fn try_group_metrics(&self) -> Option<GroupMetrics> {
         let unloaded = &self.context.metrics.coordinators.unloaded;
         let (rebalances, offsets_expired) = (unloaded.rebalances.get(), unloaded.offsets_expired.get());
         let mut metrics = GroupMetrics { rebalances, offsets_expired, ..GroupMetrics::default() };
         for coordinator in self.groups.all() {
+            budget::yield_if_spent().await;
             let stats = coordinator.stats();
             // The broker's own wait for state changes is not a client's request.
             let has_waiter = stats.machine.as_ref().is_some_and(|it| it.has_state_change_waiter());
@@ -79,6 +90,7 @@ impl Coordinators {
             metrics.loading += usize::from(stats.is_loading);
             stats.machine.iter().for_each(|groups| metrics.add(groups));
         }
-        metrics
+        (unloaded.rebalances.get() == rebalances && unloaded.offsets_expired.get() == offsets_expired)
+            .then_some(metrics)
     }
 }

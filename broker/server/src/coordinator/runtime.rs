@@ -8,8 +8,8 @@
 //! If a write fails, the state machine is dropped and reloaded from the log. Clients then look up their
 //! coordinator again, as after a failover.
 
-use std::cell::{Cell, Ref, RefCell};
-use std::collections::BTreeMap;
+use std::cell::{Cell, Ref, RefCell, RefMut};
+use std::collections::{BTreeMap, VecDeque};
 use std::future::ready as ready_now;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -54,13 +54,16 @@ struct ParkedRequest<M: Machine> {
 /// The responses to send, and the offset up to which the log must be durable first.
 type PendingResponses<M> = (Vec<TicketReply<<M as Machine>::Reply>>, i64);
 
+/// Requests that are yet to be decided, in order.
+type Undecided = VecDeque<Box<dyn FnOnce()>>;
+
 enum State<M> {
     /// The log is being read. Requests are queued and decided afterwards, in order.
-    Loading(Vec<Box<dyn FnOnce()>>),
+    Loading(Undecided),
     Ready(Box<Ready<M>>),
     /// The log is moving to another log directory. The state is kept; requests are queued and decided
     /// afterwards.
-    Paused(Box<Paused<M>>, Vec<Box<dyn FnOnce()>>),
+    Paused(Box<Paused<M>>, Undecided),
     /// The log is corrupt or has failed, or the broker is shutting down.
     Closed,
 }
@@ -74,6 +77,8 @@ pub(crate) struct Coordinator<M: Machine> {
     image: CurrentImage,
     on_unload: UnloadHook<M>,
     state: RefCell<State<M>>,
+    /// What had waited for the state machine, and did not fit into one time slice once that was ready.
+    backlog: RefCell<Undecided>,
     next_ticket: Cell<u64>,
     /// Requests that a later command will complete, such as a JoinGroup that waits for the other members.
     parked: RefCell<BTreeMap<Ticket, ParkedRequest<M>>>,
@@ -113,7 +118,8 @@ impl<M: Machine + 'static> Coordinator<M> {
             replication_timeout,
             image,
             on_unload,
-            state: RefCell::new(State::Loading(Vec::new())),
+            state: RefCell::new(State::Loading(Undecided::new())),
+            backlog: RefCell::default(),
             next_ticket: Cell::default(),
             parked: RefCell::default(),
             next_tick: Cell::default(),
@@ -152,17 +158,15 @@ impl<M: Machine + 'static> Coordinator<M> {
         timeout_error: ErrorCode,
         work: impl FnOnce(&Rc<Self>) -> LocalFuture<'static, Result<T, ErrorCode>> + 'static,
     ) -> LocalFuture<'static, Result<T, ErrorCode>> {
-        let mut state = self.state.borrow_mut();
-        let (State::Loading(waiting) | State::Paused(_, waiting)) = &mut *state else {
-            drop(state);
-            return work(self);
-        };
+        let Some(mut waiting) = self.waiting() else { return work(self) };
         if waiting.len() >= WAITING_MAX {
             return Box::pin(ready_now(Err(timeout_error)));
         }
         let (this, (promise, promised)) = (self.clone(), promise());
         let deadline_ns = host().now_ns() + timeout.as_nanos() as u64;
-        waiting.push(Box::new(move || promise.fulfil((host().now_ns() < deadline_ns).then(|| work(&this)))));
+        waiting.push_back(Box::new(move || {
+            promise.fulfil((host().now_ns() < deadline_ns).then(|| work(&this)))
+        }));
         let this = self.clone();
         Box::pin(async move {
             let Some(started) = with_deadline(deadline_ns, promised).await.flatten() else {
@@ -174,11 +178,20 @@ impl<M: Machine + 'static> Coordinator<M> {
         })
     }
 
+    /// The queue that a new request must join, if any.
+    fn waiting(&self) -> Option<RefMut<'_, Undecided>> {
+        let of_state = RefMut::filter_map(self.state.borrow_mut(), |state| match state {
+            State::Loading(waiting) | State::Paused(_, waiting) => Some(waiting),
+            State::Ready(_) | State::Closed => None,
+        });
+        of_state.ok().or_else(|| Some(self.backlog.borrow_mut()).filter(|it| !it.is_empty()))
+    }
+
     /// Submits a command whose result is not awaited.
     pub(crate) fn notify(self: &Rc<Self>, command: M::Command) {
-        if let State::Loading(waiting) | State::Paused(_, waiting) = &mut *self.state.borrow_mut() {
+        if let Some(mut waiting) = self.waiting() {
             let this = self.clone();
-            return waiting.push(Box::new(move || this.execute(command)));
+            return waiting.push_back(Box::new(move || this.execute(command)));
         }
         self.execute(command);
     }
@@ -359,7 +372,7 @@ impl<M: Machine + 'static> Coordinator<M> {
         tracing::error!(partition = %self.partition.dir(), %error, "{} could not be written to the coordinator's log; reloading them", M::SUBJECT);
         self.close();
         if log.fenced().is_none() {
-            *self.state.borrow_mut() = State::Loading(Vec::new());
+            *self.state.borrow_mut() = State::Loading(Undecided::new());
             self.load();
         }
     }

@@ -3,6 +3,7 @@
 
 use std::rc::Rc;
 
+use reactor::budget;
 use storage::disk::LocalFuture;
 
 use super::{Mailbox, local};
@@ -108,6 +109,9 @@ fn run_all<T, W, R: 'static>(
     Box::pin(async move {
         let mut results = Vec::with_capacity(running.len());
         for (position, result) in running {
+            if !results.is_empty() {
+                budget::yield_if_spent().await;
+            }
             results.push((position, result.await));
         }
         results

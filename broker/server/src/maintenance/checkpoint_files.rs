@@ -16,6 +16,7 @@ use storage::format::{CLEANER_OFFSETS, HIGH_WATERMARKS, LOG_STARTS, RECOVERY_POI
 use tokio::sync::{Mutex, MutexGuard};
 
 use crate::partition::log_dir::checkpoints::Checkpoint;
+use crate::workload::Workload;
 
 /// Far above the size of a checkpoint file for any number of partitions that a broker can hold.
 pub(super) const FILE_BYTES_MAX: usize = 64 << 20;
@@ -57,6 +58,12 @@ pub(super) struct Writer<'a> {
     _guard: MutexGuard<'a, ()>,
 }
 
+/// What the files of running logs are about to hold.
+pub(super) struct Contents {
+    files: Vec<Vec<u8>>,
+    names: HashSet<u64, FixedState>,
+}
+
 impl CheckpointFiles {
     /// Reads the files at startup. One that is corrupt counts as empty.
     pub(super) async fn load(&self, disk: &dyn Disk) -> Result<Lines, Error> {
@@ -84,11 +91,6 @@ impl CheckpointFiles {
         self.listed.borrow().contains(&hash) || self.listed_at_shutdown.borrow().contains(&hash)
     }
 
-    /// Call as soon as `lines` were collected for a write.
-    pub(super) fn expect(&self, lines: &Lines) {
-        self.listed.borrow_mut().extend(lines.keys().map(|(topic, partition)| hash(topic, *partition)));
-    }
-
     pub(super) fn count_late_deletion(&self, name: LogName, is_pending: bool) {
         let mut all = self.late_deletions.borrow_mut();
         let count = all.remove(&name).unwrap_or(0);
@@ -112,13 +114,29 @@ impl CheckpointFiles {
 }
 
 impl Writer<'_> {
+    /// Call as soon as the cores' lines were collected. Afterwards their names count as listed.
+    pub(super) async fn prepare(&self, by_core: Vec<Vec<(LogName, Checkpoint)>>) -> Contents {
+        let workload = Workload::of(by_core.iter().map(Vec::len).sum::<usize>() * RECOVERY);
+        let mut listed = self.files.listed.borrow().clone();
+        let printing = workload.run(move || {
+            let lines: Lines = by_core.into_iter().flatten().collect();
+            let files = FILES[..RECOVERY].iter().map(|(_, field)| print(&lines, *field)).collect();
+            let names = lines.keys().map(|(topic, partition)| hash(topic, *partition)).collect();
+            let contents = Contents { files, names };
+            listed.extend(&contents.names);
+            (contents, listed)
+        });
+        let (contents, listed) = printing.await;
+        self.files.listed.replace(listed);
+        contents
+    }
+
     /// Writes the files that have changed, except for the recovery points.
-    pub(super) async fn write(&self, lines: &Lines) -> Result<(), Error> {
-        for (at, (_, field)) in FILES.into_iter().enumerate().take(RECOVERY) {
-            self.write_if_changed(at, print(lines, field)).await?;
+    pub(super) async fn write(&self, contents: Contents) -> Result<(), Error> {
+        for (at, bytes) in contents.files.into_iter().enumerate() {
+            self.write_if_changed(at, bytes).await?;
         }
-        self.files.listed.take();
-        self.files.expect(lines);
+        self.files.listed.replace(contents.names);
         Ok(())
     }
 

@@ -21,6 +21,7 @@ use super::checkpoint_files::{Lines, LogName};
 use crate::partition::Partition;
 use crate::partition::log_dir::LogDir;
 use crate::partition::log_dir::checkpoints::Checkpoint;
+use crate::placement::PartitionId;
 use crate::promise::{Promised, spawn_task};
 
 const INTERVAL_MIN: Duration = Duration::from_secs(5);
@@ -51,7 +52,11 @@ impl Maintenance {
             if log_dir.catalogue.take_urgency() || is_due {
                 checkpointed_ns = host().now_ns();
                 // A follower has stale checkpoints rewritten before it fetches, but a leader does not fetch.
-                self.save_stale_checkpoints();
+                let mut is_any_stale = false;
+                self.partitions.scan(&mut |it| is_any_stale |= it.history.has_stale_checkpoints()).await;
+                if is_any_stale {
+                    self.save_stale_checkpoints();
+                }
                 // A failure only makes the next startup slower, and has been logged.
                 let _ = self.checkpoint(&log_dir).await;
             }
@@ -222,11 +227,9 @@ impl Maintenance {
         }
         let guard = self.lock_collection().await;
         let collect = |core| self.on(core, async move |it| it.checkpoint_lines(dir).await);
-        let lines: Lines =
-            join_all((0..self.context.cores).map(collect)).await.into_iter().flatten().collect();
-        files.expect(&lines);
+        let contents = writer.prepare(join_all((0..self.context.cores).map(collect)).await).await;
         drop(guard);
-        writer.write(&lines).await?;
+        writer.write(contents).await?;
         match claimed {
             Some(name) => writer.remove_recovery_points(name).await,
             None => Ok(()),
@@ -247,10 +250,14 @@ impl Maintenance {
             }
         });
         recording.await;
-        let named = log_dir.checkpoints.all().into_iter().filter_map(|(id, checkpoint)| {
-            Some(((self.context.topic_name(id.topic)?.to_string(), id.index), checkpoint))
-        });
-        named.collect()
+        let mut lines = Vec::with_capacity(log_dir.checkpoints.count());
+        let mut add = |id: &PartitionId, checkpoint: &Checkpoint| {
+            lines.extend(
+                self.context.topic_name(id.topic).map(|it| ((it.to_string(), id.index), *checkpoint)),
+            );
+        };
+        log_dir.checkpoints.scan(&mut add).await;
+        lines
     }
 
     /// Core 0 only, before the catalogues are loaded: gives each core the lines of its logs. `removed` are

@@ -27,7 +27,7 @@ impl Maintenance {
                 );
                 if is_full {
                     // The logs give back their preallocated space.
-                    self.retry_maintenance();
+                    self.retry_maintenance().await;
                 }
             }
             Ok(_) => {}

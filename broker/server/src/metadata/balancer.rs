@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cluster::balance::{Balancer, Obstacle, Step};
+use cluster::controller::Controller;
 use cluster::machine::Uptime;
 use reactor::host;
 use reactor::log_limit::FailureStreak;
@@ -11,6 +12,7 @@ use reactor::offload::offload;
 
 use super::{ControllerError, Voter};
 use crate::context::CoreContext;
+use crate::workload::Workload;
 
 const TICK: Duration = Duration::from_secs(1);
 /// How often a batch that is still being copied is logged.
@@ -49,6 +51,7 @@ pub(super) async fn run(context: Rc<CoreContext>, voter: Rc<Voter>) {
 
 /// The balancer of one term as the active controller, and what has been logged of it.
 struct Term {
+    throttle: Option<u64>,
     balancer: Balancer,
     obstacle: Option<Obstacle>,
     waited_ticks: u64,
@@ -56,11 +59,11 @@ struct Term {
 
 impl Term {
     fn new(throttle: Option<u64>) -> Self {
-        Self { balancer: Balancer::new(throttle, now()), obstacle: None, waited_ticks: 0 }
+        Self { throttle, balancer: Balancer::new(throttle, now()), obstacle: None, waited_ticks: 0 }
     }
 
     async fn tick(&mut self, voter: &Rc<Voter>) -> Result<(), ControllerError> {
-        match voter.decide_with(|controller, _| self.balancer.decide(controller, now())).await? {
+        match self.decide(voter).await? {
             Step::Idle => {}
             Step::Balanced => self.obstacle = None,
             Step::Paused(obstacle) => {
@@ -95,6 +98,21 @@ impl Term {
             Step::Finished => self.waited_ticks = 0,
         }
         Ok(())
+    }
+
+    /// If there is no decision, the term continues with a new balancer.
+    async fn decide(&mut self, voter: &Rc<Voter>) -> Result<Step, ControllerError> {
+        let workload = Workload::of(voter.state().image().topics.partition_count());
+        let mut balancer = std::mem::replace(&mut self.balancer, Balancer::new(self.throttle, now()));
+        let prepare = || {
+            let now = now();
+            move |controller: &Controller| balancer.decide(controller, now).map(|step| (step, balancer))
+        };
+        let conclude = |(step, balancer)| {
+            self.balancer = balancer;
+            step
+        };
+        voter.decide_sized(workload, prepare, conclude).await
     }
 }
 

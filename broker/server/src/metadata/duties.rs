@@ -4,7 +4,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::controller::{Command, Reply};
+use cluster::controller::{Command, Controller, Reply};
 use cluster::machine::Decision;
 use cluster::metadata::MetadataRecord;
 use protocol::messages::NoOpRecord;
@@ -13,8 +13,9 @@ use reactor::log_limit::FailureStreak;
 use storage::disk::Class;
 
 use super::monitor::{BrokerMonitor, decide};
-use super::{ControllerClient, ControllerError, Node, Voter, balancer};
+use super::{ControllerClient, ControllerError, Node, Voter, balancer, cost};
 use crate::context::CoreContext;
+use crate::workload::Workload;
 
 mod registration;
 
@@ -130,6 +131,9 @@ impl ControllerDuties {
     }
 
     async fn decide(&self, command: Command) -> Result<Reply, ControllerError> {
-        self.voter.decide_with(|controller, _| decide(controller, command)).await
+        let entries =
+            cost::of_deciding(&command, self.voter.state().image(), self.context.config.num_partitions);
+        let prepare = || move |controller: &Controller| decide(controller, command);
+        self.voter.decide_sized(Workload::of(entries), prepare, |reply| reply).await
     }
 }

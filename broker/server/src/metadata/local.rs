@@ -8,8 +8,9 @@ use reactor::timeout::with_timeout;
 
 use super::lock::Lock;
 use super::mutation_quota::{MutationBudgets, MutationQuota};
-use super::{ControllerError, Voter};
+use super::{ControllerError, Voter, cost};
 use crate::context::CoreContext;
+use crate::workload::Workload;
 
 pub(super) struct LocalController {
     context: Rc<CoreContext>,
@@ -43,13 +44,18 @@ impl LocalController {
                 Reply::UpdateFeatures(self.voter.update_features(it.request).await?)
             }
             command => {
-                let decide = |controller: &Controller, _| {
+                let partitions = self.context.config.num_partitions;
+                let workload =
+                    Workload::of(cost::of_deciding(&command, self.voter.state().image(), partitions));
+                let prepare = || {
                     let mut mutations = self.mutation_budgets.take(mutation_quota.as_ref());
-                    let decision = controller.decide(command, &mut mutations);
-                    self.mutation_budgets.store(mutation_quota, mutations);
-                    decision
+                    move |it: &Controller| it.decide(command, &mut mutations).map(|reply| (reply, mutations))
                 };
-                self.voter.decide_with(decide).await?
+                let conclude = |(reply, mutations)| {
+                    self.mutation_budgets.store(mutation_quota.clone(), mutations);
+                    reply
+                };
+                self.voter.decide_sized(workload, prepare, conclude).await?
             }
         };
         let applied = self.voter.feed().applied(self.voter.applied_end_offset());

@@ -9,14 +9,14 @@ use cluster::metadata::control::Quorum;
 use protocol::records::batch::{BatchView, batches};
 use protocol::records::compression::Decompressor;
 use protocol::records::control::ControlRecord;
-use reactor::host;
+use reactor::budget;
 use storage::Error;
 use storage::disk::{Class, Disk, Mode};
 use storage::log::Log;
 
 use super::ControllerError;
 use super::snapshot::SnapshotId;
-use crate::partition::records::{BATCH_BYTES_MAX, ReadError, STEP_NS, for_each_batch};
+use crate::partition::records::{BATCH_BYTES_MAX, ReadError, for_each_batch};
 
 /// Passes each metadata record and its offset to a callback.
 pub(super) struct MetadataReader<F> {
@@ -29,7 +29,6 @@ pub(super) struct MetadataReader<F> {
     /// The quorum's state according to the control records read so far.
     pub(super) quorum: Quorum,
     decompressor: Decompressor,
-    started_ns: u64,
 }
 
 /// The reader's position in a snapshot file, relative to its header and footer.
@@ -49,7 +48,6 @@ impl<F: FnMut(MetadataRecord, i64) -> Result<(), ControllerError>> MetadataReade
             last_timestamp_ms: 0,
             quorum: Quorum::default(),
             decompressor: Decompressor::new(),
-            started_ns: host().now_ns(),
         }
     }
 
@@ -126,10 +124,7 @@ impl<F: FnMut(MetadataRecord, i64) -> Result<(), ControllerError>> MetadataReade
             let decoded = decoded.map_err(|why| ControllerError::Record { offset, why: why.to_string() })?;
             (self.on_record)(decoded, offset)?;
             self.records += 1;
-            if host().now_ns() - self.started_ns > STEP_NS {
-                host().breathe().await;
-                self.started_ns = host().now_ns();
-            }
+            budget::yield_if_spent().await;
         }
         self.decompressor = decompressor;
         Ok(())

@@ -14,6 +14,7 @@ use super::feed::{CatchUpError, MetadataFeed, MetadataUpdate};
 use super::observer::Observer;
 use super::voter::Voter;
 use crate::context::CoreContext;
+use crate::workload::Workload;
 
 /// Applies committed records. The future resolves when they are in effect.
 pub(crate) type Subscriber = Box<dyn Fn(CommittedRecords) -> LocalFuture<'static, ()>>;
@@ -60,8 +61,9 @@ impl MetadataService {
             let (records, next_offset) = records_of_update(context, feed.next().await);
             let committed = CommittedRecords { records: records.into(), kraft_version: feed.kraft_version() };
             let guard = context.metadata_lock.lock().await;
-            (self.subscriber)(committed).await;
+            (self.subscriber)(committed.clone()).await;
             drop(guard);
+            Workload::of(committed.records.len()).discard(committed);
             feed.set_applied(next_offset);
         }
     }

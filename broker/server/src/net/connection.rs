@@ -21,6 +21,7 @@ use super::{close_log, large_write, throttle};
 use crate::api;
 use crate::connections::Connection;
 use crate::flight_recorder::request::Stage;
+use crate::request::group::pace_request;
 use crate::shard::Shard;
 use reactor::timeout::with_timeout;
 use security::tls::conn::Session;
@@ -144,6 +145,9 @@ impl ConnectionTask {
                 && !self.is_closing()
                 && let Some(frame) = frames.next(shard.auth.frame_bytes_max(&connection.caller))?
             {
+                if let Some(turn) = pace_request(&shard.coordinators, &frame) {
+                    turn.await;
+                }
                 let target_core = self.handle(frame, &mut affinity)?;
                 if let Some(core) = target_core
                     && frames.held_bytes() == 0

@@ -100,6 +100,7 @@ pub(crate) async fn accept_all(shard: Rc<Shard>, socket: Rc<dyn Listener>, index
     let is_encrypted = listener.protocol.is_encrypted();
     let mut has_failed = false;
     loop {
+        reactor::budget::yield_if_spent().await;
         let accepted = socket.accept().await;
         if shard.connections.is_closing(is_controller) {
             return;

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use reactor::host;
+use reactor::{budget, host};
 
 use bytes::Bytes;
 use protocol::error_code::ErrorCode;
@@ -24,10 +24,12 @@ use super::meter::Transit;
 use super::validation::Failure;
 use super::waiters::Wait;
 use super::{Partition, error_code};
-use reactor::offload::offload;
+use reactor::offload::offload_validation;
 
+mod codec_cost;
 pub(super) mod queue;
 
+use codec_cost::CodecCost;
 use queue::Arrival;
 
 /// The result of a produce request for one partition.
@@ -200,16 +202,24 @@ impl Partition {
             return AppendFuture::rejected(ProduceOutcome::rejected(ErrorCode::KAFKA_STORAGE_ERROR));
         }
         let is_next = self.queued_appends.is_empty();
-        if let Some(log) = self.log().filter(|_| is_next) {
+        // A request may have many small compressed batches. Those beyond its budget wait for their turn.
+        let has_time = self.codec_cost(&produced).is_none() || !budget::is_spent();
+        let mut needs_offload = false;
+        if let Some(log) = self.log().filter(|_| is_next && has_time) {
             match self.append_to(&log, &produced) {
                 Ok(appended) => {
                     return self.wait_for_acks(&log, appended, produced.acks_all, produced.transit);
                 }
                 Err(NotAppended::Rejected(outcome)) => return AppendFuture::rejected(outcome),
-                Err(NotAppended::NeedsOffload) => {}
+                Err(NotAppended::NeedsOffload) => needs_offload = !self.has_validation(),
             }
         }
-        let arrival = Arrival { queued_ns: host().now_ns(), leader_epoch: self.leader_epoch.get() };
+        let arrival = Arrival {
+            queued_ns: host().now_ns(),
+            leader_epoch: self.leader_epoch.get(),
+            was_log_open: self.log().is_some(),
+            needs_offload,
+        };
         let promised = self.queued_appends.push(produced, arrival);
         if is_next {
             host().spawn(Class::Append, Box::pin(self.clone().append_queued()));
@@ -219,9 +229,19 @@ impl Partition {
 
     async fn append_queued(self: Rc<Self>) {
         while let Some((produced, arrival)) = self.queued_appends.first() {
+            budget::yield_if_spent().await;
+            if let Some(cost) =
+                self.codec_cost(&produced).filter(|it| it.may_fit_inline() && !arrival.needs_offload)
+            {
+                self.log_dir().decompression.wait_for_turn(cost.expected_ns()).await;
+            }
             let appended = self.append_next_queued(&produced, arrival).await;
             self.queued_appends.complete_first(appended.unwrap_or_else(AppendFuture::rejected));
         }
+    }
+
+    fn codec_cost(&self, produced: &ProducedRecords) -> Option<CodecCost> {
+        CodecCost::of(&BatchView::parse(&produced.records).ok()?, self.settings.borrow().rules.codec)
     }
 
     async fn append_next_queued(
@@ -232,6 +252,7 @@ impl Partition {
         let mut log = self.opened().await.map_err(|error| ProduceOutcome::rejected(error_code(&error)))?;
         self.check_can_append(&log, produced.acks_all)?;
         let attempt = match self.check_not_stale(produced, arrival) {
+            Ok(()) if arrival.needs_offload => Err(NotAppended::NeedsOffload),
             Ok(()) => self.append_to(&log, produced),
             Err(failure) => self.reject(&log, produced, failure).map_err(NotAppended::from),
         };
@@ -263,11 +284,11 @@ impl Partition {
 
     /// Another leader may have ended the batch's transaction, which the batch would then reopen.
     fn check_same_leader(&self, produced: &ProducedRecords, arrival: Arrival) -> Result<(), Failure> {
-        if self.has_validation()
+        if (arrival.was_log_open || self.has_validation())
             && arrival.leader_epoch != self.leader_epoch.get()
             && BatchView::parse(&produced.records).is_ok_and(|it| it.is_transactional())
         {
-            return Err(Failure::Transient("the leader changed during schema validation".to_owned()));
+            return Err(Failure::Transient("the leader changed during validation".to_owned()));
         }
         Ok(())
     }
@@ -290,9 +311,12 @@ impl Partition {
         let now_ms = host().wall_ms();
         let validate = move || {
             let batch = only_batch(&records, version)?;
-            accept(batch, &rules, now_ms, &mut Decompressor::new()).map(Cow::into_owned)
+            accept(batch, &rules, now_ms, &mut Decompressor::new()).map(|bytes| match bytes {
+                Cow::Borrowed(unchanged) => records.slice_ref(unchanged),
+                Cow::Owned(rewritten) => rewritten.into(),
+            })
         };
-        Ok(offload(validate).await?.into())
+        Ok(offload_validation(validate).await?)
     }
 
     /// Checks that this broker is the leader and, for acks=all, that the ISR is large enough.
@@ -329,9 +353,14 @@ impl Partition {
 
     fn validate_inline<'a>(&self, batch: BatchView<'a>, now_ms: i64) -> Result<Cow<'a, [u8]>, Failure> {
         let (settings, log_dir) = (self.settings.borrow(), self.log_dir.borrow());
-        let unpacked_bytes_max = batch.batch_len().saturating_mul(INLINE_FACTOR).max(INLINE_BYTES_MIN);
-        let rules = Rules { unpacked_bytes_max, ..settings.rules };
-        log_dir.with_decompressor(|decompressor| match &settings.validation {
+        let rules = match CodecCost::of(&batch, settings.rules.codec) {
+            None => settings.rules,
+            Some(cost) if cost.may_fit_inline() => {
+                Rules { unpacked_bytes_max: cost.inline_bytes_max(), ..settings.rules }
+            }
+            Some(_) => return Err(Failure::Deferred),
+        };
+        log_dir.decompression.run(|decompressor| match &settings.validation {
             None => Ok(accept(batch, &rules, now_ms, decompressor)?),
             Some(topic) => log_dir.validator().accept(batch, rules, topic, now_ms, decompressor),
         })
@@ -458,11 +487,6 @@ impl Partition {
 
 /// Producers have timed out and resent the batch by then, so without this limit the queue would only grow.
 const VALIDATION_QUEUE_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// A batch is validated on the core if it decompresses to at most this many times its size, or to at most
-/// `INLINE_BYTES_MIN`.
-const INLINE_FACTOR: usize = 64;
-const INLINE_BYTES_MIN: usize = 1 << 20;
 
 /// Converts an error of the log into a produce outcome with Kafka's error code.
 fn rejected(error: &AppendError, log: &Log) -> ProduceOutcome {

@@ -1,13 +1,12 @@
 //! The state that one core's partitions in one log directory share.
 
-use std::cell::{Cell, OnceCell, RefCell};
+use std::cell::{Cell, OnceCell};
 use std::path::PathBuf;
 use std::rc::{Rc, Weak};
 
 use cluster::replication::IsrProposal;
 use config::{self, Config};
 use protocol::ids::Uuid;
-use protocol::records::compression::Decompressor;
 use reactor::host;
 use storage::Error;
 use storage::cache::TailCache;
@@ -24,12 +23,14 @@ use crate::placement::PartitionId;
 pub(crate) mod catalogue;
 pub(crate) mod checkpoints;
 pub(crate) mod commit_logs;
+mod decompression;
 mod health;
 pub(crate) mod watched_disk;
 
 use catalogue::Catalogue;
 use checkpoints::Checkpoints;
 use commit_logs::{CommitLogs, Leftovers};
+use decompression::Decompression;
 use health::DiskHealth;
 use watched_disk::{DiskWatch, WatchedDisk};
 
@@ -84,8 +85,7 @@ pub(crate) struct LogDir {
     cluster: OnceCell<Weak<dyn ClusterHooks>>,
     tier: OnceCell<Weak<dyn TierHooks>>,
     validator: OnceCell<Rc<SchemaValidator>>,
-    /// Decompresses produced batches for validation.
-    decompressor: RefCell<Decompressor>,
+    pub(super) decompression: Decompression,
 }
 
 impl LogDir {
@@ -120,7 +120,7 @@ impl LogDir {
             cluster: OnceCell::new(),
             tier: OnceCell::new(),
             validator: OnceCell::new(),
-            decompressor: RefCell::default(),
+            decompression: Decompression::default(),
         };
         disks.into_iter().zip(watches).zip(locations).map(|it| Rc::new(log_dir(it))).collect()
     }
@@ -140,10 +140,6 @@ impl LogDir {
 
     pub(crate) fn set_producer_expiry_ms(&self, expiry_ms: i64) {
         self.producer_expiry_ms.set(expiry_ms);
-    }
-
-    pub(super) fn with_decompressor<T>(&self, work: impl FnOnce(&mut Decompressor) -> T) -> T {
-        work(&mut self.decompressor.borrow_mut())
     }
 
     /// The disk for the metadata log. Its I/O overtakes that of partitions, which could otherwise delay a

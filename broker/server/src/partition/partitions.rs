@@ -12,7 +12,7 @@ use cluster::metadata::{Image, NO_LEADER, Partition as PartitionState};
 use foldhash::fast::FixedState;
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
-use reactor::host;
+use reactor::{budget, host};
 use storage::log::LogIdentity;
 
 use super::Partition;
@@ -21,6 +21,7 @@ use super::log_dir::commit_logs::Leftovers;
 use super::settings::TopicSettings;
 use crate::context::CoreContext;
 use crate::placement::PartitionId;
+use crate::workload::ENTRIES_PER_CHECK;
 
 pub(crate) mod stored_replicas;
 pub(crate) mod transfer;
@@ -68,6 +69,16 @@ impl Partitions {
             if step > 0 {
                 host().breathe().await;
             }
+            ids.iter().filter_map(|id| self.existing(*id)).for_each(|partition| visit(&partition));
+        }
+    }
+
+    /// Like [`Self::visit_in_steps`], for work that a busy core must not put off: it yields only when the
+    /// budget is spent.
+    pub(crate) async fn scan(&self, visit: &mut dyn FnMut(&Rc<Partition>)) {
+        let ids: Vec<PartitionId> = self.created().keys().copied().collect();
+        for ids in ids.chunks(ENTRIES_PER_CHECK) {
+            budget::yield_if_spent().await;
             ids.iter().filter_map(|id| self.existing(*id)).for_each(|partition| visit(&partition));
         }
     }
@@ -210,10 +221,8 @@ impl Partitions {
     }
 
     /// Expires idempotent producers that have been idle for `producer.id.expiration.ms`.
-    pub(crate) fn expire_producers(&self) {
+    pub(crate) async fn expire_producers(&self) {
         let now_ms = host().wall_ms();
-        for log in self.created().values().filter_map(|partition| partition.log()) {
-            log.expire_producers(now_ms);
-        }
+        self.scan(&mut |it| it.log().iter().for_each(|log| log.expire_producers(now_ms))).await;
     }
 }

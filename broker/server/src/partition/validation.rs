@@ -98,7 +98,7 @@ impl SchemaValidator {
             if topic.uses_json.get() || batch.batch_len() > INLINE_PAYLOAD_BYTES_MAX {
                 return Err(Failure::Deferred);
             }
-            rules.unpacked_bytes_max = INLINE_PAYLOAD_BYTES_MAX;
+            rules.unpacked_bytes_max = rules.unpacked_bytes_max.min(INLINE_PAYLOAD_BYTES_MAX);
         }
         let (bytes, records) = accept_with_records(batch, &rules, now_ms, decompressor)?;
         let (hooks, cache) = (self.hooks(), &**self.cache.borrow());

@@ -25,26 +25,26 @@ impl Replication {
 
     /// Proposes to remove followers from the ISR that have lagged for too long. Idle partitions are
     /// skipped, because a core may have tens of thousands.
-    pub(crate) fn shrink_isrs(&self) {
-        let partitions: Vec<Rc<Partition>> = self
-            .partitions
-            .created()
-            .values()
-            .filter(|it| it.subscribers.needs_replication_check())
-            .cloned()
-            .collect();
-        for partition in &partitions {
-            // A follower that held back the high watermark because it was about to join the ISR may be gone
-            // by now.
-            partition.advance_high_watermark();
-            if let Some(proposal) = partition.maybe_shrink_isr() {
-                self.send_isr_proposal(partition.clone(), proposal);
+    pub(crate) async fn shrink_isrs(&self) {
+        let mut awaiting_repair = 0;
+        let mut check = |partition: &Rc<Partition>| {
+            awaiting_repair += usize::from(partition.history.is_awaiting_repair());
+            if partition.subscribers.needs_replication_check() {
+                self.check_replication(partition);
             }
+        };
+        self.partitions.scan(&mut check).await;
+        self.check_follower_health(awaiting_repair).await;
+    }
+
+    fn check_replication(&self, partition: &Rc<Partition>) {
+        // A follower that held back the high watermark because it was about to join the ISR may be gone by
+        // now.
+        partition.advance_high_watermark();
+        if let Some(proposal) = partition.maybe_shrink_isr() {
+            self.send_isr_proposal(partition.clone(), proposal);
         }
-        // Order: this also reads `needs_replication_check`.
-        self.check_follower_health();
-        for partition in partitions {
-            partition.subscribers.record_replication_check(partition.is_replication_idle());
-        }
+        self.mark_unreported(partition.id());
+        partition.subscribers.record_replication_check(partition.is_replication_idle());
     }
 }

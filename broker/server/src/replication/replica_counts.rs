@@ -7,10 +7,10 @@ use crate::metrics::state::ReplicaCounts;
 use crate::placement::PartitionId;
 
 impl Replication {
-    pub(crate) fn count_replicas(&self) -> ReplicaCounts {
+    pub(crate) async fn count_replicas(&self) -> ReplicaCounts {
         let mut counts = ReplicaCounts::default();
-        let (image, node_id) = (self.context.image.borrow(), self.context.config.node_id);
-        self.context.visit_own_replicas(|topic, it| {
+        let node_id = self.context.config.node_id;
+        let mut count = |topic: &Topic, it: &PartitionState| {
             let id = PartitionId { topic: topic.id, index: it.index };
             let has_failed = self.partitions.log_dir_of(id, it).is_none()
                 || self.partitions.existing(id).is_some_and(|partition| partition.has_failed());
@@ -18,11 +18,12 @@ impl Replication {
             counts.out_of_sync +=
                 usize::from(!it.isr.contains(&node_id) && !it.adding_replicas().contains(&node_id));
             if it.leader == node_id {
-                self.count_leader(&mut counts, &image, topic, it);
+                self.count_leader(&mut counts, &self.context.image.borrow(), topic, it);
             } else {
                 counts.followers += usize::from(it.leader != NO_LEADER);
             }
-        });
+        };
+        self.context.scan_own_replicas(&mut count).await;
         counts
     }
 

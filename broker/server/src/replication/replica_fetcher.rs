@@ -21,6 +21,7 @@ use super::throttles::ThrottleSide;
 use crate::partition::Partition;
 use crate::partition::follower::FetchPosition;
 use crate::placement::PartitionId;
+use crate::workload::scan_map;
 use client::peer::Peer;
 use reactor::log_limit::FailureStreak;
 
@@ -86,11 +87,11 @@ impl ReplicaFetcher {
         self.handover.shorten(usual, self.partitions.borrow().len())
     }
 
-    fn mark_unreported(&self) {
+    fn mark_unreported(&self, id: PartitionId) {
         let partitions = self.partitions.borrow();
-        let changed = partitions.iter().filter(|(_, it)| it.partition.subscribers.needs_replication_check());
-        let unreported = changed.filter(|(_, it)| it.partition.next_fetch_position() != it.reported.get());
-        self.changed.borrow_mut().extend(unreported.map(|(leader_id, _)| leader_id));
+        if partitions.get(&id).is_some_and(|it| it.partition.next_fetch_position() != it.reported.get()) {
+            self.changed.borrow_mut().insert(id);
+        }
     }
 }
 
@@ -204,18 +205,21 @@ impl Replication {
         format!("broker-{}-fetcher-{}", self.context.config.node_id, self.context.core)
     }
 
+    /// Local retention moves the log start offset of an idle partition, and nothing else reports it.
+    pub(super) fn mark_unreported(&self, id: PartitionId) {
+        self.replica_fetchers.fetchers.borrow().values().for_each(|fetcher| fetcher.mark_unreported(id));
+    }
+
     /// Updates the gauge of stuck replicas and warns about tiered topics. Called periodically.
-    pub(super) fn check_follower_health(&self) {
-        let mut stuck =
-            self.partitions.created().values().filter(|it| it.history.is_awaiting_repair()).count();
-        for fetcher in self.replica_fetchers.fetchers.borrow().values() {
-            let is_stuck = |it: &&Rc<FollowerState>| {
+    pub(super) async fn check_follower_health(&self, awaiting_repair: usize) {
+        let mut stuck = awaiting_repair;
+        let fetchers: Vec<_> = self.replica_fetchers.fetchers.borrow().values().cloned().collect();
+        for fetcher in fetchers {
+            let is_stuck = |it: &FollowerState| {
                 (fetcher.failures.is_lasting() || it.health.borrow().is_stuck())
                     && !it.partition.history.is_awaiting_repair()
             };
-            stuck += fetcher.partitions.borrow().values().filter(is_stuck).count();
-            // Local retention moves the log start offset of an idle partition, and nothing else reports it.
-            fetcher.mark_unreported();
+            scan_map(&fetcher.partitions, &mut |_, it| stuck += usize::from(is_stuck(it))).await;
         }
         self.context.metrics.replication.stuck_replicas.set(stuck as u64);
         self.warn_of_tiered_topics();

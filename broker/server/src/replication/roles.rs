@@ -2,8 +2,12 @@
 
 use std::rc::Rc;
 
+use cluster::metadata::topics::directory;
 use cluster::metadata::{MetadataRecord, NO_LEADER};
 use protocol::ids::Uuid;
+use protocol::messages::PartitionRecord;
+use reactor::host;
+use storage::disk::Class;
 
 use super::Replication;
 use crate::partition::Partition;
@@ -33,6 +37,19 @@ impl Replication {
         }
     }
 
+    /// Chooses the log directory of a partition that was just created, if this core has to.
+    pub(crate) fn place_new_partition(&self, record: &PartitionRecord) {
+        let id = PartitionId { topic: record.topic_id, index: record.partition_id };
+        if self.context.is_cluster_member()
+            && self.is_started.get()
+            && record.directories.contains(&directory::UNASSIGNED)
+            && self.context.owner(id) == self.context.core
+            && let Some(partition_state) = self.context.partition_state(id)
+        {
+            self.place_new_replica(id, &partition_state);
+        }
+    }
+
     /// Updates the partition that a newly applied metadata record affects.
     pub(super) fn update_replica_for_record(self: &Rc<Self>, record: &MetadataRecord) {
         let id = match record {
@@ -43,7 +60,8 @@ impl Replication {
             // Kafka: a broker is fenced after it has left the ISR, and until then the high watermark waits
             // for it.
             MetadataRecord::BrokerRegistrationChange(_) if self.is_started.get() => {
-                return self.shrink_isrs();
+                let this = self.clone();
+                return host().spawn(Class::Append, Box::pin(async move { this.shrink_isrs().await }));
             }
             _ => return,
         };

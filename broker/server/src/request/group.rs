@@ -5,6 +5,7 @@ use std::time::Duration;
 use cluster::access::{Operation, Resource};
 use cluster::group_settings::ShareGroupConfig;
 use cluster::groups::Client;
+use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use reactor::host;
@@ -17,9 +18,13 @@ use crate::connections::Caller;
 use crate::context::CoreContext;
 use crate::coordinator::Coordinators;
 use crate::coordinator::command::{Command, CommandResult, GroupCommand};
+use crate::promise::Promised;
 
 /// How long a request may wait for share coordinators. Clients give up after 30 s by default.
 pub(crate) const SHARE_STATE_TIMEOUT: Duration = Duration::from_secs(25);
+
+/// About what it takes to decide a member's request, or to write its response.
+const MEMBER_COST_NS: u64 = 12_000;
 
 /// Kafka: the message for a group whose description would reveal a topic.
 pub(crate) const UNAUTHORIZED_TOPICS: &str =
@@ -57,6 +62,36 @@ impl Requester {
     {
         Box::pin(coordinators.submit(group, self.command(random_ids(1)[0], request)))
     }
+
+    /// Like [`Self::send`], for a request whose responses become ready for many members at once.
+    pub(crate) fn send_paced<R>(
+        self,
+        coordinators: &Coordinators,
+        group: &str,
+        request: R,
+    ) -> LocalFuture<'static, CommandResult<GroupCommand<R>>>
+    where
+        GroupCommand<R>: Command,
+    {
+        let pending = coordinators.submit(group, self.command(random_ids(1)[0], request));
+        let pacer = coordinators.rebalance_pacer.clone();
+        Box::pin(async move {
+            let result = pending.await;
+            pacer.admit(MEMBER_COST_NS).await;
+            result
+        })
+    }
+}
+
+/// Returns the wait of a request that many members send at once, unless it may be handled now.
+pub(crate) fn pace_request(coordinators: &Coordinators, frame: &[u8]) -> Option<Promised<()>> {
+    use ApiKey::{ConsumerGroupHeartbeat, Heartbeat, JoinGroup, LeaveGroup, SyncGroup};
+    const PACED: [ApiKey; 5] = [JoinGroup, SyncGroup, Heartbeat, LeaveGroup, ConsumerGroupHeartbeat];
+    let key = i16::from_be_bytes(*frame.first_chunk()?);
+    PACED
+        .iter()
+        .find(|it| it.as_i16() == key)
+        .and_then(|_| coordinators.rebalance_pacer.enter(MEMBER_COST_NS))
 }
 
 /// Checks that share groups are enabled, and that the caller may perform the operation on this one.

@@ -4,23 +4,75 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use cluster::metadata::{Image, MetadataRecord, ResourceKind};
+use protocol::ids::Uuid;
+use reactor::{budget, host};
+use storage::disk::LocalFuture;
 
 use super::Shard;
 use super::images::Update;
 use crate::dynamic_config::broker_changes::log_ignored;
 use crate::partition::Partition;
-use crate::promise::Promised;
+use crate::placement::PartitionId;
+use crate::workload::ENTRIES_PER_CHECK;
+
+/// How many deletions start in one round of the event loop. Each is a task that calls a helper thread.
+const DELETIONS_PER_ROUND: usize = 16;
 
 impl Shard {
-    /// Switches this core to a new image, and updates its partitions. Returns futures that resolve when the
-    /// directories of removed partitions are moved away.
-    pub(super) fn apply_records(&self, update: &Update) -> Vec<Promised<()>> {
+    /// Switches this core to a new image, and updates its partitions. The future does what need not be atomic
+    /// with that, and resolves when the directories of removed partitions are moved away.
+    pub(super) fn apply_records(self: &Rc<Self>, update: &Update) -> LocalFuture<'static, ()> {
         // Order: detach the partitions while the image still has them.
         let detached: Vec<_> = update.records().iter().flat_map(|(_, record)| self.detach(record)).collect();
         let changed = self.switch_image(update);
-        update.records().iter().for_each(|(_, record)| self.replication.on_metadata_record(record));
+        let mut new_partitions = Vec::new();
+        for (at, (_, record)) in update.range.clone().zip(update.records()) {
+            match record {
+                // A request that comes first creates the partition in its role, and only needs its directory.
+                MetadataRecord::Partition(it) if it.partition_epoch == 0 => {
+                    self.replication.place_new_partition(it);
+                    new_partitions.push(at);
+                }
+                record => self.replication.on_metadata_record(record),
+            }
+        }
         self.apply_config_changes(&changed);
-        detached.into_iter().map(|partition| self.maintenance.delete_partition(partition)).collect()
+        let (shard, records) = (self.clone(), update.committed.records.clone());
+        Box::pin(async move {
+            for chunk in new_partitions.chunks(ENTRIES_PER_CHECK) {
+                budget::yield_if_spent().await;
+                chunk.iter().for_each(|at| shard.replication.on_metadata_record(&records[*at].1));
+            }
+            shard.delete_partitions(detached).await;
+            if changed.brokers {
+                shard.partitions.expire_producers().await;
+            }
+        })
+    }
+
+    async fn delete_partitions(&self, detached: Vec<Rc<Partition>>) {
+        let mut deletions = Vec::with_capacity(detached.len());
+        for partition in detached {
+            deletions.push(self.maintenance.delete_partition(partition));
+            if deletions.len().is_multiple_of(DELETIONS_PER_ROUND) {
+                host().yield_now().await;
+            }
+        }
+        for deletion in deletions {
+            deletion.await;
+            budget::yield_if_spent().await;
+        }
+    }
+
+    /// Creates those of a topic's `count` partitions that belong to this core and were never used.
+    pub(super) fn create_partitions(&self, topic: Uuid, count: usize) -> LocalFuture<'static, ()> {
+        let partitions = self.partitions.clone();
+        Box::pin(async move {
+            for index in (0..).take(count) {
+                _ = partitions.get(PartitionId { topic, index });
+                budget::yield_if_spent().await;
+            }
+        })
     }
 
     /// Like [`Self::apply_records`], for records whose effects an earlier run has already carried out.
@@ -95,7 +147,6 @@ impl Shard {
         // Connection limits may have risen. Only core 0 has waiting connections.
         self.connections.admit_waiting();
         self.partitions.reload_all_settings(image);
-        self.partitions.expire_producers();
     }
 }
 

@@ -16,14 +16,12 @@ use crate::partition::log_dir::LogDir;
 /// Returns a core's metrics, including the gauges that are computed on demand.
 pub(crate) async fn collect_metrics(shard: Rc<Shard>) -> Snapshot {
     let are_sizes_known = shard.maintenance.find_log_sizes().await;
-    // Each of these steps visits all partitions or groups, so requests are served in between.
-    let logs = shard.partitions.log_totals();
-    host().breathe().await;
+    let logs = shard.partitions.log_totals().await;
     let sizes = are_sizes_known.then_some(&logs);
-    let topics = shard.partitions.topic_usage(sizes);
-    host().breathe().await;
-    let groups = shard.coordinators.group_metrics();
-    host().breathe().await;
+    let topics = shard.partitions.topic_usage(sizes).await;
+    let groups = shard.coordinators.group_metrics().await;
+    let offline_partitions = shard.context.offline_partitions().await;
+    let replicas = shard.replication.count_replicas().await;
     let tier = match &shard.tier {
         Some(tier) => Some(tier.monitor.gauges().await),
         None => None,
@@ -34,14 +32,14 @@ pub(crate) async fn collect_metrics(shard: Rc<Shard>) -> Snapshot {
         stalls: shard.context.recorder.metrics(),
         connections: shard.connections.len(),
         fetches_waiting: shard.fetch.waiting(),
-        offline_partitions: shard.context.offline_partitions(),
+        offline_partitions,
         open_logs: logs.open_logs,
         topics,
         log_bytes: sizes.map(|logs| logs.bytes()),
         log_dirs: shard.partitions.log_dirs.iter().map(log_dir).collect(),
         is_ready: shard.replication.readiness.check().is_ok(),
         transaction_open_ns_max: logs.transaction_open_ns_max,
-        replicas: shard.replication.count_replicas(),
+        replicas,
         commit_logs: commit_log_metrics(&shard.partitions.log_dirs),
         cleaner: shard.maintenance.log_cleaner.metrics(),
         transactions: shard.coordinators.transaction_metrics(),

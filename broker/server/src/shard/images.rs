@@ -11,9 +11,10 @@ use cluster::metadata::{Image, MetadataRecord};
 use protocol::ids::Uuid;
 
 use crate::context::CoreContext;
-use crate::metadata::CommittedRecords;
+use crate::metadata::{CommittedRecords, cost};
 use crate::placement::PartitionId;
 use crate::placement::planner::{Assignments, Planner, TopicAssignments};
+use crate::workload::Workload;
 
 /// What the cores switch to, with the records that led there.
 #[derive(Clone)]
@@ -35,6 +36,8 @@ pub(super) struct Version {
 }
 
 pub(super) struct Images {
+    node_id: i32,
+    cores: usize,
     published: Version,
     /// Equal to `published`, except between [`Self::advance`] and [`Self::catch_up`].
     spare: Version,
@@ -57,6 +60,8 @@ impl Images {
         let published = Version { image: context.image.borrow().clone(), assignments: Arc::default() };
         let planner = Planner::new(context.config.node_id, context.cores);
         Self {
+            node_id: context.config.node_id,
+            cores: context.cores,
             spare: published.clone(),
             published,
             last_update: None,
@@ -66,11 +71,21 @@ impl Images {
         }
     }
 
+    /// The workload of applying these records to the spare image.
+    pub(super) fn workload(&self, records: &[(i64, MetadataRecord)]) -> Workload {
+        let image = &self.spare.image;
+        let copying = if Arc::strong_count(image) > 1 { cost::of_copying(image) } else { 0 };
+        match Workload::of(records.len()) {
+            Workload::Small => Workload::of(copying + cost::of_applying(records, image)),
+            Workload::Large => Workload::Large,
+        }
+    }
+
     /// Applies records. With `reassigns`, no core has any partition yet, and the assignments start over, so
     /// that they are even whatever the history.
     pub(super) fn advance(
         &mut self,
-        context: &CoreContext,
+        is_cluster_member: bool,
         committed: CommittedRecords,
         range: Range<usize>,
         reassigns: bool,
@@ -79,11 +94,11 @@ impl Images {
         std::mem::swap(&mut self.published, &mut self.spare);
         let image = Arc::make_mut(&mut self.published.image);
         for (offset, record) in &committed.records[range.clone()] {
-            self.changed.extend(topic_to_plan(record, context.config.node_id, &self.published.assignments));
+            self.changed.extend(topic_to_plan(record, self.node_id, &self.published.assignments));
             match image.apply(record, *offset) {
                 Ok(()) => {}
                 // Kafka: log the fault and continue with the rest of the metadata.
-                Err(error) if context.is_cluster_member() => {
+                Err(error) if is_cluster_member => {
                     tracing::error!(%error, "failed to apply a metadata record that this version does not understand; skipping it");
                 }
                 // The controller applied the same record to an identical image, so the two have diverged.
@@ -93,7 +108,7 @@ impl Images {
             }
         }
         if reassigns {
-            self.planner = Planner::new(context.config.node_id, context.cores);
+            self.planner = Planner::new(self.node_id, self.cores);
             (self.published.assignments, self.spare.assignments) = Default::default();
             self.changed.extend(image.topics.iter().map(|topic| topic.id));
         }

@@ -38,8 +38,8 @@ pub(crate) async fn start(shard: &Rc<Shard>) {
     }
     every(shard, DISK_CHECK_INTERVAL, async |it| it.replication.report_log_dir_failures().await);
     every(shard, DISK_CHECK_INTERVAL, async |it| it.maintenance.tick_writes());
-    every(shard, PRODUCER_EXPIRY_INTERVAL, async |it| it.partitions.expire_producers());
-    every(shard, MAINTENANCE_RETRY_INTERVAL, async |it| it.maintenance.retry_maintenance());
+    every(shard, PRODUCER_EXPIRY_INTERVAL, async |it| it.partitions.expire_producers().await);
+    every(shard, MAINTENANCE_RETRY_INTERVAL, async |it| it.maintenance.retry_maintenance().await);
     start_without_broker(shard);
     every(shard, TELEMETRY_EXPIRY_INTERVAL, async |it| it.monitoring.telemetry.expire_inactive_clients());
     let context = &shard.context;
@@ -89,7 +89,7 @@ pub(crate) fn start_without_broker(shard: &Rc<Shard>) {
 fn start_for_member(shard: &Rc<Shard>) {
     every(shard, ISR_SHRINK_INTERVAL, async |it| {
         if it.context.is_cluster_member() {
-            it.replication.shrink_isrs();
+            it.replication.shrink_isrs().await;
             _ = it.replication.readiness.check();
         }
     });

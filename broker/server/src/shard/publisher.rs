@@ -1,12 +1,14 @@
 //! The broker as the metadata service's subscriber: it applies committed records to the image, and
 //! has every core switch to the result and carry out the records.
 
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::ops::Range;
 use std::rc::{Rc, Weak};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use cluster::metadata::MetadataRecord;
-use futures_util::future::join_all;
+use reactor::budget;
+use storage::disk::LocalFuture;
 
 use super::Shard;
 use super::images::{Images, Update};
@@ -14,8 +16,7 @@ use crate::context::CoreContext;
 use crate::mailbox;
 use crate::maintenance::Maintenance;
 use crate::metadata::service::Subscriber;
-use crate::metadata::{CommittedRecords, ControllerClient};
-use crate::promise::Promised;
+use crate::metadata::{CommittedRecords, ControllerClient, cost};
 
 /// Returns the subscriber for any kind of node. It follows a single node's change into a cluster member.
 pub(crate) fn subscriber(shard: &Shard) -> Subscriber {
@@ -30,7 +31,7 @@ pub(crate) fn subscriber(shard: &Shard) -> Subscriber {
                 publish_replayed(committed).await;
             } else if context.is_single_node() {
                 // A single node commits no command before the previous one is applied.
-                publish(committed).await;
+                publish(&committed, 0..committed.records.len()).await;
             } else {
                 stepwise.publish(committed).await;
             }
@@ -41,35 +42,73 @@ pub(crate) fn subscriber(shard: &Shard) -> Subscriber {
 /// Publishes records whose effects an earlier run has already carried out.
 pub(crate) async fn publish_replayed(replayed: CommittedRecords) {
     let (publisher, all) = (mailbox::local::<Publisher>(), 0..replayed.records.len());
-    let apply = |shard: &Shard, update: &Update| {
+    let apply = |shard: &Rc<Shard>, update: &Update| -> LocalFuture<'static, ()> {
         shard.apply_replayed(update);
-        Vec::new()
+        Box::pin(std::future::ready(()))
     };
     publisher.switch(replayed, all, publisher.context.config.has_broker_role(), apply).await;
 }
 
 /// Resolves when every core has applied the records and moved the directories of removed partitions away.
-async fn publish(committed: CommittedRecords) {
-    let (publisher, records) = (mailbox::local::<Publisher>(), &committed.records);
-    let is_removal = |at: usize| is_removal(&records[at].1, publisher.context.config.node_id);
-    // A removal needs the image just before it, so removals come first in a step.
-    let ends = (1..records.len()).filter(|at| is_removal(*at) && !is_removal(at - 1));
-    let mut start = 0;
-    for end in ends.chain([records.len()]) {
+async fn publish(committed: &CommittedRecords, range: Range<usize>) {
+    let publisher = mailbox::local::<Publisher>();
+    // The records of a transaction are carried out on the image that has its end.
+    let is_divisible = !committed.records[range.clone()]
+        .iter()
+        .any(|(_, it)| matches!(it, MetadataRecord::EndTransaction(_)));
+    let mut start = range.start;
+    loop {
+        let end = start + publisher.step_len(&committed.records[start..range.end], is_divisible);
+        publisher.prepare_removals(&committed.records[start..end]).await;
         publisher.switch(committed.clone(), start..end, false, Shard::apply_records).await;
+        if end == range.end {
+            return;
+        }
         start = end;
+        budget::yield_if_spent().await;
     }
 }
+
+/// A core changes or removes about this many partitions with one switch of its image.
+const STEP_PARTITIONS_PER_CORE: usize = 128;
 
 /// The component of core 0 that owns the images.
 pub(super) struct Publisher {
     context: Rc<CoreContext>,
-    images: RefCell<Images>,
+    /// Lent to a helper thread for a large update. Updates do not overlap, so nobody waits for the lock.
+    images: Arc<Mutex<Images>>,
 }
 
 impl Publisher {
     pub(super) fn new(context: Rc<CoreContext>) -> Self {
-        Self { images: RefCell::new(Images::new(&context)), context }
+        Self { images: Arc::new(Mutex::new(Images::new(&context))), context }
+    }
+
+    /// How many of the records the next switch applies.
+    fn step_len(&self, records: &[(i64, MetadataRecord)], is_divisible: bool) -> usize {
+        let (image, node_id, mut partitions) = (self.context.image.borrow(), self.context.config.node_id, 0);
+        let ends_step = |pair: &[(i64, MetadataRecord)]| {
+            if is_divisible && are_independent(&pair[0], &pair[1]) {
+                partitions += cost::of_applying(&pair[..1], &image);
+            }
+            // A removal needs the image just before it, so removals come first in a step.
+            partitions >= STEP_PARTITIONS_PER_CORE * self.context.cores
+                || (is_removal(&pair[1].1, node_id) && !is_removal(&pair[0].1, node_id))
+        };
+        records.windows(2).position(ends_step).map_or(records.len(), |at| at + 1)
+    }
+
+    /// Has the cores do ahead, in steps, most of the work of detaching a large topic.
+    async fn prepare_removals(&self, records: &[(i64, MetadataRecord)]) {
+        for (_, record) in records.iter().take_while(|(_, it)| is_removal(it, self.context.config.node_id)) {
+            let MetadataRecord::RemoveTopic(removed) = record else { continue };
+            let topic = removed.topic_id;
+            let count = self.context.image.borrow().topics.by_id(topic).map_or(0, |it| it.partitions().len());
+            if count > STEP_PARTITIONS_PER_CORE {
+                let create = move |shard: &Rc<Shard>| shard.create_partitions(topic, count);
+                self.context.mailbox.on_every_core(create).await;
+            }
+        }
     }
 
     async fn switch(
@@ -77,16 +116,31 @@ impl Publisher {
         committed: CommittedRecords,
         range: Range<usize>,
         reassigns: bool,
-        apply: fn(&Shard, &Update) -> Vec<Promised<()>>,
+        apply: fn(&Rc<Shard>, &Update) -> LocalFuture<'static, ()>,
     ) {
-        let update = self.images.borrow_mut().advance(&self.context, committed, range, reassigns);
-        let applying = self.context.mailbox.on_every_core(move |shard: &Rc<Shard>| {
-            let removing = join_all(apply(shard, &update));
-            Box::pin(async move { drop(removing.await) })
-        });
-        applying.await;
-        self.images.borrow_mut().catch_up();
+        let (records, step) = (committed.records.clone(), range.clone());
+        let workload = || lock(&self.images).workload(&records[step.clone()]);
+        let (images, is_member) = (self.images.clone(), self.context.is_cluster_member());
+        let update =
+            workload().run(move || lock(&images).advance(is_member, committed, range, reassigns)).await;
+        self.context.mailbox.on_every_core(move |shard: &Rc<Shard>| apply(shard, &update)).await;
+        budget::yield_if_spent().await;
+        let images = self.images.clone();
+        workload().run(move || lock(&images).catch_up()).await;
     }
+}
+
+fn lock(images: &Mutex<Images>) -> MutexGuard<'_, Images> {
+    images.lock().expect("the lock is not poisoned")
+}
+
+/// Whether clients may see the image between two records. Those of a snapshot all have the same offset.
+fn are_independent(before: &(i64, MetadataRecord), after: &(i64, MetadataRecord)) -> bool {
+    use MetadataRecord::{PartitionChange, RemoveTopic};
+    matches!(
+        (&before.1, &after.1),
+        (PartitionChange(_), PartitionChange(_)) | (RemoveTopic(_), RemoveTopic(_))
+    ) && before.0 != after.0
 }
 
 /// Publishes the records of many commands in steps, each of which ends at an apply barrier.
@@ -98,11 +152,12 @@ struct StepwisePublisher {
 }
 
 impl StepwisePublisher {
-    async fn publish(&self, CommittedRecords { records, kraft_version }: CommittedRecords) {
+    async fn publish(&self, committed: CommittedRecords) {
+        let (records, kraft_version) = (&committed.records, committed.kraft_version);
         let (context, node_id) = (&self.context, self.context.config.node_id);
         if records.is_empty() && kraft_version != context.kraft_version.get() {
             // Control records may have changed `kraft.version`.
-            return publish(CommittedRecords { records, kraft_version }).await;
+            return publish(&committed, 0..0).await;
         }
         // Order: before any core applies them, or this process would lead and fetch in its successor's name.
         if let Some(lifecycle) = self.controller.upgrade().and_then(|it| it.lifecycle())
@@ -110,6 +165,7 @@ impl StepwisePublisher {
         {
             lifecycle.exit_as_replaced();
         }
+        let mut start = 0;
         // Order: a removed partition's directory is moved away before a later record creates another with the
         // same name.
         for records in records.split_inclusive(|(_, record)| is_apply_barrier(record, node_id)) {
@@ -120,7 +176,8 @@ impl StepwisePublisher {
                 mailbox::local::<Maintenance>().checkpoint_all().await;
                 self.has_removed.set(false);
             }
-            publish(CommittedRecords { records: records.into(), kraft_version }).await;
+            publish(&committed, start..start + records.len()).await;
+            start += records.len();
             if records.last().is_some_and(|(_, it)| keeps_replica(it, node_id) == Some(false)) {
                 self.has_removed.set(true);
             }

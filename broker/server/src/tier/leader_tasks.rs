@@ -105,7 +105,13 @@ impl LeaderTasks {
         let (context, mut all) = (&self.remote.context, BTreeMap::<PartitionId, Rc<LedPartition>>::new());
         while !context.is_closing() {
             let mut former = std::mem::take(&mut all);
-            for ids in context.own_replicas().chunks(PARTITIONS_PER_STEP) {
+            let mut replicas = Vec::new();
+            context
+                .scan_own_replicas(&mut |topic, it| {
+                    replicas.push(PartitionId { topic: topic.id, index: it.index })
+                })
+                .await;
+            for ids in replicas.chunks(PARTITIONS_PER_STEP) {
                 for id in ids.iter().copied().filter(|id| context.leads(*id) && self.needs_tasks(*id)) {
                     let running = former.remove(&id).filter(|led| led.is_current());
                     // The backlog also grows while the copier waits for the store.

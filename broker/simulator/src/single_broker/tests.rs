@@ -3,6 +3,7 @@
 
 mod connections;
 mod core_moves;
+mod stalls;
 
 use protocol::error_code::ErrorCode;
 use protocol::messages::delete_topics_request::DeleteTopicState;

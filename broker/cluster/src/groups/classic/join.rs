@@ -52,7 +52,8 @@ impl ClassicGroup {
         match self.state {
             State::Empty => true,
             State::PreparingRebalance => {
-                known.is_some_and(|member| member.joining.is_some())
+                has_capacity(self.members.len())
+                    || known.is_some_and(|member| member.joining.is_some())
                     || has_capacity(self.members.values().filter(|member| member.joining.is_some()).count())
             }
             State::CompletingRebalance | State::Stable => known.is_some() || has_capacity(self.members.len()),
@@ -62,8 +63,9 @@ impl ClassicGroup {
     /// Whether the members' metadata would still fit in a record, and the pending members stay within their
     /// limit.
     fn is_within_limits(&self, request: &JoinGroupRequest) -> bool {
-        let others = self.members.values().filter(|member| *member.id != *request.member_id);
-        let known: usize = others.map(|member| member.protocols.bytes()).sum();
+        let bytes = |member: &Member| member.protocols.bytes();
+        let replaced = self.members.get(&*request.member_id).map_or(0, bytes);
+        let known = self.members.values().map(bytes).sum::<usize>() - replaced;
         let requested_bytes: usize =
             request.protocols.iter().map(|it| it.name.len() + it.metadata.len()).sum();
         let is_waited_for = !request.member_id.is_empty() || self.pending_members.len() < PENDING_MEMBERS_MAX;

@@ -170,16 +170,18 @@ impl ClassicGroup {
             "the leader of group {} has not joined",
             self.id
         );
-        for id in self.members.keys().cloned().collect::<Vec<_>>() {
-            let members = if self.is_leader(&id) { self.members_for_leader() } else { Vec::new() };
-            let response = JoinGroupResponse { members, ..self.join_response(&id) };
-            let member = self.members.get_mut(&id).expect("the id was taken from the members");
+        let (common, mut for_leader) = (self.join_response(""), self.members_for_leader());
+        for member in self.members.values_mut() {
             member.is_new = false;
             member.owes_sync = true;
             if let Some(parked) = member.joining.take() {
+                let member_id = member.id.as_ref().to_owned();
+                let members =
+                    if member_id == common.leader { std::mem::take(&mut for_leader) } else { Vec::new() };
+                let response = JoinGroupResponse { member_id, members, ..common.clone() };
                 ctx.respond(parked.ticket, Reply::JoinGroup(response));
             }
-            self.renew_session(&id, ctx);
+            Self::renew_session_of(&self.id, member, ctx);
         }
         let due = ctx.after(self.rebalance_timeout_ms());
         self.sync_alarm.set(due, ctx.timers, || Timer::Sync(self.id.clone()));

@@ -10,7 +10,6 @@ use super::member::Member;
 use super::{ClassicGroup, State};
 use crate::groups::context::DecisionContext;
 use crate::groups::limits::GROUP_BYTES_MAX;
-use crate::groups::name::Name;
 use crate::groups::{IncomingRequest, Reply};
 
 impl ClassicGroup {
@@ -78,12 +77,12 @@ impl ClassicGroup {
         self.state = State::Stable;
         ctx.record(self.metadata_record());
         ctx.tally.classic_rebalances += 1;
-        for id in self.members.keys().cloned().collect::<Vec<Name>>() {
-            let response = self.sync_response(&id);
-            let member = self.members.get_mut(&id).expect("the id was taken from the members");
+        let common = self.sync_response("");
+        for member in self.members.values_mut() {
             if let Some(ticket) = member.syncing.take() {
+                let response = SyncGroupResponse { assignment: member.assignment.clone(), ..common.clone() };
                 ctx.respond(ticket, Reply::SyncGroup(response));
-                self.renew_session(&id, ctx);
+                Self::renew_session_of(&self.id, member, ctx);
             }
         }
     }
@@ -99,11 +98,10 @@ impl ClassicGroup {
 
     /// Abandons the generation: clears the assignments and fails the parked SyncGroup requests.
     pub(super) fn fail_syncs(&mut self, error: ErrorCode, ctx: &mut DecisionContext<'_>) {
-        for id in self.members.keys().cloned().collect::<Vec<Name>>() {
-            let member = self.members.get_mut(&id).expect("the id was taken from the members");
+        for member in self.members.values_mut() {
             member.assignment = Bytes::new();
             if fail_parked_sync(member, error, ctx) {
-                self.renew_session(&id, ctx);
+                Self::renew_session_of(&self.id, member, ctx);
             }
         }
     }

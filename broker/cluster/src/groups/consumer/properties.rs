@@ -453,7 +453,7 @@ impl World {
     fn check_owners(&self) {
         let seed = self.seed;
         let Some(group) = self.group() else { return };
-        assert!(group.owned.values().all(|count| *count == 1), "seed {seed}: {:?}", group.owned);
+        assert!(group.owned.are_exclusive(), "seed {seed}: {:?}", group.owned);
         let mut owned = Parts::new();
         for consumer in self.consumers.iter().filter(|it| group.members.contains_key(&*it.id)) {
             for part in &consumer.owns {

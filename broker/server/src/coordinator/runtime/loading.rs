@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use cluster::machine::{Change, Machine, Write};
-use reactor::host;
+use reactor::{budget, host};
 use storage::Error;
 use storage::disk::Class;
 use storage::log::{AppendError, Log};
@@ -105,10 +105,26 @@ impl<M: Machine + 'static> Coordinator<M> {
         match self.state.replace(State::Ready(Box::new(ready))) {
             State::Loading(waiting) => {
                 self.schedule_tick(deadline, now);
-                waiting.into_iter().for_each(|request| request());
+                self.backlog.borrow_mut().extend(waiting);
+                self.decide_backlog();
             }
             // The coordinator was closed meanwhile.
             closed => _ = self.state.replace(closed),
+        }
+    }
+
+    fn decide_backlog(self: &Rc<Self>) {
+        loop {
+            let Some(request) = self.backlog.borrow_mut().pop_front() else { return };
+            request();
+            if budget::is_spent() {
+                let this = self.clone();
+                let continuing = async move {
+                    host().yield_now().await;
+                    this.decide_backlog();
+                };
+                return host().spawn(Class::Append, Box::pin(continuing));
+            }
         }
     }
 }

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use cluster::machine::Machine;
 
 use super::ready::Ready;
-use super::{Coordinator, State};
+use super::{Coordinator, State, Undecided};
 
 /// The state kept during the pause, and the log end offset that it corresponds to.
 pub(super) struct Paused<M> {
@@ -15,13 +15,16 @@ pub(super) struct Paused<M> {
 
 impl<M: Machine + 'static> Coordinator<M> {
     /// Queues requests from now on. Returns false while the coordinator is loading, because the loader still
-    /// needs the log.
+    /// needs the log, as does the backlog.
     pub(crate) fn pause(&self) -> bool {
+        if !self.backlog.borrow().is_empty() {
+            return false;
+        }
         let mut state = self.state.borrow_mut();
         match std::mem::replace(&mut *state, State::Closed) {
             State::Ready(ready) => {
                 let end_offset = ready.log.end_offset();
-                *state = State::Paused(Box::new(Paused { ready: *ready, end_offset }), Vec::new());
+                *state = State::Paused(Box::new(Paused { ready: *ready, end_offset }), Undecided::new());
                 true
             }
             other => {

@@ -4,10 +4,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use client::admin::cluster::describe_quorum_request;
-use cluster::metadata::NO_LEADER;
+use cluster::metadata::{Image, NO_LEADER};
 use cluster::quorum::{Request, Response};
 use cluster::restart::{self, OBSERVATION_TIME_MAX, PartitionState, QuorumObservation};
 use cluster::topic_settings;
+use config::Config;
 use protocol::error_code::ErrorCode;
 use protocol::messages::DescribeQuorumResponse;
 use protocol::messages::describe_quorum_response::PartitionData;
@@ -17,6 +18,7 @@ use reactor::timeout::with_timeout;
 use super::ControllerClient;
 use crate::metadata::MetadataFeed;
 use crate::metadata::active::ControllerChannel;
+use crate::workload::Workload;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
@@ -30,22 +32,8 @@ impl ControllerClient {
             Ok(quorum) => quorum,
             Err(why) => return vec![why],
         };
-        let (image, config) = (self.context.image.borrow(), &self.context.config);
-        let setting = topic_settings::find("min.insync.replicas").expect("it is a topic config");
-        let partitions = image.topics.iter().flat_map(|topic| {
-            let (value, _) =
-                image.topic_layers(&topic.name, config.node_id, &config.statics).resolve(setting);
-            let min_insync_replicas = value.and_then(|it| it.trim().parse().ok()).unwrap_or(1);
-            topic.partitions().iter().map(move |it| PartitionState {
-                topic: &topic.name,
-                index: it.index,
-                has_leader: it.leader != NO_LEADER,
-                replicas: it.replicas.len(),
-                isr: &it.isr,
-                min_insync_replicas,
-            })
-        });
-        restart::check(config.node_id, &quorum, partitions).problems()
+        let (image, config) = (self.context.image.borrow().clone(), self.context.config.clone());
+        Workload::of(image.topics.partition_count()).run(move || problems(&image, &config, &quorum)).await
     }
 
     /// Also waits until the image has all that was committed when the observation began.
@@ -92,4 +80,21 @@ impl ControllerClient {
             None => Ok(log),
         }
     }
+}
+
+fn problems(image: &Image, config: &Config, quorum: &QuorumObservation) -> Vec<String> {
+    let setting = topic_settings::find("min.insync.replicas").expect("it is a topic config");
+    let partitions = image.topics.iter().flat_map(|topic| {
+        let (value, _) = image.topic_layers(&topic.name, config.node_id, &config.statics).resolve(setting);
+        let min_insync_replicas = value.and_then(|it| it.trim().parse().ok()).unwrap_or(1);
+        topic.partitions().iter().map(move |it| PartitionState {
+            topic: &topic.name,
+            index: it.index,
+            has_leader: it.leader != NO_LEADER,
+            replicas: it.replicas.len(),
+            isr: &it.isr,
+            min_insync_replicas,
+        })
+    });
+    restart::check(config.node_id, quorum, partitions).problems()
 }

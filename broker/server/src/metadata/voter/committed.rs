@@ -3,25 +3,27 @@
 
 use std::cell::{Cell, Ref, RefCell};
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::controller::Controller;
-use cluster::metadata::{Image, MetadataRecord, control};
+use cluster::controller::{Controller, RECORDS_MAX};
+use cluster::metadata::{ApplyError, Image, MetadataRecord, control};
 use cluster::quorum::Quorum;
 use protocol::records::batch::BatchView;
 use reactor::host;
 use reactor::log_limit::FailureStreak;
 use storage::log::Log;
 
-use crate::metadata::ControllerError;
 use crate::metadata::active::ActiveController;
 use crate::metadata::feed::MetadataFeed;
 use crate::metadata::maintenance::{SnapshotContents, SnapshotPoint};
 use crate::metadata::reader::MetadataReader;
 use crate::metadata::replay::ReplayState;
+use crate::metadata::{ControllerError, cost};
 use crate::metrics::Metrics;
 use crate::partition::records::for_each_batch;
 use crate::promise::Notifier;
+use crate::workload::Workload;
 
 pub(super) struct CommittedState {
     log: Rc<Log>,
@@ -30,7 +32,8 @@ pub(super) struct CommittedState {
     /// the metadata.
     has_broker: bool,
     changes: Rc<Notifier>,
-    controller: RefCell<Controller>,
+    /// Copied on write while a helper thread reads it.
+    controller: RefCell<Arc<Controller>>,
     /// The offset after the last applied record.
     end_offset: Cell<i64>,
     high_watermark: Cell<i64>,
@@ -76,7 +79,7 @@ impl CommittedState {
             } else {
                 end_offset
             }),
-            controller: RefCell::new(state_machine),
+            controller: RefCell::new(Arc::new(state_machine)),
             end_offset: Cell::new(end_offset),
             high_watermark: Cell::new(end_offset),
             quorum: RefCell::new(quorum),
@@ -90,7 +93,12 @@ impl CommittedState {
     }
 
     pub(super) fn controller(&self) -> Ref<'_, Controller> {
-        self.controller.borrow()
+        Ref::map(self.controller.borrow(), Arc::as_ref)
+    }
+
+    /// The present state, for a helper thread.
+    pub(super) fn share(&self) -> Arc<Controller> {
+        self.controller.borrow().clone()
     }
 
     pub(super) fn end_offset(&self) -> i64 {
@@ -113,7 +121,7 @@ impl CommittedState {
     /// Gives the state machine the content of the quorum's control records. They must all be committed.
     pub(super) fn set_quorum(&self, quorum: &Quorum) {
         let voter_ids = quorum.voters().iter().map(|voter| voter.voter_id);
-        self.controller.borrow_mut().set_quorum(quorum.kraft_version(), voter_ids);
+        Arc::make_mut(&mut self.controller.borrow_mut()).set_quorum(quorum.kraft_version(), voter_ids);
     }
 
     /// Replaces the state with that of a fetched snapshot.
@@ -124,7 +132,7 @@ impl CommittedState {
         let image = controller.image();
         self.feed
             .skip_to(if self.has_broker { image.clone() } else { without_partitions(image) }, end_offset);
-        self.controller.replace(controller);
+        self.replace_controller(controller);
         self.end_offset.set(end_offset);
         self.snapshot_offset.set(end_offset);
         self.commit(end_offset);
@@ -138,10 +146,13 @@ impl CommittedState {
             .until(|| (is_at_point() || self.controller().image().is_in_transaction()).then_some(()))
             .await;
         let offset = self.snapshot_offset.get();
-        let contents = self.last_timestamp_ms.get().filter(|_| is_at_point()).map(|last_timestamp_ms| {
-            let (image, quorum) = (self.controller().image().clone(), self.quorum.borrow().clone());
-            SnapshotContents { image, quorum, last_timestamp_ms }
-        });
+        let mut contents = None;
+        if let Some(last_timestamp_ms) = self.last_timestamp_ms.get().filter(|_| is_at_point()) {
+            let (state, quorum) = (self.share(), self.quorum.borrow().clone());
+            let image =
+                Workload::of(cost::of_copying(state.image())).run(move || state.image().clone()).await;
+            contents = Some(SnapshotContents { image, quorum, last_timestamp_ms });
+        }
         // Order: the topics that these records delete are removed first. A startup only sees the deletions
         // that come after the snapshot.
         self.feed.applied(offset).await;
@@ -169,7 +180,8 @@ impl CommittedState {
 
     /// Decodes a batch, yielding often. Nobody sees part of it, except of a run of partition changes.
     async fn apply_batch(&self, batch: &BatchView<'_>, position: &Cell<i64>) -> Result<(), ControllerError> {
-        let mut part: Vec<(i64, MetadataRecord)> = Vec::new();
+        let mut part: Vec<(i64, MetadataRecord)> =
+            Vec::with_capacity(RECORDS_MAX.min(batch.count() as usize));
         let mut reader = MetadataReader::new(|record, offset| {
             if part.len() >= PART_RECORDS && part.last().is_some_and(|(_, last)| may_split(last, &record)) {
                 self.apply(std::mem::take(&mut part), offset, position)?;
@@ -182,7 +194,11 @@ impl CommittedState {
         let quorum = std::mem::take(&mut reader.quorum);
         drop(reader);
         self.feed.raise_kraft_version(quorum.level());
-        self.apply(part, batch.next_offset(), position)?;
+        let workload = Workload::of(cost::of_applying(&part, self.controller().image()));
+        match workload {
+            Workload::Small => self.apply(part, batch.next_offset(), position)?,
+            Workload::Large => self.apply_to_copy(part, batch.next_offset(), position).await?,
+        }
         self.quorum.replace(quorum);
         self.last_timestamp_ms.set(Some(batch.max_timestamp()));
         if !self.controller().image().is_in_transaction() {
@@ -197,23 +213,63 @@ impl CommittedState {
         end_offset: i64,
         position: &Cell<i64>,
     ) -> Result<(), ControllerError> {
+        self.check_not_replaced(position)?;
+        replay(Arc::make_mut(&mut self.controller.borrow_mut()), &mut records, self.has_broker)?;
+        self.deliver(records, end_offset, position);
+        Ok(())
+    }
+
+    /// Like [`Self::apply`], on a helper thread. The core goes on reading the previous state meanwhile.
+    async fn apply_to_copy(
+        &self,
+        mut records: Vec<(i64, MetadataRecord)>,
+        end_offset: i64,
+        position: &Cell<i64>,
+    ) -> Result<(), ControllerError> {
+        self.check_not_replaced(position)?;
+        let (state, has_broker) = (self.share(), self.has_broker);
+        let replaying = Workload::Large.run(move || {
+            let mut copy = Arc::unwrap_or_clone(state);
+            replay(&mut copy, &mut records, has_broker).map(|()| (copy, records))
+        });
+        let (controller, records) = replaying.await?;
+        self.check_not_replaced(position)?;
+        self.replace_controller(controller);
+        self.deliver(records, end_offset, position);
+        Ok(())
+    }
+
+    fn check_not_replaced(&self, position: &Cell<i64>) -> Result<(), ControllerError> {
         if position.get() != self.end_offset() {
             return Err(ControllerError::Record { offset: position.get(), why: "replaced".to_owned() });
         }
-        for (offset, record) in &records {
-            self.controller.borrow_mut().replay(record, *offset)?;
-        }
+        Ok(())
+    }
+
+    fn replace_controller(&self, controller: Controller) {
+        let previous = self.controller.replace(Arc::new(controller));
+        Workload::of(previous.image().topics.partition_count()).discard(previous);
+    }
+
+    fn deliver(&self, records: Vec<(i64, MetadataRecord)>, end_offset: i64, position: &Cell<i64>) {
         position.set(end_offset);
         self.end_offset.set(end_offset);
-        if !self.has_broker {
-            records.retain(|(_, record)| !is_of_partition(record));
-        }
         self.feed.append(records);
         self.feed.commit(end_offset);
         self.feed.record_progress();
         self.changes.notify_all();
-        Ok(())
     }
+}
+
+/// Leaves the records that the feed needs.
+fn replay(
+    controller: &mut Controller,
+    records: &mut Vec<(i64, MetadataRecord)>,
+    has_broker: bool,
+) -> Result<(), ApplyError> {
+    records.iter().try_for_each(|(offset, record)| controller.replay(record, *offset))?;
+    records.retain(|(_, record)| has_broker || !is_of_partition(record));
+    Ok(())
 }
 
 fn without_partitions(image: &Image) -> Image {

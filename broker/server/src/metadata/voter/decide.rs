@@ -10,14 +10,14 @@ use cluster::metadata::features::METADATA_VERSION;
 use cluster::metadata::{Image, METADATA_VERSION_MIN, MetadataRecord};
 use cluster::quorum::Input;
 use protocol::messages::AbortTransactionRecord;
-use reactor::host;
 use reactor::timeout::with_deadline;
+use reactor::{budget, host};
 
 use super::Voter;
 use super::encoder::DecisionEncoder;
 use super::unclean::UncleanElections;
 use crate::metadata::ControllerError;
-use crate::partition::records::STEP_NS;
+use crate::workload::Workload;
 
 /// A quorum that commits nothing replaces its leader much sooner, so this only ends the wait for a slow one.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(30);
@@ -36,6 +36,27 @@ impl Voter {
         let _guard = self.decisions.acquire().await;
         let epoch = self.wait_until_ready(deadline_ns).await?;
         let Decision { records, reply } = decide(&self.state(), self.applied_end_offset());
+        self.commit(epoch, records, deadline_ns).await?;
+        Ok(reply)
+    }
+
+    /// Like [`Self::decide_with`], but on a helper thread if the workload is large. `prepare` runs on the
+    /// core when it is the command's turn, and `conclude` right after the decision.
+    pub(crate) async fn decide_sized<T: Send + 'static, R, D>(
+        self: &Rc<Self>,
+        workload: Workload,
+        prepare: impl FnOnce() -> D,
+        conclude: impl FnOnce(T) -> R,
+    ) -> Result<R, ControllerError>
+    where
+        D: FnOnce(&Controller) -> Decision<MetadataRecord, T> + Send + 'static,
+    {
+        let deadline_ns = self.deadline_ns();
+        let _guard = self.decisions.acquire().await;
+        let epoch = self.wait_until_ready(deadline_ns).await?;
+        // Only another leader can change the state meanwhile, and then the quorum refuses the records.
+        let (state, decide) = (self.committed.share(), prepare());
+        let Decision { records, reply } = workload.run(move || decide(&state)).await.map(conclude);
         self.commit(epoch, records, deadline_ns).await?;
         Ok(reply)
     }
@@ -95,9 +116,12 @@ impl Voter {
         records: Vec<MetadataRecord>,
         deadline_ns: Option<u64>,
     ) -> Result<(), ControllerError> {
-        let mut unclean = UncleanElections::default();
-        records.iter().for_each(|record| unclean.add(record, self.state().image()));
-        let encoder = encode(records, self.encoder()).await;
+        let (mut encoder, mut unclean) = (self.encoder(), UncleanElections::default());
+        for record in records {
+            unclean.add(&record, self.state().image());
+            encoder.push(record);
+            budget::yield_if_spent().await;
+        }
         self.commit_batches(epoch, encoder.finish(), unclean, deadline_ns).await
     }
 
@@ -201,19 +225,6 @@ fn missing_records(
         _ => return Err(ControllerError::VersionTooOld),
     }
     Ok(missing)
-}
-
-/// Yields often, because there may be very many records.
-async fn encode(records: Vec<MetadataRecord>, mut encoder: DecisionEncoder) -> DecisionEncoder {
-    let mut started_ns = host().now_ns();
-    for record in records {
-        encoder.push(record);
-        if host().now_ns() - started_ns > STEP_NS {
-            host().breathe().await;
-            started_ns = host().now_ns();
-        }
-    }
-    encoder
 }
 
 async fn within<T>(

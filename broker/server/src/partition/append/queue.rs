@@ -14,6 +14,9 @@ use crate::promise::{Promise, Promised, promise};
 pub(super) struct Arrival {
     pub(super) queued_ns: u64,
     pub(super) leader_epoch: i32,
+    pub(super) was_log_open: bool,
+    /// The core has tried to validate the batch, and given up.
+    pub(super) needs_offload: bool,
 }
 
 /// One task works off the queue. An append stays in it until it has its result, so that no batch that arrives

@@ -17,6 +17,7 @@ use storage::log::LogIdentity;
 use tokio::sync::Mutex;
 
 use crate::placement::PartitionId;
+use crate::workload::{Workload, scan_map};
 
 #[derive(Default)]
 pub(crate) struct Catalogue {
@@ -82,6 +83,11 @@ impl Catalogue {
     /// Do not hold the result across an await.
     pub(crate) fn entries(&self) -> Ref<'_, BTreeMap<String, Entry>> {
         self.entries.borrow()
+    }
+
+    /// Visits the entries, and yields whenever the budget is spent.
+    pub(crate) async fn scan(&self, visit: &mut dyn FnMut(&Entry)) {
+        scan_map(&self.entries, &mut |_, entry| visit(entry)).await;
     }
 
     /// The log's entry, unless that is of another topic with the same name.
@@ -177,7 +183,11 @@ impl Catalogue {
     async fn write(&self, disk: &dyn Disk, directory_id: Uuid, seal: Option<Seal>) -> Result<(), Error> {
         let (core, sequence) = (host().core() as u32, self.sequence.replace(self.sequence.get() + 1));
         let header = Header { core, sequence, directory_id, seal, epoch: self.epoch.get() };
-        let frames: Vec<_> = self.entries.borrow().values().map(Frame::new).collect();
-        catalogue::write(disk, &header, &frames).await
+        // An entry that changes meanwhile makes the catalogue dirty again.
+        let mut frames = Vec::with_capacity(self.entries.borrow().len());
+        self.scan(&mut |entry| frames.push(Frame::new(entry))).await;
+        let written = catalogue::write(disk, &header, &frames).await;
+        Workload::of(frames.len()).discard(frames);
+        written
     }
 }

@@ -10,6 +10,7 @@ use storage::catalogue::{Entry, RecoveryPoint};
 use storage::log::LogIdentity;
 
 use crate::placement::PartitionId;
+use crate::workload::scan_map;
 
 #[derive(Default)]
 pub(crate) struct Checkpoints {
@@ -49,8 +50,13 @@ impl Checkpoints {
         self.logs.borrow().get(&id).copied().unwrap_or_default()
     }
 
-    pub(crate) fn all(&self) -> Vec<(PartitionId, Checkpoint)> {
-        self.logs.borrow().iter().map(|(id, checkpoint)| (*id, *checkpoint)).collect()
+    pub(crate) fn count(&self) -> usize {
+        self.logs.borrow().len()
+    }
+
+    /// Visits the logs' lines, and yields whenever the budget is spent.
+    pub(crate) async fn scan(&self, visit: &mut dyn FnMut(&PartitionId, &Checkpoint)) {
+        scan_map(&self.logs, visit).await;
     }
 
     /// Sets lines that the files have already: at startup, or when a log arrives from another core.

@@ -5,12 +5,14 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use protocol::ids::Uuid;
+use reactor::budget;
 use storage::data_dir::partition_dir_name;
 use storage::format::{FileState, SegmentFile, parse_segment_file_name};
 
 use super::Partitions;
 use crate::partition::log_dir::LogDir;
 use crate::placement::PartitionId;
+use crate::workload::ENTRIES_PER_CHECK;
 
 /// A replica as it is stored in a log directory.
 #[derive(Clone, Debug)]
@@ -27,11 +29,33 @@ pub(crate) struct StoredReplica {
 pub(crate) type PartitionFilter = Option<Arc<std::collections::BTreeMap<String, Vec<i32>>>>;
 
 impl Partitions {
-    /// Describes this core's replicas without opening their logs.
-    pub(crate) async fn stored_replicas(&self, filter: PartitionFilter) -> Vec<StoredReplica> {
+    /// Describes this core's replicas without opening their logs. They come in chunks, because one vector
+    /// would take too long to grow.
+    pub(crate) async fn stored_replicas(&self, filter: PartitionFilter) -> Vec<Vec<StoredReplica>> {
+        let mut chunks = Vec::new();
+        let Some(filter) = filter else {
+            for (topic, indexes) in self.context.placement.owned() {
+                chunks.push(self.stored_replicas_of(topic, &indexes).await);
+                budget::yield_if_spent().await;
+            }
+            return chunks;
+        };
+        for (name, indexes) in &*filter {
+            let Some(topic) = self.context.image.borrow().topics.by_name(name).map(|it| it.id) else {
+                continue;
+            };
+            for indexes in indexes.chunks(ENTRIES_PER_CHECK) {
+                chunks.push(self.stored_replicas_of(topic, indexes).await);
+                budget::yield_if_spent().await;
+            }
+        }
+        chunks
+    }
+
+    async fn stored_replicas_of(&self, topic: Uuid, indexes: &[i32]) -> Vec<StoredReplica> {
         let mut stored_replicas = Vec::new();
         let mut unknown = Vec::new();
-        for (id, topic, log_dir) in self.local_replicas(filter) {
+        for (id, topic, log_dir) in self.local_replicas(topic, indexes) {
             let directory = log_dir.id();
             let bytes = self.known_bytes(id, &topic, &log_dir);
             stored_replicas.extend(self.future_replica(id, &topic));
@@ -48,28 +72,14 @@ impl Partitions {
         stored_replicas
     }
 
-    fn local_replicas(&self, filter: PartitionFilter) -> Vec<(PartitionId, Arc<str>, Rc<LogDir>)> {
+    fn local_replicas(&self, topic: Uuid, indexes: &[i32]) -> Vec<(PartitionId, Arc<str>, Rc<LogDir>)> {
         let image = self.context.image.borrow();
-        let mut local_replicas = Vec::new();
-        for topic in image.topics.iter() {
-            let indexes = match &filter {
-                None => None,
-                Some(filter) => match filter.get(&*topic.name) {
-                    Some(indexes) => Some(indexes),
-                    None => continue,
-                },
-            };
-            for partition_state in topic.partitions() {
-                let id = PartitionId { topic: topic.id, index: partition_state.index };
-                if self.context.owner(id) == self.context.core
-                    && indexes.is_none_or(|indexes| indexes.binary_search(&id.index).is_ok())
-                    && let Some(log_dir) = self.log_dir_of(id, partition_state)
-                {
-                    local_replicas.push((id, topic.name.clone(), log_dir));
-                }
-            }
-        }
-        local_replicas
+        let Some(topic) = image.topics.by_id(topic) else { return Vec::new() };
+        let ids = indexes.iter().map(|&index| PartitionId { topic: topic.id, index });
+        let locate = |id: PartitionId| {
+            Some((id, topic.name.clone(), self.log_dir_of(id, topic.partition(id.index)?)?))
+        };
+        ids.filter(|id| self.context.owner(*id) == self.context.core).filter_map(locate).collect()
     }
 
     /// Describes the future replica of a partition that is moving to another log directory.

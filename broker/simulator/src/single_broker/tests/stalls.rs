@@ -1,0 +1,226 @@
+//! Bounds the work that a core does between two yields. It is counted in heap operations, which unlike time
+//! are the same in every run, but miss a loop that does not allocate.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use protocol::messages::create_topics_request::CreatableTopic;
+use protocol::messages::describe_configs_request::DescribeConfigsResource;
+use protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use protocol::messages::metadata_request::MetadataRequestTopic;
+use protocol::messages::produce_request::PartitionProduceData;
+use protocol::messages::{
+    CreateTopicsRequest, CreateTopicsResponse, DescribeConfigsRequest, DescribeConfigsResponse,
+    DescribeLogDirsRequest, DescribeLogDirsResponse, JoinGroupRequest, JoinGroupResponse, ListOffsetsRequest,
+    ListOffsetsResponse, Message,
+};
+use protocol::records::compression::Codec;
+use test_support::allocations::HeapTraffic;
+
+use super::*;
+
+/// Less than one for each partition of the large topic, or for each small topic.
+const OPERATIONS_MAX: usize = 1400;
+const LARGE: usize = 2000;
+const SMALL_TOPICS: usize = 1500;
+
+/// A broker with one core, and the operations that have exceeded their bounds.
+struct Probe {
+    run: Run,
+    stalls: Vec<String>,
+}
+
+impl Probe {
+    fn start(settings: &[&str]) -> Self {
+        let mut run = Run::new(World::new(0, false));
+        run.world.end_outliers();
+        run.node = Node::new(&run.world, 1, &settings.iter().map(|&it| it.to_owned()).collect::<Vec<_>>());
+        run.node.disk_us_max = 0;
+        run.node.start(1);
+        assert!(run.world.run_until(TIMEOUT, || run.node.is_open()));
+        Self { run, stalls: Vec::new() }
+    }
+
+    fn measure<Q: Message + 'static, A: Message + 'static>(
+        &self,
+        version: i16,
+        request: Q,
+    ) -> (A, HeapTraffic) {
+        let (address, mut response) = (self.run.node.address, A::default());
+        let calling = async move {
+            let mut client = Client::connect(address, "test").await.unwrap();
+            client.send(version, &request).await.unwrap();
+            client.receive(TIMEOUT).await.unwrap()
+        };
+        let step = self
+            .run
+            .node
+            .process()
+            .largest_step_of(|| response = self.run.clients.wait_for(Q::NAME, calling));
+        (response, step)
+    }
+
+    fn call<Q: Message + 'static, A: Message + 'static>(&mut self, version: i16, request: Q) -> A {
+        let (response, step) = self.measure::<Q, A>(version, request);
+        self.bound(Q::NAME, step.operations, OPERATIONS_MAX);
+        response.for_each_error_code(version, |code| assert_eq!(code, 0, "{}", A::NAME));
+        response
+    }
+
+    fn bound(&mut self, what: &str, found: usize, max: usize) {
+        self.stalls.extend((found > max).then(|| format!("{what}: {found}")));
+    }
+
+    fn create(&mut self, names: &[String], partitions: usize) {
+        let topic = |name: &String| CreatableTopic {
+            name: name.clone(),
+            num_partitions: partitions as i32,
+            replication_factor: 1,
+            ..Default::default()
+        };
+        let request = CreateTopicsRequest { topics: names.iter().map(topic).collect(), ..Default::default() };
+        let _: CreateTopicsResponse = self.call(5, request);
+    }
+
+    fn count_partitions(&mut self, topic: Option<&str>) -> usize {
+        let named =
+            |name: &str| vec![MetadataRequestTopic { name: Some(name.to_owned()), ..Default::default() }];
+        let response: MetadataResponse =
+            self.call(9, MetadataRequest { topics: topic.map(named), ..Default::default() });
+        response.topics.iter().map(|topic| topic.partitions.len()).sum()
+    }
+
+    /// Like the control thread, this formats the metrics outside the core.
+    fn scrape(&mut self) {
+        let (Run { world, node, .. }, snapshot) = (&self.run, Rc::new(RefCell::new(None)));
+        let result = snapshot.clone();
+        node.spawn(async move { drop(result.replace(Some(server::queries::collect_metrics().await))) });
+        let step = node
+            .process()
+            .largest_step_of(|| assert!(world.run_until(TIMEOUT, || snapshot.borrow().is_some())));
+        self.bound("scrape", step.operations, OPERATIONS_MAX);
+    }
+
+    fn finish(self) {
+        assert!(self.stalls.is_empty(), "too much work without a yield: {:#?}", self.stalls);
+    }
+}
+
+#[test]
+fn work_on_many_partitions_yields() {
+    let mut probe = Probe::start(&[]);
+    let names: Vec<_> = (0..SMALL_TOPICS).map(|number| format!("small-{number}")).collect();
+    names.chunks(100).for_each(|names| probe.create(names, 1));
+    probe.create(&[TOPIC.to_owned()], LARGE);
+    assert_eq!(probe.count_partitions(None), LARGE + SMALL_TOPICS);
+    assert_eq!(probe.count_partitions(Some(TOPIC)), LARGE);
+    probe.scrape();
+
+    let dirs: DescribeLogDirsResponse = probe.call(4, DescribeLogDirsRequest { topics: None });
+    assert_eq!(
+        dirs.results[0].topics.iter().map(|it| it.partitions.len()).sum::<usize>(),
+        LARGE + SMALL_TOPICS
+    );
+
+    let resource = |name: &String| DescribeConfigsResource {
+        resource_type: 2,
+        resource_name: name.clone(),
+        configuration_keys: None,
+    };
+    let resources = names[..100].iter().map(resource).collect();
+    let configs: DescribeConfigsResponse =
+        probe.call(4, DescribeConfigsRequest { resources, ..Default::default() });
+    assert!(configs.results.iter().map(|it| &it.resource_name).eq(&names[..100]));
+
+    let latest =
+        |partition_index| ListOffsetsPartition { partition_index, timestamp: -1, ..Default::default() };
+    let topics =
+        vec![ListOffsetsTopic { name: TOPIC.to_owned(), partitions: (0..1100).map(latest).collect() }];
+    let offsets: ListOffsetsResponse =
+        probe.call(7, ListOffsetsRequest { replica_id: -1, topics, ..Default::default() });
+    let found = offsets.topics[0].partitions.iter().map(|it| (it.partition_index, it.offset));
+    assert!(found.eq((0..1100).map(|index| (index, 0))));
+
+    let idle = probe.run.node.process().largest_step_of(|| probe.run.world.run_for(Duration::from_secs(61)));
+    probe.bound("periodic tasks", idle.operations, OPERATIONS_MAX);
+
+    let request =
+        DeleteTopicsRequest { topic_names: vec![TOPIC.to_owned()], timeout_ms: 60_000, ..Default::default() };
+    let (_, step): (DeleteTopicsResponse, _) = probe.measure(5, request);
+    // A topic's partitions leave the catalogue together with the switch of the image.
+    probe.bound("DeleteTopics", step.operations, 8 * LARGE);
+    let request =
+        DeleteTopicsRequest { topic_names: names[..300].to_vec(), timeout_ms: 60_000, ..Default::default() };
+    let _: (DeleteTopicsResponse, _) = probe.measure(5, request);
+    assert_eq!(probe.count_partitions(None), SMALL_TOPICS - 300, "the removals span several images");
+    probe.finish();
+}
+
+#[test]
+fn metadata_that_acls_filter_yields() {
+    let mut probe = Probe::start(&[
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "allow.everyone.if.no.acl.found=true",
+    ]);
+    probe.create(&[TOPIC.to_owned()], LARGE);
+    assert_eq!(probe.count_partitions(None), LARGE);
+    probe.finish();
+}
+
+/// Each gzip batch that the core decompresses allocates a decoder of about 40 KiB, and an output buffer.
+#[test]
+fn decompression_has_a_budget_per_request() {
+    let mut probe = Probe::start(&["commit_log_bytes=0"]);
+    probe.create(&[TOPIC.to_owned()], 64);
+    for (offset, (batches, bytes)) in (0..).zip([(64, 100), (64, 1000), (2, 900_000)]) {
+        let mut batch = BatchBuilder::new(BatchHeader { codec: Codec::Gzip, ..Default::default() });
+        batch.append(-1, None, Some(&vec![b'.'; bytes]), &[]).unwrap();
+        let mut request = produce_request((TOPIC, 0), batch.build().unwrap().into());
+        let data = &mut request.topic_data[0].partition_data;
+        *data = (0..batches).map(|index| PartitionProduceData { index, ..data[0].clone() }).collect();
+        let (response, step): (ProduceResponse, _) = probe.measure(9, request);
+        assert!(response.responses[0].partition_responses.iter().all(|it| it.base_offset == offset));
+        // The first request creates the segments.
+        if offset > 0 {
+            probe.bound(&format!("{batches} batches"), step.allocated_bytes, 1 << 20);
+        }
+    }
+    probe.finish();
+}
+
+/// The decision that ends the join phase cannot be divided, so its bound is per member.
+#[test]
+fn paced_responses_reach_all_members() {
+    const MEMBERS: usize = 100;
+    let mut probe = Probe::start(&["offsets.topic.num.partitions=1"]);
+    let address = probe.run.node.address;
+    let joining = async move {
+        let request = JoinGroupRequest {
+            group_id: "g".to_owned(),
+            session_timeout_ms: 30_000,
+            rebalance_timeout_ms: 30_000,
+            protocol_type: "test".to_owned(),
+            protocols: vec![JoinGroupRequestProtocol { name: "range".to_owned(), ..Default::default() }],
+            ..Default::default()
+        };
+        let (mut members, mut listed) = (Vec::new(), 0);
+        for _ in 0..MEMBERS {
+            let connect =
+                async || Client::connect_to_coordinator(&[address], CoordinatorType::Group, "g").await;
+            let mut member = retry_until_ok(connect).await;
+            member.send(3, &request).await.unwrap();
+            members.push(member);
+        }
+        for member in &mut members {
+            let response: JoinGroupResponse = member.receive(TIMEOUT).await.unwrap();
+            assert_eq!(response.generation_id, 1);
+            listed += response.members.len();
+        }
+        assert_eq!(listed, MEMBERS, "only the leader gets the members");
+    };
+    let step =
+        probe.run.node.process().largest_step_of(|| probe.run.clients.wait_for("the rebalance", joining));
+    probe.bound("JoinGroup", step.operations, 10 * MEMBERS);
+    probe.finish();
+}
