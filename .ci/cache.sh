@@ -24,17 +24,30 @@ restore_builds() {
   mv -T "$cache/builds" $builds 2> /dev/null || mkdir -p $builds
   .ci/source-times $builds/source-times.json || rm -rf $builds
   for profile in debug release; do [ ! -d $builds/$profile ] || mv $builds/$profile target/; done
-  [ ! -d $builds ] || drop_members_of_other_wrapper
+  # Cargo never reuses what a wrapper at another path has built.
+  install -D .cargo/rustc "$cache/rustc" && export RUSTC_WORKSPACE_WRAPPER=$cache/rustc
+  [ ! -d $builds ] || { drop_members_of_other_wrapper; drop_units_of_other_checkout; }
 }
 
-# Cargo does not notice an edit of the wrapper, and never reuses what a wrapper at another path has built.
+# Cargo does not notice that a crate has embedded the path of the last run's checkout, or has read a file by it.
+drop_units_of_other_checkout() {
+  local earlier hash
+  earlier=$(cat $builds/checkout 2> /dev/null) || earlier=$PWD
+  [ "$earlier" = "$PWD" ] || {
+    grep -ls "^# env-dep:CARGO_[^=]*=$earlier/" target/*/{deps,examples}/*.d | sed 's/.*-//; s/\.d$//'
+    grep -lsF "$earlier/" target/*/.fingerprint/*/dep-* | sed 's|/[^/]*$||; s/.*-//'
+  } | while read -r hash; do rm -rf target/*/.fingerprint/*-"$hash"; done
+  echo "$PWD" > $builds/checkout
+}
+
+# Cargo does not notice an edit of the wrapper.
 drop_members_of_other_wrapper() {
   local members profile
-  ! sha256sum "$PWD/.cargo/rustc" | cmp -s - $builds/wrapper || return 0
+  ! sha256sum .cargo/rustc | cmp -s - $builds/wrapper || return 0
   mapfile -t members < <(workspace_members)
   [ ${#members[@]} != 0 ] || return 0
   for profile in dev release; do cargo clean --quiet --locked --profile $profile "${members[@]/#/-p}" || return 0; done
-  sha256sum "$PWD/.cargo/rustc" > $builds/wrapper
+  sha256sum .cargo/rustc > $builds/wrapper
 }
 
 save_builds() {
