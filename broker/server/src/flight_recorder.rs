@@ -21,16 +21,17 @@ use events::{Event, EventKind, Events};
 use request::{Category, SlowRequest};
 use slowest::Slowest;
 
+const REQUESTS_PER_PERIOD: usize = 3;
 /// A core has caught up with its sockets this long after a stall.
 const AFTER_STALL_NS: u64 = 1_000_000;
 
 #[derive(Default)]
 pub(crate) struct FlightRecorder {
     /// By category.
-    requests: [Slowest<Arc<SlowRequest>>; 4],
+    requests: [Slowest<Arc<SlowRequest>, REQUESTS_PER_PERIOD>; 4],
     stalls: Events,
-    /// The start and the end of the last stall, with those directly before it.
-    last_stall_ns: Cell<(u64, u64)>,
+    /// The start and the end of the last two stalls, newest first.
+    last_stalls_ns: Cell<[(u64, u64); 2]>,
     metrics: RefCell<StallMetrics>,
     warning_ns: u64,
     warnings: CauseLimit,
@@ -56,7 +57,7 @@ impl FlightRecorder {
 
     pub(crate) fn record_stall(&self, stall: Stall) {
         let time = stall.started_ns..stall.started_ns + stall.duration_ns;
-        self.last_stall_ns.set((self.unresponsive_since_ns(time.start), time.end));
+        self.last_stalls_ns.set([(time.start, time.end), self.last_stalls_ns.get()[0]]);
         self.metrics.borrow_mut().record(stall);
         if stall.cpu_ns >= self.warning_ns
             && let Some(suppressed) = self.warnings.admit(stall.work.to_string(), time.end)
@@ -76,10 +77,12 @@ impl FlightRecorder {
         self.stalls.record(kind, time, || stall.work.to_string());
     }
 
-    /// The start of a stall that has only just ended, and otherwise `now_ns`.
+    /// The start of the stalls that have only just ended, and otherwise `now_ns`.
     pub(crate) fn unresponsive_since_ns(&self, now_ns: u64) -> u64 {
-        let (started_ns, ended_ns) = self.last_stall_ns.get();
-        if ended_ns > 0 && now_ns < ended_ns + AFTER_STALL_NS { started_ns.min(now_ns) } else { now_ns }
+        self.last_stalls_ns.get().into_iter().fold(now_ns, |since_ns, (started_ns, ended_ns)| {
+            let is_adjacent = ended_ns > 0 && since_ns < ended_ns + AFTER_STALL_NS;
+            if is_adjacent { started_ns.min(since_ns) } else { since_ns }
+        })
     }
 
     pub(crate) fn requests(&self, now_ns: u64) -> Vec<Arc<SlowRequest>> {

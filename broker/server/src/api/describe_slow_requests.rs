@@ -92,7 +92,7 @@ async fn collect_events(
 ) -> Vec<Event> {
     let mut times: BTreeMap<usize, Vec<Range<u64>>> = BTreeMap::new();
     for request in requests {
-        for core in request.cores().filter(|core| !unresponsive.contains(core)) {
+        for &core in BTreeSet::from_iter(request.cores()).difference(unresponsive) {
             times.entry(core).or_default().push(request.timeline.time());
         }
     }

@@ -6,6 +6,9 @@ use std::ops::Range;
 use super::overlap_ns;
 use super::slowest::Slowest;
 
+/// More than requests, because the longest events need not have delayed any.
+const EVENTS_PER_PERIOD: usize = 16;
+
 #[derive(Clone, Debug)]
 pub(crate) struct Event {
     pub(crate) kind: EventKind,
@@ -26,7 +29,7 @@ pub(crate) enum EventKind {
 /// The longest recent events of each kind.
 #[derive(Default)]
 pub(crate) struct Events {
-    by_kind: [Slowest<Event>; 4],
+    by_kind: [Slowest<Event, EVENTS_PER_PERIOD>; 4],
     last_ended_ns: [Cell<u64>; 4],
 }
 

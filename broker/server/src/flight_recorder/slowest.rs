@@ -7,9 +7,8 @@ use reactor::stalls::STALL_NS;
 
 const PERIOD_NS: u64 = 10_000_000_000;
 const PERIODS: u64 = 60;
-const ITEMS_PER_PERIOD: usize = 3;
 
-pub(super) struct Slowest<T> {
+pub(super) struct Slowest<T, const ITEMS_PER_PERIOD: usize> {
     /// Oldest first.
     periods: RefCell<VecDeque<Period<T>>>,
 }
@@ -20,13 +19,13 @@ struct Period<T> {
     items: Vec<(u64, T)>,
 }
 
-impl<T> Default for Slowest<T> {
+impl<T, const ITEMS_PER_PERIOD: usize> Default for Slowest<T, ITEMS_PER_PERIOD> {
     fn default() -> Self {
         Self { periods: RefCell::default() }
     }
 }
 
-impl<T: Clone> Slowest<T> {
+impl<T: Clone, const ITEMS_PER_PERIOD: usize> Slowest<T, ITEMS_PER_PERIOD> {
     /// The duration that an item of the time `at_ns` must exceed.
     pub(super) fn threshold_ns(&self, at_ns: u64) -> u64 {
         let (periods, number) = (self.periods.borrow(), at_ns / PERIOD_NS);
@@ -43,7 +42,7 @@ impl<T: Clone> Slowest<T> {
         let (mut periods, number) = (self.periods.borrow_mut(), at_ns / PERIOD_NS);
         periods.retain(|it| it.number + PERIODS > number);
         let index = periods.binary_search_by_key(&number, |it| it.number).unwrap_or_else(|index| {
-            periods.insert(index, Period { number, items: Vec::with_capacity(ITEMS_PER_PERIOD) });
+            periods.insert(index, Period { number, items: Vec::new() });
             index
         });
         let items = &mut periods[index].items;
@@ -64,7 +63,7 @@ mod tests {
 
     #[test]
     fn each_period_keeps_its_longest_items_for_ten_minutes() {
-        let slowest = Slowest::default();
+        let slowest = Slowest::<u64, 3>::default();
         for (at_s, ms) in [(11, 5), (12, 9), (25, 1), (13, 2), (14, 7), (15, 3), (26, 0), (1, 4)] {
             slowest.insert(at_s * 1_000_000_000, ms * 1_000_000, ms);
         }

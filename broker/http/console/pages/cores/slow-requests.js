@@ -16,7 +16,8 @@ const APIS = [null, 'Produce', 'Fetch'];
 export function slowRequestsCard(core) {
   const api = APIS.find((it) => it === currentQuery().api) ?? null;
   const query = { limit: 10, api, broker: core?.broker, core: core?.core };
-  const choice = (it) => h(it === api ? 'strong' : 'a', it === api ? {} : { href: hrefWith({ api: it }) }, it ?? 'All');
+  const choice = (it) =>
+    h(it === api ? 'strong' : 'a', it === api ? {} : { href: hrefWith({ api: it }) }, it ?? 'All');
   const detail = ['The last ten minutes', APIS.map((it) => [' · ', choice(it)])];
   return card({ title: TITLE, detail }, loaded(poll('/slow-requests', query, { everyMs: 2000 }), content));
 }
@@ -58,12 +59,16 @@ function details({ client_id, principal, host, stages, followers, events }) {
   const stage = ({ name, duration_us }) => `${name.replace('_', ' ')} ${microseconds(duration_us)}`;
   const follower = ({ broker, has_records, duration_us }) =>
     `broker ${broker} ${duration_us != null ? microseconds(duration_us) : has_records ? 'earlier' : 'never'}`;
-  const line = (label, items) => items.length > 0 && h('p', h('strong', `${label}: `), printable(items.join(' · ')));
+  const line = (label, items) =>
+    items.length > 0 && h('p', h('strong', `${label}: `), printable(items.join(' · ')));
   return h(
     'div.request-details',
     h('p', h('strong', 'Client: '), name(client_id), printable(` as ${principal} on ${host}`)),
     line('Stages', stages.map(stage)),
     line('Followers', followers.map(follower)),
-    line('Meanwhile', events.map(({ description }) => description)),
+    line(
+      'Meanwhile',
+      events.map(({ description }) => description),
+    ),
   );
 }
