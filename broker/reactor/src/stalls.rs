@@ -64,10 +64,10 @@ thread_local! {
     static OBSERVER: Cell<Option<fn(Stall)>> = const { Cell::new(None) };
 }
 
-/// Names what the running task or message does until it next waits.
+/// Names what the running task or message does until it next waits. The first name stays.
 #[inline]
 pub fn name_work(work: Work) {
-    WORK.set(Some(work));
+    WORK.set(WORK.get().or(Some(work)));
 }
 
 /// Has `observer` called after each stall of the current core, between two tasks.

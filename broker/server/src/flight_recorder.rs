@@ -97,7 +97,3 @@ impl FlightRecorder {
         self.metrics.borrow().clone()
     }
 }
-
-fn overlap_ns(a: &Range<u64>, b: &Range<u64>) -> u64 {
-    a.end.min(b.end).saturating_sub(a.start.max(b.start))
-}

@@ -25,6 +25,7 @@ pub struct UnresponsiveCore {
     pub core: i32,
 }
 
+// Every field enters support bundles, so none may hold a secret or the content of a record.
 #[derive(Serialize, JsonSchema)]
 pub struct SlowRequest {
     /// When the response was written.

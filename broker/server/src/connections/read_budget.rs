@@ -106,18 +106,21 @@ pub(crate) struct Share<'a> {
 
 impl Share<'_> {
     /// Waits until this connection, which holds `bytes` of an incomplete frame, may continue reading.
-    pub(crate) async fn wait_for_capacity(&self, bytes: usize) {
+    /// Returns whether it had to wait.
+    pub(crate) async fn wait_for_capacity(&self, bytes: usize) -> bool {
         self.hold(bytes);
+        let mut has_waited = false;
         poll_fn(|context| {
             let may_read = self.budget.may_read(self.connection, bytes);
             self.budget.track_frame(self.connection, bytes, !may_read);
             if may_read {
-                return Poll::Ready(());
+                return Poll::Ready(has_waited);
             }
+            has_waited = true;
             self.budget.waiting.borrow_mut().push_back(context.waker().clone());
             Poll::Pending
         })
-        .await;
+        .await
     }
 
     fn hold(&self, bytes: usize) {

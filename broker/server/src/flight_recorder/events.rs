@@ -3,7 +3,6 @@
 use std::cell::Cell;
 use std::ops::Range;
 
-use super::overlap_ns;
 use super::slowest::Slowest;
 
 /// More than requests, because the longest events need not have delayed any.
@@ -47,7 +46,14 @@ impl Events {
     }
 
     pub(crate) fn during(&self, times: &[Range<u64>], now_ns: u64) -> Vec<Event> {
-        let overlaps = |event: &Event| times.iter().any(|time| overlap_ns(time, &event.time) > 0);
+        let mut times = times.to_vec();
+        times.sort_unstable_by_key(|it| it.start);
+        // Each time is extended to the latest end so far, so that one comparison covers all earlier ones.
+        (1..times.len()).for_each(|at| times[at].end = times[at].end.max(times[at - 1].end));
+        let overlaps = |event: &Event| {
+            let earlier = &times[..times.partition_point(|it| it.start < event.time.end)];
+            earlier.last().is_some_and(|it| it.end > event.time.start)
+        };
         self.by_kind.iter().flat_map(|it| it.select(now_ns, overlaps)).collect()
     }
 }

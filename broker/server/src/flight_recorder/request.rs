@@ -8,7 +8,6 @@ use std::sync::Arc;
 use cluster::access::Principal;
 use protocol::api_key::ApiKey;
 
-use super::overlap_ns;
 use crate::placement::PartitionId;
 
 #[derive(Debug)]
@@ -63,6 +62,7 @@ pub(crate) enum FollowerTime {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Stage {
     Receive,
+    Memory,
     #[default]
     Queue,
     EarlierRequests,
@@ -118,6 +118,7 @@ impl Stage {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Receive => "receive",
+            Self::Memory => "memory",
             Self::Queue => "queue",
             Self::EarlierRequests => "earlier_requests",
             Self::Handler => "handler",
@@ -162,7 +163,7 @@ impl Timeline {
         self.spans
             .iter()
             .filter(|(stage, _)| is_selected(*stage))
-            .map(|(_, span)| overlap_ns(span, time))
+            .map(|(_, span)| span.end.min(time.end).saturating_sub(span.start.max(time.start)))
             .sum()
     }
 

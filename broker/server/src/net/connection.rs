@@ -6,6 +6,7 @@ use std::future::{Future, poll_fn};
 use std::io::{self, IoSlice};
 use std::pin::{Pin, pin};
 use std::rc::Rc;
+use std::task::Poll;
 use std::time::Duration;
 
 use reactor::{Conn, Socket, budget, host};
@@ -45,6 +46,8 @@ pub(crate) struct ConnectionTask {
     next_arrival: NextArrival,
     /// True while a socket write is in progress.
     is_sending: Cell<bool>,
+    /// True while the reader has requests left, but has yielded.
+    is_yielding: Cell<bool>,
 }
 
 impl ConnectionTask {
@@ -58,6 +61,7 @@ impl ConnectionTask {
             replies,
             next_arrival: NextArrival::default(),
             is_sending: Cell::new(false),
+            is_yielding: Cell::new(false),
         }
     }
 
@@ -161,13 +165,15 @@ impl ConnectionTask {
                     }));
                 }
                 if frames.held_bytes() > 0 {
-                    budget::yield_if_spent().await;
+                    self.yield_if_spent().await;
                 }
             }
             if replies.has_ended() || self.is_closing() {
                 return Ok(None);
             }
-            share.wait_for_capacity(frames.held_bytes()).await;
+            if share.wait_for_capacity(frames.held_bytes()).await {
+                self.next_arrival.record_pause(Stage::Memory);
+            }
             let read = frames.read(&*connection.conn).await?;
             if read == 0 {
                 return Ok(None);
@@ -175,9 +181,15 @@ impl ConnectionTask {
             self.record_read(read, frames.held_bytes() == read);
             // A socket that stays readable never makes this task wait.
             if read >= LARGE_READ_BYTES {
-                budget::yield_if_spent().await;
+                self.yield_if_spent().await;
             }
         }
+    }
+
+    async fn yield_if_spent(&self) {
+        self.is_yielding.set(true);
+        budget::yield_if_spent().await;
+        self.is_yielding.set(false);
     }
 
     fn record_read(&self, bytes: usize, starts_request: bool) {
@@ -282,6 +294,8 @@ impl ConnectionTask {
             connection.in_flight.set(replies.len());
             if let Err(error) = written {
                 tracing::debug!(peer = %connection.caller.peer, %error, "failed to write responses");
+                // The client may have left records with acks=0. This is polled whenever the reader was.
+                poll_fn(|_| if self.is_yielding.get() { Poll::Pending } else { Poll::Ready(()) }).await;
                 break;
             }
             let sent_ns = host().now_ns();

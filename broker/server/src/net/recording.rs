@@ -96,7 +96,11 @@ impl Completed {
         let waited_ns =
             self.waited_since_ns().map_or(0, |since_ns| departure.ready_ns.saturating_sub(since_ns));
         let total_ns = departure.sent_ns - self.arrival.earliest_ns - waited_ns + throttle_ns;
-        if total_ns > recorder.threshold_ns(Category::of(self.timing.api), self.arrival.last_byte_ns) {
+        let socket_ns =
+            self.arrival.last_byte_ns - self.arrival.first_byte_ns + departure.sent_ns - departure.ready_ns;
+        let is_client_slow = socket_ns + throttle_ns > total_ns / 2;
+        let category = if is_client_slow { Category::SlowClient } else { Category::of(self.timing.api) };
+        if total_ns > recorder.threshold_ns(category, self.arrival.last_byte_ns) {
             self.record_slow(recorder, caller, departure, throttle_ns);
         }
     }

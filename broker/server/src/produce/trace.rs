@@ -3,7 +3,7 @@
 use reactor::host;
 
 use super::ProduceService;
-use crate::flight_recorder::request::{AppendTrace, Stage};
+use crate::flight_recorder::request::{AppendTrace, FollowerTime, Stage};
 use crate::placement::PartitionId;
 
 #[derive(Default)]
@@ -14,6 +14,7 @@ pub(super) struct Tracer {
     acks_all: bool,
     /// The last append that the batch had to wait for, or else its first.
     awaited: Option<Awaited>,
+    has_waited: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -25,11 +26,12 @@ pub(super) struct Awaited {
 
 impl Tracer {
     pub(super) fn new(arrived_ns: u64, slow_from_ns: u64, acks_all: bool) -> Self {
-        Self { arrived_ns, slow_from_ns, acks_all, awaited: None }
+        Self { arrived_ns, slow_from_ns, acks_all, awaited: None, has_waited: false }
     }
 
+    /// Call for the first append, and then whenever the batch waits.
     pub(super) fn set_awaited(&mut self, awaited: Awaited) {
-        self.awaited = Some(awaited);
+        self.has_waited = self.awaited.replace(awaited).is_some();
     }
 
     pub(super) fn finish(&self, service: &ProduceService) -> Option<Box<AppendTrace>> {
@@ -49,8 +51,13 @@ impl Tracer {
             replicas.filter(|it| self.acks_all && appended.is_some() && **it != context.config.node_id);
         let followers: Vec<_> =
             followers.map(|it| (*it, progress.follower_time(*it, offset, appended_ns))).collect();
-        let last_stage =
-            if followers.is_empty() { (Stage::Queue, flush.end) } else { (Stage::Replication, now_ns) };
+        // A batch that never waited was polled only after its connection's earlier responses.
+        let reached_ns = |(_, time): &(i32, FollowerTime)| match time {
+            _ if self.has_waited => now_ns,
+            FollowerTime::After(time_ns) => appended_ns + time_ns,
+            FollowerTime::Earlier | FollowerTime::Never => 0,
+        };
+        let replicated_ns = followers.iter().map(reached_ns).max().unwrap_or(0);
         Some(Box::new(AppendTrace {
             id,
             core: context.core,
@@ -66,7 +73,7 @@ impl Tracer {
                 (Stage::Append, appended_ns),
                 (Stage::CommitLog, flush.start),
                 (Stage::Device, flush.end),
-                last_stage,
+                (Stage::Replication, replicated_ns),
             ],
             followers,
         }))

@@ -5,7 +5,7 @@ use protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpD
 use protocol::messages::describe_slow_requests_response::DescribedSlowRequest;
 use protocol::messages::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, DescribeSlowRequestsRequest,
-    DescribeSlowRequestsResponse, FetchResponse,
+    DescribeSlowRequestsResponse, FetchRequest, FetchResponse,
 };
 use reactor::host;
 use reactor::stalls::{self, Stall, Work};
@@ -213,6 +213,19 @@ fn a_slow_or_throttled_client_is_named_and_a_waiting_fetch_is_not_slow() {
         _ = run.0.0.call::<_, FetchResponse>(0, 12, fetch_request((TOPIC, 0), 20, 900))
     });
     assert!(fetches.iter().all(|it| it.duration_us < 100_000), "{fetches:?}");
+
+    for partition in 0..2 {
+        let behind_a_fetch = async move {
+            let mut client = Client::connect(address, "both").await.unwrap();
+            let fetch = FetchRequest { min_bytes: i32::MAX, ..fetch_request((TOPIC, 0), 20, 900) };
+            client.send(12, &fetch).await.unwrap();
+            client.send(9, &ProduceRequest { acks: -1, ..request_to(TOPIC, &[partition]) }).await.unwrap();
+            client.receive::<FetchResponse>(2 * DELAY).await.unwrap();
+            client.receive::<ProduceResponse>(DELAY).await.unwrap();
+        };
+        let slowest = run.slowest(ApiKey::Produce, || clients.wait_for("both requests", behind_a_fetch));
+        check(&slowest[0], "earlier_requests", "of its connection");
+    }
 
     let entity = vec![EntityData { entity_type: "client-id".to_owned(), entity_name: None }];
     let ops = vec![OpData { key: "producer_byte_rate".to_owned(), value: 50.0, remove: false }];
