@@ -97,9 +97,17 @@ enum Stage {
     /// The append is queued and not in the log yet.
     Deferred(LocalFuture<'static, AppendFuture>),
     Flushing(Flushing),
-    Replicating(Wait, Appended, u64),
+    Replicating(Wait, Appended, InLog),
     /// None once the outcome has been returned.
     Done(Option<ProduceOutcome>),
+}
+
+/// Records that are in the log, and not acknowledged yet.
+#[derive(Clone, Copy)]
+pub(crate) struct InLog {
+    pub(crate) offset: i64,
+    pub(crate) since_ns: u64,
+    pub(crate) awaits_flush: bool,
 }
 
 struct Flushing {
@@ -125,11 +133,10 @@ impl AppendFuture {
         Self(Stage::Deferred(Box::pin(appended)))
     }
 
-    /// The offset of the records and the time at which they entered the log, while they are waited for.
-    pub(crate) fn appended(&self) -> Option<(i64, u64)> {
+    pub(crate) fn in_log(&self) -> Option<InLog> {
         match &self.0 {
-            Stage::Flushing(Flushing { appended, started_ns, .. })
-            | Stage::Replicating(_, appended, started_ns) => Some((appended.last_offset, *started_ns)),
+            Stage::Flushing(flushing) => Some(flushing.in_log()),
+            Stage::Replicating(_, _, in_log) => Some(*in_log),
             Stage::Deferred(_) | Stage::Done(_) => None,
         }
     }
@@ -156,6 +163,14 @@ impl Future for AppendFuture {
 }
 
 impl Flushing {
+    fn in_log(&self) -> InLog {
+        InLog {
+            offset: self.appended.last_offset,
+            since_ns: self.started_ns,
+            awaits_flush: self.awaits_flush,
+        }
+    }
+
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Stage> {
         let durable = ready!(Pin::new(&mut self.durable).poll(context));
         if durable.is_ok() && self.awaits_flush && !self.appended.duplicate {
@@ -168,7 +183,7 @@ impl Flushing {
             }
         }
         Poll::Ready(match (durable, self.replicated.take()) {
-            (Ok(()), Some(wait)) => Stage::Replicating(wait, self.appended, self.started_ns),
+            (Ok(()), Some(wait)) => Stage::Replicating(wait, self.appended, self.in_log()),
             (Ok(()), None) => Stage::Done(Some(accepted(&self.appended))),
             (Err(error), _) => {
                 self.partition.core_move.record_refused_append();

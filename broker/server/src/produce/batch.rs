@@ -94,7 +94,7 @@ impl Batch {
     }
 
     fn trace_next(&mut self) {
-        let (id, appended) = (self.entries[self.next].id, self.waits[self.next].appended());
+        let (id, appended) = (self.entries[self.next].id, self.waits[self.next].in_log());
         self.tracer.set_awaited(Awaited { id, appended });
     }
 

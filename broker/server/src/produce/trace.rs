@@ -4,6 +4,7 @@ use reactor::host;
 
 use super::ProduceService;
 use crate::flight_recorder::request::{AppendTrace, FollowerTime, Stage};
+use crate::partition::append::InLog;
 use crate::placement::PartitionId;
 
 #[derive(Default)]
@@ -20,8 +21,8 @@ pub(super) struct Tracer {
 #[derive(Clone, Copy)]
 pub(super) struct Awaited {
     pub(super) id: PartitionId,
-    /// Its offset and the time at which it entered the log, unless it is still queued.
-    pub(super) appended: Option<(i64, u64)>,
+    /// `None` while it is queued.
+    pub(super) appended: Option<InLog>,
 }
 
 impl Tracer {
@@ -44,8 +45,9 @@ impl Tracer {
         let (Awaited { id, appended }, context) = (self.awaited?, &service.context);
         let partition = service.partitions.existing(id)?;
         let (progress, log_dir, image) = (partition.progress(), partition.log_dir(), context.image.borrow());
-        let (offset, appended_ns) = appended.unwrap_or((i64::MAX, now_ns));
-        let flush = progress.flush_of(offset, appended_ns, now_ns);
+        let (offset, appended_ns) = appended.map_or((i64::MAX, now_ns), |it| (it.offset, it.since_ns));
+        let awaits_flush = appended.is_some_and(|it| it.awaits_flush);
+        let flush = if awaits_flush { progress.flush_of(offset, appended_ns, now_ns) } else { 0..0 };
         let replicas = image.topics.by_id(id.topic)?.partition(id.index)?.replicas.iter();
         let followers =
             replicas.filter(|it| self.acks_all && appended.is_some() && **it != context.config.node_id);
