@@ -15,6 +15,7 @@ use bytes::BytesMut;
 use storage::disk::LocalFuture;
 
 use crate::affinity::Affinity;
+use crate::busy::thread_cpu_ns;
 use crate::bytes_pool::BytesPool;
 use crate::clock::{Clock, Random};
 use crate::host::Job;
@@ -44,6 +45,8 @@ pub(crate) struct Shared {
     pub(crate) handshakes: Pool,
     /// Threads for the lookups that connections to other nodes need, and for the schema registry.
     lookups: Pool,
+    /// Threads for large responses and metadata changes, which must not wait for a lookup that hangs.
+    bulk: Pool,
     /// Threads for the schema validation that is too slow for a core.
     validators: Pool,
     pub(crate) dirs: Vec<DataDir>,
@@ -81,6 +84,7 @@ impl Shared {
                 helper_cpus.clone(),
             ),
             lookups: Pool::new("lookup", LOOKUP_THREADS_MAX, helper_cpus.clone()),
+            bulk: Pool::new("bulk", cores.max(2), helper_cpus.clone()),
             validators: Pool::new("validator", cores.max(2), helper_cpus.clone()),
             workers: Pool::new("worker", cores.max(2), helper_cpus).with_lowest_priority(),
             dirs,
@@ -187,6 +191,15 @@ impl CoreContext {
 
     pub(crate) fn offload_lookup(&self, work: Job) -> LocalFuture<'static, ()> {
         Box::pin(self.shared.lookups.run(self.mailbox(), work))
+    }
+
+    pub(crate) fn offload_bulk(&self, work: Job, is_urgent: bool) -> LocalFuture<'static, u64> {
+        let priority = if is_urgent { Priority::Urgent } else { Priority::Normal };
+        Box::pin(self.shared.bulk.run_with(priority, self.mailbox(), move || {
+            let started_ns = thread_cpu_ns();
+            work();
+            thread_cpu_ns() - started_ns
+        }))
     }
 
     pub(crate) fn offload_validation(&self, work: Job) -> LocalFuture<'static, ()> {

@@ -99,6 +99,15 @@ pub trait Host {
     fn offload_validation(&self, work: Job) -> LocalFuture<'static, ()> {
         self.offload(work)
     }
+    /// Like [`Host::offload`], for a computation of some milliseconds that never blocks. An urgent one
+    /// overtakes those that wait. Returns its CPU time in nanoseconds, or 0 if that is unknown.
+    fn offload_bulk(&self, work: Job, _is_urgent: bool) -> LocalFuture<'static, u64> {
+        let running = self.offload(work);
+        Box::pin(async move {
+            running.await;
+            0
+        })
+    }
     fn listen(&self, address: SocketAddr, backlog: i32) -> io::Result<Rc<dyn Listener>>;
     /// Like [`Host::listen`], but only reserves the port: connections are refused until [`Listener::listen`].
     fn bind(&self, address: SocketAddr, backlog: i32) -> io::Result<Rc<dyn Listener>> {

@@ -188,6 +188,10 @@ impl Host for PortableHost {
         self.ctx.offload_lookup(work)
     }
 
+    fn offload_bulk(&self, work: Job, is_urgent: bool) -> LocalFuture<'static, u64> {
+        self.ctx.offload_bulk(work, is_urgent)
+    }
+
     fn offload_validation(&self, work: Job) -> LocalFuture<'static, ()> {
         self.ctx.offload_validation(work)
     }

@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 
-use reactor::offload::offload_lookup;
+use reactor::offload::offload_bulk;
 use reactor::{budget, host};
 
 /// Whether some work fits into a task's time slice.
@@ -30,19 +30,19 @@ impl Workload {
         }
     }
 
-    /// Runs large work on a helper thread, which also frees what it has captured. The pool is one that busy
-    /// cores do not starve and that no producer waits for.
+    /// Runs large work on a helper thread, which also frees what it has captured. It overtakes the work
+    /// for clients' requests, which `request::large::run` submits.
     pub(crate) async fn run<T: Send + 'static>(self, work: impl FnOnce() -> T + Send + 'static) -> T {
         match self {
             Self::Small => work(),
-            Self::Large => offload_lookup(work).await,
+            Self::Large => offload_bulk(work, true).await.0,
         }
     }
 
     /// Frees a large value on a helper thread, without waiting for that.
     pub(crate) fn discard(self, value: impl Send + 'static) {
         if self == Self::Large {
-            drop(host().offload_lookup(Box::new(move || drop(value))));
+            drop(host().offload_bulk(Box::new(move || drop(value)), true));
         }
     }
 }

@@ -26,7 +26,7 @@ use crate::partition::read::Reader;
 use crate::partition::{Partition, error_code};
 use crate::placement::PartitionId;
 use crate::promise::spawn_task;
-use crate::request::{CloseReason, Header, Reply, Request};
+use crate::request::{CloseReason, Header, Reply, Request, large};
 use crate::shard::Shard;
 use crate::workload::Workload;
 
@@ -92,7 +92,7 @@ async fn respond_in_rounds(
 ) -> Reply {
     let workload = Workload::of(body.topics.iter().map(|topic| 1 + topic.partitions.len()).sum());
     let mut lookups = Lookups::new(header.version, lookup);
-    for (name, partitions) in workload.run(move || deduplicate(body)).await {
+    for (name, partitions) in large::run(workload, move || deduplicate(body)).await {
         if !shard.auth.can_authorize(&caller) {
             return Reply::Close(CloseReason::AclsStale);
         }

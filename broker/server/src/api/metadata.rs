@@ -119,7 +119,7 @@ async fn respond(
         auto_create(&shard, &caller, &request.client_id, create);
     }
     let Some(key) = key else { return header.reply_sized(workload, move || response).await };
-    let encoded = workload.run(move || large::encode(&response, version)).await;
+    let encoded = large::run(workload, move || large::encode(&response, version)).await;
     header.reply_encoded(encoded.inspect(|it| shard.context.metadata_cache.insert(offset, key, it.clone())))
 }
 

@@ -8,12 +8,14 @@ use futures_util::FutureExt;
 use protocol::error_code::ErrorCode;
 use protocol::messages::Message;
 use protocol::primitives::EncodeError;
+use reactor::offload::offload_bulk;
 use storage::disk::LocalFuture;
 
 use super::{CloseReason, Header, Reply};
 use crate::connections::Caller;
 use crate::context::metadata_cache::EncodedBody;
 use crate::mailbox::timed::timed;
+use crate::mailbox::{self, Mailbox};
 use crate::promise::spawn_task;
 use crate::shard::Shard;
 use crate::workload::Workload;
@@ -38,7 +40,8 @@ pub(crate) fn build_reply(
         let running = spawn_task(async move {
             let _guard = context.large_response_lock.lock().await;
             let Some(spent_ns) = while_connected.upgrade() else { return Reply::Nothing };
-            timed(building, |time_ns| spent_ns.update(|it| it + time_ns)).await
+            timed(building, |time_ns| spent_ns.update(|it| it + time_ns + context.mailbox.take_spent_ns()))
+                .await
         });
         let reply = running.await;
         if shard.context.mailbox.is_timed() {
@@ -47,6 +50,22 @@ pub(crate) fn build_reply(
         // Stale ACLs deny everything, which a client would not retry.
         if shard.auth.can_authorize(&caller) { reply } else { Reply::Close(CloseReason::AclsStale) }
     }))
+}
+
+/// Like [`Workload::run`], in a request's waiting part. The helper's time counts towards the client's quota.
+pub(crate) async fn run<T: Send + 'static>(
+    workload: Workload,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> T {
+    if workload == Workload::Small {
+        return work();
+    }
+    let (result, cpu_ns) = offload_bulk(work, false).await;
+    let mailbox = mailbox::local::<Mailbox>();
+    if mailbox.is_timed() {
+        mailbox.add_spent_ns(cpu_ns);
+    }
+    result
 }
 
 impl Header {
@@ -59,7 +78,7 @@ impl Header {
         let version = self.version;
         match workload {
             Workload::Small => self.reply(&finish()),
-            Workload::Large => self.reply_encoded(workload.run(move || encode(&finish(), version)).await),
+            Workload::Large => self.reply_encoded(run(workload, move || encode(&finish(), version)).await),
         }
     }
 }
