@@ -236,12 +236,17 @@ impl Partition {
         self.log_dir().forget(&self.dir);
     }
 
-    /// Deletes the replica of a deleted topic. Its directory is renamed durably, then emptied in small steps
-    /// in the background.
-    pub(crate) async fn delete(self: Rc<Self>) {
+    /// Ends the move and the waits of a partition that is about to be deleted.
+    pub(crate) fn cancel_work(&self) {
         self.cancel_move();
         self.stop_replication();
         self.abandon_opening();
+    }
+
+    /// Deletes the replica of a deleted topic. Its directory is renamed durably, then emptied in small steps
+    /// in the background.
+    pub(crate) async fn delete(self: Rc<Self>) {
+        self.cancel_work();
         match self.rename_for_deletion().await {
             Ok(Some(removal)) => host().spawn(Class::Background, Box::pin(leftovers::remove(removal))),
             Ok(None) => {}

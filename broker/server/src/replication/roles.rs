@@ -163,6 +163,8 @@ impl Replication {
         self.stop_fetching(id);
         self.partitions.clear_directory_override(id);
         let partition = partition.ok()?;
+        // Its deletion may start much later, and a move that ends meanwhile would list it again.
+        partition.cancel_work();
         partition.remove_from_catalogue();
         partition.notify_all();
         Some(partition)
