@@ -5,8 +5,10 @@
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use cluster::access::{AclFilter, Operation, Resource};
+use cluster::metadata::Image;
 use protocol::error_code::ErrorCode;
 use protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
 use protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
@@ -14,8 +16,9 @@ use protocol::primitives::DecodeError;
 
 use crate::auth::authorization::{NO_AUTHORIZER, denial_message};
 use crate::connections::Caller;
-use crate::request::{CloseReason, Reply, Request};
+use crate::request::{CloseReason, Reply, Request, large};
 use crate::shard::Shard;
+use crate::workload::Workload;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<DescribeAclsRequest>) -> Reply {
     let (header, body) = (request.header, request.body);
@@ -38,7 +41,20 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Descri
         return header.reply(&error_response(ErrorCode::SECURITY_DISABLED, Some(NO_AUTHORIZER.to_owned())));
     }
     let filter = AclFilter::from(body);
-    let image = caller.image(&shard.context);
+    // A controller would have to copy its state for each change while a helper thread reads it.
+    if caller.controller.is_some() {
+        return header.reply(&describe(&caller.image(&shard.context), &filter));
+    }
+    let context = shard.context.clone();
+    let workload = Workload::of(context.image.borrow().security.acls.len());
+    let building = async move {
+        let image: Arc<Image> = context.image.borrow().clone();
+        header.reply_sized(workload, move || describe(&image, &filter)).await
+    };
+    large::build_reply(shard, caller, workload, Box::pin(building))
+}
+
+fn describe(image: &Image, filter: &AclFilter) -> DescribeAclsResponse {
     let mut resources: BTreeMap<(i8, &str, i8), Vec<AclDescription>> = BTreeMap::new();
     for acl in image.security.acls.iter().filter(|acl| filter.matches(acl)) {
         let pattern = (acl.resource_type, acl.resource_name.as_str(), acl.pattern_type);
@@ -56,5 +72,5 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Descri
         acls,
     };
     let resources = resources.into_iter().map(resource).collect();
-    header.reply(&DescribeAclsResponse { resources, ..DescribeAclsResponse::default() })
+    DescribeAclsResponse { resources, ..DescribeAclsResponse::default() }
 }

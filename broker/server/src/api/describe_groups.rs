@@ -10,12 +10,14 @@ use cluster::access::{Operation, Resource};
 use protocol::error_code::ErrorCode;
 use protocol::messages::describe_groups_response::DescribedGroup;
 use protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
+use reactor::budget;
 
 use crate::connections::Caller;
 use crate::coordinator::command::DescribeGroup;
 use crate::request::group::Requester;
 use crate::request::{Reply, Request, check_group_count};
 use crate::shard::Shard;
+use crate::workload::Workload;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<DescribeGroupsRequest>) -> Reply {
     let requester = Requester::new(caller, &request);
@@ -48,7 +50,9 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Descri
                     permissions.authorized_operations(Resource::group(&group.group_id));
             }
             groups.push(group);
+            budget::yield_if_spent().await;
         }
-        header.reply(&DescribeGroupsResponse { groups, ..DescribeGroupsResponse::default() })
+        let workload = Workload::of(groups.iter().map(|it| 1 + it.members.len()).sum());
+        header.reply_sized(workload, move || DescribeGroupsResponse { groups, ..Default::default() }).await
     }))
 }

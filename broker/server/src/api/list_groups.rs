@@ -12,7 +12,7 @@ use protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 
 use crate::connections::Caller;
 use crate::request::group::Requester;
-use crate::request::{Reply, Request};
+use crate::request::{CloseReason, Reply, Request};
 use crate::shard::Shard;
 use crate::workload::Workload;
 
@@ -28,6 +28,10 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ListGr
         let workload = Workload::of(replies.iter().flatten().map(Vec::len).sum());
         let permissions = shard.auth.permissions(&caller, header.key);
         for groups in replies.iter_mut().flatten().filter(|_| !sees_all) {
+            // Stale ACLs would hide everything, without an error.
+            if !shard.auth.can_authorize(&caller) {
+                return Reply::Close(CloseReason::AclsStale);
+            }
             groups.retain(|it| permissions.is_visible(Operation::Describe, Resource::group(&it.group_id)));
             workload.yield_if_spent().await;
         }

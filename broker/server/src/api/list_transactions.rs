@@ -12,8 +12,9 @@ use protocol::error_code::ErrorCode;
 use protocol::messages::{ListTransactionsRequest, ListTransactionsResponse, list_transactions_response};
 
 use crate::connections::Caller;
-use crate::request::{Reply, Request};
+use crate::request::{CloseReason, Reply, Request};
 use crate::shard::Shard;
+use crate::workload::Workload;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ListTransactionsRequest>) -> Reply {
     let (header, body) = (request.header, request.body);
@@ -38,16 +39,27 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ListTr
     let pending = shard.coordinators.submit_to_all(filter);
     let (shard, caller) = (shard.clone(), caller.clone());
     Reply::Later(Box::pin(async move {
-        let mut response = response(pending.await);
-        response.unknown_state_filters = unknown_state_filters;
+        let mut replies = pending.await;
+        let workload = Workload::of(replies.iter().flatten().map(Vec::len).sum());
         let permissions = shard.auth.permissions(&caller, header.key);
         let may_describe =
             |id: &str| permissions.is_visible(Operation::Describe, Resource::transactional_id(id));
-        response.transaction_states.retain(|it| may_describe(&it.transactional_id));
-        if let Some(pattern) = pattern {
-            response.transaction_states.retain(|it| pattern.matches(&it.transactional_id));
+        for listed in replies.iter_mut().flatten() {
+            // Stale ACLs would hide everything, without an error.
+            if !shard.auth.can_authorize(&caller) {
+                return Reply::Close(CloseReason::AclsStale);
+            }
+            listed.retain(|it| may_describe(&it.id));
+            workload.yield_if_spent().await;
         }
-        header.reply(&response)
+        let finish = move || {
+            let mut response = ListTransactionsResponse { unknown_state_filters, ..response(replies) };
+            if let Some(pattern) = pattern {
+                response.transaction_states.retain(|it| pattern.matches(&it.transactional_id));
+            }
+            response
+        };
+        header.reply_sized(workload, finish).await
     }))
 }
 

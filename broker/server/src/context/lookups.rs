@@ -120,7 +120,7 @@ impl CoreContext {
     }
 
     /// Visits this broker's replicas that this core owns, and no others.
-    pub(crate) fn visit_own_replicas(&self, mut visit: impl FnMut(&Topic, &PartitionState)) {
+    fn visit_own_replicas(&self, mut visit: impl FnMut(&Topic, &PartitionState)) {
         self.placement.owned().for_each(|(topic, indexes)| self.visit_replicas(topic, &indexes, &mut visit));
     }
 

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use reactor::host;
+use reactor::{budget, host};
 
 use cluster::controller::RECORDS_MAX;
 use cluster::data_dirs::Assignment;
@@ -112,7 +112,7 @@ impl Replication {
 
     /// Hands over the leaderships of replicas on a disk that is full or hangs, and makes them electable again
     /// once it takes writes.
-    pub(crate) fn check_unwritable_disks(self: &Rc<Self>) {
+    pub(crate) async fn check_unwritable_disks(self: &Rc<Self>) {
         let (state, now_ns) = (&self.assignments, host().now_ns());
         let disks = || self.partitions.log_dirs.iter().map(|log_dir| &log_dir.health);
         let is_unwritable = disks().any(|health| health.stays_full() || health.hangs());
@@ -124,8 +124,9 @@ impl Replication {
             state.next_leave_ns.set(now_ns + LEAVE_INTERVAL_NS);
             *state.out_of_space.borrow_mut() = rejected;
         }
-        for id in self.context.own_replicas() {
-            self.check_assignment(id);
+        for (topic, indexes) in self.context.placement.owned() {
+            indexes.into_iter().for_each(|index| self.check_assignment(PartitionId { topic, index }));
+            budget::yield_if_spent().await;
         }
     }
 

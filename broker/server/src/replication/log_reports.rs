@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::controller::Integrity;
-use cluster::metadata::NO_LEADER;
+use cluster::metadata::{NO_LEADER, Partition as PartitionState, Topic};
 use futures_util::{StreamExt, stream};
 use protocol::messages::report_logs_request::ReportedLog;
 use reactor::host;
@@ -43,7 +43,7 @@ impl LogReporter {
                     }
                     is_marked = false;
                 }
-                for ids in self.leaderless().chunks(LOGS_PER_REQUEST_MAX) {
+                for ids in self.leaderless().await.chunks(LOGS_PER_REQUEST_MAX) {
                     let describing = stream::iter(ids).map(|id| self.describe(*id));
                     let logs: Vec<_> = describing.buffered(CONCURRENT_OPENS_MAX).collect().await;
                     self.controller.report_logs(logs.into_iter().flatten().collect()).await;
@@ -60,14 +60,15 @@ impl LogReporter {
         partitions.any(|it| it.last_known_elr().contains(&self.context.config.node_id))
     }
 
-    fn leaderless(&self) -> Vec<PartitionId> {
+    async fn leaderless(&self) -> Vec<PartitionId> {
         let mut ids = Vec::new();
         if self.context.image.borrow().topics.led_by(NO_LEADER) > 0 {
-            self.context.visit_own_replicas(|topic, it| {
+            let mut add = |topic: &Topic, it: &PartitionState| {
                 ids.extend(
                     it.awaits_log_reports().then_some(PartitionId { topic: topic.id, index: it.index }),
                 );
-            });
+            };
+            self.context.scan_own_replicas(&mut add).await;
         }
         ids
     }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use reactor::host;
+use reactor::{budget, host};
 
 use protocol::error_code::ErrorCode;
 use protocol::fetch::{FetchResponseView, FetchedPartition};
@@ -304,6 +304,10 @@ impl Replication {
         for topic in response.topics() {
             let TopicKey::Id(topic_id) = topic.key else { continue };
             for fetched in topic.partitions {
+                // A full fetch lists every partition. A run of appends is not split, so it shares a commit.
+                if fetched.records_at.is_empty() {
+                    budget::yield_if_spent().await;
+                }
                 let id = PartitionId { topic: topic_id, index: fetched.index };
                 let Some(position) = session.position(id) else { continue };
                 fetcher.changed.borrow_mut().insert(id);

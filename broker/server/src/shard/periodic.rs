@@ -95,7 +95,7 @@ fn start_for_member(shard: &Rc<Shard>) {
     });
     every(shard, DISK_CHECK_INTERVAL, async |it| {
         if it.context.is_cluster_member() {
-            it.replication.check_unwritable_disks();
+            it.replication.check_unwritable_disks().await;
         }
     });
 }

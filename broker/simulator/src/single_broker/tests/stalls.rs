@@ -4,6 +4,7 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
+use protocol::messages::create_acls_request::AclCreation;
 use protocol::messages::create_topics_request::CreatableTopic;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::join_group_request::JoinGroupRequestProtocol;
@@ -11,9 +12,10 @@ use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsets
 use protocol::messages::metadata_request::MetadataRequestTopic;
 use protocol::messages::produce_request::PartitionProduceData;
 use protocol::messages::{
-    CreateTopicsRequest, CreateTopicsResponse, DescribeConfigsRequest, DescribeConfigsResponse,
-    DescribeLogDirsRequest, DescribeLogDirsResponse, JoinGroupRequest, JoinGroupResponse, ListOffsetsRequest,
-    ListOffsetsResponse, Message,
+    CreateAclsRequest, CreateAclsResponse, CreateTopicsRequest, CreateTopicsResponse, DescribeAclsRequest,
+    DescribeAclsResponse, DescribeConfigsRequest, DescribeConfigsResponse, DescribeLogDirsRequest,
+    DescribeLogDirsResponse, JoinGroupRequest, JoinGroupResponse, ListOffsetsRequest, ListOffsetsResponse,
+    Message,
 };
 use protocol::records::compression::Codec;
 use test_support::allocations::HeapTraffic;
@@ -158,13 +160,37 @@ fn work_on_many_partitions_yields() {
 }
 
 #[test]
-fn metadata_that_acls_filter_yields() {
+fn work_with_acls_yields() {
     let mut probe = Probe::start(&[
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "allow.everyone.if.no.acl.found=true",
     ]);
     probe.create(&[TOPIC.to_owned()], LARGE);
     assert_eq!(probe.count_partitions(None), LARGE);
+
+    let acl = |number: usize| AclCreation {
+        resource_type: 2,
+        resource_name: format!("other-{number}"),
+        resource_pattern_type: 3,
+        principal: "User:a".to_owned(),
+        host: "*".to_owned(),
+        operation: 3,
+        permission_type: 3,
+    };
+    let _: (CreateAclsResponse, _) =
+        probe.measure(2, CreateAclsRequest { creations: (0..1100).map(acl).collect() });
+    let any = DescribeAclsRequest {
+        resource_type_filter: 1,
+        resource_name_filter: None,
+        pattern_type_filter: 1,
+        principal_filter: None,
+        host_filter: None,
+        operation: 1,
+        permission_type: 1,
+    };
+    probe.run.world.run_for(Duration::from_secs(1));
+    let acls: DescribeAclsResponse = probe.call(2, any);
+    assert_eq!(acls.resources.len(), 1100);
     probe.finish();
 }
 
