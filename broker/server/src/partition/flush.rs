@@ -16,6 +16,8 @@ impl Partition {
     /// fetches are woken, and run once the appending task has finished its request.
     pub(super) fn flush(self: &Rc<Self>, log: &Rc<Log>) {
         let (cache, limits) = (log.write_cache(), self.settings.borrow().write_cache);
+        // A replica that catches up fetches old records, whose other copies a reassignment then deletes.
+        let limits = limits.filter(|_| self.follower.is_in_isr());
         let Some(limits) = limits.filter(|limits| cache.admit(*limits, host().now_ns())) else {
             self.schedule_flush(log);
             return self.notify_offsets();

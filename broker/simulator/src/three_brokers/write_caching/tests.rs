@@ -73,6 +73,26 @@ fn crashed_replicas_count_as_incomplete_until_they_are_in_sync_again() {
 }
 
 #[test]
+fn a_replica_starts_caching_only_in_the_isr() {
+    let mut run = start_cluster(World::new(1, false), 3);
+    create(&run, CACHED, 1, &[CACHING]);
+    let append = |run: &Run| {
+        let mut client = LeaderClient::new(run.clients.brokers.clone(), CACHED);
+        complete(run, async move { while client.produce(&[(None, None)], ACKS_ALL).await.is_none() {} });
+        run.world.run_for(Duration::from_secs(1));
+    };
+    append(&run);
+    assert!(run.nodes[2].stop(TIMEOUT));
+    append(&run);
+    run.wait_for_all();
+    run.eventually(|run| run.metadata().replica_out_of_sync());
+    run.world.run_for(Duration::from_secs(1));
+    assert_eq!(markers(&run), 2);
+    append(&run);
+    assert_eq!(markers(&run), 3);
+}
+
+#[test]
 fn cached_records_can_be_deleted() {
     for brokers in [1, 3] {
         let run = warm_cluster(brokers);
