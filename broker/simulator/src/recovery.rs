@@ -5,7 +5,7 @@
 
 mod corruption;
 mod downtime;
-mod error_log;
+pub(crate) mod error_log;
 mod exceptions;
 mod faults;
 mod file_faults;

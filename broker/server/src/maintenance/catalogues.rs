@@ -18,9 +18,9 @@ use storage::format::{CLEAN_SHUTDOWN, RECOVERY_POINTS};
 use super::checkpoint_files::{FILE_BYTES_MAX, Lines};
 use super::{Maintenance, retention, unsynced};
 use crate::metadata::Epochs;
-use crate::partition::Partition;
 use crate::partition::log_dir::LogDir;
 use crate::partition::log_dir::catalogue::LastRun;
+use crate::partition::{Partition, recovery_report};
 use crate::placement::PartitionId;
 
 /// A larger catalogue is unusable.
@@ -261,6 +261,7 @@ impl Maintenance {
             let (topic, partition) = (&partition.dir().topic, partition.dir().partition);
             let failed = closed.inspect_err(|error| {
                 tracing::error!(topic, partition, %error, "failed to close the log; the next start recovers it");
+                recovery_report::report_unflushed_cache(&log);
             });
             usize::from(failed.is_err())
         };

@@ -30,6 +30,14 @@ pub(crate) fn report_write_cache(log: &Log) -> bool {
     may_have_lost
 }
 
+/// Call when `log` has failed to close. The next start cannot tell where its write cache ended.
+pub(crate) fn report_unflushed_cache(log: &Log) {
+    let (first_offset, last_offset) = (log.durable_offset(), log.acknowledged_offset() - 1);
+    if first_offset <= last_offset {
+        tracing::error!(partition = %log.dir(), first_offset, last_offset, "acknowledged records may be lost: the write cache could not be flushed");
+    }
+}
+
 /// Call after the commit logs were replayed into `log`. Returns whether records that a client may have read
 /// are lost.
 pub(crate) fn report(log: &Log, losses: &[Loss]) -> bool {

@@ -14,25 +14,25 @@ use crate::trace;
 
 /// Clones share the lines.
 #[derive(Clone, Default)]
-pub(super) struct ErrorLog(Arc<Mutex<Vec<ErrorLine>>>);
+pub(crate) struct ErrorLog(Arc<Mutex<Vec<ErrorLine>>>);
 
 #[derive(Clone, Debug)]
-pub(super) struct ErrorLine {
+pub(crate) struct ErrorLine {
     /// `<topic>-<index>`, or empty.
     pub(super) partition: String,
     /// The offsets that the line reports as lost.
-    pub(super) lost: Option<RangeInclusive<i64>>,
+    pub(crate) lost: Option<RangeInclusive<i64>>,
     pub(super) text: String,
 }
 
 impl ErrorLog {
     /// Runs `work`, and collects what it logs.
-    pub(super) fn capture<T>(self, is_verbose: bool, work: impl FnOnce() -> T) -> T {
+    pub(crate) fn capture<T>(self, is_verbose: bool, work: impl FnOnce() -> T) -> T {
         trace::with_error_layer(self, is_verbose, work)
     }
 
     /// Removes and returns the lines about a partition.
-    pub(super) fn take(&self, partition: &str) -> Vec<ErrorLine> {
+    pub(crate) fn take(&self, partition: &str) -> Vec<ErrorLine> {
         self.lines().extract_if(.., |line| line.partition == partition).collect()
     }
 

@@ -3,8 +3,10 @@
 use cluster::metadata::NO_LEADER;
 use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
+use storage::disk::memory::{Fault, Operation};
 
 use super::*;
+use crate::recovery::error_log::ErrorLog;
 
 /// Both kinds of topic, each with some durable records.
 fn warm_cluster(brokers: i32) -> Run {
@@ -90,6 +92,21 @@ fn a_replica_starts_caching_only_in_the_isr() {
     assert_eq!(markers(&run), 2);
     append(&run);
     assert_eq!(markers(&run), 3);
+}
+
+#[test]
+fn a_shutdown_names_the_cached_offsets_that_it_cannot_flush() {
+    let errors = ErrorLog::default();
+    errors.clone().capture(false, || {
+        let mut run = warm_cluster(1);
+        run.nodes[0].hang_disk(0, Hang::All);
+        assert_eq!(produce(&run, CACHED, 3), 3);
+        run.nodes[0].disk.fail(Fault::on(Operation::Write).sticky());
+        run.nodes[0].release_disks();
+        assert!(run.nodes[0].stop(TIMEOUT));
+    });
+    let lost: Vec<_> = errors.take("cached-0").into_iter().filter_map(|line| line.lost).collect();
+    assert_eq!(lost, [5..=7]);
 }
 
 #[test]
