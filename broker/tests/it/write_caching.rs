@@ -58,4 +58,6 @@ fn only_a_kill_loses_cached_records_and_starts_a_leader_epoch() {
     let output = server.output();
     let lines: Vec<_> = output.lines().filter(|line| line.contains(LOSS)).collect();
     assert!(matches!(lines[..], [line] if line.contains(&format!("first_offset={end}"))), "{output}");
+    assert!(server.stop().success());
+    assert!(!marker.exists(), "the new leader epoch settles the loss");
 }

@@ -17,7 +17,7 @@ impl Partition {
     pub(super) fn flush(self: &Rc<Self>, log: &Rc<Log>) {
         let (cache, limits) = (log.write_cache(), self.settings.borrow().write_cache);
         // A replica that catches up fetches old records, whose other copies a reassignment then deletes.
-        let limits = limits.filter(|_| self.follower.is_in_isr());
+        let limits = limits.filter(|_| self.is_isr_member());
         let Some(limits) = limits.filter(|limits| cache.admit(*limits, host().now_ns())) else {
             self.schedule_flush(log);
             return self.notify_offsets();
@@ -48,12 +48,17 @@ impl Partition {
             cache.disable();
         }
         // A crashed replica returns to the ISR by catching up, or as the leader of a new epoch.
-        if self.follower.is_in_isr() {
+        if self.is_isr_member() {
             cache.forget_loss();
         }
         if cache.is_marker_stale() {
             self.maintain(log);
         }
+    }
+
+    /// A single node does not track the ISR.
+    fn is_isr_member(&self) -> bool {
+        self.is_sole_replica() || self.follower.is_in_isr()
     }
 
     fn schedule_flush(self: &Rc<Self>, log: &Rc<Log>) {
