@@ -21,7 +21,7 @@ use storage::disk::LocalFuture;
 use crate::connections::Caller;
 use crate::partition::log_dir::LogDir;
 use crate::partition::partitions::stored_replicas::{PartitionFilter, StoredReplica};
-use crate::request::{Reply, Request};
+use crate::request::{Header, Reply, Request, large};
 use crate::shard::Shard;
 use crate::workload::Workload;
 
@@ -35,19 +35,28 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Descri
         return header.reply(&DescribeLogDirsResponse { error_code, ..DescribeLogDirsResponse::default() });
     }
     let wanted = wanted(body);
-    let shard = shard.clone();
-    Reply::Later(Box::pin(async move {
-        let stored = stored_replicas(&shard, wanted).await;
-        let describe = |path: &PathBuf| {
-            let mut log_dirs = shard.partitions.log_dirs.iter();
-            match log_dirs.find(|it| it.location.is_log_dir && it.location.path == *path) {
-                Some(log_dir) => (log_dir.id(), describe_log_dir(&shard, log_dir)),
-                None => (Uuid::ZERO, offline_result(path)),
-            }
-        };
-        let results = shard.context.config.log_dirs.iter().map(describe).collect();
-        header.reply_sized(workload(&stored), move || response(results, stored)).await
-    }))
+    let partitions: usize = match &wanted {
+        Some(wanted) => wanted.values().map(Vec::len).sum(),
+        None => shard.context.image.borrow().topics.partition_count(),
+    };
+    let building = Box::pin(respond(shard.clone(), header, wanted));
+    match Workload::of(partitions) {
+        Workload::Small => Reply::Later(building),
+        Workload::Large => large::build_in_turn(shard, caller, |it| &it.log_dirs_response_lock, building),
+    }
+}
+
+async fn respond(shard: Rc<Shard>, header: Header, wanted: PartitionFilter) -> Reply {
+    let stored = stored_replicas(&shard, wanted).await;
+    let describe = |path: &PathBuf| {
+        let mut log_dirs = shard.partitions.log_dirs.iter();
+        match log_dirs.find(|it| it.location.is_log_dir && it.location.path == *path) {
+            Some(log_dir) => (log_dir.id(), describe_log_dir(&shard, log_dir)),
+            None => (Uuid::ZERO, offline_result(path)),
+        }
+    };
+    let results = shard.context.config.log_dirs.iter().map(describe).collect();
+    header.reply_sized(workload(&stored), move || response(results, stored)).await
 }
 
 async fn stored_replicas(shard: &Shard, wanted: PartitionFilter) -> Vec<Vec<StoredReplica>> {
