@@ -18,6 +18,9 @@ const STALL_MAX: Duration = Duration::from_secs(5);
 pub(crate) struct ReadBudget {
     bytes_max: usize,
     held: Cell<usize>,
+    /// Memory allocated for frames ahead of their arrival. It has the same limit, but is counted apart, so
+    /// that announcing a frame pauses nobody.
+    reserved: Cell<usize>,
     /// The incomplete large frames, by connection.
     large: RefCell<BTreeMap<u64, LargeFrame>>,
     privileged: Cell<Option<u64>>,
@@ -39,6 +42,7 @@ impl ReadBudget {
         Self {
             bytes_max,
             held: Cell::new(0),
+            reserved: Cell::new(0),
             large: RefCell::default(),
             privileged: Cell::new(None),
             waiting: RefCell::default(),
@@ -47,7 +51,7 @@ impl ReadBudget {
 
     /// Starts counting for one connection.
     pub(crate) fn share(&self, connection: u64) -> Share<'_> {
-        Share { budget: self, connection, held: Cell::new(0) }
+        Share { budget: self, connection, held: Cell::new(0), reserved: Cell::new(0) }
     }
 
     /// Returns the stalled connections, which should be closed. Call about once a second: it compares with
@@ -102,6 +106,7 @@ pub(crate) struct Share<'a> {
     budget: &'a ReadBudget,
     connection: u64,
     held: Cell<usize>,
+    reserved: Cell<usize>,
 }
 
 impl Share<'_> {
@@ -123,6 +128,15 @@ impl Share<'_> {
         .await
     }
 
+    /// Replaces this connection's reservation. Returns false, and leaves it none, if `bytes` do not fit.
+    pub(crate) fn try_reserve(&self, bytes: usize) -> bool {
+        let others = self.budget.reserved.get() - self.reserved.get();
+        let fits = others + bytes <= self.budget.bytes_max;
+        self.reserved.set(if fits { bytes } else { 0 });
+        self.budget.reserved.set(others + self.reserved.get());
+        fits
+    }
+
     fn hold(&self, bytes: usize) {
         let before = self.held.replace(bytes);
         let budget = self.budget;
@@ -139,6 +153,7 @@ impl Share<'_> {
 impl Drop for Share<'_> {
     fn drop(&mut self) {
         self.hold(0);
+        self.try_reserve(0);
         self.budget.track_frame(self.connection, 0, false);
         if self.budget.privileged.get() == Some(self.connection) {
             self.budget.privileged.set(None);
@@ -163,6 +178,19 @@ mod tests {
         assert!(budget.may_read(3, 100), "small frames never wait");
         drop(first);
         assert!(budget.may_read(2, 200 << 10));
+    }
+
+    #[test]
+    fn reservations_are_limited_and_returned_and_pause_nobody() {
+        let budget = ReadBudget::new(1 << 20);
+        let (first, second) = (budget.share(1), budget.share(2));
+        for _ in 0..2 {
+            assert!(first.try_reserve(1 << 20) && !second.try_reserve(1));
+        }
+        assert!(budget.may_read(2, 200 << 10) && budget.may_read(3, 200 << 10));
+        assert!(first.try_reserve(0) && second.try_reserve(1 << 20));
+        drop(second);
+        assert!(first.try_reserve(1 << 20));
     }
 
     #[test]

@@ -174,6 +174,7 @@ impl ConnectionTask {
             if share.wait_for_capacity(frames.held_bytes()).await {
                 self.next_arrival.record_pause(Stage::Memory);
             }
+            frames.reserve(|bytes| share.try_reserve(bytes));
             let read = frames.read(&*connection.conn).await?;
             if read == 0 {
                 return Ok(None);

@@ -9,8 +9,7 @@ use bytes::{Buf, Bytes, BytesMut};
 
 use reactor::timeout::with_timeout;
 
-/// Bounds on the buffer space for one read. Memory is reserved in proportion to the bytes received, never to
-/// the length that a frame announces.
+/// Bounds on the buffer space for one read. The length that a frame announces never suffices to get more.
 const READ_BYTES_MIN: usize = 1 << 10;
 const READ_BYTES_MAX: usize = 256 << 10;
 /// The buffer for a frame is at most this many times the bytes received of it, or of the previous frame.
@@ -96,14 +95,25 @@ impl FrameReader {
         Ok(read)
     }
 
-    fn grow(&mut self) {
-        let received = self.buffer.len();
-        if self.previous_frame_bytes >= LARGE_BYTES_MIN {
-            let presized_max = (GROWTH_FACTOR * self.previous_frame_bytes).min(PRESIZED_BYTES_MAX);
-            if received + self.missing() <= presized_max {
-                return self.presize();
-            }
+    /// Must precede each read. Unless its memory is granted, a frame's buffer grows as the bytes arrive.
+    pub(super) fn reserve(&mut self, try_reserve: impl FnOnce(usize) -> bool) {
+        if !try_reserve(self.presized_bytes().unwrap_or(0)) {
+            self.previous_frame_bytes = 0;
         }
+    }
+
+    /// The known size of the current frame, if the previous one justifies allocating that at once.
+    fn presized_bytes(&self) -> Option<usize> {
+        let bytes_max = (GROWTH_FACTOR * self.previous_frame_bytes).min(PRESIZED_BYTES_MAX);
+        let bytes = self.buffer.len() + self.missing();
+        (self.previous_frame_bytes >= LARGE_BYTES_MIN && bytes <= bytes_max).then_some(bytes)
+    }
+
+    fn grow(&mut self) {
+        if self.presized_bytes().is_some() {
+            return self.presize();
+        }
+        let received = self.buffer.len();
         if received == 0 && self.read_bytes == READ_BYTES_MIN {
             // An idle connection holds no buffer; the reactor allocates one when data arrives.
             self.buffer = BytesMut::new();
@@ -210,6 +220,19 @@ mod tests {
             frames.buffer.put_i32(announced);
             frames.grow();
             assert_eq!(frames.spare_capacity(), READ_BYTES_MIN);
+        }
+    }
+
+    #[test]
+    fn a_frame_is_presized_only_if_its_memory_is_granted() {
+        for (available, presized) in [(200_004, 200_000), (200_003, 0)] {
+            let mut frames = reader_with(&frame(70_000));
+            frames.next(usize::MAX).unwrap().unwrap();
+            frames.grow();
+            frames.buffer.put_i32(200_000);
+            frames.reserve(|bytes| bytes <= available);
+            frames.grow();
+            assert_eq!(frames.spare_capacity(), presized + READ_BYTES_MIN);
         }
     }
 
