@@ -181,6 +181,10 @@ pub trait Conn {
     fn would_batch(&self, _gather: &[Bytes]) -> bool {
         false
     }
+    /// Whether all of the last [`Conn::write`] went out in a batch, so that it waited only for its core.
+    fn was_batched(&self) -> bool {
+        false
+    }
     /// Whether the peer has closed its sending side. Data it sent earlier may still be unread.
     fn peer_is_done(&self) -> bool;
     /// Shuts down both directions; pending reads and writes return. Does nothing after `release`.

@@ -103,6 +103,7 @@ pub(super) struct RingConn {
     drained: Cell<bool>,
     /// The last read returned more than fits in one of the ring's provided buffers.
     last_read_was_large: Cell<bool>,
+    last_write_was_batched: Cell<bool>,
     released: Cell<bool>,
 }
 
@@ -122,6 +123,7 @@ impl RingConn {
             receiving: RefCell::default(),
             drained: Cell::new(true),
             last_read_was_large: Cell::new(false),
+            last_write_was_batched: Cell::new(false),
             released: Cell::new(false),
         })
     }
@@ -195,6 +197,7 @@ impl RingConn {
         if self.would_batch(gather) {
             cursor.advance(gather, self.send_batched(gather).await?);
         }
+        self.last_write_was_batched.set(cursor.is_done(gather));
         let mut bytes_since_yield = 0;
         while !cursor.is_done(gather) {
             self.driver.begin_direct_send();
@@ -247,6 +250,10 @@ impl Conn for RingConn {
 
     fn would_batch(&self, gather: &[Bytes]) -> bool {
         self.driver.would_batch(gather, self.runnable.any())
+    }
+
+    fn was_batched(&self) -> bool {
+        self.last_write_was_batched.get()
     }
 
     fn peer_is_done(&self) -> bool {

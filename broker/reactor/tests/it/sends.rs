@@ -67,6 +67,7 @@ fn sends_are_submitted_together_when_the_batch_is_full_or_the_round_ends() {
         for write in writes {
             write.await.unwrap();
         }
+        assert!(pairs.iter().all(|(conn, _)| conn.was_batched()));
     });
 }
 
@@ -162,6 +163,7 @@ fn a_batched_send_continues_where_a_full_socket_stopped_it() {
                 peer.read_to_end(&mut read).map(|_| read)
             });
             blocked.await.unwrap();
+            assert!(!conn.was_batched());
             conn.close();
             assert!(reader.join().unwrap().unwrap() == sent);
         }

@@ -267,6 +267,10 @@ impl Conn for Tls {
         })
     }
 
+    fn was_batched(&self) -> bool {
+        self.inner.was_batched()
+    }
+
     fn peer_is_done(&self) -> bool {
         self.inner.peer_is_done()
     }

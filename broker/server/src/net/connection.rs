@@ -300,10 +300,10 @@ impl ConnectionTask {
                 break;
             }
             let sent_ns = host().now_ns();
-            self.record_sent(
-                batch,
-                Departure { first_in_line_ns, ready_ns: ready_ns.unwrap_or(sent_ns), sent_ns },
-            );
+            let ready_ns = ready_ns.unwrap_or(sent_ns);
+            // Of a larger response, only the last piece can have been batched.
+            let was_batched = batch.bytes() <= DIRECT_BYTES_MAX && connection.conn.was_batched();
+            self.record_sent(batch, Departure { first_in_line_ns, ready_ns, sent_ns, was_batched });
             first_in_line_ns = sent_ns;
         }
         replies.end();

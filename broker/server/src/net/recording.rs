@@ -50,6 +50,8 @@ pub(super) struct Departure {
     pub(super) first_in_line_ns: u64,
     pub(super) ready_ns: u64,
     pub(super) sent_ns: u64,
+    /// From `ready_ns` on, it waited for its core and not for the client.
+    pub(super) was_batched: bool,
 }
 
 /// The arrival of a connection's next request.
@@ -96,8 +98,8 @@ impl Completed {
         let waited_ns =
             self.waited_since_ns().map_or(0, |since_ns| departure.ready_ns.saturating_sub(since_ns));
         let total_ns = departure.sent_ns - self.arrival.earliest_ns - waited_ns + throttle_ns;
-        let socket_ns =
-            self.arrival.last_byte_ns - self.arrival.first_byte_ns + departure.sent_ns - departure.ready_ns;
+        let send_ns = if departure.was_batched { 0 } else { departure.sent_ns - departure.ready_ns };
+        let socket_ns = self.arrival.last_byte_ns - self.arrival.first_byte_ns + send_ns;
         let is_client_slow = socket_ns + throttle_ns > total_ns / 2;
         let category = if is_client_slow { Category::SlowClient } else { Category::of(self.timing.api) };
         if total_ns > recorder.threshold_ns(category, self.arrival.last_byte_ns) {
@@ -150,7 +152,7 @@ impl Completed {
         timeline.extend(Stage::EarlierRequests, departure.first_in_line_ns.min(counted_until_ns));
         timeline.extend(remainder, counted_until_ns);
         timeline.skip_to(departure.ready_ns);
-        timeline.extend(Stage::Send, departure.sent_ns);
+        timeline.extend(if departure.was_batched { Stage::Queue } else { Stage::Send }, departure.sent_ns);
         timeline
     }
 }
