@@ -38,8 +38,6 @@ pub(crate) struct CoreContext {
     pub(crate) metadata_cache: MetadataResponseCache,
     /// Held while a large response is built.
     pub(crate) large_response_lock: Mutex<()>,
-    /// The same for DescribeLogDirs, which may wait for a disk and must not hold up the others.
-    pub(crate) log_dirs_response_lock: Mutex<()>,
     /// Core 0 only: held while the cores apply metadata, and while a partition changes its core.
     pub(crate) metadata_lock: Mutex<()>,
     /// The level of the `kraft.version` feature; 0 with a static quorum.
@@ -68,7 +66,6 @@ impl CoreContext {
             image: Rc::new(RefCell::new(Arc::new(Image::new(cluster_id)))),
             metadata_cache: MetadataResponseCache::default(),
             large_response_lock: Mutex::default(),
-            log_dirs_response_lock: Mutex::default(),
             metadata_lock: Mutex::default(),
             kraft_version: Cell::new(0),
             is_single_node: Cell::new(config.may_be_single_node()),

@@ -134,18 +134,19 @@ fn a_user_sees_only_what_it_may_describe() {
             let is_shown = [seen.cores.len(), seen.clients.len(), seen.history.len()].map(|count| count > 0);
             assert_eq!(is_shown, [sees_cluster; 3], "{host}");
         }
-        // At least the requests that created the logs were slow.
-        let request = DescribeSlowRequestsRequest { max_requests: 100, ..Default::default() };
-        let slow: DescribeSlowRequestsResponse = user.call(0, &request);
-        assert_eq!(slow.error_code == 0, sees_cluster, "{host}");
-        assert_eq!(slow.requests.iter().any(|it| it.partition_core >= 0), sees_cluster, "{host}");
-        assert_eq!(
-            ["public", "secret"].iter().any(|it| format!("{slow:?}").contains(it)),
-            host == admin,
-            "{slow:?}"
-        );
+        check_slow_requests(&mut user, sees_cluster, host == admin);
     }
     assert!(!broker.log().contains("is Denied"), "{}", broker.log());
+}
+
+/// At least the requests that created the logs were slow.
+fn check_slow_requests(user: &mut Wire, sees_cluster: bool, sees_topics: bool) {
+    let request = DescribeSlowRequestsRequest { max_requests: 100, ..Default::default() };
+    let slow: DescribeSlowRequestsResponse = user.call(0, &request);
+    let text = format!("{slow:?}");
+    assert_eq!(slow.error_code == 0, sees_cluster, "{text}");
+    assert_eq!(slow.requests.iter().any(|it| it.partition_core >= 0), sees_cluster, "{text}");
+    assert_eq!(text.contains("public") || text.contains("secret"), sees_topics, "{text}");
 }
 
 #[test]

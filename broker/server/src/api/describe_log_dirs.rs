@@ -42,7 +42,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Descri
     let building = Box::pin(respond(shard.clone(), header, wanted));
     match Workload::of(partitions) {
         Workload::Small => Reply::Later(building),
-        Workload::Large => large::build_in_turn(shard, caller, |it| &it.log_dirs_response_lock, building),
+        Workload::Large => large::build_in_turn(shard, caller, |it| &it.partitions.listing_lock, building),
     }
 }
 

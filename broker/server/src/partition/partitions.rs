@@ -14,6 +14,7 @@ use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use reactor::{budget, host};
 use storage::log::LogIdentity;
+use tokio::sync::Mutex;
 
 use super::Partition;
 use super::log_dir::LogDir;
@@ -42,12 +43,14 @@ pub(crate) struct Partitions {
     pub(crate) log_dirs: Vec<Rc<LogDir>>,
     /// The actual log directory of each partition whose directory is missing or wrong in the metadata image.
     pub(crate) directory_overrides: RefCell<Arc<HashMap<PartitionId, Uuid>>>,
+    /// Held while a large DescribeLogDirs response is built, which may wait for a disk.
+    pub(crate) listing_lock: Mutex<()>,
 }
 
 impl Partitions {
     pub(crate) fn new(context: Rc<CoreContext>, log_dirs: Vec<Rc<LogDir>>) -> Self {
-        let (created, settings_by_topic, directory_overrides) = Default::default();
-        Self { context, created, settings_by_topic, log_dirs, directory_overrides }
+        let (created, settings_by_topic, directory_overrides, listing_lock) = Default::default();
+        Self { context, created, settings_by_topic, log_dirs, directory_overrides, listing_lock }
     }
 
     /// What the commit logs of earlier runs hold for this core's partitions.

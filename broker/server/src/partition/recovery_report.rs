@@ -30,7 +30,7 @@ pub(crate) fn report_write_cache(log: &Log) -> bool {
     may_have_lost
 }
 
-/// Call when `log` has failed to close. The next start cannot tell where its write cache ended.
+/// Call when `log` has failed to close. The next start cannot know where its write cache ended.
 pub(crate) fn report_unflushed_cache(log: &Log) {
     let (first_offset, last_offset) = (log.durable_offset(), log.acknowledged_offset() - 1);
     if first_offset <= last_offset {

@@ -14,7 +14,6 @@ use tokio::sync::Mutex;
 
 use super::{CloseReason, Header, Reply};
 use crate::connections::Caller;
-use crate::context::CoreContext;
 use crate::context::metadata_cache::EncodedBody;
 use crate::mailbox::timed::timed;
 use crate::mailbox::{self, Mailbox};
@@ -34,26 +33,28 @@ pub(crate) fn build_reply(
     if workload == Workload::Small {
         return building.now_or_never().expect("a small workload does not wait");
     }
-    build_in_turn(shard, caller, |context| &context.large_response_lock, building)
+    build_in_turn(shard, caller, |it| &it.context.large_response_lock, building)
 }
 
 /// Replies with the result of `building`, which runs under `lock` unless the client has left by then.
 pub(crate) fn build_in_turn(
     shard: &Rc<Shard>,
     caller: &Caller,
-    lock: fn(&CoreContext) -> &Mutex<()>,
+    lock: fn(&Shard) -> &Mutex<()>,
     building: LocalFuture<'static, Reply>,
 ) -> Reply {
     let (shard, caller) = (shard.clone(), caller.clone());
     Reply::Later(Box::pin(async move {
         let spent_ns = Rc::new(Cell::new(0));
-        let (context, while_connected) = (shard.context.clone(), Rc::downgrade(&spent_ns));
+        let (owner, while_connected) = (shard.clone(), Rc::downgrade(&spent_ns));
         // In a task of its own, or a client that does not read its responses could keep the lock.
         let running = spawn_task(async move {
-            let _guard = lock(&context).lock().await;
+            let _guard = lock(&owner).lock().await;
             let Some(spent_ns) = while_connected.upgrade() else { return Reply::Nothing };
-            timed(building, |time_ns| spent_ns.update(|it| it + time_ns + context.mailbox.take_spent_ns()))
-                .await
+            timed(building, |time_ns| {
+                spent_ns.update(|it| it + time_ns + owner.context.mailbox.take_spent_ns())
+            })
+            .await
         });
         let reply = running.await;
         if shard.context.mailbox.is_timed() {

@@ -116,6 +116,7 @@ pub(crate) fn all() -> Vec<Probe> {
     all.extend(topic_probes());
     all.extend(config_probes());
     all.extend(admin_probes());
+    all.extend(monitoring_probes());
     all.extend(schema_probes());
     all
 }
@@ -398,6 +399,15 @@ fn config_probes() -> Vec<Probe> {
     ]
 }
 
+fn monitoring_probes() -> Vec<Probe> {
+    let activity = |_| DescribeActivityRequest { topics: None, ..Default::default() };
+    vec![
+        probe::<_, DescribeActivityResponse>(0, activity),
+        probe::<_, DescribeTieringResponse>(0, |_| DescribeTieringRequest { topics: None }),
+        probe::<_, DescribeSlowRequestsResponse>(0, |_| DescribeSlowRequestsRequest::default()),
+    ]
+}
+
 fn admin_probes() -> Vec<Probe> {
     let create_acl = |_| {
         let creation = create_acls_request::AclCreation {
@@ -444,7 +454,6 @@ fn admin_probes() -> Vec<Probe> {
         AlterUserScramCredentialsRequest { deletions: vec![deletion], ..Default::default() }
     };
     let passwords = |_| DescribeUserScramCredentialsRequest { users: None };
-    let activity = |_| DescribeActivityRequest { topics: None, ..Default::default() };
     let reassignments = |_| ListPartitionReassignmentsRequest { topics: None, ..Default::default() };
     let features = |_| UpdateFeaturesRequest { validate_only: true, ..Default::default() };
     let cluster =
@@ -461,9 +470,6 @@ fn admin_probes() -> Vec<Probe> {
         probe::<_, ListPartitionReassignmentsResponse>(0, reassignments),
         probe::<_, DescribeUserScramCredentialsResponse>(0, passwords),
         probe::<_, AlterUserScramCredentialsResponse>(0, password),
-        probe::<_, DescribeActivityResponse>(0, activity),
-        probe::<_, DescribeTieringResponse>(0, |_| DescribeTieringRequest { topics: None }),
-        probe::<_, DescribeSlowRequestsResponse>(0, |_| DescribeSlowRequestsRequest::default()),
         probe::<_, DescribeQuorumResponse>(0, |_| DescribeQuorumRequest::default()),
         probe::<_, UpdateFeaturesResponse>(1, features),
         probe::<_, DescribeClusterResponse>(0, cluster),
