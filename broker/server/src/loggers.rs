@@ -27,6 +27,7 @@ const MODULES: &[&str] = &[
     "millstream::cli",
     "millstream::controller",
     "millstream::coordinator",
+    "millstream::flight_recorder",
     "millstream::net",
     "millstream::partition",
     "millstream::peer",
