@@ -13,7 +13,7 @@ use crate::support::server::Server;
 
 fn slowest(broker: &Server, api: &str) -> Value {
     let printed = broker.stdout_of(&["top", "slow", "--api", api, "--json"], "");
-    serde_json::from_str::<Value>(&printed).unwrap()["requests"][0].take()
+    serde_json::from_str::<Value>(&printed).unwrap()["requests"][0].clone()
 }
 
 #[test]

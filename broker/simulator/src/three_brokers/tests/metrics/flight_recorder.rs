@@ -24,7 +24,11 @@ struct Recorded(Cluster);
 
 impl Recorded {
     fn new(settings: &[(&str, &str)]) -> Self {
-        let this = Self(Cluster::new(&[]));
+        Self::on(Cluster::new(&[]), settings)
+    }
+
+    fn on(cluster: Cluster, settings: &[(&str, &str)]) -> Self {
+        let this = Self(cluster);
         this.0.create(TOPIC, &[&[1, 2, 3], &[1, 2, 3]], settings);
         this.produce(request_to(TOPIC, &[0, 1]), (3, 1));
         this.0.run_seconds(3);
@@ -151,6 +155,7 @@ fn a_stall_is_named_counted_and_distinguished_from_a_descheduled_thread() {
                 let request = slowest.iter().find(|it| it.core == core).expect("a request of each core");
                 check(request, kind, cause);
                 assert_near(request.duration_us as f64, DELAY_US);
+                assert_near(stage_us(request, ["queue", "other_core"][core as usize]), DELAY_US);
             }
         }
     });
@@ -236,4 +241,61 @@ fn a_slow_or_throttled_client_is_named_and_a_waiting_fetch_is_not_slow() {
         &run.slowest(ApiKey::Produce, || response = run.0.0.call(0, 9, request_to(TOPIC, &[0])))[0];
     check(throttled, "throttle", "quota");
     assert_near(stage_us(throttled, "throttle"), f64::from(response.throttle_time_ms) * 1000.0);
+}
+
+#[test]
+fn waits_for_memory_for_the_disk_and_for_a_slow_reader_are_named() {
+    let mut run = Recorded::on(Cluster::new(&["queued.max.request.bytes=262144"]), &[]);
+    let mut batch = BatchBuilder::new(BatchHeader::default());
+    batch.append(-1, None, Some(&vec![b'.'; 900_000]), &[]).unwrap();
+    let large = produce_request((TOPIC, 0), batch.build().unwrap().into());
+    let address = run.node(1).address;
+
+    let behind_an_incomplete_request = run.slowest(ApiKey::Produce, || {
+        let (clients, request) = (&run.0.0.clients, large.clone());
+        let holder = clients.wait_for("an incomplete request", async move {
+            let mut client = Client::connect(address, "holder").await.unwrap();
+            let frame = client.start_request(9, &request);
+            client.write(frame.slice(..frame.len() - 1)).await.unwrap();
+            client
+        });
+        // One of them is on the same core.
+        (0..3).for_each(|_| run.produce(large.clone(), (1, 1)));
+        run.0.0.world.run_for(DELAY);
+        clients.wait_for("the disconnection", async move { drop(holder) });
+    });
+    check(&behind_an_incomplete_request[0], "memory", "queued.max.request.bytes");
+    assert_near(stage_us(&behind_an_incomplete_request[0], "memory"), DELAY_US);
+
+    let fetch = move |offset| async move {
+        let mut client = Client::connect(address, "reader").await.unwrap();
+        client.send(12, &fetch_request((TOPIC, 0), offset, 0)).await.unwrap();
+        host().sleep(DELAY).await;
+        client.receive::<FetchResponse>(2 * DELAY).await.unwrap();
+    };
+    let offset =
+        run.0.0.call::<_, ProduceResponse>(0, 9, large).responses[0].partition_responses[0].base_offset;
+    let unread = &run.slowest(ApiKey::Fetch, || run.0.0.clients.wait_for("the fetch", fetch(offset)))[0];
+    check(unread, "send", "the client");
+    assert_near(stage_us(unread, "send"), DELAY_US);
+
+    run.0.create("closed", &[&[1]], &[]);
+    run.0.0.call::<_, ProduceResponse>(0, 9, request_to("closed", &[0]));
+    assert!(run.0.node(1).stop(Duration::from_secs(60)));
+    run.0.node(1).start(2);
+    let from_disk = run.slowest(ApiKey::Fetch, || {
+        run.node(1).hang_disk(0, Hang::All);
+        let mut client = run.0.0.clients.wait_for("the request", async move {
+            let mut client = Client::connect(address, "reader").await.unwrap();
+            client.send(12, &fetch_request(("closed", 0), 0, 5000)).await.unwrap();
+            host().sleep(DELAY).await;
+            client
+        });
+        run.node(1).release_disks();
+        run.0.0.clients.wait_for("the response", async move {
+            client.receive::<FetchResponse>(DELAY).await.unwrap();
+        });
+    });
+    check(&from_disk[0], "handler", "reading the records");
+    assert_near(stage_us(&from_disk[0], "handler"), DELAY_US);
 }
