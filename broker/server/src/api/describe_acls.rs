@@ -16,7 +16,7 @@ use protocol::primitives::DecodeError;
 
 use crate::auth::authorization::{NO_AUTHORIZER, denial_message};
 use crate::connections::Caller;
-use crate::request::{CloseReason, Reply, Request, large};
+use crate::request::{CloseReason, Header, Reply, Request, large};
 use crate::shard::Shard;
 use crate::workload::Workload;
 
@@ -28,30 +28,39 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Descri
     {
         return Reply::Close(CloseReason::Undecodable(DecodeError::Null));
     }
+    // A controller would have to copy its state for each change while a helper thread reads it.
+    let workload = match caller.controller {
+        Some(_) => Workload::Small,
+        None => Workload::of(shard.context.image.borrow().security.acls.len()),
+    };
+    let building = respond(shard.clone(), caller.clone(), header, AclFilter::from(body), workload);
+    large::build_reply(shard, caller, workload, Box::pin(building))
+}
+
+async fn respond(
+    shard: Rc<Shard>,
+    caller: Caller,
+    header: Header,
+    filter: AclFilter,
+    workload: Workload,
+) -> Reply {
     let error_response = |error: ErrorCode, message| DescribeAclsResponse {
         error_code: error.0,
         error_message: message,
         ..DescribeAclsResponse::default()
     };
-    if !shard.auth.permissions(caller, header.key).allow(Operation::Describe, Resource::CLUSTER) {
+    if !shard.auth.permissions(&caller, header.key).allow(Operation::Describe, Resource::CLUSTER) {
         let error = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
         return header.reply(&error_response(error, denial_message(error)));
     }
     if shard.context.config.authorizer.is_none() {
         return header.reply(&error_response(ErrorCode::SECURITY_DISABLED, Some(NO_AUTHORIZER.to_owned())));
     }
-    let filter = AclFilter::from(body);
-    // A controller would have to copy its state for each change while a helper thread reads it.
     if caller.controller.is_some() {
         return header.reply(&describe(&caller.image(&shard.context), &filter));
     }
-    let context = shard.context.clone();
-    let workload = Workload::of(context.image.borrow().security.acls.len());
-    let building = async move {
-        let image: Arc<Image> = context.image.borrow().clone();
-        header.reply_sized(workload, move || describe(&image, &filter)).await
-    };
-    large::build_reply(shard, caller, workload, Box::pin(building))
+    let image: Arc<Image> = shard.context.image.borrow().clone();
+    header.reply_sized(workload, move || describe(&image, &filter)).await
 }
 
 fn describe(image: &Image, filter: &AclFilter) -> DescribeAclsResponse {

@@ -21,7 +21,7 @@ use storage::disk::LocalFuture;
 use crate::connections::Caller;
 use crate::partition::log_dir::LogDir;
 use crate::partition::partitions::stored_replicas::{PartitionFilter, StoredReplica};
-use crate::request::{Header, Reply, Request, large};
+use crate::request::{CloseReason, Header, Reply, Request, large};
 use crate::shard::Shard;
 use crate::workload::Workload;
 
@@ -30,23 +30,26 @@ const REPEATS_MAX: usize = 2;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<DescribeLogDirsRequest>) -> Reply {
     let (header, body) = (request.header, request.body);
-    if !shard.auth.permissions(caller, header.key).allow(Operation::Describe, Resource::CLUSTER) {
-        let error_code = ErrorCode::CLUSTER_AUTHORIZATION_FAILED.0;
-        return header.reply(&DescribeLogDirsResponse { error_code, ..DescribeLogDirsResponse::default() });
-    }
     let wanted = wanted(body);
     let partitions: usize = match &wanted {
         Some(wanted) => wanted.values().map(Vec::len).sum(),
         None => shard.context.image.borrow().topics.partition_count(),
     };
-    let building = Box::pin(respond(shard.clone(), header, wanted));
+    let building = Box::pin(respond(shard.clone(), caller.clone(), header, wanted));
     match Workload::of(partitions) {
         Workload::Small => Reply::Later(building),
         Workload::Large => large::build_in_turn(shard, caller, |it| &it.partitions.listing_lock, building),
     }
 }
 
-async fn respond(shard: Rc<Shard>, header: Header, wanted: PartitionFilter) -> Reply {
+async fn respond(shard: Rc<Shard>, caller: Caller, header: Header, wanted: PartitionFilter) -> Reply {
+    if !shard.auth.can_authorize(&caller) {
+        return Reply::Close(CloseReason::AclsStale);
+    }
+    if !shard.auth.permissions(&caller, header.key).allow(Operation::Describe, Resource::CLUSTER) {
+        let error_code = ErrorCode::CLUSTER_AUTHORIZATION_FAILED.0;
+        return header.reply(&DescribeLogDirsResponse { error_code, ..DescribeLogDirsResponse::default() });
+    }
     let stored = stored_replicas(&shard, wanted).await;
     let describe = |path: &PathBuf| {
         let mut log_dirs = shard.partitions.log_dirs.iter();

@@ -23,7 +23,7 @@ use crate::workload::Workload;
 
 /// Replies with the result of `building`, which must wait only through `workload`. A small response is built
 /// in the ordered part. A large one is built once the connection's earlier requests have theirs, and one at a
-/// time per core, which bounds the memory.
+/// time per core, which bounds the memory. The client can delay that, so `building` must authorize it.
 pub(crate) fn build_reply(
     shard: &Rc<Shard>,
     caller: &Caller,
