@@ -12,7 +12,7 @@ use reactor::{budget, host};
 use bytes::Bytes;
 use protocol::error_code::ErrorCode;
 use protocol::records::batch::BatchView;
-use protocol::records::compression::{DecompressError, Decompressor};
+use protocol::records::compression::DecompressError;
 use protocol::records::produced::{BatchRejection, Rules, accept, only_batch};
 use protocol::records::record::RecordError;
 use storage::Error;
@@ -24,9 +24,9 @@ use super::meter::Transit;
 use super::validation::Failure;
 use super::waiters::Wait;
 use super::{Partition, error_code};
-use reactor::offload::offload_validation;
 
 mod codec_cost;
+mod offloaded;
 pub(super) mod queue;
 
 use codec_cost::CodecCost;
@@ -86,6 +86,8 @@ pub(crate) struct ProducedRecords {
     pub(crate) version: i16,
     /// Whether the entire ISR must have the records (acks=all).
     pub(crate) acks_all: bool,
+    /// When the request times out.
+    pub(crate) deadline_ns: u64,
     pub(crate) transit: Transit,
 }
 
@@ -217,6 +219,9 @@ impl Partition {
             return AppendFuture::rejected(ProduceOutcome::rejected(ErrorCode::KAFKA_STORAGE_ERROR));
         }
         let is_next = self.queued_appends.is_empty();
+        if !is_next && let Some(refusal) = self.refuse_if_backlogged(&produced) {
+            return refusal.unwrap_or_else(AppendFuture::rejected);
+        }
         // A request may have many small compressed batches. Those beyond its budget wait for their turn.
         let has_time = self.codec_cost(&produced).is_none() || !budget::is_spent();
         let mut needs_offload = false;
@@ -240,6 +245,21 @@ impl Partition {
             host().spawn(Class::Append, Box::pin(self.clone().append_queued()));
         }
         AppendFuture::deferred(promised)
+    }
+
+    /// A queued batch counts towards its connection's limit only until its request times out. From then on,
+    /// nothing else would keep the queue from growing. With schema validation, stale batches leave it.
+    fn refuse_if_backlogged(
+        self: &Rc<Self>,
+        produced: &ProducedRecords,
+    ) -> Option<Result<AppendFuture, ProduceOutcome>> {
+        let is_backlogged = !self.has_validation() && self.queued_appends.is_overdue(host().now_ns());
+        let log = self.log().filter(|_| is_backlogged)?;
+        let failure = Failure::Transient("earlier batches have waited too long for validation".to_owned());
+        let duplicate = self
+            .check_can_append(&log, produced.acks_all)
+            .and_then(|()| self.reject(&log, produced, failure));
+        Some(duplicate.map(|it| self.wait_for_acks(&log, it, produced.acks_all, produced.transit)))
     }
 
     async fn append_queued(self: Rc<Self>) {
@@ -319,19 +339,13 @@ impl Partition {
         arrival: Arrival,
     ) -> Result<Bytes, Failure> {
         let (settings, log_dir) = (self.settings.borrow().clone(), self.log_dir());
-        let (records, version, rules) = (produced.records.clone(), produced.version, settings.rules);
-        if let Some(topic) = &settings.validation {
-            return log_dir.validator().accept_deferred(&records, rules, topic, arrival.queued_ns).await;
+        let (records, rules) = (&produced.records, settings.rules);
+        match &settings.validation {
+            Some(topic) => {
+                log_dir.validator().accept_deferred(records, rules, topic, arrival.queued_ns).await
+            }
+            None => Ok(offloaded::validate(records, produced.version, rules).await?),
         }
-        let now_ms = host().wall_ms();
-        let validate = move || {
-            let batch = only_batch(&records, version)?;
-            accept(batch, &rules, now_ms, &mut Decompressor::new()).map(|bytes| match bytes {
-                Cow::Borrowed(unchanged) => records.slice_ref(unchanged),
-                Cow::Owned(rewritten) => rewritten.into(),
-            })
-        };
-        Ok(offload_validation(validate).await?)
     }
 
     /// Checks that this broker is the leader and, for acks=all, that the ISR is large enough.

@@ -132,6 +132,7 @@ fn append(
         records,
         version: params.version,
         acks_all: params.acks_all,
+        deadline_ns: params.deadline_ns,
         transit: params.transit,
     };
     match transactional_batch(&produced, params) {

@@ -55,8 +55,8 @@ impl Producer {
 /// Runs on the core that owns the partition.
 fn append(partitions: &Rc<Partitions>, id: PartitionId, records: Bytes) -> LocalFuture<'static, ErrorCode> {
     let transit = Transit { read_ns: host().now_ns(), hop_ns: 0 };
-    let produced =
-        ProducedRecords { records, version: *ProduceRequest::VERSIONS.end(), acks_all: true, transit };
+    let version = *ProduceRequest::VERSIONS.end();
+    let produced = ProducedRecords { records, version, acks_all: true, deadline_ns: u64::MAX, transit };
     let appended = partitions.get(id).map(|partition| partition.append(produced));
     Box::pin(async move {
         match appended {

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 
 use protocol::records::produced::only_batch;
 
-use super::{AppendFuture, ProducedRecords};
+use super::{AppendFuture, ProducedRecords, VALIDATION_QUEUE_TIMEOUT};
 use crate::promise::{Promise, Promised, promise};
 
 /// The circumstances in which an append was queued.
@@ -39,6 +39,14 @@ impl AppendQueue {
 
     pub(super) fn first(&self) -> Option<(ProducedRecords, Arrival)> {
         self.0.borrow().front().map(|(produced, arrival, _)| (produced.clone(), *arrival))
+    }
+
+    /// Whether the oldest batch has waited for validation beyond its request's timeout, or that of the queue.
+    pub(super) fn is_overdue(&self, now_ns: u64) -> bool {
+        self.0.borrow().front().is_some_and(|(produced, arrival, _)| {
+            let stale_ns = arrival.queued_ns + VALIDATION_QUEUE_TIMEOUT.as_nanos() as u64;
+            arrival.was_log_open && now_ns >= produced.deadline_ns.min(stale_ns)
+        })
     }
 
     pub(super) fn complete_first(&self, appended: AppendFuture) {

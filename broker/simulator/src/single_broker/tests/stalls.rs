@@ -159,16 +159,13 @@ fn work_on_many_partitions_yields() {
     probe.finish();
 }
 
-#[test]
-fn work_with_acls_yields() {
-    let mut probe = Probe::start(&[
-        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-        "allow.everyone.if.no.acl.found=true",
-    ]);
-    probe.create(&[TOPIC.to_owned()], LARGE);
-    assert_eq!(probe.count_partitions(None), LARGE);
+const AUTHORIZER: [&str; 2] = [
+    "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "allow.everyone.if.no.acl.found=true",
+];
 
-    let acl = |number: usize| AclCreation {
+fn topic_acl(number: usize) -> AclCreation {
+    AclCreation {
         resource_type: 2,
         resource_name: format!("other-{number}"),
         resource_pattern_type: 3,
@@ -176,10 +173,22 @@ fn work_with_acls_yields() {
         host: "*".to_owned(),
         operation: 3,
         permission_type: 3,
-    };
+    }
+}
+
+/// A broker with a large topic and 1,100 ACLs of other topics.
+fn with_many_acls() -> Probe {
+    let mut probe = Probe::start(&AUTHORIZER);
+    probe.create(&[TOPIC.to_owned()], LARGE);
+    assert_eq!(probe.count_partitions(None), LARGE);
     let _: (CreateAclsResponse, _) =
-        probe.measure(2, CreateAclsRequest { creations: (0..1100).map(acl).collect() });
-    let any = DescribeAclsRequest {
+        probe.measure(2, CreateAclsRequest { creations: (0..1100).map(topic_acl).collect() });
+    probe.run.world.run_for(Duration::from_secs(1));
+    probe
+}
+
+fn describe_all_acls() -> DescribeAclsRequest {
+    DescribeAclsRequest {
         resource_type_filter: 1,
         resource_name_filter: None,
         pattern_type_filter: 1,
@@ -187,11 +196,65 @@ fn work_with_acls_yields() {
         host_filter: None,
         operation: 1,
         permission_type: 1,
-    };
-    probe.run.world.run_for(Duration::from_secs(1));
-    let acls: DescribeAclsResponse = probe.call(2, any);
+    }
+}
+
+#[test]
+fn work_with_acls_yields() {
+    let mut probe = with_many_acls();
+    let acls: DescribeAclsResponse = probe.call(2, describe_all_acls());
     assert_eq!(acls.resources.len(), 1100);
     probe.finish();
+}
+
+#[test]
+fn a_listing_that_waits_for_its_turn_is_authorized_then() {
+    let probe = with_many_acls();
+    let address = probe.run.node.address;
+    probe.run.clients.wait_for("the listings", async move {
+        let mut client = Client::connect(address, "test").await.unwrap();
+        client.send(12, &fetch_request((TOPIC, 0), 0, WAIT_MS)).await.unwrap();
+        client.send(2, &describe_all_acls()).await.unwrap();
+        client.send(4, &DescribeLogDirsRequest { topics: None }).await.unwrap();
+        host().sleep(Duration::from_secs(1)).await;
+        // The cluster's first ACL ends everybody else's access to it.
+        let acl = AclCreation { resource_type: 4, resource_name: "kafka-cluster".to_owned(), ..topic_acl(0) };
+        let mut admin = Client::connect(address, "admin").await.unwrap();
+        let _: CreateAclsResponse = admin.call(2, &CreateAclsRequest { creations: vec![acl] }).await.unwrap();
+
+        let _: FetchResponse = client.receive(TIMEOUT).await.unwrap();
+        let acls: DescribeAclsResponse = client.receive(TIMEOUT).await.unwrap();
+        let dirs: DescribeLogDirsResponse = client.receive(TIMEOUT).await.unwrap();
+        assert_eq!([acls.error_code, dirs.error_code], [ErrorCode::CLUSTER_AUTHORIZATION_FAILED.0; 2]);
+    });
+}
+
+/// A simulated helper thread takes 1.5 ms for a batch on average, so these outlast their request's timeout.
+#[test]
+fn a_partition_refuses_batches_while_its_backlog_has_timed_out() {
+    const BATCHES: usize = 1200;
+    let mut probe = Probe::start(&[]);
+    probe.create(&[TOPIC.to_owned()], 1);
+    let address = probe.run.node.address;
+    probe.run.clients.wait_for("the appends", async move {
+        let mut batch = BatchBuilder::new(BatchHeader { codec: Codec::Gzip, ..Default::default() });
+        batch.append(-1, None, Some(&vec![b'.'; 140_000]), &[]).unwrap();
+        let one =
+            ProduceRequest { timeout_ms: 1000, ..produce_request((TOPIC, 0), batch.build().unwrap().into()) };
+        let mut many = one.clone();
+        many.topic_data[0].partition_data = vec![one.topic_data[0].partition_data[0].clone(); BATCHES];
+        let mut client = Client::connect(address, "test").await.unwrap();
+        let mut last_outcome = async |request: &ProduceRequest| {
+            let mut response: ProduceResponse = client.call(9, request).await.unwrap();
+            let last = response.responses[0].partition_responses.pop().unwrap();
+            (ErrorCode(last.error_code), last.base_offset)
+        };
+        assert_eq!(last_outcome(&one).await, (ErrorCode::NONE, 0));
+        assert_eq!(last_outcome(&many).await.0, ErrorCode::REQUEST_TIMED_OUT);
+        assert_eq!(last_outcome(&one).await.0, ErrorCode::NOT_ENOUGH_REPLICAS);
+        host().sleep(Duration::from_secs(5)).await;
+        assert_eq!(last_outcome(&one).await, (ErrorCode::NONE, 1 + BATCHES as i64));
+    });
 }
 
 /// Each gzip batch that the core decompresses allocates a decoder of about 40 KiB, and an output buffer.
