@@ -6,6 +6,7 @@ use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
+use protocol::api_key::ApiKey;
 use reactor::host;
 use storage::disk::LocalFuture;
 
@@ -20,6 +21,8 @@ use crate::vec_pool::VecPool;
 const PIPELINE_MAX: usize = 128;
 /// Most bytes per connection in pending requests and unwritten responses.
 const QUEUED_BYTES_MAX: usize = 64 << 20;
+/// The decoder refuses a request that needs more.
+const DECODED_BYTES_PER_BYTE_MAX: usize = 16;
 /// One vectored write has at most this many slices and about this many bytes.
 const WRITE_PARTS_MAX: usize = 256;
 const WRITE_BYTES_MAX: usize = 1 << 20;
@@ -133,7 +136,7 @@ impl ResponseQueue {
                 let bytes = response.bytes();
                 (Entry::Ready(response), bytes)
             }
-            Reply::Later(waiting) => (Entry::Waiting(waiting), request_bytes),
+            Reply::Later(waiting) => (Entry::Waiting(waiting), memory_of(timing.api, request_bytes)),
             // Queue the close, so that earlier responses are still written.
             last @ (Reply::Close(_) | Reply::Last(_)) => (Entry::Waiting(Box::pin(async move { last })), 0),
         };
@@ -258,9 +261,37 @@ impl ResponseQueue {
     }
 }
 
+/// The most that a waiting request holds. Only Produce is not decoded.
+fn memory_of(api: i16, request_bytes: usize) -> usize {
+    request_bytes * if api == ApiKey::Produce as i16 { 1 } else { DECODED_BYTES_PER_BYTE_MAX }
+}
+
 fn wake(slot: &RefCell<Option<Waker>>) {
     let waker = slot.borrow_mut().take();
     if let Some(waker) = waker {
         waker.wake();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_waiting_request_counts_with_its_decoded_size() {
+        for (api, expected) in [(ApiKey::Produce, 64), (ApiKey::Metadata, 4)] {
+            let metrics = Rc::<Metrics>::default();
+            let replies = ResponseQueue::new(metrics.clone());
+            while !replies.is_full() {
+                let timing = metrics.request_started(&(api as i16).to_be_bytes(), 0);
+                replies.push(
+                    Reply::Later(Box::pin(std::future::pending())),
+                    1 << 20,
+                    timing,
+                    Arrival::default(),
+                );
+            }
+            assert_eq!(replies.len(), expected, "{api:?}");
+        }
     }
 }
