@@ -10,6 +10,7 @@ use std::rc::Rc;
 
 use client::list_offsets::{CONSUMER_REPLICA_ID, DEBUGGING_REPLICA_ID, EARLIEST, EARLIEST_LOCAL, LATEST};
 use cluster::access::{Operation, Resource};
+use futures_util::FutureExt;
 use protocol::error_code::ErrorCode;
 use protocol::messages::list_offsets_request::ListOffsetsPartition;
 use protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
@@ -224,15 +225,19 @@ fn look_up(
     let partition = shard.partitions.get(id);
     let is_tiered = partition.as_ref().is_ok_and(|it| it.settings.borrow().tiering.is_enabled);
     let (index, deadline_ns) = (lookup.partition.partition_index, lookup.deadline_ns);
-    let finding = async move {
+    let mut finding: LocalFuture<'static, _> = Box::pin(async move {
         let found = match partition {
             Ok(partition) => find(&partition, &lookup).await,
             Err(error) => Err(error),
         };
         found.unwrap_or_else(|error| error_response(index, error))
-    };
+    });
     if !is_tiered {
-        return Box::pin(finding);
+        return finding;
+    }
+    // A lookup that needs no waiting succeeds even if an earlier round has used up the timeout.
+    if let Some(found) = finding.as_mut().now_or_never() {
+        return Box::pin(std::future::ready(found));
     }
     // A core's results are awaited one after another, but their downloads must overlap.
     let finding = spawn_task(finding);
