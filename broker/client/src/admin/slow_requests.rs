@@ -10,6 +10,7 @@ use serde::Serialize;
 
 /// The most that a broker returns.
 pub const REQUESTS_MAX: u8 = 100;
+const CLIENT_CAUSES: [&str; 4] = ["receive", "send", "throttle", "earlier_requests"];
 
 #[derive(Serialize, JsonSchema)]
 pub struct SlowRequests {
@@ -83,8 +84,25 @@ pub fn parse_api(name: &str) -> Result<i16, String> {
         .ok_or_else(|| "expected the name of an API, such as Produce or Fetch".to_owned())
 }
 
+/// The `count` slowest requests, slowest first. Those that their own client delayed can take any time, so
+/// they leave half of the places to the others.
+pub fn slowest<T>(
+    requests: Vec<T>,
+    count: usize,
+    duration: fn(&T) -> i64,
+    is_client_slow: fn(&T) -> bool,
+) -> Vec<T> {
+    let (mut of_clients, mut requests): (Vec<_>, Vec<_>) = requests.into_iter().partition(is_client_slow);
+    of_clients.sort_by_cached_key(|it| Reverse(duration(it)));
+    of_clients.truncate(count - requests.len().min(count / 2));
+    requests.append(&mut of_clients);
+    requests.sort_by_cached_key(|it| Reverse(duration(it)));
+    requests.truncate(count);
+    requests
+}
+
 impl SlowRequests {
-    /// Keeps the `count` slowest requests of all brokers.
+    /// Keeps the `count` [`slowest`] requests of all brokers.
     pub fn merge(brokers: Vec<DescribeSlowRequestsResponse>, count: u8) -> Self {
         let (mut requests, mut unresponsive_cores) = (Vec::new(), Vec::new());
         for response in brokers {
@@ -93,8 +111,8 @@ impl SlowRequests {
             unresponsive_cores
                 .extend(response.unresponsive_cores.iter().map(|&core| UnresponsiveCore { broker, core }));
         }
-        requests.sort_by_key(|it| Reverse(it.duration_us));
-        requests.truncate(count.into());
+        let is_client_slow = |it: &SlowRequest| CLIENT_CAUSES.contains(&it.cause_kind.as_str());
+        let requests = slowest(requests, count.into(), |it| it.duration_us, is_client_slow);
         Self { requests, unresponsive_cores }
     }
 }
@@ -132,5 +150,24 @@ impl SlowRequest {
             followers: followers.collect(),
             events: events.collect(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn slow_clients_do_not_hide_what_the_broker_delayed() {
+        let request = |(kind, duration_us): (&str, i64)| DescribedSlowRequest {
+            cause_kind: kind.to_owned(),
+            duration_us,
+            ..Default::default()
+        };
+        let found = [("throttle", 9), ("receive", 8), ("send", 7), ("send", 6), ("stall", 2)];
+        let requests = found.map(request).into();
+        let merged =
+            SlowRequests::merge(vec![DescribeSlowRequestsResponse { requests, ..Default::default() }], 4);
+        assert_eq!(Vec::from_iter(merged.requests.iter().map(|it| it.duration_us)), [9, 8, 7, 2]);
     }
 }

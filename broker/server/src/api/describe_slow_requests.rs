@@ -3,13 +3,13 @@
 //! Reads the flight recorders: first the slowest requests of all cores, then the events of the cores that
 //! worked for those. The name of a topic that the caller may not describe is left out.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
 use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use client::admin::slow_requests::slowest;
 use cluster::access::{Operation, Resource};
 use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
@@ -24,7 +24,7 @@ use storage::disk::LocalFuture;
 use crate::connections::Caller;
 use crate::flight_recorder::diagnosis;
 use crate::flight_recorder::events::Event;
-use crate::flight_recorder::request::{FollowerTime, SlowRequest};
+use crate::flight_recorder::request::{Category, FollowerTime, SlowRequest};
 use crate::request::{Reply, Request};
 use crate::shard::Shard;
 
@@ -79,10 +79,8 @@ async fn collect_requests(
     slowest
 }
 
-fn slowest_of(mut requests: Vec<Arc<SlowRequest>>, count: usize) -> Vec<Arc<SlowRequest>> {
-    requests.sort_by_cached_key(|it| Reverse(it.timeline.total_ns()));
-    requests.truncate(count);
-    requests
+fn slowest_of(requests: Vec<Arc<SlowRequest>>, count: usize) -> Vec<Arc<SlowRequest>> {
+    slowest(requests, count, |it| it.timeline.total_ns() as i64, |it| it.category() == Category::SlowClient)
 }
 
 async fn collect_events(

@@ -84,7 +84,7 @@ pub(crate) struct Timeline {
 }
 
 impl SlowRequest {
-    pub(super) fn category(&self) -> Category {
+    pub(crate) fn category(&self) -> Category {
         match self.timeline.longest_stage().0 {
             Stage::Receive | Stage::Send | Stage::Throttle | Stage::EarlierRequests => Category::SlowClient,
             _ => Category::of(self.api as i16),
