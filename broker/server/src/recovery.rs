@@ -248,7 +248,7 @@ impl OpenDir {
         let is_incomplete = recovery_report::report(&log, if is_postponed { &[] } else { &losses });
         // The log keeps its own marker for the next start, but earlier versions ignore that. In a cluster,
         // the election raises the epoch.
-        let has_lost_cache = recovery_report::report_write_cache(&log) && !layout.has_other_brokers();
+        let has_lost_cache = recovery_report::report_write_cache(&log) && layout.is_only_broker();
         if is_incomplete || has_lost_cache {
             // Order: before the commit logs are removed, after which nothing shows that these offsets were
             // used.

@@ -13,7 +13,7 @@ use reactor::Kind;
 use server::recovery::{NodeMetadata, Recovery, Report};
 use storage::checkpoint::{MetaProperties, parse_meta_properties};
 use storage::data_dir::{PartitionDirState, parse_partition_dir_name};
-use storage::format::{CLEAN_SHUTDOWN, LOG_START, META_PROPERTIES, METADATA_LOG};
+use storage::format::{CLEAN_SHUTDOWN, LOG_START, META_PROPERTIES, METADATA_LOG, WRITE_CACHING};
 use storage::lease::Lease;
 
 use super::check_data_dir::metadata::Metadata;
@@ -142,7 +142,8 @@ impl Directory {
     }
 }
 
-/// Finds a lease that is still held, or after a crash a log start offset that Apache Kafka may not know of.
+/// Finds a lease that is still held, or after a crash a lost write cache or a log start offset that Apache
+/// Kafka may not know of.
 fn unfinished(dir: &Path) -> Option<PathBuf> {
     let is_clean = dir.join(CLEAN_SHUTDOWN).exists();
     let entries = |dir: PathBuf| fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
@@ -151,7 +152,8 @@ fn unfinished(dir: &Path) -> Option<PathBuf> {
         parse_partition_dir_name(&name(path)).is_some_and(|it| it.state == PartitionDirState::InUse)
     };
     let is_unfinished = |name: &str| {
-        (name == LOG_START && !is_clean) || Lease::parse(name).is_some_and(|lease| lease.is_held())
+        ([LOG_START, WRITE_CACHING].contains(&name) && !is_clean)
+            || Lease::parse(name).is_some_and(|lease| lease.is_held())
     };
     entries(dir.to_owned()).filter(is_in_use).flat_map(entries).find(|path| is_unfinished(&name(path)))
 }

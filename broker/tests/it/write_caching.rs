@@ -1,9 +1,15 @@
 //! A topic with `write.caching` beside one without, across a shutdown and a kill.
 
+use std::fs;
+use std::process::Command;
+use std::time::Duration;
+
 use protocol::records::compression::Codec;
 use serde_json::Value;
+use storage::format::UNSYNCED;
 use test_support::wire::{Wire, batch_of};
 
+use crate::support::polling::wait_until;
 use crate::support::server::Server;
 
 const TOPICS: [&str; 2] = ["synced", "cached"];
@@ -60,4 +66,31 @@ fn only_a_kill_loses_cached_records_and_starts_a_leader_epoch() {
     assert!(matches!(lines[..], [line] if line.contains(&format!("first_offset={end}"))), "{output}");
     assert!(server.stop().success());
     assert!(!marker.exists(), "the new leader epoch settles the loss");
+}
+
+#[test]
+fn recover_reports_a_lost_cache_and_requests_new_epochs_only_on_a_single_node() {
+    let mut server =
+        Server::start("write-caching-recover", &["--shards", "1", "--set", "commit_log_bytes=0"]);
+    server.stdout_of(&["topic", "create", "synced"], "");
+    server.stdout_of(&["topic", "create", "cached", "-c", "write.caching=true"], "");
+    let data = server.data();
+    wait_until(Duration::from_secs(60), "the topic starts caching", || {
+        produce(&server);
+        data.join("cached-0/millstream-write-caching").exists()
+    });
+    server.kill();
+    let wants_new_epochs = || {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_millstream"));
+        let done = command.args(["recover", "--data-dir"]).arg(&data).output().unwrap();
+        assert!(done.status.success() && String::from_utf8_lossy(&done.stderr).contains(LOSS), "{done:?}");
+        data.join(UNSYNCED).exists()
+    };
+
+    // A disk without the metadata may be a cluster member's, all of whose replicas would count as incomplete.
+    let (metadata, elsewhere) = (data.join("__cluster_metadata-0"), data.with_file_name("metadata"));
+    fs::rename(&metadata, &elsewhere).unwrap();
+    assert!(!wants_new_epochs());
+    fs::rename(&elsewhere, &metadata).unwrap();
+    assert!(wants_new_epochs());
 }

@@ -132,8 +132,9 @@ impl<'a> Layout<'a> {
         Ok(Some((dir, topic.name.to_string())))
     }
 
-    pub(super) fn has_other_brokers(&self) -> bool {
-        self.metadata.is_some_and(|metadata| metadata.image.brokers.len() > 1)
+    /// False if the metadata is unknown.
+    pub(super) fn is_only_broker(&self) -> bool {
+        self.metadata.is_some_and(|metadata| metadata.image.brokers.len() <= 1)
     }
 
     /// Whether the log has a directory.
