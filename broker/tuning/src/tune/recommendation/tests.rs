@@ -153,6 +153,8 @@ fn a_few_isolated_cpus_get_the_cores_only_if_they_are_named() {
     assert_eq!(layout(&read(&fixture), &Current { cores, ..dedicated.clone() }), "1 on 50 [7]");
     fixture.replace("/proc/self/status", "0-6,8-14", "7,15");
     assert_eq!(layout(&read(&fixture), &dedicated), "1 on 50 [7]");
+    fixture.replace("/proc/self/status", "7,15", "1-15");
+    assert_eq!(layout(&read(&fixture), &dedicated), "8 on 50 [1-8]");
 }
 
 #[test]
