@@ -94,8 +94,8 @@ replicated() {
     millstream+=,label=millstream,run-in=1s kafka+=,label=kafka-default
     part replicated-single compare --settle 0.5s --target "$millstream" --target "$millstream,$caching" \
       --target "$kafka,run-in=${CLUSTER_RUN_IN}s" --workload replicated-single "${timed[@]}" --output replicated-single
-    part replicated compare --settle 0.5s --target "$millstream" --target "$kafka,run-in=$(((CLUSTER_RUN_IN + 5) / 6))s" \
-      --workload replicated --rate "$CLUSTER_RATE" "${timed[@]}" --output replicated
+    part replicated compare --settle 0.5s --target "$millstream" --target "$millstream,$caching" \
+      --target "$kafka,run-in=$(((CLUSTER_RUN_IN + 5) / 6))s" --workload replicated --rate "$CLUSTER_RATE" "${timed[@]}" --output replicated
   else
     echo "== the clusters did not start"
     failures=$((failures + 1))
@@ -132,7 +132,8 @@ full() {
   part small compare "${all[@]}" --target "kafka-tuned,fsync=os,$warm" --workload small-100b "${timed[@]}" --output small
   part durable compare "${all[@]}" --target "$ours,$caching" --workload durable-single "${timed[@]}" --output durable
   part partitions partitions --target "$ours" --target "$default,$warm" "${sweep[@]}"
-  part sweep sweep "${all[@]}" --workload paced-1k --shares 30,60,90 --duration 8s --warm-up 2s --scratch "$scratch" --output sweep
+  # With the duration of "paced", the report would show both parts as one workload.
+  part sweep sweep "${all[@]}" --workload paced-1k --shares 30,60,90 --duration "$((SECONDS_EACH + 1))s" --warm-up 2s --scratch "$scratch" --output sweep
   part recovery recovery --target millstream --target kafka --gib "$RECOVERY_GIB" --rounds 2 --scratch "$scratch" --output recovery
   # Writing the 20 GiB backlog serves as the warm-up.
   part lagging compare --target millstream --target "$default" --workload lagging --rate $((10 * RATE)) --duration 15s \
