@@ -255,6 +255,11 @@ impl Partition {
     ) -> Option<Result<AppendFuture, ProduceOutcome>> {
         let is_backlogged = !self.has_validation() && self.queued_appends.is_overdue(host().now_ns());
         let log = self.log().filter(|_| is_backlogged)?;
+        // Order: a new producer must start with the batch expected first, and this one overtakes the queue.
+        let producer_id = only_batch(&produced.records, produced.version).map(|it| it.producer_id());
+        if let Some(oldest) = producer_id.ok().and_then(|id| self.queued_appends.oldest_batch_of(id)) {
+            log.expect_retry(&oldest);
+        }
         let failure = Failure::Transient("earlier batches have waited too long for validation".to_owned());
         let duplicate = self
             .check_can_append(&log, produced.acks_all)
