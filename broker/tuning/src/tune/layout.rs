@@ -127,12 +127,16 @@ fn unpinned(machine: &Machine, constraints: &Constraints) -> (Vec<Core>, String)
 }
 
 /// The CPUs that pinned cores are chosen from: the isolated ones if there are enough. A minority is
-/// presumably for another program, unless the configuration names it or it fills half of a chosen mask.
+/// presumably for another program, unless it is half of the configured CPUs or of a chosen mask.
 fn candidates<'a>(machine: &'a Machine, constraints: &Constraints) -> Vec<&'a Cpu> {
     let isolated = constraints.without_helpers(machine.isolated_cpus());
-    let is_configured = |cpu: &&Cpu| constraints.cpus.as_ref().is_some_and(|cpus| cpus.contains(&cpu.id));
+    let is_isolated = |id: &&usize| isolated.iter().any(|cpu| cpu.id == **id);
+    let is_configured = constraints
+        .cpus
+        .as_ref()
+        .is_some_and(|cpus| !cpus.is_empty() && cpus.iter().filter(is_isolated).count() * 2 >= cpus.len());
     let available = if machine.is_set_aside { machine.cpus.len() } else { machine.online_cpus };
-    let is_for_broker = isolated.len() * 2 >= available || isolated.iter().any(is_configured);
+    let is_for_broker = isolated.len() * 2 >= available || is_configured;
     if is_for_broker && isolated.len() >= constraints.cores_min {
         isolated
     } else {

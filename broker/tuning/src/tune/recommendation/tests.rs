@@ -155,6 +155,8 @@ fn a_few_isolated_cpus_get_the_cores_only_if_they_are_named() {
     assert_eq!(layout(&read(&fixture), &dedicated), "1 on 50 [7]");
     fixture.replace("/proc/self/status", "7,15", "1-15");
     assert_eq!(layout(&read(&fixture), &dedicated), "8 on 50 [1-8]");
+    let cores = (1..=8).map(|cpu| CurrentCore { cpu: Some(cpu), settings: vec!["cpu"] }).collect();
+    assert_eq!(layout(&read(&fixture), &Current { cores, ..dedicated }), "8 on 50 [1-8]");
 }
 
 #[test]
