@@ -24,14 +24,17 @@ pub(crate) mod image;
 pub(crate) mod logging;
 mod object_store;
 pub(crate) mod preflight;
+mod purger;
 pub(crate) mod signals;
 mod startup_pages;
 
 use preflight::Preflight;
+use purger::Purger;
 
 /// Runs the broker until it is stopped.
 fn run(mut config: Config) -> Result<(), ServerError> {
     signals::survive_incidental_signals()?;
+    let purger = Purger::new();
     let Preflight { keys, host: inspected, options, dirs } = preflight::before_start(&mut config)?;
     // Order: before any thread is started, so that all but the cores inherit these CPUs.
     if let Err(error) = options.affinity.bind_helper() {
@@ -72,6 +75,7 @@ fn run(mut config: Config) -> Result<(), ServerError> {
     let gateways = Gateways::start(&config, &bound, &runtime.handle())?;
     let [registry, rest] =
         [GatewayKind::SchemaRegistry, GatewayKind::RestProxy].map(|it| gateways.address(it));
+    purger.into_iter().for_each(Purger::start);
     startup_pages::release();
     banner::print(&config, &runtime, &listening, banner::Http { metrics, console, registry, rest });
     systemd::notify_ready();
