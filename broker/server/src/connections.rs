@@ -20,6 +20,7 @@ use storage::disk::Class;
 use crate::context::CoreContext;
 use crate::fetch::ConnectionFetchState;
 use crate::metadata::client::forward::ForwardedClient;
+use crate::pacer::Pacer;
 use crate::produce::retries::RetriableErrors;
 use crate::quota::{ConnectionQuota, QuotaClient};
 use crate::share::sessions::ConnectionId;
@@ -190,6 +191,8 @@ pub(crate) struct Connections {
     pub(crate) handshake_log: HandshakeLog,
     /// Limits the lines about connections that are closed for protocol errors.
     pub(crate) close_log: CauseLimit,
+    /// Paces the closing of connections, of which a client that exits may leave thousands.
+    pub(crate) close_pacer: Rc<Pacer>,
 }
 
 /// Throttled connections use file descriptors, so any beyond this number are closed at once.
@@ -209,6 +212,7 @@ impl Connections {
             throttled: Rc::default(),
             handshake_log: HandshakeLog::default(),
             close_log: CauseLimit::default(),
+            close_pacer: Rc::default(),
             context,
         }
     }

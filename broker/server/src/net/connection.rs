@@ -31,6 +31,8 @@ use security::tls::conn::Session;
 const LAST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often a connection that is not being read is checked for disconnection or shutdown.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// About what it takes to close a connection.
+const CLOSE_COST_NS: u64 = 25_000;
 const LARGE_READ_BYTES: usize = 16 << 10;
 /// Responses up to these limits are first offered to the socket directly, which needs no boxed future.
 const DIRECT_PARTS_MAX: usize = 32;
@@ -81,11 +83,10 @@ impl ConnectionTask {
             let mut writing = pin!(self.write_responses());
             let mut is_writing = true;
             let migration = {
-                let mut reading = pin!(self.read_requests(affinity));
+                let mut reading = pin!(self.read_until_end(affinity));
                 poll_fn(|context| {
                     let read = reading.as_mut().poll(context);
                     if read.is_ready() {
-                        self.record_disconnect();
                         replies.end();
                     }
                     // Order: poll the writer after the reader, which may have queued a response without
@@ -107,6 +108,15 @@ impl ConnectionTask {
             }
             on_end(shard, connection, *number, migration);
         }
+    }
+
+    async fn read_until_end(&self, affinity: Affinity) -> Result<Option<Migration>, ReadError> {
+        let end = self.read_requests(affinity).await;
+        self.record_disconnect();
+        if !matches!(end, Ok(Some(_))) {
+            self.shard.connections.close_pacer.admit(CLOSE_COST_NS).await;
+        }
+        end
     }
 
     /// Reports that the peer has stopped sending. This does not wait for the responses in flight, so that the
