@@ -24,9 +24,12 @@ use crate::context::CoreContext;
 use crate::placement::PartitionId;
 use crate::workload::ENTRIES_PER_CHECK;
 
+pub(crate) mod detached;
 pub(crate) mod stored_replicas;
 pub(crate) mod transfer;
 pub(crate) mod usage;
+
+use detached::DetachedTopics;
 
 /// The fixed hash seed makes iteration order deterministic; it is safe because only the controller chooses
 /// topic ids.
@@ -37,6 +40,7 @@ pub(crate) struct Partitions {
     context: Rc<CoreContext>,
     /// The replicas that have been used since startup.
     created: RefCell<PartitionMap>,
+    pub(crate) detached: DetachedTopics,
     /// Topic settings, each computed on the first use of one of the topic's partitions.
     settings_by_topic: RefCell<HashMap<Uuid, Rc<TopicSettings>>>,
     /// The log directories; those that hold partitions come first.
@@ -49,8 +53,8 @@ pub(crate) struct Partitions {
 
 impl Partitions {
     pub(crate) fn new(context: Rc<CoreContext>, log_dirs: Vec<Rc<LogDir>>) -> Self {
-        let (created, settings_by_topic, directory_overrides, listing_lock) = Default::default();
-        Self { context, created, settings_by_topic, log_dirs, directory_overrides, listing_lock }
+        let (created, detached, settings_by_topic, directory_overrides, listing_lock) = Default::default();
+        Self { context, created, detached, settings_by_topic, log_dirs, directory_overrides, listing_lock }
     }
 
     /// What the commit logs of earlier runs hold for this core's partitions.
@@ -101,6 +105,9 @@ impl Partitions {
         if let Some(partition) = self.created().get(&id) {
             let is_offline = partition.log_dir().health.is_offline();
             return if is_offline { Err(ErrorCode::KAFKA_STORAGE_ERROR) } else { Ok(partition.clone()) };
+        }
+        if self.detached.contains(id) {
+            return Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
         }
         // A partition that the image lacks has no override, so its owner is unknown.
         if self.context.owner(id) != self.context.core && self.context.partition_state(id).is_some() {

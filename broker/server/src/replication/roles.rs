@@ -6,11 +6,12 @@ use cluster::metadata::topics::directory;
 use cluster::metadata::{MetadataRecord, NO_LEADER};
 use protocol::ids::Uuid;
 use protocol::messages::PartitionRecord;
-use reactor::host;
+use reactor::{budget, host};
 use storage::disk::Class;
 
 use super::Replication;
 use crate::partition::Partition;
+use crate::partition::partitions::detached::Detached;
 use crate::placement::PartitionId;
 
 impl Replication {
@@ -143,17 +144,29 @@ impl Replication {
     /// Detaches all partitions, opened or not, of a topic that is about to be removed, so that no request
     /// reaches them.
     pub(crate) fn detach_topic(self: &Rc<Self>, topic: Uuid) -> Vec<Rc<Partition>> {
+        let Detached { next_index, partitions: mut detached } = self.partitions.detached.take(topic);
         let indexes: Vec<i32> = match self.context.image.borrow().topics.by_id(topic) {
             Some(topic) => topic.partitions().iter().map(|partition| partition.index).collect(),
-            None => return Vec::new(),
+            None => return detached,
         };
-        let ids = indexes.into_iter().map(|index| PartitionId { topic, index });
-        let owned = ids.filter(|id| self.context.owner(*id) == self.context.core);
-        let detached = owned.filter_map(|id| self.detach_partition(id)).collect();
+        let remaining = indexes.into_iter().filter(|index| *index >= next_index);
+        detached.extend(remaining.filter_map(|index| self.detach_if_owned(PartitionId { topic, index })));
         self.context.placement.remove(topic);
         self.partitions.forget_topic_settings(topic);
         self.context.metrics.topics.remove(topic);
         detached
+    }
+
+    /// Does the work of [`Self::detach_topic`] ahead, in steps, for a topic whose removal is committed.
+    pub(crate) async fn detach_topic_ahead(self: Rc<Self>, topic: Uuid, partitions: usize) {
+        for id in (0..).take(partitions).map(|index| PartitionId { topic, index }) {
+            self.partitions.detached.add(id, self.detach_if_owned(id));
+            budget::yield_if_spent().await;
+        }
+    }
+
+    fn detach_if_owned(&self, id: PartitionId) -> Option<Rc<Partition>> {
+        (self.context.owner(id) == self.context.core).then(|| self.detach_partition(id))?
     }
 
     /// Detaches one partition. Returns `None` if its log directory has failed or is gone.

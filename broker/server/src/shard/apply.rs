@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use cluster::metadata::{Image, MetadataRecord, ResourceKind};
-use protocol::ids::Uuid;
 use reactor::{budget, host};
 use storage::disk::LocalFuture;
 
@@ -12,7 +11,6 @@ use super::Shard;
 use super::images::Update;
 use crate::dynamic_config::broker_changes::log_ignored;
 use crate::partition::Partition;
-use crate::placement::PartitionId;
 use crate::workload::ENTRIES_PER_CHECK;
 
 /// How many deletions start in one round of the event loop. Each is a task that calls a helper thread.
@@ -62,17 +60,6 @@ impl Shard {
             deletion.await;
             budget::yield_if_spent().await;
         }
-    }
-
-    /// Creates those of a topic's `count` partitions that belong to this core and were never used.
-    pub(super) fn create_partitions(&self, topic: Uuid, count: usize) -> LocalFuture<'static, ()> {
-        let partitions = self.partitions.clone();
-        Box::pin(async move {
-            for index in (0..).take(count) {
-                _ = partitions.get(PartitionId { topic, index });
-                budget::yield_if_spent().await;
-            }
-        })
     }
 
     /// Like [`Self::apply_records`], for records whose effects an earlier run has already carried out.

@@ -98,15 +98,17 @@ impl Publisher {
         records.windows(2).position(ends_step).map_or(records.len(), |at| at + 1)
     }
 
-    /// Has the cores do ahead, in steps, most of the work of detaching a large topic.
+    /// Has the cores detach the partitions of a large topic ahead, in steps.
     async fn prepare_removals(&self, records: &[(i64, MetadataRecord)]) {
         for (_, record) in records.iter().take_while(|(_, it)| is_removal(it, self.context.config.node_id)) {
             let MetadataRecord::RemoveTopic(removed) = record else { continue };
             let topic = removed.topic_id;
             let count = self.context.image.borrow().topics.by_id(topic).map_or(0, |it| it.partitions().len());
             if count > STEP_PARTITIONS_PER_CORE {
-                let create = move |shard: &Rc<Shard>| shard.create_partitions(topic, count);
-                self.context.mailbox.on_every_core(create).await;
+                let detach = move |shard: &Rc<Shard>| -> LocalFuture<'static, ()> {
+                    Box::pin(shard.replication.clone().detach_topic_ahead(topic, count))
+                };
+                self.context.mailbox.on_every_core(detach).await;
             }
         }
     }

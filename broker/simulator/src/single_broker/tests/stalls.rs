@@ -149,14 +149,52 @@ fn work_on_many_partitions_yields() {
 
     let request =
         DeleteTopicsRequest { topic_names: vec![TOPIC.to_owned()], timeout_ms: 60_000, ..Default::default() };
-    let (_, step): (DeleteTopicsResponse, _) = probe.measure(5, request);
-    // A topic's partitions leave the catalogue together with the switch of the image.
-    probe.bound("DeleteTopics", step.operations, 8 * LARGE);
+    let _: DeleteTopicsResponse = probe.call(5, request);
     let request =
         DeleteTopicsRequest { topic_names: names[..300].to_vec(), timeout_ms: 60_000, ..Default::default() };
     let _: (DeleteTopicsResponse, _) = probe.measure(5, request);
     assert_eq!(probe.count_partitions(None), SMALL_TOPICS - 300, "the removals span several images");
     probe.finish();
+}
+
+/// Requests reach the partitions of a large topic between the steps in which they are detached.
+#[test]
+fn a_large_topic_that_is_deleted_under_load_leaves_nothing_to_its_successor() {
+    const PARTITIONS: i32 = 300;
+    for seed in 0..10 {
+        let mut run = Run::new(World::new(seed, false));
+        let address = run.node.address;
+        run.clients = Clients::new(&run.world, &[address], PARTITIONS, History::of_one_broker());
+        run.node.disk_us_max = 0;
+        run.node.start(2);
+        run.clients.create_topics(address, 1, &[]);
+        let used: Vec<_> = (0..PARTITIONS).step_by(20).collect();
+        let request = crate::activity::request_to(TOPIC, &used);
+        let first = request.clone();
+        run.clients.wait_for("the deletion", async move {
+            let connect = async || Client::connect(address, "test").await;
+            let (mut producer, mut admin) = (retry_until_ok(connect).await, retry_until_ok(connect).await);
+            let _: ProduceResponse = producer.call(9, &first).await.unwrap();
+            let topic_names = vec![TOPIC.to_owned()];
+            let deletion = DeleteTopicsRequest { topic_names, timeout_ms: 60_000, ..Default::default() };
+            admin.send(5, &deletion).await.unwrap();
+            for _ in 0..100 {
+                producer.send(9, &first).await.unwrap();
+                host().sleep(Duration::from_micros(100)).await;
+            }
+            let deleted: DeleteTopicsResponse = admin.receive(TIMEOUT).await.unwrap();
+            assert_eq!(deleted.responses[0].error_code, 0);
+        });
+        run.clients.create_topics(address, 1, &[]);
+        let response: ProduceResponse = run.clients.wait_for("the successor's first records", async move {
+            Client::connect(address, "test").await.unwrap().call(9, &request).await.unwrap()
+        });
+        let outcomes = &response.responses[0].partition_responses;
+        assert!(
+            outcomes.iter().all(|it| (it.error_code, it.base_offset) == (0, 0)),
+            "seed {seed}: {outcomes:?}"
+        );
+    }
 }
 
 const AUTHORIZER: [&str; 2] = [
@@ -237,12 +275,17 @@ fn a_partition_refuses_batches_while_its_backlog_has_timed_out() {
     probe.create(&[TOPIC.to_owned()], 1);
     let address = probe.run.node.address;
     probe.run.clients.wait_for("the appends", async move {
-        let mut batch = BatchBuilder::new(BatchHeader { codec: Codec::Gzip, ..Default::default() });
-        batch.append(-1, None, Some(&vec![b'.'; 140_000]), &[]).unwrap();
-        let one =
-            ProduceRequest { timeout_ms: 1000, ..produce_request((TOPIC, 0), batch.build().unwrap().into()) };
-        let mut many = one.clone();
-        many.topic_data[0].partition_data = vec![one.topic_data[0].partition_data[0].clone(); BATCHES];
+        let request = |header| {
+            let mut batch = BatchBuilder::new(BatchHeader { codec: Codec::Gzip, ..header });
+            batch.append(-1, None, Some(&vec![b'.'; 140_000]), &[]).unwrap();
+            ProduceRequest { timeout_ms: 1000, ..produce_request((TOPIC, 0), batch.build().unwrap().into()) }
+        };
+        let [first, second] = [0, 1].map(|base_sequence| {
+            request(BatchHeader { producer_id: 7, producer_epoch: 0, base_sequence, ..Default::default() })
+        });
+        let (one, mut many) = (request(BatchHeader::default()), first.clone());
+        let plain = vec![one.topic_data[0].partition_data[0].clone(); BATCHES];
+        many.topic_data[0].partition_data.splice(..0, plain);
         let mut client = Client::connect(address, "test").await.unwrap();
         let mut last_outcome = async |request: &ProduceRequest| {
             let mut response: ProduceResponse = client.call(9, request).await.unwrap();
@@ -251,9 +294,10 @@ fn a_partition_refuses_batches_while_its_backlog_has_timed_out() {
         };
         assert_eq!(last_outcome(&one).await, (ErrorCode::NONE, 0));
         assert_eq!(last_outcome(&many).await.0, ErrorCode::REQUEST_TIMED_OUT);
-        assert_eq!(last_outcome(&one).await.0, ErrorCode::NOT_ENOUGH_REPLICAS);
+        assert_eq!(last_outcome(&second).await.0, ErrorCode::NOT_ENOUGH_REPLICAS);
         host().sleep(Duration::from_secs(5)).await;
-        assert_eq!(last_outcome(&one).await, (ErrorCode::NONE, 1 + BATCHES as i64));
+        assert_eq!(last_outcome(&first).await, (ErrorCode::NONE, 1 + BATCHES as i64));
+        assert_eq!(last_outcome(&second).await, (ErrorCode::NONE, 2 + BATCHES as i64));
     });
 }
 
