@@ -74,7 +74,8 @@ impl LedPartition {
         let (context, id) = (&self.context, self.id);
         let leader = context.partition_state(id).map(|it| (it.leader, it.leader_epoch));
         let is_leader = leader == Some((context.config.node_id, self.leader_epoch));
-        if !is_leader || context.owner(id) != context.core || context.is_closing() {
+        let is_here = context.owner(id) == context.core && !self.partitions.detached.contains(id);
+        if !is_leader || !is_here || context.is_closing() {
             self.end();
         }
         !self.has_ended.get()

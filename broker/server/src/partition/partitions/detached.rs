@@ -31,7 +31,7 @@ impl DetachedTopics {
         detached.partitions.extend(partition);
     }
 
-    pub(super) fn contains(&self, id: PartitionId) -> bool {
+    pub(crate) fn contains(&self, id: PartitionId) -> bool {
         self.0.borrow().get(&id.topic).is_some_and(|it| id.index < it.next_index)
     }
 
