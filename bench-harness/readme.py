@@ -158,7 +158,8 @@ def replication(results, setting):
     text = table(targets.values(), rows)
     method = f"""Each cluster is three nodes on the same machine and disk, each a broker and a controller. Kafka's are
         warmed up for {setting["CLUSTER_RUN_IN"]} s. Records have 1 KiB. With `write.caching=true`, a topic acknowledges
-        from memory, as Kafka does by default."""
+        from memory, as Kafka does by default. Where the rate times the CPU per record nears the machine's CPUs, the
+        latency shows that the machine is too small for that cluster."""
     return ["### Replication", paragraph(method), text, *([f"† {LATE}"] if "†" in text else [])]
 
 
