@@ -45,8 +45,9 @@ pub(crate) struct Shared {
     pub(crate) handshakes: Pool,
     /// Threads for the lookups that connections to other nodes need, and for the schema registry.
     lookups: Pool,
-    /// Threads for large responses and metadata changes, which must not wait for a lookup that hangs.
-    bulk: Pool,
+    /// Threads for large responses, metadata changes and page faults, which must not wait for a lookup that
+    /// hangs.
+    pub(crate) bulk: Pool,
     /// Threads for the schema validation that is too slow for a core.
     validators: Pool,
     pub(crate) dirs: Vec<DataDir>,

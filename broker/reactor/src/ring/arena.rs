@@ -4,89 +4,26 @@
 //! One address range is reserved at startup and used in chunks on demand. Chunks that stay unused for a while
 //! are released to the kernel, so an idle core holds only one. Each chunk is one registered buffer of the
 //! ring.
+//!
+//! A helper thread faults a new chunk in, because the kernel may take milliseconds to find and clear a huge
+//! page. Until then, buffers come from the heap.
+
+mod region;
 
 use std::io;
-use std::ptr::{self, NonNull};
 use std::sync::Arc;
 
-use crossbeam_queue::SegQueue;
-use storage::buffer::{Buffer, Release};
+use storage::buffer::Buffer;
 use storage::disk::BLOCK_BYTES;
+
+use self::region::Region;
+use crate::host::Job;
 
 /// Memory is registered in chunks of this size, which is also the largest buffer the arena lends.
 pub(super) const CHUNK_BYTES: usize = 2 << 20;
 /// The kernel's limit on registered buffers per ring.
 const CHUNKS_MAX: usize = 1 << 14;
 const CHUNK_BLOCKS: usize = CHUNK_BYTES / BLOCK_BYTES;
-
-/// The mapped address range. It lives as long as any buffer lent from it.
-struct Region {
-    start: NonNull<u8>,
-    bytes: usize,
-    /// First block and block count of each buffer returned, by any thread.
-    returned: SegQueue<(usize, usize)>,
-}
-
-// SAFETY: `start` is only an address. Access is exclusive, because a block is not lent again until it has
-// been returned through the queue, which is itself `Sync`.
-unsafe impl Send for Region {}
-// SAFETY: as above.
-unsafe impl Sync for Region {}
-
-impl Region {
-    fn reserve(bytes: usize) -> io::Result<Self> {
-        // Map one extra chunk, so that the region can start on a huge page boundary.
-        let mapped = bytes + CHUNK_BYTES;
-        let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_NORESERVE;
-        // SAFETY: a new anonymous mapping does not affect existing memory.
-        let address =
-            unsafe { libc::mmap(ptr::null_mut(), mapped, libc::PROT_READ | libc::PROT_WRITE, flags, -1, 0) };
-        if address == libc::MAP_FAILED {
-            return Err(io::Error::last_os_error());
-        }
-        let before = address.align_offset(CHUNK_BYTES);
-        // SAFETY: both unmapped ends belong to the new mapping and are unused. The remainder is `bytes` long,
-        // since less than one chunk is trimmed at the front. The advice does not change the contents, and
-        // fails harmlessly if huge pages are disabled.
-        let start = unsafe {
-            let start = address.byte_add(before);
-            if before > 0 {
-                libc::munmap(address, before);
-            }
-            libc::munmap(start.byte_add(bytes), CHUNK_BYTES - before);
-            libc::madvise(start, bytes, libc::MADV_HUGEPAGE);
-            start
-        };
-        let start = NonNull::new(start.cast()).expect("mmap never returns the null page");
-        Ok(Self { start, bytes, returned: SegQueue::new() })
-    }
-
-    fn address(&self, block: usize) -> NonNull<u8> {
-        assert!(block * BLOCK_BYTES < self.bytes, "the block is outside the region");
-        // SAFETY: inside the mapping, as just checked.
-        unsafe { self.start.add(block * BLOCK_BYTES) }
-    }
-
-    /// Returns the offset of an address within the region, or `None` if it is outside.
-    fn offset(&self, address: *const u8) -> Option<usize> {
-        (address as usize).checked_sub(self.start.as_ptr() as usize).filter(|offset| *offset < self.bytes)
-    }
-}
-
-impl Release for Region {
-    fn release(&self, start: NonNull<u8>, capacity: usize) {
-        let offset = self.offset(start.as_ptr()).expect("the buffer was lent from this region");
-        self.returned.push((offset / BLOCK_BYTES, capacity / BLOCK_BYTES));
-    }
-}
-
-impl Drop for Region {
-    fn drop(&mut self) {
-        // SAFETY: the last owner is gone, so no buffer points into the region. The kernel holds its own
-        // reference to the pages of an operation in flight, and the driver waits for those operations.
-        unsafe { libc::munmap(self.start.as_ptr().cast(), self.bytes) };
-    }
-}
 
 /// A chunk that is about to be used and must be registered with the ring at `index`.
 pub(super) struct NewChunk {
@@ -111,6 +48,10 @@ struct Chunk {
 enum Residency {
     /// Released to the kernel; nothing can be lent from the chunk.
     Released,
+    /// A helper thread has exclusive access. At most one chunk is in this state or the next.
+    Faulting,
+    /// Resident, and registered when it is first needed.
+    Faulted,
     Held {
         registered: bool,
     },
@@ -130,15 +71,24 @@ impl Arena {
         self.chunks_max
     }
 
-    /// Returns a buffer of at least `bytes`, from the heap if the size exceeds a chunk or the arena is
-    /// exhausted. `register` is called once for each new chunk and returns whether the kernel accepted it.
-    pub(super) fn buffer(&mut self, bytes: usize, register: impl FnOnce(NewChunk) -> bool) -> Buffer {
+    /// Returns a buffer of at least `bytes`, from the heap if no resident chunk has room for it. `register` is
+    /// called once for each new chunk and returns whether the kernel accepted it. `spawn` runs a job on another
+    /// thread.
+    pub(super) fn buffer(
+        &mut self,
+        bytes: usize,
+        register: impl FnOnce(NewChunk) -> bool,
+        spawn: impl FnOnce(Job),
+    ) -> Buffer {
         if bytes > CHUNK_BYTES {
             return Buffer::heap(bytes);
         }
         self.collect_returned();
         let blocks = bytes.div_ceil(BLOCK_BYTES).max(1);
-        let found = self.find(blocks).or_else(|| self.grow(register).then(|| self.find(blocks)).flatten());
+        let found = self.find(blocks).or_else(|| {
+            self.grow(register, spawn);
+            self.find(blocks)
+        });
         let Some(block) = found else { return Buffer::heap(bytes) };
         let start = self.region.address(block);
         // SAFETY: the blocks are aligned, initialized (fresh mappings read as zeros) and were just marked as
@@ -161,12 +111,20 @@ impl Arena {
         }
     }
 
+    fn collect_faulted(&mut self) {
+        if let Some(index) = self.region.faulted.pop() {
+            self.chunks[index].memory = Residency::Faulted;
+        }
+    }
+
     /// Releases one long-unused chunk, but never the first. Called about once a second. If the chunk is
     /// registered, `unregister` is called and returns whether it succeeded.
     pub(super) fn reclaim(&mut self, unregister: impl FnOnce(usize) -> bool) {
         self.collect_returned();
+        self.collect_faulted();
         for chunk in &mut self.chunks {
-            chunk.idle_checks = if chunk.free.is_all_free() { chunk.idle_checks + 1 } else { 0 };
+            let is_idle = chunk.free.is_all_free() && chunk.memory != Residency::Faulting;
+            chunk.idle_checks = if is_idle { chunk.idle_checks + 1 } else { 0 };
         }
         let is_spare =
             |chunk: &Chunk| chunk.memory != Residency::Released && chunk.idle_checks >= IDLE_CHECKS_MAX;
@@ -185,7 +143,7 @@ impl Arena {
 
     fn find(&mut self, blocks: usize) -> Option<usize> {
         let found = |(index, chunk): (usize, &mut Chunk)| {
-            if chunk.memory == Residency::Released {
+            if !matches!(chunk.memory, Residency::Held { .. }) {
                 return None;
             }
             let block = chunk.free.allocate(blocks)?;
@@ -195,21 +153,34 @@ impl Arena {
         self.chunks.iter_mut().enumerate().find_map(found)
     }
 
-    fn grow(&mut self, register: impl FnOnce(NewChunk) -> bool) -> bool {
-        let released = self.chunks.iter().position(|chunk| chunk.memory == Residency::Released);
-        let index = released.unwrap_or(self.chunks.len());
-        if index == self.chunks_max {
-            return false;
+    /// Takes the next step towards another chunk.
+    fn grow(&mut self, register: impl FnOnce(NewChunk) -> bool, spawn: impl FnOnce(Job)) {
+        if self.position(Residency::Faulting).or(self.position(Residency::Faulted)).is_none() {
+            self.fault_in(spawn);
         }
+        self.collect_faulted();
+        let Some(index) = self.position(Residency::Faulted) else { return };
         let start = self.region.address(index * CHUNK_BLOCKS);
         let memory = libc::iovec { iov_base: start.as_ptr().cast(), iov_len: CHUNK_BYTES };
-        let registered = register(NewChunk { index, memory });
-        let chunk = Chunk { free: FreeBlocks::new(), memory: Residency::Held { registered }, idle_checks: 0 };
-        match released {
-            Some(at) => self.chunks[at] = chunk,
+        self.chunks[index].memory = Residency::Held { registered: register(NewChunk { index, memory }) };
+    }
+
+    fn fault_in(&mut self, spawn: impl FnOnce(Job)) {
+        let index = self.position(Residency::Released).unwrap_or(self.chunks.len());
+        if index == self.chunks_max {
+            return;
+        }
+        let chunk = Chunk { free: FreeBlocks::new(), memory: Residency::Faulting, idle_checks: 0 };
+        match self.chunks.get_mut(index) {
+            Some(released) => *released = chunk,
             None => self.chunks.push(chunk),
         }
-        true
+        // SAFETY: a faulting chunk is neither lent nor released, and only `faulted` ends that state.
+        spawn(unsafe { self.region.clone().fault_in(index) });
+    }
+
+    fn position(&self, memory: Residency) -> Option<usize> {
+        self.chunks.iter().position(|chunk| chunk.memory == memory)
     }
 }
 
@@ -285,6 +256,46 @@ mod tests {
 
     use super::*;
 
+    impl Arena {
+        fn buffer_now(&mut self, bytes: usize, register: impl FnOnce(NewChunk) -> bool) -> Buffer {
+            self.buffer(bytes, register, |job| job())
+        }
+
+        fn is_resident(&self, chunk: usize) -> bool {
+            let (start, mut pages) = (self.region.address(chunk * CHUNK_BLOCKS), [0_u8; CHUNK_BLOCKS]);
+            // SAFETY: the range is mapped, and a page is at least as large as a block.
+            assert_eq!(unsafe { libc::mincore(start.as_ptr().cast(), CHUNK_BYTES, pages.as_mut_ptr()) }, 0);
+            pages[0] & 1 == 1
+        }
+    }
+
+    #[test]
+    fn core_never_touches_a_chunk_before_a_helper_has() {
+        let mut arena = Arena::new(2 * CHUNK_BYTES).unwrap();
+        let _first = arena.buffer_now(CHUNK_BYTES, |_| true);
+        let mut jobs = Vec::new();
+        for _ in 0..2 * IDLE_CHECKS_MAX {
+            let mut buffer = arena.buffer(1, |_| unreachable!("registering faults"), |job| jobs.push(job));
+            assert_eq!(arena.region.offset(buffer.as_mut_capacity().as_ptr()), None);
+            arena.reclaim(|_| unreachable!("a faulting chunk is not idle"));
+        }
+        assert_eq!((jobs.len(), arena.is_resident(1)), (1, false));
+        thread::spawn(jobs.remove(0)).join().unwrap();
+        assert!(arena.is_resident(1));
+        let mut buffer = arena.buffer(1, |_| true, |_| unreachable!("there is room"));
+        assert_eq!(arena.registered(buffer.as_mut_capacity()), Some(1));
+    }
+
+    #[test]
+    fn chunk_that_was_faulted_in_too_late_is_released() {
+        let mut arena = Arena::new(2 * CHUNK_BYTES).unwrap();
+        let (_first, mut jobs) = (arena.buffer_now(CHUNK_BYTES, |_| true), Vec::new());
+        arena.buffer(1, |_| true, |job| jobs.push(job));
+        jobs.remove(0)();
+        (0..IDLE_CHECKS_MAX).for_each(|_| arena.reclaim(|_| unreachable!("it was never registered")));
+        assert!(!arena.is_resident(1));
+    }
+
     #[test]
     fn blocks_are_lent_once_and_coalesce_when_freed() {
         let mut free = FreeBlocks::new();
@@ -328,7 +339,7 @@ mod tests {
         let mut fresh = Vec::new();
         let mut lent: Vec<Buffer> = Vec::new();
         for _ in 0..3 {
-            lent.push(arena.buffer(CHUNK_BYTES, |chunk| {
+            lent.push(arena.buffer_now(CHUNK_BYTES, |chunk| {
                 fresh.push(chunk.index);
                 chunk.index == 0
             }));
@@ -337,8 +348,8 @@ mod tests {
         let known: Vec<Option<u16>> =
             lent.iter_mut().map(|buffer| arena.registered(buffer.as_mut_capacity())).collect();
         assert_eq!(known, [Some(0), None, None], "the second failed to register, the third is heap memory");
-        let large =
-            arena.buffer(CHUNK_BYTES + 1, |_| unreachable!("an oversized buffer must not grow the arena"));
+        let large = arena
+            .buffer_now(CHUNK_BYTES + 1, |_| unreachable!("an oversized buffer must not grow the arena"));
         assert_eq!(large.capacity(), CHUNK_BYTES + BLOCK_BYTES);
     }
 
@@ -346,7 +357,7 @@ mod tests {
     fn idle_chunks_are_released_and_reacquired() {
         let mut arena = Arena::new(3 * CHUNK_BYTES).unwrap();
         let lend = |arena: &mut Arena| {
-            let mut buffer = arena.buffer(CHUNK_BYTES, |_| true);
+            let mut buffer = arena.buffer_now(CHUNK_BYTES, |_| true);
             buffer.as_mut_capacity().fill(7);
             buffer
         };
@@ -368,7 +379,7 @@ mod tests {
         let mut fresh = Vec::new();
         let both: Vec<Buffer> = (0..3)
             .map(|_| {
-                arena.buffer(CHUNK_BYTES, |chunk| {
+                arena.buffer_now(CHUNK_BYTES, |chunk| {
                     fresh.push(chunk.index);
                     true
                 })
@@ -387,7 +398,7 @@ mod tests {
     #[test]
     fn chunk_is_kept_if_unregistering_fails() {
         let mut arena = Arena::new(2 * CHUNK_BYTES).unwrap();
-        let lent = [arena.buffer(CHUNK_BYTES, |_| true), arena.buffer(CHUNK_BYTES, |_| true)];
+        let lent = [arena.buffer_now(CHUNK_BYTES, |_| true), arena.buffer_now(CHUNK_BYTES, |_| true)];
         drop(lent);
         let mut calls = 0;
         for _ in 0..3 * IDLE_CHECKS_MAX {
@@ -397,17 +408,17 @@ mod tests {
             });
         }
         assert_eq!(calls, 3);
-        let mut again = [arena.buffer(CHUNK_BYTES, |_| false), arena.buffer(CHUNK_BYTES, |_| false)];
+        let mut again = [arena.buffer_now(CHUNK_BYTES, |_| false), arena.buffer_now(CHUNK_BYTES, |_| false)];
         assert_eq!(arena.registered(again[1].as_mut_capacity()), Some(1));
     }
 
     #[test]
     fn buffers_return_from_other_threads_and_outlive_the_arena() {
         let mut arena = Arena::new(CHUNK_BYTES).unwrap();
-        let mut first = arena.buffer(CHUNK_BYTES, |_| true);
+        let mut first = arena.buffer_now(CHUNK_BYTES, |_| true);
         let address = first.as_mut_capacity().as_ptr() as usize;
         thread::spawn(move || drop(first)).join().unwrap();
-        let mut second = arena.buffer(CHUNK_BYTES, |_| unreachable!("the existing chunk must be reused"));
+        let mut second = arena.buffer_now(CHUNK_BYTES, |_| unreachable!("the existing chunk must be reused"));
         assert_eq!(second.as_mut_capacity().as_ptr() as usize, address);
         drop(arena);
         second.as_mut_capacity().fill(1);

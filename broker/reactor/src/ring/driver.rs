@@ -36,6 +36,7 @@ use super::setup::{apply_options, build, explain_error, is_transient, raise_work
 use super::slots::{FileSlots, Released};
 use super::transfer::{Progress, Transfer};
 use crate::plan::Options;
+use crate::pool::Pool;
 
 pub(super) struct Driver {
     ring: RefCell<IoUring>,
@@ -118,8 +119,8 @@ impl Driver {
         apply_options(&self.ring.borrow().submitter(), options, core);
     }
 
-    pub(super) fn buffer(&self, bytes: usize) -> Buffer {
-        self.arena.borrow_mut().buffer(bytes, |chunk| self.register(&chunk))
+    pub(super) fn buffer(&self, bytes: usize, helpers: &Pool) -> Buffer {
+        self.arena.borrow_mut().buffer(bytes, |chunk| self.register(&chunk), |job| helpers.spawn(job))
     }
 
     fn register(&self, chunk: &NewChunk) -> bool {

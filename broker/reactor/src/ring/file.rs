@@ -50,7 +50,7 @@ impl RingDisk {
 
 impl Disk for RingDisk {
     fn buffer(&self, bytes: usize) -> Buffer {
-        self.driver.buffer(bytes)
+        self.driver.buffer(bytes, &self.ctx.shared.bulk)
     }
 
     fn open(&self, path: &str, mode: Mode) -> LocalFuture<'_, io::Result<Rc<dyn File>>> {
@@ -206,7 +206,7 @@ impl File for RingFile {
                 return Ok(Bytes::new());
             }
             let span = Span::around(position, bytes);
-            let buffer = self.open.driver.buffer(span.bytes);
+            let buffer = self.open.driver.buffer(span.bytes, &self.ctx.shared.bulk);
             let open = self.open.clone();
             let transfer = Transfer::read(open, span.position, buffer, span.bytes, class);
             match self.run(transfer).await {
