@@ -162,6 +162,10 @@ impl OwnedPartitions {
             at
         });
         let of = &mut self.0[at].1;
+        // Partitions almost always come in order, and by the thousand for a group's first member.
+        if of.last().is_none_or(|(last, _)| *last < partition) {
+            return of.push((partition, since));
+        }
         match of.binary_search_by_key(&partition, |(partition, _)| *partition) {
             Ok(at) => of[at].1 = since,
             Err(at) => of.insert(at, (partition, since)),
