@@ -6,6 +6,9 @@
 #
 # Builds two binaries with the `dist` profile, a static one for the tarball and the image, and a dynamic one
 # for the package. With MILLSTREAM_BIN, that binary is used for all. Needs Rust, a C compiler, tar and gzip.
+#
+# The builds are guided by a profile of train.sh's load, which is saved as DIR/millstream.profdata. PGO_PROFILE
+# names such a file to use instead, which makes the output reproducible, or is `none`.
 set -euo pipefail
 umask 022
 here=$(cd "$(dirname "$0")" && pwd)
@@ -33,6 +36,45 @@ find_tools() {
     builds_static=
     skip "static linking, so the tarball needs this machine's glibc or a newer one: install glibc-static"
   fi
+}
+
+# Prints the path of an llvm-profdata that reads the compiler's profiles.
+find_profdata() {
+  has rustc || return
+  type -P "$(rustc --print target-libdir)/../bin/llvm-profdata" ||
+    type -P "llvm-profdata-$(rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p')"
+}
+
+# build FLAG [FLAG ...]    The first flag, unless empty, is for all crates, and the others for the executable.
+build() {
+  local flags encoded
+  read -ra flags <<< "${RUSTFLAGS:-}"
+  # Unlike RUSTFLAGS, this form allows a space in the profile's path.
+  printf -v encoded '%s\x1f' "${flags[@]}" "$1"
+  env ${1:+"CARGO_ENCODED_RUSTFLAGS=${encoded%?}"} \
+    cargo rustc --profile dist --locked -p broker --bin millstream -- "${@:2}"
+}
+
+# train PROFDATA PROFILE
+train() {
+  local raw=$target/dist/training bench=${BENCH_BIN:-$target/release/millstream-bench}
+  rm -rf "$raw"
+  [ -n "${BENCH_BIN:-}" ] || cargo build --release --locked -p bench-harness || return
+  # Build scripts are instrumented too. The last and slowest optimization does not change the counts.
+  LLVM_PROFILE_FILE=/dev/null build -Cprofile-generate -C opt-level=0 -C debuginfo=0 &&
+    LLVM_PROFILE_FILE=/dev/null "$here/train.sh" "$binary" "$bench" "$raw" &&
+    "$1" merge --output="$2" "$raw"/*.profraw
+}
+
+# Sets `guidance` to the compiler's flag for a profile, if there is one.
+find_profile() {
+  local profdata profile=$out/millstream.profdata
+  if [ "${PGO_PROFILE:-}" = none ]; then return
+  elif [ -n "${PGO_PROFILE:-}" ]; then profile=$(readlink -ev "$PGO_PROFILE")
+  elif ! profdata=$(find_profdata); then skip "profile-guided optimization: run rustup component add llvm-tools"; return
+  elif ! train "$profdata" "$profile"; then skip "profile-guided optimization: the training failed"; return
+  fi
+  guidance=-Cprofile-use=$profile
 }
 
 write_licenses() {
@@ -103,16 +145,15 @@ licenses=$(mktemp)
 trap 'rm -f "$licenses"' EXIT
 write_licenses > "$licenses"
 
-built=() binary=${MILLSTREAM_BIN:-${CARGO_TARGET_DIR:-target}/dist/millstream}
-build() {
-  [ -n "${MILLSTREAM_BIN:-}" ] || cargo rustc --profile dist --locked -p broker --bin millstream -- "$@"
-}
+target=$(readlink -m "${CARGO_TARGET_DIR:-target}")
+built=() binary=${MILLSTREAM_BIN:-$target/dist/millstream} guidance=
+[ -n "${MILLSTREAM_BIN:-}" ] || find_profile
 # Order: both builds write the same file. The static one uses glibc, because the reactor does not build for
 # musl.
-build ${builds_static:+-C target-feature=+crt-static}
+[ -n "${MILLSTREAM_BIN:-}" ] || build "$guidance" ${builds_static:+-C target-feature=+crt-static}
 tarball_and_image "$binary"
 if [ -n "$builds_deb" ]; then
-  build
+  [ -n "${MILLSTREAM_BIN:-}" ] || build "$guidance"
   debian_package "$binary"
 fi
 printf '%s\n' "${built[@]}" "${skipped[@]}"

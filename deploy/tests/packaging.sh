@@ -13,7 +13,7 @@ for name in "${tools[@]}"; do ln -s "$(type -P "$name")" "$bare/bin/"; done
 cat > "$bare/bin/cargo" << CARGO
 #!/bin/bash
 [ "\$1" != tree ] || { echo 'bytes v1.0.0: MIT'; exit; }
-echo "\$*" >> $bare/builds
+echo "\$CARGO_ENCODED_RUSTFLAGS \$*" >> $bare/builds
 cp $MILLSTREAM_BIN $bare/target/dist/millstream
 CARGO
 chmod +x "$bare/bin/cargo"
@@ -21,8 +21,8 @@ chmod +x "$bare/bin/cargo"
 # package [PREFIX ...]
 package() {
   : > "$bare/builds"
-  "$@" env -i "PATH=$bare/bin" "CARGO_TARGET_DIR=$bare/target" "$root/deploy/package.sh" "$bare/out" \
-    > "$bare/report" 2>&1
+  "$@" env -i "PATH=$bare/bin" "CARGO_TARGET_DIR=$bare/target" "PGO_PROFILE=${profile:-}" \
+    "$root/deploy/package.sh" "$bare/out" > "$bare/report" 2>&1
   local status=$?
   cat "$bare/report"
   return $status
@@ -31,7 +31,7 @@ package() {
 reports() { local part; for part in "$@"; do grep -q "^skipped $part" "$bare/report" || return; done; }
 
 builds_what_it_can() {
-  package && reports 'the Debian package' 'the texts of third-party licenses' stripping &&
+  package && reports 'the Debian package' 'the texts of third-party licenses' stripping profile-guided &&
     reports "in the image's shell.* grep" "licenses of the image's shell" &&
     [ "$(wc -l < "$bare/builds")" = 1 ] &&
     grep -q MIT "$bare/out/image/share/doc/millstream/third-party-licenses"
@@ -66,6 +66,12 @@ links_dynamically() {
     package && reports 'static linking' && ! grep crt-static "$bare/builds"
 }
 
+uses_the_given_profile() {
+  local profile="$bare/a saved.profdata"
+  ! package && [ ! -s "$bare/builds" ] && : > "$profile" && package && ! reports profile-guided &&
+    grep -q "^-Cprofile-use=$profile rustc " "$bare/builds"
+}
+
 fails_before_building() {
   rm "$bare/bin/tar" && ! package && grep -q 'install tar' "$bare/report" && [ ! -s "$bare/builds" ]
 }
@@ -79,5 +85,6 @@ else
   echo "skip $client: mount namespaces are not allowed here"
 fi
 check "without a static C library, the binary is linked dynamically" links_dynamically
+check "a saved profile guides the build, and a missing one is an error" uses_the_given_profile
 check "a missing required tool is reported before the first build" fails_before_building
 exit $((failed > 0))
