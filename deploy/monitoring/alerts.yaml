@@ -216,21 +216,23 @@ groups:
           summary: "{{ $labels.instance }}: {{ $labels.request }} requests keep failing with {{ $labels.error }}"
 
       # A lag without an age consists of transaction markers, which consumers never receive.
+      # The group alerts have no `instance`, because the partitions of a share group come from several brokers.
       - alert: MillstreamGroupStopped
         expr: |
-          sum by (instance, group, topic) (millstream_group_lag unless millstream_group_lag_seconds == 0) > 0
-            and sum by (instance, group, topic) (changes(millstream_group_committed_offset[15m])) == 0
+          sum by (group, topic) (millstream_group_lag unless millstream_group_lag_seconds == 0) > 0
+            and sum by (group, topic) (changes(millstream_group_committed_offset[15m])) == 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.group }} has a lag of {{ $value }} records on {{ $labels.topic }} and commits no offsets"
 
       # The lowest lag of the last half hour exceeds the highest lag of the same period an hour earlier.
+      # A partition counts once, even if its coordinator has moved.
       - alert: MillstreamGroupFallsBehind
         expr: |
-          sum by (instance, group, topic) (min_over_time(millstream_group_lag[30m]))
-            > sum by (instance, group, topic) (max_over_time(millstream_group_lag[30m] offset 1h))
-            and sum by (instance, group, topic) (changes(millstream_group_committed_offset[15m])) > 0
+          sum by (group, topic) (min by (group, topic, partition) (min_over_time(millstream_group_lag[30m])))
+            > sum by (group, topic) (max by (group, topic, partition) (max_over_time(millstream_group_lag[30m] offset 1h)))
+            and sum by (group, topic) (changes(millstream_group_committed_offset[15m])) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -249,6 +251,53 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: groups wait for {{ $value }} partitions of __consumer_offsets to load"
+
+      # A share group's counters can be above 0 at their first scrape, which increase() would miss. So the queue alerts fire
+      # if the broker started within half an hour, or if the counter is new or has changed since a scrape of its core back then.
+      - alert: MillstreamQueueRecordsDeleted
+        expr: |
+          count by (group) (
+            millstream_share_group_deleted_records_total > 0 and on (instance) time() - process_start_time_seconds < 1800
+            or (millstream_share_group_deleted_records_total > 0
+              unless millstream_share_group_deleted_records_total == millstream_share_group_deleted_records_total offset 30m)
+              and on (instance, core) millstream_share_sessions offset 30m
+          )
+        labels: {severity: warning}
+        annotations:
+          summary: "Records were deleted before {{ $labels.group }} had settled them"
+
+      - alert: MillstreamDeadLettersFailing
+        expr: |
+          count by (group) (
+            millstream_share_group_dead_letter_failures_total > 0 and on (instance) time() - process_start_time_seconds < 1800
+            or (millstream_share_group_dead_letter_failures_total > 0
+              unless millstream_share_group_dead_letter_failures_total == millstream_share_group_dead_letter_failures_total offset 30m)
+              and on (instance, core) millstream_share_sessions offset 30m
+          )
+        labels: {severity: warning}
+        annotations:
+          summary: "Dead letters of {{ $labels.group }} could not be written"
+
+      # With a dead-letter queue, a dead letter or a failure follows within a minute, possibly on another broker.
+      - alert: MillstreamQueueRecordsDiscarded
+        expr: |
+          count by (group) (
+            millstream_share_group_discarded_records_total > 0 and on (instance) time() - process_start_time_seconds < 1800
+            or (millstream_share_group_discarded_records_total > 0
+              unless millstream_share_group_discarded_records_total == millstream_share_group_discarded_records_total offset 30m)
+              and on (instance, core) millstream_share_sessions offset 30m
+          ) unless on (group) (
+            millstream_share_group_dead_letters_total + millstream_share_group_dead_letter_failures_total > 0
+              and on (instance) time() - process_start_time_seconds < 1800
+            or (millstream_share_group_dead_letters_total > 0
+              unless millstream_share_group_dead_letters_total == millstream_share_group_dead_letters_total offset 30m)
+            or (millstream_share_group_dead_letter_failures_total > 0
+              unless millstream_share_group_dead_letter_failures_total == millstream_share_group_dead_letter_failures_total offset 30m)
+          )
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.group }} has discarded records, and has no dead-letter queue"
 
       # Five minutes more than the default of transaction.max.timeout.ms. Raise it if you raise that setting.
       - alert: MillstreamTransactionHanging
@@ -309,6 +358,34 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: the tiered storage operation {{ $labels.operation }} keeps failing"
+
+      - alert: MillstreamGatewayRefusing
+        expr: sum by (instance, gateway) (rate(millstream_gateway_refused_requests_total[5m])) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: the {{ $labels.gateway }} gateway keeps refusing requests"
+
+      - alert: MillstreamGatewayFailing
+        expr: sum by (instance, gateway) (rate(millstream_gateway_failed_requests_total[5m])) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: requests to the {{ $labels.gateway }} gateway keep failing"
+
+      - alert: MillstreamValidationUndecided
+        expr: sum by (instance) (rate(millstream_schema_undecided_batches_total[5m])) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: schema validation keeps making producers retry"
+
+      - alert: MillstreamRegistryTimeouts
+        expr: sum by (instance) (rate(millstream_schema_registry_timeouts_total[5m])) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: requests to the schema registry keep timing out"
 
       - alert: MillstreamConnectionsRefused
         expr: sum by (instance) (increase(millstream_connections_refused_total[5m])) > 0

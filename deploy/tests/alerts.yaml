@@ -141,6 +141,28 @@ tests:
       - {series: 'millstream_tier_errors_total{instance="a", core="0", operation="backup"}', values: 0x89 2x390}
       - {series: 'millstream_tier_errors_total{instance="b", core="0", operation="backup"}', values: 0x59 1+1x420}
       - {series: 'millstream_tier_errors_total{instance="b", core="0", operation="delete"}', values: 0x59 1+1x420}
+      - {series: 'millstream_share_sessions{instance="a", core="0"}', values: 1x480}
+      - {series: 'millstream_share_sessions{instance="b", core="0"}', values: 1x480}
+      - {series: 'millstream_share_group_deleted_records_total{instance="a", core="0", group="kept"}', values: 0x480}
+      - {series: 'millstream_share_group_deleted_records_total{instance="b", core="0", group="late"}', values: 0x59 4x420}
+      # Three queues discard records: with dead letters, with failing ones, and after losing their dead-letter queue.
+      - {series: 'millstream_share_group_discarded_records_total{instance="a", core="0", group="kept"}', values: 0x59 3+3x420}
+      - {series: 'millstream_share_group_dead_letters_total{instance="a", core="0", group="kept"}', values: 0x60 3+3x419}
+      - {series: 'millstream_share_group_dead_letter_failures_total{instance="a", core="0", group="kept"}', values: 0x480}
+      - {series: 'millstream_share_group_discarded_records_total{instance="b", core="0", group="failing"}', values: 0x59 2x420}
+      - {series: 'millstream_share_group_dead_letters_total{instance="b", core="0", group="failing"}', values: 0x480}
+      - {series: 'millstream_share_group_dead_letter_failures_total{instance="b", core="0", group="failing"}', values: 0x60 2x419}
+      - {series: 'millstream_share_group_discarded_records_total{instance="b", core="0", group="bare"}', values: 1x59 3x420}
+      - {series: 'millstream_share_group_dead_letters_total{instance="b", core="0", group="bare"}', values: 1x480}
+      - {series: 'millstream_share_group_dead_letter_failures_total{instance="b", core="0", group="bare"}', values: 0x480}
+      - {series: 'millstream_gateway_refused_requests_total{instance="a", gateway="rest"}', values: 0x59 30x420}
+      - {series: 'millstream_gateway_refused_requests_total{instance="b", gateway="rest"}', values: 0x59 1+5x420}
+      - {series: 'millstream_gateway_failed_requests_total{instance="a", gateway="rest"}', values: 0x59 30x420}
+      - {series: 'millstream_gateway_failed_requests_total{instance="b", gateway="registry"}', values: 0x59 1+5x420}
+      - {series: 'millstream_schema_undecided_batches_total{instance="a", core="0"}', values: 0x59 30x420}
+      - {series: 'millstream_schema_undecided_batches_total{instance="b", core="0"}', values: 0x59 1+5x420}
+      - {series: 'millstream_schema_registry_timeouts_total{instance="a", core="0"}', values: 0x59 30x420}
+      - {series: 'millstream_schema_registry_timeouts_total{instance="b", core="0"}', values: 0x59 1+5x420}
     alert_rule_test:
       - {alertname: MillstreamDown, eval_time: 60m, exp_alerts: []}
       - alertname: MillstreamDown
@@ -308,13 +330,13 @@ tests:
       - alertname: MillstreamGroupStopped
         eval_time: 7h
         exp_alerts:
-          - exp_labels: {instance: b, group: gone, topic: t, severity: warning}
+          - exp_labels: {group: gone, topic: t, severity: warning}
             exp_annotations: {summary: "gone has a lag of 10 records on t and commits no offsets"}
       - {alertname: MillstreamGroupFallsBehind, eval_time: 1h, exp_alerts: []}
       - alertname: MillstreamGroupFallsBehind
         eval_time: 7h
         exp_alerts:
-          - exp_labels: {instance: b, group: slow, topic: t, severity: warning}
+          - exp_labels: {group: slow, topic: t, severity: warning}
             exp_annotations: {summary: slow reads t more slowly than it is written}
       - {alertname: MillstreamGroupDelayed, eval_time: 45m, exp_alerts: []}
       - alertname: MillstreamGroupDelayed
@@ -328,6 +350,24 @@ tests:
         exp_alerts:
           - exp_labels: {instance: b, severity: critical}
             exp_annotations: {summary: "b: groups wait for 5 partitions of __consumer_offsets to load"}
+      - {alertname: MillstreamQueueRecordsDeleted, eval_time: 91m, exp_alerts: []}
+      - alertname: MillstreamQueueRecordsDeleted
+        eval_time: 61m
+        exp_alerts:
+          - exp_labels: {group: late, severity: warning}
+            exp_annotations: {summary: "Records were deleted before late had settled them"}
+      - {alertname: MillstreamDeadLettersFailing, eval_time: 92m, exp_alerts: []}
+      - alertname: MillstreamDeadLettersFailing
+        eval_time: 62m
+        exp_alerts:
+          - exp_labels: {group: failing, severity: warning}
+            exp_annotations: {summary: "Dead letters of failing could not be written"}
+      - {alertname: MillstreamQueueRecordsDiscarded, eval_time: 62m, exp_alerts: []}
+      - alertname: MillstreamQueueRecordsDiscarded
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {group: bare, severity: warning}
+            exp_annotations: {summary: "bare has discarded records, and has no dead-letter queue"}
       - {alertname: MillstreamTransactionHanging, eval_time: 20m, exp_alerts: []}
       - alertname: MillstreamTransactionHanging
         eval_time: 25m
@@ -378,6 +418,30 @@ tests:
             exp_annotations: {summary: "b: the tiered storage operation backup keeps failing"}
           - exp_labels: {instance: b, severity: warning, operation: delete}
             exp_annotations: {summary: "b: the tiered storage operation delete keeps failing"}
+      - {alertname: MillstreamGatewayRefusing, eval_time: 70m, exp_alerts: []}
+      - alertname: MillstreamGatewayRefusing
+        eval_time: 80m
+        exp_alerts:
+          - exp_labels: {instance: b, gateway: rest, severity: warning}
+            exp_annotations: {summary: "b: the rest gateway keeps refusing requests"}
+      - {alertname: MillstreamGatewayFailing, eval_time: 70m, exp_alerts: []}
+      - alertname: MillstreamGatewayFailing
+        eval_time: 80m
+        exp_alerts:
+          - exp_labels: {instance: b, gateway: registry, severity: warning}
+            exp_annotations: {summary: "b: requests to the registry gateway keep failing"}
+      - {alertname: MillstreamValidationUndecided, eval_time: 70m, exp_alerts: []}
+      - alertname: MillstreamValidationUndecided
+        eval_time: 80m
+        exp_alerts:
+          - exp_labels: {instance: b, severity: warning}
+            exp_annotations: {summary: "b: schema validation keeps making producers retry"}
+      - {alertname: MillstreamRegistryTimeouts, eval_time: 70m, exp_alerts: []}
+      - alertname: MillstreamRegistryTimeouts
+        eval_time: 80m
+        exp_alerts:
+          - exp_labels: {instance: b, severity: warning}
+            exp_annotations: {summary: "b: requests to the schema registry keep timing out"}
       - {alertname: MillstreamConnectionsRefused, eval_time: 61m, exp_alerts: []}
       - alertname: MillstreamConnectionsRefused
         eval_time: 70m
@@ -410,3 +474,81 @@ tests:
             exp_annotations: {summary: stopped does not respond}
           - exp_labels: {job: millstream, instance: never, severity: critical}
             exp_annotations: {summary: never does not respond}
+  # Share groups with partitions on two brokers. The coordinator of `moved` changes, and its lag stays the same.
+  - interval: 1m
+    input_series:
+      - {series: 'millstream_group_lag{instance="a", group="gone", topic="t", partition="0"}', values: 7x120}
+      - {series: 'millstream_group_committed_offset{instance="a", group="gone", topic="t", partition="0"}', values: 9x120}
+      - {series: 'millstream_group_lag{instance="b", group="gone", topic="t", partition="1"}', values: 3x120}
+      - {series: 'millstream_group_committed_offset{instance="b", group="gone", topic="t", partition="1"}', values: 9x120}
+      - {series: 'millstream_group_lag{instance="a", group="slow", topic="t", partition="0"}', values: 0+10x120}
+      - {series: 'millstream_group_committed_offset{instance="a", group="slow", topic="t", partition="0"}', values: 0+60x120}
+      - {series: 'millstream_group_lag{instance="b", group="slow", topic="t", partition="1"}', values: 5x120}
+      - {series: 'millstream_group_committed_offset{instance="b", group="slow", topic="t", partition="1"}', values: 9x120}
+      - {series: 'millstream_group_lag{instance="a", group="moved", topic="t", partition="0"}', values: 70x99 stale}
+      - {series: 'millstream_group_committed_offset{instance="a", group="moved", topic="t", partition="0"}', values: 0+60x99 stale}
+      - {series: 'millstream_group_lag{instance="b", group="moved", topic="t", partition="0"}', values: _x100 70x20}
+      - {series: 'millstream_group_committed_offset{instance="b", group="moved", topic="t", partition="0"}', values: _x100 6000+60x20}
+    alert_rule_test:
+      - eval_time: 2h
+        alertname: "MillstreamGroupStopped"
+        exp_alerts:
+          - exp_labels: {group: gone, topic: t, severity: warning}
+            exp_annotations: {summary: "gone has a lag of 10 records on t and commits no offsets"}
+      - eval_time: 2h
+        alertname: "MillstreamGroupFallsBehind"
+        exp_alerts:
+          - exp_labels: {group: slow, topic: t, severity: warning}
+            exp_annotations: {summary: "slow reads t more slowly than it is written"}
+  # Counters that are above 0 at their first scrape, at 2h. Each group is named after its broker: `running` was scraped all along,
+  # `restarted` counts as much as before its restart, and Prometheus has a gap for `gap` and no history for `unseen`.
+  - interval: 1m
+    input_series:
+      - {series: 'process_start_time_seconds{instance="running"}', values: 0x180}
+      - {series: 'millstream_share_sessions{instance="running", core="0"}', values: 1x180}
+      - {series: 'millstream_share_group_deleted_records_total{instance="running", core="0", group="running"}', values: _x120 5x60}
+      - {series: 'millstream_share_group_dead_letter_failures_total{instance="running", core="0", group="running"}', values: _x120 5x60}
+      - {series: 'millstream_share_group_discarded_records_total{instance="running", core="0", group="running-bare"}', values: _x120 5x60}
+      - {series: 'process_start_time_seconds{instance="restarted"}', values: 0x119 7170x60}
+      - {series: 'millstream_share_sessions{instance="restarted", core="0"}', values: 1x180}
+      - {series: 'millstream_share_group_deleted_records_total{instance="restarted", core="0", group="restarted"}', values: 5x180}
+      - {series: 'millstream_share_group_dead_letter_failures_total{instance="restarted", core="0", group="restarted"}', values: 5x180}
+      - {series: 'millstream_share_group_discarded_records_total{instance="restarted", core="0", group="restarted-bare"}', values: 5x180}
+      - {series: 'process_start_time_seconds{instance="gap"}', values: 0x59 _x60 0x60}
+      - {series: 'millstream_share_sessions{instance="gap", core="0"}', values: 1x59 _x60 1x60}
+      - {series: 'millstream_share_group_deleted_records_total{instance="gap", core="0", group="gap"}', values: 5x59 _x60 5x60}
+      - {series: 'millstream_share_group_dead_letter_failures_total{instance="gap", core="0", group="gap"}', values: 5x59 _x60 5x60}
+      - {series: 'millstream_share_group_discarded_records_total{instance="gap", core="0", group="gap-bare"}', values: 5x59 _x60 5x60}
+      - {series: 'process_start_time_seconds{instance="unseen"}', values: _x120 0x60}
+      - {series: 'millstream_share_sessions{instance="unseen", core="0"}', values: _x120 1x60}
+      - {series: 'millstream_share_group_deleted_records_total{instance="unseen", core="0", group="unseen"}', values: _x120 5x60}
+      - {series: 'millstream_share_group_dead_letter_failures_total{instance="unseen", core="0", group="unseen"}', values: _x120 5x60}
+      - {series: 'millstream_share_group_discarded_records_total{instance="unseen", core="0", group="unseen-bare"}', values: _x120 5x60}
+      - {series: 'millstream_share_group_discarded_records_total{instance="restarted", core="0", group="kept"}', values: 5x180}
+      - {series: 'millstream_share_group_dead_letters_total{instance="restarted", core="0", group="kept"}', values: 5x180}
+      - {series: 'millstream_share_group_dead_letter_failures_total{instance="restarted", core="0", group="kept"}', values: 0x180}
+    alert_rule_test:
+      - eval_time: 130m
+        alertname: "MillstreamQueueRecordsDeleted"
+        exp_alerts:
+          - exp_labels: {group: running, severity: warning}
+            exp_annotations: {summary: "Records were deleted before running had settled them"}
+          - exp_labels: {group: restarted, severity: warning}
+            exp_annotations: {summary: "Records were deleted before restarted had settled them"}
+      - eval_time: 130m
+        alertname: "MillstreamDeadLettersFailing"
+        exp_alerts:
+          - exp_labels: {group: running, severity: warning}
+            exp_annotations: {summary: "Dead letters of running could not be written"}
+          - exp_labels: {group: restarted, severity: warning}
+            exp_annotations: {summary: "Dead letters of restarted could not be written"}
+      - eval_time: 130m
+        alertname: "MillstreamQueueRecordsDiscarded"
+        exp_alerts:
+          - exp_labels: {group: running-bare, severity: warning}
+            exp_annotations: {summary: "running-bare has discarded records, and has no dead-letter queue"}
+          - exp_labels: {group: restarted-bare, severity: warning}
+            exp_annotations: {summary: "restarted-bare has discarded records, and has no dead-letter queue"}
+      - eval_time: 151m
+        alertname: "MillstreamQueueRecordsDeleted"
+        exp_alerts: []

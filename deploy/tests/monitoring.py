@@ -3,6 +3,7 @@
 
   monitoring.py BIN    BIN is the directory with prometheus and promtool
 """
+import itertools
 import json
 import pathlib
 import re
@@ -14,7 +15,7 @@ import threading
 import time
 import urllib.parse
 
-from broker import Broker, free_port, get, until
+from broker import Broker, free_port, free_ports, get, until
 from checks import check
 
 MONITORING = pathlib.Path(__file__).parent.parent / "monitoring"
@@ -92,7 +93,7 @@ class Prometheus:
 
 
 def load(broker, done):
-    """Produces to a regular and a compacted topic, moves the offsets of two groups, and changes metadata."""
+    """Produces to a regular and a compacted topic, moves the offsets of two groups, works on a queue, and changes metadata."""
     number = 0
     while not done.is_set():
         lines = "".join(f"key-{n % 50}:{number}-{n}\n" for n in range(500))
@@ -101,6 +102,7 @@ def load(broker, done):
             broker.run("consume", topic, "-e", "-o", "-100")
         broker.run("group", "reset-offsets", "billing", "--topic", "orders", "--to", "-200", "--execute")
         broker.run("group", "reset-offsets", "search", "--topic", "users", "--to", "end", "--execute")
+        broker.run("consume", "orders", "--share", "workers", "-n", "100")
         broker.run("config", "set", "topic", "orders", f"retention.ms={86_400_000 + number}")
         number += 1
 
@@ -108,9 +110,13 @@ def load(broker, done):
 def queries_find_something():
     """Every query of dashboards and alerts finds series of a real broker, and no alert fires."""
     tiering = ["--set", "remote.log.storage.system.enable=true", "--set", "remote.log.manager.task.interval.ms=500"]
-    with Broker("--shards", "2", *tiering) as broker:
+    # The broker takes the first free port.
+    _, rest, registry = itertools.islice(free_ports(), 3)
+    gateways = ["--set", f"rest_listen=127.0.0.1:{rest}", "--set", f"schema_registry_listen=127.0.0.1:{registry}"]
+    with Broker("--shards", "2", *tiering, *gateways) as broker:
         broker.run("topic", "create", "orders", "--partitions", "4", "--config", "remote.storage.enable=true")
         broker.run("topic", "create", "users", "--partitions", "4", "--config", "cleanup.policy=compact")
+        broker.run("config", "set", "group", "workers", "share.auto.offset.reset=earliest")
         # The broker responds with TOPIC_ALREADY_EXISTS, so that there is an error to count.
         broker.run("topic", "create", "orders", "--if-not-exists")
         done = threading.Event()
