@@ -78,6 +78,12 @@ pub(crate) fn cpu_seconds(pid: u32) -> Option<f64> {
     Some((user + system) as f64 / rustix::param::clock_ticks_per_second() as f64)
 }
 
+/// Returns the bytes that these processes have read from disks, or `None` if any count is unavailable.
+pub(crate) fn disk_read_bytes(pids: &[u32]) -> Option<u64> {
+    let of = |pid| field(&fs::read_to_string(format!("/proc/{pid}/io")).ok()?, "read_bytes:");
+    pids.iter().map(of).sum::<Option<u64>>().filter(|_| !pids.is_empty())
+}
+
 /// The mean record size in the measurement window.
 fn record_bytes(accounts: &RecordCounts) -> f64 {
     match accounts.measured_acked {

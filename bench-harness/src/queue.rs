@@ -1,6 +1,8 @@
 //! The `queue` command: the workers of a share group settle a topic's records, on several targets in turn. It
 //! measures settled records per second and broker cost, and verifies that each record is settled once.
 
+mod cold;
+pub(crate) mod findings;
 mod group;
 mod ledger;
 mod load;
@@ -12,11 +14,11 @@ use std::fmt::Write as _;
 
 use serde::Serialize;
 
+use self::findings::{Findings, KIND, Measurement, QUANTITIES, Quantity, TargetRuns};
 use self::load::Load;
-use self::run::Measurement;
 use crate::clock;
 use crate::failure::Failure;
-use crate::figure::{self, Figure, Row};
+use crate::figure::{self, Row};
 use crate::heading::FileHeader;
 use crate::result::TargetFacts;
 use crate::session::{Session, SessionArgs};
@@ -29,6 +31,8 @@ use crate::target::{Limits, RunningBroker, Target, same_limits};
 Examples:
   millstream-bench queue --target kafka,fsync=os,run-in=90s --target millstream
   millstream-bench queue --target millstream --max-records 1 --record-limit --records 100000
+  millstream-bench queue --target millstream --cold --partitions 48 --workers 1 --records 48000 \\
+    --size 1000 --batch 10 --max-records 10
   millstream-bench queue --target external,bootstrap=HOST:9092,pid=4242 --live --releases 5")]
 pub(crate) struct Args {
     /// Target to measure; repeat it to compare several
@@ -48,16 +52,8 @@ pub(crate) struct Args {
 struct Document {
     #[serde(flatten)]
     heading: FileHeader,
-    load: Load,
-    targets: Vec<TargetRuns>,
-}
-
-#[derive(Serialize)]
-struct TargetRuns {
-    target: TargetFacts,
-    runs: Vec<Measurement>,
-    /// Why each of the other runs is not counted.
-    failures: Vec<String>,
+    #[serde(flatten)]
+    findings: Findings,
 }
 
 pub(crate) fn main(args: &Args) -> Result<(), Failure> {
@@ -67,21 +63,21 @@ pub(crate) fn main(args: &Args) -> Result<(), Failure> {
     let session = args.session.session("queue")?;
     let no_runs = |it: &Target| TargetRuns { target: it.facts(), runs: Vec::new(), failures: Vec::new() };
     let mut document = Document {
-        heading: FileHeader::of("queue", session.machine().clone()),
-        load: args.load.clone(),
-        targets: targets.iter().map(no_runs).collect(),
+        heading: FileHeader::of(KIND, session.machine().clone()),
+        findings: Findings { load: args.load.clone(), targets: targets.iter().map(no_runs).collect() },
     };
     for round in 1..=args.rounds {
         for (index, target) in targets.iter().enumerate().take_while(|_| !stop::is_requested()) {
             eprintln!("round {round} of {}: {}", args.rounds, target.label);
-            document.targets[index].add(round, run_on(&session, target, &limits, &args.load, round));
+            let outcome = run_on(&session, target, &limits, &args.load, round);
+            document.findings.targets[index].add(round, outcome);
             session.write("queue.json", &document)?;
         }
     }
-    println!("{}", document.markdown());
+    println!("{}", document.findings.markdown());
     eprintln!("results are in {}", session.output.display());
     session.close();
-    if document.targets.iter().any(|it| it.runs.len() < args.rounds as usize) {
+    if document.findings.targets.iter().any(|it| it.runs.len() < args.rounds as usize) {
         return Err(Failure::failed("queue: not all runs are counted"));
     }
     Ok(())
@@ -94,13 +90,13 @@ fn run_on(
     load: &Load,
     round: u32,
 ) -> Result<(TargetFacts, Measurement), Failure> {
-    let measure = |broker: &RunningBroker| run::measure(load, broker, &target.topic_config);
+    let measure = |broker: &mut RunningBroker| run::measure(load, broker, target, limits);
     let mut broker = session.broker(target, limits, &format!("{round}-{}", target.label), |broker| {
         let started_ns = clock::now_ns();
         eprintln!("  warming up (run-in): {:.0} records/s", measure(broker)?.settled_per_s);
         Ok(clock::seconds(clock::now_ns() - started_ns))
     })?;
-    let measured = measure(&broker).map(|measurement| (broker.facts().clone(), measurement));
+    let measured = measure(&mut broker).map(|measurement| (broker.facts().clone(), measurement));
     if let Some(why) = broker.exit_reason() {
         return Err(Failure::failed(format!("{why}{}", broker.log_tail())));
     }
@@ -124,7 +120,7 @@ impl TargetRuns {
     }
 }
 
-impl Document {
+impl Findings {
     fn markdown(&self) -> String {
         let mut text = format!("## queue: {}\n\n", self.load);
         for runs in &self.targets {
@@ -133,28 +129,14 @@ impl Document {
         let labels: Vec<String> = self.targets.iter().map(|it| it.target.name.clone()).collect();
         let _ = writeln!(text, "\n{}\n\n{}", figure::markdown(&labels, &self.rows()), figure::legend());
         text += "In each counted run, every record arrived intact and was accepted exactly once.\n";
-        for failure in self.targets.iter().flat_map(|it| &it.failures) {
-            let _ = writeln!(text, "\nNot counted: {failure}");
+        for warning in self.warnings() {
+            let _ = writeln!(text, "\n{warning}");
         }
         text
     }
 
     fn rows(&self) -> Vec<Row> {
-        let row = |name, unit, of: fn(&Measurement) -> Option<f64>| {
-            let figures = self.targets.iter().map(|it| Figure::of(it.runs.iter().filter_map(of)));
-            Row::new(name, unit, None, figures.collect())
-        };
-        let rows = [
-            row("settled", "records/s", |it| Some(it.settled_per_s)),
-            row("broker CPU", "µs/record", |it| Some(it.broker.as_ref()?.cpu_us_per_record)),
-            row("memory", "MiB", |it| Some(it.broker.as_ref()?.resident_bytes as f64 / 1_048_576.0)),
-            row("acknowledge and fetch p50", "µs", |it| Some(it.acknowledge.p50_us)),
-            row("acknowledge and fetch p99", "µs", |it| Some(it.acknowledge.p99_us)),
-            row("delivered", "records/fetch", |it| Some(it.delivered as f64 / it.acknowledge.count as f64)),
-            row("redelivered", "records", |it| Some(it.redelivered as f64)),
-            row("all CPUs busy", "%", |it| Some(it.all_cpus?.busy * 100.0)),
-            row("CPU time stolen", "%", |it| Some(it.all_cpus?.steal * 100.0)),
-        ];
-        rows.into_iter().filter(Row::has_figures).collect()
+        let row = |it: &Quantity| Row::new(it.name, it.unit, None, self.figures(it));
+        QUANTITIES.iter().map(row).filter(Row::has_figures).collect()
     }
 }

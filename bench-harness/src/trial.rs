@@ -114,7 +114,7 @@ impl Session {
     ) -> Trial {
         let mut configured = workload.clone();
         configured.topics.config.extend(target.topic_config.clone());
-        let warm_up = |running: &RunningBroker| {
+        let warm_up = |running: &mut RunningBroker| {
             let mut progress = Progress::new(workload, &format!("{}, warming up (run-in)", target.label));
             load(&configured, running, &Stop::default(), &mut progress).map_err(Failure::failed)?;
             Ok(workload.warm_up_s + workload.duration_s)
@@ -175,18 +175,18 @@ impl Session {
         target: &Target,
         limits: &Limits,
         name: &str,
-        mut warm_up: impl FnMut(&RunningBroker) -> Result<f64, Failure>,
+        mut warm_up: impl FnMut(&mut RunningBroker) -> Result<f64, Failure>,
     ) -> Result<RunningBroker, Failure> {
         let Some(mut left_s) = target.run_in_s else { return self.start(target, limits, name) };
         if let Some(running) = self.take_kept(target) {
             self.settle();
             return Ok(running);
         }
-        let running = self.start(target, limits, name)?;
+        let mut running = self.start(target, limits, name)?;
         // Warm up with complete runs, so that the disk holds at most one run's data and a JVM has also
         // compiled topic and client churn.
         while left_s > 0.0 && !stop::is_requested() {
-            left_s -= warm_up(&running)?.max(1.0);
+            left_s -= warm_up(&mut running)?.max(1.0);
         }
         self.settle();
         Ok(running)

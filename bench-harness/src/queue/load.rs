@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use clap::value_parser;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::number;
 use crate::payload::HEAD_BYTES;
@@ -13,8 +13,8 @@ use crate::payload::HEAD_BYTES;
 pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) const NEWEST: i16 = i16::MAX;
 
-#[derive(Clone, Debug, clap::Args, Serialize)]
-pub(super) struct Load {
+#[derive(Clone, Debug, clap::Args, Serialize, Deserialize)]
+pub(crate) struct Load {
     /// Members of the share group, each with its own thread and connection
     #[arg(long, default_value_t = 32, value_name = "N", value_parser = value_parser!(u32).range(1..=1000))]
     pub(super) workers: u32,
@@ -45,6 +45,10 @@ pub(super) struct Load {
     /// Produce the records while the workers run, instead of beforehand; the figures then include that work
     #[arg(long)]
     pub(super) live: bool,
+    /// Restart the broker and drop its files from the page cache before the workers start
+    #[arg(long, conflicts_with = "live")]
+    #[serde(default)]
+    pub(super) cold: bool,
 }
 
 impl Load {
@@ -63,7 +67,7 @@ impl fmt::Display for Load {
         write!(
             f,
             "{}, {}, {} records of {} bytes produced {} in batches of {}, {} {} per fetch of up to {} bytes, \
-             {}% released",
+             {}% released{}",
             number::with_noun(self.workers, "worker"),
             number::with_noun(self.partitions, "partition"),
             number::integer(self.records.into()),
@@ -73,7 +77,8 @@ impl fmt::Display for Load {
             if self.record_limit { "at most" } else { "about" },
             self.max_records,
             number::integer(self.max_bytes.unsigned_abs().into()),
-            self.releases
+            self.releases,
+            if self.cold { ", from a cold backlog" } else { "" }
         )
     }
 }

@@ -5,37 +5,25 @@ use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
 use protocol::ids::Uuid;
-use serde::Serialize;
 
+use super::findings::Measurement;
 use super::group::Group;
 use super::ledger::Ledger;
 use super::load::{Load, TIMEOUT};
-use super::producer;
 use super::worker::Worker;
+use super::{cold, producer};
 use crate::client::admin::{Admin, Bound, TopicSet};
 use crate::client::error::ClientError;
 use crate::client::security::Security;
-use crate::cost::ProcessMonitor;
+use crate::cost::{ProcessMonitor, disk_read_bytes};
 use crate::failure::Failure;
-use crate::machine::{CpuTimes, CpuUtilization, Root};
-use crate::result::{BrokerCost, Percentiles, RecordCounts};
+use crate::machine::{CpuTimes, Root};
+use crate::result::RecordCounts;
 use crate::stop::Stop;
-use crate::target::RunningBroker;
+use crate::target::{Limits, RunningBroker, Target};
 use crate::{clock, latency};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-
-/// The rate and the costs leave out the first tenth of the records, when sessions open, and the last tenth,
-/// when partitions run empty. The other fields cover the whole run.
-#[derive(Default, Serialize)]
-pub(super) struct Measurement {
-    pub(super) settled_per_s: f64,
-    pub(super) broker: Option<BrokerCost>,
-    pub(super) all_cpus: Option<CpuUtilization>,
-    pub(super) delivered: u64,
-    pub(super) redelivered: u64,
-    pub(super) acknowledge: Percentiles,
-}
 
 struct Run<'a> {
     load: &'a Load,
@@ -51,16 +39,35 @@ struct Run<'a> {
 
 pub(super) fn measure(
     load: &Load,
-    broker: &RunningBroker,
-    topic_config: &BTreeMap<String, String>,
+    broker: &mut RunningBroker,
+    target: &Target,
+    limits: &Limits,
 ) -> Result<Measurement, Failure> {
-    let mut admin = Admin::new(&broker.facts().bootstrap, broker.security(), TIMEOUT);
+    let connect = |it: &RunningBroker| Admin::new(&it.facts().bootstrap, it.security(), TIMEOUT);
+    let mut admin = connect(broker);
     let topics = TopicSet { names: vec![format!("queue-{}", clock::wall_ms())], partitions: load.partitions };
     let warn = |error: ClientError| eprintln!("warning: {error}");
-    admin.retry(TIMEOUT, |admin| admin.create(&topics, 1, topic_config))?;
+    admin.retry(TIMEOUT, |admin| admin.create(&topics, 1, &target.topic_config))?;
     let measured = Run::new(&mut admin, &topics, load).and_then(|run| {
+        if !load.live {
+            run.produce()?;
+        }
+        let why_not_restarted = cold::why_not_restarted(target);
+        if load.cold && why_not_restarted.is_none() {
+            broker.shut_down()?;
+            broker.restart(limits)?;
+            admin = connect(broker);
+            admin.retry(TIMEOUT, |admin| admin.offsets(&topics, Bound::Latest))?;
+        }
         let mut group = admin.retry(TIMEOUT, |admin| Group::create(admin, run.name, load.partitions))?;
-        let measured = run.execute(&mut group, &broker.pids());
+        if !load.live {
+            // Otherwise writeback would be measured, and dirty pages could not be dropped.
+            rustix::fs::sync();
+        }
+        let measured = match load.cold {
+            true => run.execute_cold(&mut group, broker, why_not_restarted),
+            false => run.execute(&mut group, &broker.pids()),
+        };
         group.delete().unwrap_or_else(warn);
         measured
     });
@@ -84,12 +91,23 @@ impl<'a> Run<'a> {
         })
     }
 
+    fn execute_cold(
+        &self,
+        group: &mut Group,
+        broker: &RunningBroker,
+        why_not_restarted: Option<String>,
+    ) -> Result<Measurement, Failure> {
+        let why_not_evicted = cold::evict(broker.directory()).err();
+        let measured = self.execute(group, &broker.pids())?;
+        let backlog_bytes = self.ledger.total() * self.load.size as u64;
+        let why_unconfirmed = cold::why_unconfirmed(measured.disk_read_bytes, backlog_bytes);
+        let remarks = [why_not_restarted, why_not_evicted, why_unconfirmed].into_iter().flatten().collect();
+        Ok(Measurement { remarks, ..measured })
+    }
+
     fn execute(&self, group: &mut Group, pids: &[u32]) -> Result<Measurement, Failure> {
-        if !self.load.live {
-            self.produce()?;
-            // Otherwise a broker that does not fsync would be measured during its writeback.
-            rustix::fs::sync();
-        }
+        // Reads are counted over the whole run, because read-ahead moves them out of any shorter window.
+        let read_before = disk_read_bytes(pids);
         group.join(self.load)?;
         let workers = self.connect_workers(group)?;
         let (stats, measured) = thread::scope(|scope| {
@@ -108,6 +126,7 @@ impl<'a> Run<'a> {
             delivered: stats.iter().map(|it| it.delivered).sum(),
             redelivered: stats.iter().map(|it| it.redelivered).sum(),
             acknowledge: latency::percentiles(&acknowledge),
+            disk_read_bytes: disk_read_bytes(pids).zip(read_before).and_then(|(now, it)| now.checked_sub(it)),
             ..measured
         })
     }

@@ -193,13 +193,17 @@ impl RunningBroker {
         self.spawn(limits)
     }
 
-    /// Stops the broker with SIGTERM, kills it after the stop timeout, and deletes its directory.
-    pub(crate) fn stop(mut self) -> Result<(), Failure> {
-        let Some(mut process) = self.process.take() else { return Ok(()) };
+    /// Stops the broker with SIGTERM, and kills it after the stop timeout. Its directory is kept.
+    pub(crate) fn shut_down(&mut self) -> Result<(), Failure> {
+        let Some(process) = &mut self.process else { return Ok(()) };
         let timeout = Duration::from_secs_f64(self.target.file.stop.timeout_s);
-        let stopped =
-            process.stop(timeout).map_err(|why| Failure::failed(format!("{} {why}", self.facts.name)));
-        let wiped = process.directory.wipe();
+        process.stop(timeout).map_err(|why| Failure::failed(format!("{} {why}", self.facts.name)))
+    }
+
+    /// Shuts the broker down and deletes its directory.
+    pub(crate) fn stop(mut self) -> Result<(), Failure> {
+        let stopped = self.shut_down();
+        let wiped = self.process.take().map_or(Ok(()), |process| process.directory.wipe());
         stopped.and(wiped.map_err(|error| Failure::failed(format!("{}: {error}", self.facts.name))))
     }
 }

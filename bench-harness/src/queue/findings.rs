@@ -1,0 +1,100 @@
+//! The results in `queue.json`, and the metrics that the command and the report show.
+
+use serde::{Deserialize, Serialize};
+
+use super::load::Load;
+use crate::figure::Figure;
+use crate::machine::CpuUtilization;
+use crate::result::{BrokerCost, Percentiles, TargetFacts};
+
+pub(crate) const KIND: &str = "queue";
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Findings {
+    pub(crate) load: Load,
+    pub(crate) targets: Vec<TargetRuns>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct TargetRuns {
+    pub(crate) target: TargetFacts,
+    pub(crate) runs: Vec<Measurement>,
+    /// Why each of the other runs is not counted.
+    pub(crate) failures: Vec<String>,
+}
+
+/// The rate and the costs leave out the first tenth of the records, when sessions open, and the last tenth,
+/// when partitions run empty. The other fields cover the whole run.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Measurement {
+    pub(super) settled_per_s: f64,
+    pub(super) broker: Option<BrokerCost>,
+    pub(crate) all_cpus: Option<CpuUtilization>,
+    pub(super) delivered: u64,
+    pub(super) redelivered: u64,
+    pub(crate) acknowledge: Percentiles,
+    /// The `read_bytes` of the broker's process; `None` if it is unavailable.
+    pub(super) disk_read_bytes: Option<u64>,
+    /// Why a backlog that should be cold may not have been.
+    #[serde(default)]
+    pub(crate) remarks: Vec<String>,
+}
+
+/// One metric of a run.
+pub(crate) struct Quantity {
+    pub(crate) name: &'static str,
+    pub(crate) unit: &'static str,
+    /// The CSV column name, which includes the unit.
+    pub(crate) column: &'static str,
+    pub(crate) of: Extract,
+}
+
+type Extract = fn(&Measurement, &Load) -> Option<f64>;
+
+const fn quantity(name: &'static str, unit: &'static str, column: &'static str, of: Extract) -> Quantity {
+    Quantity { name, unit, column, of }
+}
+
+pub(crate) const QUANTITIES: &[Quantity] = &[
+    quantity("settled", "records/s", "settled_per_s", |it, _| Some(it.settled_per_s)),
+    quantity("disk reads", "bytes/delivered byte", "read_amplification", |it, load| {
+        Some(it.disk_read_bytes? as f64 / (it.delivered as f64 * load.size as f64))
+    }),
+    quantity("broker CPU", "µs/record", "cpu_us_per_record", |it, _| {
+        Some(it.broker.as_ref()?.cpu_us_per_record)
+    }),
+    quantity("memory", "MiB", "resident_mib", |it, _| {
+        Some(it.broker.as_ref()?.resident_bytes as f64 / 1_048_576.0)
+    }),
+    quantity("acknowledge and fetch p50", "µs", "fetch_p50_us", |it, _| Some(it.acknowledge.p50_us)),
+    quantity("acknowledge and fetch p99", "µs", "fetch_p99_us", |it, _| Some(it.acknowledge.p99_us)),
+    quantity("delivered", "records/fetch", "delivered_per_fetch", |it, _| {
+        Some(it.delivered as f64 / it.acknowledge.count as f64)
+    }),
+    quantity("redelivered", "records", "redelivered", |it, _| Some(it.redelivered as f64)),
+    quantity("all CPUs busy", "%", "all_cpus_busy_percent", |it, _| Some(it.all_cpus?.busy * 100.0)),
+    quantity("CPU time stolen", "%", "all_cpus_stolen_percent", |it, _| Some(it.all_cpus?.steal * 100.0)),
+];
+
+impl Findings {
+    /// One figure per target.
+    pub(crate) fn figures(&self, quantity: &Quantity) -> Vec<Option<Figure>> {
+        let of = |run| (quantity.of)(run, &self.load);
+        self.targets.iter().map(|it| Figure::of(it.runs.iter().filter_map(of))).collect()
+    }
+
+    /// The remarks of the counted runs, each only once, and the failures of the others.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for TargetRuns { target, runs, failures } in &self.targets {
+            for remark in runs.iter().flat_map(|run| &run.remarks) {
+                let warning = format!("{}: {remark}", target.name);
+                if !warnings.contains(&warning) {
+                    warnings.push(warning);
+                }
+            }
+            warnings.extend(failures.iter().map(|failure| format!("Not counted: {failure}")));
+        }
+        warnings
+    }
+}
