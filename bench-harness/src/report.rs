@@ -3,8 +3,8 @@
 //! Invalid runs are listed and marked, but excluded from medians and plots. Runs from different hosts or
 //! workloads never share a plot.
 
+mod chapter;
 mod cores;
-mod count_sweep;
 mod csv;
 mod description;
 mod groups;
@@ -18,6 +18,7 @@ mod partitions;
 mod plot;
 mod plots;
 mod probe;
+mod queue;
 mod recovery;
 mod run;
 mod section;
@@ -34,6 +35,7 @@ use groups::GroupsRun;
 use origins::Origins;
 use partitions::PartitionSweep;
 use probe::Probe;
+use queue::QueueComparison;
 use recovery::Recovery;
 use run::Run;
 use section::Machine;
@@ -41,8 +43,8 @@ use section::Machine;
 /// Render result files as HTML, Markdown, CSV or an SVG plot.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Result files of `run`, `compare`, `sweep`, `partitions`, `cores`, `recovery`, `groups` and `raw`; for
-    /// a directory, all .json files in it.
+    /// Result files of `run`, `compare`, `sweep`, `partitions`, `cores`, `recovery`, `groups`, `queue` and
+    /// `raw`; for a directory, all .json files in it.
     #[arg(required = true)]
     files: Vec<PathBuf>,
     /// Output file: .html, .md, .csv, or .svg for the first plot only.
@@ -68,6 +70,7 @@ enum Document {
     Groups(Box<GroupsRun>),
     Partitions(Box<PartitionSweep>),
     Cores(Box<CoreSweep>),
+    Queue(Box<QueueComparison>),
     /// A summary written by `compare` or `sweep`. It is ignored, because its runs have their own files.
     Summary,
 }
@@ -75,7 +78,8 @@ enum Document {
 const SUMMARIES: &[&str] = &["comparison", "sweep"];
 
 impl Document {
-    fn read(name: &str, text: &str) -> Result<Self, String> {
+    fn read(path: &str, text: &str) -> Result<Self, String> {
+        let name = path.rsplit('/').next().unwrap_or(path);
         let value: serde_json::Value =
             serde_json::from_str(text).map_err(|error| format!("not JSON: {error}"))?;
         if probe::is_probe(&value) {
@@ -89,6 +93,9 @@ impl Document {
             }
             Some(crate::cores::findings::KIND) => {
                 return CoreSweep::read(value).map(Box::new).map(Self::Cores);
+            }
+            Some(crate::queue::findings::KIND) => {
+                return QueueComparison::read(path, value).map(Box::new).map(Self::Queue);
             }
             Some(kind) if SUMMARIES.contains(&kind) => return Ok(Self::Summary),
             _ => {}
@@ -141,16 +148,16 @@ impl Report {
         let (mut runs, mut loads, mut probes, mut recoveries) =
             (Vec::new(), Vec::new(), Vec::new(), Vec::new());
         let (mut sweeps, mut core_sweeps, mut skipped) = (Vec::new(), Vec::new(), Vec::new());
-        let mut origins = Origins::default();
+        let (mut queues, mut origins) = (Vec::new(), Origins::default());
         for (path, text) in texts {
-            let name = path.rsplit('/').next().unwrap_or(path);
-            match Document::read(name, text) {
+            match Document::read(path, text) {
                 Ok(Document::Run(run)) => runs.push(origins.separate_run(path, *run)),
                 Ok(Document::Probe(probe)) => probes.push(*probe),
                 Ok(Document::Recovery(recovery)) => recoveries.push(*recovery),
                 Ok(Document::Groups(groups)) => loads.push(origins.separate_groups(path, *groups)),
                 Ok(Document::Partitions(sweep)) => sweeps.push(*sweep),
                 Ok(Document::Cores(sweep)) => core_sweeps.push(*sweep),
+                Ok(Document::Queue(queue)) => queues.push(*queue),
                 Ok(Document::Summary) => {}
                 Err(why) => skipped.push(format!("{path}: {why}")),
             }
@@ -161,6 +168,9 @@ impl Report {
         }
         for sweep in core_sweeps {
             section::host(&sweep.machine, &mut machines).core_sweeps.push(sweep);
+        }
+        for queue in queues {
+            section::host(&queue.machine, &mut machines).queues.push(queue);
         }
         section::place_groups(loads, &mut machines);
         for probe in probes {

@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-use super::count_sweep::{CountSweep, color_of};
+use super::chapter::{Chapter, color_of};
 use super::description::describe_workload;
 use super::plot::{Axis, Kind, Plot, Series};
 use super::table::{Column, Row, Table};
@@ -22,7 +22,7 @@ pub(super) struct CoreSweep {
     pub(super) findings: CoresResult,
 }
 
-impl CountSweep for CoreSweep {
+impl Chapter for CoreSweep {
     fn title(&self) -> &'static str {
         "By core count"
     }

@@ -5,6 +5,7 @@ use super::Report;
 use super::cores::CoreSweep;
 use super::groups::GroupsRun;
 use super::partitions::PartitionSweep;
+use super::queue::QueueComparison;
 use super::run::{Run, Validity};
 use crate::cores::findings::Sample as CoresSample;
 use crate::figure::Figure;
@@ -12,6 +13,7 @@ use crate::groups::findings;
 use crate::machine::HostFacts;
 use crate::partitions::findings::{Measurement, Pace, Sample};
 use crate::quantity::QUANTITIES;
+use crate::queue;
 use crate::result::TargetFacts;
 
 /// A column name and its formatted value.
@@ -43,6 +45,7 @@ pub(super) fn table(report: &Report) -> String {
     let mut lines: Vec<Vec<Cell>> = report.runs().map(of_run).chain(report.groups().map(of_groups)).collect();
     lines.extend(report.machines.iter().flat_map(|machine| &machine.partition_sweeps).flat_map(of_sweep));
     lines.extend(report.machines.iter().flat_map(|machine| &machine.core_sweeps).flat_map(of_core_sweep));
+    lines.extend(report.machines.iter().flat_map(|machine| &machine.queues).flat_map(of_queue));
     let mut names: Vec<&str> = Vec::new();
     for (name, _) in lines.iter().flatten() {
         if !names.contains(name) {
@@ -87,6 +90,32 @@ fn of_groups(groups: &GroupsRun) -> Vec<Cell> {
     let median = |of: fn(&findings::GroupsResult) -> Vec<f64>| Figure::of(of(found)).map(|it| it.median);
     cells.extend(findings::QUANTITIES.iter().map(|it| (it.column, figure(median(it.of)))));
     cells
+}
+
+fn of_queue(comparison: &QueueComparison) -> Vec<Vec<Cell>> {
+    let QueueComparison { path, began_ms, machine, findings, .. } = comparison;
+    let mut lines = Vec::new();
+    for it in &findings.targets {
+        let head = |validity: &Validity| {
+            let line = Line {
+                file: path,
+                began_ms: *began_ms,
+                machine: Some(machine),
+                target: &it.target,
+                validity,
+            };
+            line.head(format!("queue: {}", findings.load))
+        };
+        for run in &it.runs {
+            let mut cells = head(&Validity::Valid);
+            let quantities = queue::findings::QUANTITIES.iter();
+            cells.extend(quantities.map(|it| (it.column, figure((it.of)(run, &findings.load)))));
+            cells.push(("remarks", quoted(&run.remarks.join("; "))));
+            lines.push(cells);
+        }
+        lines.extend(it.failures.iter().map(|why| head(&Validity::Valid.invalidate("INVALID", why.clone()))));
+    }
+    lines
 }
 
 fn of_sweep(sweep: &PartitionSweep) -> Vec<Vec<Cell>> {

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use super::count_sweep::CountSweep;
+use super::chapter::Chapter;
 use super::description::describe_workload;
 use super::loads::{self, GroupsLoad};
 use super::run::Validity;
@@ -41,8 +41,9 @@ pub(super) fn page(report: &Report) -> String {
 pub(super) fn picture(report: &Report) -> Option<String> {
     let machines = report.machines.iter();
     let mut plots = machines.flat_map(|machine| {
-        let sweeps = machine.sweeps().flat_map(|sweep| sweep.plots(&machine.targets, "plot"));
-        sweeps.chain(machine.sections.iter().flat_map(|section| plots::of(section, &machine.targets, "plot")))
+        let chapters = machine.chapters().flat_map(|chapter| chapter.plots(&machine.targets, "plot"));
+        chapters
+            .chain(machine.sections.iter().flat_map(|section| plots::of(section, &machine.targets, "plot")))
     });
     plots.next().map(|plot| plot.file(STYLE))
 }
@@ -85,8 +86,8 @@ fn write_machine(machine: &Machine, at: usize, out: &mut String) {
             out.push_str("</ul>\n");
         }
     }
-    for (index, sweep) in machine.sweeps().enumerate() {
-        write_sweep(sweep, machine, &format!("m{at}p{index}"), out);
+    for (index, chapter) in machine.chapters().enumerate() {
+        write_chapter(chapter, machine, &format!("m{at}p{index}"), out);
     }
     for (index, section) in machine.sections.iter().enumerate() {
         write_section(section, machine, &format!("m{at}w{index}"), out);
@@ -120,20 +121,20 @@ fn warn(validity: &Validity, target: &str, file: &str, out: &mut String) {
     }
 }
 
-fn write_sweep(sweep: &dyn CountSweep, machine: &Machine, id: &str, out: &mut String) {
+fn write_chapter(chapter: &dyn Chapter, machine: &Machine, id: &str, out: &mut String) {
     let _ = writeln!(
         out,
         "<section class=\"workload\">\n<h3>{}</h3>\n<p class=\"description\">{}</p>",
-        sweep.title(),
-        escaped(&sweep.description())
+        chapter.title(),
+        escaped(&chapter.description())
     );
-    for warning in sweep.warnings() {
+    for warning in chapter.warnings() {
         let _ = writeln!(out, "<p class=\"warning\">{}</p>", escaped(&warning));
     }
-    for plot in sweep.plots(&machine.targets, id) {
+    for plot in chapter.plots(&machine.targets, id) {
         out.push_str(&plot.svg());
     }
-    for table in sweep.tables() {
+    for table in chapter.tables() {
         out.push_str(&table.html());
     }
     out.push_str("</section>\n");

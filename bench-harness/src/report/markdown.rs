@@ -32,12 +32,12 @@ pub(super) fn page(report: &Report) -> String {
             }
             out.push('\n');
         }
-        for sweep in machine.sweeps() {
-            let _ = writeln!(out, "### {}\n\n{}\n", sweep.title(), sweep.description());
-            for warning in sweep.warnings() {
+        for chapter in machine.chapters() {
+            let _ = writeln!(out, "### {}\n\n{}\n", chapter.title(), chapter.description());
+            for warning in chapter.warnings() {
                 let _ = writeln!(out, "> {warning}\n");
             }
-            out.extend(sweep.tables().iter().map(|table| table.markdown()));
+            out.extend(chapter.tables().iter().map(|table| table.markdown()));
         }
         for section in &machine.sections {
             out.push_str(&format_section(section, machine));

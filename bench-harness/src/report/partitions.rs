@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-use super::count_sweep::{CountSweep, color_of};
+use super::chapter::{Chapter, color_of};
 use super::description::describe_workload;
 use super::plot::{Axis, Kind, Plot, Series};
 use super::table::{Column, Row, Table};
@@ -35,7 +35,7 @@ const COLUMNS: &[(&str, &str, f64, FigureOf)] = &[
     ("memory", "MiB", 1.0, |point| point.resident_mib.as_ref()),
 ];
 
-impl CountSweep for PartitionSweep {
+impl Chapter for PartitionSweep {
     fn title(&self) -> &'static str {
         "By partition count"
     }

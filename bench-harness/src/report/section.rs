@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use super::chapter::Chapter;
 use super::cores::CoreSweep;
-use super::count_sweep::CountSweep;
 use super::groups::GroupsRun;
 use super::partitions::PartitionSweep;
 use super::probe::Probe;
+use super::queue::QueueComparison;
 use super::recovery::Recovery;
 use super::run::Run;
 use crate::machine::HostFacts;
@@ -24,6 +25,7 @@ pub(super) struct Machine {
     pub(super) groups: Vec<GroupsRun>,
     pub(super) partition_sweeps: Vec<PartitionSweep>,
     pub(super) core_sweeps: Vec<CoreSweep>,
+    pub(super) queues: Vec<QueueComparison>,
 }
 
 /// The runs of one workload.
@@ -91,9 +93,10 @@ pub(super) fn place_groups(mut loads: Vec<GroupsRun>, machines: &mut Vec<Machine
 }
 
 impl Machine {
-    pub(super) fn sweeps(&self) -> impl Iterator<Item = &dyn CountSweep> {
-        let partitions = self.partition_sweeps.iter().map(|sweep| sweep as &dyn CountSweep);
-        partitions.chain(self.core_sweeps.iter().map(|sweep| sweep as &dyn CountSweep))
+    pub(super) fn chapters(&self) -> impl Iterator<Item = &dyn Chapter> {
+        let partitions = self.partition_sweeps.iter().map(|sweep| sweep as &dyn Chapter);
+        let cores = self.core_sweeps.iter().map(|sweep| sweep as &dyn Chapter);
+        partitions.chain(cores).chain(self.queues.iter().map(|queue| queue as &dyn Chapter))
     }
 
     fn add(&mut self, run: Run) {

@@ -6,6 +6,7 @@ use hdrhistogram::serialization::{Serializer as _, V2DeflateSerializer};
 use super::*;
 
 mod loads;
+mod queue;
 
 use crate::machine::{Cpu, HostFacts};
 use crate::result::{

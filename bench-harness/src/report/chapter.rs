@@ -1,9 +1,10 @@
-//! What the report shows of a sweep over partition counts or core counts.
+//! What the report shows of a file that holds a whole comparison: a sweep over partition counts or core
+//! counts, or a queue load.
 
 use super::plot::Plot;
 use super::table::Table;
 
-pub(super) trait CountSweep {
+pub(super) trait Chapter {
     fn title(&self) -> &'static str;
     fn description(&self) -> String;
     fn warnings(&self) -> Vec<String>;
