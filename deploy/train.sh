@@ -58,7 +58,8 @@ for node in 0 1 2; do start $node "$id"; done
 nodes+=($!)
 deadline=$((SECONDS + 120))
 until "$millstream" topic create probe --replication-factor 3 --bootstrap "$plaintext" > "$data/load.log" 2>&1; do
-  [ $SECONDS -lt $deadline ] && kill -0 "${nodes[@]}" || fail "the cluster did not start"
+  [ $SECONDS -lt $deadline ] || fail "the cluster did not start"
+  for node in "${nodes[@]}"; do kill -0 "$node" || fail "a node has exited"; done
   sleep 0.5
 done
 

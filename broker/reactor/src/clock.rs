@@ -4,7 +4,8 @@ use std::cell::RefCell;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use rustix::rand::{GetRandomFlags, getrandom};
-use rustix::time::{ClockId, clock_gettime};
+
+use crate::sys::monotonic_ns;
 
 /// The monotonic clock. All cores of a runtime count from the same instant.
 #[derive(Clone, Copy, Debug)]
@@ -20,12 +21,6 @@ impl Clock {
     pub(crate) fn now_ns(&self) -> u64 {
         monotonic_ns() - self.start_ns
     }
-}
-
-/// A request reads the clock a dozen times, and the checked arithmetic of `Instant` would double the cost.
-fn monotonic_ns() -> u64 {
-    let time = clock_gettime(ClockId::Monotonic);
-    time.tv_sec as u64 * 1_000_000_000 + time.tv_nsec as u64
 }
 
 /// Milliseconds since the epoch; negative before 1970.

@@ -11,6 +11,15 @@ use std::thread::JoinHandle;
 use bytes::{BufMut, Bytes, BytesMut};
 use socket2::{Domain, SockRef, Socket, Type};
 
+/// A request reads the clock a dozen times. The checked arithmetic of `Instant` would double the cost, and in
+/// a static executable `rustix` does not find the vDSO, and makes a system call.
+pub(crate) fn monotonic_ns() -> u64 {
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: `time` is writable. The call cannot fail for this clock.
+    unsafe { libc::clock_gettime(libc::CLOCK_MONOTONIC, &raw mut time) };
+    time.tv_sec as u64 * 1_000_000_000 + time.tv_nsec as u64
+}
+
 pub(crate) fn cpu_set(cpus: &[usize]) -> libc::cpu_set_t {
     // SAFETY: the set is an array of integers, and is empty if they are zero.
     let mut set: libc::cpu_set_t = unsafe { std::mem::zeroed() };

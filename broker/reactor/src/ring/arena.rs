@@ -71,9 +71,9 @@ impl Arena {
         self.chunks_max
     }
 
-    /// Returns a buffer of at least `bytes`, from the heap if no resident chunk has room for it. `register` is
-    /// called once for each new chunk and returns whether the kernel accepted it. `spawn` runs a job on another
-    /// thread.
+    /// Returns a buffer of at least `bytes`, from the heap if no resident chunk has space for it. `register`
+    /// is called once for each new chunk and returns whether the kernel accepted it. `spawn` runs a job on
+    /// another thread.
     pub(super) fn buffer(
         &mut self,
         bytes: usize,
@@ -282,7 +282,7 @@ mod tests {
         assert_eq!((jobs.len(), arena.is_resident(1)), (1, false));
         thread::spawn(jobs.remove(0)).join().unwrap();
         assert!(arena.is_resident(1));
-        let mut buffer = arena.buffer(1, |_| true, |_| unreachable!("there is room"));
+        let mut buffer = arena.buffer(1, |_| true, |_| unreachable!("there is free space"));
         assert_eq!(arena.registered(buffer.as_mut_capacity()), Some(1));
     }
 

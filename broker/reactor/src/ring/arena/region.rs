@@ -117,8 +117,8 @@ fn prefer_node(chunk: NonNull<u8>, node: usize) {
     // The kernel ignores the last bit of the count.
     let bits = mask.len() * MASK_BITS + 1;
     let (mut policy, none): (libc::c_int, usize) = (0, 0);
-    // SAFETY: the kernel writes one integer and reads the mask, during the calls. A policy does not change the
-    // contents of memory.
+    // SAFETY: the kernel writes one integer and reads the mask, during the calls. A policy does not change
+    // the contents of memory.
     unsafe {
         let status = libc::syscall(libc::SYS_get_mempolicy, &raw mut policy, none, none, none, none);
         if status == 0 && policy == libc::MPOL_DEFAULT {
