@@ -41,7 +41,7 @@ const LAYERS: &[&[&str]] = &[
     &["partition"],
     &["context"],
     &["flight_recorder", "mailbox"],
-    &["loggers", "metrics", "pacer", "placement", "promise", "retries", "vec_pool", "workload"],
+    &["fair_work", "loggers", "metrics", "pacer", "placement", "promise", "retries", "vec_pool", "workload"],
 ];
 
 /// The workspace's crates: directory, package, and the workspace crates that it may depend on.
@@ -52,6 +52,7 @@ const CRATES: &[(&str, &str, &[&str])] = &[
     ("broker/cluster", "cluster", &["protocol"]),
     ("broker/reactor", "reactor", &["storage"]),
     ("broker/json", "json", &[]),
+    ("broker/fairness", "fairness", &[]),
     ("broker/security", "security", &["protocol", "storage", "cluster", "reactor", "json"]),
     ("broker/schema", "schema", &["json"]),
     ("broker/registry", "registry", &["json", "schema"]),
@@ -64,7 +65,11 @@ const CRATES: &[(&str, &str, &[&str])] = &[
         "cli",
         &["protocol", "cluster", "json", "security", "schema", "client", "records", "tuning"],
     ),
-    ("broker/gateway", "gateway", &["protocol", "cluster", "json", "security", "schema", "client"]),
+    (
+        "broker/gateway",
+        "gateway",
+        &["protocol", "cluster", "json", "security", "schema", "client", "fairness"],
+    ),
     ("broker/http", "http-api", &["protocol", "cluster", "json", "security", "schema", "client", "gateway"]),
     (
         "broker/config",
@@ -76,7 +81,7 @@ const CRATES: &[(&str, &str, &[&str])] = &[
         "server",
         &[
             "protocol", "storage", "cluster", "reactor", "security", "schema", "registry", "client", "json",
-            "tiering", "config", "features",
+            "tiering", "config", "fairness", "features",
         ],
     ),
     (
