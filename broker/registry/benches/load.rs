@@ -30,7 +30,9 @@ fn main() {
         }
         println!("loading {SCHEMAS} schemas in {subjects} subjects: {:.2?}", start.elapsed());
 
-        let (environment, start) = (Environment { cluster_id: "", permits: &|_, _| true }, Instant::now());
+        let cancellation = &schema::Cancellation::never();
+        let (environment, start) =
+            (Environment { cluster_id: "", permits: &|_, _| true, cancellation }, Instant::now());
         for n in 0..REGISTRATIONS {
             let request = Request::parse("POST", &format!("/subjects/topic{n}-value/versions"));
             let body = json!({"schema": schema(SCHEMAS + n)}).to_string();

@@ -36,7 +36,10 @@ impl Registry {
     pub fn decide(&self, request: &Request, body: &[u8], environment: &Environment<'_>) -> Decision {
         let call = Call { registry: self, request, body, environment };
         let mut transaction = Transaction::new(self.clone());
-        dispatch(&call, &mut transaction)
+        let outcome = dispatch(&call, &mut transaction);
+        // What a cancelled step has returned may have been taken for a result.
+        let is_cancelled = environment.cancellation.is_cancelled();
+        (if is_cancelled { Err(schema::Cancelled.into()) } else { outcome })
             .and_then(|response| Ok(Decision { records: transaction.finish()?, response }))
             .unwrap_or_else(|response| Decision { records: Vec::new(), response })
     }

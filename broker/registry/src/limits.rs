@@ -11,5 +11,5 @@ pub(crate) const SUBJECT_BYTES_MAX: usize = 1024;
 pub(crate) const PAGE_BYTES_MAX: usize = 32 << 20;
 pub(crate) const PAGE_SCHEMAS_MAX: usize = 1000;
 pub(crate) const INCOMPATIBILITIES_MAX: usize = 100;
-/// The total source text of the parsed schemas that are kept for compatibility checks.
-pub(crate) const CACHE_BYTES_MAX: usize = 16 << 20;
+/// The memory of the parsed schemas that are kept for compatibility checks and for the parameter `format`.
+pub const CACHE_BYTES_MAX: usize = 128 << 20;

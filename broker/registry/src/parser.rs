@@ -1,12 +1,14 @@
 //! Parses schemas with their references. This happens on demand: after compaction, a referrer's record can
 //! precede that of its reference.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use md5::{Digest, Md5};
+use schema::framing::Guid;
 use schema::limits::{DEPENDENCIES_MAX, DEPENDENCY_BYTES_MAX, REFERENCE_DEPTH_MAX};
-use schema::{Dependency, Origin, Schema, SchemaError, Source};
+use schema::{Cancellation, Dependency, Format, Origin, Schema, SchemaError, Source};
 
 use crate::content::Content;
 use crate::limits::CACHE_BYTES_MAX;
@@ -18,8 +20,13 @@ use crate::versions::{Fingerprints, Version, VersionKey, Versions};
 pub(crate) struct Dependencies<'a> {
     /// Each follows those that it refers to.
     ordered: Vec<(&'a str, &'a Version)>,
-    names: BTreeSet<&'a str>,
-    pub(crate) bytes: usize,
+    /// The first reference with a name defines it.
+    names: BTreeMap<&'a str, &'a Version>,
+    bytes: usize,
+    /// How many more references may be followed, if that is limited.
+    references_left: Option<usize>,
+    /// A name that a later reference gives to another schema.
+    conflict: Option<&'a str>,
 }
 
 impl<'a> Dependencies<'a> {
@@ -38,14 +45,51 @@ impl<'a> Dependencies<'a> {
         Self::resolve(versions, &version.key.subject, &version.content)
     }
 
+    pub(crate) fn count_references(
+        versions: &'a Versions,
+        version: &'a Version,
+        limit: usize,
+    ) -> Option<usize> {
+        let mut dependencies = Self { references_left: Some(limit), ..Self::default() };
+        dependencies.visit(versions, &version.key.subject, &version.content, 0).ok()?;
+        Some(limit - dependencies.references_left?)
+    }
+
     pub(crate) fn subjects(&self) -> impl Iterator<Item = &Subject> {
         self.ordered.iter().map(|(_, version)| &version.key.subject)
     }
 
-    pub(crate) fn parse(&self, content: &Content, origin: Origin) -> Result<Schema, SchemaError> {
+    /// Fails if a reference would be replaced by another with the same name.
+    pub(crate) fn check_consistent(&self) -> Result<(), SchemaError> {
+        self.conflict.map_or(Ok(()), |name| {
+            Err(SchemaError(format!(
+                "the reference {name:.200} names different schemas, directly or through other references; \
+                 use one version throughout"
+            )))
+        })
+    }
+
+    pub(crate) fn guids(&self) -> Vec<Guid> {
+        self.ordered.iter().map(|(_, version)| version.guid).collect()
+    }
+
+    pub(crate) fn identity(&self, version: &Version) -> Identity {
+        let versions = self.ordered.iter().map(|(_, it)| *it).chain([version]);
+        Identity(versions.map(|it| Arc::downgrade(&it.content)).collect())
+    }
+
+    pub(crate) fn parse(
+        &self,
+        content: &Content,
+        origin: Origin,
+        cancellation: &Cancellation<'_>,
+    ) -> Result<Schema, SchemaError> {
         let texts = self.ordered.iter().map(|(name, it)| Dependency { name, text: &it.content.text });
         let dependencies = &texts.collect::<Vec<_>>();
-        Schema::parse(&Source { format: content.format, text: &content.text, dependencies, origin })
+        Schema::parse_until(
+            &Source { format: content.format, text: &content.text, dependencies, origin },
+            cancellation,
+        )
     }
 
     fn visit(
@@ -56,14 +100,21 @@ impl<'a> Dependencies<'a> {
         depth: usize,
     ) -> Result<(), String> {
         for reference in &content.references {
-            if !self.names.insert(&reference.name) {
+            if let Some(left) = &mut self.references_left {
+                *left = left.checked_sub(1).ok_or("there are too many references")?;
+            }
+            let key = VersionKey::of_reference(subject, reference);
+            if let Some(first) = self.names.get(&*reference.name) {
+                let differs =
+                    first.key != key && !versions.get(&key).is_some_and(|it| is_same_schema(first, it));
+                self.conflict = self.conflict.or(differs.then_some(&reference.name));
                 continue;
             }
             if depth == REFERENCE_DEPTH_MAX {
                 return Err(format!("references are nested more than {REFERENCE_DEPTH_MAX} deep"));
             }
-            let key = VersionKey::of_reference(subject, reference);
             let version = versions.get(&key).ok_or("a referenced schema does not exist")?;
+            self.names.insert(&reference.name, version);
             self.bytes += version.content.text.len();
             if self.names.len() > DEPENDENCIES_MAX || self.bytes > DEPENDENCY_BYTES_MAX {
                 return Err(format!(
@@ -77,6 +128,46 @@ impl<'a> Dependencies<'a> {
     }
 }
 
+/// Metadata and rules may differ.
+fn is_same_schema(first: &Version, second: &Version) -> bool {
+    let [a, b] = [first, second].map(|it| &it.content);
+    let has_same_referents =
+        a.references.is_empty() || first.key.subject.context() == second.key.subject.context();
+    has_same_referents && a.references == b.references && (first.guid == second.guid || a.text == b.text)
+}
+
+/// What a parsed schema depends on: the addresses of its content and of all that it refers to. An id or a
+/// GUID is not enough, because references resolve differently in each context. It is valid in all snapshots.
+#[derive(Clone, Debug)]
+pub struct Identity(Arc<[Weak<Content>]>);
+
+impl Identity {
+    /// A weak pointer keeps an address from being reused, but not the content's texts.
+    pub fn memory_bytes(&self) -> usize {
+        256 + self.0.len() * (32 + size_of::<Content>())
+    }
+}
+
+impl Ord for Identity {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.0.iter().map(Weak::as_ptr).cmp(other.0.iter().map(Weak::as_ptr))
+    }
+}
+
+impl PartialOrd for Identity {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for Identity {
+    fn eq(&self, other: &Self) -> bool {
+        self.cmp(other).is_eq()
+    }
+}
+
+impl Eq for Identity {}
+
 pub(crate) fn fingerprint(text: &str) -> [u8; 16] {
     Md5::digest(text).into()
 }
@@ -88,32 +179,32 @@ pub(crate) fn fingerprints(versions: &Versions, version: &Version) -> Option<Fin
     // A missing reference is not remembered, because a later record can supply it.
     let dependencies = Dependencies::of(versions, version).ok()?;
     *version.fingerprints.get_or_init(|| {
-        let schema = dependencies.parse(&version.content, Origin::Stored).ok()?;
+        let schema = dependencies.parse(&version.content, Origin::Stored, &Cancellation::never()).ok()?;
         let resolved = version.content.references.first().and_then(|_| schema.formatted_text("resolved"));
         Some(Fingerprints {
             canonical: fingerprint(&schema.canonical_text()),
             resolved: resolved.as_deref().map(fingerprint),
+            renormalized: renormalized(&version.content, &schema).as_deref().map(fingerprint),
         })
     })
 }
 
-/// Parsed versions, so that transitive checks do not parse a subject's history for every new version.
-///
-/// An entry's key is the addresses of the contents that it was parsed from, so all snapshots can share it.
+/// Earlier versions normalized a whole number in a Protobuf option to `1.0` instead of `1`.
+fn renormalized(content: &Content, schema: &Schema) -> Option<String> {
+    let text = (content.format == Format::Protobuf && content.text.contains(".0"))
+        .then(|| schema.normalized_text())?;
+    (text.replace(".0", "") == content.text.replace(".0", "")).then_some(text)
+}
+
+/// Parsed versions, so that neither a transitive check nor the parameter `format` parses them for each
+/// request. All snapshots share it.
 #[derive(Debug, Default)]
 pub(crate) struct Cache(Mutex<Entries>);
 
 #[derive(Debug, Default)]
 struct Entries {
-    by_addresses: BTreeMap<Vec<usize>, Entry>,
+    schemas: BTreeMap<Identity, Arc<Schema>>,
     bytes: usize,
-}
-
-#[derive(Debug)]
-struct Entry {
-    schema: Arc<Schema>,
-    /// Keeps the addresses from being reused.
-    _sources: Vec<Arc<Content>>,
 }
 
 impl Cache {
@@ -121,21 +212,22 @@ impl Cache {
         &self,
         version: &Version,
         dependencies: &Dependencies<'_>,
+        cancellation: &Cancellation<'_>,
     ) -> Result<Arc<Schema>, SchemaError> {
-        let referenced = dependencies.ordered.iter().map(|(_, it)| *it);
-        let sources: Vec<_> = referenced.chain([version]).map(|it| it.content.clone()).collect();
-        let key: Vec<usize> = sources.iter().map(|it| Arc::as_ptr(it).addr()).collect();
-        if let Some(entry) = self.entries().by_addresses.get(&key) {
-            return Ok(entry.schema.clone());
+        let key = dependencies.identity(version);
+        if let Some(schema) = self.entries().schemas.get(&key) {
+            return Ok(schema.clone());
         }
-        let schema = Arc::new(dependencies.parse(&version.content, Origin::Stored)?);
-        let bytes = ENTRY_OVERHEAD_BYTES + dependencies.bytes + version.content.text.len();
-        let mut entries = self.entries();
-        if entries.bytes + bytes > CACHE_BYTES_MAX {
-            *entries = Entries::default();
+        let schema = Arc::new(dependencies.parse(&version.content, Origin::Stored, cancellation)?);
+        let bytes = key.memory_bytes() + schema.memory_bytes();
+        if bytes <= CACHE_BYTES_MAX {
+            let mut entries = self.entries();
+            let evicted = (entries.bytes + bytes > CACHE_BYTES_MAX).then(|| std::mem::take(&mut *entries));
+            entries.bytes += bytes;
+            entries.schemas.insert(key, schema.clone());
+            // Order: freeing may take long, so not under the lock.
+            drop((entries, evicted));
         }
-        entries.bytes += bytes;
-        entries.by_addresses.insert(key, Entry { schema: schema.clone(), _sources: sources });
         Ok(schema)
     }
 
@@ -143,5 +235,3 @@ impl Cache {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
-
-const ENTRY_OVERHEAD_BYTES: usize = 2048;

@@ -1,5 +1,7 @@
 //! What a caller may do.
 
+use schema::Cancellation;
+
 use crate::response::{Code, Result};
 use crate::subject::Subject;
 
@@ -8,6 +10,8 @@ use crate::subject::Subject;
 pub struct Environment<'a> {
     pub cluster_id: &'a str,
     pub permits: &'a dyn Fn(Permission<'_>, Check) -> bool,
+    /// Once it is cancelled, the decision is an error without records.
+    pub cancellation: &'a Cancellation<'a>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

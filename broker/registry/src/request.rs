@@ -118,6 +118,11 @@ impl Request {
         matches!(self.route, Route::Id(_, IdRoute::Schema | IdRoute::Text)) && !self.query.flag("fetchMaxId")
     }
 
+    /// Whether it is an immutable read that parses no schema.
+    pub fn is_quick(&self) -> bool {
+        self.is_immutable_read() && self.query.get("format").is_none()
+    }
+
     /// A permission without which the request fails. The decision checks it, and possibly others.
     pub fn permission(&self) -> Option<Permission<'_>> {
         Some(match &self.route {

@@ -60,6 +60,7 @@ pub(crate) enum Code {
     InvalidRuleSet = 42210,
     ContextNotEmpty = 42211,
     InvalidAssociation = 42212,
+    TimedOut = 50002,
 }
 
 impl Code {
@@ -71,5 +72,11 @@ impl Code {
 impl From<schema::SchemaError> for Response {
     fn from(error: schema::SchemaError) -> Self {
         Code::InvalidSchema.with(format!("Invalid schema: {error}"))
+    }
+}
+
+impl From<schema::Cancelled> for Response {
+    fn from(_: schema::Cancelled) -> Self {
+        Code::TimedOut.with("The request took too long")
     }
 }

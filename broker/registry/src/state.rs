@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use rpds::{RedBlackTreeMapSync as Map, RedBlackTreeSetSync as Set};
 use schema::framing::{Guid, SchemaId};
-use schema::{Format, Origin, Schema, SchemaError};
+use schema::{Cancellation, Format, Origin, Schema, SchemaError};
 use serde::de::DeserializeOwned;
 
 use crate::association::{Association, AssociationKey};
 use crate::change::{Change, Value};
 use crate::config::{Config, Mode, ModeValue};
-use crate::parser::{Cache, Dependencies};
+use crate::parser::{Cache, Dependencies, Identity};
 use crate::record::{DeleteSubjectValue, IdValue, Key, Sequence};
 use crate::subject::Subject;
 use crate::versions::{Counts, Version, VersionKey, Versions};
@@ -58,6 +58,11 @@ impl Registered {
     pub fn format(&self) -> Format {
         self.0.content.format
     }
+
+    /// Whether its references would name the same versions in the other's context.
+    pub fn resolves_like(&self, other: &Self) -> bool {
+        self.0.content.references.is_empty() || self.0.key.subject.context() == other.0.key.subject.context()
+    }
 }
 
 impl Registry {
@@ -100,13 +105,29 @@ impl Registry {
     }
 
     /// Parses a schema with its references, which is too slow for a core.
-    pub fn parse(&self, schema: &Registered) -> Result<Arc<Schema>, SchemaError> {
-        Dependencies::of(&self.versions, &schema.0)?.parse(&schema.0.content, Origin::Stored).map(Arc::new)
+    pub fn parse(
+        &self,
+        schema: &Registered,
+        cancellation: &Cancellation<'_>,
+    ) -> Result<Arc<Schema>, SchemaError> {
+        let dependencies = Dependencies::of(&self.versions, &schema.0)?;
+        dependencies.parse(&schema.0.content, Origin::Stored, cancellation).map(Arc::new)
     }
 
-    /// The size of a schema's text and of all that it refers to.
-    pub fn source_bytes(&self, schema: &Registered) -> usize {
-        schema.0.content.text.len() + Dependencies::of(&self.versions, &schema.0).map_or(0, |it| it.bytes)
+    /// The references of a schema and of all that it refers to. `None` if one is missing, or beyond `limit`.
+    pub fn count_references(&self, schema: &Registered, limit: usize) -> Option<usize> {
+        Dependencies::count_references(&self.versions, &schema.0, limit)
+    }
+
+    /// `None` if a reference is missing.
+    pub fn identity(&self, schema: &Registered) -> Option<Identity> {
+        Some(Dependencies::of(&self.versions, &schema.0).ok()?.identity(&schema.0))
+    }
+
+    /// Whether both have the same text, and their references too.
+    pub fn is_same_schema(&self, first: &Registered, second: &Registered) -> bool {
+        let guids = |it: &Registered| Dependencies::of(&self.versions, &it.0).ok().map(|it| it.guids());
+        first.guid() == second.guid() && guids(first) == guids(second)
     }
 
     pub fn counts(&self) -> Counts {

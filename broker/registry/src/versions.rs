@@ -39,6 +39,8 @@ pub(crate) struct Fingerprints {
     pub canonical: [u8; 16],
     /// With the references written out.
     pub resolved: Option<[u8; 16]>,
+    /// If an earlier version normalized it differently.
+    pub renormalized: Option<[u8; 16]>,
 }
 
 impl Version {

@@ -6,6 +6,7 @@ mod decoder;
 mod defaults;
 mod encoder;
 mod graph;
+mod logical;
 mod name;
 mod numbers;
 mod parser;
@@ -15,10 +16,12 @@ mod validator;
 
 use self::graph::{Graph, Kind};
 use self::printer::Style;
+use self::validator::Checks;
+use crate::cancellation::Cancellation;
 use crate::compatibility::{Direction, Incompatibility};
 use crate::error::{PayloadError, SchemaError};
-use crate::json_text::Json;
-use crate::limits::SCHEMA_DEPTH_MAX;
+use crate::json_text::Document;
+use crate::limits::{SCHEMA_DEPTH_MAX, expansion_max};
 use crate::source::Source;
 
 #[derive(Debug)]
@@ -32,9 +35,13 @@ impl AvroSchema {
         let graph = parser::parse(source).map_err(SchemaError)?;
         // Printing moves a definition to its first use, which can be deeper than it was in the source.
         let canonical = printer::print(&graph, Style::Canonical)
-            .filter(|text| Json::parse(text, SCHEMA_DEPTH_MAX).is_ok())
+            .filter(|text| Document::parse(text, SCHEMA_DEPTH_MAX).is_ok())
             .ok_or_else(|| SchemaError(format!("nested more than {SCHEMA_DEPTH_MAX} levels deep")))?;
         Ok(Self { graph, canonical })
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.graph.memory_bytes + self.canonical.capacity()
     }
 
     pub(crate) fn canonical_text(&self) -> String {
@@ -63,20 +70,29 @@ impl AvroSchema {
         resolution::check(&self.graph, &writer.graph, direction)
     }
 
-    pub(crate) fn validate(&self, payload: &[u8]) -> Result<(), PayloadError> {
-        validator::validate(&self.graph, payload).map_err(|error| *error)
+    pub(crate) fn validate(
+        &self,
+        payload: &[u8],
+        cancellation: &Cancellation<'_>,
+    ) -> Result<(), PayloadError> {
+        validator::validate(&self.graph, payload, Checks::All, cancellation).map_err(|error| *error)
     }
 
-    pub(crate) fn encode(&self, json: &str, out: &mut Vec<u8>) -> Result<(), PayloadError> {
-        encoder::encode(&self.graph, json, expansion_max(json.len()), out)
+    pub(crate) fn encode(
+        &self,
+        json: &str,
+        out: &mut Vec<u8>,
+        cancellation: &Cancellation<'_>,
+    ) -> Result<(), PayloadError> {
+        encoder::encode(&self.graph, json, expansion_max(json.len()), out, cancellation)
     }
 
-    pub(crate) fn decode(&self, payload: &[u8]) -> Result<String, PayloadError> {
-        decoder::decode(&self.graph, payload, expansion_max(payload.len())).map_err(|error| *error)
+    pub(crate) fn decode(
+        &self,
+        payload: &[u8],
+        cancellation: &Cancellation<'_>,
+    ) -> Result<String, PayloadError> {
+        decoder::decode(&self.graph, payload, expansion_max(payload.len()), cancellation)
+            .map_err(|error| *error)
     }
-}
-
-/// Bounds the result of a conversion, in which a few bytes can stand for long names and large defaults.
-fn expansion_max(input_bytes: usize) -> usize {
-    ((1 << 20) + 1024 * input_bytes).min((64 << 20) + 8 * input_bytes)
 }

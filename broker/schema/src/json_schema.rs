@@ -4,37 +4,52 @@ mod assertions;
 mod budget;
 mod compatibility;
 mod graph;
+mod nesting;
 mod parser;
 mod patterns;
 mod resources;
+mod type_names;
 mod validation;
 mod values;
 
 use serde_json::Value;
 
 use self::graph::Graph;
+use crate::cancellation::Cancellation;
 use crate::compatibility::{Direction, Incompatibility, Policy};
 use crate::error::{PayloadError, SchemaError};
-use crate::json_text::Json;
-use crate::limits::{JSON_VALUES_MAX, PAYLOAD_DEPTH_MAX, SCHEMA_DEPTH_MAX};
-use crate::source::{Dependency, Source};
+use crate::json_text::{Document, Json};
+use crate::limits::{PAYLOAD_DEPTH_MAX, SCHEMA_DEPTH_MAX, check_parsed_bytes};
+use crate::source::{Dependency, Origin, Source};
 
 #[derive(Debug)]
 pub(crate) struct JsonSchema {
     text: Json,
     graph: Graph,
+    memory_bytes: usize,
 }
 
 impl JsonSchema {
-    pub(crate) fn parse(source: &Source<'_>) -> Result<Self, SchemaError> {
-        let mut text = Json::parse(source.text, SCHEMA_DEPTH_MAX).map_err(SchemaError)?;
+    pub(crate) fn parse(source: &Source<'_>, cancellation: &Cancellation<'_>) -> Result<Self, SchemaError> {
+        let mut document_bytes = 0;
+        let (mut text, text_bytes) = parse_document(source.text, source.origin, &mut document_bytes)?;
         if !matches!(text, Json::Object(_) | Json::Bool(_)) {
             return Err(SchemaError("a schema must be an object or a boolean".to_owned()));
         }
         text.map_numbers(|number| spell_like_java(number).unwrap_or_else(|| number.to_owned()));
-        let dependencies: Vec<_> =
-            source.dependencies.iter().map(parse_dependency).collect::<Result<_, _>>()?;
-        Ok(Self { graph: parser::parse(&to_value(&text), &dependencies, source.origin)?, text })
+        let mut dependencies = Vec::new();
+        for Dependency { name, text } in source.dependencies {
+            let parsed = parse_document(text, source.origin, &mut document_bytes);
+            let (json, _) = parsed.map_err(|error| SchemaError(format!("{name}: {error}")))?;
+            dependencies.push((*name, to_value(&json)));
+        }
+        let (graph, graph_bytes) =
+            parser::parse(&to_value(&text), &dependencies, source.origin, document_bytes, cancellation)?;
+        Ok(Self { text, graph, memory_bytes: text_bytes + graph_bytes })
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.memory_bytes
     }
 
     pub(crate) fn canonical_text(&self) -> String {
@@ -61,42 +76,48 @@ impl JsonSchema {
         writer: &Self,
         direction: Direction,
         policy: Policy,
+        cancellation: &Cancellation<'_>,
     ) -> Vec<Incompatibility> {
-        compatibility::check(&self.graph, &writer.graph, direction, policy)
+        compatibility::check(&self.graph, &writer.graph, direction, policy, cancellation)
     }
 
-    pub(crate) fn validate(&self, payload: &[u8]) -> Result<(), PayloadError> {
-        // `serde_json` does not limit the number of values, each of which takes at least two bytes.
-        if payload.len() > 2 * JSON_VALUES_MAX {
-            parse_payload(payload)?;
-        }
-        let value = json::value(payload.strip_prefix("\u{feff}".as_bytes()).unwrap_or(payload))
-            .map_err(|error| PayloadError::new(format!("invalid JSON: {error}")))?;
-        if values::depth(&value) > PAYLOAD_DEPTH_MAX {
-            return Err(PayloadError::new(format!("nested more than {PAYLOAD_DEPTH_MAX} levels deep")));
-        }
-        validation::validate(&self.graph, &value, payload.len())
+    pub(crate) fn validate(
+        &self,
+        payload: &[u8],
+        cancellation: &Cancellation<'_>,
+    ) -> Result<(), PayloadError> {
+        validation::validate(&self.graph, parse_payload(payload, cancellation)?.root(), cancellation)
     }
 
-    pub(crate) fn encode(&self, json: &str, out: &mut Vec<u8>) -> Result<(), PayloadError> {
-        let payload = parse_payload(json.as_bytes())?.to_string();
-        self.validate(payload.as_bytes())?;
+    pub(crate) fn encode(
+        &self,
+        json: &str,
+        out: &mut Vec<u8>,
+        cancellation: &Cancellation<'_>,
+    ) -> Result<(), PayloadError> {
+        let payload = self.decode(json.as_bytes(), cancellation)?;
+        self.validate(payload.as_bytes(), cancellation)?;
         out.extend_from_slice(payload.as_bytes());
         Ok(())
     }
 
     /// Does not validate, because serializers do not by default, and their records must stay readable.
-    pub(crate) fn decode(&self, payload: &[u8]) -> Result<String, PayloadError> {
-        Ok(parse_payload(payload)?.to_string())
+    pub(crate) fn decode(
+        &self,
+        payload: &[u8],
+        cancellation: &Cancellation<'_>,
+    ) -> Result<String, PayloadError> {
+        Ok(parse_payload(payload, cancellation)?.root().to_string())
     }
 }
 
-fn parse_dependency<'a>(
-    &Dependency { name, text }: &Dependency<'a>,
-) -> Result<(&'a str, Value), SchemaError> {
-    let json =
-        Json::parse(text, SCHEMA_DEPTH_MAX).map_err(|reason| SchemaError(format!("{name}: {reason}")))?;
-    Ok((name, to_value(&json)))
+/// Returns the tree and an upper bound on its memory. Adds to `total` what it takes as a `Value`.
+fn parse_document(text: &str, origin: Origin, total: &mut usize) -> Result<(Json, usize), SchemaError> {
+    let document = Document::parse(text, SCHEMA_DEPTH_MAX).map_err(SchemaError)?;
+    let tree_bytes = 64 * document.root().token_count() + 2 * text.len();
+    *total += 2 * tree_bytes + values::MAP_BYTES * document.object_count();
+    check_parsed_bytes(*total, origin)?;
+    Ok((Json::of(document.root()).map_err(SchemaError)?, tree_bytes))
 }
 
 fn to_value(json: &Json) -> Value {
@@ -113,9 +134,14 @@ fn to_value(json: &Json) -> Value {
     }
 }
 
-fn parse_payload(payload: &[u8]) -> Result<Json, PayloadError> {
-    let json = str::from_utf8(payload).map_err(|error| PayloadError::new(error.to_string()))?;
-    Json::parse(json, PAYLOAD_DEPTH_MAX).map_err(PayloadError::new)
+fn parse_payload<'a>(
+    payload: &'a [u8],
+    cancellation: &Cancellation<'_>,
+) -> Result<Document<'a>, PayloadError> {
+    cancellation.spend(payload.len() / 8)?;
+    let json =
+        str::from_utf8(payload).map_err(|error| PayloadError::new(format!("invalid JSON: {error}")))?;
+    Document::parse(json, PAYLOAD_DEPTH_MAX).map_err(PayloadError::new)
 }
 
 /// Java's `BigDecimal.toString`, on which a schema's GUID depends. `None` if the exponent is too large.

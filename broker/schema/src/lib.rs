@@ -2,9 +2,11 @@
 //! compatibility, and the validation and conversion of payloads.
 //!
 //! Nothing here does I/O, so a reference is resolved only among the given [`Dependency`] texts. All input is
-//! untrusted, and [`limits`] bounds the work and the recursion that it can cause.
+//! untrusted, so [`limits`] bounds the memory and the recursion that it can cause, and a [`Cancellation`] the
+//! time.
 
 mod avro;
+mod cancellation;
 mod compatibility;
 mod error;
 pub mod framing;
@@ -15,6 +17,7 @@ mod parsed;
 mod protobuf;
 mod source;
 
+pub use cancellation::{Cancellation, Cancelled};
 pub use compatibility::{Direction, Incompatibility, Policy};
 pub use error::{PayloadError, SchemaError};
 pub use parsed::Schema;

@@ -1,6 +1,7 @@
 //! A parsed schema of any format.
 
 use crate::avro::AvroSchema;
+use crate::cancellation::Cancellation;
 use crate::compatibility::{Direction, Incompatibility, Policy};
 use crate::error::{PayloadError, SchemaError};
 use crate::json_schema::JsonSchema;
@@ -10,6 +11,8 @@ use crate::source::{Format, Origin, Source};
 
 /// A schema with its references resolved. A parameter `message` holds the indexes that select a Protobuf
 /// message; empty means the first one. The other formats ignore it.
+///
+/// The result of a function whose name ends in `_until` means nothing if its work was cancelled.
 #[derive(Debug)]
 pub struct Schema(Kind);
 
@@ -22,13 +25,18 @@ enum Kind {
 
 impl Schema {
     pub fn parse(source: &Source<'_>) -> Result<Self, SchemaError> {
+        Self::parse_until(source, &Cancellation::never())
+    }
+
+    /// Only a JSON Schema is interrupted, whose patterns can take much longer than their size suggests.
+    pub fn parse_until(source: &Source<'_>, cancellation: &Cancellation<'_>) -> Result<Self, SchemaError> {
         if source.origin == Origin::New && source.text.len() > SCHEMA_BYTES_MAX {
             return Err(SchemaError(format!("the schema exceeds {SCHEMA_BYTES_MAX} bytes")));
         }
         Ok(Self(match source.format {
             Format::Avro => Kind::Avro(Box::new(AvroSchema::parse(source)?)),
             Format::Protobuf => Kind::Protobuf(Box::new(ProtobufSchema::parse(source)?)),
-            Format::Json => Kind::Json(Box::new(JsonSchema::parse(source)?)),
+            Format::Json => Kind::Json(Box::new(JsonSchema::parse(source, cancellation)?)),
         }))
     }
 
@@ -38,6 +46,16 @@ impl Schema {
             Kind::Protobuf(_) => Format::Protobuf,
             Kind::Json(_) => Format::Json,
         }
+    }
+
+    /// An upper bound on the memory that it holds, now or after any use.
+    pub fn memory_bytes(&self) -> usize {
+        let bytes = match &self.0 {
+            Kind::Avro(it) => it.memory_bytes(),
+            Kind::Protobuf(it) => it.memory_bytes(),
+            Kind::Json(it) => it.memory_bytes(),
+        };
+        1024 + bytes
     }
 
     /// The text that a registry stores.
@@ -68,10 +86,15 @@ impl Schema {
 
     /// The name that subject name strategies use: a full name, or a JSON Schema's title.
     pub fn record_name(&self, message: &[u32]) -> Option<String> {
+        self.record_names(message).into_iter().next()
+    }
+
+    /// Like [`Self::record_name`], but serializers count Protobuf's nested messages in two ways.
+    pub fn record_names(&self, message: &[u32]) -> Vec<String> {
         match &self.0 {
-            Kind::Avro(it) => it.record_name(),
-            Kind::Protobuf(it) => it.record_name(message),
-            Kind::Json(it) => it.record_name(),
+            Kind::Avro(it) => it.record_name().into_iter().collect(),
+            Kind::Protobuf(it) => it.record_names(message),
+            Kind::Json(it) => it.record_name().into_iter().collect(),
         }
     }
 
@@ -99,11 +122,23 @@ impl Schema {
         direction: Direction,
         policy: Policy,
     ) -> Vec<Incompatibility> {
+        self.incompatibilities_until(old, direction, policy, &Cancellation::never())
+    }
+
+    pub fn incompatibilities_until(
+        &self,
+        old: &Self,
+        direction: Direction,
+        policy: Policy,
+        cancellation: &Cancellation<'_>,
+    ) -> Vec<Incompatibility> {
         let (reader, writer) = if direction == Direction::Backward { (self, old) } else { (old, self) };
         match (&reader.0, &writer.0) {
             (Kind::Avro(reader), Kind::Avro(writer)) => reader.check_reads(writer, direction),
             (Kind::Protobuf(reader), Kind::Protobuf(writer)) => reader.check_reads(writer, direction),
-            (Kind::Json(reader), Kind::Json(writer)) => reader.check_reads(writer, direction, policy),
+            (Kind::Json(reader), Kind::Json(writer)) => {
+                reader.check_reads(writer, direction, policy, cancellation)
+            }
             _ => vec![Incompatibility {
                 kind: "SCHEMA_TYPE_CHANGED",
                 description: format!(
@@ -115,30 +150,58 @@ impl Schema {
         }
     }
 
-    /// Checks a payload without its framing. For Avro and Protobuf, the time is linear in its size.
+    /// Checks a payload without its framing.
     pub fn validate(&self, message: &[u32], payload: &[u8]) -> Result<(), PayloadError> {
+        self.validate_until(message, payload, &Cancellation::never())
+    }
+
+    pub fn validate_until(
+        &self,
+        message: &[u32],
+        payload: &[u8],
+        cancellation: &Cancellation<'_>,
+    ) -> Result<(), PayloadError> {
         match &self.0 {
-            Kind::Avro(it) => it.validate(payload),
-            Kind::Protobuf(it) => it.validate(message, payload),
-            Kind::Json(it) => it.validate(payload),
+            Kind::Avro(it) => it.validate(payload, cancellation),
+            Kind::Protobuf(it) => it.validate(message, payload, cancellation),
+            Kind::Json(it) => it.validate(payload, cancellation),
         }
     }
 
     /// Appends the payload for a value in the format's JSON encoding.
     pub fn encode(&self, message: &[u32], json: &str, out: &mut Vec<u8>) -> Result<(), PayloadError> {
+        self.encode_until(message, json, out, &Cancellation::never())
+    }
+
+    pub fn encode_until(
+        &self,
+        message: &[u32],
+        json: &str,
+        out: &mut Vec<u8>,
+        cancellation: &Cancellation<'_>,
+    ) -> Result<(), PayloadError> {
         match &self.0 {
-            Kind::Avro(it) => it.encode(json, out),
-            Kind::Protobuf(it) => it.encode(message, json, out),
-            Kind::Json(it) => it.encode(json, out),
+            Kind::Avro(it) => it.encode(json, out, cancellation),
+            Kind::Protobuf(it) => it.encode(message, json, out, cancellation),
+            Kind::Json(it) => it.encode(json, out, cancellation),
         }
     }
 
     /// Converts a payload to one line in the format's JSON encoding.
     pub fn decode(&self, message: &[u32], payload: &[u8]) -> Result<String, PayloadError> {
+        self.decode_until(message, payload, &Cancellation::never())
+    }
+
+    pub fn decode_until(
+        &self,
+        message: &[u32],
+        payload: &[u8],
+        cancellation: &Cancellation<'_>,
+    ) -> Result<String, PayloadError> {
         match &self.0 {
-            Kind::Avro(it) => it.decode(payload),
-            Kind::Protobuf(it) => it.decode(message, payload),
-            Kind::Json(it) => it.decode(payload),
+            Kind::Avro(it) => it.decode(payload, cancellation),
+            Kind::Protobuf(it) => it.decode(message, payload, cancellation),
+            Kind::Json(it) => it.decode(payload, cancellation),
         }
     }
 }

@@ -8,6 +8,7 @@ mod ast;
 mod builtin;
 mod checker;
 mod descriptor;
+mod footprint;
 mod json;
 mod lexer;
 mod loader;
@@ -30,6 +31,7 @@ use self::ast::File;
 use self::descriptor::{pool, reader, writer};
 use self::loader::Input;
 use self::model::{MessageType, Model};
+use crate::cancellation::Cancellation;
 use crate::compatibility::{Direction, Incompatibility};
 use crate::error::{PayloadError, SchemaError};
 use crate::limits::JSON_VALUES_MAX;
@@ -42,6 +44,8 @@ pub(crate) struct ProtobufSchema {
     model: Model,
     /// Built for the first conversion to or from JSON.
     pool: OnceLock<Result<DescriptorPool, SchemaError>>,
+    serialized: OnceLock<String>,
+    memory_bytes: usize,
 }
 
 impl ProtobufSchema {
@@ -58,9 +62,14 @@ impl ProtobufSchema {
         if let Input::Descriptor(bytes) = input
             && let Some(pool) = pool::for_options(&schema.imports, &schema.file)
         {
+            drop(schema);
             return Self::link(reader::read(&bytes, &pool)?, source);
         }
         Ok(schema)
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.memory_bytes
     }
 
     pub(crate) fn canonical_text(&self) -> String {
@@ -72,14 +81,15 @@ impl ProtobufSchema {
     }
 
     pub(crate) fn formatted_text(&self, format: &str) -> Option<String> {
-        (format == "serialized").then(|| {
+        let serialize = || {
             let pool = pool::for_options(&self.imports, &self.file).unwrap_or_else(DescriptorPool::global);
             BASE64_STANDARD.encode(writer::serialize(&self.file, &pool))
-        })
+        };
+        (format == "serialized").then(|| self.serialized.get_or_init(serialize).clone())
     }
 
-    pub(crate) fn record_name(&self, indexes: &[u32]) -> Option<String> {
-        self.model.select(indexes).next().map(|message| message.full_name.clone())
+    pub(crate) fn record_names(&self, indexes: &[u32]) -> Vec<String> {
+        self.model.select(indexes).map(|message| message.full_name.clone()).collect()
     }
 
     pub(crate) fn message_indexes(&self, name: &str) -> Option<Vec<u32>> {
@@ -94,11 +104,24 @@ impl ProtobufSchema {
         checker::check_reads(&self.model, &writer.model, direction)
     }
 
-    pub(crate) fn validate(&self, indexes: &[u32], payload: &[u8]) -> Result<(), PayloadError> {
+    pub(crate) fn validate(
+        &self,
+        indexes: &[u32],
+        payload: &[u8],
+        cancellation: &Cancellation<'_>,
+    ) -> Result<(), PayloadError> {
+        cancellation.spend(payload.len() / 4)?;
         self.matching_message(indexes, payload).map(drop)
     }
 
-    pub(crate) fn encode(&self, indexes: &[u32], json: &str, out: &mut Vec<u8>) -> Result<(), PayloadError> {
+    pub(crate) fn encode(
+        &self,
+        indexes: &[u32],
+        json: &str,
+        out: &mut Vec<u8>,
+        cancellation: &Cancellation<'_>,
+    ) -> Result<(), PayloadError> {
+        cancellation.spend(json.len())?;
         let message = self.model.select(indexes).next().ok_or_else(|| unknown_message(indexes))?;
         let payload = json::encode(self.descriptor(message)?, json)?;
         // The library does not check required fields.
@@ -107,7 +130,13 @@ impl ProtobufSchema {
         Ok(())
     }
 
-    pub(crate) fn decode(&self, indexes: &[u32], payload: &[u8]) -> Result<String, PayloadError> {
+    pub(crate) fn decode(
+        &self,
+        indexes: &[u32],
+        payload: &[u8],
+        cancellation: &Cancellation<'_>,
+    ) -> Result<String, PayloadError> {
+        cancellation.spend(payload.len())?;
         let message = self.matching_message(indexes, payload)?;
         if payload.len() > JSON_VALUES_MAX
             && wire::count_values(&self.model, message, payload) > JSON_VALUES_MAX
@@ -116,12 +145,13 @@ impl ProtobufSchema {
                 "too large for JSON, which is limited to {JSON_VALUES_MAX} values"
             )));
         }
-        json::decode(&self.descriptor(message)?, payload)
+        json::decode(&self.descriptor(message)?, payload, cancellation)
     }
 
     fn link(mut file: File, source: &Source<'_>) -> Result<Self, SchemaError> {
-        let imports = loader::load(&mut file, source)?;
-        Ok(Self { model: Model::new(&imports, &file)?, file, imports, pool: OnceLock::new() })
+        let (imports, memory_bytes) = loader::load(&mut file, source)?;
+        let (model, (pool, serialized)) = (Model::new(&imports, &file)?, Default::default());
+        Ok(Self { model, file, imports, pool, serialized, memory_bytes })
     }
 
     /// The first message that the indexes can mean and that the payload matches.

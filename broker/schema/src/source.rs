@@ -44,4 +44,6 @@ pub enum Origin {
     New,
     /// Another registry may have accepted it, so only what makes it unusable is an error.
     Stored,
+    /// It comes from a request: as [`Self::Stored`], but within the memory limits of a new one.
+    Lenient,
 }

@@ -18,7 +18,7 @@ use crate::permission::Operation;
 use crate::response::{Code, Response, Result};
 use crate::rules::RuleSet;
 use crate::subject::Subject;
-use crate::versions::{Version, VersionKey, Versions};
+use crate::versions::{Version, VersionKey};
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
@@ -45,11 +45,19 @@ pub(super) struct Candidate {
     pub config: Config,
     /// As it would be stored.
     pub content: Content,
+    /// The request's own metadata and rules. `None` if it has no text, and so only changes these.
+    pub sent: Option<Annotations>,
     /// The id and the version that the request demands.
     pub id: Option<i32>,
     pub version: Option<i32>,
     /// An error here does not prevent finding the schema, which another registry may have accepted.
     schema: Result<Schema>,
+}
+
+#[derive(Clone)]
+pub(super) struct Annotations {
+    pub metadata: Option<Metadata>,
+    pub rules: Option<RuleSet>,
 }
 
 impl Candidate {
@@ -63,6 +71,9 @@ impl Candidate {
         let id = body.id.filter(|id| *id > 0 || (is_import && *id == 0));
         let (mut version, guid) =
             (body.version.filter(|it| *it > 0), body.guid.as_deref().and_then(Guid::parse));
+        let has_text = !body.schema.trim().is_empty();
+        let sent =
+            has_text.then(|| Annotations { metadata: body.metadata.clone(), rules: body.rule_set.clone() });
         let mut content = content_of(call, subject, body)?;
         pin_references(call, subject, &mut content.references)?;
         if !is_import {
@@ -74,9 +85,20 @@ impl Candidate {
         let dependencies = Dependencies::resolve(&call.registry.versions, subject, &content)?;
         call.require_readable(&dependencies)?;
         let is_lenient = is_import || config.validate_new_schemas == Some(false);
-        let parse = |origin| check_size(&content).and_then(|()| Ok(dependencies.parse(&content, origin)?));
-        let schema = parse(if is_lenient { Origin::Stored } else { Origin::New });
-        let fallback = schema.as_ref().err().and_then(|_| parse(Origin::Stored).ok());
+        let parse = |origin| {
+            call.environment.cancellation.check()?;
+            check_size(&content)?;
+            if origin == Origin::New {
+                dependencies.check_consistent()?;
+            }
+            Ok(dependencies.parse(&content, origin, call.environment.cancellation)?)
+        };
+        let schema: Result<Schema> = parse(if is_lenient { Origin::Lenient } else { Origin::New });
+        let fallback = schema.as_ref().err().and_then(|_| {
+            parse(Origin::Lenient)
+                .ok()
+                .or_else(|| is_oversized(call, subject).then(|| parse(Origin::Stored).ok())?)
+        });
         // Printing an exported schema again could change its GUID, which records refer to.
         let is_verbatim = is_import && guid == Some(content.guid());
         match schema.as_ref().ok().or(fallback.as_ref()).filter(|_| !is_verbatim) {
@@ -90,20 +112,34 @@ impl Candidate {
         }
         // The printed text can be longer than the one that was sent.
         let schema = check_size(&content).and(schema);
-        Ok(Self { subject: subject.clone(), config, content, id, version, schema })
+        Ok(Self { subject: subject.clone(), config, content, sent, id, version, schema })
     }
 
     pub(super) fn schema(&self) -> Result<&Schema> {
         self.schema.as_ref().map_err(Response::clone)
     }
 
-    /// Finds the latest eligible version that is this schema, preferring one with the same text.
+    /// Finds the latest eligible version that is this schema: as it was sent, or else with what it inherits.
     pub(super) fn find<'a>(
         &self,
-        versions: &'a Versions,
+        call: &Call<'a>,
         is_eligible: impl Fn(&Version) -> bool,
     ) -> Option<&'a Arc<Version>> {
-        let Content { format, references, metadata, rules, text } = &self.content;
+        let inherited = (&self.content.metadata, &self.content.rules);
+        let sent = self.sent.as_ref().map(|it| (&it.metadata, &it.rules)).filter(|it| *it != inherited);
+        sent.into_iter()
+            .chain([inherited])
+            .find_map(|annotations| self.find_with(call, annotations, &is_eligible))
+    }
+
+    /// Prefers a version with the same text.
+    fn find_with<'a>(
+        &self,
+        call: &Call<'a>,
+        (metadata, rules): (&Option<Metadata>, &Option<RuleSet>),
+        is_eligible: &dyn Fn(&Version) -> bool,
+    ) -> Option<&'a Arc<Version>> {
+        let (Content { format, references, text, .. }, versions) = (&self.content, &call.registry.versions);
         let similar = || {
             versions.all(&self.subject).rev().filter(|it| {
                 is_eligible(it)
@@ -113,9 +149,10 @@ impl Candidate {
         };
         similar().find(|it| it.content.text == *text && it.content.references == *references).or_else(|| {
             let wanted = Some(parser::fingerprint(text));
-            similar().find(|version| {
+            similar().take_while(|_| call.environment.cancellation.check().is_ok()).find(|version| {
                 if version.content.references == *references {
-                    parser::fingerprints(versions, version).map(|it| it.canonical) == wanted
+                    let found = parser::fingerprints(versions, version);
+                    found.is_some_and(|it| Some(it.canonical) == wanted || it.renormalized == wanted)
                 } else {
                     references.is_empty()
                         && parser::fingerprints(versions, version).and_then(|it| it.resolved) == wanted
@@ -182,6 +219,15 @@ fn inherit(content: &mut Content, previous: Option<&Content>, config: &Config) {
     let rules = content.rules.as_ref().or_else(|| previous?.rules.as_ref());
     content.rules =
         RuleSet::merge([config.default_rule_set.as_ref(), rules, config.override_rule_set.as_ref()]);
+}
+
+/// Whether an earlier build has stored a schema beyond today's limit, which clients must still find.
+fn is_oversized(call: &Call<'_>, subject: &Subject) -> bool {
+    let crate::Registry { versions, cache, .. } = call.registry;
+    let latest = versions.latest(subject).and_then(|it| {
+        cache.parse(it, &Dependencies::of(versions, it).ok()?, call.environment.cancellation).ok()
+    });
+    latest.is_some_and(|it| it.memory_bytes() > schema::limits::PARSED_BYTES_MAX)
 }
 
 fn check_size(content: &Content) -> Result<()> {

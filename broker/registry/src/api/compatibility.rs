@@ -48,6 +48,7 @@ pub(super) fn messages(call: &Call<'_>, candidate: &Candidate, only: Option<i32>
             && group.is_none_or(|key| old.content.property(key) == candidate.content.property(key))
     });
     for old in earlier.take(count) {
+        call.environment.cancellation.check()?;
         let mut findings = compare(call, config, schema, old).unwrap_or_else(|error| {
             vec![Incompatibility { kind: "OLD_SCHEMA_INVALID", description: error.0 }]
         });
@@ -70,12 +71,13 @@ fn compare(
 ) -> Result<Vec<Incompatibility>, SchemaError> {
     let dependencies = Dependencies::of(&call.registry.versions, old)?;
     let old = if config.level().is_transitive() {
-        call.registry.cache.parse(old, &dependencies)?
+        call.registry.cache.parse(old, &dependencies, call.environment.cancellation)?
     } else {
-        dependencies.parse(&old.content, Origin::Stored)?.into()
+        dependencies.parse(&old.content, Origin::Stored, call.environment.cancellation)?.into()
     };
     let policy = config.policy().unwrap_or_default();
-    let findings = config.level().directions().iter().flat_map(|it| new.incompatibilities(&old, *it, policy));
+    let check = |it: &_| new.incompatibilities_until(&old, *it, policy, call.environment.cancellation);
+    let findings = config.level().directions().iter().flat_map(check);
     Ok(findings.take(INCOMPATIBILITIES_MAX).collect())
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use schema::framing::SchemaId;
 
 use super::call::Call;
-use super::candidate::{Candidate, missing_reference};
+use super::candidate::{Annotations, Candidate, missing_reference};
 use super::compatibility;
 use super::view::{self, View};
 use crate::config::Mode;
@@ -22,7 +22,7 @@ pub(super) fn lookup(call: &Call<'_>, subject: &Subject) -> Result {
     call.require_subject(subject, call.flag("deleted"))?;
     let candidate = Candidate::of_request(call, subject)?;
     let find = |is_deleted| {
-        candidate.find(&call.registry.versions, |it| {
+        candidate.find(call, |it| {
             it.is_deleted == is_deleted && candidate.version.is_none_or(|version| version == it.key.version)
         })
     };
@@ -34,8 +34,16 @@ pub(super) fn lookup(call: &Call<'_>, subject: &Subject) -> Result {
 }
 
 pub(super) fn post(call: &Call<'_>, transaction: &mut Transaction, subject: &Subject) -> Result {
-    let version = register(call, transaction, Candidate::of_request(call, subject)?)?;
-    Ok(Response::json(&View { subject: None, status: None, ..view::of(call, &version)? }))
+    let candidate = Candidate::of_request(call, subject)?;
+    let sent = candidate.sent.clone();
+    let version = register(call, transaction, candidate)?;
+    let mut view = View { subject: None, status: None, ..view::of(call, &version)? };
+    // What the version has inherited is for those who may read the subject.
+    if let Some(Annotations { metadata, rules }) = sent.filter(|_| !call.environment.may_read(subject)) {
+        let content = view.content.to_mut();
+        (content.metadata, content.rules) = (metadata, rules);
+    }
+    Ok(Response::json(&view))
 }
 
 /// Returns the live version that matches, without any check, or else adds one.
@@ -44,7 +52,7 @@ pub(super) fn register(
     transaction: &mut Transaction,
     candidate: Candidate,
 ) -> Result<Arc<Version>> {
-    let existing = candidate.find(&call.registry.versions, |it| {
+    let existing = candidate.find(call, |it| {
         !it.is_deleted
             && candidate.id.is_none_or(|id| id == it.id)
             && candidate.version.is_none_or(|version| version == it.key.version)
@@ -102,9 +110,9 @@ fn append(
         *number = version.to_string();
     }
     let Candidate { subject, content, .. } = &candidate;
-    let deleted = candidate.find(versions, |it| {
+    let deleted = candidate.find(call, |it| {
         it.is_deleted
-            && it.content.metadata == content.metadata
+            && (&it.content.metadata, &it.content.rules) == (&content.metadata, &content.rules)
             && it.content.references == content.references
     });
     let (id, content) = match deleted {

@@ -2,7 +2,6 @@
 
 use std::borrow::Cow;
 
-use schema::Origin;
 use serde::Serialize;
 
 use super::call::Call;
@@ -57,7 +56,13 @@ pub(super) fn of<'a>(call: &Call<'_>, version: &'a Version) -> Result<View<'a>> 
     if let Some(format) = call.request.query.get("format") {
         let dependencies = Dependencies::of(&call.registry.versions, version)?;
         call.require_readable(&dependencies)?;
-        if let Some(text) = dependencies.parse(&version.content, Origin::Stored)?.formatted_text(format) {
+        call.environment.cancellation.check()?;
+        if let Some(text) = call
+            .registry
+            .cache
+            .parse(version, &dependencies, call.environment.cancellation)?
+            .formatted_text(format)
+        {
             view.content.to_mut().text = text;
         }
     }

@@ -337,21 +337,14 @@ fn validation_finds_ids_and_guids_under_their_subjects() {
     let script = "POST /subjects/a/versions {<A>}\n POST /subjects/b/versions {<A>}\n DELETE /subjects/a";
     let registry = Node::after(script).registry;
     let found = registry.find_id(SchemaId::Number(1)).unwrap();
-    assert_eq!(registry.parse(&found).unwrap().record_name(&[]).unwrap(), "A");
+    assert_eq!(
+        registry.parse(&found, &schema::Cancellation::never()).unwrap().record_name(&[]).unwrap(),
+        "A"
+    );
     for id in [SchemaId::Number(1), SchemaId::Guid(found.guid())] {
         assert_eq!(["a", "b", "c", ""].map(|it| registry.find(it, id).is_some()), [true, true, false, false]);
     }
     assert_eq!(registry.counts(), Counts { subjects: 2, versions: 2, schemas: 1 });
-}
-
-#[test]
-fn the_size_of_a_schema_includes_its_references() {
-    let script = r#"POST /subjects/a/versions {<A>}
-        POST /subjects/b/versions {<B a:A>,"references":[{"name":"A","subject":"a","version":1}]}"#;
-    let registry = Node::after(script).registry;
-    let found = [1, 2].map(|id| registry.find_id(SchemaId::Number(id)).unwrap());
-    let [a, b] = found.each_ref().map(|it| registry.parse(it).unwrap().canonical_text().len());
-    assert_eq!(found.map(|it| registry.source_bytes(&it)), [a, a + b]);
 }
 
 #[test]

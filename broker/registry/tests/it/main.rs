@@ -3,6 +3,8 @@
 
 mod api;
 mod contracts;
+mod identity;
+mod limits;
 mod node;
 mod permissions;
 mod random;

@@ -57,8 +57,9 @@ impl Node {
             Ok(request) => request,
             Err(response) => return response,
         };
-        let Decision { records, response } =
-            self.registry.decide(&request, body, &Environment { cluster_id: "cluster", permits });
+        let environment =
+            Environment { cluster_id: "cluster", permits, cancellation: &schema::Cancellation::never() };
+        let Decision { records, response } = self.registry.decide(&request, body, &environment);
         assert!(records.is_empty() || (request.may_write() && response.status < 300), "{method} {target}");
         for record in records {
             assert!(self.append(record), "{method} {target}");

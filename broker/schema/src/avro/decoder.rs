@@ -4,13 +4,20 @@ use std::fmt::{Display, Write};
 
 use super::binary::{ReadResult, Reader, invalid, utf8};
 use super::graph::{Graph, Kind, NodeId, Record};
-use super::{numbers, validator};
+use super::numbers;
+use super::validator::{Checks, validate};
+use crate::cancellation::Cancellation;
 use crate::json_text::Quoted;
 
-pub(super) fn decode(graph: &Graph, payload: &[u8], bytes_max: usize) -> ReadResult<String> {
+pub(super) fn decode(
+    graph: &Graph,
+    payload: &[u8],
+    bytes_max: usize,
+    cancellation: &Cancellation<'_>,
+) -> ReadResult<String> {
     // Order: validation names the bad field, and bounds the depth and the number of values.
-    validator::validate(graph, payload)?;
-    let mut decoder = Decoder { graph, json: String::new(), bytes_max };
+    validate(graph, payload, Checks::Encoding, cancellation)?;
+    let mut decoder = Decoder { graph, json: String::new(), bytes_max, cancellation };
     if graph.is_raw() {
         decoder.write(Quoted(&latin1(payload)))?;
     } else {
@@ -27,6 +34,7 @@ struct Decoder<'a> {
     graph: &'a Graph,
     json: String,
     bytes_max: usize,
+    cancellation: &'a Cancellation<'a>,
 }
 
 impl Decoder<'_> {
@@ -93,7 +101,9 @@ impl Decoder<'_> {
     }
 
     fn write(&mut self, text: impl Display) -> ReadResult<()> {
+        let before = self.json.len();
         write!(self.json, "{text}").expect("writing to a string does not fail");
+        self.cancellation.spend(1 + (self.json.len() - before) / 8)?;
         if self.json.len() > self.bytes_max {
             return Err(invalid(format_args!("as JSON, it exceeds {} bytes", self.bytes_max)));
         }

@@ -5,6 +5,7 @@ use super::binary::{write_bytes, write_long};
 use super::graph::{Graph, Kind, Node, NodeId, Record};
 use super::validator::{check_depth, key_segment};
 use super::{defaults, numbers};
+use crate::cancellation::Cancellation;
 use crate::error::PayloadError;
 use crate::json_text::Json;
 use crate::limits::PAYLOAD_DEPTH_MAX;
@@ -15,7 +16,9 @@ pub(super) fn encode(
     json: &str,
     cost_max: usize,
     out: &mut Vec<u8>,
+    cancellation: &Cancellation<'_>,
 ) -> Result<(), PayloadError> {
+    cancellation.spend(json.len() / 4)?;
     // A union's label can add a level to each value.
     let value = Json::parse(json, 2 * PAYLOAD_DEPTH_MAX + 1).map_err(PayloadError::new)?;
     if graph.is_raw()
@@ -25,7 +28,7 @@ pub(super) fn encode(
         out.extend(bytes);
         return Ok(());
     }
-    let mut encoder = Encoder { graph, cost_max: out.len() + cost_max, out, steps: 0 };
+    let mut encoder = Encoder { graph, cost_max: out.len() + cost_max, out, steps: 0, cancellation };
     encoder.value(graph.root, &value, Scope { depth: 0, is_default: false })
 }
 
@@ -34,6 +37,7 @@ struct Encoder<'a> {
     out: &'a mut Vec<u8>,
     steps: usize,
     cost_max: usize,
+    cancellation: &'a Cancellation<'a>,
 }
 
 #[derive(Clone, Copy)]
@@ -152,6 +156,7 @@ impl Encoder<'_> {
 
     fn spend(&mut self, steps: usize) -> Result<(), PayloadError> {
         self.steps += steps;
+        self.cancellation.spend(steps)?;
         if self.steps + self.out.len() > self.cost_max {
             return Err(PayloadError::new("the schema's defaults and unions make it too large to encode"));
         }

@@ -14,9 +14,19 @@ pub(super) struct Graph {
     pub(super) root: NodeId,
     /// The nodes before this one come from references.
     pub(super) first_own: NodeId,
+    /// An upper bound.
+    pub(super) memory_bytes: usize,
 }
 
 pub(super) type NodeId = usize;
+
+/// A logical type that restricts its values.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Logical {
+    Uuid,
+    Decimal { precision: u32 },
+    TimeOfDay { units_per_day: i64 },
+}
 
 impl Graph {
     /// Confluent's serializers write top-level bytes without their length.
@@ -39,6 +49,7 @@ impl Index<NodeId> for Graph {
 #[derive(Debug)]
 pub(super) struct Node {
     pub(super) kind: Kind,
+    pub(super) logical: Option<Logical>,
     pub(super) declaration: Option<Box<Declaration>>,
     /// The attributes that do not affect the encoding, such as `logicalType`.
     pub(super) properties: Vec<(String, Json)>,
@@ -46,7 +57,7 @@ pub(super) struct Node {
 
 impl Node {
     pub(super) fn plain(kind: Kind) -> Self {
-        Self { kind, declaration: None, properties: Vec::new() }
+        Self { kind, logical: None, declaration: None, properties: Vec::new() }
     }
 
     pub(super) fn name(&self) -> Option<&Name> {

@@ -3,21 +3,23 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
-use super::graph::{Declaration, Enum, Field, Graph, Kind, Node, NodeId, Record};
+use super::graph::{Declaration, Enum, Field, Graph, Kind, Logical, Node, NodeId, Record};
 use super::name::{Name, is_identifier};
 use super::{defaults, numbers};
-use crate::json_text::Json;
-use crate::limits::SCHEMA_DEPTH_MAX;
+use crate::json_text::{Document, Json};
+use crate::limits::{SCHEMA_DEPTH_MAX, check_parsed_bytes};
 use crate::source::{Origin, Source};
 
 pub(super) fn parse(source: &Source<'_>) -> Result<Graph, String> {
     let mut parser = Parser::default();
     for dependency in source.dependencies {
-        parser.document(dependency.text).map_err(|why| format!("reference {}: {why}", dependency.name))?;
+        parser
+            .document(dependency.text, source.origin)
+            .map_err(|why| format!("reference {}: {why}", dependency.name))?;
     }
     parser.is_strict = source.origin == Origin::New;
     parser.graph.first_own = parser.graph.nodes.len();
-    parser.graph.root = parser.document(source.text)?;
+    parser.graph.root = parser.document(source.text, source.origin)?;
     if parser.is_strict {
         defaults::check(&parser.graph)?;
     }
@@ -33,8 +35,11 @@ struct Parser {
 }
 
 impl Parser {
-    fn document(&mut self, text: &str) -> Result<NodeId, String> {
-        let mut json = Json::parse_with_comments(text, SCHEMA_DEPTH_MAX)?;
+    fn document(&mut self, text: &str, origin: Origin) -> Result<NodeId, String> {
+        let document = Document::parse_with_comments(text, SCHEMA_DEPTH_MAX)?;
+        self.graph.memory_bytes += TOKEN_BYTES * document.root().token_count() + 3 * text.len();
+        check_parsed_bytes(self.graph.memory_bytes, origin).map_err(|error| error.0)?;
+        let mut json = Json::of(document.root())?;
         json.map_numbers(numbers::respell);
         let root = self.node(&json, &Arc::default())?;
         self.undefined
@@ -61,7 +66,8 @@ impl Parser {
                 None => return Ok(self.reference(keyword, namespace)),
             },
         };
-        Ok(self.add(Node { properties: properties(json, TYPE_KEYS), ..Node::plain(kind) }))
+        let (logical, properties) = (Logical::of(&kind, json), properties(json, TYPE_KEYS));
+        Ok(self.add(Node { logical, properties, ..Node::plain(kind) }))
     }
 
     fn union(&mut self, branches: &[Json], namespace: &Arc<str>) -> Result<NodeId, String> {
@@ -109,7 +115,8 @@ impl Parser {
         if is_first {
             let mut properties = properties(json, TYPE_KEYS);
             properties.retain(|(key, _)| keyword != "enum" || key != "default");
-            self.graph.nodes[id] = Node { kind, declaration: Some(Box::new(declaration)), properties };
+            let (logical, declaration) = (Logical::of(&kind, json), Some(Box::new(declaration)));
+            self.graph.nodes[id] = Node { kind, logical, declaration, properties };
         } else if !self.is_same(&self.graph[id].kind, &kind) {
             return Err(format!("the type `{name}` has two different definitions"));
         }
@@ -258,3 +265,5 @@ const TYPE_KEYS: &[&str] =
 const FIELD_KEYS: &[&str] = &["aliases", "default", "doc", "name", "order", "type"];
 /// A name is written once, but hashed and compared at each use.
 const NAME_BYTES_MAX: usize = 1024;
+/// The most memory that one key or value of the text becomes, besides its characters.
+const TOKEN_BYTES: usize = 176;

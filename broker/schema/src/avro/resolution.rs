@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::fmt;
 use std::mem::discriminant;
 
-use super::graph::{Enum, Graph, Kind, Node, NodeId, Record};
+use super::graph::{Enum, Field, Graph, Kind, Node, NodeId, Record};
 use crate::compatibility::{Direction, Incompatibility};
 
 pub(super) fn check(reader: &Graph, writer: &Graph, direction: Direction) -> Vec<Incompatibility> {
@@ -122,20 +122,34 @@ impl Resolver<'_> {
         let mut verdict = true;
         for (index, field) in reader.fields.iter().enumerate() {
             self.spend(PAIR_STEPS + field.aliases.len())?;
-            let written = [&field.name].into_iter().chain(&field.aliases).find_map(|name| writer.field(name));
-            if let Some(written) = written {
+            let mut matches =
+                [&field.name].into_iter().chain(&field.aliases).filter_map(|name| writer.field(name));
+            let written = matches.next();
+            if written.is_some_and(|first| matches.any(|other| other.name != first.name)) {
+                // Java's reader gives both the same name, and then fails on every record.
+                let problem = format_args!("matches more than one field by its name and aliases");
+                verdict = self.report_field("READER_FIELD_MATCHES_MULTIPLE_FIELDS", index, field, problem);
+            } else if let Some(written) = written {
                 verdict &= self.reads_at(format!("fields/{index}/type"), field.node, written.node)?;
             } else if field.default.is_none() {
-                self.path.push(format!("fields/{index}"));
-                verdict = self.report(
-                    "READER_FIELD_MISSING_DEFAULT_VALUE",
-                    format_args!("field '{}'", field.name),
-                    format_args!("has no default value and is missing"),
-                );
-                self.path.pop();
+                let problem = format_args!("has no default value and is missing");
+                verdict = self.report_field("READER_FIELD_MISSING_DEFAULT_VALUE", index, field, problem);
             }
         }
         Ok(verdict)
+    }
+
+    fn report_field(
+        &mut self,
+        kind: &'static str,
+        index: usize,
+        field: &Field,
+        problem: fmt::Arguments<'_>,
+    ) -> bool {
+        self.path.push(format!("fields/{index}"));
+        let verdict = self.report(kind, format_args!("field '{}'", field.name), problem);
+        self.path.pop();
+        verdict
     }
 
     fn reads_symbols(&mut self, reader: &Enum, writer: &Enum) -> Verdict {

@@ -3,17 +3,31 @@
 //! Only records, arrays and maps cost a call. The path of a bad field is built as the error returns.
 
 use super::binary::{ReadResult, Reader, invalid, utf8};
-use super::graph::{Graph, Kind, Node, NodeId, Record};
+use super::graph::{Graph, Kind, Logical, Node, NodeId, Record};
+use crate::cancellation::Cancellation;
 use crate::error::PayloadError;
 use crate::limits::PAYLOAD_DEPTH_MAX;
 
-pub(super) fn validate(graph: &Graph, payload: &[u8]) -> ReadResult<()> {
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Checks {
+    /// What the JSON encoding needs, which has no logical types.
+    Encoding,
+    All,
+}
+
+pub(super) fn validate(
+    graph: &Graph,
+    payload: &[u8],
+    checks: Checks,
+    cancellation: &Cancellation<'_>,
+) -> ReadResult<()> {
     if graph.is_raw() {
         return Ok(());
     }
+    cancellation.spend(payload.len() / 16)?;
     let values_left = VALUES_FREE + VALUES_PER_BYTE * payload.len();
     let mut reader = Reader(payload);
-    Validator { nodes: &graph.nodes, values_left }.value(graph.root, &mut reader, 0)?;
+    Validator { nodes: &graph.nodes, values_left, checks, cancellation }.value(graph.root, &mut reader, 0)?;
     match reader.0.len() {
         0 => Ok(()),
         rest => {
@@ -37,6 +51,8 @@ pub(super) fn check_depth(depth: usize) -> ReadResult<()> {
 struct Validator<'a> {
     nodes: &'a [Node],
     values_left: usize,
+    checks: Checks,
+    cancellation: &'a Cancellation<'a>,
 }
 
 // Calls take and return the reader by value, so that it stays in registers.
@@ -44,7 +60,11 @@ impl Validator<'_> {
     #[inline(always)]
     fn value(&mut self, mut id: NodeId, reader: &mut Reader<'_>, depth: usize) -> ReadResult<()> {
         loop {
-            match &self.nodes[id].kind {
+            let node = &self.nodes[id];
+            if let Some(logical) = node.logical {
+                self.logical(logical, &node.kind, *reader)?;
+            }
+            match &node.kind {
                 Kind::Null => {}
                 Kind::Boolean => _ = reader.boolean()?,
                 Kind::Int => _ = reader.int()?,
@@ -68,6 +88,16 @@ impl Validator<'_> {
     }
 
     #[inline(never)]
+    fn logical(&self, logical: Logical, kind: &Kind, mut reader: Reader<'_>) -> ReadResult<()> {
+        match kind {
+            _ if self.checks == Checks::Encoding => Ok(()),
+            Kind::Int | Kind::Long => logical.check_integer(reader.long()?),
+            Kind::Fixed(size) => logical.check_bytes(reader.fixed(*size)?),
+            _ => logical.check_bytes(reader.bytes()?),
+        }
+    }
+
+    #[inline(never)]
     fn record<'r>(
         &mut self,
         record: &Record,
@@ -75,8 +105,8 @@ impl Validator<'_> {
         depth: usize,
     ) -> ReadResult<Reader<'r>> {
         check_depth(depth)?;
+        self.spend(record.fields.len())?;
         for field in &record.fields {
-            self.spend(1)?;
             self.value(field.node, &mut reader, depth + 1).map_err(|error| error.within(&field.name))?;
         }
         Ok(reader)
@@ -112,7 +142,7 @@ impl Validator<'_> {
     fn spend(&mut self, values: usize) -> ReadResult<()> {
         let excess = || invalid(format_args!("there are more than {VALUES_PER_BYTE} values per byte"));
         self.values_left = self.values_left.checked_sub(values).ok_or_else(excess)?;
-        Ok(())
+        Ok(self.cancellation.spend(values)?)
     }
 }
 
@@ -149,4 +179,4 @@ fn within_item(error: PayloadError, index: usize, key: Option<&[u8]>) -> Payload
 
 /// Nulls and records take no bytes of their own, so without a limit a few bytes could hold billions.
 const VALUES_PER_BYTE: usize = 16;
-const VALUES_FREE: usize = 256;
+const VALUES_FREE: usize = 1 << 16;

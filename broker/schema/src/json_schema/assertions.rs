@@ -1,26 +1,24 @@
-//! The keywords that constrain a value without a subschema. The `jsonschema` crate evaluates the rare
-//! cases, and words the violations.
+//! The keywords that constrain a value without a subschema.
 
-use std::collections::HashSet;
-use std::sync::OnceLock;
-
-use jsonschema::{Draft, JsonTypeSet, Validator};
-use serde_json::{Map, Number, Value};
-
-use super::budget::{Abort, BYTES_PER_STEP};
-use super::values;
-
+mod equality;
+mod number;
 mod rule;
 
-use rule::Rule;
+use referencing::Draft;
+use serde_json::{Map, Number, Value};
+
+use self::rule::Rule;
+use super::type_names::JsonTypeSet;
+use super::values::excerpt;
+use crate::cancellation::{Cancellation, Cancelled};
+use crate::json_text::Item;
 
 #[derive(Debug, Default)]
 pub(super) struct Assertions {
-    /// A schema in the syntax of 2020-12, or null if there are no assertions.
+    /// All but `type`, as a schema in the syntax of 2020-12. Null if there are none.
     pub keywords: Value,
-    rules: Vec<Rule>,
-    /// Compiled on first use, because most schemas are only stored and compared.
-    validator: OnceLock<Result<Box<Validator>, Abort>>,
+    /// Each with its keyword.
+    rules: Box<[(Box<str>, Rule)]>,
 }
 
 impl Assertions {
@@ -58,59 +56,68 @@ impl Assertions {
             }
         }
         let members = keywords.as_object().into_iter().flatten();
-        let mut rules: Vec<Rule> = members.filter_map(|(keyword, it)| Rule::of(keyword, it)).collect();
-        if let Some(types) = types {
-            rules.push(Rule::Types(types.iter().map(|it| it.as_str()).collect()));
-            keywords["type"] = types.iter().map(|it| it.as_str()).collect();
-        }
-        Ok(Self { keywords, rules, validator: OnceLock::new() })
+        let rules =
+            members.filter_map(|(keyword, it)| Some((keyword.as_str().into(), Rule::of(keyword, it)?)));
+        let rules = types.map(|it| ("type".into(), Rule::Types(it))).into_iter().chain(rules).collect();
+        Ok(Self { keywords, rules })
     }
 
-    /// The part of the cost of [`Self::accept`] that depends on the value.
-    pub(super) fn steps(&self, value: &Value) -> usize {
-        match value {
-            Value::String(text) => text.len() / BYTES_PER_STEP,
-            Value::Array(_) if self.keywords["uniqueItems"] == true => values::weight(value),
-            // Exact division may need big integers.
-            Value::Number(_) if self.keywords["multipleOf"].is_number() => 20,
-            _ => 0,
-        }
-    }
-
-    pub(super) fn accept(&self, value: &Value) -> Result<bool, Abort> {
-        let mut is_decided = true;
-        for rule in &self.rules {
-            match rule.accepts(value) {
-                Some(false) => return Ok(false),
-                verdict => is_decided &= verdict.is_some(),
+    /// Returns the position of the first rule that the value breaks.
+    #[inline]
+    pub(super) fn check(
+        &self,
+        value: Item<'_>,
+        cancellation: &Cancellation<'_>,
+    ) -> Result<Option<usize>, Cancelled> {
+        for (position, (_, rule)) in self.rules.iter().enumerate() {
+            cancellation.spend(rule.steps(value))?;
+            if !rule.accepts(value) {
+                return Ok(Some(position));
             }
         }
-        Ok((is_decided || self.validator()?.is_valid(value)) && !self.has_forbidden_repeat(value))
+        Ok(None)
     }
 
-    /// Why the value is not accepted. The value is left out, since the reason may be logged.
-    pub(super) fn violation(&self, value: &Value) -> Option<String> {
-        if self.has_forbidden_repeat(value) {
-            return Some("the value has non-unique elements".to_owned());
-        }
-        let error = self.validator().ok()?.validate(value).err()?;
-        Some(values::excerpt(&error.masked_with("the value").to_string()))
-    }
-
-    /// The library's hash ignores how arrays are nested, so that its check can take quadratic time.
-    fn has_forbidden_repeat(&self, value: &Value) -> bool {
-        let items = value.as_array().filter(|_| self.keywords["uniqueItems"] == true);
-        items.is_some_and(|it| it.iter().map(with_plain_integers).collect::<HashSet<_>>().len() < it.len())
-    }
-
-    fn validator(&self) -> Result<&Validator, Abort> {
-        let compile = || {
-            let mut keywords = self.keywords.clone();
-            keywords["uniqueItems"] = false.into();
-            let built = jsonschema::options().with_draft(Draft::Draft202012).offline().build(&keywords);
-            built.map(Box::new).map_err(|error| Abort(values::excerpt(&error.to_string())))
+    /// Words a broken rule. The value is left out, since the reason may be logged.
+    pub(super) fn violation(&self, position: usize) -> String {
+        let (keyword, rule) = &self.rules[position];
+        let argument = &self.keywords[&**keyword];
+        let count = |one: &str, many: &str| format!("{argument} {}", if argument == 1 { one } else { many });
+        let predicate = match (&**keyword, rule) {
+            (_, Rule::Types(types)) => {
+                let names: Vec<_> = types.iter().map(|it| format!("{:?}", it.name())).collect();
+                format!("is not of type{} {}", if names.len() > 1 { "s" } else { "" }, names.join(", "))
+            }
+            ("minLength", _) => format!("is shorter than {}", count("character", "characters")),
+            ("maxLength", _) => format!("is longer than {}", count("character", "characters")),
+            ("minItems", _) => format!("has less than {}", count("item", "items")),
+            ("maxItems", _) => format!("has more than {}", count("item", "items")),
+            ("minProperties", _) => format!("has less than {}", count("property", "properties")),
+            ("maxProperties", _) => format!("has more than {}", count("property", "properties")),
+            ("minimum", _) => format!("is less than the minimum of {argument}"),
+            ("maximum", _) => format!("is greater than the maximum of {argument}"),
+            ("exclusiveMinimum", _) => format!("is less than or equal to the minimum of {argument}"),
+            ("exclusiveMaximum", _) => format!("is greater than or equal to the maximum of {argument}"),
+            ("multipleOf", _) => format!("is not a multiple of {argument}"),
+            ("enum", _) => format!("is not one of {}", list(argument.as_array().map_or(&[], Vec::as_slice))),
+            ("const", _) => return excerpt(&format!("{argument} was expected")),
+            _ => "has non-unique elements".to_owned(),
         };
-        self.validator.get_or_init(compile).as_deref().map_err(Abort::clone)
+        excerpt(&format!("the value {predicate}"))
+    }
+
+    pub(super) fn rule_count(&self) -> usize {
+        self.rules.len()
+    }
+}
+
+fn list(options: &[Value]) -> String {
+    match options {
+        [] => "the values of an empty enum".to_owned(),
+        [only] => only.to_string(),
+        [first, second] => format!("{first} or {second}"),
+        [first, second, third] => format!("{first}, {second} or {third}"),
+        [first, second, rest @ ..] => format!("{first}, {second} or {} other candidates", rest.len()),
     }
 }
 
@@ -127,44 +134,6 @@ fn with_plain_integers(value: &Value) -> Value {
         _ => {
             let whole = value.as_f64().filter(|it| value.is_f64() && it.fract() == 0.0);
             whole.and_then(|it| Number::from_i128(it as i128)).map_or_else(|| value.clone(), Value::Number)
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use jsonschema::JsonType;
-
-    use super::*;
-
-    const VALUES: &str = r#"[null, true, false, "", "a", "\u00e9\ud83d\ude00", "abc", [], [1], [1.0], [1, 2, 3], {},
-        {"a": 1}, {"a": 1.0}, {"a": 1, "b": 2, "c": 3}, 0, -0.0, 1, 1.0, 1.5, 2, 2.0, 3, -4, 0.1, 0.3, 1e300,
-        9007199254740992, 9007199254740993, 9007199254740992.0, 18446744073709551615, 18446744073709551616,
-        -9223372036854775808, -9223372036854775809]"#;
-
-    #[test]
-    fn rules_agree_with_the_library() {
-        use JsonType::{Array, Boolean, Integer, Null, Number, Object, String};
-        let values = json::value(VALUES.as_bytes()).unwrap();
-        let values = values.as_array().unwrap();
-        let keywords = "minLength maxLength minItems maxItems minProperties maxProperties minimum maximum \
-                        exclusiveMinimum exclusiveMaximum multipleOf enum const";
-        let mut all = Vec::new();
-        for (keyword, argument) in
-            keywords.split(' ').flat_map(|name| values.iter().map(move |it| (name, it)))
-        {
-            let schema = Map::from_iter([(keyword.to_owned(), argument.clone())]);
-            all.extend(Assertions::parse(&schema, None, Draft::Draft202012));
-        }
-        for kind in [Array, Boolean, Integer, Null, Number, Object, String] {
-            all.push(Assertions::parse(&Map::new(), Some(kind.into()), Draft::Draft202012).unwrap());
-        }
-        assert!(all.len() > 200, "only {} schemas are valid", all.len());
-        for assertions in all.iter().filter(|it| !it.keywords.is_null()) {
-            for value in values {
-                let expected = assertions.validator().unwrap().is_valid(value);
-                assert_eq!(assertions.accept(value).unwrap(), expected, "{value} in {}", assertions.keywords);
-            }
         }
     }
 }

@@ -19,6 +19,7 @@ use self::verdicts::Verdicts;
 use super::budget::{Abort, Budget};
 use super::graph::Graph;
 use super::values::excerpt;
+use crate::cancellation::Cancellation;
 use crate::compatibility::{Direction, Incompatibility, Policy};
 
 pub(super) fn check(
@@ -26,10 +27,11 @@ pub(super) fn check(
     writer: &Graph,
     direction: Direction,
     policy: Policy,
+    cancellation: &Cancellation<'_>,
 ) -> Vec<Incompatibility> {
     let root = Pair { reader: Term::whole(reader.root), writer: Term::whole(writer.root), is_negated: false };
-    let mut checker =
-        Checker { reader, writer, policy, verdicts: Verdicts::new(root), budget: Budget(STEPS_MAX) };
+    let budget = Budget { steps_left: STEPS_MAX, cancellation };
+    let mut checker = Checker { reader, writer, policy, verdicts: Verdicts::new(root), budget };
     checker.solve().and_then(|()| checker.report(root, direction)).unwrap_or_else(|Abort(reason)| {
         let description = format!("The schemas cannot be compared: {reason}");
         vec![Incompatibility { kind: "SCHEMA_TOO_COMPLEX", description }]
@@ -41,7 +43,7 @@ struct Checker<'a> {
     writer: &'a Graph,
     policy: Policy,
     verdicts: Verdicts,
-    budget: Budget,
+    budget: Budget<'a>,
 }
 
 impl Checker<'_> {

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Index;
 
-use jsonschema::JsonTypeSet;
-
 use super::assertions::Assertions;
 use super::patterns::{PatternId, Patterns};
+use super::type_names::JsonTypeSet;
+use super::values;
 
 #[derive(Debug, Default)]
 pub(super) struct Graph {
@@ -17,6 +17,8 @@ pub(super) struct Graph {
     pub dynamic_anchors: Vec<BTreeMap<String, NodeId>>,
     /// The sum of the nodes' weights.
     pub weight: usize,
+    /// Whether the result of a subschema can depend on the path to it.
+    pub has_dynamic_references: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -93,6 +95,38 @@ pub(super) struct Contains {
     pub count_max: u64,
     /// Whether `unevaluatedItems` skips the matching items, as it does from 2020-12 on.
     pub evaluates_items: bool,
+}
+
+impl Node {
+    /// The subschemas that apply to the same value as this one, except through a dynamic reference.
+    pub(super) fn in_place(&self) -> impl Iterator<Item = NodeId> {
+        let targets = self.references.iter().filter(|it| it.dynamic_anchor.is_none()).map(|it| it.target);
+        let branches = self.all_of.iter().chain([&self.any_of, &self.one_of].into_iter().flatten().flatten());
+        let others = self.not.into_iter().chain(self.conditional.into_iter().flatten());
+        targets
+            .chain(branches.map(|it| it.node))
+            .chain(others)
+            .chain(self.object.dependent_schemas.values().copied())
+    }
+
+    /// An upper bound, without the patterns.
+    pub(super) fn memory_bytes(&self) -> usize {
+        let ObjectKeywords { properties, required, dependent_required, dependent_schemas, .. } = &self.object;
+        let names = |names: &mut dyn Iterator<Item = &String>| {
+            names.map(|it| 96 + it.len()).reduce(|a, b| a + b).map_or(0, |bytes| values::MAP_BYTES + bytes)
+        };
+        let maps = names(&mut properties.keys())
+            + names(&mut dependent_required.keys())
+            + names(&mut dependent_schemas.keys())
+            + dependent_required.values().chain([required]).map(|it| names(&mut it.iter())).sum::<usize>();
+        let links = self.in_place().count() + self.array.prefix.len() + self.object.patterns.len();
+        let references =
+            self.references.iter().map(|it| 128 + it.dynamic_anchor.as_ref().map_or(0, String::len));
+        let assertions =
+            3 * values::memory_bytes(&self.assertions.keywords) + 128 * self.assertions.rule_count();
+        let defect = self.defect.as_ref().map_or(0, String::capacity);
+        size_of::<Self>() + maps + 64 * links + references.sum::<usize>() + assertions + defect
+    }
 }
 
 impl ArrayKeywords {

@@ -6,49 +6,71 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
-use jsonschema::{Draft, JsonType, JsonTypeSet};
+use referencing::Draft;
 use serde_json::Value;
 
 use super::assertions::{Assertions, parse_count};
 use super::budget::BYTES_PER_STEP;
 use super::graph::{ArrayKeywords, Branch, Contains, Graph, Node, NodeId, ObjectKeywords, Reference};
+use super::nesting;
+use super::patterns::Patterns;
 use super::resources::{Resources, Subschema};
+use super::type_names::{JsonType, JsonTypeSet};
 use super::values::{self, excerpt};
+use crate::cancellation::Cancellation;
 use crate::error::SchemaError;
+use crate::limits::check_parsed_bytes;
 use crate::source::Origin;
 
+/// Returns the graph and an upper bound on its memory. The documents take `document_bytes` meanwhile.
 pub(super) fn parse(
     root: &Value,
     dependencies: &[(&str, Value)],
     origin: Origin,
-) -> Result<Graph, SchemaError> {
+    document_bytes: usize,
+    cancellation: &Cancellation<'_>,
+) -> Result<(Graph, usize), SchemaError> {
     let mut parser = Parser {
-        graph: Graph { nodes: vec![Node::default(), Node::default()], ..Graph::default() },
+        graph: Graph {
+            nodes: vec![Node::default(), Node::default()],
+            patterns: Patterns::new(origin),
+            ..Graph::default()
+        },
+        cancellation,
         resources: Resources::new(root, dependencies),
         ids: HashMap::new(),
         queue: VecDeque::new(),
         current: Subschema { value: root, resource: 0 },
     };
     parser.graph.root = parser.child(root);
+    let mut bytes = 2 * size_of::<Node>();
     while let Some(subschema) = parser.queue.pop_front() {
         parser.current = subschema;
         let node = parser.node().or_else(|reason| match origin {
-            Origin::Stored => Ok(Node { defect: Some(reason), ..Node::default() }),
+            Origin::Stored | Origin::Lenient => Ok(Node { defect: Some(reason), ..Node::default() }),
             Origin::New => Err(SchemaError(reason + &location(root, dependencies, subschema.value))),
         })?;
         parser.graph.weight += node.weight;
+        parser.graph.has_dynamic_references |= node.references.iter().any(|it| it.dynamic_anchor.is_some());
+        bytes += node.memory_bytes() + parser.add_dynamic_anchors();
         parser.graph.nodes.push(node);
-        parser.add_dynamic_anchors();
+        check_parsed_bytes(document_bytes + bytes + parser.graph.patterns.memory_bytes(), origin)?;
+        cancellation.check().map_err(|error| SchemaError(error.to_string()))?;
         if parser.ids.len() > SUBSCHEMAS_MAX {
             return Err(SchemaError(format!("the schema has more than {SUBSCHEMAS_MAX} subschemas")));
         }
     }
     parser.graph.nodes.shrink_to_fit();
-    Ok(parser.graph)
+    if origin == Origin::New {
+        nesting::check(&parser.graph)?;
+    }
+    bytes += parser.graph.patterns.memory_bytes();
+    Ok((parser.graph, bytes))
 }
 
 struct Parser<'a> {
     graph: Graph,
+    cancellation: &'a Cancellation<'a>,
     resources: Resources<'a>,
     ids: HashMap<*const Value, NodeId>,
     /// In the order of their ids.
@@ -73,7 +95,7 @@ impl<'a> Parser<'a> {
         let implied_types = schema.keys().filter_map(|keyword| implied_type(keyword));
         let node = Node {
             types,
-            implied_types: implied_types.fold(JsonTypeSet::empty(), JsonTypeSet::insert),
+            implied_types: implied_types.fold(JsonTypeSet::default(), JsonTypeSet::insert),
             assertions: Assertions::parse(schema, types, self.draft())?,
             pattern: self.string("pattern")?.map(|text| self.graph.patterns.add(text)).transpose()?,
             all_of: self.branches("allOf")?.unwrap_or_default(),
@@ -100,6 +122,12 @@ impl<'a> Parser<'a> {
             let anchors = &self.resources.list[target.resource].dynamic_anchors;
             let anchor =
                 text.split_once('#').filter(|(_, name)| keyword != "$ref" && anchors.contains_key(name));
+            // With a single candidate it is an ordinary reference, whose circles are found.
+            let anchor = anchor.filter(|(_, name)| {
+                let resources = &self.resources.list;
+                resources.len() > SCANNED_RESOURCES_MAX
+                    || resources.iter().filter(|it| it.dynamic_anchors.contains_key(name)).count() > 1
+            });
             references.push(Reference {
                 dynamic_anchor: anchor.map(|it| it.1.to_owned()),
                 target: self.id(target),
@@ -128,6 +156,7 @@ impl<'a> Parser<'a> {
             ..ObjectKeywords::default()
         };
         for (pattern, value) in self.members("patternProperties")? {
+            self.cancellation.check().map_err(|error| error.to_string())?;
             object.patterns.push((self.graph.patterns.add(pattern)?, self.child(value)));
         }
         for keyword in ["dependencies", "dependentRequired", "dependentSchemas"] {
@@ -164,14 +193,19 @@ impl<'a> Parser<'a> {
     }
 
     /// Covers the resources that were added since the last call, as a reference to a meta-schema does.
-    fn add_dynamic_anchors(&mut self) {
+    /// Returns an upper bound on the memory that this adds.
+    fn add_dynamic_anchors(&mut self) -> usize {
+        let mut bytes = 0;
         for resource in self.graph.dynamic_anchors.len()..self.resources.list.len() {
             let mut anchors = BTreeMap::new();
             for (name, value) in self.resources.list[resource].dynamic_anchors.clone() {
                 anchors.insert(name.to_owned(), self.id(Subschema { value, resource }));
+                bytes += values::MAP_BYTES + name.len();
             }
             self.graph.dynamic_anchors.push(anchors);
+            bytes += 96;
         }
+        bytes
     }
 
     fn subschema(&mut self, keyword: &str) -> Option<NodeId> {
@@ -253,8 +287,8 @@ fn parse_types(value: &Value) -> Result<JsonTypeSet, String> {
     let names = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
     let types = names
         .iter()
-        .try_fold(JsonTypeSet::empty(), |set, name| Some(set.insert(name.as_str()?.parse().ok()?)));
-    types.filter(|set| !set.is_empty()).ok_or_else(|| format!("unknown type {}", excerpt(&value.to_string())))
+        .try_fold(JsonTypeSet::default(), |set, name| Some(set.insert(JsonType::named(name.as_str()?)?)));
+    types.filter(|set| set.len() > 0).ok_or_else(|| format!("unknown type {}", excerpt(&value.to_string())))
 }
 
 fn parse_names(value: &Value) -> Option<BTreeSet<String>> {
@@ -280,3 +314,4 @@ fn location(root: &Value, dependencies: &[(&str, Value)], subschema: &Value) -> 
 
 const SUBSCHEMAS_MAX: usize = 200_000;
 const ENUM_VALUES_PER_STEP: usize = 32;
+const SCANNED_RESOURCES_MAX: usize = 64;

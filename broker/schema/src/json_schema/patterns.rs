@@ -1,22 +1,39 @@
-//! A schema's regular expressions, with limits on their memory and on the time of a match.
+//! A schema's regular expressions.
+//!
+//! Libraries parse the syntax, but do not match. Their matches cannot be cancelled, take exponential time
+//! with look-arounds, and need megabytes for an everyday pattern such as `\p{L}{1,200}`. Here a `compiler`
+//! makes a small `program`, which the `automaton` runs in linear time. Only backreferences and atomic groups
+//! need `backtracking`.
 
+mod automaton;
+mod backtracking;
+mod classes;
+mod compiler;
 mod dialect;
+mod program;
 
 use std::collections::HashMap;
-use std::sync::OnceLock;
 
-use fancy_regex::{Assertion, Expr, Regex, RegexBuilder};
+use fancy_regex::Expr;
 
-use super::budget::{Abort, Budget};
+use self::classes::{Classes, Refusal};
+use self::program::Program;
+use super::budget::Abort;
 use super::values::excerpt;
+use crate::cancellation::Cancellation;
+use crate::source::Origin;
 
 #[derive(Debug, Default)]
 pub(super) struct Patterns {
     list: Vec<Pattern>,
     by_text: HashMap<String, PatternId>,
+    classes: Classes,
     parsed_bytes: usize,
-    /// All are compiled at the first match, so that payloads do not determine which ones fit in memory.
-    compiled: OnceLock<Vec<Option<Program>>>,
+    /// Including those of the patterns that were refused, which took as long to compile.
+    instructions: usize,
+    /// Without the classes.
+    memory_bytes: usize,
+    is_stored: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -25,22 +42,14 @@ pub(super) struct PatternId(usize);
 #[derive(Debug)]
 struct Pattern {
     text: String,
-    translated: String,
-    /// An estimate of the automaton's states that can be active at once.
-    width: usize,
-    /// The number of constructs that need backtracking, such as look-arounds.
-    backtracking: usize,
-}
-
-/// Backtracking is not observable, so a match first gets a low limit, and pays extra for the full one.
-#[derive(Debug)]
-struct Program {
-    quick: Regex,
-    full: OnceLock<Option<Regex>>,
-    bytes_max: usize,
+    program: Program,
 }
 
 impl Patterns {
+    pub(super) fn new(origin: Origin) -> Self {
+        Self { is_stored: origin == Origin::Stored, ..Self::default() }
+    }
+
     pub(super) fn add(&mut self, text: &str) -> Result<PatternId, String> {
         if let Some(id) = self.by_text.get(text) {
             return Ok(*id);
@@ -50,9 +59,10 @@ impl Patterns {
         if self.parsed_bytes > PARSED_BYTES_MAX {
             return Err("the patterns are too long".to_owned());
         }
+        let program = self.compile(text).map_err(|why| format!("the pattern {} {why}", excerpt(text)))?;
+        self.memory_bytes += 4 * size_of::<Pattern>() + 256 + 2 * text.len() + program.memory_bytes();
         let id = PatternId(self.list.len());
-        self.list
-            .push(Pattern::parse(text).ok_or_else(|| format!("the pattern {} is invalid", excerpt(text)))?);
+        self.list.push(Pattern { text: text.to_owned(), program });
         self.by_text.insert(text.to_owned(), id);
         Ok(id)
     }
@@ -61,108 +71,36 @@ impl Patterns {
         &self.list[id.0].text
     }
 
-    pub(super) fn is_match(&self, id: PatternId, input: &str, budget: &mut Budget) -> Result<bool, Abort> {
-        let pattern = &self.list[id.0];
-        budget.spend(pattern.steps(input.len()))?;
-        let compiled = self.compiled.get_or_init(|| {
-            let mut bytes_left = PROGRAMS_BYTES_MAX;
-            self.list.iter().map(|pattern| pattern.compile(&mut bytes_left)).collect()
-        });
-        let abort = |reason| Abort(format!("the pattern {} {reason}", excerpt(&pattern.text)));
-        let program = compiled[id.0].as_ref().ok_or_else(|| abort("is too large or not supported"))?;
-        if let Ok(is_match) = program.quick.is_match(input) {
-            return Ok(is_match);
-        }
-        budget.spend(BACKTRACKS_MAX / BACKTRACKS_PER_STEP)?;
-        let full = program.full.get_or_init(|| pattern.build(program.bytes_max, BACKTRACKS_MAX));
-        full.as_ref()
-            .and_then(|it| it.is_match(input).ok())
-            .ok_or_else(|| abort("exceeded the backtracking limit"))
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.memory_bytes + self.classes.memory_bytes()
     }
-}
 
-impl Pattern {
-    fn parse(text: &str) -> Option<Self> {
-        // Other registries accept Java's syntax, which the engine mostly shares.
+    pub(super) fn is_match(
+        &self,
+        id: PatternId,
+        input: &str,
+        cancellation: &Cancellation<'_>,
+    ) -> Result<bool, Abort> {
+        let Pattern { text, program } = &self.list[id.0];
+        let is_match = if program.backtracks { backtracking::is_match } else { automaton::is_match };
+        is_match(program, &self.classes, input, cancellation)
+            .map_err(|Abort(why)| Abort(format!("the pattern {}: {why}", excerpt(text))))
+    }
+
+    fn compile(&mut self, text: &str) -> Result<Program, Refusal> {
+        // Other registries accept Java's syntax, which the parser mostly shares.
         let plain = dialect::rewrite(text);
-        let translated =
-            jsonschema_regex::to_rust_regex(&plain).unwrap_or(plain.as_str().into()).into_owned();
-        let expr = Expr::parse_tree(&translated).ok()?.expr;
-        Some(Self {
-            text: text.to_owned(),
-            translated,
-            width: width(&expr),
-            backtracking: backtracking(&expr)?,
-        })
-    }
-
-    /// The cost of a match is not observable, so it is charged for a bad case.
-    fn steps(&self, length: usize) -> usize {
-        let scan = 1 + length.saturating_mul(self.width) / TRANSITIONS_PER_STEP;
-        // A look-around may scan the input from every position.
-        if self.backtracking == 0 {
-            scan
-        } else {
-            scan.saturating_mul(1 + length / 16).saturating_add(QUICK_BACKTRACKS_MAX / BACKTRACKS_PER_STEP)
-        }
-    }
-
-    /// The size of a program is not observable either, so it is charged the smallest limit that it fits.
-    fn compile(&self, bytes_left: &mut usize) -> Option<Program> {
-        PROGRAM_BYTES_LIMITS.into_iter().find_map(|limit| {
-            *bytes_left = bytes_left.checked_sub(limit * (1 + 2 * self.backtracking))?;
-            Some(Program {
-                quick: self.build(limit, QUICK_BACKTRACKS_MAX)?,
-                full: OnceLock::new(),
-                bytes_max: limit,
-            })
-        })
-    }
-
-    fn build(&self, bytes_max: usize, backtracks_max: usize) -> Option<Regex> {
-        let mut builder = RegexBuilder::new(&self.translated);
-        builder
-            .delegate_size_limit(bytes_max)
-            .delegate_dfa_size_limit(2 * bytes_max)
-            .backtrack_limit(backtracks_max);
-        builder.build().ok()
-    }
-}
-
-fn width(expr: &Expr) -> usize {
-    let sum = |parts: &[Expr]| parts.iter().map(width).fold(0, usize::saturating_add);
-    match expr {
-        Expr::Concat(parts) => match &parts[..] {
-            // As in `^.{1,5000}$`, where the position in the input determines the state.
-            [Expr::Assertion(Assertion::StartText), Expr::Repeat { child, .. }, rest @ ..]
-                if width(child) == 1 =>
-            {
-                sum(rest).saturating_add(1)
-            }
-            _ => sum(parts),
-        },
-        Expr::Repeat { child, lo, hi: usize::MAX, .. } => width(child).saturating_mul((*lo).max(1)),
-        Expr::Repeat { child, hi, .. } => width(child).saturating_mul(*hi),
-        _ => expr.children_iter().map(width).fold(0, usize::saturating_add).max(1),
-    }
-}
-
-/// `None` for the engine's extensions, such as recursion, which neither ECMAScript nor Java has.
-fn backtracking(expr: &Expr) -> Option<usize> {
-    let nested: usize = expr.children_iter().map(backtracking).sum::<Option<_>>()?;
-    match expr {
-        Expr::SubroutineCall(_) | Expr::Absent(_) | Expr::BacktrackingControlVerb(_) => None,
-        Expr::Empty | Expr::Any { .. } | Expr::Literal { .. } | Expr::Delegate { .. } => Some(0),
-        Expr::Assertion(Assertion::StartText | Assertion::EndText) => Some(0),
-        Expr::Concat(_) | Expr::Alt(_) | Expr::Group(_) | Expr::Repeat { .. } => Some(nested),
-        _ => Some(nested + 1),
+        let translated = jsonschema_regex::to_rust_regex(&plain).unwrap_or(plain.as_str().into());
+        let expr = Expr::parse_tree(&translated).map_err(|_| Refusal::Invalid)?.expr;
+        let limit = if self.is_stored { STORED_INSTRUCTIONS_MAX } else { INSTRUCTIONS_MAX };
+        compiler::compile(&expr, limit, &mut self.classes, &mut self.instructions)
     }
 }
 
 const PARSED_BYTES_MAX: usize = 8 << 20;
-const PROGRAM_BYTES_LIMITS: [usize; 4] = [16 << 10, 128 << 10, 1 << 20, 16 << 20];
-const PROGRAMS_BYTES_MAX: usize = 64 << 20;
-const BACKTRACKS_MAX: usize = 10_000;
-const QUICK_BACKTRACKS_MAX: usize = 800;
-const BACKTRACKS_PER_STEP: usize = 4;
-const TRANSITIONS_PER_STEP: usize = 16;
+/// Of one pattern. Earlier versions accepted larger ones.
+const INSTRUCTIONS_MAX: usize = 100_000;
+const STORED_INSTRUCTIONS_MAX: usize = 1 << 20;
+
+#[cfg(test)]
+mod tests;

@@ -1,40 +1,65 @@
 //! Applies a schema's graph to a payload.
 //!
-//! The `jsonschema` crate sees only one subschema's assertions, and never descends: it limits neither its
-//! recursion nor its work, and a small schema can make the one overflow the stack and the other exponential.
+//! A library is not used, because none can be cancelled or limits its recursion: a small schema can make it
+//! overflow the stack, or run for ever.
 
-use serde_json::{Map, Value};
+use std::borrow::Cow;
+use std::collections::HashMap;
 
 use super::budget::{Abort, BYTES_PER_STEP, Budget};
 use super::graph::{ArrayKeywords, Branch, Graph, Node, NodeId, ObjectKeywords, Reference};
 use super::patterns::PatternId;
 use super::values::{self, excerpt};
+use crate::cancellation::Cancellation;
 use crate::error::PayloadError;
+use crate::json_text::{Item, Kind};
 use crate::limits::PAYLOAD_DEPTH_MAX;
 
-pub(super) fn validate(graph: &Graph, payload: &Value, payload_bytes: usize) -> Result<(), PayloadError> {
-    let budget = Budget(STEPS_MIN + 4 * graph.weight + STEPS_PER_BYTE * payload_bytes);
-    let mut walk = Walk { graph, budget, scope: Vec::new() };
+pub(super) fn validate(
+    graph: &Graph,
+    payload: Item<'_>,
+    cancellation: &Cancellation<'_>,
+) -> Result<(), PayloadError> {
+    // Every subschema may apply to every value, so only an exponential schema runs out of steps.
+    let steps_left = (STEPS_MIN + REPEATS_MAX * graph.weight).saturating_mul(payload.token_count());
+    let remembers_below = match graph.has_dynamic_references {
+        true => 0,
+        false => steps_left.saturating_sub(graph.weight + 8 * payload.token_count()),
+    };
+    let (scope, names, results) = Default::default();
+    let budget = Budget { steps_left, cancellation };
+    let mut walk = Walk { graph, budget, scope, names, results, remembers_below, attempts: 0 };
     walk.apply(graph.root, payload, &mut []).map_err(|failure| failure.describe(graph, payload))
 }
 
 /// Functions with a parameter `evaluated` set the flags of the members or items that they apply a subschema
 /// to. It is empty unless `unevaluatedProperties` or `unevaluatedItems` needs it.
-struct Walk<'g> {
-    graph: &'g Graph,
-    budget: Budget,
+struct Walk<'v> {
+    graph: &'v Graph,
+    budget: Budget<'v>,
     /// The resource of each subschema that is being applied, outermost first.
     scope: Vec<usize>,
+    /// The buffer for the keys of one object.
+    names: Vec<Cow<'v, str>>,
+    /// By the target of a reference and the index of a value. Several paths may lead to the same pair.
+    results: HashMap<(NodeId, u32), Outcome<'v>>,
+    /// Ordinary payloads end with more steps left than this, and do not pay for `results`.
+    remembers_below: usize,
+    /// How many of the subschemas that are being applied need not match.
+    attempts: usize,
 }
 
 /// Branches fail in valid payloads too, so the path and the text are left to [`Self::describe`].
+#[derive(Clone)]
 struct Failure<'v> {
-    value: &'v Value,
+    value: Item<'v>,
     cause: Cause<'v>,
 }
 
+#[derive(Clone)]
 enum Cause<'v> {
-    Assertions(NodeId),
+    /// With the position of the rule.
+    Assertion(NodeId, usize),
     Pattern(PatternId),
     Missing(&'v str),
     Other(&'static str),
@@ -44,13 +69,13 @@ enum Cause<'v> {
 /// Boxed to keep the frames of the recursion small.
 type Outcome<'v, T = ()> = Result<T, Box<Failure<'v>>>;
 
-impl<'g: 'v, 'v> Walk<'g> {
-    fn apply(&mut self, id: NodeId, value: &'v Value, evaluated: &mut [bool]) -> Outcome<'v> {
+impl<'v> Walk<'v> {
+    fn apply(&mut self, id: NodeId, value: Item<'v>, evaluated: &mut [bool]) -> Outcome<'v> {
         self.check_assertions(id, value)?;
         let node = &self.graph[id];
         self.scope.push(node.resource);
-        let outcome = match (value, node.object.unevaluated, node.array.unevaluated) {
-            (Value::Object(_), Some(rest), _) | (Value::Array(_), _, Some(rest)) => {
+        let outcome = match (value.kind(), node.object.unevaluated, node.array.unevaluated) {
+            (Kind::Object, Some(rest), _) | (Kind::Array, _, Some(rest)) => {
                 self.apply_with_unevaluated(node, rest, value).map(|()| evaluated.fill(true))
             }
             _ => self.apply_subschemas(node, value, evaluated),
@@ -59,22 +84,24 @@ impl<'g: 'v, 'v> Walk<'g> {
         outcome
     }
 
-    fn check_assertions(&mut self, id: NodeId, value: &'v Value) -> Outcome<'v> {
+    fn check_assertions(&mut self, id: NodeId, value: Item<'v>) -> Outcome<'v> {
         let node = &self.graph[id];
-        self.spend(node.weight.max(1) + node.assertions.steps(value), value)?;
+        self.budget.spend(node.weight.max(1)).map_err(aborted(value))?;
         let cause = if let Some(defect) = &node.defect {
             Cause::Abort(Abort(defect.clone()))
         } else if self.scope.len() == NESTING_MAX {
             Cause::Abort(Abort(format!("subschemas and references are nested more than {NESTING_MAX} deep")))
         } else if id == NodeId::FALSE {
             Cause::Other("not allowed by the schema")
-        } else if !node.assertions.accept(value).map_err(aborted(value))? {
-            Cause::Assertions(id)
-        } else if let (Some(pattern), Value::String(text)) = (node.pattern, value)
-            && !self.is_match(pattern, text, value)?
+        } else if let Some(rule) =
+            node.assertions.check(value, self.budget.cancellation).map_err(aborted(value))?
+        {
+            Cause::Assertion(id, rule)
+        } else if let (Some(pattern), Kind::String) = (node.pattern, value.kind())
+            && !self.is_match(pattern, &value.string(), value)?
         {
             Cause::Pattern(pattern)
-        } else if let Some(name) = value.as_object().and_then(|members| find_missing(&node.object, members)) {
+        } else if let Some(name) = self.find_missing(&node.object, value)? {
             Cause::Missing(name)
         } else {
             return Ok(());
@@ -82,26 +109,59 @@ impl<'g: 'v, 'v> Walk<'g> {
         Err(Box::new(Failure { value, cause }))
     }
 
-    fn apply_with_unevaluated(&mut self, node: &'g Node, rest: NodeId, value: &'v Value) -> Outcome<'v> {
-        let children = children(value);
-        self.spend(children.len(), value)?;
-        let mut evaluated = vec![false; children.len()];
+    fn find_missing(
+        &mut self,
+        object: &'v ObjectKeywords,
+        value: Item<'v>,
+    ) -> Outcome<'v, Option<&'v String>> {
+        if value.kind() != Kind::Object || object.required.is_empty() && object.dependent_required.is_empty()
+        {
+            return Ok(None);
+        }
+        self.collect_names(value)?;
+        let dependent = object.dependent_required.iter().filter(|(name, _)| self.has_name(name));
+        Ok(object.required.iter().chain(dependent.flat_map(|it| it.1)).find(|name| !self.has_name(name)))
+    }
+
+    fn collect_names(&mut self, object: Item<'v>) -> Outcome<'v> {
+        self.names.clear();
+        self.names.extend(object.members().map(|(key, _)| key.string()));
+        if self.names.len() > SCANNED_NAMES_MAX {
+            self.names.sort_unstable();
+        }
+        self.count_work(self.names.iter().map(|it| 2 + it.len() / 16).sum(), object)
+    }
+
+    fn has_name(&self, name: &str) -> bool {
+        match self.names.len() {
+            ..=SCANNED_NAMES_MAX => self.names.iter().any(|it| it == name),
+            _ => self.names.binary_search(&name.into()).is_ok(),
+        }
+    }
+
+    fn apply_with_unevaluated(&mut self, node: &'v Node, rest: NodeId, value: Item<'v>) -> Outcome<'v> {
+        self.count_work(value.child_count(), value)?;
+        let mut evaluated = vec![false; value.child_count()];
         self.apply_subschemas(node, value, &mut evaluated)?;
-        for (child, _) in children.into_iter().zip(evaluated).filter(|(_, is_evaluated)| !is_evaluated) {
+        for (child, _) in value.children().zip(evaluated).filter(|(_, is_evaluated)| !is_evaluated) {
             self.apply(rest, child, &mut [])?;
         }
         Ok(())
     }
 
-    fn apply_subschemas(&mut self, node: &'g Node, value: &'v Value, evaluated: &mut [bool]) -> Outcome<'v> {
-        match value {
-            Value::Object(members) => self.apply_to_object(&node.object, members, value, evaluated)?,
-            Value::Array(items) => self.apply_to_array(&node.array, items, value, evaluated)?,
+    fn apply_subschemas(&mut self, node: &'v Node, value: Item<'v>, evaluated: &mut [bool]) -> Outcome<'v> {
+        match value.kind() {
+            Kind::Object => self.apply_to_object(&node.object, value, evaluated)?,
+            Kind::Array => self.apply_to_array(&node.array, value, evaluated)?,
             _ => {}
         }
         for reference in &node.references {
             let target = self.target(reference, value)?;
-            self.apply(target, value, evaluated)?;
+            if self.budget.steps_left < self.remembers_below && evaluated.is_empty() {
+                self.apply_once(target, value)?;
+            } else {
+                self.apply(target, value, evaluated)?;
+            }
         }
         for part in &node.all_of {
             self.apply(part.node, value, evaluated)?;
@@ -109,12 +169,23 @@ impl<'g: 'v, 'v> Walk<'g> {
         self.apply_alternatives(node, value, evaluated)
     }
 
-    fn apply_alternatives(
-        &mut self,
-        node: &'g Node,
-        value: &'v Value,
-        evaluated: &mut [bool],
-    ) -> Outcome<'v> {
+    #[inline(never)]
+    fn apply_once(&mut self, id: NodeId, value: Item<'v>) -> Outcome<'v> {
+        if let Some(known) = self.results.get(&(id, value.index())) {
+            return known.clone();
+        }
+        let steps_before = self.budget.steps_left;
+        let outcome = self.apply(id, value, &mut []);
+        if self.results.len() == RESULTS_MAX {
+            self.results.clear();
+        }
+        if steps_before - self.budget.steps_left >= REMEMBERED_STEPS_MIN {
+            self.results.insert((id, value.index()), outcome.clone());
+        }
+        outcome
+    }
+
+    fn apply_alternatives(&mut self, node: &'v Node, value: Item<'v>, evaluated: &mut [bool]) -> Outcome<'v> {
         if let Some(branches) = &node.any_of {
             self.count_matches(
                 branches,
@@ -144,7 +215,7 @@ impl<'g: 'v, 'v> Walk<'g> {
         &mut self,
         branches: &[Branch],
         enough: usize,
-        value: &'v Value,
+        value: Item<'v>,
         evaluated: &mut [bool],
     ) -> Outcome<'v, usize> {
         let (mut matches, mut candidates, mut candidate) = (0, 0, None);
@@ -166,10 +237,13 @@ impl<'g: 'v, 'v> Walk<'g> {
     }
 
     /// Applies a subschema that need not match. The outer error is an abort.
-    fn attempt(&mut self, id: NodeId, value: &'v Value, evaluated: &mut [bool]) -> Outcome<'v, Outcome<'v>> {
-        self.spend(evaluated.len() / BYTES_PER_STEP, value)?;
+    fn attempt(&mut self, id: NodeId, value: Item<'v>, evaluated: &mut [bool]) -> Outcome<'v, Outcome<'v>> {
+        self.count_work(evaluated.len() / BYTES_PER_STEP, value)?;
         let mut copy = evaluated.to_vec();
-        match self.apply(id, value, &mut copy) {
+        self.attempts += 1;
+        let outcome = self.apply(id, value, &mut copy);
+        self.attempts -= 1;
+        match outcome {
             Err(failure) if matches!(failure.cause, Cause::Abort(_)) => Err(failure),
             outcome => Ok(outcome.map(|()| evaluated.copy_from_slice(&copy))),
         }
@@ -177,38 +251,64 @@ impl<'g: 'v, 'v> Walk<'g> {
 
     fn apply_to_object(
         &mut self,
-        object: &ObjectKeywords,
-        members: &'v Map<String, Value>,
-        value: &'v Value,
+        object: &'v ObjectKeywords,
+        value: Item<'v>,
         evaluated: &mut [bool],
     ) -> Outcome<'v> {
-        self.spend(members.len() / 4, value)?;
         // Order: scalars first, so that a wrong branch of a tagged union fails before it descends.
         for containers in [false, true] {
-            for (index, (name, member)) in members.iter().enumerate() {
-                if (member.is_object() || member.is_array()) == containers
-                    && self.apply_to_member(object, name, member)?
+            self.count_work(value.child_count() / 4, value)?;
+            // Every occurrence of a repeated key is checked, because parsers differ in which they keep.
+            for (index, (key, member)) in value.members().enumerate() {
+                if matches!(member.kind(), Kind::Object | Kind::Array) == containers
+                    && self
+                        .apply_to_member(object, key, member)
+                        .or_else(|it| self.reject(it, value, key, member))?
                 {
                     mark(evaluated, index);
                 }
             }
         }
-        for (_, id) in object.dependent_schemas.iter().filter(|(name, _)| members.contains_key(*name)) {
-            self.apply(*id, value, evaluated)?;
+        if object.dependent_schemas.is_empty() {
+            return Ok(());
         }
-        Ok(())
+        self.collect_names(value)?;
+        let present: Vec<_> =
+            object.dependent_schemas.iter().filter(|(name, _)| self.has_name(name)).collect();
+        present.into_iter().try_for_each(|(_, id)| self.apply(*id, value, evaluated))
+    }
+
+    /// Under `not`, `if` or `oneOf`, a failure can make a payload valid. It must then hold for every parser.
+    fn reject(
+        &self,
+        failure: Box<Failure<'v>>,
+        object: Item<'v>,
+        key: Item<'v>,
+        member: Item<'v>,
+    ) -> Outcome<'v, bool> {
+        if self.attempts == 0 {
+            return Err(failure);
+        }
+        self.count_work(object.child_count(), object)?;
+        let name = key.string();
+        let mut others = object.members().filter(|(_, it)| it.index() != member.index());
+        match others.any(|(other, it)| other.string() == name && it.text() != member.text()) {
+            true => Err(aborted(member)(Abort("its key is repeated with another value".to_owned()))),
+            false => Err(failure),
+        }
     }
 
     /// Returns whether a subschema applies.
     fn apply_to_member(
         &mut self,
         object: &ObjectKeywords,
-        name: &str,
-        member: &'v Value,
+        key: Item<'v>,
+        member: Item<'v>,
     ) -> Outcome<'v, bool> {
-        self.spend(name.len() / BYTES_PER_STEP, member)?;
+        let name = &*key.string();
+        self.count_work(1 + name.len() / 16, member)?;
         if let Some(names) = object.names {
-            self.check_name(names, name, member)?;
+            self.check_name(names, key, member)?;
         }
         let mut has_pattern = false;
         for (pattern, id) in &object.patterns {
@@ -223,8 +323,8 @@ impl<'g: 'v, 'v> Walk<'g> {
         }
     }
 
-    fn check_name(&mut self, id: NodeId, name: &str, member: &'v Value) -> Outcome<'v> {
-        match self.apply(id, &name.into(), &mut []).map_err(|failure| failure.cause) {
+    fn check_name(&mut self, id: NodeId, key: Item<'v>, member: Item<'v>) -> Outcome<'v> {
+        match self.apply(id, key, &mut []).map_err(|failure| failure.cause) {
             Ok(()) => Ok(()),
             Err(Cause::Abort(abort)) => Err(aborted(member)(abort)),
             Err(_) => fail(member, "the name does not match propertyNames"),
@@ -234,18 +334,17 @@ impl<'g: 'v, 'v> Walk<'g> {
     fn apply_to_array(
         &mut self,
         array: &ArrayKeywords,
-        items: &'v [Value],
-        value: &'v Value,
+        value: Item<'v>,
         evaluated: &mut [bool],
     ) -> Outcome<'v> {
-        for (index, item) in items.iter().enumerate() {
+        for (index, item) in value.children().enumerate() {
             let Some(id) = array.item(index) else { break };
             self.apply(id, item, &mut [])?;
             mark(evaluated, index);
         }
         let Some(contains) = &array.contains else { return Ok(()) };
         let mut count = 0;
-        for (index, item) in items.iter().enumerate() {
+        for (index, item) in value.children().enumerate() {
             if self.attempt(contains.node, item, &mut [])?.is_ok() {
                 count += 1;
                 if contains.evaluates_items {
@@ -260,32 +359,32 @@ impl<'g: 'v, 'v> Walk<'g> {
         }
     }
 
-    fn target(&mut self, reference: &Reference, value: &'v Value) -> Outcome<'v, NodeId> {
+    fn target(&mut self, reference: &Reference, value: Item<'v>) -> Outcome<'v, NodeId> {
         let Some(name) = &reference.dynamic_anchor else { return Ok(reference.target) };
-        self.spend(self.scope.len() * (1 + name.len() / BYTES_PER_STEP), value)?;
+        self.count_work(self.scope.len() * (1 + name.len() / BYTES_PER_STEP), value)?;
         let outermost =
             self.scope.iter().find_map(|resource| self.graph.dynamic_anchors[*resource].get(name));
         Ok(outermost.copied().unwrap_or(reference.target))
     }
 
-    fn is_match(&mut self, pattern: PatternId, text: &str, value: &'v Value) -> Outcome<'v, bool> {
-        self.graph.patterns.is_match(pattern, text, &mut self.budget).map_err(aborted(value))
+    fn is_match(&mut self, pattern: PatternId, text: &str, value: Item<'v>) -> Outcome<'v, bool> {
+        self.graph.patterns.is_match(pattern, text, self.budget.cancellation).map_err(aborted(value))
     }
 
-    fn spend(&mut self, steps: usize, value: &'v Value) -> Outcome<'v> {
-        self.budget.spend(steps).map_err(aborted(value))
+    fn count_work(&self, steps: usize, value: Item<'v>) -> Outcome<'v> {
+        self.budget.cancellation.spend(steps).map_err(aborted(value))
     }
 }
 
 impl Failure<'_> {
-    fn is_in_field_of(&self, value: &Value) -> bool {
-        !std::ptr::eq(self.value, value) || matches!(self.cause, Cause::Missing(_))
+    fn is_in_field_of(&self, value: Item<'_>) -> bool {
+        self.value.index() != value.index() || matches!(self.cause, Cause::Missing(_))
     }
 
-    fn describe(self, graph: &Graph, payload: &Value) -> PayloadError {
-        let mut field = values::path(payload, self.value).unwrap_or_default();
+    fn describe(self, graph: &Graph, payload: Item<'_>) -> PayloadError {
+        let mut field = values::payload_path(payload, self.value);
         let reason = match self.cause {
-            Cause::Assertions(id) => graph[id].assertions.violation(self.value).unwrap_or_default(),
+            Cause::Assertion(id, rule) => graph[id].assertions.violation(rule),
             Cause::Pattern(id) => format!("the value does not match {}", excerpt(graph.patterns.text(id))),
             Cause::Missing(name) => {
                 field = if field.is_empty() { excerpt(name) } else { format!("{field}.{}", excerpt(name)) };
@@ -298,31 +397,25 @@ impl Failure<'_> {
     }
 }
 
-fn find_missing<'g>(object: &'g ObjectKeywords, members: &Map<String, Value>) -> Option<&'g String> {
-    let dependent = object.dependent_required.iter().filter(|(name, _)| members.contains_key(*name));
-    object.required.iter().chain(dependent.flat_map(|it| it.1)).find(|name| !members.contains_key(*name))
-}
-
-fn children(value: &Value) -> Vec<&Value> {
-    let members = value.as_object().into_iter().flat_map(Map::values);
-    members.chain(value.as_array().into_iter().flatten()).collect()
-}
-
 fn mark(evaluated: &mut [bool], index: usize) {
     if let Some(flag) = evaluated.get_mut(index) {
         *flag = true;
     }
 }
 
-fn fail<'v, T>(value: &'v Value, reason: &'static str) -> Outcome<'v, T> {
+fn fail<'v, T>(value: Item<'v>, reason: &'static str) -> Outcome<'v, T> {
     Err(Box::new(Failure { value, cause: Cause::Other(reason) }))
 }
 
-fn aborted<'v>(value: &'v Value) -> impl Fn(Abort) -> Box<Failure<'v>> {
-    move |abort| Box::new(Failure { value, cause: Cause::Abort(abort) })
+fn aborted<'v, E: Into<Abort>>(value: Item<'v>) -> impl Fn(E) -> Box<Failure<'v>> {
+    move |abort| Box::new(Failure { value, cause: Cause::Abort(abort.into()) })
 }
 
 const STEPS_MIN: usize = 10_000;
-const STEPS_PER_BYTE: usize = 64;
+/// How often, on average, a subschema may be applied to the same value.
+const REPEATS_MAX: usize = 4 * REMEMBERED_STEPS_MIN;
+const REMEMBERED_STEPS_MIN: usize = 32;
+const RESULTS_MAX: usize = 50_000;
+const SCANNED_NAMES_MAX: usize = 32;
 /// Enough for an object and a reference at every level of the deepest payload.
 const NESTING_MAX: usize = 2 * PAYLOAD_DEPTH_MAX + 10;

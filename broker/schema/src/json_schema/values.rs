@@ -5,6 +5,10 @@ use std::ptr;
 use serde_json::Value;
 
 use super::budget::BYTES_PER_STEP;
+use crate::json_text::{Item, Kind};
+
+/// The first node of a B-tree, which has capacity for eleven entries.
+pub(super) const MAP_BYTES: usize = 640;
 
 /// The steps that it takes to hash or compare a value.
 pub(super) fn weight(value: &Value) -> usize {
@@ -18,12 +22,31 @@ pub(super) fn weight(value: &Value) -> usize {
     }
 }
 
-pub(super) fn depth(value: &Value) -> usize {
+/// An upper bound on what the value has allocated.
+pub(super) fn memory_bytes(value: &Value) -> usize {
     match value {
-        Value::Array(items) => 1 + items.iter().map(depth).max().unwrap_or(0),
-        Value::Object(members) => 1 + members.values().map(depth).max().unwrap_or(0),
+        Value::String(text) => 8 + text.len(),
+        Value::Array(items) => items.iter().map(|it| 32 + memory_bytes(it)).sum(),
+        Value::Object(members) => {
+            MAP_BYTES + members.iter().map(|(name, it)| 144 + name.len() + memory_bytes(it)).sum::<usize>()
+        }
         _ => 0,
     }
+}
+
+/// Like [`path`], within a payload.
+pub(super) fn payload_path(mut parent: Item<'_>, target: Item<'_>) -> String {
+    let mut path = String::new();
+    while let Some((index, child)) = parent.children().enumerate().find(|(_, it)| it.contains(target)) {
+        path += &match parent.kind() {
+            Kind::Object => {
+                format!(".{}", excerpt(&parent.members().nth(index).expect("found above").0.string()))
+            }
+            _ => format!("[{index}]"),
+        };
+        parent = child;
+    }
+    path.strip_prefix('.').unwrap_or(&path).to_owned()
 }
 
 /// The path from `root` to its descendant `target`, such as `lines[2].sku`.

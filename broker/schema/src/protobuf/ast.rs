@@ -334,6 +334,14 @@ pub(super) fn group<T>(entries: impl IntoIterator<Item = (String, T)>) -> Vec<(S
     groups
 }
 
+/// The default JSON name of a field.
+pub(super) fn camel_case(name: &str) -> String {
+    let mut words = name.split('_');
+    let first = words.next().unwrap_or_default().to_owned();
+    let capitalized = words.filter_map(|word| word.split_at_checked(1));
+    capitalized.fold(first, |text, (initial, rest)| text + &initial.to_ascii_uppercase() + rest)
+}
+
 pub(super) fn qualify(scope: &str, name: &str) -> String {
     if scope.is_empty() { name.to_owned() } else { format!("{scope}.{name}") }
 }

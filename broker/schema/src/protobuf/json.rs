@@ -1,19 +1,19 @@
 //! Protobuf's JSON mapping.
 
+use std::fmt::Write as _;
 use std::io;
 
 use prost::Message as _;
-use prost_reflect::{DynamicMessage, Kind, MessageDescriptor};
-use serde::Serialize as _;
+use prost_reflect::{DynamicMessage, Kind, MessageDescriptor, SerializeOptions};
 use serde_json::ser::{CharEscape, CompactFormatter, Formatter, Serializer};
 
+use crate::cancellation::Cancellation;
 use crate::error::PayloadError;
-use crate::json_text::Json;
+use crate::json_text::{Document, Item, Kind as JsonKind};
+use crate::limits::{JSON_VALUES_MAX, expansion_max};
 
 pub(super) fn encode(descriptor: MessageDescriptor, json: &str) -> Result<Vec<u8>, PayloadError> {
-    let mut json = Json::parse(json, DEPTH_MAX).map_err(PayloadError::new)?;
-    normalize(&descriptor, &mut json);
-    let text = json.to_string();
+    let text = normalize(&descriptor, json)?;
     let mut track = serde_path_to_error::Track::new();
     let message = json::from_str_with(&text, |parser| {
         DynamicMessage::deserialize(descriptor, serde_path_to_error::Deserializer::new(parser, &mut track))
@@ -27,60 +27,104 @@ pub(super) fn encode(descriptor: MessageDescriptor, json: &str) -> Result<Vec<u8
     })
 }
 
-pub(super) fn decode(descriptor: &MessageDescriptor, payload: &[u8]) -> Result<String, PayloadError> {
+/// Writes the fields without presence even if they have their default value, as Confluent's tools do.
+pub(super) fn decode(
+    descriptor: &MessageDescriptor,
+    payload: &[u8],
+    cancellation: &Cancellation<'_>,
+) -> Result<String, PayloadError> {
     let message = DynamicMessage::decode(descriptor.clone(), payload);
     let message = message.map_err(|error| PayloadError::new(error.to_string()))?;
-    let mut serializer = Serializer::with_formatter(Vec::new(), BoundedFormatter::default());
-    message.serialize(&mut serializer).map_err(|error| PayloadError::new(excerpt(&error.to_string())))?;
-    let text = String::from_utf8(serializer.into_inner()).expect("JSON is UTF-8");
-    let mut json = Json::parse(&text, DEPTH_MAX).map_err(PayloadError::new)?;
-    normalize(descriptor, &mut json);
-    Ok(json.to_string())
+    let bytes_max = expansion_max(payload.len()).min(STRING_BYTES_MAX);
+    let formatter = BoundedFormatter { depth: 0, values: 0, string_bytes: 0, bytes_max, cancellation };
+    let mut serializer = Serializer::with_formatter(Vec::new(), formatter);
+    let serialized =
+        message.serialize_with_options(&mut serializer, &SerializeOptions::new().skip_default_fields(false));
+    serialized.map_err(|error| PayloadError::new(excerpt(&error.to_string())))?;
+    drop(message);
+    normalize(descriptor, str::from_utf8(&serializer.into_inner()).expect("JSON is UTF-8"))
 }
 
 /// Sorts maps, which the library writes in random order, and replaces a null list with an empty one, because
 /// the library panics on a null list of `google.protobuf.Value`.
-fn normalize(message: &MessageDescriptor, json: &mut Json) {
-    match (message.full_name(), json) {
-        ("google.protobuf.Struct" | "google.protobuf.Value" | "google.protobuf.ListValue", _) => {}
-        (_, Json::Array(items)) => items.iter_mut().for_each(|item| normalize(message, item)),
-        ("google.protobuf.Any", json) => {
-            let name = json.get("@type").and_then(|url| url.as_str()?.rsplit('/').next());
-            match (name.and_then(|name| message.parent_pool().get_message_by_name(name)), json) {
-                (Some(packed), Json::Object(members)) if packed == *message => {
-                    members.iter_mut().for_each(|(_, value)| normalize(message, value));
-                }
-                (Some(packed), json) => normalize(&packed, json),
-                (None, _) => {}
+fn normalize(message: &MessageDescriptor, json: &str) -> Result<String, PayloadError> {
+    let (document, mut out) = (Document::parse(json, DEPTH_MAX).map_err(PayloadError::new)?, String::new());
+    out.reserve(json.len());
+    write_message(message, document.root(), &mut out);
+    Ok(out)
+}
+
+fn write_message(message: &MessageDescriptor, json: Item<'_>, out: &mut String) {
+    match (message.full_name(), json.kind()) {
+        ("google.protobuf.Struct" | "google.protobuf.Value" | "google.protobuf.ListValue", _) => {
+            copy(json, out)
+        }
+        (_, JsonKind::Array) => {
+            out.push('[');
+            for (index, item) in json.children().enumerate() {
+                out.extend((index > 0).then_some(','));
+                write_message(message, item, out);
             }
+            out.push(']');
         }
-        (_, Json::Object(members)) => {
-            members.iter_mut().for_each(|(key, value)| normalize_field(message, key, value))
+        ("google.protobuf.Any", JsonKind::Object) => match packed_type(message, json) {
+            Some(packed) if packed == *message => {
+                write_object(json.unique_members(), out, &|_, value, out| write_message(message, value, out));
+            }
+            Some(packed) => write_message(&packed, json, out),
+            None => copy(json, out),
+        },
+        (_, JsonKind::Object) => {
+            write_object(json.unique_members(), out, &|key, value, out| {
+                write_field(message, key, value, out)
+            });
         }
-        _ => {}
+        _ => copy(json, out),
     }
 }
 
-fn normalize_field(message: &MessageDescriptor, key: &str, value: &mut Json) {
+fn packed_type(any: &MessageDescriptor, json: Item<'_>) -> Option<MessageDescriptor> {
+    let (_, url) = json.members().filter(|(key, _)| key.string() == "@type").last()?;
+    let url = (url.kind() == JsonKind::String).then(|| url.string())?;
+    any.parent_pool().get_message_by_name(url.rsplit('/').next()?)
+}
+
+fn write_field(message: &MessageDescriptor, key: &str, value: Item<'_>, out: &mut String) {
     let field = message.get_field_by_json_name(key).or_else(|| message.get_field_by_name(key));
     let extension = || message.get_extension_by_json_name(key).map(|it| (it.kind(), it.is_list(), false));
-    let Some((kind, is_list, is_map)) =
-        field.map(|it| (it.kind(), it.is_list(), it.is_map())).or_else(extension)
-    else {
-        return;
-    };
-    match (kind, value) {
-        (_, value @ Json::Null) if is_list => *value = Json::Array(Vec::new()),
-        (_, value @ Json::Null) if is_map => *value = Json::Object(Vec::new()),
-        (Kind::Message(entry), Json::Object(members)) if is_map => {
-            members.sort_by(|a, b| a.0.cmp(&b.0));
-            if let Kind::Message(nested) = entry.map_entry_value_field().kind() {
-                members.iter_mut().for_each(|(_, value)| normalize(&nested, value));
-            }
+    match (field.map(|it| (it.kind(), it.is_list(), it.is_map())).or_else(extension), value.kind()) {
+        (Some((_, true, _)), JsonKind::Null) => out.push_str("[]"),
+        (Some((_, _, true)), JsonKind::Null) => out.push_str("{}"),
+        (Some((Kind::Message(entry), _, true)), JsonKind::Object) => {
+            let (mut members, kind) = (value.unique_members(), entry.map_entry_value_field().kind());
+            members.sort_by_cached_key(|(key, _)| key.string());
+            write_object(members, out, &|_, value, out| match &kind {
+                Kind::Message(nested) => write_message(nested, value, out),
+                _ => copy(value, out),
+            });
         }
-        (Kind::Message(nested), value) => normalize(&nested, value),
-        _ => {}
+        (Some((Kind::Message(nested), ..)), _) => write_message(&nested, value, out),
+        _ => copy(value, out),
     }
+}
+
+fn write_object<'a>(
+    members: Vec<(Item<'a>, Item<'a>)>,
+    out: &mut String,
+    write_value: &dyn Fn(&str, Item<'a>, &mut String),
+) {
+    out.push('{');
+    for (index, (key, value)) in members.into_iter().enumerate() {
+        out.extend((index > 0).then_some(','));
+        copy(key, out);
+        out.push(':');
+        write_value(&key.string(), value, out);
+    }
+    out.push('}');
+}
+
+fn copy(json: Item<'_>, out: &mut String) {
+    write!(out, "{json}").expect("writing to a string does not fail");
 }
 
 /// The library's errors quote the input in full.
@@ -89,23 +133,41 @@ fn excerpt(text: &str) -> String {
 }
 
 /// Stops the serializer, which unpacks nested `Any` values to any depth, and repeats names of any length.
-#[derive(Default)]
-struct BoundedFormatter {
+struct BoundedFormatter<'a> {
     depth: usize,
+    values: usize,
     string_bytes: usize,
+    bytes_max: usize,
+    cancellation: &'a Cancellation<'a>,
 }
 
-impl BoundedFormatter {
+impl BoundedFormatter<'_> {
     fn count(&mut self, bytes: usize) -> io::Result<()> {
         self.string_bytes += bytes;
-        if self.string_bytes > STRING_BYTES_MAX {
-            return Err(io::Error::other(format!("the JSON exceeds {STRING_BYTES_MAX} bytes")));
+        if self.string_bytes > self.bytes_max {
+            return Err(io::Error::other(format!("the JSON exceeds {} bytes", self.bytes_max)));
         }
-        Ok(())
+        self.cancellation.spend(bytes / 8).map_err(io::Error::other)
+    }
+
+    fn count_value(&mut self) -> io::Result<()> {
+        self.values += 1;
+        if self.values >= JSON_VALUES_MAX {
+            return Err(io::Error::other(format!("the JSON has more than {JSON_VALUES_MAX} values")));
+        }
+        self.cancellation.spend(8).map_err(io::Error::other)
     }
 }
 
-impl Formatter for BoundedFormatter {
+impl Formatter for BoundedFormatter<'_> {
+    fn end_object_value<W: ?Sized + io::Write>(&mut self, _: &mut W) -> io::Result<()> {
+        self.count_value()
+    }
+
+    fn end_array_value<W: ?Sized + io::Write>(&mut self, _: &mut W) -> io::Result<()> {
+        self.count_value()
+    }
+
     fn begin_object<W: ?Sized + io::Write>(&mut self, writer: &mut W) -> io::Result<()> {
         self.depth += 1;
         if self.depth > DEPTH_MAX {

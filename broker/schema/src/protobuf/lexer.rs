@@ -160,6 +160,12 @@ pub(super) fn decimal(literal: &str) -> String {
     }
 }
 
+/// Like [`decimal`], but `90.0` is `90`, because a descriptor does not distinguish them.
+pub(super) fn normalized_number(literal: &str) -> String {
+    let text = decimal(literal);
+    text.strip_suffix(".0").filter(|it| it.parse::<i64>().is_ok()).unwrap_or(&text).to_owned()
+}
+
 fn parse_integer(token: &str) -> Option<u64> {
     match token.as_bytes() {
         [b'0', b'x' | b'X', ..] => u64::from_str_radix(&token[2..], 16).ok(),

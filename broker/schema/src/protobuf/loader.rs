@@ -9,10 +9,11 @@ use prost_reflect::DescriptorPool;
 use super::ast::File;
 use super::descriptor::pool::DESCRIPTOR_PATH;
 use super::descriptor::reader;
+use super::footprint::Footprint;
 use super::resolver::Resolver;
-use super::{builtin, parser, rules};
+use super::{builtin, parser, printer, rules};
 use crate::error::SchemaError;
-use crate::limits::REFERENCE_DEPTH_MAX;
+use crate::limits::{REFERENCE_DEPTH_MAX, check_parsed_bytes};
 use crate::source::{Origin, Source};
 
 /// The two forms in which clients send a file.
@@ -39,13 +40,14 @@ impl<'a> Input<'a> {
     }
 }
 
-/// Resolves `file`, and returns its direct and indirect imports, each after its own.
-pub(super) fn load(file: &mut File, source: &Source<'_>) -> Result<Vec<File>, SchemaError> {
+/// Resolves `file`, and returns its direct and indirect imports, each after its own. Also returns an upper
+/// bound on the schema's memory.
+pub(super) fn load(file: &mut File, source: &Source<'_>) -> Result<(Vec<File>, usize), SchemaError> {
     let texts = source.dependencies.iter().map(|it| (it.name, it.text));
     let texts = texts.filter(|(path, _)| *path != DESCRIPTOR_PATH).collect();
     let mut loader = Loader { texts, ..Loader::default() };
     loader.link(file, source.origin, 0)?;
-    Ok(loader.files)
+    Ok((loader.files, loader.footprint.bytes()))
 }
 
 #[derive(Default)]
@@ -54,10 +56,13 @@ struct Loader<'a> {
     resolver: Resolver,
     seen: HashSet<String>,
     files: Vec<File>,
+    footprint: Footprint,
 }
 
 impl Loader<'_> {
     fn link(&mut self, file: &mut File, origin: Origin, depth: usize) -> Result<(), SchemaError> {
+        self.footprint.add(&printer::print(file), &file.package);
+        check_parsed_bytes(self.footprint.bytes(), origin)?;
         for import in &file.imports {
             let outcome = self.import(&import.path, origin, depth + 1);
             outcome.map_err(|error| {
@@ -82,12 +87,12 @@ impl Loader<'_> {
             None => match builtin::find(path) {
                 Some(file) => file?,
                 // It may define only options. If a type is missing, the resolver reports that.
-                None if origin == Origin::Stored => return Ok(()),
+                None if origin != Origin::New => return Ok(()),
                 None => return Err(SchemaError("the file is neither a reference nor built in".to_owned())),
             },
         };
         self.seen.insert(path.to_owned());
-        self.link(&mut file, Origin::Stored, depth)?;
+        self.link(&mut file, if origin == Origin::New { Origin::Lenient } else { origin }, depth)?;
         self.files.push(File { path: path.to_owned(), ..file });
         Ok(())
     }

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 
-use super::ast::{Field, FieldType, File, Message, qualify};
+use super::ast::{Field, FieldType, File, ImportKind, Message, qualify};
 use super::rules::MEMBERS_MAX;
 use crate::error::SchemaError;
 
@@ -72,10 +72,13 @@ impl Model {
     /// The files must be resolved.
     pub(super) fn new(imports: &[File], file: &File) -> Result<Self, SchemaError> {
         let mut model = Self { package: file.package.name.clone(), ..Self::default() };
-        for import in imports {
-            model.add_children(&import.package.name, &import.package, true);
+        let effective = effective_file(imports, file);
+        for (it, is_imported) in imports.iter().map(|it| (it, true)).chain([(file, false)]) {
+            let children = model.add_children(&it.package.name, &it.package, is_imported);
+            if std::ptr::eq(it, effective) {
+                model.top_level = children;
+            }
         }
-        model.top_level = model.add_children(&file.package.name, &file.package, false);
         model.messages.iter().try_for_each(|message| model.check(message))?;
         model.messages.iter_mut().for_each(|it| sort(&mut it.extensions));
         Ok(model)
@@ -207,6 +210,17 @@ impl Model {
         }
         Ok(())
     }
+}
+
+/// Confluent's serializers take a file that consists of one public import for the imported file.
+fn effective_file<'a>(imports: &'a [File], file: &'a File) -> &'a File {
+    // Each file follows its imports, so one pass finds the end of a chain.
+    imports.iter().rev().fold(file, |current, candidate| {
+        let mut public = current.imports.iter().filter(|it| it.kind == ImportKind::Public);
+        let is_only_import =
+            public.next().is_some_and(|it| it.path == candidate.path) && public.next().is_none();
+        if is_only_import && current.package.messages.is_empty() { candidate } else { current }
+    })
 }
 
 /// Other registries store messages that use a number twice. The first use counts.

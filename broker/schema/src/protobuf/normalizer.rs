@@ -10,7 +10,7 @@ use super::ast::{
     Assignment, Extend, ExtensionRanges, FieldType, File, Message, OptionName, Reserved, Syntax, Value,
     group, qualify,
 };
-use super::lexer::decimal;
+use super::lexer::normalized_number;
 
 pub(super) fn normalize(mut file: File) -> File {
     file.syntax.take_if(|syntax| *syntax == Syntax::Proto2);
@@ -123,7 +123,7 @@ fn nest(options: Vec<Assignment>) -> Vec<(String, Value)> {
 
 fn value(constant: &mut Value) {
     match constant {
-        Value::Literal(text) => *text = decimal(text),
+        Value::Literal(text) => *text = normalized_number(text),
         Value::String(_) => {}
         Value::List(items) => {
             items.iter_mut().for_each(value);

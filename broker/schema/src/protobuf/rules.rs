@@ -4,7 +4,9 @@ use std::collections::HashSet;
 
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 
-use super::ast::{Enum, FIELD_NUMBER_MAX, Field, FieldType, File, Message, Reserved, Syntax, qualify};
+use super::ast::{
+    Enum, FIELD_NUMBER_MAX, Field, FieldType, File, Message, Reserved, Syntax, Value, camel_case, qualify,
+};
 use crate::error::SchemaError;
 use crate::source::Origin;
 
@@ -22,13 +24,14 @@ fn check_message(parent: &str, message: &Message, syntax: Syntax, origin: Origin
     }
     if origin == Origin::New {
         let error = |name: &str, reason: &str| SchemaError(format!("{}: {reason}", qualify(&scope, name)));
-        check_members(message).map_err(|reason| SchemaError(format!("{scope}: {reason}")))?;
+        let members = check_members(message).and_then(|()| check_json_names(message, syntax));
+        members.map_err(|reason| SchemaError(format!("{scope}: {reason}")))?;
         let extensions = message.extends.iter().flat_map(|it| &it.fields).map(|field| (field, None));
         for (field, oneof) in message.members().chain(extensions) {
             check_field(field, oneof.is_some(), syntax).map_err(|reason| error(&field.name, reason))?;
         }
         for enumeration in &message.enums {
-            check_enum(enumeration).map_err(|reason| error(&enumeration.name, &reason))?;
+            check_enum(enumeration, syntax).map_err(|reason| error(&enumeration.name, &reason))?;
         }
     }
     message.children().try_for_each(|child| check_message(&scope, &child, syntax, origin))
@@ -64,6 +67,19 @@ fn check_members(message: &Message) -> Result<(), String> {
     check_numbers(message.members().map(|(field, _)| field.number).collect(), &message.reserved, false)
 }
 
+/// In proto2, `protoc` only warns of a clash.
+fn check_json_names(message: &Message, syntax: Syntax) -> Result<(), String> {
+    let (mut derived, mut chosen) = (HashSet::new(), HashSet::new());
+    for (field, _) in message.members().filter(|_| syntax == Syntax::Proto3) {
+        let name = camel_case(&field.name);
+        let custom = if let Some(Value::String(bytes)) = &field.json_name { bytes } else { name.as_bytes() };
+        if !chosen.insert(custom.to_vec()) || !derived.insert(name) {
+            return Err(format!("the JSON name of the field {} is that of another", field.name));
+        }
+    }
+    Ok(())
+}
+
 fn check_field(field: &Field, is_in_oneof: bool, syntax: Syntax) -> Result<(), &'static str> {
     if !(1..=FIELD_NUMBER_MAX).contains(&field.number) || (19_000..20_000).contains(&field.number) {
         return Err("a field number must be from 1 to 536870911, and not from 19000 to 19999");
@@ -79,10 +95,11 @@ fn check_field(field: &Field, is_in_oneof: bool, syntax: Syntax) -> Result<(), &
     }
 }
 
-fn check_enum(enumeration: &Enum) -> Result<(), String> {
+fn check_enum(enumeration: &Enum, syntax: Syntax) -> Result<(), String> {
     let Enum { values, reserved, options, .. } = enumeration;
-    if values.is_empty() {
-        return Err("an enum needs a value".to_owned());
+    let first = values.first().ok_or("an enum needs a value")?;
+    if syntax == Syntax::Proto3 && first.number != 0 {
+        return Err("the first value of a proto3 enum must be 0".to_owned());
     }
     check_names(values.iter().map(|it| &it.name), reserved)?;
     let allows_aliases = options.iter().any(|it| it.flag("allow_alias") == Some(true));

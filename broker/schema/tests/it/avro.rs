@@ -110,3 +110,12 @@ fn a_branch_that_was_passed_over_is_still_incompatible_elsewhere() {
     assert!(findings(&reader(json!("b.L")), &writer).is_empty());
     assert_eq!(findings(&reader(json!("a.L")), &writer), ["TYPE_MISMATCH"]);
 }
+
+#[test]
+fn a_field_may_not_match_two_of_the_writer() {
+    let user = |fields: Value| parse(&json!({"type": "record", "name": "User", "fields": fields}));
+    let old = user(json!([{"name": "name", "type": "string"}, {"name": "full_name", "type": "string"}]));
+    let new = user(json!([{"name": "full_name", "type": "string", "aliases": ["name", "full_name"]}]));
+    assert_eq!(findings(&new, &old), ["READER_FIELD_MATCHES_MULTIPLE_FIELDS"]);
+    assert!(findings(&new, &new).is_empty());
+}

@@ -75,6 +75,23 @@ fn a_violation_names_the_field() {
 }
 
 #[test]
+fn all_that_is_json_is_validated() {
+    let schema =
+        parse(&json!({"properties": {"n": {"minimum": 0}, "s": {"maxLength": 1}}, "maxProperties": 1}));
+    for (payload, expected) in [
+        (r#"{"s":"\ud800"}"#, ""),
+        (r#"{"n":1e400}"#, ""),
+        (r#"{"n":1,"n":2}"#, ""),
+        (r#"{"n":-1e400}"#, "field n: the value is less than the minimum of 0"),
+        (r#"{"n":-1,"\u006e":1}"#, "field n: the value is less than the minimum of 0"),
+        (r#"{"s":"\ud800a"}"#, "field s: the value is longer than 1 character"),
+    ] {
+        let found = schema.validate(&[], payload.as_bytes()).err().map(|it| it.to_string());
+        assert_eq!(found.unwrap_or_default(), expected, "{payload}");
+    }
+}
+
+#[test]
 fn the_draft_determines_the_meaning() {
     for (schema, valid, invalid) in [
         (json!({"$schema": DRAFT_4, "minimum": 1, "exclusiveMinimum": true, "const": 9}), json!(2), json!(1)),

@@ -2,7 +2,9 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod avro;
+mod cancellation;
 mod cases;
 mod json_schema;
+mod memory;
 mod protobuf;
 mod random;

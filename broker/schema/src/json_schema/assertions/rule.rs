@@ -1,105 +1,97 @@
-//! Decides the common cases of each keyword without the `jsonschema` crate, which is too large to be compiled
-//! with optimization.
+//! One keyword that constrains a value without a subschema.
 
-use std::cmp::Ordering;
-use std::collections::HashSet;
+use std::cmp::Ordering::{self, Equal, Greater, Less};
 use std::ops::RangeInclusive;
 use std::slice;
 
-use serde_json::{Number, Value};
+use serde_json::Value;
 
-/// Integers up to this size are exact as `f64`.
-const EXACT_MAX: u128 = 1 << 53;
+use super::equality::{Options, has_repeats};
+use super::number::Number;
+use crate::json_schema::budget::BYTES_PER_STEP;
+use crate::json_schema::type_names::{JsonType, JsonTypeSet};
+use crate::json_text::{Item, Kind};
 
 #[derive(Debug)]
 pub(super) enum Rule {
-    /// The names of the allowed types.
-    Types(Vec<&'static str>),
-    Length(RangeInclusive<u64>),
-    Items(RangeInclusive<u64>),
-    Properties(RangeInclusive<u64>),
+    Types(JsonTypeSet),
+    /// The characters of a string, the items of an array, or the members of an object.
+    Size(Kind, RangeInclusive<u64>),
     /// A number must compare to this one in one of these ways.
     Bound(Number, RangeInclusive<Ordering>),
     MultipleOf(Number),
-    /// The strings among the options, and the others.
-    OneOf(HashSet<String>, Vec<Value>),
+    OneOf(Box<Options>),
+    UniqueItems,
 }
 
 impl Rule {
-    /// Takes a keyword of 2020-12 with a valid argument. `type` and `uniqueItems` are left to the caller.
+    /// Takes a keyword of 2020-12 other than `type`, with a valid argument. `None` if it allows everything.
     pub(super) fn of(keyword: &str, argument: &Value) -> Option<Self> {
-        let bound = |allowed| Some(Self::Bound(argument.as_number()?.clone(), allowed));
+        let number = || Number::parse(&argument.to_string());
+        let at_least = |kind| Some(Self::Size(kind, argument.as_u64()?..=u64::MAX));
+        let at_most = |kind| Some(Self::Size(kind, 0..=argument.as_u64()?));
         match keyword {
-            "minLength" => Some(Self::Length(argument.as_u64()?..=u64::MAX)),
-            "maxLength" => Some(Self::Length(0..=argument.as_u64()?)),
-            "minItems" => Some(Self::Items(argument.as_u64()?..=u64::MAX)),
-            "maxItems" => Some(Self::Items(0..=argument.as_u64()?)),
-            "minProperties" => Some(Self::Properties(argument.as_u64()?..=u64::MAX)),
-            "maxProperties" => Some(Self::Properties(0..=argument.as_u64()?)),
-            "minimum" => bound(Ordering::Equal..=Ordering::Greater),
-            "maximum" => bound(Ordering::Less..=Ordering::Equal),
-            "exclusiveMinimum" => bound(Ordering::Greater..=Ordering::Greater),
-            "exclusiveMaximum" => bound(Ordering::Less..=Ordering::Less),
-            "multipleOf" => Some(Self::MultipleOf(argument.as_number()?.clone())),
-            "enum" => Some(Self::one_of(argument.as_array()?)),
-            "const" => Some(Self::one_of(slice::from_ref(argument))),
-            _ => None,
+            "minLength" => at_least(Kind::String),
+            "maxLength" => at_most(Kind::String),
+            "minItems" => at_least(Kind::Array),
+            "maxItems" => at_most(Kind::Array),
+            "minProperties" => at_least(Kind::Object),
+            "maxProperties" => at_most(Kind::Object),
+            "minimum" => Some(Self::Bound(number(), Equal..=Greater)),
+            "maximum" => Some(Self::Bound(number(), Less..=Equal)),
+            "exclusiveMinimum" => Some(Self::Bound(number(), Greater..=Greater)),
+            "exclusiveMaximum" => Some(Self::Bound(number(), Less..=Less)),
+            "multipleOf" => Some(Self::MultipleOf(number())),
+            "enum" => Some(Self::OneOf(Options::new(argument.as_array()?).into())),
+            "const" => Some(Self::OneOf(Options::new(slice::from_ref(argument)).into())),
+            _ => (argument == true).then_some(Self::UniqueItems),
         }
     }
 
-    fn one_of(options: &[Value]) -> Self {
-        let strings = options.iter().filter_map(Value::as_str).map(str::to_owned).collect();
-        Self::OneOf(strings, options.iter().filter(|it| !it.is_string()).cloned().collect())
+    /// The part of the cost of [`Self::accepts`] that depends on the value.
+    pub(super) fn steps(&self, value: Item<'_>) -> usize {
+        let whole = || 4 * value.token_count() + value.text().len() / (BYTES_PER_STEP / 8);
+        match (self, value.kind()) {
+            (Self::UniqueItems, Kind::Array) | (Self::Size(Kind::Object, _), Kind::Object) => whole(),
+            (Self::OneOf(options), _) if options.has_containers() => whole(),
+            (Self::Types(_), Kind::String) | (_, Kind::Array | Kind::Object) => 0,
+            _ => whole(),
+        }
     }
 
-    /// `None` if only the library can decide.
-    pub(super) fn accepts(&self, value: &Value) -> Option<bool> {
-        match (self, value) {
-            (Self::Types(names), _) => Some(names.iter().any(|name| has_type(value, name))),
-            (Self::Length(range), Value::String(text)) => {
-                Some(range.contains(&(text.chars().count() as u64)))
-            }
-            (Self::Items(range), Value::Array(items)) => Some(range.contains(&(items.len() as u64))),
-            (Self::Properties(range), Value::Object(members)) => {
-                Some(range.contains(&(members.len() as u64)))
-            }
-            (Self::Bound(bound, allowed), Value::Number(it)) => Some(allowed.contains(&compare(it, bound)?)),
-            (Self::MultipleOf(divisor), Value::Number(it)) => {
-                Some(small_integer(it)?.checked_rem(small_integer(divisor)?)? == 0)
-            }
-            (Self::OneOf(strings, _), Value::String(text)) => Some(strings.contains(text)),
-            (Self::OneOf(_, others), _) if others.contains(value) => Some(true),
-            // `1.0` equals `1`, also inside arrays and objects.
-            (Self::OneOf(..), Value::Array(_) | Value::Object(_)) => None,
-            (Self::OneOf(..), Value::Number(it)) => small_integer(it).map(|_| false),
-            (Self::OneOf(..), _) => Some(false),
-            _ => Some(true),
+    pub(super) fn accepts(&self, value: Item<'_>) -> bool {
+        let number = || Number::parse(value.text());
+        match (self, value.kind()) {
+            (Self::Types(types), _) => has_type(value, *types),
+            (Self::Size(of, range), kind) if *of == kind => range.contains(&(size(value) as u64)),
+            (Self::Bound(bound, allowed), Kind::Number) => allowed.contains(&number().compare(*bound)),
+            (Self::MultipleOf(divisor), Kind::Number) => number().is_multiple_of(*divisor),
+            (Self::OneOf(options), _) => options.contains(value),
+            (Self::UniqueItems, Kind::Array) => !has_repeats(value),
+            _ => true,
         }
     }
 }
 
-fn has_type(value: &Value, name: &str) -> bool {
-    match value {
-        Value::Null => name == "null",
-        Value::Bool(_) => name == "boolean",
-        Value::Number(it) if name == "integer" => {
-            !it.is_f64() || it.as_f64().is_some_and(|it| it.fract() == 0.0)
+fn has_type(value: Item<'_>, types: JsonTypeSet) -> bool {
+    match value.kind() {
+        Kind::Null => types.contains(JsonType::Null),
+        Kind::Boolean => types.contains(JsonType::Boolean),
+        Kind::Number if types.contains(JsonType::Number) => true,
+        Kind::Number => {
+            let is_plain = value.text().bytes().all(|it| it.is_ascii_digit() || it == b'-');
+            types.contains(JsonType::Integer) && (is_plain || Number::parse(value.text()).is_integer())
         }
-        Value::Number(_) => name == "number",
-        Value::String(_) => name == "string",
-        Value::Array(_) => name == "array",
-        Value::Object(_) => name == "object",
+        Kind::String => types.contains(JsonType::String),
+        Kind::Array => types.contains(JsonType::Array),
+        Kind::Object => types.contains(JsonType::Object),
     }
 }
 
-fn compare(a: &Number, b: &Number) -> Option<Ordering> {
-    let exact = |it: &Number| it.as_f64().filter(|_| it.is_f64() || small_integer(it).is_some());
-    match a.as_i128().zip(b.as_i128()) {
-        Some((a, b)) => Some(a.cmp(&b)),
-        None => exact(a)?.partial_cmp(&exact(b)?),
+fn size(value: Item<'_>) -> usize {
+    match value.kind() {
+        Kind::String => value.string().chars().count(),
+        Kind::Object => value.unique_members().len(),
+        _ => value.child_count(),
     }
-}
-
-fn small_integer(number: &Number) -> Option<i128> {
-    number.as_i128().filter(|it| it.unsigned_abs() <= EXACT_MAX)
 }

@@ -8,13 +8,13 @@ use crate::compatibility::Policy;
 use crate::json_schema::budget::{Abort, Budget};
 use crate::json_schema::graph::{Graph, Node, NodeId};
 
-pub(super) struct Comparison<'a> {
+pub(super) struct Comparison<'a, 'b> {
     pub pair: Pair,
     pub reader: &'a Graph,
     pub writer: &'a Graph,
     pub policy: Policy,
     pub verdicts: &'a mut Verdicts,
-    pub budget: &'a mut Budget,
+    pub budget: &'a mut Budget<'b>,
     /// Each with its path from this pair.
     pub problems: Vec<(String, Problem)>,
 }
@@ -25,7 +25,7 @@ pub(super) enum Problem {
     Nested(Pair),
 }
 
-impl<'a> Comparison<'a> {
+impl<'a> Comparison<'a, '_> {
     /// The reader's and the writer's.
     pub(super) fn nodes(&self) -> (&'a Node, &'a Node) {
         (&self.reader[self.pair.reader.node], &self.writer[self.pair.writer.node])

@@ -2,16 +2,16 @@
 
 use std::cmp::Ordering::{self, Greater, Less};
 
-use jsonschema::JsonType;
 use serde_json::Number;
 
 use super::comparison::Comparison;
 use crate::compatibility::Policy;
 use crate::json_schema::budget::{Abort, BYTES_PER_STEP, Budget};
 use crate::json_schema::graph::{Graph, Node, NodeId};
+use crate::json_schema::type_names::JsonType;
 use crate::limits::REFERENCE_DEPTH_MAX;
 
-pub(super) fn compare(it: &mut Comparison<'_>, kind: JsonType) -> Result<(), Abort> {
+pub(super) fn compare(it: &mut Comparison<'_, '_>, kind: JsonType) -> Result<(), Abort> {
     match kind {
         JsonType::String => {
             compare_bounds(it, STRING_BOUNDS);
@@ -35,7 +35,7 @@ pub(super) fn compare(it: &mut Comparison<'_>, kind: JsonType) -> Result<(), Abo
     Ok(())
 }
 
-fn compare_bounds(it: &mut Comparison<'_>, bounds: &[Bound]) {
+fn compare_bounds(it: &mut Comparison<'_, '_>, bounds: &[Bound]) {
     for &(keyword, tighter, added, tightened) in bounds {
         match numbers(it, keyword) {
             (Some(_), None) => it.reject(keyword, added, ADDED),
@@ -47,7 +47,7 @@ fn compare_bounds(it: &mut Comparison<'_>, bounds: &[Bound]) {
     }
 }
 
-fn compare_patterns(it: &mut Comparison<'_>) -> Result<(), Abort> {
+fn compare_patterns(it: &mut Comparison<'_, '_>) -> Result<(), Abort> {
     let (reader, writer) = it.nodes();
     let Some(pattern) = reader.pattern.map(|id| it.reader.patterns.text(id)) else { return Ok(()) };
     match writer.pattern.map(|id| it.writer.patterns.text(id)) {
@@ -58,7 +58,7 @@ fn compare_patterns(it: &mut Comparison<'_>) -> Result<(), Abort> {
     it.budget.spend(pattern.len() / BYTES_PER_STEP)
 }
 
-fn compare_divisors(it: &mut Comparison<'_>) {
+fn compare_divisors(it: &mut Comparison<'_, '_>) {
     let (kind, what) = match numbers(it, "multipleOf") {
         (None, _) => return,
         (_, None) => ("MULTIPLE_OF_ADDED", ADDED),
@@ -69,7 +69,7 @@ fn compare_divisors(it: &mut Comparison<'_>) {
     it.reject("multipleOf", kind, what);
 }
 
-fn compare_items(it: &mut Comparison<'_>) -> Result<(), Abort> {
+fn compare_items(it: &mut Comparison<'_, '_>) -> Result<(), Abort> {
     let (reader, writer) = it.nodes();
     if reader.assertions.keywords["uniqueItems"] == true && writer.assertions.keywords["uniqueItems"] != true
     {
@@ -94,7 +94,7 @@ fn compare_items(it: &mut Comparison<'_>) -> Result<(), Abort> {
 
 /// Compares the reader's and the writer's subschema for the remaining items or properties.
 fn compare_rest(
-    it: &mut Comparison<'_>,
+    it: &mut Comparison<'_, '_>,
     keyword: &str,
     closed: &'static str,
     rest: [Option<NodeId>; 2],
@@ -107,7 +107,7 @@ fn compare_rest(
     Ok(())
 }
 
-fn compare_properties(it: &mut Comparison<'_>) -> Result<(), Abort> {
+fn compare_properties(it: &mut Comparison<'_, '_>) -> Result<(), Abort> {
     let (reader, writer) = (&it.nodes().0.object, &it.nodes().1.object);
     let names = reader.properties.keys().chain(writer.properties.keys());
     it.budget.spend(names.map(|name| 1 + name.len() / BYTES_PER_STEP).sum())?;
@@ -144,7 +144,7 @@ fn compare_properties(it: &mut Comparison<'_>) -> Result<(), Abort> {
     )
 }
 
-fn compare_added_property(it: &mut Comparison<'_>, name: &str, read: NodeId) -> Result<(), Abort> {
+fn compare_added_property(it: &mut Comparison<'_, '_>, name: &str, read: NodeId) -> Result<(), Abort> {
     let (kind, what) = match undeclared_property(it.writer, it.nodes().1, name, it.budget)? {
         written if it.reads_node(read, written)? => return Ok(()),
         NodeId::TRUE => {
@@ -156,7 +156,7 @@ fn compare_added_property(it: &mut Comparison<'_>, name: &str, read: NodeId) -> 
     Ok(())
 }
 
-fn compare_removed_property(it: &mut Comparison<'_>, name: &str, written: NodeId) -> Result<(), Abort> {
+fn compare_removed_property(it: &mut Comparison<'_, '_>, name: &str, written: NodeId) -> Result<(), Abort> {
     let (kind, what) = match undeclared_property(it.reader, it.nodes().0, name, it.budget)? {
         read if it.reads_node(read, written)? => return Ok(()),
         NodeId::FALSE => ("PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL", "forbids a property of"),
@@ -167,9 +167,14 @@ fn compare_removed_property(it: &mut Comparison<'_>, name: &str, written: NodeId
 }
 
 /// The subschema for a name that is not in `properties`.
-fn undeclared_property(graph: &Graph, node: &Node, name: &str, budget: &mut Budget) -> Result<NodeId, Abort> {
+fn undeclared_property(
+    graph: &Graph,
+    node: &Node,
+    name: &str,
+    budget: &mut Budget<'_>,
+) -> Result<NodeId, Abort> {
     for &(pattern, id) in &node.object.patterns {
-        if graph.patterns.is_match(pattern, name, budget)? {
+        if graph.patterns.is_match(pattern, name, budget.cancellation)? {
             return Ok(id);
         }
     }
@@ -181,7 +186,7 @@ fn has_default(graph: &Graph, id: NodeId) -> bool {
     chain.take(REFERENCE_DEPTH_MAX).any(|node| node.has_default)
 }
 
-fn compare_dependencies(it: &mut Comparison<'_>) -> Result<(), Abort> {
+fn compare_dependencies(it: &mut Comparison<'_, '_>) -> Result<(), Abort> {
     let (reader, writer) = it.nodes();
     it.budget.spend(reader.weight + writer.weight)?;
     for (name, required) in &reader.object.dependent_required {
@@ -203,7 +208,7 @@ fn compare_dependencies(it: &mut Comparison<'_>) -> Result<(), Abort> {
     Ok(())
 }
 
-fn numbers<'a>(it: &Comparison<'a>, keyword: &str) -> (Option<&'a Number>, Option<&'a Number>) {
+fn numbers<'a>(it: &Comparison<'a, '_>, keyword: &str) -> (Option<&'a Number>, Option<&'a Number>) {
     let (reader, writer) = it.nodes();
     (reader.assertions.keywords[keyword].as_number(), writer.assertions.keywords[keyword].as_number())
 }

@@ -2,17 +2,16 @@
 
 use std::collections::HashSet;
 
-use jsonschema::JsonType;
-
 use super::comparison::Comparison;
 use super::keywords;
 use super::matching::find_unmatched;
 use super::term::{Facet, Operand, Pair, Term};
 use crate::json_schema::budget::Abort;
 use crate::json_schema::graph::{Node, NodeId};
+use crate::json_schema::type_names::JsonType;
 use crate::json_schema::values;
 
-pub(super) fn compare(it: &mut Comparison<'_>) -> Result<(), Abort> {
+pub(super) fn compare(it: &mut Comparison<'_, '_>) -> Result<(), Abort> {
     let Pair { reader, writer, .. } = it.pair;
     let (readers, writers) = (reader.operands(it.reader), writer.operands(it.writer));
     it.budget.spend(1 + readers.len() + writers.len())?;
@@ -31,7 +30,7 @@ pub(super) fn compare(it: &mut Comparison<'_>) -> Result<(), Abort> {
 
 /// Each part of the reader must follow from the writer.
 fn compare_to_intersection(
-    it: &mut Comparison<'_>,
+    it: &mut Comparison<'_, '_>,
     readers: &[Operand],
     writers: &[Operand],
 ) -> Result<(), Abort> {
@@ -48,7 +47,11 @@ fn compare_to_intersection(
     Ok(())
 }
 
-fn compare_unions(it: &mut Comparison<'_>, readers: &[Operand], writers: &[Operand]) -> Result<(), Abort> {
+fn compare_unions(
+    it: &mut Comparison<'_, '_>,
+    readers: &[Operand],
+    writers: &[Operand],
+) -> Result<(), Abort> {
     let keyword = match it.pair.reader.facet {
         Facet::AnyOf => "anyOf",
         Facet::OneOf => "oneOf",
@@ -67,7 +70,7 @@ fn compare_unions(it: &mut Comparison<'_>, readers: &[Operand], writers: &[Opera
 
 /// One branch of a reader's union, or one part of a writer's intersection, is enough.
 fn compare_any_operand(
-    it: &mut Comparison<'_>,
+    it: &mut Comparison<'_, '_>,
     readers: &[Operand],
     writers: &[Operand],
 ) -> Result<(), Abort> {
@@ -91,7 +94,7 @@ fn compare_any_operand(
     Ok(())
 }
 
-fn compare_simple(it: &mut Comparison<'_>) -> Result<(), Abort> {
+fn compare_simple(it: &mut Comparison<'_, '_>) -> Result<(), Abort> {
     let (reader, writer) = it.nodes();
     match (it.pair.reader.facet, it.pair.writer.facet) {
         (Facet::Type(JsonType::Integer), Facet::Type(JsonType::Number)) => {
@@ -117,7 +120,7 @@ fn compare_simple(it: &mut Comparison<'_>) -> Result<(), Abort> {
     Ok(())
 }
 
-fn compare_values(it: &mut Comparison<'_>) -> Result<(), Abort> {
+fn compare_values(it: &mut Comparison<'_, '_>) -> Result<(), Abort> {
     let keyword = if it.pair.reader.facet == Facet::Enum { "enum" } else { "const" };
     let (reader, writer) = it.nodes();
     let both = [reader, writer].map(|node| &node.assertions.keywords[keyword]);
@@ -133,7 +136,7 @@ fn compare_values(it: &mut Comparison<'_>) -> Result<(), Abort> {
     Ok(())
 }
 
-fn reject_type(it: &mut Comparison<'_>) {
+fn reject_type(it: &mut Comparison<'_, '_>) {
     let (keyword, what) = match it.pair.reader.facet {
         Facet::Enum => ("enum", keywords::ADDED),
         Facet::Const => ("const", keywords::ADDED),

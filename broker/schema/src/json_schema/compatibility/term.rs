@@ -1,9 +1,8 @@
 //! The units of comparison. A subschema with several kinds of constraints, such as `type` and `enum`, is the
 //! `allOf` of them, and a list of types is their union.
 
-use jsonschema::JsonType;
-
 use crate::json_schema::graph::{Branch, Graph, Node, NodeId};
+use crate::json_schema::type_names::JsonType;
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct Pair {
@@ -64,7 +63,9 @@ impl Term {
             Facet::AllOf => node.all_of.iter().map(branch).collect(),
             Facet::AnyOf => node.any_of.iter().flatten().map(branch).collect(),
             Facet::OneOf => node.one_of.iter().flatten().map(branch).collect(),
-            Facet::TypeList => node.types.into_iter().flatten().map(Facet::Type).map(own).collect(),
+            Facet::TypeList => {
+                node.types.into_iter().flat_map(|it| it.iter()).map(Facet::Type).map(own).collect()
+            }
             _ => Vec::new(),
         }
     }
@@ -72,7 +73,7 @@ impl Term {
 
 fn facets(node: &Node) -> impl Iterator<Item = Facet> {
     let is_list = node.types.is_some_and(|types| types.len() > 1);
-    let types = node.types.unwrap_or(node.implied_types).into_iter().filter(move |_| !is_list);
+    let types = node.types.unwrap_or(node.implied_types).iter().filter(move |_| !is_list);
     let others = [
         (Facet::TypeList, is_list),
         (Facet::Enum, node.assertions.keywords.get("enum").is_some()),

@@ -34,7 +34,7 @@ impl Verdicts {
     }
 
     /// Whether `pair` is compatible as far as is known. If that changes, the current pair is pending again.
-    pub(super) fn holds(&mut self, pair: Pair, budget: &mut Budget) -> Result<bool, Abort> {
+    pub(super) fn holds(&mut self, pair: Pair, budget: &mut Budget<'_>) -> Result<bool, Abort> {
         let known = self.indexes.get(&pair).copied();
         budget.spend(if known.is_some() { 1 } else { STEPS_PER_PAIR })?;
         let index = known.unwrap_or_else(|| self.add(pair));

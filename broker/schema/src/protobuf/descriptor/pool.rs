@@ -9,7 +9,7 @@ use prost_reflect::DescriptorPool;
 use super::messages::{EnumProto, FieldProto, MessageProto};
 use super::writer::{Detail, Writer};
 use crate::error::SchemaError;
-use crate::protobuf::ast::File;
+use crate::protobuf::ast::{File, camel_case};
 use crate::protobuf::model::Model;
 
 /// The file that defines the options messages.
@@ -61,6 +61,7 @@ fn build(
 }
 
 /// Removes reserved ranges and defaults, which the library checks in quadratic time, and repeated numbers.
+/// A field whose JSON name is taken, as proto2 allows, gets its own name instead.
 fn reduce(
     messages: &mut [MessageProto],
     enums: &mut [EnumProto],
@@ -75,6 +76,12 @@ fn reduce(
         let mut numbers = HashSet::new();
         message.field.retain(|it| numbers.insert(it.number));
         message.field.iter_mut().for_each(|it| it.default_value = None);
+        let mut json_names = HashSet::new();
+        for field in &mut message.field {
+            if !json_names.insert(field.json_name.clone().unwrap_or_else(|| camel_case(&field.name))) {
+                field.json_name = Some(field.name.clone());
+            }
+        }
         message.reserved_range.clear();
         reduce(&mut message.nested_type, &mut message.enum_type, &mut message.extension, extension_numbers);
     }

@@ -107,3 +107,29 @@ fn invalid_payloads_name_the_field() {
         assert!(error.starts_with(expected), "{error}");
     }
 }
+
+#[test]
+fn logical_types_restrict_their_values() {
+    let bytes = |bytes: &[u8]| [&[2 * bytes.len() as u8], bytes].concat();
+    let decimal = |precision: u32| json!({"type": "bytes", "logicalType": "decimal", "precision": precision});
+    let time = json!({"type": "int", "logicalType": "time-millis"});
+    let uuid = json!({"type": "string", "logicalType": "uuid"});
+    let fixed = json!({"type": "fixed", "name": "F", "size": 2, "logicalType": "decimal", "precision": 4});
+    for (kind, valid, invalid) in [
+        (uuid, bytes(b"123e4567-e89b-12d3-A456-426614174000"), bytes(b"n/a")),
+        (decimal(2), bytes(&[0xff, 0x9d]), bytes(&[])),
+        (decimal(2), bytes(&[0, 0, 99]), bytes(&[0x9c])),
+        (decimal(38), bytes(&(1 - 10_i128.pow(38)).to_be_bytes()), bytes(&10_i128.pow(38).to_be_bytes())),
+        (decimal(64), bytes(&[1; 27]), bytes(&[1; 28])),
+        (fixed, 9999_i16.to_be_bytes().into(), 10_000_i16.to_be_bytes().into()),
+        // 86,399,999 and 86,400,000.
+        (time, vec![0xfe, 0xef, 0xb2, 0x52], vec![0x80, 0xf0, 0xb2, 0x52]),
+    ] {
+        let schema = parse(&record("R", std::slice::from_ref(&kind)));
+        assert_eq!(schema.validate(&[], &valid), Ok(()), "{kind}");
+        assert!(schema.validate(&[], &invalid).is_err(), "{kind}");
+        assert!(schema.decode(&[], &invalid).is_ok(), "a stored record stays readable: {kind}");
+    }
+    let ignored = json!({"type": "bytes", "logicalType": "decimal", "precision": 2, "scale": 3});
+    assert_eq!(parse(&record("R", &[ignored])).validate(&[], &bytes(&[])), Ok(()));
+}

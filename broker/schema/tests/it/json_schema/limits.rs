@@ -2,7 +2,7 @@
 
 use json::testing::{RESERVED_KEY, stack_overflow};
 use schema::limits::{PAYLOAD_DEPTH_MAX, SCHEMA_DEPTH_MAX};
-use schema::{Format, Schema};
+use schema::{Format, Origin, Schema, Source};
 use serde_json::{Value, json};
 
 use super::{DRAFT_2020, kinds, parse, violation};
@@ -11,7 +11,13 @@ use crate::cases;
 /// Definitions of which each refers to the next.
 fn chain(length: usize, link: fn(Value) -> Value, last_type: &str) -> Schema {
     let links = (1..=length).map(|next| link(json!({"$ref": format!("#/d/{next}")})));
-    parse(&json!({"$ref": "#/d/0", "d": links.chain([json!({"type": last_type})]).collect::<Value>()}))
+    stored(&json!({"$ref": "#/d/0", "d": links.chain([json!({"type": last_type})]).collect::<Value>()}))
+}
+
+/// As an earlier version or another registry has accepted it.
+fn stored(schema: &Value) -> Schema {
+    let text = &schema.to_string();
+    Schema::parse(&Source { format: Format::Json, text, dependencies: &[], origin: Origin::Stored }).unwrap()
 }
 
 fn nested(depth: usize, key: &str) -> Value {
@@ -19,10 +25,28 @@ fn nested(depth: usize, key: &str) -> Value {
 }
 
 #[test]
+fn a_repeated_key_cannot_evade_a_condition() {
+    let schema =
+        stored(&json!({"if": {"properties": {"kind": {"const": "card"}}}, "then": {"required": ["number"]}}));
+    let payloads =
+        [r#"{"kind":"x","kind":"card"}"#, r#"{"kind":"card","kind":"x"}"#, r#"{"kind":"x","kind":"x"}"#];
+    assert_eq!(payloads.map(|it| schema.validate(&[], it.as_bytes()).is_ok()), [false, false, true]);
+}
+
+#[test]
+fn a_stored_schema_may_exceed_the_limits_of_a_new_one_and_parsing_can_be_cancelled() {
+    let text = &json!({"pattern": "^(\\w+ ){0,20000}$"}).to_string();
+    let source = |origin| Source { format: Format::Json, text, dependencies: &[], origin };
+    assert!(Schema::parse(&source(Origin::New)).is_err());
+    Schema::parse(&source(Origin::Stored)).unwrap().validate(&[], br#""a ""#).unwrap();
+    assert!(Schema::parse_until(&source(Origin::Stored), &schema::Cancellation::when(&|| true)).is_err());
+}
+
+#[test]
 fn recursion_fits_in_a_stack_of_one_mebibyte() {
     let test = || {
         let cycle = |keyword: &str, value| {
-            parse(&json!({"$schema": DRAFT_2020, keyword: value, "unevaluatedProperties": false}))
+            stored(&json!({"$schema": DRAFT_2020, keyword: value, "unevaluatedProperties": false}))
         };
         let deep_union = (0..45)
             .fold(json!({"$ref": "#"}), |it, _| json!({"anyOf": [it], "unevaluatedProperties": false}));
@@ -45,9 +69,10 @@ fn recursion_fits_in_a_stack_of_one_mebibyte() {
 }
 
 #[test]
-fn an_exponential_schema_is_compared_but_not_applied() {
+fn a_subschema_is_not_applied_once_for_each_path_to_it() {
     let [old, new] = ["integer", "number"].map(|it| chain(60, |next| json!({"anyOf": [next, next]}), it));
-    assert!(violation(&old, &json!("")).contains("work limit"));
+    assert_eq!(violation(&old, &json!("")), "the value matches none of the alternatives");
+    assert_eq!(violation(&chain(60, |next| json!({"allOf": [next, next]}), "integer"), &json!(1)), "");
     assert!(kinds(&old, &new).is_empty() && kinds(&new, &old).contains(&"TYPE_NARROWED"));
 }
 
@@ -82,11 +107,11 @@ fn matching_is_bounded() {
     for (pattern, length, expected) in [
         ("^(a+)+b$", 20_000, None),
         ("^[a-z]{1,5000}$", 5000, Some("under \"not\"")),
-        ("^(?!\\s*$).+$", 1000, Some("under \"not\"")),
+        ("^(?!\\s*$).+$", 20_000, Some("under \"not\"")),
         ("^(a|aa)+\\1[^a]", 50, Some("backtracking limit")),
-        ("^((?=.*$).)*b", 20_000, Some("work limit")),
-        ("a[ab]{5000}c", 20_000, Some("work limit")),
-        ("((a{1000}){1000}){1000}", 0, Some("too large")),
+        ("^(a)\\1*+$", 20_000, Some("under \"not\"")),
+        ("^((?=.*$).)*b", 20_000, None),
+        ("a[ab]{5000}c", 20_000, None),
     ] {
         // Under `not`, a match that was abandoned must not count as one that failed.
         let found = violation(&parse(&json!({"not": {"pattern": pattern}})), &json!("a".repeat(length)));
@@ -111,11 +136,33 @@ fn items_that_differ_only_in_nesting_are_not_compared_in_pairs() {
 }
 
 #[test]
-fn backtracking_counts_as_work() {
-    let schema = parse(&json!({"items": {"not": {"pattern": "^(a|aa)+\\1[^a]"}}}));
-    let strings = |count| json!(vec!["a".repeat(13); count]);
-    assert_eq!(violation(&schema, &strings(1)), "");
-    assert!(violation(&schema, &strings(100)).contains("work limit"));
+fn a_schema_that_cannot_be_validated_is_refused() {
+    let links = (1..=300).map(|next| json!({"$ref": format!("#/d/{next}")})).chain([json!({})]);
+    for (schema, reason) in [
+        (json!({"pattern": "(((?=a|)){99999}){99999}b"}), "too large"),
+        (json!({"pattern": "((){99999}){99999}"}), "too large"),
+        (json!({"pattern": "((a{1000}){1000}){1000}"}), "too large"),
+        (json!({"pattern": "\\p{Nonsense}"}), "invalid"),
+        (json!({"anyOf": [{"type": "string"}, {"$ref": "#"}]}), "cycle"),
+        (json!({"$ref": "#/d/0", "d": links.collect::<Value>()}), "200 deep"),
+    ] {
+        let error = cases::parse(Format::Json, &schema.to_string(), &[]).unwrap_err();
+        assert!(error.0.contains(reason), "{error}");
+    }
+}
+
+#[test]
+fn a_valid_payload_is_not_refused_for_its_cost() {
+    let letters = |max: u32| json!({"pattern": format!(r"^[\p{{L}} .'-]{{1,{max}}}$")});
+    let codes: Value = (0..300).map(|it| json!({"const": it})).collect();
+    for (schema, payload) in [
+        (json!({"pattern": ".{1,4096}$"}), json!("A note. ".repeat(1000))),
+        (json!({"pattern": r"^(.|\n){1,2000}$"}), json!("A note.\n".repeat(250))),
+        (json!({"allOf": (80..100).map(letters).collect::<Value>()}), json!("Zoë")),
+        (json!({"items": {"oneOf": codes}}), json!(vec![7; 500])),
+    ] {
+        assert_eq!(violation(&parse(&schema), &payload), "");
+    }
 }
 
 #[test]

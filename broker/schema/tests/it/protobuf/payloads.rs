@@ -54,7 +54,7 @@ fn json_is_mapped_both_ways() {
          message M { int64 big_sum = 1; bytes raw = 2; E e = 3; google.protobuf.Timestamp at = 4;
                      map<string, int32> m = 5; optional bool flag = 6; repeated M more = 7; }",
     ));
-    let json = r#"{"bigSum":"9007199254740993","raw":"/w==","e":"B","at":"2020-01-02T03:04:05Z","m":{"a":1,"b":2,"c":3,"d":4,"e":5},"flag":false}"#;
+    let json = r#"{"bigSum":"9007199254740993","raw":"/w==","e":"B","at":"2020-01-02T03:04:05Z","m":{"a":1,"b":2,"c":3,"d":4,"e":5},"flag":false,"more":[]}"#;
     let mut payload = Vec::new();
     schema.encode(&[], json, &mut payload).unwrap();
     assert_eq!(schema.decode(&[], &payload).unwrap(), json);
@@ -131,7 +131,9 @@ fn null_is_an_empty_list_of_values() {
     assert!(payload.is_empty());
     let json = r#"{"c":{"k":{"@type":"type.googleapis.com/google.protobuf.Any","value":{"@type":"type.googleapis.com/M","a":null}}}}"#;
     schema.encode(&[], json, &mut payload).unwrap();
-    assert_eq!(schema.decode(&[], &payload).unwrap(), json.replace(r#","a":null"#, ""));
+    let expected =
+        json.replacen('{', r#"{"a":[],"b":[],"#, 1).replace(r#""a":null"#, r#""a":[],"b":[],"c":{}"#);
+    assert_eq!(schema.decode(&[], &payload).unwrap(), expected);
 }
 
 #[test]
@@ -152,7 +154,9 @@ fn equal_maps_have_equal_bytes() {
         let mut payloads = vec![Vec::new(); 5];
         payloads.iter_mut().for_each(|payload| schema.encode(&[], &json, payload).unwrap());
         assert!(payloads.iter().all(|it| *it == payloads[0]), "{template}");
-        assert_eq!(schema.decode(&[], &payloads[0]).unwrap().replace(".0", ""), json);
+        let decoded = schema.decode(&[], &payloads[0]).unwrap().replace(".0", "");
+        let empty = [r#""m":{},"#, r#""n":{},"#, r#","g":[]"#, r#""g":[]"#, r#","n":{}"#, r#""m":{}"#];
+        assert_eq!(empty.iter().fold(decoded, |text, it| text.replace(it, "")), json);
     }
 }
 
@@ -167,4 +171,58 @@ fn decoded_values_are_limited() {
         assert!(schema.decode(&[], &payload).unwrap_err().reason.contains("too large"));
     }
     assert!(schema.decode(&[], &delimited(3, &vec![b'a'; 3 << 20])).is_ok());
+}
+
+fn parse_proto3(body: &str, references: &[(&str, &str)]) -> Result<Schema, SchemaError> {
+    cases::parse(Format::Protobuf, &proto3(body), references)
+}
+
+#[test]
+fn fields_without_presence_are_printed_with_their_defaults() {
+    let schema = parse_proto3(
+        "message M { int32 a = 1; bool b = 2; repeated M c = 3; optional int32 d = 4; M e = 5; }",
+        &[],
+    );
+    assert_eq!(schema.unwrap().decode(&[], &[]).unwrap(), r#"{"a":0,"b":false,"c":[]}"#);
+}
+
+#[test]
+fn a_single_public_import_stands_for_the_imported_file() {
+    let references = [
+        ("order", "package shop; message Order { optional int32 id = 1; }"),
+        ("all", r#"import public "order";"#),
+    ];
+    let schema = parse_proto3(r#"import public "all";"#, &references).unwrap();
+    assert_eq!(schema.record_name(&[]).as_deref(), Some("shop.Order"));
+    assert_eq!(schema.decode(&[], &[8, 7]).unwrap(), r#"{"id":7}"#);
+}
+
+#[test]
+fn indexes_beside_a_map_have_two_record_names() {
+    let schema =
+        parse_proto3("message M { map<string, string> m = 1; message A {} message B {} }", &[]).unwrap();
+    assert_eq!(schema.record_names(&[0, 1]), ["M.B", "M.A"]);
+}
+
+#[test]
+fn what_registers_has_a_json_mapping() {
+    for (body, reason) in [
+        ("enum E { A = 1; B = 0; }", "must be 0"),
+        ("message M { int32 a_b = 1; int32 aB = 2; }", "JSON name"),
+        ("message M { int32 a = 1; int32 b = 2 [json_name = \"a\"]; }", "JSON name"),
+    ] {
+        assert!(parse_proto3(body, &[]).unwrap_err().0.contains(reason), "{body}");
+    }
+    let proto2 = "message M { optional int32 aB = 1; optional int32 a_b = 2; }";
+    let schema = cases::parse(Format::Protobuf, proto2, &[]).unwrap();
+    assert_eq!(schema.decode(&[], &[8, 1, 16, 2]).unwrap(), r#"{"aB":1,"a_b":2}"#);
+}
+
+#[test]
+fn a_whole_number_in_an_option_is_normalized_as_in_its_descriptor() {
+    let body = r#"import "google/protobuf/descriptor.proto"; extend google.protobuf.FieldOptions { double least = 50001; }
+        message M { double latitude = 1 [(least) = -90]; }"#;
+    let schema = parse_proto3(body, &[]).unwrap();
+    let descriptor = cases::parse(Format::Protobuf, &schema.formatted_text("serialized").unwrap(), &[]);
+    assert_eq!(descriptor.unwrap().normalized_text(), schema.normalized_text());
 }

@@ -39,7 +39,7 @@ fn a_mutated_schema_is_refused_or_printed_stably() {
         {
             check_printing(&schema);
             assert!(!serialized(&schema).is_empty());
-            assert!(schema.decode(&[], b"").ok().is_none_or(|json| json == "{}"), "seed {seed}");
+            assert!(schema.decode(&[], b"").ok().is_none_or(|json| json.starts_with('{')), "seed {seed}");
             accepted += 1;
         }
     }

@@ -42,7 +42,7 @@ fn built_in_files_need_no_reference() {
     ));
     assert_eq!(
         schema.decode(&[], b"\x0a\x02\x10\x03\x12\x02\x18\x02").unwrap(),
-        r#"{"day":{"month":3},"sum":{"scale":2}}"#
+        r#"{"day":{"year":0,"month":3,"day":0},"sum":{"value":"","precision":0,"scale":2}}"#
     );
 }
 
