@@ -46,6 +46,11 @@ impl TailCache {
         has_capacity
     }
 
+    /// The size of a window that each of `readers` can count on, besides the one that it has finished.
+    pub(crate) fn window_share(&self, readers: usize) -> usize {
+        self.windows.limit_bytes / (2 * readers.max(1))
+    }
+
     pub(crate) fn release_ahead(&self, bytes: usize) {
         self.ahead_bytes.set(self.ahead_bytes.get() - bytes);
     }

@@ -59,6 +59,8 @@ pub struct Tally {
     pub expired_locks: u64,
     pub dead_letters: u64,
     pub dead_letter_failures: u64,
+    /// Deleted from the log before they were settled.
+    pub deleted: u64,
 }
 
 impl Tally {
@@ -70,6 +72,7 @@ impl Tally {
         self.expired_locks += other.expired_locks;
         self.dead_letters += other.dead_letters;
         self.dead_letter_failures += other.dead_letter_failures;
+        self.deleted += other.deleted;
     }
 }
 
@@ -121,13 +124,10 @@ impl SharePartition {
         self.release_locks(|holder, _| holder == session, config);
     }
 
-    /// Gives up the records that the log no longer has. Their dead letters are still due.
+    /// Gives up the available records that the log no longer has. A locked record stays until its holder
+    /// responds or the lock ends, and dead letters are still due.
     pub fn skip_deleted(&mut self, log_start_offset: i64) {
-        let offsets = self.window.start()..log_start_offset;
-        self.transition(offsets, |record| match record.state {
-            State::Available | State::Acquired { .. } => State::Archived,
-            state => state,
-        });
+        self.tally.deleted += self.archive_available(self.window.start()..log_start_offset);
     }
 
     /// The records whose dead letters can be written, because they will never be delivered again.
@@ -146,7 +146,10 @@ impl SharePartition {
     /// Archives records that [`Self::dead_letters`] returned, and counts what became of their letters.
     pub fn complete_dead_letters(&mut self, ranges: &[DeadLetterRange], written: u64, failed: u64) {
         for range in ranges {
-            self.transition(range.first_offset..range.last_offset + 1, |_| State::Archived);
+            self.transition(range.first_offset..range.last_offset + 1, |record| match record.state {
+                State::Archiving(_) => State::Archived,
+                state => state,
+            });
         }
         self.tally.dead_letters += written;
         self.tally.dead_letter_failures += failed;
@@ -186,6 +189,7 @@ impl SharePartition {
         let (version, mut changed) = (self.version.next(), 0);
         self.window.update(offsets, |span| {
             let state = next(&span.record);
+            assert!(span.record.state.may_become(state), "{:?} cannot become {state:?}", span.record.state);
             if state != span.record.state {
                 (span.record, span.changed) = (span.record.with_state(state), version);
                 changed += span.len();

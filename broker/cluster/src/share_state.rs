@@ -80,6 +80,11 @@ impl ShareStates {
         self.entries.len()
     }
 
+    /// The share partitions that have state.
+    pub fn summaries(&self) -> impl Iterator<Item = (&ShareKey, StateSummary)> {
+        self.entries.iter().map(|(key, entry)| (key, entry.summary))
+    }
+
     fn operate(
         &self,
         key: &ShareKey,

@@ -23,6 +23,7 @@ pub(crate) mod deliveries;
 mod delivery;
 pub(crate) mod fetch;
 pub(crate) mod inbox;
+mod losses;
 mod reader;
 pub(crate) mod sessions;
 pub(crate) mod visit;
@@ -82,6 +83,11 @@ impl ShareService {
 
     pub(crate) fn gauges(&self) -> ShareGauges {
         let in_flight = self.deliveries.activity(None).iter().map(|it| it.in_flight).sum();
-        ShareGauges { sessions: self.sessions.len() as u64, fetches: self.inboxes.len() as u64, in_flight }
+        ShareGauges {
+            sessions: self.sessions.len() as u64,
+            fetches: self.inboxes.len() as u64,
+            in_flight,
+            groups: self.deliveries.group_totals(),
+        }
     }
 }

@@ -1,5 +1,7 @@
 //! Delivery to share consumers by a broker with two cores. The simulator has the failures and the timeouts.
 
+mod losses;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -47,7 +49,11 @@ struct Queue {
 
 impl Queue {
     fn start(name: &str, start_offsets: &[i64]) -> Self {
-        let broker = Server::with_config(&TestDir::new(name), SETTINGS);
+        Self::with_settings(name, start_offsets, SETTINGS)
+    }
+
+    fn with_settings(name: &str, start_offsets: &[i64], settings: &str) -> Self {
+        let broker = Server::with_config(&TestDir::new(name), settings);
         let (mut admin, partitions) = (Wire::connect(broker.address()), start_offsets.len() as i32);
         admin.create_topic(JOBS, partitions);
         Self { topic: set_start_offsets(&mut admin, JOBS, start_offsets), broker, admin, partitions }
@@ -81,6 +87,13 @@ impl Queue {
         let response: IncrementalAlterConfigsResponse =
             self.admin.call(1, &IncrementalAlterConfigsRequest { resources, validate_only: false });
         assert_eq!(response.responses[0].error_code, 0, "{response:?}");
+    }
+
+    fn delete_records(&mut self, offset: i64) {
+        let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset }];
+        let topics = vec![DeleteRecordsTopic { name: JOBS.to_owned(), partitions }];
+        let _: DeleteRecordsResponse =
+            self.admin.call(2, &DeleteRecordsRequest { topics, timeout_ms: 30_000 });
     }
 
     fn start_and_lag(&mut self) -> (i64, i64) {
@@ -134,9 +147,7 @@ fn releases_wake_a_fetch_and_deleted_records_are_not_delivered() {
     assert_eq!(first.receive(), "3-4#3");
 
     queue.produce(0, 1);
-    let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: 15 }];
-    let topics = vec![DeleteRecordsTopic { name: JOBS.to_owned(), partitions }];
-    let _: DeleteRecordsResponse = queue.admin.call(2, &DeleteRecordsRequest { topics, timeout_ms: 30_000 });
+    queue.delete_records(15);
     assert_eq!(first.fetch(), "15-19#1");
 
     // The session is found from another core, and a waiting fetch does not hold up a shutdown.

@@ -268,7 +268,7 @@ impl Log {
             let needs_file = open.is_none_or(|open| from < open.tail.written().end.offset);
             (SegmentExtent { bytes, ..extent }, tail.collect(), needs_file)
         };
-        let file = if needs_file { Some(self.seek(extent, from, |_| SEARCH_BYTES).await?) } else { None };
+        let file = if needs_file { Some(self.seek(extent, from, |_, _| SEARCH_BYTES).await?) } else { None };
         Ok(ReadableCursor { file, tail })
     }
 }

@@ -6,12 +6,14 @@ use bytes::Bytes;
 use protocol::records::batch::{BatchError, BatchView};
 use protocol::records::legacy::Entry;
 
+use super::demand::{Demand, DemandWindow, WINDOW_BYTES_MAX};
 use super::{Log, State};
 use crate::Error;
 use crate::batch_info::BatchInfo;
 use crate::cache::Chunk;
 use crate::disk::{Class, File, LocalFuture};
 use crate::format::{Corruption, SegmentFile};
+use crate::segment::offset_index::OffsetIndex;
 use crate::segment::reader::{BatchCursor, Step};
 
 /// Consecutive batches, exactly as stored in the log.
@@ -41,6 +43,15 @@ struct ReadRequest {
     /// Only batches entirely below this offset are returned.
     before: i64,
     at_least_one: bool,
+    demand: Option<Demand>,
+}
+
+/// What determines the size of a window.
+#[derive(Clone, Copy)]
+pub(super) enum WindowSize {
+    /// The reader's byte limit.
+    Fetch(usize),
+    Demand(DemandWindow),
 }
 
 impl Log {
@@ -54,12 +65,21 @@ impl Log {
         before: i64,
         at_least_one: bool,
     ) -> ReadOutcome {
-        self.read_range(ReadRequest {
-            from,
-            bytes_max,
-            before: before.min(self.acknowledged_offset()),
-            at_least_one,
-        })
+        let before = before.min(self.acknowledged_offset());
+        self.read_range(ReadRequest { from, bytes_max, before, at_least_one, demand: None })
+    }
+
+    /// As [`Self::read`], but reads little more from disk than the reader's `demand`.
+    pub fn read_on_demand(
+        self: &Rc<Self>,
+        from: i64,
+        bytes_max: usize,
+        before: i64,
+        at_least_one: bool,
+        demand: Demand,
+    ) -> ReadOutcome {
+        let before = before.min(self.acknowledged_offset());
+        self.read_range(ReadRequest { from, bytes_max, before, at_least_one, demand: Some(demand) })
     }
 
     /// As [`Self::read`], but up to the log end offset, so that a follower's fsync overlaps with the
@@ -77,7 +97,7 @@ impl Log {
         // back.
         let is_in_memory = !self.state.borrow().is_in_file(from) || self.tails.find(from).is_some();
         let before = if is_in_memory { before } else { self.acknowledged_offset() };
-        let outcome = self.read_range(ReadRequest { from, bytes_max, before, at_least_one });
+        let outcome = self.read_range(ReadRequest { from, bytes_max, before, at_least_one, demand: None });
         if let ReadOutcome::Now(Ok(slices)) = &outcome
             && slices.bytes > 0
         {
@@ -95,7 +115,7 @@ impl Log {
     }
 
     fn read_range(self: &Rc<Self>, request: ReadRequest) -> ReadOutcome {
-        let ReadRequest { from, bytes_max, before, at_least_one } = request;
+        let ReadRequest { from, bytes_max, before, at_least_one, .. } = request;
         let (start, end) = (self.local_start_offset(), self.end_offset());
         if from < start || from > end {
             return ReadOutcome::Now(Err(Error::OutOfRange { offset: from, start, end }));
@@ -128,6 +148,9 @@ impl Log {
 
     /// As [`Self::gather`], for a lagging reader. Also plans read-ahead from the end of the window.
     fn gather_window(&self, chunk: Chunk, request: &ReadRequest, slices: &mut Slices) {
+        if request.demand.is_some() {
+            return self.gather(chunk, request, slices);
+        }
         let next = chunk.next_offset;
         self.ahead().record_window_end(&chunk);
         self.gather(chunk, request, slices);
@@ -176,7 +199,10 @@ impl Log {
             return Ok(slices);
         }
         let _reading = self.ahead().start_reading(request.from);
-        let is_sequential = self.ahead().window_end(request.from).is_some();
+        let run_bytes = self.ahead().window_end(request.from).map(|it| it.run_bytes);
+        let size = request.demand.map_or(WindowSize::Fetch(request.bytes_max), |demand| {
+            WindowSize::Demand(DemandWindow::new(demand, run_bytes.unwrap_or(0), &self.cache))
+        });
         let mut from = request.from;
         let swaps = self.swap_count();
         while from < request.before {
@@ -184,7 +210,7 @@ impl Log {
                 break;
             }
             let Some(extent) = self.extent_of(from)? else { break };
-            match self.read_segment(extent, from, request.bytes_max).await {
+            match self.read_segment(extent, from, size).await {
                 Ok(Some(chunk)) => {
                     let next = chunk.next_offset;
                     // Cache the window unless compaction has replaced its segment meanwhile.
@@ -193,7 +219,7 @@ impl Log {
                         self.cache.insert_window(&self.windows, chunk.clone());
                     }
                     self.gather(chunk, &ReadRequest { from, ..request }, &mut slices);
-                    if is_sequential {
+                    if run_bytes.is_some() && request.demand.is_none() {
                         self.expect_reader_at(next, window_bytes(request.bytes_max));
                     }
                     break;
@@ -214,11 +240,14 @@ impl Log {
         &self,
         extent: SegmentExtent,
         from: i64,
-        bytes: usize,
+        size: WindowSize,
     ) -> Result<Option<Chunk>, Error> {
         let path = self.path(extent.base_offset, SegmentFile::Log);
-        let mut cursor =
-            self.seek(extent, from, |position| bytes_to_window_end(position, window_bytes(bytes))).await?;
+        let read_bytes = |index: &OffsetIndex, position| match size {
+            WindowSize::Fetch(bytes) => bytes_to_window_end(position, window_bytes(bytes)),
+            WindowSize::Demand(window) => window.bytes(index, position),
+        };
+        let mut cursor = self.seek(extent, from, read_bytes).await?;
         let mut validator = BatchValidator { path: &path, expected: extent.base_offset, next: extent.next };
         loop {
             let step = cursor.next().await.map_err(|error| Error::io(&path, error))?;
@@ -253,23 +282,22 @@ impl Log {
         &self,
         extent: SegmentExtent,
         offset: i64,
-        read_bytes: impl Fn(u32) -> usize,
+        read_bytes: impl Fn(&OffsetIndex, u32) -> usize,
     ) -> Result<BatchCursor, Error> {
         let base_offset = extent.base_offset;
-        let cursor_at = |file, position| {
-            BatchCursor::new(file, position, extent.bytes, read_bytes(position), Class::Read)
+        let cursor_at = async |known: Option<u32>| {
+            self.with_index(base_offset, |file, index| {
+                let position = known.unwrap_or_else(|| index.lookup(offset));
+                let bytes = read_bytes(index, position);
+                (position, BatchCursor::new(file, position, extent.bytes, bytes, Class::Read))
+            })
+            .await
         };
         // A sequential reader continues where its last window ended; the index would point to an earlier
         // batch.
-        if let Some(window_end) =
-            self.ahead().window_end(offset).filter(|window_end| window_end.segment == base_offset)
-        {
-            let (file, _) = self.locate(base_offset, offset).await?;
-            return Ok(cursor_at(file, window_end.position));
-        }
-        let (file, position) = self.locate(base_offset, offset).await?;
-        let mut cursor = cursor_at(file, position);
-        if position == 0 {
+        let window_end = self.ahead().window_end(offset).filter(|it| it.segment == base_offset);
+        let (position, mut cursor) = cursor_at(window_end.map(|it| it.position)).await?;
+        if position == 0 || window_end.is_some() {
             return Ok(cursor);
         }
         let failed = |error| Error::io(&self.path(base_offset, SegmentFile::Log), error);
@@ -278,22 +306,25 @@ impl Log {
             return Ok(cursor);
         }
         self.rebuild_indexes(base_offset).await?;
-        let (file, position) = self.locate(base_offset, offset).await?;
-        Ok(cursor_at(file, position))
+        Ok(cursor_at(None).await?.1)
     }
 
-    /// The segment's file, and the position from which to search for `offset` according to the index.
-    async fn locate(&self, base_offset: i64, offset: i64) -> Result<(Rc<dyn File>, u32), Error> {
+    /// Calls `access` with a segment's file and offset index.
+    async fn with_index<R>(
+        &self,
+        base_offset: i64,
+        access: impl FnOnce(Rc<dyn File>, &OffsetIndex) -> R,
+    ) -> Result<R, Error> {
         if self.is_open(base_offset) {
             let file = self.open_file(base_offset).await?;
             let state = self.state.borrow();
             let open = state.segment(base_offset).and_then(|segment| segment.open.as_ref());
             if let Some(open) = open {
-                return Ok((file, open.indexes.offsets.lookup(offset)));
+                return Ok(access(file, &open.indexes.offsets));
             }
         }
         let reader = self.reader(base_offset).await?;
-        Ok((Rc::clone(&reader.file), reader.offsets.lookup(offset)))
+        Ok(access(Rc::clone(&reader.file), &reader.offsets))
     }
 
     pub(super) fn is_open(&self, base_offset: i64) -> bool {
@@ -495,7 +526,6 @@ fn bytes_to_window_end(position: u32, window_bytes: usize) -> usize {
 }
 
 const PARTS_RESERVED_MAX: usize = 64;
-/// Window size limits for lagging readers. Reads are large because a device has high latency and high
+/// The smallest window of a lagging reader. Reads are large because a device has high latency and high
 /// throughput.
 const WINDOW_BYTES_MIN: usize = 128 << 10;
-const WINDOW_BYTES_MAX: usize = 1 << 20;

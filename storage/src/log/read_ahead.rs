@@ -6,10 +6,12 @@
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::future::poll_fn;
+use std::ops::Range;
 use std::rc::Rc;
 use std::task::{Poll, Waker};
 
 use super::Log;
+use super::read::WindowSize;
 use crate::Error;
 use crate::cache::{Chunk, ChunkList, TailCache};
 use crate::disk::LocalFuture;
@@ -41,6 +43,8 @@ pub(super) struct WindowEnd {
     /// Base offset of the segment.
     pub(super) segment: i64,
     pub(super) position: u32,
+    /// The size of this window and the consecutive ones before it.
+    pub(super) run_bytes: usize,
 }
 
 /// Guard for a read-ahead in flight.
@@ -91,8 +95,13 @@ impl ReadAhead {
 
     /// Records that a reader has reached the end of this window.
     pub(super) fn record_window_end(&self, chunk: &Chunk) {
-        let window_end =
-            WindowEnd { offset: chunk.next_offset, segment: chunk.segment, position: chunk.end() };
+        let before = self.window_end(chunk.first_offset).map_or(0, |it| it.run_bytes);
+        let window_end = WindowEnd {
+            offset: chunk.next_offset,
+            segment: chunk.segment,
+            position: chunk.end(),
+            run_bytes: before + (chunk.end() - chunk.first_position) as usize,
+        };
         let mut window_ends = self.window_ends.borrow_mut();
         window_ends.retain(|known| known.offset != window_end.offset);
         if window_ends.len() == SEQUENTIAL_READERS_MAX {
@@ -163,6 +172,14 @@ impl Log {
         self.ahead.get_or_init(|| Box::new(ReadAhead::new(Rc::clone(&self.cache))))
     }
 
+    /// The offsets of the window that holds `offset`, if the cache could not keep one of its size for each of
+    /// `readers`. Its reader should finish it before it opens another.
+    pub fn oversized_window(&self, offset: i64, readers: usize) -> Option<Range<i64>> {
+        let window = self.windows.find_any(offset)?;
+        (window.memory_bytes > self.cache.window_share(readers))
+            .then_some(window.first_offset..window.next_offset)
+    }
+
     /// Discards the read-ahead state, because the log's content was replaced or deleted.
     pub(super) fn clear_read_ahead(&self) {
         if let Some(ahead) = self.ahead.get() {
@@ -185,7 +202,7 @@ impl Log {
         let _reading = self.ahead().start_reading(window.from);
         let swaps = self.swap_count();
         let Some(extent) = self.extent_of(window.from)? else { return Ok(()) };
-        let chunk = self.read_segment(extent, window.from, window.bytes).await?;
+        let chunk = self.read_segment(extent, window.from, WindowSize::Fetch(window.bytes)).await?;
         if let Some(chunk) = chunk.filter(|_| self.swap_count() == swaps) {
             self.cache.insert_ahead(&self.ahead().prefetched, chunk);
         }

@@ -162,7 +162,7 @@ impl Log {
         let extent = self.extent_of(offset)?.expect("the offset is within the log");
         let segment = extent.base_offset;
         let path = self.path(segment, SegmentFile::Log);
-        let mut cursor = self.seek(extent, offset, |_| SEARCH_BYTES).await?;
+        let mut cursor = self.seek(extent, offset, |_, _| SEARCH_BYTES).await?;
         let mut validator = BatchValidator { path: &path, expected: segment, next: extent.next };
         loop {
             let expected = validator.expected;

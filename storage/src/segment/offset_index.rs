@@ -58,6 +58,19 @@ impl OffsetIndex {
         entries.get(at).map(|entry| entry.position)
     }
 
+    /// The last indexed position up to `limit`.
+    pub(crate) fn position_within(&self, limit: u32) -> u32 {
+        let entries = self.0.entries();
+        entries[..entries.partition_point(|entry| entry.position <= limit)].last().map_or(0, |it| it.position)
+    }
+
+    /// The first indexed position that is certain to be after the batch that holds `offset`.
+    pub(crate) fn position_after(&self, offset: i64) -> Option<u32> {
+        let (entries, target) = (self.0.entries(), offset.saturating_sub(self.0.base_offset));
+        let holder = entries.partition_point(|entry| i64::from(entry.relative_offset) < target);
+        entries.get(holder + 1).map(|entry| entry.position)
+    }
+
     /// Offset and position of each entry.
     pub fn entries(&self) -> impl ExactSizeIterator<Item = (i64, u32)> {
         self.0.entries().iter().map(|entry| (self.0.offset(*entry), entry.position))

@@ -73,43 +73,71 @@ impl SharePartition {
         read
     }
 
+    /// Whether the first available record has only its last delivery left.
+    pub fn is_last_delivery_next(&self, config: &ShareGroupConfig) -> bool {
+        let first = self.available(self.window.start()..self.window.end()).next();
+        first.is_some_and(|span| is_last_delivery(span.record, config.delivery_count_limit))
+    }
+
     /// Locks available records of `batches`, lowest offsets first. These are consecutive batches of the log,
     /// read from the offset `from`. Offsets that they show to be aborted or compacted away are archived.
     pub fn acquire(
         &mut self,
         session: SessionId,
-        (from, batches): (i64, &[LogBatch]),
+        read: (i64, &[LogBatch]),
         limits: AcquireLimits,
+        now: Uptime,
+        config: &ShareGroupConfig,
+    ) -> Vec<AcquiredRange> {
+        self.acquire_selected(session, read, Selection::new(limits, config), now, config)
+    }
+
+    /// As [`Self::acquire`], for a response that has records of another partition. It takes no record at its
+    /// last delivery, which has to be alone.
+    pub fn acquire_more(
+        &mut self,
+        session: SessionId,
+        read: (i64, &[LogBatch]),
+        limits: AcquireLimits,
+        now: Uptime,
+        config: &ShareGroupConfig,
+    ) -> Vec<AcquiredRange> {
+        let selection = Selection { is_alone: false, ..Selection::new(limits, config) };
+        self.acquire_selected(session, read, selection, now, config)
+    }
+
+    fn acquire_selected(
+        &mut self,
+        session: SessionId,
+        (from, batches): (i64, &[LogBatch]),
+        mut selection: Selection,
         now: Uptime,
         config: &ShareGroupConfig,
     ) -> Vec<AcquiredRange> {
         let Some(first) = batches.first().filter(|_| self.is_start_stored()) else { return Vec::new() };
         // Order: a gap at the start moves the window.
         self.archive_available(from..first.offsets.start);
-        let Selection { taken, skipped, .. } = self.select(batches, limits, config);
+        selection.window_limit = self.window_limit(config);
+        let Selection { taken, skipped, .. } = self.select(batches, selection);
+        assert!(
+            taken.is_sorted_by(|a, b| a.offsets.end <= b.offsets.start),
+            "ranges are ordered and disjoint"
+        );
         for range in &taken {
             let (state, len) = (self.new_lock(session, now, config), range.offsets.end - range.offsets.start);
             self.window.update(range.offsets.clone(), |span| {
+                assert_eq!(span.record.state, State::Available, "only available records are acquired");
                 let first_range_len = if span.record.count == 0 { len } else { span.record.first_range_len };
                 span.record = Record { state, count: range.delivery_count, first_range_len };
             });
             self.tally.deliveries += len.unsigned_abs();
             self.tally.redeliveries += if range.delivery_count > 1 { len.unsigned_abs() } else { 0 };
         }
-        skipped.into_iter().for_each(|offsets| self.archive_available(offsets));
+        skipped.into_iter().for_each(|offsets| _ = self.archive_available(offsets));
         taken
     }
 
-    fn select(&self, batches: &[LogBatch], limits: AcquireLimits, config: &ShareGroupConfig) -> Selection {
-        let mut selection = Selection {
-            limits,
-            window_limit: self.window_limit(config),
-            delivery_limit: config.delivery_count_limit,
-            left: limits.records_max,
-            suspect_count: None,
-            taken: Vec::new(),
-            skipped: Vec::new(),
-        };
+    fn select(&self, batches: &[LogBatch], mut selection: Selection) -> Selection {
         let (window_end, mut previous_end) = (self.window.end(), batches[0].offsets.start);
         for batch in batches {
             let gap = std::mem::replace(&mut previous_end, batch.offsets.end)..batch.offsets.start;
@@ -134,8 +162,9 @@ impl SharePartition {
         self.window.overlapping(offsets).filter(|span| span.record.state == State::Available)
     }
 
-    fn archive_available(&mut self, offsets: Range<i64>) {
-        self.transition(offsets, |it| if it.state == State::Available { State::Archived } else { it.state });
+    /// Returns the number of offsets archived.
+    pub(super) fn archive_available(&mut self, offsets: Range<i64>) -> u64 {
+        self.transition(offsets, |it| if it.state == State::Available { State::Archived } else { it.state })
     }
 
     /// No first delivery starts at or beyond this offset.
@@ -149,6 +178,8 @@ struct Selection {
     limits: AcquireLimits,
     window_limit: i64,
     delivery_limit: i16,
+    /// Whether the response has no records of other partitions.
+    is_alone: bool,
     /// How many more offsets are wanted.
     left: i64,
     /// Set if the selection consists of suspects, to their delivery count.
@@ -159,8 +190,24 @@ struct Selection {
 }
 
 impl Selection {
+    fn new(limits: AcquireLimits, config: &ShareGroupConfig) -> Self {
+        Self {
+            limits,
+            window_limit: 0,
+            delivery_limit: config.delivery_count_limit,
+            is_alone: true,
+            left: limits.records_max,
+            suspect_count: None,
+            taken: Vec::new(),
+            skipped: Vec::new(),
+        }
+    }
+
     /// Adds as much of an available span as is allowed. Returns whether that is all of it.
     fn take(&mut self, span: Span, batch: &LogBatch) -> bool {
+        if !self.is_alone && is_last_delivery(span.record, self.delivery_limit) {
+            return false;
+        }
         let quota = suspect_quota(span.record, self.delivery_limit);
         let suspect_count = quota.map(|_| span.record.count);
         if self.taken.is_empty() {
@@ -210,8 +257,15 @@ impl Selection {
 /// consumers. Suspects go out in ever smaller numbers, and alone at their last delivery, so that one bad
 /// record does not get its neighbors discarded. Returns that number, for a suspect.
 fn suspect_quota(record: Record, delivery_limit: i16) -> Option<i64> {
+    if is_last_delivery(record, delivery_limit) {
+        return Some(1);
+    }
     let threshold = (delivery_limit - delivery_limit / 2).max(2);
     let halvings = u32::try_from(record.count - threshold).ok()? + 1;
-    let is_last = record.count >= delivery_limit - 1;
-    Some(if is_last { 1 } else { record.first_range_len.checked_shr(halvings).unwrap_or(0).max(1) })
+    Some(record.first_range_len.checked_shr(halvings).unwrap_or(0).max(1))
+}
+
+/// Whether the record is discarded if its next delivery fails too.
+fn is_last_delivery(record: Record, delivery_limit: i16) -> bool {
+    record.count >= (delivery_limit - 1).max(1)
 }

@@ -151,6 +151,8 @@ impl Run {
             }
             _ => self.crash(),
         }
+        // As the leader does, for deleted records whose locks have ended.
+        self.skip_deleted();
     }
 
     fn fetch(&mut self, session: SessionId) {
@@ -172,7 +174,7 @@ impl Run {
         assert!(offsets.is_sorted() && offsets.len() as i64 <= limits.records_max + slack);
         for range in &ranges {
             let is_last = range.delivery_count == self.config.delivery_count_limit;
-            assert!(!is_last || range.delivery_count == 2 || offsets.len() == 1, "a last delivery is alone");
+            assert!(!is_last || offsets.len() == 1, "a last delivery is alone");
             let limit = self.partition.start_offset() + window + slack;
             assert!(range.delivery_count > 1 || range.offsets.end <= limit);
             range.offsets.clone().for_each(|offset| self.deliver(session, offset, range.delivery_count));
@@ -279,7 +281,7 @@ impl Run {
     fn skip_deleted(&mut self) {
         self.partition.skip_deleted(self.log_start);
         for (state, _) in &mut self.model[..self.log_start as usize] {
-            if matches!(state, State::Available | State::Acquired { .. }) {
+            if *state == State::Available {
                 *state = State::Archived;
             }
         }
@@ -325,6 +327,7 @@ impl Run {
             self.now.0 += i64::from(LOCK_MS);
             self.partition.expire_locks(self.now, &self.config);
             self.release_in_model(|_, _| true);
+            self.skip_deleted();
             self.advance_write();
             self.write_dead_letters();
         }

@@ -115,6 +115,30 @@ fn aborted_and_deleted_records_are_not_acquired() {
 }
 
 #[test]
+fn a_deleted_record_stays_with_its_holder_and_is_counted_if_nobody_settles_it() {
+    let mut queue = Queue::with_batches_of(10);
+    queue.fetch(BatchOptimized, 10);
+    queue.partition.skip_deleted(15);
+    queue.acknowledge(&[(0, 3, &[ACCEPT]), (4, 6, &[REJECT]), (7, 9, &[RELEASE])]).unwrap();
+    queue.partition.skip_deleted(15);
+    let Tally { accepted, discarded, deleted, .. } = queue.partition.take_tally();
+    assert_eq!((accepted, discarded, deleted, queue.partition.start_offset()), (4, 3, 5 + 3, 15));
+}
+
+#[test]
+fn a_last_delivery_is_alone_at_the_lowest_limit() {
+    let mut queue = Queue::with_batches_of(20);
+    queue.config.delivery_count_limit = 2;
+    for expected in ["0-19#1", "0-0#2", "1-1#2"] {
+        assert_eq!(queue.fetch(BatchOptimized, 20), expected);
+        queue.partition.release_session(SessionId(1), &queue.config);
+    }
+    let limits = AcquireLimits { mode: BatchOptimized, records_max: 20, range_len: 20 };
+    let more = queue.partition.acquire_more(SessionId(1), (2, &queue.log), limits, Uptime(0), &queue.config);
+    assert_eq!(more, []);
+}
+
+#[test]
 fn malformed_acknowledgements_change_nothing() {
     let mut queue = Queue::with_batches_of(10);
     queue.fetch(BatchOptimized, 10);

@@ -43,6 +43,15 @@ impl State {
     pub(super) fn is_settled(self) -> bool {
         matches!(self, Self::Acknowledged | Self::Archived)
     }
+
+    /// Whether a stored change may lead to `next`.
+    pub(super) fn may_become(self, next: Self) -> bool {
+        match self {
+            Self::Acquired { .. } => true,
+            Self::Available | Self::Archiving(_) => next == self || next == Self::Archived,
+            Self::Acknowledged | Self::Archived => next == self,
+        }
+    }
 }
 
 /// What is known about one offset.
@@ -140,10 +149,18 @@ impl Window {
         }
         self.split_at(offsets.start);
         self.split_at(offsets.end);
-        self.spans.range_mut(offsets.clone()).for_each(|(_, span)| change(span));
+        let mut next = offsets.start;
+        for (&last, span) in self.spans.range_mut(offsets.clone()) {
+            change(span);
+            assert!(span.start == next && span.end == last + 1, "the spans are ordered and contiguous");
+            next = span.end;
+        }
+        assert_eq!(next, offsets.end, "the spans cover the change");
         self.merge(offsets.start.min(previous_end)..offsets.end);
         while let Some(first) = self.spans.first_entry().filter(|it| it.get().record.state.is_settled()) {
-            self.start = first.remove().end;
+            let first = first.remove();
+            assert!(first.start == self.start && first.end > self.start, "the start offset only rises");
+            self.start = first.end;
         }
     }
 

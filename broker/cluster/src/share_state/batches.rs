@@ -17,7 +17,9 @@ pub(super) fn merge(stored: &mut Vec<StateBatch>, changed: &[StateBatch], start_
     let from = stored.partition_point(|it| it.last_offset < first.saturating_sub(1));
     let to = stored.partition_point(|it| it.first_offset <= last.saturating_add(1)).max(from);
     let combined = combine([&stored[from..to], changed].concat(), start_offset);
+    let changed = from.saturating_sub(1)..from + combined.len() + 1;
     stored.splice(from..to, combined);
+    assert_ordered(&stored[changed.start..changed.end.min(stored.len())], start_offset);
 }
 
 /// Returns the fewest sorted, disjoint batches that describe the offsets from `start_offset` on.
@@ -36,7 +38,16 @@ pub(super) fn combine(mut batches: Vec<StateBatch>, start_offset: i64) -> Vec<St
         }
         continues
     });
+    assert_ordered(&batches, start_offset);
     batches
+}
+
+fn assert_ordered(batches: &[StateBatch], start_offset: i64) {
+    assert!(
+        batches.iter().all(|it| (start_offset..=it.last_offset).contains(&it.first_offset))
+            && batches.is_sorted_by(|a, b| a.last_offset < b.first_offset),
+        "state batches are ordered, disjoint and not below the start offset"
+    );
 }
 
 /// Sweeps over the offsets with a heap of the batches that have begun.

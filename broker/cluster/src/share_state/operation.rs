@@ -112,7 +112,9 @@ impl Target<'_> {
                 "A share partition cannot have more than {BATCHES_MAX} state batches."
             )));
         }
-        Ok(Decision { records: vec![self.record(entry, entry.update_for(write))], reply: Outcome::Done })
+        let update = entry.update_for(write);
+        assert!(update.start_offset >= entry.summary.start_offset, "only a reset lowers the start offset");
+        Ok(Decision { records: vec![self.record(entry, update)], reply: Outcome::Done })
     }
 
     fn entry_for_leader(&self, operation: &str, leader_epoch: i32) -> Result<&Entry, ApiError> {

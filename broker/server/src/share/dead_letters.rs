@@ -33,7 +33,7 @@ use crate::topic_client::producer::Producer;
 
 mod composer;
 
-use composer::{Composer, Template, offset_count};
+use composer::{Composer, Letters, Template, offset_count};
 
 /// One core's writer of dead letters.
 pub(crate) struct DeadLetterWriter {
@@ -86,7 +86,7 @@ impl DeadLetterWriter {
         let mut outcome = DeadLetterOutcome { written: 0, dropped: offsets };
         let cause = match self.write_all(key, queue, ranges, &mut outcome).await {
             Ok(()) if outcome.dropped == 0 => return Some(outcome),
-            Ok(()) => "the records were deleted or cannot be decompressed".to_owned(),
+            Ok(()) => "the dead-letter topic refuses them, as a compacted one does without a key".to_owned(),
             Err(Failure::Transient(cause) | Failure::Permanent(cause)) => cause,
             Err(Failure::Interrupted) => return None,
         };
@@ -110,27 +110,62 @@ impl DeadLetterWriter {
     ) -> Result<(), Failure> {
         let destination = self.retry(key, async || self.destination(key, &queue.topic).await).await?;
         let mut composer = Composer::new(self.template(key, queue, destination)?, ranges);
+        let mut has_failed = false;
         while let Some(offset) = composer.next_offset() {
-            let (start_offset, parts) = self.retry(key, async || self.read(key, offset).await).await?;
-            composer.skip_to(start_offset);
+            let read = match has_failed {
+                false => self.retry(key, async || self.read(key, offset).await).await,
+                true => self.read(key, offset).await,
+            };
+            has_failed |= read.is_err();
+            let (missing_end, parts) = match read {
+                Err(Failure::Interrupted) => return Err(Failure::Interrupted),
+                // A letter needs nothing but its offset.
+                read => read.unwrap_or((composer.next_range_end(), Vec::new())),
+            };
             let now_ms = host().wall_ms();
             let letters;
             // A batch may decompress to more than a core can process without delaying others.
-            (letters, composer) =
-                offload_validation(move || (composer.compose(&parts.concat(), now_ms), composer)).await;
-            outcome.dropped = outcome.dropped.saturating_sub(std::mem::take(&mut composer.gaps));
-            if let Some(letters) = letters {
-                self.retry(key, async || self.produce(destination, letters.batch.clone()).await).await?;
-                outcome.written += letters.count;
-                outcome.dropped = outcome.dropped.saturating_sub(letters.count);
-            } else if composer.next_offset() == Some(offset) {
-                // The log ends here.
-                break;
+            (letters, composer) = offload_validation(move || {
+                (composer.compose(missing_end, &parts.concat(), now_ms), composer)
+            })
+            .await;
+            outcome.dropped = outcome.dropped.saturating_sub(std::mem::take(&mut composer.markers));
+            match letters {
+                Some(letters) => self.send(key, destination, letters, outcome).await?,
+                None if composer.next_offset() == Some(offset) => break,
+                None => {}
             }
+        }
+        if composer.missing > 0 && queue.copies_records {
+            let message = "dead letters lack their records' content, which was deleted or cannot be read";
+            self.warn(key, queue, ranges, composer.missing, message);
         }
         if composer.oversized > 0 {
             let message = "dead letters lack their records' content: raise their topic's max.message.bytes";
             self.warn(key, queue, ranges, composer.oversized, message);
+        }
+        Ok(())
+    }
+
+    /// A topic refuses a whole batch for one invalid record, so the letters are then sent one by one.
+    async fn send(
+        &self,
+        key: &ShareKey,
+        destination: PartitionId,
+        letters: Letters,
+        outcome: &mut DeadLetterOutcome,
+    ) -> Result<(), Failure> {
+        let mut produce = async |batch: Bytes, count: u64| {
+            let is_written = self.retry(key, async || self.produce(destination, batch.clone()).await).await?;
+            let written = if is_written { count } else { 0 };
+            outcome.written += written;
+            outcome.dropped = outcome.dropped.saturating_sub(written);
+            Ok(is_written)
+        };
+        if !produce(letters.batch.clone(), letters.count).await? && letters.count > 1 {
+            for letter in offload_validation(move || letters.split()).await {
+                produce(letter, 1).await?;
+            }
         }
         Ok(())
     }
@@ -224,24 +259,29 @@ impl DeadLetterWriter {
         })
     }
 
-    /// Returns the source's log start offset, and its batches from there or from `offset`.
+    /// Returns the offset below which the source has no record from `offset` on, and its batches from there.
     async fn read(&self, key: &ShareKey, offset: i64) -> Result<(i64, Vec<Bytes>), Failure> {
         let unreadable =
             |error: &dyn Display| Failure::Transient(format!("the records cannot be read: {error}"));
         let partition = self.source(key)?;
         let log = partition.opened().await.map_err(|error| unreadable(&error))?;
-        let (start, end) = (log.start_offset(), log.acknowledged_offset());
-        if offset.max(start) >= end {
-            return Ok((start, Vec::new()));
+        let from = offset.max(log.start_offset());
+        if from >= log.acknowledged_offset() {
+            return Ok((i64::MAX, Vec::new()));
         }
-        let slices = partition.read_batches(&log, offset.max(start), READ_BYTES).await;
-        Ok((start, slices.map_err(|error| unreadable(&error))?.parts))
+        let slices =
+            partition.read_batches(&log, from, READ_BYTES).await.map_err(|error| unreadable(&error))?;
+        Ok((if slices.bytes == 0 { i64::MAX } else { from }, slices.parts))
     }
 
-    async fn produce(&self, id: PartitionId, batch: Bytes) -> Result<(), Failure> {
+    /// Returns false if the topic refuses a record of the batch.
+    async fn produce(&self, id: PartitionId, batch: Bytes) -> Result<bool, Failure> {
         let deleted = || Failure::Permanent("the dead-letter topic was deleted".to_owned());
         let topic = self.context.topic_name(id.topic).ok_or_else(deleted)?;
-        self.producer.produce(&topic, id, batch).await.map_err(Failure::of)
+        match self.producer.produce(&topic, id, batch).await {
+            Err(ErrorCode::INVALID_RECORD) => Ok(false),
+            result => result.map(|()| true).map_err(Failure::of),
+        }
     }
 
     /// Logs records that get no letter because of the feature level. It may have been lowered, or Apache

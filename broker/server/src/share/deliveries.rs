@@ -1,7 +1,7 @@
 //! The deliveries of the partitions that this core leads, and the messages that reach them.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -15,6 +15,7 @@ use storage::disk::{Class, LocalFuture};
 
 use super::delivery::{Delivery, DeliveryContext, Snapshot};
 use super::inbox::FetchId;
+use super::losses::Losses;
 use super::visit::{Outcome, Visit};
 use crate::partition::Partition;
 use crate::placement::PartitionId;
@@ -23,6 +24,9 @@ use crate::placement::PartitionId;
 pub(crate) struct Deliveries {
     context: Rc<DeliveryContext>,
     by_key: RefCell<BTreeMap<ShareKey, Rc<Delivery>>>,
+    /// The deliveries that their groups' fetches visit first, out of turn.
+    preferred: RefCell<BTreeSet<ShareKey>>,
+    losses: Losses,
 }
 
 /// A partition's deliveries on their way between cores.
@@ -36,7 +40,12 @@ pub(crate) struct DeliveryActivity {
 
 impl Deliveries {
     pub(super) fn new(context: DeliveryContext) -> Self {
-        Self { context: Rc::new(context), by_key: RefCell::default() }
+        Self {
+            context: Rc::new(context),
+            by_key: RefCell::default(),
+            preferred: RefCell::default(),
+            losses: Losses::default(),
+        }
     }
 
     /// Applies acknowledgements to partitions of any core. Resolves to their results once they are stored.
@@ -76,18 +85,32 @@ impl Deliveries {
     pub(super) async fn visit(
         self: Rc<Self>,
         mut visit: Visit,
-        ids: Vec<PartitionId>,
+        mut ids: Vec<PartitionId>,
     ) -> Vec<(PartitionId, Outcome)> {
-        let mut outcomes = Vec::new();
+        self.move_preferred_first(&visit.group, &mut ids);
+        let (mut outcomes, mut counted_bytes) = (Vec::new(), 0);
         for id in ids {
             let outcome = self.visit_partition(&visit, id).await;
             visit.advance(&outcome);
+            if let Outcome::Waiting { bytes } = outcome {
+                counted_bytes += bytes;
+            }
             outcomes.push((id, outcome));
-            if visit.is_satisfied() {
+            if visit.is_satisfied() || visit.awaited_bytes.is_some_and(|awaited| counted_bytes >= awaited) {
                 break;
             }
         }
         outcomes
+    }
+
+    fn move_preferred_first(&self, group: &Arc<str>, ids: &mut [PartitionId]) {
+        let preferred = self.preferred.borrow();
+        let of_group = preferred.range(first_key(group.clone())..).take_while(|key| key.group == *group);
+        let first =
+            BTreeSet::from_iter(of_group.map(|key| PartitionId { topic: key.topic, index: key.partition }));
+        if !first.is_empty() {
+            ids.sort_by_key(|id| !first.contains(id));
+        }
     }
 
     async fn visit_partition(self: &Rc<Self>, visit: &Visit, id: PartitionId) -> Outcome {
@@ -106,7 +129,17 @@ impl Deliveries {
         let key = key_of(&visit.group, id);
         match self.led_partition(id) {
             Ok(partition) => {
-                self.find(&key).unwrap_or_else(|| self.create(key, partition)).visit(visit).await
+                let delivery =
+                    self.find(&key).unwrap_or_else(|| self.create(key.clone(), partition, Tally::default()));
+                let readers = self.by_key.borrow().len();
+                // While this visit waits for the disk, other fetches join it and open no further window.
+                self.preferred.borrow_mut().insert(key.clone());
+                let outcome = delivery.visit(visit, readers).await;
+                match delivery.check_open() && delivery.needs_turn(visit, readers) {
+                    true => self.preferred.borrow_mut().insert(key),
+                    false => self.preferred.borrow_mut().remove(&key),
+                };
+                outcome
             }
             Err(error) => Outcome::Failed(error),
         }
@@ -129,6 +162,10 @@ impl Deliveries {
         self.select(group).iter().filter_map(describe).collect()
     }
 
+    pub(super) fn group_totals(&self) -> Vec<(Arc<str>, Tally)> {
+        self.losses.totals()
+    }
+
     /// Takes the deliveries of a drained partition off this core.
     pub(crate) fn export(&self, id: PartitionId) -> DeliveryTransfer {
         let by_key = self.by_key.borrow();
@@ -139,7 +176,7 @@ impl Deliveries {
     /// Continues exported deliveries, in the same leader epoch.
     pub(crate) fn import(self: &Rc<Self>, partition: &Rc<Partition>, transfer: DeliveryTransfer) {
         for snapshot in transfer.0 {
-            self.create(snapshot.key.clone(), partition.clone()).import(snapshot);
+            self.create(snapshot.key.clone(), partition.clone(), snapshot.totals).import(snapshot);
         }
     }
 
@@ -153,14 +190,15 @@ impl Deliveries {
     }
 
     fn select(&self, group: Option<&str>) -> Vec<Rc<Delivery>> {
-        let first = ShareKey { group: group.unwrap_or_default().into(), topic: Uuid([0; 16]), partition: 0 };
+        let first = first_key(group.unwrap_or_default().into());
         let by_key = self.by_key.borrow();
         let selected = by_key.range(first..).take_while(|(key, _)| group.is_none_or(|it| *it == *key.group));
         selected.map(|(_, delivery)| delivery).filter(|it| it.check_open()).cloned().collect()
     }
 
-    fn create(self: &Rc<Self>, key: ShareKey, partition: Rc<Partition>) -> Rc<Delivery> {
-        let delivery = Rc::new(Delivery::new(self.context.clone(), key.clone(), partition));
+    fn create(self: &Rc<Self>, key: ShareKey, partition: Rc<Partition>, totals: Tally) -> Rc<Delivery> {
+        let counts = self.losses.counts(&key.group, totals);
+        let delivery = Rc::new(Delivery::new(self.context.clone(), key.clone(), partition, counts));
         self.by_key.borrow_mut().insert(key, delivery.clone());
         let (this, watched) = (self.clone(), delivery.clone());
         let watching = async move {
@@ -168,11 +206,16 @@ impl Deliveries {
             let mut by_key = this.by_key.borrow_mut();
             if by_key.get(&watched.key).is_some_and(|it| Rc::ptr_eq(it, &watched)) {
                 by_key.remove(&watched.key);
+                this.preferred.borrow_mut().remove(&watched.key);
             }
         };
         host().spawn(Class::Append, Box::pin(watching));
         delivery
     }
+}
+
+fn first_key(group: Arc<str>) -> ShareKey {
+    ShareKey { group, topic: Uuid([0; 16]), partition: 0 }
 }
 
 fn key_of(group: &Arc<str>, id: PartitionId) -> ShareKey {

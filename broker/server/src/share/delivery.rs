@@ -1,4 +1,4 @@
-//! Drives one [`SharePartition`] on its partition's core, for one leader epoch.
+//! Drives one [`SharePartition`] on its partition's core, for as long as this broker leads the partition.
 //!
 //! Every operation ends in [`Delivery::react`], which starts whatever the new state calls for. An instance
 //! is never reloaded: it is closed, and the next fetch creates another.
@@ -22,6 +22,7 @@ use storage::log::Log;
 
 use super::dead_letters::DeadLetterWriter;
 use super::inbox::{FetchId, Inboxes};
+use super::losses::Counts;
 use super::waiters::Waiters;
 use crate::context::CoreContext;
 use crate::coordinator::share_state::ShareStateClient;
@@ -58,12 +59,13 @@ pub(super) struct Delivery {
     context: Rc<DeliveryContext>,
     pub(super) key: ShareKey,
     partition: Rc<Partition>,
-    leader_epoch: i32,
+    /// The last epoch in which this broker was found to lead.
+    leader_epoch: Cell<i32>,
     /// The group's configs, with the metadata offset at which they were computed.
     config: RefCell<Option<(i64, Rc<ShareGroupConfig>)>>,
     /// `None` until it is loaded, and after the close.
     state: RefCell<Option<SharePartition>>,
-    totals: RefCell<Tally>,
+    counts: Counts,
     persistence: Persistence,
     leased_until_ns: Cell<u64>,
     waiters: RefCell<Waiters>,
@@ -81,17 +83,22 @@ pub(super) struct Delivery {
 pub(super) struct Snapshot {
     pub(super) key: ShareKey,
     state: SharePartition,
-    totals: Tally,
+    pub(super) totals: Tally,
 }
 
 impl Delivery {
-    pub(super) fn new(context: Rc<DeliveryContext>, key: ShareKey, partition: Rc<Partition>) -> Self {
+    pub(super) fn new(
+        context: Rc<DeliveryContext>,
+        key: ShareKey,
+        partition: Rc<Partition>,
+        counts: Counts,
+    ) -> Self {
         let log_changes = Rc::default();
         Self {
-            leader_epoch: partition.leader_epoch.get(),
+            leader_epoch: Cell::new(partition.leader_epoch.get()),
             config: RefCell::default(),
             state: RefCell::default(),
-            totals: RefCell::default(),
+            counts,
             persistence: Persistence::default(),
             leased_until_ns: Cell::new(0),
             waiters: RefCell::default(),
@@ -111,13 +118,14 @@ impl Delivery {
         PartitionId { topic: self.key.topic, index: self.key.partition }
     }
 
-    /// Closes the instance if its leader epoch has ended. Returns whether it is still open.
+    /// Closes the instance if the leadership has ended. Returns whether it is still open.
     pub(super) fn check_open(&self) -> bool {
         let is_leader = self.partition.check_leader().is_ok()
-            && self.partition.leader_epoch.get() == self.leader_epoch
+            && self.partition.leader_epoch.continues(self.leader_epoch.get())
             && self.context.partitions.existing(self.id()).is_some_and(|it| Rc::ptr_eq(&it, &self.partition));
-        if !is_leader {
-            self.close(ErrorCode::NONE);
+        match is_leader {
+            true => self.leader_epoch.set(self.partition.leader_epoch.get()),
+            false => self.close(ErrorCode::NONE),
         }
         !self.is_closed.get()
     }
@@ -152,19 +160,18 @@ impl Delivery {
 
     /// The records in flight and the totals; `None` unless the state is loaded.
     pub(super) fn counts(&self) -> Option<(u64, Tally)> {
-        Some((self.state.borrow().as_ref()?.in_flight(), *self.totals.borrow()))
+        Some((self.state.borrow().as_ref()?.in_flight(), self.counts.totals()))
     }
 
     /// Closes the instance of a drained partition, and returns what the next core needs to continue.
     pub(super) fn export(&self) -> Option<Snapshot> {
         let state = self.state.take();
         self.close(ErrorCode::NONE);
-        Some(Snapshot { key: self.key.clone(), state: state?, totals: self.totals.take() })
+        Some(Snapshot { key: self.key.clone(), state: state?, totals: self.counts.totals() })
     }
 
     pub(super) fn import(&self, snapshot: Snapshot) {
         self.state.replace(Some(snapshot.state));
-        self.totals.replace(snapshot.totals);
     }
 
     /// Reacts to changes of the log and to the passing of time, until the instance is closed.
@@ -203,7 +210,7 @@ impl Delivery {
                 tally.dead_letter_failures += tally.discarded;
                 self.context.dead_letters.warn_disabled(&self.key, tally.discarded);
             }
-            self.totals.borrow_mut().add(tally);
+            self.counts.add(tally, self.partition.dir(), self.config().dead_letter_queue.is_some());
             self.context.core.metrics.share.borrow_mut().add(tally);
         }
         self.start_sync_if_needed();
@@ -217,8 +224,9 @@ impl Delivery {
     fn catch_up(&self) {
         let log_start_offset = self.partition.log().map_or(0, |log| log.start_offset());
         self.with_state(|state, config| {
-            state.skip_deleted(log_start_offset);
+            // Order: a deleted record is given up once its lock has ended.
             state.expire_locks(Uptime(now_ms()), config);
+            state.skip_deleted(log_start_offset);
         });
     }
 

@@ -74,7 +74,7 @@ impl<'a> ShareFetch<'a> {
             turn: Turn::Open,
             awaited_bytes: Some(limits.bytes_min.min(limits.bytes_max)).filter(|bytes| *bytes > 1),
         };
-        let rotation = session.id.0 as usize + session.epoch.unsigned_abs() as usize;
+        let rotation = session.id.0 as usize + connection.count_share_fetch();
         let (deadline_ns, (waiting, loading, results)) = (limits.deadline_ns, Default::default());
         Self { service, connection, inbox, visit, rotation, deadline_ns, waiting, loading, results }
     }
@@ -132,7 +132,11 @@ impl<'a> ShareFetch<'a> {
 
     async fn visit_cores(&mut self, ids: &[PartitionId]) {
         for (core, ids) in self.by_core(ids.iter().copied()) {
-            if self.visit.is_satisfied() || self.must_end() {
+            let is_counted = |awaited| self.waiting.values().sum::<usize>() >= awaited;
+            if self.visit.is_satisfied()
+                || self.visit.awaited_bytes.is_some_and(is_counted)
+                || self.must_end()
+            {
                 return;
             }
             let (visit, mailbox) = (self.visit.clone(), &self.service.context.mailbox);

@@ -10,10 +10,9 @@ use bytes::{Buf, Bytes};
 use cluster::share_partition::LogBatch;
 use protocol::records::legacy::entries;
 use storage::Error;
-use storage::log::{Log, ReadOutcome, Slices};
+use storage::log::{Demand, Log, ReadOutcome, Slices};
 use storage::segment::aborted_index::AbortedTransaction;
 
-use crate::partition::read::read_ahead;
 use crate::partition::remote::RemoteBatches;
 
 pub(super) struct ReadLimits {
@@ -37,41 +36,68 @@ pub(super) struct Excerpt {
 }
 
 impl Excerpt {
-    pub(super) async fn read(log: &Rc<Log>, wanted: Range<i64>, limits: ReadLimits) -> Result<Self, Error> {
-        let (mut excerpt, mut next, mut end) =
-            (Self::default(), wanted.start, wanted.end.min(limits.end_offset));
+    /// `readers` share the core's cache. An error after the first batch is left to the next read.
+    pub(super) async fn read(
+        log: &Rc<Log>,
+        wanted: Range<i64>,
+        limits: ReadLimits,
+        readers: usize,
+    ) -> Result<Self, Error> {
+        let mut excerpt = Self::default();
+        match excerpt.fill(log, wanted, limits, readers).await {
+            Err(error) if excerpt.batches.is_empty() => Err(error),
+            _ => Ok(excerpt),
+        }
+    }
+
+    async fn fill(
+        &mut self,
+        log: &Rc<Log>,
+        wanted: Range<i64>,
+        limits: ReadLimits,
+        readers: usize,
+    ) -> Result<(), Error> {
+        let (mut next, mut end) = (wanted.start, wanted.end.min(limits.end_offset));
+        let mut is_truncated = false;
         while next < end {
             let (is_first, bytes_left) =
-                (next == wanted.start, limits.bytes_max.saturating_sub(excerpt.bytes()));
-            let mut slices = complete(log, log.read(next, bytes_left, end, false)).await?;
+                (next == wanted.start, limits.bytes_max.saturating_sub(self.bytes()));
+            let demand = Demand { end_offset: end, bytes_max: bytes_left, readers };
+            let mut slices = complete(log.read_on_demand(next, bytes_left, end, false, demand)).await?;
             if slices.bytes == 0 {
                 // The next batch reaches beyond the wanted offsets or the byte limit.
-                slices = complete(log, log.read(next, 0, limits.end_offset, true)).await?;
+                slices = complete(log.read_on_demand(next, 0, limits.end_offset, true, demand)).await?;
             }
             if slices.bytes == 0 && is_first {
-                return Self::gap(log, next..limits.end_offset).await;
+                *self = Self::gap(log, next..limits.end_offset, demand).await?;
+                break;
             }
-            excerpt.is_limited = slices.bytes > bytes_left && !(is_first && limits.at_least_one);
-            if slices.bytes == 0 || excerpt.is_limited {
+            self.is_limited = slices.bytes > bytes_left && !(is_first && limits.at_least_one);
+            if slices.bytes == 0 || self.is_limited {
                 break;
             }
             if is_first {
                 // A gap at the start is not delivered, so it does not count.
                 end = end.saturating_add((slices.first_offset - next).max(0)).min(limits.end_offset);
+                // The rest of a further window could be evicted before this partition's next turn.
+                if let Some(window) = log.oversized_window(next, readers).filter(|it| it.end < end) {
+                    (end, is_truncated) = (window.end, true);
+                }
             }
             let offsets = std::mem::replace(&mut next, slices.next_offset)..next;
             let aborted = match limits.is_read_committed {
                 true => AbortedTransactions::read(log, offsets).await?,
                 false => AbortedTransactions::default(),
             };
-            excerpt.extend(slices.parts, &aborted);
+            self.extend(slices.parts, &aborted);
         }
-        Ok(excerpt)
+        self.is_limited |= is_truncated;
+        Ok(())
     }
 
     /// For offsets in which no batch ends: a placeholder for them, unless a batch begins there.
-    async fn gap(log: &Rc<Log>, offsets: Range<i64>) -> Result<Self, Error> {
-        let next = complete(log, log.read(offsets.start, 0, i64::MAX, true)).await?;
+    async fn gap(log: &Rc<Log>, offsets: Range<i64>, demand: Demand) -> Result<Self, Error> {
+        let next = complete(log.read_on_demand(offsets.start, 0, i64::MAX, true, demand)).await?;
         let gap_end = if next.bytes > 0 { next.first_offset } else { log.durable_offset() };
         if gap_end < offsets.end {
             return Ok(Self::default());
@@ -145,12 +171,11 @@ impl Excerpt {
     }
 }
 
-async fn complete(log: &Rc<Log>, reading: ReadOutcome) -> Result<Slices, Error> {
-    let slices = match reading {
+async fn complete(reading: ReadOutcome) -> Result<Slices, Error> {
+    match reading {
         ReadOutcome::Now(read) => read,
         ReadOutcome::Later(read) => read.await,
-    };
-    slices.inspect(|_| read_ahead(log))
+    }
 }
 
 /// The offset of each abort marker, by producer id and the transaction's first offset.
@@ -200,7 +225,7 @@ mod tests {
         let read = |end_offset| {
             let limits =
                 ReadLimits { end_offset, bytes_max: 1000, at_least_one: true, is_read_committed: false };
-            executor.block_on(Excerpt::read(&log, 2..5, limits)).unwrap().batches
+            executor.block_on(Excerpt::read(&log, 2..5, limits, 1)).unwrap().batches
         };
         assert_eq!(read(10), [LogBatch { offsets: 2..10, is_skipped: true }]);
         assert_eq!(read(11), []);

@@ -51,7 +51,6 @@ pub(crate) struct SessionView {
     pub(crate) partitions: Arc<BTreeSet<PartitionId>>,
     /// The partitions that the update has added.
     pub(crate) added: Vec<PartitionId>,
-    pub(super) epoch: i32,
     pub(super) extended_ns: u64,
 }
 
@@ -247,8 +246,8 @@ impl Session {
             epoch if epoch == self.epoch => self.advance(update, context),
             _ => return Err(ErrorCode::INVALID_SHARE_SESSION_EPOCH),
         };
-        let Self { id, epoch, extended_ns, .. } = *self;
-        Ok(SessionView { id, partitions: self.partitions.clone(), added, epoch, extended_ns })
+        let Self { id, extended_ns, .. } = *self;
+        Ok(SessionView { id, partitions: self.partitions.clone(), added, extended_ns })
     }
 
     /// Returns the partitions that are new.

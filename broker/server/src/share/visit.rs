@@ -41,7 +41,8 @@ impl Visit {
     pub(super) fn advance(&mut self, outcome: &Outcome) {
         match outcome {
             Outcome::Acquired(records) => {
-                self.limits.records_max -= records.count();
+                self.limits.records_max =
+                    if records.is_last_delivery { 0 } else { self.limits.records_max - records.count() };
                 self.bytes_max = self.bytes_max.saturating_sub(records.bytes());
                 (self.has_records, self.turn) = (true, Turn::Over);
             }
@@ -74,6 +75,8 @@ pub(super) enum Outcome {
 pub(crate) struct AcquiredRecords {
     pub(crate) parts: Vec<Bytes>,
     pub(crate) ranges: Vec<AcquiredRange>,
+    /// The record is discarded if this delivery fails, so no other may share its response.
+    pub(super) is_last_delivery: bool,
 }
 
 impl AcquiredRecords {

@@ -27,8 +27,10 @@ pub(super) struct Template {
 pub(super) struct Composer {
     template: Template,
     pending: VecDeque<DeadLetterRange>,
-    /// Offsets that need no letter, because they hold a transaction marker or nothing.
-    pub(super) gaps: u64,
+    /// Offsets that need no letter, because they hold a transaction marker.
+    pub(super) markers: u64,
+    /// Letters whose record is gone or cannot be read.
+    pub(super) missing: u64,
     /// Letters without their record's content, which the topic would not accept.
     pub(super) oversized: u64,
 }
@@ -41,6 +43,8 @@ pub(super) struct Letters {
 
 /// A batch grows beyond this size only for a single large record.
 const BATCH_BYTES: usize = 1 << 20;
+/// No window holds more offsets, but a stored state can name any range.
+const MISSING_MAX: u64 = 100_000;
 /// Upper bounds of the lengths and deltas in a record, and in each of its headers.
 const RECORD_FRAMING_BYTES: usize = 24;
 const HEADER_FRAMING_BYTES: usize = 4;
@@ -53,38 +57,37 @@ impl Composer {
     pub(super) fn new(template: Template, ranges: &[DeadLetterRange]) -> Self {
         let mut pending = ranges.to_vec();
         pending.sort_by_key(|range| range.first_offset);
-        Self { template, pending: pending.into(), gaps: 0, oversized: 0 }
+        Self { template, pending: pending.into(), markers: 0, missing: 0, oversized: 0 }
     }
 
     pub(super) fn next_offset(&self) -> Option<i64> {
         self.pending.front().map(|range| range.first_offset)
     }
 
-    /// Passes over the pending offsets before `end`. Returns how many of them reached the delivery limit.
-    /// Only those can be gaps, because a consumer has seen the records that it rejects.
-    pub(super) fn skip_to(&mut self, end: i64) -> u64 {
-        let mut unseen = 0;
+    pub(super) fn next_range_end(&self) -> i64 {
+        self.pending.front().map_or(i64::MAX, |range| range.last_offset.saturating_add(1))
+    }
+
+    /// Passes over the pending offsets before `end`. Returns their number.
+    fn skip_to(&mut self, end: i64) -> u64 {
+        let mut skipped = 0;
         while let Some(range) = self.pending.front_mut().filter(|range| range.first_offset < end) {
-            if range.cause == Cause::DeliveryLimit {
-                unseen += offset_count(range).min(end.abs_diff(range.first_offset));
-            }
+            skipped += offset_count(range).min(end.abs_diff(range.first_offset));
             range.first_offset = end;
             if range.last_offset < end {
                 self.pending.pop_front();
             }
         }
-        unseen
+        skipped
     }
 
-    /// Composes at most one batch from `stored`, which was read at [`Self::next_offset`].
-    pub(super) fn compose(&mut self, stored: &[u8], now_ms: i64) -> Option<Letters> {
+    /// Composes at most one batch. The log has no records below `missing_end`, and continues with `stored`.
+    pub(super) fn compose(&mut self, missing_end: i64, stored: &[u8], now_ms: i64) -> Option<Letters> {
         let (mut letters, mut decompressor) =
             (BatchBuilder::new(BatchHeader::default()), Decompressor::new());
-        for entry in entries(stored).map_while(Result::ok) {
-            if !self.add_batch(&entry.batch(), &mut decompressor, &mut letters, now_ms) {
-                break;
-            }
-        }
+        let mut batches = entries(stored).map_while(Result::ok);
+        _ = self.add_missing(missing_end, &mut letters, now_ms)
+            && batches.all(|entry| self.add_batch(&entry.batch(), &mut decompressor, &mut letters, now_ms));
         let count = u64::try_from(letters.count()).ok().filter(|count| *count > 0)?;
         Some(Letters { batch: letters.build().ok()?.into(), count })
     }
@@ -97,35 +100,41 @@ impl Composer {
         letters: &mut BatchBuilder,
         now_ms: i64,
     ) -> bool {
-        if !batch.is_control() && self.next_offset().is_some_and(|next| next < batch.next_offset()) {
-            let Ok(records) = batch.records(decompressor, BATCH_BYTES_MAX) else {
-                self.skip_to(batch.next_offset());
-                return true;
-            };
-            for record in records.map_while(Result::ok) {
+        if !self.add_missing(batch.base_offset(), letters, now_ms) {
+            return false;
+        }
+        if batch.is_control() {
+            self.markers += self.skip_to(batch.next_offset());
+        } else if self.next_offset().is_some_and(|next| next < batch.next_offset()) {
+            for record in batch.records(decompressor, BATCH_BYTES_MAX).into_iter().flatten() {
+                let Ok(record) = record else { break };
                 let offset = batch.offset_of(&record);
-                self.gaps += self.skip_to(offset);
-                let Some(&range) = self.pending.front().filter(|it| it.first_offset == offset) else {
-                    continue;
-                };
-                if !self.add_letter(&record, range, letters, now_ms) {
+                let fits = self.add_missing(offset, letters, now_ms)
+                    && (self.next_offset() != Some(offset)
+                        || self.add_letter(Some(&record), letters, now_ms));
+                if !fits {
                     return false;
                 }
-                self.skip_to(offset + 1);
             }
         }
-        self.gaps += self.skip_to(batch.next_offset());
+        self.add_missing(batch.next_offset(), letters, now_ms)
+    }
+
+    /// Adds letters without content for the pending offsets before `end`. Returns false if `letters` is full.
+    fn add_missing(&mut self, end: i64, letters: &mut BatchBuilder, now_ms: i64) -> bool {
+        while self.missing < MISSING_MAX && self.next_offset().is_some_and(|next| next < end) {
+            if !self.add_letter(None, letters, now_ms) {
+                return false;
+            }
+            self.missing += 1;
+        }
+        self.skip_to(end);
         true
     }
 
-    /// Adds the letter for the range's first offset. Returns false if `letters` is full.
-    fn add_letter(
-        &mut self,
-        record: &Record<'_>,
-        range: DeadLetterRange,
-        letters: &mut BatchBuilder,
-        now_ms: i64,
-    ) -> bool {
+    /// Adds the letter for the next offset. Returns false if `letters` is full.
+    fn add_letter(&mut self, record: Option<&Record<'_>>, letters: &mut BatchBuilder, now_ms: i64) -> bool {
+        let range = self.pending[0];
         let Template { group, topic, partition, copies_records, batch_bytes_max } = &self.template;
         let [partition, offset, count] =
             [(*partition).into(), range.first_offset, range.delivery_count.into()]
@@ -144,16 +153,37 @@ impl Composer {
         ];
         let header_bytes = texts.iter().map(|(key, value)| HEADER_FRAMING_BYTES + key.len() + value.len());
         let bare_bytes = RECORD_FRAMING_BYTES + header_bytes.sum::<usize>();
-        let full_bytes = bare_bytes + record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len);
-        let is_copied = *copies_records && HEADER_BYTES + full_bytes <= *batch_bytes_max;
+        let (key, value) = record.filter(|_| *copies_records).map_or((None, None), |it| (it.key, it.value));
+        let full_bytes = bare_bytes + key.map_or(0, <[u8]>::len) + value.map_or(0, <[u8]>::len);
+        let is_oversized = full_bytes > bare_bytes && HEADER_BYTES + full_bytes > *batch_bytes_max;
         let (key, value, bytes) =
-            if is_copied { (record.key, record.value, full_bytes) } else { (None, None, bare_bytes) };
-        if !letters.is_empty() && letters.uncompressed_bytes() + bytes > BATCH_BYTES.min(*batch_bytes_max) {
+            if is_oversized { (None, None, bare_bytes) } else { (key, value, full_bytes) };
+        let fits =
+            letters.is_empty() || letters.uncompressed_bytes() + bytes <= BATCH_BYTES.min(*batch_bytes_max);
+        let headers = texts.map(|(key, value)| Header { key: key.as_bytes(), value: Some(value.as_bytes()) });
+        if !fits || letters.append(now_ms, key, value, &headers).is_err() {
             return false;
         }
-        self.oversized += u64::from(*copies_records && !is_copied);
-        let headers = texts.map(|(key, value)| Header { key: key.as_bytes(), value: Some(value.as_bytes()) });
-        letters.append(now_ms, key, value, &headers).is_ok()
+        self.oversized += u64::from(is_oversized);
+        self.skip_to(range.first_offset + 1);
+        true
+    }
+}
+
+impl Letters {
+    /// Each letter in a batch of its own.
+    pub(super) fn split(&self) -> Vec<Bytes> {
+        let mut decompressor = Decompressor::new();
+        let batch = BatchView::parse(&self.batch).expect("the batch was built here");
+        let letters = batch.records(&mut decompressor, usize::MAX).into_iter().flatten().flatten();
+        let alone = |letter: Record<'_>| {
+            let (mut builder, headers) = (BatchBuilder::new(BatchHeader::default()), letter.headers());
+            builder
+                .append(batch.timestamp_of(&letter), letter.key, letter.value, &Vec::from_iter(headers))
+                .ok()?;
+            builder.build().ok().map(Bytes::from)
+        };
+        letters.filter_map(alone).collect()
     }
 }
 
@@ -191,7 +221,7 @@ mod tests {
         };
         let mut composer = Composer::new(template, &ranges.iter().map(range).collect::<Vec<_>>());
         let (mut batches, mut decompressor) = (Vec::new(), Decompressor::new());
-        while let Some(Letters { batch, .. }) = composer.compose(&stored, 0) {
+        while let Some(Letters { batch, .. }) = composer.compose(0, &stored, 0) {
             assert!(batch.len() <= LIMIT);
             let letters = BatchView::parse(&batch).unwrap().records(&mut decompressor, LIMIT).unwrap();
             let letters = letters.map(Result::unwrap).map(|letter| {
@@ -206,12 +236,12 @@ mod tests {
     }
 
     #[test]
-    fn only_records_in_the_ranges_get_letters_however_wide_the_gaps() {
-        let records = [(0, 5), (1, 5), (3, 5), (4, 5), (1_000_000_000, 5)];
-        let ranges = [(4, 1_000_000_000, Cause::DeliveryLimit), (1, 2, Cause::Rejected)];
-        let (batches, composer) = compose(&records, &ranges, false);
-        assert_eq!(batches, [[(1, 0), (4, 0), (1_000_000_000, 0)]]);
-        assert_eq!((composer.gaps, composer.oversized), (999_999_995, 0));
+    fn every_offset_in_the_ranges_gets_a_letter_with_the_content_that_is_left() {
+        let records = [(0, 5), (1, 5), (3, 5), (4, 5), (6, 5)];
+        let (batches, composer) =
+            compose(&records, &[(4, 6, Cause::DeliveryLimit), (1, 2, Cause::Rejected)], true);
+        assert_eq!(batches.concat(), [(1, 5), (2, 0), (4, 5), (5, 0), (6, 5)]);
+        assert_eq!((composer.missing, composer.oversized), (2, 0));
     }
 
     #[test]

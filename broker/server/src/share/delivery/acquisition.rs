@@ -7,6 +7,7 @@ use std::rc::Rc;
 use std::task::Poll;
 
 use cluster::machine::Uptime;
+use cluster::share_partition::SharePartition;
 use protocol::error_code::ErrorCode;
 use reactor::host;
 use reactor::timeout::now_ms;
@@ -33,15 +34,16 @@ enum Attempt {
 }
 
 impl Delivery {
-    pub(in crate::share) async fn visit(self: &Rc<Self>, visit: &Visit) -> Outcome {
+    /// `readers` is the number of deliveries on this core, which share its cache.
+    pub(in crate::share) async fn visit(self: &Rc<Self>, visit: &Visit, readers: usize) -> Outcome {
         let _guard = self.partition.stay();
         self.visited_ns.set(host().now_ns());
         self.persistence.request_read_since(visit.fresh_since_ns);
-        let mut attempt = self.attempt(visit).await;
+        let mut attempt = self.attempt(visit, readers).await;
         for _ in 1..ATTEMPTS_MAX {
             if matches!(attempt, Ok(Attempt::Retry)) {
                 host().breathe().await;
-                attempt = self.attempt(visit).await;
+                attempt = self.attempt(visit, readers).await;
             }
         }
         if !self.check_open() {
@@ -65,7 +67,19 @@ impl Delivery {
         outcome
     }
 
-    async fn attempt(&self, visit: &Visit) -> Result<Attempt, ErrorCode> {
+    /// Whether the group's next fetch should start here, after `visit`: to finish a window that would
+    /// otherwise be read from disk again, or because a last delivery could not join other records.
+    pub(in crate::share) fn needs_turn(&self, visit: &Visit, readers: usize) -> bool {
+        let Some(log) = self.partition.log() else { return false };
+        if self.with_state(|state, config| state.is_last_delivery_next(config)) == Some(true) {
+            return visit.has_records || visit.awaited_bytes.is_some();
+        }
+        let backlog = self.backlog(&log);
+        let window = log.oversized_window(backlog.start, readers).filter(|_| !backlog.is_empty());
+        window.is_some_and(|it| it.start < backlog.start || visit.awaited_bytes.is_some())
+    }
+
+    async fn attempt(&self, visit: &Visit, readers: usize) -> Result<Attempt, ErrorCode> {
         let is_ready = || self.ready_since_ns().is_some_and(|read_ns| read_ns >= visit.fresh_since_ns);
         if !is_ready() {
             return Ok(Attempt::NotReady(Wait::State { since_ns: visit.fresh_since_ns }));
@@ -91,7 +105,7 @@ impl Delivery {
         else {
             return Ok(Attempt::Wait(Wait::Download, 0));
         };
-        let excerpt = match self.read(&log, &source, backlog.clone(), visit).await {
+        let excerpt = match self.read(&log, &source, backlog.clone(), visit, readers).await {
             // Local retention has deleted the segment, and with it the aborted transaction index.
             _ if matches!(source, Source::Local(offset) if log.is_remote(offset)) => {
                 return Ok(Attempt::Retry);
@@ -106,7 +120,12 @@ impl Delivery {
             let bytes = visit.awaited_bytes.filter(|_| excerpt.is_limited).unwrap_or(excerpt.bytes());
             return Ok(Attempt::Wait(Wait::Change(backlog), bytes));
         }
-        Ok(self.acquire(backlog.start, excerpt, visit).map_or(Attempt::Retry, Attempt::Acquired))
+        Ok(match self.acquire(backlog.start, excerpt, visit) {
+            Some(records) => Attempt::Acquired(records),
+            // The next record may be at its last delivery, and has to wait for another fetch.
+            None if visit.has_records => Attempt::Wait(Wait::Records, 0),
+            None => Attempt::Retry,
+        })
     }
 
     async fn read(
@@ -115,6 +134,7 @@ impl Delivery {
         source: &Source,
         backlog: Range<i64>,
         visit: &Visit,
+        readers: usize,
     ) -> Result<Excerpt, Error> {
         let limits = ReadLimits {
             end_offset: backlog.end,
@@ -129,7 +149,7 @@ impl Delivery {
             Source::Local(offset) if *offset > wanted.start => {
                 Ok(Excerpt::skipping(wanted.start..limits.end_offset.min(*offset)))
             }
-            Source::Local(_) => Excerpt::read(log, wanted, limits).await,
+            Source::Local(_) => Excerpt::read(log, wanted, limits, readers).await,
             Source::Remote(batches) => Ok(Excerpt::of_remote(batches, wanted, limits)),
         }
     }
@@ -137,10 +157,16 @@ impl Delivery {
     fn acquire(&self, from: i64, excerpt: Excerpt, visit: &Visit) -> Option<AcquiredRecords> {
         self.catch_up();
         let (read, now) = ((from, &excerpt.batches[..]), Uptime(now_ms()));
+        let acquire = if visit.has_records { SharePartition::acquire_more } else { SharePartition::acquire };
         let ranges =
-            self.with_state(|state, config| state.acquire(visit.session, read, visit.limits, now, config))?;
+            self.with_state(|state, config| acquire(state, visit.session, read, visit.limits, now, config))?;
         let parts = excerpt.into_parts(ranges.first()?.offsets.start..ranges.last()?.offsets.end);
-        let records = AcquiredRecords { parts, ranges };
+        let is_last_delivery = ranges[0].delivery_count >= self.config().delivery_count_limit.max(2);
+        let records = AcquiredRecords { parts, ranges, is_last_delivery };
+        assert!(
+            !is_last_delivery || (records.count() == 1 && !visit.has_records),
+            "a last delivery is alone"
+        );
         self.partition.count_read(records.bytes());
         self.persistence.refresh_early();
         Some(records)

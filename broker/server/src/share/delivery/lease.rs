@@ -29,7 +29,7 @@ impl Delivery {
 
     /// Call after the first read. Without a stored start offset, no leader has delivered anything.
     pub(super) async fn wait_for_former_leases(&self, stored: &StoredState) {
-        if self.leader_epoch > 0 && stored.start_offset >= 0 && !self.is_only_broker() {
+        if self.leader_epoch.get() > 0 && stored.start_offset >= 0 && !self.is_only_broker() {
             host().sleep(DURATION + MARGIN).await;
         }
     }

@@ -157,7 +157,7 @@ impl Delivery {
         if self.persistence.needs_read() {
             self.read_state().await?;
         }
-        let write = self.with_state(|state, _| state.next_write(self.leader_epoch)).flatten();
+        let write = self.with_state(|state, _| state.next_write(self.leader_epoch.get())).flatten();
         let Some((update, pending)) = write else { return Ok(()) };
         let started_ns = host().now_ns();
         self.context.store.write(&self.key, update).await.map_err(|error| self.classify(error))?;
@@ -173,7 +173,7 @@ impl Delivery {
 
     async fn read_state(&self) -> Result<(), Failure> {
         let started_ns = host().now_ns();
-        let reading = self.context.store.read(&self.key, self.leader_epoch);
+        let reading = self.context.store.read(&self.key, self.leader_epoch.get());
         let stored = reading.await.map_err(|error| self.classify(error))?;
         match self.with_state(|state, _| state.continues(&stored)) {
             Some(true) => {}

@@ -55,6 +55,21 @@ fn state_follows_the_leader_there_and_back_while_the_coordinator_moves() {
 }
 
 #[test]
+fn locks_outlast_a_new_epoch_of_the_same_leader_but_not_another_leader() {
+    let (cluster, mut holder) = holding(&[EARLIEST]);
+    let epoch = |cluster: &Cluster| {
+        let metadata = cluster.run.metadata();
+        metadata.partitions().find(|(topic, _)| &*topic.name == TOPIC).unwrap().1.leader_epoch
+    };
+    let (mut other, first_epoch) = (cluster.consumer("b"), epoch(&cluster));
+    (0..2).for_each(|_| cluster.elect(TOPIC, 1));
+    assert_eq!((epoch(&cluster) - first_epoch, &*cluster.fetch(&mut other, 10)), (2, ""));
+    cluster.acknowledge(&mut holder, &[(0, 4, &[ACCEPT])]);
+    [3, 1].into_iter().for_each(|leader| cluster.elect(TOPIC, leader));
+    assert_eq!(cluster.fetch(&mut other, 10), "5-9#1");
+}
+
+#[test]
 fn a_deposed_leader_confirms_nothing_and_stops_delivering() {
     let (cluster, mut first) = holding(&[EARLIEST]);
     cluster.produce(1);
