@@ -9,8 +9,10 @@ counters=(-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-{level=4,inline
 # Use the dependency versions that the broker is built with.
 cp ../../Cargo.lock .
 RUSTFLAGS="${counters[*]}" cargo build --target "$host" --target-dir target
-for seeds in seeds/*; do
-  name=${seeds#seeds/}
-  mkdir -p artifacts "target/corpus/$name"
-  "target/$host/debug/$name" -max_total_time="${1:-60}" -artifact_prefix="artifacts/$name-" "target/corpus/$name" "$seeds"
+for source in fuzz_targets/*.rs; do
+  name=$(basename "$source" .rs)
+  corpora=("target/corpus/$name")
+  [[ ! -d seeds/$name ]] || corpora+=("seeds/$name")
+  mkdir -p artifacts "${corpora[0]}"
+  "target/$host/debug/$name" -max_total_time="${1:-60}" -artifact_prefix="artifacts/$name-" "${corpora[@]}"
 done

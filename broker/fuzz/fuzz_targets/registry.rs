@@ -6,7 +6,8 @@ use registry::{Environment, Registry, Request};
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     let mut registry = Registry::default();
-    let environment = Environment { cluster_id: "", permits: &|_, _| true };
+    let cancellation = &schema::Cancellation::never();
+    let environment = Environment { cluster_id: "", permits: &|_, _| true, cancellation };
     for line in bytes.split(|byte| *byte == b'\n') {
         let mut words = line.splitn(3, |byte| *byte == b' ');
         let (Some(first), Some(second), rest) = (words.next(), words.next(), words.next()) else { continue };

@@ -2,7 +2,7 @@
 
 #![no_main]
 
-#[path = "../../tests/it/support"]
+#[path = "../../../protocol/tests/it/support"]
 #[allow(dead_code, reason = "only the tests use the rest")]
 mod support {
     pub(crate) mod codec;
