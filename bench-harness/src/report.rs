@@ -4,6 +4,7 @@
 //! workloads never share a plot.
 
 mod chapter;
+mod comparison;
 mod cores;
 mod csv;
 mod description;

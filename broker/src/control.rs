@@ -41,6 +41,8 @@ use auth::Peer;
 use connection_limit::{LimitedListener, OpenConnections};
 use https::HttpsListener;
 
+use gateways::GatewayMonitors;
+
 /// A core that does not respond within this time is considered stuck.
 const CORE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -49,6 +51,7 @@ const CORE_TIMEOUT: Duration = Duration::from_secs(5);
 struct Scraper {
     handle: Handle,
     topics: Arc<Mutex<TopicSeries>>,
+    gateways: GatewayMonitors,
 }
 
 /// The running control thread.
@@ -56,6 +59,7 @@ struct Scraper {
 pub(crate) struct ControlThread {
     address: Option<SocketAddr>,
     console: Option<HttpApi>,
+    pub(crate) gateways: GatewayMonitors,
     thread: Option<ServiceThread>,
 }
 
@@ -123,7 +127,8 @@ fn spawn(config: &Config, handle: Handle, watchdog_timeout: Option<Duration>) ->
         .then(|| runtime.block_on(https::load_key(&handle)))
         .transpose()?;
     let open = OpenConnections::default();
-    let routes = routes(config, console.as_ref(), &handle, &open);
+    let gateways = GatewayMonitors::default();
+    let routes = routes(config, console.as_ref(), &handle, &open, gateways.clone());
     if let Some(watchdog_timeout) = watchdog_timeout {
         runtime.spawn(systemd::feed_watchdog(handle.clone(), watchdog_timeout));
     }
@@ -131,7 +136,7 @@ fn spawn(config: &Config, handle: Handle, watchdog_timeout: Option<Duration>) ->
         runtime.spawn(serve(LimitedListener::new(listener, open), key, routes, handle));
     }
     let thread = ServiceThread::spawn("control", runtime).map_err(thread_spawn_error)?;
-    Ok(ControlThread { address, console, thread: Some(thread) })
+    Ok(ControlThread { address, console, gateways, thread: Some(thread) })
 }
 
 async fn listen(http: &HttpListener) -> io::Result<TcpListener> {
@@ -139,13 +144,20 @@ async fn listen(http: &HttpListener) -> io::Result<TcpListener> {
     bound.await.map_err(|error| io::Error::new(error.kind(), format!("cannot serve HTTP on {http}: {error}")))
 }
 
-fn routes(config: &Config, console: Option<&HttpApi>, handle: &Handle, open: &OpenConnections) -> Router {
+fn routes(
+    config: &Config,
+    console: Option<&HttpApi>,
+    handle: &Handle,
+    open: &OpenConnections,
+    gateways: GatewayMonitors,
+) -> Router {
     let mut routes = Router::new().route("/livez", get(liveness)).route("/readyz", get(readiness));
     // The console's default port has no metrics, which only `http_login` could protect.
     if config.http.is_some() {
         let topics = Arc::new(Mutex::new(TopicSeries::new(config.topic_metrics_max)));
         let metrics = if config.http_login { get(authenticated_metrics) } else { get(metrics) };
-        routes = routes.route("/metrics", metrics.with_state(Scraper { handle: handle.clone(), topics }));
+        routes = routes
+            .route("/metrics", metrics.with_state(Scraper { handle: handle.clone(), topics, gateways }));
     }
     let routes: Router = routes.with_state(handle.clone());
     match console {
@@ -233,7 +245,7 @@ async fn unresponsive_core(handle: &Handle) -> Option<usize> {
     query_cores(handle, 0..handle.cores(), || ()).await.iter().position(Option::is_none)
 }
 
-async fn collect(Scraper { handle, topics }: &Scraper) -> Scrape {
+async fn collect(Scraper { handle, topics, gateways }: &Scraper) -> Scrape {
     let cores = await_cores(handle, 0..handle.cores(), queries::collect_metrics).await;
     let mut scrape = Scrape::new(cores, &mut topics.lock().expect("the lock is not poisoned"));
     let positions = scrape.positions();
@@ -243,7 +255,7 @@ async fn collect(Scraper { handle, topics }: &Scraper) -> Scrape {
     scrape
         .lags
         .extend(await_cores(handle, responsive.into_iter(), measure).await.into_iter().flatten().flatten());
-    scrape.process = procfs::read();
+    (scrape.process, scrape.gateways) = (procfs::read(), gateways.metrics());
     scrape
 }
 

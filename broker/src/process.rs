@@ -73,6 +73,7 @@ fn run(mut config: Config) -> Result<(), ServerError> {
     let (metrics, console) =
         (config.http.as_ref().and(control.address()), control.address().filter(|_| has_console));
     let gateways = Gateways::start(&config, &bound, &runtime.handle())?;
+    control.gateways.watch(&gateways);
     let [registry, rest] =
         [GatewayKind::SchemaRegistry, GatewayKind::RestProxy].map(|it| gateways.address(it));
     purger.into_iter().for_each(Purger::start);

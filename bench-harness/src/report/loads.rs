@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use super::comparison;
 use super::groups::GroupsRun;
 use super::section::Machine;
-use super::summary;
 use super::table::{Column, Row, Table};
 use crate::figure::Figure;
 use crate::groups::findings::{GroupsResult, QUANTITIES};
@@ -58,16 +58,20 @@ impl GroupsLoad<'_> {
         let mut rows: Vec<Row> = QUANTITIES
             .iter()
             .filter_map(|quantity| {
-                summary::comparison_row(quantity.name, quantity.unit, &figures(&quantity.of))
+                comparison::comparison_row(quantity.name, quantity.unit, &figures(&quantity.of))
             })
             .collect();
         let errors: BTreeSet<&String> = self.runs.iter().flat_map(|run| run.found.again.keys()).collect();
         for error in errors {
             let count = |found: &GroupsResult| vec![found.again.get(error).copied().unwrap_or(0) as f64];
-            rows.extend(summary::comparison_row(&format!("retried: {error}"), "responses", &figures(&count)));
+            rows.extend(comparison::comparison_row(
+                &format!("retried: {error}"),
+                "responses",
+                &figures(&count),
+            ));
         }
-        let caption = format!("Medians, {}", summary::how_to_read("runs or rounds"));
-        Table { caption, columns: summary::side_by_side(&targets), rows }
+        let caption = format!("Medians, {}", comparison::how_to_read("runs or rounds"));
+        Table { caption, columns: comparison::side_by_side(&targets), rows }
     }
 
     pub(super) fn all_runs(&self) -> Table {

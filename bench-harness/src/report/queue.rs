@@ -6,7 +6,7 @@ use super::chapter::{Chapter, color_of};
 use super::plot::{Axis, Kind, Plot, Series};
 use super::run::environment_remarks;
 use super::table::Table;
-use super::{histogram, summary};
+use super::{comparison, histogram};
 use crate::machine::HostFacts;
 use crate::number;
 use crate::queue::findings::{Findings, QUANTITIES, Quantity};
@@ -90,10 +90,10 @@ impl Chapter for QueueComparison {
 
     fn tables(&self) -> Vec<Table> {
         let titles: Vec<String> = self.findings.targets.iter().map(|it| it.target.title()).collect();
-        let row = |it: &Quantity| summary::comparison_row(it.name, it.unit, &self.findings.figures(it));
+        let row = |it: &Quantity| comparison::comparison_row(it.name, it.unit, &self.findings.figures(it));
         vec![Table {
-            caption: format!("Medians, {}", summary::how_to_read("runs")),
-            columns: summary::side_by_side(&Vec::from_iter(&titles)),
+            caption: format!("Medians, {}", comparison::how_to_read("runs")),
+            columns: comparison::side_by_side(&Vec::from_iter(&titles)),
             rows: QUANTITIES.iter().filter_map(row).collect(),
         }]
     }

@@ -1,10 +1,11 @@
 //! Summary tables: medians with their ranges, and ratios to the baseline with noise marked.
 
+use super::comparison::{comparison_row, how_to_read, side_by_side};
 use super::probe::Baseline;
 use super::run::{Run, Validity};
 use super::section::{Machine, Section};
 use super::table::{Column, Row, Table};
-use crate::figure::{Figure, ROUNDS_MIN};
+use crate::figure::Figure;
 use crate::number;
 use crate::quantity::{QUANTITIES, Quantity};
 use crate::result::Percentiles;
@@ -95,37 +96,6 @@ pub(super) fn comparison(section: &Section, machine: &Machine, rate: Option<f64>
     }
     let at = rate.map(|rate| format!(" at {} records/s", number::plain(rate))).unwrap_or_default();
     Table { caption: format!("Medians{at}, {}", how_to_read("runs")), columns, rows }
-}
-
-/// The columns of a comparison table: one per target, then one per ratio.
-pub(super) fn side_by_side(targets: &[&String]) -> Vec<Column> {
-    let mut columns = vec![Column::text("figure"), Column::text("unit")];
-    columns.extend(targets.iter().map(|target| Column::number((*target).clone(), "")));
-    columns.extend(targets.iter().skip(1).map(|target| Column::number(format!("{target} / baseline"), "")));
-    columns
-}
-
-/// Builds one metric's row, or returns `None` if no target has the metric.
-pub(super) fn comparison_row(name: &str, unit: &str, figures: &[Option<Figure>]) -> Option<Row> {
-    if figures.iter().all(Option::is_none) {
-        return None;
-    }
-    let mut cells = vec![name.to_owned(), unit.to_owned()];
-    let none = || "–".to_owned();
-    cells.extend(figures.iter().map(|it| it.as_ref().map_or_else(none, Figure::format)));
-    cells.extend(figures.iter().skip(1).map(|it| match (it, &figures[0]) {
-        (Some(it), Some(first)) => it.ratio_to(first).format(),
-        _ => none(),
-    }));
-    Some(Row { cells, is_invalid: false })
-}
-
-/// The part of a caption that explains ranges and ratios.
-pub(super) fn how_to_read(runs: &str) -> String {
-    format!(
-        "[min … max] of several {runs}. The first target is the baseline. A ratio is marked as noise if \
-         the two ranges overlap, and with ? if a target has fewer than {ROUNDS_MIN} valid {runs}."
-    )
 }
 
 /// A table of all runs, valid or not.

@@ -3,6 +3,7 @@
 #![allow(clippy::disallowed_methods, reason = "runs without a reactor, so it may block and read the clock")]
 
 use std::hash::{BuildHasher, RandomState};
+use std::os::fd::OwnedFd;
 use std::thread;
 use std::time::{Duration, Instant};
 use std::{fmt, io};
@@ -103,6 +104,11 @@ impl Client {
         Self { bootstrap, timeout, settings, brokers, connections, reached }
     }
 
+    /// Takes over the broker addresses that another client of the same cluster has found.
+    pub fn learn_brokers(&mut self, other: &Self) {
+        self.brokers.clone_from(&other.brokers);
+    }
+
     pub fn timeout(&self) -> Duration {
         self.timeout
     }
@@ -119,6 +125,26 @@ impl Client {
             let pending = connection.send(request, version_max)?;
             connection.receive(&pending)
         })
+    }
+
+    /// Like [`Self::request`] in the highest version, but `is_cancelled` ends the wait and the connection.
+    pub fn request_unless<Q: Message, A: Message>(
+        &mut self,
+        target: Target,
+        request: &Q,
+        is_cancelled: &dyn Fn() -> bool,
+    ) -> Result<A, ClientError> {
+        let address = self.ensure_connected(target)?;
+        self.with_connection(&address, |connection| {
+            let pending = connection.send(request, i16::MAX)?;
+            connection.await_response(is_cancelled)?;
+            connection.receive(&pending)
+        })
+    }
+
+    /// Another descriptor of the socket to `node`, for a caller that waits for a response in an event loop.
+    pub fn socket(&self, node: i32) -> Option<OwnedFd> {
+        self.connections.get(self.brokers.get(&node)?)?.socket().try_clone_to_owned().ok()
     }
 
     /// Sends a request without waiting. Read the responses with [`Self::receive`], in the order of the

@@ -2,6 +2,7 @@
 #![allow(clippy::disallowed_methods, reason = "runs without a reactor, so it may block and read the clock")]
 
 use std::io::{self, BufReader, Read, Write};
+use std::os::fd::{AsFd, BorrowedFd};
 use std::time::{Duration, Instant};
 
 use base64::Engine;
@@ -149,12 +150,26 @@ impl BlockingConnection {
     /// Whether the socket receives data or fails within a tenth of a second.
     pub(crate) fn becomes_readable(&self) -> bool {
         use rustix::event::{PollFd, PollFlags, Timespec, poll};
-        let socket = match self.stream.get_ref() {
-            Stream::Plain(socket) => socket,
-            Stream::Encrypted(stream) => &stream.sock,
-        };
         let wait = Timespec { tv_sec: 0, tv_nsec: 100_000_000 };
-        poll(&mut [PollFd::new(socket, PollFlags::IN)], Some(&wait)).is_ok_and(|ready| ready > 0)
+        poll(&mut [PollFd::new(&self.socket(), PollFlags::IN)], Some(&wait)).is_ok_and(|ready| ready > 0)
+    }
+
+    /// Waits for the first bytes of the only response in flight. A cancellation counts as a timeout.
+    pub(crate) fn await_response(&self, is_cancelled: &dyn Fn() -> bool) -> Result<(), ClientError> {
+        let started = Instant::now();
+        while !self.becomes_readable() {
+            if is_cancelled() || started.elapsed() >= self.timeout {
+                return Err(self.lost(io::ErrorKind::TimedOut.into()));
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn socket(&self) -> BorrowedFd<'_> {
+        match self.stream.get_ref() {
+            Stream::Plain(socket) => socket.as_fd(),
+            Stream::Encrypted(stream) => stream.sock.as_fd(),
+        }
     }
 
     /// Authenticates with SASL. Does nothing if no credentials are configured.

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
+use std::time::Duration;
 
 use bytes::Bytes;
 use protocol::error_code::ErrorCode;
@@ -16,6 +17,7 @@ use protocol::records::record::Record;
 
 use crate::Client;
 use crate::admin::{Isolation, Topic};
+use crate::connection::Pending;
 use crate::error::ClientError;
 
 #[derive(Clone, Copy, Debug)]
@@ -44,6 +46,8 @@ pub struct Round {
     /// The partitions whose logs do not have the offset.
     pub out_of_range: Vec<(String, i32)>,
     pub errors: Vec<ClientError>,
+    /// How long a quota keeps a leader from reading the next request on its connection.
+    pub throttle: Duration,
 }
 
 /// One partition of a Fetch response.
@@ -82,7 +86,36 @@ const FETCH_IDS_FROM: i16 = 13;
 /// The session epoch for a full fetch request without a fetch session.
 const NO_SESSION_EPOCH: i32 = -1;
 
+/// A fetch whose response only signals that a partition has records, or that the wait is over.
+pub struct Watch {
+    pub leader: i32,
+    pending: Pending,
+}
+
 impl Client {
+    /// Starts to wait for records without blocking. Once [`Client::socket`] is readable, call
+    /// [`Self::end_watch`].
+    pub fn watch(
+        &mut self,
+        position: FetchPosition<'_>,
+        wait_ms: i32,
+        isolation: Isolation,
+    ) -> Result<Watch, ClientError> {
+        let settings = FetchSettings { wait_ms, bytes_max: 1, partition_bytes_max: 1, isolation };
+        let leader = position.topic.leader(position.partition)?;
+        let request =
+            requests(&[position], settings, &mut Vec::new()).remove(&leader).expect("it has a leader");
+        Ok(Watch {
+            leader,
+            pending: self.send(leader, &request, position.topic.version_max(FETCH_IDS_FROM))?,
+        })
+    }
+
+    /// Discards the response. The next fetch finds the records, or the error.
+    pub fn end_watch(&mut self, Watch { leader, pending }: Watch) {
+        let _ = self.receive::<FetchResponse>(leader, &pending);
+    }
+
     /// Fetches once from every leader. Earlier positions get the bytes first.
     pub fn fetch(&mut self, positions: &[FetchPosition<'_>], settings: FetchSettings) -> Round {
         let (mut round, mut in_flight, mut responses) = (Round::default(), Vec::new(), BTreeMap::new());
@@ -96,6 +129,8 @@ impl Client {
         let names: BTreeMap<_, _> = positions.iter().map(|it| (it.topic.id, &it.topic.name)).collect();
         for (leader, pending) in in_flight {
             let topics = self.receive(leader, &pending).and_then(|response: FetchResponse| {
+                let throttle = Duration::from_millis(response.throttle_time_ms.try_into().unwrap_or(0));
+                round.throttle = round.throttle.max(throttle);
                 let what = || format!("cannot consume from node {leader}");
                 ClientError::check(response.error_code, None, what).map(|()| response.responses)
             });

@@ -39,8 +39,8 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 const REQUEST_BYTES: usize = 1 << 20;
 const REQUESTS_IN_FLIGHT_MAX: usize = 16;
 
-/// It owns no connection, so that its producer ID can outlive them. Until it is idle, every call must get the
-/// same client, and that client must be used for nothing else.
+/// It owns no connection, so that its producer ID can outlive them. Until it is idle or paused, every call
+/// must get the same client, and that client must be used for nothing else.
 pub struct Producer {
     topic: Topic,
     /// The producer ID and the epoch that a queue starts with.
@@ -52,6 +52,8 @@ pub struct Producer {
     /// The partition of records without a key, until the next request.
     sticky: Option<i32>,
     has_failures: bool,
+    /// Until then, and until the metadata is refreshed, nothing is sent.
+    retry_at: Option<Instant>,
     throttled_until: Instant,
 }
 
@@ -72,6 +74,7 @@ impl Producer {
             round_robin: RoundRobin::at_random(),
             sticky: None,
             has_failures: false,
+            retry_at: None,
             throttled_until: Instant::now(),
         })
     }
@@ -79,7 +82,7 @@ impl Producer {
     /// Prepares an idle producer for more records, with the topic's current metadata.
     pub fn resume(&mut self, topic: Topic) {
         self.queues.values_mut().for_each(Queue::stop_pipelining);
-        self.topic = topic;
+        (self.topic, self.retry_at) = (topic, None);
     }
 
     pub fn topic(&self) -> &Topic {
@@ -101,8 +104,8 @@ impl Producer {
     /// Sends what the pipeline has capacity for, without waiting for responses.
     pub fn send(&mut self, client: &mut Client) {
         self.sticky = None;
-        while !self.has_failures && self.in_flight.len() < REQUESTS_IN_FLIGHT_MAX && self.throttle().is_zero()
-        {
+        let is_ready = self.retry_at.is_none() && self.throttle().is_zero();
+        while is_ready && !self.has_failures && self.in_flight.len() < REQUESTS_IN_FLIGHT_MAX {
             let requests = self.next_requests();
             if requests.is_empty() {
                 return;
@@ -126,7 +129,10 @@ impl Producer {
         } else if let Some(request) = self.in_flight.pop_front() {
             self.receive(client, request);
         } else {
-            self.wait_for_quota();
+            thread::sleep(self.pause().unwrap_or_default());
+            if self.retry_at.take().is_some() && self.has_unsent() {
+                self.refresh_topic(client);
+            }
         }
         self.send(client);
     }
@@ -136,6 +142,27 @@ impl Producer {
         while !self.is_idle() {
             self.advance(client);
         }
+    }
+
+    /// Like [`Self::flush`], but returns a [`Self::pause`] instead of sleeping through it.
+    pub fn flush_until_pause(&mut self, client: &mut Client) -> Option<Duration> {
+        loop {
+            match self.pause() {
+                None if !self.is_idle() => self.advance(client),
+                pause => return pause,
+            }
+        }
+    }
+
+    /// How long the producer would only wait, for a retry or a quota, with nothing in flight. Records that
+    /// would time out under the quota fail at once.
+    pub fn pause(&mut self) -> Option<Duration> {
+        if self.has_failures || !self.in_flight.is_empty() {
+            return None;
+        }
+        self.abandon_throttled();
+        let backoff = self.retry_at.map_or(Duration::ZERO, |at| at.saturating_duration_since(Instant::now()));
+        Some(backoff.max(self.throttle())).filter(|pause| !pause.is_zero() && self.has_unsent())
     }
 
     /// The outcome of the oldest record, once it is known. Outcomes are in the order of [`Self::push`].
@@ -230,28 +257,27 @@ impl Producer {
         for queue in self.queues.values_mut() {
             is_retrying |= queue.recover(now, &mut self.outcomes);
         }
-        if let Err(error) = self.refresh(client, is_retrying) {
-            let error = ProduceError::of(&error);
-            self.queues.values_mut().for_each(|queue| queue.abandon(&error, &mut self.outcomes));
+        self.retry_at = is_retrying.then(|| now + RETRY_BACKOFF);
+        let mut exhausted = self.queues.values_mut().filter(|queue| queue.needs_identity());
+        let renewed =
+            exhausted.try_for_each(|queue| client.init_producer_id().map(|it| queue.set_identity(it)));
+        renewed.unwrap_or_else(|error| self.abandon_all(&error));
+    }
+
+    fn refresh_topic(&mut self, client: &mut Client) {
+        match client.topic(&self.topic.name, IfMissing::Fail) {
+            Ok(topic) => self.topic = topic,
+            Err(error) if error.is_retriable() => {}
+            Err(error) => self.abandon_all(&error),
         }
     }
 
-    fn refresh(&mut self, client: &mut Client, is_retrying: bool) -> Result<(), ClientError> {
-        for queue in self.queues.values_mut().filter(|queue| queue.needs_identity()) {
-            queue.set_identity(client.init_producer_id()?);
-        }
-        if is_retrying {
-            thread::sleep(RETRY_BACKOFF);
-            match client.topic(&self.topic.name, IfMissing::Fail) {
-                Err(error) if error.is_retriable() => {}
-                topic => self.topic = topic?,
-            }
-        }
-        Ok(())
+    fn abandon_all(&mut self, error: &ClientError) {
+        let error = ProduceError::of(error);
+        self.queues.values_mut().for_each(|queue| queue.abandon(&error, &mut self.outcomes));
     }
 
-    /// Records that would time out meanwhile fail at once.
-    fn wait_for_quota(&mut self) {
+    fn abandon_throttled(&mut self) {
         let (throttle, until) = (self.throttle(), self.throttled_until);
         if throttle.is_zero() {
             return;
@@ -261,9 +287,6 @@ impl Producer {
         let error = ProduceError { is_in_doubt: false, ..ProduceError::of(&error) };
         for queue in self.queues.values_mut().filter(|queue| queue.expires_before(until)) {
             queue.abandon(&error, &mut self.outcomes);
-        }
-        if self.has_unsent() {
-            thread::sleep(throttle);
         }
     }
 }

@@ -7,5 +7,6 @@ mod error;
 mod references;
 
 pub use calls::{Reference, RegisteredSchema, SchemaText, Version};
-pub use codec::{Codec, Decoded, Encoder, SchemaChoice};
+pub use codec::{Codec, Decoded, Decoder, Encoder, SchemaChoice};
 pub use error::RegistryError;
+pub use references::Gate;

@@ -28,6 +28,30 @@ pub struct Gateway {
     pub listener: String,
     /// The setting `gateway_hosts`.
     pub hosts: Vec<String>,
+    /// The setting `gateway_origins`, in lower case.
+    pub origins: Vec<String>,
+    pub limits: GatewayLimits,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct GatewayLimits {
+    pub workers: usize,
+    pub memory_bytes: usize,
+    pub converters: usize,
+    pub consumers: usize,
+    pub partition_reads: usize,
+}
+
+impl GatewayLimits {
+    fn of(values: &Values) -> Self {
+        Self {
+            workers: values.get(GATEWAY_WORKERS_MAX),
+            memory_bytes: values.get(GATEWAY_MEMORY_BYTES),
+            converters: values.get(REST_CONVERTERS_MAX),
+            consumers: values.get(REST_CONSUMERS_MAX),
+            partition_reads: values.get(REST_READS_MAX),
+        }
+    }
 }
 
 impl GatewayKind {
@@ -62,6 +86,7 @@ pub(crate) fn read(
     warnings: &mut Vec<String>,
 ) -> Vec<Gateway> {
     let (values, hosts, mut gateways) = (node.values, node.host_names(GATEWAY_HOSTS, problems), Vec::new());
+    let (origins, limits) = (read_origins(values, problems), GatewayLimits::of(values));
     for kind in [GatewayKind::SchemaRegistry, GatewayKind::RestProxy] {
         let is_implied = values.given(kind.setting()).is_none();
         let address = match HttpListener::read(values, kind.setting()) {
@@ -84,9 +109,15 @@ pub(crate) fn read(
             continue;
         }
         match choose_listener(node, kind, &address, warnings) {
-            Ok(listener) => {
-                gateways.push(Gateway { kind, address, is_implied, listener, hosts: hosts.clone() })
-            }
+            Ok(listener) => gateways.push(Gateway {
+                kind,
+                address,
+                is_implied,
+                listener,
+                hosts: hosts.clone(),
+                origins: origins.clone(),
+                limits,
+            }),
             Err(why) if is_implied => warnings.push(format!("{kind} is not served: {why}")),
             Err(why) => {
                 problems.push(values.problem(kind.setting(), format!("{kind} cannot be served: {why}")))
@@ -94,6 +125,28 @@ pub(crate) fn read(
         }
     }
     gateways
+}
+
+/// A browser sends an origin in lower case, and without its default port.
+fn as_sent(origin: &str) -> String {
+    let origin = origin.to_ascii_lowercase();
+    let default_port = if origin.starts_with("https:") { ":443" } else { ":80" };
+    origin.strip_suffix(default_port).unwrap_or(&origin).to_owned()
+}
+
+/// There is no wildcard, because a browser would send its user's password for any site.
+fn read_origins(values: &Values, problems: &mut Vec<Problem>) -> Vec<String> {
+    let origins: Vec<String> = values.get(GATEWAY_ORIGINS).iter().map(|it| as_sent(it)).collect();
+    for origin in &origins {
+        let authority =
+            origin.strip_prefix("https://").or_else(|| origin.strip_prefix("http://")).unwrap_or("");
+        let is_valid = |it: char| it.is_ascii_alphanumeric() || "-._:[]".contains(it);
+        if authority.is_empty() || !authority.chars().all(is_valid) {
+            let why = format!("`{origin}` is not an origin, such as `https://app.example:8443`");
+            problems.push(values.problem(GATEWAY_ORIGINS, why));
+        }
+    }
+    origins
 }
 
 fn is_disabled(values: &Values, kind: GatewayKind) -> bool {
@@ -196,5 +249,6 @@ mod tests {
         }
         assert!(outcome(false, "rest_listen=:3").contains("set `gateway_allow_anonymous=true`"));
         assert!(outcome(false, "gateway_hosts=a.example:80").contains("is not a host name"));
+        assert!(outcome(false, "gateway_origins=*").contains("is not an origin"));
     }
 }

@@ -68,7 +68,7 @@ use protocol::messages::create_topics_request::CreatableTopic;
 use reactor::{CorePlan, Plan};
 
 pub use dynamic::{DynamicSettings, LogCleaner};
-pub use gateways::{Gateway, GatewayKind};
+pub use gateways::{Gateway, GatewayKind, GatewayLimits};
 pub use keys::PlainSettings;
 use keys::*;
 use layers::Layers;

@@ -105,6 +105,26 @@ table! {
     node("gateway_allow_anonymous", Boolean, Text("false"), Any, Low, Honoured,
         "Whether a gateway may be served on an address other than loopback although its listener has no \
          authentication. Whoever reaches it can then do what anonymous clients can.") => GATEWAY_ALLOW_ANONYMOUS: bool;
+    node("gateway_origins", List, Text(""), Any, Low, Honoured,
+        "The origins, such as `https://app.example`, whose pages may call the gateways from a browser (CORS).")
+        => GATEWAY_ORIGINS: Vec<String>;
+    node("gateway_workers_max", Int, Text("128"), Between(2, 4096), Low, Honoured,
+        "Most requests that each gateway executes at once. A user or a topic gets at most half.")
+        => GATEWAY_WORKERS_MAX: usize;
+    node("gateway_memory_bytes", Long, Text("268435456"), AtLeast(1_048_576), Low, Honoured,
+        "Most memory for each gateway's request bodies and their records. One user gets at most half. The \
+         REST proxy's parsed schemas may take as much again.") => GATEWAY_MEMORY_BYTES: usize;
+    node("rest_converters_max", Int, Text("8"), Between(2, 1024), Low, Honoured,
+        "Most requests that convert many or large records by their schemas at once. One topic gets at most \
+         half.") => REST_CONVERTERS_MAX: usize;
+    node("rest_consumers_max", Int, Text("1024"), AtLeast(1), Low, Honoured,
+        "Most consumer instances of the REST proxy. One user gets at most half.") => REST_CONSUMERS_MAX: usize;
+    node("rest_reads_max", Int, Text("1024"), AtLeast(1), Low, Honoured,
+        "Most open reads of a partition over HTTP, including event streams. One user gets at most half.")
+        => REST_READS_MAX: usize;
+    node("schema_registry_threads", Int, Text("4"), Between(2, 8), Low, Honoured,
+        "Most requests for which the schema registry parses or compares schemas at once. One subject gets at \
+         most half.") => SCHEMA_REGISTRY_THREADS: usize;
     node("http_tls", Boolean, Text("false"), Any, Medium, Honoured,
         "Whether all HTTP ports use TLS, with the keys of a listener named HTTP: \
          `listener.name.http.ssl.keystore.location`, or the general `ssl.keystore.location`.") => HTTP_TLS: bool, http_tls;

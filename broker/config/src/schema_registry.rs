@@ -22,6 +22,7 @@ pub struct SchemaRegistry {
     /// Whether a setting enabled it, and not only `--dev`.
     pub is_configured: bool,
     pub topic: CreatableTopic,
+    pub threads: usize,
 }
 
 impl SchemaRegistry {
@@ -44,7 +45,12 @@ impl SchemaRegistry {
             configs: TOPIC_CONFIGS.map(config).into(),
             ..CreatableTopic::default()
         };
-        Self { is_enabled: is_configured || values.get(SCHEMA_REGISTRY), is_configured, topic }
+        Self {
+            is_enabled: is_configured || values.get(SCHEMA_REGISTRY),
+            is_configured,
+            topic,
+            threads: values.get(SCHEMA_REGISTRY_THREADS),
+        }
     }
 
     /// Whether `topic` is the registry's, and so must keep its records. With only `--dev`, another registry

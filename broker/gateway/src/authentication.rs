@@ -35,10 +35,18 @@ impl Credentials {
         password.or_else(|| authorization(headers, "bearer").map(|token| Self::Token(token.to_owned())))
     }
 
+    /// The name that the credentials claim, before they are verified.
+    pub fn user_name(&self, user_claim: &str) -> Option<String> {
+        match self {
+            Self::Password { user, .. } => Some(user.clone()),
+            Self::Token(token) => claim(token, user_claim),
+        }
+    }
+
     /// Authenticates with each suitable mechanism of the listener until one succeeds. Blocks.
     pub fn verify(&self, connector: &Connector) -> Result<User, ApiError> {
         let upstream = &connector.upstream;
-        let (name, mut attempts, kind) = match self {
+        let (mut attempts, kind) = match self {
             // These characters separate the fields of SASL messages.
             Self::Password { user: text, .. } | Self::Token(text) if text.contains(char::is_control) => {
                 return Err(ApiError::unauthenticated("the credentials contain a control character"));
@@ -50,16 +58,15 @@ impl Credentials {
                     password: Secret(Some(password.clone())),
                     is_delegation_token: false,
                 };
-                (Some(user.clone()), PASSWORD_MECHANISMS.map(credentials).to_vec(), "user name or password")
+                (PASSWORD_MECHANISMS.map(credentials).to_vec(), "user name or password")
             }
-            Self::Token(token) => {
-                (claim(token, &upstream.user_claim), vec![ClientCredentials::bearer(token.clone())], "token")
-            }
+            Self::Token(token) => (vec![ClientCredentials::bearer(token.clone())], "token"),
         };
         attempts.retain(|it| upstream.mechanisms.contains(&it.mechanism));
         if attempts.is_empty() {
             return Err(ApiError::unauthenticated(format!("the listener accepts no {kind}")));
         }
+        let name = self.user_name(&upstream.user_claim);
         for credentials in attempts {
             let user = User::new(name.clone(), upstream.settings.clone().with_credentials(credentials));
             match user.read(connector, |_| Ok(())) {

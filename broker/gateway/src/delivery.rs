@@ -2,13 +2,13 @@
 //! memory nor hold it for long.
 
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
+use fairness::{Budget, Name};
 use futures_util::stream;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use crate::error::ApiError;
@@ -21,18 +21,23 @@ const CHUNK_BYTES: usize = 64 << 10;
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub struct Delivery {
-    budget: Arc<Semaphore>,
+    budget: Budget,
     timeout: Duration,
 }
 
 impl Default for Delivery {
     fn default() -> Self {
-        Self { budget: Arc::new(Semaphore::new(BUDGET_BYTES)), timeout: DELIVERY_TIMEOUT }
+        Self { budget: Budget::new(BUDGET_BYTES), timeout: DELIVERY_TIMEOUT }
     }
 }
 
 impl Delivery {
     pub fn body(&self, bytes: Vec<u8>) -> Result<Body, ApiError> {
+        self.body_for(None, bytes)
+    }
+
+    /// The responses of one user take at most half of the budget.
+    pub(crate) fn body_for(&self, user: Option<Name>, bytes: Vec<u8>) -> Result<Body, ApiError> {
         let length = bytes.len();
         if length <= CHUNK_BYTES {
             return Ok(bytes.into());
@@ -41,11 +46,10 @@ impl Delivery {
             let limit_mib = RESPONSE_BYTES_MAX >> 20;
             return Err(ApiError::bad_request(format!("the response exceeds {limit_mib} MiB; request less")));
         }
-        let permit =
-            self.budget.clone().try_acquire_many_owned(length as u32).map_err(|_| ApiError::busy())?;
+        let reservation = self.budget.reserve(user, length).ok_or_else(ApiError::busy)?;
         let (sender, chunks) = mpsc::channel(1);
         tokio::spawn(timeout(self.timeout, async move {
-            let _permit = permit;
+            let _held = reservation;
             // A copy, because a slice in the connection's buffer would keep the whole body alive.
             for chunk in bytes.chunks(CHUNK_BYTES) {
                 if sender.send(Bytes::copy_from_slice(chunk)).await.is_err() {
@@ -76,7 +80,7 @@ mod tests {
     const LARGE: usize = 4 * CHUNK_BYTES;
 
     fn delivery(timeout: Duration) -> Delivery {
-        Delivery { budget: Arc::new(Semaphore::new(LARGE)), timeout }
+        Delivery { budget: Budget::new(LARGE), timeout }
     }
 
     #[tokio::test]
@@ -94,8 +98,12 @@ mod tests {
     async fn a_body_that_is_not_read_in_time_is_freed_and_fails() {
         let delivery = delivery(Duration::from_millis(1));
         let unread = delivery.body(vec![0; LARGE]).unwrap();
-        let freed = timeout(DELIVERY_TIMEOUT, delivery.budget.acquire_many(LARGE as u32)).await;
-        assert!(freed.is_ok());
+        let freeing = async {
+            while delivery.budget.used() > 0 {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+        };
+        assert!(timeout(DELIVERY_TIMEOUT, freeing).await.is_ok());
         assert!(to_bytes(unread, LARGE).await.is_err());
     }
 }

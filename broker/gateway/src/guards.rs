@@ -101,6 +101,14 @@ pub fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name).map(|value| value.to_str().unwrap_or_default())
 }
 
+/// The value of the cookie that starts with `prefix`, which is its name and `=`.
+pub fn cookie<'a>(headers: &'a HeaderMap, prefix: &str) -> Option<&'a str> {
+    // Another application's cookie may contain any bytes.
+    let mut cookies =
+        headers.get_all(header::COOKIE).iter().flat_map(|it| it.as_bytes().split(|it| *it == b';'));
+    str::from_utf8(cookies.find_map(|it| it.trim_ascii().strip_prefix(prefix.as_bytes()))?).ok()
+}
+
 /// Removes the port, and the brackets of an IPv6 address.
 fn host_of(authority: &str) -> &str {
     let is_port = |text: &str| text.bytes().all(|it| it.is_ascii_digit());

@@ -17,20 +17,26 @@ use crate::user::Upstream;
 
 pub mod call;
 mod consume;
+mod converter;
+mod cors;
 mod endpoint;
 pub mod error;
 mod gateway;
 pub mod media;
 pub mod metadata;
+mod monitor;
 mod produce;
 mod registry;
+mod usage;
 
 use call::Call;
 pub use consume::ConsumerInstances;
 use endpoint::Endpoint;
 use error::RestError;
 use gateway::Gateway;
-pub use gateway::GatewaySettings;
+pub use gateway::{GatewaySettings, Limits};
+pub use monitor::Monitor;
+pub use usage::Usage;
 
 /// Serves every path of the REST proxy's port. `admin` has the administration routes of v3.
 pub fn rest_proxy(
@@ -38,7 +44,8 @@ pub fn rest_proxy(
     upstream: Upstream,
     consumers: Arc<ConsumerInstances>,
     admin: Router,
-) -> Router {
+) -> (Router, Monitor) {
+    let gateway = Arc::new(Gateway::new(settings, upstream));
     let root = Endpoint::new(|call: Call| call.respond(|_, _| Ok(serde_json::Map::new())));
     let refuse = |status: StatusCode| Endpoint::new(move || async move { RestError::of_status(status) });
     let routes: Router = Router::new()
@@ -49,37 +56,55 @@ pub fn rest_proxy(
         .merge(admin)
         .method_not_allowed_fallback(refuse(StatusCode::METHOD_NOT_ALLOWED))
         .fallback(refuse(StatusCode::NOT_FOUND))
-        .layer(from_fn_with_state(Arc::new(Gateway::new(settings, upstream)), admit))
+        .layer(from_fn_with_state(gateway.clone(), serve))
         // Builds each route's service now, instead of for every request.
         .with_state(());
     // The layers of a router run after routing, which is too late to change the path.
-    Router::new().fallback_service(routes).layer(axum::middleware::map_request(remove_trailing_slash))
+    (
+        Router::new().fallback_service(routes).layer(axum::middleware::map_request(normalize_path)),
+        Monitor(gateway),
+    )
 }
 
 /// Serves every path of the schema registry's port.
-pub fn schema_registry(settings: GatewaySettings, upstream: Upstream) -> Router {
+pub fn schema_registry(settings: GatewaySettings, upstream: Upstream) -> (Router, Monitor) {
     let gateway = Arc::new(Gateway::new(settings, upstream));
-    Router::new().fallback(Endpoint::new(registry::forward)).layer(from_fn_with_state(gateway, admit))
+    let routes = Router::new().fallback(Endpoint::new(registry::forward));
+    (routes.layer(from_fn_with_state(gateway.clone(), serve)), Monitor(gateway))
 }
 
-async fn admit(State(gateway): State<Arc<Gateway>>, mut request: Request, next: Next) -> Response {
-    let mut response = match gateway.admit(request.headers()).await {
+async fn serve(State(gateway): State<Arc<Gateway>>, request: Request, next: Next) -> Response {
+    let origin = cors::allowed_origin(request.headers(), &gateway.settings.origins);
+    let mut response = match origin.as_ref().and_then(|_| cors::preflight_response(&request)) {
+        Some(response) => response,
+        None => admit(&gateway, request, next).await,
+    };
+    if response.status() == StatusCode::UNAUTHORIZED {
+        gateway.add_challenges(response.headers_mut());
+    }
+    origin.into_iter().for_each(|origin| cors::allow(origin, response.headers_mut()));
+    guards::add_data_headers(response.headers_mut());
+    gateway.responses.count(response.status());
+    response
+}
+
+async fn admit(gateway: &Arc<Gateway>, mut request: Request, next: Next) -> Response {
+    match gateway.admit(request.headers()).await {
         Ok(user) => {
             let call = Call::new(gateway.clone(), user, &request);
             request.extensions_mut().insert(call);
             next.run(request).await
         }
         Err(error) => error.into_response(),
-    };
-    if response.status() == StatusCode::UNAUTHORIZED {
-        gateway.add_challenges(response.headers_mut());
     }
-    guards::add_data_headers(response.headers_mut());
-    response
 }
 
-async fn remove_trailing_slash(mut request: Request) -> Request {
-    if let Some(path) = request.uri().path().strip_suffix('/').filter(|path| !path.is_empty()) {
+/// Removes a trailing slash, and the prefix under which Confluent's brokers and its cloud serve v3.
+async fn normalize_path(mut request: Request) -> Request {
+    let given = request.uri().path();
+    let path = given.strip_prefix("/kafka").filter(|rest| rest.starts_with("/v3/")).unwrap_or(given);
+    let path = path.strip_suffix('/').filter(|path| !path.is_empty()).unwrap_or(path);
+    if path.len() < given.len() {
         let query = request.uri().query().map(|query| format!("?{query}")).unwrap_or_default();
         if let Ok(uri) = format!("{path}{query}").parse() {
             *request.uri_mut() = uri;

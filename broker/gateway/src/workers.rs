@@ -4,9 +4,10 @@
 use std::any::Any;
 use std::sync::Arc;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
+use fairness::Ticket;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::timeout;
 
@@ -41,16 +42,18 @@ impl Workers {
         Self { is_background: false, ..Self::new(threads_max, Semaphore::MAX_PERMITS) }
     }
 
-    /// Like [`Self::run`], for a job that also holds a permit of `share` until it ends.
-    pub(crate) async fn run_within<T: Send + 'static>(
+    /// Like [`Self::run`], for a job that first waits for its turn among those of other users and topics.
+    pub(crate) async fn run_in_turn<T: Send + 'static>(
         &self,
-        share: &Arc<Semaphore>,
+        ticket: Ticket,
         job: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
     ) -> Result<T, ApiError> {
-        let permit = acquire(share).await?;
+        timeout(QUEUE_TIMEOUT, ticket.turn()).await.map_err(|_| ApiError::busy())?;
         self.run(move || {
-            let _held = permit;
-            job()
+            let started = Instant::now();
+            let result = job();
+            ticket.charge(started.elapsed().as_nanos() as u64);
+            result
         })
         .await
     }
@@ -109,16 +112,22 @@ async fn acquire(permits: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit, ApiEr
 mod tests {
     use std::sync::mpsc;
 
+    use fairness::{Name, Owner, Scheduler};
+
     use super::*;
 
     #[tokio::test]
-    async fn blocked_jobs_of_one_share_leave_workers_for_others() {
-        let (workers, share) = (Workers::for_applications(2), Arc::new(Semaphore::new(1)));
+    async fn blocked_jobs_of_one_topic_leave_workers_for_others() {
+        let (workers, slots) = (Workers::for_applications(2), Scheduler::new(2));
+        let ticket = |topic| slots.enqueue(Owner { user: None, resource: Name::of(topic) });
         let [(release_first, first), (release_second, second)] = [mpsc::channel(), mpsc::channel()];
         let (first, second, other) = tokio::join!(
-            workers.run_within(&share, move || Ok(first.recv().ok())),
-            workers.run_within(&share, move || Ok(second.recv().ok())),
-            workers.run(move || Ok(release_first.send(1).and(release_second.send(2)).is_ok())),
+            workers.run_in_turn(ticket("lost"), move || Ok(first.recv().ok())),
+            workers.run_in_turn(ticket("lost"), move || Ok(second.recv().ok())),
+            workers.run_in_turn(ticket("healthy"), move || Ok(release_first
+                .send(1)
+                .and(release_second.send(2))
+                .is_ok())),
         );
         assert_eq!((first.unwrap(), second.unwrap(), other.unwrap()), (Some(1), Some(2), true));
     }

@@ -86,7 +86,7 @@ impl Shared {
             ),
             lookups: Pool::new("lookup", LOOKUP_THREADS_MAX, helper_cpus.clone()),
             bulk: Pool::new("bulk", cores.max(2), helper_cpus.clone()),
-            validators: Pool::new("validator", cores.max(2), helper_cpus.clone()),
+            validators: Pool::new("validator", 2 * cores + 1, helper_cpus.clone()),
             workers: Pool::new("worker", cores.max(2), helper_cpus).with_lowest_priority(),
             dirs,
             files_open: Arc::default(),

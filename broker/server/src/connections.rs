@@ -14,6 +14,7 @@ use cluster::access::Principal;
 use cluster::client_metrics::Client;
 use cluster::metadata::Image;
 use config::connections::ConnectionLimits;
+use fairness::Name;
 use protocol::ids::Uuid;
 use storage::disk::Class;
 
@@ -90,6 +91,8 @@ pub(crate) struct Caller {
 #[derive(Clone, Debug)]
 pub(crate) struct Identity {
     pub(crate) principal: Arc<Principal>,
+    /// The principal, as shared threads know it.
+    pub(crate) user: Option<Name>,
     /// The client authenticated with a delegation token, and so may not request further tokens.
     pub(crate) by_token: bool,
     pub(crate) authentication: AuthState,
@@ -100,6 +103,7 @@ impl Identity {
     pub(crate) fn anonymous() -> Self {
         Self {
             principal: Arc::new(Principal::anonymous()),
+            user: None,
             by_token: false,
             authentication: AuthState::NotRequired,
         }

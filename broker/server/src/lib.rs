@@ -12,6 +12,7 @@ mod coordinator;
 mod core_moves;
 mod dynamic_config;
 mod error;
+mod fair_work;
 mod fetch;
 mod flight_recorder;
 pub mod loggers;

@@ -95,6 +95,7 @@ pub(crate) struct Metrics {
     pub(crate) produced_bytes: Counter,
     pub(crate) produced_records: Counter,
     pub(crate) schema_rejected_batches: Counter,
+    pub(crate) schema_undecided_batches: Counter,
     pub(crate) fetched_bytes: Counter,
     pub(crate) fetch_partition_visits: Counter,
     pub(crate) replicated_bytes: Counter,

@@ -3,7 +3,7 @@
 //! Each partition is owned by exactly one core. A closed partition holds no file and almost no memory. The
 //! first request opens its log, and requests that arrive meanwhile are served in order.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::rc::Rc;
 
 use protocol::error_code::ErrorCode;
@@ -22,6 +22,7 @@ mod flush;
 pub(crate) mod follower;
 mod history;
 mod isr_changes;
+mod leader_epoch;
 pub(crate) mod leftovers;
 pub(crate) mod log_dir;
 pub(crate) mod maintenance_report;
@@ -50,6 +51,7 @@ use core_move::CoreMoveState;
 use dir_move::MoveState;
 use follower::FollowerState;
 use history::LogHistory;
+use leader_epoch::LeaderEpoch;
 use log_dir::LogDir;
 use meter::PartitionMeter;
 use open::Opening;
@@ -71,7 +73,7 @@ enum State {
 /// This broker's replica of a partition.
 pub(crate) struct Partition {
     dir: LogIdentity,
-    pub(crate) leader_epoch: Cell<i32>,
+    pub(crate) leader_epoch: LeaderEpoch,
     pub(crate) settings: RefCell<Rc<TopicSettings>>,
     /// The log directory that stores the replica. It changes when the replica is moved.
     log_dir: RefCell<Rc<LogDir>>,
@@ -102,7 +104,7 @@ impl Partition {
             blocking_transaction: BlockingTransaction::of(known.as_ref()),
             meter: PartitionMeter::new(log_dir.metrics.topics.find_or_add(dir.topic_id)),
             dir,
-            leader_epoch: Cell::new(leader_epoch),
+            leader_epoch: LeaderEpoch::new(leader_epoch),
             settings: RefCell::new(settings),
             log_dir: RefCell::new(log_dir),
             state: RefCell::new(State::Closed(known)),

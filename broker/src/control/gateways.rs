@@ -3,18 +3,19 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use reactor::Handle;
 use reactor::runtime::thread_spawn_error;
 
 use client::admin::address_of;
-use config::{Config, Gateway, GatewayKind};
+use config::{Config, Gateway, GatewayKind, GatewayLimits};
 use gateway::port::{FailureReport, Port};
-use gateway::rest::{self, ConsumerInstances, GatewaySettings};
+use gateway::rest::{self, ConsumerInstances, GatewaySettings, Limits, Monitor};
 use gateway::service_thread::{self, ServiceThread};
 use gateway::tls::TlsAcceptor;
 use http_api::rest_admin;
+use server::metrics::scrape::GatewayMetrics;
 use server::{queries, rest_consumers};
 use tokio::net::TcpListener;
 
@@ -26,8 +27,46 @@ const BACKLOG: i32 = 16_384;
 /// The running gateways.
 #[derive(Default)]
 pub(crate) struct Gateways {
-    addresses: Vec<(GatewayKind, SocketAddr)>,
+    ports: Vec<OpenPort>,
     thread: Option<ServiceThread>,
+}
+
+/// Lets the metrics page, which is served first, read the gateways once they have started.
+#[derive(Clone, Default)]
+pub(crate) struct GatewayMonitors(Arc<OnceLock<Vec<OpenPort>>>);
+
+#[derive(Clone)]
+struct OpenPort {
+    kind: GatewayKind,
+    address: SocketAddr,
+    monitor: Monitor,
+}
+
+impl GatewayMonitors {
+    pub(crate) fn watch(&self, gateways: &Gateways) {
+        self.0.get_or_init(|| gateways.ports.clone());
+    }
+
+    pub(super) fn metrics(&self) -> Vec<GatewayMetrics> {
+        self.0.get().into_iter().flatten().map(OpenPort::metrics).collect()
+    }
+}
+
+impl OpenPort {
+    fn metrics(&self) -> GatewayMetrics {
+        let (usage, is_proxy) = (self.monitor.usage(), self.kind == GatewayKind::RestProxy);
+        GatewayMetrics {
+            name: if is_proxy { "rest" } else { "registry" },
+            requests: usage.requests,
+            refused: usage.refused,
+            failed: usage.failed,
+            workers: usage.workers as u64,
+            waiting: usage.waiting as u64,
+            memory_bytes: usage.memory_bytes as u64,
+            consumers: is_proxy.then_some(usage.consumers as u64),
+            partition_reads: is_proxy.then_some(usage.partition_reads as u64),
+        }
+    }
 }
 
 impl Gateways {
@@ -46,7 +85,7 @@ impl Gateways {
     }
 
     pub(crate) fn address(&self, kind: GatewayKind) -> Option<SocketAddr> {
-        self.addresses.iter().find(|it| it.0 == kind).map(|it| it.1)
+        self.ports.iter().find(|it| it.kind == kind).map(|it| it.address)
     }
 
     pub(crate) fn stop(self) {
@@ -57,25 +96,21 @@ impl Gateways {
 
     fn spawn(config: &Config, bound: &[SocketAddr], handle: &Handle) -> io::Result<Self> {
         let runtime = service_thread::runtime()?;
-        let addresses = runtime.block_on(open_all(config, bound, handle))?;
-        let thread = (!addresses.is_empty()).then(|| ServiceThread::spawn("gateway", runtime));
-        Ok(Self { addresses, thread: thread.transpose().map_err(thread_spawn_error)? })
+        let ports = runtime.block_on(open_all(config, bound, handle))?;
+        let thread = (!ports.is_empty()).then(|| ServiceThread::spawn("gateway", runtime));
+        Ok(Self { ports, thread: thread.transpose().map_err(thread_spawn_error)? })
     }
 }
 
-async fn open_all(
-    config: &Config,
-    bound: &[SocketAddr],
-    handle: &Handle,
-) -> io::Result<Vec<(GatewayKind, SocketAddr)>> {
+async fn open_all(config: &Config, bound: &[SocketAddr], handle: &Handle) -> io::Result<Vec<OpenPort>> {
     let tls = match config.http_tls {
         true => Some(https::acceptor(https::load_key(handle).await?, handle.clone())),
         false => None,
     };
-    let mut addresses = Vec::new();
+    let mut ports = Vec::new();
     for gateway @ Gateway { kind, address, .. } in &config.gateways {
         match open(config, gateway, bound, handle, tls.clone()).await {
-            Ok(address) => addresses.push((*kind, address)),
+            Ok(port) => ports.push(port),
             Err(error) if gateway.is_implied => {
                 let setting = kind.setting();
                 tracing::warn!(%error, "{kind} is not served on {address}; set `{setting}` to another address");
@@ -83,7 +118,7 @@ async fn open_all(
             Err(error) => return Err(io::Error::other(format!("cannot serve {kind} on {address}: {error}"))),
         }
     }
-    Ok(addresses)
+    Ok(ports)
 }
 
 async fn open(
@@ -92,7 +127,7 @@ async fn open(
     bound: &[SocketAddr],
     handle: &Handle,
     tls: Option<TlsAcceptor>,
-) -> io::Result<SocketAddr> {
+) -> io::Result<OpenPort> {
     let chosen = config.listeners.iter().zip(bound).find(|(listener, _)| listener.name == gateway.listener);
     let (listener, bound) =
         chosen.ok_or_else(|| io::Error::other(format!("listener {} is not open", gateway.listener)))?;
@@ -100,6 +135,7 @@ async fn open(
     rustix::net::listen(&socket, BACKLOG)?;
     let address = socket.local_addr()?;
     let host = if address.ip().is_unspecified() { &listener.advertised_host } else { gateway.address.host() };
+    let GatewayLimits { workers, memory_bytes, converters, consumers, partition_reads } = gateway.limits;
     let settings = GatewaySettings {
         node_id: config.node_id,
         address: address_of(host, address.port().into()),
@@ -107,11 +143,13 @@ async fn open(
         public_hosts: gateway.hosts.clone(),
         is_loopback: address.ip().is_loopback(),
         uses_tls: config.http_tls,
+        origins: gateway.origins.clone(),
+        limits: Limits { workers, memory_bytes, converters, consumers, partition_reads },
     };
     let upstream = |client_id| {
         upstream::describe(config, listener, *bound, client_id, handle.clone()).map_err(io::Error::other)
     };
-    let routes = match gateway.kind {
+    let (routes, monitor) = match gateway.kind {
         GatewayKind::SchemaRegistry => rest::schema_registry(settings, upstream("millstream-registry")?),
         GatewayKind::RestProxy => {
             let consumers = Arc::<ConsumerInstances>::default();
@@ -120,7 +158,7 @@ async fn open(
         }
     };
     Port::spawn(socket, routes, tls, report_to(handle.clone()));
-    Ok(address)
+    Ok(OpenPort { kind: gateway.kind, address, monitor })
 }
 
 fn forward_to(consumers: Arc<ConsumerInstances>) -> rest_consumers::Instances {

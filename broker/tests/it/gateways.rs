@@ -1,6 +1,7 @@
 //! The ports of the schema registry and of the REST proxy, and producing through the proxy.
 
 mod access;
+mod isolation;
 mod produce;
 pub(crate) mod schemas;
 mod streams;

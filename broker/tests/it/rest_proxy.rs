@@ -14,7 +14,6 @@ use crate::console::column;
 use crate::gateways::code;
 use crate::gateways::schemas::replay_registry_exchanges;
 use crate::support::http::{Http, Response};
-use crate::support::polling::wait_until;
 use crate::support::server::Server;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -100,12 +99,6 @@ impl Instance {
     fn committed(&self) -> Value {
         let response = self.http.send("GET", &format!("{}/offsets", self.path), &first_partition());
         response.json()["offsets"][0].clone()
-    }
-
-    fn until_assigned(&self, count: usize) {
-        wait_until(TIMEOUT, "the instance has its partitions", || {
-            self.get("/assignments").json()["partitions"].as_array().unwrap().len() == count
-        });
     }
 }
 

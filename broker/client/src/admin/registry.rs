@@ -23,6 +23,17 @@ impl Client {
         target: &str,
         body: Bytes,
     ) -> Result<SchemaRegistryResponse, ClientError> {
+        self.registry_request_unless(method, target, body, &|| false)
+    }
+
+    /// Once `is_cancelled`, closes the connection, which makes the broker stop its work.
+    pub fn registry_request_unless(
+        &mut self,
+        method: &str,
+        target: &str,
+        body: Bytes,
+        is_cancelled: &dyn Fn() -> bool,
+    ) -> Result<SchemaRegistryResponse, ClientError> {
         let deadline = Instant::now() + self.timeout;
         let send = |client: &mut Self, to| -> Result<SchemaRegistryResponse, ClientError> {
             // The broker gives up first, so that its reason reaches the caller.
@@ -34,7 +45,7 @@ impl Client {
                 body: body.clone(),
                 timeout_ms: i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX),
             };
-            client.request(to, &request, i16::MAX)
+            client.request_unless(to, &request, is_cancelled)
         };
         let attempt = |client: &mut Self| -> Result<SchemaRegistryResponse, ClientError> {
             let mut response = send(client, Target::Any)?;
@@ -51,7 +62,7 @@ impl Client {
             Ok(response)
         };
         self.retry(|client| match attempt(client) {
-            Err(error) if is_safe_to_repeat(method, target, &error) => Err(error),
+            Err(error) if is_safe_to_repeat(method, target, &error) && !is_cancelled() => Err(error),
             result => Ok(result),
         })?
     }

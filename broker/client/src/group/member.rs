@@ -111,6 +111,11 @@ impl Member {
         }
     }
 
+    /// Changes when the group has evicted the member.
+    pub fn id(&self) -> &str {
+        &self.id
+    }
+
     pub fn group(&self) -> &str {
         &self.settings.group
     }
@@ -146,12 +151,7 @@ impl Member {
             })),
             State::Stable(_) if now_ms >= self.heartbeat_at_ms => {
                 self.heartbeat_at_ms = now_ms + self.heartbeat_interval_ms();
-                Some(Request::Heartbeat(HeartbeatRequest {
-                    group_id: group_id.clone(),
-                    generation_id: self.generation,
-                    member_id: member_id.clone(),
-                    group_instance_id: None,
-                }))
+                Some(Request::Heartbeat(self.heartbeat_request()))
             }
             state @ (State::Stable(_) | State::Assigning) => {
                 let is_assigning = matches!(state, State::Assigning);
@@ -161,6 +161,16 @@ impl Member {
                 Some(Request::Metadata(leadership.members.iter().flat_map(|(_, all)| all.clone()).collect()))
             }
         }
+    }
+
+    /// Returns the heartbeat that is due from a member that must join again, but does so later. It keeps the
+    /// member in the group for as long as the rebalance waits.
+    pub fn next_waiting_heartbeat(&mut self, now_ms: u64) -> Option<HeartbeatRequest> {
+        let is_due = self.generation != NO_GENERATION && now_ms >= self.heartbeat_at_ms;
+        is_due.then(|| {
+            self.heartbeat_at_ms = now_ms + self.heartbeat_interval_ms();
+            self.heartbeat_request()
+        })
     }
 
     pub fn on_join(&mut self, response: JoinGroupResponse) -> Result<(), ClientError> {
@@ -273,6 +283,15 @@ impl Member {
             member_id: self.id.clone(),
             members: Vec::new(),
         })
+    }
+
+    fn heartbeat_request(&self) -> HeartbeatRequest {
+        HeartbeatRequest {
+            group_id: self.settings.group.clone(),
+            generation_id: self.generation,
+            member_id: self.id.clone(),
+            group_instance_id: None,
+        }
     }
 
     fn join_request(&self) -> JoinGroupRequest {

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use protocol::messages::{LeaveGroupResponse, Message, OffsetCommitRequest};
+use protocol::messages::{HeartbeatRequest, LeaveGroupResponse, Message, OffsetCommitRequest};
 
 use super::member::{Member, MemberSettings, Request, is_fenced};
 use crate::Client;
@@ -39,6 +39,10 @@ impl GroupSession {
         Self { member: Member::new(settings), coordinator: None, started, committed, commit_at: started }
     }
 
+    pub fn member_id(&self) -> &str {
+        self.member.id()
+    }
+
     pub fn group(&self) -> &str {
         self.member.group()
     }
@@ -65,6 +69,13 @@ impl GroupSession {
             self.tolerate(result)?;
         }
         Ok(self.member.assignment().is_some())
+    }
+
+    /// For a caller that postpones [`Self::join`]: sends a heartbeat when one is due.
+    pub fn wait_to_join(&mut self, client: &mut Client) -> Result<(), ClientError> {
+        let Some(request) = self.member.next_waiting_heartbeat(self.now_ms()) else { return Ok(()) };
+        let result = self.heartbeat(client, &request);
+        self.tolerate(result)
     }
 
     /// Commits the offsets at which the group continues, and retries until the client's timeout.
@@ -135,11 +146,13 @@ impl GroupSession {
                 let response = self.request_rebalance(client, &request, is_cancelled)?;
                 self.member.on_sync(&response, self.now_ms())
             }
-            Some(Request::Heartbeat(request)) => {
-                let coordinator = Target::Node(self.coordinator(client)?);
-                self.member.on_heartbeat(&client.request(coordinator, &request, i16::MAX)?, self.now_ms())
-            }
+            Some(Request::Heartbeat(request)) => self.heartbeat(client, &request),
         }
+    }
+
+    fn heartbeat(&mut self, client: &mut Client, request: &HeartbeatRequest) -> Result<(), ClientError> {
+        let coordinator = Target::Node(self.coordinator(client)?);
+        self.member.on_heartbeat(&client.request(coordinator, request, i16::MAX)?, self.now_ms())
     }
 
     /// Sends a request whose response waits for other members.

@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 
 use json::Literal;
 use schema::framing::{self, Frame, SchemaId};
-use schema::{Format, Origin, PayloadError, Schema, SchemaError};
+use schema::{Cancellation, Format, Origin, PayloadError, Schema, SchemaError};
 
 use super::calls::{RegisteredSchema, SchemaText, Version};
 use super::error::RegistryError;
-use super::references;
+use super::references::{self, Gate};
 use crate::Client;
 
 /// Caches the schemas that one user may read, so users must not share it.
@@ -61,8 +61,18 @@ impl Codec {
         subject: &str,
         choice: &SchemaChoice,
     ) -> Result<Encoder, RegistryError> {
+        self.gated_encoder(client, subject, choice, &mut || Ok(()))
+    }
+
+    pub fn gated_encoder(
+        &mut self,
+        client: &mut Client,
+        subject: &str,
+        choice: &SchemaChoice,
+        gate: Gate<'_>,
+    ) -> Result<Encoder, RegistryError> {
         let registered = match choice {
-            SchemaChoice::Id(id) => return self.by_id(client, subject, SchemaId::Number(*id)),
+            SchemaChoice::Id(id) => return self.by_id(client, subject, SchemaId::Number(*id), gate),
             SchemaChoice::Version(version) => client.schema_by_version(subject, *version, false)?,
             SchemaChoice::Text(text) => client.register_schema(subject, text, false)?,
         };
@@ -71,13 +81,17 @@ impl Codec {
             Some(Entry { outcome: Ok(encoder), .. }) if *encoder.registered == registered => {
                 Ok(encoder.clone())
             }
-            _ => self.insert(key, load(client, registered)),
+            _ => self.insert(key, load(client, registered, gate)),
         }
     }
 
     /// The name that the subject name strategies use for a schema that is not registered yet.
-    pub fn record_name(client: &mut Client, schema: &SchemaText) -> Result<Option<String>, RegistryError> {
-        Ok(references::parse(client, "", schema, Origin::New)?.0.record_name(&[]))
+    pub fn record_name(
+        client: &mut Client,
+        schema: &SchemaText,
+        gate: Gate<'_>,
+    ) -> Result<Option<String>, RegistryError> {
+        Ok(references::parse(client, "", schema, Origin::New, gate)?.record_name(&[]))
     }
 
     /// `subject`, usually `TOPIC-key` or `TOPIC-value`, only selects the context of the id. `header` is as
@@ -89,18 +103,41 @@ impl Codec {
         bytes: &[u8],
         header: Option<&[u8]>,
     ) -> Result<Decoded, RegistryError> {
-        let frame = Frame::parse(bytes, header).ok_or(RegistryError::Unframed)?;
-        let (schema, mut message) = (self.by_id(client, subject, frame.id)?.schema, Vec::new());
-        let payload = frame.payload(schema.format(), &mut message);
-        let payload = payload.ok_or_else(|| PayloadError::new("the message indexes are malformed"))?;
-        Ok(Decoded { id: frame.id, format: schema.format(), json: schema.decode(&message, payload)? })
+        Ok(self.decoder(client, subject, bytes, header, &mut || Ok(()))?.decode(&Cancellation::never())?)
     }
 
-    fn by_id(&mut self, client: &mut Client, subject: &str, id: SchemaId) -> Result<Encoder, RegistryError> {
+    /// The first half of [`Self::decode`].
+    pub fn decoder<'a>(
+        &mut self,
+        client: &mut Client,
+        subject: &str,
+        bytes: &'a [u8],
+        header: Option<&'a [u8]>,
+        gate: Gate<'_>,
+    ) -> Result<Decoder<'a>, RegistryError> {
+        let frame = Frame::parse(bytes, header).ok_or(RegistryError::Unframed)?;
+        let (schema, mut message) = (self.by_id(client, subject, frame.id, gate)?.schema, Vec::new());
+        let payload = frame.payload(schema.format(), &mut message);
+        let payload = payload.ok_or_else(|| PayloadError::new("the message indexes are malformed"))?;
+        Ok(Decoder { id: frame.id, schema, message, payload })
+    }
+
+    /// An upper bound.
+    pub fn memory_bytes(&self) -> usize {
+        self.bytes
+    }
+
+    fn by_id(
+        &mut self,
+        client: &mut Client,
+        subject: &str,
+        id: SchemaId,
+        gate: Gate<'_>,
+    ) -> Result<Encoder, RegistryError> {
         let key = (id, subject.to_owned());
         match self.entries.get(&key) {
             Some(entry) if Instant::now() < entry.expiry => entry.result(),
-            _ => self.insert(key, fetch(client, subject, id).and_then(|found| load(client, found))),
+            _ => self.insert(key, fetch(client, subject, id).and_then(|found| load(client, found, gate))),
         }
     }
 
@@ -121,7 +158,7 @@ impl Codec {
         let entry = Entry { outcome, bytes: bytes + key.1.len(), expiry };
         self.bytes += entry.bytes;
         self.remove(&key);
-        while (self.entries.len() >= ENTRIES_MAX || self.bytes > TEXT_BYTES_MAX)
+        while (self.entries.len() >= ENTRIES_MAX || self.bytes > BYTES_MAX)
             && let Some((oldest, _)) = self.entries.iter().min_by_key(|(_, entry)| entry.expiry)
         {
             self.remove(&oldest.clone());
@@ -143,6 +180,21 @@ impl Entry {
     }
 }
 
+/// A key or value with its schema.
+pub struct Decoder<'a> {
+    id: SchemaId,
+    schema: Arc<Schema>,
+    message: Vec<u32>,
+    payload: &'a [u8],
+}
+
+impl Decoder<'_> {
+    pub fn decode(&self, cancellation: &Cancellation<'_>) -> Result<Decoded, PayloadError> {
+        let json = self.schema.decode_until(&self.message, self.payload, cancellation)?;
+        Ok(Decoded { id: self.id, format: self.schema.format(), json })
+    }
+}
+
 /// Encodes with one schema. It is cheap to clone, and needs no client.
 #[derive(Clone, Debug)]
 pub struct Encoder {
@@ -157,6 +209,13 @@ impl Encoder {
         &self.registered
     }
 
+    /// An upper bound.
+    pub fn memory_bytes(&self) -> usize {
+        let references =
+            self.registered.schema.references.iter().map(|it| 64 + it.name.len() + it.subject.len());
+        self.schema.memory_bytes() + self.registered.schema.text.len() + references.sum::<usize>()
+    }
+
     pub fn record_name(&self) -> Option<String> {
         self.schema.record_name(&self.message)
     }
@@ -168,9 +227,13 @@ impl Encoder {
 
     /// Returns the id prefix and the payload for a value in the format's JSON encoding.
     pub fn encode(&self, json: &str) -> Result<Vec<u8>, PayloadError> {
+        self.encode_until(json, &Cancellation::never())
+    }
+
+    pub fn encode_until(&self, json: &str, cancellation: &Cancellation<'_>) -> Result<Vec<u8>, PayloadError> {
         let mut bytes = Vec::with_capacity(json.len());
         framing::write_prefix(self.registered.id, self.schema.format(), &self.message, &mut bytes);
-        self.schema.encode(&self.message, json, &mut bytes)?;
+        self.schema.encode_until(&self.message, json, &mut bytes, cancellation)?;
         Ok(bytes)
     }
 }
@@ -185,13 +248,20 @@ fn fetch(client: &mut Client, subject: &str, id: SchemaId) -> Result<RegisteredS
     Ok(found)
 }
 
-fn load(client: &mut Client, registered: RegisteredSchema) -> Result<(Encoder, usize), RegistryError> {
-    let (schema, bytes) = references::parse(client, &registered.subject, &registered.schema, Origin::Stored)?;
-    Ok((Encoder { registered: Arc::new(registered), schema: Arc::new(schema), message: Vec::new() }, bytes))
+fn load(
+    client: &mut Client,
+    registered: RegisteredSchema,
+    gate: Gate<'_>,
+) -> Result<(Encoder, usize), RegistryError> {
+    let schema = references::parse(client, &registered.subject, &registered.schema, Origin::Stored, gate)?;
+    let encoder = Encoder { registered: Arc::new(registered), schema: Arc::new(schema), message: Vec::new() };
+    let bytes = encoder.memory_bytes();
+    Ok((encoder, bytes))
 }
 
 const ENTRIES_MAX: usize = 1000;
-const TEXT_BYTES_MAX: usize = 4 << 20;
+/// The memory of the parsed schemas. A larger one stays until the next is loaded.
+const BYTES_MAX: usize = 32 << 20;
 /// How long a deleted schema or a revoked permission can go unnoticed.
 const SCHEMA_LIFETIME: Duration = Duration::from_secs(60);
 const FAILURE_LIFETIME: Duration = Duration::from_secs(1);
@@ -207,7 +277,7 @@ mod tests {
         let source = Source { format: Format::Avro, text: "\"int\"", dependencies: &[], origin: Origin::New };
         let schema = Arc::new(Schema::parse(&source).unwrap());
         let encoder = Encoder { registered: Arc::default(), schema, message: Vec::new() };
-        for (bytes, kept) in [(1, ENTRIES_MAX), (TEXT_BYTES_MAX / 4, 4), (TEXT_BYTES_MAX * 2, 1)] {
+        for (bytes, kept) in [(1, ENTRIES_MAX), (BYTES_MAX / 4, 4), (BYTES_MAX * 2, 1)] {
             let mut codec = Codec::default();
             for id in (0..1100).flat_map(|id| [SchemaId::Number(id); 2]) {
                 codec.insert((id, String::new()), Ok((encoder.clone(), bytes))).unwrap();

@@ -8,19 +8,25 @@ use schema::{Dependency, Origin, Schema, SchemaError, Source};
 use super::calls::{SchemaText, Version};
 use super::error::RegistryError;
 use crate::Client;
+use crate::error::ClientError;
 
-/// Returns the parsed schema, and the size of all texts in it. `subject` is that of the schema.
+/// Is called before a schema is parsed, which may take long, and may wait or refuse.
+pub type Gate<'a> = &'a mut dyn FnMut() -> Result<(), ClientError>;
+
+/// `subject` is that of the schema.
 pub(super) fn parse(
     client: &mut Client,
     subject: &str,
     schema: &SchemaText,
     origin: Origin,
-) -> Result<(Schema, usize), RegistryError> {
+    gate: Gate<'_>,
+) -> Result<Schema, RegistryError> {
     let mut resolver = Resolver::default();
     resolver.fetch(client, subject, schema, 0)?;
     let dependencies: Vec<_> = resolver.texts.iter().map(|(name, text)| Dependency { name, text }).collect();
     let source = Source { format: schema.format, text: &schema.text, dependencies: &dependencies, origin };
-    Ok((Schema::parse(&source)?, resolver.bytes + schema.text.len()))
+    gate()?;
+    Ok(Schema::parse(&source)?)
 }
 
 #[derive(Default)]

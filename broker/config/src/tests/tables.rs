@@ -205,6 +205,8 @@ fn another(name: &str, kind: SettingKind) -> &'static str {
         ("auto_balance" | "http_tls" | "http_login", _) => "true",
         ("remote.log.storage.system.enable" | "follower.fetch.last.tiered.offset.enable", _) => "true",
         ("console" | "console_writes", _) => "true",
+        ("gateway_workers_max" | "rest_converters_max" | "schema_registry_threads", _) => "7",
+        ("gateway_origins", _) => "'https://app.example'",
         ("max.connections.per.ip.overrides", _) => "'127.0.0.1:1'",
         ("http_listen" | "schema_registry_listen" | "rest_listen", _) => "'127.0.0.1:1'",
         ("replica.selector.class", _) => "'org.apache.kafka.common.replica.RackAwareReplicaSelector'",

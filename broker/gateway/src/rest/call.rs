@@ -1,8 +1,10 @@
 //! An admitted request, as its handler sees it. Handlers run on the thread that serves all connections, so
 //! they leave parsing, serializing and everything that blocks to [`Call::run`].
 
+use std::borrow::Cow;
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::body::{Body, HttpBody};
@@ -11,10 +13,11 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use fairness::Owner;
 use futures_util::StreamExt;
+use percent_encoding::percent_decode_str;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::sync::OwnedSemaphorePermit;
 
 use super::error::RestError;
 use super::gateway::{Gateway, GatewaySettings};
@@ -36,6 +39,9 @@ type Action = Box<dyn FnOnce(&Call, &mut Caller<'_>) -> Result<Output, RestError
 pub struct Call {
     gateway: Arc<Gateway>,
     user: Arc<User>,
+    owner: Owner,
+    /// Set for a job on a worker once nobody waits for its result.
+    is_abandoned: Option<Arc<AtomicBool>>,
     pub headers: Arc<HeaderMap>,
     pub uri: Uri,
 }
@@ -44,7 +50,10 @@ pub struct Call {
 pub struct Path<T>(pub T);
 
 /// A request's share of the memory for bodies.
-pub(super) struct Reservation(OwnedSemaphorePermit);
+pub(super) struct Reservation(fairness::Reservation);
+
+/// Sets its flag when it is dropped.
+struct Abandonment(Arc<AtomicBool>);
 
 struct ReservedBody {
     bytes: Vec<u8>,
@@ -53,7 +62,32 @@ struct ReservedBody {
 
 impl Call {
     pub(super) fn new(gateway: Arc<Gateway>, user: Arc<User>, request: &Request) -> Self {
-        Self { gateway, user, headers: Arc::new(request.headers().clone()), uri: request.uri().clone() }
+        let (headers, uri) = (Arc::new(request.headers().clone()), request.uri().clone());
+        Self {
+            owner: gateway.owner(&user, &resource_of(uri.path())),
+            gateway,
+            user,
+            is_abandoned: None,
+            headers,
+            uri,
+        }
+    }
+
+    pub(super) fn gateway(&self) -> &Gateway {
+        &self.gateway
+    }
+
+    pub(super) fn owner(&self) -> Owner {
+        self.owner
+    }
+
+    pub(super) fn is_abandoned(&self) -> bool {
+        self.is_abandoned.as_ref().is_some_and(|it| it.load(Ordering::Relaxed))
+    }
+
+    /// A copy for work that outlives the request.
+    pub(super) fn detached(&self) -> Self {
+        Self { is_abandoned: None, ..self.clone() }
     }
 
     /// `ANONYMOUS` if the listener has no authentication, and `None` for a token that names no user.
@@ -97,6 +131,7 @@ impl Call {
         if body.size_hint().lower() > bytes_max as u64 {
             return Err(too_large());
         }
+        let expected_bytes = body.size_hint().exact().map_or(bytes_max, |it| it as usize);
         let reading = async {
             let mut chunks = body.into_data_stream();
             let mut body = ReservedBody { bytes: Vec::new(), reservation: self.reservation() };
@@ -105,7 +140,12 @@ impl Call {
                 if body.bytes.len() + chunk.len() > bytes_max {
                     return Err(too_large());
                 }
-                body.reservation.resize(body.bytes.len() + chunk.len())?;
+                if body.bytes.capacity() < body.bytes.len() + chunk.len() {
+                    let needed = body.bytes.len() + chunk.len();
+                    let capacity = (2 * body.bytes.len()).min(expected_bytes).max(needed);
+                    body.reservation.resize(capacity)?;
+                    body.bytes.reserve_exact(capacity - body.bytes.len());
+                }
                 body.bytes.extend_from_slice(&chunk);
             }
             Ok(Bytes::from_owner(body))
@@ -117,8 +157,7 @@ impl Call {
 
     /// Returns an empty reservation.
     pub(super) fn reservation(&self) -> Reservation {
-        let permit = self.gateway.body_budget.clone().try_acquire_many_owned(0);
-        Reservation(permit.expect("the semaphore is never closed"))
+        Reservation(self.gateway.memory.reservation(self.owner.user))
     }
 
     /// Runs `action` on a worker, with the user's connections. Workers are few, so it must not wait for
@@ -132,8 +171,9 @@ impl Call {
     }
 
     async fn run_erased(&self, action: Action) -> Result<Output, RestError> {
-        let call = self.clone();
-        self.gateway.run(&self.user, move || Ok(call.run_here(|caller| action(&call, caller)))).await?
+        let waiting = Abandonment(Arc::default());
+        let call = Self { is_abandoned: Some(waiting.0.clone()), ..self.clone() };
+        self.gateway.run(self.owner, move || Ok(call.run_here(|caller| action(&call, caller)))).await?
     }
 
     /// Like [`Self::run`], but blocks this thread. Connections are replaced regularly, so repeated calls
@@ -168,22 +208,29 @@ impl Call {
             (header::CONTENT_TYPE, HeaderValue::from_static(media_type)),
             (header::CONTENT_LENGTH, body.len().into()),
         ];
-        Ok((status, headers, self.gateway.delivery.body(body)?).into_response())
+        Ok((status, headers, self.gateway.delivery.body_for(self.owner.user, body)?).into_response())
     }
 }
 
+/// The topic, subject or group that a path names. Requests for it are limited together.
+fn resource_of(path: &str) -> Cow<'_, str> {
+    let mut segments = path.split('/').skip_while(|it| !matches!(*it, "topics" | "subjects" | "consumers"));
+    percent_decode_str(segments.nth(1).unwrap_or_default()).decode_utf8_lossy()
+}
+
 impl Reservation {
-    /// Fails instead of waiting, since requests that each hold a part could wait for each other.
     pub(super) fn resize(&mut self, bytes: usize) -> Result<(), RestError> {
-        let (held, needed) = (self.0.num_permits(), bytes.saturating_sub(UNBUDGETED_BYTES));
-        if needed <= held {
-            drop(self.0.split(held - needed));
+        if self.0.resize(bytes.saturating_sub(UNBUDGETED_BYTES)) {
+            Ok(())
         } else {
-            let missing = u32::try_from(needed - held).unwrap_or(u32::MAX);
-            let more = self.0.semaphore().clone().try_acquire_many_owned(missing);
-            self.0.merge(more.map_err(|_| ApiError::busy())?);
+            Err(ApiError::busy().into())
         }
-        Ok(())
+    }
+}
+
+impl Drop for Abandonment {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
     }
 }
 

@@ -27,7 +27,6 @@ pub use instances::ConsumerInstances;
 use instances::Key;
 use options::Options;
 use page::Budget;
-use partition::PartitionReads;
 
 mod command;
 mod consumer;
@@ -57,7 +56,7 @@ struct InstancePath {
 
 pub(super) fn routes(instances: Arc<ConsumerInstances>) -> Router {
     let budget = Budget::default();
-    let reads = Endpoint::with_state(partition::read, PartitionReads::new(budget.clone()));
+    let reads = Endpoint::with_state(partition::read, budget.clone());
     let service = Arc::new(Service { instances, forwarder: Arc::default(), budget });
     let instance = Endpoint::with_state(use_instance, service.clone());
     Router::new()
@@ -80,12 +79,12 @@ async fn create(
         // This needs DESCRIBE on the group, so a user without permissions cannot use up the instances.
         caller.client.retry(|client| client.coordinator(&key.group))?;
         // Order: of two nodes that create the same name at once, at least one finds the other's reservation.
-        let reservation = service.instances.reserve(key.clone())?;
+        let reservation = service.instances.reserve(key.clone(), take_place(call)?)?;
         if forwarding::is_taken_elsewhere(call, caller, &key)? {
             return Err(key.taken());
         }
         reservation.start(Consumer::new(
-            call.clone(),
+            call.detached(),
             caller,
             key.group.clone(),
             settings,
@@ -96,6 +95,14 @@ async fn create(
         Ok(json!({ "instance_id": key.name, "base_uri": base_uri }))
     })
     .await
+}
+
+fn take_place(call: &Call) -> Result<fairness::Reservation, RestError> {
+    call.gateway().consumers.reserve(call.owner().user, 1).ok_or_else(|| {
+        let limits =
+            format!("{} consumer instances, half of them of one user", call.settings().limits.consumers);
+        RestError::new(429, format!("a node holds at most {limits}; delete the unused ones"))
+    })
 }
 
 async fn use_instance(

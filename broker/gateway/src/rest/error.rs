@@ -53,6 +53,11 @@ impl RestError {
         Self { error_code: KAFKA_FAILED, message: message.to_owned(), ..self }
     }
 
+    /// For a failure between two attempts to write.
+    pub(super) fn between_attempts(self) -> Self {
+        Self::new(RETRIABLE, format!("{}; the records may have been written", self.message))
+    }
+
     pub fn status(&self) -> StatusCode {
         let status = if self.error_code < 1000 { self.error_code } else { self.error_code / 100 };
         let status = u16::try_from(status).ok().and_then(|status| StatusCode::from_u16(status).ok());

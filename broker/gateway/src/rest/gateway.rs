@@ -1,13 +1,14 @@
 //! The state of one gateway's port: who is admitted, and the threads and the memory that requests share.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, Once};
 use std::time::{Duration, Instant};
 
 use axum::http::{HeaderMap, HeaderValue, header};
-use tokio::sync::Semaphore;
+use fairness::{Budget, Name, Owner, Scheduler};
 
+use super::cors;
 use super::error::RestError;
+use super::usage::Responses;
 use crate::authentication::{self, Credentials};
 use crate::delivery::Delivery;
 use crate::error::ApiError;
@@ -16,15 +17,11 @@ use crate::sessions::{Key, Sessions};
 use crate::user::{Connector, Upstream, User};
 use crate::workers::Workers;
 
-/// Workers mostly wait for brokers.
-const WORKERS_MAX: usize = 64;
 /// Clients that are not authenticated yet have workers of their own, so they cannot keep out the others.
 const SIGN_IN_WORKERS_MAX: usize = 8;
 const SESSIONS_MAX: usize = 4096;
 /// Every instance of an application may have a token of its own.
 const SESSIONS_PER_USER_MAX: usize = 1024;
-const IDLE_CONNECTIONS_MAX: usize = 2 * WORKERS_MAX;
-const BODY_BUDGET_BYTES: usize = 256 << 20;
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
 
 pub struct GatewaySettings {
@@ -35,38 +32,59 @@ pub struct GatewaySettings {
     pub own_hosts: Vec<String>,
     /// Further names. These may be a reverse proxy's, and so appear in `Origin` but not in `Host`.
     pub public_hosts: Vec<String>,
+    /// The other sites whose pages may call this server.
+    pub origins: Vec<String>,
     pub is_loopback: bool,
     pub uses_tls: bool,
+    pub limits: Limits,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// Workers mostly wait for brokers.
+    pub workers: usize,
+    pub memory_bytes: usize,
+    pub converters: usize,
+    pub consumers: usize,
+    pub partition_reads: usize,
 }
 
 pub(super) struct Gateway {
     pub(super) settings: GatewaySettings,
     pub(super) connector: Connector,
     pub(super) delivery: Delivery,
-    /// One permit for each byte of a large request body in memory.
-    pub(super) body_budget: Arc<Semaphore>,
+    /// The bytes of large request bodies, and of the records that are made of them.
+    pub(super) memory: Budget,
+    pub(super) schema_memory: Budget,
+    pub(super) consumers: Budget,
+    pub(super) partition_reads: Budget,
+    pub(super) worker_slots: Scheduler,
+    pub(super) converters: Scheduler,
+    pub(super) responses: Responses,
     /// Everybody, if the listener has no authentication.
     anonymous: Option<Arc<User>>,
     sessions: Mutex<Sessions>,
     workers: Workers,
-    worker_shares: Mutex<WorkerShares>,
     sign_in_workers: Workers,
     expiry_task: Once,
 }
 
-/// By user name, one permit for each worker that the user may occupy.
-type WorkerShares = BTreeMap<Option<String>, Arc<Semaphore>>;
-
 impl Gateway {
     pub(super) fn new(settings: GatewaySettings, upstream: Upstream) -> Self {
+        let limits = settings.limits;
         Self {
             settings,
             anonymous: upstream.anonymous_user(),
-            connector: Connector::new(upstream, IDLE_CONNECTIONS_MAX),
-            workers: Workers::for_applications(WORKERS_MAX),
-            worker_shares: Mutex::default(),
+            connector: Connector::new(upstream, limits.workers),
+            workers: Workers::for_applications(limits.workers),
             delivery: Delivery::default(),
-            body_budget: Arc::new(Semaphore::new(BODY_BUDGET_BYTES)),
+            memory: Budget::new(limits.memory_bytes),
+            schema_memory: Budget::new(limits.memory_bytes),
+            consumers: Budget::new(limits.consumers),
+            partition_reads: Budget::new(limits.partition_reads),
+            worker_slots: Scheduler::new(limits.workers),
+            converters: Scheduler::preemptive(limits.converters),
+            responses: Responses::default(),
             sessions: Mutex::new(Sessions::new(SESSIONS_MAX, SESSIONS_PER_USER_MAX)),
             sign_in_workers: Workers::for_applications(SIGN_IN_WORKERS_MAX),
             expiry_task: Once::new(),
@@ -89,20 +107,26 @@ impl Gateway {
             return Ok(user);
         }
         let (gateway, credentials) = (self.clone(), Credentials::of_headers(headers).ok_or_else(missing)?);
-        let workers = if self.session(key).is_some() { &self.workers } else { &self.sign_in_workers };
-        Ok(workers.run(move || gateway.verify(key, &credentials)).await?)
+        let verify = move || gateway.verify(key, &credentials);
+        Ok(match self.session(key) {
+            Some(user) => self.run(self.owner(&user, ""), verify).await?,
+            None => self.sign_in_workers.run(verify).await?,
+        })
     }
 
-    /// Runs a job on a worker. A user whose jobs are slow, as under a quota, cannot occupy all workers.
+    /// Tokens that name no user count as one.
+    pub(super) fn owner(&self, user: &User, resource: &str) -> Owner {
+        let user = self.anonymous.is_none().then(|| Name::of(user.name.as_deref().unwrap_or_default()));
+        Owner { user, resource: Name::of(resource) }
+    }
+
+    /// Runs a job on a worker. A user or a topic whose jobs are slow cannot occupy all workers.
     pub(super) async fn run<T: Send + 'static>(
         &self,
-        user: &User,
+        owner: Owner,
         job: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
     ) -> Result<T, ApiError> {
-        let limit = if self.anonymous.is_some() { WORKERS_MAX } else { WORKERS_MAX / 2 };
-        let new_share = || Arc::new(Semaphore::new(limit));
-        let share = self.worker_shares().entry(user.name.clone()).or_insert_with(new_share).clone();
-        self.workers.run_within(&share, job).await
+        self.workers.run_in_turn(self.worker_slots.enqueue(owner), job).await
     }
 
     /// Names the ways to authenticate, for a response with status 401.
@@ -119,10 +143,10 @@ impl Gateway {
     /// DNS rebinding gains nothing where credentials are required. Elsewhere, applications reach a public
     /// port by service names that the broker cannot know, so only browsers are held to the known names.
     fn check_site(&self, headers: &HeaderMap) -> Result<(), RestError> {
-        let GatewaySettings { own_hosts, public_hosts, is_loopback, .. } = &self.settings;
-        if guards::is_cross_site(headers, public_hosts) {
+        let GatewaySettings { own_hosts, public_hosts, origins, is_loopback, .. } = &self.settings;
+        if guards::is_cross_site(headers, public_hosts) && cors::allowed_origin(headers, origins).is_none() {
             let message = "requests from other sites are not accepted; a reverse proxy's name belongs in \
-                           `gateway_hosts`";
+                           `gateway_hosts`, and another site in `gateway_origins`";
             return Err(RestError::new(403, message));
         }
         let host = guards::host(headers);
@@ -150,7 +174,6 @@ impl Gateway {
     async fn expire_periodically(self: Arc<Self>) {
         loop {
             tokio::time::sleep(EXPIRY_INTERVAL).await;
-            self.worker_shares().retain(|_, share| Arc::strong_count(share) > 1);
             let users = self.sessions().expire(Instant::now());
             users.iter().chain(&self.anonymous).for_each(|user| user.close_expired());
         }
@@ -158,10 +181,6 @@ impl Gateway {
 
     fn session(&self, key: Key) -> Option<Arc<User>> {
         self.sessions().find(key, Instant::now())
-    }
-
-    fn worker_shares(&self) -> MutexGuard<'_, WorkerShares> {
-        self.worker_shares.lock().expect("no holder of this lock panics")
     }
 
     fn sessions(&self) -> MutexGuard<'_, Sessions> {

@@ -35,7 +35,10 @@ pub(super) async fn forward(call: Call, method: Method, body: Body) -> Result<Re
     let method = if method == Method::HEAD { Method::GET } else { method };
     let response = call.run(move |call, caller| {
         let target = call.uri.path_and_query().map_or("/", |target| target.as_str());
-        caller.client.registry_request(method.as_str(), target, body).map_err(failure)
+        caller
+            .client
+            .registry_request_unless(method.as_str(), target, body, &|| call.is_abandoned())
+            .map_err(failure)
     });
     let response = response.await?;
     let status = StatusCode::from_u16(response.status.unsigned_abs());

@@ -200,11 +200,6 @@ impl Server {
     }
 
     fn cookie_key(&self, headers: &HeaderMap) -> Option<Key> {
-        let prefix = self.cookie_prefix();
-        // Another application's cookie may contain any bytes.
-        let mut cookies =
-            headers.get_all(header::COOKIE).iter().flat_map(|it| it.as_bytes().split(|it| *it == b';'));
-        let token = cookies.find_map(|it| it.trim_ascii().strip_prefix(prefix.as_bytes()))?;
-        Some(Key::of_cookie(str::from_utf8(token).ok()?))
+        guards::cookie(headers, &self.cookie_prefix()).map(Key::of_cookie)
     }
 }

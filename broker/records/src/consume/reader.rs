@@ -177,7 +177,7 @@ impl Reader {
             partition_bytes_max: PARTITION_BYTES_MAX,
             isolation: self.isolation,
         };
-        let Round { fetched, out_of_range, mut errors } = client.fetch(&positions, settings);
+        let Round { fetched, out_of_range, mut errors, .. } = client.fetch(&positions, settings);
         for (name, index) in out_of_range {
             let Some(Source { topic, ranges, .. }) = self.sources.get_mut(name.as_str()) else { continue };
             errors.extend(ranges.get_mut(&index).and_then(|range| reset(client, topic, index, range).err()));

@@ -73,6 +73,7 @@ fn identity(bytes: &[u8]) -> Option<Identity> {
     let data = DefaultPrincipalData::decode(&mut reader, version).ok()?;
     let principal = Principal { kind: data.r#type.into(), name: data.name.into() };
     Some(Identity {
+        user: crate::fair_work::user_of(&principal),
         principal: Arc::new(principal),
         by_token: data.token_authenticated,
         ..Identity::anonymous()

@@ -80,6 +80,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
         deadline_ns,
         slow_from_ns: if acks == 0 { u64::MAX } else { slow_from_ns },
         transit: Transit { read_ns, hop_ns: 0 },
+        user: caller.identity.borrow().user,
     };
     let (mut appends, shard) = (builder.start(&params), shard.clone());
     let (listener, timer, retries) = (caller.listener.clone(), caller.timer.clone(), caller.retries.clone());

@@ -3,7 +3,9 @@
 //! Millstream's own: carries one request of the schema registry's HTTP API. Only the leader of `_schemas-0`
 //! makes changes; other brokers name it.
 
+use std::pin::pin;
 use std::rc::Rc;
+use std::time::Duration;
 
 use cluster::access::{RequestIdentity, Resource};
 use cluster::controller::ApiError;
@@ -12,16 +14,19 @@ use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
 use protocol::messages::{SchemaRegistryRequest, SchemaRegistryResponse};
 use reactor::host;
+use reactor::timeout::with_timeout;
 use registry::{BODY_BYTES_MAX, Response};
 
 use crate::auth::authorization::audit;
 use crate::connections::Caller;
+use crate::fair_work::StopFlag;
 use crate::promise::spawn_task;
 use crate::request::{Reply, Request};
 use crate::schemas::{Call, Outcome};
 use crate::shard::Shard;
 
 const TIMEOUT_MS_MAX: i32 = 60_000;
+const DISCONNECT_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 const TOO_LARGE: u32 = 42209;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<SchemaRegistryRequest>) -> Reply {
@@ -70,8 +75,15 @@ async fn execute(
     let deadline_ns =
         host().now_ns() + u64::from(timeout_ms.clamp(0, TIMEOUT_MS_MAX).unsigned_abs()) * 1_000_000;
     let (principal, address) = (caller.principal(), caller.peer.ip().to_canonical());
-    let call = Call { request, body, principal: principal.clone(), address, deadline_ns };
-    let Outcome { result, trace } = shard.schemas.execute(call).await;
+    let call = Call {
+        request,
+        body,
+        principal: principal.clone(),
+        address,
+        deadline_ns,
+        abandoned: StopFlag::default(),
+    };
+    let Outcome { result, trace } = execute_while_connected(shard, caller, call).await;
     caller.quota_state.add_cpu_time(trace.helper_time_ns + shard.context.mailbox.take_spent_ns());
 
     let (requester, api) =
@@ -83,4 +95,17 @@ async fn execute(
         audit::record_registry_change(&shard.auth, requester, &format!("{method} {target}"), result.is_ok());
     }
     result
+}
+
+/// A disconnection stops a long decision, but not a write.
+async fn execute_while_connected(shard: &Shard, caller: &Caller, call: Call) -> Outcome {
+    let abandoned = call.abandoned.clone();
+    let mut executing = pin!(shard.schemas.execute(call));
+    loop {
+        match with_timeout(DISCONNECT_CHECK_INTERVAL, executing.as_mut()).await {
+            Some(outcome) => return outcome,
+            None if caller.fetch_state.is_disconnected() => abandoned.set(),
+            None => {}
+        }
+    }
 }

@@ -202,6 +202,7 @@ impl Auth {
             return Err(format!("Cannot change principals during re-authentication from {from}: {to}"));
         }
         *identity = Identity {
+            user: crate::fair_work::user_of(&principal),
             principal: Arc::new(principal),
             by_token: authenticated.by_token,
             authentication: AuthState::Done(session),

@@ -9,11 +9,12 @@ use config::Config;
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use protocol::messages::create_topics_request::CreatableTopic;
-use reactor::host;
+use reactor::{budget, host};
 use storage::disk::{Class, LocalFuture};
 
 use super::runtime::Coordinator;
 use super::{Coordinated, CoordinatorSet, Coordinators};
+use crate::metrics::groups::{CommittedOffset, EXPORTED_MAX, Position};
 use crate::placement::PartitionId;
 
 mod client;
@@ -56,6 +57,26 @@ impl Coordinators {
 
     pub(crate) fn share_state_loading(&self) -> u64 {
         self.shares.all().iter().filter(|it| it.stats().is_loading).count() as u64
+    }
+
+    /// The start offsets that this core stores, of the partitions in which their groups have started.
+    pub(crate) async fn share_start_offsets(&self) -> Vec<CommittedOffset> {
+        let mut offsets = Vec::new();
+        for coordinator in self.shares.all() {
+            budget::yield_if_spent().await;
+            let stats = coordinator.stats();
+            let summaries = stats.machine.iter().flat_map(|states| states.summaries());
+            let started = summaries.filter(|(_, it)| it.start_offset >= 0).filter_map(|(key, summary)| {
+                let topic = (*self.context.topic_name(key.topic)?).into();
+                Some(CommittedOffset {
+                    group: (*key.group).into(),
+                    position: Position { topic, partition: key.partition, offset: summary.start_offset },
+                    settled: summary.delivery_complete_count.try_into().unwrap_or(0),
+                })
+            });
+            offsets.extend(started.take(EXPORTED_MAX - offsets.len()));
+        }
+        offsets
     }
 
     /// Handles a deleted topic by removing its share state, or by unloading all share coordinators if it is

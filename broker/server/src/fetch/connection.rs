@@ -21,6 +21,7 @@ pub(crate) struct ConnectionFetchState {
     cached: RefCell<Option<(FetcherLease, u64)>>,
     is_disconnected: Cell<bool>,
     is_follower: Cell<bool>,
+    share_fetches: Cell<usize>,
     /// When the current fetch first waited for records.
     wait_start_ns: Cell<Option<u64>>,
     /// The waker of the waiting fetch. There is at most one, because a connection's responses are processed
@@ -32,6 +33,11 @@ impl ConnectionFetchState {
     /// Returns the fetcher for a full fetch request.
     pub(crate) fn lease(&self, service: &Rc<FetchService>) -> FetcherLease {
         self.cached.take().map_or_else(|| FetcherLease::new(service), |(lease, _)| lease)
+    }
+
+    /// Returns how many share fetches the connection has had before.
+    pub(crate) fn count_share_fetch(&self) -> usize {
+        self.share_fetches.replace(self.share_fetches.get() + 1)
     }
 
     pub(crate) fn keep(&self, lease: FetcherLease) {

@@ -6,7 +6,7 @@ use cluster::groups::{Counts, GroupCoordinator};
 
 /// Most committed offsets per core that are exported with their lag. Further ones are available only through
 /// the Kafka API.
-const EXPORTED_MAX: usize = 10_000;
+pub(crate) const EXPORTED_MAX: usize = 10_000;
 
 /// A snapshot of one core's groups.
 #[derive(Clone, Debug, Default)]
@@ -24,11 +24,13 @@ pub(crate) struct GroupMetrics {
     pub(crate) parked: usize,
 }
 
-/// A group's committed offset for one partition.
+/// A group's committed offset for one partition, or a share group's start offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CommittedOffset {
     pub(crate) group: Box<str>,
     pub(crate) position: Position,
+    /// How many records after the position a share group has settled.
+    pub(crate) settled: u64,
 }
 
 /// The offset of the next record that a consumer reads.
@@ -62,6 +64,7 @@ impl GroupMetrics {
         self.committed.extend(groups.committed().take(remaining).map(|it| CommittedOffset {
             group: it.group.into(),
             position: Position { topic: it.topic.into(), partition: it.partition, offset: it.offset },
+            settled: 0,
         }));
     }
 }

@@ -1,5 +1,6 @@
 //! What a row of the [registry](super::registry) consists of.
 
+use cluster::share_partition::Tally;
 use protocol::messages::describe_tiering_response::TieredPartition;
 
 use super::controller::ControllerState;
@@ -7,6 +8,7 @@ use super::groups::{CommittedOffset, Lag};
 use super::histogram::{Buckets, Histogram};
 use super::process::ProcessMetrics;
 use super::quotas::Throttled;
+use super::scrape::GatewayMetrics;
 use super::state::{CoreState, LogDirMetrics};
 use super::tier::{TierGauges, TierMetrics};
 use super::topics::TopicUsage;
@@ -68,6 +70,8 @@ pub(crate) enum Source {
     ApiErrors,
     /// The number of groups of each type and state.
     GroupState,
+    /// One series for each share group that the core delivers to.
+    ShareGroup(fn(&Tally) -> u64),
     Quota(fn(&Throttled) -> Number),
     /// One series per committed offset. There is no `core` label, because a group and its partitions are on
     /// different cores.
@@ -88,6 +92,8 @@ pub(crate) enum Source {
     ControllerHistogram(&'static Buckets, fn(&ControllerState) -> &Histogram),
     QuorumRole,
     VoterLag,
+    /// One series for each gateway that the node serves.
+    Gateway(fn(&GatewayMetrics) -> Option<u64>),
     /// Whether all cores respond and are ready.
     Readiness,
     Process(fn(&ProcessMetrics) -> Option<Number>),
@@ -100,9 +106,11 @@ impl Source {
             Self::Api(_) | Self::ApiHistogram(..) => &["core", "request"],
             Self::ApiErrors => &["core", "request", "error"],
             Self::GroupState => &["core", "type", "state"],
+            Self::ShareGroup(_) => &["core", "group"],
             Self::Quota(_) => &["core", "quota", "user", "client_id"],
             Self::Offset(_) => &["group", "topic", "partition"],
             Self::Topic(_) => &["topic"],
+            Self::Gateway(_) => &["gateway"],
             Self::LogDir(_) => &["dir"],
             Self::Tier(_) | Self::TierSum(_) | Self::TierGauge(_) => &["core"],
             Self::TierPartition(_) => &["core", "topic", "partition"],

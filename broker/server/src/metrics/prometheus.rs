@@ -70,7 +70,7 @@ impl FamilyWriter<'_> {
         match self.metric.source {
             Source::Offset(read) => {
                 let committed = scrape.responsive_cores().flat_map(|(_, core)| &core.state.groups.committed);
-                for it @ CommittedOffset { group, position } in committed {
+                for it @ CommittedOffset { group, position, .. } in committed {
                     let value = read(it, scrape.lags.get(position).copied());
                     self.write_sample(&[&**group, &*position.topic, &position.partition.to_string()], value);
                 }
@@ -85,6 +85,9 @@ impl FamilyWriter<'_> {
                 for log_dir in scrape.responsive_cores().take(1).flat_map(|(_, core)| &core.state.log_dirs) {
                     self.write_sample(&[&log_dir.path], read(log_dir).map(Integer));
                 }
+            }
+            Source::Gateway(read) => {
+                scrape.gateways.iter().for_each(|it| self.write_sample(&[it.name], read(it).map(Integer)));
             }
             Source::Readiness => {
                 let is_ready =
@@ -140,6 +143,11 @@ impl FamilyWriter<'_> {
             Source::GroupState => {
                 for (&(group_type, state), &count) in &snapshot.state.groups.groups {
                     self.write_sample(&[core, group_type, state], Some(Integer(count as u64)));
+                }
+            }
+            Source::ShareGroup(read) => {
+                for (group, totals) in &snapshot.state.share.groups {
+                    self.write_sample(&[core, group], Some(Integer(read(totals))));
                 }
             }
             Source::TierPartition(read) => {

@@ -69,6 +69,8 @@ const TESTS: &[&str] = &[
     include_str!("../../../tests/it/metrics/security.rs"),
     include_str!("../../../tests/it/schema_validation.rs"),
     include_str!("../../../tests/it/share_delivery.rs"),
+    include_str!("../../../tests/it/share_delivery/losses.rs"),
+    include_str!("../../../tests/it/gateways/isolation.rs"),
     include_str!("../../../simulator/src/three_brokers/tests/metrics.rs"),
     include_str!("../../../tests/it/schema_registry.rs"),
     include_str!("../../../simulator/src/three_brokers/tests/metrics/controllers.rs"),

@@ -7,8 +7,8 @@ use super::histogram::{BATCHES, BYTES, LATENCY};
 use super::metric::Number::{Float, Integer, Signed};
 use super::metric::Source::{
     self, Api, ApiErrors, ApiHistogram, Controller, ControllerHistogram, Core, CoreHistogram, CoreIfKnown,
-    GroupState, LogDir, Offset, Process, QuorumRole, Quota, Readiness, Tier, TierErrors, TierGauge,
-    TierPartition, TierSum, Topic, VoterLag,
+    Gateway, GroupState, LogDir, Offset, Process, QuorumRole, Quota, Readiness, ShareGroup, Tier, TierErrors,
+    TierGauge, TierPartition, TierSum, Topic, VoterLag,
 };
 use super::metric::{Kind, Metric, PREFIX};
 
@@ -31,6 +31,7 @@ pub(super) const SECTIONS: &[(&str, &[Metric])] = &[
     ("Transactions", TRANSACTIONS),
     ("Group and transaction coordinators", COORDINATORS),
     ("Schema registry", SCHEMA_REGISTRY),
+    ("REST proxy and registry port", GATEWAYS),
     ("Client telemetry", TELEMETRY),
     ("Process", PROCESS),
 ];
@@ -79,6 +80,9 @@ const REQUESTS: &[Metric] = &[
         "Bytes appended for producers."),
     counter("schema_rejected_batches", Core(|it| it.metrics.schema_rejected_batches.get()),
         "Record batches that schema validation rejected as invalid."),
+    counter("schema_undecided_batches", Core(|it| it.metrics.schema_undecided_batches.get()),
+        "Record batches that got a retriable error, because schema validation took too long or needed the \
+         unavailable registry."),
     counter("fetched_bytes", Core(|it| it.metrics.fetched_bytes.get()),
         "Record bytes returned in Fetch responses, to consumers and to followers."),
     gauge("fetches_waiting", Core(|it| it.state.fetches_waiting as u64),
@@ -345,10 +349,12 @@ const GROUPS: &[Metric] = &[
     counter("group_offsets_expired", Core(|it| it.state.groups.offsets_expired),
         "Committed offsets that expired after their retention time."),
     gauge("group_committed_offset", Offset(|it, _| Some(Signed(it.position.offset))),
-        "A group's committed offset for a partition. At most 10,000 are exported per core."),
-    gauge("group_lag", Offset(|_, lag| Some(Integer(lag?.records))),
-        "Consumer lag: the partition's end offset minus the group's committed offset. Absent while the end \
-         offset is unknown."),
+        "A group's committed offset for a partition, or a share group's start offset. At most 10,000 of \
+         each are exported per core."),
+    gauge("group_lag", Offset(|it, lag| Some(Integer(lag?.records.saturating_sub(it.settled)))),
+        "Consumer lag: the partition's end offset minus the group's committed offset, and minus the records \
+         that a share group has settled beyond it. It includes deleted records. Absent while the end offset is \
+         unknown."),
     gauge("group_lag_seconds", Offset(|_, lag| Some(Float(lag?.age_ms? as f64 / 1000.0))),
         "Age of the first record that the group has not consumed, by the record's timestamp; 0 if there is \
          none. Absent while it is unknown."),
@@ -409,6 +415,28 @@ const SCHEMA_REGISTRY: &[Metric] = &[
         "Changes of the registry that this broker committed as the leader of `_schemas`."),
     counter("schema_registry_read_failures", Core(|it| it.metrics.schemas.read_failures.get()),
         "Failed attempts to catch up with the leader of `_schemas`."),
+    counter("schema_registry_timeouts", Core(|it| it.metrics.schemas.timeouts.get()),
+        "Requests to the registry that found it busy, timed out, or were abandoned by their client."),
+];
+
+#[rustfmt::skip]
+const GATEWAYS: &[Metric] = &[
+    counter("gateway_requests", Gateway(|it| Some(it.requests)),
+        "HTTP requests to the REST proxy (`rest`) or to the schema registry's port (`registry`)."),
+    counter("gateway_refused_requests", Gateway(|it| Some(it.refused)),
+        "Responses with status 429 or 503: a quota or a limit of the gateway was reached."),
+    counter("gateway_failed_requests", Gateway(|it| Some(it.failed)),
+        "Responses with any other status from 500 on."),
+    gauge("gateway_workers", Gateway(|it| Some(it.workers)),
+        "Requests that occupy a worker. `gateway_workers_max` limits them."),
+    gauge("gateway_waiting_requests", Gateway(|it| Some(it.waiting)),
+        "Requests that wait for a worker, or for their turn to convert records."),
+    gauge("gateway_memory_bytes", Gateway(|it| Some(it.memory_bytes)),
+        "The memory of large bodies and of their records. The setting of this name limits it."),
+    gauge("gateway_consumers", Gateway(|it| it.consumers),
+        "Consumer instances of the REST proxy. `rest_consumers_max` limits them."),
+    gauge("gateway_partition_reads", Gateway(|it| it.partition_reads),
+        "Open reads of a partition, including event streams. `rest_reads_max` limits them."),
 ];
 
 #[rustfmt::skip]
@@ -436,6 +464,15 @@ const SHARE_GROUPS: &[Metric] = &[
     counter("share_dead_letter_failures", Core(|it| it.metrics.share.borrow().dead_letter_failures),
         "Discarded records that could not be written to their group's dead-letter queue. The log has the \
          reason."),
+    counter("share_group_discarded_records", ShareGroup(|it| it.discarded),
+        "A share group's records that were rejected, or that reached the delivery limit."),
+    counter("share_group_dead_letters", ShareGroup(|it| it.dead_letters),
+        "A share group's discarded records that were written to its dead-letter queue."),
+    counter("share_group_dead_letter_failures", ShareGroup(|it| it.dead_letter_failures),
+        "A share group's discarded records that could not be written to its dead-letter queue."),
+    counter("share_group_deleted_records", ShareGroup(|it| it.deleted),
+        "Offsets that retention or DeleteRecords removed before the share group had settled them. They are \
+         counted when a consumer next fetches from their partition."),
 ];
 
 #[rustfmt::skip]

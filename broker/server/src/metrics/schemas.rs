@@ -9,6 +9,7 @@ use super::Counter;
 #[derive(Debug, Default)]
 pub(crate) struct SchemaMetrics {
     pub(crate) counts: Cell<Counts>,
+    pub(crate) timeouts: Counter,
     pub(crate) writes: Counter,
     pub(crate) read_failures: Counter,
 }

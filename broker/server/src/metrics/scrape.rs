@@ -17,6 +17,21 @@ pub struct Scrape {
     pub(super) topics: BTreeMap<Arc<str>, TopicUsage>,
     pub lags: BTreeMap<Position, Lag>,
     pub process: ProcessMetrics,
+    pub gateways: Vec<GatewayMetrics>,
+}
+
+/// The values of the REST proxy or of the schema registry's port, which run outside the cores.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct GatewayMetrics {
+    pub name: &'static str,
+    pub requests: u64,
+    pub refused: u64,
+    pub failed: u64,
+    pub workers: u64,
+    pub waiting: u64,
+    pub memory_bytes: u64,
+    pub consumers: Option<u64>,
+    pub partition_reads: Option<u64>,
 }
 
 impl Scrape {

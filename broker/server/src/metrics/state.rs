@@ -1,5 +1,8 @@
 //! The values that a core computes from its state when it is scraped, instead of counting them as it works.
 
+use std::sync::Arc;
+
+use cluster::share_partition::Tally;
 use cluster::transactions;
 use reactor::Load;
 use reactor::stalls::Stall;
@@ -94,11 +97,12 @@ pub(crate) struct CommitLogMetrics {
 }
 
 /// The state of a core's deliveries to share groups.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct ShareGauges {
     pub(crate) sessions: u64,
     pub(crate) fetches: u64,
     pub(crate) in_flight: u64,
+    pub(crate) groups: Vec<(Arc<str>, Tally)>,
 }
 
 /// The state of a core's log cleaner.

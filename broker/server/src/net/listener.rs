@@ -244,6 +244,7 @@ async fn handshake_and_serve(
             let subject = subject(&certificate).map_err(io::Error::other)?;
             let user = key.settings.names.map(&subject).map_err(io::Error::other)?;
             client.identity.principal = Arc::new(Principal::user(user));
+            client.identity.user = crate::fair_work::user_of(&client.identity.principal);
         }
         Ok(tls)
     });

@@ -10,6 +10,7 @@ use std::time::Duration;
 use reactor::{budget, host};
 
 use bytes::Bytes;
+use fairness::Name;
 use protocol::error_code::ErrorCode;
 use protocol::records::batch::BatchView;
 use protocol::records::compression::DecompressError;
@@ -21,62 +22,19 @@ use storage::log::{AppendError, Appended, Durable, Log, Offsets, Stamp};
 
 use super::log_dir::LogDir;
 use super::meter::Transit;
-use super::validation::Failure;
+use super::validation::{self, DeferredBatch, Failure};
 use super::waiters::Wait;
 use super::{Partition, error_code};
 
 mod codec_cost;
 mod offloaded;
+mod outcome;
 pub(super) mod queue;
 
 use codec_cost::CodecCost;
+pub(crate) use outcome::{ProduceOutcome, append_error_code};
+use outcome::{accepted, rejected};
 use queue::Arrival;
-
-/// The result of a produce request for one partition.
-#[derive(Clone, Debug)]
-pub(crate) struct ProduceOutcome {
-    pub(crate) error: ErrorCode,
-    pub(crate) base_offset: i64,
-    pub(crate) log_append_time_ms: i64,
-    pub(crate) log_start_offset: i64,
-    pub(crate) message: Option<String>,
-    pub(crate) record_errors: Vec<(i32, String)>,
-}
-
-impl ProduceOutcome {
-    pub(crate) fn rejected(error: ErrorCode) -> Self {
-        Self {
-            error,
-            base_offset: -1,
-            log_append_time_ms: -1,
-            log_start_offset: -1,
-            message: None,
-            record_errors: Vec::new(),
-        }
-    }
-}
-
-impl ProduceOutcome {
-    /// Adds the log start offset. Kafka: errors include it, except for oversized or corrupt batches and
-    /// storage errors.
-    fn with_log_start(self, log: &Log) -> Self {
-        let log_start_offset = match self.error {
-            ErrorCode::CORRUPT_MESSAGE
-            | ErrorCode::MESSAGE_TOO_LARGE
-            | ErrorCode::RECORD_LIST_TOO_LARGE
-            | ErrorCode::KAFKA_STORAGE_ERROR => -1,
-            _ => log.start_offset(),
-        };
-        Self { log_start_offset, ..self }
-    }
-}
-
-impl From<BatchRejection> for ProduceOutcome {
-    fn from(refusal: BatchRejection) -> Self {
-        let record_errors = refusal.records().iter().map(|one| (one.index, one.reason.to_string())).collect();
-        Self { message: Some(refusal.to_string()), record_errors, ..Self::rejected(refusal.error_code()) }
-    }
-}
 
 /// The records of a produce request for one partition.
 #[derive(Clone)]
@@ -89,6 +47,8 @@ pub(crate) struct ProducedRecords {
     /// When the request times out.
     pub(crate) deadline_ns: u64,
     pub(crate) transit: Transit,
+    /// Who is charged for their validation. `None` for anonymous clients.
+    pub(crate) user: Option<Name>,
 }
 
 /// Resolves when the appended records are durable or rejected. The append progresses without being polled,
@@ -270,14 +230,23 @@ impl Partition {
     async fn append_queued(self: Rc<Self>) {
         while let Some((produced, arrival)) = self.queued_appends.first() {
             budget::yield_if_spent().await;
-            if let Some(cost) =
-                self.codec_cost(&produced).filter(|it| it.may_fit_inline() && !arrival.needs_offload)
-            {
-                self.log_dir().decompression.wait_for_turn(cost.expected_ns()).await;
+            if let Some(cost_ns) = self.inline_cost_ns(&produced).filter(|_| !arrival.needs_offload) {
+                self.log_dir().decompression.wait_for_turn(cost_ns).await;
             }
             let appended = self.append_next_queued(&produced, arrival).await;
             self.queued_appends.complete_first(appended.unwrap_or_else(AppendFuture::rejected));
         }
+    }
+
+    /// The expected time of a batch that will be decompressed or validated on the core.
+    fn inline_cost_ns(&self, produced: &ProducedRecords) -> Option<u64> {
+        let codec = self.codec_cost(produced);
+        let schemas_ns = match &self.settings.borrow().validation {
+            _ if codec.as_ref().is_some_and(|it| !it.may_fit_inline()) => return None,
+            Some(topic) if topic.skips_core() => return None,
+            validation => validation.as_ref().map(|_| budget::BUDGET_NS / 4),
+        };
+        codec.map(|it| it.expected_ns()).into_iter().chain(schemas_ns).reduce(|a, b| a + b)
     }
 
     fn codec_cost(&self, produced: &ProducedRecords) -> Option<CodecCost> {
@@ -316,7 +285,7 @@ impl Partition {
     /// Schema validation can keep a batch queued for seconds, or be slower than the producers.
     fn check_not_stale(&self, produced: &ProducedRecords, arrival: Arrival) -> Result<(), Failure> {
         let waited = Duration::from_nanos(host().now_ns() - arrival.queued_ns);
-        if self.has_validation() && waited > VALIDATION_QUEUE_TIMEOUT {
+        if self.has_validation() && waited > validation::TIMEOUT {
             return Err(Failure::Transient("the batch waited too long for schema validation".to_owned()));
         }
         self.check_same_leader(produced, arrival)
@@ -347,7 +316,9 @@ impl Partition {
         let (records, rules) = (&produced.records, settings.rules);
         match &settings.validation {
             Some(topic) => {
-                log_dir.validator().accept_deferred(records, rules, topic, arrival.queued_ns).await
+                let ProducedRecords { user, deadline_ns, .. } = *produced;
+                let batch = DeferredBatch { records, rules, user, queued_ns: arrival.queued_ns, deadline_ns };
+                log_dir.validator().accept_deferred(batch, topic).await
             }
             None => Ok(offloaded::validate(records, produced.version, rules).await?),
         }
@@ -424,6 +395,7 @@ impl Partition {
             }
             Failure::Transient(message) => {
                 log.expect_retry(batch);
+                self.log_dir().metrics.schema_undecided_batches.add(self.has_validation().into());
                 self.core_move.record_refused_append();
                 // Kafka: clients retry NOT_ENOUGH_REPLICAS, and know that nothing was stored.
                 ProduceOutcome {
@@ -516,35 +488,5 @@ impl Partition {
             log_dir: self.log_dir(),
             started_ns,
         }))
-    }
-}
-
-/// Producers have timed out and resent the batch by then, so without this limit the queue would only grow.
-const VALIDATION_QUEUE_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Converts an error of the log into a produce outcome with Kafka's error code.
-fn rejected(error: &AppendError, log: &Log) -> ProduceOutcome {
-    let code = append_error_code(error);
-    ProduceOutcome { message: Some(error.to_string()), ..ProduceOutcome::rejected(code) }.with_log_start(log)
-}
-
-pub(crate) fn append_error_code(error: &AppendError) -> ErrorCode {
-    match error {
-        AppendError::OutOfOrderSequence => ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER,
-        AppendError::InvalidProducerEpoch => ErrorCode::INVALID_PRODUCER_EPOCH,
-        AppendError::InvalidTransactionState => ErrorCode::INVALID_TXN_STATE,
-        AppendError::CoordinatorFenced => ErrorCode::TRANSACTION_COORDINATOR_FENCED,
-        AppendError::TooLarge { .. } => ErrorCode::RECORD_LIST_TOO_LARGE,
-        AppendError::NotNext { .. } | AppendError::NotABatch(_) => ErrorCode::INVALID_RECORD,
-        AppendError::Storage(error) => error_code(error),
-    }
-}
-
-fn accepted(appended: &Appended) -> ProduceOutcome {
-    ProduceOutcome {
-        base_offset: appended.base_offset,
-        log_append_time_ms: appended.log_append_time,
-        log_start_offset: appended.log_start_offset,
-        ..ProduceOutcome::rejected(ErrorCode::NONE)
     }
 }

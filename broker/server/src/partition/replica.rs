@@ -86,8 +86,8 @@ impl Partition {
         image: &CurrentImage,
         lag_max_ms: i64,
     ) {
-        let is_new_epoch = self.leader_epoch.replace(metadata.leader_epoch) != metadata.leader_epoch;
         let (is_leader, was_leader) = (metadata.leader == node_id, self.is_leader());
+        let is_new_epoch = self.leader_epoch.set(metadata.leader_epoch, is_leader && was_leader);
         self.follower.apply_metadata(metadata, node_id);
         let replica = self.replica.borrow().clone();
         let proposed = replica.as_ref().and_then(|replica| replica.proposed_isr());

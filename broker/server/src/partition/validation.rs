@@ -2,7 +2,8 @@
 //!
 //! An ordinary batch is checked on the core, against the core's snapshot of the registry. Whatever is slow
 //! runs on a helper thread while the batch waits in its partition's queue: parsing a schema, JSON Schema, a
-//! large batch. An id that the snapshot lacks is refused only after catching up with the registry.
+//! batch that takes too many steps. Users and topics share those threads fairly. An id that the snapshot
+//! lacks is refused only after catching up with the registry.
 
 use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
@@ -12,28 +13,44 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cluster::metadata::Overrides;
+use fairness::{Name, Owner, Scheduler};
 use protocol::records::batch::BatchView;
 use protocol::records::compression::Decompressor;
-use protocol::records::produced::{BatchRejection, Rules, accept_with_records};
-use reactor::host;
+use protocol::records::produced::{Rules, accept_with_records};
 use reactor::log_limit::LogLimit;
 use reactor::offload::offload_validation;
+use reactor::{budget, host};
 use registry::Registry;
+use schema::Cancellation;
 use storage::disk::LocalFuture;
+
+use crate::fair_work::{self, StopFlag};
 
 mod cache;
 mod checker;
+mod job;
 mod requirements;
 
 use cache::SchemaCache;
 pub(super) use checker::Failure;
-use checker::{Checker, Mode, Resolved, SlowWork};
+use checker::{Checker, Mode, Resolved};
+use job::Job;
 use requirements::Requirement;
 
 /// How long after its arrival a batch waits for the registry. The partition's later batches wait with it.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The payloads of a batch that is larger after decompression are checked on a helper thread.
-const INLINE_PAYLOAD_BYTES_MAX: usize = 1 << 20;
+const INLINE_PAYLOAD_BYTES_MAX: usize = 512 << 10;
+/// What the checks on a core may do for one batch, and for all batches beyond a task's budget: 0.3 ms.
+const INLINE_STEPS: usize = 75_000;
+/// The helper threads that one core occupies. The runtime has one more, which frees schemas.
+const THREADS_PER_CORE: usize = 2;
+/// Producers have timed out and resent the batch by then, so without this limit a queue would only grow.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
+/// A check gets this much time even if its request has timed out, as an append would still take place.
+const GRACE_NS: u64 = 1_000_000_000;
+/// How long a topic's batches skip the core after one has proved too slow for it.
+const SLOW_TOPIC_NS: u64 = 1_000_000_000;
 
 /// What validation needs from the schema registry, which is a higher layer.
 pub(crate) trait RegistryHooks {
@@ -48,22 +65,42 @@ pub(crate) trait RegistryHooks {
 }
 
 /// The schema validation of one topic, on one core.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(super) struct TopicValidation {
+    topic: Name,
     requirements: Arc<[Requirement]>,
     /// The ids that have been found in the snapshot of `generation`.
     resolved: RefCell<Vec<Resolved>>,
     generation: Cell<u64>,
     /// The last batch had JSON payloads, so the next is not decompressed on the core only to be deferred.
     uses_json: Cell<bool>,
+    slow_until_ns: Cell<u64>,
 }
 
 impl TopicValidation {
     /// Returns `None` if the topic has no validation.
     pub(super) fn of(topic: &str, configs: &Overrides) -> Option<Self> {
         let requirements = Requirement::all_of(topic, configs);
-        (!requirements.is_empty()).then(|| Self { requirements: requirements.into(), ..Self::default() })
+        let (resolved, generation, uses_json, slow_until_ns) = Default::default();
+        let requirements = (!requirements.is_empty()).then(|| requirements.into())?;
+        Some(Self { topic: Name::of(topic), requirements, resolved, generation, uses_json, slow_until_ns })
     }
+
+    /// Whether a batch would be deferred without an attempt on the core.
+    pub(super) fn skips_core(&self) -> bool {
+        let slow_until_ns = self.slow_until_ns.get();
+        self.uses_json.get() || slow_until_ns > 0 && host().now_ns() < slow_until_ns
+    }
+}
+
+/// A batch that was not decided on the core.
+pub(super) struct DeferredBatch<'a> {
+    pub(super) records: &'a Bytes,
+    pub(super) rules: Rules,
+    pub(super) user: Option<Name>,
+    pub(super) queued_ns: u64,
+    /// When its request times out.
+    pub(super) deadline_ns: u64,
 }
 
 /// One core's state of schema validation.
@@ -76,13 +113,17 @@ pub(crate) struct SchemaValidator {
     cache: RefCell<Arc<SchemaCache>>,
     /// The buffer for message indexes that the checks on this core reuse.
     message: RefCell<Vec<u32>>,
+    inline_steps_left: Cell<usize>,
+    threads: Scheduler,
     outage_lines: LogLimit,
+    timeout_lines: LogLimit,
 }
 
 impl SchemaValidator {
     pub(crate) fn new(hooks: Weak<dyn RegistryHooks>) -> Self {
-        let (caught_up_ns, cache, message, outage_lines) = Default::default();
-        Self { hooks, caught_up_ns, cache, message, outage_lines }
+        let (caught_up_ns, cache, message, outage_lines, timeout_lines) = Default::default();
+        let (inline_steps_left, threads) = (Cell::new(INLINE_STEPS), Scheduler::preemptive(THREADS_PER_CORE));
+        Self { hooks, caught_up_ns, cache, message, inline_steps_left, threads, outage_lines, timeout_lines }
     }
 
     /// Runs Kafka's checks and the topic's on this core, and returns the bytes to append.
@@ -94,8 +135,13 @@ impl SchemaValidator {
         now_ms: i64,
         decompressor: &mut Decompressor,
     ) -> Result<Cow<'a, [u8]>, Failure> {
+        // A request may have thousands of batches. Once its budget is spent, they share one allowance.
+        let steps = if budget::is_spent() { self.inline_steps_left.get() } else { INLINE_STEPS };
+        if steps == 0 || topic.skips_core() {
+            return Err(Failure::Deferred);
+        }
         if topic.requirements.iter().any(|it| it.checks_payload) {
-            if topic.uses_json.get() || batch.batch_len() > INLINE_PAYLOAD_BYTES_MAX {
+            if batch.batch_len() > INLINE_PAYLOAD_BYTES_MAX {
                 return Err(Failure::Deferred);
             }
             rules.unpacked_bytes_max = rules.unpacked_bytes_max.min(INLINE_PAYLOAD_BYTES_MAX);
@@ -106,54 +152,76 @@ impl SchemaValidator {
         if topic.generation.replace(hooks.generation()) != hooks.generation() {
             resolved.clear();
         }
-        let registry = &|| hooks.registry();
-        Checker { registry, is_current: false, cache, mode: Mode::Inline, resolved, message }
-            .check(records, &topic.requirements)?;
-        Ok(bytes)
+        let (registry, cancellation) = (&|| hooks.registry(), &Cancellation::after_steps(steps));
+        let checked = Checker {
+            registry,
+            is_current: false,
+            cache,
+            mode: Mode::Inline,
+            resolved,
+            message,
+            cancellation,
+        }
+        .check(records, &topic.requirements);
+        self.inline_steps_left.set(cancellation.steps_left());
+        if cancellation.is_cancelled() && steps == INLINE_STEPS {
+            topic.slow_until_ns.set(host().now_ns() + SLOW_TOPIC_NS);
+        }
+        checked.map(|()| bytes)
     }
 
     /// Like [`Self::accept`], for a batch that it deferred. Never returns [`Failure::Deferred`].
     pub(super) async fn accept_deferred(
         &self,
-        batch: &Bytes,
-        rules: Rules,
+        batch: DeferredBatch<'_>,
         topic: &TopicValidation,
-        queued_ns: u64,
     ) -> Result<Bytes, Failure> {
-        let is_current = queued_ns < self.caught_up_ns.get();
-        match self.accept_offloaded(batch.clone(), rules, topic, is_current).await {
-            Err(Failure::Deferred) => self.catch_up(queued_ns + CATCH_UP_TIMEOUT.as_nanos() as u64).await?,
+        let is_current = batch.queued_ns < self.caught_up_ns.get();
+        match self.accept_offloaded(&batch, topic, is_current).await {
+            Err(Failure::Deferred) => {
+                self.catch_up(batch.queued_ns + CATCH_UP_TIMEOUT.as_nanos() as u64).await?
+            }
             decided => return decided,
         }
-        self.accept_offloaded(batch.clone(), rules, topic, true).await
+        self.accept_offloaded(&batch, topic, true).await
     }
 
     async fn accept_offloaded(
         &self,
-        batch: Bytes,
-        rules: Rules,
+        batch: &DeferredBatch<'_>,
         topic: &TopicValidation,
         is_current: bool,
     ) -> Result<Bytes, Failure> {
-        let (registry, cache) = (self.hooks().registry(), self.cache.borrow().clone());
-        let (requirements, now_ms) = (topic.requirements.clone(), host().wall_ms());
-        let accept = move |work: &mut SlowWork| {
-            let view = BatchView::parse(&batch).map_err(BatchRejection::from)?;
-            let mut decompressor = Decompressor::new();
-            let (bytes, records) = accept_with_records(view, &rules, now_ms, &mut decompressor)?;
-            let (mode, resolved, message) = (Mode::Offloaded(work), &mut Vec::new(), &mut Vec::new());
-            Checker { registry: &|| registry.clone(), is_current, cache: &cache, mode, resolved, message }
-                .check(records, &requirements)?;
-            Ok(match bytes {
-                Cow::Borrowed(unchanged) => batch.slice_ref(unchanged),
-                Cow::Owned(rewritten) => rewritten.into(),
-            })
+        let start = |stop: StopFlag| -> LocalFuture<'static, _> {
+            let job = Job {
+                records: batch.records.clone(),
+                rules: batch.rules,
+                requirements: topic.requirements.clone(),
+                registry: self.hooks().registry(),
+                is_current,
+                cache: self.cache.borrow().clone(),
+                now_ms: host().wall_ms(),
+            };
+            Box::pin(offload_validation(move || job.run(&stop)))
         };
-        let mut work = SlowWork::default();
-        let (accepted, work) = offload_validation(move || (accept(&mut work), work)).await;
+        let ticket = self.threads.enqueue(Owner { user: batch.user, resource: topic.topic });
+        let has_expired = |ran_ns| ran_ns >= GRACE_NS && host().now_ns() >= batch.deadline_ns;
+        let deadline_ns = batch.queued_ns + TIMEOUT.as_nanos() as u64;
+        let (Some((accepted, work)), _) = fair_work::run(ticket, deadline_ns, &has_expired, &start).await
+        else {
+            if let Some(suppressed) = self.timeout_lines.admit(host().now_ns()) {
+                let topic = topic.requirements[0].topic();
+                tracing::warn!(topic, suppressed, "a batch is refused because its validation takes too long");
+            }
+            return Err(Failure::Transient("the batch could not be validated in time".to_owned()));
+        };
         topic.uses_json.set(work.has_checked_json);
         if !work.parsed.is_empty() {
-            Arc::make_mut(&mut self.cache.borrow_mut()).merge(work.parsed);
+            let evicted = Arc::make_mut(&mut self.cache.borrow_mut()).merge(work.parsed);
+            if !evicted.is_empty() {
+                // Not the helpers of the lowest priority, or evicted schemas could pile up.
+                offload_validation(move || drop(evicted)).await;
+            }
         }
         accepted
     }

@@ -9,6 +9,7 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use cluster::machine::ProducerEpoch;
+use fairness::Name;
 use protocol::error_code::ErrorCode;
 use protocol::records::batch::BatchView;
 use reactor::timeout::Timer;
@@ -34,6 +35,7 @@ pub(crate) struct ProduceParams {
     /// A batch that ends after this time is traced for the flight recorder.
     pub(crate) slow_from_ns: u64,
     pub(crate) transit: Transit,
+    pub(crate) user: Option<Name>,
 }
 
 /// One partition of a request. It carries the records to their core and the outcome back.
@@ -134,6 +136,7 @@ fn append(
         acks_all: params.acks_all,
         deadline_ns: params.deadline_ns,
         transit: params.transit,
+        user: params.user,
     };
     match transactional_batch(&produced, params) {
         Some(batch) => service.append_in_transaction(id, partition, batch),

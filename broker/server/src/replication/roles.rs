@@ -78,7 +78,7 @@ impl Replication {
         // On a single node, only update the leader epoch of a partition that is already in use.
         let partition = self.partitions.existing(id);
         if let Some((partition, partition_state)) = partition.zip(self.context.partition_state(id)) {
-            partition.leader_epoch.set(partition_state.leader_epoch);
+            partition.leader_epoch.set(partition_state.leader_epoch, false);
         }
     }
 

@@ -6,6 +6,7 @@
 
 use std::cell::RefCell;
 use std::net::IpAddr;
+use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -13,6 +14,7 @@ use bytes::Bytes;
 use cluster::access::{Principal, RequestIdentity};
 use cluster::controller::ApiError;
 use config::schema_registry::SCHEMAS_TOPIC;
+use fairness::{Budget, Name, Owner, Scheduler};
 use protocol::error_code::ErrorCode;
 use protocol::records::batch::BatchHeader;
 use protocol::records::builder::BatchBuilder;
@@ -21,21 +23,27 @@ use reactor::log_limit::FailureStreak;
 use reactor::offload::offload_lookup;
 use reactor::timeout::with_deadline;
 use registry::{Check, Decision, Environment, Permission, Record, Registry, Request, Response};
-use tokio::sync::{Mutex, Semaphore};
+use schema::Cancellation;
+use storage::disk::LocalFuture;
+use tokio::sync::Mutex;
 
 use super::access::{AclCache, Authorization, RegistryAcls};
 use super::loader::Loader;
 use super::snapshot::Snapshot;
 use crate::auto_creation::AutoCreation;
 use crate::context::CoreContext;
+use crate::fair_work::{self, StopFlag};
 use crate::topic_client::local_log::{AppendOutcome, LocalLog};
 
-/// The requests that a queue admits. A large one counts once per `BYTES_PER_SLOT`.
-const QUEUE_SLOTS: usize = 1024;
+/// The requests that a queue admits, half of them of one user. A large one counts once per `BYTES_PER_SLOT`.
+const QUEUE_SLOTS: usize = 2048;
 const BYTES_PER_SLOT: usize = 64 << 10;
-/// The helper threads are those for lookups, because the others may be busy with compaction for minutes. This
-/// leaves most of them to DNS.
-const THREADS_PER_QUEUE: usize = 2;
+/// The helper threads are those for lookups, because the others may be busy with compaction for minutes. With
+/// `schema_registry_threads`, this leaves at least six of them to DNS.
+const QUICK_THREADS: usize = 2;
+/// How long a request may decide again while it keeps all other changes waiting. It doubles with each
+/// attempt.
+const LOCKED_NS: Range<u64> = 250_000_000..2_000_000_000;
 const STATUS_OK: u16 = 200;
 
 /// A request and its sender.
@@ -45,6 +53,8 @@ pub(crate) struct Call {
     pub(crate) principal: Arc<Principal>,
     pub(crate) address: IpAddr,
     pub(crate) deadline_ns: u64,
+    /// Set once the sender has disconnected.
+    pub(crate) abandoned: StopFlag,
 }
 
 pub(crate) struct Outcome {
@@ -76,8 +86,8 @@ pub(super) struct RegistryService {
 }
 
 struct Queue {
-    slots: Semaphore,
-    threads: Semaphore,
+    slots: Budget,
+    threads: Scheduler,
 }
 
 impl RegistryService {
@@ -88,8 +98,9 @@ impl RegistryService {
         auto_creation: Rc<AutoCreation>,
     ) -> Self {
         let queue =
-            || Queue { slots: Semaphore::new(QUEUE_SLOTS), threads: Semaphore::new(THREADS_PER_QUEUE) };
-        let (reads_by_id, other_requests) = (queue(), queue());
+            |threads| Queue { slots: Budget::new(QUEUE_SLOTS), threads: Scheduler::preemptive(threads) };
+        let [reads_by_id, other_requests] =
+            [QUICK_THREADS, context.config.schema_registry.threads].map(queue);
         let (acls, write_lock, write_failures) = Default::default();
         Self {
             context,
@@ -107,23 +118,33 @@ impl RegistryService {
     pub(super) async fn execute(&self, call: Call) -> Outcome {
         let mut trace = Trace::default();
         let result = self.respond(&Arc::new(call), &mut trace).await;
+        if result.as_ref().is_err_and(|it| it.code == ErrorCode::REQUEST_TIMED_OUT) {
+            self.context.metrics.schemas.timeouts.add(1);
+        }
         Outcome { result, trace }
     }
 
     async fn respond(&self, call: &Arc<Call>, trace: &mut Trace) -> Result<Response, ApiError> {
-        let slots = u32::try_from(1 + call.body.len() / BYTES_PER_SLOT).unwrap_or(u32::MAX);
-        let _slots = self.queue_of(call).slots.try_acquire_many(slots).map_err(|_| overloaded())?;
+        let (Owner { user, resource }, slots) = (call.owner(), 1 + call.body.len() / BYTES_PER_SLOT);
+        let _slots =
+            self.queue_of(call).slots.reserve(user.or(Some(resource)), slots).ok_or_else(overloaded)?;
         if let Some(latest) = self.loader.latest().filter(|it| it.registry.can_serve_stale(&call.request)) {
-            let response = self.decide(call, &latest, trace).await?.response;
+            let response = self.decide(call, &latest, call.deadline_ns, trace).await?.response;
             if response.status == STATUS_OK {
                 return Ok(response);
             }
             trace.authorizations.clear();
         }
         let mut snapshot = self.loader.catch_up(call.deadline_ns).await?;
-        let mut write_guard = None;
+        let (mut write_guard, mut locked_ns) = (None, LOCKED_NS.start);
         loop {
-            let Decision { records, response } = self.decide(call, &snapshot, trace).await?;
+            let deadline_ns = write_guard.as_ref().map_or(u64::MAX, |_| host().now_ns() + locked_ns);
+            let decided = self.decide(call, &snapshot, deadline_ns.min(call.deadline_ns), trace).await;
+            if decided.is_err() && deadline_ns < call.deadline_ns && !call.abandoned.is_set() {
+                (write_guard, locked_ns) = (None, LOCKED_NS.end.min(2 * locked_ns));
+                continue;
+            }
+            let Decision { records, response } = decided?;
             if records.is_empty() {
                 return Ok(response);
             }
@@ -146,24 +167,30 @@ impl RegistryService {
     }
 
     fn queue_of(&self, call: &Call) -> &Queue {
-        if call.request.is_immutable_read() { &self.reads_by_id } else { &self.other_requests }
+        if call.request.is_quick() { &self.reads_by_id } else { &self.other_requests }
     }
 
     async fn decide(
         &self,
         call: &Arc<Call>,
         snapshot: &Snapshot,
+        deadline_ns: u64,
         trace: &mut Trace,
     ) -> Result<Decision, ApiError> {
-        let thread = with_deadline(call.deadline_ns, self.queue_of(call).threads.acquire()).await;
-        let started_ns = host().now_ns();
-        let _thread = thread.filter(|_| started_ns < call.deadline_ns).ok_or_else(overloaded)?;
-        let (call, registry, acls) = (call.clone(), snapshot.registry.clone(), self.acls.get(&self.context));
-        let cluster_id = self.context.image.borrow().cluster_id.clone();
+        let start = |stop: StopFlag| -> LocalFuture<'static, _> {
+            let (call, registry, acls) =
+                (call.clone(), snapshot.registry.clone(), self.acls.get(&self.context));
+            let cluster_id = self.context.image.borrow().cluster_id.clone();
+            Box::pin(offload_lookup(move || call.decide(&registry, acls.as_deref(), &cluster_id, &stop)))
+        };
+        let ticket = self.queue_of(call).threads.enqueue(call.owner());
+        let (decided, time_ns) =
+            fair_work::run(ticket, deadline_ns, &|_| call.abandoned.is_set(), &start).await;
+        trace.helper_time_ns += time_ns;
+        let too_slow = || ApiError::new(ErrorCode::REQUEST_TIMED_OUT, "the schemas take too long to check");
         let (decision, authorizations) =
-            offload_lookup(move || call.decide(&registry, acls.as_deref(), &cluster_id)).await;
+            decided.ok_or_else(if time_ns == 0 { overloaded } else { too_slow })?;
         trace.authorizations = authorizations;
-        trace.helper_time_ns += host().now_ns() - started_ns;
         Ok(decision)
     }
 
@@ -238,12 +265,19 @@ impl RegistryService {
 }
 
 impl Call {
+    fn owner(&self) -> Owner {
+        let subject = self.request.permission().and_then(|it| it.subject).unwrap_or_default();
+        Owner { user: fair_work::user_of(&self.principal), resource: Name::of(subject) }
+    }
+
+    /// Returns `None` if it was stopped.
     fn decide(
         &self,
         registry: &Registry,
         acls: Option<&RegistryAcls>,
         cluster_id: &str,
-    ) -> (Decision, Vec<Authorization>) {
+        stop: &StopFlag,
+    ) -> Option<(Decision, Vec<Authorization>)> {
         let requester = RequestIdentity { principal: &self.principal, address: self.address };
         let authorizations = RefCell::new(Vec::new());
         let permits = |permission: Permission<'_>, check: Check| {
@@ -255,9 +289,11 @@ impl Call {
             }
             is_allowed
         };
-        let decision =
-            registry.decide(&self.request, &self.body, &Environment { cluster_id, permits: &permits });
-        (decision, authorizations.into_inner())
+        let should_stop = || stop.is_set();
+        let cancellation = &Cancellation::when(&should_stop);
+        let environment = Environment { cluster_id, permits: &permits, cancellation };
+        let decision = registry.decide(&self.request, &self.body, &environment);
+        (!cancellation.is_cancelled()).then(|| (decision, authorizations.into_inner()))
     }
 }
 

@@ -19,7 +19,8 @@ pub(crate) async fn collect_metrics(shard: Rc<Shard>) -> Snapshot {
     let logs = shard.partitions.log_totals().await;
     let sizes = are_sizes_known.then_some(&logs);
     let topics = shard.partitions.topic_usage(sizes).await;
-    let groups = shard.coordinators.group_metrics().await;
+    let mut groups = shard.coordinators.group_metrics().await;
+    groups.committed.extend(shard.coordinators.share_start_offsets().await);
     let offline_partitions = shard.context.offline_partitions().await;
     let replicas = shard.replication.count_replicas().await;
     let tier = match &shard.tier {

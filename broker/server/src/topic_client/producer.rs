@@ -56,7 +56,8 @@ impl Producer {
 fn append(partitions: &Rc<Partitions>, id: PartitionId, records: Bytes) -> LocalFuture<'static, ErrorCode> {
     let transit = Transit { read_ns: host().now_ns(), hop_ns: 0 };
     let version = *ProduceRequest::VERSIONS.end();
-    let produced = ProducedRecords { records, version, acks_all: true, deadline_ns: u64::MAX, transit };
+    let produced =
+        ProducedRecords { records, version, acks_all: true, deadline_ns: u64::MAX, transit, user: None };
     let appended = partitions.get(id).map(|partition| partition.append(produced));
     Box::pin(async move {
         match appended {

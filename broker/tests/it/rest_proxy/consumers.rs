@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Instance, TIMEOUT, at_offset, code, first_partition, produce, start};
+use super::{Instance, TIMEOUT, at_offset, code, column, first_partition, produce, start};
 use crate::support::polling::wait_until;
 
 #[test]
@@ -24,17 +24,24 @@ fn auto_commit_covers_only_the_records_that_the_client_has_confirmed() {
 }
 
 #[test]
-fn an_idle_instance_takes_part_in_rebalances_and_keeps_its_position() {
+fn partitions_are_given_up_only_within_a_poll() {
     let (server, http) = start("rest-rebalance", &[]);
     produce(&server, 1, "0\n1\n2\n3\n4\n");
-    let idle = Instance::subscribed(&http, json!({"auto.commit.enable": false, "fetch.min.bytes": 10}));
-    assert_eq!(idle.poll("").as_array().unwrap().len(), 10);
-    let other = Instance::subscribed(&http, json!({}));
-    assert_eq!(other.poll(""), json!([0, 1, 2, 3, 4]));
-    idle.until_assigned(1);
-    assert_eq!(other.delete(), 204);
-    idle.until_assigned(2);
-    assert_eq!(idle.get("/records?timeout=0").json(), json!([]));
+    let manual = json!({"auto.commit.enable": false, "fetch.min.bytes": 10});
+    let first = Instance::subscribed(&http, manual.clone());
+    assert_eq!(first.poll("").as_array().unwrap().len(), 10);
+    let second = Instance::subscribed(&http, manual);
+    assert_eq!(second.get("/records?timeout=5000").json(), json!([]));
+    assert_eq!((first.post("/offsets", Value::Null), &first.committed()["offset"]), (200, &json!(5)));
+    let assigned = |instance: &Instance| {
+        assert_eq!(instance.get("/records?timeout=100").json(), json!([]));
+        column(&instance.get("/assignments").json()["partitions"], "partition")
+    };
+    wait_until(TIMEOUT, "each has one", || [&first, &second].map(|it| assigned(it)[0].is_i64()) == [true; 2]);
+    let lost = json!({"offsets": [{"topic": "t", "partition": assigned(&second)[0], "offset": 0}]});
+    assert_eq!(first.post("/offsets", lost), 40903);
+    assert_eq!(second.delete(), 204);
+    wait_until(TIMEOUT, "the first has both again", || assigned(&first) == json!([0, 1]));
 }
 
 #[test]
@@ -80,7 +87,7 @@ fn assigned_partitions_are_positioned_and_committed_by_the_client() {
     for (resource, body) in [("/positions/beginning", first_partition()), ("/positions", by_time)] {
         assert_eq!((instance.post(resource, body), instance.poll("max_bytes=1")), (204, json!([0])));
     }
-    assert_eq!(instance.post("/positions/end", first_partition()), 204);
+    assert_eq!(instance.post("/positions/end", json!({"partitions": []})), 204);
     assert_eq!(instance.get("/records?timeout=0").json(), json!([]));
     assert_eq!(code(http.delete(&format!("/consumers/g/instances/{}", "x".repeat(40_000)))), 40403);
     for options in [json!({"format": "xml"}), json!({"name": ".."}), json!({"auto.offset.reset": "first"})] {

@@ -1,6 +1,5 @@
 //! Reads of a partition, as pages and as server-sent events.
 
-use std::fs;
 use std::io::{BufRead, BufReader, Lines};
 use std::net::TcpStream;
 
@@ -78,10 +77,7 @@ fn pages_start_anywhere_and_name_the_next_offset() {
 #[test]
 fn a_stream_follows_the_partition_resumes_and_ends_with_its_client() {
     let (server, http) = start("rest-events", &[]);
-    let has_readers = || {
-        let mut threads = fs::read_dir(format!("/proc/{}/task", server.pid())).unwrap().flatten();
-        threads.any(|it| fs::read_to_string(it.path().join("comm")).is_ok_and(|name| name == "rest-reader\n"))
-    };
+    let has_readers = || server.sum("millstream_gateway_partition_reads") > 0;
     let mut live = Events::open(&http, "offset=latest");
     assert_eq!(live.field("id").unwrap(), "4");
     produce(&server, 0, "5\n");
@@ -89,6 +85,7 @@ fn a_stream_follows_the_partition_resumes_and_ends_with_its_client() {
     let mut resumed = Events::open(&http.with("Last-Event-ID", "2"), "offset=latest");
     assert_eq!((resumed.field("id").unwrap().as_str(), &resumed.data()["value"]), ("3", &json!(3)));
     assert!(has_readers());
+    wait_until(TIMEOUT, "they take no worker", || server.sum("millstream_gateway_workers") == 0);
     drop((live, resumed));
     wait_until(TIMEOUT, "the readers end", || !has_readers());
 }

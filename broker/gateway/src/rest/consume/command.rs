@@ -34,6 +34,8 @@ pub(super) enum Command {
     Commit(Option<Vec<Offset>>),
     GetCommitted(BTreeSet<TopicPartition>),
     Seek(Vec<(TopicPartition, Destination)>),
+    /// Moves all partitions to a ListOffsets timestamp.
+    SeekAll(i64),
     Delete,
 }
 
@@ -46,6 +48,7 @@ pub(super) struct Poll {
     pub(super) media_type: &'static str,
 }
 
+#[derive(Clone, Copy)]
 pub(super) enum Destination {
     Offset(i64),
     /// A ListOffsets timestamp.
@@ -110,7 +113,9 @@ impl Command {
             return Err(RestError::of_status(StatusCode::PAYLOAD_TOO_LARGE));
         }
         let seek = |time| {
-            Ok(Self::Seek(partitions(body)?.into_iter().map(|it| (it, Destination::Time(time))).collect()))
+            let named: Vec<_> =
+                partitions(body)?.into_iter().map(|it| (it, Destination::Time(time))).collect();
+            Ok(if named.is_empty() { Self::SeekAll(time) } else { Self::Seek(named) })
         };
         match (request.method.as_str(), uri.path()) {
             ("DELETE", "/") => Ok(Self::Delete),

@@ -1,5 +1,7 @@
-//! A consumer instance. It executes one command at a time, and between commands it takes part in its group,
-//! so a client that does not poll delays no rebalance.
+//! A consumer instance. It executes one command at a time, and between commands it sends heartbeats.
+//!
+//! Once its client has polled, it gives up partitions only within a poll. Until then the client may be
+//! processing records, and commit them.
 //!
 //! Auto commit is at least once: it covers a poll's records only after the client has polled again or deleted
 //! the instance.
@@ -8,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::thread;
 use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
@@ -28,7 +31,7 @@ use super::membership::{Membership, Subscription};
 use super::offsets::{self, Offset};
 use super::options::Settings;
 use super::page::{Budget, Page};
-use super::reader::Reader;
+use super::reader::{RETRY_BACKOFF, Reader};
 use crate::caller::Caller;
 use crate::rest::call::Call;
 use crate::rest::error::{NOT_FOUND, RestError};
@@ -59,6 +62,7 @@ pub(super) struct Consumer {
     membership: Option<Membership>,
     reader: Reader,
     committed_at: Instant,
+    has_polled: bool,
 }
 
 impl Consumer {
@@ -72,12 +76,13 @@ impl Consumer {
         Self {
             settings,
             is_deleted: Arc::default(),
+            reader: Reader::new(&call, settings.format, settings.isolation, settings.reset, budget),
             call,
             client: own_client(caller),
             group,
             membership: None,
-            reader: Reader::new(settings.format, settings.isolation, settings.reset, budget),
             committed_at: Instant::now(),
+            has_polled: false,
         }
     }
 
@@ -94,7 +99,8 @@ impl Consumer {
                 Err(_) => break,
             }
             // A lasting failure recurs in the next poll, which reports it.
-            let _ = self.maintain();
+            let may_rejoin = !self.has_polled || self.reader.partitions().next().is_none();
+            let _ = if may_rejoin { self.maintain() } else { self.hold_partitions() };
         }
         // Nobody is left to report to. The group receives the records again.
         let _ = self.unsubscribe();
@@ -139,6 +145,14 @@ impl Consumer {
             Command::Unsubscribe => self.unsubscribe()?,
             Command::Assign(partitions) => self.assign(&partitions)?,
             Command::Seek(destinations) => self.seek(destinations)?,
+            Command::SeekAll(_) if self.reader.partitions().next().is_none() => {
+                return Err(RestError::new(ILLEGAL_STATE, "no partition is assigned to this instance"));
+            }
+            Command::SeekAll(time) => {
+                self.seek(
+                    self.reader.partitions().map(|it| (it.clone(), Destination::Time(time))).collect(),
+                )?;
+            }
             Command::Delete => {
                 self.reader.acknowledge();
                 self.unsubscribe()?;
@@ -187,6 +201,7 @@ impl Consumer {
     fn unsubscribe(&mut self) -> Result<(), ClientError> {
         let committed = self.auto_commit();
         self.reader.assign(BTreeMap::new());
+        self.has_polled = false;
         if let Some(membership) = self.membership.take() {
             // If this fails, the group removes the member when its session expires.
             let _ = membership.session.leave(&mut self.client);
@@ -218,15 +233,14 @@ impl Consumer {
 
     fn seek(&mut self, destinations: Vec<(TopicPartition, Destination)>) -> Result<(), RestError> {
         if let Some(((topic, index), _)) = destinations.iter().find(|(it, _)| !self.reader.has(it)) {
-            return Err(RestError::new(
-                ILLEGAL_STATE,
-                format!("{topic} [{index}] is not assigned to this instance"),
-            ));
+            return Err(not_assigned(topic, *index));
         }
         for (partition, destination) in destinations {
             match destination {
                 Destination::Offset(offset) => self.reader.seek(partition, offset),
-                Destination::Time(time) => self.reader.seek_to_time(&mut self.client, &partition, time)?,
+                Destination::Time(time) => {
+                    self.client.retry(|client| self.reader.seek_to_time(client, &partition, time))?
+                }
             }
         }
         Ok(())
@@ -236,13 +250,15 @@ impl Consumer {
         if self.membership.is_none() && self.reader.partitions().next().is_none() {
             return Err(RestError::new(ILLEGAL_STATE, "subscribe to topics or assign partitions first"));
         }
+        self.has_polled = true;
         self.reader.acknowledge();
         self.maintain()?;
         let (mut page, mut wait, deadline) =
             (Page::new(None, poll.bytes_max), Duration::ZERO, Instant::now() + poll.wait);
         // A deletion acknowledges all records, so a poll that it interrupts must not return any.
         while !self.is_deleted.load(Ordering::Relaxed) && !reply.is_closed() {
-            match (self.reader.read(&mut self.client, &mut page, wait), &mut self.membership) {
+            match (self.reader.read(&self.call, &mut self.client, &mut page, wait), &mut self.membership) {
+                (Ok(()), _) if self.reader.is_failing() => thread::sleep(RETRY_BACKOFF),
                 (Ok(()), _) => {}
                 (Err(_), _) if !page.is_empty() => return Ok(page),
                 (Err(error), Some(membership)) if error.error_code == NOT_FOUND => {
@@ -279,9 +295,25 @@ impl Consumer {
             let partitions = assignment.into_iter().flat_map(|(topic, offsets)| {
                 offsets.into_iter().map(move |(index, offset)| ((topic.clone(), index), offset))
             });
-            self.start_reading(partitions.collect());
+            let partitions: BTreeMap<_, _> = partitions.collect();
+            // Others may have read and committed these partitions meanwhile.
+            for (partition, _) in partitions.iter().filter(|(_, it)| it.is_some() && membership.was_evicted())
+            {
+                self.reader.forget(partition);
+            }
+            self.start_reading(partitions);
         }
         committed
+    }
+
+    /// Like [`Self::maintain`], but leaves a rebalance waiting.
+    fn hold_partitions(&mut self) -> Result<(), ClientError> {
+        if !self.keep_alive()?
+            && let Some(membership) = &mut self.membership
+        {
+            membership.session.wait_to_join(&mut self.client)?;
+        }
+        if self.committed_at.elapsed() >= COMMIT_INTERVAL { self.auto_commit() } else { Ok(()) }
     }
 
     fn keep_alive(&mut self) -> Result<bool, ClientError> {
@@ -302,6 +334,17 @@ impl Consumer {
 
     fn commit_requested(&mut self, offsets: Option<Vec<Offset>>) -> Result<(), RestError> {
         let offsets = offsets.unwrap_or_else(|| self.reader.positions().map(Offset::of).collect());
+        // The coordinator checks a member's generation, but not which partitions it has.
+        let is_lost = |it: &&Offset| {
+            let has_lost = |group: &Membership| {
+                group.has_subscribed_to(&it.topic)
+                    && !(group.has_joined() && self.reader.has(&(it.topic.clone(), it.partition)))
+            };
+            self.membership.as_ref().is_some_and(has_lost)
+        };
+        if let Some(Offset { topic, partition, .. }) = offsets.iter().find(is_lost) {
+            return Err(not_assigned(topic, *partition));
+        }
         self.commit(offsets).map_err(|error| match error.code().is_some_and(is_fenced) {
             true => RestError::new(
                 ILLEGAL_STATE,
@@ -323,6 +366,10 @@ impl Consumer {
         offsets.into_iter().for_each(|it| self.reader.mark_committed(&(it.topic, it.partition)));
         Ok(())
     }
+}
+
+fn not_assigned(topic: &str, partition: i32) -> RestError {
+    RestError::new(ILLEGAL_STATE, format!("{topic} [{partition}] is not assigned to this instance"))
 }
 
 /// A client with the caller's credentials and connections of its own.

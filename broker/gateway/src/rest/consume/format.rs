@@ -4,12 +4,14 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use client::Client;
 use client::fetch::Consumed;
-use client::schemas::{Codec, RegistryError};
+use client::schemas::RegistryError;
 use protocol::records::record::Record;
 use schema::framing::Part;
 use serde_json::json;
 use serde_json::value::RawValue;
 
+use crate::rest::call::Call;
+use crate::rest::converter::{Converter, Schemas};
 use crate::rest::error::{RETRIABLE, RestError};
 use crate::rest::media::{BYTE_ORDER_MARK, EmbeddedFormat};
 
@@ -27,17 +29,23 @@ pub(super) struct RecordFormat {
 
 pub(super) struct RecordWriter {
     format: RecordFormat,
-    codec: Codec,
+    schemas: Schemas,
 }
 
 impl RecordWriter {
-    pub(super) fn new(format: RecordFormat) -> Self {
-        Self { format, codec: Codec::default() }
+    pub(super) fn new(call: &Call, format: RecordFormat) -> Self {
+        Self { format, schemas: Schemas::new(call) }
+    }
+
+    /// Call after each page.
+    pub(super) fn trim(&mut self, call: &Call) {
+        self.schemas.trim(call);
     }
 
     pub(super) fn write(
         &mut self,
         client: &mut Client,
+        converter: &mut Converter,
         topic: &str,
         consumed: &Consumed<'_>,
     ) -> Result<String, RestError> {
@@ -48,8 +56,9 @@ impl RecordWriter {
                 format!("cannot decode the {what} at offset {offset} of {topic} [{partition}]: {message}"),
             )
         };
-        let mut embed =
-            |part: Part| self.embed(client, topic, record, part).map_err(|it| locate(part.name(), it));
+        let mut embed = |part: Part| {
+            self.embed(client, converter, topic, record, part).map_err(|it| locate(part.name(), it))
+        };
         let (key, value) = (embed(Part::Key)?, embed(Part::Value)?);
         let mut line = format!(r#"{{"topic":{},"key":{key},"value":{value}"#, json!(topic));
         line += &format!(r#","partition":{partition},"offset":{offset}"#);
@@ -71,6 +80,7 @@ impl RecordWriter {
     fn embed(
         &mut self,
         client: &mut Client,
+        converter: &mut Converter,
         topic: &str,
         record: &Record<'_>,
         part: Part,
@@ -87,8 +97,15 @@ impl RecordWriter {
             EmbeddedFormat::Schema(_) => {
                 let header = record.headers().filter(|it| it.key == part.header_name().as_bytes()).last();
                 let subject = format!("{topic}-{}", part.name());
-                let decoded = self.codec.decode(client, &subject, bytes, header.and_then(|it| it.value));
-                decoded.map(|it| it.json).map_err(registry_failure)
+                let header = header.and_then(|it| it.value);
+                let loaded = self
+                    .schemas
+                    .load(converter, |codec, gate| codec.decoder(client, &subject, bytes, header, gate));
+                let decoder = loaded?.map_err(registry_failure)?;
+                converter
+                    .run(bytes.len(), &|until| decoder.decode(until))?
+                    .map(|it| it.json)
+                    .map_err(undecodable)
             }
         }
     }

@@ -24,8 +24,6 @@ use crate::rest::error::{NOT_FOUND, RETRIABLE, RestError};
 pub(super) const REQUEST_TIMEOUT: Duration = WAIT_MAX.saturating_add(REBALANCE_WAIT);
 /// How long a poll waits beyond its timeout for an assignment. A new group takes three seconds.
 const REBALANCE_WAIT: Duration = Duration::from_secs(10);
-const INSTANCES_MAX: usize = 1024;
-const INSTANCES_PER_USER_MAX: usize = 512;
 const QUEUED_JOBS_MAX: usize = 32;
 const NAME_TAKEN: u32 = 40902;
 
@@ -57,6 +55,7 @@ struct Instance {
 pub(super) struct Reservation {
     instances: Arc<ConsumerInstances>,
     key: Key,
+    _place: fairness::Reservation,
 }
 
 impl ConsumerInstances {
@@ -87,23 +86,17 @@ impl ConsumerInstances {
         Some(self.submit(key, instance, request, call).await.unwrap_or_else(error_response))
     }
 
-    pub(super) fn reserve(self: &Arc<Self>, key: Key) -> Result<Reservation, RestError> {
+    pub(super) fn reserve(
+        self: &Arc<Self>,
+        key: Key,
+        place: fairness::Reservation,
+    ) -> Result<Reservation, RestError> {
         let mut slots = self.slots();
         if slots.contains_key(&key) {
             return Err(key.taken());
         }
-        if slots.len() >= INSTANCES_MAX
-            || slots.keys().filter(|it| it.user == key.user).count() >= INSTANCES_PER_USER_MAX
-        {
-            let limits =
-                format!("{INSTANCES_MAX} consumer instances, and {INSTANCES_PER_USER_MAX} of one user");
-            return Err(RestError::new(
-                429,
-                format!("a node holds at most {limits}; delete the unused ones"),
-            ));
-        }
         slots.insert(key.clone(), None);
-        Ok(Reservation { instances: self.clone(), key })
+        Ok(Reservation { instances: self.clone(), key, _place: place })
     }
 
     async fn submit(
@@ -196,7 +189,7 @@ impl Key {
     }
 }
 
-pub(super) fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), RestError> {
+fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), RestError> {
     let spawned = thread::Builder::new().name(name.to_owned()).spawn(work);
     spawned.map(drop).map_err(|error| RestError::new(RETRIABLE, format!("cannot start a thread: {error}")))
 }
@@ -206,16 +199,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn instances_are_limited_per_user_and_in_all() {
-        let instances = Arc::new(ConsumerInstances::default());
-        let reserve = |user: &str, index: usize| {
-            instances.reserve(Key { user: user.to_owned(), group: "g".to_owned(), name: index.to_string() })
+    fn a_name_and_its_place_are_held_until_the_reservation_is_dropped() {
+        let (instances, places) = (Arc::new(ConsumerInstances::default()), fairness::Budget::new(3));
+        let reserve = |user: &str| {
+            let key = Key { user: user.to_owned(), group: "g".to_owned(), name: "one".to_owned() };
+            instances.reserve(key, places.reserve(None, 1).unwrap())
         };
-        let fill = |user| (0..).map_while(|index| reserve(user, index).ok()).collect::<Vec<_>>();
-        let [first, second, third] = ["a", "b", "c"].map(fill);
-        assert_eq!([first.len(), second.len(), third.len()], [512, 512, 0]);
-        assert_eq!(["a", "c"].map(|user| reserve(user, 0).err().unwrap().error_code), [NAME_TAKEN, 429]);
+        let [first, _second] = ["a", "b"].map(|user| reserve(user).ok().unwrap());
+        assert_eq!((reserve("a").err().unwrap().error_code, places.used()), (NAME_TAKEN, 2));
         drop(first);
-        assert!(reserve("c", 0).is_ok());
+        assert!(places.used() == 1 && reserve("a").is_ok());
     }
 }

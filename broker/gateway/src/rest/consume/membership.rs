@@ -28,13 +28,29 @@ pub(super) struct Membership {
     refreshed_at: Option<Instant>,
     /// Whether the consumer has the session's assignment. A join can fail after the group has accepted it.
     has_joined: bool,
+    /// The member id of the last join, and whether the one before had another.
+    member_id: String,
+    was_evicted: bool,
+    /// The topics of which it has been assigned a partition.
+    assigned_topics: BTreeSet<String>,
 }
 
 impl Membership {
     pub(super) fn new(group: String, session_timeout_ms: i32, subscription: Subscription) -> Self {
         let metadata_interval_ms = METADATA_INTERVAL.as_millis() as u64;
         let session = GroupSession::new(MemberSettings { group, session_timeout_ms, metadata_interval_ms });
-        Self { session, subscription, existing: Vec::new(), refreshed_at: None, has_joined: false }
+        let (existing, refreshed_at, has_joined, member_id, was_evicted, assigned_topics) =
+            Default::default();
+        Self {
+            session,
+            subscription,
+            existing,
+            refreshed_at,
+            has_joined,
+            member_id,
+            was_evicted,
+            assigned_topics,
+        }
     }
 
     pub(super) fn subscribe(&mut self, subscription: Subscription) -> Result<(), RestError> {
@@ -50,6 +66,20 @@ impl Membership {
             Subscription::Topics(names) => names.iter().collect(),
             Subscription::Pattern(_) => self.existing.iter().collect(),
         }
+    }
+
+    /// Whether the consumer's partitions are those of the member's generation.
+    pub(super) fn has_joined(&self) -> bool {
+        self.has_joined
+    }
+
+    /// Whether the group had removed the consumer before its last join.
+    pub(super) fn was_evicted(&self) -> bool {
+        self.was_evicted
+    }
+
+    pub(super) fn has_subscribed_to(&self, topic: &String) -> bool {
+        self.assigned_topics.contains(topic) || self.topics().contains(&topic)
     }
 
     pub(super) fn invalidate_topics(&mut self) {
@@ -75,6 +105,11 @@ impl Membership {
     ) -> Result<Option<Assignment>, ClientError> {
         let joined = self.session.join(client, is_cancelled);
         self.has_joined = matches!(joined, Ok(Some(_)));
+        if let Ok(Some(assignment)) = &joined {
+            let previous = std::mem::replace(&mut self.member_id, self.session.member_id().to_owned());
+            self.was_evicted = !previous.is_empty() && previous != self.member_id;
+            self.assigned_topics.extend(assignment.keys().cloned());
+        }
         joined
     }
 }

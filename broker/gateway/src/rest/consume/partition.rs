@@ -1,8 +1,9 @@
 //! Reads one partition without a group or an instance: as a page of JSON, or as server-sent events.
+//!
+//! A worker fills each page. In between, a read waits for its client or for new records without a thread.
 
 use std::convert::Infallible;
 use std::num::NonZeroUsize;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::body::Body;
@@ -11,17 +12,20 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use client::Client;
 use client::admin::{EARLIEST, Isolation, LATEST};
+use client::fetch::Watch;
+use fairness::Reservation;
 use futures_util::{StreamExt, stream};
 use serde::Deserialize;
-use tokio::runtime::Handle;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
+use tokio::sync::mpsc;
+use tokio::time::{sleep, timeout};
 
 use super::command::{Destination, parse_time};
 use super::format::RecordFormat;
-use super::instances::spawn;
 use super::options::{WAIT_MAX, parse_format, parse_isolation};
 use super::page::{Budget, Page};
-use super::reader::{Reader, Reset};
+use super::reader::{RETRY_BACKOFF, Reader, Reset};
 use crate::guards;
 use crate::rest::call::{Call, Path};
 use crate::rest::error::RestError;
@@ -30,18 +34,12 @@ use crate::rest::metadata::find_partition;
 use crate::topics::find_topic;
 
 const EVENT_STREAM: &str = "text/event-stream";
-/// Each read occupies a thread.
-const READS_MAX: usize = 512;
 const RECORDS_DEFAULT: usize = 500;
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// A stream ends if its client takes nothing for this long.
 const SEND_TIMEOUT: Duration = Duration::from_secs(60);
-
-#[derive(Clone)]
-pub(super) struct PartitionReads {
-    permits: Arc<Semaphore>,
-    budget: Budget,
-}
+/// How much longer than its own wait a fetch may take.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Deserialize)]
 struct Query {
@@ -59,49 +57,50 @@ struct Query {
 }
 
 struct Read {
-    call: Call,
-    query: Query,
     reader: Reader,
-    /// An error in the first item becomes the response's status.
-    output: mpsc::Sender<Result<Bytes, RestError>>,
-    runtime: Handle,
+    /// Has the caller's credentials and a connection of its own, on which it waits for records.
+    watcher: Client,
+    watch: Option<Watch>,
+    _place: Reservation,
 }
 
-impl PartitionReads {
-    pub(super) fn new(budget: Budget) -> Self {
-        Self { permits: Arc::new(Semaphore::new(READS_MAX)), budget }
-    }
-}
+/// The most records, and bytes of keys and values, of a page.
+type PageLimits = (Option<usize>, Option<usize>);
 
 pub(super) async fn read(
-    State(reads): State<PartitionReads>,
+    State(budget): State<Budget>,
     call: Call,
     Path(partition): Path<(String, i32)>,
 ) -> Result<Response, RestError> {
     let is_stream = media::negotiate(&call.headers, &[media::JSON, EVENT_STREAM]) == Some(EVENT_STREAM);
     let query: Query = call.query()?;
     let start = query.start(guards::text(&call.headers, "last-event-id").filter(|it| !it.is_empty()))?;
-    let reader = query.reader(guards::text(&call.headers, "accept"), reads.budget)?;
-    let too_many =
-        |_| RestError::new(429, format!("a node serves at most {READS_MAX} reads of partitions at once"));
-    let (permit, (output, mut chunks)) =
-        (reads.permits.try_acquire_owned().map_err(too_many)?, mpsc::channel(1));
-    let mut read = Read { call, query, reader, output, runtime: Handle::current() };
-    spawn("rest-reader", move || {
-        let opened = read.call.clone().run_here(|caller| read.open(caller.client, partition, start));
-        if let Err(error) =
-            opened.and_then(|()| if is_stream { read.send_events() } else { read.send_page() })
-        {
-            read.send(Err(error));
-        }
-        drop(permit);
+    let reader = query.reader(&call, budget)?;
+    let place = call.gateway().partition_reads.reserve(call.owner().user, 1).ok_or_else(|| {
+        let limit = call.settings().limits.partition_reads;
+        RestError::new(
+            429,
+            format!("a node serves at most {limit} reads of partitions at once, half of them to one user"),
+        )
     })?;
-    let first = chunks.recv().await.unwrap_or_else(|| Err(RestError::new(500, "the reader failed")))?;
+    let read = Read::open(&call, reader, place, partition, start).await?;
     if !is_stream {
-        return Ok(([("content-type", media::JSON)], first).into_response());
+        let limits = (Some(query.count.map_or(RECORDS_DEFAULT, NonZeroUsize::get)), query.max_bytes);
+        let (read, page) =
+            read.next_page(&call, limits, Duration::from_millis(query.timeout).min(WAIT_MAX)).await?;
+        let json = page.into_json(r#"{"records":"#, &format!(r#","next_offset":{}}}"#, read.position()));
+        return Ok(([("content-type", media::JSON)], json).into_response());
     }
-    let later =
-        stream::poll_fn(move |context| chunks.poll_recv(context)).map(|it| it.unwrap_or_else(error_event));
+    // An error of the first page becomes the response's status.
+    let (read, first) = read.next_events(&call, Duration::ZERO).await?;
+    let (output, mut chunks) = mpsc::channel(1);
+    tokio::spawn(async move {
+        tokio::select! {
+            () = output.closed() => {}
+            () = read.send_events(&call, &output) => {}
+        }
+    });
+    let later = stream::poll_fn(move |context| chunks.poll_recv(context));
     let body = Body::from_stream(stream::iter([first]).chain(later).map(Ok::<_, Infallible>));
     // The second header keeps nginx from collecting events.
     Ok(([("content-type", EVENT_STREAM), ("x-accel-buffering", "no")], body).into_response())
@@ -127,86 +126,148 @@ impl Query {
         }
     }
 
-    fn reader(&self, accept: Option<&str>, budget: Budget) -> Result<Reader, RestError> {
+    fn reader(&self, call: &Call, budget: Budget) -> Result<Reader, RestError> {
+        let accept = guards::text(&call.headers, "accept");
         let value = parse_format("format", self.format.as_deref())?
             .or(accept.and_then(EmbeddedFormat::of_media_type));
         let value = value.unwrap_or(EmbeddedFormat::Binary);
         let key = parse_format("key.format", self.key_format.as_deref())?.unwrap_or(value);
         let isolation = parse_isolation(self.isolation.as_deref())?.unwrap_or(Isolation::ReadCommitted);
         let format = RecordFormat { key, value, has_headers: true, has_timestamp: true };
-        Ok(Reader::new(format, isolation, Reset::SkipDeleted, budget))
+        Ok(Reader::new(call, format, isolation, Reset::SkipDeleted, budget))
     }
 }
 
 impl Read {
-    fn open(
-        &mut self,
-        client: &mut Client,
+    async fn open(
+        call: &Call,
+        mut reader: Reader,
+        place: Reservation,
         partition: (String, i32),
         start: Destination,
-    ) -> Result<(), RestError> {
-        find_partition(&find_topic(client, &partition.0)?.0, partition.1)?;
-        self.reader.assign([(partition.clone(), None)].into());
-        match start {
-            Destination::Offset(offset) => self.reader.seek(partition, offset),
-            Destination::Time(time) => self.reader.seek_to_time(client, &partition, time)?,
-        }
-        Ok(())
-    }
-
-    fn send_page(&mut self) -> Result<(), RestError> {
-        let page = Page::new(
-            Some(self.query.count.map_or(RECORDS_DEFAULT, NonZeroUsize::get)),
-            self.query.max_bytes,
-        );
-        let page = self.fill(page, Duration::from_millis(self.query.timeout).min(WAIT_MAX))?;
-        let suffix = format!(r#","next_offset":{}}}"#, self.position());
-        self.send(Ok(page.into_json(r#"{"records":"#, &suffix)));
-        Ok(())
-    }
-
-    fn send_events(&mut self) -> Result<(), RestError> {
-        let mut wait = Duration::ZERO;
+    ) -> Result<Self, RestError> {
+        reader.assign([(partition.clone(), None)].into());
+        let started = Instant::now();
         loop {
-            let page = self.fill(Page::new(None, None), wait)?;
-            // With this id, a client that has no record yet reconnects here, and not at a later end.
-            let keep_alive = || format!(": keep-alive\nid: {}\n\n", self.position() - 1).into();
-            if !self.send(Ok(if page.is_empty() { keep_alive() } else { page.into_events() })) {
-                return Ok(());
+            let partition = partition.clone();
+            let attempt = call.run(move |_, caller| {
+                let client = &mut *caller.client;
+                find_partition(&find_topic(client, &partition.0)?.0, partition.1)?;
+                let sought = match start {
+                    Destination::Offset(offset) => {
+                        reader.seek(partition, offset);
+                        Ok(())
+                    }
+                    Destination::Time(time) => reader.seek_to_time(client, &partition, time),
+                };
+                match sought {
+                    Ok(()) => Ok((reader, Some(client.fork(&[], client.timeout())))),
+                    Err(error) if error.is_retriable() && started.elapsed() < client.timeout() => {
+                        Ok((reader, None))
+                    }
+                    Err(error) => Err(error.into()),
+                }
+            });
+            match attempt.await? {
+                (reader, Some(watcher)) => return Ok(Self { reader, watcher, watch: None, _place: place }),
+                (unplaced, None) => reader = unplaced,
             }
-            wait = KEEP_ALIVE_INTERVAL;
+            sleep(3 * RETRY_BACKOFF).await;
         }
     }
 
-    /// Reads until the page has records, or the end is reached and `timeout` has passed. The user's
-    /// connections are replaced regularly, which notices revoked credentials.
-    fn fill(&mut self, mut page: Page, timeout: Duration) -> Result<Page, RestError> {
-        let (started, mut wait, call) = (Instant::now(), Duration::ZERO, self.call.clone());
-        let outcome = call.run_here(|caller| {
-            while page.is_empty() && !self.output.is_closed() {
-                let before = self.position();
-                self.reader.read(caller.client, &mut page, wait)?;
-                wait = timeout.saturating_sub(started.elapsed());
-                let is_skipping = self.position() != before && started.elapsed() < WAIT_MAX;
-                if wait.is_zero() && !is_skipping && self.reader.is_settled() {
-                    break;
-                }
+    /// Ends at an error, or if the client takes nothing for too long.
+    async fn send_events(mut self, call: &Call, output: &mpsc::Sender<Bytes>) {
+        loop {
+            let (read, chunk) = match self.next_events(call, KEEP_ALIVE_INTERVAL).await {
+                Ok((read, events)) => (Some(read), events),
+                Err(error) => (None, error_event(error)),
+            };
+            let is_sent = output.send_timeout(chunk, SEND_TIMEOUT).await.is_ok();
+            let Some(read) = read.filter(|_| is_sent) else { return };
+            self = read;
+        }
+    }
+
+    async fn next_events(self, call: &Call, wait: Duration) -> Result<(Self, Bytes), RestError> {
+        let (read, page) = self.next_page(call, (None, None), wait).await?;
+        // With this id, a client that has no record yet reconnects here, and not at a later end.
+        let keep_alive = || format!(": keep-alive\nid: {}\n\n", read.position() - 1).into();
+        let events = if page.is_empty() { keep_alive() } else { page.into_events() };
+        Ok((read, events))
+    }
+
+    /// Reads until the page has records, or the end is reached and `wait` has passed. Records come only
+    /// through the user's connections, which are replaced regularly and so notice revoked credentials.
+    async fn next_page(
+        mut self,
+        call: &Call,
+        limits: PageLimits,
+        wait: Duration,
+    ) -> Result<(Self, Page), RestError> {
+        let started = Instant::now();
+        loop {
+            let (before, left, page) =
+                (self.position(), wait.saturating_sub(started.elapsed()), Page::new(limits.0, limits.1));
+            let filling = call
+                .run(move |call, caller| self.fill(call, caller.client, page, left).map(|page| (self, page)));
+            let (read, page) = filling.await?;
+            let is_skipping = read.position() != before && started.elapsed() < WAIT_MAX;
+            if !page.is_empty() || left.is_zero() && !is_skipping && read.reader.is_settled() {
+                return Ok((read, page));
             }
-            Ok(())
-        });
-        if page.is_empty() { outcome.map(|()| page) } else { Ok(page) }
+            self = read;
+            if !is_skipping {
+                self.wait_for_records(left).await;
+            }
+        }
+    }
+
+    /// Blocks for one fetch that does not wait. If there is nothing to read, starts a watch that does.
+    fn fill(
+        &mut self,
+        call: &Call,
+        client: &mut Client,
+        mut page: Page,
+        wait: Duration,
+    ) -> Result<Page, RestError> {
+        self.watch.take().into_iter().for_each(|watch| self.watcher.end_watch(watch));
+        let before = self.position();
+        let outcome = self.reader.read(call, client, &mut page, Duration::ZERO);
+        let is_throttled = !self.reader.throttle().is_zero();
+        // The user's other requests would wait on the muted connection.
+        if is_throttled {
+            client.disconnect();
+        }
+        if !page.is_empty() {
+            return Ok(page);
+        }
+        outcome?;
+        if !wait.is_zero() && !is_throttled && self.position() == before && self.reader.is_settled() {
+            self.watcher.learn_brokers(client);
+            self.watch = self.reader.watch(&mut self.watcher, wait);
+        }
+        Ok(page)
+    }
+
+    #[expect(deprecated, reason = "the descriptor is borrowed, so it outlives the registration")]
+    async fn wait_for_records(&mut self, wait: Duration) {
+        let socket = self.watch.as_ref().and_then(|watch| self.watcher.socket(watch.leader));
+        let Some(socket) = socket.and_then(|it| AsyncFd::with_interest(it, Interest::READABLE).ok()) else {
+            self.abandon_watch();
+            return sleep(self.reader.throttle().min(wait).max(RETRY_BACKOFF)).await;
+        };
+        if timeout(wait + RESPONSE_TIMEOUT, socket.readable()).await.is_err() {
+            self.abandon_watch();
+        }
+    }
+
+    fn abandon_watch(&mut self) {
+        self.watch = None;
+        self.watcher.disconnect();
     }
 
     fn position(&self) -> i64 {
         self.reader.positions().next().map_or(0, |(_, offset)| offset)
-    }
-
-    /// Waits until the client has taken the previous chunk. Returns false if it is gone or too slow.
-    fn send(&self, chunk: Result<Bytes, RestError>) -> bool {
-        // The timer runs on the runtime's thread: here it would panic if the runtime shuts down.
-        let output = self.output.clone();
-        let sending =
-            self.runtime.spawn(async move { output.send_timeout(chunk, SEND_TIMEOUT).await.is_ok() });
-        self.runtime.block_on(sending).unwrap_or(false)
     }
 }

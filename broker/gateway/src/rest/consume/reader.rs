@@ -10,17 +10,19 @@ use client::Client;
 use client::admin::cluster::TopicPartition;
 use client::admin::{EARLIEST, Isolation, LATEST, Topic};
 use client::error::ClientError;
-use client::fetch::{FetchPosition, FetchSettings, Fetched, UnreadableBatch};
+use client::fetch::{FetchPosition, FetchSettings, Fetched, UnreadableBatch, Watch};
 use protocol::error_code::ErrorCode;
 use protocol::records::compression::Decompressor;
 
 use super::format::{RecordFormat, RecordWriter, undecodable};
 use super::page::{Budget, Page};
+use crate::rest::call::Call;
+use crate::rest::converter::Converter;
 use crate::rest::error::RestError;
 
 const USUAL_BATCH_BYTES_MAX: usize = 2 << 20;
 const BATCH_BYTES_MAX: usize = 128 << 20;
-const RETRY_BACKOFF: Duration = Duration::from_millis(100);
+pub(super) const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 /// A round lasts until its last leader responds, so with several leaders this is also a record's delay.
 const ROUND_WAIT_MAX: Duration = Duration::from_millis(250);
 
@@ -45,6 +47,7 @@ pub(super) struct Reader {
     /// Counts rounds, so that each partition is the first in turn.
     turn: usize,
     failing_since: Option<Instant>,
+    throttle: Duration,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -64,9 +67,15 @@ impl Cursor {
 }
 
 impl Reader {
-    pub(super) fn new(format: RecordFormat, isolation: Isolation, reset: Reset, budget: Budget) -> Self {
+    pub(super) fn new(
+        call: &Call,
+        format: RecordFormat,
+        isolation: Isolation,
+        reset: Reset,
+        budget: Budget,
+    ) -> Self {
         let (writer, (cursors, topics, turn, failing_since)) =
-            (RecordWriter::new(format), Default::default());
+            (RecordWriter::new(call, format), Default::default());
         Self {
             isolation,
             reset,
@@ -77,6 +86,7 @@ impl Reader {
             is_metadata_stale: true,
             turn,
             failing_since,
+            throttle: Duration::ZERO,
         }
     }
 
@@ -91,6 +101,10 @@ impl Reader {
             self.cursors.entry(partition).or_insert(cursor.unwrap_or_default());
         }
         self.is_metadata_stale = true;
+    }
+
+    pub(super) fn forget(&mut self, partition: &TopicPartition) {
+        self.cursors.remove(partition);
     }
 
     pub(super) fn partitions(&self) -> impl Iterator<Item = &TopicPartition> {
@@ -142,13 +156,11 @@ impl Reader {
         partition: &TopicPartition,
         timestamp: i64,
     ) -> Result<(), ClientError> {
-        let offset = client.retry(|client| {
-            self.refresh(client)?;
-            // Order: a record that arrives between the two queries is not skipped.
-            let end = self.offset_at(client, partition, LATEST)?;
-            self.offset_at(client, partition, timestamp).map(|found| if found < 0 { end } else { found })
-        })?;
-        self.seek(partition.clone(), offset);
+        self.refresh(client)?;
+        // Order: a record that arrives between the two queries is not skipped.
+        let end = self.offset_at(client, partition, LATEST)?;
+        let found = self.offset_at(client, partition, timestamp)?;
+        self.seek(partition.clone(), if found < 0 { end } else { found });
         Ok(())
     }
 
@@ -172,9 +184,11 @@ impl Reader {
     }
 
     /// Fetches once. The page may have gained records even if this fails; the error then recurs later.
-    /// Retriable errors are returned only after they have lasted for the client's timeout.
+    /// Retriable errors are returned only after they have lasted for the client's timeout, and until
+    /// then the caller should back off while [`Self::is_failing`].
     pub(super) fn read(
         &mut self,
+        call: &Call,
         client: &mut Client,
         page: &mut Page,
         wait: Duration,
@@ -191,12 +205,32 @@ impl Reader {
         }
         let round = client.fetch(&positions, settings);
         errors.extend(round.errors);
+        self.throttle = round.throttle;
         for partition in round.out_of_range {
             self.cursors.entry(partition).and_modify(|cursor| cursor.is_valid = false);
         }
-        let filled = round.fetched.iter().try_for_each(|fetched| self.fill(client, page, fetched));
+        let mut converter = Converter::new(call);
+        let filled =
+            round.fetched.iter().try_for_each(|fetched| self.fill(client, &mut converter, page, fetched));
+        self.writer.trim(call);
         page.shrink();
         filled.and(self.tolerate(errors, client.timeout()))
+    }
+
+    /// Starts to wait for the next record of the first partition.
+    pub(super) fn watch(&self, client: &mut Client, wait: Duration) -> Option<Watch> {
+        let ((name, partition), offset) = self.positions().next()?;
+        let position = FetchPosition { topic: self.topics.get(name)?, partition: *partition, offset };
+        client.watch(position, wait.as_millis() as i32, self.isolation).ok()
+    }
+
+    /// How long a quota has muted a connection in the last round.
+    pub(super) fn throttle(&self) -> Duration {
+        self.throttle
+    }
+
+    pub(super) fn is_failing(&self) -> bool {
+        self.failing_since.is_some()
     }
 
     /// Whether the last round read every partition.
@@ -277,11 +311,17 @@ impl Reader {
         )
     }
 
-    fn fill(&mut self, client: &mut Client, page: &mut Page, fetched: &Fetched) -> Result<(), RestError> {
+    fn fill(
+        &mut self,
+        client: &mut Client,
+        converter: &mut Converter,
+        page: &mut Page,
+        fetched: &Fetched,
+    ) -> Result<(), RestError> {
         let Some(cursor) = self.cursors.get_mut(&(fetched.topic.clone(), fetched.partition())) else {
             return Ok(());
         };
-        let mut attempt = |batch_bytes_max| -> Result<_, UnreadableBatch> {
+        let mut attempt = |converter: &mut Converter, batch_bytes_max| -> Result<_, UnreadableBatch> {
             fetched.read(i64::MAX, &mut Decompressor::new(), batch_bytes_max, |consumed| {
                 let bytes =
                     [consumed.record.key, consumed.record.value].into_iter().flatten().map(<[u8]>::len).sum();
@@ -292,7 +332,7 @@ impl Reader {
                 if !page.admit(bytes) {
                     return ControlFlow::Break(Ok(()));
                 }
-                match self.writer.write(client, &fetched.topic, consumed) {
+                match self.writer.write(client, converter, &fetched.topic, consumed) {
                     Ok(json) => page.push(consumed.offset, bytes, json),
                     Err(error) => return ControlFlow::Break(Err(error)),
                 }
@@ -300,9 +340,11 @@ impl Reader {
                 ControlFlow::Continue(())
             })
         };
-        let flow = attempt(USUAL_BATCH_BYTES_MAX).or_else(|_| {
+        let flow = attempt(converter, USUAL_BATCH_BYTES_MAX).or_else(|_| {
+            // Order: the holder of the lock may be waiting for a converter.
+            converter.release();
             let _only_one = self.budget.lock_large_batch();
-            attempt(BATCH_BYTES_MAX)
+            attempt(converter, BATCH_BYTES_MAX)
         });
         match flow.map_err(undecodable)? {
             ControlFlow::Continue(next) => cursor.next = next,
@@ -320,7 +362,6 @@ impl Reader {
         if !error.is_retriable() || self.failing_since.get_or_insert_with(Instant::now).elapsed() >= timeout {
             return Err(error.into());
         }
-        thread::sleep(RETRY_BACKOFF);
         Ok(())
     }
 }

@@ -1,37 +1,51 @@
 //! Writes records in v3's format, and returns a report for each, in their order.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use chrono::DateTime;
 use client::admin::transactions::now_ms;
+use client::producer::Producer;
 use client::schemas::{SchemaChoice, SchemaText, Version};
 use serde::de::IgnoredAny;
 use serde::ser::SerializeMap;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::value::RawValue;
 
-use super::encoding::{EncodedRecord, Encoding, Header, KEY, Payload, VALUE, encode_headers, format_named};
+use super::encoding::{
+    EncodedRecord, Encoding, KEY, Payload, SchemaLabel, VALUE, encode_headers, format_named,
+};
 use super::json_text::Text;
-use super::writer::{SchemaRequest, Strategy, Writer};
+use super::writer::{RECORD_BYTES, SchemaRequest, Strategy, Writer};
+use crate::rest::call::Reservation;
 use crate::rest::error::RestError;
 use crate::rest::media::{EmbeddedFormat, lenient};
 
 /// Records are sent once this many bytes of keys and values have been collected.
 const UNSENT_BYTES_MAX: usize = 2 << 20;
 const SCHEMAS_MAX: usize = 64;
+/// The codec may have evicted these schemas, and then nothing else counts their memory.
+const SCHEMA_BYTES_MAX: usize = 8 << 20;
 /// The end of the year 9999, the last that RFC 3339 can express.
 const TIMESTAMP_MS_MAX: i64 = 253_402_300_799_999;
 
 pub(super) struct Reporter<'a> {
     pub(super) writer: Writer<'a>,
-    cluster_id: &'a str,
-    /// The records without a report. The producer has an outcome for each accepted one.
-    pending: VecDeque<Result<Accepted, RestError>>,
+    pub(super) reports: Reports,
     unsent_bytes: usize,
     /// Failures are kept too, or each record with an unknown schema would cost a request.
     schemas: Vec<(SchemaRequest, Result<Encoding, RestError>)>,
+}
+
+/// The records without a report. The producer has an outcome for each accepted one.
+pub(super) struct Reports {
+    cluster_id: String,
+    pending: VecDeque<Result<Accepted, RestError>>,
     /// Consecutive reports mostly have the same time.
     formatted_time: (i64, String),
+    /// For `expected_bytes`, and for the records that pile up while the producer pauses.
+    reservation: Reservation,
+    expected_bytes: usize,
 }
 
 #[derive(Deserialize)]
@@ -43,7 +57,7 @@ struct Record<'a> {
     #[serde(default, deserialize_with = "lenient")]
     partition_id: Option<i32>,
     #[serde(borrow)]
-    headers: Option<Vec<Header<'a>>>,
+    headers: Option<&'a RawValue>,
     #[serde(borrow)]
     key: Option<Part<'a>>,
     #[serde(borrow)]
@@ -70,13 +84,16 @@ struct Part<'a> {
 }
 
 struct Accepted {
+    /// Of its key, value and headers.
+    bytes: usize,
     timestamp_ms: i64,
     key: Option<EncodedPart>,
     value: Option<EncodedPart>,
 }
 
 struct EncodedPart {
-    encoding: Encoding,
+    format: EmbeddedFormat,
+    schema: Option<Arc<SchemaLabel>>,
     size: usize,
 }
 
@@ -93,28 +110,22 @@ pub(super) struct Report<'a> {
     value: Option<EncodedPart>,
 }
 
-impl<'a> Reporter<'a> {
-    pub(super) fn new(writer: Writer<'a>, cluster_id: &'a str) -> Self {
-        let (pending, unsent_bytes, schemas) = Default::default();
-        Self { writer, cluster_id, pending, unsent_bytes, schemas, formatted_time: (-1, String::new()) }
-    }
-
-    pub(super) fn push(&mut self, json: &[u8]) {
-        let accepted = self.accept(json);
-        self.pending.push_back(accepted);
-        if self.unsent_bytes >= UNSENT_BYTES_MAX {
-            self.send();
-        }
-    }
-
-    /// Waits until all records are in flight.
-    pub(super) fn send(&mut self) {
-        let Writer { producer, client, .. } = &mut self.writer;
-        producer.send(client);
-        while producer.has_unsent() {
-            producer.advance(client);
-        }
-        self.unsent_bytes = 0;
+impl Reports {
+    /// Reserves the memory for reporting so many records.
+    pub(super) fn new(
+        cluster_id: &str,
+        records: usize,
+        mut reservation: Reservation,
+    ) -> Result<Self, RestError> {
+        let (expected_bytes, formatted_time) = (RECORD_BYTES * records, (-1, String::new()));
+        reservation.resize(expected_bytes)?;
+        Ok(Self {
+            cluster_id: cluster_id.to_owned(),
+            pending: VecDeque::new(),
+            formatted_time,
+            reservation,
+            expected_bytes,
+        })
     }
 
     pub(super) fn pending_records(&self) -> usize {
@@ -122,12 +133,16 @@ impl<'a> Reporter<'a> {
     }
 
     /// The report of the oldest record, once it is known.
-    pub(super) fn next_report(&mut self) -> Option<Result<Report<'_>, RestError>> {
+    pub(super) fn next_report<'a>(
+        &'a mut self,
+        producer: &'a mut Producer,
+    ) -> Option<Result<Report<'a>, RestError>> {
         let outcome = match self.pending.front()? {
-            Ok(_) => self.writer.producer.next_outcome()?.map_err(RestError::from),
+            Ok(_) => producer.next_outcome()?.map_err(RestError::from),
             Err(error) => Err(error.clone()),
         };
-        let (Accepted { timestamp_ms, key, value }, appended) = match (self.pending.pop_front()?, outcome) {
+        let (Accepted { timestamp_ms, key, value, .. }, appended) = match (self.pending.pop_front()?, outcome)
+        {
             (Ok(accepted), Ok(appended)) => (accepted, appended),
             (Err(error), _) | (_, Err(error)) => return Some(Err(error)),
         };
@@ -136,8 +151,8 @@ impl<'a> Reporter<'a> {
             self.formatted_time = (timestamp_ms, format_time(timestamp_ms));
         }
         Some(Ok(Report {
-            cluster_id: self.cluster_id,
-            topic_name: &self.writer.producer.topic().name,
+            cluster_id: &self.cluster_id,
+            topic_name: &producer.topic().name,
             partition_id: appended.partition,
             offset: appended.offset,
             timestamp: &self.formatted_time.1,
@@ -147,7 +162,7 @@ impl<'a> Reporter<'a> {
     }
 
     /// Returns the known reports, one on each line.
-    pub(super) fn lines(&mut self) -> Vec<u8> {
+    pub(super) fn lines(&mut self, producer: &mut Producer) -> Vec<u8> {
         #[derive(Serialize)]
         struct Success<'a> {
             error_code: u32,
@@ -155,13 +170,59 @@ impl<'a> Reporter<'a> {
             report: Report<'a>,
         }
         let mut lines = Vec::new();
-        while let Some(report) = self.next_report() {
+        while let Some(report) = self.next_report(producer) {
             match report {
                 Ok(report) => write_line(&mut lines, &Success { error_code: 200, report }),
                 Err(error) => write_line(&mut lines, &error),
             }
         }
         lines
+    }
+}
+
+impl<'a> Reporter<'a> {
+    pub(super) fn new(writer: Writer<'a>, reports: Reports) -> Self {
+        Self { writer, reports, unsent_bytes: 0, schemas: Vec::new() }
+    }
+
+    pub(super) fn push(&mut self, json: &[u8]) {
+        let accepted = self.accept(json);
+        self.reports.pending.push_back(accepted);
+        if self.unsent_bytes < UNSENT_BYTES_MAX || self.send() {
+            return;
+        }
+        let Reports { reservation, expected_bytes, .. } = &mut self.reports;
+        if reservation.resize(*expected_bytes + self.unsent_bytes).is_err() {
+            self.writer.producer.flush(self.writer.client);
+            self.unsent_bytes = 0;
+        }
+    }
+
+    /// The request may now pause without a worker, so its records need a reservation. Without one, it waits
+    /// here.
+    pub(super) fn into_reports(mut self) -> Reports {
+        let Reports { reservation, expected_bytes, pending, .. } = &mut self.reports;
+        let bytes: usize = pending.iter().flatten().map(|it| it.bytes).sum();
+        if reservation.resize(*expected_bytes + bytes).is_err() {
+            self.writer.converter.release();
+            self.writer.producer.flush(self.writer.client);
+        }
+        self.reports
+    }
+
+    /// Waits until all records are in flight. Returns false if the producer pauses before that.
+    pub(super) fn send(&mut self) -> bool {
+        let Writer { producer, client, converter, .. } = &mut self.writer;
+        converter.release();
+        producer.send(client);
+        while producer.has_unsent() {
+            if producer.pause().is_some() {
+                return false;
+            }
+            producer.advance(client);
+        }
+        self.unsent_bytes = 0;
+        true
     }
 
     fn accept(&mut self, json: &[u8]) -> Result<Accepted, RestError> {
@@ -172,13 +233,16 @@ impl<'a> Reporter<'a> {
         let record: Record<'_> = json::from_str(json).map_err(RestError::bad_request)?;
         self.writer.check_partition(record.partition_id)?;
         let timestamp_ms = record.timestamp.map_or_else(|| Ok(now_ms()), parse_time)?;
-        let headers = encode_headers(record.headers)?;
+        let headers = encode_headers(record.headers, &mut self.writer.converter);
+        let headers = headers
+            .map_err(|it| if it.error_code == 422 { RestError::bad_request(it.message) } else { it })?;
         let (key, of_key) = self.encode(KEY, record.key)?;
         let (value, of_value) = self.encode(VALUE, record.value)?;
         let encoded = EncodedRecord { partition: record.partition_id, timestamp_ms, key, value, headers };
-        self.unsent_bytes += encoded.payload_bytes();
+        let bytes = encoded.payload_bytes() + encoded.header_bytes();
+        self.unsent_bytes += bytes;
         self.writer.push(&encoded);
-        Ok(Accepted { timestamp_ms, key: of_key, value: of_value })
+        Ok(Accepted { bytes, timestamp_ms, key: of_key, value: of_value })
     }
 
     fn encode<'j>(
@@ -193,17 +257,26 @@ impl<'a> Reporter<'a> {
             None if json.is_none() => return Ok((None, None)),
             None => self.resolve(request)?,
         };
-        let payload = encoding.encode(name, json)?;
+        let payload = encoding.encode(name, json, &mut self.writer.converter)?;
         let size = payload.as_ref().map_or(0, |bytes| bytes.len());
-        Ok((payload, Some(EncodedPart { encoding, size })))
+        Ok((
+            payload,
+            Some(EncodedPart {
+                format: encoding.format(),
+                schema: encoding.schema().map(|it| it.label.clone()),
+                size,
+            }),
+        ))
     }
 
     fn resolve(&mut self, request: SchemaRequest) -> Result<Encoding, RestError> {
         if let Some((_, known)) = self.schemas.iter().find(|(known, _)| *known == request) {
             return known.clone();
         }
+        let known = self.schemas.iter().filter_map(|(_, it)| it.as_ref().ok()?.schema());
+        let is_full = known.map(|it| it.encoder.memory_bytes()).sum::<usize>() > SCHEMA_BYTES_MAX;
+        self.schemas.truncate(if is_full { 0 } else { SCHEMAS_MAX - 1 });
         let resolved = self.writer.resolve(&request);
-        self.schemas.truncate(SCHEMAS_MAX - 1);
         self.schemas.push((request, resolved.clone()));
         resolved
     }
@@ -234,15 +307,11 @@ impl Part<'_> {
 impl Serialize for EncodedPart {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut map = serializer.serialize_map(None)?;
-        map.serialize_entry("type", self.encoding.format().name())?;
-        if let Some(schema) = self.encoding.schema() {
-            let registered = schema.encoder.registered();
-            map.serialize_entry("subject", &schema.subject)?;
-            map.serialize_entry("schema_id", &registered.id)?;
-            // An id need not be registered under the subject.
-            if registered.subject == schema.subject {
-                map.serialize_entry("schema_version", &registered.version)?;
-            }
+        map.serialize_entry("type", self.format.name())?;
+        if let Some(SchemaLabel { subject, id, version }) = self.schema.as_deref() {
+            map.serialize_entry("subject", subject)?;
+            map.serialize_entry("schema_id", id)?;
+            version.iter().try_for_each(|it| map.serialize_entry("schema_version", it))?;
         }
         map.serialize_entry("size", &self.size)?;
         map.end()

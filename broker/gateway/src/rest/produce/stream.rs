@@ -14,8 +14,8 @@ use tokio::time::{sleep, timeout};
 
 use super::json_text::Splitter;
 use super::pipe::{Pipe, PipeEnd};
-use super::reporter::{Reporter, write_line};
-use super::writer::with_writer;
+use super::reporter::{Reporter, Reports, write_line};
+use super::writer::{Finish, with_writer};
 use crate::rest::call::{BODY_BYTES_MAX, Call};
 use crate::rest::error::RestError;
 
@@ -87,13 +87,11 @@ impl RecordStream {
             if !throttle.is_zero() {
                 sleep(throttle).await;
             }
-            let (cluster, topic) = (cluster.clone(), topic.clone());
-            let turn = call.run(move |_, caller| {
-                let throttle =
-                    with_writer(caller, &topic, |it| Ok(self.take_turn(Reporter::new(it, &cluster))))?;
-                Ok((self, throttle))
+            let (reports, topic) = (Reports::new(&cluster, 0, call.reservation())?, topic.clone());
+            let turn = call.run(move |call, caller| {
+                with_writer(call, caller, &topic, |writer| Ok(self.take_turn(Reporter::new(writer, reports))))
             });
-            (self, throttle) = turn.await?;
+            (self, throttle) = turn.await?.finish(&call).await?;
             if self.splitter.pending_bytes() > BODY_BYTES_MAX {
                 return Err(RestError::new(413, format!("a record exceeds {} MiB", BODY_BYTES_MAX >> 20)));
             }
@@ -109,12 +107,12 @@ impl RecordStream {
         }
     }
 
-    /// Blocks. Returns how long a quota delays the next turn.
-    fn take_turn(&mut self, mut reporter: Reporter<'_>) -> Duration {
+    /// Blocks. The result is the stream, and how long a quota delays its next turn.
+    fn take_turn(mut self, mut reporter: Reporter<'_>) -> Finish<(Self, Duration)> {
         let end = Instant::now() + TURN;
         loop {
             let has_input =
-                reporter.pending_records() < PENDING_RECORDS_MAX && self.push_records(&mut reporter);
+                reporter.reports.pending_records() < PENDING_RECORDS_MAX && self.push_records(&mut reporter);
             if has_input {
                 reporter.send();
             } else if reporter.writer.producer.is_idle() {
@@ -122,17 +120,20 @@ impl RecordStream {
             } else {
                 reporter.writer.producer.advance(reporter.writer.client);
             }
-            self.output.write(&reporter.lines());
-            let is_throttled = !reporter.writer.producer.throttle().is_zero();
+            let producer = &mut *reporter.writer.producer;
+            self.output.write(&reporter.reports.lines(producer));
+            let must_wait = producer.pause().is_some() || !producer.throttle().is_zero();
             let is_too_large = self.splitter.pending_bytes() > BODY_BYTES_MAX;
-            if is_throttled || is_too_large || !self.output.is_writable() || Instant::now() >= end {
+            if must_wait || is_too_large || !self.output.is_writable() || Instant::now() >= end {
                 break;
             }
         }
-        reporter.writer.flush();
-        self.output.write(&reporter.lines());
         self.splitter.release();
-        reporter.writer.producer.throttle()
+        let mut reports = reporter.into_reports();
+        Box::new(move |producer| {
+            self.output.write(&reports.lines(producer));
+            (self, producer.throttle())
+        })
     }
 
     /// Returns whether there was any input.

@@ -11,15 +11,16 @@ use client::schemas::{SchemaChoice, SchemaText};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use super::encoding::{EncodedRecord, Encoding, Header, KEY, VALUE, encode_headers, format_named};
+use super::encoding::{EncodedRecord, Encoding, KEY, Payload, VALUE, encode_headers, format_named};
 use super::json_text::Records;
-use super::writer::{SchemaRequest, Strategy, Writer, with_writer};
-use crate::rest::call::{BODY_BYTES_MAX, Call, Path};
+use super::writer::{Finish, RECORD_BYTES, SchemaRequest, Strategy, Writer, with_writer};
+use crate::rest::call::{BODY_BYTES_MAX, Call, Path, Reservation};
 use crate::rest::error::{KAFKA_FAILED, RETRIABLE, RestError};
 use crate::rest::media::{self, EmbeddedFormat, lenient};
 
 const NO_KEY_SCHEMA: u32 = 42201;
 const NO_VALUE_SCHEMA: u32 = 42202;
+const RESERVATION_STEP_BYTES: usize = 16 << 10;
 
 #[derive(Deserialize)]
 pub(super) struct Destination {
@@ -51,7 +52,7 @@ struct Record<'a> {
     #[serde(default, deserialize_with = "lenient")]
     partition: Option<i32>,
     #[serde(borrow)]
-    headers: Option<Vec<Header<'a>>>,
+    headers: Option<&'a RawValue>,
 }
 
 #[derive(Serialize)]
@@ -84,15 +85,19 @@ pub(super) async fn produce(
     })?;
     media::check_content_type(&call.headers, &[format.media_type()])?;
     let body = call.read(body).await?;
-    let written = call.run(move |_, caller| {
+    let progress = call.run(move |call, caller| {
         let request = media::parse(&body)?;
-        let produced = with_writer(caller, &to.topic, |writer| write(writer, request, format, to.partition))?;
-        Ok((produced.offsets.iter().find_map(|it| it.denial), media::to_json(&produced)))
+        with_writer(call, caller, &to.topic, |writer| {
+            write(writer, request, format, to.partition, call.reservation())
+        })
     });
-    let (denial, json) = written.await?;
+    let (denial, json) = progress.await?.finish(&call).await?;
     let media_type = media::negotiate(&call.headers, &media::V2_TYPES).unwrap_or(media::V2);
     call.response(denial.unwrap_or(StatusCode::OK), media_type, json).map_err(RestError::after_write)
 }
+
+/// The status of a denial, and the body of the response.
+type Report = (Option<StatusCode>, Vec<u8>);
 
 /// Writes nothing unless every record can be encoded.
 fn write(
@@ -100,41 +105,63 @@ fn write(
     request: Request<'_>,
     format: EmbeddedFormat,
     partition: Option<i32>,
-) -> Result<Produced, RestError> {
+    mut reservation: Reservation,
+) -> Result<Finish<Report>, RestError> {
     let key_format = request.key_format.as_deref().map_or(Ok(format), format_named)?;
     let keys = encoding(&mut writer, KEY, key_format, request.key_schema_id, request.key_schema)?;
     let values = encoding(&mut writer, VALUE, format, request.value_schema_id, request.value_schema)?;
-    let (timestamp_ms, mut encoded, mut bytes) = (now_ms(), Vec::new(), 0);
+    let (timestamp_ms, mut encoded) = (now_ms(), Vec::with_capacity(request.records.0.len()));
+    let (mut payload_bytes, mut other_bytes, mut reserved_bytes) = (0, 0, 0);
     for (index, record) in request.records.0.into_iter().enumerate() {
-        let locate =
-            |it: RestError| RestError::new(it.error_code, format!("{} (record {index})", it.message));
-        let encode = |encoding: &Option<Encoding>, part, json: Option<_>, missing| match encoding {
-            Some(encoding) => encoding.encode(part, json).map_err(locate),
-            None if json.is_none() => Ok(None),
-            None => {
-                Err(RestError::new(missing, format!("{part}s need `{part}_schema` or `{part}_schema_id`")))
-            }
-        };
+        writer.check_partition(record.partition)?;
         let record = EncodedRecord {
             partition: partition.or(record.partition),
             timestamp_ms,
-            key: encode(&keys, KEY, record.key, NO_KEY_SCHEMA)?,
-            value: encode(&values, VALUE, record.value, NO_VALUE_SCHEMA)?,
-            headers: encode_headers(record.headers).map_err(locate)?,
+            key: encode(&mut writer, keys.as_ref(), KEY, record.key, index)?,
+            value: encode(&mut writer, values.as_ref(), VALUE, record.value, index)?,
+            headers: encode_headers(record.headers, &mut writer.converter).map_err(|it| locate(it, index))?,
         };
-        writer.check_partition(record.partition)?;
         // A schema's defaults can make records much larger than their JSON.
-        bytes += record.payload_bytes();
-        if bytes > BODY_BYTES_MAX {
+        payload_bytes += record.payload_bytes();
+        other_bytes += RECORD_BYTES + record.header_bytes();
+        if payload_bytes > BODY_BYTES_MAX {
             return Err(RestError::new(413, format!("the records exceed {} MiB", BODY_BYTES_MAX >> 20)));
+        }
+        if payload_bytes + other_bytes > reserved_bytes {
+            reserved_bytes = (payload_bytes + other_bytes).next_multiple_of(RESERVATION_STEP_BYTES);
+            reservation.resize(reserved_bytes)?;
         }
         encoded.push(record);
     }
     encoded.into_iter().for_each(|record| writer.push(&record));
-    writer.flush();
-    let offsets = iter::from_fn(|| writer.producer.next_outcome()).map(Offset::of).collect();
-    let id = |encoding: Option<Encoding>| Some(encoding?.schema()?.encoder.registered().id);
-    Ok(Produced { offsets, key_schema_id: id(keys), value_schema_id: id(values) })
+    let [key_schema_id, value_schema_id] = [keys, values].map(|it| Some(it?.schema()?.label.id));
+    Ok(Box::new(move |producer| {
+        let _held = reservation;
+        let offsets = iter::from_fn(|| producer.next_outcome()).map(Offset::of).collect();
+        let produced = Produced { offsets, key_schema_id, value_schema_id };
+        (produced.offsets.iter().find_map(|it| it.denial), media::to_json(&produced))
+    }))
+}
+
+fn encode<'a>(
+    writer: &mut Writer<'_>,
+    encoding: Option<&Encoding>,
+    part: &str,
+    json: Option<&'a RawValue>,
+    index: usize,
+) -> Result<Payload<'a>, RestError> {
+    match encoding {
+        Some(encoding) => encoding.encode(part, json, &mut writer.converter).map_err(|it| locate(it, index)),
+        None if json.is_none() => Ok(None),
+        None => {
+            let code = if part == KEY { NO_KEY_SCHEMA } else { NO_VALUE_SCHEMA };
+            Err(RestError::new(code, format!("{part}s need `{part}_schema` or `{part}_schema_id`")))
+        }
+    }
+}
+
+fn locate(error: RestError, index: usize) -> RestError {
+    RestError::new(error.error_code, format!("{} (record {index})", error.message))
 }
 
 /// `None` if the format needs a schema and the request has none.

@@ -7,13 +7,15 @@ use axum::body::{Body, HttpBody};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use client::Client;
+use client::producer::Producer;
+use memchr::memchr3_iter;
 use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::json_text::{Records, Splitter};
-use super::reporter::Reporter;
+use super::reporter::{Reporter, Reports};
 use super::stream;
-use super::writer::with_writer;
+use super::writer::{Finish, Progress, with_writer};
 use crate::caller::Caller;
 use crate::rest::call::{Call, Path};
 use crate::rest::error::RestError;
@@ -57,8 +59,8 @@ pub(super) async fn produce(
     media::check_content_type(&call.headers, &CONTENT_TYPES)?;
     if body.size_hint().exact().is_none_or(|bytes| bytes > SMALL_BODY_BYTES) {
         // What would fail every record gets an error status.
-        let check = move |_: &Call, caller: &mut Caller<'_>| {
-            with_reporter(caller, &cluster, &topic, |_| ()).map(|()| (cluster, topic))
+        let check = move |call: &Call, caller: &mut Caller<'_>| {
+            with_reporter(call, caller, (&cluster, &topic), 0, |_| Box::new(|_| ())).map(|_| (cluster, topic))
         };
         let (cluster, topic) = call.run(check).await?;
         let reports = stream::start(call, cluster, topic, body).await;
@@ -68,17 +70,20 @@ pub(super) async fn produce(
     if body.trim_ascii().is_empty() {
         return Err(RestError::new(422, "the body has no record"));
     }
-    let write = move |mut reporter: Reporter<'_>| {
+    let records_max = 1 + memchr3_iter(b'{', b'[', b'\n', &body).count();
+    let write = move |mut reporter: Reporter<'_>| -> Finish<Vec<u8>> {
         let mut splitter = Splitter::default();
         splitter.extend(body.to_vec());
         splitter.close();
         while let Some(record) = splitter.next_value() {
             reporter.push(record);
         }
-        reporter.writer.flush();
-        reporter.lines()
+        let mut reports = reporter.into_reports();
+        Box::new(move |producer| reports.lines(producer))
     };
-    let lines = call.run(move |_, caller| with_reporter(caller, &cluster, &topic, write)).await?;
+    let progress =
+        call.run(move |call, caller| with_reporter(call, caller, (&cluster, &topic), records_max, write));
+    let lines = progress.await?.finish(&call).await?;
     call.response(StatusCode::OK, media::JSON, lines).map_err(RestError::after_write)
 }
 
@@ -89,43 +94,47 @@ pub(super) async fn produce_batch(
 ) -> Result<Response, RestError> {
     media::check_content_type(&call.headers, &[media::JSON])?;
     let body = call.read(body).await?;
-    let json = call.run(move |_, caller| {
+    let progress = call.run(move |call, caller| {
         let Batch { entries: Records(entries) } = media::parse(&body)?;
         let ids = entries.iter().map(|entry| json::from_str(entry.get()).map(|Entry { id }| id).ok());
         let ids: Vec<String> = ids.collect::<Option<_>>().unwrap_or_default();
         if ids.iter().collect::<HashSet<_>>().len() < entries.len() {
             return Err(RestError::bad_request("every entry needs a distinct string as its `id`"));
         }
-        with_reporter(caller, &cluster, &topic, |reporter| {
-            media::to_json(&write_batch(reporter, &entries, &ids))
+        with_reporter(call, caller, (&cluster, &topic), entries.len(), |mut reporter| {
+            entries.iter().for_each(|entry| reporter.push(entry.get().as_bytes()));
+            let reports = reporter.into_reports();
+            Box::new(move |producer| media::to_json(&report_batch(reports, producer, &ids)))
         })
     });
-    call.response(StatusCode::MULTI_STATUS, media::JSON, json.await?).map_err(RestError::after_write)
+    let json = progress.await?.finish(&call).await?;
+    call.response(StatusCode::MULTI_STATUS, media::JSON, json).map_err(RestError::after_write)
 }
 
-fn write_batch(mut reporter: Reporter<'_>, entries: &[&RawValue], ids: &[String]) -> BatchReport {
-    entries.iter().for_each(|entry| reporter.push(entry.get().as_bytes()));
-    reporter.writer.flush();
+fn report_batch(mut reports: Reports, producer: &mut Producer, ids: &[String]) -> BatchReport {
     let mut all = BatchReport::default();
     for id in ids {
-        let (list, json) = match reporter.next_report().expect("after a flush, every record has a report") {
-            Ok(report) => (&mut all.successes, to_raw_value(&EntryReport { id, report })),
-            Err(report) => (&mut all.failures, to_raw_value(&EntryReport { id, report })),
-        };
+        let (list, json) =
+            match reports.next_report(producer).expect("after a flush, every record has a report") {
+                Ok(report) => (&mut all.successes, to_raw_value(&EntryReport { id, report })),
+                Err(report) => (&mut all.failures, to_raw_value(&EntryReport { id, report })),
+            };
         list.push(json.expect("reports have only text as keys"));
     }
     all
 }
 
 fn with_reporter<T>(
+    call: &Call,
     caller: &mut Caller<'_>,
-    cluster: &str,
-    topic: &str,
-    action: impl FnOnce(Reporter<'_>) -> T,
-) -> Result<T, RestError> {
+    (cluster, topic): (&str, &str),
+    records: usize,
+    push: impl FnOnce(Reporter<'_>) -> Finish<T>,
+) -> Result<Progress<T>, RestError> {
     let id = caller.cached("cluster id", CLUSTER_ID_LIFETIME, |it| Ok(it.client.retry(Client::nodes)?.0))?;
     if *id != cluster {
         return Err(RestError::new(404, format!("there is no cluster {cluster}; this is {id}")));
     }
-    with_writer(caller, topic, |writer| Ok(action(Reporter::new(writer, cluster))))
+    let reports = Reports::new(cluster, records, call.reservation())?;
+    with_writer(call, caller, topic, |writer| Ok(push(Reporter::new(writer, reports))))
 }

@@ -1,7 +1,9 @@
 //! Writes to one topic as the caller. Producers are pooled by user and topic, because brokers keep state for
 //! each producer ID for a day.
+//!
+//! A producer that waits to retry, as for a partition without a leader, or for its quota, gives up its worker
+//! and its connections meanwhile.
 
-use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -9,28 +11,50 @@ use client::Client;
 use client::admin::{IfMissing, Topic};
 use client::error::ClientError;
 use client::producer::{NewRecord, ProduceError, Producer};
-use client::schemas::{Codec, RegistryError, SchemaChoice};
+use client::schemas::{Codec, Encoder, RegistryError, SchemaChoice};
 use protocol::error_code::ErrorCode;
 use protocol::records::record::Header;
 use serde::Deserialize;
 
-use super::encoding::{EncodedRecord, Encoding, NamedEncoder};
+use super::encoding::{EncodedRecord, Encoding};
 use crate::caller::Caller;
+use crate::rest::call::Call;
+use crate::rest::converter::{Converter, Schemas};
 use crate::rest::error::{RETRIABLE, RestError};
 use crate::rest::media::EmbeddedFormat;
 use crate::topics::find_topic;
 
 const INVALID_SCHEMA: u32 = 42205;
 const POOL_IDLE_TIMEOUT: Duration = Duration::from_secs(600);
+const POOL_PRODUCERS_MAX: usize = 256;
 /// How long the proxy does not wait again for a topic that the broker did not create.
 const CREATION_BACKOFF: Duration = Duration::from_secs(60);
 
-type Pool = Mutex<Vec<(Producer, Codec)>>;
+/// What a record takes until it is reported, besides its key, value and headers.
+pub(super) const RECORD_BYTES: usize = 320;
+
+type Pool = Mutex<Vec<(Producer, Schemas)>>;
+
+/// Makes the result, once the producer has an outcome for every record.
+pub(super) type Finish<T> = Box<dyn FnOnce(&mut Producer) -> T + Send>;
 
 pub(super) struct Writer<'a> {
     pub(super) client: &'a mut Client,
     pub(super) producer: &'a mut Producer,
-    codec: &'a mut Codec,
+    pub(super) converter: Converter,
+    schemas: &'a mut Schemas,
+}
+
+pub(super) enum Progress<T> {
+    Done(T),
+    Paused(Duration, Box<Lease>, Finish<T>),
+}
+
+/// A producer that is out of its pool. If its request is dropped, so is the producer with its unsent records.
+pub(super) struct Lease {
+    producer: Producer,
+    schemas: Schemas,
+    pool: Arc<Pool>,
 }
 
 /// Which schema a key or a value has.
@@ -55,35 +79,83 @@ pub(super) enum Strategy {
     TopicRecord,
 }
 
-/// Runs `action` with a writer of the topic, which is created if the broker creates topics automatically.
+/// Runs `push` with a writer of the topic, which is created if the broker creates topics automatically. If it
+/// fails, it must not have pushed a record.
 pub(super) fn with_writer<T>(
+    call: &Call,
     caller: &mut Caller<'_>,
     topic: &str,
-    action: impl FnOnce(Writer<'_>) -> Result<T, RestError>,
-) -> Result<T, RestError> {
-    let topic = describe(caller, topic)?;
-    let key = format!("producers of {} {}", topic.name, topic.id);
-    let pool: Arc<Pool> = caller.cache.get(&key).unwrap_or_default();
-    caller.cache.put(&key, pool.clone(), POOL_IDLE_TIMEOUT);
-    let idle = || pool.lock().expect("no holder of this lock panics");
-    let pooled = idle().pop();
-    let (mut producer, mut codec) = match pooled {
-        Some((mut producer, codec)) => {
-            producer.resume(topic);
-            (producer, codec)
+    push: impl FnOnce(Writer<'_>) -> Result<Finish<T>, RestError>,
+) -> Result<Progress<T>, RestError> {
+    let mut lease = Lease::take(call, caller, topic)?;
+    let Lease { producer, schemas, .. } = &mut *lease;
+    let pushed = push(Writer { client: caller.client, producer, converter: Converter::new(call), schemas });
+    lease.schemas.trim(call);
+    match pushed {
+        Ok(finish) => Ok(lease.flush(caller.client, finish)),
+        Err(error) => {
+            lease.give_back();
+            Err(error)
         }
-        None => (Producer::open(caller.client, topic)?, Codec::default()),
-    };
-    let result = action(Writer { client: caller.client, producer: &mut producer, codec: &mut codec });
-    // Nothing of this request may reach the next user of the producer or of the connections.
-    producer.flush(caller.client);
-    while producer.next_outcome().is_some() {}
-    // Brokers read nothing from a throttled connection. The producer waits instead, and so no other request.
-    if !producer.throttle().is_zero() {
-        caller.client.disconnect();
     }
-    idle().push((producer, codec));
-    result
+}
+
+impl<T: Send + 'static> Progress<T> {
+    pub(super) async fn finish(mut self, call: &Call) -> Result<T, RestError> {
+        loop {
+            let (pause, lease, finish) = match self {
+                Self::Done(result) => return Ok(result),
+                Self::Paused(pause, lease, finish) => (pause, lease, finish),
+            };
+            tokio::time::sleep(pause).await;
+            let resumed = call.run(move |_, caller| Ok(lease.flush(caller.client, finish))).await;
+            self = resumed.map_err(RestError::between_attempts)?;
+        }
+    }
+}
+
+impl Lease {
+    fn take(call: &Call, caller: &mut Caller<'_>, topic: &str) -> Result<Box<Self>, RestError> {
+        let topic = describe(caller, topic)?;
+        let key = format!("producers of {} {}", topic.name, topic.id);
+        let pool: Arc<Pool> = caller.cache.get(&key).unwrap_or_default();
+        caller.cache.put(&key, pool.clone(), POOL_IDLE_TIMEOUT);
+        let pooled = pool.lock().expect("no holder of this lock panics").pop();
+        let (producer, schemas) = match pooled {
+            Some((mut producer, schemas)) => {
+                producer.resume(topic);
+                (producer, schemas)
+            }
+            None => (Producer::open(caller.client, topic)?, Schemas::new(call)),
+        };
+        Ok(Box::new(Self { producer, schemas, pool }))
+    }
+
+    fn flush<T>(mut self: Box<Self>, client: &mut Client, finish: Finish<T>) -> Progress<T> {
+        let pause = self.producer.flush_until_pause(client);
+        // Brokers read nothing from a throttled connection. The producer waits instead, and so no other
+        // request.
+        if !self.producer.throttle().is_zero() {
+            client.disconnect();
+        }
+        if let Some(pause) = pause {
+            return Progress::Paused(pause, self, finish);
+        }
+        let result = finish(&mut self.producer);
+        self.give_back();
+        Progress::Done(result)
+    }
+
+    fn give_back(self) {
+        let Self { mut producer, schemas, pool } = self;
+        // Nothing of this request may reach the next user of the producer.
+        assert!(producer.is_idle(), "a producer with records is not pooled");
+        while producer.next_outcome().is_some() {}
+        let mut idle = pool.lock().expect("no holder of this lock panics");
+        if idle.len() < POOL_PRODUCERS_MAX {
+            idle.push((producer, schemas));
+        }
+    }
 }
 
 fn describe(caller: &mut Caller<'_>, name: &str) -> Result<Topic, RestError> {
@@ -114,17 +186,14 @@ impl Writer<'_> {
         self.producer.push(record.partition, &NewRecord { timestamp_ms, key, value, headers: &headers });
     }
 
-    pub(super) fn flush(&mut self) {
-        self.producer.flush(self.client);
-    }
-
     /// Finds a schema, or registers one that is given as text.
     pub(super) fn resolve(&mut self, request: &SchemaRequest) -> Result<Encoding, RestError> {
-        // The registry is reached through the producer's connections.
-        self.flush();
+        // The registry is reached through the producer's connections, so nothing may be in flight.
+        self.converter.release();
+        self.producer.flush_until_pause(self.client);
         let subject = request.subject.clone().map_or_else(|| self.subject(request), Ok)?;
-        let encoder = self.codec.encoder(self.client, &subject, &request.choice).map_err(schema_error)?;
-        let encoding = Encoding::Schema(Rc::new(NamedEncoder { subject, encoder }));
+        let encoder = self.encoder(&subject, &request.choice)?;
+        let encoding = Encoding::of_schema(subject, encoder);
         if let Some(expected) = request.format.filter(|it| *it != encoding.format()) {
             let (part, found, expected) = (request.part, encoding.format().name(), expected.name());
             return Err(RestError::new(
@@ -135,16 +204,29 @@ impl Writer<'_> {
         Ok(encoding)
     }
 
+    fn encoder(&mut self, subject: &str, choice: &SchemaChoice) -> Result<Encoder, RestError> {
+        let loaded = self
+            .schemas
+            .load(&mut self.converter, |codec, gate| codec.gated_encoder(self.client, subject, choice, gate));
+        self.converter.release();
+        loaded?.map_err(schema_error)
+    }
+
     fn subject(&mut self, request: &SchemaRequest) -> Result<String, RestError> {
-        let topic = &self.producer.topic().name;
+        let topic = self.producer.topic().name.clone();
         let of_topic = format!("{topic}-{}", request.part);
         let name = match &request.choice {
             _ if request.strategy == Strategy::Topic => return Ok(of_topic),
-            SchemaChoice::Text(text) => Codec::record_name(self.client, text),
-            SchemaChoice::Version(_) => Ok(None),
-            by_id => self.codec.encoder(self.client, &of_topic, by_id).map(|it| it.record_name()),
+            SchemaChoice::Text(text) => {
+                let named = self
+                    .schemas
+                    .load(&mut self.converter, |_, gate| Codec::record_name(self.client, text, gate));
+                named?.map_err(schema_error)?
+            }
+            SchemaChoice::Version(_) => None,
+            by_id => self.encoder(&of_topic, by_id)?.record_name(),
         };
-        let name = name.map_err(schema_error)?.ok_or_else(|| {
+        let name = name.ok_or_else(|| {
             RestError::bad_request(
                 "`subject_name_strategy` needs the `schema` or `schema_id` of a named record",
             )

@@ -11,6 +11,7 @@ use super::*;
 use crate::metrics::Metrics;
 use crate::metrics::groups::{Lag, Position};
 use crate::metrics::quotas::Throttled;
+use crate::metrics::scrape::GatewayMetrics;
 use crate::metrics::state::{CoreState, LogDirMetrics};
 use crate::metrics::tier::TierGauges;
 use crate::metrics::topics::{TopicSeries, TopicUsage, Traffic};
@@ -184,8 +185,10 @@ fn complete_scrape() -> Scrape {
     let mut with_groups = busy_snapshot();
     with_groups.state.groups.groups.insert(("consumer", "Stable"), 3);
     let position = |partition| Position { topic: "t".into(), partition, offset: 7 };
-    let committed = |partition| CommittedOffset { group: "a \"g\"".into(), position: position(partition) };
+    let committed =
+        |partition| CommittedOffset { group: "a \"g\"".into(), position: position(partition), settled: 0 };
     with_groups.state.groups.committed = vec![committed(0), committed(1)];
+    with_groups.state.share.groups = vec![("workers".into(), Default::default())];
     let holder = Holder { user: "alice".into(), client_id: "".into() };
     let waited = Throttled { times: 3, time_ms: 1500 };
     with_groups.state.quotas.add(QuotaType::Produce, Some(&holder), waited);
@@ -200,7 +203,9 @@ fn complete_scrape() -> Scrape {
     assert!(scrape.topics.is_empty(), "a sum without one of the cores is not exported");
     let process = crate::metrics::procfs::read();
     let lags = [(position(0), Lag { records: 3, age_ms: Some(1500) })].into();
-    Scrape { topics: scrape_of(vec![Some(busy_snapshot())]).topics, lags, process, ..scrape }
+    let (consumers, partition_reads) = (Some(1), Some(2));
+    let gateways = vec![GatewayMetrics { name: "rest", consumers, partition_reads, ..Default::default() }];
+    Scrape { topics: scrape_of(vec![Some(busy_snapshot())]).topics, lags, process, gateways, ..scrape }
 }
 
 #[test]

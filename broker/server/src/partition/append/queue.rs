@@ -3,12 +3,16 @@
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use bytes::Bytes;
 use protocol::records::produced::only_batch;
 
-use super::{AppendFuture, ProducedRecords, VALIDATION_QUEUE_TIMEOUT};
+use super::{AppendFuture, ProducedRecords};
 use crate::promise::{Promise, Promised, promise};
+
+/// Producers have timed out and resent the batch by then, so without this limit the queue would only grow.
+const VALIDATION_QUEUE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The circumstances in which an append was queued.
 #[derive(Clone, Copy)]

@@ -3,27 +3,24 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use schema::framing::Guid;
-use schema::{Format, Schema};
+use registry::Identity;
+use schema::Schema;
 
-/// The limit on the schemas' total size, measured as text.
-const BYTES_MAX: usize = 16 << 20;
+/// The limit on the schemas' memory. A larger schema is parsed for each batch.
+const BYTES_MAX: usize = 32 << 20;
 /// A smaller schema counts as this size, which limits their number.
-const ENTRY_BYTES_MIN: usize = 4 << 10;
-
-/// An id alone can name other schemas in other contexts, or after an import.
-pub(super) type SchemaKey = (i32, Guid, Format);
+const ENTRY_BYTES_MIN: usize = 8 << 10;
 
 #[derive(Clone, Default)]
 pub(super) struct SchemaCache {
-    schemas: BTreeMap<SchemaKey, Arc<Schema>>,
+    schemas: BTreeMap<Identity, Arc<Schema>>,
     /// The keys with their sizes, oldest first.
-    order: VecDeque<(SchemaKey, usize)>,
+    order: VecDeque<(Identity, usize)>,
     bytes: usize,
 }
 
 impl SchemaCache {
-    pub(super) fn get(&self, key: &SchemaKey) -> Option<&Arc<Schema>> {
+    pub(super) fn get(&self, key: &Identity) -> Option<&Arc<Schema>> {
         self.schemas.get(key)
     }
 
@@ -31,55 +28,67 @@ impl SchemaCache {
         self.schemas.is_empty()
     }
 
-    pub(super) fn is_overfull(&self) -> bool {
-        self.bytes > BYTES_MAX
-    }
-
-    /// Adds a schema without evicting any.
-    pub(super) fn insert(&mut self, key: SchemaKey, schema: Arc<Schema>, bytes: usize) {
-        if self.schemas.insert(key, schema).is_none() {
-            let bytes = bytes.clamp(ENTRY_BYTES_MIN, BYTES_MAX);
-            self.order.push_back((key, bytes));
-            self.bytes += bytes;
+    /// Evicts the oldest others down to the limit or to the `kept` newest, and returns them.
+    pub(super) fn insert(&mut self, key: Identity, schema: Arc<Schema>, kept: usize) -> Vec<Arc<Schema>> {
+        let bytes = (key.memory_bytes() + schema.memory_bytes()).max(ENTRY_BYTES_MIN);
+        let mut evicted = Vec::new();
+        if self.schemas.contains_key(&key) {
+            return vec![schema];
         }
-    }
-
-    /// Adds newer schemas, and evicts the oldest down to the limit.
-    pub(super) fn merge(&mut self, newer: Self) {
-        for (key, bytes) in newer.order {
-            self.insert(key, newer.schemas[&key].clone(), bytes);
-        }
-        while self.is_overfull()
-            && let Some((key, bytes)) = self.order.pop_front()
+        while self.bytes + bytes > BYTES_MAX
+            && self.order.len() > kept
+            && let Some((oldest, bytes)) = self.order.pop_front()
         {
-            self.schemas.remove(&key);
+            evicted.extend(self.schemas.remove(&oldest));
             self.bytes -= bytes;
         }
+        self.schemas.insert(key.clone(), schema);
+        self.order.push_back((key, bytes));
+        self.bytes += bytes;
+        evicted
+    }
+
+    /// Drops the schemas if they exceed the limit.
+    pub(super) fn without_excess(self) -> Self {
+        if self.bytes > BYTES_MAX { Self::default() } else { self }
+    }
+
+    /// Adds newer schemas. Returns those that are no longer needed, which may take long to free.
+    pub(super) fn merge(&mut self, newer: Self) -> Vec<Arc<Schema>> {
+        newer.schemas.into_iter().flat_map(|(key, schema)| self.insert(key, schema, 0)).collect()
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use schema::{Origin, Source};
+    use registry::{Change, Registry};
+    use schema::framing::SchemaId;
+    use serde_json::json;
 
     use super::*;
 
+    /// A small schema whose pattern takes about `mib` MiB.
+    fn parsed(id: i32, mib: usize) -> SchemaCache {
+        let patterns: Vec<_> = (0..mib).map(|it| json!({"pattern": format!("(ab){{30000}}{it}")})).collect();
+        let key = json!({"keytype": "SCHEMA", "subject": "s", "version": 1, "magic": 1});
+        let text = json!({"allOf": patterns}).to_string();
+        let value = json!({"subject": "s", "version": 1, "id": id, "schemaType": "JSON", "schema": text});
+        let (mut registry, [key, value]) = (Registry::default(), [key, value].map(|it| it.to_string()));
+        assert!(registry.apply_change(Change::decode(key.as_bytes(), Some(value.as_bytes()), 0).unwrap()));
+        let (found, mut cache) = (registry.find_id(SchemaId::Number(id)).unwrap(), SchemaCache::default());
+        cache.insert(
+            registry.identity(&found).unwrap(),
+            registry.parse(&found, &schema::Cancellation::never()).unwrap(),
+            0,
+        );
+        cache
+    }
+
     #[test]
-    fn the_oldest_schemas_are_evicted_by_size() {
-        let source = Source { format: Format::Avro, text: "\"int\"", dependencies: &[], origin: Origin::New };
-        let (schema, key) =
-            (Arc::new(Schema::parse(&source).unwrap()), |id| (id, Guid([0; 16]), Format::Avro));
+    fn schemas_are_evicted_by_their_memory_and_not_by_their_text() {
         let mut cache = SchemaCache::default();
-        let mut add = |id, bytes| {
-            let mut newer = SchemaCache::default();
-            newer.insert(key(id), schema.clone(), bytes);
-            cache.merge(newer);
-            (1..5).filter(|id| cache.get(&key(*id)).is_some()).collect::<Vec<_>>()
-        };
-        assert_eq!(add(2, BYTES_MAX / 2), [2]);
-        assert_eq!(add(2, BYTES_MAX / 2), [2]);
-        assert_eq!(add(1, BYTES_MAX / 2), [1, 2]);
-        assert_eq!(add(3, 0), [1, 3]);
-        assert_eq!(add(4, BYTES_MAX * 2), [4]);
+        let evicted: Vec<_> = (1..=5).map(|id| cache.merge(parsed(id, 12)).len()).collect();
+        assert_eq!(evicted.iter().sum::<usize>() + cache.schemas.len(), 5);
+        assert!(evicted[0] == 0 && evicted[4] == 1 && cache.bytes <= BYTES_MAX, "{evicted:?}");
     }
 }

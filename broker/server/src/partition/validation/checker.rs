@@ -6,7 +6,7 @@ use protocol::records::produced::BatchRejection;
 use protocol::records::record::{Record, Records};
 use registry::{Registered, Registry};
 use schema::framing::{Frame, Part, SchemaId};
-use schema::{Format, Schema};
+use schema::{Cancellation, Format, Schema};
 
 use super::cache::SchemaCache;
 use super::requirements::Requirement;
@@ -16,6 +16,12 @@ const RECORD_ERRORS_MAX: usize = 100;
 const REASON_CHARS_MAX: usize = 500;
 /// The most ids that are remembered. A batch with more is not checked on a core.
 const RESOLVED_MAX: usize = 32;
+/// The work of a record besides its payload, and of looking up an id, in the steps of a [`Cancellation`].
+const RECORD_STEPS: usize = 4;
+const LOOKUP_STEPS: usize = 500;
+const REFERENCE_STEPS: usize = 100;
+/// A schema with more references, including those between its references, is not checked on a core.
+const INLINE_REFERENCES_MAX: usize = 500;
 
 /// Why a batch was not accepted.
 pub(crate) enum Failure {
@@ -23,7 +29,7 @@ pub(crate) enum Failure {
     Batch(BatchRejection),
     /// The indexes of invalid records, with the reasons. Not empty.
     Records(Vec<(i32, String)>),
-    /// The decision needs a helper thread or a current snapshot.
+    /// The decision needs a helper thread or a current snapshot, or it was cancelled.
     Deferred,
     /// There is no decision, and the producer should retry.
     Transient(String),
@@ -45,6 +51,7 @@ pub(super) struct Checker<'a> {
     pub(super) resolved: &'a mut Vec<Resolved>,
     /// The Protobuf message indexes of the key or value being checked.
     pub(super) message: &'a mut Vec<u32>,
+    pub(super) cancellation: &'a Cancellation<'a>,
 }
 
 pub(super) enum Mode<'a> {
@@ -85,8 +92,10 @@ impl Checker<'_> {
         for (index, record) in (0..).zip(records) {
             let record = record.map_err(BatchRejection::from)?;
             for required in requirements {
+                self.cancellation.spend(RECORD_STEPS).map_err(|_| Failure::Deferred)?;
                 match self.check_part(&record, required) {
                     Ok(()) => {}
+                    Err(_) if self.cancellation.is_cancelled() => return Err(Failure::Deferred),
                     Err(Fault::Deferred) => return Err(Failure::Deferred),
                     Err(Fault::Invalid(reason)) => {
                         errors.push((index, describe(required.part, index, &reason)));
@@ -115,14 +124,19 @@ impl Checker<'_> {
         let Resolved { id, schema: Some(schema), registered_message, .. } = &mut self.resolved[at] else {
             return Ok(());
         };
-        // The cache of a check on a helper thread evicts nothing.
+        // A helper thread may just have dropped the last copy of an older cache.
         let Some(schema) = schema.upgrade() else { return Err(Fault::Deferred) };
         let payload = frame
             .payload(schema.format(), self.message)
             .ok_or_else(|| Fault::Invalid("has malformed Protobuf message indexes".to_owned()))?;
         if required.fixed_subject.is_none() && registered_message.as_ref() != Some(&*self.message) {
-            let subject = schema.record_name(self.message).map(|name| required.subject(&name));
-            if !subject.is_some_and(|subject| is_registered(&(self.registry)(), &subject, *id)) {
+            self.cancellation.spend(LOOKUP_STEPS).map_err(|_| Fault::Deferred)?;
+            let (registry, mut is_found) = ((self.registry)(), false);
+            for subject in schema.record_names(self.message).into_iter().map(|name| required.subject(&name)) {
+                is_found =
+                    is_found || is_registered(&registry, &subject, *id, &mut self.mode, self.cancellation)?;
+            }
+            if !is_found {
                 return Err(unregistered(*id, required, self.is_current));
             }
             registered_message.get_or_insert_default().clone_from(self.message);
@@ -130,13 +144,14 @@ impl Checker<'_> {
         if !required.checks_payload {
             return Ok(());
         }
-        let validated = schema.validate(self.message, payload);
+        let validated = schema.validate_until(self.message, payload, self.cancellation);
         validated.map_err(|error| Fault::Invalid(format!("does not match schema {id}: {error}")))
     }
 
     /// Looks up an id, and returns its position in `resolved`.
     #[cold]
     fn resolve(&mut self, id: SchemaId, required: &Requirement) -> Result<usize, Fault> {
+        self.cancellation.spend(LOOKUP_STEPS).map_err(|_| Fault::Deferred)?;
         if self.resolved.len() == RESOLVED_MAX {
             self.resolved.clear();
             self.mode.slow_work()?;
@@ -156,7 +171,18 @@ impl Checker<'_> {
     }
 
     fn parse(&mut self, found: &Registered) -> Result<Arc<Schema>, Fault> {
-        let key = (found.id(), found.guid(), found.format());
+        let (registry, is_current) = ((self.registry)(), self.is_current);
+        let unusable = || match is_current {
+            // A reference may have been imported since.
+            false => Fault::Deferred,
+            true => Fault::Invalid(format!("has schema {}, which cannot be parsed", found.id())),
+        };
+        let references = match self.mode {
+            Mode::Inline => registry.count_references(found, INLINE_REFERENCES_MAX).ok_or(Fault::Deferred)?,
+            Mode::Offloaded(_) => INLINE_REFERENCES_MAX,
+        };
+        self.cancellation.spend(REFERENCE_STEPS * references).map_err(|_| Fault::Deferred)?;
+        let key = registry.identity(found).ok_or_else(unusable)?;
         if let Some(schema) = self.cache.get(&key) {
             return Ok(schema.clone());
         }
@@ -164,19 +190,13 @@ impl Checker<'_> {
         if let Some(schema) = parsed.get(&key) {
             return Ok(schema.clone());
         }
-        if parsed.is_overfull() {
-            return Err(Fault::Invalid("is in a batch with too many different schemas".to_owned()));
+        self.cancellation.check().map_err(|_| Fault::Deferred)?;
+        let schema = registry.parse(found, self.cancellation).map_err(|_| unusable())?;
+        // A record needs the schemas of its key and its value, however large they are.
+        if !parsed.insert(key, schema.clone(), 1).is_empty() {
+            self.resolved.clear();
         }
-        let registry = (self.registry)();
-        match registry.parse(found) {
-            Ok(schema) => {
-                parsed.insert(key, schema.clone(), registry.source_bytes(found));
-                Ok(schema)
-            }
-            // A reference may have been imported since.
-            Err(_) if !self.is_current => Err(Fault::Deferred),
-            Err(_) => Err(Fault::Invalid(format!("has schema {}, which cannot be parsed", found.id()))),
-        }
+        Ok(schema)
     }
 }
 
@@ -190,11 +210,20 @@ impl Mode<'_> {
 }
 
 /// The subject may be an alias into another context, where the same number names another schema.
-fn is_registered(registry: &Registry, subject: &str, id: SchemaId) -> bool {
-    registry
-        .find(subject, id)
-        .zip(registry.find_id(id))
-        .is_some_and(|(one, other)| one.guid() == other.guid())
+fn is_registered(
+    registry: &Registry,
+    subject: &str,
+    id: SchemaId,
+    mode: &mut Mode<'_>,
+    cancellation: &Cancellation<'_>,
+) -> Result<bool, Fault> {
+    let Some((a, b)) = registry.find(subject, id).zip(registry.find_id(id)) else { return Ok(false) };
+    if a.resolves_like(&b) {
+        return Ok(a.guid() == b.guid());
+    }
+    mode.slow_work()?;
+    cancellation.check().map_err(|_| Fault::Deferred)?;
+    Ok(registry.is_same_schema(&a, &b))
 }
 
 fn unregistered(id: SchemaId, required: &Requirement, is_current: bool) -> Fault {

@@ -41,6 +41,10 @@ impl Requirement {
         })
     }
 
+    pub(super) fn topic(&self) -> &str {
+        &self.topic
+    }
+
     pub(super) fn subject(&self, record_name: &str) -> String {
         self.strategy.subject(&self.topic, self.part, Some(record_name)).expect("there is a record name")
     }
