@@ -2,8 +2,8 @@
 //! the topic or subject that has.
 //!
 //! Jobs cannot be suspended. A preemptive scheduler therefore has a long job stop and start again
-//! later, when another owner has nothing running. That is a newer job, so that one can end, until the
-//! oldest has proved to be long.
+//! later, when another owner has nothing running. That is a newer job, so that one can end. The
+//! oldest yields only to a short job, and only after a time that doubles with each of its attempts.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -37,6 +37,8 @@ struct State {
     next_id: u64,
     /// The ids of the running jobs with their times so far, oldest first.
     running: Vec<(u64, u64)>,
+    /// How long a job that has yielded before may run once it is the oldest.
+    protected_ns: BTreeMap<u64, u64>,
     /// Only those with a job.
     users: BTreeMap<Option<Name>, User>,
 }
@@ -105,6 +107,9 @@ impl Ticket {
     pub fn requeue(&mut self) {
         let state = &mut *lock(&self.scheduler.0);
         let previous = std::mem::replace(&mut self.id, state.enqueue(self.owner));
+        let ran_ns = state.running.iter().find(|it| it.0 == previous).map_or(0, |it| it.1);
+        let protected_ns = state.protected_ns(previous).max(if ran_ns >= LONG_NS { 2 * ran_ns } else { 0 });
+        state.protected_ns.insert(self.id, protected_ns);
         state.remove(previous, self.owner);
     }
 }
@@ -124,6 +129,7 @@ impl State {
     }
 
     fn remove(&mut self, id: u64, owner: Owner) {
+        self.protected_ns.remove(&id);
         let was_running = self.running.extract_if(.., |it| it.0 == id).count();
         let user = self.users.get_mut(&owner.user).expect(HAS_JOB);
         let resource = user.resources.get_mut(&owner.resource).expect(HAS_JOB);
@@ -189,16 +195,23 @@ impl State {
 
     fn should_yield(&self, id: u64, owner: Owner, ran_ns: u64) -> bool {
         let is_stuck = self.running.len() == self.slots && self.running.iter().all(|it| it.1 >= SHORT_NS);
-        let (oldest_id, oldest_ns) = self.running[0];
-        if !self.is_preemptive || !is_stuck || (oldest_id == id) != (oldest_ns >= LONG_NS) {
+        if !self.is_preemptive || !is_stuck {
             return false;
         }
+        let (oldest_id, oldest_ns) = self.running[0];
+        let yields_to_short = (oldest_id == id) == (oldest_ns >= self.protected_ns(oldest_id));
+        let yields_to_long = oldest_id != id && ran_ns >= LONG_NS;
         let own_user = &self.users[&owner.user];
         let own_ns = (own_user.used_ns, own_user.resources[&owner.resource].used_ns);
         self.users.values().any(|user| {
             let mut starved = user.resources.values().filter(|it| it.running == 0);
-            starved.any(|it| (user.used_ns, it.used_ns) < own_ns && (!it.is_slow || ran_ns >= LONG_NS))
+            let yields_to = |it: &Resource| if it.is_slow { yields_to_long } else { yields_to_short };
+            starved.any(|it| (user.used_ns, it.used_ns) < own_ns && yields_to(it))
         })
+    }
+
+    fn protected_ns(&self, id: u64) -> u64 {
+        self.protected_ns.get(&id).copied().unwrap_or(LONG_NS)
     }
 
     fn resource(&mut self, owner: Owner) -> &mut Resource {
@@ -271,6 +284,29 @@ mod tests {
         let [slow, ordinary, _short] = ["a", "b", "c"].map(|topic| scheduler.enqueue(owner("", topic)));
         slow.charge(LONG_NS);
         assert!(!ordinary.charge(SHORT_NS) && slow.charge(1));
+    }
+
+    #[test]
+    fn long_jobs_all_end_beside_a_stream_of_short_ones() {
+        let scheduler = Scheduler::preemptive(2);
+        let mut jobs = Vec::from(["a", "b", "c"].map(|topic| (scheduler.enqueue(owner("", topic)), 0)));
+        let mut short = scheduler.enqueue(owner("", "short"));
+        // 20 s, for three jobs of 3 s.
+        for _ in 0..400 {
+            if runs(&short) {
+                drop(short);
+                short = scheduler.enqueue(owner("", "short"));
+            }
+            for (ticket, ran_ns) in jobs.iter_mut().filter(|(ticket, _)| runs(ticket)) {
+                *ran_ns += SHORT_NS;
+                if ticket.charge(SHORT_NS) {
+                    ticket.requeue();
+                    *ran_ns = 0;
+                }
+            }
+            jobs.retain(|(_, ran_ns)| *ran_ns < 60 * SHORT_NS);
+        }
+        assert!(jobs.is_empty(), "{jobs:?}");
     }
 
     #[test]

@@ -205,8 +205,7 @@ fn another(name: &str, kind: SettingKind) -> &'static str {
         ("auto_balance" | "http_tls" | "http_login", _) => "true",
         ("remote.log.storage.system.enable" | "follower.fetch.last.tiered.offset.enable", _) => "true",
         ("console" | "console_writes", _) => "true",
-        ("gateway_workers_max" | "rest_converters_max" | "schema_registry_threads", _) => "7",
-        ("gateway_origins", _) => "'https://app.example'",
+        ("schema_registry_threads", _) => "7",
         ("max.connections.per.ip.overrides", _) => "'127.0.0.1:1'",
         ("http_listen" | "schema_registry_listen" | "rest_listen", _) => "'127.0.0.1:1'",
         ("replica.selector.class", _) => "'org.apache.kafka.common.replica.RackAwareReplicaSelector'",
@@ -290,6 +289,24 @@ fn honoured_settings_change_what_the_broker_starts_with() {
             }
             (name, _) if name.starts_with("ssl.") => {
                 assert_ne!(tls(name), tls(""), "{name}");
+                continue;
+            }
+            (
+                "gateway_origins"
+                | "gateway_workers_max"
+                | "gateway_memory_bytes"
+                | "rest_converters_max"
+                | "rest_consumers_max"
+                | "rest_reads_max",
+                kind,
+            ) => {
+                let other = match kind {
+                    SettingKind::List => "'https://app.example'",
+                    SettingKind::Long => "12345678",
+                    _ => "7",
+                };
+                let port = "rest_listen = '127.0.0.1:1'";
+                assert_ne!(shown(&format!("{port}\n{name} = {other}")), shown(port), "{name}");
                 continue;
             }
             // This applies only to a SASL listener.

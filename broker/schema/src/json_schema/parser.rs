@@ -97,7 +97,10 @@ impl<'a> Parser<'a> {
             types,
             implied_types: implied_types.fold(JsonTypeSet::default(), JsonTypeSet::insert),
             assertions: Assertions::parse(schema, types, self.draft())?,
-            pattern: self.string("pattern")?.map(|text| self.graph.patterns.add(text)).transpose()?,
+            pattern: self
+                .string("pattern")?
+                .map(|text| self.graph.patterns.add(text, self.cancellation))
+                .transpose()?,
             all_of: self.branches("allOf")?.unwrap_or_default(),
             any_of: self.branches("anyOf")?,
             one_of: self.branches("oneOf")?,
@@ -156,8 +159,7 @@ impl<'a> Parser<'a> {
             ..ObjectKeywords::default()
         };
         for (pattern, value) in self.members("patternProperties")? {
-            self.cancellation.check().map_err(|error| error.to_string())?;
-            object.patterns.push((self.graph.patterns.add(pattern)?, self.child(value)));
+            object.patterns.push((self.graph.patterns.add(pattern, self.cancellation)?, self.child(value)));
         }
         for keyword in ["dependencies", "dependentRequired", "dependentSchemas"] {
             for (name, value) in self.members(keyword)? {

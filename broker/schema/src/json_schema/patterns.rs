@@ -50,7 +50,7 @@ impl Patterns {
         Self { is_stored: origin == Origin::Stored, ..Self::default() }
     }
 
-    pub(super) fn add(&mut self, text: &str) -> Result<PatternId, String> {
+    pub(super) fn add(&mut self, text: &str, cancellation: &Cancellation<'_>) -> Result<PatternId, String> {
         if let Some(id) = self.by_text.get(text) {
             return Ok(*id);
         }
@@ -59,7 +59,8 @@ impl Patterns {
         if self.parsed_bytes > PARSED_BYTES_MAX {
             return Err("the patterns are too long".to_owned());
         }
-        let program = self.compile(text).map_err(|why| format!("the pattern {} {why}", excerpt(text)))?;
+        let program =
+            self.compile(text, cancellation).map_err(|why| format!("the pattern {} {why}", excerpt(text)))?;
         self.memory_bytes += 4 * size_of::<Pattern>() + 256 + 2 * text.len() + program.memory_bytes();
         let id = PatternId(self.list.len());
         self.list.push(Pattern { text: text.to_owned(), program });
@@ -87,13 +88,13 @@ impl Patterns {
             .map_err(|Abort(why)| Abort(format!("the pattern {}: {why}", excerpt(text))))
     }
 
-    fn compile(&mut self, text: &str) -> Result<Program, Refusal> {
+    fn compile(&mut self, text: &str, cancellation: &Cancellation<'_>) -> Result<Program, Refusal> {
         // Other registries accept Java's syntax, which the parser mostly shares.
         let plain = dialect::rewrite(text);
         let translated = jsonschema_regex::to_rust_regex(&plain).unwrap_or(plain.as_str().into());
         let expr = Expr::parse_tree(&translated).map_err(|_| Refusal::Invalid)?.expr;
         let limit = if self.is_stored { STORED_INSTRUCTIONS_MAX } else { INSTRUCTIONS_MAX };
-        compiler::compile(&expr, limit, &mut self.classes, &mut self.instructions)
+        compiler::compile(&expr, limit, &mut self.classes, &mut self.instructions, cancellation)
     }
 }
 

@@ -28,8 +28,11 @@ pub(super) fn validate(
     };
     let (scope, names, results) = Default::default();
     let budget = Budget { steps_left, cancellation };
-    let mut walk = Walk { graph, budget, scope, names, results, remembers_below, attempts: 0 };
-    walk.apply(graph.root, payload, &mut []).map_err(|failure| failure.describe(graph, payload))
+    let mut walk = Walk { graph, budget, scope, names, results, remembers_below, has_failed_attempt: false };
+    let outcome = walk.apply(graph.root, payload, &mut []);
+    outcome
+        .and_then(|()| if walk.has_failed_attempt { walk.check_keys(payload) } else { Ok(()) })
+        .map_err(|failure| failure.describe(graph, payload))
 }
 
 /// Functions with a parameter `evaluated` set the flags of the members or items that they apply a subschema
@@ -45,8 +48,8 @@ struct Walk<'v> {
     results: HashMap<(NodeId, u32), Outcome<'v>>,
     /// Ordinary payloads end with more steps left than this, and do not pay for `results`.
     remembers_below: usize,
-    /// How many of the subschemas that are being applied need not match.
-    attempts: usize,
+    /// Whether a subschema that need not match has failed for an object or an array.
+    has_failed_attempt: bool,
 }
 
 /// Branches fail in valid payloads too, so the path and the text are left to [`Self::describe`].
@@ -240,9 +243,8 @@ impl<'v> Walk<'v> {
     fn attempt(&mut self, id: NodeId, value: Item<'v>, evaluated: &mut [bool]) -> Outcome<'v, Outcome<'v>> {
         self.count_work(evaluated.len() / BYTES_PER_STEP, value)?;
         let mut copy = evaluated.to_vec();
-        self.attempts += 1;
         let outcome = self.apply(id, value, &mut copy);
-        self.attempts -= 1;
+        self.has_failed_attempt |= outcome.is_err() && matches!(value.kind(), Kind::Object | Kind::Array);
         match outcome {
             Err(failure) if matches!(failure.cause, Cause::Abort(_)) => Err(failure),
             outcome => Ok(outcome.map(|()| evaluated.copy_from_slice(&copy))),
@@ -261,9 +263,7 @@ impl<'v> Walk<'v> {
             // Every occurrence of a repeated key is checked, because parsers differ in which they keep.
             for (index, (key, member)) in value.members().enumerate() {
                 if matches!(member.kind(), Kind::Object | Kind::Array) == containers
-                    && self
-                        .apply_to_member(object, key, member)
-                        .or_else(|it| self.reject(it, value, key, member))?
+                    && self.apply_to_member(object, key, member)?
                 {
                     mark(evaluated, index);
                 }
@@ -278,24 +278,18 @@ impl<'v> Walk<'v> {
         present.into_iter().try_for_each(|(_, id)| self.apply(*id, value, evaluated))
     }
 
-    /// Under `not`, `if` or `oneOf`, a failure can make a payload valid. It must then hold for every parser.
-    fn reject(
-        &self,
-        failure: Box<Failure<'v>>,
-        object: Item<'v>,
-        key: Item<'v>,
-        member: Item<'v>,
-    ) -> Outcome<'v, bool> {
-        if self.attempts == 0 {
-            return Err(failure);
+    /// A failure under `not`, `if` or `oneOf` can make a payload valid, and must not depend on which value of
+    /// a repeated key a parser keeps.
+    fn check_keys(&self, value: Item<'v>) -> Outcome<'v> {
+        self.count_work(4 * value.child_count(), value)?;
+        if value.kind() == Kind::Object
+            && value.child_count() > 1
+            && value.unique_members().len() < value.child_count()
+        {
+            return fail(value, "a key is repeated, and parsers differ in which value they keep");
         }
-        self.count_work(object.child_count(), object)?;
-        let name = key.string();
-        let mut others = object.members().filter(|(_, it)| it.index() != member.index());
-        match others.any(|(other, it)| other.string() == name && it.text() != member.text()) {
-            true => Err(aborted(member)(Abort("its key is repeated with another value".to_owned()))),
-            false => Err(failure),
-        }
+        let mut containers = value.children().filter(|it| matches!(it.kind(), Kind::Object | Kind::Array));
+        containers.try_for_each(|child| self.check_keys(child))
     }
 
     /// Returns whether a subschema applies.

@@ -63,6 +63,8 @@ pub(super) struct Consumer {
     reader: Reader,
     committed_at: Instant,
     has_polled: bool,
+    /// The topics of which the group has ever assigned it a partition.
+    assigned_topics: BTreeSet<String>,
 }
 
 impl Consumer {
@@ -81,6 +83,7 @@ impl Consumer {
             client: own_client(caller),
             group,
             membership: None,
+            assigned_topics: BTreeSet::new(),
             committed_at: Instant::now(),
             has_polled: false,
         }
@@ -292,6 +295,7 @@ impl Consumer {
             && let Some(assignment) =
                 membership.join(&mut self.client, &|| self.is_deleted.load(Ordering::Relaxed))?
         {
+            self.assigned_topics.extend(assignment.keys().cloned());
             let partitions = assignment.into_iter().flat_map(|(topic, offsets)| {
                 offsets.into_iter().map(move |(index, offset)| ((topic.clone(), index), offset))
             });
@@ -337,7 +341,7 @@ impl Consumer {
         // The coordinator checks a member's generation, but not which partitions it has.
         let is_lost = |it: &&Offset| {
             let has_lost = |group: &Membership| {
-                group.has_subscribed_to(&it.topic)
+                (self.assigned_topics.contains(&it.topic) || group.topics().contains(&&it.topic))
                     && !(group.has_joined() && self.reader.has(&(it.topic.clone(), it.partition)))
             };
             self.membership.as_ref().is_some_and(has_lost)

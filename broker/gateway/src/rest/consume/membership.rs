@@ -31,26 +31,14 @@ pub(super) struct Membership {
     /// The member id of the last join, and whether the one before had another.
     member_id: String,
     was_evicted: bool,
-    /// The topics of which it has been assigned a partition.
-    assigned_topics: BTreeSet<String>,
 }
 
 impl Membership {
     pub(super) fn new(group: String, session_timeout_ms: i32, subscription: Subscription) -> Self {
         let metadata_interval_ms = METADATA_INTERVAL.as_millis() as u64;
         let session = GroupSession::new(MemberSettings { group, session_timeout_ms, metadata_interval_ms });
-        let (existing, refreshed_at, has_joined, member_id, was_evicted, assigned_topics) =
-            Default::default();
-        Self {
-            session,
-            subscription,
-            existing,
-            refreshed_at,
-            has_joined,
-            member_id,
-            was_evicted,
-            assigned_topics,
-        }
+        let (existing, refreshed_at, has_joined, member_id, was_evicted) = Default::default();
+        Self { session, subscription, existing, refreshed_at, has_joined, member_id, was_evicted }
     }
 
     pub(super) fn subscribe(&mut self, subscription: Subscription) -> Result<(), RestError> {
@@ -78,10 +66,6 @@ impl Membership {
         self.was_evicted
     }
 
-    pub(super) fn has_subscribed_to(&self, topic: &String) -> bool {
-        self.assigned_topics.contains(topic) || self.topics().contains(&topic)
-    }
-
     pub(super) fn invalidate_topics(&mut self) {
         self.refreshed_at = None;
     }
@@ -105,10 +89,9 @@ impl Membership {
     ) -> Result<Option<Assignment>, ClientError> {
         let joined = self.session.join(client, is_cancelled);
         self.has_joined = matches!(joined, Ok(Some(_)));
-        if let Ok(Some(assignment)) = &joined {
+        if self.has_joined {
             let previous = std::mem::replace(&mut self.member_id, self.session.member_id().to_owned());
             self.was_evicted = !previous.is_empty() && previous != self.member_id;
-            self.assigned_topics.extend(assignment.keys().cloned());
         }
         joined
     }

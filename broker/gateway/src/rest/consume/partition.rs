@@ -88,6 +88,9 @@ pub(super) async fn read(
         let limits = (Some(query.count.map_or(RECORDS_DEFAULT, NonZeroUsize::get)), query.max_bytes);
         let (read, page) =
             read.next_page(&call, limits, Duration::from_millis(query.timeout).min(WAIT_MAX)).await?;
+        if page.is_empty() && !read.reader.throttle().is_zero() {
+            return Err(RestError::new(429, "the user is over its quota for reading; try again later"));
+        }
         let json = page.into_json(r#"{"records":"#, &format!(r#","next_offset":{}}}"#, read.position()));
         return Ok(([("content-type", media::JSON)], json).into_response());
     }

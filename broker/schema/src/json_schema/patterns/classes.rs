@@ -5,6 +5,8 @@ use std::collections::HashMap;
 use regex_syntax::ParserBuilder;
 use regex_syntax::hir::{self, HirKind};
 
+use crate::cancellation::Cancellation;
+
 /// Why a class or a pattern is not compiled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Refusal {
@@ -12,6 +14,8 @@ pub(super) enum Refusal {
     Invalid,
     #[error("is too large once its repetitions are written out, alone or with the schema's other patterns")]
     TooLarge,
+    #[error("was not compiled, because the work was cancelled")]
+    Cancelled,
 }
 
 #[derive(Debug, Default)]
@@ -35,10 +39,11 @@ struct Class {
 
 impl Classes {
     /// `text` is in the syntax of the `regex` crate, and matches one character.
-    pub(super) fn add(&mut self, text: &str) -> Result<ClassId, Refusal> {
+    pub(super) fn add(&mut self, text: &str, cancellation: &Cancellation<'_>) -> Result<ClassId, Refusal> {
         if let Some(id) = self.by_text.get(text) {
             return Ok(*id);
         }
+        cancellation.check().map_err(|_| Refusal::Cancelled)?;
         self.cost += cost(text);
         if self.cost > COST_MAX {
             return Err(Refusal::TooLarge);

@@ -7,6 +7,7 @@ use fancy_regex::{Assertion, Expr, LookAround};
 
 use super::classes::{Classes, Refusal};
 use super::program::{Body, Counter, Direction, Instruction, Program};
+use crate::cancellation::Cancellation;
 
 /// `total` counts the instructions of all patterns of a schema.
 pub(super) fn compile(
@@ -14,6 +15,7 @@ pub(super) fn compile(
     instructions_max: usize,
     classes: &mut Classes,
     total: &mut usize,
+    cancellation: &Cancellation<'_>,
 ) -> Result<Program, Refusal> {
     let mut groups = HashMap::new();
     let backtracks = survey(expr, &mut groups);
@@ -22,6 +24,7 @@ pub(super) fn compile(
     let mut compiler = Compiler {
         program,
         instructions_max,
+        cancellation,
         classes,
         total,
         groups,
@@ -54,6 +57,7 @@ fn survey(expr: &Expr, groups: &mut HashMap<*const Expr, u32>) -> bool {
 struct Compiler<'a> {
     program: Program,
     instructions_max: usize,
+    cancellation: &'a Cancellation<'a>,
     classes: &'a mut Classes,
     total: &'a mut usize,
     groups: HashMap<*const Expr, u32>,
@@ -123,7 +127,7 @@ impl<'a> Compiler<'a> {
 
     fn class(&mut self, text: &str) -> Outcome {
         *self.total += text.len() / 64;
-        let class = self.classes.add(text)?;
+        let class = self.classes.add(text, self.cancellation)?;
         self.push(Instruction::Class(class))
     }
 
@@ -215,7 +219,7 @@ impl<'a> Compiler<'a> {
         if self.counted > COUNTED_MAX {
             return Err(Refusal::TooLarge);
         }
-        self.program.counters.push(Counter { class: self.classes.add(class)?, min, max });
+        self.program.counters.push(Counter { class: self.classes.add(class, self.cancellation)?, min, max });
         self.push(Instruction::Count(self.program.counters.len() as u32 - 1))
     }
 

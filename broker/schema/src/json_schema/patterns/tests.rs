@@ -40,7 +40,8 @@ fn compare(rounds: usize, generate: fn(&mut Random) -> String) {
     let (mut random, mut matches) = (Random(1), 0);
     for _ in 0..rounds {
         let (text, mut patterns) = (generate(&mut random), Patterns::default());
-        let (id, library) = (patterns.add(&text).unwrap(), Regex::new(&text).unwrap());
+        let (id, library) =
+            (patterns.add(&text, &Cancellation::never()).unwrap(), Regex::new(&text).unwrap());
         for input in std::iter::repeat_with(|| random.input()).take(20) {
             let found = patterns.is_match(id, &input, &Cancellation::never()).unwrap();
             assert_eq!(found, library.is_match(&input).unwrap(), "{text} on {input:?}");
@@ -66,7 +67,8 @@ fn backtracking_agrees_with_the_library() {
 fn look_arounds_and_counters_take_linear_time() {
     for text in [r"^(?!\s*$).+x", r".{1,4096}x", r"^((?=.*$).)*x", r"(.|\n){2000,}x", r"(?<=a+)(a+)+x"] {
         let mut patterns = Patterns::default();
-        let (id, cancellation) = (patterns.add(text).unwrap(), Cancellation::after_steps(20 * 50_000));
+        let (id, cancellation) =
+            (patterns.add(text, &Cancellation::never()).unwrap(), Cancellation::after_steps(20 * 50_000));
         assert!(!patterns.is_match(id, &"a".repeat(50_000), &cancellation).unwrap(), "{text}");
     }
 }

@@ -29,7 +29,7 @@ fn a_repeated_key_cannot_evade_a_condition() {
     let schema =
         stored(&json!({"if": {"properties": {"kind": {"const": "card"}}}, "then": {"required": ["number"]}}));
     let payloads =
-        [r#"{"kind":"x","kind":"card"}"#, r#"{"kind":"card","kind":"x"}"#, r#"{"kind":"x","kind":"x"}"#];
+        [r#"{"kind":"x","kind":"card"}"#, r#"{"kind":"card","kind":"x"}"#, r#"{"kind":"x","a":{"kind":1}}"#];
     assert_eq!(payloads.map(|it| schema.validate(&[], it.as_bytes()).is_ok()), [false, false, true]);
 }
 
