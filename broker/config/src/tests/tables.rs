@@ -233,6 +233,28 @@ const OF_MEMBERS: &[&str] = &[
     "share.coordinator.state.topic.replication.factor",
 ];
 
+/// The settings that apply only to a gateway, with another value.
+const OF_GATEWAYS: &[(&str, &str)] = &[
+    ("gateway_origins", "'https://app.example'"),
+    ("gateway_workers_max", "7"),
+    ("gateway_memory_bytes", "12345678"),
+    ("rest_converters_max", "7"),
+    ("rest_consumers_max", "7"),
+    ("rest_reads_max", "7"),
+];
+
+fn needs_service(name: &str) -> bool {
+    needs_tiering(name) || OF_GATEWAYS.iter().any(|it| it.0 == name)
+}
+
+#[test]
+fn the_settings_of_gateways_change_them() {
+    let port = "rest_listen = '127.0.0.1:1'";
+    for (name, other) in OF_GATEWAYS {
+        assert_ne!(shown(&format!("{port}\n{name} = {other}")), shown(port), "{name}");
+    }
+}
+
 /// A setting marked as honored must reach the code: changing its value must change the configuration.
 #[test]
 fn honoured_settings_change_what_the_broker_starts_with() {
@@ -291,24 +313,6 @@ fn honoured_settings_change_what_the_broker_starts_with() {
                 assert_ne!(tls(name), tls(""), "{name}");
                 continue;
             }
-            (
-                "gateway_origins"
-                | "gateway_workers_max"
-                | "gateway_memory_bytes"
-                | "rest_converters_max"
-                | "rest_consumers_max"
-                | "rest_reads_max",
-                kind,
-            ) => {
-                let other = match kind {
-                    SettingKind::List => "'https://app.example'",
-                    SettingKind::Long => "12345678",
-                    _ => "7",
-                };
-                let port = "rest_listen = '127.0.0.1:1'";
-                assert_ne!(shown(&format!("{port}\n{name} = {other}")), shown(port), "{name}");
-                continue;
-            }
             // This applies only to a SASL listener.
             ("connections.max.reauth.ms", _) => {
                 let sasl_listener =
@@ -319,7 +323,7 @@ fn honoured_settings_change_what_the_broker_starts_with() {
             // These have their own tests.
             ("config.providers" | "cordoned.log.dirs" | "default.replication.factor", _) => continue,
             (name, _) if name.starts_with("sasl.") || name.starts_with("delegation.token.") => continue,
-            (name, _) if name.starts_with("errors.deadletterqueue.") || needs_tiering(name) => continue,
+            (name, _) if name.starts_with("errors.deadletterqueue.") || needs_service(name) => continue,
             (name, _) if name.starts_with("gateway_") || name == "console_allow_anonymous" => continue,
             (_, kind) => another(name, kind),
         };
