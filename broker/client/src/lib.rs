@@ -24,6 +24,7 @@ pub mod error;
 pub mod fetch;
 pub mod group;
 pub mod list_offsets;
+pub mod omissions;
 pub mod peer;
 pub mod producer;
 pub mod schemas;

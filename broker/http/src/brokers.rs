@@ -1,8 +1,8 @@
 //! Sends one HTTP request's queries to the brokers that own their subjects: one Kafka request per broker,
-//! however many partitions or groups it covers. A failure leaves a gap and a warning, not an error.
+//! however many partitions or groups it covers. A failure is an omission, not an error.
 
 use std::any::Any;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::mem;
 use std::ops::Range;
 use std::sync::Arc;
@@ -12,12 +12,15 @@ use client::Client;
 use client::admin::cluster::Node;
 use client::admin::{EARLIEST, EARLIEST_LOCAL, Isolation, LATEST, Target, Topic};
 use client::error::ClientError;
+use client::omissions::{OmissionReason, Omissions};
 pub(crate) use gateway::topics::find_topic;
 use protocol::error_code::ErrorCode;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse};
+use schemars::JsonSchema;
+use serde::Serialize;
 
 use crate::caller::Caller;
 use crate::error::ApiError;
@@ -27,10 +30,25 @@ pub(crate) struct Brokers<'c, 'a> {
     nodes: Vec<Node>,
     /// The brokers that did not respond. They are not tried again.
     failed: BTreeMap<i32, String>,
-    warnings: BTreeSet<String>,
+    omissions: Omissions,
     first_error: Option<ApiError>,
     /// When a fetch first found that its records were still on their way from the object store.
     downloading_since: Option<Instant>,
+}
+
+/// Flattened into each response that can be partial.
+#[derive(Clone, Default, Serialize, JsonSchema)]
+pub(crate) struct Completeness {
+    /// What is missing from this response, worst first. Empty if it is complete.
+    pub(crate) omissions: Omissions,
+    /// The messages of `omissions`.
+    pub(crate) warnings: Vec<String>,
+}
+
+impl From<Omissions> for Completeness {
+    fn from(omissions: Omissions) -> Self {
+        Self { warnings: omissions.iter().map(|it| it.message.clone()).collect(), omissions }
+    }
 }
 
 /// A topic and the index of one of its partitions.
@@ -58,7 +76,6 @@ pub(crate) const FETCH_BYTES_MAX: i32 = 4 << 20;
 /// The last Fetch version that identifies topics by name.
 const FETCH_BY_NAME: i16 = 12;
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(5);
-const WARNINGS_MAX: usize = 20;
 /// A result is cached for this many times as long as it took, so a small cluster's is always fresh.
 const LIFETIME_PER_COST: u32 = 30;
 const LIFETIME_MAX: Duration = Duration::from_secs(15);
@@ -70,7 +87,7 @@ impl<'c, 'a> Brokers<'c, 'a> {
             caller,
             nodes,
             failed: BTreeMap::new(),
-            warnings: BTreeSet::new(),
+            omissions: Omissions::default(),
             first_error: None,
             downloading_since: None,
         })
@@ -80,15 +97,13 @@ impl<'c, 'a> Brokers<'c, 'a> {
         self.nodes.iter().map(|node| node.id).collect()
     }
 
-    pub(crate) fn warn(&mut self, warning: String) {
-        if self.warnings.len() < WARNINGS_MAX {
-            self.warnings.insert(warning);
-        }
+    pub(crate) fn omit(&mut self, reason: OmissionReason, message: String) {
+        self.omissions.add(reason, message);
     }
 
     /// Records an error that affects only a part of the response.
     pub(crate) fn report(&mut self, error: ClientError) {
-        self.warn(error.to_string());
+        self.omissions.add_error(&error);
         self.first_error.get_or_insert_with(|| error.into());
     }
 
@@ -97,25 +112,25 @@ impl<'c, 'a> Brokers<'c, 'a> {
         self.first_error.clone().map_or(Ok(()), Err)
     }
 
-    pub(crate) fn into_warnings(self) -> Vec<String> {
-        self.warnings.into_iter().collect()
+    pub(crate) fn into_completeness(self) -> Completeness {
+        self.omissions.into()
     }
 
-    /// Caches a result whose cost grows with the cluster, together with its warnings.
+    /// Caches a result whose cost grows with the cluster, together with its omissions.
     pub(crate) fn cached<T: Any + Send + Sync>(
         &mut self,
         key: &str,
         compute: impl FnOnce(&mut Self) -> Result<T, ApiError>,
     ) -> Result<Arc<T>, ApiError> {
-        if let Some(entry) = self.caller.cache.get::<(Arc<T>, BTreeSet<String>)>(key) {
-            self.warnings.extend(entry.1.iter().cloned());
+        if let Some(entry) = self.caller.cache.get::<(Arc<T>, Omissions)>(key) {
+            self.omissions.extend(&entry.1);
             return Ok(entry.0.clone());
         }
-        let (started, earlier) = (Instant::now(), mem::take(&mut self.warnings));
+        let (started, earlier) = (Instant::now(), mem::take(&mut self.omissions));
         let value = Arc::new(compute(self)?);
         let lifetime = (started.elapsed() * LIFETIME_PER_COST).min(LIFETIME_MAX);
-        self.caller.cache.put(key, Arc::new((value.clone(), self.warnings.clone())), lifetime);
-        self.warnings.extend(earlier);
+        self.caller.cache.put(key, Arc::new((value.clone(), self.omissions.clone())), lifetime);
+        self.omissions.extend(&earlier);
         Ok(value)
     }
 
@@ -141,7 +156,7 @@ impl<'c, 'a> Brokers<'c, 'a> {
         }
         for why in failures {
             self.first_error.get_or_insert_with(|| ApiError::unavailable(why.clone()));
-            self.warn(why);
+            self.omit(OmissionReason::Unavailable, why);
         }
         all.results
     }
@@ -268,7 +283,7 @@ impl<'c, 'a> Brokers<'c, 'a> {
                     let why =
                         format!("{} [{index}] is still being downloaded from the object store", topic.name);
                     self.first_error.get_or_insert_with(|| ApiError::unavailable(why.clone()));
-                    self.warn(why);
+                    self.omit(OmissionReason::Unavailable, why);
                     fetched[at] = None;
                 }
             }

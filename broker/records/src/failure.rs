@@ -4,6 +4,7 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 
 use client::error::{ClientError, Mismatch};
+use client::omissions::Omissions;
 use client::schemas::RegistryError;
 use protocol::error_code::ErrorCode;
 
@@ -73,6 +74,11 @@ pub fn report_all(failures: Vec<impl Into<Failure>>) -> Result<(), Failure> {
         failure.report();
     }
     Err(last)
+}
+
+/// Ends a command that has printed its result. Each omission is a line on standard error, and fails it.
+pub fn check_complete(omissions: &Omissions) -> Result<(), Failure> {
+    report_all(omissions.iter().map(|it| Failure::failed(format!("incomplete: {}", it.message))).collect())
 }
 
 impl From<ClientError> for Failure {

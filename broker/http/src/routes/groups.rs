@@ -81,7 +81,7 @@ fn list(caller: &mut Caller<'_>, params: ListGroups) -> Result<Groups, ApiError>
     let (history, now_ms) = (LagHistory::of(brokers.caller.cache), now_ms());
     let mut summaries = snapshots.iter().map(|snapshot| summary(snapshot, topic, &history, now_ms));
     let page = page.map(|_| summaries.next().expect("each group of the page has a snapshot"));
-    Ok(Groups { page, warnings: brokers.into_warnings() })
+    Ok(Groups { page, warnings: brokers.into_completeness().warnings })
 }
 
 fn describe(caller: &mut Caller<'_>, params: DescribeGroup) -> Result<GroupDetail, ApiError> {
@@ -105,7 +105,7 @@ fn describe(caller: &mut Caller<'_>, params: DescribeGroup) -> Result<GroupDetai
         deliveries,
         partitions: params.paging.page(partitions)?,
         history: history.samples(&params.id),
-        warnings: brokers.into_warnings(),
+        warnings: brokers.into_completeness().warnings,
     })
 }
 

@@ -60,9 +60,10 @@ fn browse(caller: &mut Caller<'_>, params: Browse) -> Result<Messages, ApiError>
     let mut brokers = Brokers::new(caller)?;
     let mut indexes = selected_partitions(&topic, &params, &filter)?;
     if indexes.len() > PARTITIONS_MAX {
-        brokers.warn(format!(
-            "only the first {PARTITIONS_MAX} partitions are read; select others with `partitions`"
-        ));
+        brokers.omit(
+            client::omissions::OmissionReason::Unreadable,
+            format!("only the first {PARTITIONS_MAX} partitions are read; select others with `partitions`"),
+        );
         indexes.truncate(PARTITIONS_MAX);
     }
     // Queried first, so that records that arrive in between do not count as unstable.
@@ -81,7 +82,8 @@ fn browse(caller: &mut Caller<'_>, params: Browse) -> Result<Messages, ApiError>
     let is_csv = params.format == Some(Format::Csv);
     let time_max = if is_csv { CSV_SCAN_TIME_MAX } else { SCAN_TIME_MAX };
     run(&mut brokers, &topic, &mut scan, Decoder::new(&topic.name, params.decode), time_max)?;
-    let (items, unread) = scan.finish(|warning| brokers.warn(warning));
+    let (items, unread) =
+        scan.finish(|warning| brokers.omit(client::omissions::OmissionReason::Unreadable, warning));
     cursor.advance(unread);
     let mut messages = Messages {
         items,
@@ -90,7 +92,7 @@ fn browse(caller: &mut Caller<'_>, params: Browse) -> Result<Messages, ApiError>
         scanned_offsets: cursor.scanned,
         remaining_offsets: cursor.remaining(),
         unstable_offsets: unstable.sum(),
-        warnings: brokers.into_warnings(),
+        warnings: brokers.into_completeness().warnings,
         rows: None,
     };
     if is_csv {
@@ -136,8 +138,11 @@ fn read_one(
     let (filter, limits) = (Filter::default(), Limits { messages: 1, value_bytes, isolation, ..LIMITS });
     let mut scan = Scan::new(&cursor, &filter, limits);
     run(&mut brokers, &topic, &mut scan, Decoder::new(&topic.name, decode), SCAN_TIME_MAX)?;
-    let (mut found, _) = scan.finish(|warning| brokers.warn(warning));
-    found.pop().ok_or_else(|| brokers.into_warnings().pop().map_or_else(missing, ApiError::unavailable))
+    let (mut found, _) =
+        scan.finish(|warning| brokers.omit(client::omissions::OmissionReason::Unreadable, warning));
+    found
+        .pop()
+        .ok_or_else(|| brokers.into_completeness().warnings.pop().map_or_else(missing, ApiError::unavailable))
 }
 
 fn limits(params: &Browse) -> Result<Limits, ApiError> {
@@ -277,7 +282,7 @@ fn run(
         }
     }
     if let Some(warning) = decoder.warning() {
-        brokers.warn(warning);
+        brokers.omit(client::omissions::OmissionReason::Unreadable, warning);
     }
     Ok(())
 }

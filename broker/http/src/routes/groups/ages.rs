@@ -74,8 +74,10 @@ fn read(brokers: &mut Brokers<'_, '_>, searches: &mut [Search<'_>]) {
             return;
         }
         if bytes >= BYTES_MAX || (round > 0 && Instant::now() >= deadline) {
-            return brokers
-                .warn("there are too many offsets to measure each lag in seconds at once".to_owned());
+            return brokers.omit(
+                client::omissions::OmissionReason::Limit,
+                "there are too many offsets to measure each lag in seconds at once".to_owned(),
+            );
         }
         let (logs, reads): (Vec<Log<'_>>, Vec<Read>) = open.iter().map(|it| (it.log, it.next_read())).unzip();
         for (search, fetched) in

@@ -49,7 +49,10 @@ pub(super) fn measure(
             continue;
         }
         if unreadable.contains(&log.0.name) {
-            brokers.warn(format!("the lag in seconds requires permission to read topic {}", log.0.name));
+            brokers.omit(
+                client::omissions::OmissionReason::Denied,
+                format!("the lag in seconds requires permission to read topic {}", log.0.name),
+            );
         } else {
             searches.push(Search::new(log, offsets, range.end));
             searched.push(partitions);
