@@ -19,6 +19,7 @@ const CASES = [
   'hostile-names',
   'long-lists',
   'schemas',
+  'writing',
   'queues',
   'tiering',
 ];

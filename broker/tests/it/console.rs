@@ -10,6 +10,7 @@ mod outage;
 mod restricted;
 mod tiering;
 mod topics;
+mod writing;
 
 use std::time::Duration;
 

@@ -11,6 +11,7 @@ import { toast } from './toast.js';
 /**
  * `body(values)` renders the fields. `submit(values)` returns the message that reports success, or nothing to
  * keep the dialog open. `action(values)` returns the submit button's `{ label, isDangerous, isDisabled }`.
+ * Returns a function that draws the dialog again.
  */
 export function openDialog({ title, body, action, submit, isWide }) {
   const dialog = document.body.appendChild(document.createElement('dialog'));
@@ -59,16 +60,14 @@ export function openDialog({ title, body, action, submit, isWide }) {
   draw();
   draw({ values: formValues(dialog.firstChild) });
   dialog.showModal();
+  return () => draw();
 }
 
 /** With `typed`, the user must type that name, as for what destroys records. */
 export function confirmDeletion({ title, consequence, typed, label = 'Delete', submit }) {
   openDialog({
     title,
-    body: () => [
-      h('p', consequence),
-      typed && input(['Type ', h('strong', name(typed)), ' to confirm'], 'confirmation'),
-    ],
+    body: () => [h('p', consequence), typed && confirmationField(typed)],
     action: ({ confirmation }) => ({
       label,
       isDangerous: true,
@@ -76,6 +75,10 @@ export function confirmDeletion({ title, consequence, typed, label = 'Delete', s
     }),
     submit,
   });
+}
+
+export function confirmationField(typed) {
+  return input(['Type ', h('strong', name(typed)), ' to confirm'], 'confirmation');
 }
 
 // A dialog belongs to the page that opened it.

@@ -14,6 +14,7 @@ import { currentQuery, setQuery } from '../lib/router.js';
 import { inline } from '../lib/text.js';
 import { messageDetail } from './messages/detail.js';
 import { preview } from './messages/payload.js';
+import { resendButton } from './messages/resend.js';
 import { scanQuery, searchForm } from './messages/search-form.js';
 import { Scan, messageId } from './messages/scan.js';
 
@@ -116,7 +117,7 @@ function messageTable(topic, items, open) {
         class: isOpen(message) && 'open',
         onclick: ({ target }) => (target.closest('button') || getSelection().isCollapsed) && toggle(message),
       }),
-      below: (message) => isOpen(message) && messageDetail(topic.name, message),
+      below: (message) => isOpen(message) && messageDetail(topic.name, message, resendButton(topic, message)),
     }),
   );
 }

@@ -1,16 +1,18 @@
 // One version of a subject: its schema or its changes since another version, and its references.
 
 import { copyButton } from '../components/copy.js';
-import { badge, card, figures, pageHeader, segments } from '../components/panels.js';
+import { badge, button, card, figures, pageHeader, segments } from '../components/panels.js';
 import { loaded, loading } from '../components/states.js';
 import { table } from '../components/table.js';
 import { h } from '../lib/dom.js';
 import { UNKNOWN, count, words } from '../lib/format.js';
 import { poll } from '../lib/poll.js';
 import { currentQuery, href, schemaHref, setQuery, subjectHref } from '../lib/router.js';
+import { canWrite } from '../lib/session.js';
 import { name } from '../lib/text.js';
-import { changes, source } from './subject/source.js';
-import { REGISTRY_POLL_MS, SCHEMA_TYPES } from './subjects.js';
+import { openSchemaEditor } from './subject/editor.js';
+import { SCHEMA_TYPES, changes, source } from './subject/source.js';
+import { REGISTRY_POLL_MS } from './subjects.js';
 
 const PARENT = ['Schemas', href('/subjects')];
 const VIEWS = [
@@ -35,6 +37,10 @@ export function subjectPage() {
     parent: PARENT,
     title: h('span.labelled', name(subjectName), mark),
     detail: shown?.data && `GUID ${shown.data.guid}`,
+    actions:
+      canWrite() &&
+      shown?.data &&
+      button('Edit', () => openSchemaEditor(shown.data), { disabled: shown.isStale }),
   });
   if (!subject) return [header, card({}, loaded(state))];
   return [

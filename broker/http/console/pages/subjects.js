@@ -3,13 +3,15 @@
 import { numberColumn } from '../components/cells.js';
 import { checkbox } from '../components/fields.js';
 import { list } from '../components/list.js';
-import { badge, pageHeader } from '../components/panels.js';
+import { badge, button, pageHeader } from '../components/panels.js';
 import { h } from '../lib/dom.js';
 import { UNKNOWN } from '../lib/format.js';
 import { currentQuery, setQuery, subjectHref } from '../lib/router.js';
+import { canWrite } from '../lib/session.js';
 import { name } from '../lib/text.js';
+import { openSchemaEditor } from './subject/editor.js';
+import { SCHEMA_TYPES } from './subject/source.js';
 
-export const SCHEMA_TYPES = { AVRO: 'Avro', PROTOBUF: 'Protobuf', JSON: 'JSON Schema' };
 export const REGISTRY_POLL_MS = 15_000;
 
 const plain = (number) => number ?? UNKNOWN;
@@ -31,6 +33,9 @@ export function subjectsPage() {
       query: { deleted },
       defaultSort: 'name',
       everyMs: REGISTRY_POLL_MS,
+      actions:
+        canWrite() &&
+        button('Register schema', () => openSchemaEditor(), { kind: 'primary', symbol: 'plus' }),
       controls: checkbox('Deleted subjects', 'deleted', { checked: deleted, onchange }),
       columns: COLUMNS,
       key: (subject) => subject.name,

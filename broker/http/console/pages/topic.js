@@ -13,6 +13,7 @@ import { groupList } from './groups.js';
 import { messagesTab } from './messages.js';
 import { openProduce } from './messages/produce.js';
 import { confirmDeleteTopic } from './topic/dialogs.js';
+import { confirmEmptyTopic } from './topic/empty.js';
 import { healthBadges, size } from './topic/health.js';
 import { partitionsTab } from './topic/partitions.js';
 import { settingsTab } from './topic/settings.js';
@@ -38,6 +39,7 @@ export function topicPage(topicName, tab = '') {
     actions: topic &&
       !topic.is_internal && [
         topic.allows('write') && button('Produce', () => openProduce(topic), { symbol: 'plus' }),
+        topic.allows('delete') && button('Empty', () => confirmEmptyTopic(topic), { kind: 'danger' }),
         topic.allows('delete') && button('Delete', () => confirmDeleteTopic(topic), { kind: 'danger' }),
       ],
   });

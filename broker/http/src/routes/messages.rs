@@ -28,6 +28,7 @@ mod filter;
 mod model;
 mod payload;
 mod produce;
+mod resend;
 mod scan;
 mod selection;
 
@@ -36,6 +37,11 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::get("/v1/topics/{topic}/messages", "Browse, search or tail messages", browse)
             .with_rows("rows"),
         Route::post("/v1/topics/{topic}/messages", "Produce a message", produce::produce),
+        Route::post(
+            "/v1/topics/{topic}/partitions/{partition}/messages/{offset}/resend",
+            "Produce a message again, or a dead letter to the topic that it came from",
+            resend::resend,
+        ),
         Route::get(
             "/v1/topics/{topic}/partitions/{partition}/messages/{offset}",
             "Read one message",

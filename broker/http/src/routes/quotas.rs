@@ -1,6 +1,7 @@
 //! The quotas of users, client IDs and IP addresses.
 
 use client::admin::quotas::{CLIENTS, Entity, IPS, Quota, USERS};
+use cluster::units::to_plain_value;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -37,12 +38,27 @@ struct QuotaKey {
     name: String,
 }
 
-#[derive(Serialize, Deserialize, JsonSchema)]
+#[derive(Serialize, JsonSchema)]
 #[schemars(rename = "Quota")]
 struct QuotaValue {
     #[serde(flatten)]
     key: QuotaKey,
     value: f64,
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct SetQuota {
+    #[serde(flatten)]
+    key: QuotaKey,
+    /// A number, or text with a unit, such as `10MB/s`.
+    value: Amount,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(untagged)]
+enum Amount {
+    Number(f64),
+    Text(String),
 }
 
 fn list(caller: &mut Caller<'_>, paging: Paging) -> Result<Page<QuotaValue>, ApiError> {
@@ -55,8 +71,16 @@ fn list(caller: &mut Caller<'_>, paging: Paging) -> Result<Page<QuotaValue>, Api
     paging.page(quotas)
 }
 
-fn set(caller: &mut Caller<'_>, quota: QuotaValue) -> Result<Empty, ApiError> {
-    alter(caller, quota.key, Some(quota.value))
+fn set(caller: &mut Caller<'_>, SetQuota { key, value }: SetQuota) -> Result<Empty, ApiError> {
+    let value = match value {
+        Amount::Number(number) => number,
+        Amount::Text(text) => {
+            let plain = to_plain_value(&key.name, &text).map_err(ApiError::bad_request)?;
+            let number = plain.trim().parse::<f64>().ok().filter(|it| it.is_finite());
+            number.ok_or_else(|| ApiError::bad_request(format!("`{text}` is not a number")))?
+        }
+    };
+    alter(caller, key, Some(value))
 }
 
 fn delete(caller: &mut Caller<'_>, key: QuotaKey) -> Result<Empty, ApiError> {

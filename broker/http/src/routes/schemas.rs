@@ -1,4 +1,4 @@
-//! Reads the schema registry. A subject may contain any character, so its name is in the query.
+//! The schema registry. A subject may contain any character, so its name is in the query.
 
 use client::schemas::{RegisteredSchema, RegistryError, Version};
 use schema::framing::{Guid, SchemaId};
@@ -11,6 +11,8 @@ use crate::error::ApiError;
 use crate::page::{Page, Paging};
 use crate::route::Route;
 
+mod register;
+
 /// Each row's details take a request, so a longer page, which only CSV allows, has just the names.
 const DETAILED_ROWS_MAX: usize = 1_000;
 
@@ -19,6 +21,11 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::get("/v1/subjects", "The schema registry's subjects, in all contexts", list),
         Route::get("/v1/subject", "A subject's versions and compatibility level", subject),
         Route::get("/v1/subject/version", "One version of a subject, with its schema", version),
+        Route::post(
+            "/v1/subject/version",
+            "Check a schema, or register it as a new version",
+            register::register,
+        ),
         Route::get("/v1/schemas/{id}", "A version that has the schema with this ID or GUID", by_id),
     ]
 }
@@ -114,7 +121,7 @@ struct SubjectVersion {
     is_deleted: bool,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct SchemaReference {
     /// The Avro type name, import path or `$ref` URI.
     name: String,

@@ -2,6 +2,7 @@
 
 use client::admin::Isolation;
 use cluster::access::Operation;
+use cluster::units::to_plain_value;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 
 use crate::brokers::{Brokers, Log, find_topic};
@@ -14,6 +15,7 @@ use listing::Listed;
 use model::{ChangedTopic, CreateTopic, ListTopics, NamedTopic, TopicDetail, TopicSummary};
 use usage::Usage;
 
+mod empty;
 pub(super) mod listing;
 mod model;
 mod partitions;
@@ -27,6 +29,11 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::post("/v1/topics", "Create a topic", create),
         Route::get("/v1/topics/{topic}", "Describe a topic", describe),
         Route::delete("/v1/topics/{topic}", "Delete a topic and all its messages", delete),
+        Route::post(
+            "/v1/topics/{topic}/empty",
+            "Delete a topic's messages, and keep the topic",
+            empty::empty,
+        ),
         Route::get("/v1/topics/{topic}/partitions", "List a topic's partitions", partitions::list),
         Route::post("/v1/topics/{topic}/partitions", "Add partitions to a topic", partitions::add),
         Route::get(
@@ -88,12 +95,15 @@ fn describe(caller: &mut Caller<'_>, params: NamedTopic) -> Result<TopicDetail, 
 }
 
 fn create(caller: &mut Caller<'_>, params: CreateTopic) -> Result<ChangedTopic, ApiError> {
-    let config = |(name, value)| CreatableTopicConfig { name, value: Some(value) };
+    let config = |(name, value): (String, String)| {
+        let value = to_plain_value(&name, &value).map_err(ApiError::bad_request)?;
+        Ok(CreatableTopicConfig { name, value: Some(value) })
+    };
     let topic = CreatableTopic {
         name: params.name.clone(),
         num_partitions: params.partitions.unwrap_or(BROKER_DEFAULT.into()),
         replication_factor: params.replication_factor.unwrap_or(BROKER_DEFAULT),
-        configs: params.configs.into_iter().map(config).collect(),
+        configs: params.configs.into_iter().map(config).collect::<Result<_, ApiError>>()?,
         assignments: Vec::new(),
     };
     let result = caller.client.create_topic(topic, false)?;

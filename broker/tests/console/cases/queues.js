@@ -6,6 +6,7 @@ import { openConsole } from '../support/browser.js';
 import { becomes, check } from '../support/check.js';
 
 const SETTINGS = {
+  console_writes: true,
   'share.coordinator.state.topic.num.partitions': 1,
   'share.coordinator.state.topic.replication.factor': 1,
   'share.coordinator.state.topic.min.isr': 1,
@@ -53,5 +54,13 @@ export default async function () {
     await tab.page.setViewportSize({ width: 380, height: 760 });
     await becomes(() => tab.overflowing(), []);
     assert.equal(await tab.figure('Discarded'), '1');
+  });
+
+  await check('the group’s dead letter is resent from its original record', async () => {
+    await tab.go('/topics/dlq.jobs?open=0:0');
+    await tab.button('Resend').click();
+    await becomes(() => tab.text('dialog p strong'), 'jobs');
+    await tab.submit('Resend');
+    assert.equal(await millstream(args('consume jobs -o 3 -e -f %S,%h')), '900000,');
   });
 }

@@ -5,7 +5,7 @@ import { openConsole } from '../support/browser.js';
 import { becomes, check } from '../support/check.js';
 import { PAGES, shop } from '../support/shop.js';
 
-const WRITE_ACTIONS = /^(Create|Add|Set|Edit|Delete|Produce|Move|Abort|Reset|Password)\b/;
+const WRITE_ACTIONS = /^(Create|Add|Set|Edit|Delete|Produce|Resend|Empty|Move|Abort|Reset|Password)\b/;
 
 export default async function () {
   const { brokers, admin } = await shop();

@@ -15,7 +15,7 @@ import { messageId } from './scan.js';
 
 const FORMAT_LABELS = { decoded: 'Decoded', json: 'JSON', text: 'Text', hex: 'Hex' };
 
-export function messageDetail(topic, listed) {
+export function messageDetail(topic, listed, actions) {
   const path = topicPath(topic, `/partitions/${listed.partition}/messages/${listed.offset}`);
   const query = { uncommitted: currentQuery().uncommitted && true };
   const whole = retain(`message ${path}`, () => ({ message: null, error: null }));
@@ -46,7 +46,7 @@ export function messageDetail(topic, listed) {
       'div.metadata',
       metadata(topic, message),
       headers(message),
-      copyButton('Copy link', 'link', link(topic, message)),
+      h('div.actions', copyButton('Copy link', 'link', link(topic, message)), actions),
     ),
   );
 }

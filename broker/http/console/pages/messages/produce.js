@@ -1,24 +1,37 @@
 // Produces one message.
 
 import { openDialog } from '../../components/dialog.js';
-import { assignments, checkbox, input, optionalNumber, textArea } from '../../components/fields.js';
+import { assignments, checkbox, input, optionalNumber, select, textArea } from '../../components/fields.js';
 import { request, topicPath } from '../../lib/api.js';
 import { h } from '../../lib/dom.js';
-import { navigate, topicHref } from '../../lib/router.js';
+import { capitalized } from '../../lib/format.js';
+import { navigate, subjectHref, topicHref } from '../../lib/router.js';
 import { messageId } from './scan.js';
+
+const FORMATS = [
+  ['text', 'Text'],
+  ['base64', 'Base64'],
+  ['schema', 'JSON, encoded by a schema'],
+];
 
 export function openProduce(topic) {
   const partitionRange = { type: 'number', min: 0, max: topic.partitions - 1, placeholder: 'By key' };
   openDialog({
     title: 'Produce a message',
     isWide: true,
-    body: ({ tombstone }) => [
+    body: (values) => [
       h(
         'div.field-row',
         input('Key', 'key', { placeholder: 'None' }),
         input('Partition', 'partition', partitionRange),
       ),
-      textArea('Value', 'value', { rows: 8, disabled: Boolean(tombstone) }),
+      h(
+        'div.field-row',
+        select('Key format', 'key_format', FORMATS),
+        select('Value format', 'value_format', FORMATS),
+      ),
+      ['key', 'value'].map((part) => schemaFields(topic, part, values)),
+      textArea('Value', 'value', { rows: 8, disabled: Boolean(values.tombstone) }),
       checkbox('Tombstone, without a value', 'tombstone'),
       textArea('Headers', 'headers', { rows: 2, hint: 'One name=value a line' }),
     ],
@@ -29,6 +42,8 @@ export function openProduce(topic) {
         key: values.key || null,
         value: values.tombstone ? null : values.value,
         headers: assignments(values.headers).map(([key, value]) => ({ key, value })),
+        ...format('key', values),
+        ...format('value', values),
       };
       const produced = await request('POST', topicPath(topic.name, '/messages'), { body });
       const { partition: partitions, offset } = produced;
@@ -36,4 +51,25 @@ export function openProduce(topic) {
       return `Produced to partition ${partitions} at offset ${offset}.`;
     },
   });
+}
+
+function schemaFields(topic, part, values) {
+  if (values[`${part}_format`] !== 'schema') return null;
+  const field = (name, attributes) => input(`${capitalized(part)} ${name}`, `${part}_${name}`, attributes);
+  const subject = `${topic.name}-${part}`;
+  const href = subjectHref(values[`${part}_subject`] ?? subject, values[`${part}_version`] || null);
+  const hint = h('a', { href, target: '_blank' }, 'Show the schema');
+  return h(
+    'div.field-row',
+    field('subject', { value: subject, required: true, hint }),
+    field('version', { type: 'number', min: 1, placeholder: 'Latest' }),
+    field('message', { placeholder: 'First', hint: 'Only for Protobuf' }),
+  );
+}
+
+function format(part, values) {
+  const of = (name) => values[`${part}_${name}`] || null;
+  if (of('format') !== 'schema') return { [`${part}_encoding`]: of('format') };
+  const schema = { subject: of('subject'), version: optionalNumber(of('version')), message: of('message') };
+  return { [`${part}_schema`]: schema };
 }

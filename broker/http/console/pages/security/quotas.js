@@ -72,22 +72,16 @@ function openSet() {
         'name',
         names.map((it) => [it, it]),
       ),
-      input('Limit', 'value', {
-        type: 'number',
-        min: 0,
-        step: 'any',
-        required: true,
-        hint: `${unit}, on each broker`,
-      }),
+      input('Limit', 'value', { required: true, hint: `${unit}, on each broker` }),
     ];
   };
   openDialog({
     title: 'Set quota',
     body,
     action: () => ({ label: 'Save' }),
-    submit: async ({ entity, value, ...key }) => {
-      await request('POST', '/quotas', { body: { ...key, value: Number(value) } });
-      return `Set ${key.name}.`;
+    submit: async ({ entity, ...quota }) => {
+      await request('POST', '/quotas', { body: quota });
+      return `Set ${quota.name}.`;
     },
   });
 }

@@ -9,6 +9,7 @@ import { compactLines } from '../../lib/json.js';
 import { redraw, retain } from '../../lib/render.js';
 import { content, printable, printableContent } from '../../lib/text.js';
 
+export const SCHEMA_TYPES = { AVRO: 'Avro', PROTOBUF: 'Protobuf', JSON: 'JSON Schema' };
 const INLINE_CHARACTERS_MAX = 96;
 const MARKED_CHARACTERS_MAX = 1000;
 const PAGE_LINES = 1000;
@@ -22,11 +23,17 @@ export function source(schema, isStale) {
 
 export function changes(before, after, isStale) {
   const state = retain(`changes ${before.guid} ${after.guid}`, () => compare(before, after));
+  return changeListing(`From version ${before.version} to ${after.version}`, state, isStale);
+}
+
+/** `state` is a result of `compare`. */
+export function changeListing(caption, state, isStale) {
   const [added, removed] = [state.rows.length - state.old.length, state.rows.length - state.lines.length];
   if (added + removed === 0) return empty('No changes', 'The texts and the references are the same.');
   const unfold = () => update(state, { shown: state.rows });
   const row = (it) => {
-    if (it.folded) return h('button.folded', { onclick: unfold }, plural(it.folded, 'unchanged line'));
+    if (it.folded)
+      return h('button.folded', { type: 'button', onclick: unfold }, plural(it.folded, 'unchanged line'));
     const [tone, tag] = !isChange(it) ? [null, 'span'] : it.after == null ? ['bad', 'del'] : ['good', 'ins'];
     const text = highlighted(state.lines[it.after] ?? state.old[it.before]);
     return h(
@@ -40,23 +47,26 @@ export function changes(before, after, isStale) {
   return [
     h(
       'div.scan-status',
-      `From version ${before.version} to ${after.version}`,
+      caption,
       h('span', badge(`${plural(added, 'line')} added`, 'good'), badge(`${count(removed)} removed`, 'bad')),
     ),
     listing('Changes', state.shown, row, state, isStale),
   ];
 }
 
-function compare(before, after) {
+/** `before` is null for a first version. A dialog passes its own `redraw`. */
+export function compare(before, after, redraw) {
   // Two versions may differ only in what they refer to.
   const referenceLine = (it) => printable(`// ${it.name} refers to ${it.subject}, version ${it.version}`);
-  const [old, lines] = [before, after].map((it) => [...linesOf(it), ...it.references.map(referenceLine)]);
+  const [old, lines] = [before, after].map((it) =>
+    it ? [...linesOf(it), ...it.references.map(referenceLine)] : [],
+  );
   // A field that is no longer the last one gains a comma, which is not a change.
   const rows = diff(...[old, lines].map((side) => side.map((line) => line.replace(/,$/, ''))));
-  return { old, lines, rows, shown: fold(rows), limit: PAGE_LINES };
+  return { old, lines, rows, shown: fold(rows), limit: PAGE_LINES, redraw };
 }
 
-function linesOf({ schema, schema_type }) {
+export function linesOf({ schema, schema_type }) {
   if (schema_type === 'PROTOBUF') return schema.trimEnd().split(/\r?\n/);
   return compactLines(schema, INLINE_CHARACTERS_MAX);
 }
@@ -76,7 +86,7 @@ function listing(label, rows, row, state, isStale) {
 
 function update(state, fields) {
   Object.assign(state, fields);
-  redraw();
+  (state.redraw ?? redraw)();
 }
 
 // Drawn by the style sheet, so that copied text has no numbers.

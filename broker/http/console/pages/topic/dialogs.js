@@ -18,10 +18,7 @@ export function openCreateTopic() {
         input('Partitions', 'partitions', optional),
         input('Replicas', 'replicas', optional),
       ),
-      textArea('Settings', 'configs', {
-        placeholder: 'retention.ms=86400000',
-        hint: 'One name=value a line',
-      }),
+      textArea('Settings', 'configs', { placeholder: 'retention.ms=7d', hint: 'One name=value a line' }),
     ],
     action: () => ({ label: 'Create' }),
     submit: async ({ name, partitions, replicas, configs }) => {

@@ -27,7 +27,11 @@ function openEdit(path, setting) {
   openDialog({
     title: 'Edit setting',
     body: ({ remove }) => [
-      input(h('code', setting.name), 'value', { value: setting.value, disabled: Boolean(remove) }),
+      input(h('code', setting.name), 'value', {
+        value: setting.value,
+        disabled: Boolean(remove),
+        hint: unitHint(setting.name),
+      }),
       setting.source === 'topic' && checkbox('Remove the topic’s value, and use the default', 'remove'),
     ],
     action: () => ({ label: 'Save' }),
@@ -36,4 +40,9 @@ function openEdit(path, setting) {
       return `Changed ${setting.name}.`;
     },
   });
+}
+
+function unitHint(name) {
+  if (name.endsWith('.ms')) return 'Milliseconds, or a duration such as 7d or 1h30m';
+  return name.endsWith('.bytes') && 'Bytes, or a size such as 512MiB';
 }

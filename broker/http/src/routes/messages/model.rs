@@ -196,38 +196,3 @@ pub(super) struct ReadMessage {
     #[serde(default)]
     pub(super) decode: bool,
 }
-
-/// The body of `POST /v1/topics/{topic}/messages`.
-#[derive(Deserialize, JsonSchema)]
-pub(super) struct Produce {
-    pub(super) topic: String,
-    /// Defaults to the key's partition as in Java's client, or to a random one without a key.
-    pub(super) partition: Option<i32>,
-    pub(super) key: Option<String>,
-    #[serde(default)]
-    pub(super) key_encoding: Encoding,
-    /// Null or absent for a tombstone.
-    pub(super) value: Option<String>,
-    #[serde(default)]
-    pub(super) value_encoding: Encoding,
-    #[serde(default)]
-    pub(super) headers: Vec<ProducedHeader>,
-    /// Defaults to the current time.
-    pub(super) timestamp_ms: Option<i64>,
-}
-
-#[derive(Deserialize, JsonSchema)]
-pub(super) struct ProducedHeader {
-    pub(super) key: String,
-    pub(super) value: Option<String>,
-    #[serde(default)]
-    pub(super) value_encoding: Encoding,
-}
-
-/// A message that all in-sync replicas have acknowledged.
-#[derive(Serialize, JsonSchema)]
-pub(super) struct Produced {
-    pub(super) partition: i32,
-    pub(super) offset: i64,
-    pub(super) timestamp_ms: i64,
-}

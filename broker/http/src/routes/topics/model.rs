@@ -69,7 +69,7 @@ pub(super) struct CreateTopic {
     pub(super) partitions: Option<i32>,
     /// Defaults to the broker's `default.replication.factor`.
     pub(super) replication_factor: Option<i16>,
-    /// Topic settings, such as `retention.ms`.
+    /// Topic settings, such as `retention.ms`. A size or a duration may have a unit, such as `7d`.
     #[serde(default)]
     pub(super) configs: BTreeMap<String, String>,
 }
@@ -181,7 +181,8 @@ pub(super) struct TopicSetting {
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct ChangeSettings {
     pub(super) topic: String,
-    /// The new values by name. Null removes the topic's own value. All changes apply, or none.
+    /// The new values by name. Null removes the topic's own value. All changes apply, or none. A size or a
+    /// duration may have a unit, such as `7d`.
     pub(super) configs: BTreeMap<String, Option<String>>,
 }
 

@@ -1,6 +1,7 @@
 //! Lists and changes the settings of a topic.
 
 use client::admin::{Alteration, Operation, Resource, ResourceKind, Setting};
+use cluster::units::to_plain_value;
 
 use super::model::{ChangeSettings, ChangedSettings, ListSettings, TopicSetting};
 use crate::brokers::find_topic;
@@ -32,9 +33,11 @@ pub(super) fn change(caller: &mut Caller<'_>, params: ChangeSettings) -> Result<
     let resource = resource(caller, &params.topic)?;
     let alteration = |(name, value): (String, Option<String>)| {
         let operation = if value.is_some() { Operation::Set } else { Operation::Delete };
-        Alteration { name, operation, value }
+        let value = value.map(|value| to_plain_value(&name, &value)).transpose()?;
+        Ok(Alteration { name, operation, value })
     };
-    let changes: Vec<Alteration> = params.configs.into_iter().map(alteration).collect();
+    let changes: Result<Vec<Alteration>, String> = params.configs.into_iter().map(alteration).collect();
+    let changes = changes.map_err(ApiError::bad_request)?;
     caller.client.alter_configs(&resource, &changes, false)?;
     Ok(ChangedSettings { changed: changes.into_iter().map(|change| change.name).collect() })
 }
