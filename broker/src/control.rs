@@ -11,12 +11,13 @@ use reactor::runtime::thread_spawn_error;
 use reactor::{Handle, host};
 
 use axum::Router;
-use axum::extract::{ConnectInfo, RawQuery, State};
+use axum::extract::{ConnectInfo, RawQuery, Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
+use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use gateway::accept_header;
 use gateway::service_thread::{self, ServiceThread};
+use gateway::{accept_header, guards};
 use http_api::HttpApi;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
@@ -151,11 +152,14 @@ fn routes(
     open: &OpenConnections,
     gateways: GatewayMonitors,
 ) -> Router {
-    let mut routes = Router::new().route("/livez", get(liveness)).route("/readyz", get(readiness));
+    // Metrics and the reasons for not being ready name topics and groups.
+    let guard = from_fn_with_state(host_names(config), check_host);
+    let mut routes =
+        Router::new().route("/livez", get(liveness)).route("/readyz", get(readiness).layer(guard.clone()));
     // The console's default port has no metrics, which only `http_login` could protect.
     if config.http.is_some() {
         let topics = Arc::new(Mutex::new(TopicSeries::new(config.topic_metrics_max)));
-        let metrics = if config.http_login { get(authenticated_metrics) } else { get(metrics) };
+        let metrics = if config.http_login { get(authenticated_metrics) } else { get(metrics).layer(guard) };
         routes = routes
             .route("/metrics", metrics.with_state(Scraper { handle: handle.clone(), topics, gateways }));
     }
@@ -163,6 +167,20 @@ fn routes(
     match console {
         Some(api) => routes.fallback_service(console::router(api, handle.clone(), open.clone())),
         None => routes,
+    }
+}
+
+/// The names under which a browser may read metrics.
+fn host_names(config: &Config) -> Arc<[String]> {
+    let advertised = config.listeners.iter().map(|it| it.advertised_host.as_str());
+    let own = advertised.chain(config.http.as_ref().map(HttpListener::host));
+    own.map(str::to_owned).chain(config.console.hosts.iter().cloned()).collect()
+}
+
+async fn check_host(State(names): State<Arc<[String]>>, request: Request, next: Next) -> Response {
+    match guards::check_host_of_browser(request.headers(), &[&names]) {
+        Ok(()) => next.run(request).await,
+        Err(error) => error.into_response(),
     }
 }
 

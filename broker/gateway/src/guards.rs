@@ -47,6 +47,17 @@ pub fn check_host(headers: &HeaderMap, names: &[&[String]]) -> Result<(), ApiErr
     Err(ApiError::forbidden("unknown_host", message))
 }
 
+/// Like [`check_host`], for monitoring. Scrapers and probes use service names that the broker cannot know,
+/// and only a browser can be made to read for another site.
+pub fn check_host_of_browser(headers: &HeaderMap, names: &[&[String]]) -> Result<(), ApiError> {
+    // Stricter than `is_from_browser`, since monitoring allows it: a script in Firefox can replace
+    // `User-Agent`, but can neither remove `Accept-Language` nor add a `Sec-` header.
+    let is_node_js = headers.contains_key("sec-fetch-mode") && !headers.contains_key("sec-fetch-site");
+    let may_be_browser = headers.contains_key(header::ORIGIN)
+        || (headers.contains_key(header::ACCEPT_LANGUAGE) && !is_node_js);
+    if may_be_browser && is_public_name(host(headers)) { check_host(headers, names) } else { Ok(()) }
+}
+
 /// Against cross-site requests.
 pub fn check_origin(method: &Method, headers: &HeaderMap, names: &[String]) -> Result<(), ApiError> {
     if is_cross_site(headers, names) {

@@ -25,13 +25,33 @@ fn cross_site_and_rebound_requests_change_nothing() {
         assert_eq!(client.post("/v1/users", &user).error(), error);
     }
     assert_eq!(["/", "/v1/cluster"].map(|path| rebound.get(path).status), [403, 403]);
-    assert_eq!(["/livez", "/metrics"].map(|path| rebound.get(path).status), [200, 200]);
     let preflight = http.with("Origin", "http://other.example").send("OPTIONS", "/v1/users", &json!(null));
     assert_eq!((preflight.status, preflight.header("access-control-allow-origin")), (403, None));
 
     let own = http.with("Host", "kafka.example:80").with("Origin", "http://kafka.example:80");
     assert_eq!(own.get("/v1/users").json()["total"], 0);
     own.post("/v1/users", &user).json();
+}
+
+#[test]
+fn metrics_are_refused_to_a_rebound_browser_but_not_to_scrapers_and_probes() {
+    let (_server, http) = start("console-rebound-metrics", &["console_hosts=kafka.example"]);
+    let language = ("Accept-Language", "en");
+    for (host, headers, status) in [
+        ("other.example:9644", &[("User-Agent", "Mozilla/5.0"), language][..], 403),
+        ("other.example", &[("User-Agent", "Prometheus/3.0"), language], 403),
+        ("other.example", &[("Origin", "http://other.example")], 403),
+        ("kafka.example", &[language], 200),
+        ("broker-0", &[language], 200),
+        ("10.0.0.1:9644", &[language], 200),
+        ("broker-0.kafka.svc:9644", &[("User-Agent", "Prometheus/3.0")], 200),
+        ("probe.example", &[("User-Agent", "Mozilla/5.0 (compatible; a monitor)")], 200),
+        ("probe.example", &[("Accept-Language", "*"), ("Sec-Fetch-Mode", "cors")], 200),
+    ] {
+        let client = headers.iter().fold(http.with("Host", host), |http, (name, it)| http.with(name, it));
+        let statuses = ["/metrics", "/readyz", "/livez"].map(|path| client.get(path).status);
+        assert_eq!(statuses, [status, status, 200], "{host} {headers:?}");
+    }
 }
 
 #[test]
