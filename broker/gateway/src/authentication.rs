@@ -1,6 +1,8 @@
 //! Reads credentials from a request, and has the Kafka listener verify them. The API verifies nothing itself,
 //! so the listener's delays, limits, metrics and audit log apply.
 
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
 use axum::http::{HeaderMap, StatusCode, header};
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
@@ -68,13 +70,22 @@ impl Credentials {
         }
         let name = self.user_name(&upstream.user_claim);
         for credentials in attempts {
-            let user = User::new(name.clone(), upstream.settings.clone().with_credentials(credentials));
+            let mut user = User::new(name.clone(), upstream.settings.clone().with_credentials(credentials));
+            user.expires = self.expiry();
             match user.read(connector, |_| Ok(())) {
                 Err(error) if error.status == StatusCode::UNAUTHORIZED => {}
                 result => return result.map(|()| user),
             }
         }
         Err(ApiError::new(StatusCode::UNAUTHORIZED, INVALID_CREDENTIALS, format!("invalid {kind}")))
+    }
+
+    /// Within its clock skew, the listener accepts an expired token but closes the connection, which would
+    /// look like an outage.
+    fn expiry(&self) -> Option<Instant> {
+        let Self::Token(token) = self else { return None };
+        let expires = Duration::try_from_secs_f64(claims(token)?.get("exp")?.as_f64()?).ok()?;
+        Instant::now().checked_add(expires.saturating_sub(SystemTime::now().duration_since(UNIX_EPOCH).ok()?))
     }
 }
 
@@ -95,12 +106,14 @@ pub fn methods(mechanisms: &[Mechanism]) -> Vec<&'static str> {
     password.into_iter().chain(mechanisms.contains(&Mechanism::OauthBearer).then_some("token")).collect()
 }
 
-/// Reads a claim of a JWT, without validating it.
+/// Reads the claims of a JWT, without validating it.
+fn claims(token: &str) -> Option<serde_json::Value> {
+    json::value(&URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?).ok()
+}
+
 fn claim(token: &str, name: &str) -> Option<String> {
-    let payload = URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?;
-    let claims = json::value(&payload).ok()?;
     // Kafka: trims only ASCII. This must be the name that the listener finds.
-    Some(claims.get(name)?.as_str()?.trim_matches(|it| it <= ' ').to_owned())
+    Some(claims(token)?.get(name)?.as_str()?.trim_matches(|it| it <= ' ').to_owned())
 }
 
 #[cfg(test)]

@@ -100,7 +100,9 @@ impl Sessions {
 
 impl Session {
     fn is_valid(&self, now: Instant) -> bool {
-        now - self.last_used < IDLE_TIMEOUT && now - self.started < LIFETIME
+        now - self.last_used < IDLE_TIMEOUT
+            && now - self.started < LIFETIME
+            && self.user.expires.is_none_or(|expires| now < expires)
     }
 }
 

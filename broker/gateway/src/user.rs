@@ -50,6 +50,8 @@ pub struct Connector {
 pub struct User {
     /// `None` for a token that names no user.
     pub name: Option<String>,
+    /// When the user's token expires.
+    pub(crate) expires: Option<Instant>,
     settings: ClientSettings,
     cache: Cache,
     idle: Mutex<Vec<(Connections, OwnedSemaphorePermit)>>,
@@ -96,6 +98,7 @@ impl User {
     pub fn new(name: Option<String>, settings: ClientSettings) -> Self {
         Self {
             name,
+            expires: None,
             settings,
             cache: Cache::default(),
             idle: Mutex::default(),
