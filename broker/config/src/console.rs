@@ -1,5 +1,9 @@
 //! The settings of the console and its API.
 
+mod single_sign_on;
+
+use security::sasl::settings::SingleSignOn;
+
 use super::keys::*;
 use super::listeners::Listener;
 use super::upstream::{Node, PortKeys};
@@ -16,10 +20,11 @@ pub struct Console {
     pub is_implied: bool,
     pub listener: Option<String>,
     pub allows_writes: bool,
-    /// The setting `console_hosts`.
+    /// The setting `console_hosts`, and the host of single sign-on's redirect URL.
     pub hosts: Vec<String>,
     /// This node's names in other settings.
     pub own_hosts: Vec<String>,
+    pub single_sign_on: Option<SingleSignOn>,
 }
 
 pub(crate) fn read(node: &Node<'_>, problems: &mut Vec<Problem>, warnings: &mut Vec<String>) -> Console {
@@ -31,6 +36,7 @@ pub(crate) fn read(node: &Node<'_>, problems: &mut Vec<Problem>, warnings: &mut 
         allows_writes: values.get(CONSOLE_WRITES),
         hosts: node.host_names(CONSOLE_HOSTS, problems),
         own_hosts: Vec::new(),
+        single_sign_on: None,
     };
     // After an error, listeners that merely failed to parse would be reported as missing.
     if !values.get(CONSOLE) || !problems.is_empty() {
@@ -42,8 +48,10 @@ pub(crate) fn read(node: &Node<'_>, problems: &mut Vec<Problem>, warnings: &mut 
         warnings.extend((!console.is_implied).then(|| warning.to_owned()));
         return console;
     }
-    match choose_listener(node, console.is_implied) {
-        Ok(listener) => {
+    let chosen = choose_listener(node, console.is_implied)
+        .and_then(|listener| Ok((listener, single_sign_on::read(node, listener, warnings)?)));
+    match chosen {
+        Ok((listener, single_sign_on)) => {
             if listener.protocol.uses_sasl() && is_public(node) && !values.get(HTTP_TLS) {
                 warnings.push("the console receives passwords in clear text: set `http_tls=true`".to_owned());
             }
@@ -51,7 +59,9 @@ pub(crate) fn read(node: &Node<'_>, problems: &mut Vec<Problem>, warnings: &mut 
             console
                 .own_hosts
                 .extend(node.http.map(|http| http.host().to_owned()).filter(|it| !it.is_empty()));
-            Console { is_served: true, listener: Some(listener.name.clone()), ..console }
+            let redirect_host = single_sign_on.as_ref().and_then(|it| single_sign_on::host(&it.redirect_url));
+            console.hosts.extend(redirect_host.map(str::to_owned));
+            Console { is_served: true, listener: Some(listener.name.clone()), single_sign_on, ..console }
         }
         Err(why) if console.is_implied => {
             warnings.push(format!("the console is not served: {why}"));

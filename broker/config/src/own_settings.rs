@@ -3,7 +3,7 @@
 
 use cluster::setting::Default::{Null, Text};
 use cluster::setting::Importance::{High, Low, Medium};
-use cluster::setting::Kind::{Boolean, Int, List, Long, String};
+use cluster::setting::Kind::{Boolean, Int, List, Long, Password, String};
 use cluster::setting::SupportLevel::Honoured;
 use cluster::setting::Validator::{Any, AtLeast, Between, Elements, OneOf};
 use cluster::setting::{Default, Importance, Kind, Setting, SupportLevel, Validator};
@@ -148,6 +148,22 @@ table! {
     node("console_allow_anonymous", Boolean, Text("false"), Any, Low, Honoured,
         "Whether the console may be served on an address other than loopback although its listener has no \
          authentication. Whoever reaches it can then do what anonymous clients can.") => CONSOLE_ALLOW_ANONYMOUS: bool;
+    node("console_oidc_client_id", String, Null, Any, Medium, Honoured,
+        "The console's client ID at an OpenID Connect provider. It enables single sign-on, which needs a \
+         listener with OAUTHBEARER.") => CONSOLE_OIDC_CLIENT_ID: Option<String>;
+    node("console_oidc_client_secret", Password, Null, Any, Medium, Honoured,
+        "The secret of that client, unless it is a public client.") => CONSOLE_OIDC_CLIENT_SECRET: Option<String>;
+    node("console_oidc_redirect_url", String, Null, Any, Medium, Honoured,
+        "The URL at which browsers open the console, and to which the provider sends them back. Its host \
+         need not be in `console_hosts`.") => CONSOLE_OIDC_REDIRECT_URL: Option<String>;
+    node("console_oidc_issuer", String, Null, Any, Low, Honoured,
+        "The provider's URL, without `/.well-known/openid-configuration`. The default is the listener's \
+         `sasl.oauthbearer.expected.issuer`.") => CONSOLE_OIDC_ISSUER: Option<String>;
+    node("console_oidc_scopes", List, Text("openid"), Any, Low, Honoured,
+        "The scopes that single sign-on requests.") => CONSOLE_OIDC_SCOPES: Vec<String>;
+    node("console_oidc_audience", String, Null, Any, Low, Honoured,
+        "The parameter `audience` of single sign-on, for providers that choose a token's audience by it, \
+         such as Auth0.") => CONSOLE_OIDC_AUDIENCE: Option<String>;
     node("tier_upload_bytes", Long, Text("67108864"), AtLeast(1), Low, Honoured,
         "Memory for segments that are being copied to the object store, for all cores together.") => TIER_UPLOAD_BYTES: usize;
     node("tier_upload_interval_ms", Long, Text("3600000"), AtLeast(0), Medium, Honoured,

@@ -183,11 +183,20 @@ impl Providers {
                 JAAS_PLACEHOLDER.clone_into(&mut entry.text);
             } else if ends_with(&[".url"]) {
                 entry.text.insert_str(0, "file:");
+            } else if ends_with(&["oidc_redirect_url", "oidc_issuer"]) {
+                entry.text.insert_str(0, "https://");
             } else if ends_with(&["quorum.voters", "quorum.bootstrap.servers"]) {
                 entry.text = format!("{FIRST_PLACEHOLDER}@controller:9093");
             } else {
                 return secrets::is_secret(&entry.name)
-                    || ends_with(&[".location", ".issuer", ".audience", "node.id", "broker.id"]);
+                    || ends_with(&[
+                        ".location",
+                        ".issuer",
+                        ".audience",
+                        "_client_id",
+                        "node.id",
+                        "broker.id",
+                    ]);
             }
             true
         });

@@ -19,7 +19,8 @@ pub fn is_name(text: &str) -> bool {
 
 /// Whether the setting holds a secret, with or without a listener's prefix.
 pub fn is_secret(name: &str) -> bool {
-    names().any(|secret| name.ends_with(secret))
+    let name = dotted(name);
+    names().any(|secret| name.ends_with(&dotted(secret)))
 }
 
 /// Returns an error message if the value of a non-secret setting contains a secret.
@@ -27,10 +28,16 @@ pub(crate) fn found_in(text: &str) -> Option<String> {
     if text.contains("PRIVATE KEY-----") {
         return Some("the value contains a private key, which belongs in `ssl.keystore.key`".to_owned());
     }
-    let text = text.to_lowercase().replace('_', ".");
-    let is_assigned = |name: &&str| text.split(name).skip(1).any(|rest| rest.trim_start().starts_with('='));
+    let text = dotted(&text.to_lowercase());
+    let is_assigned =
+        |name: &&str| text.split(&dotted(name)).skip(1).any(|rest| rest.trim_start().starts_with('='));
     let name = names().find(is_assigned)?;
     Some(format!("the value continues into the setting `{name}`: check for a stray backslash or quote"))
+}
+
+/// Environment variables have underscores for dots, and Millstream's own settings have them anyway.
+fn dotted(name: &str) -> String {
+    name.replace('_', ".")
 }
 
 fn names() -> impl Iterator<Item = &'static str> {

@@ -71,7 +71,7 @@ function enter(title) {
   document.title = `${title} · Millstream`;
   queueMicrotask(() => {
     scrollTo(0, 0);
-    document.querySelector(isFirst ? '.sign-in input' : '.sign-in input, h1[tabindex]')?.focus();
+    document.querySelector(`.sign-in :is(input, .primary)${isFirst ? '' : ', h1[tabindex]'}`)?.focus();
   });
 }
 

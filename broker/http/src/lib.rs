@@ -16,6 +16,7 @@ mod brokers;
 mod openapi;
 mod page;
 mod params;
+mod provider;
 pub mod rest_admin;
 mod route;
 mod routes;

@@ -39,6 +39,7 @@ pub(crate) enum Action {
     /// Runs on a worker, as the signed-in user.
     Call(ErasedHandler),
     ShowSession,
+    StartSingleSignOn,
     SignIn,
     SignOut,
 }

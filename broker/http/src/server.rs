@@ -13,12 +13,14 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, get, on};
 use bytes::Bytes;
+use security::sasl::settings::SingleSignOn;
 use serde_json::{Map, Value};
 
 use crate::authentication::{FailedSignIn, INVALID_CREDENTIALS};
 use crate::caller::Caller;
 use crate::delivery::Delivery;
 use crate::error::ApiError;
+use crate::provider::Provider;
 use crate::route::{Action, Download, ErasedHandler, Output, Route};
 use crate::sessions::Sessions;
 use crate::user::{Connector, Upstream, User};
@@ -38,6 +40,7 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
 const JSON: &str = "application/json";
 
+#[derive(Default)]
 pub struct Settings {
     pub node_id: i32,
     pub allows_writes: bool,
@@ -46,6 +49,7 @@ pub struct Settings {
     /// Further names. These may be a reverse proxy's, and so appear in `Origin` but not in `Host`.
     pub public_hosts: Vec<String>,
     pub uses_tls: bool,
+    pub single_sign_on: Option<SingleSignOn>,
 }
 
 /// The API and the console of one node.
@@ -59,6 +63,7 @@ struct Server {
     sessions: Mutex<Sessions>,
     workers: Workers,
     sign_in_workers: Workers,
+    provider: Option<Arc<Provider>>,
     delivery: Delivery,
     expiry_task: Once,
 }
@@ -81,6 +86,7 @@ impl HttpApi {
     /// Until [`Self::open`], requests to the API fail with status 503.
     pub fn new(settings: Settings) -> Self {
         Self(Arc::new(Server {
+            provider: settings.single_sign_on.clone().map(|it| Arc::new(Provider::new(it))),
             settings,
             backend: OnceLock::new(),
             sessions: Mutex::default(),
@@ -157,6 +163,7 @@ impl Server {
         let result = match route.action {
             Action::Call(_) => self.call(backend, route, parts, body).await,
             Action::ShowSession => self.show_session(backend, &parts.headers).await,
+            Action::StartSingleSignOn => self.start_single_sign_on(&parts.headers).await,
             Action::SignIn => self.sign_in(backend, &parts.headers, body).await,
             Action::SignOut => Ok(self.sign_out(backend, &parts.headers)),
         };
@@ -298,10 +305,7 @@ mod tests {
 
     #[test]
     fn routes_do_not_conflict_and_declare_their_path_parameters() {
-        let (own_hosts, public_hosts) = Default::default();
-        let settings =
-            Settings { node_id: 1, allows_writes: false, own_hosts, public_hosts, uses_tls: false };
-        drop(HttpApi::new(settings).router());
+        drop(HttpApi::new(Settings::default()).router());
         for route in all_routes() {
             for name in route.path.split('/').filter_map(|it| it.strip_prefix('{')?.strip_suffix('}')) {
                 assert!(route.fields.contains(name), "{} {}", route.method, route.path);

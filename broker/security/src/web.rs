@@ -17,6 +17,7 @@ use crate::tls::settings::SslSettings;
 use connector::TlsConnector;
 
 const BYTES_MAX: u64 = 1 << 20;
+const REASON_CHARS_MAX: usize = 500;
 
 /// Reads a `file:`, `http:` or `https:` URL. If `https` has no trust store, the system's is used.
 pub fn read(url: &str, https: &SslSettings, timeout: Duration) -> Result<Vec<u8>, String> {
@@ -39,17 +40,48 @@ pub fn check(url: &str, https: &SslSettings) -> Result<(), String> {
     Ok(())
 }
 
-/// Posts a form with HTTP Basic authentication.
-pub fn post_form(
+/// Why an OAuth token endpoint returned no token.
+#[derive(Debug, thiserror::Error)]
+pub enum TokenRequestError {
+    /// It rejects the grant or the client (RFC 6749, 5.2).
+    #[error("{0}")]
+    Refused(String),
+    #[error("{0}")]
+    Failed(String),
+}
+
+/// Posts a form to an OAuth token endpoint, and returns the access token. `basic` is a name and a password
+/// for HTTP Basic authentication.
+pub fn request_token(
     url: &str,
     https: &SslSettings,
-    (name, password): (&str, &str),
-    form: &[(&str, String)],
+    basic: Option<(&str, &str)>,
+    form: &[(&str, &str)],
     timeout: Duration,
-) -> Result<Vec<u8>, String> {
-    let credentials = format!("Basic {}", STANDARD.encode(format!("{name}:{password}")));
-    let form = form.iter().map(|(name, value)| (*name, value.as_str()));
-    body(url, agent(url, https, timeout).post(url).header("Authorization", credentials).send_form(form))
+) -> Result<String, TokenRequestError> {
+    let mut request = agent(url, https, timeout).post(url).config().http_status_as_error(false).build();
+    if let Some((name, password)) = basic {
+        let credentials = STANDARD.encode(format!("{name}:{password}"));
+        request = request.header("Authorization", format!("Basic {credentials}"));
+    }
+    let response = request.header("Accept", "application/json").send_form(form.iter().copied());
+    let status = response.as_ref().map_or(0, |it| it.status().as_u16());
+    let content = json::value(&body(url, response).map_err(TokenRequestError::Failed)?).unwrap_or_default();
+    let (url, text) = (without_secrets(url), |name| content.get(name)?.as_str());
+    if status < 300 {
+        let missing = || TokenRequestError::Failed(format!("{url}: the response contains no access_token"));
+        return text("access_token").map(str::to_owned).ok_or_else(missing);
+    }
+    let mut reason: String =
+        ["error", "error_description"].into_iter().filter_map(text).flat_map(|it| [": ", it]).collect();
+    // A provider may quote the request.
+    let posted = form.iter().filter(|(name, _)| *name == "client_secret").copied();
+    for (_, secret) in basic.into_iter().chain(posted).filter(|(_, secret)| !secret.is_empty()) {
+        reason = reason.replace(secret, "[hidden]");
+    }
+    let reason: String = reason.replace(char::is_control, " ").chars().take(REASON_CHARS_MAX).collect();
+    let message = format!("cannot read {url}: http status: {status}{reason}");
+    Err(if status < 500 { TokenRequestError::Refused(message) } else { TokenRequestError::Failed(message) })
 }
 
 fn agent(url: &str, https: &SslSettings, timeout: Duration) -> Agent {
@@ -59,7 +91,7 @@ fn agent(url: &str, https: &SslSettings, timeout: Duration) -> Agent {
     Agent::with_parts(config, tcp.chain(TlsConnector(https.clone())), DefaultResolver::default())
 }
 
-fn is_https(url: &str) -> bool {
+pub fn is_https(url: &str) -> bool {
     url.get(..6).is_some_and(|scheme| scheme.eq_ignore_ascii_case("https:"))
 }
 

@@ -29,6 +29,7 @@ pub(super) fn create(config: &Config) -> Option<HttpApi> {
         own_hosts: config.console.own_hosts.clone(),
         public_hosts: config.console.hosts.clone(),
         uses_tls: config.http_tls,
+        single_sign_on: config.console.single_sign_on.clone(),
     };
     config.console.is_served.then(|| HttpApi::new(settings()))
 }

@@ -16,6 +16,7 @@ const CASES = [
   'writes',
   'outage',
   'sign-in',
+  'single-sign-on',
   'hostile-names',
   'long-lists',
   'schemas',

@@ -38,11 +38,9 @@ pub(super) fn token(properties: &ClientProperties) -> Result<String, String> {
     };
     let id = needed("client.credentials.client.id", "clientId")?;
     let secret = needed("client.credentials.client.secret", "clientSecret")?;
-    let mut form = vec![("grant_type", "client_credentials".to_owned())];
-    form.extend(find("scope", "scope").map(|scope| ("scope", scope)));
-    let response = web::post_form(url, &entry.https_settings(&java)?, (&id, &secret), &form, TIMEOUT)?;
-    let url = web::without_secrets(url);
-    let response = json::value(&response).map_err(|error| format!("{url}: {error}"))?;
-    let token = response.get("access_token").and_then(serde_json::Value::as_str);
-    token.map(str::to_owned).ok_or_else(|| format!("{url}: the response contains no access_token"))
+    let scope = find("scope", "scope");
+    let mut form = vec![("grant_type", "client_credentials")];
+    form.extend(scope.as_deref().map(|scope| ("scope", scope)));
+    web::request_token(url, &entry.https_settings(&java)?, Some((&id, &secret)), &form, TIMEOUT)
+        .map_err(|error| error.to_string())
 }

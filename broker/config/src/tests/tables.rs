@@ -244,7 +244,7 @@ const OF_GATEWAYS: &[(&str, &str)] = &[
 ];
 
 fn needs_service(name: &str) -> bool {
-    needs_tiering(name) || OF_GATEWAYS.iter().any(|it| it.0 == name)
+    needs_tiering(name) || name.starts_with("console_oidc_") || OF_GATEWAYS.iter().any(|it| it.0 == name)
 }
 
 #[test]

@@ -3,7 +3,10 @@
 import { apiEvents, request } from './api.js';
 import { redraw } from './render.js';
 
-export const session = { data: null, error: null, hasExpired: false };
+// Where the tab keeps its view while it is at the provider of single sign-on.
+const RETURN_KEY = 'millstream.return';
+
+export const session = { data: null, error: null, hasExpired: false, signInError: null };
 
 apiEvents.addEventListener('unauthenticated', () => {
   document.querySelector('dialog')?.close();
@@ -12,6 +15,7 @@ apiEvents.addEventListener('unauthenticated', () => {
 
 export async function loadSession() {
   try {
+    await finishSingleSignOn();
     update(await request('GET', '/session'));
   } catch (error) {
     session.error = error;
@@ -22,6 +26,26 @@ export async function loadSession() {
 /** `credentials` is `{ user, password }` or `{ token }`. */
 export async function signIn(credentials) {
   update(await request('POST', '/session', { body: credentials }));
+}
+
+/** Leaves for the provider, which sends the browser back to this page with its response in the query. */
+export async function startSingleSignOn() {
+  const { url } = await request('POST', '/single-sign-on');
+  sessionStorage.setItem(RETURN_KEY, location.hash);
+  location.assign(url);
+}
+
+// The navigation from the provider is cross-site, and so has no cookies. This page's own request has them.
+async function finishSingleSignOn() {
+  const query = new URLSearchParams(location.search);
+  if (!query.has('code') && !query.has('error')) return;
+  const body = { authorization_response: location.search.slice(1) };
+  const view = Object.assign(new URL(location), {
+    search: '',
+    hash: sessionStorage.getItem(RETURN_KEY) ?? '',
+  });
+  history.replaceState(null, '', view);
+  await request('POST', '/session', { body }).catch((error) => (session.signInError = error));
 }
 
 export async function signOut() {
@@ -43,5 +67,6 @@ export function canWrite() {
 
 function update(data, hasExpired = false) {
   Object.assign(session, { data, error: null, hasExpired });
+  if (!data.needs_sign_in) session.signInError = null;
   redraw();
 }

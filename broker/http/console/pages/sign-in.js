@@ -7,12 +7,15 @@ import { notice } from '../components/states.js';
 import { h } from '../lib/dom.js';
 import { words } from '../lib/format.js';
 import { redraw, retain } from '../lib/render.js';
-import { session, signIn } from '../lib/session.js';
+import { session, signIn, startSingleSignOn } from '../lib/session.js';
 import { inline } from '../lib/text.js';
 
+const SINGLE_SIGN_ON = 'Single sign-on';
+
 export function signInPage() {
-  const methods = session.data.sign_in_methods;
-  const state = retain('sign in', () => ({ method: methods[0], error: null, isBusy: false }));
+  const { sign_in_methods, single_sign_on_url } = session.data;
+  const methods = single_sign_on_url ? [SINGLE_SIGN_ON, ...sign_in_methods] : sign_in_methods;
+  const state = retain('sign in', () => ({ method: methods[0], error: session.signInError, isBusy: false }));
   const change = (changes) => {
     Object.assign(state, changes);
     redraw();
@@ -21,9 +24,12 @@ export function signInPage() {
     event.preventDefault();
     if (state.isBusy) return;
     change({ error: null, isBusy: true });
-    signIn(formValues(event.target)).catch((error) => change({ error, isBusy: false }));
+    const attempt = state.method === SINGLE_SIGN_ON ? startSingleSignOn() : signIn(formValues(event.target));
+    // The browser's Back button can restore this page as it was left.
+    attempt.catch((error) => change({ error })).then(() => change({ isBusy: false }));
   };
-  const choices = methods.map((method) => [method, words(method)]);
+  const choices = methods.map((method) => [method, method === SINGLE_SIGN_ON ? method : words(method)]);
+  const elsewhere = state.method === SINGLE_SIGN_ON && otherAddress(single_sign_on_url);
   return h(
     'main.sign-in',
     h(
@@ -35,12 +41,20 @@ export function signInPage() {
       methods.length > 1 && segments('Method', choices, state.method, (method) => change({ method })),
       fields(state.method),
       state.error && notice('bad', inline(state.error.message)),
-      h('button.button.primary', { 'aria-busy': state.isBusy }, 'Sign in'),
+      elsewhere || h('button.button.primary', { 'aria-busy': state.isBusy }, 'Sign in'),
     ),
   );
 }
 
+// The provider returns to one address only, and a cookie that is set here would not be sent there.
+function otherAddress(url) {
+  const target = Object.assign(new URL(url), { hash: location.hash });
+  if (target.origin === location.origin) return null;
+  return notice('info', 'Single sign-on works at ', h('a', { href: target.href }, url), '.');
+}
+
 function fields(method) {
+  if (method === SINGLE_SIGN_ON) return null;
   if (method === 'token') return input('OAuth token', 'token', { type: 'password', required: true });
   return [
     input('User', 'user', { autocomplete: 'username', autocapitalize: 'none', required: true }),

@@ -1,4 +1,4 @@
-//! `/v1/session`, and finding the user of a request.
+//! `/v1/session`, `/v1/single-sign-on`, and finding the user of a request.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -6,7 +6,7 @@ use std::time::Instant;
 use axum::Extension;
 use axum::body::Body;
 use axum::http::{HeaderMap, Method, StatusCode, header};
-use axum::response::{IntoResponse, Response};
+use axum::response::{AppendHeaders, IntoResponse, Response};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -15,12 +15,17 @@ use crate::authentication::{self, Credentials, FailedSignIn, INVALID_CREDENTIALS
 use crate::error::ApiError;
 use crate::guards;
 use crate::json_response::json_response;
+use crate::provider::Provider;
 use crate::route::{Action, Empty, Route};
 use crate::sessions::{Key, new_token};
 use crate::user::User;
 
 const PATH: &str = "/v1/session";
 const BODY_BYTES_MAX: usize = 32 << 10;
+const SESSION_COOKIE: &str = "session";
+/// Holds the PKCE verifier while the user is at the provider, so a visitor costs this node no memory.
+const VERIFIER_COOKIE: &str = "verifier";
+const VERIFIER_LIFETIME_S: u32 = 15 * 60;
 
 pub(super) fn routes() -> Vec<Route> {
     let show = "The current user, and what this node allows";
@@ -33,16 +38,30 @@ pub(super) fn routes() -> Vec<Route> {
             Action::SignIn,
         ),
         Route::of_session::<Empty, Session>(Method::DELETE, PATH, "Sign out", Action::SignOut),
+        Route::of_session::<Empty, AuthorizationRequest>(
+            Method::POST,
+            "/v1/single-sign-on",
+            "Start single sign-on, for a cookie that signing in then needs",
+            Action::StartSingleSignOn,
+        ),
     ]
 }
 
-/// Either `user` and `password`, or `token`.
+/// Either `user` and `password`, or `token`, or `authorization_response`.
 #[derive(Deserialize, JsonSchema)]
 struct SignIn {
     user: Option<String>,
     password: Option<String>,
     /// An OAuth bearer token.
     token: Option<String>,
+    /// The query with which the provider of single sign-on sent the browser back, without the `?`.
+    authorization_response: Option<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct AuthorizationRequest {
+    /// The provider's page, to which the browser should go.
+    url: String,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -53,6 +72,8 @@ struct Session {
     needs_sign_in: bool,
     /// `password` and `token`, as far as the listener offers them. Empty if it has no authentication.
     sign_in_methods: Vec<&'static str>,
+    /// The console's URL at which single sign-on works. Null if that is not configured.
+    single_sign_on_url: Option<String>,
     /// The setting `console_writes`.
     allows_writes: bool,
     /// The node that serves this request.
@@ -136,24 +157,45 @@ impl Server {
                 "the listener has no authentication, so there is no signing in",
             ));
         }
-        let credentials = match json::from_slice(&read_body(headers, body, BODY_BYTES_MAX).await?) {
-            Ok(SignIn { user: Some(user), password: Some(password), token: None }) => {
-                Credentials::Password { user, password }
+        let body = read_body(headers, body, BODY_BYTES_MAX).await?;
+        let fields = json::from_slice(&body)
+            .map(|it: SignIn| (it.user, it.password, it.token, it.authorization_response));
+        let (credentials, is_single_sign_on) = match fields {
+            Ok((Some(user), Some(password), None, None)) => (Credentials::Password { user, password }, false),
+            Ok((None, None, Some(token), None)) => (Credentials::Token(token), false),
+            Ok((None, None, None, Some(response))) => {
+                let verifier = guards::cookie(headers, &self.cookie_prefix(VERIFIER_COOKIE));
+                (Credentials::Token(self.provider()?.redeem(&response, verifier).await?), true)
             }
-            Ok(SignIn { user: None, password: None, token: Some(token) }) => Credentials::Token(token),
             _ => return Err(ApiError::bad_request("send JSON with `user` and `password`, or with `token`")),
         };
         let token = new_token();
-        let user = self.start_session(backend, Key::of_cookie(&token), credentials).await?;
+        let started = self.start_session(backend, Key::of_cookie(&token), credentials).await;
+        let user = started.map_err(|error| if is_single_sign_on { blame_provider(error) } else { error })?;
         self.end_cookie_session(headers);
-        let cookie = self.cookie(&token, headers);
-        Ok(([(header::SET_COOKIE, cookie)], self.describe(backend, Some(&user))).into_response())
+        let mut cookies = vec![self.cookie(SESSION_COOKIE, &token, headers)];
+        cookies.extend(is_single_sign_on.then(|| self.cookie(VERIFIER_COOKIE, "", headers) + "; Max-Age=0"));
+        let cookies = AppendHeaders(cookies.into_iter().map(|cookie| (header::SET_COOKIE, cookie)));
+        Ok((cookies, self.describe(backend, Some(&user))).into_response())
+    }
+
+    pub(super) async fn start_single_sign_on(&self, headers: &HeaderMap) -> Result<Response, ApiError> {
+        let verifier = new_token();
+        let url = self.provider()?.authorization_url(&verifier).await?;
+        let cookie =
+            format!("{}; Max-Age={VERIFIER_LIFETIME_S}", self.cookie(VERIFIER_COOKIE, &verifier, headers));
+        Ok(([(header::SET_COOKIE, cookie)], json_response(&AuthorizationRequest { url })).into_response())
     }
 
     pub(super) fn sign_out(&self, backend: &Backend, headers: &HeaderMap) -> Response {
         self.end_cookie_session(headers);
-        let cookie = self.cookie("", headers) + "; Max-Age=0";
+        let cookie = self.cookie(SESSION_COOKIE, "", headers) + "; Max-Age=0";
         ([(header::SET_COOKIE, cookie)], self.describe(backend, backend.anonymous.as_deref())).into_response()
+    }
+
+    fn provider(&self) -> Result<&Arc<Provider>, ApiError> {
+        let missing = || ApiError::conflict("single sign-on is off; set `console_oidc_client_id`");
+        self.provider.as_ref().ok_or_else(missing)
     }
 
     async fn start_session(
@@ -179,6 +221,7 @@ impl Server {
             user: user.map(|user| user.name.clone().unwrap_or_default()),
             needs_sign_in: user.is_none(),
             sign_in_methods: authentication::methods(&backend.connector.upstream.mechanisms),
+            single_sign_on_url: self.settings.single_sign_on.as_ref().map(|it| it.redirect_url.clone()),
             allows_writes: self.settings.allows_writes,
             node_id: self.settings.node_id,
             version: env!("CARGO_PKG_VERSION"),
@@ -186,20 +229,26 @@ impl Server {
     }
 
     /// Browsers share cookies between the ports of a host, so each node has its own name.
-    fn cookie_prefix(&self) -> String {
-        format!("millstream_session_{}=", self.settings.node_id)
+    fn cookie_prefix(&self, name: &str) -> String {
+        format!("millstream_{name}_{}=", self.settings.node_id)
     }
 
     /// Without `Path`, browsers send it only to the directory of the route, including a reverse proxy's
     /// prefix. Other applications and other clusters on the same host then neither see nor replace it.
-    fn cookie(&self, token: &str, headers: &HeaderMap) -> String {
+    fn cookie(&self, name: &str, token: &str, headers: &HeaderMap) -> String {
         let is_behind_tls =
             guards::text(headers, "origin").is_some_and(|origin| origin.starts_with("https:"));
         let secure = if self.settings.uses_tls || is_behind_tls { "; Secure" } else { "" };
-        format!("{}{token}; HttpOnly; SameSite=Strict{secure}", self.cookie_prefix())
+        format!("{}{token}; HttpOnly; SameSite=Strict{secure}", self.cookie_prefix(name))
     }
 
     fn cookie_key(&self, headers: &HeaderMap) -> Option<Key> {
-        guards::cookie(headers, &self.cookie_prefix()).map(Key::of_cookie)
+        guards::cookie(headers, &self.cookie_prefix(SESSION_COOKIE)).map(Key::of_cookie)
     }
+}
+
+/// The user typed no token, so "invalid token" would not explain what to do.
+fn blame_provider(error: ApiError) -> ApiError {
+    let message = "the listener rejects the provider's access token; the broker's log has the reason";
+    if error.code == INVALID_CREDENTIALS { ApiError { message: message.to_owned(), ..error } } else { error }
 }

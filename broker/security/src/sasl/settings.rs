@@ -65,3 +65,18 @@ pub struct OauthBearer {
     pub user_claim: String,
     pub clock_skew_ms: i64,
 }
+
+/// The console as a client of the OpenID Connect provider whose tokens a listener accepts.
+#[derive(Clone, Debug)]
+pub struct SingleSignOn {
+    pub issuer: String,
+    /// The TLS settings for the provider's `https:` URLs.
+    pub https: SslSettings,
+    pub client_id: String,
+    /// A public client has none.
+    pub client_secret: Secret,
+    /// The URL of the console's page.
+    pub redirect_url: String,
+    pub scopes: Vec<String>,
+    pub audience: Option<String>,
+}

@@ -67,7 +67,8 @@ export async function startCluster(name, overrides, { protocol = 'PLAINTEXT', fo
   const clusterId = await randomId(),
     nodes = [];
   for (const [index, own] of overrides.entries()) {
-    const [address, controller, http] = [await freeAddress(), await freeAddress(), await freeAddress()];
+    const [address, controller] = [await freeAddress(), await freeAddress()];
+    const http = own.http_listen ?? (await freeAddress());
     nodes.push({ id: index + 1, address, controller, http, own, directoryId: await randomId() });
   }
   const voters = nodes.map(({ id, controller, directoryId }) => `${id}@${controller}:${directoryId}`).join();

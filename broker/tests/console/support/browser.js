@@ -25,12 +25,12 @@ const browser = once(
 );
 let opened = [];
 
-/** `expectsRefusals` allows the line that the browser logs for each failed request. */
-export async function openConsole(broker, address, { expectsRefusals, ...options } = {}) {
+/** `expectsRefusals` allows the line that the browser logs for each failed request, and `otherSite` a URL. */
+export async function openConsole(broker, address, { expectsRefusals, otherSite, ...options } = {}) {
   const defaults = { viewport: { width: 1440, height: 900 }, timezoneId: 'UTC', reducedMotion: 'reduce' };
   const context = await (await browser()).newContext({ ...defaults, ...options });
   context.setDefaultTimeout(DEADLINE_MS);
-  const tab = new Tab(await context.newPage(), broker.url, expectsRefusals);
+  const tab = new Tab(await context.newPage(), broker.url, expectsRefusals, otherSite);
   opened.push(tab);
   await tab.go(address);
   return tab;
@@ -54,7 +54,7 @@ class Tab {
   faults = [];
   requests = [];
 
-  constructor(page, url, expectsRefusals) {
+  constructor(page, url, expectsRefusals, otherSite = url) {
     Object.assign(this, { page, url });
     page.on('pageerror', (error) => this.faults.push(error.stack));
     page.on('dialog', (dialog) => this.faults.push(`a script opened a dialog: ${dialog.message()}`));
@@ -65,7 +65,8 @@ class Tab {
     });
     page.on('request', (request) => {
       this.requests.push(request.url());
-      if (!request.url().startsWith(url)) this.faults.push(`a request to ${request.url()}`);
+      const isExpected = [url, otherSite].some((it) => request.url().startsWith(it));
+      if (!isExpected) this.faults.push(`a request to ${request.url()}`);
     });
   }
 

@@ -54,7 +54,8 @@ fn operations(http: &Http) -> Vec<(String, String, Value)> {
     let (document, mut all) = (http.get("/v1/openapi.json").json(), Vec::new());
     for (path, methods) in document["paths"].as_object().unwrap() {
         let segments: Vec<_> = path.split('/').map(|it| if it.starts_with('{') { "1" } else { it }).collect();
-        let methods = methods.as_object().unwrap().iter().filter(|_| path != "/v1/session");
+        let signs_in = ["/v1/session", "/v1/single-sign-on"].contains(&path.as_str());
+        let methods = methods.as_object().unwrap().iter().filter(|_| !signs_in);
         all.extend(methods.map(|(method, it)| (method.to_uppercase(), segments.join("/"), it.clone())));
     }
     assert!(all.len() >= 18, "{all:?}");
@@ -202,6 +203,7 @@ fn a_bearer_token_is_verified_by_the_listener() {
     assert_eq!(bearer(&token).json()["user"], "alice");
     assert_eq!(bearer(&token[..token.len() - 4]).json()["needs_sign_in"], true);
     sign_in(&http, &json!({"token": token})).get("/v1/cluster").json();
+    assert_eq!(http.post("/v1/single-sign-on", &json!({})).error(), "409 conflict");
 }
 
 #[test]
