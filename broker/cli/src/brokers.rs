@@ -8,10 +8,10 @@ use std::time::Duration;
 use client::Client;
 use client::error::ClientError;
 use client::settings::{ClientProperties, ClientSettings};
-use cluster::units::parse_duration;
 
 use crate::output::remark;
 use crate::profile_store::ProfileStore;
+use crate::time::duration_within;
 
 /// Connection options shared by all commands that talk to brokers.
 #[derive(clap::Args, Clone)]
@@ -22,7 +22,8 @@ pub struct Brokers {
     #[arg(long, value_name = "NAME", help_heading = HEADING)]
     profile: Option<String>,
     /// How long to wait and retry before failing, such as 500ms or 2m; a bare number is seconds
-    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = timeout, help_heading = HEADING)]
+    #[arg(long, value_name = "DURATION", default_value = "30s", help_heading = HEADING)]
+    #[arg(value_parser = duration_within("1 ms", "1 day"))]
     timeout: Duration,
 }
 
@@ -56,7 +57,6 @@ pub(crate) struct Layers {
 
 const HEADING: &str = "Connection";
 const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:9092";
-const TIMEOUT_MAX: Duration = Duration::from_secs(86_400);
 
 impl Brokers {
     /// Connects to the first bootstrap broker that responds.
@@ -170,25 +170,4 @@ fn read_file(path: &Path) -> Result<ClientProperties, String> {
 fn invalid(source: &str) -> impl Fn(String) -> ClientError + use<> {
     let path = source.to_owned();
     move |why| ClientError::Properties { path: path.clone(), why }
-}
-
-fn timeout(text: &str) -> Result<Duration, String> {
-    let timeout = parse_duration(text, Duration::from_secs(1))?;
-    let is_valid = (Duration::from_millis(1)..=TIMEOUT_MAX).contains(&timeout);
-    is_valid.then_some(timeout).ok_or_else(|| "it must be between 1 ms and 1 day".to_owned())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn timeout_takes_units_and_bare_seconds() {
-        for (text, ms) in [("30", 30_000), ("500ms", 500), ("2m", 120_000), ("86400", 86_400_000)] {
-            assert_eq!(timeout(text), Ok(Duration::from_millis(ms)));
-        }
-        for text in ["0", "86401", "soon"] {
-            assert!(timeout(text).is_err(), "{text}");
-        }
-    }
 }

@@ -3,6 +3,7 @@
 use std::io::{self, IsTerminal, Write};
 
 use crate::failure::Failure;
+use crate::output::remark;
 use crate::printable::printable;
 
 #[derive(clap::Args)]
@@ -30,14 +31,42 @@ impl Consent {
                 format!("{action} cannot be undone, and there is no terminal to prompt for confirmation");
             return Err(Failure::usage(text).hint("add --yes to confirm"));
         }
-        let prompt = format!("millstream: {action} cannot be undone. Type `{word}` to continue: ");
-        let prompted = io::stderr().write_all(printable(&prompt).as_bytes());
-        prompted.map_err(|error| Failure::from_output_error(&error))?;
-        let mut typed = String::new();
-        match io::stdin().read_line(&mut typed) {
-            Ok(_) if typed.trim() == word => Ok(true),
-            Ok(_) => Err(Failure::failed("nothing was changed")),
-            Err(error) => Err(Failure::failed(format!("cannot read the confirmation: {error}"))),
+        prompt(&format!("{action} cannot be undone"), word).map(|()| true)
+    }
+
+    /// Like [`confirm_on_terminal`], for the milder form of a command that has these flags.
+    pub(crate) fn confirm_on_terminal(&self, action: &str) -> Result<(), Failure> {
+        confirm_on_terminal(self.yes || self.dry_run, action)
+    }
+
+    /// Reports what is done, unless the prompt has.
+    pub(crate) fn announce(&self, action: &str) {
+        match (self.dry_run, self.yes) {
+            (true, _) => remark(&format!("dry run of {action}")),
+            (_, true) => remark(action),
+            _ => {}
         }
+    }
+}
+
+/// Whether a person is there to reply. A script that captures standard error would hide the prompt.
+pub(crate) fn is_interactive() -> bool {
+    io::stdin().is_terminal() && io::stderr().is_terminal()
+}
+
+/// Prompts on a terminal, for the commands that scripts may run without `--yes`.
+pub(crate) fn confirm_on_terminal(yes: bool, action: &str) -> Result<(), Failure> {
+    if yes || !is_interactive() { Ok(()) } else { prompt(action, "yes") }
+}
+
+fn prompt(statement: &str, word: &str) -> Result<(), Failure> {
+    let text = format!("millstream: {statement}. Type `{word}` to continue: ");
+    let prompted = io::stderr().write_all(printable(&text).as_bytes());
+    prompted.map_err(|error| Failure::from_output_error(&error))?;
+    let mut typed = String::new();
+    match io::stdin().read_line(&mut typed) {
+        Ok(_) if typed.trim() == word => Ok(()),
+        Ok(_) => Err(Failure::failed("nothing was changed")),
+        Err(error) => Err(Failure::failed(format!("cannot read the confirmation: {error}"))),
     }
 }

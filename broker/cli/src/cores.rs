@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use cluster::units::parse_duration;
 use serde::Serialize;
 use tuning::system::{System, format_cpu_list};
 
 use crate::failure::Failure;
 use crate::output::{JSON_VERSION, Output, Table};
+use crate::time::duration_within;
 
 #[derive(clap::Args)]
 #[command(
@@ -27,7 +27,9 @@ pub struct Arguments {
     #[arg(long)]
     pid: Option<u32>,
     /// How long to measure: seconds, or a duration such as 500ms or 2m
-    #[arg(long = "seconds", visible_alias = "duration", default_value = "1", value_parser = parse_interval)]
+    #[arg(long = "seconds", visible_alias = "duration", default_value = "1")]
+    // The kernel updates a running thread's CPU time only every few milliseconds.
+    #[arg(value_parser = duration_within("100 ms", "1 hour"))]
     duration: Duration,
     /// Print JSON
     #[arg(long)]
@@ -61,10 +63,6 @@ struct Row {
     interrupts: BTreeMap<String, f64>,
 }
 
-/// The kernel updates a running thread's CPU time only every few milliseconds.
-const INTERVAL_MIN: Duration = Duration::from_millis(100);
-const INTERVAL_MAX: Duration = Duration::from_secs(3600);
-
 pub fn run(arguments: &Arguments) -> Result<(), Failure> {
     let system = System::new("/");
     let pid = match arguments.pid {
@@ -94,12 +92,6 @@ pub fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
     output.table(&table)?;
     output.flush()
-}
-
-fn parse_interval(text: &str) -> Result<Duration, String> {
-    let duration = parse_duration(text, Duration::from_secs(1))?;
-    let is_valid = (INTERVAL_MIN..=INTERVAL_MAX).contains(&duration);
-    is_valid.then_some(duration).ok_or_else(|| "the duration must be from 100 ms to 1 hour".to_owned())
 }
 
 /// Returns the process ID of the only broker on this host.

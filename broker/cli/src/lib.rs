@@ -9,6 +9,7 @@ pub use records::{DECOMPRESSED_BYTES_MAX, failure, interrupt, printable, progres
 pub mod acl;
 pub mod brokers;
 pub mod cluster;
+mod completeness;
 pub mod config;
 pub mod consent;
 pub mod consume;

@@ -2,7 +2,7 @@
 
 use std::io::{self, BufWriter, IsTerminal, Write};
 
-use chrono::DateTime;
+pub use client::time::format_time;
 pub use records::messages::count;
 pub(crate) use records::messages::remark;
 use serde::Serialize;
@@ -133,12 +133,6 @@ pub(crate) fn cell(value: Option<impl ToString>, absent: &str) -> String {
     value.map_or_else(|| absent.to_owned(), |value| value.to_string())
 }
 
-/// Formats milliseconds since 1970 as RFC 3339 in UTC, to the second.
-pub fn format_time(ms: i64) -> String {
-    let time = DateTime::from_timestamp(ms / 1_000, 0).filter(|_| ms >= 0);
-    time.map_or_else(|| "-".to_owned(), |time| format!("{time:?}"))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -158,11 +152,6 @@ mod tests {
     fn tables_are_aligned_for_people_and_split_by_tabs_for_pipes() {
         assert_eq!(printed(true), "TOPIC   PARTITIONS\norders  12\n");
         assert_eq!(printed(false), "TOPIC\tPARTITIONS\norders\t12\n");
-    }
-
-    #[test]
-    fn times_are_shown_in_utc() {
-        assert_eq!([format_time(1_767_225_600_999), format_time(-1)], ["2026-01-01T00:00:00Z", "-"]);
     }
 
     #[test]

@@ -160,7 +160,11 @@ pub(crate) fn node_of_broker(client: &mut Client, id: i32) -> Result<i32, Failur
 
 /// The failure for a broker that does not have Millstream's requests about cores.
 pub(crate) fn without_cores(node: i32) -> Failure {
-    Failure::failed(format!("broker {node} reports no cores: it is Apache Kafka or an older Millstream"))
+    Failure::failed(no_cores(node))
+}
+
+pub(crate) fn no_cores(node: i32) -> String {
+    format!("broker {node} reports no cores: it is Apache Kafka or an older Millstream")
 }
 
 /// Returns the names in their order, without repetitions.

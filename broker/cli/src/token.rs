@@ -17,6 +17,7 @@ use crate::brokers::Brokers;
 use crate::consent::Consent;
 use crate::failure::Failure;
 use crate::output::{JSON_VERSION, Output, Table, format_time, print_message, remark};
+use crate::time::now_ms;
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -180,10 +181,14 @@ fn renew(arguments: &Renew) -> Result<(), Failure> {
 fn expire(arguments: &Expire) -> Result<(), Failure> {
     let mut client = arguments.brokers.connect()?;
     let (id, hmac) = arguments.token.find(&mut client)?;
-    if !arguments.consent.confirm(&format!("expiring token {id}"), "expire")? {
-        return print_message(&format!("{id} would expire"));
-    }
     let period_ms = arguments.period.unwrap_or(NO_PERIOD);
+    let when = match period_ms {
+        NO_PERIOD => String::new(),
+        _ => format!(" by {}", format_time(now_ms().saturating_add(period_ms))),
+    };
+    if !arguments.consent.confirm(&format!("expiring token {id}{when}"), "expire")? {
+        return print_message(&format!("{id} would expire{when}"));
+    }
     let expires_ms = client.retry(|client| client.expire_token(&hmac, period_ms)).map_err(explain)?;
     match period_ms {
         NO_PERIOD => print_message(&format!("{id} expired")),
@@ -209,8 +214,12 @@ impl TokenSelector {
 
 /// A plain number is in milliseconds, as in Kafka.
 fn period_ms(text: &str) -> Result<i64, String> {
-    match text {
-        "-1" => Ok(NO_PERIOD),
+    match text.parse() {
+        Ok(NO_PERIOD) => Ok(NO_PERIOD),
+        // Such as 60 or 86400, which would end the token almost at once.
+        Ok(number @ 1..1_000_000) if number % 1_000 != 0 => {
+            Err(format!("{text} may be meant as seconds; write {text}s or {text}ms"))
+        }
         _ => parse_duration(text, Duration::from_millis(1)).map(|period| period.as_millis() as i64),
     }
 }

@@ -4,13 +4,12 @@ use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 use client::admin::slow_requests::parse_api;
-use cluster::units::parse_duration;
 use protocol::messages::DescribeSlowRequestsRequest;
 
 use crate::brokers::Brokers;
 use crate::failure::Failure;
 use crate::output::{Output, remark};
-use crate::time::{now_ms, parse_time};
+use crate::time::{duration_within, now_ms, parse_time};
 
 mod groups;
 mod sampler;
@@ -37,7 +36,7 @@ pub struct Arguments {
     #[arg(value_enum, default_value = "cores")]
     view: View,
     /// The time between updates, such as 500ms or 5s
-    #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = parse_interval)]
+    #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = duration_within("100 ms", "1 hour"))]
     interval: Duration,
     /// Print the view once and exit
     #[arg(long)]
@@ -54,9 +53,6 @@ pub struct Arguments {
     #[command(flatten)]
     brokers: Brokers,
 }
-
-const INTERVAL_MIN: Duration = Duration::from_millis(100);
-const INTERVAL_MAX: Duration = Duration::from_secs(3_600);
 
 pub fn run(arguments: &Arguments) -> Result<(), Failure> {
     let slow_query = DescribeSlowRequestsRequest {
@@ -88,10 +84,4 @@ pub fn run(arguments: &Arguments) -> Result<(), Failure> {
         true => Ok(()),
         false => Err(Failure::failed("the view is incomplete")),
     }
-}
-
-fn parse_interval(text: &str) -> Result<Duration, String> {
-    let interval = parse_duration(text, Duration::from_secs(1))?;
-    let is_valid = (INTERVAL_MIN..=INTERVAL_MAX).contains(&interval);
-    is_valid.then_some(interval).ok_or_else(|| "the interval must be from 100 ms to 1 hour".to_owned())
 }

@@ -32,6 +32,7 @@ pub mod search;
 pub mod settings;
 pub mod share;
 pub mod share_activity;
+pub mod time;
 
 /// A client with at most one connection to each broker.
 pub struct Client {

@@ -112,7 +112,11 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 
 impl Report {
     fn of(facts: &Facts) -> Self {
-        let findings = diagnose(facts);
+        let mut findings = diagnose(facts);
+        // The worst section comes first, and the worst finding within each.
+        findings.sort_by_key(|it| it.severity as u8);
+        let sections: Vec<_> = findings.iter().map(|it| it.data_dir.clone()).collect();
+        findings.sort_by_key(|it| sections.iter().position(|dir| *dir == it.data_dir));
         let count = |severity| findings.iter().filter(|it| it.severity == severity).count();
         let counts = Severity::ALL.into_iter().map(|severity| (severity.name(), count(severity))).collect();
         Self { version: JSON_VERSION, pid: facts.broker_pid(), counts, findings, bundle: None }

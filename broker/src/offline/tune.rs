@@ -55,7 +55,8 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "N", conflicts_with = "action")]
     partitions: Option<u32>,
     /// How long to measure, in total
-    #[arg(long, value_name = "N", default_value = "5", value_parser = seconds, conflicts_with = "action")]
+    #[arg(long, value_name = "N", default_value = "5", conflicts_with = "action")]
+    #[arg(value_parser = cli::time::duration_within("0.1", "600"))]
     seconds: Duration,
     /// Show the kernel settings that --apply would change: CPU governors, I/O schedulers and IRQ affinities
     #[arg(long, group = "action")]
@@ -103,9 +104,4 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         is_json: arguments.json,
     };
     settings::tune(&system, &source, &request)
-}
-
-fn seconds(text: &str) -> Result<Duration, String> {
-    let seconds = text.parse::<f64>().ok().filter(|seconds| (0.1..=600.0).contains(seconds));
-    seconds.map(Duration::from_secs_f64).ok_or_else(|| "expected a number from 0.1 to 600".to_owned())
 }

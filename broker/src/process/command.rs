@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use cli::failure::Failure;
-use config::{CommandLine, Config, Sources, kafka_variables, secrets};
+use config::values::Origin;
+use config::{CommandLine, Config, CoreCountSource, Sources, kafka_variables, secrets};
 
 use super::logging::{self, LogFormat};
 
@@ -96,7 +97,21 @@ impl Arguments {
 
     /// Loads the configuration. An offline one is for another machine, and cannot be started.
     pub(crate) fn load(&self, is_offline: bool) -> Result<Config, String> {
-        load_config(self.file(), &self.command_line(is_offline))
+        let mut config = load_config(self.file(), &self.command_line(is_offline))?;
+        let is_file_used = config.core_count_source != CoreCountSource::Cpus
+            || config.values.iter().any(|(_, it)| matches!(it.origin, Origin::File { .. }));
+        if let Some(file) = self.file().filter(|_| !is_file_used) {
+            config
+                .warnings
+                .push(format!("no setting of {} is in effect; check that it is not empty", file.display()));
+        }
+        if ["log.dirs", "log.dir"].iter().all(|name| config.values.given(name).is_none()) {
+            let dir = config.log_dirs[0].display();
+            config
+                .warnings
+                .push(format!("`log.dirs` is not set, so records are in the temporary directory {dir}"));
+        }
+        Ok(config)
     }
 
     /// Loads the defaults and `--data-dir`, without the file, the environment or any other flag.

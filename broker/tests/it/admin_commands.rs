@@ -21,25 +21,25 @@ use crate::support::server::Server;
 const MINUTE_MS: i64 = 60_000;
 
 /// A broker, and a connection for reading back what the commands did.
-struct Operator {
-    broker: Server,
+pub(crate) struct Operator {
+    pub(crate) broker: Server,
     wire: Wire,
 }
 
 impl Operator {
-    fn start(name: &str, settings: &[&str]) -> Self {
+    pub(crate) fn start(name: &str, settings: &[&str]) -> Self {
         let common = ["offsets.topic.num.partitions=1", "group.initial.rebalance.delay.ms=0"];
         let settings = common.iter().chain(settings).flat_map(|setting| ["--set", setting]);
         let broker = Server::start(name, &["--shards", "1"].into_iter().chain(settings).collect::<Vec<_>>());
         Self { wire: Wire::connect(broker.address()), broker }
     }
 
-    fn run(&self, line: &str) -> Outcome {
+    pub(crate) fn run(&self, line: &str) -> Outcome {
         self.broker.run(&words(line), b"")
     }
 
     #[track_caller]
-    fn ok(&self, line: &str) -> String {
+    pub(crate) fn ok(&self, line: &str) -> String {
         self.broker.stdout_of(&words(line), "")
     }
 
@@ -55,7 +55,7 @@ impl Operator {
     }
 
     /// Writes four records to each of two partitions, 40, 30, 20 and 10 minutes old, in one batch.
-    fn fill(&self, topic: &str) {
+    pub(crate) fn fill(&self, topic: &str) {
         self.ok(&format!("topic create {topic} -p 2 -r 1"));
         let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as i64;
         let record =
@@ -72,11 +72,11 @@ impl Operator {
         response.topics.iter().find(|it| it.name.as_deref() == Some(topic)).map(|it| it.partitions.len())
     }
 
-    fn starts(&mut self, topic: &str) -> [i64; 2] {
+    pub(crate) fn starts(&mut self, topic: &str) -> [i64; 2] {
         [0, 1].map(|index| self.wire.fetch(topic, index, 4, 1).log_start_offset)
     }
 
-    fn committed(&mut self, group: &str) -> Vec<(i32, i64)> {
+    pub(crate) fn committed(&mut self, group: &str) -> Vec<(i32, i64)> {
         let request = OffsetFetchRequest { group_id: group.to_owned(), topics: None, ..Default::default() };
         let response: OffsetFetchResponse = self.wire.call(7, &request);
         let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);

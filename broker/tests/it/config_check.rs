@@ -177,3 +177,20 @@ fn offline_check_needs_nothing_from_the_machine_that_the_file_is_for() {
     fails(&check(file, &["--offline", "--set", "num.partitions=0"]).0, 1, "num.partitions");
     fails(&run(&["config", "check"], b""), 2, "there is no configuration to check");
 }
+
+#[test]
+fn a_file_without_settings_or_without_a_data_directory_is_warned_of() {
+    let directory = TestDir::new("config-check-empty");
+    let path = directory.join("broker.toml");
+    for (content, expected) in
+        [("", [true, true]), ("# cores = 1\n", [true, true]), ("cores = 1\n", [false, true])]
+    {
+        fs::write(&path, content).unwrap();
+        let warnings = check(path.to_str().unwrap(), &["--offline"]).1["warnings"].to_string();
+        assert_eq!(
+            ["no setting of", "/tmp/kafka-logs"].map(|it| warnings.contains(it)),
+            expected,
+            "{warnings}"
+        );
+    }
+}

@@ -52,6 +52,7 @@ fn the_exit_code_follows_the_worst_finding() {
     let hungry = doctor(&["--set", "tail_cache_bytes=8GiB", "--json"]);
     fails(&hungry, 1, "failed checks: memory-limit\n");
     let report: Value = serde_json::from_str(&hungry.out).unwrap();
+    assert_eq!(report["findings"][0]["check"], "memory-limit", "the worst comes first");
     assert_eq!((&report["counts"]["problem"], &report["pid"]), (&json!(1), &Value::Null));
     assert!(
         finding(&report, "memory-limit")["fact"].as_str().unwrap().contains("129 GiB of the machine's 128")

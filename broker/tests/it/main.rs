@@ -25,6 +25,7 @@ mod core_moves;
 mod core_nodes;
 mod core_usage;
 mod data_dirs;
+mod destructive_commands;
 mod doctor;
 mod dynamic_config;
 mod effective_settings;

@@ -188,7 +188,7 @@ fn unusable_arguments_are_refused() {
     let file = dir.join("broker.toml");
     fs::write(&file, format!("log.dirs = '{path}'\nreserve_bytes = '1000 TiB'")).unwrap();
     fails(&tune(&[text(&file)]), 1, "measuring requires 1000 TiB");
-    fails(&run(&["tune", "--data-dir", path, "--seconds", "NaN"], b""), 2, "from 0.1 to 600");
+    fails(&run(&["tune", "--data-dir", path, "--seconds", "1h"], b""), 2, "from 0.1 to 600");
     fails(&run(&["tune", "--root", path, "--apply", "--undo"], b""), 2, "cannot be used with");
     fails(&run(&["tune", "--root", path, "--undo", "--dry-run"], b""), 2, "cannot be used with");
 }

@@ -8,6 +8,7 @@ use super::{operation, principal};
 use crate::failure::Failure;
 
 #[derive(clap::Args)]
+#[command(group(clap::ArgGroup::new("topic_or_subject").args(["topic", "subject"]).multiple(true)))]
 pub(super) struct Bindings {
     #[command(flatten)]
     pub(super) resources: Resources,
@@ -27,13 +28,13 @@ pub(super) struct Bindings {
     #[arg(long, value_parser = operation, conflicts_with_all = ["producer", "consumer"])]
     pub(super) operation: Vec<Operation>,
     /// Allow the operations that a producer needs on --topic, --subject and --transactional-id
-    #[arg(long, requires_all = ["topic", "allow_principal"], conflicts_with = "deny_principal")]
+    #[arg(long, requires_all = ["topic_or_subject", "allow_principal"], conflicts_with = "deny_principal")]
     pub(super) producer: bool,
     /// With --producer, also allow idempotent writes
     #[arg(long, requires = "producer")]
     idempotent: bool,
     /// Allow the operations that a consumer needs on --topic, --subject and --group
-    #[arg(long, requires_all = ["topic", "group", "allow_principal"], conflicts_with = "deny_principal")]
+    #[arg(long, requires_all = ["topic_or_subject", "allow_principal"], conflicts_with = "deny_principal")]
     pub(super) consumer: bool,
 }
 
@@ -47,6 +48,9 @@ impl Bindings {
         if matches!(self.resources.resource_pattern_type, Pattern::Any | Pattern::Match) {
             return Err(Failure::usage("the pattern type of an ACL must be literal or prefixed")
                 .hint("use --resource-pattern-type literal or --resource-pattern-type prefixed"));
+        }
+        if self.consumer && self.resources.has_topic_without_group() {
+            return Err(Failure::usage("--consumer needs --group to read a --topic"));
         }
         let mut resources = self.resources.all();
         if self.idempotent && !resources.contains(&(ResourceType::Cluster, CLUSTER_NAME)) {

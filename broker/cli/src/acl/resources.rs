@@ -71,6 +71,10 @@ impl Resources {
         named.chain(self.cluster.then_some((ResourceType::Cluster, CLUSTER_NAME))).collect()
     }
 
+    pub(super) fn has_topic_without_group(&self) -> bool {
+        !self.topic.is_empty() && self.group.is_empty()
+    }
+
     pub(super) fn is_subject(&self, kind: ResourceType, name: &str) -> bool {
         kind == ResourceType::Topic && self.subject.iter().any(|it| it == name)
     }

@@ -6,7 +6,8 @@ use protocol::messages::api_versions_response::ApiVersion;
 use serde::Serialize;
 
 use crate::brokers::Brokers;
-use crate::failure::{Failure, report_all};
+use crate::completeness::Completeness;
+use crate::failure::Failure;
 use crate::output::{JSON_VERSION, Output, Table};
 use crate::selection::running_brokers;
 
@@ -15,7 +16,7 @@ use crate::selection::running_brokers;
   millstream cluster api-versions
   millstream cluster api-versions --broker 1 --json")]
 pub(crate) struct Arguments {
-    /// Query only this broker; defaults to all running brokers
+    /// Query only this broker; defaults to all brokers
     #[arg(long, value_name = "ID")]
     broker: Option<i32>,
     #[command(flatten)]
@@ -26,9 +27,11 @@ pub(crate) struct Arguments {
 }
 
 #[derive(Serialize)]
-struct Listing {
+struct Listing<'a> {
     version: u32,
     brokers: Vec<Broker>,
+    #[serde(flatten)]
+    completeness: &'a Completeness,
 }
 
 #[derive(Serialize)]
@@ -47,7 +50,10 @@ struct Api {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut client = arguments.brokers.connect()?;
-    let (mut brokers, mut errors) = (Vec::new(), Vec::new());
+    let (mut brokers, mut completeness) = (Vec::new(), Completeness::default());
+    if arguments.broker.is_none() {
+        completeness.add_brokers_down(&mut client, &[])?;
+    }
     for id in running_brokers(&mut client, arguments.broker)? {
         match client.api_versions(Target::Node(id)) {
             Ok(response) => {
@@ -56,12 +62,12 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
                 let apis = response.api_keys.iter().filter(|it| !is_private(it)).map(api).collect();
                 brokers.push(Broker { id, apis });
             }
-            Err(error) => errors.push(error),
+            Err(error) => completeness.report(error),
         }
     }
-    let mut output = Output::stdout();
+    let mut output = Output::report();
     if arguments.json {
-        output.json(&Listing { version: JSON_VERSION, brokers })?;
+        output.json(&Listing { version: JSON_VERSION, brokers, completeness: &completeness })?;
     } else {
         let mut table = Table::new(&["BROKER", "API", "KEY", "VERSIONS"]);
         for broker in &brokers {
@@ -73,7 +79,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         output.table(&table)?;
     }
     output.flush()?;
-    report_all(errors)
+    completeness.check()
 }
 
 fn api(version: &ApiVersion) -> Api {

@@ -15,6 +15,7 @@ use super::{format_partition, format_size, note, throttle, traffic, with_details
 use crate::brokers::Brokers;
 use crate::failure::{Failure, report_all};
 use crate::output::{Output, Table};
+use crate::time::duration_within;
 
 #[derive(clap::Args)]
 #[command(
@@ -33,7 +34,7 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "BROKER", value_delimiter = ',')]
     without: Vec<i32>,
     /// How long to measure write traffic, in seconds or with a unit; with 0, traffic is not considered
-    #[arg(long, value_name = "DURATION", default_value = "10", value_parser = measuring_time)]
+    #[arg(long, value_name = "DURATION", default_value = "10", value_parser = duration_within("0", "24 hours"))]
     measure: Duration,
     #[command(flatten)]
     consent: Confirmation,
@@ -112,11 +113,6 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         steps::execute(&mut client, &survey, &planned, execution)?;
     }
     elect(&mut client, &non_preferred, planned.len())
-}
-
-fn measuring_time(text: &str) -> Result<Duration, String> {
-    let time = cluster::units::parse_duration(text, Duration::from_secs(1))?;
-    if time > MEASURING_TIME_MAX { Err("the limit is 24 hours".to_owned()) } else { Ok(time) }
 }
 
 pub(super) fn elect(
@@ -239,5 +235,3 @@ fn print(output: &mut Output<'_>, brokers: &[BrokerChange]) -> Result<(), Failur
     output.table(&table)?;
     output.flush()
 }
-
-const MEASURING_TIME_MAX: Duration = Duration::from_secs(24 * 60 * 60);

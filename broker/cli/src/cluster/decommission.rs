@@ -17,6 +17,7 @@ use serde::Serialize;
 use super::moves::{self, Confirmation, Goal, Move, PlanOutput};
 use super::{balance, format_size, note, steps, throttle, voters};
 use crate::brokers::Brokers;
+use crate::completeness::Completeness;
 use crate::failure::{Failure, report_all};
 use crate::output::{Output, count};
 
@@ -67,6 +68,11 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         removes_voter: voter.is_some(),
         unregisters_broker: survey.broker(id).is_some(),
     };
+    // The replicas of such topics would stay behind.
+    let mut completeness = Completeness::default();
+    let unlisted = survey.broker(id).into_iter().flat_map(|it| super::status::unlisted_topics(&survey, it));
+    completeness.add_hidden_topics(&mut client, unlisted)?;
+    completeness.check()?;
     let planned = plan(&survey, id)?;
     if planned.is_empty() && !details.removes_voter && !details.unregisters_broker {
         let text =

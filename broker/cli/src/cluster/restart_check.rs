@@ -6,13 +6,15 @@ use std::time::Duration;
 use client::Client;
 use client::admin::Retries;
 use cluster::restart::{self, PartitionState, Verdict};
-use cluster::units::parse_duration;
 use serde::Serialize;
 
 use super::{format_partition, ids, note, voters};
 use crate::brokers::Brokers;
+use crate::completeness::Completeness;
 use crate::failure::Failure;
 use crate::output::{JSON_VERSION, Output, Table};
+use crate::selection::node_of_broker;
+use crate::time::duration_within;
 
 #[derive(clap::Args)]
 #[command(
@@ -25,7 +27,7 @@ pub(crate) struct Arguments {
     /// The node.id of a broker or controller
     id: i32,
     /// Repeat the check until it passes, for at most this long [default: 10m]
-    #[arg(long, value_name = "DURATION", value_parser = wait)]
+    #[arg(long, value_name = "DURATION", value_parser = duration_within("0", "24 hours"))]
     #[arg(num_args = 0..=1, default_missing_value = "10m")]
     wait: Option<Duration>,
     /// Print JSON
@@ -42,7 +44,10 @@ struct Listing<'a> {
     is_safe: bool,
     /// Null if the quorum keeps its majority.
     quorum: Option<Remainder<'a>>,
+    /// Worst first.
     partitions: Vec<Row<'a>>,
+    #[serde(flatten)]
+    completeness: &'a Completeness,
 }
 
 /// The caught-up voters or in-sync replicas that would be left, and how many are required.
@@ -60,13 +65,12 @@ struct Row<'a> {
     remainder: Remainder<'a>,
 }
 
-const WAIT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
-
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let (id, mut client) = (arguments.id, arguments.brokers.connect()?);
     check_exists(&mut client, id)?;
+    let completeness = find_hidden_topics(&mut client, id)?;
     let (mut retries, mut is_noted) = (Retries::new(arguments.wait.unwrap_or_default()), false);
-    let (verdict, problems) = loop {
+    let (mut verdict, problems) = loop {
         let verdict = check(&mut client, id)?;
         let problems = verdict.problems();
         if problems.is_empty() || !retries.wait() {
@@ -76,19 +80,15 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
             note(format_args!("waiting, because without node {id}, {}", problems.join("; ")));
         }
     };
-    print(id, &verdict, problems.is_empty(), arguments.json)?;
+    verdict.partitions.sort_by_key(|it| it.remaining.len());
+    print(id, &verdict, &completeness, arguments.json)?;
     if problems.is_empty() {
-        return Ok(());
+        return completeness.check();
     }
     Err(Failure::failed(format!("node {id} cannot be stopped safely: {}", problems.join("; "))).hint(
         "`millstream cluster status` shows what is down or catching up; if nothing is, there are too few \
          replicas or voters, which `millstream cluster grow` adds",
     ))
-}
-
-fn wait(text: &str) -> Result<Duration, String> {
-    let time = parse_duration(text, Duration::from_secs(1))?;
-    if time > WAIT_MAX { Err("the limit is 24 hours".to_owned()) } else { Ok(time) }
 }
 
 /// Any cluster can do without a mistyped node.
@@ -99,6 +99,17 @@ fn check_exists(client: &mut Client, id: i32) -> Result<(), Failure> {
         return Ok(());
     }
     Err(Failure::failed(format!("there is no node {id}")).hint("`millstream cluster status` shows the nodes"))
+}
+
+/// A node that does not list its replicas is down already, or only a controller.
+fn find_hidden_topics(client: &mut Client, id: i32) -> Result<Completeness, Failure> {
+    let listed: BTreeSet<String> = client.retry(Client::topics)?.into_iter().map(|it| it.name).collect();
+    let node = node_of_broker(client, id).unwrap_or(id);
+    let stored = client.log_dirs_of(node, None).unwrap_or_default().into_iter().flat_map(|dir| dir.topics);
+    let unlisted: Vec<String> = stored.map(|it| it.name).filter(|name| !listed.contains(name)).collect();
+    let mut completeness = Completeness::default();
+    completeness.add_hidden_topics(client, &unlisted)?;
+    Ok(completeness)
 }
 
 fn check(client: &mut Client, id: i32) -> Result<Verdict, Failure> {
@@ -130,7 +141,8 @@ fn check(client: &mut Client, id: i32) -> Result<Verdict, Failure> {
     Ok(restart::check(id, &quorum, partitions))
 }
 
-fn print(node: i32, verdict: &Verdict, is_safe: bool, is_json: bool) -> Result<(), Failure> {
+fn print(node: i32, verdict: &Verdict, completeness: &Completeness, is_json: bool) -> Result<(), Failure> {
+    let is_safe = verdict.problems().is_empty() && completeness.omissions.is_empty();
     let mut output = Output::report();
     if is_json {
         let quorum =
@@ -140,7 +152,14 @@ fn print(node: i32, verdict: &Verdict, is_safe: bool, is_json: bool) -> Result<(
             partition: it.index,
             remainder: Remainder { remaining: &it.remaining, needed: it.needed },
         });
-        output.json(&Listing { version: JSON_VERSION, node, is_safe, quorum, partitions: rows.collect() })?;
+        output.json(&Listing {
+            version: JSON_VERSION,
+            node,
+            is_safe,
+            quorum,
+            partitions: rows.collect(),
+            completeness,
+        })?;
     } else if is_safe {
         output.line(&format!("Node {node} can be stopped."))?;
     } else {

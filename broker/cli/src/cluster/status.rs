@@ -4,14 +4,16 @@ use std::collections::BTreeMap;
 
 use client::Client;
 use client::admin::cluster::{Quorum, QuorumReplica};
-use client::admin::health::ProblemCounts;
+use client::admin::health::{ProblemCounts, rank, unchecked_min_isr};
 use client::admin::move_progress::{self, Progress};
 use client::admin::survey::{Broker, Survey};
 use client::error::ClientError;
+use client::omissions::OmissionReason;
 use serde::Serialize;
 
 use super::{format_size, ids};
 use crate::brokers::Brokers;
+use crate::completeness::Completeness;
 use crate::failure::Failure;
 use crate::output::{JSON_VERSION, Output, Table};
 use findings::{Finding, MoveStatus};
@@ -42,14 +44,16 @@ pub(crate) struct Arguments {
 pub(crate) struct Listing {
     version: u32,
     cluster_id: String,
-    /// A description of each problem. Empty if the cluster is healthy.
+    /// A description of each problem, worst first. Empty if the cluster is healthy.
     wrong: Vec<String>,
     brokers: Vec<Row>,
     /// Null if the quorum could not be described.
     controllers: Option<Controllers>,
-    /// Only the partitions with a problem.
+    /// Only the partitions with a problem, worst first.
     partitions: Vec<Finding>,
     moving: Vec<MoveStatus>,
+    #[serde(flatten)]
+    completeness: Completeness,
 }
 
 #[derive(Serialize)]
@@ -93,7 +97,15 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         print(&mut output, &listing)?
     }
     output.flush()?;
-    if listing.wrong.is_empty() { Ok(()) } else { Err(Failure::failed(listing.wrong.join("; "))) }
+    if listing.wrong.is_empty() {
+        return listing.completeness.check();
+    }
+    let wrong = Failure::failed(listing.wrong.join("; "));
+    if listing.completeness.omissions.is_empty() {
+        return Err(wrong);
+    }
+    wrong.report();
+    listing.completeness.check()
 }
 
 pub(crate) fn describe(client: &mut Client) -> Result<Listing, ClientError> {
@@ -107,27 +119,51 @@ pub(crate) fn describe(client: &mut Client) -> Result<Listing, ClientError> {
     let progress = move_progress::watch(client, &survey)?;
     let counts =
         ProblemCounts::of(&unhealthy, progress.values().filter(|it| **it == Progress::Stalled).count());
+    let mut completeness = Completeness::default();
+    completeness.omissions.extend(&unchecked_min_isr(&unhealthy));
+    completeness
+        .add_hidden_topics(client, survey.brokers.iter().flat_map(|it| unlisted_topics(&survey, it)))?;
+    if let Err(error) = &quorum {
+        completeness.omissions.add(OmissionReason::of(error), "cannot check the reassignments");
+    }
     let partitions = findings::describe(client, &survey, unhealthy);
     let mut listing = Listing {
         version: JSON_VERSION,
         wrong: Vec::new(),
-        brokers: survey.brokers.iter().map(|broker| row(client, &survey, broker)).collect(),
+        brokers: survey
+            .brokers
+            .iter()
+            .map(|broker| row(client, &survey, broker, &mut completeness))
+            .collect(),
         controllers: quorum.as_ref().ok().map(controllers),
         partitions,
         moving: findings::moving(&survey, &progress),
         cluster_id: survey.cluster_id,
+        completeness,
     };
-    let unavailable = quorum.as_ref().err();
-    listing.wrong.extend(unavailable.map(|error| format!("the controller quorum is unavailable: {error}")));
-    listing.wrong.extend(broker_problems(&listing));
-    listing.wrong.extend(quorum.iter().flat_map(Quorum::problems));
-    listing.wrong.extend(counts.describe().into_iter().map(|(_, description)| description));
+    let mut problems = counts.describe();
+    match &quorum {
+        Ok(quorum) => problems.extend(quorum.problems().into_iter().map(|it| ("controller_down", it))),
+        Err(error) => {
+            problems.push(("quorum_unavailable", format!("the controller quorum is unavailable: {error}")))
+        }
+    }
+    problems.extend(broker_problems(&listing));
+    problems.sort_by_key(|(code, _)| rank(code));
+    listing.wrong = problems.into_iter().map(|(_, description)| description).collect();
     Ok(listing)
 }
 
-fn row(client: &mut Client, survey: &Survey, broker: &Broker) -> Row {
+fn row(client: &mut Client, survey: &Survey, broker: &Broker, completeness: &mut Completeness) -> Row {
     let id = broker.node.id;
     let partitions = survey.partitions.values();
+    let trouble = broker.trouble.clone().or_else(|| {
+        disks::find_full(client, broker).unwrap_or_else(|error| {
+            let message = format!("cannot check whether broker {id} has a full disk: {error}");
+            completeness.omissions.add(OmissionReason::of(&error), message);
+            None
+        })
+    });
     Row {
         id,
         address: broker.node.address.clone(),
@@ -138,8 +174,16 @@ fn row(client: &mut Client, survey: &Survey, broker: &Broker) -> Row {
         holds: partitions.filter(|partition| partition.replicas.contains(&id)).count(),
         bytes: broker.free_bytes.map(|_| broker.replica_bytes.values().sum()),
         free_bytes: broker.free_bytes,
-        trouble: broker.trouble.clone().or_else(|| disks::find_full(client, broker)),
+        trouble,
     }
+}
+
+/// Returns the topics of the broker's replicas that are not in the metadata.
+pub(super) fn unlisted_topics<'s>(
+    survey: &'s Survey,
+    broker: &'s Broker,
+) -> impl Iterator<Item = &'s String> {
+    broker.replica_bytes.keys().filter(|it| !survey.partitions.contains_key(it)).map(|(topic, _)| topic)
 }
 
 fn controllers(quorum: &Quorum) -> Controllers {
@@ -153,12 +197,14 @@ fn controllers(quorum: &Quorum) -> Controllers {
     }
 }
 
-fn broker_problems(listing: &Listing) -> Vec<String> {
+fn broker_problems(listing: &Listing) -> Vec<(&'static str, String)> {
     let mut problems = Vec::new();
     for broker in &listing.brokers {
-        problems.extend(broker.trouble.as_ref().map(|trouble| format!("broker {}: {trouble}", broker.id)));
+        // A broker that reports its space is responsive, so its trouble is a disk.
+        let code = if broker.free_bytes.is_some() { "disk_failed" } else { "broker_unresponsive" };
+        problems.extend(broker.trouble.as_ref().map(|it| (code, format!("broker {}: {it}", broker.id))));
         if broker.is_fenced && broker.holds > 0 {
-            problems.push(format!("broker {} is down", broker.id));
+            problems.push(("broker_down", format!("broker {} is down", broker.id)));
         }
     }
     problems
@@ -203,6 +249,8 @@ fn print(output: &mut Output<'_>, listing: &Listing) -> Result<(), Failure> {
         output.line(if listing.moving.iter().any(|it| it.progress == Progress::Waiting) {
             "Some moves made no progress while they were watched. A throttle or other moves may explain \
              that; check again later."
+        } else if !listing.completeness.omissions.is_empty() {
+            "No problem was found, but not everything could be checked."
         } else {
             "Nothing is wrong."
         })?;

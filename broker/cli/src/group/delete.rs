@@ -5,6 +5,7 @@ use protocol::error_code::ErrorCode;
 
 use super::GroupNames;
 use crate::brokers::Brokers;
+use crate::consent::confirm_on_terminal;
 use crate::failure::{Failure, report_all};
 use crate::output::Output;
 
@@ -16,8 +17,8 @@ use crate::output::Output;
 pub(crate) struct Arguments {
     #[command(flatten)]
     groups: GroupNames,
-    /// Accepted as by other commands; this one does not prompt.
-    #[arg(short, long, hide = true)]
+    /// Do not prompt for confirmation on a terminal
+    #[arg(short, long)]
     yes: bool,
     #[command(flatten)]
     brokers: Brokers,
@@ -25,9 +26,11 @@ pub(crate) struct Arguments {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut client = arguments.brokers.connect()?;
+    let names = arguments.groups.get();
+    confirm_on_terminal(arguments.yes, &format!("deleting {} with all committed offsets", names.join(", ")))?;
     let mut output = Output::report();
     let mut failures = Vec::new();
-    for name in &arguments.groups.get() {
+    for name in &names {
         match client.retry(|client| client.delete_group(name)) {
             Ok(()) => output.message(&format!("{name} deleted"))?,
             Err(error) => failures.push(explain(error)),

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use client::admin::groups::CommittedOffsets;
 use client::admin::position::Position;
+use client::time::is_compact_date;
 use cluster::units::parse_duration;
 
 use crate::failure::Failure;
 use crate::selection::read_file;
-use crate::time::{now_ms, parse_time};
+use crate::time::{now_ms, past_time};
 
 #[derive(clap::Args)]
 #[group(required = true, multiple = false)]
@@ -56,6 +57,11 @@ impl Target {
         self.from_file.as_deref().map(|path| read_offsets(path, group)).transpose()
     }
 
+    /// Whether `--to` has a number that may be meant as a date, such as 20261201.
+    pub(super) fn may_be_date(&self) -> bool {
+        self.to.as_deref().is_some_and(is_compact_date)
+    }
+
     /// Returns the position of the other options. `committed` fetches the offsets of another group.
     pub(super) fn position(
         &self,
@@ -85,8 +91,12 @@ fn parse_position(text: &str) -> Result<Position, String> {
         ("end" | "latest", ..) => Ok(Position::BeforeEnd(0)),
         (_, Some(offset), _) => Ok(Position::At(offset)),
         (_, _, Some(count)) => Ok(Position::BeforeEnd(count)),
-        _ => parse_time(time.unwrap_or(text), now_ms()).map(Position::Since).map_err(|why| {
-            if time.is_some() { why } else { format!("not beginning, end, OFFSET or -N; {why}") }
+        _ => past_time(time.unwrap_or(text)).map(Position::Since).map_err(|why| {
+            if why.starts_with("expected") && time.is_none() {
+                format!("not beginning, end, OFFSET or -N; {why}")
+            } else {
+                why
+            }
         }),
     }
 }
@@ -95,7 +105,7 @@ fn datetime(text: &str) -> Result<i64, String> {
     // Kafka: a time without a zone is UTC.
     let is_clock = |time: &str| time.contains(':') && time.chars().all(|it| ".:0123456789".contains(it));
     let is_without_zone = text.split_once('T').is_some_and(|(_, time)| is_clock(time));
-    parse_time(&format!("{text}{}", if is_without_zone { "Z" } else { "" }), now_ms())
+    past_time(&format!("{text}{}", if is_without_zone { "Z" } else { "" }))
 }
 
 /// Also accepts ISO 8601 durations of days, hours, minutes and seconds, such as `P1DT2H`.

@@ -1,22 +1,26 @@
 //! `millstream group reset-offsets`. Shows the new offsets, and commits them only with `--execute`.
 
 use std::collections::BTreeMap;
+use std::mem;
 
 use client::Client;
 use client::admin::groups::{CommittedOffsets, SHARE};
-use client::admin::log_offsets::{missing_coordinators, ranges};
+use client::admin::log_offsets::ranges;
 use client::admin::offset_kind::OffsetKind;
-use client::admin::position::Position;
+use client::admin::position::{Position, ResetEffect};
 use client::admin::{IfMissing, Topic};
 use client::error::ClientError;
+use client::omissions::OmissionReason;
 use protocol::error_code::ErrorCode;
 use serde::Serialize;
 
 use super::position::{Target, export_field};
 use super::{OFFSETS_TOPIC, format_partition, no_such_group, nothing_committed};
 use crate::brokers::Brokers;
+use crate::completeness::Completeness;
+use crate::consent::{confirm_on_terminal, is_interactive};
 use crate::failure::{Failure, report_all};
-use crate::output::{JSON_VERSION, Output, Table, cell, count, remark};
+use crate::output::{JSON_VERSION, Output, Table, cell, count, format_time, remark};
 use crate::selection::{PartitionSelection, partitions_of};
 use crate::time::now_ms;
 
@@ -47,11 +51,14 @@ pub(crate) struct Arguments {
     partitions: Vec<i32>,
     #[command(flatten)]
     target: Target,
-    /// Commit the new offsets
-    #[arg(long, alias = "yes")]
+    /// Commit the new offsets, on a terminal after a confirmation
+    #[arg(long)]
     execute: bool,
+    /// Like --execute, without the confirmation
+    #[arg(short, long)]
+    yes: bool,
     /// Only show the new offsets, which is the default
-    #[arg(long, conflicts_with = "execute")]
+    #[arg(long, conflicts_with_all = ["execute", "yes"])]
     dry_run: bool,
     #[command(flatten)]
     brokers: Brokers,
@@ -89,12 +96,18 @@ struct AllListing<'a> {
     version: u32,
     /// Omits the groups that failed.
     groups: &'a [Reset],
+    #[serde(flatten)]
+    completeness: &'a Completeness,
 }
 
 #[derive(Serialize)]
 struct Reset {
     group: String,
+    #[serde(skip)]
+    kind: OffsetKind,
     executed: bool,
+    /// What a time or a duration stands for.
+    time_ms: Option<i64>,
     /// Omits the partitions that failed.
     partitions: Vec<Row>,
 }
@@ -121,32 +134,82 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         required(&mut client, other, offsets)
     })?;
     let mut client = arguments.brokers.connect()?;
-    let mut failures = Vec::new();
+    let (mut failures, mut completeness) = (Vec::new(), Completeness::default());
     let groups: Vec<(String, Position)> = match (file, named) {
         (Some(file), _) => file.into_iter().map(|(group, it)| (group, Position::Listed(it))).collect(),
         (None, Some(group)) => vec![(group.to_owned(), position)],
         (None, None) => {
-            let groups = groups_with_offsets(&mut client, arguments, &mut failures)?;
+            let groups = groups_with_offsets(&mut client, arguments, &mut completeness)?;
             groups.into_iter().map(|group| (group, position.clone())).collect()
         }
     };
     let mut resets = Vec::new();
     for (group, position) in &groups {
-        match reset(&mut client, arguments, group, position, &mut failures) {
+        match prepare(&mut client, arguments, group, position) {
             Ok(reset) => resets.push(reset),
             Err(failure) if named.is_some() => return Err(failure),
-            Err(failure) => failures.extend([failure, Failure::failed(format!("group {group} is omitted"))]),
+            Err(failure) => omit(group, failure, &mut failures, &mut completeness),
         }
     }
-    print(arguments, &resets)?;
+    announce(arguments, &resets)?;
+    for mut reset in if arguments.executes() { mem::take(&mut resets) } else { Vec::new() } {
+        match commit(&mut client, &mut reset) {
+            Ok(errors) => {
+                failures.extend(errors.into_iter().map(Failure::from));
+                resets.push(reset);
+            }
+            Err(failure) if named.is_some() => return Err(failure),
+            Err(failure) => omit(&reset.group, failure, &mut failures, &mut completeness),
+        }
+    }
+    print(arguments, &resets, &completeness)?;
+    failures.extend(completeness.check().err());
     report_all(failures)
+}
+
+impl Arguments {
+    fn executes(&self) -> bool {
+        self.execute || self.yes
+    }
+}
+
+fn omit(group: &str, cause: Failure, failures: &mut Vec<Failure>, completeness: &mut Completeness) {
+    failures.push(cause);
+    completeness.omissions.add(OmissionReason::Unavailable, format!("group {group} is omitted"));
+}
+
+/// Reports which time is meant and how many records are affected, and on a terminal prompts.
+fn announce(arguments: &Arguments, resets: &[Reset]) -> Result<(), Failure> {
+    let (whom, time_ms) = match resets {
+        [] => return Ok(()),
+        [only] => (format!("group {}", only.group), only.time_ms),
+        [first, ..] => (count(resets.len() as u64, "group"), first.time_ms),
+    };
+    let effect = ResetEffect::of(resets.iter().flat_map(|it| &it.partitions).map(|it| (it.before, it.after)));
+    let amount = |total| match total {
+        0 => "no records".to_owned(),
+        _ => format!("up to {}", count(total, "record")),
+    };
+    let action = format!(
+        "resetting {whom}{} skips {} and repeats {}",
+        time_ms.map(|ms| format!(" to {}", format_time(ms))).unwrap_or_default(),
+        amount(effect.skipped_records),
+        amount(effect.repeated_records)
+    );
+    if arguments.execute && !arguments.yes && is_interactive() {
+        return confirm_on_terminal(false, &action);
+    }
+    if time_ms.is_some() || effect.skipped_records > 0 || effect.repeated_records > 0 {
+        remark(&action);
+    }
+    Ok(())
 }
 
 /// Returns the groups that have offsets for any of the topics, or for any topic if none is named.
 fn groups_with_offsets(
     client: &mut Client,
     arguments: &Arguments,
-    failures: &mut Vec<Failure>,
+    completeness: &mut Completeness,
 ) -> Result<Vec<String>, Failure> {
     let kind = if arguments.share { OffsetKind::Share } else { OffsetKind::Committed };
     let topics = &arguments.topics;
@@ -157,23 +220,22 @@ fn groups_with_offsets(
         match kind.read(client, &group.name) {
             Ok(offsets) if offsets.positions.keys().any(is_wanted) => groups.push(group.name),
             Ok(_) => {}
-            Err(error) => failures.push(error.into()),
+            Err(error) => completeness.report(error),
         }
     }
-    failures.extend(missing_coordinators(client, OFFSETS_TOPIC, "groups")?.into_iter().map(Failure::from));
-    if groups.is_empty() && failures.is_empty() {
+    completeness.add_coordinators_down(client, OFFSETS_TOPIC, "groups")?;
+    if groups.is_empty() && completeness.omissions.is_empty() {
         return Err(Failure::failed("no group has such committed offsets"));
     }
     Ok(groups)
 }
 
-/// Adds the errors of single partitions to `failures`.
-fn reset(
+/// Computes the new offsets of one group.
+fn prepare(
     client: &mut Client,
     arguments: &Arguments,
     group: &str,
     position: &Position,
-    failures: &mut Vec<Failure>,
 ) -> Result<Reset, Failure> {
     if arguments.export && arguments.groups.all_groups && export_field(group).is_none() {
         let failure = Failure::failed(format!("the name of group {group} cannot be written to the export"));
@@ -194,19 +256,16 @@ fn reset(
     if arguments.topics.is_empty() && !matches!(position, Position::Listed(_)) {
         before = required(client, group, before)?;
     }
-    let mut after = plan(client, arguments, group, position, &before)?;
+    let after = plan(client, arguments, group, position, &before)?;
     match described {
         None if before.is_empty() => {
             let which = if arguments.share { "a share group" } else { "a consumer group" };
             remark(&format!("there is no group {group} yet; committing these offsets creates it as {which}"));
         }
-        Some(it) if !it.members.is_empty() && !arguments.execute && !arguments.export => {
+        Some(it) if !it.members.is_empty() && !arguments.executes() && !arguments.export => {
             remark(&format!("group {group} has members; stop them before resetting its offsets"));
         }
         _ => {}
-    }
-    if arguments.execute {
-        failures.extend(commit(client, group, kind, &mut after)?.into_iter().map(Failure::from));
     }
     let mut partitions = Vec::new();
     for (topic, offsets) in after {
@@ -215,7 +274,7 @@ fn reset(
             Row { topic: topic.clone(), index, before: before.filter(|it| *it >= 0), after }
         }));
     }
-    Ok(Reset { group: group.to_owned(), executed: arguments.execute, partitions })
+    Ok(Reset { group: group.to_owned(), kind, executed: false, time_ms: position.time_ms(), partitions })
 }
 
 /// Omits the partitions from which a share group has not fetched yet. They have no offset to keep, shift or
@@ -277,7 +336,10 @@ fn plan(
         if let Some(index) = indexes.iter().find(|index| needs_source && !source.contains_key(*index)) {
             return Err(missing(&format_partition(&name, *index)));
         }
-        after.insert(name, resolve(client, &topic, &indexes, position, &source)?);
+        after.insert(
+            name,
+            resolve(client, &topic, &indexes, position, &source, arguments.target.may_be_date())?,
+        );
     }
     Ok(after)
 }
@@ -289,6 +351,7 @@ fn resolve(
     indexes: &[i32],
     position: &Position,
     source: &TopicOffsets,
+    may_be_date: bool,
 ) -> Result<TopicOffsets, Failure> {
     let ranges = ranges(client, topic, indexes)?;
     let mut offsets = TopicOffsets::new();
@@ -299,6 +362,12 @@ fn resolve(
             let partition = format_partition(&topic.name, index);
             let text = format!("{wanted} is far beyond the end of {partition}, and looks like a time");
             return Err(Failure::failed(text).hint(format!("use --to @{wanted}, or --to end")));
+        }
+        if may_be_date && wanted > log.end {
+            let partition = format_partition(&topic.name, index);
+            let text = format!("{wanted} is beyond the end of {partition}, and looks like a date");
+            return Err(Failure::failed(text)
+                .hint(format!("write a date as 2026-12-01, or use --to-offset {wanted}")));
         }
         let offset = if *position == Position::Current { wanted } else { wanted.clamp(log.start, log.end) };
         if offset != wanted && !matches!(position, Position::BeforeEnd(_)) {
@@ -315,14 +384,13 @@ fn is_recent_time(number: i64) -> bool {
     [number, number.saturating_mul(1_000)].iter().any(|ms| (1_420_070_400_000..=now_ms()).contains(ms))
 }
 
-/// Commits the offsets. Removes those that were rejected from `offsets`, and returns their errors.
-fn commit(
-    client: &mut Client,
-    group: &str,
-    kind: OffsetKind,
-    offsets: &mut CommittedOffsets,
-) -> Result<Vec<ClientError>, Failure> {
-    let results = kind.reset(client, group, offsets);
+/// Commits the offsets. Removes the partitions that were rejected, and returns their errors.
+fn commit(client: &mut Client, reset: &mut Reset) -> Result<Vec<ClientError>, Failure> {
+    let (group, mut offsets) = (&reset.group, CommittedOffsets::new());
+    for row in &reset.partitions {
+        offsets.entry(row.topic.clone()).or_default().insert(row.index, row.after);
+    }
+    let results = reset.kind.reset(client, group, &offsets);
     if results.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::NON_EMPTY_GROUP)) {
         let described = client.group(group).ok().flatten();
         let members = described.map_or("members".to_owned(), |it| count(it.members.len() as u64, "member"));
@@ -330,19 +398,18 @@ fn commit(
         return Err(Failure::failed(format!("group {group} has {members}; no offset was reset")).hint(hint));
     }
     let results = results?;
-    for (topic, of_topic) in offsets {
-        of_topic.retain(|index, _| results.get(&(topic.clone(), *index)).is_some_and(Result::is_ok));
-    }
+    reset.partitions.retain(|row| results.get(&(row.topic.clone(), row.index)).is_some_and(Result::is_ok));
+    reset.executed = true;
     Ok(results.into_values().filter_map(Result::err).collect())
 }
 
-fn print(arguments: &Arguments, resets: &[Reset]) -> Result<(), Failure> {
+fn print(arguments: &Arguments, resets: &[Reset], completeness: &Completeness) -> Result<(), Failure> {
     let (mut output, is_all) = (Output::report(), arguments.groups.all_groups);
     let rows = resets.iter().flat_map(|reset| reset.partitions.iter().map(move |row| (&reset.group, row)));
     if arguments.json {
         match resets {
             [reset] if !is_all => output.json(&Listing { version: JSON_VERSION, reset })?,
-            groups => output.json(&AllListing { version: JSON_VERSION, groups })?,
+            groups => output.json(&AllListing { version: JSON_VERSION, groups, completeness })?,
         }
     } else if arguments.export {
         for (group, row) in rows {
@@ -358,7 +425,7 @@ fn print(arguments: &Arguments, resets: &[Reset]) -> Result<(), Failure> {
             table.row(cells[first..].to_vec());
         }
         output.table(&table)?;
-        if !arguments.execute {
+        if !arguments.executes() {
             output.line("")?;
             output.line("Nothing was changed; add --execute to do it.")?;
         }

@@ -1,13 +1,15 @@
 //! `millstream log dirs`: shows the contents of each data directory of the running brokers.
 
 use client::admin::IfMissing;
+use client::omissions::OmissionReason;
 use indicatif::HumanBytes;
 use protocol::error_code::ErrorCode;
 use protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use serde::Serialize;
 
 use crate::brokers::Brokers;
-use crate::failure::{Failure, report_all};
+use crate::completeness::Completeness;
+use crate::failure::Failure;
 use crate::output::{JSON_VERSION, Output, Table};
 use crate::selection::running_brokers;
 
@@ -26,7 +28,7 @@ pub struct Arguments {
     /// Count only this topic; may be repeated
     #[arg(short, long = "topic", alias = "topic-list", value_name = "TOPIC", value_delimiter = ',')]
     topics: Vec<String>,
-    /// Query only this broker; defaults to all running brokers
+    /// Query only this broker; defaults to all brokers
     #[arg(long, value_name = "ID")]
     broker: Option<i32>,
     /// Print JSON, including each partition's size
@@ -35,9 +37,11 @@ pub struct Arguments {
 }
 
 #[derive(Serialize)]
-struct Listing {
+struct Listing<'a> {
     version: u32,
     directories: Vec<Directory>,
+    #[serde(flatten)]
+    completeness: &'a Completeness,
 }
 
 #[derive(Serialize)]
@@ -70,23 +74,30 @@ pub fn run(arguments: &Arguments) -> Result<(), Failure> {
     for name in &arguments.topics {
         client.topic(name, IfMissing::Fail)?;
     }
-    let (mut directories, mut errors) = (Vec::new(), Vec::new());
+    let (mut directories, mut completeness) = (Vec::new(), Completeness::default());
+    if arguments.broker.is_none() {
+        completeness.add_brokers_down(&mut client, &arguments.topics)?;
+    }
     for broker in running_brokers(&mut client, arguments.broker)? {
         match client.retry(|client| client.log_dirs_of(broker, None)) {
             Ok(found) => {
                 directories.extend(found.into_iter().map(|it| directory(broker, it, &arguments.topics)))
             }
-            Err(error) => errors.push(error),
+            Err(error) => completeness.report(error),
         }
+    }
+    for it in directories.iter().filter(|it| it.error.is_some()) {
+        let message = format!("{} of broker {} is offline", it.path, it.broker);
+        completeness.omissions.add(OmissionReason::Unavailable, message);
     }
     let mut output = Output::report();
     if arguments.json {
-        output.json(&Listing { version: JSON_VERSION, directories })?;
+        output.json(&Listing { version: JSON_VERSION, directories, completeness: &completeness })?;
     } else {
         output.table(&table(directories))?;
     }
     output.flush()?;
-    report_all(errors)
+    completeness.check()
 }
 
 fn table(directories: Vec<Directory>) -> Table {

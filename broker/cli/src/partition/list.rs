@@ -6,15 +6,17 @@ use client::Client;
 use client::admin::IfMissing;
 use client::admin::activity::{IDS_PER_BROKER, placement_name};
 use client::error::ClientError;
+use client::omissions::OmissionReason;
 use indicatif::HumanBytes;
 use protocol::messages::DescribeActivityRequest;
 use protocol::messages::describe_activity_response::PartitionActivity;
 use serde::Serialize;
 
 use crate::brokers::Brokers;
-use crate::failure::{Failure, report_all};
-use crate::output::{JSON_VERSION, Output, Table, remark};
-use crate::selection::{distinct, node_of_broker, running_brokers, without_cores};
+use crate::completeness::Completeness;
+use crate::failure::Failure;
+use crate::output::{JSON_VERSION, Output, Table};
+use crate::selection::{distinct, no_cores, node_of_broker, running_brokers};
 
 #[derive(clap::Args)]
 #[command(after_help = "\
@@ -32,7 +34,7 @@ pub(super) struct Arguments {
     /// List only these topics
     #[arg(value_name = "TOPIC")]
     topics: Vec<String>,
-    /// Query only this broker; defaults to all running brokers
+    /// Query only this broker; defaults to all brokers
     #[arg(long, value_name = "ID")]
     broker: Option<i32>,
     /// List only the replicas on this core
@@ -54,9 +56,11 @@ enum Order {
 }
 
 #[derive(Serialize)]
-struct Listing {
+struct Listing<'a> {
     version: u32,
     partitions: Vec<Replica>,
+    #[serde(flatten)]
+    completeness: &'a Completeness,
 }
 
 #[derive(Serialize)]
@@ -81,14 +85,15 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     for name in &topics {
         client.topic(name, IfMissing::Fail)?;
     }
+    let mut completeness = Completeness::default();
     let nodes = match arguments.broker {
         Some(id) => vec![node_of_broker(&mut client, id)?],
         None => {
-            name_fenced_brokers(&mut client);
+            completeness.add_brokers_down(&mut client, &topics)?;
             running_brokers(&mut client, None)?
         }
     };
-    let (mut partitions, failures) = query(&mut client, nodes, topics);
+    let mut partitions = query(&mut client, nodes, topics, &mut completeness);
     partitions.retain(|it| arguments.core.is_none_or(|core| core == it.core));
     partitions.sort_by(|a, b| (&a.topic, a.partition, a.broker).cmp(&(&b.topic, b.partition, b.broker)));
     if arguments.sort == Order::Load {
@@ -96,30 +101,27 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
     let mut output = Output::report();
     if arguments.json {
-        output.json(&Listing { version: JSON_VERSION, partitions })?;
+        output.json(&Listing { version: JSON_VERSION, partitions, completeness: &completeness })?;
     } else {
         output.table(&table(partitions))?;
     }
     output.flush()?;
-    report_all(failures)
-}
-
-/// Metadata omits them, so their replicas would be missing without a trace.
-fn name_fenced_brokers(client: &mut Client) {
-    let nodes = client.nodes().map(|(_, nodes)| nodes).unwrap_or_default();
-    for node in nodes.iter().filter(|node| node.is_fenced) {
-        remark(&format!("broker {} is down, so its replicas are not listed", node.id));
-    }
+    completeness.check()
 }
 
 /// Queries each broker once, even if each of its cores is one of `nodes`.
-fn query(client: &mut Client, nodes: Vec<i32>, topics: Vec<String>) -> (Vec<Replica>, Vec<Failure>) {
+fn query(
+    client: &mut Client,
+    nodes: Vec<i32>,
+    topics: Vec<String>,
+    completeness: &mut Completeness,
+) -> Vec<Replica> {
     let request = DescribeActivityRequest {
         topics: Some(Vec::new()),
         partition_topics: Some(topics).filter(|topics| !topics.is_empty()),
         ..DescribeActivityRequest::default()
     };
-    let (mut replicas, mut failures, mut with_core_nodes) = (Vec::new(), Vec::new(), BTreeSet::new());
+    let (mut replicas, mut with_core_nodes) = (Vec::new(), BTreeSet::new());
     for node in nodes {
         if with_core_nodes.contains(&(node / IDS_PER_BROKER)) {
             continue;
@@ -128,16 +130,22 @@ fn query(client: &mut Client, nodes: Vec<i32>, topics: Vec<String>) -> (Vec<Repl
             Ok(response) => {
                 let broker = response.node_id;
                 with_core_nodes.extend((broker != node).then_some(broker));
+                for it in response.cores.iter().filter(|it| !it.is_responsive) {
+                    let message = format!("core {} of broker {broker} did not respond", it.core);
+                    completeness.omissions.add(OmissionReason::Unavailable, message);
+                }
                 replicas.extend(response.partitions.into_iter().map(|it| replica(broker, it)));
             }
-            Err(ClientError::Unsupported { .. }) => failures.push(without_cores(node)),
-            Err(error) => failures.push(error.into()),
+            Err(ClientError::Unsupported { .. }) => {
+                completeness.omissions.add(OmissionReason::Unavailable, no_cores(node))
+            }
+            Err(error) => completeness.report(error),
         }
     }
     // Broker 0 has a core with its own ID.
     replicas.sort_by(|a, b| (a.broker, &a.topic, a.partition).cmp(&(b.broker, &b.topic, b.partition)));
     replicas.dedup_by(|a, b| (a.broker, &a.topic, a.partition) == (b.broker, &b.topic, b.partition));
-    (replicas, failures)
+    replicas
 }
 
 fn replica(broker: i32, activity: PartitionActivity) -> Replica {

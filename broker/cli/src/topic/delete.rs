@@ -1,6 +1,9 @@
 //! `millstream topic delete`. Prompts for confirmation, because deletion cannot be undone.
 
+use std::time::Duration;
+
 use client::Client;
+use client::admin::log_offsets::ranges;
 use client::admin::{IfMissing, Target};
 use client::error::ClientError;
 use protocol::error_code::ErrorCode;
@@ -11,7 +14,7 @@ use super::topic_required;
 use crate::brokers::Brokers;
 use crate::consent::Consent;
 use crate::failure::{Failure, report_all};
-use crate::output::Output;
+use crate::output::{Output, count};
 use crate::selection::TopicSelection;
 
 #[derive(clap::Args)]
@@ -35,6 +38,10 @@ pub(crate) struct Arguments {
 /// Each topic's name, and whether it was deleted.
 type Deletions = Vec<(String, Result<(), ClientError>)>;
 
+const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Counting opens the log of every partition.
+const COUNTED_PARTITIONS_MAX: usize = 2_000;
+
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut output = Output::report();
     let names = selected_names(arguments)?;
@@ -43,8 +50,14 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         [name] => name.as_str(),
         _ => "delete",
     };
-    let is_confirmed = arguments.consent.confirm(&format!("deleting {}", names.join(", ")), word)?;
     let mut client = arguments.brokers.connect()?;
+    let records = match count_records(&client, &names) {
+        Some(total) => format!("up to {}", count(total, "record")),
+        None => "an unknown number of records".to_owned(),
+    };
+    let action = format!("deleting {} with {records}", names.join(", "));
+    arguments.consent.announce(&action);
+    let is_confirmed = arguments.consent.confirm(&action, word)?;
     let (deletions, done) = match is_confirmed {
         true => (delete(&mut client, &names)?, "deleted"),
         false => (look_up(&mut client, &names), "would be deleted"),
@@ -73,6 +86,23 @@ fn selected_names(arguments: &Arguments) -> Result<Vec<String>, Failure> {
         return selection.matches(&mut client);
     }
     Ok(selection.resolve(&mut client, false)?.into_iter().map(|topic| topic.name).collect())
+}
+
+/// Gives up early, because a topic must be deletable while its brokers hang.
+fn count_records(client: &Client, names: &[String]) -> Option<u64> {
+    let mut client = client.fork(&[], client.timeout().min(COUNT_TIMEOUT));
+    let mut found = client.topics_named(names.iter().map(String::as_str)).ok()?;
+    found.retain(|it| !matches!(it, Err(ClientError::NoSuchTopic(_))));
+    let topics: Vec<_> = found.into_iter().collect::<Result<_, _>>().ok()?;
+    if topics.iter().map(|(topic, _)| topic.partitions.len()).sum::<usize>() > COUNTED_PARTITIONS_MAX {
+        return None;
+    }
+    let mut total = 0;
+    for (topic, _) in &topics {
+        let logs = ranges(&mut client, topic, &topic.indexes()).ok()?;
+        total += logs.values().map(|log| log.end.abs_diff(log.start)).sum::<u64>();
+    }
+    Some(total)
 }
 
 fn delete(client: &mut Client, names: &[String]) -> Result<Deletions, ClientError> {

@@ -15,9 +15,9 @@ use serde::{Deserialize, Serialize};
 use crate::brokers::Brokers;
 use crate::consent::{Consent, DRY_RUN};
 use crate::failure::{Failure, report_all};
-use crate::output::{JSON_VERSION, Output, Table, count};
+use crate::output::{JSON_VERSION, Output, Table, count, format_time};
 use crate::selection::{PartitionSelection, partitions_of, read_file};
-use crate::time::{now_ms, parse_time};
+use crate::time::past_time;
 
 #[derive(clap::Args)]
 #[command(group(ArgGroup::new("limit").args(["before_offset", "before_time", "all", "offset_json_file"])
@@ -43,7 +43,7 @@ pub(crate) struct Arguments {
     #[arg(allow_negative_numbers = true)]
     before_offset: Option<i64>,
     /// Delete up to the first record with this timestamp or a later one: 2026-12-01, "7 days ago" ...
-    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = time)]
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = past_time)]
     before_time: Option<i64>,
     /// Delete all records, but keep the topic and its offsets
     #[arg(long)]
@@ -76,6 +76,8 @@ struct OffsetEntry {
 struct Listing<'a> {
     version: u32,
     executed: bool,
+    /// What `--before-time` stands for.
+    before_time_ms: Option<i64>,
     /// Omits the partitions that failed.
     partitions: &'a [Deletion],
 }
@@ -105,12 +107,15 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let topics: BTreeSet<&str> = planned.iter().map(|it| it.topic.as_str()).collect();
     let topics: Vec<&str> = topics.into_iter().collect();
     // Compaction and transaction markers leave fewer records than offsets.
-    let action = format!("deleting up to {} of {}", count(total, "record"), topics.join(", "));
+    let before_time_ms = arguments.before_time;
+    let before = before_time_ms.map(|ms| format!(" from before {}", format_time(ms))).unwrap_or_default();
+    let action = format!("deleting up to {} of {}{before}", count(total, "record"), topics.join(", "));
+    arguments.consent.announce(&action);
     let executed = total > 0 && arguments.consent.confirm(&action, "delete")?;
     let (done, failures) = if executed { delete(&mut client, &planned) } else { (planned, Vec::new()) };
     let mut output = Output::report();
     if arguments.json {
-        output.json(&Listing { version: JSON_VERSION, executed, partitions: &done })?;
+        output.json(&Listing { version: JSON_VERSION, executed, before_time_ms, partitions: &done })?;
     } else {
         output.table(&table(&done))?;
         if !executed {
@@ -127,10 +132,6 @@ fn offset(text: &str) -> Result<i64, &'static str> {
         "end" | "latest" => Ok(END),
         _ => text.parse().ok().filter(|offset| *offset >= END).ok_or("expected an offset, or `end`"),
     }
-}
-
-fn time(text: &str) -> Result<i64, String> {
-    parse_time(text, now_ms())
 }
 
 /// Returns the offsets by topic and partition.

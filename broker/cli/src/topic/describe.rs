@@ -13,7 +13,8 @@ use cluster::write_caching::{AGE_MS_MAX, BYTES_MAX};
 use serde::Serialize;
 
 use crate::brokers::Brokers;
-use crate::failure::{Failure, report_all};
+use crate::completeness::Completeness;
+use crate::failure::Failure;
 use crate::output::{JSON_VERSION, Output, Table, cell, remark};
 use crate::selection::TopicSelection;
 
@@ -69,9 +70,11 @@ struct Filter {
 }
 
 #[derive(Serialize)]
-struct Listing {
+struct Listing<'a> {
     version: u32,
     topics: Vec<Description>,
+    #[serde(flatten)]
+    completeness: &'a Completeness,
 }
 
 #[derive(Serialize)]
@@ -83,7 +86,7 @@ struct Description {
     partition_count: usize,
     /// The partitions that pass the filters.
     partitions: Vec<Partition>,
-    /// The non-default settings. Null if the broker does not support DescribeConfigs.
+    /// The non-default settings. Null if the broker did not describe them.
     configs: Option<Vec<Config>>,
 }
 
@@ -125,7 +128,13 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         if indexes.is_empty() {
             continue;
         }
-        let configs = configs(&mut client, &topic.name)?;
+        let configs = match configs(&mut client, &topic.name) {
+            Err(error @ ClientError::Rejected { .. }) => {
+                errors.push(error);
+                None
+            }
+            configs => configs?,
+        };
         if arguments.with_overrides && !configs.iter().flatten().any(|it| it.source == TOPIC_SOURCE) {
             continue;
         }
@@ -134,10 +143,12 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         add_tiering(&mut client, &mut description, &mut errors);
         topics.push(description);
     }
+    let mut completeness = Completeness::default();
+    completeness.report_all(errors);
     let mut output = Output::report();
     if arguments.json {
-        output.json(&Listing { version: JSON_VERSION, topics })?;
-    } else if topics.is_empty() {
+        output.json(&Listing { version: JSON_VERSION, topics, completeness: &completeness })?;
+    } else if topics.is_empty() && completeness.omissions.is_empty() {
         remark(if is_filtered || arguments.with_overrides {
             "no partition matches"
         } else {
@@ -152,7 +163,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         }
     }
     output.flush()?;
-    report_all(errors)
+    completeness.check()
 }
 
 impl Filter {
@@ -260,7 +271,7 @@ fn print(output: &mut Output<'_>, topic: &Description) -> Result<(), Failure> {
         tiering::print(output, &tiered)?;
     }
     let Some(configs) = &topic.configs else {
-        return output.line("The broker does not support describing the topic's configuration.");
+        return output.line("The broker did not describe the topic's configuration.");
     };
     if configs.is_empty() {
         return output.line("Every setting has its default.");

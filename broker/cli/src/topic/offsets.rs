@@ -9,7 +9,8 @@ use client::error::ClientError;
 use serde::Serialize;
 
 use crate::brokers::Brokers;
-use crate::failure::{Failure, report_all};
+use crate::completeness::Completeness;
+use crate::failure::Failure;
 use crate::output::{JSON_VERSION, Output, Table, cell};
 use crate::selection::{TopicSelection, partitions_of};
 use crate::time::{now_ms, parse_time};
@@ -42,9 +43,11 @@ pub(crate) struct Arguments {
 }
 
 #[derive(Serialize)]
-struct Listing {
+struct Listing<'a> {
     version: u32,
     partitions: Vec<Row>,
+    #[serde(flatten)]
+    completeness: &'a Completeness,
 }
 
 #[derive(Serialize)]
@@ -68,9 +71,11 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         let indexes = partitions_of(&topic, &arguments.partitions)?;
         rows.extend(query(&mut client, &topic, &indexes, arguments.time, &mut errors));
     }
+    let mut completeness = Completeness::default();
+    completeness.report_all(errors);
     let mut output = Output::report();
     if arguments.json {
-        output.json(&Listing { version: JSON_VERSION, partitions: rows })?;
+        output.json(&Listing { version: JSON_VERSION, partitions: rows, completeness: &completeness })?;
     } else {
         let columns = if arguments.time.is_some() { 5 } else { 4 };
         let mut table = Table::new(&["TOPIC", "PARTITION", "START", "END", "AT TIME"][..columns]);
@@ -82,7 +87,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         output.table(&table)?;
     }
     output.flush()?;
-    report_all(errors)
+    completeness.check()
 }
 
 fn timestamp(text: &str) -> Result<i64, String> {

@@ -5,7 +5,8 @@ use serde::Serialize;
 
 use super::topic_required;
 use crate::brokers::Brokers;
-use crate::failure::{Failure, report_all};
+use crate::completeness::Completeness;
+use crate::failure::Failure;
 use crate::output::{JSON_VERSION, Output, Table, cell, format_time};
 use crate::selection::{TopicSelection, partitions_of};
 
@@ -28,9 +29,11 @@ pub(crate) struct Arguments {
 }
 
 #[derive(Serialize)]
-struct Listing {
+struct Listing<'a> {
     version: u32,
     producers: Vec<Row>,
+    #[serde(flatten)]
+    completeness: &'a Completeness,
 }
 
 #[derive(Serialize, PartialEq, Eq, PartialOrd, Ord)]
@@ -48,26 +51,26 @@ struct Row {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut client = arguments.brokers.connect()?;
-    let (mut rows, mut errors) = (Vec::new(), Vec::new());
+    let (mut rows, mut completeness) = (Vec::new(), Completeness::default());
     for topic in arguments.selection.resolve(&mut client, false)? {
         let (led, leaderless) = topic.by_leader(&partitions_of(&topic, &arguments.partitions)?);
-        errors.extend(leaderless);
+        completeness.report_all(leaderless);
         for (leader, indexes) in led {
             match client.producers(leader, &topic.name, indexes) {
                 Ok(found) => rows.extend(found.iter().map(|(index, it)| row(&topic.name, *index, it))),
-                Err(error) => errors.push(error),
+                Err(error) => completeness.report(error),
             }
         }
     }
     rows.sort();
     let mut output = Output::report();
     if arguments.json {
-        output.json(&Listing { version: JSON_VERSION, producers: rows })?;
+        output.json(&Listing { version: JSON_VERSION, producers: rows, completeness: &completeness })?;
     } else {
         output.table(&table(&rows))?;
     }
     output.flush()?;
-    report_all(errors)
+    completeness.check()
 }
 
 fn row(topic: &str, index: i32, producer: &ProducerState) -> Row {

@@ -16,6 +16,9 @@ pub(crate) struct Arguments {
     /// Commit without proof from the coordinator's log; records of aborted transactions may become visible
     #[arg(long, requires = "topic")]
     force: bool,
+    /// Do not prompt for confirmation on a terminal
+    #[arg(short, long)]
+    yes: bool,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
@@ -23,5 +26,5 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         let usage = Failure::usage("only its producer can commit a transaction that is in progress");
         return Err(usage.hint("add --hanging to commit transactions that no coordinator will end"));
     }
-    arguments.hanging.end(&mut arguments.brokers.connect()?, true, arguments.force)
+    arguments.hanging.end(&mut arguments.brokers.connect()?, true, arguments.force, arguments.yes)
 }

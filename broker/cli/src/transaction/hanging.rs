@@ -9,6 +9,8 @@ use client::admin::transactions::OpenTransaction;
 use client::error::ClientError;
 use cluster::units::parse_duration;
 
+use crate::completeness::Completeness;
+use crate::consent::confirm_on_terminal;
 use crate::failure::{Failure, report_all};
 use crate::output::{Output, remark};
 
@@ -27,11 +29,11 @@ pub(super) struct Hanging {
 }
 
 impl Hanging {
-    /// Adds an error to `skipped` for each partition that cannot be searched because it has no leader.
+    /// A partition without a leader cannot be searched, and is an omission.
     pub(super) fn find(
         &self,
         client: &mut Client,
-        skipped: &mut Vec<ClientError>,
+        completeness: &mut Completeness,
     ) -> Result<Vec<OpenTransaction>, ClientError> {
         let topics = match &*self.topic {
             [] => client.retry(Client::topics)?,
@@ -39,15 +41,21 @@ impl Hanging {
                 names.iter().map(|name| client.topic(name, IfMissing::Fail)).collect::<Result<_, _>>()?
             }
         };
-        skipped.extend(topics.iter().flat_map(|topic| topic.by_leader(&topic.indexes()).1));
+        topics.iter().for_each(|topic| completeness.report_all(topic.by_leader(&topic.indexes()).1));
         client.hanging_transactions(&topics, self.silent_for)
     }
 
     /// Commits or aborts the hanging transactions for which that matches the coordinator's log, or all of
     /// them with `force`.
-    pub(super) fn end(&self, client: &mut Client, is_commit: bool, force: bool) -> Result<(), Failure> {
-        let mut skipped = Vec::new();
-        let found = self.find(client, &mut skipped)?;
+    pub(super) fn end(
+        &self,
+        client: &mut Client,
+        is_commit: bool,
+        force: bool,
+        yes: bool,
+    ) -> Result<(), Failure> {
+        let mut completeness = Completeness::default();
+        let found = self.find(client, &mut completeness)?;
         if found.is_empty() {
             remark("no hanging transaction was found, so nothing was changed");
         }
@@ -57,8 +65,10 @@ impl Hanging {
                 "the outcome of a transaction is read from the coordinators' log; --force skips that check",
             )
         })?;
-        let mut output = Output::report();
-        let mut failures: Vec<Failure> = skipped.into_iter().map(Failure::from).collect();
+        let verb = if is_commit { "committing" } else { "aborting" };
+        let locations: Vec<String> = found.iter().map(OpenTransaction::location).collect();
+        confirm_on_terminal(yes || found.is_empty(), &format!("{verb} {}", locations.join(", ")))?;
+        let (mut output, mut failures) = (Output::report(), Vec::new());
         for open in &found {
             let recorded = history.as_ref().map(|history| history.of(open));
             if let Some((why, hint)) = recorded.and_then(|recorded| objection(open, recorded, is_commit)) {
@@ -72,6 +82,7 @@ impl Hanging {
             }
         }
         output.flush()?;
+        failures.extend(completeness.check().err());
         report_all(failures)
     }
 }

@@ -1,14 +1,16 @@
 //! `millstream transaction list`.
 
-use client::admin::log_offsets::missing_coordinators;
+use client::Client;
 use client::admin::transactions::{OpenTransaction, TransactionListing};
 use cluster::transactions::TRANSACTIONS_TOPIC;
 use serde::Serialize;
 
 use super::hanging::Hanging;
 use crate::brokers::Brokers;
-use crate::failure::{Failure, report_all};
+use crate::completeness::Completeness;
+use crate::failure::Failure;
 use crate::output::{JSON_VERSION, Output, Table};
+use crate::selection::running_brokers;
 
 #[derive(clap::Args)]
 #[command(after_help = "Examples:
@@ -30,9 +32,11 @@ pub(crate) struct Arguments {
 }
 
 #[derive(Serialize)]
-struct Listing {
+struct Listing<'a> {
     version: u32,
     transactions: Vec<Row>,
+    #[serde(flatten)]
+    completeness: &'a Completeness,
 }
 
 #[derive(Serialize)]
@@ -44,9 +48,11 @@ struct Row {
 }
 
 #[derive(Serialize)]
-struct HangingListing {
+struct HangingListing<'a> {
     version: u32,
     hanging: Vec<HangingRow>,
+    #[serde(flatten)]
+    completeness: &'a Completeness,
 }
 
 #[derive(Serialize)]
@@ -72,24 +78,45 @@ const STATES: [&str; 8] = [
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut client = arguments.brokers.connect()?;
-    let (mut output, mut skipped) = (Output::report(), Vec::new());
+    let (mut output, mut completeness) = (Output::report(), Completeness::default());
     if arguments.hanging.hanging {
-        let found = arguments.hanging.find(&mut client, &mut skipped)?;
-        show_hanging(&mut output, found, arguments.json)?;
+        let found = arguments.hanging.find(&mut client, &mut completeness)?;
+        show_hanging(&mut output, found, &completeness, arguments.json)?;
     } else {
         // Brokers compare the state case-sensitively.
         let is_wanted =
             |state: &&str| arguments.state.as_ref().is_some_and(|it| it.eq_ignore_ascii_case(state));
         let state = STATES.into_iter().find(is_wanted);
-        let ids = client.retry(|client| client.transactional_ids(state))?;
-        skipped = missing_coordinators(&mut client, TRANSACTIONS_TOPIC, "transactional IDs")?;
-        show(&mut output, ids, arguments.json)?;
+        let ids = query(&mut client, state, &mut completeness)?;
+        show(&mut output, ids, &completeness, arguments.json)?;
     }
     output.flush()?;
-    report_all(skipped)
+    completeness.check()
 }
 
-fn show(output: &mut Output<'_>, ids: Vec<TransactionListing>, is_json: bool) -> Result<(), Failure> {
+fn query(
+    client: &mut Client,
+    state: Option<&str>,
+    completeness: &mut Completeness,
+) -> Result<Vec<TransactionListing>, Failure> {
+    completeness.add_coordinators_down(client, TRANSACTIONS_TOPIC, "transactional IDs")?;
+    let mut ids = Vec::new();
+    for node in running_brokers(client, None)? {
+        match client.retry(|client| client.transactional_ids_of(node, state)) {
+            Ok(found) => ids.extend(found),
+            Err(error) => completeness.report(error),
+        }
+    }
+    ids.sort_by(|a, b| a.id.cmp(&b.id));
+    Ok(ids)
+}
+
+fn show(
+    output: &mut Output<'_>,
+    ids: Vec<TransactionListing>,
+    completeness: &Completeness,
+    is_json: bool,
+) -> Result<(), Failure> {
     if is_json {
         let row = |it: TransactionListing| Row {
             id: it.id,
@@ -97,8 +124,8 @@ fn show(output: &mut Output<'_>, ids: Vec<TransactionListing>, is_json: bool) ->
             producer_id: it.producer_id,
             coordinator: it.coordinator,
         };
-        return output
-            .json(&Listing { version: JSON_VERSION, transactions: ids.into_iter().map(row).collect() });
+        let transactions = ids.into_iter().map(row).collect();
+        return output.json(&Listing { version: JSON_VERSION, transactions, completeness });
     }
     let mut table = Table::new(&["TRANSACTIONAL ID", "STATE", "PRODUCER", "COORDINATOR"]);
     for it in ids {
@@ -107,7 +134,12 @@ fn show(output: &mut Output<'_>, ids: Vec<TransactionListing>, is_json: bool) ->
     output.table(&table)
 }
 
-fn show_hanging(output: &mut Output<'_>, found: Vec<OpenTransaction>, is_json: bool) -> Result<(), Failure> {
+fn show_hanging(
+    output: &mut Output<'_>,
+    found: Vec<OpenTransaction>,
+    completeness: &Completeness,
+    is_json: bool,
+) -> Result<(), Failure> {
     if is_json {
         let row = |it: OpenTransaction| HangingRow {
             topic: it.topic,
@@ -117,8 +149,8 @@ fn show_hanging(output: &mut Output<'_>, found: Vec<OpenTransaction>, is_json: b
             start_offset: it.start_offset,
             last_timestamp_ms: it.last_write_ms,
         };
-        return output
-            .json(&HangingListing { version: JSON_VERSION, hanging: found.into_iter().map(row).collect() });
+        let hanging = found.into_iter().map(row).collect();
+        return output.json(&HangingListing { version: JSON_VERSION, hanging, completeness });
     }
     let mut table = Table::new(&["PARTITION", "PRODUCER", "EPOCH", "START OFFSET"]);
     for it in found {

@@ -5,6 +5,7 @@ use client::error::ClientError;
 
 use super::Mechanism;
 use crate::brokers::Brokers;
+use crate::consent::confirm_on_terminal;
 use crate::failure::{Failure, report_all};
 use crate::output::{Output, remark};
 
@@ -21,12 +22,16 @@ pub(crate) struct Arguments {
     /// Remove only the credential for this mechanism; defaults to all
     #[arg(long, value_enum, ignore_case = true)]
     mechanism: Option<Mechanism>,
+    /// Do not prompt for confirmation on a terminal
+    #[arg(short, long)]
+    yes: bool,
     #[command(flatten)]
     brokers: Brokers,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut client = arguments.brokers.connect()?;
+    confirm_on_terminal(arguments.yes, &format!("removing credentials of {}", arguments.names.join(", ")))?;
     let mut output = Output::report();
     let mut failures = Vec::new();
     for name in &arguments.names {

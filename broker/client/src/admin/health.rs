@@ -8,9 +8,31 @@ use super::cluster::{Quorum, QuorumReplica, TopicPartition};
 use super::survey::Survey;
 use crate::Client;
 use crate::error::ClientError;
+use crate::omissions::{OmissionReason, Omissions};
 
 /// A node that has not fetched for this long is taken to be down. A healthy one fetches every half second.
 pub const FETCH_AGE_MAX_MS: i64 = 10_000;
+
+/// The codes of all problems. Those that stop clients come before those that only endanger them.
+const WORST_FIRST: [&str; 12] = [
+    "without_leader",
+    "quorum_unavailable",
+    "disk_failed",
+    "disk_full",
+    "under_min_isr",
+    "broker_down",
+    "broker_unresponsive",
+    "offline_replica",
+    "controller_down",
+    "under_replicated",
+    "disk_nearly_full",
+    "stalled_move",
+];
+
+/// Returns a key that sorts the codes of problems worst first.
+pub fn rank(code: &str) -> usize {
+    WORST_FIRST.iter().position(|it| *it == code).expect("every problem has a rank")
+}
 
 /// A partition that needs attention.
 #[derive(Clone, Debug)]
@@ -34,6 +56,7 @@ pub struct ProblemCounts {
 }
 
 impl Client {
+    /// Returns the worst first.
     pub fn unhealthy_partitions(&mut self, survey: &Survey) -> Result<Vec<UnhealthyPartition>, ClientError> {
         // A partition under `min.insync.replicas` is also under-replicated, so healthy topics need no query.
         let suspects = evaluate_all(survey, &BTreeMap::new());
@@ -45,8 +68,22 @@ impl Client {
             Err(ClientError::Unsupported { .. }) => BTreeMap::new(),
             result => result?,
         };
-        Ok(evaluate_all(survey, &min_isr))
+        let mut found = evaluate_all(survey, &min_isr);
+        found.sort_by_key(|it| {
+            let Partition { leader, offline, isr, .. } = &it.partition;
+            (leader.is_some(), !it.is_under_min_isr, offline.is_empty(), isr.len())
+        });
+        Ok(found)
     }
+}
+
+/// Names the topics that may be under `min.insync.replicas` without being counted as such.
+pub fn unchecked_min_isr(partitions: &[UnhealthyPartition]) -> Omissions {
+    let mut omissions = Omissions::default();
+    for it in partitions.iter().filter(|it| it.is_under_replicated && it.min_insync_replicas.is_none()) {
+        omissions.add(OmissionReason::Denied, format!("cannot read min.insync.replicas of {}", it.topic));
+    }
+    omissions
 }
 
 fn evaluate_all(survey: &Survey, min_isr: &BTreeMap<String, usize>) -> Vec<UnhealthyPartition> {

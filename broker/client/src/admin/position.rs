@@ -3,6 +3,9 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use schemars::JsonSchema;
+use serde::Serialize;
+
 use super::Topic;
 use super::groups::CommittedOffsets;
 use super::log_offsets::offsets_since;
@@ -22,7 +25,33 @@ pub enum Position {
     Listed(CommittedOffsets),
 }
 
+/// How a reset changes what a group reads. Compaction and transaction markers leave fewer records than this.
+#[derive(Clone, Copy, Debug, Default, Serialize, JsonSchema)]
+pub struct ResetEffect {
+    /// The most records that the group will never read, in the partitions that had an offset.
+    pub skipped_records: u64,
+    /// The most records that it will read again.
+    pub repeated_records: u64,
+}
+
+impl ResetEffect {
+    /// Takes each partition's offset before and after the reset.
+    pub fn of(offsets: impl Iterator<Item = (Option<i64>, i64)>) -> Self {
+        let mut effect = Self::default();
+        for (before, after) in offsets.filter_map(|(before, after)| Some((before?, after))) {
+            let total =
+                if after > before { &mut effect.skipped_records } else { &mut effect.repeated_records };
+            *total = total.saturating_add(after.abs_diff(before));
+        }
+        effect
+    }
+}
+
 impl Position {
+    pub fn time_ms(&self) -> Option<i64> {
+        if let Self::Since(time_ms) = self { Some((*time_ms).max(0)) } else { None }
+    }
+
     /// Returns the position's offset in each of the logs, which may be outside the log. Relative positions
     /// start from `current`, or from the end of a log that has no entry there.
     pub fn offsets(

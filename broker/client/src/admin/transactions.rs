@@ -1,7 +1,6 @@
 //! Queries and ends transactions, through their coordinators and through partition leaders.
 
 use std::collections::BTreeMap;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use cluster::transactions::TRANSACTIONS_TOPIC;
@@ -15,6 +14,7 @@ use protocol::partitioner::partition_of_coordinator;
 use super::{Target, Topic};
 use crate::Client;
 use crate::error::ClientError;
+pub use crate::time::now_ms;
 
 /// One entry of a ListTransactions response.
 #[derive(Clone, Debug)]
@@ -246,10 +246,4 @@ impl Client {
         }
         Ok(())
     }
-}
-
-/// Returns the current Unix time in milliseconds.
-pub fn now_ms() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }

@@ -104,7 +104,7 @@ impl Report {
     }
 
     fn print(&self, output: &mut Output<'_>) -> Result<(), Failure> {
-        let sections = [("note", &self.notes), ("warning", &self.warnings), ("skipped", &self.skipped)];
+        let sections = [("warning", &self.warnings), ("note", &self.notes), ("skipped", &self.skipped)];
         for (label, lines) in sections {
             for line in lines {
                 output.line(&format!("{label}: {line}"))?;

@@ -222,9 +222,8 @@ fn check_offset(offset: i64) -> Result<i64, RestError> {
 
 /// Negative timestamps have special meanings in ListOffsets, so earlier times become zero.
 pub(super) fn parse_time(text: &str) -> Result<i64, RestError> {
-    let time_ms =
-        text.parse().or_else(|_| chrono::DateTime::parse_from_rfc3339(text).map(|it| it.timestamp_millis()));
-    time_ms.map(|it| it.max(0)).map_err(|_| {
+    let time_ms = text.parse().ok().or_else(|| client::time::parse_time_with_offset(text));
+    time_ms.map(|it| it.max(0)).ok_or_else(|| {
         RestError::new(422, "`timestamp` must be in RFC 3339 format, or milliseconds since 1970")
     })
 }

@@ -324,10 +324,8 @@ pub(super) fn write_line(lines: &mut Vec<u8>, report: &impl Serialize) {
 }
 
 fn parse_time(json: &RawValue) -> Result<i64, RestError> {
-    let time_ms = match json::from_str::<Text<'_>>(json.get()) {
-        Ok(text) => DateTime::parse_from_rfc3339(&text.0).ok().map(|time| time.timestamp_millis()),
-        Err(_) => None,
-    };
+    let text = json::from_str::<Text<'_>>(json.get()).ok();
+    let time_ms = text.and_then(|text| client::time::parse_time_with_offset(&text.0));
     let invalid =
         || RestError::bad_request("`timestamp` is not a time since 1970, like \"2025-01-31T12:00:00Z\"");
     time_ms.filter(|ms| (0..=TIMESTAMP_MS_MAX).contains(ms)).ok_or_else(invalid)

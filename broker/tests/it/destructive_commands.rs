@@ -1,0 +1,105 @@
+//! Commands that destroy something refuse doubtful input, state what they affect, and prompt on a terminal.
+
+use std::fs::File;
+use std::io::{Read, Write};
+use std::process::Stdio;
+
+use client::time::{format_time, now_ms};
+use rustix::fs::{Mode, OFlags};
+use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
+
+use crate::admin_commands::Operator;
+use crate::support::commands::{BINARY, command, fails};
+
+/// Runs a command on a terminal on which `reply` is typed. Returns its exit code and standard error.
+fn on_terminal(it: &Operator, line: &str, reply: &str) -> (i32, String) {
+    let master = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC).unwrap();
+    grantpt(&master).and_then(|()| unlockpt(&master)).unwrap();
+    let (path, flags) = (ptsname(&master, Vec::new()).unwrap(), OFlags::NOCTTY | OFlags::CLOEXEC);
+    let device = File::from(rustix::fs::open(path, OFlags::RDWR | flags, Mode::empty()).unwrap());
+    let mut process = command(BINARY)
+        .args(line.split(' ').chain(["-b", &it.broker.bootstrap()]))
+        .stdin(device.try_clone().unwrap())
+        .stdout(Stdio::null())
+        .stderr(device)
+        .spawn()
+        .unwrap();
+    let (mut terminal, mut shown) = (File::from(master), Vec::new());
+    writeln!(terminal, "{reply}").unwrap();
+    // This ends with an error when the command exits.
+    let _ = terminal.read_to_end(&mut shown);
+    (process.wait().unwrap().code().unwrap(), String::from_utf8(shown).unwrap())
+}
+
+#[test]
+fn doubtful_times_change_nothing_and_others_are_spelled_out() {
+    let mut it = Operator::start("destructive-times", &[]);
+    it.fill("orders");
+    it.ok("group reset-offsets billing -t orders --to 1 --execute");
+    for (time, why) in [
+        ("now-6M", "`6M` is not a duration"),
+        ("-6mo", "not a duration"),
+        ("now-1y", "not a duration"),
+        ("20261222113859", "looks like a date"),
+        ("202612221138", "looks like a date"),
+        ("202612", "implausible"),
+        ("2026", "implausible"),
+        ("2612-01-01", "in the future"),
+        (&format!("{}0", now_ms()), "in the future"),
+    ] {
+        fails(&it.run(&format!("topic delete-records orders --before-time {time} --yes")), 2, why);
+        fails(&it.run(&format!("group reset-offsets billing --to @{time} --execute")), 2, why);
+        fails(&it.run(&format!("group reset-offsets billing --to-datetime={time} --execute")), 2, why);
+    }
+    fails(&it.run("group reset-offsets billing --to 20261222 --execute"), 1, "looks like a date");
+    fails(&it.run("token expire any --period 3600 --yes"), 2, "write 3600s or 3600ms");
+    assert_eq!((it.starts("orders"), it.committed("billing")), ([0, 0], vec![(0, 1), (1, 1)]));
+
+    let seconds = now_ms() / 1_000 - 15 * 60;
+    let date = format_time(seconds * 1_000);
+    let reset = it.run(&format!("group reset-offsets billing --to @{seconds} --execute"));
+    fails(
+        &reset,
+        0,
+        &format!("resetting group billing to {date} skips up to 4 records and repeats no records"),
+    );
+    let deleted = it.run(&format!("topic delete-records orders --before-time {seconds} --yes"));
+    fails(&deleted, 0, &format!("deleting up to 6 records of orders from before {date}"));
+    assert_eq!((it.starts("orders"), it.committed("billing")), ([3, 3], vec![(0, 3), (1, 3)]));
+    fails(&it.run("topic delete orders --yes"), 0, "deleting orders with up to 2 records");
+}
+
+#[test]
+fn commands_that_scripts_run_without_yes_prompt_on_a_terminal() {
+    let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let settings = [authorizer, "super.users=User:ANONYMOUS", "schema_registry=true"];
+    let it = Operator::start("destructive-prompts", &settings);
+    it.fill("orders");
+    it.ok("group reset-offsets billing -t orders --to 1 --execute");
+    it.ok("acl add --allow-principal User:a --producer --subject lines");
+    it.ok("acl add --allow-principal User:b --consumer --subject lines");
+    fails(&it.run("acl add --allow-principal User:b --consumer --topic orders"), 2, "--group");
+    it.broker.stdout_of(&["user", "add", "alice"], "secret\n");
+    it.broker.stdout_of(&["schema", "register", "lines", "-"], "\"string\"");
+    for (line, question) in [
+        (
+            "group reset-offsets billing --to beginning --execute",
+            "skips no records and repeats up to 2 records",
+        ),
+        ("group delete billing", "deleting billing with all committed offsets"),
+        ("acl remove --subject lines", "removing 3 ACLs"),
+        ("user remove alice", "removing credentials of alice"),
+        ("schema delete lines", "soft-deleting lines"),
+    ] {
+        // The second question shows that the first reply changed nothing.
+        for (reply, expected) in [("no", 1), ("yes", 0)] {
+            let (code, shown) = on_terminal(&it, line, reply);
+            assert!(
+                code == expected && shown.contains(&format!("{question}. Type `yes`")),
+                "{line}: {shown}"
+            );
+        }
+    }
+    assert_eq!(on_terminal(&it, "group reset-offsets billing -t orders --to 1 --yes", "no").0, 0);
+    assert_eq!(on_terminal(&it, "group delete billing --yes", "no").0, 0);
+}
