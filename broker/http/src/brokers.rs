@@ -22,7 +22,7 @@ use protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest, ListOf
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::caller::Caller;
+use crate::caller::{Caller, MissingBroker};
 use crate::error::ApiError;
 
 pub(crate) struct Brokers<'c, 'a> {
@@ -48,6 +48,18 @@ pub(crate) struct Completeness {
 impl From<Omissions> for Completeness {
     fn from(omissions: Omissions) -> Self {
         Self { warnings: omissions.iter().map(|it| it.message.clone()).collect(), omissions }
+    }
+}
+
+impl Completeness {
+    /// The omissions of a query of every broker, together with `more`.
+    pub(crate) fn of_missing(missing: &[MissingBroker], mut more: Omissions) -> Self {
+        for it in missing {
+            let is_denied = it.code.ends_with("_authorization_failed");
+            let reason = if is_denied { OmissionReason::Denied } else { OmissionReason::Unavailable };
+            more.add(reason, describe(it));
+        }
+        more.into()
     }
 }
 
@@ -150,7 +162,7 @@ impl<'c, 'a> Brokers<'c, 'a> {
         }
         let all = self.caller.each_of(&nodes, query);
         for missing in all.missing {
-            let why = format!("no result from broker {}: {}", missing.broker, missing.message);
+            let why = describe(&missing);
             self.failed.insert(missing.broker, why.clone());
             failures.push(why);
         }
@@ -315,6 +327,13 @@ impl Read {
 impl Fetched {
     pub(crate) fn records(&self) -> &[u8] {
         self.partition.records.as_deref().unwrap_or_default()
+    }
+}
+
+fn describe(MissingBroker { broker, message, .. }: &MissingBroker) -> String {
+    match message.starts_with(&format!("broker {broker} ")) {
+        true => message.clone(),
+        false => format!("no result from broker {broker}: {message}"),
     }
 }
 

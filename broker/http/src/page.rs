@@ -5,6 +5,7 @@ use std::cmp::Ordering;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::brokers::Completeness;
 use crate::error::ApiError;
 
 const LIMIT_DEFAULT: usize = 50;
@@ -51,6 +52,16 @@ pub(crate) struct Page<T> {
     pub(crate) limit: usize,
 }
 
+/// A page of a list that can lack items, or some of their fields.
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "{T}Page")]
+pub(crate) struct PartialPage<T> {
+    #[serde(flatten)]
+    page: Page<T>,
+    #[serde(flatten)]
+    completeness: Completeness,
+}
+
 /// A value of `sort`, and its ascending order.
 pub(crate) type SortKey<T> = (&'static str, fn(&T, &T) -> Ordering);
 
@@ -89,7 +100,22 @@ impl Paging {
         if limit > max {
             return Err(ApiError::bad_request(format!("`limit` must be at most {max}")));
         }
+        if self.format == Some(Format::Csv) && self.limit.is_none() && total.saturating_sub(offset) > max {
+            return Err(incomplete_csv(&format!("the list has {total} rows; set `offset` and `limit`")));
+        }
         Ok(Page { items: items.into_iter().skip(offset).take(limit).collect(), total, offset, limit })
+    }
+
+    /// Adds what is missing to a page. A CSV file has no place for that, and is refused.
+    pub(crate) fn partial<T>(
+        &self,
+        page: Page<T>,
+        completeness: Completeness,
+    ) -> Result<PartialPage<T>, ApiError> {
+        match completeness.warnings.first() {
+            Some(why) if self.format == Some(Format::Csv) => Err(incomplete_csv(why)),
+            _ => Ok(PartialPage { page, completeness }),
+        }
     }
 }
 
@@ -99,6 +125,10 @@ impl<T> Page<T> {
         let Self { items, total, offset, limit } = self;
         Page { items: items.into_iter().map(detail).collect(), total, offset, limit }
     }
+}
+
+fn incomplete_csv(why: &str) -> ApiError {
+    ApiError::conflict(format!("the CSV file would be incomplete: {why}"))
 }
 
 #[cfg(test)]

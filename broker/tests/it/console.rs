@@ -7,6 +7,7 @@ mod groups;
 mod guards;
 mod messages;
 mod outage;
+mod partial;
 mod restricted;
 mod tiering;
 mod topics;

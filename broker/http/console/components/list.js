@@ -38,7 +38,6 @@ export function list({ path, query, defaultSort, everyMs, hasFilter = true, cont
     ),
     loaded(state, (page) => [
       warnings(page.warnings),
-      missingBrokers(page.missing),
       pagedTable(page, { ...spec, defaultSort, isStale: state.isStale }),
     ]),
   );
@@ -96,10 +95,6 @@ export function warnings(texts = []) {
       texts.map((text) => h('p', inline(text))),
     )
   );
-}
-
-export function missingBrokers(missing = []) {
-  return warnings(missing.map(({ broker, message }) => `Broker ${broker} is not included: ${message}`));
 }
 
 function pager({ items, total, offset }) {

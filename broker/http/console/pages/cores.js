@@ -2,7 +2,7 @@
 
 import { chart } from '../components/chart.js';
 import { partitionLink, loadTone } from '../components/cells.js';
-import { missingBrokers } from '../components/list.js';
+import { warnings } from '../components/list.js';
 import { card, pageHeader } from '../components/panels.js';
 import { loaded, notice } from '../components/states.js';
 import { h } from '../lib/dom.js';
@@ -40,7 +40,7 @@ function content(activity) {
     ? [selected.label, ' · ', h('a', { href: hrefWith({ core: null }) }, 'Show all cores')]
     : activity.brokers.length > 1 && 'Without followers';
   return [
-    missingBrokers(activity.missing),
+    warnings(activity.warnings),
     summary(cores),
     tiles(activity.brokers, cores, selected),
     h('div.columns', partitionsCard(shown, scope), clientsCard(shown, scope)),

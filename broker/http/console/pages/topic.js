@@ -1,5 +1,6 @@
 // One topic: its figures, and a tab each for messages, partitions, tiering, groups and settings.
 
+import { warnings } from '../components/list.js';
 import { button, card, figures, pageHeader, tabs } from '../components/panels.js';
 import { loaded, notice } from '../components/states.js';
 import { topicPath } from '../lib/api.js';
@@ -49,6 +50,7 @@ export function topicPage(topicName, tab = '') {
   return [
     header,
     loaded(state, () => [
+      warnings(topic.warnings),
       cachingNotice(topic),
       totals(topic),
       tabs(

@@ -58,10 +58,9 @@ export function transactionsPage() {
 function hanging({ data, error }) {
   if (error) return notice('info', 'The search for hanging transactions failed: ', inline(error.message));
   if (!data) return notice('info', h('span.pending', 'Searching for hanging transactions…'));
-  const skipped =
-    data.skipped_partitions > 0 &&
-    ` Not searched, for lack of a leader or of permission: ${plural(data.skipped_partitions, 'partition')}.`;
-  if (data.total === 0) return notice(skipped ? 'info' : 'good', 'No hanging transactions.', skipped);
+  const skipped = data.warnings.map((text) => h('p', inline(text)));
+  if (data.total === 0 && skipped.length > 0) return notice('info', 'No hanging transaction was found.', skipped);
+  if (data.total === 0) return notice('good', 'No hanging transactions.');
   const columns = [
     {
       label: 'Partition',

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use client::admin::IfMissing;
 use client::admin::activity::placement_name;
 use client::error::ClientError;
+use client::omissions::{OmissionReason, Omissions};
 use protocol::error_code::ErrorCode;
 use protocol::messages::describe_activity_response::{
     ActivitySample, ClientActivity, CoreActivity, PartitionActivity,
@@ -13,6 +14,7 @@ use protocol::messages::{DescribeActivityRequest, DescribeActivityResponse};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::brokers::Completeness;
 use crate::caller::{BrokerResults, Caller, MissingBroker};
 use crate::error::ApiError;
 use crate::route::Route;
@@ -50,6 +52,8 @@ struct Activity {
     /// Busiest first.
     clients: Vec<ClientLoad>,
     missing: Vec<MissingBroker>,
+    #[serde(flatten)]
+    completeness: Completeness,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -125,7 +129,10 @@ fn activity(caller: &mut Caller<'_>, params: ActivityParams) -> Result<Activity,
     };
     let BrokerResults { results, missing } = describe(caller, &request)?;
     let (brokers, cores, partitions, clients) = Default::default();
-    let mut all = Activity { brokers, cores, partitions, clients, missing };
+    let all_cores = results.iter().flat_map(|(id, it)| it.cores.iter().map(move |core| (*id, core)));
+    let silent = all_cores.filter(|(_, it)| !it.is_responsive).map(|(broker, it)| (broker, it.core));
+    let completeness = Completeness::of_missing(&missing, unresponsive(silent));
+    let mut all = Activity { brokers, cores, partitions, clients, missing, completeness };
     for (broker, response) in results {
         let DescribeActivityResponse { version, timestamp_ms, uptime_ms, window_ms, .. } = response;
         all.brokers.push(BrokerActivity { broker, version, timestamp_ms, uptime_ms, window_ms });
@@ -136,6 +143,15 @@ fn activity(caller: &mut Caller<'_>, params: ActivityParams) -> Result<Activity,
     all.partitions.sort_by(|a, b| b.load.total_cmp(&a.load));
     all.clients.sort_by(|a, b| b.load.total_cmp(&a.load));
     Ok(all)
+}
+
+/// Takes each core with its broker first.
+pub(super) fn unresponsive(cores: impl Iterator<Item = (i32, i32)>) -> Omissions {
+    let mut omissions = Omissions::default();
+    for (broker, core) in cores {
+        omissions.add(OmissionReason::Unavailable, format!("core {core} of broker {broker} did not respond"));
+    }
+    omissions
 }
 
 fn request_for_cores() -> DescribeActivityRequest {
@@ -174,6 +190,8 @@ struct History {
     /// Oldest first.
     samples: Vec<Sample>,
     missing: Vec<MissingBroker>,
+    #[serde(flatten)]
+    completeness: Completeness,
 }
 
 /// Rates are sums over the brokers. The load and the latencies are those of the worst broker.
@@ -204,7 +222,9 @@ fn history(caller: &mut Caller<'_>, params: HistoryParams) -> Result<History, Ap
         }
     }
     let interval_ms = results.first().map_or(0, |(_, response)| response.history_interval_ms);
-    Ok(History { interval_ms, samples: merge(results.iter().flat_map(|(_, it)| &it.history)), missing })
+    let samples = merge(results.iter().flat_map(|(_, it)| &it.history));
+    let completeness = Completeness::of_missing(&missing, Omissions::default());
+    Ok(History { interval_ms, samples, missing, completeness })
 }
 
 fn merge<'a>(samples: impl Iterator<Item = &'a ActivitySample>) -> Vec<Sample> {

@@ -6,11 +6,14 @@ use std::time::{Duration, Instant};
 use axum::http::StatusCode;
 use client::Client;
 use client::admin::cluster::{Node, Quorum, QuorumReplica};
+use client::admin::health::rank;
 use client::admin::survey::is_cordoned;
 use client::admin::{Resource, ResourceKind};
+use client::omissions::OmissionReason;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::brokers::Completeness;
 use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::page::{Page, Paging};
@@ -48,12 +51,14 @@ struct Cluster {
     quorum: Option<QuorumState>,
     /// Counts only the topics that the user may describe.
     counts: PartitionCounts,
-    /// The first 100 partitions with a problem.
+    /// The worst 100 partitions with a problem, worst first.
     unhealthy_partitions: Vec<Unhealthy>,
-    /// Errors first.
+    /// Worst first.
     problems: Vec<Problem>,
     /// False if the user may not describe the cluster: the quorum and the disks were then not checked.
     is_complete: bool,
+    #[serde(flatten)]
+    completeness: Completeness,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -103,7 +108,16 @@ fn cluster(caller: &mut Caller<'_>, _: Empty) -> Result<Cluster, ApiError> {
         problems.extend(problems::of_quorum(&quorum));
     }
     problems.extend(problems::of_partitions(&summary.problems));
-    problems.sort_by_key(|problem| problem.severity);
+    problems.sort_by_key(|problem| rank(problem.code));
+    let mut omissions = summary.omissions.clone();
+    if !is_complete {
+        let message = "the quorum and the disks were not checked, because you may not describe the cluster";
+        omissions.add(OmissionReason::Denied, message);
+    }
+    disks.results.iter().for_each(|(_, report)| omissions.extend(&report.omissions));
+    // A broker that is down is a problem, or else has no replicas.
+    let is_up = |id| brokers.iter().any(|it| it.id == id && it.state != "down");
+    let missing: Vec<_> = disks.missing.iter().filter(|it| is_up(it.broker)).cloned().collect();
     Ok(Cluster {
         cluster_id,
         brokers,
@@ -112,6 +126,7 @@ fn cluster(caller: &mut Caller<'_>, _: Empty) -> Result<Cluster, ApiError> {
         unhealthy_partitions: summary.unhealthy.clone(),
         problems,
         is_complete,
+        completeness: Completeness::of_missing(&missing, omissions),
     })
 }
 

@@ -7,6 +7,8 @@ use protocol::messages::DescribeSlowRequestsRequest;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::activity::unresponsive;
+use crate::brokers::Completeness;
 use crate::caller::{BrokerResults, Caller, MissingBroker};
 use crate::error::ApiError;
 use crate::route::Route;
@@ -39,6 +41,8 @@ struct SlowRequestList {
     #[serde(flatten)]
     slowest: SlowRequests,
     missing: Vec<MissingBroker>,
+    #[serde(flatten)]
+    completeness: Completeness,
 }
 
 fn list(caller: &mut Caller<'_>, params: SlowRequestParams) -> Result<SlowRequestList, ApiError> {
@@ -66,5 +70,7 @@ fn list(caller: &mut Caller<'_>, params: SlowRequestParams) -> Result<SlowReques
         }
     }
     let responses = results.into_iter().map(|(_, response)| response).collect::<Result<_, ClientError>>()?;
-    Ok(SlowRequestList { slowest: SlowRequests::merge(responses, limit), missing })
+    let slowest = SlowRequests::merge(responses, limit);
+    let silent = unresponsive(slowest.unresponsive_cores.iter().map(|it| (it.broker, it.core)));
+    Ok(SlowRequestList { completeness: Completeness::of_missing(&missing, silent), slowest, missing })
 }

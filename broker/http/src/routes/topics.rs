@@ -1,6 +1,7 @@
 //! Lists, describes, creates and deletes topics.
 
 use client::admin::Isolation;
+use client::omissions::OmissionReason;
 use cluster::access::Operation;
 use cluster::units::to_plain_value;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -8,7 +9,7 @@ use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicCo
 use crate::brokers::{Brokers, Log, find_topic};
 use crate::caller::Caller;
 use crate::error::ApiError;
-use crate::page::{Page, SortKey, compare_known};
+use crate::page::{PartialPage, SortKey, compare_known};
 use crate::route::Route;
 
 use listing::Listed;
@@ -50,7 +51,7 @@ pub(crate) fn routes() -> Vec<Route> {
     ]
 }
 
-fn list(caller: &mut Caller<'_>, params: ListTopics) -> Result<Page<TopicSummary>, ApiError> {
+fn list(caller: &mut Caller<'_>, params: ListTopics) -> Result<PartialPage<TopicSummary>, ApiError> {
     let (mut brokers, paging) = (Brokers::new(caller)?, &params.paging);
     let all = listing::all(&mut brokers)?;
     let is_wanted =
@@ -59,29 +60,31 @@ fn list(caller: &mut Caller<'_>, params: ListTopics) -> Result<Page<TopicSummary
     let is_sorted_by_usage =
         paging.sort.as_deref().is_some_and(|key| key == "size_bytes" || key.ends_with("_rate"));
     if is_sorted_by_usage {
-        let usage = brokers.cached("topic usage", |brokers| Ok(Usage::collect(brokers, None)))?;
+        let usage = brokers.cached("topic usage", |brokers| Ok(Usage::collect(brokers, &all)))?;
         topics.iter_mut().for_each(|topic| usage.apply(topic));
     }
     paging.sort(&mut topics, SORT_KEYS)?;
     let mut page = paging.page(topics)?;
     if !is_sorted_by_usage {
-        let usage = Usage::collect(&mut brokers, Some(&page.items));
+        let usage = Usage::collect(&mut brokers, &page.items);
         page.items.iter_mut().for_each(|topic| usage.apply(topic));
     }
-    Ok(page.map(|topic| topic.summary))
+    paging.partial(page.map(|topic| topic.summary), brokers.into_completeness())
 }
 
 fn describe(caller: &mut Caller<'_>, params: NamedTopic) -> Result<TopicDetail, ApiError> {
     let (topic, operations) = find_topic(caller.client, &params.topic)?;
     let mut brokers = Brokers::new(caller)?;
-    let reassignments = listing::Reassignments::of(&mut brokers, std::slice::from_ref(&topic));
-    let mut listed = Listed::of(&topic, &reassignments);
-    Usage::collect(&mut brokers, Some(std::slice::from_ref(&listed))).apply(&mut listed);
+    let mut listed = listing::summarize(&mut brokers, std::slice::from_ref(&topic)).remove(0);
+    Usage::collect(&mut brokers, std::slice::from_ref(&listed)).apply(&mut listed);
     let mut records = None;
     if topic.partitions.len() <= COUNTED_PARTITIONS_MAX {
         let logs: Vec<Log<'_>> = topic.partitions.iter().map(|it| (&topic, it.index)).collect();
         let ranges = brokers.ranges(&logs, Isolation::ReadUncommitted);
         records = ranges.into_iter().map(|range| range.map(|it| it.end - it.start)).sum();
+    } else {
+        let message = format!("the records of more than {COUNTED_PARTITIONS_MAX} partitions are not counted");
+        brokers.omit(OmissionReason::Limit, message);
     }
     let tiered = tiering::query(&mut brokers, &topic);
     let failing = tiered.values().filter(|it| it.is_failing == Some(true)).count();
@@ -91,6 +94,7 @@ fn describe(caller: &mut Caller<'_>, params: NamedTopic) -> Result<TopicDetail, 
         records,
         failing_tiered_partitions: (!tiered.is_empty()).then_some(failing),
         operations: allowed.map(|(_, name)| *name).collect(),
+        completeness: brokers.into_completeness(),
     })
 }
 

@@ -8,14 +8,17 @@ use client::admin::hanging::{History, objection};
 use client::admin::transactions::{OpenTransaction, TransactionListing, now_ms};
 use client::admin::{IfMissing, Target, Topic};
 use client::error::ClientError;
+use client::omissions::{OmissionReason, Omissions};
+use protocol::error_code::ErrorCode;
 use protocol::messages::describe_producers_request::TopicRequest;
 use protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::brokers::Completeness;
 use crate::caller::{BrokerResults, Caller, MissingBroker};
 use crate::error::ApiError;
-use crate::page::{Page, Paging, SortKey};
+use crate::page::{Paging, PartialPage, SortKey};
 use crate::route::{Empty, Route};
 
 /// The default of `transaction.max.timeout.ms`.
@@ -59,7 +62,7 @@ struct ListParams {
 #[derive(Serialize, JsonSchema)]
 struct Transactions {
     #[serde(flatten)]
-    page: Page<Transaction>,
+    page: PartialPage<Transaction>,
     /// The brokers whose transactional IDs are not listed.
     missing: Vec<MissingBroker>,
 }
@@ -86,16 +89,22 @@ fn list(caller: &mut Caller<'_>, ListParams { state, paging }: ListParams) -> Re
     });
     ids.sort_by(|a, b| a.id.cmp(&b.id));
     paging.sort(&mut ids, SORT_KEYS)?;
-    let mut described_left = DESCRIBED_MAX;
+    let (mut described_left, mut omissions) = (DESCRIBED_MAX, Omissions::default());
     let page = paging.page(ids)?.map(|it| {
         let is_open = it.state == "Ongoing" || it.state.starts_with("Prepare");
         let described = (is_open && described_left > 0).then(|| caller.client.transaction(&it.id));
-        described_left = match described {
-            // The others would likely wait for the same timeout.
-            Some(Err(_)) => 0,
-            Some(Ok(_)) => described_left - 1,
-            None => described_left,
-        };
+        match &described {
+            Some(Ok(_)) => described_left -= 1,
+            Some(Err(error)) => {
+                omissions.add_error(error);
+                // The others would likely wait for the same timeout.
+                described_left = 0;
+            }
+            None if is_open => {
+                omissions.add(OmissionReason::Limit, "some open transactions lack their details")
+            }
+            None => {}
+        }
         let open = described.and_then(Result::ok).flatten().filter(|it| it.transaction_start_time_ms >= 0);
         let topics = open.iter().flat_map(|it| &it.topics);
         let partitions =
@@ -110,7 +119,7 @@ fn list(caller: &mut Caller<'_>, ListParams { state, paging }: ListParams) -> Re
             partitions: partitions.collect(),
         }
     });
-    Ok(Transactions { page, missing })
+    Ok(Transactions { page: paging.partial(page, Completeness::of_missing(&missing, omissions))?, missing })
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -144,7 +153,7 @@ struct HangingParams {
 #[derive(Serialize, JsonSchema)]
 struct HangingTransactions {
     #[serde(flatten)]
-    page: Page<HangingTransaction>,
+    page: PartialPage<HangingTransaction>,
     /// How many partitions were not searched, because no leader responded or the user may not read them.
     skipped_partitions: usize,
 }
@@ -162,7 +171,7 @@ struct HangingTransaction {
 
 fn list_hanging(caller: &mut Caller<'_>, params: HangingParams) -> Result<HangingTransactions, ApiError> {
     let HangingParams { topic, silent_ms, paging } = params;
-    let (mut found, skipped_partitions) = match topic {
+    let (mut found, skipped_partitions, completeness) = match topic {
         Some(topic) => find_hanging(caller, Some(&topic), silent_ms)?,
         None => {
             let key = format!("hanging transactions {silent_ms:?}");
@@ -183,19 +192,19 @@ fn list_hanging(caller: &mut Caller<'_>, params: HangingParams) -> Result<Hangin
         start_offset: it.start_offset,
         last_write_ms: it.last_write_ms,
     });
-    Ok(HangingTransactions { page, skipped_partitions })
+    Ok(HangingTransactions { page: paging.partial(page, completeness)?, skipped_partitions })
 }
 
 fn silent_for(silent_ms: Option<u32>) -> Duration {
     Duration::from_millis(silent_ms.unwrap_or(SILENT_MS_DEFAULT).into())
 }
 
-/// Also returns the number of partitions that were not searched.
+/// Also returns the number of partitions that were not searched, and why.
 fn find_hanging(
     caller: &mut Caller<'_>,
     topic: Option<&str>,
     silent_ms: Option<u32>,
-) -> Result<(Vec<OpenTransaction>, usize), ApiError> {
+) -> Result<(Vec<OpenTransaction>, usize, Completeness), ApiError> {
     let mut topics = match topic {
         Some(name) => vec![caller.client.topic(name, IfMissing::Fail)?],
         None => caller.client.retry(Client::topics)?,
@@ -204,16 +213,27 @@ fn find_hanging(
     let results = caller.each_broker(|client, node| search_leader(client, node, &topics, cutoff_ms))?.results;
     let total: usize = topics.iter().map(|it| it.partitions.len()).sum();
     let searched: usize = results.iter().map(|(_, it)| it.searched).sum();
+    let denied: usize = results.iter().map(|(_, it)| it.denied).sum();
+    let (skipped, mut omissions) = (total.saturating_sub(searched), Omissions::default());
+    for (reason, count, why) in [
+        (OmissionReason::Unavailable, skipped.saturating_sub(denied), "no leader responded"),
+        (OmissionReason::Denied, denied, "you may not read them"),
+    ] {
+        if count > 0 {
+            omissions.add(reason, format!("{count} of {total} partitions were not searched, because {why}"));
+        }
+    }
     let suspects: BTreeSet<_> = results.into_iter().flat_map(|(_, it)| it.suspects).collect();
     for Topic { name, partitions, .. } in &mut topics {
         partitions.retain(|it| suspects.contains(&(name.clone(), it.index)));
     }
-    Ok((caller.client.hanging_transactions(&topics, silent_for(silent_ms))?, total.saturating_sub(searched)))
+    Ok((caller.client.hanging_transactions(&topics, silent_for(silent_ms))?, skipped, omissions.into()))
 }
 
 #[derive(Default)]
 struct LeaderSearch {
     searched: usize,
+    denied: usize,
     /// The partitions with an open transaction whose producer is silent.
     suspects: Vec<(String, i32)>,
 }
@@ -238,6 +258,8 @@ fn search_leader(
         let request = DescribeProducersRequest { topics: topics.collect() };
         let response: DescribeProducersResponse = client.request(Target::Node(node), &request, i16::MAX)?;
         for topic in &response.topics {
+            let denial = ErrorCode::TOPIC_AUTHORIZATION_FAILED.0;
+            search.denied += topic.partitions.iter().filter(|it| it.error_code == denial).count();
             for partition in topic.partitions.iter().filter(|it| it.error_code == 0) {
                 search.searched += 1;
                 let mut open =

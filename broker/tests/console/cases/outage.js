@@ -19,9 +19,18 @@ export default async function () {
     await tab.screenshot('outage');
   });
 
+  await check('a topic names what its figures lack', async () => {
+    await tab.link('Topics').click();
+    await becomes(() => tab.text('.notice.warning'), /broker 3/);
+    await tab.link('orders').click();
+    await becomes(() => tab.figure('Size'), /≥/);
+    await becomes(() => tab.text('.notice.warning'), /broker 3/);
+    await tab.screenshot('outage-topic');
+  });
+
   await check('Cores names the missing broker', async () => {
     await tab.link('Cores').click();
-    await becomes(() => tab.text('.notice.warning'), /^Broker 3 is not included/);
+    await becomes(() => tab.text('.notice.warning'), /broker 3/);
     assert.equal(await tab.page.locator('.tile').count(), 4);
   });
 

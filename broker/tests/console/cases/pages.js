@@ -192,7 +192,7 @@ async function transactions(tab) {
       start_offset: 7,
       last_write_ms: 0,
     };
-    const json = { items: [item], total: 1, skipped_partitions: 0 };
+    const json = { items: [item], total: 1, skipped_partitions: 0, warnings: [] };
     await tab.page.route('**/v1/transactions/hanging?*', (route) => route.fulfill({ json }));
     await tab.page.reload();
     await becomes(

@@ -167,6 +167,9 @@ fn offsets_are_previewed_and_reset() {
         assert_eq!(items(&reset(body.clone(), true), "after"), after, "{body}");
     }
     assert_eq!(committed(), json!([5, 8]), "a preview commits nothing");
+    let effect =
+        api.ok("POST", "/v1/group/reset", &json!({"id": "g", "to": "offset", "value": 6, "preview": true}));
+    assert_eq!((&effect["skipped_records"], &effect["repeated_records"]), (&json!(1), &json!(2)));
     let executed = reset(json!({"to": "shift", "value": 3}), false);
     assert_eq!(
         (items(&executed, "is_clamped"), items(&executed, "lag_after")),
@@ -175,6 +178,8 @@ fn offsets_are_previewed_and_reset() {
     assert_eq!((items(&executed, "before"), committed()), (json!([5, 8]), json!([8, 10])));
     for (body, status, why) in [
         (json!({"id": "g", "to": "offset"}), 400, "`value` is required"),
+        (json!({"id": "g", "to": "time", "value": now_ms() / 1_000}), 400, "implausible"),
+        (json!({"id": "g", "to": "time", "value": 20_261_222_113_859_i64}), 400, "in the future"),
         (
             json!({"id": "g", "to": "shift", "value": 1, "topic": "t", "partitions": [2]}),
             400,

@@ -11,7 +11,7 @@ use crate::support::test_records::varied;
 #[test]
 fn topics_are_created_changed_and_deleted() {
     let (broker, api) = writable("console-topic-changes", &[]);
-    let orders = json!({"name": "orders", "partitions": 2, "configs": {"retention.ms": "60000"}});
+    let orders = json!({"name": "orders", "partitions": 2, "configs": {"retention.ms": "1m"}});
     assert_eq!(api.ok("POST", "/v1/topics", &orders), json!({"name": "orders", "partitions": 2}));
     api.fails("POST", "/v1/topics", &orders, 409, "already exists");
     api.fails("POST", "/v1/topics", &json!({"name": "a b"}), 400, "a b");
@@ -33,11 +33,12 @@ fn topics_are_created_changed_and_deleted() {
         json!([found["value"], found["source"]])
     };
     assert_eq!(setting("retention.ms"), json!(["60000", "topic"]));
-    let change = json!({"configs": {"retention.ms": null, "cleanup.policy": "compact"}});
+    let change = json!({"configs": {"retention.ms": null, "cleanup.policy": "compact", "segment.ms": "7d"}});
     api.ok("PATCH", "/v1/topics/orders/configs", &change);
     let invalid = json!({"configs": {"cleanup.policy": "delete", "segment.bytes": "many"}});
     api.fails("PATCH", "/v1/topics/orders/configs", &invalid, 400, "segment.bytes");
     assert_eq!(setting("retention.ms"), json!(["604800000", "default"]));
+    assert_eq!(setting("segment.ms"), json!(["604800000", "topic"]));
     assert_eq!(setting("cleanup.policy"), json!(["compact", "topic"]));
 
     api.ok("DELETE", "/v1/topics/orders", &Value::Null);

@@ -1,6 +1,7 @@
 // The slowest recent requests, each with its cause and, on demand, its stages.
 
 import { numberColumn, partitionLink } from '../../components/cells.js';
+import { warnings } from '../../components/list.js';
 import { card } from '../../components/panels.js';
 import { empty, loaded } from '../../components/states.js';
 import { table } from '../../components/table.js';
@@ -22,7 +23,7 @@ export function slowRequestsCard(core) {
   return card({ title: TITLE, detail }, loaded(poll('/slow-requests', query, { everyMs: 2000 }), content));
 }
 
-function content({ requests, missing, unresponsive_cores }) {
+function content({ requests, warnings: missing }) {
   const rows = requests.map((row) => ({
     ...row,
     id: [row.broker, row.core, row.timestamp_ms, row.duration_us].join('-'),
@@ -42,16 +43,12 @@ function content({ requests, missing, unresponsive_cores }) {
     { label: 'Partition', kind: 'optional', cell: (row) => row.topic != null && partitionLink(row) },
     { label: 'Broker · core', kind: 'number optional', cell: ({ broker, core }) => `${broker} · ${core}` },
   ];
-  const absent = [
-    ...missing.map(({ broker }) => `broker ${broker}`),
-    ...unresponsive_cores.map(({ broker, core }) => `core ${core} of broker ${broker}`),
-  ];
   const key = (row) => `${row.id} ${rows.filter(({ id }) => id === row.id).indexOf(row)}`;
   return [
+    warnings(missing),
     rows.length > 0
       ? table({ label: TITLE, columns, rows, key, below: (row) => isOpen(row) && details(row) })
       : empty('No slow request', 'Requests appear here if they take more than 0.5 ms.'),
-    absent.length > 0 && h('div.card-footer', `Not included: ${absent.join(', ')}`),
   ];
 }
 

@@ -100,8 +100,10 @@ function target({ to, topic, partitions, ...values }) {
   };
 }
 
-function preview({ partitions, member_count }) {
+function preview({ partitions, member_count, skipped_records, repeated_records }) {
+  const amount = (total) => (total === 0 ? 'no records' : `up to ${plural(total, 'record')}`);
   return [
+    h('p', `This skips ${amount(skipped_records)} and repeats ${amount(repeated_records)}.`),
     table({ label: 'Preview', columns: COLUMNS, rows: partitions.slice(0, ROWS_MAX), key: partitionName }),
     partitions.length > ROWS_MAX &&
       h('p.muted', `And ${plural(partitions.length - ROWS_MAX, 'more partition')}.`),

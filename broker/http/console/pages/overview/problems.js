@@ -8,7 +8,6 @@ import { h } from '../../lib/dom.js';
 import { UNKNOWN, capitalized, plural } from '../../lib/format.js';
 import { inline } from '../../lib/text.js';
 
-const UNCHECKED = 'The quorum and the disks were not checked, because you may not describe the cluster.';
 const COLUMNS = [
   { label: 'Partition', kind: 'wide', cell: partitionLink },
   { label: 'Problem', cell: partitionProblem },
@@ -17,8 +16,9 @@ const COLUMNS = [
   { label: 'ISR', kind: 'optional', cell: ({ isr }) => isr.join(', ') },
 ];
 
-export function problems({ problems: found, is_complete }) {
-  if (found.length === 0 && !is_complete) return notice('info', `Your topics have no problems. ${UNCHECKED}`);
+export function problems({ problems: found, warnings }) {
+  const unchecked = warnings.map((text) => h('p', inline(`${capitalized(text)}.`)));
+  if (found.length === 0 && warnings.length > 0) return notice('info', 'No problem was found.', unchecked);
   if (found.length === 0) {
     return notice('good', h('strong', 'No problems.'), ' Brokers, quorum, disks and replicas are healthy.');
   }
@@ -29,7 +29,7 @@ export function problems({ problems: found, is_complete }) {
       'ul',
       found.map(({ message }) => h('li', inline(capitalized(message)))),
     ),
-    !is_complete && h('p', UNCHECKED),
+    unchecked,
   );
 }
 
@@ -38,7 +38,7 @@ export function unhealthyCard(rows) {
   return (
     rows.length > 0 &&
     card(
-      { title: label, detail: rows.length === 100 && 'The first 100' },
+      { title: label, detail: 'Worst first' },
       h('div.bounded', table({ label, columns: COLUMNS, rows, key: partitionName })),
     )
   );

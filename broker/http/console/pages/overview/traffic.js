@@ -1,7 +1,7 @@
 // Throughput, latency and load over the last hour.
 
 import { chart } from '../../components/chart.js';
-import { missingBrokers } from '../../components/list.js';
+import { warnings } from '../../components/list.js';
 import { card, segments } from '../../components/panels.js';
 import { empty, loaded } from '../../components/states.js';
 import { h } from '../../lib/dom.js';
@@ -46,8 +46,8 @@ export function traffic(state) {
   const actions = segments('Time range', RANGES, minutes, (minutes) => setQuery({ minutes }));
   return card(
     { title: 'Traffic', actions },
-    loaded(state, ({ missing }) => [
-      missingBrokers(missing),
+    loaded(state, (history) => [
+      warnings(history.warnings),
       samples.length > 0
         ? h('div.charts', CHARTS.map(draw))
         : empty('No samples yet', 'A broker takes one every 10 seconds, from when it starts.'),

@@ -59,10 +59,11 @@ export function openAddPartitions({ name, partitions }) {
   });
 }
 
-export function confirmDeleteTopic({ name, partitions }) {
+export function confirmDeleteTopic({ name, partitions, records }) {
+  const amount = records == null ? 'all records' : `up to ${plural(records, 'record')}`;
   confirmDeletion({
     title: 'Delete topic',
-    consequence: `This deletes all records in ${plural(partitions, 'partition')}, and cannot be undone.`,
+    consequence: `This deletes ${amount} in ${plural(partitions, 'partition')}, and cannot be undone.`,
     typed: name,
     submit: async () => {
       await request('DELETE', topicPath(name));

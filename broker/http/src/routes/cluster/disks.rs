@@ -6,6 +6,7 @@ use std::time::Duration;
 use client::Client;
 use client::admin::cluster::Node;
 use client::admin::{Resource, ResourceKind};
+use client::omissions::{OmissionReason, Omissions};
 use protocol::error_code::ErrorCode;
 use protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use schemars::JsonSchema;
@@ -23,6 +24,7 @@ pub(super) type BrokerDisks = BrokerResults<Report>;
 pub(super) struct Report {
     pub(super) dirs: Vec<DescribeLogDirsResult>,
     reserve_bytes: Option<u64>,
+    pub(super) omissions: Omissions,
 }
 
 #[derive(Debug, PartialEq, Serialize, JsonSchema)]
@@ -53,21 +55,33 @@ pub(super) enum DiskState {
 pub(super) fn query(caller: &mut Caller<'_>, nodes: &[Node]) -> BrokerDisks {
     let cache = caller.cache;
     caller.each_of(nodes, |client, node| {
-        Ok(Report { dirs: client.log_dirs_of(node, Some(&[]))?, reserve_bytes: reserve(client, cache, node) })
+        let dirs = client.log_dirs_of(node, Some(&[]))?;
+        let (reserve_bytes, omissions) = reserve(client, cache, node);
+        Ok(Report { dirs, reserve_bytes, omissions })
     })
 }
 
-/// `None` for Apache Kafka, which has no reserve, and without permission to describe the broker's settings.
-fn reserve(client: &mut Client, cache: &Cache, node: i32) -> Option<u64> {
+/// Apache Kafka has no reserve.
+fn reserve(client: &mut Client, cache: &Cache, node: i32) -> (Option<u64>, Omissions) {
     let key = format!("reserve {node}");
-    if let Some(reserve) = cache.get::<Option<u64>>(&key) {
-        return *reserve;
+    if let Some(known) = cache.get::<(Option<u64>, Omissions)>(&key) {
+        return (*known).clone();
     }
     let resource = Resource { kind: ResourceKind::Broker, name: node.to_string() };
-    let settings = client.describe_configs(&resource, &["reserve_bytes".to_owned()]);
+    let (settings, mut omissions) =
+        (client.describe_configs(&resource, &["reserve_bytes".to_owned()]), Omissions::default());
+    let reason = settings.as_ref().err().map(OmissionReason::of);
+    if let Some(reason) = reason {
+        omissions.add(
+            reason,
+            format!("cannot read `reserve_bytes` of broker {node}, below which its disks are full"),
+        );
+    }
     let reserve: Option<u64> = settings.ok().and_then(|mut it| it.pop()?.value?.parse().ok());
-    cache.keep(&key, Arc::new(reserve), RESERVE_LIFETIME);
-    reserve
+    if reason != Some(OmissionReason::Unavailable) {
+        cache.keep(&key, Arc::new((reserve, omissions.clone())), RESERVE_LIFETIME);
+    }
+    (reserve, omissions)
 }
 
 impl Report {

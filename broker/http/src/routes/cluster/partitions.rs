@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use client::admin::health::{ProblemCounts, UnhealthyPartition};
+use client::admin::health::{ProblemCounts, UnhealthyPartition, unchecked_min_isr};
 use client::admin::move_progress::{Progress, WATCH_MAX, Watch};
 use client::admin::survey::Survey;
+use client::omissions::{OmissionReason, Omissions};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -23,6 +24,7 @@ pub(super) struct PartitionSummary {
     pub(super) unhealthy: Vec<Unhealthy>,
     /// The numbers of leaders and of replicas.
     pub(super) by_broker: BTreeMap<i32, (usize, usize)>,
+    pub(super) omissions: Omissions,
 }
 
 #[derive(Clone, Serialize, JsonSchema)]
@@ -81,8 +83,14 @@ pub(super) fn summarize(caller: &mut Caller<'_>, has_quorum: bool) -> Result<Par
         under_min_isr: problems.under_min_isr,
         reassigning: survey.reassignments.len(),
     };
+    let mut omissions = unchecked_min_isr(&unhealthy);
+    if unhealthy.len() > UNHEALTHY_SHOWN {
+        let message =
+            format!("only the worst {UNHEALTHY_SHOWN} of {} partitions are listed", unhealthy.len());
+        omissions.add(OmissionReason::Limit, message);
+    }
     let unhealthy = unhealthy.into_iter().take(UNHEALTHY_SHOWN).map(Unhealthy::of).collect();
-    Ok(PartitionSummary { counts, problems, unhealthy, by_broker })
+    Ok(PartitionSummary { counts, problems, unhealthy, by_broker, omissions })
 }
 
 fn count_stalled_moves(caller: &mut Caller<'_>, survey: &Survey) -> usize {

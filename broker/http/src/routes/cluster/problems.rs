@@ -15,7 +15,7 @@ pub(super) struct Problem {
     /// `broker_down`, `broker_unresponsive`, `disk_failed`, `disk_full`, `disk_nearly_full`,
     /// `quorum_unavailable`, `controller_down`, `without_leader`, `under_replicated`, `under_min_isr`,
     /// `offline_replica` or `stalled_move`.
-    code: &'static str,
+    pub(super) code: &'static str,
     message: String,
     broker: Option<i32>,
 }

@@ -1,5 +1,6 @@
 //! The parameters and responses of the routes for groups.
 
+use client::admin::position::ResetEffect;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -197,7 +198,7 @@ pub(super) enum ResetTarget {
     Earliest,
     Latest,
     Offset,
-    /// The first record at or after a time, or the end if there is none.
+    /// The first record at or after a time, or the end if there is none. The time is from 1980 to now, or 0.
     Time,
     Shift,
 }
@@ -209,6 +210,8 @@ pub(super) struct OffsetReset {
     pub(super) is_executed: bool,
     /// A group with members cannot be reset.
     pub(super) member_count: usize,
+    #[serde(flatten)]
+    pub(super) effect: ResetEffect,
     pub(super) partitions: Vec<ResetPartition>,
 }
 

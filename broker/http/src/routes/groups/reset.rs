@@ -7,8 +7,9 @@ use client::admin::groups::CommittedOffsets;
 use client::admin::lag::records_behind;
 use client::admin::log_offsets::ranges;
 use client::admin::offset_kind::OffsetKind;
-use client::admin::position::Position;
+use client::admin::position::{Position, ResetEffect};
 use client::error::ClientError;
+use client::time::{check_past, now_ms};
 use protocol::error_code::ErrorCode;
 
 use super::model::{OffsetReset, ResetOffsets, ResetPartition, ResetTarget};
@@ -54,6 +55,9 @@ pub(super) fn reset(caller: &mut Caller<'_>, params: ResetOffsets) -> Result<Off
         id: params.id,
         is_executed: !params.preview,
         member_count: group.members.len(),
+        effect: ResetEffect::of(
+            partitions.iter().filter(|it| it.error.is_none()).map(|it| (it.before, it.after)),
+        ),
         partitions,
     })
 }
@@ -64,7 +68,11 @@ fn position(params: &ResetOffsets) -> Result<Position, ApiError> {
         (ResetTarget::Earliest, None) => return Ok(Position::Beginning),
         (ResetTarget::Latest, None) => return Ok(Position::BeforeEnd(0)),
         (ResetTarget::Offset, Some(offset @ 0..)) => return Ok(Position::At(offset)),
-        (ResetTarget::Time, Some(time_ms @ 0..)) => return Ok(Position::Since(time_ms)),
+        (ResetTarget::Time, Some(time_ms @ 0..)) => {
+            return check_past(time_ms, now_ms())
+                .map(|()| Position::Since(time_ms))
+                .map_err(ApiError::bad_request);
+        }
         (ResetTarget::Shift, Some(shift)) => return Ok(Position::Shift(shift)),
         (ResetTarget::Earliest | ResetTarget::Latest, Some(_)) => "`earliest` and `latest` take no `value`",
         _ => "`value` is required, and only that of `shift` may be negative",

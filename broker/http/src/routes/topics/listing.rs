@@ -7,6 +7,9 @@ use client::Client;
 use client::admin::cluster::TopicPartition;
 use client::admin::reassignments::Reassignment;
 use client::admin::{Partition, Topic};
+use client::error::ClientError;
+use client::omissions::OmissionReason;
+use cluster::access::Operation;
 
 use super::model::TopicSummary;
 use crate::brokers::Brokers;
@@ -27,13 +30,44 @@ pub(super) struct Reassignments(Option<BTreeMap<TopicPartition, Reassignment>>);
 pub(in crate::routes) fn all(brokers: &mut Brokers<'_, '_>) -> Result<Arc<Vec<Listed>>, ApiError> {
     brokers.cached("topics", |brokers| {
         let topics = brokers.caller.client.retry(Client::topics)?;
-        let reassignments = Reassignments::of(brokers, &topics);
-        Ok(topics.iter().map(|topic| Listed::of(topic, &reassignments)).collect())
+        Ok(summarize(brokers, &topics))
     })
 }
 
+pub(super) fn summarize(brokers: &mut Brokers<'_, '_>, topics: &[Topic]) -> Vec<Listed> {
+    let reassignments = Reassignments::of(brokers, topics);
+    let mut listed: Vec<Listed> = topics.iter().map(|topic| Listed::of(topic, &reassignments)).collect();
+    let is_suspect = |it: &Listed| it.summary.under_replicated_partitions > 0;
+    let suspects: Vec<&str> = listed.iter().filter(|it| is_suspect(it)).map(Listed::name).collect();
+    let min_isr = min_insync_replicas(brokers.caller.client, suspects).unwrap_or_default();
+    for (it, topic) in listed.iter_mut().zip(topics).filter(|(it, _)| is_suspect(it)) {
+        // Kafka: `min.insync.replicas` is capped at the replication factor.
+        let needed = min_isr.get(&topic.name).map(|min| it.summary.replication_factor.min(*min));
+        let count = |needed| topic.partitions.iter().filter(|it| it.isr.len() < needed).count();
+        it.summary.under_min_isr_partitions = needed.map(count);
+        if needed.is_none() {
+            brokers
+                .omit(OmissionReason::Denied, format!("cannot read min.insync.replicas of {}", topic.name));
+        }
+    }
+    listed
+}
+
+/// Leaves out the topics whose settings the caller may not read, so that polling logs no denials.
+fn min_insync_replicas(
+    client: &mut Client,
+    names: Vec<&str>,
+) -> Result<BTreeMap<String, usize>, ClientError> {
+    if names.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let topics = client.topics_named(names)?.into_iter().flatten();
+    let allowed = topics.filter(|(_, operations)| operations.allow(Operation::DescribeConfigs));
+    client.min_insync_replicas(allowed.map(|(topic, _)| topic.name))
+}
+
 impl Listed {
-    pub(super) fn of(topic: &Topic, reassignments: &Reassignments) -> Self {
+    fn of(topic: &Topic, reassignments: &Reassignments) -> Self {
         let summary = TopicSummary {
             name: topic.name.clone(),
             id: topic.id.to_string(),
@@ -41,6 +75,7 @@ impl Listed {
             partitions: topic.partitions.len(),
             replication_factor: reassignments.replication_factor(topic),
             under_replicated_partitions: reassignments.under_replicated(topic).len(),
+            under_min_isr_partitions: Some(0),
             offline_partitions: topic.partitions.iter().filter(|it| it.leader.is_none()).count(),
             ..TopicSummary::default()
         };

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::brokers::Completeness;
 use crate::page::Paging;
 
 /// `sort` is `name`, `partitions`, `replication_factor`, `under_replicated_partitions`, `size_bytes`,
@@ -27,6 +28,8 @@ pub(super) struct TopicSummary {
     pub(super) replication_factor: usize,
     /// Partitions with a replica outside the ISR, other than one that a reassignment is adding.
     pub(super) under_replicated_partitions: usize,
+    /// Partitions that reject records with `acks=all`. Null if `min.insync.replicas` could not be read.
+    pub(super) under_min_isr_partitions: Option<usize>,
     /// Partitions without a leader.
     pub(super) offline_partitions: usize,
     /// The size of all replicas, except those on `missing_brokers`. Null if no broker reported it.
@@ -59,6 +62,8 @@ pub(super) struct TopicDetail {
     /// What the caller's ACLs allow on the topic, such as `read`, `write`, `delete`, `alter`,
     /// `describe_configs` and `alter_configs`.
     pub(super) operations: Vec<&'static str>,
+    #[serde(flatten)]
+    pub(super) completeness: Completeness,
 }
 
 /// The body of `POST /v1/topics`.

@@ -13,12 +13,12 @@ use super::model::{AddPartitions, ChangedTopic, ListPartitions, PartitionDetail}
 use crate::brokers::{Brokers, Log, find_topic};
 use crate::caller::Caller;
 use crate::error::ApiError;
-use crate::page::{Page, SortKey, compare_known};
+use crate::page::{PartialPage, SortKey, compare_known};
 
 pub(super) fn list(
     caller: &mut Caller<'_>,
     params: ListPartitions,
-) -> Result<Page<PartitionDetail>, ApiError> {
+) -> Result<PartialPage<PartitionDetail>, ApiError> {
     let (topic, _) = find_topic(caller.client, &params.topic)?;
     let mut brokers = Brokers::new(caller)?;
     let mut partitions = replicas(&topic, &Reassignments::of(&mut brokers, std::slice::from_ref(&topic)));
@@ -34,7 +34,7 @@ pub(super) fn list(
     if may_describe_cluster {
         add_sizes(&mut brokers, &topic, &mut page.items);
     }
-    Ok(page)
+    params.paging.partial(page, brokers.into_completeness())
 }
 
 pub(super) fn add(caller: &mut Caller<'_>, params: AddPartitions) -> Result<ChangedTopic, ApiError> {

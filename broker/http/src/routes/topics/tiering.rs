@@ -10,22 +10,26 @@ use super::model::{ListTiering, PartitionTiering};
 use crate::brokers::{Brokers, find_topic};
 use crate::caller::Caller;
 use crate::error::ApiError;
-use crate::page::{Page, SortKey};
+use crate::page::{PartialPage, SortKey};
 
-pub(super) fn list(caller: &mut Caller<'_>, params: ListTiering) -> Result<Page<PartitionTiering>, ApiError> {
+pub(super) fn list(
+    caller: &mut Caller<'_>,
+    params: ListTiering,
+) -> Result<PartialPage<PartitionTiering>, ApiError> {
     let (topic, _) = find_topic(caller.client, &params.topic)?;
     let mut brokers = Brokers::new(caller)?;
     let mut reported = query(&mut brokers, &topic);
     if reported.is_empty() {
         brokers.check()?;
-        return params.paging.page(Vec::new());
+        return params.paging.partial(params.paging.page(Vec::new())?, brokers.into_completeness());
     }
     let wanted = topic.partitions.iter().filter(|it| params.paging.matches(&it.index.to_string()));
     let unknown = |partition| PartitionTiering { partition, ..PartitionTiering::default() };
     let mut partitions: Vec<_> =
         wanted.map(|it| reported.remove(&it.index).unwrap_or_else(|| unknown(it.index))).collect();
     params.paging.sort(&mut partitions, SORT_KEYS)?;
-    params.paging.page(partitions)
+    topic.by_leader(&topic.indexes()).1.into_iter().for_each(|error| brokers.report(error));
+    params.paging.partial(params.paging.page(partitions)?, brokers.into_completeness())
 }
 
 /// Returns the partitions that their leaders report as tiered.

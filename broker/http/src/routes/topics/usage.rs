@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use client::Client;
 use client::admin::cluster::TopicPartition;
 use client::error::ClientError;
+use client::omissions::OmissionReason;
 use protocol::messages::DescribeActivityRequest;
 use protocol::messages::describe_activity_response::TopicActivity;
 
@@ -24,17 +25,13 @@ struct Report {
 const NAMES_MAX: usize = 10_000;
 
 impl Usage {
-    /// Queries the given topics, or all.
-    pub(super) fn collect(brokers: &mut Brokers<'_, '_>, topics: Option<&[Listed]>) -> Self {
-        let topics = topics.filter(|topics| topics.len() <= NAMES_MAX);
+    pub(super) fn collect(brokers: &mut Brokers<'_, '_>, topics: &[Listed]) -> Self {
+        let ids: BTreeSet<i32> = topics.iter().flat_map(|it| &it.brokers).copied().collect();
+        let topics = Some(topics).filter(|topics| topics.len() <= NAMES_MAX);
         let request = DescribeActivityRequest {
             topics: topics.map(|topics| topics.iter().map(|it| it.summary.name.clone()).collect()),
             partition_topics: Some(Vec::new()),
             ..Default::default()
-        };
-        let ids: BTreeSet<i32> = match topics {
-            Some(topics) => topics.iter().flat_map(|it| &it.brokers).copied().collect(),
-            None => brokers.ids().into_iter().collect(),
         };
         let reports = brokers.query(ids, |client, node| match client.activity_of(node, &request) {
             Ok(response) => {
@@ -48,6 +45,12 @@ impl Usage {
             },
             Err(error) => Err(error),
         });
+        for (node, _) in reports.iter().filter(|(_, report)| report.is_none()) {
+            brokers.omit(
+                OmissionReason::Denied,
+                format!("broker {node} did not report the sizes of its replicas"),
+            );
+        }
         Self(reports.into_iter().filter_map(|(node, report)| Some((node, report?))).collect())
     }
 
