@@ -11,6 +11,7 @@ mod name;
 mod numbers;
 mod parser;
 mod printer;
+mod readable;
 mod resolution;
 mod validator;
 
@@ -22,6 +23,7 @@ use crate::compatibility::{Direction, Incompatibility};
 use crate::error::{PayloadError, SchemaError};
 use crate::json_text::Document;
 use crate::limits::{SCHEMA_DEPTH_MAX, expansion_max};
+use crate::notation::Notation;
 use crate::source::Source;
 
 #[derive(Debug)]
@@ -90,9 +92,10 @@ impl AvroSchema {
     pub(crate) fn decode(
         &self,
         payload: &[u8],
+        notation: Notation,
         cancellation: &Cancellation<'_>,
     ) -> Result<String, PayloadError> {
-        decoder::decode(&self.graph, payload, expansion_max(payload.len()), cancellation)
+        decoder::decode(&self.graph, payload, notation, expansion_max(payload.len()), cancellation)
             .map_err(|error| *error)
     }
 }

@@ -1,7 +1,7 @@
 //! JSON that keeps the order of keys and the digits of numbers, both of which are part of a schema's
 //! identity. `serde_json` can do that only through features that would change it for the whole binary.
 //!
-//! A [`Document`] indexes a text, which suits payloads. [`Json`] is a tree that owns its values.
+//! A [`Document`] indexes a text, which suits payloads. `Json` is a tree that owns its values.
 
 mod document;
 mod parser;
@@ -9,8 +9,8 @@ mod strings;
 
 use std::fmt::{self, Write};
 
-pub(crate) use document::{Document, Item, Kind};
-pub(crate) use strings::Quoted;
+pub use document::{Document, Item, Kind};
+pub use strings::Quoted;
 
 /// Displays as compact JSON.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,6 +6,7 @@ use crate::compatibility::{Direction, Incompatibility, Policy};
 use crate::error::{PayloadError, SchemaError};
 use crate::json_schema::JsonSchema;
 use crate::limits::SCHEMA_BYTES_MAX;
+use crate::notation::Notation;
 use crate::protobuf::ProtobufSchema;
 use crate::source::{Format, Origin, Source};
 
@@ -198,8 +199,18 @@ impl Schema {
         payload: &[u8],
         cancellation: &Cancellation<'_>,
     ) -> Result<String, PayloadError> {
+        self.decode_as(Notation::Standard, message, payload, cancellation)
+    }
+
+    pub fn decode_as(
+        &self,
+        notation: Notation,
+        message: &[u32],
+        payload: &[u8],
+        cancellation: &Cancellation<'_>,
+    ) -> Result<String, PayloadError> {
         match &self.0 {
-            Kind::Avro(it) => it.decode(payload, cancellation),
+            Kind::Avro(it) => it.decode(payload, notation, cancellation),
             Kind::Protobuf(it) => it.decode(message, payload, cancellation),
             Kind::Json(it) => it.decode(payload, cancellation),
         }

@@ -1,25 +1,27 @@
-//! Converts the binary encoding to the JSON encoding.
+//! Converts the binary encoding to JSON.
 
 use std::fmt::{Display, Write};
 
 use super::binary::{ReadResult, Reader, invalid, utf8};
-use super::graph::{Graph, Kind, NodeId, Record};
-use super::numbers;
+use super::graph::{Graph, Kind, Logical, Node, NodeId, Record};
 use super::validator::{Checks, validate};
+use super::{numbers, readable};
 use crate::cancellation::Cancellation;
 use crate::json_text::Quoted;
+use crate::notation::Notation;
 
 pub(super) fn decode(
     graph: &Graph,
     payload: &[u8],
+    notation: Notation,
     bytes_max: usize,
     cancellation: &Cancellation<'_>,
 ) -> ReadResult<String> {
     // Order: validation names the bad field, and bounds the depth and the number of values.
     validate(graph, payload, Checks::Encoding, cancellation)?;
-    let mut decoder = Decoder { graph, json: String::new(), bytes_max, cancellation };
+    let mut decoder = Decoder { graph, notation, json: String::new(), bytes_max, cancellation };
     if graph.is_raw() {
-        decoder.write(Quoted(&latin1(payload)))?;
+        decoder.bytes(&graph[graph.root], payload)?;
     } else {
         decoder.value(graph.root, &mut Reader(payload))?;
     }
@@ -32,6 +34,7 @@ fn latin1(bytes: &[u8]) -> String {
 
 struct Decoder<'a> {
     graph: &'a Graph,
+    notation: Notation,
     json: String,
     bytes_max: usize,
     cancellation: &'a Cancellation<'a>,
@@ -44,7 +47,7 @@ impl Decoder<'_> {
             Kind::Array(items) => self.items(*items, false, reader),
             Kind::Map(values) => self.items(*values, true, reader),
             Kind::Union(branches) => self.union(branches, reader),
-            kind => self.scalar(kind, reader),
+            _ => self.scalar(&self.graph[id], reader),
         }
     }
 
@@ -70,8 +73,8 @@ impl Decoder<'_> {
 
     fn union(&mut self, branches: &[NodeId], reader: &mut Reader<'_>) -> ReadResult<()> {
         let id = *reader.one_of(branches, "union branch")?;
-        if matches!(self.graph[id].kind, Kind::Null) {
-            return self.write("null");
+        if self.notation == Notation::Readable || matches!(self.graph[id].kind, Kind::Null) {
+            return self.value(id, reader);
         }
         self.write('{')?;
         self.begin_item(Some(&self.graph[id].to_string()))?;
@@ -79,18 +82,36 @@ impl Decoder<'_> {
         self.write('}')
     }
 
-    fn scalar(&mut self, kind: &Kind, reader: &mut Reader<'_>) -> ReadResult<()> {
-        match kind {
+    fn scalar(&mut self, node: &Node, reader: &mut Reader<'_>) -> ReadResult<()> {
+        match &node.kind {
             Kind::Boolean => self.write(reader.boolean()?),
-            Kind::Int | Kind::Long => self.write(reader.long()?),
+            Kind::Int | Kind::Long => self.integer(node, reader.long()?),
             Kind::Float => self.write(numbers::float(f32::from_le_bytes(reader.array()?))),
             Kind::Double => self.write(numbers::double(f64::from_le_bytes(reader.array()?))),
-            Kind::Bytes => self.write(Quoted(&latin1(reader.bytes()?))),
-            Kind::Fixed(size) => self.write(Quoted(&latin1(reader.fixed(*size)?))),
+            Kind::Bytes => self.bytes(node, reader.bytes()?),
+            Kind::Fixed(size) => self.bytes(node, reader.fixed(*size)?),
             Kind::String => self.write(Quoted(utf8(reader.bytes()?)?)),
             Kind::Enum(it) => self.write(Quoted(reader.one_of(&it.symbols, "enum symbol")?.as_str())),
             _ => self.write("null"),
         }
+    }
+
+    fn integer(&mut self, node: &Node, value: i64) -> ReadResult<()> {
+        match self.logical(node).and_then(|it| readable::integer(it, value)) {
+            Some(json) => self.write(json),
+            None => self.write(value),
+        }
+    }
+
+    fn bytes(&mut self, node: &Node, bytes: &[u8]) -> ReadResult<()> {
+        match self.logical(node).and_then(|it| readable::bytes(it, bytes)) {
+            Some(json) => self.write(json),
+            None => self.write(Quoted(&latin1(bytes))),
+        }
+    }
+
+    fn logical(&self, node: &Node) -> Option<Logical> {
+        node.logical.filter(|_| self.notation == Notation::Readable)
     }
 
     fn begin_item(&mut self, key: Option<&str>) -> ReadResult<()> {

@@ -20,12 +20,15 @@ pub(super) struct Graph {
 
 pub(super) type NodeId = usize;
 
-/// A logical type that restricts its values.
+/// A logical type. `digits` are those of a fraction of a second.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Logical {
     Uuid,
-    Decimal { precision: u32 },
-    TimeOfDay { units_per_day: i64 },
+    FixedUuid,
+    Decimal { precision: u32, scale: u32 },
+    Date,
+    TimeOfDay { digits: u32 },
+    Timestamp { digits: u32, is_local: bool },
 }
 
 impl Graph {

@@ -1,4 +1,4 @@
-//! The logical types that restrict their values. A consumer that converts them fails on any other value.
+//! The logical types. Some restrict their values, and a consumer that converts them fails on any other value.
 
 use super::binary::{ReadResult, invalid};
 use super::graph::{Kind, Logical};
@@ -10,21 +10,37 @@ impl Logical {
     pub(super) fn of(kind: &Kind, json: &Json) -> Option<Self> {
         match (json.get("logicalType")?.as_str()?, kind) {
             ("uuid", Kind::String) => Some(Self::Uuid),
-            ("time-millis", Kind::Int) => Some(Self::TimeOfDay { units_per_day: MILLIS_PER_DAY }),
-            ("time-micros", Kind::Long) => Some(Self::TimeOfDay { units_per_day: 1000 * MILLIS_PER_DAY }),
+            ("uuid", Kind::Fixed(16)) => Some(Self::FixedUuid),
+            ("date", Kind::Int) => Some(Self::Date),
+            ("time-millis", Kind::Int) => Some(Self::TimeOfDay { digits: 3 }),
+            ("time-micros", Kind::Long) => Some(Self::TimeOfDay { digits: 6 }),
             ("decimal", Kind::Bytes | Kind::Fixed(_)) => {
                 let precision = numbers::integer::<u32>(json.get("precision")?).filter(|it| *it > 0)?;
                 let scale = json.get("scale").map_or(Some(0), numbers::integer::<u32>)?;
                 let fits = !matches!(kind, Kind::Fixed(size) if *size < bytes_needed(precision));
-                (scale <= precision && fits).then_some(Self::Decimal { precision })
+                (scale <= precision && fits).then_some(Self::Decimal { precision, scale })
+            }
+            (name, Kind::Long) => {
+                let digits = match name.strip_prefix("local-").unwrap_or(name) {
+                    "timestamp-millis" => 3,
+                    "timestamp-micros" => 6,
+                    "timestamp-nanos" => 9,
+                    _ => return None,
+                };
+                Some(Self::Timestamp { digits, is_local: name.starts_with("local-") })
             }
             _ => None,
         }
     }
 
+    #[inline]
+    pub(super) fn restricts_values(self) -> bool {
+        matches!(self, Self::Uuid | Self::Decimal { .. } | Self::TimeOfDay { .. })
+    }
+
     pub(super) fn check_integer(self, value: i64) -> ReadResult<()> {
         match self {
-            Self::TimeOfDay { units_per_day } if !(0..units_per_day).contains(&value) => {
+            Self::TimeOfDay { digits } if !(0..SECONDS_PER_DAY * 10_i64.pow(digits)).contains(&value) => {
                 Err(invalid("a time of day is not within a day"))
             }
             _ => Ok(()),
@@ -35,7 +51,7 @@ impl Logical {
         match self {
             Self::Uuid if !is_uuid(bytes) => Err(invalid("a uuid is not in the form of RFC 4122")),
             Self::Decimal { .. } if bytes.is_empty() => Err(invalid("a decimal has no bytes")),
-            Self::Decimal { precision } if exceeds(bytes, precision) => {
+            Self::Decimal { precision, .. } if exceeds(bytes, precision) => {
                 Err(invalid(format_args!("a decimal has more than {precision} digits")))
             }
             _ => Ok(()),
@@ -70,4 +86,4 @@ fn bytes_needed(precision: u32) -> usize {
     ((f64::from(precision) * std::f64::consts::LOG2_10 + 1.0) / 8.0).ceil() as usize
 }
 
-const MILLIS_PER_DAY: i64 = 86_400_000;
+pub(super) const SECONDS_PER_DAY: i64 = 86_400;

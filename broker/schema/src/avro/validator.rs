@@ -61,7 +61,7 @@ impl Validator<'_> {
     fn value(&mut self, mut id: NodeId, reader: &mut Reader<'_>, depth: usize) -> ReadResult<()> {
         loop {
             let node = &self.nodes[id];
-            if let Some(logical) = node.logical {
+            if let Some(logical) = node.logical.filter(|it| it.restricts_values()) {
                 self.logical(logical, &node.kind, *reader)?;
             }
             match &node.kind {

@@ -9,7 +9,7 @@ use std::iter::successors;
 use super::parser::{Parser, Token, describe_error};
 use super::strings::{Quoted, unescape};
 
-pub(crate) struct Document<'a> {
+pub struct Document<'a> {
     text: &'a str,
     /// In the order of the text, so a container precedes its contents, and a key its value.
     tokens: Vec<Token>,
@@ -17,13 +17,13 @@ pub(crate) struct Document<'a> {
 
 /// A key or a value. Displays as compact JSON.
 #[derive(Clone, Copy)]
-pub(crate) struct Item<'a> {
+pub struct Item<'a> {
     document: &'a Document<'a>,
     index: u32,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub enum Kind {
     Null,
     Boolean,
     Number,
@@ -34,7 +34,7 @@ pub(crate) enum Kind {
 
 impl<'a> Document<'a> {
     /// Skips a byte order mark. An error names the line and the column.
-    pub(crate) fn parse(text: &'a str, depth_max: usize) -> Result<Self, String> {
+    pub fn parse(text: &'a str, depth_max: usize) -> Result<Self, String> {
         Ok(Self { text, tokens: Parser::new(text, depth_max, false).run()? })
     }
 
@@ -43,7 +43,7 @@ impl<'a> Document<'a> {
         Ok(Self { text, tokens: Parser::new(text, depth_max, true).run()? })
     }
 
-    pub(crate) fn root(&self) -> Item<'_> {
+    pub fn root(&self) -> Item<'_> {
         Item { document: self, index: 0 }
     }
 
@@ -54,7 +54,7 @@ impl<'a> Document<'a> {
 
 impl<'a> Item<'a> {
     #[inline]
-    pub(crate) fn kind(self) -> Kind {
+    pub fn kind(self) -> Kind {
         match self.document.text.as_bytes()[self.token().start as usize] {
             b'n' => Kind::Null,
             b't' | b'f' => Kind::Boolean,
@@ -72,7 +72,7 @@ impl<'a> Item<'a> {
 
     /// As written.
     #[inline]
-    pub(crate) fn text(self) -> &'a str {
+    pub fn text(self) -> &'a str {
         &self.document.text[self.token().start as usize..self.token().end as usize]
     }
 
@@ -92,7 +92,7 @@ impl<'a> Item<'a> {
 
     /// The text of a key or of another string, in which half a surrogate pair is U+FFFD.
     #[inline]
-    pub(crate) fn string(self) -> Cow<'a, str> {
+    pub fn string(self) -> Cow<'a, str> {
         self.unescaped().unwrap_or_else(Cow::Owned)
     }
 
@@ -103,7 +103,7 @@ impl<'a> Item<'a> {
     }
 
     /// The items of an array, or the values of an object.
-    pub(crate) fn children(self) -> impl Iterator<Item = Self> {
+    pub fn children(self) -> impl Iterator<Item = Self> {
         let key_tokens = u32::from(self.kind() == Kind::Object);
         let at = move |index: u32| {
             (index < self.token().next).then_some(Self { index: index + key_tokens, ..self })
@@ -112,7 +112,7 @@ impl<'a> Item<'a> {
     }
 
     /// The keys and values of an object, including repeated keys.
-    pub(crate) fn members(self) -> impl Iterator<Item = (Self, Self)> {
+    pub fn members(self) -> impl Iterator<Item = (Self, Self)> {
         debug_assert_eq!(self.kind(), Kind::Object);
         self.children().map(|value| (Self { index: value.index - 1, ..value }, value))
     }

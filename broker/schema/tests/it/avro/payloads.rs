@@ -1,5 +1,6 @@
 //! The binary and JSON encodings.
 
+use schema::{Cancellation, Notation};
 use serde_json::json;
 
 use super::{encode, parse, record, with_default};
@@ -132,4 +133,36 @@ fn logical_types_restrict_their_values() {
     }
     let ignored = json!({"type": "bytes", "logicalType": "decimal", "precision": 2, "scale": 3});
     assert_eq!(parse(&record("R", &[ignored])).validate(&[], &bytes(&[])), Ok(()));
+}
+
+#[test]
+fn the_readable_notation_has_logical_values_and_no_labels() {
+    let logical = |kind, name| json!({"type": kind, "logicalType": name});
+    let decimal = |scale| json!({"type": "bytes", "logicalType": "decimal", "precision": 50, "scale": scale});
+    let uuid = json!({"type": "fixed", "name": "U", "size": 16, "logicalType": "uuid"});
+    let least = format!(r#""\u0080{}""#, r"\u0000".repeat(16));
+    for (schema, standard, readable) in [
+        (decimal(2), r#""\u0004Ò""#, "12.34"),
+        (record("R", &[decimal(3)]), r#"{"f0":"ÿ\u0000"}"#, r#"{"f0":-0.256}"#),
+        (decimal(0), r#""\u0000""#, "0"),
+        (decimal(1), &least, "-4355614296588012332331194975126633106636.8"),
+        (logical("int", "date"), "19782", r#""2024-02-29""#),
+        (logical("int", "date"), "2147483647", "2147483647"),
+        (logical("int", "time-millis"), "3723004", r#""01:02:03.004""#),
+        (logical("long", "timestamp-micros"), "-1", r#""1969-12-31T23:59:59.999999Z""#),
+        (logical("long", "timestamp-millis"), "-9223372036854775808", "-9223372036854775808"),
+        (
+            logical("long", "local-timestamp-nanos"),
+            "1000000000000000001",
+            r#""2001-09-09T01:46:40.000000001""#,
+        ),
+        (uuid, r#""0123456789abcdef""#, r#""30313233-3435-3637-3839-616263646566""#),
+        (json!(["null", logical("int", "date")]), r#"{"int":0}"#, r#""1970-01-01""#),
+    ] {
+        let schema = parse(&schema);
+        let bytes = encode(&schema, standard).unwrap();
+        let decoded = schema.decode_as(Notation::Readable, &[], &bytes, &Cancellation::never());
+        assert_eq!(decoded.unwrap(), readable);
+        assert_eq!(encode(&schema, &schema.decode(&[], &bytes).unwrap()).unwrap(), bytes);
+    }
 }
