@@ -3,13 +3,17 @@
 use std::time::Duration;
 
 use client::admin::Isolation;
+use client::deserializer::Deserializer;
+use client::expression::Expression;
 use client::group::{GroupSession, MemberSettings};
 use cluster::units::parse_duration;
 use records::bounds::{Bound, Bounds, Start};
 use records::consume::{
-    Consumer, Decoder, OutputFormat, Queue, Reader, Settings, Subscription, Template, Worker, print_notice,
+    Consumer, Decoder, DecoderSettings, OutputFormat, Queue, Reader, Settings, Subscription, Template,
+    Worker, print_notice,
 };
 use records::escapes::unescape;
+use schema::Notation;
 use schema::framing::Part;
 
 use crate::brokers::Brokers;
@@ -34,6 +38,7 @@ mod bound;
          millstream consume orders refunds -g billing    # continue where the group stopped\n  \
          millstream consume jobs --share workers         # take records from a queue\n  \
          millstream consume orders --decode              # Avro, Protobuf or JSON Schema as JSON\n  \
+         millstream consume orders --filter 'value.total > 100'\n  \
          millstream consume --include 'orders.*' -f '%t %p/%o %k = %s\\n'\n  \
          millstream consume orders -e -J | jq .payload"
 )]
@@ -128,13 +133,31 @@ pub struct Arguments {
 }
 
 #[derive(clap::Args)]
+#[command(group = clap::ArgGroup::new("decoding")
+    .args(["decode", "readable", "key_deserializer", "value_deserializer", "filter"])
+    .multiple(true))]
 struct DecodeOptions {
     /// Print keys and payloads that have a schema id as JSON; --decode=key or --decode=value decodes only one
     #[arg(long, alias = "use-schema-registry", value_name = "PART", value_parser = ["key", "value"])]
     #[arg(num_args = 0..=1, require_equals = true, value_delimiter = ',', default_missing_value = "key,value")]
     decode: Vec<String>,
+    /// Like --decode, but print Avro's decimals, dates and times as values, and its unions without their
+    /// type. `produce` cannot read this form
+    #[arg(long)]
+    readable: bool,
+    /// How to read keys: auto, text, json, short, integer, long, float, double, uuid, hex, registry,
+    /// consumer_offsets, transaction_state or share_group_state
+    #[arg(long, value_name = "NAME")]
+    key_deserializer: Option<Deserializer>,
+    /// How to read payloads, with the same choices
+    #[arg(long, value_name = "NAME")]
+    value_deserializer: Option<Deserializer>,
+    /// Print only the records that satisfy this, such as 'value.total > 100 and key != "a"'; a group also
+    /// commits the others
+    #[arg(long, value_name = "EXPRESSION", value_parser = Expression::parse, conflicts_with = "share")]
+    filter: Option<Expression>,
     /// Report and skip a record that cannot be decoded, instead of stopping
-    #[arg(long, alias = "skip-message-on-error", requires = "decode")]
+    #[arg(long, alias = "skip-message-on-error", requires = "decoding")]
     skip_undecodable: bool,
 }
 
@@ -227,8 +250,19 @@ fn given_bounds(arguments: &Arguments) -> Vec<Bound> {
 
 fn decoder(options: &DecodeOptions, prints_key: bool) -> Decoder {
     let printed = prints_key.then_some(Part::Key).into_iter().chain([Part::Value]);
-    let parts = printed.filter(|part| options.decode.iter().any(|it| it == part.name())).collect();
-    Decoder::new(parts, options.skip_undecodable)
+    let deserializers = [options.key_deserializer, options.value_deserializer];
+    let is_decoded = |part: &Part| {
+        deserializers[*part as usize].is_some()
+            || options.decode.iter().any(|it| it == part.name())
+            || (options.readable && options.decode.is_empty())
+    };
+    Decoder::new(DecoderSettings {
+        parts: printed.filter(is_decoded).collect(),
+        deserializers,
+        notation: if options.readable { Notation::Readable } else { Notation::Standard },
+        filter: options.filter.clone(),
+        skips_undecodable: options.skip_undecodable,
+    })
 }
 
 fn output_format(arguments: &Arguments) -> Result<OutputFormat, String> {

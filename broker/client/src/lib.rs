@@ -8,7 +8,8 @@
 //! - [`group`] is a member of a consumer group, and [`producer`] an idempotent producer.
 //! - [`share`] is a consumer in a share group.
 //! - [`fetch`] reads the records of partitions, and [`list_offsets`] looks up offsets.
-//! - [`search`] finds the records that have a key or contain a text.
+//! - [`deserializer`] makes keys, values and headers readable, and an [`expression`] tests their fields.
+//! - [`search`] finds the records that have a key, contain a text or satisfy an expression.
 //! - [`schemas`] calls the schema registry, and encodes and decodes records by their schemas.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,7 +21,9 @@ use settings::ClientSettings;
 pub mod admin;
 pub mod blocking;
 pub mod connection;
+pub mod deserializer;
 pub mod error;
+pub mod expression;
 pub mod fetch;
 pub mod group;
 pub mod list_offsets;

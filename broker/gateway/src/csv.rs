@@ -8,6 +8,8 @@ use serde::de::{IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
+use crate::error::ApiError;
+
 /// The fields of an object in their original order, which `serde_json::Map` does not keep.
 struct Row(Vec<(String, Value)>);
 
@@ -18,23 +20,31 @@ enum Field {
     Other(IgnoredAny),
 }
 
-/// Converts the array `rows` of the JSON object. `None` if it has no such array of objects.
-pub fn from_json(json: &[u8], rows: &str) -> Option<Vec<u8>> {
-    let mut response: BTreeMap<String, Field> = json::from_slice(json).ok()?;
-    let Field::Rows(rows) = response.remove(rows)? else { return None };
+/// Converts the array `rows` of the JSON object. `declared_columns` is called if the array is empty.
+pub fn from_json(
+    json: &[u8],
+    rows: &str,
+    declared_columns: &dyn Fn() -> Vec<String>,
+) -> Result<Vec<u8>, ApiError> {
+    let mut response: BTreeMap<String, Field> = json::from_slice(json).unwrap_or_default();
+    let Some(Field::Rows(rows)) = response.remove(rows) else {
+        return Err(ApiError::bad_request("the route has no CSV"));
+    };
     let mut columns: Vec<&str> = Vec::new();
     for (name, _) in rows.iter().flat_map(|row| &row.0) {
         if !columns.contains(&name.as_str()) {
             columns.push(name);
         }
     }
-    let mut csv = columns.join(",") + "\r\n";
+    let header = if rows.is_empty() { declared_columns().join(",") } else { columns.join(",") };
+    // Without the byte order mark, Excel reads the file in the system's legacy encoding.
+    let mut csv = format!("\u{feff}{header}\r\n");
     for Row(fields) in &rows {
         let value = |column: &&str| fields.iter().find(|(name, _)| name == column).map(|(_, it)| cell(it));
         csv += &columns.iter().map(|it| value(it).unwrap_or_default()).collect::<Vec<_>>().join(",");
         csv += "\r\n";
     }
-    Some(csv.into_bytes())
+    Ok(csv.into_bytes())
 }
 
 fn cell(value: &Value) -> String {
@@ -51,7 +61,17 @@ fn cell(value: &Value) -> String {
 fn quote(text: &str) -> String {
     let is_formula = text.starts_with(['\t', '\r', '\n'])
         || text.trim_start().starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
-    format!("\"{}{}\"", if is_formula { "'" } else { "" }, text.replace('"', "\"\""))
+    format!(
+        "\"{}{}\"",
+        if is_formula && !is_negative_number(text) { "'" } else { "" },
+        text.replace('"', "\"\"")
+    )
+}
+
+fn is_negative_number(text: &str) -> bool {
+    let has_digit_first =
+        text.strip_prefix('-').is_some_and(|it| it.starts_with(|it: char| it.is_ascii_digit()));
+    has_digit_first && text.parse::<f64>().is_ok()
 }
 
 impl<'de> Deserialize<'de> for Row {
@@ -85,9 +105,22 @@ mod tests {
             {"name": "=1+1", "lag": -1, "isr": [1, 2]},
             {"name": "a\"b,\nc", "lag": null, "isr": []},
             {"name": " @x", "extra": true}]}"#;
-        let expected = "name,lag,isr,extra\r\n\"'=1+1\",-1,\"[1,2]\",\r\n\"a\"\"b,\nc\",,\"[]\",\r\n\
+        let expected = "\u{feff}name,lag,isr,extra\r\n\"'=1+1\",-1,\"[1,2]\",\r\n\"a\"\"b,\nc\",,\"[]\",\r\n\
                         \"' @x\",,,true\r\n";
-        assert_eq!(String::from_utf8(from_json(json.as_bytes(), "items").unwrap()).unwrap(), expected);
-        assert_eq!(from_json(json.as_bytes(), "total"), None);
+        assert_eq!(
+            String::from_utf8(from_json(json.as_bytes(), "items", &Vec::new).unwrap()).unwrap(),
+            expected
+        );
+        assert_eq!(from_json(json.as_bytes(), "total", &Vec::new).unwrap_err().code, "bad_request");
+    }
+
+    #[test]
+    fn numbers_are_not_taken_for_formulas() {
+        for text in ["-12.5", "-1", "-1.5e-3"] {
+            assert_eq!(quote(text), format!("\"{text}\""));
+        }
+        for text in ["-1+1", "-", "-inf", "-A1", "+49123", " -1", "-1\n=2"] {
+            assert_eq!(quote(text), format!("\"'{text}\""));
+        }
     }
 }

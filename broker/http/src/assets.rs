@@ -73,6 +73,7 @@ static FILES: &[(&str, &[u8])] = embed! {
     "pages/group/status.js",
     "pages/groups.js",
     "pages/messages.js",
+    "pages/messages/deserializers.js",
     "pages/messages/detail.js",
     "pages/messages/payload.js",
     "pages/messages/produce.js",

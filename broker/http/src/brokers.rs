@@ -34,6 +34,8 @@ pub(crate) struct Brokers<'c, 'a> {
     first_error: Option<ApiError>,
     /// When a fetch first found that its records were still on their way from the object store.
     downloading_since: Option<Instant>,
+    /// When every broker that throttled a fetch may be tried again.
+    throttled_until: Option<Instant>,
 }
 
 /// Flattened into each response that can be partial.
@@ -88,6 +90,8 @@ pub(crate) const FETCH_BYTES_MAX: i32 = 4 << 20;
 /// The last Fetch version that identifies topics by name.
 const FETCH_BY_NAME: i16 = 12;
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(5);
+/// A longer delay is checked again, since the quota may have been raised.
+const THROTTLE_DELAY_MAX: Duration = Duration::from_secs(5);
 /// A result is cached for this many times as long as it took, so a small cluster's is always fresh.
 const LIFETIME_PER_COST: u32 = 30;
 const LIFETIME_MAX: Duration = Duration::from_secs(15);
@@ -102,6 +106,7 @@ impl<'c, 'a> Brokers<'c, 'a> {
             omissions: Omissions::default(),
             first_error: None,
             downloading_since: None,
+            throttled_until: None,
         })
     }
 
@@ -227,11 +232,16 @@ impl<'c, 'a> Brokers<'c, 'a> {
         isolation: Isolation,
     ) -> Vec<Option<Fetched>> {
         assert_eq!(logs.len(), reads.len(), "each log has one read");
-        let led = self.by_leader(logs);
+        let mut led = self.by_leader(logs);
+        led.retain(|leader, _| !self.is_throttled_by(*leader));
         let max_bytes = FETCH_BYTES_MAX / i32::try_from(led.len().max(1)).unwrap_or(i32::MAX);
         let responses = self.query(led.keys().copied(), |client, leader| {
             let request = fetch_request(&led[&leader], reads, max_bytes, isolation);
             let response: FetchResponse = client.request(Target::Node(leader), &request, FETCH_BY_NAME)?;
+            if response.throttle_time_ms > 0 {
+                // The broker reads nothing from this connection for that long, which would hold up a worker.
+                client.disconnect();
+            }
             ClientError::check(response.error_code, None, || "cannot fetch".to_owned())?;
             Ok(response)
         });
@@ -240,12 +250,10 @@ impl<'c, 'a> Brokers<'c, 'a> {
         for (leader, response) in responses {
             let is_throttled = response.throttle_time_ms > 0;
             if is_throttled {
-                let (what, code) =
-                    (format!("broker {leader} throttles reading"), ErrorCode::THROTTLING_QUOTA_EXCEEDED);
-                let error = ClientError::Rejected { what, code, message: None };
-                // The broker reads no further request until the time has passed.
-                self.failed.insert(leader, error.to_string());
-                self.report(error);
+                let delay = Duration::from_millis(response.throttle_time_ms as u64).min(THROTTLE_DELAY_MAX);
+                let until = Instant::now() + delay;
+                self.caller.cache.put(&throttle_key(leader), Arc::new(until), delay);
+                self.report_throttle(leader, until);
             }
             let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
             let is_exhausted =
@@ -264,6 +272,24 @@ impl<'c, 'a> Brokers<'c, 'a> {
         }
         self.detect_downloads(logs, reads, &mut fetched);
         fetched
+    }
+
+    /// How long to wait before reading again, if a fetch was throttled.
+    pub(crate) fn throttle_delay(&self) -> Option<Duration> {
+        self.throttled_until.map(|until| until.saturating_duration_since(Instant::now()))
+    }
+
+    /// The user's cache remembers a delay, so that a client that does not wait causes no further fetches.
+    fn is_throttled_by(&mut self, broker: i32) -> bool {
+        let until = self.caller.cache.get::<Instant>(&throttle_key(broker));
+        until.inspect(|until| self.report_throttle(broker, **until)).is_some()
+    }
+
+    fn report_throttle(&mut self, broker: i32, until: Instant) {
+        self.throttled_until = self.throttled_until.max(Some(until));
+        let (what, code) =
+            (format!("broker {broker} throttles reading"), ErrorCode::THROTTLING_QUOTA_EXCEEDED);
+        self.report(ClientError::Rejected { what, code, message: None });
     }
 
     /// A response that is empty because the object store is slow must not be taken for a gap in the log.
@@ -335,6 +361,10 @@ fn describe(MissingBroker { broker, message, .. }: &MissingBroker) -> String {
         true => message.clone(),
         false => format!("no result from broker {broker}: {message}"),
     }
+}
+
+fn throttle_key(broker: i32) -> String {
+    format!("throttled by {broker}")
 }
 
 fn positions<'t>(logs: &[Log<'t>]) -> BTreeMap<(&'t str, i32), usize> {

@@ -29,6 +29,8 @@ pub(crate) struct Route {
     pub(crate) preview: Option<&'static str>,
     /// The response's array that `format=csv` returns, if the route has a `format` parameter.
     pub(crate) rows: &'static str,
+    /// The schema of that array's items, if the response's schema omits it.
+    row: Option<fn(&mut SchemaGenerator) -> Schema>,
     pub(crate) fields: Fields,
     /// `None` for a download.
     pub(crate) response: Option<fn(&mut SchemaGenerator) -> Schema>,
@@ -109,8 +111,23 @@ impl Route {
     }
 
     /// Names the response's array that `format=csv` returns. The default is `items`.
-    pub(crate) fn with_rows(self, rows: Text) -> Self {
-        Self { rows, ..self }
+    pub(crate) fn with_rows<R: Response>(self, rows: Text) -> Self {
+        Self { rows, row: Some(SchemaGenerator::subschema_for::<R>), ..self }
+    }
+
+    /// The CSV columns that every row has, in order.
+    pub(crate) fn columns(&self) -> Vec<String> {
+        let settings = SchemaSettings::draft2020_12().for_serialize().with(|it| it.inline_subschemas = true);
+        let schema = self.row.or(self.response).map(|it| it(&mut settings.into_generator()).to_value());
+        let schema = schema.unwrap_or_default();
+        let row = if self.row.is_some() { &schema } else { &schema["properties"][self.rows]["items"] };
+        row["required"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(Value::as_str)
+            .map(str::to_owned)
+            .collect()
     }
 
     pub(crate) fn has_body(&self) -> bool {
@@ -139,7 +156,18 @@ impl Route {
         let settings = SchemaSettings::draft2020_12().with(|it| it.inline_subschemas = true);
         let fields = Fields::of(settings.into_generator().subschema_for::<P>().as_value());
         let is_write = method != Method::GET;
-        Self { method, path, summary, is_write, preview: None, rows: "items", fields, response: None, action }
+        Self {
+            method,
+            path,
+            summary,
+            is_write,
+            preview: None,
+            rows: "items",
+            row: None,
+            fields,
+            response: None,
+            action,
+        }
     }
 }
 

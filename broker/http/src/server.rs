@@ -276,8 +276,7 @@ fn render(
         Output::Json(json) if is_csv => Content {
             content_type: "text/csv; charset=utf-8",
             file_name: route.path.rsplit('/').next().map(|name| format!("{name}.csv")),
-            bytes: csv::from_json(&json, route.rows)
-                .ok_or_else(|| ApiError::bad_request("the route has no CSV"))?,
+            bytes: csv::from_json(&json, route.rows, &|| route.columns())?,
         },
         Output::Json(bytes) => Content { content_type: JSON, file_name: None, bytes },
     })
@@ -310,6 +309,15 @@ mod tests {
             for name in route.path.split('/').filter_map(|it| it.strip_prefix('{')?.strip_suffix('}')) {
                 assert!(route.fields.contains(name), "{} {}", route.method, route.path);
             }
+        }
+    }
+
+    #[test]
+    fn every_csv_file_has_a_header_row() {
+        // A group pages its partitions, but has no CSV.
+        let has_csv = |it: &&Route| it.fields.contains("format") && !it.has_body() && it.path != "/v1/group";
+        for route in all_routes().iter().filter(has_csv) {
+            assert!(!route.columns().is_empty(), "{}", route.path);
         }
     }
 

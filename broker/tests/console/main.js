@@ -21,6 +21,7 @@ const CASES = [
   'long-lists',
   'schemas',
   'writing',
+  'reading',
   'queues',
   'tiering',
 ];

@@ -7,12 +7,13 @@ use std::time::{Duration, Instant};
 
 use json::Literal;
 use schema::framing::{self, Frame, SchemaId};
-use schema::{Cancellation, Format, Origin, PayloadError, Schema, SchemaError};
+use schema::{Cancellation, Format, Notation, Origin, PayloadError, Schema, SchemaError};
 
 use super::calls::{RegisteredSchema, SchemaText, Version};
 use super::error::RegistryError;
 use super::references::{self, Gate};
 use crate::Client;
+use crate::deserializer::Framed;
 
 /// Caches the schemas that one user may read, so users must not share it.
 #[derive(Debug, Default)]
@@ -104,6 +105,20 @@ impl Codec {
         header: Option<&[u8]>,
     ) -> Result<Decoded, RegistryError> {
         Ok(self.decoder(client, subject, bytes, header, &mut || Ok(()))?.decode(&Cancellation::never())?)
+    }
+
+    /// Like [`Self::decode`], for a part of a record of `topic`.
+    pub fn decode_framed(
+        &mut self,
+        client: &mut Client,
+        topic: &str,
+        framed: &Framed<'_>,
+        notation: Notation,
+    ) -> Result<String, RegistryError> {
+        let subject = format!("{topic}-{}", framed.part.name());
+        let Decoder { schema, message, payload, .. } =
+            self.decoder(client, &subject, framed.bytes, framed.header, &mut || Ok(()))?;
+        Ok(schema.decode_as(notation, &message, payload, &Cancellation::never())?)
     }
 
     /// The first half of [`Self::decode`].

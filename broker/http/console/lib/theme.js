@@ -27,7 +27,7 @@ function apply() {
 }
 
 // A browser that blocks storage throws on any access. The choice then lasts until the page is closed.
-function withStorage(use) {
+export function withStorage(use) {
   try {
     return use(localStorage);
   } catch {

@@ -12,15 +12,17 @@ import { bytes, count, percent, plural, timestamp } from '../lib/format.js';
 import { retain } from '../lib/render.js';
 import { currentQuery, setQuery } from '../lib/router.js';
 import { inline } from '../lib/text.js';
+import { readingQuery, recallDeserializers } from './messages/deserializers.js';
 import { messageDetail } from './messages/detail.js';
-import { preview } from './messages/payload.js';
+import { decodedPayload, preview } from './messages/payload.js';
 import { resendButton } from './messages/resend.js';
 import { scanQuery, searchForm } from './messages/search-form.js';
 import { Scan, messageId } from './messages/scan.js';
 
 export function messagesTab(topic) {
   if (!topic.operations.includes('read')) return card({}, notAuthorized('You may not read this topic.'));
-  const query = scanQuery();
+  recallDeserializers(topic);
+  const query = { ...scanQuery(), ...readingQuery() };
   const scan = retain(`scan ${topic.id} ${JSON.stringify(query)}`, () => new Scan(topic.name, query));
   const { open, tail } = currentQuery();
   // An open message would scroll away.
@@ -32,6 +34,11 @@ export function messagesTab(topic) {
     scan.unstable > 0 &&
       !query.uncommitted &&
       h('div.scan-status', `An open transaction hides ${plural(scan.unstable, 'offset')} at the end.`),
+    scan.isThrottled &&
+      (scan.isRunning || scan.isTailing) &&
+      h('div.scan-status', 'A quota limits reading. The scan waits and continues.'),
+    scan.laterPartitions > 0 &&
+      h('div.scan-status', `Not read yet: ${plural(scan.laterPartitions, 'partition')}, which follow these.`),
     warnings([...scan.warnings]),
     scan.error && scan.items.length > 0 && notice('warning', inline(scan.error.message)),
     scan.items.length > 0 ? messageTable(topic, scan.items, open) : withoutMessages(scan, tail),
@@ -40,12 +47,13 @@ export function messagesTab(topic) {
 }
 
 function status(scan, tail) {
-  const isSearch = scan.query.q != null || scan.query.key != null;
+  const isSearch = scan.query.q != null || scan.query.key != null || scan.query.filter != null;
   const total = scan.scanned + scan.remaining;
   const fraction = total > 0 ? scan.scanned / total : Number(!scan.isRunning);
   const verb = scan.isCancelled ? 'Cancelled after' : 'Searched';
   const progress =
     isSearch &&
+    !(scan.error && total === 0) &&
     h(
       'span.labelled',
       meter(fraction, percent(fraction)),
@@ -75,7 +83,7 @@ function withoutMessages(scan, tail) {
   if (tail) return empty('Waiting for messages', 'New messages appear here as they arrive.');
   if (scan.isCancelled) return empty('No matches so far', 'The search was cancelled before the end.');
   if (scan.warnings.size > 0) return empty('No messages', 'Some records could not be read.');
-  const isPlain = Object.values(scan.query).filter((value) => value != null).length === 1;
+  const isPlain = Object.values(scanQuery()).filter((value) => value != null).length === 1;
   return empty('No messages', isPlain ? 'This topic has no committed records.' : 'No record matches.');
 }
 
@@ -97,11 +105,11 @@ function messageTable(topic, items, open) {
         { label: 'Timestamp', kind: 'optional time', cell: (message) => timestamp(message.timestamp_ms) },
         { label: 'Partition', kind: 'number', cell: (message) => message.partition },
         { label: 'Offset', kind: 'number', cell: (message) => message.offset },
-        { label: 'Key', kind: 'key optional', cell: (it) => preview(it.decoded_key?.json ?? it.key, 'null') },
+        { label: 'Key', kind: 'key optional', cell: (it) => cell(it, 'key', 'null') },
         {
           label: 'Value',
           kind: 'wide',
-          cell: (it) => preview(it.decoded_value?.json ?? it.value, 'tombstone'),
+          cell: (it) => cell(it, 'value', 'tombstone'),
         },
         {
           label: 'Size',
@@ -122,8 +130,17 @@ function messageTable(topic, items, open) {
   );
 }
 
+function cell(message, part, whenNull) {
+  const decoded = message[`decoded_${part}`];
+  const shown = preview(decodedPayload(decoded) ?? message[part], whenNull);
+  if (!decoded?.error || !currentQuery()[`${part}_as`]) return shown;
+  return [h('span.badge.warning', { title: decoded.error }, 'not decoded'), ' ', shown];
+}
+
 function footer(scan) {
-  const csv = apiUrl(scan.path, { ...scan.query, limit: scan.items.length, decode: true, format: 'csv' });
+  // Space for one more lets the file's scan reach the end, as this one did.
+  const limit = scan.items.length + Number(scan.isComplete);
+  const csv = apiUrl(scan.path, { ...scan.query, limit, format: 'csv' });
   return h(
     'div.card-footer',
     h('span.range', plural(scan.items.length, 'message'), scan.isFull && ', which is the most that are kept'),

@@ -1,31 +1,32 @@
 //! Browses, searches and downloads messages. A call scans a bounded amount and keeps no state: what is left
 //! is in the cursor. Reading joins no group, commits no offset and creates no topic.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use client::Client;
-use client::admin::{Isolation, LATEST, Topic};
+use client::admin::{Isolation, Topic};
+use client::omissions::OmissionReason;
 use client::search::Filter;
 use cluster::access::Operation;
 use protocol::partitioner::partition_of_key;
 
-use crate::brokers::{Brokers, Log, Read, find_topic};
+use crate::brokers::{Brokers, find_topic};
 use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::page::Format;
 use crate::route::{Download, Route};
 
-use cursor::{Cursor, Direction, PARTITIONS_MAX};
+use cursor::{Cursor, Direction, Origin, PARTITIONS_MAX};
 use decoder::Decoder;
-use model::{Browse, Message, MessageRow, Messages, NamedMessage, Payload, ReadMessage, Start};
-use scan::{Limits, Scan};
+use model::{Browse, Message, MessageRow, Messages, NamedMessage, Payload, ReadMessage, Reading, Start};
+use pager::{Pager, log_ranges};
+use scan::Limits;
 
 mod cursor;
 mod decoder;
 mod filter;
 mod model;
+mod pager;
 mod payload;
 mod produce;
 mod resend;
@@ -35,7 +36,7 @@ mod selection;
 pub(crate) fn routes() -> Vec<Route> {
     vec![
         Route::get("/v1/topics/{topic}/messages", "Browse, search or tail messages", browse)
-            .with_rows("rows"),
+            .with_rows::<MessageRow>("rows"),
         Route::post("/v1/topics/{topic}/messages", "Produce a message", produce::produce),
         Route::post(
             "/v1/topics/{topic}/partitions/{partition}/messages/{offset}/resend",
@@ -63,42 +64,38 @@ pub(crate) fn routes() -> Vec<Route> {
 fn browse(caller: &mut Caller<'_>, params: Browse) -> Result<Messages, ApiError> {
     let (filter, limits) = (params.filter()?, limits(&params)?);
     let topic = readable_topic(caller.client, &params.topic)?;
-    let mut brokers = Brokers::new(caller)?;
-    let mut indexes = selected_partitions(&topic, &params, &filter)?;
-    if indexes.len() > PARTITIONS_MAX {
-        brokers.omit(
-            client::omissions::OmissionReason::Unreadable,
-            format!("only the first {PARTITIONS_MAX} partitions are read; select others with `partitions`"),
-        );
-        indexes.truncate(PARTITIONS_MAX);
-    }
-    // Queried first, so that records that arrive in between do not count as unstable.
-    let high_watermarks = high_watermarks(&mut brokers, &topic, &indexes);
-    let logs = log_ranges(&mut brokers, &topic, &indexes, limits.isolation)?;
-    let unstable =
-        high_watermarks.iter().filter_map(|(index, end)| Some((end - logs.get(index)?.end).max(0)));
+    let selected = selected_partitions(&topic, &params, &filter)?;
+    let (is_first, is_csv) = (params.cursor.is_none(), params.format == Some(Format::Csv));
     let mut cursor = match &params.cursor {
-        Some(text) => Cursor::decode(text, &topic)?.resumed(&topic, &indexes, &logs),
-        None => first_cursor(&mut brokers, &topic, &params, &logs)?,
+        Some(text) => Cursor::decode(text, &topic)?,
+        None => first_cursor(&topic, &params)?,
     };
-    let ends = logs.iter().map(|(index, log)| (*index, log.end..log.end));
-    let tail_cursor =
-        params.cursor.is_none().then(|| Cursor::new(&topic, Direction::Tail, ends.collect()).encode());
-    let mut scan = Scan::new(&cursor, &filter, limits);
-    let is_csv = params.format == Some(Format::Csv);
-    let time_max = if is_csv { CSV_SCAN_TIME_MAX } else { SCAN_TIME_MAX };
-    run(&mut brokers, &topic, &mut scan, Decoder::new(&topic.name, params.decode), time_max)?;
-    let (items, unread) =
-        scan.finish(|warning| brokers.omit(client::omissions::OmissionReason::Unreadable, warning));
-    cursor.advance(unread);
+    let decoder = Decoder::new(&topic.name, params.reading(), !filter.matches_all());
+    let mut pager = Pager { brokers: Brokers::new(caller)?, topic: &topic, filter: &filter, decoder };
+    let slice = pager.open(&mut cursor, is_first, &selected, limits.isolation)?;
+    let deadline = Instant::now() + if is_csv { CSV_SCAN_TIME_MAX } else { SCAN_TIME_MAX };
+    let mut items = pager.read(&mut cursor, limits, deadline)?;
+    let has_next_slice = |cursor: &Cursor| !cursor.has_more() && !cursor.split(&selected).1.is_empty();
+    while is_csv && has_next_slice(&cursor) && Instant::now() < deadline {
+        let Some(rest) = limits.after(&items) else { break };
+        pager.open(&mut cursor, false, &selected, limits.isolation)?;
+        items.extend(pager.read(&mut cursor, rest, deadline)?);
+    }
+    let ends = slice.logs.iter().map(|(index, log)| (*index, log.end..log.end));
     let mut messages = Messages {
         items,
-        cursor: cursor.has_more().then(|| cursor.encode()),
-        tail_cursor,
+        cursor: (cursor.has_more() || has_next_slice(&cursor)).then(|| cursor.encode()),
+        tail_cursor: is_first.then(|| Cursor::new(&topic, Direction::Tail, ends.collect()).encode()),
         scanned_offsets: cursor.scanned,
         remaining_offsets: cursor.remaining(),
-        unstable_offsets: unstable.sum(),
-        warnings: brokers.into_completeness().warnings,
+        unstable_offsets: slice.unstable_offsets,
+        remaining_partitions: if cursor.direction == Direction::Tail {
+            0
+        } else {
+            cursor.split(&selected).1.len()
+        },
+        retry_after_ms: pager.brokers.throttle_delay().map(|delay| delay.as_millis() as u64 + 1),
+        completeness: pager.brokers.into_completeness(),
         rows: None,
     };
     if is_csv {
@@ -109,7 +106,7 @@ fn browse(caller: &mut Caller<'_>, params: Browse) -> Result<Messages, ApiError>
 }
 
 fn message(caller: &mut Caller<'_>, params: ReadMessage) -> Result<Message, ApiError> {
-    read_one(caller, &params.named, SINGLE_VALUE_BYTES_MAX, params.decode)
+    read_one(caller, &params.named, SINGLE_VALUE_BYTES_MAX, params.reading)
 }
 
 fn download(
@@ -119,7 +116,7 @@ fn download(
     part: fn(Message) -> Option<Payload>,
 ) -> Result<Download, ApiError> {
     let NamedMessage { topic, partition, offset, .. } = named;
-    let payload = part(read_one(caller, named, usize::MAX, false)?).ok_or_else(|| {
+    let payload = part(read_one(caller, named, usize::MAX, Reading::default())?).ok_or_else(|| {
         ApiError::not_found(format!("the {name} at offset {offset} of {topic} [{partition}] is null"))
     })?;
     let bytes = payload.encoding.decode(name, payload.data)?;
@@ -130,7 +127,7 @@ fn read_one(
     caller: &mut Caller<'_>,
     named: &NamedMessage,
     value_bytes: usize,
-    decode: bool,
+    reading: Reading,
 ) -> Result<Message, ApiError> {
     let (topic, index, offset) =
         (readable_topic(caller.client, &named.topic)?, named.partition, named.offset);
@@ -140,15 +137,15 @@ fn read_one(
     let (mut brokers, isolation) = (Brokers::new(caller)?, isolation(named.uncommitted));
     let logs = log_ranges(&mut brokers, &topic, &[index], isolation)?;
     logs.get(&index).filter(|log| log.contains(&offset)).ok_or_else(missing)?;
-    let cursor = Cursor::new(&topic, Direction::Forward, [(index, offset..offset + 1)].into());
-    let (filter, limits) = (Filter::default(), Limits { messages: 1, value_bytes, isolation, ..LIMITS });
-    let mut scan = Scan::new(&cursor, &filter, limits);
-    run(&mut brokers, &topic, &mut scan, Decoder::new(&topic.name, decode), SCAN_TIME_MAX)?;
-    let (mut found, _) =
-        scan.finish(|warning| brokers.omit(client::omissions::OmissionReason::Unreadable, warning));
-    found
-        .pop()
-        .ok_or_else(|| brokers.into_completeness().warnings.pop().map_or_else(missing, ApiError::unavailable))
+    let mut cursor = Cursor::new(&topic, Direction::Forward, [(index, offset..offset + 1)].into());
+    let (filter, limits) = (&Filter::default(), Limits { messages: 1, value_bytes, isolation, ..LIMITS });
+    let mut pager =
+        Pager { brokers, topic: &topic, filter, decoder: Decoder::new(&topic.name, reading, false) };
+    if let Some(message) = pager.read(&mut cursor, limits, Instant::now() + SCAN_TIME_MAX)?.pop() {
+        return Ok(message);
+    }
+    pager.brokers.check()?;
+    Err(pager.brokers.into_completeness().warnings.pop().map_or_else(missing, ApiError::unavailable))
 }
 
 fn limits(params: &Browse) -> Result<Limits, ApiError> {
@@ -191,7 +188,7 @@ fn selected_partitions(topic: &Topic, params: &Browse, filter: &Filter) -> Resul
 }
 
 fn parse_partitions(text: &str, count: i32) -> Result<Vec<i32>, String> {
-    let mut indexes = BTreeSet::new();
+    let mut is_selected = vec![false; count as usize];
     for item in text.split(',') {
         let (first, last) = item.split_once('-').unwrap_or((item, item));
         let (first, last) = match (first.trim().parse::<i32>(), last.trim().parse::<i32>()) {
@@ -201,102 +198,42 @@ fn parse_partitions(text: &str, count: i32) -> Result<Vec<i32>, String> {
         if last >= count {
             return Err(format!("the topic has partitions 0 to {}, not {last}", count - 1));
         }
-        indexes.extend((first..=last).take(PARTITIONS_MAX + 1));
-        if indexes.len() > PARTITIONS_MAX {
-            return Err(format!("`partitions` must select at most {PARTITIONS_MAX} partitions"));
-        }
+        is_selected[first as usize..=last as usize].fill(true);
     }
-    Ok(indexes.into_iter().collect())
+    Ok((0..count).filter(|index| is_selected[*index as usize]).collect())
 }
 
-/// Returns the readable offsets of the partitions whose leaders respond. Fails if none does.
-fn log_ranges(
-    brokers: &mut Brokers<'_, '_>,
-    topic: &Topic,
-    indexes: &[i32],
-    isolation: Isolation,
-) -> Result<BTreeMap<i32, Range<i64>>, ApiError> {
-    let logs: Vec<Log<'_>> = indexes.iter().map(|index| (topic, *index)).collect();
-    let ranges = indexes.iter().zip(brokers.ranges(&logs, isolation));
-    let ranges: BTreeMap<_, _> = ranges.filter_map(|(index, range)| Some((*index, range?))).collect();
-    if ranges.is_empty() {
-        brokers.check()?;
-    }
-    Ok(ranges)
-}
-
-fn high_watermarks(brokers: &mut Brokers<'_, '_>, topic: &Topic, indexes: &[i32]) -> Vec<(i32, i64)> {
-    let logs: Vec<Log<'_>> = indexes.iter().map(|index| (topic, *index)).collect();
-    let ends = indexes.iter().zip(brokers.offsets(&logs, LATEST, Isolation::ReadUncommitted));
-    ends.filter_map(|(index, end)| Some((*index, end?))).collect()
-}
-
-fn first_cursor(
-    brokers: &mut Brokers<'_, '_>,
-    topic: &Topic,
-    params: &Browse,
-    logs: &BTreeMap<i32, Range<i64>>,
-) -> Result<Cursor, ApiError> {
-    let everywhere = |offset| vec![Some(offset); logs.len()];
-    let (direction, starts) = match (params.from, params.offset, params.time_ms) {
-        (Start::Newest, None, None) => (Direction::Backward, everywhere(0)),
-        (Start::Oldest, None, None) => (Direction::Forward, everywhere(0)),
-        (Start::End, None, None) => (Direction::Tail, everywhere(i64::MAX)),
-        (Start::Offset, Some(offset @ 0..), None) => (Direction::Forward, everywhere(offset)),
-        (Start::Time, None, Some(time_ms @ 0..)) => {
-            let partitions: Vec<Log<'_>> = logs.keys().map(|index| (topic, *index)).collect();
-            let found = brokers.offsets(&partitions, time_ms, isolation(params.uncommitted));
-            let or_end = |offset: i64| if offset < 0 { i64::MAX } else { offset };
-            (Direction::Forward, found.into_iter().map(|offset| offset.map(or_end)).collect())
-        }
+fn first_cursor(topic: &Topic, params: &Browse) -> Result<Cursor, ApiError> {
+    let (direction, origin) = match (params.from, params.offset, params.time_ms) {
+        (Start::Newest, None, None) => (Direction::Backward, Origin::Offset(0)),
+        (Start::Oldest, None, None) => (Direction::Forward, Origin::Offset(0)),
+        (Start::End, None, None) => (Direction::Tail, Origin::Offset(i64::MAX)),
+        (Start::Offset, Some(offset @ 0..), None) => (Direction::Forward, Origin::Offset(offset)),
+        (Start::Time, None, Some(time_ms @ 0..)) => (Direction::Forward, Origin::Time(time_ms)),
         _ => {
             let message =
                 "`offset` goes with `from=offset` and `time_ms` with `from=time`; neither is negative";
             return Err(ApiError::bad_request(message));
         }
     };
-    let unread = logs.iter().zip(starts);
-    let unread =
-        unread.filter_map(|((index, log), start)| Some((*index, start?.clamp(log.start, log.end)..log.end)));
-    Ok(Cursor::new(topic, direction, unread.collect()))
-}
-
-/// Fetches until the scan has its messages or has used its budget. Every call advances, so that a sequence of
-/// calls ends.
-fn run(
-    brokers: &mut Brokers<'_, '_>,
-    topic: &Topic,
-    scan: &mut Scan<'_>,
-    mut decoder: Decoder,
-    time_max: Duration,
-) -> Result<(), ApiError> {
-    let deadline = Instant::now() + time_max;
-    for round in 0..ROUNDS_MAX {
-        let (indexes, reads): (Vec<i32>, Vec<Read>) = scan.next_reads().into_iter().unzip();
-        if reads.is_empty() && round > 0 && !scan.has_advanced() {
-            return brokers.check();
-        }
-        if reads.is_empty() || (scan.has_advanced() && Instant::now() >= deadline) {
-            break;
-        }
-        let logs: Vec<Log<'_>> = indexes.iter().map(|index| (topic, *index)).collect();
-        let fetched = brokers.fetch(&logs, &reads, scan.isolation());
-        for ((index, read), fetched) in indexes.into_iter().zip(reads).zip(fetched) {
-            scan.accept(index, read, fetched.as_ref(), &mut |record, part| {
-                decoder.decode(brokers, record, part)
-            });
-        }
-    }
-    if let Some(warning) = decoder.warning() {
-        brokers.omit(client::omissions::OmissionReason::Unreadable, warning);
-    }
-    Ok(())
+    let mut cursor = Cursor::new(topic, direction, Default::default());
+    cursor.origin = origin;
+    Ok(cursor)
 }
 
 /// A file cannot show that something is missing from it.
 fn check_complete(messages: &Messages, limit: usize) -> Result<(), ApiError> {
-    if let Some(warning) = messages.warnings.first() {
-        return Err(ApiError::conflict(format!("the file would be incomplete: {warning}")));
+    if let Some(omission) = messages.completeness.omissions.iter().next() {
+        let is_open = omission.reason == OmissionReason::OpenTransaction;
+        let hint = if is_open { "; wait for it to end, or include open transactions" } else { "" };
+        return Err(ApiError::conflict(format!("the file would be incomplete: {}{hint}", omission.message)));
+    }
+    if messages.remaining_partitions > 0 {
+        return Err(ApiError::conflict(format!(
+            "the file would be incomplete: {} partitions were not scanned; raise `limit`, or select at most \
+             {PARTITIONS_MAX} partitions",
+            messages.remaining_partitions
+        )));
     }
     if messages.items.len() < limit && messages.remaining_offsets > 0 {
         let found = messages.items.len();
@@ -317,12 +254,12 @@ const LIMITS: Limits = Limits {
     response_bytes: 2 << 20,
     scan_bytes: 64 << 20,
     isolation: Isolation::ReadCommitted,
+    decodes_headers: false,
 };
 const CSV_LIMITS: Limits =
     Limits { messages: 10_000, response_bytes: 8 << 20, scan_bytes: 1 << 30, ..LIMITS };
 const SCAN_TIME_MAX: Duration = Duration::from_millis(700);
 const CSV_SCAN_TIME_MAX: Duration = Duration::from_secs(8);
-const ROUNDS_MAX: usize = 2_000;
 
 #[cfg(test)]
 mod tests {
@@ -331,10 +268,9 @@ mod tests {
     #[test]
     fn partitions_are_numbers_and_ranges() {
         assert_eq!(parse_partitions("7, 1-3,2", 8), Ok(vec![1, 2, 3, 7]));
-        assert_eq!(parse_partitions("0-1023", 5_000).map(|it| it.len()), Ok(1_024));
+        assert_eq!(parse_partitions("0-4999", 5_000).map(|it| it.len()), Ok(5_000));
         for text in ["8", "-1", "3-1", "1,", "x", "0-99999999999"] {
             assert!(parse_partitions(text, 8).is_err(), "{text}");
         }
-        assert!(parse_partitions("0-1024", 5_000).unwrap_err().contains("at most 1024"));
     }
 }

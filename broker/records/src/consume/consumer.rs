@@ -19,7 +19,7 @@ use protocol::error_code::ErrorCode;
 use super::decoder::Decoder;
 use super::printer::{OutputFormat, Printer};
 use super::reader::{Consumed, Reader, print_notice};
-use crate::failure::Failure;
+use crate::failure::{Failure, check_complete};
 use crate::interrupt::{CHECK_INTERVAL, Interrupt};
 use crate::progress::{Progress, Unit};
 
@@ -65,8 +65,9 @@ impl Consumer {
             // The records before a failed fetch are valid. The first failure is the one to report.
             let _ = self.drain();
         }
+        let omissions = self.settings.decoder.omissions();
         match (consumed, self.close()) {
-            (Ok(()) | Err(Failure::BrokenPipe), closed) => closed,
+            (Ok(()) | Err(Failure::BrokenPipe), closed) => closed.and_then(|()| check_complete(&omissions)),
             (Err(failure), Ok(())) => Err(failure),
             (Err(failure), Err(_)) => {
                 print_notice(&format!("the offsets could not be committed; {REPRINTED}"));

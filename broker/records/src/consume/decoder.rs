@@ -1,39 +1,58 @@
-//! Decodes the keys and values that name a schema to JSON.
+//! Tests records against the filter, and decodes the keys and values that are printed.
 
 use client::Client;
+use client::deserializer::{Decoding, Deserializer, Framed};
+use client::error::ClientError;
+use client::expression::{Candidate, Expression};
+use client::omissions::{OmissionReason, Omissions};
 use client::schemas::{Codec, RegistryError};
+use protocol::error_code::ErrorCode;
 use protocol::records::record::Record;
-use schema::framing::{Frame, Part, SchemaId};
+use schema::Notation;
+use schema::framing::Part;
 
 use super::reader::Consumed;
 use crate::failure::Failure;
-use crate::messages::remark;
+use crate::messages::{count, remark};
+
+pub struct DecoderSettings {
+    /// The parts that are printed decoded.
+    pub parts: Vec<Part>,
+    /// For the key and the value. Without one, `Auto` applies, and a failure to decode the output is fatal.
+    pub deserializers: [Option<Deserializer>; 2],
+    pub notation: Notation,
+    pub filter: Option<Expression>,
+    pub skips_undecodable: bool,
+}
 
 pub struct Decoder {
+    settings: DecoderSettings,
     codec: Codec,
-    parts: Vec<Part>,
-    skips_undecodable: bool,
+    /// The records that the filter could not test.
+    untested: u64,
+    /// The keys and values that were printed as bytes.
+    undecoded: u64,
 }
 
-/// The JSON that replaces a record's bytes.
+/// The text that replaces a record's bytes.
 #[derive(Default)]
-pub(super) struct Replacements {
-    key: Option<Vec<u8>>,
-    value: Option<Vec<u8>>,
-}
+pub(super) struct Replacements([Option<String>; 2]);
+
+/// Later failures of a kind are only counted.
+const REMARKS_MAX: u64 = 20;
 
 impl Replacements {
     pub(super) fn apply<'a>(&'a self, record: &Record<'a>) -> Record<'a> {
-        let mut record = *record;
-        record.key = self.key.as_deref().or(record.key);
-        record.value = self.value.as_deref().or(record.value);
+        let (mut record, [key, value]) = (*record, &self.0);
+        record.key = key.as_deref().map(str::as_bytes).or(record.key);
+        record.value = value.as_deref().map(str::as_bytes).or(record.value);
         record
     }
 }
 
 impl Decoder {
-    pub fn new(parts: Vec<Part>, skips_undecodable: bool) -> Self {
-        Self { codec: Codec::default(), parts, skips_undecodable }
+    pub fn new(settings: DecoderSettings) -> Self {
+        Self { settings, codec: Codec::default(), untested: 0, undecoded: 0 }
     }
 
     /// Returns `None` for a record to skip.
@@ -43,48 +62,129 @@ impl Decoder {
         topic: &str,
         consumed: &Consumed<'_>,
     ) -> Result<Option<Replacements>, Failure> {
+        if !self.passes_filter(client, topic, consumed)? {
+            return Ok(None);
+        }
         let (Consumed { record, partition, offset, .. }, mut replacements) =
             (consumed, Replacements::default());
-        for part in &self.parts {
-            let (bytes, replacement) = match part {
-                Part::Key => (record.key, &mut replacements.key),
-                Part::Value => (record.value, &mut replacements.value),
-            };
-            let (Some(bytes), name) = (bytes, part.name()) else { continue };
-            let header = record.headers().filter(|it| it.key == part.header_name().as_bytes()).last();
-            let header = header.and_then(|it| it.value);
-            // A small 64-bit integer would pass for id 0.
-            if Frame::parse(bytes, header).is_some_and(|it| it.id == SchemaId::Number(0)) {
-                continue;
-            }
-            match self.codec.decode(client, &format!("{topic}-{name}"), bytes, header) {
-                Ok(decoded) => *replacement = Some(decoded.json.into_bytes()),
-                Err(RegistryError::Unframed) => {}
-                Err(
-                    error @ (RegistryError::Payload(_)
-                    | RegistryError::Schema(_)
-                    | RegistryError::Rejected { status: 404, .. }),
-                ) => {
-                    let text = format!(
-                        "cannot decode the {name} at offset {offset} of {topic}-{partition}: {error}"
-                    );
-                    if !self.skips_undecodable {
-                        return Err(Failure::failed(text).hint(hint(*part)));
-                    }
-                    remark(&text);
-                    return Ok(None);
+        for &part in &self.settings.parts {
+            let chosen = self.settings.deserializers[part as usize];
+            let mut schemas = Schemas::new(&mut self.codec, client, topic, self.settings.notation);
+            let decoding = schemas.decode(chosen.unwrap_or_default(), record, part);
+            schemas.failure.map_or(Ok(()), Err)?;
+            let why = match decoding.map(|it| it.content).transpose() {
+                Ok(content) => {
+                    replacements.0[part as usize] = content.map(String::from);
+                    continue;
                 }
-                // An outage or a missing permission is not the record's fault, so it is never skipped.
-                Err(error) => return Err(error.into()),
+                Err(why) => why,
+            };
+            let text =
+                format!("cannot decode the {} at offset {offset} of {topic}-{partition}: {why}", part.name());
+            if self.settings.skips_undecodable {
+                remark(&text);
+                return Ok(None);
             }
+            if chosen.is_none() {
+                return Err(Failure::failed(text).hint(hint(part)));
+            }
+            report(&mut self.undecoded, &text);
         }
         Ok(Some(replacements))
+    }
+
+    pub(super) fn omissions(&self) -> Omissions {
+        let mut omissions = Omissions::default();
+        if self.untested > 0 {
+            let message = format!("the filter could not test {}", count(self.untested, "record"));
+            omissions.add(OmissionReason::Unreadable, message);
+        }
+        if self.undecoded > 0 {
+            let message = format!("keys or values that were printed as bytes: {}", self.undecoded);
+            omissions.add(OmissionReason::Unreadable, message);
+        }
+        omissions
+    }
+
+    fn passes_filter(
+        &mut self,
+        client: &mut Client,
+        topic: &str,
+        consumed: &Consumed<'_>,
+    ) -> Result<bool, Failure> {
+        let Some(filter) = &self.settings.filter else { return Ok(true) };
+        let Consumed { partition, offset, timestamp, record, .. } = *consumed;
+        let mut schemas = Schemas::new(&mut self.codec, client, topic, Notation::Readable);
+        let tested = filter.test(&Candidate { partition, offset, timestamp, record }, &mut |record, part| {
+            schemas.decode(self.settings.deserializers[part as usize].unwrap_or_default(), record, part)
+        });
+        let why = match (tested, schemas.failure) {
+            (Ok(passes), _) => return Ok(passes),
+            (Err(_), Some(error)) if !is_without_registry(&error) => return Err(error.into()),
+            (Err(why), _) => why,
+        };
+        let text = format!("the filter cannot test offset {offset} of {topic}-{partition}: {why}");
+        match self.settings.skips_undecodable {
+            true => remark(&text),
+            false => report(&mut self.untested, &text),
+        }
+        Ok(false)
+    }
+}
+
+/// Decodes the parts of one record.
+struct Schemas<'a> {
+    codec: &'a mut Codec,
+    client: &'a mut Client,
+    topic: &'a str,
+    notation: Notation,
+    /// An outage or a missing permission. It is not the record's fault, so the record is never skipped.
+    failure: Option<RegistryError>,
+}
+
+impl<'a> Schemas<'a> {
+    fn new(codec: &'a mut Codec, client: &'a mut Client, topic: &'a str, notation: Notation) -> Self {
+        Self { codec, client, topic, notation, failure: None }
+    }
+
+    fn decode(&mut self, deserializer: Deserializer, record: &Record<'_>, part: Part) -> Option<Decoding> {
+        deserializer.decode(self.topic, record, part, &mut |framed| Some(self.convert(framed)))
+    }
+
+    fn convert(&mut self, framed: &Framed<'_>) -> Result<String, String> {
+        self.codec.decode_framed(self.client, self.topic, framed, self.notation).map_err(|error| {
+            let why = error.to_string();
+            match error {
+                RegistryError::Payload(_)
+                | RegistryError::Schema(_)
+                | RegistryError::Rejected { status: 404, .. } => {}
+                error => self.failure = Some(error),
+            }
+            why
+        })
+    }
+}
+
+/// Then the bytes only resemble a schema ID.
+fn is_without_registry(error: &RegistryError) -> bool {
+    matches!(
+        error,
+        RegistryError::Client(
+            ClientError::Unsupported { .. } | ClientError::Rejected { code: ErrorCode::POLICY_VIOLATION, .. }
+        )
+    )
+}
+
+fn report(failures: &mut u64, text: &str) {
+    *failures += 1;
+    if *failures <= REMARKS_MAX {
+        remark(text);
     }
 }
 
 fn hint(part: Part) -> &'static str {
     match part {
-        Part::Key => "if the keys have no schema, use --decode=value",
+        Part::Key => "if the keys have no schema, use --decode=value or --key-deserializer",
         Part::Value => "skip such records with --skip-undecodable",
     }
 }

@@ -22,7 +22,7 @@ use super::printer::Printer;
 use super::reader::{CORRUPTION_HINT, Consumed};
 use super::subscription::Subscription;
 use crate::DECOMPRESSED_BYTES_MAX;
-use crate::failure::Failure;
+use crate::failure::{Failure, check_complete};
 use crate::interrupt::{CHECK_INTERVAL, Interrupt};
 use crate::messages::{count, remark};
 
@@ -84,7 +84,7 @@ impl Worker {
             Ok(()) | Err(Failure::BrokenPipe) if self.is_unconfirmed => {
                 Err(Failure::failed("the last records were printed, but their acknowledgement failed"))
             }
-            worked => worked,
+            worked => worked.and_then(|()| check_complete(&self.settings.decoder.omissions())),
         }
     }
 

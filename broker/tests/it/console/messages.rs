@@ -16,11 +16,12 @@ use crate::support::polling::wait_until;
 use crate::support::test_records::{ByPartition, CODECS, TestRecord, assert_same, varied};
 
 /// Follows the cursor to its end, and returns all messages.
-fn scan(api: &Http, topic: &str, query: &str) -> Vec<Value> {
+pub(super) fn scan(api: &Http, topic: &str, query: &str) -> Vec<Value> {
     let (mut messages, mut cursor) = (Vec::new(), String::new());
     loop {
         let page = api.json(&format!("/v1/topics/{topic}/messages?{query}{cursor}"));
-        assert_eq!(page["warnings"], json!([]));
+        let is_open = |it: &Value| it["reason"] == "open_transaction";
+        assert!(page["omissions"].as_array().into_iter().flatten().all(is_open), "{page}");
         messages.extend(page["items"].as_array().unwrap().iter().cloned());
         match page["cursor"].as_str() {
             Some(next) => cursor = format!("&cursor={next}"),
@@ -33,7 +34,7 @@ fn places(messages: &[Value]) -> Vec<(i64, i64)> {
     messages.iter().map(|it| (it["partition"].as_i64().unwrap(), it["offset"].as_i64().unwrap())).collect()
 }
 
-fn offsets(messages: &[Value]) -> Vec<i64> {
+pub(super) fn offsets(messages: &[Value]) -> Vec<i64> {
     places(messages).into_iter().map(|(_, offset)| offset).collect()
 }
 
@@ -60,7 +61,7 @@ fn by_partition(messages: &[Value], partitions: usize) -> ByPartition {
     all
 }
 
-fn record(key: &str, value: impl Into<Vec<u8>>) -> TestRecord {
+pub(super) fn record(key: &str, value: impl Into<Vec<u8>>) -> TestRecord {
     TestRecord {
         key: Some(key.into()),
         value: Some(value.into()),
@@ -167,6 +168,13 @@ fn markers_are_hidden_and_so_are_open_and_aborted_transactions_by_default() {
     assert_eq!(offsets(&scan(&api, "t", "uncommitted=true")), [10, 9, 7, 6, 4, 3, 1, 0]);
     let unstable = |query| api.json(&format!("/v1/topics/t/messages{query}"))["unstable_offsets"].clone();
     assert_eq!(["", "?uncommitted=true"].map(unstable), [2, 0]);
+    let hidden = "an open transaction hides the records of t [0] from offset 9";
+    api.fails("GET", "/v1/topics/t/messages?format=csv", &Value::Null, 409, hidden);
+    let omissions = json!([{"reason": "open_transaction", "message": hidden}]);
+    assert_eq!(api.json("/v1/topics/t/messages")["omissions"], omissions);
+    assert_eq!(api.get("/v1/topics/t/messages?format=csv&uncommitted=true").text().lines().count(), 9);
+    let states = scan(&api, "__transaction_state", "filter=key.transactional_id%3D%3D%27writer%27");
+    assert!(states[0]["decoded_value"]["json"]["data"].as_str().unwrap().contains(r#""topic":"t""#));
     for offset in ["2", "2?uncommitted=true", "4", "9", "99", "-1"] {
         api.fails(
             "GET",
@@ -202,6 +210,7 @@ fn compacted_and_deleted_offsets_are_skipped() {
     client(&broker).delete_records(1, "retained", &[(0, 3)]).unwrap();
     let rest = api.json(&format!("/v1/topics/retained/messages?cursor={}", cursor.as_str().unwrap()));
     assert_eq!((items(&rest, "offset"), &rest["cursor"]), (json!([3]), &Value::Null));
+    assert_eq!(rest["omissions"][0]["reason"], "deleted");
 }
 
 #[test]
@@ -279,7 +288,7 @@ fn produced_messages_go_where_java_puts_them_and_stay_text_in_csv() {
     assert_eq!(
         String::from_utf8(api.bytes("/v1/topics/ours/messages?partitions=3&limit=1&format=csv")).unwrap(),
         format!(
-            "partition,offset,timestamp_ms,key,key_encoding,key_size,value,value_encoding,value_size,\
+            "\u{feff}partition,offset,timestamp_ms,key,key_encoding,key_size,value,value_encoding,value_size,\
              is_truncated,headers\r\n3,{offset},1000,,,,\"'=1+\"\"1\"\"\",\"text\",6,false,\"[]\"\r\n"
         )
     );
@@ -301,20 +310,35 @@ fn a_topic_with_very_many_partitions_is_read_in_parts() {
     let tail = api.json(&format!("/v1/topics/t/messages?cursor={}", first["cursor"].as_str().unwrap()));
     assert_eq!(items(&tail, "partition"), json!([1_023]));
     assert_eq!(places(&scan(&api, "t", "partitions=1000-1029&from=oldest")), [(1_023, 0), (1_029, 0)]);
+    for query in ["q=v", "from=oldest&limit=1", "from=time&time_ms=0&partitions=1-1029"] {
+        assert_eq!(places(&scan(&api, "t", query)), [(1_023, 0), (1_029, 0)], "{query}");
+    }
+    assert_eq!(places(&scan(&api, "t", "from=offset&offset=1")), []);
+    assert_eq!(api.json("/v1/topics/t/messages")["remaining_partitions"], 6);
+    assert_eq!(api.get("/v1/topics/t/messages?format=csv").text().lines().count(), 3);
+    api.fails("GET", "/v1/topics/t/messages?format=csv&limit=1", &Value::Null, 409, "6 partitions");
 }
 
 #[test]
-fn a_throttled_read_is_refused_and_does_not_look_like_an_empty_log() {
+fn a_throttled_search_keeps_its_cursor_and_continues() {
     let (broker, api) = writable("console-throttled", &[]);
     broker.stdout_of(&["produce", "t"], &("v".repeat(500_000) + "\n"));
-    let quota = json!({"client_id": "millstream-console", "name": "consumer_byte_rate", "value": 1_024});
-    api.ok("POST", "/v1/quotas", &quota);
+    let quota = |value: u64| {
+        let quota = json!({"client_id": "millstream-console", "name": "consumer_byte_rate", "value": value});
+        api.ok("POST", "/v1/quotas", &quota);
+    };
+    quota(1_024);
+    let mut page = Value::Null;
     wait_until(TIMEOUT, "the quota is exceeded", || {
-        let response = api.get("/v1/topics/t/messages");
-        match response.status {
-            200 => assert_eq!(items(&response.json(), "offset"), json!([0])),
-            _ => assert_eq!(response.error(), "429 throttling_quota_exceeded"),
-        }
-        response.status != 200
+        page = api.json("/v1/topics/t/messages?q=v");
+        items(&page, "offset") != json!([0])
     });
+    assert_eq!((&page["omissions"][0]["reason"], &page["remaining_offsets"]), (&json!("quota"), &json!(1)));
+    assert!(page["retry_after_ms"].as_u64() > Some(0), "{page}");
+    let next = format!("/v1/topics/t/messages?q=v&cursor={}", page["cursor"].as_str().unwrap());
+    assert_eq!(api.json(&next)["cursor"], page["cursor"]);
+    api.fails("GET", "/v1/topics/t/messages?format=csv", &Value::Null, 409, "throttles");
+    api.fails("GET", "/v1/topics/t/partitions/0/messages/0", &Value::Null, 429, "throttles");
+    quota(1 << 30);
+    wait_until(TIMEOUT, "the search continues", || items(&api.json(&next), "offset") == json!([0]));
 }

@@ -10,7 +10,8 @@ import { bytes, count, timestamp } from '../../lib/format.js';
 import { redraw, retain } from '../../lib/render.js';
 import { currentQuery, schemaHref, setQuery, topicHref } from '../../lib/router.js';
 import { inline } from '../../lib/text.js';
-import { formatsOf, formatted, preview, textOf } from './payload.js';
+import { readingQuery } from './deserializers.js';
+import { decodedPayload, formatsOf, formatted, preview, textOf } from './payload.js';
 import { messageId } from './scan.js';
 
 const FORMAT_LABELS = { decoded: 'Decoded', json: 'JSON', text: 'Text', hex: 'Hex' };
@@ -18,12 +19,12 @@ const FORMAT_LABELS = { decoded: 'Decoded', json: 'JSON', text: 'Text', hex: 'He
 export function messageDetail(topic, listed, actions) {
   const path = topicPath(topic, `/partitions/${listed.partition}/messages/${listed.offset}`);
   const query = { uncommitted: currentQuery().uncommitted && true };
-  const whole = retain(`message ${path}`, () => ({ message: null, error: null }));
+  const whole = retain(`message ${apiUrl(path, readingQuery())}`, () => ({ message: null, error: null }));
   const message = whole.message ?? listed;
   const part = currentQuery().part === 'key' ? 'key' : 'value';
   const view = message[part] && chooseView(message[part], message[`decoded_${part}`]);
   const loadWhole = () =>
-    request('GET', path, { query: { ...query, decode: true } })
+    request('GET', path, { query: { ...query, ...readingQuery() } })
       .then(
         (message) => Object.assign(whole, { message }),
         (error) => Object.assign(whole, { error }),
@@ -52,9 +53,11 @@ export function messageDetail(topic, listed, actions) {
 }
 
 function chooseView(raw, decoded) {
-  const formats = [...(decoded?.json ? ['decoded'] : []), ...formatsOf(raw)];
+  const formats = [...(decodedPayload(decoded) ? ['decoded'] : []), ...formatsOf(raw)];
   const format = formats.includes(currentQuery().view) ? currentQuery().view : formats[0];
-  return { formats, format, payload: format === 'decoded' ? decoded.json : raw, error: decoded?.error };
+  const payload = format === 'decoded' ? decodedPayload(decoded) : raw;
+  const layout = payload === decoded?.text ? 'text' : format;
+  return { formats, format, layout, payload, error: decoded?.error };
 }
 
 function viewer(view, part, downloadUrl) {
@@ -69,11 +72,11 @@ function viewer(view, part, downloadUrl) {
   );
   if (view == null)
     return [h('div.actions', parts), h('pre.absent', part === 'key' ? 'No key' : 'A tombstone')];
-  const { formats, format, payload, error } = view;
+  const { formats, format, layout, payload, error } = view;
   const choices = Object.entries(FORMAT_LABELS).filter(([it]) => formats.includes(it));
   const shown = retain('formatted payload', () => ({}));
   if (shown.payload !== payload || shown.format !== format) {
-    Object.assign(shown, { payload, format, content: formatted(payload, format) });
+    Object.assign(shown, { payload, format, content: formatted(payload, layout) });
   }
   const isCopyable = payload.encoding === 'text' && !payload.is_truncated;
   return [
@@ -86,7 +89,7 @@ function viewer(view, part, downloadUrl) {
       download(downloadUrl, 'Download'),
     ),
     error && notice('warning', 'Not decoded: ', inline(error)),
-    h('pre', { class: `as-${format}`, tabindex: 0, role: 'region', 'aria-label': part }, shown.content),
+    h('pre', { class: `as-${layout}`, tabindex: 0, role: 'region', 'aria-label': part }, shown.content),
   ];
 }
 
@@ -118,6 +121,7 @@ function metadata(topic, message) {
 
 function headers({ headers: shown, header_count }) {
   const whole = (payload) => [preview(payload, 'null', Infinity), payload?.is_truncated && '…'];
+  const value = (it) => (it.decoded_value ? h('bdi.mono', it.decoded_value) : whole(it.value));
   return (
     header_count > 0 && [
       h(
@@ -127,7 +131,7 @@ function headers({ headers: shown, header_count }) {
       ),
       h(
         'dl.headers',
-        shown.map(({ key, value }) => [h('dt', whole(key)), h('dd', whole(value))]),
+        shown.map((it) => [h('dt', whole(it.key)), h('dd', value(it))]),
       ),
     ]
   );
@@ -135,7 +139,8 @@ function headers({ headers: shown, header_count }) {
 
 function link(topic, message) {
   const { partition: partitions, offset } = message,
-    { uncommitted } = currentQuery();
-  const query = { from: 'offset', partitions, offset, uncommitted, open: messageId(message) };
+    { uncommitted, key_as, value_as } = currentQuery();
+  const open = messageId(message);
+  const query = { from: 'offset', partitions, offset, uncommitted, key_as, value_as, open };
   return new URL(topicHref(topic, '', query), location.href).href;
 }

@@ -17,6 +17,11 @@ export function formatsOf({ encoding, data, is_truncated }) {
   return data.length > MARKED_CHARACTERS_MAX ? ['text', 'json', 'hex'] : ['json', 'text', 'hex'];
 }
 
+/** What a deserializer made of a key or a value, if anything. */
+export function decodedPayload(decoded) {
+  return decoded?.json ?? decoded?.text;
+}
+
 export function preview(payload, whenNull, length = PREVIEW_CHARACTERS) {
   if (payload == null || payload.size === 0) return h('span.absent', payload ? 'empty' : whenNull);
   if (payload.encoding === 'text') return h('bdi.mono', inline(payload.data.slice(0, length)));

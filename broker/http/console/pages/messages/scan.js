@@ -9,6 +9,7 @@ const ITEMS_MAX = 1000;
 const TAIL_ITEMS_MAX = 200;
 const TAIL_INTERVAL_MS = 1000;
 const WARNINGS_MAX = 5;
+const SHOWN_AS_STATUS = new Set(['open_transaction', 'quota']);
 
 export function messageId({ partition, offset }) {
   return `${partition}:${offset}`;
@@ -19,6 +20,7 @@ export class Scan {
   #tailCursor;
   #reading;
   #tailing;
+  #resumesAt = 0;
 
   constructor(topic, query) {
     Object.assign(this, { path: topicPath(topic, '/messages'), query });
@@ -37,6 +39,10 @@ export class Scan {
     return this.items.length >= ITEMS_MAX;
   }
 
+  get isComplete() {
+    return this.remaining === 0 && this.laterPartitions === 0;
+  }
+
   get canContinue() {
     return !this.isRunning && !this.isFull && this.#cursor !== null;
   }
@@ -49,6 +55,8 @@ export class Scan {
       remaining: 0,
       skipped: 0,
       unstable: 0,
+      laterPartitions: null,
+      isThrottled: false,
       warnings: new Set(),
     });
     this.#cursor = this.#tailCursor = undefined;
@@ -96,10 +104,13 @@ export class Scan {
       this.#cursor = page.cursor;
       this.#tailCursor ??= page.tail_cursor;
       Object.assign(this, { scanned: page.scanned_offsets, remaining: page.remaining_offsets });
+      // The first call for each slice of partitions fixes where their scan ends.
+      if (this.laterPartitions !== page.remaining_partitions) this.unstable += page.unstable_offsets;
+      this.laterPartitions = page.remaining_partitions;
       this.items = [...this.items, ...page.items];
       redraw();
       // An offline partition cannot be read now. The warning names it, and the user can continue later.
-      if (isStuck) return;
+      if (isStuck && !this.isThrottled) return;
     }
   }
 
@@ -120,6 +131,7 @@ export class Scan {
   async #readTail(signal) {
     const page = await this.#call({ from: 'end', cursor: this.#tailCursor, limit: PAGE_SIZE }, signal);
     this.#tailCursor = page.cursor;
+    this.unstable = page.unstable_offsets;
     this.#prepend(page.items.toReversed());
     if (page.items.length < PAGE_SIZE || page.remaining_offsets <= TAIL_ITEMS_MAX) return;
     const newest = await this.#call({ from: 'newest', limit: PAGE_SIZE }, signal);
@@ -138,13 +150,18 @@ export class Scan {
   }
 
   async #call(query, signal) {
-    const page = await request('GET', this.path, {
-      query: { ...this.query, ...query, decode: true },
-      signal,
-    });
+    if (Date.now() < this.#resumesAt) await sleep(this.#resumesAt - Date.now());
+    const page = await request('GET', this.path, { query: { ...this.query, ...query }, signal });
     signal.throwIfAborted();
-    this.unstable = page.unstable_offsets;
-    for (const warning of page.warnings) if (this.warnings.size < WARNINGS_MAX) this.warnings.add(warning);
+    this.isThrottled = page.retry_after_ms != null;
+    this.#resumesAt = Date.now() + page.retry_after_ms;
+    for (const { reason, message } of page.omissions) {
+      if (!SHOWN_AS_STATUS.has(reason) && this.warnings.size < WARNINGS_MAX) this.warnings.add(message);
+    }
     return page;
   }
+}
+
+function sleep(ms) {
+  return new Promise((resolve) => setTimeout(resolve, ms));
 }

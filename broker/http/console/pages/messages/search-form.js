@@ -6,6 +6,7 @@ import { button } from '../../components/panels.js';
 import { h } from '../../lib/dom.js';
 import { TIME_ZONE, timestamp } from '../../lib/format.js';
 import { currentQuery, setQuery } from '../../lib/router.js';
+import { deserializerFields } from './deserializers.js';
 
 const STARTS = [
   ['newest', 'Newest'],
@@ -31,6 +32,7 @@ export function scanQuery() {
     q,
     in: scope,
     match_case,
+    filter,
     uncommitted,
   } = currentQuery();
   const isExactKey = scope === 'exact_key';
@@ -40,6 +42,7 @@ export function scanQuery() {
     time_ms: from === 'time' ? time : null,
     partitions,
     ...(isExactKey ? { key: q } : q && { q, search_in: scope, match_case: match_case && true }),
+    filter,
     uncommitted: uncommitted && true,
   };
 }
@@ -82,6 +85,11 @@ export function searchForm(topic, reload) {
       button('Live tail', toggleTail, { symbol: 'activity', 'aria-pressed': Boolean(flags.tail) }),
     ),
     h(
+      'div.decoding',
+      deserializerFields(topic),
+      input('Filter', 'filter', { value: flags.filter, placeholder: 'value.total > 100 and key != "a"' }),
+    ),
+    h(
       'div.options',
       checkbox('Match case', 'match_case', { checked: Boolean(flags.match_case), onchange }),
       checkbox('Include open and aborted transactions', 'uncommitted', {
@@ -103,6 +111,7 @@ function apply(form) {
     partitions: values.partitions.replaceAll(' ', ''),
     q: values.q,
     in: values.in === 'all' ? null : values.in,
+    filter: values.filter.trim(),
     match_case: values.match_case && 1,
     uncommitted: values.uncommitted && 1,
     tail: values.from === 'newest' ? currentQuery().tail : null,

@@ -12,7 +12,7 @@ use protocol::primitives::{Reader, Writer};
 
 use crate::error::ApiError;
 
-/// Keeps a cursor short enough for a URL.
+/// The size of a slice: the partitions that are scanned together. It keeps a cursor short enough for a URL.
 pub(super) const PARTITIONS_MAX: usize = 1_024;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,6 +23,16 @@ pub(super) enum Direction {
     Tail = 2,
 }
 
+/// Where the scan of each partition starts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Origin {
+    Offset(i64),
+    Time(i64),
+}
+
+/// Marks, in the direction's byte, that the slice, the origin and the span follow.
+const IS_EXTENDED: u8 = 0x80;
+
 /// The offsets that a scan has yet to cover, by partition.
 pub(super) type Unread = BTreeMap<i32, Range<i64>>;
 
@@ -32,19 +42,37 @@ pub(super) struct Cursor {
     /// Lets a tail recognize new partitions.
     partition_count: usize,
     pub(super) direction: Direction,
+    /// The index of the slice that `unread` covers. A tail has only the first.
+    pub(super) slice: usize,
+    /// Where the later slices start.
+    pub(super) origin: Origin,
+    /// The size of a backward scan's next window, or 0 for the default. Finding it takes several fetches,
+    /// and a quota may allow only one in each call.
+    pub(super) span: i64,
     pub(super) scanned: i64,
     pub(super) unread: Unread,
 }
 
 impl Cursor {
     pub(super) fn new(topic: &Topic, direction: Direction, unread: Unread) -> Self {
-        Self { topic_id: topic.id, partition_count: topic.partitions.len(), direction, scanned: 0, unread }
+        let (topic_id, partition_count, origin) = (topic.id, topic.partitions.len(), Origin::Offset(0));
+        Self { topic_id, partition_count, direction, slice: 0, origin, span: 0, scanned: 0, unread }
     }
 
     pub(super) fn encode(&self) -> String {
         let mut writer = Writer::new();
         writer.uuid(self.topic_id);
-        writer.u8(self.direction as u8);
+        let is_extended = self.direction != Direction::Tail
+            && (self.slice, self.origin, self.span) != (0, Origin::Offset(0), 0);
+        writer.u8(self.direction as u8 | if is_extended { IS_EXTENDED } else { 0 });
+        if is_extended {
+            writer.unsigned_varlong(self.slice as u64);
+            writer.varlong(match self.origin {
+                Origin::Offset(offset) => offset,
+                Origin::Time(time_ms) => !time_ms,
+            });
+            writer.varlong(self.span);
+        }
         writer.unsigned_varlong(self.partition_count as u64);
         writer.varlong(self.scanned);
         for (index, range) in &self.unread {
@@ -87,6 +115,12 @@ impl Cursor {
         self
     }
 
+    /// Splits the selected partitions into those of this slice, and those that follow.
+    pub(super) fn split<'s>(&self, selected: &'s [i32]) -> (&'s [i32], &'s [i32]) {
+        let rest = selected.get(self.slice * PARTITIONS_MAX..).unwrap_or_default();
+        rest.split_at(rest.len().min(PARTITIONS_MAX))
+    }
+
     pub(super) fn advance(&mut self, unread: Unread) {
         let before = self.remaining();
         self.unread = unread;
@@ -98,6 +132,7 @@ impl Cursor {
         self.unread.values().fold(0, |sum, range| sum.saturating_add(range.end - range.start))
     }
 
+    /// Whether anything is left of this slice.
     pub(super) fn has_more(&self) -> bool {
         self.direction == Direction::Tail || self.remaining() > 0
     }
@@ -107,15 +142,23 @@ impl Cursor {
         let mut reader = Reader::new(&bytes);
         let topic_id = reader.uuid().ok()?;
         let code = reader.u8().ok()?;
-        let direction = [Direction::Forward, Direction::Backward, Direction::Tail].get(usize::from(code))?;
-        let partition_count = usize::try_from(reader.unsigned_varlong().ok()?).ok()?;
+        let directions = [Direction::Forward, Direction::Backward, Direction::Tail];
+        let direction = directions.get(usize::from(code & !IS_EXTENDED))?;
         let count = |reader: &mut Reader<'_>| reader.varlong().ok().filter(|it| *it >= 0);
+        let (slice, origin, span) = match code & IS_EXTENDED {
+            0 => (0, 0, 0),
+            _ => (reader.unsigned_varlong().ok()?, reader.varlong().ok()?, count(&mut reader)?),
+        };
+        let slice = u16::try_from(slice).ok()?.into();
+        let origin = if origin < 0 { Origin::Time(!origin) } else { Origin::Offset(origin) };
+        let partition_count = usize::try_from(reader.unsigned_varlong().ok()?).ok()?;
         let (scanned, mut unread) = (count(&mut reader)?, Unread::new());
         while reader.remaining() > 0 {
             let (index, start, len) = (reader.varint().ok()?, count(&mut reader)?, count(&mut reader)?);
             unread.insert(index, start..start.checked_add(len)?);
         }
-        let cursor = Self { topic_id, partition_count, direction: *direction, scanned, unread };
+        let cursor =
+            Self { topic_id, partition_count, direction: *direction, slice, origin, span, scanned, unread };
         (cursor.unread.len() <= PARTITIONS_MAX).then_some(cursor)
     }
 }
@@ -138,7 +181,7 @@ pub(super) mod tests {
     #[test]
     fn a_cursor_is_valid_only_as_it_was_issued_and_for_its_topic() {
         let mut cursor = Cursor::new(&topic(3), Direction::Backward, [(0, 5..90), (2, 0..i64::MAX)].into());
-        cursor.scanned = 17;
+        (cursor.scanned, cursor.slice, cursor.origin, cursor.span) = (17, 2, Origin::Time(0), 9);
         assert_eq!(Cursor::decode(&cursor.encode(), &topic(3)).unwrap(), cursor);
         let recreated = Topic { id: Uuid::ZERO, ..topic(3) };
         assert_eq!(Cursor::decode(&cursor.encode(), &recreated).unwrap_err().code, "conflict");

@@ -1,29 +1,37 @@
-//! Decodes one call's keys and values by their schemas, which it reads as the caller.
+//! Decodes one call's keys and values. It reads their schemas as the caller.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use client::deserializer::{Decoding, Deserializer, Framed, bytes_of};
+use client::omissions::OmissionReason;
 use client::schemas::{Codec, RegistryError};
-use client::search::Decoding;
 use protocol::records::record::Record;
-use schema::framing::{Frame, Part, SchemaId};
+use schema::Notation;
+use schema::framing::{Part, SchemaId};
 
+use super::model::Reading;
 use crate::brokers::Brokers;
 use crate::error::{ApiError, REGISTRY_DISABLED};
 
-pub(super) struct Decoder {
+pub(super) struct Decoder<'t> {
+    topic: &'t str,
+    /// For the key and the value.
+    deserializers: [Deserializer; 2],
+    lookups: [Lookups; 2],
+    /// `None` if nothing is decoded.
+    notation: Option<Notation>,
+    /// Whether a message that is not decoded may be a missed match.
+    is_searching: bool,
     codec: Codec,
-    is_enabled: bool,
+    has_registry: bool,
     deadline: Instant,
-    /// Why nothing more is decoded in this call.
+    /// Why no more schemas are used in this call.
     failure: Option<String>,
-    keys: Lookups,
-    values: Lookups,
 }
 
 #[derive(Default)]
 struct Lookups {
-    subject: String,
     outcomes: BTreeMap<SchemaId, Result<(), String>>,
     failure_count: usize,
 }
@@ -34,105 +42,120 @@ const PAYLOAD_BYTES_MAX: usize = 4 << 20;
 /// A scan ends long before this, but not within a batch.
 const TIME_MAX: Duration = Duration::from_secs(20);
 
-impl Decoder {
-    pub(super) fn new(topic: &str, is_enabled: bool) -> Self {
-        let [keys, values] = [Part::Key, Part::Value]
-            .map(|part| Lookups { subject: format!("{topic}-{}", part.name()), ..Lookups::default() });
+impl<'t> Decoder<'t> {
+    pub(super) fn new(topic: &'t str, reading: Reading, is_searching: bool) -> Self {
+        let deserializers = [reading.key_deserializer, reading.value_deserializer];
+        let is_readable = reading.readable || deserializers != [Deserializer::Auto; 2];
         Self {
+            topic,
+            deserializers,
+            lookups: Default::default(),
+            notation: is_readable
+                .then_some(Notation::Readable)
+                .or(reading.decode.then_some(Notation::Standard)),
+            is_searching,
             codec: Codec::default(),
-            is_enabled,
+            has_registry: true,
             deadline: Instant::now() + TIME_MAX,
             failure: None,
-            keys,
-            values,
         }
     }
 
-    /// `None` if the part names no schema, or the broker has no registry.
+    pub(super) fn is_enabled(&self) -> bool {
+        self.notation.is_some()
+    }
+
+    /// Reports to `brokers` if a search may have missed matches.
     pub(super) fn decode(
         &mut self,
         brokers: &mut Brokers<'_, '_>,
         record: &Record<'_>,
         part: Part,
     ) -> Option<Decoding> {
-        let bytes = if part == Part::Key { record.key } else { record.value }.filter(|_| self.is_enabled)?;
-        let header = record.headers().filter(|it| it.key == part.header_name().as_bytes()).last();
-        let header = header.and_then(|it| it.value);
-        // A small 64-bit integer would pass for ID 0.
-        let id =
-            Frame::parse(bytes, header).map(|it| it.id).filter(|id| !matches!(id, SchemaId::Number(..=0)))?;
-        let json = self.convert(brokers, part, id, bytes, header);
-        self.is_enabled.then_some(Decoding { id, json })
-    }
-
-    /// A search may have missed matches if there is a warning.
-    pub(super) fn warning(self) -> Option<String> {
-        let has_given_up = [self.keys, self.values].iter().any(|it| it.failure_count >= FAILED_LOOKUPS_MAX);
-        let limit = || has_given_up.then(|| format!("the lookups of {FAILED_LOOKUPS_MAX} schema IDs failed"));
-        self.failure
-            .or_else(limit)
-            .filter(|_| self.is_enabled)
-            .map(|why| format!("some messages were not decoded: {why}"))
+        let (notation, deserializer) = (self.notation?, self.deserializers[part as usize]);
+        if !matches!(deserializer, Deserializer::Auto | Deserializer::Registry)
+            && let Err(why) = check_size(bytes_of(record, part)?)
+        {
+            return Some(Decoding { schema_id: None, content: Err(why) });
+        }
+        deserializer.decode(self.topic, record, part, &mut |framed| {
+            let json = self.has_registry.then(|| self.convert(brokers, framed, notation));
+            json.filter(|_| self.has_registry)
+        })
     }
 
     fn convert(
         &mut self,
         brokers: &mut Brokers<'_, '_>,
-        part: Part,
-        id: SchemaId,
-        bytes: &[u8],
-        header: Option<&[u8]>,
+        framed: &Framed<'_>,
+        notation: Notation,
     ) -> Result<String, String> {
-        if Instant::now() >= self.deadline {
-            self.failure.get_or_insert_with(|| "decoding took too long".to_owned());
+        if self.failure.is_none() && Instant::now() >= self.deadline {
+            self.fail(brokers, OmissionReason::Limit, "decoding took too long".to_owned());
         }
         self.failure.clone().map_or(Ok(()), Err)?;
-        if bytes.len() > PAYLOAD_BYTES_MAX {
-            return Err(format!("it is larger than {PAYLOAD_BYTES_MAX} bytes"));
+        check_size(framed.bytes)?;
+        let lookups = &mut self.lookups[framed.part as usize];
+        // Then these are numbers or UUIDs, and their bytes are all there is.
+        let has_no_schema = framed.may_be_accidental() && lookups.outcomes.len() == lookups.failure_count;
+        if lookups.is_skipped(framed.id) {
+            let why =
+                format!("the lookups of {FAILED_LOOKUPS_MAX} other schema IDs failed; choose a deserializer");
+            if !has_no_schema {
+                omit(brokers, OmissionReason::Limit, &why);
+            }
+            return Err(why);
         }
-        let lookups = if part == Part::Key { &mut self.keys } else { &mut self.values };
-        lookups.check(id)?;
+        lookups.outcomes.get(&framed.id).cloned().unwrap_or(Ok(()))?;
         // The short timeout keeps messages readable while the registry is unavailable.
-        let result = match self.codec.decode(brokers.caller.quick_client(), &lookups.subject, bytes, header) {
-            Ok(decoded) => Ok(decoded.json),
-            Err(RegistryError::Payload(error)) => Err(error.to_string()),
-            Err(error @ (RegistryError::Rejected { status: ..500, .. } | RegistryError::Schema(_))) => {
-                lookups.failure_count += 1;
-                lookups.outcomes.insert(id, Err(error.to_string()));
-                return Err(error.to_string());
-            }
-            Err(error) => {
-                let ApiError { code, message, .. } = error.into();
-                self.is_enabled = code != REGISTRY_DISABLED;
-                return Err(self.failure.insert(message).clone());
-            }
-        };
-        lookups.outcomes.insert(id, Ok(()));
+        let result =
+            match self.codec.decode_framed(brokers.caller.quick_client(), self.topic, framed, notation) {
+                Ok(json) => Ok(json),
+                Err(RegistryError::Payload(error)) => Err(error.to_string()),
+                Err(error @ (RegistryError::Rejected { status: ..500, .. } | RegistryError::Schema(_))) => {
+                    if self.is_searching
+                        && !has_no_schema
+                        && matches!(error, RegistryError::Rejected { status: 403, .. })
+                    {
+                        omit(brokers, OmissionReason::Denied, &error.to_string());
+                    }
+                    lookups.failure_count += 1;
+                    lookups.outcomes.insert(framed.id, Err(error.to_string()));
+                    return Err(error.to_string());
+                }
+                Err(error) => {
+                    let ApiError { code, message, .. } = error.into();
+                    self.has_registry = code != REGISTRY_DISABLED;
+                    if self.has_registry {
+                        self.fail(brokers, OmissionReason::Unavailable, message.clone());
+                    }
+                    return Err(message);
+                }
+            };
+        lookups.outcomes.insert(framed.id, Ok(()));
         result
+    }
+
+    fn fail(&mut self, brokers: &mut Brokers<'_, '_>, reason: OmissionReason, why: String) {
+        omit(brokers, reason, &why);
+        self.failure = Some(why);
     }
 }
 
 impl Lookups {
-    fn check(&self, id: SchemaId) -> Result<(), String> {
-        match self.outcomes.get(&id) {
-            Some(outcome) => outcome.clone(),
-            None if self.failure_count < FAILED_LOOKUPS_MAX => Ok(()),
-            None => Err(format!("it was not looked up, after {FAILED_LOOKUPS_MAX} other schema IDs failed")),
-        }
+    fn is_skipped(&self, id: SchemaId) -> bool {
+        self.failure_count >= FAILED_LOOKUPS_MAX && !self.outcomes.contains_key(&id)
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn skipped_lookups_are_reported() {
-        for (failure_count, is_skipped) in [(FAILED_LOOKUPS_MAX - 1, false), (FAILED_LOOKUPS_MAX, true)] {
-            let mut decoder = Decoder::new("t", true);
-            decoder.values.failure_count = failure_count;
-            assert_eq!(decoder.values.check(SchemaId::Number(1)).is_err(), is_skipped);
-            assert_eq!(decoder.warning().is_some(), is_skipped);
-        }
+fn check_size(bytes: &[u8]) -> Result<(), String> {
+    if bytes.len() > PAYLOAD_BYTES_MAX {
+        Err(format!("it is larger than {PAYLOAD_BYTES_MAX} bytes"))
+    } else {
+        Ok(())
     }
+}
+
+fn omit(brokers: &mut Brokers<'_, '_>, reason: OmissionReason, why: &str) {
+    brokers.omit(reason, format!("some messages were not decoded: {why}"));
 }

@@ -1,8 +1,9 @@
 //! The search that a request's parameters describe.
 
+use client::expression::Expression;
 use client::search::{Filter, Scope};
 
-use super::model::{Browse, SearchScope};
+use super::model::{Browse, Reading, SearchScope};
 use crate::error::ApiError;
 
 const TEXT_BYTES_MAX: usize = 1_024;
@@ -20,6 +21,16 @@ impl Browse {
             SearchScope::Value => Scope::Value,
             SearchScope::Headers => Scope::Headers,
         };
-        Ok(Filter::new(key, text, scope, self.match_case))
+        let expression = self.expression().map(Expression::parse).transpose();
+        let expression = expression.map_err(|why| ApiError::bad_request(format!("invalid filter: {why}")))?;
+        Ok(Filter::new(key, text, scope, self.match_case).with_expression(expression))
+    }
+
+    pub(super) fn reading(&self) -> Reading {
+        Reading { readable: self.reading.readable || self.expression().is_some(), ..self.reading }
+    }
+
+    fn expression(&self) -> Option<&str> {
+        self.filter.as_deref().filter(|text| !text.trim().is_empty())
     }
 }

@@ -1,8 +1,10 @@
 //! The parameters and responses of the routes that read and produce messages.
 
+use client::deserializer::Deserializer;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::brokers::Completeness;
 use crate::page::Format;
 
 /// The query of `GET /v1/topics/{topic}/messages`. To continue, repeat it with the response's `cursor`.
@@ -15,7 +17,7 @@ pub(super) struct Browse {
     pub(super) offset: Option<i64>,
     /// The earliest timestamp, for `from=time`.
     pub(super) time_ms: Option<i64>,
-    /// Partitions and ranges of them, such as `0,3,8-15`; at most 1,024. Defaults to all, or the first 1,024.
+    /// Partitions and ranges of them, such as `0,3,8-15`. Defaults to all. They are scanned 1,024 at a time.
     pub(super) partitions: Option<String>,
     /// Returns only messages with exactly this key.
     pub(super) key: Option<String>,
@@ -35,9 +37,10 @@ pub(super) struct Browse {
     /// Also returns the records of open and aborted transactions.
     #[serde(default)]
     pub(super) uncommitted: bool,
-    /// Decodes keys and values that name a schema. `q` and `key` then match the JSON too, and CSV holds it.
-    #[serde(default)]
-    pub(super) decode: bool,
+    /// An expression that messages must satisfy, such as `value.total > 100`. It implies `readable`.
+    pub(super) filter: Option<String>,
+    #[serde(flatten)]
+    pub(super) reading: Reading,
     /// The most messages to return: 50 by default, and at most 1,000.
     pub(super) limit: Option<usize>,
     /// Truncates keys, values and headers to this many bytes: 4,096 by default, and at most 262,144.
@@ -46,6 +49,22 @@ pub(super) struct Browse {
     pub(super) cursor: Option<String>,
     /// CSV has no cursor. It scans longer, allows a `limit` of 10,000, and fails if it would be incomplete.
     pub(super) format: Option<Format>,
+}
+
+/// How keys and values are decoded. `q` and `key` match the result too, and CSV holds it.
+#[derive(Clone, Copy, Default, Deserialize, JsonSchema)]
+pub(super) struct Reading {
+    /// Decodes what names a schema, the internal topics, and well-known binary headers.
+    #[serde(default)]
+    pub(super) decode: bool,
+    /// Like `decode`, but Avro's logical types are values, and its unions have no labels.
+    #[serde(default)]
+    pub(super) readable: bool,
+    /// Any but `auto` implies `readable`.
+    #[serde(default)]
+    pub(super) key_deserializer: Deserializer,
+    #[serde(default)]
+    pub(super) value_deserializer: Deserializer,
 }
 
 /// Where a scan starts.
@@ -76,7 +95,7 @@ pub(super) enum SearchScope {
 /// The result of one bounded scan. It may hold fewer than `limit` messages, or none, and still have a cursor.
 #[derive(Serialize, JsonSchema)]
 pub(super) struct Messages {
-    /// In offset order within a partition, and merged by timestamp across partitions.
+    /// In offset order within a partition, and merged by timestamp across up to 1,024 partitions.
     pub(super) items: Vec<Message>,
     /// Continues the scan. Null once it is complete.
     pub(super) cursor: Option<String>,
@@ -88,8 +107,12 @@ pub(super) struct Messages {
     pub(super) remaining_offsets: i64,
     /// The offsets from the oldest open transaction of each partition to its end, which need `uncommitted`.
     pub(super) unstable_offsets: i64,
-    /// What this call could not read, such as an offline partition or a batch that is too large.
-    pub(super) warnings: Vec<String>,
+    /// The partitions that the cursor scans after the current 1,024. No count of offsets includes them yet.
+    pub(super) remaining_partitions: usize,
+    /// How long to wait before the next call, if a quota has stopped this one.
+    pub(super) retry_after_ms: Option<u64>,
+    #[serde(flatten)]
+    pub(super) completeness: Completeness,
     /// Replaces `items` for CSV.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(skip)]
@@ -97,7 +120,7 @@ pub(super) struct Messages {
 }
 
 /// A message with one value in each column.
-#[derive(Serialize)]
+#[derive(Serialize, JsonSchema)]
 pub(super) struct MessageRow {
     pub(super) partition: i32,
     pub(super) offset: i64,
@@ -110,6 +133,11 @@ pub(super) struct MessageRow {
     pub(super) value_size: Option<usize>,
     pub(super) is_truncated: bool,
     pub(super) headers: Vec<MessageHeader>,
+    /// Why `key` holds the bytes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) key_error: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) value_error: Option<String>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -124,7 +152,7 @@ pub(super) struct Message {
     pub(super) key: Option<Payload>,
     /// Null for a tombstone.
     pub(super) value: Option<Payload>,
-    /// Present with `decode`, if the key names a schema and the schema registry is enabled.
+    /// Present if a deserializer is chosen, or if `decode` applies to the key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) decoded_key: Option<DecodedPayload>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -143,16 +171,22 @@ pub(super) struct Message {
 pub(super) struct MessageHeader {
     pub(super) key: Payload,
     pub(super) value: Option<Payload>,
+    /// Present with `decode`, if the header is known to be binary, like those of Spring's dead letters.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) decoded_value: Option<String>,
 }
 
-/// A key or a value, decoded by its schema.
+/// A key or a value, as its deserializer read it. It has one of `json`, `text` and `error`.
 #[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct DecodedPayload {
-    /// A number or a GUID.
-    pub(super) schema_id: String,
-    /// The JSON encoding of the schema's format.
+    /// A number or a GUID, if the bytes name a schema.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) schema_id: Option<String>,
+    /// For a schema, the JSON encoding of its format, unless `readable` applies.
     pub(super) json: Option<Payload>,
-    /// Why `json` is null.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) text: Option<Payload>,
+    /// Why the bytes were not decoded.
     pub(super) error: Option<String>,
 }
 
@@ -192,7 +226,6 @@ pub(super) struct NamedMessage {
 pub(super) struct ReadMessage {
     #[serde(flatten)]
     pub(super) named: NamedMessage,
-    /// Decodes the key and the value, if they name a schema.
-    #[serde(default)]
-    pub(super) decode: bool,
+    #[serde(flatten)]
+    pub(super) reading: Reading,
 }

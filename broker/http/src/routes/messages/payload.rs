@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use client::search::{Decode, Decoding};
+use client::deserializer::{Content, Decode, Decoding, decode_header};
 use protocol::records::batch::BatchView;
 use protocol::records::record::Record;
 use schema::framing::Part;
@@ -41,12 +41,25 @@ impl Payload {
         };
         Self { encoding, data, size, is_truncated: len < size }
     }
+
+    /// A binary number can be valid UTF-8, but programs that read CSV drop or refuse its NUL bytes.
+    fn without_nul(self) -> Self {
+        match self.data.contains('\0') {
+            true => Self { encoding: Encoding::Base64, data: STANDARD.encode(&self.data), ..self },
+            false => self,
+        }
+    }
 }
 
 impl DecodedPayload {
-    fn of(Decoding { id, json }: Decoding, bytes_max: usize) -> Self {
-        let payload = json.as_ref().ok().map(|json| Payload::of(json.as_bytes(), bytes_max));
-        Self { schema_id: id.to_string(), json: payload, error: json.err() }
+    fn of(Decoding { schema_id, content }: Decoding, bytes_max: usize) -> Self {
+        let payload = |text: String| Some(Payload::of(text.as_bytes(), bytes_max));
+        let (json, text, error) = match content {
+            Ok(Content::Json(json)) => (payload(json), None, None),
+            Ok(Content::Text(text)) => (None, payload(text), None),
+            Err(why) => (None, None, Some(why)),
+        };
+        Self { schema_id: schema_id.map(|id| id.to_string()), json, text, error }
     }
 }
 
@@ -57,6 +70,7 @@ impl Message {
         record: &Record<'_>,
         value_bytes: usize,
         decode: Decode<'_>,
+        decodes_headers: bool,
     ) -> Self {
         Self {
             partition,
@@ -67,7 +81,7 @@ impl Message {
             value: record.value.map(|value| Payload::of(value, value_bytes)),
             decoded_key: decode(record, Part::Key).map(|it| DecodedPayload::of(it, value_bytes)),
             decoded_value: decode(record, Part::Value).map(|it| DecodedPayload::of(it, value_bytes)),
-            headers: headers(record, value_bytes),
+            headers: headers(record, value_bytes, decodes_headers),
             header_count: record.headers().len(),
             compression: batch.codec().unwrap_or_default().name(),
             is_transactional: batch.is_transactional(),
@@ -78,7 +92,11 @@ impl Message {
     /// Estimates the size in a response.
     pub(super) fn bytes(&self) -> usize {
         let headers = self.headers.iter().flat_map(|it| [Some(&it.key), it.value.as_ref()]);
-        let decoded = self.decoded_key.iter().chain(&self.decoded_value).map(|it| it.json.as_ref());
+        let decoded = self
+            .decoded_key
+            .iter()
+            .chain(&self.decoded_value)
+            .map(|it| it.json.as_ref().or(it.text.as_ref()));
         let payloads =
             [self.key.as_ref(), self.value.as_ref()].into_iter().chain(decoded).chain(headers).flatten();
         MESSAGE_OVERHEAD_BYTES + payloads.map(|it| PAYLOAD_OVERHEAD_BYTES + it.data.len()).sum::<usize>()
@@ -88,8 +106,14 @@ impl Message {
 impl MessageRow {
     pub(super) fn of(message: Message) -> Self {
         let Message { partition, offset, timestamp_ms, key, value, headers, header_count, .. } = message;
-        let key = message.decoded_key.and_then(|it| it.json).or(key);
-        let value = message.decoded_value.and_then(|it| it.json).or(value);
+        let cells = |bytes: Option<Payload>, decoded| match decoded {
+            Some(DecodedPayload { json, text, error, .. }) => {
+                (json.or(text).or(bytes).map(Payload::without_nul), error)
+            }
+            None => (bytes.map(Payload::without_nul), None),
+        };
+        let (key, key_error) = cells(key, message.decoded_key);
+        let (value, value_error) = cells(value, message.decoded_value);
         Self {
             partition,
             offset,
@@ -102,11 +126,13 @@ impl MessageRow {
             value_size: value.as_ref().map(|it| it.size),
             value: value.map(|it| it.data),
             headers,
+            key_error,
+            value_error,
         }
     }
 }
 
-fn headers(record: &Record<'_>, value_bytes: usize) -> Vec<MessageHeader> {
+fn headers(record: &Record<'_>, value_bytes: usize, decodes: bool) -> Vec<MessageHeader> {
     let (mut headers, mut bytes) = (Vec::new(), 0);
     for header in record.headers().take(HEADERS_MAX) {
         if bytes >= value_bytes.max(HEADERS_BYTES_MIN) {
@@ -115,7 +141,8 @@ fn headers(record: &Record<'_>, value_bytes: usize) -> Vec<MessageHeader> {
         let (key, value) =
             (Payload::of(header.key, value_bytes), header.value.map(|it| Payload::of(it, value_bytes)));
         bytes += key.data.len() + value.as_ref().map_or(0, |it| it.data.len());
-        headers.push(MessageHeader { key, value });
+        let decoded_value = header.value.filter(|_| decodes).and_then(|it| decode_header(header.key, it));
+        headers.push(MessageHeader { key, value, decoded_value });
     }
     headers
 }

@@ -8,7 +8,8 @@ use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
 
 use client::admin::Isolation;
-use client::search::{Decode, Filter, Window};
+use client::deserializer::Decode;
+use client::search::{Filter, Found, Window};
 use protocol::records::aborted::AbortedFilter;
 use protocol::records::batch::BatchView;
 use protocol::records::compression::{DecompressError, Decompressor};
@@ -28,6 +29,7 @@ pub(super) struct Limits {
     /// Fetched and decompressed bytes together.
     pub(super) scan_bytes: usize,
     pub(super) isolation: Isolation,
+    pub(super) decodes_headers: bool,
 }
 
 pub(super) struct Scan<'f> {
@@ -41,6 +43,8 @@ pub(super) struct Scan<'f> {
     /// Whether a batch was read. Until then the budget does not apply, so that every call crosses any gap.
     has_advanced: bool,
     warnings: Vec<String>,
+    /// The first offset of each partition that the filter could not test, and why.
+    undecided: BTreeMap<i32, (i64, String)>,
 }
 
 #[derive(Clone)]
@@ -66,9 +70,22 @@ const READ_BYTES_MAX: i32 = 1 << 20;
 /// The first window of a search, which expects few matches.
 const SEARCH_SPAN: i64 = 1_000;
 
+impl Limits {
+    /// What is left of a response that holds `items`. `None` if it is full.
+    pub(super) fn after(self, items: &[Message]) -> Option<Self> {
+        let messages = self.messages.checked_sub(items.len()).filter(|it| *it > 0)?;
+        let response_bytes = self.response_bytes.checked_sub(items.iter().map(Message::bytes).sum())?;
+        Some(Self { messages, response_bytes, ..self })
+    }
+}
+
 impl<'f> Scan<'f> {
     pub(super) fn new(cursor: &Cursor, filter: &'f Filter, limits: Limits) -> Self {
-        let span = if filter.matches_all() { limits.messages as i64 } else { SEARCH_SPAN };
+        let span = match cursor.span {
+            0 if filter.matches_all() => limits.messages as i64,
+            0 => SEARCH_SPAN,
+            span => span,
+        };
         let progress = |unread: &Range<i64>| Progress {
             unread: unread.clone(),
             time: i64::MIN,
@@ -86,6 +103,7 @@ impl<'f> Scan<'f> {
             scanned_bytes: 0,
             has_advanced: false,
             warnings: Vec::new(),
+            undecided: BTreeMap::new(),
         }
     }
 
@@ -95,6 +113,12 @@ impl<'f> Scan<'f> {
 
     pub(super) fn has_advanced(&self) -> bool {
         self.has_advanced
+    }
+
+    /// The smallest window of a backward scan, or 0.
+    pub(super) fn span(&self) -> i64 {
+        let unfinished = self.partitions.values().filter(|it| self.is_backward && !it.unread.is_empty());
+        unfinished.map(|it| it.span).min().unwrap_or(0)
     }
 
     /// Returns a read for each partition that may still contribute, the least advanced first.
@@ -121,8 +145,8 @@ impl<'f> Scan<'f> {
     }
 
     /// Returns the messages, and the offsets that are left for the next call.
-    pub(super) fn finish(self, warn: impl FnMut(String)) -> (Vec<Message>, Unread) {
-        self.warnings.into_iter().for_each(warn);
+    pub(super) fn finish(self, mut warn: impl FnMut(String)) -> (Vec<Message>, Unread) {
+        self.warnings.into_iter().for_each(&mut warn);
         let (messages, rejected) = self.selection.finish();
         let unread =
             self.partitions.into_iter().map(|(index, Progress { unread, .. })| match rejected.get(&index) {
@@ -130,7 +154,15 @@ impl<'f> Scan<'f> {
                 Some(offset) => (index, *offset..unread.end),
                 None => (index, unread),
             });
-        (messages, unread.collect())
+        let unread: Unread = unread.collect();
+        for (index, (offset, why)) in self.undecided {
+            if !unread[&index].contains(&offset) {
+                warn(format!(
+                    "the filter cannot test offset {offset} of partition {index}, and perhaps others: {why}"
+                ));
+            }
+        }
+        (messages, unread)
     }
 
     fn wants(&self, index: i32, progress: &Progress) -> bool {
@@ -249,16 +281,25 @@ impl<'f> Scan<'f> {
         };
         // One more than the limit is enough: the selection rejects it, and the next call resumes there.
         let matches_max = self.limits.messages + 1;
-        let window = Window { offsets: progress.unread.clone(), matches_max, is_backward: self.is_backward };
-        let matches = records
+        let window = Window {
+            partition,
+            offsets: progress.unread.clone(),
+            matches_max,
+            is_backward: self.is_backward,
+        };
+        let Found { matches, undecided } = records
             .and_then(|records| self.filter.find(batch, records, &window, decode, &mut self.scanned_bytes))
             .map_err(|error| error.to_string())?;
+        if let Some(undecided) = undecided {
+            self.undecided.entry(partition).or_insert(undecided);
+        }
+        let Limits { value_bytes, decodes_headers, .. } = self.limits;
         let sign = if self.is_backward { -1 } else { 1 };
         for record in &matches {
             progress.observe(batch.timestamp_of(record), sign);
             let rank = Rank { time: progress.time, offset: sign * batch.offset_of(record), partition };
             self.selection
-                .offer(rank, || Message::of(partition, batch, record, self.limits.value_bytes, decode));
+                .offer(rank, || Message::of(partition, batch, record, value_bytes, decode, decodes_headers));
         }
         progress.observe(batch.max_timestamp(), sign);
         Ok(())

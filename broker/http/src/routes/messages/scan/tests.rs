@@ -15,6 +15,7 @@ const LIMITS: Limits = Limits {
     response_bytes: 1 << 20,
     scan_bytes: 64 << 20,
     isolation: Isolation::ReadUncommitted,
+    decodes_headers: false,
 };
 
 #[derive(Default)]
@@ -173,6 +174,24 @@ fn a_batch_that_expands_too_far_is_skipped_with_a_warning_and_uses_up_the_budget
     );
     assert_eq!(calls.iter().map(Vec::len).collect::<Vec<_>>(), [0, 1]);
     assert_eq!((calls[1][0].offset, calls[1][0].timestamp_ms), (1, None));
+}
+
+#[test]
+fn a_backward_search_ends_although_a_quota_allows_one_fetch_in_each_call() {
+    let mut logs = [MemoryLog::default()];
+    (0..6).for_each(|_| logs[0].append(0, Codec::None, &[1; 60], &[b'.'; 10_000]));
+    let filter = Browse { key: Some("absent".to_owned()), ..Browse::default() }.filter().unwrap();
+    let mut cursor = Cursor::new(&topic(1), Direction::Backward, [(0, 0..logs[0].end)].into());
+    for _ in 0..20 {
+        let mut scan = Scan::new(&cursor, &filter, LIMITS);
+        let reads = scan.next_reads();
+        for ((index, read), fetched) in reads.iter().zip(fetch(&logs, &reads)) {
+            scan.accept(*index, *read, Some(&fetched), &mut |_, _| None);
+        }
+        cursor.span = scan.span();
+        cursor.advance(scan.finish(drop).1);
+    }
+    assert!(!cursor.has_more());
 }
 
 #[test]

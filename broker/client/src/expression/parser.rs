@@ -1,0 +1,211 @@
+//! Parses an expression by recursive descent. `not` binds most tightly, then `and`, then `or`.
+
+use schema::framing::Part;
+
+use super::number::Number;
+use super::syntax::{Condition, Literal, Operand, Operator, Step};
+
+/// Also returns whether the key and the value are used.
+pub(super) fn parse(text: &str) -> Result<(Condition, [bool; 2]), String> {
+    if text.len() > BYTES_MAX {
+        return Err(format!("an expression has at most {BYTES_MAX} bytes"));
+    }
+    let mut parser = Parser { rest: text, uses: [false; 2] };
+    let parsed = parser.any(0).and_then(|condition| match parser.skip_space() {
+        "" => Ok(condition),
+        _ => Err(parser.error("expected `and`, `or` or the end")),
+    });
+    let condition = parsed.map_err(|Error { bytes_left, why }| {
+        format!("at character {}: {why}", text[..text.len() - bytes_left].chars().count() + 1)
+    })?;
+    Ok((condition, parser.uses))
+}
+
+struct Parser<'a> {
+    rest: &'a str,
+    uses: [bool; 2],
+}
+
+struct Error {
+    bytes_left: usize,
+    why: String,
+}
+
+impl<'a> Parser<'a> {
+    fn any(&mut self, depth: usize) -> Result<Condition, Error> {
+        let mut conditions = vec![self.all(depth)?];
+        while self.keyword("or") {
+            conditions.push(self.all(depth)?);
+        }
+        Ok(Condition::Any(conditions))
+    }
+
+    fn all(&mut self, depth: usize) -> Result<Condition, Error> {
+        let mut conditions = vec![self.single(depth)?];
+        while self.keyword("and") {
+            conditions.push(self.single(depth)?);
+        }
+        Ok(Condition::All(conditions))
+    }
+
+    fn single(&mut self, depth: usize) -> Result<Condition, Error> {
+        if depth > DEPTH_MAX {
+            return Err(self.error(&format!("nested more than {DEPTH_MAX} levels deep")));
+        }
+        if self.keyword("not") {
+            return Ok(Condition::Not(Box::new(self.single(depth + 1)?)));
+        }
+        if !self.symbol("(") {
+            return self.comparison();
+        }
+        let condition = self.any(depth + 1)?;
+        if self.symbol(")") { Ok(condition) } else { Err(self.error("expected `and`, `or` or `)`")) }
+    }
+
+    fn comparison(&mut self) -> Result<Condition, Error> {
+        let left = self.operand()?;
+        let operator = match OPERATORS.iter().find(|(symbol, _)| self.symbol(symbol)) {
+            Some((_, operator)) => *operator,
+            None if self.keyword("contains") => Operator::Contains,
+            None => return Err(self.error("expected ==, !=, <, <=, >, >= or `contains`")),
+        };
+        let (bytes_left, right) = (self.skip_space().len(), self.operand()?);
+        let is_number =
+            |it: &Operand| matches!(it, Operand::Partition | Operand::Offset | Operand::Timestamp);
+        let is_text = |it: &Operand| matches!(it, Operand::Literal(Literal::Text(_)));
+        let why = if operator == Operator::Contains && !matches!(right, Operand::Literal(_)) {
+            "`contains` takes a text or a number, not a field"
+        } else if (is_number(&left) && is_text(&right)) || (is_text(&left) && is_number(&right)) {
+            "partition, offset and timestamp (in milliseconds) are numbers, not text"
+        } else {
+            return Ok(Condition::Comparison(left, operator, right));
+        };
+        Err(Error { bytes_left, why: why.to_owned() })
+    }
+
+    fn operand(&mut self) -> Result<Operand, Error> {
+        let start = self.skip_space();
+        let error = |why: &str| Error { bytes_left: start.len(), why: why.to_owned() };
+        if let Some(text) = self.quoted()? {
+            return Ok(Operand::Literal(Literal::Text(text)));
+        }
+        if start.starts_with(|it: char| it == '-' || it.is_ascii_digit()) {
+            let text = self.take(|it| is_in_name(it) || "+.".contains(it));
+            Number::parse(text).ok_or_else(|| error("invalid number; text needs quotes"))?;
+            return Ok(Operand::Literal(Literal::Number(text.to_owned())));
+        }
+        Ok(match self.take(is_in_name) {
+            "key" => self.field(Part::Key)?,
+            "value" => self.field(Part::Value)?,
+            "headers" => match &self.steps()?[..] {
+                [Step::Name(name)] => Operand::Header(name.clone()),
+                _ => return Err(error("expected one name, as in headers.source or headers[\"a.b\"]")),
+            },
+            "partition" => Operand::Partition,
+            "offset" => Operand::Offset,
+            "timestamp" => Operand::Timestamp,
+            "missing" => Operand::Literal(Literal::Missing),
+            "null" => Operand::Literal(Literal::Null),
+            word @ ("true" | "false") => Operand::Literal(Literal::Boolean(word == "true")),
+            _ => {
+                return Err(error(
+                    "expected key, value, headers, partition, offset, timestamp, a number or quoted text",
+                ));
+            }
+        })
+    }
+
+    fn field(&mut self, part: Part) -> Result<Operand, Error> {
+        self.uses[part as usize] = true;
+        Ok(Operand::Field(part, self.steps()?))
+    }
+
+    fn steps(&mut self) -> Result<Vec<Step>, Error> {
+        let mut steps = Vec::new();
+        loop {
+            let is_bracket = self.symbol("[");
+            if !is_bracket && !self.symbol(".") {
+                return Ok(steps);
+            }
+            steps.push(match self.quoted()? {
+                Some(name) => Step::Name(name),
+                None if is_bracket => {
+                    let index = self.take(|it| it.is_ascii_digit()).parse();
+                    Step::Index(index.map_err(|_| self.error("expected an index or a quoted name"))?)
+                }
+                None => match self.take(is_in_name) {
+                    "" => return Err(self.error("expected the name of a field")),
+                    name => Step::Name(name.to_owned()),
+                },
+            });
+            if is_bracket && !self.symbol("]") {
+                return Err(self.error("expected `]`"));
+            }
+        }
+    }
+
+    /// Double quotes have JSON's escapes, and single quotes have none.
+    fn quoted(&mut self) -> Result<Option<String>, Error> {
+        let Some(quote @ ('"' | '\'')) = self.rest.chars().next() else { return Ok(None) };
+        let mut is_escaped = false;
+        let is_end = |it: char| {
+            let is_end = it == quote && !is_escaped;
+            is_escaped = quote == '"' && it == '\\' && !is_escaped;
+            is_end
+        };
+        let length = self.rest[1..].find(is_end).ok_or_else(|| self.error("the quote is not closed"))?;
+        let (text, rest) = self.rest.split_at(length + 2);
+        let text = match quote {
+            '"' => json::from_str(text)
+                .map_err(|_| self.error("the text has an invalid escape or a control character"))?,
+            _ => text[1..=length].to_owned(),
+        };
+        self.rest = rest;
+        Ok(Some(text))
+    }
+
+    fn keyword(&mut self, word: &str) -> bool {
+        let start = self.skip_space();
+        let is_found = self.take(is_in_name).eq_ignore_ascii_case(word);
+        if !is_found {
+            self.rest = start;
+        }
+        is_found
+    }
+
+    fn symbol(&mut self, symbol: &str) -> bool {
+        self.skip_space().strip_prefix(symbol).inspect(|rest| self.rest = rest).is_some()
+    }
+
+    fn take(&mut self, is_wanted: fn(char) -> bool) -> &'a str {
+        let taken;
+        (taken, self.rest) =
+            self.rest.split_at(self.rest.find(|it| !is_wanted(it)).unwrap_or(self.rest.len()));
+        taken
+    }
+
+    fn skip_space(&mut self) -> &'a str {
+        self.rest = self.rest.trim_start();
+        self.rest
+    }
+
+    fn error(&self, why: &str) -> Error {
+        Error { bytes_left: self.rest.len(), why: why.to_owned() }
+    }
+}
+
+fn is_in_name(character: char) -> bool {
+    character.is_alphanumeric() || matches!(character, '_' | '-')
+}
+
+const BYTES_MAX: usize = 2_048;
+const DEPTH_MAX: usize = 32;
+/// A symbol precedes those that it starts with.
+const OPERATORS: [(&str, Operator); 6] = [
+    ("==", Operator::Equal),
+    ("!=", Operator::NotEqual),
+    ("<=", Operator::LessOrEqual),
+    (">=", Operator::GreaterOrEqual),
+    ("<", Operator::Less),
+    (">", Operator::Greater),
+];

@@ -1,0 +1,133 @@
+//! Deserializers, filters and CSV files, in `/v1` and in `consume`, which must agree.
+
+use serde_json::{Value, json};
+
+use super::calls::{items, writable};
+use super::messages::{offsets, record, scan};
+use crate::support::commands::fails;
+use crate::support::http::{Http, escape};
+use crate::support::librdkafka::{create, produce};
+use crate::support::server::Server;
+use crate::support::test_records::TestRecord;
+
+const PAYMENT: &str = r#"{"type": "record", "name": "Payment", "fields": [
+    {"name": "total",
+     "type": ["null", {"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 2}]},
+    {"name": "day", "type": {"type": "int", "logicalType": "date"}}]}"#;
+
+#[test]
+fn records_are_deserialized_filtered_and_exported() {
+    let (broker, api) =
+        writable("console-reading", &["schema_registry=true", "offsets.topic.num.partitions=1"]);
+    broker.stdout_of(&["schema", "register", "payments-value", "-"], PAYMENT);
+    escaped_text_is_found(&broker, &api);
+    long_keys_are_read_and_exported(&broker, &api);
+    files_suit_spreadsheets(&broker, &api);
+    logical_types_are_values_on_request(&broker, &api);
+    what_a_filter_cannot_test_is_an_omission(&broker, &api);
+}
+
+fn escaped_text_is_found(broker: &Server, api: &Http) {
+    let values =
+        [r#"{"a": "M\u00fcller \ud83d\ude00"}"#, r#"{"a": "{\"b\": \"M\\u00FCller\"}"}"#, r"a\/b \u12 \"];
+    broker.stdout_of(&["produce", "names"], &(values.join("\n") + "\n"));
+    for (text, expected) in [("MÜLLER", &[1, 0][..]), ("😀", &[0]), (r"a/b \u12 \", &[2]), (r"\ud83d", &[0])]
+    {
+        assert_eq!(offsets(&scan(api, "names", &format!("q={}", escape(text)))), expected, "{text}");
+    }
+}
+
+fn long_keys_are_read_and_exported(broker: &Server, api: &Http) {
+    create(&broker.bootstrap(), "ids", 1, &[("retention.ms", "-1")]);
+    // Each resembles another schema ID.
+    let keyed = |it: i64| TestRecord { key: Some((it << 32).to_be_bytes().into()), ..record("", "paid") };
+    let mut records: Vec<TestRecord> = (1..=100).map(keyed).collect();
+    let headers = vec![("kafka_dlt-original-offset".to_owned(), 300_i64.to_be_bytes().into())];
+    records.push(TestRecord { headers, ..record("abc", "paid") });
+    produce(&broker.bootstrap(), "ids", "none", &vec![records]);
+    let csv = |query| {
+        String::from_utf8(api.bytes(&format!("/v1/topics/ids/messages?format=csv&limit=200&{query}")))
+            .unwrap()
+    };
+    assert_eq!((csv("decode=true").matches("paid").count(), csv("decode=true").contains('\0')), (101, false));
+    assert!(
+        ["\"4294967296\"", "expected 8 bytes, found 3"]
+            .iter()
+            .all(|it| csv("key_deserializer=long").contains(it))
+    );
+    assert_eq!(offsets(&scan(api, "ids", "decode=true&q=300")), [100]);
+    assert_eq!(offsets(&scan(api, "ids", "key_deserializer=long&key=8589934592")), [1]);
+    let last = api.json("/v1/topics/ids/partitions/0/messages/100?key_deserializer=long");
+    assert_eq!([&last["key"]["data"], &last["headers"][0]["decoded_value"]], ["abc", "300"]);
+    assert_eq!(last["decoded_key"], json!({"json": null, "error": "expected 8 bytes, found 3"}));
+
+    let printed =
+        broker.run(&["consume", "ids", "-eo", "99", "-f", "%k ", "--key-deserializer", "long"], b"");
+    fails(&printed, 1, "offset 100 of ids-0: expected 8 bytes, found 3");
+    assert_eq!(printed.out, "429496729600 abc ");
+}
+
+fn files_suit_spreadsheets(broker: &Server, api: &Http) {
+    broker.stdout_of(&["produce", "amounts"], "-12.5\n-1+2\n");
+    let text = |path| String::from_utf8(api.bytes(path)).unwrap();
+    let csv = text("/v1/topics/amounts/messages?format=csv");
+    assert!(
+        csv.starts_with('\u{feff}') && csv.contains(",\"-12.5\",") && csv.contains(",\"'-1+2\","),
+        "{csv}"
+    );
+    for (full, empty) in [
+        (csv, "/v1/topics/amounts/messages?format=csv&q=absent"),
+        (text("/v1/topics?format=csv"), "/v1/topics?format=csv&q=absent"),
+    ] {
+        assert_eq!(text(empty), full.split_inclusive('\n').next().unwrap());
+    }
+}
+
+fn logical_types_are_values_on_request(broker: &Server, api: &Http) {
+    let standard = [r#"{"total":{"bytes":"\u0004Ò"},"day":1}"#, r#"{"total":null,"day":0}"#];
+    broker.stdout_of(&["produce", "payments", "--schema", "latest"], &(standard.join("\n") + "\n"));
+    let (filter, readable) =
+        ("value.total > 12.33 and value.day == '1970-01-02'", r#"{"total":12.34,"day":"1970-01-02"}"#);
+    for (query, expected) in
+        [("decode=true&from=oldest", standard[0]), (&format!("filter={}", escape(filter)), readable)]
+    {
+        assert_eq!(scan(api, "payments", query)[0]["decoded_value"]["json"]["data"], expected);
+    }
+    for (flag, expected) in [("--decode", standard[0]), ("--readable", readable)] {
+        assert_eq!(
+            broker.stdout_of(&["consume", "payments", "-e", flag, "--filter", filter], "").trim_end(),
+            expected
+        );
+    }
+}
+
+fn what_a_filter_cannot_test_is_an_omission(broker: &Server, api: &Http) {
+    broker.stdout_of(&["produce", "orders"], "{\"n\":1}\n{\"n\":5}\n{\"n\":6}\nplain\n{\"n\":2}\n");
+    let path = |more| format!("/v1/topics/orders/messages?from=oldest&filter=value.n%3E4{more}");
+    let page = api.json(&path(""));
+    assert_eq!(
+        (items(&page, "offset"), &page["omissions"][0]["reason"]),
+        (json!([1, 2]), &json!("unreadable"))
+    );
+    api.fails("GET", &path("&format=csv"), &Value::Null, 409, "cannot test offset 3 of partition 0");
+    assert_eq!(api.json(&path("&limit=1"))["omissions"], json!([]), "the page ends before that record");
+    api.fails("GET", &path("%20or"), &Value::Null, 400, "at character 13");
+
+    let consume = |more: &[&str]| {
+        broker.run(&[&["consume", "orders", "-e", "--filter", "value.n > 4"], more].concat(), b"")
+    };
+    let (first, rest) = (consume(&["-g", "g", "-n", "1"]), consume(&["-g", "g"]));
+    assert_eq!((first.code, first.out.as_str(), rest.out.as_str()), (0, "{\"n\":5}\n", "{\"n\":6}\n"));
+    fails(&rest, 1, "incomplete: the filter could not test 1 record");
+    fails(&consume(&["--skip-undecodable"]), 0, "cannot test offset 3 of orders-0");
+    fails(&consume(&["--share", "workers"]), 2, "--filter");
+    let committed = [
+        "consume",
+        "__consumer_offsets",
+        "-e",
+        "--decode",
+        "--filter",
+        "key.topic == 'orders' and value.offset == 5",
+    ];
+    assert!(broker.stdout_of(&committed, "").starts_with(r#"{"type":"OffsetCommitValue","offset":5,"#));
+}
