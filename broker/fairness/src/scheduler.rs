@@ -3,7 +3,7 @@
 //!
 //! Jobs cannot be suspended. A preemptive scheduler therefore has a long job stop and start again
 //! later, when another owner has nothing running. That is a newer job, so that one can end. The
-//! oldest yields only to a short job, and only after a time that doubles with each of its attempts.
+//! oldest yields only to a short job, and only after a time that doubles with each of its attempts, up to a limit.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -109,7 +109,7 @@ impl Ticket {
         let previous = std::mem::replace(&mut self.id, state.enqueue(self.owner));
         let ran_ns = state.running.iter().find(|it| it.0 == previous).map_or(0, |it| it.1);
         let protected_ns = state.protected_ns(previous).max(if ran_ns >= LONG_NS { 2 * ran_ns } else { 0 });
-        state.protected_ns.insert(self.id, protected_ns);
+        state.protected_ns.insert(self.id, protected_ns.min(PROTECTED_NS_MAX));
         state.remove(previous, self.owner);
     }
 }
@@ -223,6 +223,8 @@ const HAS_JOB: &str = "an owner is known as long as it has a ticket";
 /// How long a job may run before it yields to a short job, and to one that is long itself.
 const SHORT_NS: u64 = 50_000_000;
 const LONG_NS: u64 = 2_000_000_000;
+/// While the oldest job is protected, short jobs keep restarting the others, which must meet their deadlines.
+const PROTECTED_NS_MAX: u64 = 4 * LONG_NS;
 /// All times are halved when one reaches this, so that an hour of ordinary work is not held against a user.
 const HISTORY_NS: u64 = 8 * LONG_NS;
 
@@ -307,6 +309,16 @@ mod tests {
             jobs.retain(|(_, ran_ns)| *ran_ns < 60 * SHORT_NS);
         }
         assert!(jobs.is_empty(), "{jobs:?}");
+    }
+
+    #[test]
+    fn an_endless_job_is_protected_for_a_bounded_time() {
+        let scheduler = Scheduler::preemptive(1);
+        let mut endless = scheduler.enqueue(owner("mallory", "a"));
+        endless.charge(100 * LONG_NS);
+        endless.requeue();
+        let _short = scheduler.enqueue(owner("alice", "b"));
+        assert!(!endless.charge(4 * LONG_NS - 1) && endless.charge(1));
     }
 
     #[test]

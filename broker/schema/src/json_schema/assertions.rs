@@ -17,6 +17,8 @@ use crate::json_text::Item;
 pub(super) struct Assertions {
     /// All but `type`, as a schema in the syntax of 2020-12. Null if there are none.
     pub keywords: Value,
+    /// Whether it has `const`, `enum` or `uniqueItems`.
+    pub compares: bool,
     /// Each with its keyword.
     rules: Box<[(Box<str>, Rule)]>,
 }
@@ -59,7 +61,8 @@ impl Assertions {
         let rules =
             members.filter_map(|(keyword, it)| Some((keyword.as_str().into(), Rule::of(keyword, it)?)));
         let rules = types.map(|it| ("type".into(), Rule::Types(it))).into_iter().chain(rules).collect();
-        Ok(Self { keywords, rules })
+        let compares = ["const", "enum", "uniqueItems"].iter().any(|it| keywords.get(it).is_some());
+        Ok(Self { keywords, compares, rules })
     }
 
     /// Returns the position of the first rule that the value breaks.

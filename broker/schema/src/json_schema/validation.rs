@@ -28,10 +28,10 @@ pub(super) fn validate(
     };
     let (scope, names, results) = Default::default();
     let budget = Budget { steps_left, cancellation };
-    let mut walk = Walk { graph, budget, scope, names, results, remembers_below, has_failed_attempt: false };
+    let mut walk = Walk { graph, budget, scope, names, results, remembers_below, depends_on_keys: false };
     let outcome = walk.apply(graph.root, payload, &mut []);
     outcome
-        .and_then(|()| if walk.has_failed_attempt { walk.check_keys(payload) } else { Ok(()) })
+        .and_then(|()| if walk.depends_on_keys { walk.check_keys(payload) } else { Ok(()) })
         .map_err(|failure| failure.describe(graph, payload))
 }
 
@@ -48,8 +48,8 @@ struct Walk<'v> {
     results: HashMap<(NodeId, u32), Outcome<'v>>,
     /// Ordinary payloads end with more steps left than this, and do not pay for `results`.
     remembers_below: usize,
-    /// Whether a subschema that need not match has failed for an object or an array.
-    has_failed_attempt: bool,
+    /// Whether an object or an array was compared, or has failed a subschema that need not match.
+    depends_on_keys: bool,
 }
 
 /// Branches fail in valid payloads too, so the path and the text are left to [`Self::describe`].
@@ -90,6 +90,8 @@ impl<'v> Walk<'v> {
     fn check_assertions(&mut self, id: NodeId, value: Item<'v>) -> Outcome<'v> {
         let node = &self.graph[id];
         self.budget.spend(node.weight.max(1)).map_err(aborted(value))?;
+        self.depends_on_keys |=
+            node.assertions.compares && matches!(value.kind(), Kind::Object | Kind::Array);
         let cause = if let Some(defect) = &node.defect {
             Cause::Abort(Abort(defect.clone()))
         } else if self.scope.len() == NESTING_MAX {
@@ -244,7 +246,7 @@ impl<'v> Walk<'v> {
         self.count_work(evaluated.len() / BYTES_PER_STEP, value)?;
         let mut copy = evaluated.to_vec();
         let outcome = self.apply(id, value, &mut copy);
-        self.has_failed_attempt |= outcome.is_err() && matches!(value.kind(), Kind::Object | Kind::Array);
+        self.depends_on_keys |= outcome.is_err() && matches!(value.kind(), Kind::Object | Kind::Array);
         match outcome {
             Err(failure) if matches!(failure.cause, Cause::Abort(_)) => Err(failure),
             outcome => Ok(outcome.map(|()| evaluated.copy_from_slice(&copy))),

@@ -31,6 +31,8 @@ fn a_repeated_key_cannot_evade_a_condition() {
     let payloads =
         [r#"{"kind":"x","kind":"card"}"#, r#"{"kind":"card","kind":"x"}"#, r#"{"kind":"x","a":{"kind":1}}"#];
     assert_eq!(payloads.map(|it| schema.validate(&[], it.as_bytes()).is_ok()), [false, false, true]);
+    assert!(stored(&json!({"const": {"a": 1}})).validate(&[], br#"{"a":2,"a":1}"#).is_err());
+    assert!(stored(&json!({"uniqueItems": true})).validate(&[], br#"[{"a":1,"a":2},{"a":1}]"#).is_err());
 }
 
 #[test]
