@@ -1,7 +1,7 @@
 //! The controller listener: which APIs it serves and to whom, and how a standby controller responds.
 
 mod quorum;
-mod requests;
+pub(crate) mod requests;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

@@ -10,7 +10,7 @@ use test_support::wire::{Wire, decode_response, frame};
 
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
-pub(super) fn log_in(address: SocketAddr, user: &str) -> Wire {
+pub(crate) fn log_in(address: SocketAddr, user: &str) -> Wire {
     let mut wire = Wire::connect(address);
     let _: m::SaslHandshakeResponse =
         wire.call(1, &m::SaslHandshakeRequest { mechanism: "PLAIN".to_owned() });

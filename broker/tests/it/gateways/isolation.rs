@@ -1,5 +1,6 @@
 //! Whatever one user sends, the others are served, and the broker's memory stays within its budgets.
 
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 use std::time::Instant;
@@ -14,11 +15,15 @@ use test_support::wire::{Wire, batch_of, produce_request};
 
 use super::*;
 use crate::console::access::start_secured;
+use crate::controller_listener::requests::log_in;
 use crate::support::polling::wait_until;
+use crate::support::ports::free_address;
 use crate::support::share_consumer::{ACCEPT, ShareConsumer, set_start_offsets};
 
 const VALIDATED: &str = "-c millstream.value.payload.validation=true";
 const MIB: u64 = 1 << 20;
+/// As many as can work for the six requests that convert.
+const CONVERTERS: u64 = 6;
 
 fn register(registry: &Http, subject: &str, schema: &Value) -> i32 {
     let body = json!({"schemaType": "JSON", "schema": schema.to_string()});
@@ -28,6 +33,8 @@ fn register(registry: &Http, subject: &str, schema: &Value) -> i32 {
 fn framed(id: i32, payload: &str) -> Vec<u8> {
     [&[0][..], &id.to_be_bytes(), payload.as_bytes()].concat()
 }
+
+const JSON_SCHEMA_RECORDS: &str = "application/vnd.kafka.jsonschema.v2+json";
 
 /// Every element of an array is compared with 120 alternatives.
 fn slow_schema() -> Value {
@@ -51,50 +58,50 @@ fn large_schema(number: usize) -> Value {
     json!({"title": number.to_string(), "properties": properties})
 }
 
-/// Set `SOAK_SECONDS` for a longer run.
+const SOAK_CONFIG: &str = r#"
+cores = 2
+http_listen = '127.0.0.1:0'
+schema_registry_listen = '127.0.0.1:0'
+rest_listen = '127.0.0.1:0'
+'share.coordinator.state.topic.num.partitions' = 1
+'sasl.enabled.mechanisms' = 'PLAIN'
+'listener.name.sasl_plaintext.plain.sasl.jaas.config' = '''PlainLoginModule required
+    user_alice="alice" user_mallory="mallory";'''
+"#;
+
+/// Set `SOAK_SECONDS` for a longer run, which adds conversions that take hundreds of mebibytes each.
 #[test]
 fn every_service_serves_a_client_beside_one_that_sends_the_worst_input() {
-    let seconds = std::env::var("SOAK_SECONDS").map_or(8, |it| it.parse().unwrap());
-    let it = Gateways::start("gateways-soak", &["share.coordinator.state.topic.num.partitions=1"]);
+    let seconds: Option<u64> = std::env::var("SOAK_SECONDS").ok().map(|it| it.parse().unwrap());
+    let address = free_address();
+    let config =
+        format!("listeners = 'PLAINTEXT://{},SASL_PLAINTEXT://{address}'\n{SOAK_CONFIG}", free_address());
+    let it = Gateways::of(Server::with_config(&TestDir::new("gateways-soak"), &config));
     for topic in ["good", "jobs", "bad"] {
         it.run(&format!("topic create {topic} --partitions 4 {VALIDATED}"));
     }
-    let [good, _] =
-        ["good", "jobs"].map(|topic| register(&it.registry, &format!("{topic}-value"), &json!({})));
-    let (bad, address) = (register(&it.registry, "bad-value", &slow_schema()), it.server.address());
-    let topic = set_start_offsets(&mut Wire::connect(address), "jobs", &[0]);
-    let posting = it.rest.with("Content-Type", "application/vnd.kafka.jsonschema.v2+json");
-    let slow_request = produce_request("bad", 0, Some(&slow_batch(bad)), -1);
-    let slow_post = json!({"value_schema_id": bad, "records": vec![json!({"value": vec![7; 100_000]}); 20]});
-    let attacks: [&(dyn Fn(usize) + Sync); 3] = [
-        &|number| {
-            let mut request = slow_request.clone();
-            (request.topic_data[0].partition_data[0].index, request.timeout_ms) = (number as i32 % 4, 2000);
-            Wire::connect(address).call::<_, ProduceResponse>(9, &request);
-        },
-        &|_| abandon(&posting, "/topics/bad", &slow_post),
-        &|number| {
-            let body = json!({"schemaType": "JSON", "schema": large_schema(number).to_string()});
-            abandon(&it.registry, "/compatibility/subjects/bad-value/versions", &body);
-        },
-    ];
+    let registry = it.registry.as_user("alice", "alice");
+    let [good, _] = ["good", "jobs"].map(|topic| register(&registry, &format!("{topic}-value"), &json!({})));
+    let topic = set_start_offsets(&mut log_in(address, "alice"), "jobs", &[0]);
+    let posting = it.rest.as_user("alice", "alice").with("Content-Type", JSON_SCHEMA_RECORDS);
+    let attacks = attacks(&it, address, seconds.is_some());
     let (before, is_over, count) = (it.server.resident_bytes(), AtomicBool::new(false), AtomicUsize::new(0));
     thread::scope(|scope| {
         let _end = SetOnDrop(&is_over);
-        for attack in attacks.iter().cycle().take(18) {
+        for attack in attacks.iter().cycle().take(6 * attacks.len()) {
             scope.spawn(|| {
                 while !is_over.load(Ordering::Relaxed) {
                     attack(count.fetch_add(1, Ordering::Relaxed));
                 }
             });
         }
-        let mut wire = Wire::connect(address);
-        let mut worker = ShareConsumer::new(Wire::connect(address), "jobs", "a", topic, 1);
+        let mut wire = log_in(address, "alice");
+        let mut worker = ShareConsumer::new(log_in(address, "alice"), "jobs", "a", topic, 1);
         // Too large to be validated on a core.
         let record = batch_of(Codec::Lz4, &framed(good, &format!("\"{}\"", "x".repeat(600_000))));
-        let end = Instant::now() + Duration::from_secs(seconds);
+        let end = Instant::now() + Duration::from_secs(seconds.unwrap_or(8));
         for round in (0..).take_while(|round| *round < 3 || Instant::now() < end) {
-            register(&it.registry, &format!("good-{round}"), &json!({"title": round.to_string()}));
+            register(&registry, &format!("good-{round}"), &json!({"title": round.to_string()}));
             let body =
                 json!({"value_schema_id": good, "records": [{"value": vec![round; 10_000], "partition": 0}]});
             assert_eq!(posting.post("/topics/good", &body).json()["offsets"][0]["offset"], round);
@@ -105,11 +112,53 @@ fn every_service_serves_a_client_beside_one_that_sends_the_worst_input() {
     });
     // `gateway_memory_bytes` and the registry's cache. The budgets for validation are hardly used.
     let grown = it.server.peak_bytes() - before;
-    assert!(grown < (256 + 128) * MIB, "the memory grew by {} MiB", grown / MIB);
+    let conversions = seconds.map_or(0, |_| CONVERTERS * 448);
+    println!("the memory grew by {} MiB", grown / MIB);
+    assert!(grown < (256 + 128 + conversions) * MIB, "the memory grew by {} MiB", grown / MIB);
     wait_until(TIMEOUT, "abandoned work is cancelled", || {
         MetricsPage::parse(&it.server.metrics().1).get("gateway_memory_bytes") < MIB as f64
     });
     assert!(it.server.sum("millstream_schema_undecided_batches_total") > 0);
+}
+
+type Attack = Box<dyn Fn(usize) + Sync>;
+
+/// Mallory's requests to validation, the REST proxy, the registry and a queue.
+fn attacks(it: &Gateways, address: SocketAddr, has_conversions: bool) -> Vec<Attack> {
+    let [registry, rest] = [&it.registry, &it.rest].map(|http| http.as_user("mallory", "mallory"));
+    let bad = register(&registry, "bad-value", &slow_schema());
+    let slow_request = produce_request("bad", 0, Some(&slow_batch(bad)), -1);
+    let slow_post = json!({"value_schema_id": bad, "records": vec![json!({"value": vec![7; 100_000]}); 20]});
+    it.server.stdout_of(&["produce", "backlog"], &format!("{}\n", "x".repeat(10_000)).repeat(2000));
+    let backlog = set_start_offsets(&mut log_in(address, "mallory"), "backlog", &[0]);
+    let posting = rest.with("Content-Type", JSON_SCHEMA_RECORDS);
+    let mut attacks: Vec<Attack> = vec![
+        Box::new(move |number| {
+            let mut request = slow_request.clone();
+            (request.topic_data[0].partition_data[0].index, request.timeout_ms) = (number as i32 % 4, 2000);
+            log_in(address, "mallory").call::<_, ProduceResponse>(9, &request);
+        }),
+        Box::new(move |_| abandon(&posting, "/topics/bad", &slow_post)),
+        Box::new(move |number| {
+            let body = json!({"schemaType": "JSON", "schema": large_schema(number).to_string()});
+            abandon(&registry, "/compatibility/subjects/bad-value/versions", &body);
+        }),
+        // Takes all that it can get as a new member, and leaves without settling anything.
+        Box::new(move |number| {
+            let mut worker =
+                ShareConsumer::new(log_in(address, "mallory"), "backlog", &number.to_string(), backlog, 1);
+            (worker.request.max_records, worker.request.max_wait_ms) = (i32::MAX, 100);
+            worker.fetch();
+        }),
+    ];
+    if has_conversions {
+        let posting = rest.with("Content-Type", "application/vnd.kafka.protobuf.v2+json");
+        let schema = r#"syntax="proto3"; message M { repeated M m = 1; int32 a = 2; }"#;
+        let body =
+            json!({"value_schema": schema, "records": [{"value": {"m": vec![json!({"a": 1}); 520_000]}}]});
+        attacks.push(Box::new(move |_| _ = posting.post("/topics/converted", &body)));
+    }
+    attacks
 }
 
 struct SetOnDrop<'a>(&'a AtomicBool);
