@@ -6,6 +6,7 @@ use crate::selection::distinct;
 mod delete;
 mod delete_offsets;
 mod describe;
+pub(crate) mod lag_figures;
 mod list;
 mod position;
 mod remove_members;

@@ -1,12 +1,14 @@
 //! `millstream produce`: produces one record per input line.
 
 use std::io::{self, IsTerminal, Write};
+use std::ops::Range;
 use std::path::PathBuf;
 
+use client::producer::{ALL_IN_SYNC_REPLICAS, ProducerSettings};
 use cluster::units::parse_bytes;
 use protocol::records::compression::Codec;
 use records::escapes::unescape;
-use records::produce::{Encoders, Input, LineFormat, Position, Sender, Settings, send_lines};
+use records::produce::{Encoders, Input, KeyHash, LineFormat, Partitioner, Position, Sender, send_lines};
 use records::properties::Properties;
 
 use self::encoding::SchemaOptions;
@@ -19,7 +21,7 @@ mod encoding;
 #[derive(clap::Args)]
 #[command(
     after_help = "Each line is one record. Without --partition, records with equal keys go to the same \
-         partition, chosen as by Kafka's default partitioner, and records without a key go to each partition \
+         partition, chosen as by --partitioner, and records without a key go to each partition \
          in turn. The command exits once the broker has acknowledged all records. If it stops earlier, it \
          reports how many were acknowledged and at which line to resume.\n\nExamples:\n  \
          echo hello | millstream produce greetings\n  \
@@ -41,6 +43,9 @@ pub struct Arguments {
     /// Read from a file instead of standard input, which is -; may be repeated
     #[arg(long = "file", value_name = "FILE")]
     files: Vec<PathBuf>,
+    /// Send each file, or all of standard input, as one record, byte for byte
+    #[arg(long, conflicts_with_all = ["json", "key_delimiter", "properties"])]
+    whole_file: bool,
     /// Skip the lines of the first input before this one, to resume after a failure
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     from_line: u64,
@@ -48,7 +53,7 @@ pub struct Arguments {
     /// \x1f are supported
     #[arg(short = 'K', long, value_name = "TEXT", value_parser = bytes, conflicts_with = "json")]
     key_delimiter: Option<Bytes>,
-    /// parse.key=true and key.separator=TEXT, as for kafka-console-producer.sh
+    /// parse.key=true, key.separator=TEXT and ignore.error=true, as for kafka-console-producer.sh
     #[arg(long = "property", alias = "reader-property", value_name = "NAME=VALUE")]
     #[arg(conflicts_with_all = ["json", "key_delimiter"])]
     properties: Vec<String>,
@@ -61,6 +66,9 @@ pub struct Arguments {
     /// Send all records to this partition
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
+    /// Place keys as this client does by default: java (murmur2) or librdkafka (CRC-32)
+    #[arg(long, value_name = "CLIENT", default_value = "java", value_parser = key_hash)]
+    partitioner: KeyHash,
     /// Ignore the partitions in JSON input, and choose them by key or in turn
     #[arg(long, alias = "ignore-partition", requires = "json")]
     ignore_partitions: bool,
@@ -97,35 +105,35 @@ struct Bytes(Vec<u8>);
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Header(Vec<u8>, Option<Vec<u8>>);
 
-const ACKS_ALL: i16 = -1;
-
 pub fn run(arguments: &Arguments) -> Result<(), Failure> {
     let topic = arguments.topic.as_ref().or(arguments.flagged_topic.as_ref()).expect("clap requires a topic");
     let mut format = line_format(arguments).map_err(Failure::usage)?;
     // Order: opening the sender may create the topic, which a missing file or schema must not do.
-    let mut inputs = Input::all(&arguments.files)?;
+    let mut inputs = Input::all(&arguments.files, arguments.whole_file)?;
     let mut client = arguments.brokers.connect()?;
     format.encoders = arguments.schemas.encoders(&mut client, topic)?;
-    let settings = Settings {
+    let settings = ProducerSettings {
         codec: arguments.compression,
         acks: arguments.acks,
-        is_idempotent: arguments.acks == ACKS_ALL && !arguments.no_idempotence,
+        is_idempotent: arguments.acks == ALL_IN_SYNC_REPLICAS && !arguments.no_idempotence,
         batch_bytes: arguments.batch_bytes.try_into().unwrap_or(usize::MAX),
-        is_verbose: arguments.verbose,
+        on_acknowledged: arguments.verbose.then_some(print_batch),
+        ..ProducerSettings::default()
     };
     let mut sender = Sender::open(client, topic, settings)?;
     let is_quiet = arguments.verbose || inputs.iter().any(|input| input.bytes() == 0);
     let mut progress = if is_quiet { Progress::hidden() } else { Progress::new(Unit::Bytes) };
     progress.set_total(inputs.iter().map(Input::bytes).sum());
-    let mut next = Position { input: 0, line: 1 };
+    let (mut next, mut partitioner) =
+        (Position { input: 0, line: 1 }, Partitioner::new(arguments.partitioner));
     let read = inputs.iter_mut().enumerate().try_for_each(|(index, input)| {
         next = Position { input: index, line: if index == 0 { arguments.from_line } else { 1 } };
-        send_lines(input, &format, &mut sender, &mut next, &mut progress)
+        send_lines(input, &format, &mut partitioner, &mut sender, &mut next, &mut progress)
     });
     // The lines before a bad one are sent too. If that fails, its failure comes first in the input.
     let result = sender.flush().and(read);
     progress.finish();
-    let receipt = sender.receipt(next);
+    let receipt = sender.into_receipt(next);
     if let Err(mut failure) = result {
         if let Failure::Error { text, .. } = &mut failure {
             let names: Vec<&str> = inputs.iter().map(Input::name).collect();
@@ -141,10 +149,21 @@ pub fn run(arguments: &Arguments) -> Result<(), Failure> {
     Ok(())
 }
 
+fn print_batch(topic: &str, partition: i32, offsets: Range<i64>, bytes: usize) {
+    // Informational only, so a write error is ignored.
+    let _ = writeln!(
+        io::stderr(),
+        "{topic} [{partition}] {}..={}, {bytes} bytes",
+        offsets.start,
+        offsets.end - 1
+    );
+}
+
 fn line_format(arguments: &Arguments) -> Result<LineFormat, String> {
     let mut properties = Properties::parse(&arguments.properties)?;
     let separator = properties.bytes("key.separator", "\t")?;
     let separator = properties.flag("parse.key", false)?.then_some(separator);
+    let needs_delimiter = !properties.flag("ignore.error", false)? && separator.is_some();
     properties.finish()?;
     if separator.as_ref().is_some_and(Vec::is_empty) {
         return Err("key.separator must not be empty".to_owned());
@@ -157,6 +176,7 @@ fn line_format(arguments: &Arguments) -> Result<LineFormat, String> {
     Ok(LineFormat {
         is_json: arguments.json,
         key_delimiter: arguments.key_delimiter.as_ref().map(|Bytes(bytes)| bytes.clone()).or(separator),
+        needs_delimiter,
         key: arguments.key.as_ref().map(|key| key.clone().into_bytes()),
         headers: arguments.headers.iter().map(|Header(name, value)| (name.clone(), value.clone())).collect(),
         partition: arguments.partition,
@@ -187,9 +207,17 @@ fn codec(name: &str) -> Result<Codec, String> {
     Codec::from_name(name).ok_or_else(|| "expected none, gzip, snappy, lz4 or zstd".to_owned())
 }
 
+fn key_hash(client: &str) -> Result<KeyHash, String> {
+    match client {
+        "java" | "murmur2_random" => Ok(KeyHash::Murmur2),
+        "librdkafka" | "consistent_random" => Ok(KeyHash::Crc32),
+        _ => Err("expected java or librdkafka".to_owned()),
+    }
+}
+
 fn acks(text: &str) -> Result<i16, String> {
     match text {
-        "all" | "-1" => Ok(ACKS_ALL),
+        "all" | "-1" => Ok(ALL_IN_SYNC_REPLICAS),
         "1" => Ok(1),
         "0" => Ok(0),
         _ => Err("expected all, 1 or 0".to_owned()),

@@ -7,8 +7,8 @@ use client::admin::slow_requests::parse_api;
 use protocol::messages::DescribeSlowRequestsRequest;
 
 use crate::brokers::Brokers;
-use crate::failure::Failure;
-use crate::output::{Output, remark};
+use crate::failure::{Failure, check_complete};
+use crate::output::Output;
 use crate::time::{duration_within, now_ms, parse_time};
 
 mod groups;
@@ -79,9 +79,5 @@ pub fn run(arguments: &Arguments) -> Result<(), Failure> {
         }
     }
     output.flush()?;
-    snapshot.problems.iter().for_each(|problem| remark(problem));
-    match snapshot.problems.is_empty() {
-        true => Ok(()),
-        false => Err(Failure::failed("the view is incomplete")),
-    }
+    check_complete(&snapshot.omissions)
 }

@@ -30,7 +30,6 @@ pub mod features;
 pub mod groups;
 pub mod hanging;
 pub mod health;
-pub mod lag;
 mod log_dirs;
 pub mod log_offsets;
 mod membership;

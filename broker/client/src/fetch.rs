@@ -1,7 +1,7 @@
 //! Reads partitions from their leaders in rounds. A round sends one Fetch request to every leader, and the
 //! caller then reads the records of the responses.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::{FetchRequest, FetchResponse};
 use protocol::records::aborted::AbortedFilter;
 use protocol::records::compression::Decompressor;
+use protocol::records::control::{ControlRecord, only_record};
 use protocol::records::legacy::entries;
 use protocol::records::record::Record;
 
@@ -184,6 +185,37 @@ impl Fetched {
             Isolation::ReadUncommitted => self.response.high_watermark,
         };
         self.batches().is_empty() && self.offset < end
+    }
+
+    /// The offsets that are left, if an open transaction keeps the broker from sending any of them.
+    pub fn unstable_offsets(&self) -> Option<i64> {
+        let PartitionData { last_stable_offset, high_watermark, .. } = self.response;
+        let is_held = self.isolation == Isolation::ReadCommitted && self.batches().is_empty();
+        (is_held && (last_stable_offset..high_watermark).contains(&self.offset))
+            .then(|| high_watermark - self.offset)
+    }
+
+    /// False if the response reaches the end of the log, and has only open and aborted transactions.
+    pub(crate) fn may_have_committed_records(&self) -> bool {
+        let (mut open, mut reached) = (BTreeSet::new(), self.offset);
+        for entry in entries(self.batches()) {
+            let Ok(entry) = entry else { return true };
+            let batch = entry.batch();
+            let is_committed = match only_record(&batch).filter(|_| batch.is_control()) {
+                Some(marker) => {
+                    open.remove(&batch.producer_id()) && !matches!(marker, Ok(ControlRecord::Abort { .. }))
+                }
+                None => {
+                    open.insert(batch.producer_id());
+                    !batch.is_transactional()
+                }
+            };
+            if is_committed {
+                return true;
+            }
+            reached = batch.next_offset();
+        }
+        reached < self.response.high_watermark
     }
 
     /// Passes the records before `stop` to `handler`. Unless it breaks, returns the partition's next offset.

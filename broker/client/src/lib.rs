@@ -5,7 +5,8 @@
 //!   negotiation and SASL.
 //! - [`blocking`] drives it on a blocking socket, and [`peer`] on a core's reactor.
 //! - [`admin`] routes a [`Client`]'s requests over blocking connections to the brokers, and retries them.
-//! - [`group`] is a member of a consumer group, and [`producer`] an idempotent producer.
+//! - [`group`] is a member of a consumer group, [`producer`] a producer and [`consumer`] a consumer.
+//! - [`lag`] is how far a group is behind, and [`omissions`] what any result lacks.
 //! - [`share`] is a consumer in a share group.
 //! - [`fetch`] reads the records of partitions, and [`list_offsets`] looks up offsets.
 //! - [`deserializer`] makes keys, values and headers readable, and an [`expression`] tests their fields.
@@ -21,11 +22,13 @@ use settings::ClientSettings;
 pub mod admin;
 pub mod blocking;
 pub mod connection;
+pub mod consumer;
 pub mod deserializer;
 pub mod error;
 pub mod expression;
 pub mod fetch;
 pub mod group;
+pub mod lag;
 pub mod list_offsets;
 pub mod omissions;
 pub mod peer;

@@ -1,4 +1,4 @@
-//! An idempotent producer for one topic, with `acks=all` and an outcome for each record.
+//! A producer for one topic, with an outcome for each record. By default it is idempotent.
 //!
 //! Records are collected in one `queue` per partition, and requests are pipelined. After a failure nothing is
 //! sent until all responses have arrived. Each queue then decides what to repeat, so records keep their order
@@ -11,7 +11,9 @@ use std::time::{Duration, Instant};
 
 use protocol::error_code::ErrorCode;
 use protocol::messages::ProduceResponse;
+use protocol::messages::produce_response::PartitionProduceResponse;
 use protocol::partitioner::partition_of_key;
+use protocol::records::batch::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID};
 
 use crate::Client;
 use crate::admin::{IfMissing, Topic};
@@ -23,17 +25,16 @@ mod outcome;
 mod queue;
 mod requests;
 mod round_robin;
+mod settings;
 
 use batch::Batch;
 pub use batch::NewRecord;
 use outcome::Outcomes;
-pub use outcome::{Appended, ProduceError, may_be_written};
+pub use outcome::{Appended, ProduceError};
 use queue::{Failure, Queue};
-pub use requests::ALL_IN_SYNC_REPLICAS;
 pub use round_robin::RoundRobin;
+pub use settings::{ALL_IN_SYNC_REPLICAS, ProducerSettings};
 
-/// How long a record is retried.
-const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 /// A request takes no further batch beyond this size.
 const REQUEST_BYTES: usize = 1 << 20;
@@ -43,6 +44,7 @@ const REQUESTS_IN_FLIGHT_MAX: usize = 16;
 /// must get the same client, and that client must be used for nothing else.
 pub struct Producer {
     topic: Topic,
+    settings: ProducerSettings,
     /// The producer ID and the epoch that a queue starts with.
     identity: (i64, i16),
     queues: BTreeMap<i32, Queue>,
@@ -65,9 +67,19 @@ struct Request {
 
 impl Producer {
     pub fn open(client: &mut Client, topic: Topic) -> Result<Self, ClientError> {
+        Self::open_with(client, topic, ProducerSettings::default())
+    }
+
+    pub fn open_with(
+        client: &mut Client,
+        topic: Topic,
+        settings: ProducerSettings,
+    ) -> Result<Self, ClientError> {
+        let anonymous = (NO_PRODUCER_ID, NO_PRODUCER_EPOCH);
         Ok(Self {
             topic,
-            identity: client.init_producer_id()?,
+            settings,
+            identity: if settings.is_idempotent { client.init_producer_id()? } else { anonymous },
             queues: BTreeMap::new(),
             in_flight: VecDeque::new(),
             outcomes: Outcomes::default(),
@@ -97,8 +109,16 @@ impl Producer {
             (None, Some(key)) => partition_of_key(key, count.max(1)),
             (None, None) => *self.sticky.get_or_insert_with(|| self.round_robin.next_of(&self.topic)),
         };
-        let queue = self.queues.entry(partition).or_insert_with(|| Queue::new(partition, self.identity));
-        queue.push(self.outcomes.next_ticket(), record, || Instant::now() + DELIVERY_TIMEOUT);
+        let queue = self
+            .queues
+            .entry(partition)
+            .or_insert_with(|| Queue::new(partition, self.identity, self.settings));
+        queue.push(self.outcomes.next_ticket(), record, || Instant::now() + self.settings.delivery_timeout);
+    }
+
+    /// Whether a record of this size would start another batch, so that it is time to send.
+    pub fn is_batch_full(&self, partition: i32, record_bytes: usize) -> bool {
+        self.queues.get(&partition).is_some_and(|queue| queue.is_batch_full(record_bytes))
     }
 
     /// Sends what the pipeline has capacity for, without waiting for responses.
@@ -114,9 +134,10 @@ impl Producer {
                 let records = batches.iter().map(|(partition, batch)| (*partition, batch.bytes.clone()));
                 // The leader must respond before the connection times out, even if its followers do not.
                 let timeout_ms = client.timeout_ms() / 2;
-                match client.send_batches(leader, &self.topic, records, ALL_IN_SYNC_REPLICAS, timeout_ms) {
+                match client.send_batches(leader, &self.topic, records, self.settings.acks, timeout_ms) {
+                    Ok(_) if self.settings.acks == 0 => self.complete_unconfirmed(batches),
                     Ok(pending) => self.in_flight.push_back(Request { leader, pending, batches }),
-                    Err(error) => self.fail(batches, &error),
+                    Err(error) => self.fail(batches, error),
                 }
             }
         }
@@ -170,6 +191,17 @@ impl Producer {
         self.outcomes.pop()
     }
 
+    /// Whether any record has failed, even if its outcome is not the next.
+    pub fn has_failed(&self) -> bool {
+        self.outcomes.has_failed
+    }
+
+    /// Fails every record that is not in flight.
+    pub fn abandon(&mut self, error: ClientError) {
+        let error = ProduceError::of(error);
+        self.queues.values_mut().for_each(|queue| queue.abandon(&error, &mut self.outcomes));
+    }
+
     pub fn is_idle(&self) -> bool {
         self.in_flight.is_empty() && !self.has_unsent()
     }
@@ -202,7 +234,7 @@ impl Producer {
                 }
                 Err(error) => {
                     self.has_failures = true;
-                    queue.fail(batch, Failure::of(&error));
+                    queue.fail(batch, Failure::of(ProduceError::of(error)));
                 }
             }
         }
@@ -211,11 +243,12 @@ impl Producer {
 
     fn receive(&mut self, client: &mut Client, Request { leader, pending, batches }: Request) {
         // The broker reads no request while it throttles, which must not count as a timeout.
-        let deadline = batches.iter().map(|(_, batch)| batch.deadline).min().unwrap_or(self.throttled_until);
+        let deadline = batches.iter().map(|(_, batch)| batch.deadline).min();
+        let deadline = deadline.filter(|_| !self.settings.waits_for_quota).unwrap_or(self.throttled_until);
         thread::sleep(self.throttled_until.min(deadline).saturating_duration_since(Instant::now()));
         let response: ProduceResponse = match client.receive(leader, &pending) {
             Ok(response) => response,
-            Err(error) => return self.fail(batches, &error),
+            Err(error) => return self.fail(batches, error),
         };
         let throttle = Duration::from_millis(response.throttle_time_ms.try_into().unwrap_or(0));
         self.throttled_until = self.throttled_until.max(Instant::now() + throttle);
@@ -225,6 +258,10 @@ impl Producer {
             let queue = self.queues.get_mut(&partition).expect("a queue is never removed");
             match results.get(&partition).copied() {
                 Some(result) if result.error_code == ErrorCode::NONE.0 => {
+                    if let Some(observe) = self.settings.on_acknowledged {
+                        let offsets = result.base_offset..result.base_offset + batch.tickets.len() as i64;
+                        observe(&self.topic.name, partition, offsets, batch.bytes.len());
+                    }
                     queue.complete(&batch, result, &mut self.outcomes);
                 }
                 result => {
@@ -238,13 +275,21 @@ impl Producer {
         }
     }
 
-    fn fail(&mut self, batches: Vec<(i32, Batch)>, error: &ClientError) {
-        self.has_failures = true;
+    fn complete_unconfirmed(&mut self, batches: Vec<(i32, Batch)>) {
+        let unknown =
+            PartitionProduceResponse { base_offset: -1, log_append_time_ms: -1, ..Default::default() };
         for (partition, batch) in batches {
-            self.queues
-                .get_mut(&partition)
-                .expect("a queue is never removed")
-                .fail(batch, Failure::of(error));
+            let queue = self.queues.get_mut(&partition).expect("a queue is never removed");
+            queue.complete(&batch, &unknown, &mut self.outcomes);
+        }
+    }
+
+    fn fail(&mut self, batches: Vec<(i32, Batch)>, error: ClientError) {
+        self.has_failures = true;
+        let error = ProduceError::of(error);
+        for (partition, batch) in batches {
+            let queue = self.queues.get_mut(&partition).expect("a queue is never removed");
+            queue.fail(batch, Failure::of(error.clone()));
         }
     }
 
@@ -261,30 +306,25 @@ impl Producer {
         let mut exhausted = self.queues.values_mut().filter(|queue| queue.needs_identity());
         let renewed =
             exhausted.try_for_each(|queue| client.init_producer_id().map(|it| queue.set_identity(it)));
-        renewed.unwrap_or_else(|error| self.abandon_all(&error));
+        renewed.unwrap_or_else(|error| self.abandon(error));
     }
 
     fn refresh_topic(&mut self, client: &mut Client) {
         match client.topic(&self.topic.name, IfMissing::Fail) {
             Ok(topic) => self.topic = topic,
             Err(error) if error.is_retriable() => {}
-            Err(error) => self.abandon_all(&error),
+            Err(error) => self.abandon(error),
         }
-    }
-
-    fn abandon_all(&mut self, error: &ClientError) {
-        let error = ProduceError::of(error);
-        self.queues.values_mut().for_each(|queue| queue.abandon(&error, &mut self.outcomes));
     }
 
     fn abandon_throttled(&mut self) {
         let (throttle, until) = (self.throttle(), self.throttled_until);
-        if throttle.is_zero() {
+        if throttle.is_zero() || self.settings.waits_for_quota {
             return;
         }
         let what = format!("the producer is throttled for {} ms", throttle.as_millis());
         let error = ClientError::Rejected { what, code: ErrorCode::THROTTLING_QUOTA_EXCEEDED, message: None };
-        let error = ProduceError { is_in_doubt: false, ..ProduceError::of(&error) };
+        let error = ProduceError { is_in_doubt: false, ..ProduceError::of(error) };
         for queue in self.queues.values_mut().filter(|queue| queue.expires_before(until)) {
             queue.abandon(&error, &mut self.outcomes);
         }

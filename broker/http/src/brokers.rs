@@ -17,8 +17,7 @@ pub(crate) use gateway::topics::find_topic;
 use protocol::error_code::ErrorCode;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::fetch_response::PartitionData;
-use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse};
+use protocol::messages::{FetchRequest, FetchResponse};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -118,6 +117,10 @@ impl<'c, 'a> Brokers<'c, 'a> {
         self.omissions.add(reason, message);
     }
 
+    pub(crate) fn omissions(&mut self) -> &mut Omissions {
+        &mut self.omissions
+    }
+
     /// Records an error that affects only a part of the response.
     pub(crate) fn report(&mut self, error: ClientError) {
         self.omissions.add_error(&error);
@@ -192,34 +195,16 @@ impl<'c, 'a> Brokers<'c, 'a> {
         isolation: Isolation,
     ) -> Vec<Option<i64>> {
         let led = self.by_leader(logs);
-        let partition = |&(partition_index, _): &(i32, usize)| ListOffsetsPartition {
-            partition_index,
-            current_leader_epoch: -1,
-            timestamp,
-        };
+        let of_leader =
+            |leader: i32| led[&leader].iter().flat_map(|(_, partitions)| partitions).map(|it| it.1);
         let responses = self.query(led.keys().copied(), |client, leader| {
-            let topics = led[&leader].iter().map(|(name, partitions)| ListOffsetsTopic {
-                name: (*name).to_owned(),
-                partitions: partitions.iter().map(partition).collect(),
-            });
-            let request = ListOffsetsRequest {
-                replica_id: -1,
-                isolation_level: isolation.level(),
-                topics: topics.collect(),
-                timeout_ms: client.timeout_ms(),
-            };
-            client.request::<_, ListOffsetsResponse>(Target::Node(leader), &request, i16::MAX)
+            let queries = of_leader(leader).map(|at| (logs[at].0.name.as_str(), logs[at].1, timestamp));
+            client.offsets_from(leader, &Vec::from_iter(queries), isolation)
         });
-        let (mut offsets, positions) = (vec![None; logs.len()], positions(logs));
-        for topic in responses.iter().flat_map(|(_, response)| &response.topics) {
-            for it in &topic.partitions {
-                let Some(at) = positions.get(&(topic.name.as_str(), it.partition_index)) else { continue };
-                let what = || format!("offsets of {} [{}]", topic.name, it.partition_index);
-                match ClientError::check(it.error_code, None, what) {
-                    Ok(()) => offsets[*at] = Some(it.offset),
-                    Err(error) => self.report(error),
-                }
-            }
+        let mut offsets = vec![None; logs.len()];
+        for (at, result) in responses.into_iter().flat_map(|(leader, results)| of_leader(leader).zip(results))
+        {
+            offsets[at] = result.map_err(|error| self.report(error)).ok();
         }
         offsets
     }

@@ -5,7 +5,7 @@ use crate::route::Route;
 mod acls;
 mod activity;
 mod cluster;
-mod groups;
+pub(crate) mod groups;
 mod messages;
 mod quotas;
 mod schemas;

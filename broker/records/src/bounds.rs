@@ -40,16 +40,12 @@ pub(crate) struct Range {
     pub(crate) stop: Option<i64>,
 }
 
-impl Range {
-    pub(crate) fn is_wanted(&self) -> bool {
-        self.stop.is_none_or(|stop| self.next < stop)
-    }
-}
-
 /// The ListOffsets results for one partition.
 struct ListedOffsets {
     earliest: i64,
+    /// The end of what can be read now, and the end including open transactions.
     latest: i64,
+    end: i64,
     since: Option<i64>,
     until: Option<i64>,
 }
@@ -81,10 +77,10 @@ impl Bounds {
         &self,
         client: &mut Client,
         topic: &Topic,
-        partitions: &[i32],
         isolation: Isolation,
     ) -> Result<BTreeMap<i32, Range>, ClientError> {
-        let mut at = |timestamp: i64| -> Result<BTreeMap<i32, i64>, ClientError> {
+        let partitions: Vec<i32> = topic.partitions.iter().map(|it| it.index).collect();
+        let mut at = |timestamp: i64, isolation| -> Result<BTreeMap<i32, i64>, ClientError> {
             let requested: Vec<(i32, i64)> = partitions.iter().map(|index| (*index, timestamp)).collect();
             let listed = client.offsets(topic, &requested, isolation);
             let mut offsets = BTreeMap::new();
@@ -93,17 +89,21 @@ impl Bounds {
             }
             Ok(offsets)
         };
-        let (earliest, latest) = (at(EARLIEST)?, at(LATEST)?);
+        let (earliest, latest) = (at(EARLIEST, isolation)?, at(LATEST, isolation)?);
+        // An open transaction must move neither the stop nor a time, or its records would be left out silently.
+        let mut at = |timestamp| at(timestamp, Isolation::ReadUncommitted);
+        let end = at(LATEST)?;
         let since = match self.start {
             Start::Since(time) => at(time)?,
             _ => BTreeMap::new(),
         };
         let until = self.until.map(&mut at).transpose()?.unwrap_or_default();
         let mut ranges = BTreeMap::new();
-        for index in partitions {
+        for index in &partitions {
             let listed = ListedOffsets {
                 earliest: earliest[index],
                 latest: latest[index],
+                end: end[index],
                 since: since.get(index).copied(),
                 until: until.get(index).copied(),
             };
@@ -114,7 +114,7 @@ impl Bounds {
 
     fn range(&self, listed: &ListedOffsets) -> Range {
         // An offset of -1 means that no record has such a recent timestamp.
-        let or_end = |offset: Option<i64>| offset.filter(|offset| *offset >= 0).unwrap_or(listed.latest);
+        let or_end = |offset: Option<i64>| offset.filter(|offset| *offset >= 0).unwrap_or(listed.end);
         let next = match self.start {
             Start::Beginning => listed.earliest,
             Start::End => listed.latest,
@@ -123,9 +123,9 @@ impl Bounds {
             Start::Since(_) => or_end(listed.since),
         };
         let until = self.until.map(|_| or_end(listed.until));
-        let end = self.stops_at_end.then_some(listed.latest);
+        let end = self.stops_at_end.then_some(listed.end);
         let stop = until.into_iter().chain(end).min();
-        Range { next: next.clamp(listed.earliest, listed.latest.max(listed.earliest)), stop }
+        Range { next: next.clamp(listed.earliest, listed.end.max(listed.earliest)), stop }
     }
 
     pub(crate) fn has_stop(&self) -> bool {
@@ -159,7 +159,7 @@ mod tests {
         since: Option<i64>,
         until: Option<i64>,
     ) -> (i64, Option<i64>) {
-        let listed = ListedOffsets { earliest: 10, latest: 100, since, until };
+        let listed = ListedOffsets { earliest: 10, latest: 100, end: 100, since, until };
         let range = Bounds::of(given, stops_at_end).unwrap().range(&listed);
         (range.next, range.stop)
     }

@@ -83,6 +83,12 @@ pub fn check_complete(omissions: &Omissions) -> Result<(), Failure> {
 
 impl From<ClientError> for Failure {
     fn from(error: ClientError) -> Self {
+        Self::from(&error)
+    }
+}
+
+impl From<&ClientError> for Failure {
+    fn from(error: &ClientError) -> Self {
         let text = error.to_string();
         let (failure, hint) = match error {
             ClientError::Unreachable { address, .. } if address == "127.0.0.1:9092" => (
@@ -108,10 +114,10 @@ impl From<ClientError> for Failure {
                 ..
             } => (Self::failed(text), BROKER_LISTENER.to_owned()),
             ClientError::Mismatch { cause, uses_tls, .. } => {
-                (Self::unreachable(text), hint_for_mismatch(&cause, uses_tls))
+                (Self::unreachable(text), hint_for_mismatch(cause, *uses_tls))
             }
             ClientError::Advertised { node, is_misconfigured, .. } => {
-                let first = if is_misconfigured { "" } else { "if the broker is running, " };
+                let first = if *is_misconfigured { "" } else { "if the broker is running, " };
                 let hint = format!(
                     "{first}set `advertised.listeners` of broker {node} to the host and port at which clients \
                      reach it; for a container, those are the published ones"
@@ -125,7 +131,7 @@ impl From<ClientError> for Failure {
                      topic create {name}`"
                 ),
             ),
-            ClientError::Rejected { code, .. } => match hint_for(code) {
+            ClientError::Rejected { code, .. } => match hint_for(*code) {
                 Some(hint) => (Self::failed(text), hint.to_owned()),
                 None => return Self::failed(text),
             },

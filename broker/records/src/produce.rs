@@ -1,6 +1,5 @@
 //! The loop of `produce`: reads lines, makes a record of each, and sends them in batches.
 
-use std::io::{self, Write};
 use std::mem;
 use std::sync::Once;
 use std::time::Duration;
@@ -9,11 +8,13 @@ pub use self::encoders::Encoders;
 pub use self::input::Input;
 use self::input::Next;
 pub use self::line_format::LineFormat;
+pub use self::partitioner::{KeyHash, Partitioner};
 pub use self::receipt::{Position, Receipt};
-pub use self::sender::{Sender, Settings};
+pub use self::sender::Sender;
 use crate::envelope::ProducerRecord;
 use crate::failure::Failure;
 use crate::interrupt::CHECK_INTERVAL;
+use crate::messages::remark;
 use crate::progress::Progress;
 
 mod encoders;
@@ -22,6 +23,7 @@ mod line_format;
 mod partitioner;
 mod receipt;
 mod sender;
+mod topic_limits;
 
 /// Progress is reported in steps, since a report costs about as much as a short record.
 const PROGRESS_STEP_BYTES: u64 = 16 << 10;
@@ -30,6 +32,7 @@ const PROGRESS_STEP_BYTES: u64 = 16 << 10;
 pub fn send_lines(
     input: &mut Input,
     format: &LineFormat,
+    partitioner: &mut Partitioner,
     sender: &mut Sender,
     next: &mut Position,
     progress: &mut Progress,
@@ -38,7 +41,7 @@ pub fn send_lines(
     loop {
         let read = input.next_line(wait)?;
         // Order: Ctrl-C also ends the writer of a pipe, whose last line may then be incomplete.
-        sender.interrupt().check()?;
+        sender.interrupt.check()?;
         let line = match read {
             Next::Line(line) => line,
             Next::Pending => {
@@ -68,27 +71,37 @@ pub fn send_lines(
             let record = format.record(line);
             let failure = |why: String| Failure::failed(format!("{}: {why}", input.location()));
             let record = record.map_err(failure)?;
-            warn_of_seconds(&record, input);
-            let partition = sender.partition_of(&record).map_err(|why| match format.partition {
-                Some(_) => Failure::failed(why),
-                None => failure(why).hint(
-                    "choose partitions by key with --ignore-partitions, or create the topic with as many \
+            warn_of_surprises(&record, format, sender.limits.oldest_kept_ms, input);
+            let partition =
+                partitioner.partition_of(sender.topic(), &record).map_err(|why| match format.partition {
+                    Some(_) => Failure::failed(why),
+                    None => failure(why).hint(
+                        "choose partitions by key with --ignore-partitions, or create the topic with as many \
                      partitions as the source",
-                ),
-            })?;
+                    ),
+                })?;
             sender.push(&record, partition, *next)?;
         }
         next.line += 1;
     }
 }
 
-/// A timestamp in seconds is valid, but dates the record to 1970, so that retention soon deletes it.
-fn warn_of_seconds(record: &ProducerRecord, input: &Input) {
-    static WARNING: Once = Once::new();
-    if !record.is_copy && matches!(record.timestamp, Some(1_000_000_000..10_000_000_000)) {
-        WARNING.call_once(|| {
-            let why = "ts is in milliseconds, so this record is dated January 1970; multiply seconds by 1000";
-            let _ = writeln!(io::stderr(), "millstream: warning: {}: {why}", input.location());
-        });
-    }
+/// Warns once of each kind of record that is valid, but probably not what the user meant.
+fn warn_of_surprises(record: &ProducerRecord, format: &LineFormat, oldest_kept_ms: i64, input: &Input) {
+    static WARNINGS: [Once; 3] = [const { Once::new() }; 3];
+    let (kind, why) = match record.timestamp {
+        Some(1_000_000_000..10_000_000_000) if !record.is_copy => {
+            (0, "ts is in milliseconds, so this record is dated January 1970; multiply seconds by 1000")
+        }
+        Some(timestamp) if (0..oldest_kept_ms).contains(&timestamp) => (
+            1,
+            "this record is older than the topic's retention, which may delete it within minutes; raise the \
+             topic's retention.ms, and then check that the records are still there",
+        ),
+        _ if record.key.is_none() && format.key_delimiter.is_some() && !format.is_empty_null => {
+            (2, "this line has no key delimiter, so it is sent without a key, as are any others like it")
+        }
+        _ => return,
+    };
+    WARNINGS[kind].call_once(|| remark(&format!("warning: {}: {why}", input.location())));
 }

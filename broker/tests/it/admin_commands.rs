@@ -217,8 +217,12 @@ fn group_offsets_are_reset_exported_and_deleted() {
         vec![OffsetCommitRequestTopic { name: "orders".to_owned(), partitions, ..Default::default() }];
     let request = OffsetCommitRequest { group_id: "billing".to_owned(), topics, ..Default::default() };
     let _: OffsetCommitResponse = it.wire.call(8, &request);
-    let beyond = it.ok("group describe billing");
-    assert!(beyond.contains("\nlag\t?\n") && beyond.ends_with("orders [0]\t99\t4\t?\t-\t?\n"), "{beyond}");
+    let beyond = it.run("group describe billing");
+    fails(&beyond, 1, "unknown in orders [0]: its committed offset is beyond the end");
+    assert!(
+        beyond.out.contains("\nlag\t?\n") && beyond.out.contains("orders [0]\t99\t4\t?\t-\t?\n"),
+        "{beyond:?}"
+    );
 
     it.ok("group reset-offsets a\tb\n\u{1b}[2J -t orders --to-latest --execute");
     assert_eq!(it.ok("group ls").lines().nth(1), Some("a\\tb\\n\\u{1b}[2J\tclassic\t\tEmpty\t1"));

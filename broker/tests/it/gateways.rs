@@ -2,6 +2,7 @@
 
 mod access;
 mod isolation;
+mod lag;
 mod produce;
 pub(crate) mod schemas;
 mod streams;

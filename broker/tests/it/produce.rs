@@ -1,10 +1,13 @@
 //! `millstream produce`: how records are spread, and what it reports when it stops early.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::Write;
 use std::ops::Range;
 use std::time::Duration;
 
+use rdkafka::config::ClientConfig;
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::support::commands::fails;
@@ -34,6 +37,51 @@ fn produce_spreads_records_and_accounts_for_every_line() {
     let properties = ["--property", "parse.key=true", "--property", "key.separator=,"];
     broker.stdout_of(&[&spelled[..], &properties].concat(), "k,v\n");
     assert_eq!(broker.stdout_of(&["consume", "spelled", "-e", "-f", "%k %s %h"], ""), "k v a=b");
+}
+
+#[test]
+fn produce_reports_input_that_would_not_arrive_as_meant() {
+    let broker = Server::start("produce-surprises", &["--shards", "1"]);
+    let (keyed, text) = (["produce", "keyed", "--property", "parse.key=true"], b"a\t1\nb 2\nc\t3\n");
+    fails(&broker.run(&keyed, text), 1, "1 record was acknowledged; resume at line 2 ");
+    fails(
+        &broker.run(&[&keyed[..], &["--property", "ignore.error=true"]].concat(), text),
+        0,
+        "line 2: this line has no key",
+    );
+    assert_eq!(broker.stdout_of(&["consume", "keyed", "-e", "-f", "%k=%s,"], ""), "a=1,a=1,=b 2,c=3,");
+
+    let old = br#"{"payload":"v","ts":1500000000000}"#;
+    fails(&broker.run(&["produce", "week", "--json"], old), 0, "older than the topic's retention");
+    create(&broker, "forever", "1", &["--config", "retention.ms=-1"]);
+    assert_eq!(broker.run(&["produce", "forever", "--json"], old).err, "");
+}
+
+#[test]
+fn a_file_can_be_one_record_and_keys_can_go_where_librdkafka_puts_them() {
+    let broker = Server::start("produce-choices", &["--shards", "1"]);
+    let files = [("text", "\u{feff}a\r\n\nb\n"), ("empty", "")].map(|(name, text)| {
+        fs::write(broker.directory().join(name), text).unwrap();
+        broker.directory().join(name).to_str().unwrap().to_owned()
+    });
+    broker.stdout_of(&["produce", "files", "--whole-file", "--file", &files[0], "--file", &files[1]], "");
+    assert_eq!(broker.stdout_of(&["consume", "files", "-e", "-f", "%S[%s]"], ""), "9[\u{feff}a\r\n\nb\n]0[]");
+
+    ["ours", "theirs"].iter().for_each(|topic| create(&broker, topic, "7", &[]));
+    let producer: BaseProducer =
+        ClientConfig::new().set("bootstrap.servers", broker.bootstrap()).create().unwrap();
+    let keys = Vec::from_iter((0..50).map(|it| format!("key {it}")));
+    keys.iter().for_each(|key| {
+        producer.send(BaseRecord::to("theirs").key(key).payload("")).map_err(|it| it.0).unwrap()
+    });
+    producer.flush(Duration::from_secs(20)).unwrap();
+    broker
+        .stdout_of(&["produce", "ours", "-K", ":", "--partitioner", "librdkafka"], &(keys.join(":\n") + ":"));
+    let [ours, theirs] = ["ours", "theirs"].map(|topic| {
+        let placed = broker.stdout_of(&["consume", topic, "-e", "-f", "%p %k\n"], "");
+        BTreeSet::from_iter(placed.lines().map(str::to_owned))
+    });
+    assert_eq!((ours.len(), ours), (50, theirs));
 }
 
 fn a_user_who_may_only_write_is_denied_nothing(broker: &Server) {

@@ -336,7 +336,7 @@ impl Fixture {
 
     fn group(&self, name: &str) -> Value {
         let listing: Value =
-            serde_json::from_str(&self.ok(&format!("group describe {name} --json"))).unwrap();
+            serde_json::from_str(&self.run(&format!("group describe {name} --json")).out).unwrap();
         listing["groups"][0].clone()
     }
 

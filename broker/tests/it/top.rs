@@ -60,7 +60,8 @@ fn the_hot_partition_and_client_come_first() {
 #[test]
 fn groups_and_topics_show_their_lag_and_size() {
     let broker = broker_with_lag("top-lag");
-    let billing = json!({"name": "billing", "state": "Empty", "members": 0, "topics": ["orders"], "lag": 7});
+    let billing = json!({"name": "billing", "state": "Empty", "members": 0, "topics": ["orders"], "lag": 7,
+                         "lag_at_least": 7, "deleted": 0});
     assert_eq!(view(&broker, "groups")["groups"], json!([billing]));
     let table = broker.stdout_of(&["top", "groups"], "");
     assert_eq!(table, "GROUP\tLAG\tSTATE\tMEMBERS\tTOPICS\nbilling\t7\tEmpty\t0\torders\n");

@@ -1,5 +1,6 @@
 //! Transactions of librdkafka, and what operators see of them.
 
+use std::io::{BufRead, BufReader};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
@@ -36,6 +37,33 @@ fn send(producer: &TransactionalProducer, partition: i32, text: &str) {
 fn read(broker: &Server, partition: &str, isolation: &str) -> String {
     let arguments = ["consume", "orders", "-p", partition, "-o", "beginning", "-e", "--isolation", isolation];
     broker.stdout_of(&arguments, "").replace('\n', " ").trim_end().to_owned()
+}
+
+/// Consumes partition 0 up to an open transaction that may withhold committed records, without waiting.
+fn read_stable(broker: &Server) -> String {
+    broker.run(&["consume", "orders", "-p", "0", "--idle-timeout", "1ms"], b"").out.trim_end().to_owned()
+}
+
+#[test]
+fn consume_waits_for_a_transaction_and_fails_if_it_stays_open() {
+    let broker = Server::start("transactions-consume", &["--shards", "1"]);
+    broker.stdout_of(&["produce", "orders"], "first\n");
+    let open = producer(&broker, "open");
+    open.begin_transaction().unwrap();
+    send(&open, 0, "held");
+    open.flush(TIMEOUT).unwrap();
+    assert_eq!(read(&broker, "0", "read_committed"), "first", "nothing that is committed is missing");
+    broker.stdout_of(&["produce", "orders"], "later\n");
+    for end in [&["-e"][..], &["--idle-timeout", "100ms"]] {
+        let outcome = broker.run(&[&["consume", "orders"], end].concat(), b"");
+        fails(&outcome, 1, "incomplete: orders [0]: 2 offsets are in or behind an open transaction");
+    }
+    let mut process = broker.spawn_command(&["consume", "orders", "-e"]);
+    let mut lines = BufReader::new(process.stdout.take().unwrap()).lines().map(Result::unwrap);
+    assert_eq!(lines.next().unwrap(), "first");
+    open.commit_transaction(TIMEOUT).unwrap();
+    assert_eq!(Vec::from_iter(lines), ["held", "later"]);
+    assert!(process.wait().unwrap().success());
 }
 
 #[test]
@@ -98,7 +126,7 @@ fn operators_find_and_end_transactions() {
     assert_eq!(broker.stdout_of(&["transaction", "abort", "stuck"], ""), "stuck aborted\n");
     broker.stdout_of(&["produce", "orders"], "b\n");
     let started = Instant::now();
-    while read(&broker, "0", "read_committed") != "b" {
+    while read_stable(&broker) != "b" {
         assert!(started.elapsed() < TIMEOUT, "read_committed consumers are still blocked");
         thread::sleep(Duration::from_millis(20));
     }
@@ -111,7 +139,7 @@ fn operators_find_and_end_transactions() {
     lost.flush(TIMEOUT).unwrap();
     broker.stdout_of(&["topic", "delete", "__transaction_state", "--yes"], "");
     broker.stdout_of(&["produce", "orders"], "d\n");
-    assert_eq!(read(&broker, "0", "read_committed"), "b");
+    assert_eq!(read_stable(&broker), "b");
     let found = broker.stdout_of(&hanging, "");
     assert!(found.lines().nth(1).is_some_and(|line| line.starts_with("orders [0]\t")), "{found}");
     let ended = broker
@@ -165,7 +193,7 @@ fn hanging_transactions_end_as_their_coordinator_recorded() {
     let end = |how: &str, more: &[&str]| {
         broker.run(&[&["transaction", how, "--hanging", "--silent-for", "0"], more].concat(), b"")
     };
-    assert_eq!(read(&broker, "0", "read_committed"), "");
+    assert_eq!(read_stable(&broker), "");
     fails(&end("abort", &["--topic", "orders"]), 1, "the coordinator recorded a commit");
 
     let committed = end("commit", &[]);
@@ -174,7 +202,7 @@ fn hanging_transactions_end_as_their_coordinator_recorded() {
     fails(&committed, 1, "aborted [0] from offset 0 is left open: the coordinator recorded an abort");
     fails(&committed, 1, "mixed [0] from offset 0 is left open: it spans 2 committed and 1 aborted");
     assert_eq!(read(&broker, "0", "read_committed").split(' ').count(), 3);
-    assert!(broker.stdout_of(&["group", "describe", "billing"], "").contains("mixed [0]\t2\t"));
+    assert!(broker.run(&["group", "describe", "billing"], b"").out.contains("mixed [0]\t2\t"));
 
     assert_eq!(end("abort", &[]).out, "aborted [0] from offset 0 aborted\n");
     assert_eq!(end("commit", &["--topic", "mixed", "--force"]).out, "mixed [0] from offset 0 committed\n");

@@ -3,20 +3,23 @@
 use std::collections::BTreeMap;
 
 use client::Client;
-use client::admin::IfMissing;
-use client::admin::groups::{Group, GroupOffsets, SHARE};
-use client::admin::lag::{records_behind, seconds_behind};
-use client::admin::log_offsets::{available_ranges, missing_coordinators};
+use client::admin::groups::{Group, SHARE};
+use client::admin::log_offsets::available_ranges;
 use client::admin::offset_kind::OffsetKind;
+use client::admin::{IfMissing, Topic};
 use client::error::ClientError;
+use client::lag::{AgeSearch, GroupLag, PartitionLag};
 use serde::Serialize;
 
-use super::{GroupNames, OFFSETS_TOPIC, format_partition, no_such_group};
+use super::lag_figures::LagFigures;
+use super::list::list_groups;
+use super::{GroupNames, no_such_group};
 use crate::brokers::Brokers;
+use crate::completeness::Completeness;
 use crate::failure::{Failure, report_all};
 use crate::output::{JSON_VERSION, Output, remark};
 use crate::time::now_ms;
-use description::{Deliveries, Description, Member, Partition, Tasks};
+use description::{Description, Member, Partition, Tasks};
 
 mod description;
 
@@ -49,36 +52,40 @@ pub(crate) struct Arguments {
 }
 
 #[derive(Serialize)]
-struct Listing {
+struct Listing<'a> {
     version: u32,
     groups: Vec<Description>,
+    #[serde(flatten)]
+    completeness: &'a Completeness,
 }
+
+/// The most transaction markers and compacted batches that are skipped in the search for a record.
+const FETCHES_MAX: usize = 100;
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut client = arguments.brokers.connect()?;
-    let (mut names, mut errors) = (arguments.groups.get(), Vec::new());
+    let (mut names, mut completeness) = (arguments.groups.get(), Completeness::default());
     if arguments.all {
-        names = client.retry(Client::groups)?.into_iter().map(|group| group.name).collect();
-        errors = missing_coordinators(&mut client, OFFSETS_TOPIC, "groups")?;
+        names = list_groups(&mut client, &mut completeness)?.into_iter().map(|group| group.name).collect();
     }
     let (mut groups, mut failures) = (Vec::new(), Vec::new());
     for name in &names {
-        match describe(&mut client, name, &mut errors) {
+        match describe(&mut client, name, &mut completeness) {
             Ok(Some(group)) => groups.push(group),
             Ok(None) if arguments.all => {
                 remark(&format!("group {name} was just deleted, or groups of its type are disabled"));
             }
             Ok(None) => failures.push(no_such_group(name)),
-            Err(error) => errors.push(error),
+            Err(error) if names.len() > 1 => completeness.report(error),
+            Err(error) => failures.push(error.into()),
         }
     }
-    failures.extend(errors.into_iter().map(Failure::from));
     if groups.is_empty() && !failures.is_empty() {
         return report_all(failures);
     }
     let mut output = Output::report();
     if arguments.json {
-        output.json(&Listing { version: JSON_VERSION, groups })?;
+        output.json(&Listing { version: JSON_VERSION, groups, completeness: &completeness })?;
     } else {
         for (count, group) in groups.iter().enumerate() {
             if count > 0 {
@@ -88,112 +95,63 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         }
     }
     output.flush()?;
+    failures.extend(completeness.check().err());
     report_all(failures)
 }
 
-/// Adds the errors that leave single values unknown to `errors`.
 fn describe(
     client: &mut Client,
     name: &str,
-    errors: &mut Vec<ClientError>,
+    completeness: &mut Completeness,
 ) -> Result<Option<Description>, ClientError> {
     let Some(group) = client.retry(|client| client.group(name))? else { return Ok(None) };
-    let mut partitions = partitions(&group, &OffsetKind::of_type(group.kind).read(client, name)?);
-    for of_topic in partitions.chunk_by_mut(|a, b| a.topic == b.topic) {
-        measure(client, of_topic, errors);
-    }
-    if group.kind == SHARE {
-        count_deliveries(client, name, &mut partitions, errors);
-    }
-    Ok(Some(description(name, group, partitions)))
-}
-
-/// Returns the partitions that are assigned or have an offset, sorted. Only a share group's have a lag yet.
-fn partitions(group: &Group, offsets: &GroupOffsets) -> Vec<Partition> {
-    let mut found: BTreeMap<(&str, i32), Partition> = BTreeMap::new();
-    for member in &group.members {
-        for (topic, indexes) in member.partitions.iter().flatten() {
-            for index in indexes {
-                let it = found.entry((topic, *index)).or_default();
-                it.member = (group.kind != SHARE).then(|| member.id.clone());
-                it.member_count += 1;
-            }
+    let (mut lag, mut errors) =
+        (GroupLag::new(Some(&group), &OffsetKind::of_type(group.kind).read(client, name)?), Vec::new());
+    let found = lag.topics().into_iter().map(|name| client.topic(name, IfMissing::Fail));
+    let found = found.filter_map(|topic| topic.map_err(|error| errors.push(error)).ok());
+    let topics: BTreeMap<String, Topic> = found.map(|topic| (topic.name.clone(), topic)).collect();
+    lag.complete(&topics);
+    for of_topic in lag.partitions.chunk_by_mut(|a, b| a.topic == b.topic) {
+        let Some(topic) = topics.get(&of_topic[0].topic) else { continue };
+        let ranges = available_ranges(
+            client,
+            topic,
+            &Vec::from_iter(of_topic.iter().map(|it| it.partition)),
+            &mut errors,
+        );
+        of_topic
+            .iter_mut()
+            .for_each(|it| ranges.get(&it.partition).into_iter().for_each(|log| it.measure(log)));
+        // Not a failure, because describing a group does not require permission to read records.
+        if let Err(error) = of_topic.iter_mut().try_for_each(|it| measure_age(client, topic, it)) {
+            remark(&format!("the lag in seconds of topic {} is unknown: {error}", topic.name));
         }
     }
-    for (topic, positions) in &offsets.positions {
-        for (index, offset) in positions {
-            let it = found.entry((topic, *index)).or_default();
-            (it.committed, it.lag) = ((*offset >= 0).then_some(*offset), offsets.share_lag(topic, *index));
+    for node in client.broker_ids().into_iter().filter(|_| group.kind == SHARE) {
+        let reports = client.share_activity_of(node, name).map_err(|error| errors.push(error));
+        reports.iter().flatten().for_each(|it| lag.set_deliveries(it));
+    }
+    completeness.report_all(errors);
+    lag.add_omissions(name, &mut completeness.omissions);
+    Ok(Some(description(name, group, &lag)))
+}
+
+fn measure_age(client: &mut Client, topic: &Topic, partition: &mut PartitionLag) -> Result<(), ClientError> {
+    let (index, end) = (partition.partition, partition.end_offset.unwrap_or(0));
+    let mut search = AgeSearch::new(partition.first_unread().into_iter().collect(), end, &|_| None);
+    for _ in 0..FETCHES_MAX {
+        let Some(offset) = search.next_offset() else { break };
+        // A limit of one byte returns exactly one batch.
+        match client.batches_from(topic.leader(index)?, (&topic.name, index), offset, 1)? {
+            (batch, _) if batch.is_empty() => search.abandon(),
+            (batch, _) => search.accept(&batch, false),
         }
     }
-    found.into_iter().map(|((topic, index), it)| Partition { topic: topic.to_owned(), index, ..it }).collect()
+    partition.set_age(&search, now_ms());
+    Ok(())
 }
 
-/// Fills in the offsets and the lag of one topic's partitions.
-fn measure(client: &mut Client, partitions: &mut [Partition], errors: &mut Vec<ClientError>) {
-    let topic = match client.topic(&partitions[0].topic, IfMissing::Fail) {
-        Ok(topic) => topic,
-        Err(error) => return errors.push(error),
-    };
-    let indexes: Vec<i32> = partitions.iter().map(|partition| partition.index).collect();
-    let ranges = available_ranges(client, &topic, &indexes, errors);
-    let mut is_readable = true;
-    for it in partitions {
-        let Some(log) = ranges.get(&it.index) else { continue };
-        (it.start, it.end) = (Some(log.start), Some(log.end));
-        let Some(committed) = it.committed else { continue };
-        it.lag = it.lag.or(records_behind(committed, log));
-        if it.lag.is_none() {
-            let partition = format_partition(&it.topic, it.index);
-            remark(&format!("the lag of {partition} is unknown: its committed offset is beyond its end"));
-        } else if it.lag == Some(0) {
-            it.lag_seconds = Some(0);
-        } else if is_readable {
-            match seconds_behind(client, &topic, it.index, committed.max(log.start)..log.end, now_ms()) {
-                Ok(seconds) => it.lag_seconds = seconds,
-                // Not a failure, because describing a group does not require permission to read records.
-                Err(error) => {
-                    remark(&format!("the lag in seconds of topic {} is unknown: {error}", it.topic));
-                    is_readable = false;
-                }
-            }
-        }
-    }
-}
-
-fn count_deliveries(
-    client: &mut Client,
-    group: &str,
-    partitions: &mut [Partition],
-    errors: &mut Vec<ClientError>,
-) {
-    for node in client.broker_ids() {
-        for it in
-            client.share_activity_of(node, group).map_err(|error| errors.push(error)).unwrap_or_default()
-        {
-            if let Ok(at) =
-                partitions.binary_search_by_key(&(&it.topic, it.partition), |it| (&it.topic, it.index))
-            {
-                partitions[at].deliveries = Some(Deliveries {
-                    in_flight: it.in_flight,
-                    redeliveries: it.redeliveries,
-                    discarded: it.discarded,
-                    dead_letters: it.dead_letters,
-                    dead_letter_failures: it.dead_letter_failures,
-                });
-            }
-        }
-    }
-}
-
-fn total_lag(partitions: &[Partition]) -> Option<i64> {
-    // Consumers commit no offset for an empty partition.
-    let is_empty = |it: &Partition| it.committed.is_none() && it.end.is_some() && it.start == it.end;
-    let sum = partitions.iter().map(|it| if is_empty(it) { Some(0) } else { it.lag }).sum::<Option<i64>>();
-    sum.filter(|_| !partitions.is_empty())
-}
-
-fn description(name: &str, group: Group, partitions: Vec<Partition>) -> Description {
+fn description(name: &str, group: Group, lag: &GroupLag) -> Description {
     let members = group.members.iter().map(|member| Member {
         id: member.id.clone(),
         instance: member.instance.clone(),
@@ -208,6 +166,6 @@ fn description(name: &str, group: Group, partitions: Vec<Partition>) -> Descript
     });
     let members = members.collect();
     let Group { kind, state, assignor, coordinator, .. } = group;
-    let lag = total_lag(&partitions);
+    let (partitions, lag) = (lag.partitions.iter().map(Partition::of).collect(), LagFigures::of(lag));
     Description { name: name.to_owned(), kind, state, assignor, coordinator, lag, partitions, members }
 }

@@ -1,12 +1,13 @@
 //! `millstream group list`.
 
 use client::Client;
-use client::admin::log_offsets::missing_coordinators;
+use client::admin::groups::GroupListing;
 use serde::Serialize;
 
 use super::OFFSETS_TOPIC;
 use crate::brokers::Brokers;
-use crate::failure::{Failure, report_all};
+use crate::completeness::Completeness;
+use crate::failure::Failure;
 use crate::output::{JSON_VERSION, Output, Table};
 
 #[derive(clap::Args)]
@@ -34,6 +35,8 @@ pub(crate) struct Arguments {
 struct Listing<'a> {
     version: u32,
     groups: Vec<Row<'a>>,
+    #[serde(flatten)]
+    completeness: &'a Completeness,
 }
 
 #[derive(Serialize)]
@@ -61,8 +64,8 @@ const TYPES: [&str; 4] = ["classic", "consumer", "share", "streams"];
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut client = arguments.brokers.connect()?;
-    let groups = client.retry(Client::groups)?;
-    let missing = missing_coordinators(&mut client, OFFSETS_TOPIC, "groups")?;
+    let mut completeness = Completeness::default();
+    let groups = list_groups(&mut client, &mut completeness)?;
     let is_wanted = |wanted: &[String], value: &str| {
         wanted.is_empty() || wanted.iter().any(|wanted| wanted.eq_ignore_ascii_case(value))
     };
@@ -79,12 +82,31 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         .collect();
     let mut output = Output::report();
     if arguments.json {
-        output.json(&Listing { version: JSON_VERSION, groups: rows })?;
+        output.json(&Listing { version: JSON_VERSION, groups: rows, completeness: &completeness })?;
     } else {
         output.table(&table(&rows))?;
     }
     output.flush()?;
-    report_all(missing)
+    completeness.check()
+}
+
+/// Lists the groups of the brokers that respond, sorted by name.
+pub(super) fn list_groups(
+    client: &mut Client,
+    completeness: &mut Completeness,
+) -> Result<Vec<GroupListing>, Failure> {
+    completeness.add_coordinators_down(client, OFFSETS_TOPIC, "groups")?;
+    let mut groups = Vec::new();
+    for node in client.broker_ids() {
+        match client.retry(|client| client.groups_of(node)) {
+            Ok(listed) => groups.extend(listed),
+            Err(error) => completeness.report(error),
+        }
+    }
+    groups.sort_by(|a, b| a.name.cmp(&b.name));
+    // Two brokers list a group while its coordinator changes.
+    groups.dedup_by(|a, b| a.name == b.name);
+    Ok(groups)
 }
 
 fn table(rows: &[Row<'_>]) -> Table {

@@ -2,32 +2,31 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use client::Client;
-use client::admin::groups::{CommittedOffsets, GroupOffsets};
-use client::admin::lag::records_behind;
-use client::admin::{LATEST, Target, Topic};
+use client::admin::cluster::TopicPartition;
+use client::admin::{EARLIEST, Isolation, LATEST, Topic};
 use client::error::ClientError;
-use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
+use client::lag::GroupLag;
+use client::omissions::{OmissionReason, Omissions};
 
 use super::snapshot::GroupRow;
+use crate::group::lag_figures::LagFigures;
 
 const GROUPS_PER_REQUEST: usize = 1_000;
 
-/// A group as its coordinator describes it. What the coordinator refused to describe is `None`.
+/// A group as its coordinator describes it. What the coordinator refused to describe is missing.
 pub(super) struct ListedGroup {
     state: String,
     members: Option<usize>,
-    committed: Option<CommittedOffsets>,
-    /// A share group's lag does not follow from its offsets, because later records may be settled too.
-    share_lag: Option<i64>,
+    lag: Result<GroupLag, ClientError>,
 }
 
 /// Groups by name.
 pub(super) type Groups = BTreeMap<String, ListedGroup>;
-/// Log end offsets, by topic and partition.
-type LogEnds = BTreeMap<(String, i32), i64>;
+type Topics = BTreeMap<String, Topic>;
+type Logs = BTreeMap<TopicPartition, Range<i64>>;
 
 pub(super) fn of_coordinator(client: &mut Client, node: i32) -> Result<Groups, ClientError> {
     let mut groups = Groups::new();
@@ -36,93 +35,69 @@ pub(super) fn of_coordinator(client: &mut Client, node: i32) -> Result<Groups, C
         let mut described = client.describe_groups(node, &names)?;
         let mut offsets = client.offsets_of(node, listings)?;
         for (name, listing) in names.into_iter().zip(listings) {
-            let members = described.remove(&name).and_then(Result::ok).map(|it| it.members.len());
-            let offsets = offsets.remove(&name).and_then(Result::ok);
-            let share_lag = offsets.as_ref().and_then(GroupOffsets::total_share_lag);
-            let (state, committed) = (listing.state.clone(), offsets.map(|it| it.positions));
-            groups.insert(name, ListedGroup { state, members, committed, share_lag });
+            let group = described.remove(&name).and_then(Result::ok);
+            let offsets = offsets.remove(&name).unwrap_or(Ok(Default::default()));
+            let lag = offsets.map(|offsets| GroupLag::new(group.as_ref(), &offsets));
+            let members = group.map(|it| it.members.len());
+            groups.insert(name, ListedGroup { state: listing.state.clone(), members, lag });
         }
     }
     Ok(groups)
 }
 
-/// Describes the topics for which the groups have committed offsets, as far as they still exist.
-pub(super) fn consumed_topics(client: &mut Client, groups: &Groups) -> Result<Vec<Topic>, ClientError> {
-    let names: BTreeSet<&String> =
-        groups.values().flat_map(|it| &it.committed).flat_map(BTreeMap::keys).collect();
-    let described = client.topics_named(names.into_iter().map(String::as_str))?;
-    Ok(described.into_iter().flatten().map(|(topic, _)| topic).collect())
+/// Describes the groups' topics, as far as they exist and the user may.
+pub(super) fn consumed_topics(client: &mut Client, groups: &Groups) -> Result<Topics, ClientError> {
+    // Naming a forbidden topic would write a denial to the audit log at every refresh.
+    let names: BTreeSet<&str> = groups.values().flat_map(|it| &it.lag).flat_map(GroupLag::topics).collect();
+    let topics = client.topics()?.into_iter().filter(|it| names.contains(it.name.as_str()));
+    Ok(topics.map(|topic| (topic.name.clone(), topic)).collect())
 }
 
-/// Returns the ends of the topics' partitions that `node` leads, without those that have an error.
-pub(super) fn log_ends(client: &mut Client, node: i32, topics: &[Topic]) -> Result<LogEnds, ClientError> {
-    let latest = |partition_index| ListOffsetsPartition {
-        partition_index,
-        current_leader_epoch: -1,
-        timestamp: LATEST,
+/// Returns the offsets of the topics' partitions that `node` leads, without those that have an error.
+pub(super) fn logs(client: &mut Client, node: i32, topics: &Topics) -> Result<Logs, ClientError> {
+    let all = topics.values().flat_map(|topic| topic.partitions.iter().map(|it| (topic.name.as_str(), it)));
+    let led: Vec<_> =
+        all.filter(|(_, it)| it.leader == Some(node)).map(|(name, it)| (name, it.index)).collect();
+    let mut at = |timestamp| {
+        let queries: Vec<_> = led.iter().map(|&(name, index)| (name, index, timestamp)).collect();
+        client.offsets_from(node, &queries, Isolation::ReadUncommitted)
     };
-    let led = |topic: &Topic| {
-        let partitions = topic.partitions.iter().filter(|it| it.leader == Some(node));
-        ListOffsetsTopic {
-            name: topic.name.clone(),
-            partitions: partitions.map(|it| latest(it.index)).collect(),
+    let offsets = at(EARLIEST)?.into_iter().zip(at(LATEST)?);
+    let log = |(&(name, index), (start, end)): (&(&str, i32), (Result<i64, _>, Result<i64, _>))| {
+        Some(((name.to_owned(), index), start.ok()?..end.ok()?))
+    };
+    Ok(led.iter().zip(offsets).filter_map(log).collect())
+}
+
+/// Returns the groups that have lost records first, then by their lag and by name.
+pub(super) fn with_lag(
+    groups: Groups,
+    topics: &Topics,
+    logs: &Logs,
+    omissions: &mut Omissions,
+) -> Vec<GroupRow> {
+    let mut rows = Vec::new();
+    for (name, ListedGroup { state, members, lag }) in groups {
+        let Ok(mut lag) = lag.map_err(|error| omissions.add_error(&error)) else {
+            rows.push(GroupRow { name, state, members, topics: Vec::new(), lag: LagFigures::unknown() });
+            continue;
+        };
+        lag.partitions.retain(|it| it.committed_offset.is_some() || topics.contains_key(&it.topic));
+        lag.complete(topics);
+        for it in &mut lag.partitions {
+            match logs.get(&(it.topic.clone(), it.partition)) {
+                Some(log) => it.measure(log),
+                None => {
+                    let text =
+                        format!("some lags are unknown: {} [{}] is not available", it.topic, it.partition);
+                    omissions.add(OmissionReason::Unavailable, text);
+                }
+            }
         }
-    };
-    let topics = topics.iter().map(led).filter(|it| !it.partitions.is_empty()).collect();
-    let request =
-        ListOffsetsRequest { replica_id: -1, isolation_level: 0, topics, timeout_ms: client.timeout_ms() };
-    let response: ListOffsetsResponse = client.request(Target::Node(node), &request, i16::MAX)?;
-    let mut ends = LogEnds::new();
-    for topic in response.topics {
-        let found = topic.partitions.iter().filter(|it| it.error_code == 0);
-        ends.extend(found.map(|it| ((topic.name.clone(), it.partition_index), it.offset)));
+        lag.add_omissions(&name, omissions);
+        let topics = lag.topics().into_iter().map(str::to_owned).collect();
+        rows.push(GroupRow { name, state, members, topics, lag: LagFigures::of(&lag) });
     }
-    Ok(ends)
-}
-
-/// Describes the first partition whose end is unknown.
-pub(super) fn find_missing_end(topics: &[Topic], ends: &LogEnds) -> Option<String> {
-    let mut all =
-        topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| (topic.name.clone(), it.index)));
-    let (topic, index) = all.find(|partition| !ends.contains_key(partition))?;
-    Some(format!("some lags are unknown: {topic} [{index}] is not available"))
-}
-
-/// Returns the groups with the largest lag first, and then by name.
-pub(super) fn with_lag(groups: Groups, ends: &LogEnds) -> Vec<GroupRow> {
-    let row = |(name, group): (String, ListedGroup)| GroupRow {
-        lag: group.share_lag.or_else(|| total_lag(group.committed.as_ref()?, ends)),
-        topics: group.committed.unwrap_or_default().into_keys().collect(),
-        members: group.members,
-        name,
-        state: group.state,
-    };
-    let mut rows: Vec<GroupRow> = groups.into_iter().map(row).collect();
-    rows.sort_by_key(|row| Reverse(row.lag));
+    rows.sort_by_key(|row| Reverse((row.lag.deleted > 0, row.lag.lag_at_least)));
     rows
-}
-
-fn total_lag(committed: &CommittedOffsets, ends: &LogEnds) -> Option<i64> {
-    let mut total = 0;
-    for (topic, partitions) in committed {
-        for (index, offset) in partitions.iter().filter(|(_, offset)| **offset >= 0) {
-            total += records_behind(*offset, &(0..*ends.get(&(topic.clone(), *index))?))?;
-        }
-    }
-    Some(total)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn lag_is_unknown_if_any_partition_is() {
-        let of_orders =
-            |offsets: &[(i32, i64)]| [("orders".to_owned(), offsets.iter().copied().collect())].into();
-        let ends = [(0, 10), (1, 20)].map(|(index, end)| (("orders".to_owned(), index), end)).into();
-        assert_eq!(total_lag(&of_orders(&[(0, 4), (1, 19), (2, -1)]), &ends), Some(7));
-        assert_eq!(total_lag(&of_orders(&[(0, 4), (2, 0)]), &ends), None, "partition 2 has no leader");
-        assert_eq!(total_lag(&of_orders(&[(0, 11)]), &ends), None, "the offset is beyond the end");
-    }
 }

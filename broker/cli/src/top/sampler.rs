@@ -9,6 +9,7 @@ use client::Client;
 use client::admin::cluster::Node;
 use client::admin::slow_requests::SlowRequests;
 use client::error::ClientError;
+use client::omissions::{OmissionReason, Omissions};
 use protocol::messages::{DescribeActivityRequest, DescribeActivityResponse, DescribeSlowRequestsRequest};
 
 use super::groups::{self, Groups};
@@ -35,7 +36,7 @@ impl Sampler {
     }
 
     pub(super) fn sample(&mut self, view: View) -> Result<Snapshot, ClientError> {
-        let mut problems = Vec::new();
+        let mut omissions = Omissions::default();
         let nothing = DescribeActivityRequest {
             topics: Some(Vec::new()),
             partition_topics: Some(Vec::new()),
@@ -45,45 +46,48 @@ impl Sampler {
             View::Cores => {
                 let (max_partitions, max_clients) = (BUSIEST_PER_CORE, BUSIEST_PER_CORE);
                 let request = DescribeActivityRequest { max_partitions, max_clients, ..nothing };
-                let brokers = self.activity(&request, &mut problems)?;
+                let brokers = self.activity(&request, &mut omissions)?;
                 if brokers.iter().any(|broker| broker.cores.is_empty()) {
-                    problems.push("cores and clients need the Describe permission on the cluster".to_owned());
+                    omissions.add(
+                        OmissionReason::Denied,
+                        "cores and clients need the Describe permission on the cluster",
+                    );
                 }
                 Rows::of_cores(brokers)
             }
             View::Topics => {
                 let request = DescribeActivityRequest { topics: None, ..nothing };
-                Rows::of_topics(self.activity(&request, &mut problems)?)
+                Rows::of_topics(self.activity(&request, &mut omissions)?)
             }
-            View::Slow => Rows::Slow(self.slow_requests(&mut problems)?),
-            View::Groups => Rows::Groups { groups: self.groups(&mut problems)? },
+            View::Slow => Rows::Slow(self.slow_requests(&mut omissions)?),
+            View::Groups => Rows::Groups { groups: self.groups(&mut omissions)? },
         };
-        Ok(Snapshot::new(rows, problems))
+        Ok(Snapshot::new(rows, omissions))
     }
 
     fn activity(
         &mut self,
         request: &DescribeActivityRequest,
-        problems: &mut Vec<String>,
+        omissions: &mut Omissions,
     ) -> Result<Vec<DescribeActivityResponse>, ClientError> {
         let brokers =
-            self.query_brokers(|client, node| client.activity_of(node, request), |it| it.node_id, problems)?;
+            self.query_brokers(|client, node| client.activity_of(node, request), |it| it.node_id, omissions)?;
         for broker in &brokers {
             let stuck = broker.cores.iter().filter(|it| !it.is_responsive);
-            problems.extend(stuck.map(|it| unresponsive(broker.node_id, it.core)));
+            stuck.for_each(|it| add_unresponsive(broker.node_id, it.core, omissions));
         }
         Ok(brokers)
     }
 
-    fn slow_requests(&mut self, problems: &mut Vec<String>) -> Result<SlowRequests, ClientError> {
+    fn slow_requests(&mut self, omissions: &mut Omissions) -> Result<SlowRequests, ClientError> {
         let request = self.slow_query.clone();
         let brokers = self.query_brokers(
             |client, node| client.slow_requests_of(node, &request),
             |it| it.node_id,
-            problems,
+            omissions,
         )?;
         let slowest = SlowRequests::merge(brokers, SLOW_REQUESTS);
-        problems.extend(slowest.unresponsive_cores.iter().map(|it| unresponsive(it.broker, it.core)));
+        slowest.unresponsive_cores.iter().for_each(|it| add_unresponsive(it.broker, it.core, omissions));
         Ok(slowest)
     }
 
@@ -92,12 +96,12 @@ impl Sampler {
         &mut self,
         query: impl Fn(&mut Client, i32) -> Result<T, ClientError> + Sync,
         broker_of: fn(&T) -> i32,
-        problems: &mut Vec<String>,
+        omissions: &mut Omissions,
     ) -> Result<Vec<T>, ClientError> {
-        let mut nodes = self.running_nodes(problems)?;
+        let mut nodes = self.running_nodes(omissions)?;
         nodes.retain(|node| !self.aliases.contains(&node.id));
         let mut by_broker = BTreeMap::new();
-        for (node, response) in self.query_each(&nodes, query, problems) {
+        for (node, response) in self.query_each(&nodes, query, omissions) {
             if by_broker.insert(broker_of(&response), response).is_some() {
                 self.aliases.insert(node);
             }
@@ -106,23 +110,24 @@ impl Sampler {
     }
 
     /// Order: the log ends are read after the committed offsets, so that no lag is negative.
-    fn groups(&mut self, problems: &mut Vec<String>) -> Result<Vec<GroupRow>, ClientError> {
-        let mut nodes = self.running_nodes(problems)?;
-        let listed = self.query_each(&nodes, groups::of_coordinator, problems);
+    fn groups(&mut self, omissions: &mut Omissions) -> Result<Vec<GroupRow>, ClientError> {
+        let mut nodes = self.running_nodes(omissions)?;
+        let listed = self.query_each(&nodes, groups::of_coordinator, omissions);
         nodes.retain(|node| listed.iter().any(|(id, _)| *id == node.id));
         // With `core_nodes`, or while its coordinator changes, several nodes list a group.
         let listed: Groups = listed.into_iter().flat_map(|(_, groups)| groups).collect();
         let topics = self.query_any(|client| groups::consumed_topics(client, &listed))?;
-        let ends = self.query_each(&nodes, |client, node| groups::log_ends(client, node, &topics), problems);
-        let ends = ends.into_iter().flat_map(|(_, ends)| ends).collect();
-        problems.extend(groups::find_missing_end(&topics, &ends));
-        Ok(groups::with_lag(listed, &ends))
+        let logs = self.query_each(&nodes, |client, node| groups::logs(client, node, &topics), omissions);
+        let logs = logs.into_iter().flat_map(|(_, logs)| logs).collect();
+        Ok(groups::with_lag(listed, &topics, &logs, omissions))
     }
 
-    fn running_nodes(&mut self, problems: &mut Vec<String>) -> Result<Vec<Node>, ClientError> {
+    fn running_nodes(&mut self, omissions: &mut Omissions) -> Result<Vec<Node>, ClientError> {
         let (_, nodes) = self.query_any(Client::nodes)?;
         let (fenced, running): (Vec<_>, Vec<_>) = nodes.into_iter().partition(|node| node.is_fenced);
-        problems.extend(fenced.iter().map(|node| format!("broker {} is down", node.id)));
+        fenced
+            .iter()
+            .for_each(|it| omissions.add(OmissionReason::Unavailable, format!("broker {} is down", it.id)));
         self.brokers.retain(|address, _| running.iter().any(|node| node.address == *address));
         Ok(running)
     }
@@ -145,7 +150,7 @@ impl Sampler {
         &mut self,
         nodes: &[Node],
         query: impl Fn(&mut Client, i32) -> Result<T, ClientError> + Sync,
-        problems: &mut Vec<String>,
+        omissions: &mut Omissions,
     ) -> Vec<(i32, T)> {
         let (mut results, query) = (Vec::new(), &query);
         thread::scope(|scope| {
@@ -164,9 +169,14 @@ impl Sampler {
                 match result {
                     Ok(result) => results.push((node.id, result)),
                     Err(ClientError::Unsupported { .. }) => {
-                        problems.push(format!("broker {} does not support this view", node.id));
+                        omissions.add(
+                            OmissionReason::Unavailable,
+                            format!("broker {} does not support this view", node.id),
+                        );
                     }
-                    Err(error) => problems.push(format!("broker {}: {error}", node.id)),
+                    Err(error) => {
+                        omissions.add(OmissionReason::of(&error), format!("broker {}: {error}", node.id))
+                    }
                 }
             }
         });
@@ -174,6 +184,6 @@ impl Sampler {
     }
 }
 
-fn unresponsive(broker: i32, core: i32) -> String {
-    format!("core {core} of broker {broker} does not respond")
+fn add_unresponsive(broker: i32, core: i32, omissions: &mut Omissions) {
+    omissions.add(OmissionReason::Unavailable, format!("core {core} of broker {broker} does not respond"));
 }

@@ -114,7 +114,7 @@ fn topic_cells(topic: &TopicRow) -> Vec<String> {
 fn group_cells(group: &GroupRow) -> Vec<String> {
     vec![
         group.name.clone(),
-        cell(group.lag.map(|lag| HumanCount(lag.unsigned_abs())), "?"),
+        group.lag.format(|lag| HumanCount(lag.unsigned_abs()).to_string()),
         group.state.clone(),
         cell(group.members, "?"),
         group.topics.join(","),

@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 
 use client::admin::activity::placement_name;
 use client::admin::slow_requests::SlowRequests;
+use client::omissions::Omissions;
 use protocol::messages::DescribeActivityResponse;
 use protocol::messages::describe_activity_response::{ClientActivity, CoreActivity, PartitionActivity};
 use serde::Serialize;
 
+use crate::group::lag_figures::LagFigures;
 use crate::output::JSON_VERSION;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -27,7 +29,8 @@ pub(super) struct Snapshot {
     version: u32,
     #[serde(flatten)]
     pub(super) rows: Rows,
-    /// Why a part of the cluster is missing.
+    pub(super) omissions: Omissions,
+    /// The messages of `omissions`.
     pub(super) problems: Vec<String>,
 }
 
@@ -100,13 +103,14 @@ pub(super) struct GroupRow {
     pub(super) state: String,
     pub(super) members: Option<usize>,
     pub(super) topics: Vec<String>,
-    /// In records; `None` if the lag of any partition is unknown.
-    pub(super) lag: Option<i64>,
+    #[serde(flatten)]
+    pub(super) lag: LagFigures,
 }
 
 impl Snapshot {
-    pub(super) fn new(rows: Rows, problems: Vec<String>) -> Self {
-        Self { version: JSON_VERSION, rows, problems }
+    pub(super) fn new(rows: Rows, omissions: Omissions) -> Self {
+        let problems = omissions.iter().map(|it| it.message.clone()).collect();
+        Self { version: JSON_VERSION, rows, omissions, problems }
     }
 }
 

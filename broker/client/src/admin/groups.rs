@@ -98,13 +98,6 @@ impl GroupOffsets {
     pub fn share_lag(&self, topic: &str, index: i32) -> Option<i64> {
         self.lags.get(topic)?.get(&index).copied()
     }
-
-    pub fn total_share_lag(&self) -> Option<i64> {
-        self.positions
-            .iter()
-            .flat_map(|(topic, it)| it.keys().map(|index| self.share_lag(topic, *index)))
-            .sum()
-    }
 }
 
 impl From<CommittedOffsets> for GroupOffsets {

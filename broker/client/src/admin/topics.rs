@@ -10,7 +10,6 @@ use protocol::messages::create_topics_request::CreatableTopic;
 use protocol::messages::create_topics_response::CreatableTopicResult;
 use protocol::messages::delete_topics_request::DeleteTopicState;
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use protocol::messages::list_offsets_response::ListOffsetsPartitionResponse;
 use protocol::messages::metadata_request::MetadataRequestTopic;
 use protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use protocol::messages::{
@@ -265,57 +264,67 @@ impl Client {
     /// end of the log. The offset is -1 if no record is that recent.
     pub fn offsets(&mut self, topic: &Topic, timestamps: &[(i32, i64)], isolation: Isolation) -> Offsets {
         let mut found = Offsets::new();
-        let mut by_leader: BTreeMap<i32, Vec<ListOffsetsPartition>> = BTreeMap::new();
-        for (index, timestamp) in timestamps {
-            match topic.leader(*index) {
-                Ok(leader) => by_leader.entry(leader).or_default().push(ListOffsetsPartition {
-                    partition_index: *index,
-                    current_leader_epoch: -1,
-                    timestamp: *timestamp,
-                }),
-                Err(error) => {
-                    found.insert(*index, Err(error));
-                }
+        let mut by_leader: BTreeMap<i32, Vec<(&str, i32, i64)>> = BTreeMap::new();
+        for &(index, timestamp) in timestamps {
+            match topic.leader(index) {
+                Ok(leader) => by_leader.entry(leader).or_default().push((&topic.name, index, timestamp)),
+                Err(error) => _ = found.insert(index, Err(error)),
             }
         }
-        for (leader, partitions) in by_leader {
-            let requested: Vec<i32> = partitions.iter().map(|partition| partition.partition_index).collect();
-            match self.request_offsets(topic, leader, partitions, isolation) {
-                Ok(offsets) => found.extend(offsets),
-                // Report the error once per leader, because the other partitions depend on the same broker.
-                Err(error) => found.extend(requested.first().map(|index| (*index, Err(error)))),
+        for (leader, queries) in by_leader {
+            // An error is reported once per leader, because the other partitions depend on the same broker.
+            let results =
+                self.offsets_from(leader, &queries, isolation).unwrap_or_else(|error| vec![Err(error)]);
+            let mut results = results.into_iter();
+            for (name, index, _) in queries {
+                found.insert(index, results.next().unwrap_or_else(|| Err(no_offset(name, index))));
             }
-        }
-        for (index, _) in timestamps {
-            found.entry(*index).or_insert_with(|| {
-                let what = format!("{} [{index}]", topic.name);
-                Err(ClientError::Rejected { what, code: ErrorCode::NETWORK_EXCEPTION, message: None })
-            });
         }
         found
     }
 
-    fn request_offsets(
+    /// Like [`Self::offsets`], with one request to one leader. Each query is a topic, a partition and a
+    /// timestamp, and those of a topic are adjacent. The results are in their order.
+    pub fn offsets_from(
         &mut self,
-        topic: &Topic,
         leader: i32,
-        partitions: Vec<ListOffsetsPartition>,
+        queries: &[(&str, i32, i64)],
         isolation: Isolation,
-    ) -> Result<Offsets, ClientError> {
+    ) -> Result<Vec<Result<i64, ClientError>>, ClientError> {
+        let partition = |&(_, partition_index, timestamp): &(&str, i32, i64)| ListOffsetsPartition {
+            partition_index,
+            current_leader_epoch: -1,
+            timestamp,
+        };
+        let topics = queries.chunk_by(|a, b| a.0 == b.0).map(|of_topic| ListOffsetsTopic {
+            name: of_topic[0].0.to_owned(),
+            partitions: of_topic.iter().map(partition).collect(),
+        });
         let request = ListOffsetsRequest {
             replica_id: -1,
             isolation_level: isolation.level(),
-            topics: vec![ListOffsetsTopic { name: topic.name.clone(), partitions }],
+            topics: topics.collect(),
             timeout_ms: self.timeout_ms(),
         };
         let response: ListOffsetsResponse = self.request(Target::Node(leader), &request, i16::MAX)?;
-        let partitions = response.topics.into_iter().flat_map(|topic| topic.partitions);
-        let offset = |partition: ListOffsetsPartitionResponse| {
-            let index = partition.partition_index;
-            let what = || format!("offsets of {} [{index}]", topic.name);
-            (index, ClientError::check(partition.error_code, None, what).map(|()| partition.offset))
+        let mut found = BTreeMap::new();
+        for topic in &response.topics {
+            found.extend(topic.partitions.iter().map(|it| ((topic.name.as_str(), it.partition_index), it)));
+        }
+        let result = |&(name, index, _): &(&str, i32, i64)| {
+            let it = found.get(&(name, index)).ok_or_else(|| no_offset(name, index))?;
+            ClientError::check(it.error_code, None, || format!("offsets of {name} [{index}]"))
+                .map(|()| it.offset)
         };
-        Ok(partitions.map(offset).collect())
+        Ok(queries.iter().map(result).collect())
+    }
+}
+
+fn no_offset(topic: &str, index: i32) -> ClientError {
+    ClientError::Rejected {
+        what: format!("{topic} [{index}]"),
+        code: ErrorCode::NETWORK_EXCEPTION,
+        message: None,
     }
 }
 

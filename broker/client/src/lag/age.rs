@@ -1,94 +1,89 @@
-//! How far a group is behind in one partition, in records and in time.
+//! Finds the timestamp of the first record at or after each of some offsets of one partition.
 
-use std::ops::Range;
+use std::collections::{BTreeMap, BTreeSet};
 
-use protocol::error_code::ErrorCode;
-use protocol::records::batch::{BatchView, batches};
+use protocol::records::batch::BatchView;
 use protocol::records::compression::Decompressor;
+use protocol::records::legacy::entries;
 
-use super::Topic;
-use crate::Client;
-use crate::error::ClientError;
-
-/// The most transaction markers and compacted batches that are skipped in the search for a record.
-const FETCHES_MAX: usize = 100;
-/// The largest decompressed size that the batch format allows.
-const DECOMPRESSED_BYTES_MAX: usize = i32::MAX as usize;
-
-/// Returns the number of offsets from `committed` to the end. It is unknown if the committed offset is beyond
-/// the end, as after an unclean leader election: the consumer will then reset its position.
-pub fn records_behind(committed: i64, log: &Range<i64>) -> Option<i64> {
-    (committed <= log.end).then_some(log.end - committed)
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NextRecord {
+    /// Only transaction markers and compacted offsets follow.
+    None,
+    /// Negative if the record has no timestamp.
+    Timestamp(i64),
 }
 
-/// Returns the age in seconds of the oldest record in `unread`, 0 if there is none, and `None` if it has no
-/// timestamp.
-pub fn seconds_behind(
-    client: &mut Client,
-    topic: &Topic,
-    index: i32,
-    mut unread: Range<i64>,
-    now_ms: i64,
-) -> Result<Option<i64>, ClientError> {
-    let leader = topic.leader(index)?;
-    for _ in 0..FETCHES_MAX {
-        if unread.is_empty() {
-            return Ok(Some(0));
-        }
-        // A limit of one byte returns exactly one batch.
-        let (bytes, _) = client.batches_from(leader, (&topic.name, index), unread.start, 1)?;
-        let Some(Ok(batch)) = batches(&bytes).next() else { break };
-        let undecodable = |why| ClientError::Rejected {
-            what: format!("{} [{index}] at offset {}", topic.name, unread.start),
-            code: ErrorCode::INVALID_RECORD,
-            message: Some(why),
-        };
-        let found = first_timestamp(&batch, unread.start, DECOMPRESSED_BYTES_MAX).map_err(undecodable)?;
-        if let Some(timestamp) = found {
-            return Ok((timestamp >= 0).then(|| (now_ms - timestamp).max(0) / 1_000));
-        }
-        unread.start = batch.next_offset();
+pub struct AgeSearch {
+    end: i64,
+    pending: BTreeSet<i64>,
+    /// No record is stored between the lowest pending offset and this one.
+    reached: i64,
+    found: BTreeMap<i64, NextRecord>,
+}
+
+/// The search for a record gives up after this many decompressed bytes of its batch.
+const DECOMPRESSED_BYTES_MAX: usize = 1 << 20;
+
+impl AgeSearch {
+    /// `recall` supplies the timestamps that need no read.
+    pub fn new(mut offsets: BTreeSet<i64>, end: i64, recall: &dyn Fn(i64) -> Option<i64>) -> Self {
+        let found: BTreeMap<_, _> =
+            offsets.iter().filter_map(|it| Some((*it, NextRecord::Timestamp(recall(*it)?)))).collect();
+        offsets.retain(|offset| !found.contains_key(offset));
+        Self { end, pending: offsets, reached: 0, found }
     }
-    Ok(None)
+
+    /// Where to fetch next, unless the search is over.
+    pub fn next_offset(&self) -> Option<i64> {
+        Some(self.reached.max(*self.pending.first()?))
+    }
+
+    /// Takes the fetched batches. `is_exhausted` means that the log has no further one.
+    pub fn accept(&mut self, batches: &[u8], is_exhausted: bool) {
+        for entry in entries(batches) {
+            let Ok(entry) = entry else { return self.abandon() };
+            let batch = entry.batch();
+            while let Some(offset) = self.pending.first().copied().filter(|it| *it < batch.next_offset())
+                && let Some(timestamp) = first_timestamp(&batch, offset)
+            {
+                self.pending.remove(&offset);
+                self.found.insert(offset, NextRecord::Timestamp(timestamp));
+            }
+            self.reached = batch.next_offset();
+        }
+        if self.reached >= self.end || is_exhausted {
+            self.found.extend(std::mem::take(&mut self.pending).into_iter().map(|it| (it, NextRecord::None)));
+        }
+    }
+
+    pub fn abandon(&mut self) {
+        self.pending.clear();
+    }
+
+    pub fn result(&self, offset: i64) -> Option<NextRecord> {
+        self.found.get(&offset).copied()
+    }
+
+    pub fn results(&self) -> impl Iterator<Item = (i64, NextRecord)> {
+        self.found.iter().map(|(offset, record)| (*offset, *record))
+    }
 }
 
-/// Returns the timestamp of the batch's first record at or after `offset`. Fails if that record cannot be
-/// decoded, or not be reached within `cap_bytes` of decompressed data.
-pub fn first_timestamp(batch: &BatchView<'_>, offset: i64, cap_bytes: usize) -> Result<Option<i64>, String> {
+/// Returns the timestamp of the batch's first record at or after `offset`. The newest timestamp is the best
+/// estimate for a record that cannot be reached.
+pub fn first_timestamp(batch: &BatchView<'_>, offset: i64) -> Option<i64> {
+    // A consumer's position often stays just before a transaction marker, which it never receives.
     if batch.is_control() {
-        return Ok(None);
+        return None;
     }
-    let mut decompressor = Decompressor::new();
-    for record in batch.outlines(&mut decompressor, cap_bytes).map_err(|error| error.to_string())? {
-        let record = record.map_err(|error| error.to_string())?;
+    let (newest, mut decompressor) = (Some(batch.max_timestamp()), Decompressor::new());
+    let Ok(records) = batch.outlines(&mut decompressor, DECOMPRESSED_BYTES_MAX) else { return newest };
+    for record in records {
+        let Ok(record) = record else { return newest };
         if batch.offset_of(&record) >= offset {
-            return Ok(Some(batch.timestamp_of(&record)));
+            return Some(batch.timestamp_of(&record));
         }
     }
-    Ok(None)
-}
-
-#[cfg(test)]
-mod tests {
-    use protocol::records::batch::BatchHeader;
-    use protocol::records::builder::BatchBuilder;
-    use protocol::records::compression::Codec;
-
-    use super::*;
-
-    #[test]
-    fn a_batch_that_cannot_be_decoded_has_no_timestamp() {
-        let mut builder = BatchBuilder::new(BatchHeader { codec: Codec::Gzip, ..BatchHeader::default() });
-        for timestamp in [10, 20, 30] {
-            builder.append(timestamp, None, Some(b"value"), &[]).unwrap();
-        }
-        let mut bytes = builder.build().unwrap();
-        let first = |bytes: &[u8], offset| {
-            first_timestamp(&BatchView::parse(bytes).unwrap(), offset, DECOMPRESSED_BYTES_MAX)
-        };
-        assert_eq!((first(&bytes, 1), first(&bytes, 3)), (Ok(Some(20)), Ok(None)));
-        let records_at = bytes.len() - BatchView::parse(&bytes).unwrap().records_bytes().len();
-        bytes[records_at..].fill(0);
-        assert!(first(&bytes, 1).is_err());
-    }
+    None
 }

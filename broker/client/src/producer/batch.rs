@@ -6,7 +6,8 @@ use std::time::Instant;
 use bytes::Bytes;
 use protocol::records::batch::{BatchHeader, BatchView};
 use protocol::records::builder::BatchBuilder;
-use protocol::records::record::{Header, records};
+use protocol::records::compression::{Codec, Decompressor};
+use protocol::records::record::Header;
 
 use super::outcome::Ticket;
 
@@ -52,8 +53,12 @@ impl NewRecord<'_> {
 }
 
 impl OpenBatch {
-    pub(super) fn new(deadline: Instant) -> Self {
-        Self { builder: BatchBuilder::new(BatchHeader::default()), tickets: Vec::new(), deadline }
+    pub(super) fn new(deadline: Instant, codec: Codec) -> Self {
+        Self {
+            builder: BatchBuilder::new(BatchHeader { codec, ..BatchHeader::default() }),
+            tickets: Vec::new(),
+            deadline,
+        }
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -91,8 +96,9 @@ impl Batch {
 
     /// Returns the records whose index `is_kept`, in at most two batches: one for each half of this one.
     pub(super) fn split(&self, is_kept: impl Fn(usize) -> bool) -> Vec<Self> {
-        let (view, mut halves) = (self.view(), [self.deadline; 2].map(OpenBatch::new));
-        for (index, record) in records(view.records_bytes(), view.count()).enumerate() {
+        let (view, mut decompressor) = (self.view(), Decompressor::new());
+        let mut halves = [(); 2].map(|()| OpenBatch::new(self.deadline, view.codec().expect(VALID)));
+        for (index, record) in view.records(&mut decompressor, i32::MAX as usize).expect(VALID).enumerate() {
             let (record, half) = (record.expect(VALID), &mut halves[2 * index / self.tickets.len()]);
             if is_kept(index) {
                 half.builder

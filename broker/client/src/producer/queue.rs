@@ -14,10 +14,9 @@ use protocol::records::batch::sequence_after;
 
 use super::batch::{Batch, NewRecord, OpenBatch};
 use super::outcome::{Appended, Outcomes, ProduceError, Ticket};
+use super::settings::ProducerSettings;
 use crate::error::ClientError;
 
-/// Just below the default of `max.message.bytes`.
-const BATCH_BYTES_MAX: usize = 1 << 20;
 /// Kafka: a broker remembers this many batches of a producer.
 const IN_FLIGHT_MAX: usize = 5;
 /// Leaves a margin for the epochs that pass until a new producer ID is obtained.
@@ -28,8 +27,8 @@ pub(super) struct Queue {
     /// The producer ID and epoch.
     identity: (i64, i16),
     next_sequence: i32,
-    /// Shrinks when the topic turns out to have a lower limit.
-    batch_bytes_max: usize,
+    /// Its batch size shrinks when the topic turns out to have a lower limit.
+    settings: ProducerSettings,
     open: Option<OpenBatch>,
     waiting: VecDeque<Batch>,
     in_flight: usize,
@@ -47,8 +46,8 @@ pub(super) struct Failure {
 }
 
 impl Failure {
-    pub(super) fn of(error: &ClientError) -> Self {
-        Self { error: ProduceError::of(error), records: BTreeMap::new() }
+    pub(super) fn of(error: ProduceError) -> Self {
+        Self { error, records: BTreeMap::new() }
     }
 
     pub(super) fn of_response(
@@ -57,7 +56,7 @@ impl Failure {
         result: Option<&PartitionProduceResponse>,
     ) -> Self {
         let error = |message: Option<&String>| {
-            ProduceError::of(&ClientError::Rejected {
+            ProduceError::of(ClientError::Rejected {
                 what: format!("cannot produce to {topic} [{partition}]"),
                 code: result.map_or(ErrorCode::NETWORK_EXCEPTION, |it| ErrorCode(it.error_code)),
                 message: message.or(result.and_then(|it| it.error_message.as_ref())).cloned(),
@@ -70,12 +69,12 @@ impl Failure {
 }
 
 impl Queue {
-    pub(super) fn new(partition: i32, identity: (i64, i16)) -> Self {
+    pub(super) fn new(partition: i32, identity: (i64, i16), settings: ProducerSettings) -> Self {
         Self {
             partition,
             identity,
             next_sequence: 0,
-            batch_bytes_max: BATCH_BYTES_MAX,
+            settings,
             open: None,
             waiting: VecDeque::new(),
             in_flight: 0,
@@ -90,11 +89,14 @@ impl Queue {
         record: &NewRecord<'_>,
         deadline: impl FnOnce() -> Instant,
     ) {
-        if let Some(full) = self.open.take_if(|open| open.bytes() + record.bytes_max() > self.batch_bytes_max)
-        {
-            self.waiting.push_back(full.close());
+        if self.is_batch_full(record.bytes_max()) {
+            self.waiting.extend(self.open.take().map(OpenBatch::close));
         }
-        self.open.get_or_insert_with(|| OpenBatch::new(deadline())).push(ticket, record);
+        self.open.get_or_insert_with(|| OpenBatch::new(deadline(), self.settings.codec)).push(ticket, record);
+    }
+
+    pub(super) fn is_batch_full(&self, record_bytes: usize) -> bool {
+        self.open.as_ref().is_some_and(|open| open.bytes() + record_bytes > self.settings.batch_bytes)
     }
 
     pub(super) fn has_unsent(&self) -> bool {
@@ -125,7 +127,7 @@ impl Queue {
             return None;
         }
         let mut batch = self.waiting.pop_front().or_else(|| self.open.take().map(OpenBatch::close))?;
-        if !batch.is_numbered {
+        if self.settings.is_idempotent && !batch.is_numbered {
             batch.number(self.identity, self.next_sequence);
             self.next_sequence = sequence_after(self.next_sequence, batch.view().count());
         }
@@ -141,9 +143,11 @@ impl Queue {
     ) {
         self.in_flight -= 1;
         // New batches would push those that await a retry out of the broker's memory.
-        self.is_pipelining = self.waiting.front().is_none_or(|next| !next.is_numbered);
+        self.is_pipelining =
+            self.settings.is_idempotent && self.waiting.front().is_none_or(|next| !next.is_numbered);
         let log_append_time_ms = Some(result.log_append_time_ms).filter(|time| *time >= 0);
         for (ticket, offset) in batch.tickets.iter().zip(result.base_offset..) {
+            let offset = if result.base_offset < 0 { -1 } else { offset };
             outcomes.set(*ticket, Ok(Appended { partition: self.partition, offset, log_append_time_ms }));
         }
     }
@@ -205,10 +209,19 @@ impl Queue {
             matches!(error.code, ErrorCode::MESSAGE_TOO_LARGE | ErrorCode::RECORD_LIST_TOO_LARGE);
         let is_invalid = matches!(error.code, ErrorCode::INVALID_RECORD | ErrorCode::INVALID_TIMESTAMP);
         if is_too_large && batch.tickets.len() > 1 {
-            self.batch_bytes_max = self.batch_bytes_max.min(batch.bytes.len() / 2);
+            self.settings.batch_bytes = self.settings.batch_bytes.min(batch.bytes.len() / 2);
         }
         let of_all = (batch.tickets.len() == 1 || !(is_too_large || is_invalid)).then_some(error);
-        let error_of = |index: usize| records.get(&index).or(of_all);
+        let own_error = |index: usize| records.get(&index).or(of_all);
+        let mut failures = (0..batch.tickets.len()).filter_map(|index| Some((index, own_error(index)?)));
+        let stop = failures.next().filter(|_| self.settings.stops_at_failure);
+        if let Some((_, error)) = stop {
+            // They cannot have been written, because the batch before them was refused.
+            self.waiting.iter_mut().for_each(|batch| batch.is_in_doubt = false);
+            self.abandon(error, outcomes);
+        }
+        let error_of =
+            |index| own_error(index).or(stop.filter(|(at, _)| index > *at).map(|(_, error)| error));
         for (index, ticket) in batch.tickets.iter().enumerate() {
             if let Some(error) = error_of(index) {
                 outcomes.set(*ticket, Err(error.clone()));

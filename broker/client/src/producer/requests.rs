@@ -9,7 +9,6 @@ use crate::admin::{Target, Topic};
 use crate::connection::Pending;
 use crate::error::ClientError;
 
-pub const ALL_IN_SYNC_REPLICAS: i16 = -1;
 /// The first Produce version that identifies topics by ID.
 const PRODUCE_IDS_FROM: i16 = 13;
 

@@ -58,7 +58,7 @@ function totals(group) {
       label: 'Trend',
       value: trend ? words(trend) : UNKNOWN,
       tone: TREND_TONES[trend],
-      detail: trend ? 'Over the last minute' : group.lag != null && 'Measuring…',
+      detail: trendDetail(group),
     },
     {
       label: 'Caught up in',
@@ -67,6 +67,12 @@ function totals(group) {
     },
     { label: 'Consuming', value: rate(group.consume_rate), detail: `Producing ${rate(group.produce_rate)}` },
   );
+}
+
+function trendDetail({ trend, deleted, lag, is_lag_partial }) {
+  if (deleted > 0) return `${count(deleted)} deleted unread`;
+  if (trend) return 'Over the last minute';
+  return is_lag_partial ? 'Some lag is unknown' : lag != null && 'Measuring…';
 }
 
 function lagCard({ history }) {
@@ -107,12 +113,11 @@ function partitions(group, isStale) {
   );
 }
 
-function outOfRange({ committed_offset: committed, start_offset: start, end_offset: end, lag }) {
-  if (committed == null || end == null) return null;
+function outOfRange({ committed_offset: committed, start_offset: start, end_offset: end, lag, deleted }) {
+  if (end == null) return null;
+  if (committed == null) return end > start ? badge(`No commit, ${count(end - start)} records`, 'warning') : null;
   if (committed > end) return badge('Committed beyond the end', 'warning');
-  return committed < start
-    ? [badge(`${count(start - committed)} deleted unread`, 'warning'), ' ', count(lag)]
-    : null;
+  return deleted > 0 ? [badge(`${count(deleted)} deleted unread`, 'warning'), ' ', count(lag)] : null;
 }
 
 function consumer({ client_id }) {

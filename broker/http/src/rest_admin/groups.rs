@@ -4,16 +4,18 @@ use std::collections::BTreeMap;
 
 use client::Client;
 use client::admin::groups::{Group, GroupListing, Member, SHARE, STREAMS};
-use client::admin::{Isolation, LATEST, Topic};
 use client::error::ClientError;
+use client::lag::{GroupLag, PartitionLag};
+use client::omissions::Omissions;
 use cluster::groups::consumer_protocol::PROTOCOL_TYPE;
 use protocol::error_code::ErrorCode;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::object::{Location, Object};
 use super::request::Request;
-use crate::brokers::{Brokers, Log};
+use crate::brokers::Brokers;
 use crate::rest::error::RestError;
+use crate::routes::groups::lag::{self, Ages};
 
 const GROUPS_PER_REQUEST: usize = 500;
 
@@ -22,14 +24,6 @@ struct NamedGroup {
     name: String,
     at: Location,
     group: Group,
-}
-
-struct Lag<'g> {
-    topic: String,
-    partition: i32,
-    committed: i64,
-    end: i64,
-    consumer: Option<&'g Member>,
 }
 
 pub(super) fn select(request: &mut Request<'_, '_>) -> Result<Vec<Object>, RestError> {
@@ -99,28 +93,30 @@ pub(super) fn assignments(request: &mut Request<'_, '_>) -> Result<Vec<Object>, 
 
 pub(super) fn lags(request: &mut Request<'_, '_>) -> Result<Vec<Object>, RestError> {
     let named = NamedGroup::find(request)?;
-    let describe = |lag: &Lag<'_>| {
+    let describe = |it: &PartitionLag| {
+        let consumer = named.member(it);
         let fields = json!({
             "consumer_group_id": named.name,
-            "topic_name": lag.topic,
-            "partition_id": lag.partition,
-            "current_offset": lag.committed,
-            "log_end_offset": lag.end,
-            "lag": lag.records(),
-            "consumer_id": lag.consumer.map_or("", |it| &it.id),
-            "instance_id": lag.consumer.map(|it| &it.instance),
-            "client_id": lag.consumer.map_or("", |it| &it.client_id),
+            "topic_name": it.topic,
+            "partition_id": it.partition,
+            "current_offset": it.committed_offset.unwrap_or(-1),
+            "log_end_offset": it.end_offset,
+            "lag": it.lag.unwrap_or(0),
+            "consumer_id": consumer.map_or("", |it| &it.id),
+            "instance_id": consumer.map(|it| &it.instance),
+            "client_id": consumer.map_or("", |it| &it.client_id),
         });
-        named.at.item("lag", &lag.topic).item("partition", lag.partition).object("KafkaConsumerLag", fields)
+        let fields = named.with_omissions(fields, &GroupLag { partitions: vec![it.clone()] });
+        named.at.item("lag", &it.topic).item("partition", it.partition).object("KafkaConsumerLag", fields)
     };
-    Ok(named.lags(request)?.iter().map(describe).collect())
+    Ok(named.lag(request)?.partitions.iter().map(describe).collect())
 }
 
 pub(super) fn lag_summary(request: &mut Request<'_, '_>) -> Result<Vec<Object>, RestError> {
     let named = NamedGroup::find(request)?;
-    let lags = named.lags(request)?;
-    let max = lags.iter().max_by_key(|it| it.records());
-    let consumer = max.and_then(|it| it.consumer);
+    let lag = named.lag(request)?;
+    let max = lag.partitions.iter().max_by_key(|it| it.lag);
+    let consumer = max.and_then(|it| named.member(it));
     let fields = json!({
         "consumer_group_id": named.name,
         "max_lag_consumer_id": consumer.map_or("", |it| &it.id),
@@ -128,11 +124,12 @@ pub(super) fn lag_summary(request: &mut Request<'_, '_>) -> Result<Vec<Object>, 
         "max_lag_client_id": consumer.map_or("", |it| &it.client_id),
         "max_lag_topic_name": max.map_or("", |it| &it.topic),
         "max_lag_partition_id": max.map_or(-1, |it| it.partition),
-        "max_lag": max.map_or(0, Lag::records),
-        "total_lag": lags.iter().map(Lag::records).fold(0, i64::saturating_add),
+        "max_lag": max.and_then(|it| it.lag).unwrap_or(0),
+        "total_lag": lag.records().known.unwrap_or(0),
         "max_lag_consumer": consumer.map(|it| named.at.item("consumer", &it.id).link()),
         "max_lag_partition": max.map(|it| request.cluster.partition(&it.topic, it.partition).link()),
     });
+    let fields = named.with_omissions(fields, &lag);
     Ok(vec![named.at.child("lag-summary", "lag-summary").object("KafkaConsumerGroupLagSummary", fields)])
 }
 
@@ -172,40 +169,36 @@ impl NamedGroup {
         owners
     }
 
-    /// The lag of each selected partition that is assigned or has a committed offset.
-    fn lags(&self, request: &mut Request<'_, '_>) -> Result<Vec<Lag<'_>>, RestError> {
-        let (owners, mut committed) =
-            (self.owners(), request.caller.client.retry(|it| it.committed(&self.name))?);
-        for (topic, index) in owners.keys() {
-            committed.entry((*topic).to_owned()).or_default().entry(*index).or_insert(-1);
-        }
-        let topics = request.caller.client.topics_named(committed.keys().map(String::as_str))?;
-        let topics: BTreeMap<&String, &Topic> =
-            topics.iter().flatten().map(|(it, _)| (&it.name, it)).collect();
-        let (mut logs, mut offsets) = (Vec::<Log<'_>>::new(), Vec::new());
-        for (name, topic) in topics {
-            for (&index, &offset) in committed.get(name).into_iter().flatten() {
-                if topic.partition(index).is_some() && request.path.has_partition(name, index) {
-                    logs.push((topic, index));
-                    offsets.push(offset);
-                }
-            }
-        }
-        let mut brokers = Brokers::new(request.caller)?;
-        let ends = brokers.offsets(&logs, LATEST, Isolation::ReadUncommitted);
-        brokers.check()?;
-        let lags =
-            logs.into_iter().zip(offsets).zip(ends).filter_map(|(((topic, partition), committed), end)| {
-                let consumer = owners.get(&(topic.name.as_str(), partition)).copied();
-                Some(Lag { topic: topic.name.clone(), partition, committed, end: end?, consumer })
-            });
-        Ok(lags.collect())
+    fn member(&self, partition: &PartitionLag) -> Option<&Member> {
+        let id = partition.member_id.as_ref()?;
+        self.group.members.get(self.group.members.binary_search_by_key(&id, |it| &it.id).ok()?)
     }
-}
 
-impl Lag<'_> {
-    /// Zero without a committed offset, since only the consumer knows where it started.
-    fn records(&self) -> i64 {
-        if self.committed < 0 { 0 } else { (self.end - self.committed).max(0) }
+    /// The lag of the selected partitions. Fails if a leader does not respond for one of them.
+    fn lag(&self, request: &mut Request<'_, '_>) -> Result<GroupLag, RestError> {
+        let committed = request.caller.client.retry(|it| it.committed(&self.name))?;
+        let mut lag = GroupLag::new(Some(&self.group), &committed.into());
+        // Topics that were deleted, or that the caller may not describe, are left out.
+        let topics = request.caller.client.topics_named(lag.topics())?.into_iter().flatten();
+        let topics: BTreeMap<_, _> = topics.map(|(it, _)| (it.name.clone(), it)).collect();
+        lag.partitions
+            .retain(|it| topics.get(&it.topic).is_some_and(|topic| topic.partition(it.partition).is_some()));
+        let mut brokers = Brokers::new(request.caller)?;
+        lag::measure(&mut brokers, vec![&mut lag], Ages::Skip)?;
+        lag.partitions.retain(|it| request.path.has_partition(&it.topic, it.partition));
+        if lag.partitions.iter().any(|it| it.end_offset.is_none()) {
+            brokers.check()?;
+        }
+        Ok(lag)
+    }
+
+    /// Confluent's format has no unknown lag, so it is 0 there, and a further field explains it.
+    fn with_omissions(&self, mut fields: Value, lag: &GroupLag) -> Value {
+        let mut omissions = Omissions::default();
+        lag.add_omissions(&self.name, &mut omissions);
+        if !omissions.is_empty() {
+            fields["omissions"] = json!(omissions);
+        }
+        fields
     }
 }

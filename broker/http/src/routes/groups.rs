@@ -7,6 +7,7 @@ use client::admin::groups::{Group, GroupListing};
 use client::admin::offset_kind::OffsetKind;
 use client::admin::transactions::now_ms;
 use client::error::ClientError;
+use client::lag::{GroupLag, PartitionLag};
 use protocol::error_code::ErrorCode;
 
 use crate::brokers::{Brokers, find_topic};
@@ -17,15 +18,15 @@ use crate::route::Route;
 
 use lag::Ages;
 use model::{
-    Assignment, DescribeGroup, GroupDetail, GroupMember, GroupPartition, GroupSummary, Groups, ListGroups,
-    MemberTasks, NamedGroup,
+    Assignment, DescribeGroup, GroupDetail, GroupMember, GroupSummary, Groups, ListGroups, MemberTasks,
+    NamedGroup, Trend,
 };
 use snapshot::Snapshot;
 use trend::LagHistory;
 
 mod ages;
 mod deliveries;
-mod lag;
+pub(crate) mod lag;
 mod model;
 mod reset;
 mod snapshot;
@@ -77,25 +78,26 @@ fn list(caller: &mut Caller<'_>, params: ListGroups) -> Result<Groups, ApiError>
     let mut snapshots: Vec<Snapshot> = page.items.iter().map(|it| Snapshot::new(it.0.clone())).collect();
     snapshot::load(&mut brokers, &mut snapshots, topic, |_| true);
     snapshot::hide_forbidden_topics(&mut brokers, &mut snapshots)?;
-    lag::measure(&mut brokers, &mut snapshots, Ages::Measure)?;
+    lag::measure(&mut brokers, snapshots.iter_mut().map(|it| &mut it.lag).collect(), Ages::Measure)?;
+    snapshots.iter().for_each(|it| it.lag.add_omissions(&it.listing.name, brokers.omissions()));
     let (history, now_ms) = (LagHistory::of(brokers.caller.cache), now_ms());
     let mut summaries = snapshots.iter().map(|snapshot| summary(snapshot, topic, &history, now_ms));
     let page = page.map(|_| summaries.next().expect("each group of the page has a snapshot"));
-    Ok(Groups { page, warnings: brokers.into_completeness().warnings })
+    Ok(Groups { page, completeness: brokers.into_completeness() })
 }
 
 fn describe(caller: &mut Caller<'_>, params: DescribeGroup) -> Result<GroupDetail, ApiError> {
     let mut brokers = Brokers::new(caller)?;
     let mut snapshots = [find_group(&mut brokers, &params.id)?];
     snapshot::hide_forbidden_topics(&mut brokers, &mut snapshots)?;
-    lag::measure(&mut brokers, &mut snapshots, Ages::Measure)?;
+    lag::measure(&mut brokers, snapshots.iter_mut().map(|it| &mut it.lag).collect(), Ages::Measure)?;
     let [mut snapshot] = snapshots;
+    snapshot.lag.add_omissions(&params.id, brokers.omissions());
     let deliveries = deliveries::count(&mut brokers, &mut snapshot);
     let history = LagHistory::of(brokers.caller.cache);
     let summary = summary(&snapshot, None, &history, now_ms());
-    let members =
-        snapshot.group.as_ref().map(|group| members(group, &snapshot.partitions)).unwrap_or_default();
-    let mut partitions = snapshot.partitions;
+    let members = snapshot.group.as_ref().map(|group| members(group, &snapshot.lag)).unwrap_or_default();
+    let mut partitions = snapshot.lag.partitions;
     partitions.retain(|it| params.paging.matches(&it.topic));
     params.paging.sort(&mut partitions, PARTITION_SORT_KEYS)?;
     Ok(GroupDetail {
@@ -105,7 +107,7 @@ fn describe(caller: &mut Caller<'_>, params: DescribeGroup) -> Result<GroupDetai
         deliveries,
         partitions: params.paging.page(partitions)?,
         history: history.samples(&params.id),
-        warnings: brokers.into_completeness().warnings,
+        completeness: brokers.into_completeness(),
     })
 }
 
@@ -136,7 +138,7 @@ fn groups_of_topic(brokers: &mut Brokers<'_, '_>, topic: &str) -> Result<Arc<Vec
     brokers.cached(&format!("groups of {topic}"), |brokers| {
         let mut snapshots: Vec<Snapshot> = all_groups(brokers)?.iter().cloned().map(Snapshot::new).collect();
         snapshot::load(brokers, &mut snapshots, Some(topic), |group| group.state != "Empty");
-        Ok(snapshots.into_iter().filter(|it| !it.partitions.is_empty()).map(|it| it.listing).collect())
+        Ok(snapshots.into_iter().filter(|it| !it.lag.partitions.is_empty()).map(|it| it.listing).collect())
     })
 }
 
@@ -149,11 +151,8 @@ fn all_lags(
     brokers.cached(&format!("group lags in {topic:?}"), |brokers| {
         let mut snapshots: Vec<Snapshot> = groups.iter().cloned().map(Snapshot::new).collect();
         snapshot::load(brokers, &mut snapshots, topic, |_| false);
-        lag::measure(brokers, &mut snapshots, Ages::Skip)?;
-        Ok(snapshots
-            .into_iter()
-            .filter_map(|it| Some((it.listing.name, lag::total(&it.partitions).0?)))
-            .collect())
+        lag::measure(brokers, snapshots.iter_mut().map(|it| &mut it.lag).collect(), Ages::Skip)?;
+        Ok(snapshots.into_iter().filter_map(|it| Some((it.listing.name, it.lag.records().known?))).collect())
     })
 }
 
@@ -181,26 +180,29 @@ fn find_group(brokers: &mut Brokers<'_, '_>, id: &str) -> Result<Snapshot, ApiEr
 
 /// Also records a sample of the group's offsets.
 fn summary(snapshot: &Snapshot, topic: Option<&str>, history: &LagHistory, now_ms: i64) -> GroupSummary {
-    let Snapshot { listing, group, partitions } = snapshot;
-    let (lag, is_lag_partial) = lag::total(partitions);
-    let (lag_seconds, is_lag_seconds_partial) = lag::oldest(partitions);
-    let rates = history.record(&listing.name, topic, partitions, now_ms);
+    let Snapshot { listing, group, lag } = snapshot;
+    let (records, seconds, deleted) = (lag.records(), lag.seconds(), lag.deleted());
+    let rates = history.record(&listing.name, topic, &lag.partitions, now_ms);
     // Only transaction markers remain if the age is 0.
-    let is_caught_up = lag == Some(0) || lag_seconds == Some(0.0);
-    let age = lag_seconds.filter(|_| !is_lag_seconds_partial);
-    let (trend, catch_up_seconds) = trend::assess(if is_caught_up { Some(0) } else { lag }, age, rates);
-    let topics: BTreeSet<&String> = partitions.iter().map(|it| &it.topic).collect();
+    let left = if seconds.exact() == Some(0.0) { Some(0) } else { records.known };
+    let (trend, catch_up_seconds) = match trend::assess(left, seconds.exact(), rates) {
+        _ if deleted > 0 => (Some(Trend::RecordsLost), None),
+        // The partitions whose lag is unknown may be worse.
+        (Some(Trend::CatchingUp | Trend::Steady), _) if records.is_partial => (None, None),
+        assessed => assessed,
+    };
     GroupSummary {
         id: listing.name.clone(),
         kind: group.as_ref().map_or(listing.kind.as_str(), |it| it.kind).to_owned(),
         state: group.as_ref().map_or(&listing.state, |it| &it.state).clone(),
         coordinator: listing.coordinator,
         member_count: group.as_ref().map(|it| it.members.len()),
-        topics: topics.into_iter().cloned().collect(),
-        lag,
-        is_lag_partial,
-        lag_seconds,
-        is_lag_seconds_partial,
+        topics: lag.topics().into_iter().map(str::to_owned).collect(),
+        lag: records.known,
+        is_lag_partial: records.is_partial,
+        deleted,
+        lag_seconds: seconds.known,
+        is_lag_seconds_partial: seconds.is_partial,
         trend,
         consume_rate: rates.map(|it| it.consume),
         produce_rate: rates.map(|it| it.produce),
@@ -208,16 +210,13 @@ fn summary(snapshot: &Snapshot, topic: Option<&str>, history: &LagHistory, now_m
     }
 }
 
-/// Takes the assignments from `partitions`, which lacks the topics that the caller may not describe.
-fn members(group: &Group, partitions: &[GroupPartition]) -> Vec<GroupMember> {
-    let find = |topic: &String, index: i32| {
-        partitions.binary_search_by_key(&(topic, index), |it| (&it.topic, it.partition)).ok()
-    };
+/// Takes the assignments from `lag`, which lacks the topics that the caller may not describe.
+fn members(group: &Group, lag: &GroupLag) -> Vec<GroupMember> {
     let members = group.members.iter().map(|member| {
         let assigned = member.partitions.iter().flatten();
         let found: BTreeSet<usize> =
-            assigned.flat_map(|(topic, it)| it.iter().filter_map(|index| find(topic, *index))).collect();
-        let own: Vec<&GroupPartition> = found.into_iter().map(|at| &partitions[at]).collect();
+            assigned.flat_map(|(topic, it)| it.iter().filter_map(|index| lag.find(topic, *index))).collect();
+        let own: Vec<&PartitionLag> = found.into_iter().map(|at| &lag.partitions[at]).collect();
         let topics = own.chunk_by(|a, b| a.topic == b.topic).map(|of_topic| Assignment {
             topic: of_topic[0].topic.clone(),
             partitions: of_topic.iter().map(|it| it.partition).collect(),
@@ -239,7 +238,7 @@ fn members(group: &Group, partitions: &[GroupPartition]) -> Vec<GroupMember> {
     members.collect()
 }
 
-const PARTITION_SORT_KEYS: &[SortKey<GroupPartition>] = &[
+const PARTITION_SORT_KEYS: &[SortKey<PartitionLag>] = &[
     ("partition", |a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition))),
     ("lag", |a, b| a.lag.cmp(&b.lag)),
     ("lag_seconds", |a, b| compare_known(a.lag_seconds, b.lag_seconds)),

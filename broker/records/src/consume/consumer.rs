@@ -65,7 +65,9 @@ impl Consumer {
             // The records before a failed fetch are valid. The first failure is the one to report.
             let _ = self.drain();
         }
-        let omissions = self.settings.decoder.omissions();
+        let is_drained = !(self.has_count() || self.interrupt.is_raised() || self.printer.is_closed());
+        let mut omissions = reader.into_omissions(&mut self.client, is_drained);
+        omissions.extend(&self.settings.decoder.omissions());
         match (consumed, self.close()) {
             (Ok(()) | Err(Failure::BrokenPipe), closed) => closed.and_then(|()| check_complete(&omissions)),
             (Err(failure), Ok(())) => Err(failure),
@@ -207,7 +209,7 @@ impl Consumer {
         }
         // A partition that cannot be read is not idle.
         let is_idle = self.settings.idle_timeout.is_some_and(|it| self.active_at.elapsed() >= it);
-        if self.has_count() || (is_idle && !reader.is_retrying()) {
+        if self.has_count() || (is_idle && !reader.is_held_up()) {
             return Ok(true);
         }
         if reader.has_more() || !self.owns_partitions()? {

@@ -1,57 +1,55 @@
-//! Tracks the topics and the ranges of offsets that are left to read, and fetches them.
+//! Points a consumer at the subscribed topics and the given bounds, and reports what it could not read.
 #![allow(clippy::disallowed_methods, reason = "commands run without a reactor and read the clock")]
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::ops::ControlFlow;
-use std::rc::Rc;
+use std::thread;
 use std::time::{Duration, Instant};
-use std::{mem, thread};
 
 use client::Client;
+use client::admin::cluster::TopicPartition;
 use client::admin::groups::CommittedOffsets;
-use client::admin::{EARLIEST, Isolation, LATEST, Retries, Topic};
+use client::admin::{Isolation, Topic};
+use client::consumer::{Consumer, Jump, RETRY_BACKOFF, Reset};
 use client::error::ClientError;
 pub(super) use client::fetch::Consumed;
-use client::fetch::{FetchPosition, FetchSettings, Fetched, Round};
+use client::fetch::Fetched;
 use client::group::Assignment;
+use client::omissions::{OmissionReason, Omissions};
 use protocol::records::compression::Decompressor;
 
 use super::subscription::Subscription;
 use crate::DECOMPRESSED_BYTES_MAX;
 use crate::bounds::{Bounds, Range};
 use crate::failure::Failure;
-use crate::interrupt::CHECK_INTERVAL;
 
 /// A callback that processes a record and returns whether to continue.
 pub(super) type RecordHandler<'t> = dyn FnMut(&Consumed<'_>) -> Result<ControlFlow<()>, Failure> + 't;
 
 pub struct Reader {
+    consumer: Consumer,
     subscription: Subscription,
     bounds: Bounds,
-    isolation: Isolation,
-    sources: BTreeMap<Rc<str>, Source>,
+    topics: Vec<Topic>,
+    /// The ranges of the partitions that existed when the command started.
+    initial: BTreeMap<TopicPartition, Range>,
     /// Whether a group decides which partitions are read.
     is_assigned: bool,
-    /// `None` if the metadata is suspected to be stale.
-    refreshed_at: Option<Instant>,
+    refreshed_at: Instant,
     decompressor: Decompressor,
-    /// Present from the first of consecutive failed rounds.
-    retries: Option<Retries>,
+    /// The partitions that an open transaction held up in the last round, and their offsets behind it.
+    unstable: Vec<(TopicPartition, i64)>,
+    /// Set while those are all that is left.
+    gives_up_at: Option<Instant>,
+    omissions: Omissions,
 }
 
-/// A topic that is being read.
-struct Source {
-    topic: Topic,
-    /// The ranges of the partitions that existed when the command started.
-    initial: BTreeMap<i32, Range>,
-    /// What is left of the partitions to read.
-    ranges: BTreeMap<i32, Range>,
-}
-
-const WAIT_MS: i32 = 500;
-const FETCH_BYTES_MAX: i32 = 32 << 20;
-const PARTITION_BYTES_MAX: i32 = 4 << 20;
+const WAIT: Duration = Duration::from_millis(500);
+/// Long enough for the transactions of a working application, but not for those of a failed one.
+const TRANSACTION_WAIT: Duration = Duration::from_secs(5);
+const FETCH_BYTES_MAX: usize = 32 << 20;
+const PARTITION_BYTES_MAX: usize = 4 << 20;
 pub(super) const CORRUPTION_HINT: &str = "run `millstream log verify DATA_DIR` on the broker's host to check whether the data on disk is corrupt too";
 
 impl Reader {
@@ -61,73 +59,73 @@ impl Reader {
         bounds: Bounds,
         isolation: Isolation,
     ) -> Result<Self, Failure> {
-        let sources: BTreeMap<Rc<str>, Source> = client.retry(|client| {
-            let mut sources = BTreeMap::new();
-            for topic in subscription.topics(client)? {
-                let partitions: Vec<i32> = topic.partitions.iter().map(|it| it.index).collect();
-                let initial = bounds.resolve(client, &topic, &partitions, isolation)?;
-                sources
-                    .insert(topic.name.as_str().into(), Source { topic, ranges: initial.clone(), initial });
+        let (topics, initial) = client.retry(|client| {
+            let (topics, mut initial) = (subscription.topics(client)?, BTreeMap::new());
+            for topic in &topics {
+                let ranges = bounds.resolve(client, topic, isolation)?;
+                initial.extend(ranges.into_iter().map(|(index, range)| ((topic.name.clone(), index), range)));
             }
-            Ok(sources)
+            Ok((topics, initial))
         })?;
-        if sources.is_empty() {
+        if topics.is_empty() {
             subscription.report_no_match(bounds.has_stop())?;
         }
-        for (name, source) in &sources {
-            subscription.check_partitions(&source.topic)?;
-            for (index, Range { next, .. }) in &source.ranges {
-                if let Some(requested) = bounds.exact().filter(|requested| requested != next) {
-                    let why = if requested < *next { "has been deleted" } else { "is beyond the end" };
-                    print_notice(&format!("{name} [{index}]: offset {requested} {why}; starting at {next}"));
-                }
+        topics.iter().try_for_each(|topic| subscription.check_partitions(topic))?;
+        for ((name, index), Range { next, .. }) in &initial {
+            if let Some(requested) = bounds.exact().filter(|requested| requested != next) {
+                let why = if requested < *next { "has been deleted" } else { "is beyond the end" };
+                print_notice(&format!("{name} [{index}]: offset {requested} {why}; starting at {next}"));
             }
         }
-        let (refreshed_at, decompressor) = (Some(Instant::now()), Decompressor::new());
-        let (is_assigned, retries) = (false, None);
-        Ok(Self {
+        let mut reader = Self {
+            consumer: Consumer::new(isolation, Reset::Nearest),
             subscription,
             bounds,
-            isolation,
-            sources,
-            is_assigned,
-            refreshed_at,
-            decompressor,
-            retries,
-        })
+            topics: Vec::new(),
+            initial,
+            is_assigned: false,
+            refreshed_at: Instant::now(),
+            decompressor: Decompressor::new(),
+            unstable: Vec::new(),
+            gives_up_at: None,
+            omissions: Omissions::default(),
+        };
+        reader.follow(topics);
+        Ok(reader)
     }
 
     pub(super) fn topic_names(&self) -> Vec<String> {
-        self.sources.keys().map(|name| name.to_string()).collect()
+        let mut names: Vec<String> = self.topics.iter().map(|topic| topic.name.clone()).collect();
+        names.sort();
+        names
     }
 
     /// Whether there are records left to read, now or in the future.
     pub(super) fn has_more(&self) -> bool {
-        !self.bounds.has_stop() || self.ranges().any(Range::is_wanted)
+        let has_given_up = self.gives_up_at.is_some_and(|at| Instant::now() >= at);
+        self.offsets_left().is_none_or(|left| left > 0 && !has_given_up)
     }
 
-    /// Whether the last round failed for some partition.
-    pub(super) fn is_retrying(&self) -> bool {
-        self.retries.is_some()
+    /// Whether an error or a quota, and not the end of a partition, may have kept the last round empty.
+    pub(super) fn is_held_up(&self) -> bool {
+        !self.consumer.is_settled() || !self.consumer.throttle().is_zero()
     }
 
     /// Returns the number of offsets before the stop position, or `None` if there is no stop position.
     pub(super) fn offsets_left(&self) -> Option<u64> {
-        let left = |range: &Range| u64::try_from(range.stop? - range.next).ok();
-        self.bounds.has_stop().then(|| self.ranges().filter_map(left).sum())
+        self.bounds.has_stop().then(|| self.consumer.positions.offsets_left())
     }
 
     /// Reads only these partitions from now on. Returns the offsets at which they start.
     pub(super) fn assign(&mut self, assignment: &Assignment) -> CommittedOffsets {
-        self.is_assigned = true;
+        (self.is_assigned, self.gives_up_at) = (true, None);
+        self.unstable.clear();
+        self.consumer.positions.retain(|_| false);
         let mut offsets = CommittedOffsets::new();
-        for (name, source) in &mut self.sources {
-            source.ranges.clear();
-            for (&index, committed) in assignment.get(&**name).into_iter().flatten() {
-                let range = source.initial.get(&index).copied().unwrap_or(self.bounds.of_new_partition());
-                let next = committed.unwrap_or(range.next);
-                source.ranges.insert(index, Range { next, ..range });
-                offsets.entry(name.to_string()).or_default().insert(index, next);
+        for name in self.topic_names() {
+            for (&index, &committed) in assignment.get(&name).into_iter().flatten() {
+                let next = self.add((name.clone(), index), committed);
+                offsets.entry(name.clone()).or_default().insert(index, next);
             }
         }
         offsets
@@ -139,59 +137,37 @@ impl Reader {
         client: &mut Client,
         age_max: Duration,
     ) -> Result<(), ClientError> {
-        if self.refreshed_at.is_some_and(|at| at.elapsed() < age_max) {
-            return Ok(());
-        }
-        let topics = client.retry(|client| self.subscription.topics(client))?;
-        self.refreshed_at = Some(Instant::now());
-        let (mut known, whole) = (mem::take(&mut self.sources), self.bounds.of_new_partition());
-        for topic in topics {
-            let (initial, mut ranges) = match known.remove(topic.name.as_str()) {
-                Some(old) if old.topic.id == topic.id => (old.initial, old.ranges),
-                Some(old) => {
-                    print_notice(&format!("topic {} was deleted and created again", topic.name));
-                    (BTreeMap::new(), restart(old.ranges, &topic, whole))
-                }
-                None => (BTreeMap::new(), BTreeMap::new()),
-            };
-            if !self.is_assigned {
-                for partition in &topic.partitions {
-                    ranges.entry(partition.index).or_insert(whole);
-                }
-            }
-            self.sources.insert(topic.name.as_str().into(), Source { topic, initial, ranges });
+        if self.consumer.is_metadata_stale() || self.refreshed_at.elapsed() >= age_max {
+            let topics = client.retry(|client| self.subscription.topics(client))?;
+            self.refreshed_at = Instant::now();
+            self.follow(topics);
         }
         Ok(())
     }
 
-    /// Fetches once from every leader, waiting up to half a second for new records. Retriable errors are
-    /// returned only after they have lasted for the client's timeout.
+    /// Fetches once from every leader, waiting up to half a second for new records.
     pub(super) fn fetch(&mut self, client: &mut Client) -> Result<Vec<Fetched>, ClientError> {
-        let positions = self.positions();
-        if positions.is_empty() && !self.bounds.has_stop() {
-            thread::sleep(CHECK_INTERVAL);
+        let wait = if self.has_more() { WAIT } else { Duration::ZERO };
+        let poll = self.consumer.poll(client, wait, FETCH_BYTES_MAX, PARTITION_BYTES_MAX);
+        poll.jumps.into_iter().for_each(|jump| self.report(jump));
+        poll.error.map_or(Ok(()), Err)?;
+        if self.consumer.is_failing() {
+            thread::sleep(RETRY_BACKOFF);
         }
-        let settings = FetchSettings {
-            wait_ms: WAIT_MS,
-            bytes_max: FETCH_BYTES_MAX,
-            partition_bytes_max: PARTITION_BYTES_MAX,
-            isolation: self.isolation,
-        };
-        let Round { fetched, out_of_range, mut errors, .. } = client.fetch(&positions, settings);
-        for (name, index) in out_of_range {
-            let Some(Source { topic, ranges, .. }) = self.sources.get_mut(name.as_str()) else { continue };
-            errors.extend(ranges.get_mut(&index).and_then(|range| reset(client, topic, index, range).err()));
+        let unstable = |it: &Fetched| Some(((it.topic.clone(), it.partition()), it.unstable_offsets()?));
+        self.unstable = poll.fetched.iter().filter_map(unstable).collect();
+        let is_stuck =
+            !self.unstable.is_empty() && self.unstable.len() == poll.fetched.len() && !self.is_held_up();
+        if !is_stuck || !self.bounds.has_stop() {
+            self.gives_up_at = None;
+        } else if self.gives_up_at.is_none() {
+            let is_withholding =
+                self.unstable.iter().any(|(it, _)| self.consumer.has_withheld_records(client, it));
+            self.gives_up_at =
+                Some(Instant::now() + if is_withholding { TRANSACTION_WAIT } else { Duration::ZERO });
+            self.unstable.retain(|_| is_withholding);
         }
-        let Some(error) = errors.into_iter().min_by_key(ClientError::is_retriable) else {
-            // Between two errors, a broker that retries a download responds without records.
-            if fetched.iter().any(|it| !it.batches().is_empty()) || !fetched.iter().any(Fetched::is_delayed) {
-                self.retries = None;
-            }
-            return Ok(fetched);
-        };
-        self.refreshed_at = None;
-        let retries = self.retries.get_or_insert_with(|| Retries::new(client.timeout()));
-        if error.is_retriable() && retries.wait() { Ok(fetched) } else { Err(error) }
+        Ok(poll.fetched)
     }
 
     /// Passes the records to `handler`. Unless it stops early, returns the partition's next offset.
@@ -200,79 +176,84 @@ impl Reader {
         fetched: &Fetched,
         handler: &mut RecordHandler<'_>,
     ) -> Result<ControlFlow<(), i64>, Failure> {
-        let source = self.sources.get_mut(fetched.topic.as_str());
-        let range = source.and_then(|it| it.ranges.get_mut(&fetched.partition()));
-        let range = range.expect("the ranges do not change between a fetch and its reads");
-        let stop = range.stop.unwrap_or(i64::MAX);
-        let flow =
-            fetched.read(stop, &mut self.decompressor, DECOMPRESSED_BYTES_MAX, |it| match handler(it) {
+        let flow = self.consumer.read(fetched, &mut self.decompressor, DECOMPRESSED_BYTES_MAX, |it| {
+            match handler(it) {
                 Ok(ControlFlow::Continue(())) => ControlFlow::Continue(()),
                 stopped => ControlFlow::Break(stopped),
-            });
+            }
+        });
         match flow.map_err(|error| Failure::failed(error.to_string()).hint(CORRUPTION_HINT))? {
             ControlFlow::Break(stopped) => stopped.map(|_| ControlFlow::Break(())),
-            ControlFlow::Continue(next) => {
-                range.next = next;
-                Ok(ControlFlow::Continue(next))
+            ControlFlow::Continue(next) => Ok(ControlFlow::Continue(next)),
+        }
+    }
+
+    /// What was skipped. If the command ends because no more records arrive, also what it is still waiting for.
+    pub(super) fn into_omissions(mut self, client: &mut Client, is_drained: bool) -> Omissions {
+        self.unstable.retain(|(it, _)| is_drained && self.consumer.has_withheld_records(client, it));
+        for ((name, index), count) in &self.unstable {
+            let text = format!(
+                "{name} [{index}]: {count} offsets are in or behind an open transaction; try again when it has \
+                 ended, or use --isolation read_uncommitted"
+            );
+            self.omissions.add(OmissionReason::OpenTransaction, text);
+        }
+        self.omissions
+    }
+
+    fn follow(&mut self, topics: Vec<Topic>) {
+        let current: BTreeMap<&String, &Topic> = topics.iter().map(|it| (&it.name, it)).collect();
+        for old in self.topics.iter().filter(|old| current.get(&old.name).is_none_or(|it| it.id != old.id)) {
+            self.initial.retain(|(name, _), _| *name != old.name);
+        }
+        self.consumer.set_topics(topics.clone());
+        let before = self.consumer.positions.offsets_left();
+        self.consumer
+            .positions
+            .retain(|(name, index)| current.get(name).is_some_and(|it| it.partition(*index).is_some()));
+        if self.consumer.positions.offsets_left() < before {
+            self.omissions.add(OmissionReason::Deleted, "a topic was deleted before it was read to its end");
+        }
+        if !self.is_assigned {
+            for topic in &topics {
+                topic.partitions.iter().for_each(|it| _ = self.add((topic.name.clone(), it.index), None));
+            }
+        }
+        self.topics = topics;
+    }
+
+    /// Starts to read a partition, unless it is being read. Returns where it starts.
+    fn add(&mut self, partition: TopicPartition, committed: Option<i64>) -> i64 {
+        let range = self.initial.get(&partition).copied().unwrap_or(self.bounds.of_new_partition());
+        let next = committed.unwrap_or(range.next);
+        self.consumer.positions.add(partition.clone(), Some(next));
+        self.consumer.positions.stop_at(partition, range.stop);
+        next
+    }
+
+    fn report(&mut self, jump: Jump) {
+        match jump {
+            Jump::OutOfRange { partition: (name, index), from, to } => {
+                let why = if from < to { "was deleted meanwhile" } else { "is beyond the end" };
+                print_notice(&format!("{name} [{index}]: offset {from} {why}; continuing at {to}"));
+                if from < to {
+                    let text =
+                        format!("{name} [{index}]: {} offsets from {from} were deleted unread", to - from);
+                    self.omissions.add(OmissionReason::Deleted, text);
+                }
+            }
+            Jump::Recreated { topic, had_unread } => {
+                print_notice(&format!("topic {topic} was deleted and created again"));
+                if had_unread {
+                    let text = format!("topic {topic} was deleted before it was read to its end");
+                    self.omissions.add(OmissionReason::Deleted, text);
+                }
             }
         }
     }
-
-    fn ranges(&self) -> impl Iterator<Item = &Range> {
-        self.sources.values().flat_map(|source| source.ranges.values())
-    }
-
-    fn positions(&self) -> Vec<FetchPosition<'_>> {
-        let mut positions = Vec::new();
-        for Source { topic, ranges, .. } in self.sources.values() {
-            let wanted = ranges.iter().filter(|(_, range)| range.is_wanted());
-            positions.extend(wanted.map(|(&partition, it)| FetchPosition {
-                topic,
-                partition,
-                offset: it.next,
-            }));
-        }
-        positions
-    }
-}
-
-/// Returns the ranges in a topic that was created again, possibly with fewer partitions.
-fn restart(mut ranges: BTreeMap<i32, Range>, topic: &Topic, whole: Range) -> BTreeMap<i32, Range> {
-    ranges.retain(|index, _| topic.partition(*index).is_some());
-    ranges.values_mut().for_each(|range| *range = whole);
-    ranges
-}
-
-/// Resets an out-of-range position. Retention has deleted the offset, or a new leader never had it.
-fn reset(client: &mut Client, topic: &Topic, index: i32, range: &mut Range) -> Result<(), ClientError> {
-    let mut offset_at = |end| {
-        let mut found = client.offsets(topic, &[(index, end)], Isolation::ReadUncommitted);
-        found.remove(&index).expect("the result has an entry for every requested partition")
-    };
-    let (earliest, latest, lost) = (offset_at(EARLIEST)?, offset_at(LATEST)?, range.next);
-    range.next = lost.clamp(earliest, latest.max(earliest));
-    let why = if lost < earliest { "was deleted meanwhile" } else { "is beyond the end" };
-    print_notice(&format!("{} [{index}]: offset {lost} {why}; continuing at {}", topic.name, range.next));
-    Ok(())
 }
 
 /// Prints a notice to standard error, so that it does not mix with the records.
 pub fn print_notice(text: &str) {
     let _ = writeln!(io::stderr(), "millstream: {text}");
-}
-
-#[cfg(test)]
-mod tests {
-    use client::admin::Partition;
-
-    use super::*;
-
-    #[test]
-    fn partitions_that_a_recreated_topic_lacks_are_dropped() {
-        let (replicas, isr, offline) = Default::default();
-        let partitions = vec![Partition { index: 0, leader: None, leader_epoch: 0, replicas, isr, offline }];
-        let topic = Topic { name: "t".to_owned(), id: Default::default(), is_internal: false, partitions };
-        let [old, whole] = [7, 0].map(|next| Range { next, stop: None });
-        assert_eq!(restart([(0, old), (1, old)].into(), &topic, whole), BTreeMap::from([(0, whole)]));
-    }
 }

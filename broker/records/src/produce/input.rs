@@ -21,6 +21,8 @@ pub struct Input {
     name: String,
     reader: BufReader<File>,
     line: Vec<u8>,
+    /// Whether all of the input is one line, with every byte as it is.
+    is_whole: bool,
     /// Whether `line` is complete and has been returned.
     is_returned: bool,
     /// Remembered because a terminal reports the end only once.
@@ -41,11 +43,10 @@ pub(super) enum Next<'a> {
 
 impl Input {
     /// Opens all files before anything is sent. `-` is standard input, which is also the default.
-    pub fn all(files: &[PathBuf]) -> Result<Vec<Self>, Failure> {
-        if files.is_empty() {
-            return Ok(vec![Self::open(Path::new("-"))?]);
-        }
-        files.iter().map(|path| Self::open(path)).collect()
+    pub fn all(files: &[PathBuf], is_whole: bool) -> Result<Vec<Self>, Failure> {
+        let stdin = files.is_empty().then_some(Path::new("-"));
+        let paths = files.iter().map(PathBuf::as_path).chain(stdin);
+        paths.map(|path| Ok(Self { is_whole, ..Self::open(path)? })).collect()
     }
 
     fn open(path: &Path) -> Result<Self, Failure> {
@@ -64,7 +65,16 @@ impl Input {
 
     fn of(name: &str, file: File) -> Self {
         let (name, reader) = (name.to_owned(), BufReader::with_capacity(READ_BYTES, file));
-        Self { name, reader, line: Vec::new(), is_returned: false, has_ended: false, count: 0, bytes: 0 }
+        Self {
+            name,
+            reader,
+            line: Vec::new(),
+            is_whole: false,
+            is_returned: false,
+            has_ended: false,
+            count: 0,
+            bytes: 0,
+        }
     }
 
     /// Returns the next line, unless the input stalls for `wait`.
@@ -72,15 +82,18 @@ impl Input {
         if std::mem::take(&mut self.is_returned) {
             self.line.clear();
         }
-        while self.line.last() != Some(&b'\n') && !self.has_ended {
+        while (self.is_whole || self.line.last() != Some(&b'\n')) && !self.has_ended {
             if !self.read(wait)? {
                 return Ok(Next::Pending);
             }
         }
-        if self.line.is_empty() {
+        if self.line.is_empty() && (!self.is_whole || self.count > 0) {
             return Ok(Next::End);
         }
         (self.count, self.is_returned) = (self.count + 1, true);
+        if self.is_whole {
+            return Ok(Next::Line(&self.line));
+        }
         if self.count == 1 {
             self.strip_bom()?;
         }

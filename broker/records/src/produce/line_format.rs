@@ -7,6 +7,8 @@ use crate::envelope::ProducerRecord;
 pub struct LineFormat {
     pub is_json: bool,
     pub key_delimiter: Option<Vec<u8>>,
+    /// Whether a line without the delimiter is an error, as in Kafka's console producer.
+    pub needs_delimiter: bool,
     /// The key for records that have none.
     pub key: Option<Vec<u8>>,
     /// Appended after the record's own headers.
@@ -26,7 +28,7 @@ impl LineFormat {
 
     /// Parses `line`, which must not include its line ending.
     pub(super) fn record(&self, line: &[u8]) -> Result<ProducerRecord, String> {
-        let mut record = if self.is_json { ProducerRecord::from_json(line)? } else { self.split(line) };
+        let mut record = if self.is_json { ProducerRecord::from_json(line)? } else { self.split(line)? };
         record.key = record.key.or_else(|| self.key.clone());
         record.partition = self.partition.or(record.partition.filter(|_| !self.ignores_partitions));
         record.is_copy &= self.partition.is_none();
@@ -35,15 +37,22 @@ impl LineFormat {
         Ok(record)
     }
 
-    fn split(&self, line: &[u8]) -> ProducerRecord {
+    fn split(&self, line: &[u8]) -> Result<ProducerRecord, String> {
         let delimiter = self.key_delimiter.as_deref();
         let found = delimiter.and_then(|delimiter| {
             let at = line.windows(delimiter.len()).position(|window| window == delimiter)?;
             Some((&line[..at], &line[at + delimiter.len()..]))
         });
+        if found.is_none() && self.needs_delimiter {
+            return Err("there is no key separator; to send such lines without a key, add --property ignore.error=true".to_owned());
+        }
         let (key, payload) = found.map_or((None, line), |(key, payload)| (Some(key), payload));
         let or_null = |bytes: &[u8]| (!(self.is_empty_null && bytes.is_empty())).then(|| bytes.to_vec());
-        ProducerRecord { key: key.and_then(or_null), payload: or_null(payload), ..ProducerRecord::default() }
+        Ok(ProducerRecord {
+            key: key.and_then(or_null),
+            payload: or_null(payload),
+            ..ProducerRecord::default()
+        })
     }
 }
 

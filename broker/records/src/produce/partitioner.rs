@@ -6,15 +6,25 @@ use protocol::partitioner::partition_of_key;
 
 use crate::envelope::ProducerRecord;
 
-pub(super) struct Partitioner {
+pub struct Partitioner {
+    hash: KeyHash,
     /// Takes turns by record rather than by batch, so that the shares are even for any amount of input and
     /// however it arrives.
     without_key: RoundRobin,
 }
 
+/// The two families of clients disagree about the partition of a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyHash {
+    /// Java's client.
+    Murmur2,
+    /// librdkafka's `consistent_random`, which treats an empty key as none.
+    Crc32,
+}
+
 impl Partitioner {
-    pub(super) fn at_random() -> Self {
-        Self { without_key: RoundRobin::at_random() }
+    pub fn new(hash: KeyHash) -> Self {
+        Self { hash, without_key: RoundRobin::at_random() }
     }
 
     pub(super) fn partition_of(&mut self, topic: &Topic, record: &ProducerRecord) -> Result<i32, String> {
@@ -30,8 +40,9 @@ impl Partitioner {
             (Some(partition), _) => {
                 Err(format!("topic {name} has partitions 0 to {}, not {partition}", count - 1))
             }
-            (None, Some(key)) => Ok(partition_of_key(key, count)),
-            (None, None) => Ok(self.without_key.next_of(topic)),
+            (None, Some(key)) if self.hash == KeyHash::Murmur2 => Ok(partition_of_key(key, count)),
+            (None, Some(key)) if !key.is_empty() => Ok((crc_fast::crc32_iso_hdlc(key) % count as u32) as i32),
+            (None, _) => Ok(self.without_key.next_of(topic)),
         }
     }
 }

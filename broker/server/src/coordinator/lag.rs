@@ -11,9 +11,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use client::lag::{first_timestamp, records_behind};
 use futures_util::future::{join, join_all};
 use futures_util::stream::{self, StreamExt};
-use protocol::records::compression::Decompressor;
 use protocol::records::legacy::entries;
 use reactor::host;
 use reactor::timeout::with_deadline;
@@ -42,8 +42,6 @@ const READ_BYTES_MIN: usize = 64 << 10;
 const DOWNLOAD_BYTES: usize = 4 << 20;
 /// The most batches without records, such as transaction markers, that are skipped for one position.
 const SKIPPED_BATCHES_MAX: usize = 8;
-/// The search for a record gives up after this many decompressed bytes of its batch.
-const DECOMPRESSED_BYTES_MAX: usize = 1 << 20;
 /// There may be 10,000 positions for each core, and requests must not wait for all of them.
 const POSITIONS_PER_TURN: usize = 1024;
 
@@ -100,6 +98,7 @@ impl LagTracker {
         let mut lags = Vec::with_capacity(known.len());
         for (at, (it, id, end_offset)) in known.into_iter().enumerate() {
             pace(at).await;
+            let Some(records) = records_behind(it.offset, end_offset) else { continue };
             let age_ms = match next_records.get(&(id, it.offset)) {
                 None | Some(NextRecord::NoneBefore(_)) => Some(0),
                 Some(&NextRecord::Timestamp(timestamp @ 0..)) => {
@@ -107,7 +106,7 @@ impl LagTracker {
                 }
                 Some(_) => None,
             };
-            lags.push((it.clone(), Lag { records: (end_offset - it.offset).max(0).unsigned_abs(), age_ms }));
+            lags.push((it.clone(), Lag { records: records.unsigned_abs(), age_ms }));
         }
         self.previous.replace(next_records);
         lags
@@ -267,19 +266,5 @@ fn first_record_in(bytes: &[u8], offset: i64) -> Option<NextRecord> {
     let entry = entries(bytes).next()?.ok()?;
     let batch = entry.batch();
     let none = NextRecord::NoneBefore(batch.next_offset());
-    // A consumer's position often stays just before a transaction marker, which it never receives.
-    if batch.is_control() {
-        return Some(none);
-    }
-    // The newest timestamp is the best estimate for a record that cannot be reached.
-    let newest = NextRecord::Timestamp(batch.max_timestamp());
-    let mut decompressor = Decompressor::new();
-    let Ok(records) = batch.outlines(&mut decompressor, DECOMPRESSED_BYTES_MAX) else { return Some(newest) };
-    for record in records {
-        let Ok(record) = record else { return Some(newest) };
-        if batch.offset_of(&record) >= offset {
-            return Some(NextRecord::Timestamp(batch.timestamp_of(&record)));
-        }
-    }
-    Some(none)
+    Some(first_timestamp(&batch, offset).map_or(none, NextRecord::Timestamp))
 }

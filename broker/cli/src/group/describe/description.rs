@@ -1,10 +1,12 @@
 //! What `group describe` reports, as JSON and as tables.
 
 use client::admin::groups::{SHARE, STREAMS};
+use client::lag::{Deliveries, PartitionLag};
 use serde::Serialize;
 
 use crate::failure::Failure;
 use crate::group::format_partition;
+use crate::group::lag_figures::LagFigures;
 use crate::output::{Output, Table, cell};
 
 #[derive(Serialize)]
@@ -15,13 +17,13 @@ pub(super) struct Description {
     pub(super) state: String,
     pub(super) assignor: String,
     pub(super) coordinator: i32,
-    /// The sum over all partitions. Null if the lag of a partition that may have records is unknown.
-    pub(super) lag: Option<i64>,
+    #[serde(flatten)]
+    pub(super) lag: LagFigures,
     pub(super) partitions: Vec<Partition>,
     pub(super) members: Vec<Member>,
 }
 
-#[derive(Default, Serialize)]
+#[derive(Serialize)]
 pub(super) struct Partition {
     pub(super) topic: String,
     pub(super) index: i32,
@@ -32,6 +34,7 @@ pub(super) struct Partition {
     pub(super) end: Option<i64>,
     /// Null if it is unknown.
     pub(super) lag: Option<i64>,
+    pub(super) deleted: i64,
     /// The age of the oldest unconsumed record. Null if it is unknown.
     pub(super) lag_seconds: Option<i64>,
     /// The member that the partition is assigned to. Null in a share group.
@@ -40,15 +43,6 @@ pub(super) struct Partition {
     /// Present in a share group, if the partition's leader has counts.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) deliveries: Option<Deliveries>,
-}
-
-#[derive(Clone, Copy, Serialize)]
-pub(super) struct Deliveries {
-    pub(super) in_flight: i64,
-    pub(super) redeliveries: i64,
-    pub(super) discarded: i64,
-    pub(super) dead_letters: i64,
-    pub(super) dead_letter_failures: i64,
 }
 
 #[derive(Serialize)]
@@ -71,6 +65,24 @@ pub(super) struct Tasks {
     pub(super) standby: Vec<String>,
 }
 
+impl Partition {
+    pub(super) fn of(it: &PartitionLag) -> Self {
+        Self {
+            topic: it.topic.clone(),
+            index: it.partition,
+            committed: it.committed_offset,
+            start: it.start_offset,
+            end: it.end_offset,
+            lag: it.lag,
+            deleted: it.deleted,
+            lag_seconds: it.lag_seconds.map(|seconds| seconds as i64),
+            member: it.member_id.clone(),
+            member_count: it.member_count,
+            deliveries: it.deliveries,
+        }
+    }
+}
+
 pub(super) fn print(output: &mut Output<'_>, group: &Description) -> Result<(), Failure> {
     let mut facts = Table::new(&["GROUP", &group.name]);
     for (fact, value) in [
@@ -79,7 +91,7 @@ pub(super) fn print(output: &mut Output<'_>, group: &Description) -> Result<(), 
         ("assignor", group.assignor.clone()),
         ("coordinator", group.coordinator.to_string()),
         ("members", group.members.len().to_string()),
-        ("lag", format_total_lag(group)),
+        ("lag", group.lag.format(|it| it.to_string())),
     ] {
         facts.row(vec![fact.to_owned(), value]);
     }
@@ -102,14 +114,6 @@ pub(super) fn print(output: &mut Output<'_>, group: &Description) -> Result<(), 
         output.table(&task_table(group))?;
     }
     Ok(())
-}
-
-fn format_total_lag(group: &Description) -> String {
-    let known: i64 = group.partitions.iter().filter_map(|partition| partition.lag).sum();
-    match group.lag {
-        None if known > 0 => format!("at least {known}"),
-        lag => cell(lag, if group.partitions.is_empty() { "-" } else { "?" }),
-    }
 }
 
 fn partition_table(group: &Description) -> Table {

@@ -4,7 +4,7 @@ use std::iter;
 use std::time::Duration;
 
 use protocol::messages::produce_response::BatchIndexAndErrorMessage;
-use protocol::records::record::records;
+use protocol::records::compression::{Codec, Decompressor};
 
 use super::*;
 
@@ -32,8 +32,12 @@ impl Leader {
     fn append(&mut self, batch: &Batch) -> PartitionProduceResponse {
         let view = batch.view();
         view.verify_crc().unwrap();
-        let numbers: Vec<i64> =
-            records(view.records_bytes(), view.count()).map(|it| view.timestamp_of(&it.unwrap())).collect();
+        let mut decompressor = Decompressor::new();
+        let numbers: Vec<i64> = view
+            .records(&mut decompressor, 1 << 20)
+            .unwrap()
+            .map(|it| view.timestamp_of(&it.unwrap()))
+            .collect();
         if batch.bytes.len() > LEADER_BYTES_MAX {
             return refusal(ErrorCode::MESSAGE_TOO_LARGE);
         }
@@ -61,8 +65,11 @@ impl Leader {
 }
 
 /// Returns the log and the outcomes. `is_lost` decides about each request and each response.
-fn produce(mut is_lost: impl FnMut() -> bool) -> (Vec<i64>, Vec<Result<Appended, ProduceError>>) {
-    let (mut queue, mut outcomes) = (Queue::new(0, (7, 0)), Outcomes::default());
+fn produce(
+    settings: ProducerSettings,
+    mut is_lost: impl FnMut() -> bool,
+) -> (Vec<i64>, Vec<Result<Appended, ProduceError>>) {
+    let (mut queue, mut outcomes) = (Queue::new(0, (7, 0), settings), Outcomes::default());
     let (mut leader, mut now, mut numbers) = (Leader::default(), Instant::now(), 0..RECORDS);
     while !numbers.is_empty() || queue.has_unsent() {
         for timestamp_ms in numbers.by_ref().take(if queue.has_unsent() { 0 } else { 25 }) {
@@ -85,7 +92,7 @@ fn produce(mut is_lost: impl FnMut() -> bool) -> (Vec<i64>, Vec<Result<Appended,
 
 #[test]
 fn refused_records_fail_alone_and_the_others_keep_their_order() {
-    let (log, outcomes) = produce(|| false);
+    let (log, outcomes) = produce(ProducerSettings::default(), || false);
     assert_eq!(log, (0..RECORDS).filter(|it| !is_invalid(*it)).collect::<Vec<_>>());
     for (number, outcome) in (0..).zip(outcomes) {
         let expected = if is_invalid(number) { Err(ErrorCode::INVALID_RECORD) } else { Ok(number) };
@@ -97,7 +104,7 @@ fn refused_records_fail_alone_and_the_others_keep_their_order() {
 fn losses_cause_no_duplicate_and_no_false_outcome() {
     for seed in 0..300_u64 {
         let mut state = seed;
-        let (log, outcomes) = produce(|| {
+        let (log, outcomes) = produce(ProducerSettings::default(), || {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
             state >> 61 == 0
         });
@@ -112,7 +119,28 @@ fn losses_cause_no_duplicate_and_no_false_outcome() {
 }
 
 #[test]
+fn nothing_is_written_after_a_refused_record_if_that_is_chosen() {
+    let settings = ProducerSettings { stops_at_failure: true, codec: Codec::Lz4, ..Default::default() };
+    let (mut queue, mut outcomes) = (Queue::new(0, (7, 0), settings), Outcomes::default());
+    let (mut leader, now) = (Leader::default(), Instant::now());
+    for timestamp_ms in 2..100 {
+        let record = NewRecord { timestamp_ms, ..NewRecord::default() };
+        queue.push(outcomes.next_ticket(), &record, || now + Duration::from_secs(1));
+    }
+    while let Some(batch) = queue.next_batch() {
+        match leader.append(&batch) {
+            result if result.error_code == 0 => queue.complete(&batch, &result, &mut outcomes),
+            result => queue.fail(batch, Failure::of_response("t", 0, Some(&result))),
+        }
+        queue.recover(now, &mut outcomes);
+    }
+    assert_eq!(leader.log, Vec::from_iter(2..37));
+    let failed = iter::from_fn(|| outcomes.pop()).map(|it| it.is_err());
+    assert_eq!(Vec::from_iter(failed), Vec::from_iter((2..100).map(|it| it >= 37)));
+}
+
+#[test]
 fn retries_end_at_the_deadline() {
-    let (_, outcomes) = produce(|| true);
+    let (_, outcomes) = produce(ProducerSettings::default(), || true);
     assert!(outcomes.into_iter().all(|it| it.unwrap_err().to_string().ends_with("may have been written")));
 }

@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 use axum::http::StatusCode;
 use client::Client;
 use client::admin::cluster::TopicPartition;
+use client::consumer::{self, RETRY_BACKOFF};
 use client::error::ClientError;
 use client::group::is_fenced;
 use cluster::groups::subscription::TopicPattern;
@@ -31,7 +32,7 @@ use super::membership::{Membership, Subscription};
 use super::offsets::{self, Offset};
 use super::options::Settings;
 use super::page::{Budget, Page};
-use super::reader::{RETRY_BACKOFF, Reader};
+use super::reader::Reader;
 use crate::caller::Caller;
 use crate::rest::call::Call;
 use crate::rest::error::{NOT_FOUND, RestError};
@@ -58,8 +59,9 @@ pub(super) struct Consumer {
     call: Call,
     client: Client,
     group: String,
-    /// Absent without a subscription. The reader then has the partitions that the client assigned.
+    /// Absent without a subscription. The source then has the partitions that the client assigned.
     membership: Option<Membership>,
+    source: consumer::Consumer,
     reader: Reader,
     committed_at: Instant,
     has_polled: bool,
@@ -78,7 +80,8 @@ impl Consumer {
         Self {
             settings,
             is_deleted: Arc::default(),
-            reader: Reader::new(&call, settings.format, settings.isolation, settings.reset, budget),
+            source: consumer::Consumer::new(settings.isolation, settings.reset),
+            reader: Reader::new(&call, settings.format, budget),
             call,
             client: own_client(caller),
             group,
@@ -102,7 +105,7 @@ impl Consumer {
                 Err(_) => break,
             }
             // A lasting failure recurs in the next poll, which reports it.
-            let may_rejoin = !self.has_polled || self.reader.partitions().next().is_none();
+            let may_rejoin = !self.has_polled || self.source.positions.is_empty();
             let _ = if may_rejoin { self.maintain() } else { self.hold_partitions() };
         }
         // Nobody is left to report to. The group receives the records again.
@@ -112,7 +115,7 @@ impl Consumer {
     fn serve(&mut self, Job { command, call, reply }: Job) {
         // Order: a retry counts even if it timed out in the queue, since its client got an empty page.
         if matches!(command, Command::Poll(poll) if poll.is_retry) {
-            self.reader.rewind();
+            self.source.positions.rewind();
         }
         if reply.is_closed() && !matches!(command, Command::Delete) {
             return;
@@ -124,7 +127,7 @@ impl Consumer {
         }
         let response = self.execute(command, &reply).unwrap_or_else(error_response);
         if reply.send(response).is_err() && is_poll {
-            self.reader.rewind();
+            self.source.positions.rewind();
         }
     }
 
@@ -148,16 +151,20 @@ impl Consumer {
             Command::Unsubscribe => self.unsubscribe()?,
             Command::Assign(partitions) => self.assign(&partitions)?,
             Command::Seek(destinations) => self.seek(destinations)?,
-            Command::SeekAll(_) if self.reader.partitions().next().is_none() => {
+            Command::SeekAll(_) if self.source.positions.is_empty() => {
                 return Err(RestError::new(ILLEGAL_STATE, "no partition is assigned to this instance"));
             }
             Command::SeekAll(time) => {
                 self.seek(
-                    self.reader.partitions().map(|it| (it.clone(), Destination::Time(time))).collect(),
+                    self.source
+                        .positions
+                        .partitions()
+                        .map(|it| (it.clone(), Destination::Time(time)))
+                        .collect(),
                 )?;
             }
             Command::Delete => {
-                self.reader.acknowledge();
+                self.source.positions.acknowledge();
                 self.unsubscribe()?;
             }
             Command::Poll(poll) => {
@@ -177,7 +184,7 @@ impl Consumer {
             Command::GetAssignment => {
                 let describe =
                     |(topic, index): &TopicPartition| json!({ "topic": topic, "partition": index });
-                let partitions: Value = self.reader.partitions().map(describe).collect();
+                let partitions: Value = self.source.positions.partitions().map(describe).collect();
                 return Ok(json_response(&json!({ "partitions": partitions })));
             }
             Command::GetCommitted(partitions) => {
@@ -191,7 +198,7 @@ impl Consumer {
     fn subscribe(&mut self, subscription: Subscription) -> Result<(), RestError> {
         match &mut self.membership {
             Some(membership) => membership.subscribe(subscription)?,
-            None if self.reader.partitions().next().is_some() => return Err(mixed_modes()),
+            None if !self.source.positions.is_empty() => return Err(mixed_modes()),
             None => {
                 self.membership =
                     Some(Membership::new(self.group.clone(), self.settings.session_timeout_ms, subscription))
@@ -203,7 +210,7 @@ impl Consumer {
     /// Gives up all partitions, even if their offsets cannot be committed.
     fn unsubscribe(&mut self) -> Result<(), ClientError> {
         let committed = self.auto_commit();
-        self.reader.assign(BTreeMap::new());
+        self.source.assign(BTreeMap::new());
         self.has_polled = false;
         if let Some(membership) = self.membership.take() {
             // If this fails, the group removes the member when its session expires.
@@ -229,20 +236,21 @@ impl Consumer {
     }
 
     fn start_reading(&mut self, committed: BTreeMap<TopicPartition, Option<i64>>) {
-        self.reader.assign(committed);
+        self.source.assign(committed);
         // `latest` is the end now, not at the first poll. That poll repeats what fails here.
-        self.reader.prepare(&mut self.client);
+        self.source.prepare(&mut self.client);
     }
 
     fn seek(&mut self, destinations: Vec<(TopicPartition, Destination)>) -> Result<(), RestError> {
-        if let Some(((topic, index), _)) = destinations.iter().find(|(it, _)| !self.reader.has(it)) {
+        if let Some(((topic, index), _)) = destinations.iter().find(|(it, _)| !self.source.positions.has(it))
+        {
             return Err(not_assigned(topic, *index));
         }
         for (partition, destination) in destinations {
             match destination {
-                Destination::Offset(offset) => self.reader.seek(partition, offset),
+                Destination::Offset(offset) => self.source.positions.seek(partition, offset),
                 Destination::Time(time) => {
-                    self.client.retry(|client| self.reader.seek_to_time(client, &partition, time))?
+                    self.client.retry(|client| self.source.seek_to_time(client, &partition, time))?
                 }
             }
         }
@@ -250,18 +258,21 @@ impl Consumer {
     }
 
     fn poll(&mut self, poll: Poll, reply: &Reply) -> Result<Page, RestError> {
-        if self.membership.is_none() && self.reader.partitions().next().is_none() {
+        if self.membership.is_none() && self.source.positions.is_empty() {
             return Err(RestError::new(ILLEGAL_STATE, "subscribe to topics or assign partitions first"));
         }
         self.has_polled = true;
-        self.reader.acknowledge();
+        self.source.positions.acknowledge();
         self.maintain()?;
         let (mut page, mut wait, deadline) =
             (Page::new(None, poll.bytes_max), Duration::ZERO, Instant::now() + poll.wait);
         // A deletion acknowledges all records, so a poll that it interrupts must not return any.
         while !self.is_deleted.load(Ordering::Relaxed) && !reply.is_closed() {
-            match (self.reader.read(&self.call, &mut self.client, &mut page, wait), &mut self.membership) {
-                (Ok(()), _) if self.reader.is_failing() => thread::sleep(RETRY_BACKOFF),
+            match (
+                self.reader.read(&self.call, &mut self.client, &mut self.source, &mut page, wait),
+                &mut self.membership,
+            ) {
+                (Ok(()), _) if self.source.is_failing() => thread::sleep(RETRY_BACKOFF),
                 (Ok(()), _) => {}
                 (Err(_), _) if !page.is_empty() => return Ok(page),
                 (Err(error), Some(membership)) if error.error_code == NOT_FOUND => {
@@ -280,7 +291,7 @@ impl Consumer {
                 return Ok(page);
             }
         }
-        self.reader.rewind();
+        self.source.positions.rewind();
         Ok(Page::new(None, None))
     }
 
@@ -301,9 +312,8 @@ impl Consumer {
             });
             let partitions: BTreeMap<_, _> = partitions.collect();
             // Others may have read and committed these partitions meanwhile.
-            for (partition, _) in partitions.iter().filter(|(_, it)| it.is_some() && membership.was_evicted())
-            {
-                self.reader.forget(partition);
+            if membership.was_evicted() {
+                self.source.positions.retain(|it| !matches!(partitions.get(it), Some(Some(_))));
             }
             self.start_reading(partitions);
         }
@@ -329,7 +339,7 @@ impl Consumer {
             return Ok(());
         }
         self.committed_at = Instant::now();
-        match self.commit(self.reader.uncommitted().map(Offset::of).collect()) {
+        match self.commit(self.source.positions.uncommitted().map(Offset::of).collect()) {
             Err(ClientError::NoSuchTopic(_)) => Ok(()),
             Err(error) if error.code().is_some_and(is_fenced) => Ok(()),
             outcome => outcome,
@@ -337,12 +347,12 @@ impl Consumer {
     }
 
     fn commit_requested(&mut self, offsets: Option<Vec<Offset>>) -> Result<(), RestError> {
-        let offsets = offsets.unwrap_or_else(|| self.reader.positions().map(Offset::of).collect());
+        let offsets = offsets.unwrap_or_else(|| self.source.positions.wanted().map(Offset::of).collect());
         // The coordinator checks a member's generation, but not which partitions it has.
         let is_lost = |it: &&Offset| {
             let has_lost = |group: &Membership| {
                 (self.assigned_topics.contains(&it.topic) || group.topics().contains(&&it.topic))
-                    && !(group.has_joined() && self.reader.has(&(it.topic.clone(), it.partition)))
+                    && !(group.has_joined() && self.source.positions.has(&(it.topic.clone(), it.partition)))
             };
             self.membership.as_ref().is_some_and(has_lost)
         };
@@ -367,7 +377,7 @@ impl Consumer {
             None => OffsetCommitRequest { group_id: self.group.clone(), ..Default::default() },
         };
         offsets::commit(&mut self.client, request, &offsets)?;
-        offsets.into_iter().for_each(|it| self.reader.mark_committed(&(it.topic, it.partition)));
+        offsets.into_iter().for_each(|it| self.source.positions.mark_committed((it.topic, it.partition)));
         Ok(())
     }
 }

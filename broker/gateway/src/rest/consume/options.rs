@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use client::admin::Isolation;
+use client::consumer::Reset;
 use rustix::rand::{GetRandomFlags, getrandom};
 use serde::Deserialize;
 
 use super::format::RecordFormat;
-use super::reader::Reset;
 use crate::rest::error::RestError;
 use crate::rest::media::{EmbeddedFormat, lenient};
 

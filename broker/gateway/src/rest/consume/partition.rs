@@ -12,6 +12,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use client::Client;
 use client::admin::{EARLIEST, Isolation, LATEST};
+use client::consumer::{Consumer, RETRY_BACKOFF, Reset};
 use client::fetch::Watch;
 use fairness::Reservation;
 use futures_util::{StreamExt, stream};
@@ -25,7 +26,7 @@ use super::command::{Destination, parse_time};
 use super::format::RecordFormat;
 use super::options::{WAIT_MAX, parse_format, parse_isolation};
 use super::page::{Budget, Page};
-use super::reader::{RETRY_BACKOFF, Reader, Reset};
+use super::reader::Reader;
 use crate::guards;
 use crate::rest::call::{Call, Path};
 use crate::rest::error::RestError;
@@ -57,6 +58,7 @@ struct Query {
 }
 
 struct Read {
+    consumer: Consumer,
     reader: Reader,
     /// Has the caller's credentials and a connection of its own, on which it waits for records.
     watcher: Client,
@@ -75,7 +77,7 @@ pub(super) async fn read(
     let is_stream = media::negotiate(&call.headers, &[media::JSON, EVENT_STREAM]) == Some(EVENT_STREAM);
     let query: Query = call.query()?;
     let start = query.start(guards::text(&call.headers, "last-event-id").filter(|it| !it.is_empty()))?;
-    let reader = query.reader(&call, budget)?;
+    let (consumer, reader) = query.reader(&call, budget)?;
     let place = call.gateway().partition_reads.reserve(call.owner().user, 1).ok_or_else(|| {
         let limit = call.settings().limits.partition_reads;
         RestError::new(
@@ -83,12 +85,13 @@ pub(super) async fn read(
             format!("a node serves at most {limit} reads of partitions at once, half of them to one user"),
         )
     })?;
-    let read = Read::open(&call, reader, place, partition, start).await?;
+    let read = Read::open(&call, consumer, reader, place, partition, start).await?;
     if !is_stream {
         let limits = (Some(query.count.map_or(RECORDS_DEFAULT, NonZeroUsize::get)), query.max_bytes);
+        let first = read.position();
         let (read, page) =
             read.next_page(&call, limits, Duration::from_millis(query.timeout).min(WAIT_MAX)).await?;
-        if page.is_empty() && !read.reader.throttle().is_zero() {
+        if page.is_empty() && read.position() == first && !read.consumer.throttle().is_zero() {
             return Err(RestError::new(429, "the user is over its quota for reading; try again later"));
         }
         let json = page.into_json(r#"{"records":"#, &format!(r#","next_offset":{}}}"#, read.position()));
@@ -129,7 +132,7 @@ impl Query {
         }
     }
 
-    fn reader(&self, call: &Call, budget: Budget) -> Result<Reader, RestError> {
+    fn reader(&self, call: &Call, budget: Budget) -> Result<(Consumer, Reader), RestError> {
         let accept = guards::text(&call.headers, "accept");
         let value = parse_format("format", self.format.as_deref())?
             .or(accept.and_then(EmbeddedFormat::of_media_type));
@@ -137,19 +140,20 @@ impl Query {
         let key = parse_format("key.format", self.key_format.as_deref())?.unwrap_or(value);
         let isolation = parse_isolation(self.isolation.as_deref())?.unwrap_or(Isolation::ReadCommitted);
         let format = RecordFormat { key, value, has_headers: true, has_timestamp: true };
-        Ok(Reader::new(call, format, isolation, Reset::SkipDeleted, budget))
+        Ok((Consumer::new(isolation, Reset::SkipDeleted), Reader::new(call, format, budget)))
     }
 }
 
 impl Read {
     async fn open(
         call: &Call,
-        mut reader: Reader,
+        mut consumer: Consumer,
+        reader: Reader,
         place: Reservation,
         partition: (String, i32),
         start: Destination,
     ) -> Result<Self, RestError> {
-        reader.assign([(partition.clone(), None)].into());
+        consumer.assign([(partition.clone(), None)].into());
         let started = Instant::now();
         loop {
             let partition = partition.clone();
@@ -158,22 +162,24 @@ impl Read {
                 find_partition(&find_topic(client, &partition.0)?.0, partition.1)?;
                 let sought = match start {
                     Destination::Offset(offset) => {
-                        reader.seek(partition, offset);
+                        consumer.positions.seek(partition, offset);
                         Ok(())
                     }
-                    Destination::Time(time) => reader.seek_to_time(client, &partition, time),
+                    Destination::Time(time) => consumer.seek_to_time(client, &partition, time),
                 };
                 match sought {
-                    Ok(()) => Ok((reader, Some(client.fork(&[], client.timeout())))),
+                    Ok(()) => Ok((consumer, Some(client.fork(&[], client.timeout())))),
                     Err(error) if error.is_retriable() && started.elapsed() < client.timeout() => {
-                        Ok((reader, None))
+                        Ok((consumer, None))
                     }
                     Err(error) => Err(error.into()),
                 }
             });
             match attempt.await? {
-                (reader, Some(watcher)) => return Ok(Self { reader, watcher, watch: None, _place: place }),
-                (unplaced, None) => reader = unplaced,
+                (consumer, Some(watcher)) => {
+                    return Ok(Self { consumer, reader, watcher, watch: None, _place: place });
+                }
+                (unplaced, None) => consumer = unplaced,
             }
             sleep(3 * RETRY_BACKOFF).await;
         }
@@ -216,7 +222,7 @@ impl Read {
                 .run(move |call, caller| self.fill(call, caller.client, page, left).map(|page| (self, page)));
             let (read, page) = filling.await?;
             let is_skipping = read.position() != before && started.elapsed() < WAIT_MAX;
-            if !page.is_empty() || left.is_zero() && !is_skipping && read.reader.is_settled() {
+            if !page.is_empty() || left.is_zero() && !is_skipping && read.consumer.is_settled() {
                 return Ok((read, page));
             }
             self = read;
@@ -236,8 +242,8 @@ impl Read {
     ) -> Result<Page, RestError> {
         self.watch.take().into_iter().for_each(|watch| self.watcher.end_watch(watch));
         let before = self.position();
-        let outcome = self.reader.read(call, client, &mut page, Duration::ZERO);
-        let is_throttled = !self.reader.throttle().is_zero();
+        let outcome = self.reader.read(call, client, &mut self.consumer, &mut page, Duration::ZERO);
+        let is_throttled = !self.consumer.throttle().is_zero();
         // The user's other requests would wait on the muted connection.
         if is_throttled {
             client.disconnect();
@@ -246,9 +252,9 @@ impl Read {
             return Ok(page);
         }
         outcome?;
-        if !wait.is_zero() && !is_throttled && self.position() == before && self.reader.is_settled() {
+        if !wait.is_zero() && !is_throttled && self.position() == before && self.consumer.is_settled() {
             self.watcher.learn_brokers(client);
-            self.watch = self.reader.watch(&mut self.watcher, wait);
+            self.watch = self.consumer.watch(&mut self.watcher, wait);
         }
         Ok(page)
     }
@@ -258,7 +264,7 @@ impl Read {
         let socket = self.watch.as_ref().and_then(|watch| self.watcher.socket(watch.leader));
         let Some(socket) = socket.and_then(|it| AsyncFd::with_interest(it, Interest::READABLE).ok()) else {
             self.abandon_watch();
-            return sleep(self.reader.throttle().min(wait).max(RETRY_BACKOFF)).await;
+            return sleep(self.consumer.throttle().min(wait).max(RETRY_BACKOFF)).await;
         };
         if timeout(wait + RESPONSE_TIMEOUT, socket.readable()).await.is_err() {
             self.abandon_watch();
@@ -271,6 +277,6 @@ impl Read {
     }
 
     fn position(&self) -> i64 {
-        self.reader.positions().next().map_or(0, |(_, offset)| offset)
+        self.consumer.positions.wanted().next().map_or(0, |(_, offset)| offset)
     }
 }

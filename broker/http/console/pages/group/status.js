@@ -10,6 +10,7 @@ export const TREND_TONES = {
   catching_up: 'info',
   falling_behind: 'warning',
   stalled: 'bad',
+  records_lost: 'bad',
 };
 
 export function stateBadge({ state }) {

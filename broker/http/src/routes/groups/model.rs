@@ -1,9 +1,11 @@
 //! The parameters and responses of the routes for groups.
 
 use client::admin::position::ResetEffect;
+use client::lag::{Deliveries, PartitionLag};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::brokers::Completeness;
 use crate::page::{Page, Paging};
 
 /// The query of `GET /v1/groups`. `sort` is `id`, `state` or `lag`.
@@ -24,8 +26,8 @@ pub(super) struct ListGroups {
 pub(super) struct Groups {
     #[serde(flatten)]
     pub(super) page: Page<GroupSummary>,
-    /// Why groups or figures are missing, such as a broker that is down.
-    pub(super) warnings: Vec<String>,
+    #[serde(flatten)]
+    pub(super) completeness: Completeness,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -44,11 +46,13 @@ pub(super) struct GroupSummary {
     pub(super) lag: Option<i64>,
     /// Whether some partition's lag is unknown, so that `lag` is a lower bound.
     pub(super) is_lag_partial: bool,
+    /// The offsets of the lag that were deleted before the group consumed them.
+    pub(super) deleted: i64,
     /// The age of the oldest record that the group has not consumed. Null if it is unknown.
     pub(super) lag_seconds: Option<f64>,
     /// Whether the age is unknown for some partition, so that `lag_seconds` is a lower bound.
     pub(super) is_lag_seconds_partial: bool,
-    /// The rates, and any trend but `caught_up`, are null until the caller's requests span 10 to 45 seconds.
+    /// The rates, and the trends that follow from them, are null until the caller's requests span 10 to 45 seconds.
     pub(super) trend: Option<Trend>,
     /// Records committed per second, over the last minute.
     pub(super) consume_rate: Option<f64>,
@@ -69,6 +73,8 @@ pub(super) enum Trend {
     FallingBehind,
     /// The group has lag, and its offsets do not advance.
     Stalled,
+    /// Records were deleted before the group consumed them, and it has not moved past them.
+    RecordsLost,
 }
 
 /// The query of `GET /v1/group`. The paging parameters apply to `partitions`, and `q` to their topics.
@@ -89,11 +95,11 @@ pub(super) struct GroupDetail {
     pub(super) members: Vec<GroupMember>,
     /// The sums over the partitions that have counts.
     pub(super) deliveries: Option<Deliveries>,
-    pub(super) partitions: Page<GroupPartition>,
+    pub(super) partitions: Page<PartitionLag>,
     /// The lag at the caller's recent requests, oldest first.
     pub(super) history: Vec<LagSample>,
-    /// Why figures are missing.
-    pub(super) warnings: Vec<String>,
+    #[serde(flatten)]
+    pub(super) completeness: Completeness,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -123,45 +129,6 @@ pub(super) struct MemberTasks {
 pub(super) struct Assignment {
     pub(super) topic: String,
     pub(super) partitions: Vec<i32>,
-}
-
-/// A partition that is assigned or has a committed offset.
-#[derive(Clone, Debug, Default, Serialize, JsonSchema)]
-pub(super) struct GroupPartition {
-    pub(super) topic: String,
-    pub(super) partition: i32,
-    /// In a share group, the offset before which all records are settled.
-    pub(super) committed_offset: Option<i64>,
-    pub(super) start_offset: Option<i64>,
-    pub(super) end_offset: Option<i64>,
-    /// The end offset minus the committed offset. Null if either is unknown, or the latter is beyond the end.
-    /// A share group's lag excludes the settled records in between.
-    pub(super) lag: Option<i64>,
-    /// The age of the first unconsumed record by its timestamp; 0 if there is none. Null if it is unknown, as
-    /// when the caller may not read the topic.
-    pub(super) lag_seconds: Option<f64>,
-    /// How many members the partition is assigned to.
-    pub(super) member_count: usize,
-    /// Null in a share group, as is `client_id`.
-    pub(super) member_id: Option<String>,
-    pub(super) client_id: Option<String>,
-    /// Null unless this is a share group that has recently fetched from a Millstream leader.
-    pub(super) deliveries: Option<Deliveries>,
-}
-
-/// The totals start when a partition's leader loads the group's state.
-#[derive(Clone, Copy, Debug, Serialize, JsonSchema)]
-pub(super) struct Deliveries {
-    /// The records that members hold now.
-    pub(super) in_flight: i64,
-    /// The deliveries that were not a record's first.
-    pub(super) redeliveries: i64,
-    /// The records that were rejected or reached the delivery limit.
-    pub(super) discarded: i64,
-    /// The discarded records that were written to the dead-letter queue.
-    pub(super) dead_letters: i64,
-    /// The discarded records that could not be written to it.
-    pub(super) dead_letter_failures: i64,
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize, JsonSchema)]

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use client::Client;
 use client::admin::groups::CommittedOffsets;
-use client::admin::lag::records_behind;
 use client::admin::log_offsets::ranges;
 use client::admin::offset_kind::OffsetKind;
 use client::admin::position::{Position, ResetEffect};
 use client::error::ClientError;
+use client::lag::records_behind;
 use client::time::{check_past, now_ms};
 use protocol::error_code::ErrorCode;
 
@@ -111,7 +111,7 @@ fn plan(
                 partition,
                 before,
                 after,
-                lag_before: before.and_then(|committed| records_behind(committed, log)),
+                lag_before: before.and_then(|committed| records_behind(committed, log.end)),
                 lag_after: log.end - after,
                 is_clamped: after != wanted,
                 error: None,

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use client::admin::groups::{Group, GroupListing, GroupOffsets, GroupResults, SHARE};
+use client::admin::groups::{Group, GroupListing, GroupOffsets, GroupResults};
 use client::error::ClientError;
+use client::lag::{GroupLag, PartitionLag};
 
-use super::model::GroupPartition;
 use crate::brokers::Brokers;
 use crate::error::ApiError;
 use crate::routes::topics::listing;
@@ -14,8 +14,7 @@ pub(super) struct Snapshot {
     pub(super) listing: GroupListing,
     /// `None` if the group was not described.
     pub(super) group: Option<Group>,
-    /// Sorted by topic and partition.
-    pub(super) partitions: Vec<GroupPartition>,
+    pub(super) lag: GroupLag,
 }
 
 /// Brokers limit the groups in one request.
@@ -24,41 +23,13 @@ const ID_BYTES_MAX: usize = i16::MAX as usize;
 
 impl Snapshot {
     pub(super) fn new(listing: GroupListing) -> Self {
-        Self { listing, group: None, partitions: Vec::new() }
+        Self { listing, group: None, lag: GroupLag::default() }
     }
 
     /// Collects the partitions that are assigned or have an offset, of all topics or only of one.
     pub(super) fn fill(&mut self, group: Option<Group>, offsets: Option<&GroupOffsets>, only: Option<&str>) {
-        let is_wanted = |topic: &String| only.is_none_or(|only| only == topic);
-        let mut found: BTreeMap<(&String, i32), GroupPartition> = BTreeMap::new();
-        for member in group.iter().flat_map(|group| &group.members) {
-            for (topic, indexes) in member.partitions.iter().flatten().filter(|(topic, _)| is_wanted(topic)) {
-                for index in indexes {
-                    let it = found.entry((topic, *index)).or_default();
-                    it.member_count += 1;
-                    if self.listing.kind != SHARE {
-                        (it.member_id, it.client_id) =
-                            (Some(member.id.clone()), Some(member.client_id.clone()));
-                    }
-                }
-            }
-        }
-        for (topic, positions) in
-            offsets.iter().flat_map(|it| &it.positions).filter(|(topic, _)| is_wanted(topic))
-        {
-            for (index, offset) in positions.iter().filter(|(_, it)| **it >= 0 || self.listing.kind == SHARE)
-            {
-                let it = found.entry((topic, *index)).or_default();
-                it.committed_offset = (*offset >= 0).then_some(*offset);
-                it.lag = offsets.and_then(|offsets| offsets.share_lag(topic, *index));
-            }
-        }
-        let named = found.into_iter().map(|((topic, partition), it)| GroupPartition {
-            topic: topic.clone(),
-            partition,
-            ..it
-        });
-        self.partitions = named.collect();
+        self.lag = GroupLag::new(group.as_ref(), offsets.unwrap_or(&GroupOffsets::default()));
+        self.lag.partitions.retain(|it| only.is_none_or(|only| only == it.topic));
         self.group = group;
     }
 }
@@ -101,13 +72,13 @@ pub(super) fn hide_forbidden_topics(
     brokers: &mut Brokers<'_, '_>,
     snapshots: &mut [Snapshot],
 ) -> Result<(), ApiError> {
-    let has_offset = |of_topic: &[GroupPartition]| of_topic.iter().any(|it| it.committed_offset.is_some());
-    if snapshots.iter().all(|it| it.partitions.chunk_by(|a, b| a.topic == b.topic).all(has_offset)) {
+    let has_offset = |of_topic: &[PartitionLag]| of_topic.iter().any(|it| it.committed_offset.is_some());
+    if snapshots.iter().all(|it| it.lag.partitions.chunk_by(|a, b| a.topic == b.topic).all(has_offset)) {
         return Ok(());
     }
     let topics = listing::all(brokers)?;
     for snapshot in snapshots {
-        snapshot.partitions.retain(|it| {
+        snapshot.lag.partitions.retain(|it| {
             it.committed_offset.is_some()
                 || topics.binary_search_by(|topic| topic.name().cmp(&it.topic)).is_ok()
         });

@@ -6,9 +6,10 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use client::lag::PartitionLag;
 use sha2::{Digest, Sha256};
 
-use super::model::{GroupPartition, LagSample, Trend};
+use super::model::{LagSample, Trend};
 use crate::cache::Cache;
 
 #[derive(Default)]
@@ -23,7 +24,8 @@ pub(super) struct Rates {
     pub(super) consume: f64,
     pub(super) produce: f64,
     span_ms: i64,
-    /// Whether the group has yet to commit records that already existed at the earlier sample.
+    /// Whether the group has yet to commit records that existed at the earlier sample, or well before its
+    /// latest commit.
     has_backlog: bool,
 }
 
@@ -63,7 +65,7 @@ impl LagHistory {
         &self,
         id: &str,
         topic: Option<&str>,
-        partitions: &[GroupPartition],
+        partitions: &[PartitionLag],
         now_ms: i64,
     ) -> Option<Rates> {
         let sample = Sample::of(partitions, now_ms)?;
@@ -124,7 +126,7 @@ pub(super) fn assess(
 }
 
 impl Sample {
-    fn of(partitions: &[GroupPartition], time_ms: i64) -> Option<Self> {
+    fn of(partitions: &[PartitionLag], time_ms: i64) -> Option<Self> {
         let (mut committed, mut end, mut hasher) = (None, 0_i64, DefaultHasher::new());
         for it in partitions.iter().filter(|it| it.lag.is_some()) {
             committed = Some(committed.unwrap_or(0_i64).saturating_add(it.committed_offset?));
@@ -156,12 +158,20 @@ fn rates(samples: &VecDeque<Sample>, now: Sample) -> Option<Rates> {
         base = *earlier;
     }
     let span_ms = now.time_ms - base.time_ms;
+    // A group that keeps up commits everything that has arrived, however rarely it commits.
+    let before_commit =
+        samples.iter().rev().find(|it| it.committed < now.committed && it.time_ms >= base.time_ms);
+    let is_commit_behind = before_commit.is_some_and(|before| {
+        samples.iter().any(|it| {
+            (base.time_ms..=before.time_ms - SPAN_MIN_MS).contains(&it.time_ms) && it.end > now.committed
+        })
+    });
     let per_second = |records: i64| records as f64 * 1e3 / span_ms as f64;
     (span_ms >= SPAN_MIN_MS).then(|| Rates {
         consume: per_second(now.committed - base.committed),
         produce: per_second(now.end - base.end),
         span_ms,
-        has_backlog: now.committed < base.end,
+        has_backlog: now.committed < base.end || is_commit_behind,
     })
 }
 
@@ -174,14 +184,14 @@ mod tests {
     use super::*;
 
     fn record(history: &LagHistory, id: &str, seconds: i64, offsets: &[(i64, i64)]) -> Option<(f64, f64)> {
-        let partition = |(partition, &(committed, end)): (i32, &(i64, i64))| GroupPartition {
+        let partition = |(partition, &(committed, end)): (i32, &(i64, i64))| PartitionLag {
             partition,
             committed_offset: Some(committed),
             end_offset: Some(end),
             lag: Some(end - committed),
             ..Default::default()
         };
-        let partitions: Vec<GroupPartition> = (0..).zip(offsets).map(partition).collect();
+        let partitions: Vec<PartitionLag> = (0..).zip(offsets).map(partition).collect();
         history.record(id, None, &partitions, seconds * 1_000).map(|it| (it.consume, it.produce))
     }
 
@@ -250,7 +260,7 @@ mod tests {
         let trend = |now: i64| {
             let (committed, end) = ((now - now % commit_s) / arrival_s, now / arrival_s);
             let (lag, age) = (Some(end - committed), (now - (committed + 1) * arrival_s) as f64);
-            let partition = GroupPartition {
+            let partition = PartitionLag {
                 committed_offset: Some(committed),
                 end_offset: Some(end),
                 lag,
@@ -259,6 +269,17 @@ mod tests {
             assess(lag, Some(age), history.record("g", None, &[partition], now * 1_000)).0
         };
         (3..200).map(trend).collect()
+    }
+
+    #[test]
+    fn a_group_at_half_speed_falls_behind_from_its_start() {
+        let history = LagHistory::default();
+        let trend = |now: i64| {
+            let (committed_offset, end_offset, lag) = (Some(100 * now), Some(200 * now), Some(100 * now));
+            let partition = PartitionLag { committed_offset, end_offset, lag, ..Default::default() };
+            assess(lag, Some(now as f64 / 2.0), history.record("g", None, &[partition], now * 1_000)).0
+        };
+        assert_eq!(Vec::from_iter((1..100).map(trend))[46..], [Some(Trend::FallingBehind); 53]);
     }
 
     #[test]
