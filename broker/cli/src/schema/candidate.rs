@@ -56,9 +56,7 @@ impl Candidate {
         schema: &SchemaText,
         version: Option<Version>,
     ) -> Result<Vec<String>, Failure> {
-        let messages = client.check_schema(&self.subject, version, schema, self.normalize)?;
-        let sentences: Vec<_> = messages.iter().filter_map(|it| sentence(it)).collect();
-        Ok(if sentences.is_empty() { messages } else { sentences })
+        Ok(client.check_schema(&self.subject, version, schema, self.normalize)?)
     }
 
     pub(super) fn rejection(&self, reasons: &[String]) -> Failure {
@@ -117,16 +115,6 @@ fn infer_format(path: &Path, text: &str) -> Result<Format, String> {
         }
         _ => Err("it could be Avro or JSON Schema".to_owned()),
     }
-}
-
-/// The registry's messages have Confluent's form, such as `{errorType:'...', description:'...'}`.
-fn sentence(message: &str) -> Option<String> {
-    let message = message.strip_prefix('{')?.strip_suffix('}')?;
-    if let Some(version) = message.strip_prefix("oldSchemaVersion: ") {
-        return Some(format!("The old schema is version {version}"));
-    }
-    let (_, description) = message.strip_prefix("errorType:")?.split_once("description:'")?;
-    Some(description.strip_suffix('\'')?.to_owned())
 }
 
 fn format(text: &str) -> Result<Format, String> {

@@ -163,7 +163,9 @@ impl Client {
         let version = version.map(|it| format!("/{it}")).unwrap_or_default();
         let path = format!("/compatibility/subjects/{}/versions{version}", escaped(subject));
         let target = format!("{path}?verbose=true&normalize={normalize}");
-        Ok(self.registry_call::<Verdict>("POST", &target, Some(json!(schema)))?.messages)
+        let Verdict { messages } = self.registry_call("POST", &target, Some(json!(schema)))?;
+        let sentences: Vec<_> = messages.iter().filter_map(|it| sentence(it)).collect();
+        Ok(if sentences.is_empty() { messages } else { sentences })
     }
 
     /// Deletes one version or all, and returns their numbers. A permanent deletion must follow a soft one.
@@ -232,4 +234,15 @@ fn config_path(subject: Option<&str>) -> String {
 
 fn escaped(subject: &str) -> impl fmt::Display {
     utf8_percent_encode(subject, NON_ALPHANUMERIC)
+}
+
+/// The registry's messages have Confluent's form, such as `{errorType:'...', description:'...'}`. Omits those
+/// that only quote the old schema or the level.
+fn sentence(message: &str) -> Option<String> {
+    let message = message.strip_prefix('{')?.strip_suffix('}')?;
+    if let Some(version) = message.strip_prefix("oldSchemaVersion: ") {
+        return Some(format!("The old schema is version {version}"));
+    }
+    let (_, description) = message.strip_prefix("errorType:")?.split_once("description:'")?;
+    Some(description.strip_suffix('\'')?.to_owned())
 }

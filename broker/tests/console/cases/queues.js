@@ -63,4 +63,16 @@ export default async function () {
     await tab.submit('Resend');
     assert.equal(await millstream(args('consume jobs -o 3 -e -f %S,%h')), '900000,');
   });
+
+  await check('a group that has lost records, or has no commit, is not caught up', async () => {
+    await millstream(args('topic create orders --partitions 2'));
+    await millstream(args('produce orders'), 'x\n'.repeat(20));
+    await millstream(args('group reset-offsets billing --topic orders:0 --to 1 --execute'));
+    await millstream(args('topic delete-records orders:0 --before-offset 4 --yes'));
+    await tab.page.setViewportSize({ width: 1280, height: 800 });
+    await tab.go('/group?id=billing');
+    await becomes(() => Promise.all(['Lag', 'Trend'].map((it) => tab.figure(it))), ['≥ 9', 'Records lost']);
+    await becomes(() => tab.rows('Partitions', 'Lag'), [['3 deleted unread 9'], ['No commit, 10 records']]);
+    await tab.screenshot('group-with-losses');
+  });
 }

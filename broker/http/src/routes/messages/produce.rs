@@ -7,7 +7,7 @@ use client::Client;
 use client::admin::transactions::now_ms;
 use client::admin::{Topic, TopicOperations};
 use client::error::ClientError;
-use client::producer::{ALL_IN_SYNC_REPLICAS, NewRecord, ProduceError, Producer};
+use client::producer::{ALL_IN_SYNC_REPLICAS, NewRecord, ProduceError, Producer, ProducerSettings};
 use client::schemas::{Codec, SchemaChoice, Version};
 use cluster::access::Operation;
 use protocol::error_code::ErrorCode;
@@ -122,7 +122,8 @@ pub(super) fn send(
     if !operations.allow(Operation::Write) {
         return Err(denial(client, &topic, available)?.into());
     }
-    let mut producer = Producer::open(client, topic)?;
+    let settings = ProducerSettings { delivery_timeout: DELIVERY_TIMEOUT, ..ProducerSettings::default() };
+    let mut producer = Producer::open_with(client, topic, settings)?;
     producer.push(partition, record);
     producer.flush(client);
     let appended = producer.next_outcome().expect("a flushed record has an outcome").map_err(api_error)?;
@@ -170,4 +171,5 @@ fn api_error(error: ProduceError) -> ApiError {
     ApiError { message: error.to_string(), ..rejected.into() }
 }
 
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(5);
 const ENCODING_TIME_MAX: Duration = Duration::from_secs(5);

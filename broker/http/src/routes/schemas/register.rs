@@ -58,8 +58,7 @@ pub(super) fn register(caller: &mut Caller<'_>, params: Register) -> Result<Regi
         return Err(changed(subject));
     }
     let schema = params.candidate(latest.as_ref());
-    let messages = client.check_schema(subject, None, &schema, false)?;
-    let incompatibilities: Vec<String> = messages.iter().filter_map(|it| sentence(it)).collect();
+    let incompatibilities = client.check_schema(subject, None, &schema, false)?;
     let existing_version = if_found(client.lookup_schema(subject, &schema, false))?.map(|it| it.version);
     let compatibility = if_visible(client.compatibility_level(Some(subject)))?;
     // Order: nothing may fail after the registration.
@@ -134,17 +133,6 @@ fn changed(subject: &str) -> ApiError {
     ApiError::conflict(format!(
         "the latest version of {subject} is not the one in the preview; nothing was registered"
     ))
-}
-
-/// The registry's messages have Confluent's form, such as `{errorType:'...', description:'...'}`. Omits those
-/// that only quote the old schema or the level.
-fn sentence(message: &str) -> Option<String> {
-    let message = message.strip_prefix('{')?.strip_suffix('}')?;
-    if let Some(version) = message.strip_prefix("oldSchemaVersion: ") {
-        return Some(format!("The old schema is version {version}"));
-    }
-    let (_, description) = message.strip_prefix("errorType:")?.split_once("description:'")?;
-    Some(description.strip_suffix('\'')?.to_owned())
 }
 
 fn if_found<T>(result: Result<T, RegistryError>) -> Result<Option<T>, RegistryError> {
