@@ -1,6 +1,9 @@
 //! The confirmation that commands require before a change that cannot be undone.
 
+use std::collections::BTreeSet;
 use std::io::{self, IsTerminal, Write};
+
+use client::Client;
 
 use crate::failure::Failure;
 use crate::output::remark;
@@ -32,6 +35,30 @@ impl Consent {
             return Err(Failure::usage(text).hint("add --yes to confirm"));
         }
         prompt(&format!("{action} cannot be undone"), word).map(|()| true)
+    }
+
+    /// Like [`Self::confirm`], and fails if one of the topics is created again while the prompt waits.
+    pub(crate) fn confirm_for_topics(
+        &self,
+        client: &mut Client,
+        topics: &[&str],
+        action: &str,
+        word: &str,
+    ) -> Result<bool, Failure> {
+        if self.dry_run || self.yes || !io::stdin().is_terminal() {
+            return self.confirm(action, word);
+        }
+        let mut ids = || -> Result<BTreeSet<_>, Failure> {
+            let found = client.retry(|client| client.topics_named(topics.iter().copied()))?;
+            Ok(found.into_iter().flatten().map(|(topic, _)| topic.id).collect())
+        };
+        let (before, is_confirmed) = (ids()?, self.confirm(action, word)?);
+        if !ids()?.is_subset(&before) {
+            return Err(Failure::failed(
+                "a topic was created again while the prompt waited; nothing was changed",
+            ));
+        }
+        Ok(is_confirmed)
     }
 
     /// Like [`confirm_on_terminal`], for the milder form of a command that has these flags.

@@ -193,7 +193,7 @@ pub fn run(arguments: &Arguments) -> Result<(), Failure> {
     let subscription = subscription.map_err(Failure::usage)?;
     let format = output_format(arguments).map_err(Failure::usage)?;
     let settings = Settings {
-        decoder: decoder(&arguments.decoding, format.prints_key()),
+        decoder: decoder(&arguments.decoding, format.prints_key(), group.is_some()),
         format,
         count: arguments.count.unwrap_or(u64::MAX),
         idle_timeout: arguments.idle_timeout,
@@ -248,7 +248,7 @@ fn given_bounds(arguments: &Arguments) -> Vec<Bound> {
     given
 }
 
-fn decoder(options: &DecodeOptions, prints_key: bool) -> Decoder {
+fn decoder(options: &DecodeOptions, prints_key: bool, commits: bool) -> Decoder {
     let printed = prints_key.then_some(Part::Key).into_iter().chain([Part::Value]);
     let deserializers = [options.key_deserializer, options.value_deserializer];
     let is_decoded = |part: &Part| {
@@ -262,6 +262,7 @@ fn decoder(options: &DecodeOptions, prints_key: bool) -> Decoder {
         notation: if options.readable { Notation::Readable } else { Notation::Standard },
         filter: options.filter.clone(),
         skips_undecodable: options.skip_undecodable,
+        commits,
     })
 }
 

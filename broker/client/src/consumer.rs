@@ -49,7 +49,7 @@ pub struct Consumer {
     jumps: Vec<Jump>,
 }
 
-/// A change of position that the caller did not ask for.
+/// A change of position that the caller did not request.
 pub enum Jump {
     /// Retention has deleted the offset, or a new leader never had it.
     OutOfRange { partition: TopicPartition, from: i64, to: i64 },
@@ -196,7 +196,8 @@ impl Consumer {
 
     /// Whether committed records may be waiting behind the open transaction at a partition's position. Reads
     /// once; what that leaves undecided counts as waiting.
-    pub fn has_withheld_records(&self, client: &mut Client, (name, index): &TopicPartition) -> bool {
+    pub fn has_withheld_records(&self, client: &mut Client, partition: &TopicPartition) -> bool {
+        let ((name, index), stop) = (partition, self.positions.stop(partition));
         let Some(position) =
             self.fetch_positions().find(|it| it.topic.name == *name && it.partition == *index)
         else {
@@ -204,7 +205,11 @@ impl Consumer {
         };
         let (bytes_max, isolation) = (WITHHELD_BYTES_MAX, Isolation::ReadUncommitted);
         let settings = FetchSettings { wait_ms: 0, bytes_max, partition_bytes_max: bytes_max, isolation };
-        client.fetch(&[position], settings).fetched.first().is_none_or(Fetched::may_have_committed_records)
+        client
+            .fetch(&[position], settings)
+            .fetched
+            .first()
+            .is_none_or(|it| it.may_have_committed_records(stop))
     }
 
     /// Starts to wait for the next record of the first partition.

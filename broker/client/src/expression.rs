@@ -5,6 +5,7 @@
 use std::borrow::Cow;
 use std::cmp::Ordering;
 
+use chrono::{DateTime, FixedOffset};
 use protocol::records::record::Record;
 use schema::framing::Part;
 use schema::json_text::{Document, Item, Kind};
@@ -220,12 +221,24 @@ fn is_equal(left: &Value<'_>, right: &Value<'_>) -> bool {
 /// Beside a number, text counts as the number that it spells, as in headers and Protobuf's 64-bit integers.
 fn order(left: &Value<'_>, right: &Value<'_>) -> Option<Ordering> {
     match (left, right) {
-        (Value::Text(left), Value::Text(right)) => Some(left.cmp(right)),
+        (Value::Text(left), Value::Text(right)) => {
+            let times = time(left).and_then(|left| Some(left.cmp(&time(right)?)));
+            Some(times.unwrap_or_else(|| left.cmp(right)))
+        }
         (Value::Number(left) | Value::Text(left), Value::Number(right) | Value::Text(right)) => {
-            Some(Number::parse(left)?.compare(&Number::parse(right)?))
+            Some(Number::parse(&numeral(left))?.compare(&Number::parse(&numeral(right))?))
         }
         _ => None,
     }
+}
+
+fn time(text: &str) -> Option<DateTime<FixedOffset>> {
+    (text.as_bytes().get(10) == Some(&b'T')).then(|| DateTime::parse_from_rfc3339(text).ok())?
+}
+
+/// A time counts as its milliseconds since 1970.
+fn numeral(text: &str) -> Cow<'_, str> {
+    time(text).map_or(text.trim_ascii().into(), |time| time.timestamp_millis().to_string().into())
 }
 
 /// An array contains its items. Anything else contains the parts of its text.
@@ -233,7 +246,15 @@ fn contains(whole: &Value<'_>, part: &Value<'_>) -> bool {
     match (whole, part) {
         // Comparing each item with a large field would take quadratic time, so the parser requires a literal.
         (Value::Container(array), _) if array.kind() == Kind::Array => {
-            array.children().any(|item| is_equal(&Value::of(item), part))
+            let number =
+                if let Value::Number(it) | Value::Text(it) = part { Number::parse(it) } else { None };
+            array.children().any(|item| match (Value::of(item), part) {
+                (Value::Number(it), Value::Number(_) | Value::Text(_))
+                | (Value::Text(it), Value::Number(_)) => {
+                    number.as_ref().zip(Number::parse(&it)).is_some_and(|(a, b)| a.compare(&b).is_eq())
+                }
+                (item, _) => is_equal(&item, part),
+            })
         }
         (Value::Container(object), Value::Text(part) | Value::Number(part)) => {
             object.to_string().contains(&**part)

@@ -2,7 +2,7 @@
 //! caller then reads the records of the responses.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -188,15 +188,15 @@ impl Fetched {
     }
 
     /// The offsets that are left, if an open transaction keeps the broker from sending any of them.
-    pub fn unstable_offsets(&self) -> Option<i64> {
+    pub fn unstable_offsets(&self) -> Option<Range<i64>> {
         let PartitionData { last_stable_offset, high_watermark, .. } = self.response;
         let is_held = self.isolation == Isolation::ReadCommitted && self.batches().is_empty();
         (is_held && (last_stable_offset..high_watermark).contains(&self.offset))
-            .then(|| high_watermark - self.offset)
+            .then_some(self.offset..high_watermark)
     }
 
-    /// False if the response reaches the end of the log, and has only open and aborted transactions.
-    pub(crate) fn may_have_committed_records(&self) -> bool {
+    /// False if the response shows that only open and aborted transactions come before `stop`.
+    pub(crate) fn may_have_committed_records(&self, stop: i64) -> bool {
         let (mut open, mut reached) = (BTreeSet::new(), self.offset);
         for entry in entries(self.batches()) {
             let Ok(entry) = entry else { return true };
@@ -205,6 +205,7 @@ impl Fetched {
                 Some(marker) => {
                     open.remove(&batch.producer_id()) && !matches!(marker, Ok(ControlRecord::Abort { .. }))
                 }
+                None if batch.base_offset() >= stop => false,
                 None => {
                     open.insert(batch.producer_id());
                     !batch.is_transactional()
@@ -215,7 +216,8 @@ impl Fetched {
             }
             reached = batch.next_offset();
         }
-        reached < self.response.high_watermark
+        // One transaction is known to be open. The markers of others may follow.
+        reached < self.response.high_watermark && (reached < stop || open.len() > 1)
     }
 
     /// Passes the records before `stop` to `handler`. Unless it breaks, returns the partition's next offset.

@@ -196,8 +196,25 @@ impl Producer {
         self.outcomes.has_failed
     }
 
+    /// Fails every record at once. Those in flight may have been written.
+    pub fn abort(&mut self, client: &mut Client) {
+        let error = || ClientError::Rejected {
+            what: "the producer was stopped".to_owned(),
+            code: ErrorCode::REQUEST_TIMED_OUT,
+            message: None,
+        };
+        client.disconnect();
+        while let Some(request) = self.in_flight.pop_front() {
+            self.fail(request.batches, error());
+        }
+        let expired = Instant::now() + self.settings.delivery_timeout;
+        self.queues.values_mut().for_each(|queue| _ = queue.recover(expired, &mut self.outcomes));
+        self.has_failures = false;
+        self.abandon(error());
+    }
+
     /// Fails every record that is not in flight.
-    pub fn abandon(&mut self, error: ClientError) {
+    fn abandon(&mut self, error: ClientError) {
         let error = ProduceError::of(error);
         self.queues.values_mut().for_each(|queue| queue.abandon(&error, &mut self.outcomes));
     }

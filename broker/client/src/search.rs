@@ -1,7 +1,9 @@
 //! Finds the records of a batch that match a search.
+#![allow(clippy::disallowed_methods, reason = "runs without a reactor, so it may read the clock")]
 
 use std::collections::VecDeque;
 use std::ops::Range;
+use std::time::{Duration, Instant};
 
 use protocol::records::batch::BatchView;
 use protocol::records::record::{Record, RecordError, Records};
@@ -47,6 +49,8 @@ pub struct Found<'r> {
 
 /// How many scanned bytes a decoded byte counts for.
 const DECODING_COST: usize = 4;
+/// An expression gets this long for one batch, which a few kilobytes could otherwise extend to minutes.
+const BATCH_TIME_MAX: Duration = Duration::from_secs(2);
 
 impl Filter {
     pub fn new(key: Option<Vec<u8>>, text: Option<&str>, scope: Scope, matches_case: bool) -> Self {
@@ -76,6 +80,7 @@ impl Filter {
         scanned_bytes: &mut usize,
     ) -> Result<Found<'r>, RecordError> {
         let (mut matches, mut undecided) = (VecDeque::new(), None);
+        let deadline = self.expression.as_ref().map(|_| Instant::now() + BATCH_TIME_MAX);
         for record in records {
             let record = record?;
             *scanned_bytes += record.len() * if self.expression.is_some() { DECODING_COST } else { 1 };
@@ -88,6 +93,14 @@ impl Filter {
             let (offset, timestamp) = (batch.offset_of(&record), batch.timestamp_of(&record));
             if !(is_wanted && window.offsets.contains(&offset) && self.matches(&record, &mut decode)) {
                 continue;
+            }
+            if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
+                let why = format!("its batch takes more than {} s", BATCH_TIME_MAX.as_secs());
+                // The caller's budget is spent too.
+                *scanned_bytes += i32::MAX as usize;
+                // A backward scan needs the batch's last matches, so it can use none of the earlier ones.
+                matches.retain(|_| !window.is_backward);
+                return Ok(Found { matches, undecided: undecided.or(Some((offset, why))) });
             }
             let candidate = Candidate { partition: window.partition, offset, timestamp, record: &record };
             match self.expression.as_ref().map_or(Ok(true), |it| it.test(&candidate, &mut decode)) {

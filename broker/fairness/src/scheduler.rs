@@ -3,7 +3,8 @@
 //!
 //! Jobs cannot be suspended. A preemptive scheduler therefore has a long job stop and start again
 //! later, when another owner has nothing running. That is a newer job, so that one can end. The
-//! oldest yields only to a short job, and only after a time that doubles with each of its attempts, up to a limit.
+//! oldest yields only to a short job, and only after a time that doubles with each of its attempts, up to a
+//! limit.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;

@@ -112,10 +112,12 @@ impl Paging {
         page: Page<T>,
         completeness: Completeness,
     ) -> Result<PartialPage<T>, ApiError> {
-        match completeness.warnings.first() {
-            Some(why) if self.format == Some(Format::Csv) => Err(incomplete_csv(why)),
-            _ => Ok(PartialPage { page, completeness }),
-        }
+        completeness.warnings.first().map_or(Ok(()), |why| self.refuse_csv(why))?;
+        Ok(PartialPage { page, completeness })
+    }
+
+    pub(crate) fn refuse_csv(&self, why: &str) -> Result<(), ApiError> {
+        if self.format == Some(Format::Csv) { Err(incomplete_csv(why)) } else { Ok(()) }
     }
 }
 

@@ -90,7 +90,8 @@ impl Bounds {
             Ok(offsets)
         };
         let (earliest, latest) = (at(EARLIEST, isolation)?, at(LATEST, isolation)?);
-        // An open transaction must move neither the stop nor a time, or its records would be left out silently.
+        // An open transaction must move neither the stop nor a time, or its records would be left out
+        // silently.
         let mut at = |timestamp| at(timestamp, Isolation::ReadUncommitted);
         let end = at(LATEST)?;
         let since = match self.start {
@@ -117,6 +118,7 @@ impl Bounds {
         let or_end = |offset: Option<i64>| offset.filter(|offset| *offset >= 0).unwrap_or(listed.end);
         let next = match self.start {
             Start::Beginning => listed.earliest,
+            Start::End if self.has_stop() => listed.end,
             Start::End => listed.latest,
             Start::At(offset) => offset,
             Start::BeforeEnd(count) => listed.latest.saturating_sub(count),

@@ -58,6 +58,25 @@ fn produce_reports_input_that_would_not_arrive_as_meant() {
 }
 
 #[test]
+fn an_interrupt_ends_the_wait_for_a_quota() {
+    let broker = Server::start("produce-quota", &["--shards", "1"]);
+    broker.stdout_of(&["quota", "set", "--client-defaults", "producer_byte_rate=100"], "");
+    let file = broker.directory().join("lines.txt");
+    fs::write(&file, format!("{}\n", "1".repeat(999)).repeat(1000)).unwrap();
+    create(&broker, "slow", "1", &[]);
+    let process = broker.spawn_command(&["produce", "slow", "--file", file.to_str().unwrap()]);
+    wait_until(Duration::from_secs(20), "a batch arrives", || !counts(&broker, "slow").is_empty());
+    kill_process(Pid::from_child(&process), Signal::INT).unwrap();
+    let output = process.wait_with_output().unwrap();
+    let (report, written) = (String::from_utf8(output.stderr).unwrap(), counts(&broker, "slow")[0]);
+    assert!(
+        report.contains(&format!("{written} records were acknowledged; resume at line {} ", written + 1)),
+        "{report}"
+    );
+    assert_eq!(output.status.code(), Some(130));
+}
+
+#[test]
 fn a_file_can_be_one_record_and_keys_can_go_where_librdkafka_puts_them() {
     let broker = Server::start("produce-choices", &["--shards", "1"]);
     let files = [("text", "\u{feff}a\r\n\nb\n"), ("empty", "")].map(|(name, text)| {

@@ -277,7 +277,7 @@ fn streams_groups_show_their_tasks(it: &Fixture) {
         (request.member_epoch, request.topology) = (response.member_epoch, None);
         response.active_tasks.is_some_and(|tasks| !tasks.is_empty())
     });
-    assert!(it.ok("group describe app").ends_with("thread\tprocess\t0_0,0_1\t-\n"));
+    assert!(it.run("group describe app").out.ends_with("thread\tprocess\t0_0,0_1\t-\n"));
     let member = &it.api.get("/v1/group?id=app").json()["members"][0];
     assert_eq!(member["tasks"], json!({"process_id": "process", "active": ["0_0", "0_1"], "standby": []}));
     assert_eq!(column(&member["assignment"], "partitions"), json!([[0, 1], [0]]));

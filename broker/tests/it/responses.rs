@@ -107,9 +107,12 @@ fn read_committed_fetches_match_kafka() {
 fn consumed(broker: &Server) -> Vec<String> {
     let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_millstream"));
     let bootstrap = broker.address().to_string();
-    let output =
-        command.args(["consume", TOPIC, "-e", "--bootstrap", &bootstrap]).output().expect("the binary runs");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let output = command
+        .args(["consume", TOPIC, "--idle-timeout", "1ms", "--bootstrap", &bootstrap])
+        .output()
+        .expect("the binary runs");
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() || errors.contains("behind an open transaction"), "{errors}");
     String::from_utf8_lossy(&output.stdout).lines().map(str::to_owned).collect()
 }
 

@@ -158,17 +158,21 @@ fn check_quotas(broker: &Server) {
 
 fn check_groups(broker: &Server, wire: &mut Wire) {
     let (member, generation) = join(wire, "billing");
-    let (table, listing) = show(broker, &["group", "describe", "billing"]);
+    let [table, listing] =
+        ["--members", "--json"].map(|it| broker.run(&["group", "describe", "billing", it], b""));
+    assert_eq!([table.code, listing.code], [1, 1]);
+    let (table, listing): (_, Value) = (table.out, serde_json::from_str(&listing.out).unwrap());
     // Without a committed offset the lag is unknown.
     assert_rows(&table, &["state\tStable", "members\t1", "lag\t?", "orders [0]\t-\t5\t-"]);
-    let partitions = [5, 2].map(|end| json!({"committed": null, "end": end, "lag": null, "member": member}));
+    let assigned = |end| json!({"committed": null, "end": end, "lag": null, "member": member});
+    let partitions = [assigned(5), json!({"member": null}), assigned(2)];
     assert_includes(&listing["groups"], &json!([{"assignor": "range", "partitions": partitions}]));
 
     commit(wire, "billing", (&member, generation), &[(0, 1), (2, 2)]);
     let (table, listing) = show(broker, &["group", "describe", "billing"]);
     assert_rows(&table, &["lag\t4", &format!("orders [0]\t1\t5\t4\t{member}"), "orders [2]\t2\t2\t0"]);
     let expected = json!({
-        "partitions": [{"index": 0, "committed": 1, "lag": 4}, {"index": 2, "committed": 2, "lag": 0}],
+        "partitions": [{"index": 0, "committed": 1, "lag": 4}, {"committed": null}, {"index": 2, "committed": 2, "lag": 0}],
         "members": [{"id": member, "host": "/127.0.0.1", "partitions": 2}],
     });
     assert_includes(&listing["groups"], &json!([expected]));

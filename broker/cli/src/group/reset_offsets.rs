@@ -89,6 +89,8 @@ struct Listing<'a> {
     version: u32,
     #[serde(flatten)]
     reset: &'a Reset,
+    #[serde(flatten)]
+    completeness: &'a Completeness,
 }
 
 #[derive(Serialize)]
@@ -116,6 +118,9 @@ struct Reset {
 struct Row {
     topic: String,
     index: i32,
+    /// The start of the log, if no offset was committed.
+    #[serde(skip)]
+    start: i64,
     /// Null if no offset was committed.
     before: Option<i64>,
     after: i64,
@@ -155,7 +160,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     for mut reset in if arguments.executes() { mem::take(&mut resets) } else { Vec::new() } {
         match commit(&mut client, &mut reset) {
             Ok(errors) => {
-                failures.extend(errors.into_iter().map(Failure::from));
+                completeness.report_all(errors);
                 resets.push(reset);
             }
             Err(failure) if named.is_some() => return Err(failure),
@@ -185,7 +190,9 @@ fn announce(arguments: &Arguments, resets: &[Reset]) -> Result<(), Failure> {
         [only] => (format!("group {}", only.group), only.time_ms),
         [first, ..] => (count(resets.len() as u64, "group"), first.time_ms),
     };
-    let effect = ResetEffect::of(resets.iter().flat_map(|it| &it.partitions).map(|it| (it.before, it.after)));
+    let effect = ResetEffect::of(
+        resets.iter().flat_map(|it| &it.partitions).map(|it| (it.before.unwrap_or(it.start), it.after)),
+    );
     let amount = |total| match total {
         0 => "no records".to_owned(),
         _ => format!("up to {}", count(total, "record")),
@@ -269,10 +276,7 @@ fn prepare(
     }
     let mut partitions = Vec::new();
     for (topic, offsets) in after {
-        partitions.extend(offsets.into_iter().map(|(index, after)| {
-            let before = before.get(&topic).and_then(|offsets| offsets.get(&index)).copied();
-            Row { topic: topic.clone(), index, before: before.filter(|it| *it >= 0), after }
-        }));
+        partitions.extend(rows(client, &topic, before.get(&topic), offsets)?);
     }
     Ok(Reset { group: group.to_owned(), kind, executed: false, time_ms: position.time_ms(), partitions })
 }
@@ -379,6 +383,26 @@ fn resolve(
     Ok(offsets)
 }
 
+fn rows(
+    client: &mut Client,
+    topic: &str,
+    before: Option<&TopicOffsets>,
+    after: TopicOffsets,
+) -> Result<Vec<Row>, ClientError> {
+    let committed = |index: i32| before?.get(&index).copied().filter(|it| *it >= 0);
+    let uncommitted: Vec<i32> = after.keys().copied().filter(|index| committed(*index).is_none()).collect();
+    let mut logs = BTreeMap::new();
+    if !uncommitted.is_empty() {
+        let topic = client.topic(topic, IfMissing::Fail)?;
+        logs = ranges(client, &topic, &uncommitted)?;
+    }
+    let row = |(index, after)| {
+        let start = logs.get(&index).map_or(0, |log| log.start);
+        Row { topic: topic.to_owned(), index, start, before: committed(index), after }
+    };
+    Ok(after.into_iter().map(row).collect())
+}
+
 /// Whether a number is a time between 2015 and now, in seconds or milliseconds since 1970.
 fn is_recent_time(number: i64) -> bool {
     [number, number.saturating_mul(1_000)].iter().any(|ms| (1_420_070_400_000..=now_ms()).contains(ms))
@@ -408,7 +432,7 @@ fn print(arguments: &Arguments, resets: &[Reset], completeness: &Completeness) -
     let rows = resets.iter().flat_map(|reset| reset.partitions.iter().map(move |row| (&reset.group, row)));
     if arguments.json {
         match resets {
-            [reset] if !is_all => output.json(&Listing { version: JSON_VERSION, reset })?,
+            [reset] if !is_all => output.json(&Listing { version: JSON_VERSION, reset, completeness })?,
             groups => output.json(&AllListing { version: JSON_VERSION, groups, completeness })?,
         }
     } else if arguments.export {

@@ -57,7 +57,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     };
     let action = format!("deleting {} with {records}", names.join(", "));
     arguments.consent.announce(&action);
-    let is_confirmed = arguments.consent.confirm(&action, word)?;
+    let topics = Vec::from_iter(names.iter().map(String::as_str));
+    let is_confirmed = arguments.consent.confirm_for_topics(&mut client, &topics, &action, word)?;
     let (deletions, done) = match is_confirmed {
         true => (delete(&mut client, &names)?, "deleted"),
         false => (look_up(&mut client, &names), "would be deleted"),

@@ -9,6 +9,7 @@ use client::Client;
 use client::admin::log_offsets::{offsets_since, ranges};
 use client::admin::{IfMissing, Topic};
 use client::error::ClientError;
+use client::omissions::{OmissionReason, Omissions};
 use protocol::error_code::ErrorCode;
 use serde::{Deserialize, Serialize};
 
@@ -80,6 +81,7 @@ struct Listing<'a> {
     before_time_ms: Option<i64>,
     /// Omits the partitions that failed.
     partitions: &'a [Deletion],
+    omissions: Omissions,
 }
 
 /// A partition's start offset before and after the deletion.
@@ -111,11 +113,23 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let before = before_time_ms.map(|ms| format!(" from before {}", format_time(ms))).unwrap_or_default();
     let action = format!("deleting up to {} of {}{before}", count(total, "record"), topics.join(", "));
     arguments.consent.announce(&action);
-    let executed = total > 0 && arguments.consent.confirm(&action, "delete")?;
+    let executed =
+        total > 0 && arguments.consent.confirm_for_topics(&mut client, &topics, &action, "delete")?;
     let (done, failures) = if executed { delete(&mut client, &planned) } else { (planned, Vec::new()) };
     let mut output = Output::report();
     if arguments.json {
-        output.json(&Listing { version: JSON_VERSION, executed, before_time_ms, partitions: &done })?;
+        let mut omissions = Omissions::default();
+        for failure in &failures {
+            let Failure::Error { text, .. } = failure else { continue };
+            omissions.add(OmissionReason::Unavailable, text);
+        }
+        output.json(&Listing {
+            version: JSON_VERSION,
+            executed,
+            before_time_ms,
+            partitions: &done,
+            omissions,
+        })?;
     } else {
         output.table(&table(&done))?;
         if !executed {

@@ -28,17 +28,18 @@ pub enum Position {
 /// How a reset changes what a group reads. Compaction and transaction markers leave fewer records than this.
 #[derive(Clone, Copy, Debug, Default, Serialize, JsonSchema)]
 pub struct ResetEffect {
-    /// The most records that the group will never read, in the partitions that had an offset.
+    /// The most records that the group will never read.
     pub skipped_records: u64,
     /// The most records that it will read again.
     pub repeated_records: u64,
 }
 
 impl ResetEffect {
-    /// Takes each partition's offset before and after the reset.
-    pub fn of(offsets: impl Iterator<Item = (Option<i64>, i64)>) -> Self {
+    /// Takes each partition's offset before and after the reset. Without a committed offset, the first is
+    /// the start of the log.
+    pub fn of(offsets: impl Iterator<Item = (i64, i64)>) -> Self {
         let mut effect = Self::default();
-        for (before, after) in offsets.filter_map(|(before, after)| Some((before?, after))) {
+        for (before, after) in offsets {
             let total =
                 if after > before { &mut effect.skipped_records } else { &mut effect.repeated_records };
             *total = total.saturating_add(after.abs_diff(before));

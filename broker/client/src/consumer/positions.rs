@@ -43,6 +43,10 @@ impl Positions {
         self.0.entry(partition).and_modify(|cursor| cursor.stop = stop);
     }
 
+    pub fn stop(&self, partition: &TopicPartition) -> i64 {
+        self.0.get(partition).and_then(|it| it.stop).unwrap_or(i64::MAX)
+    }
+
     pub fn retain(&mut self, is_kept: impl Fn(&TopicPartition) -> bool) {
         self.0.retain(|partition, _| is_kept(partition));
     }

@@ -32,6 +32,7 @@ fn fields_are_compared_exactly() {
         "value.tags[2].x == null and value.tags[3] == missing and value.name.x == missing",
         r#"value.tags contains "a" and value.tags contains 2.0 and value.name contains "\u00fc""#,
         "value.name == 'Müller' and value.at >= '2026-03' and value.order contains 'total'",
+        "value.at == '2026-03-01T00:00:00Z' and value.at > '2026-03-01T00:30:00+01:00' and value.at == 1772323200000",
         "key == 42 and key > 9 and key < '9' and value.absent != 1",
         "partition == 2 AND offset <= 17 and timestamp > -1 and value.tags[1] == partition",
         "headers.source == 'web-x' and headers.kafka_dlt-original-partition == 7 and headers.none == missing",

@@ -157,7 +157,10 @@ impl Consumer {
         if self.has_count() {
             return Ok(());
         }
-        for fetched in reader.fetch(&mut self.client)? {
+        let mut skip = |(topic, partition): &(String, i32), to| {
+            self.printer.skip_to(&topic.as_str().into(), *partition, to)
+        };
+        for fetched in reader.fetch(&mut self.client, &mut skip)? {
             let topic = Rc::from(fetched.topic.as_str());
             match reader.read(&fetched, &mut |consumed| self.print(&topic, consumed))? {
                 ControlFlow::Continue(next) => self.printer.skip_to(&topic, fetched.partition(), next),

@@ -23,6 +23,8 @@ pub struct DecoderSettings {
     pub notation: Notation,
     pub filter: Option<Expression>,
     pub skips_undecodable: bool,
+    /// Whether a group commits the records that are passed, so that a later run would not see them.
+    pub commits: bool,
 }
 
 pub struct Decoder {
@@ -126,6 +128,7 @@ impl Decoder {
         let text = format!("the filter cannot test offset {offset} of {topic}-{partition}: {why}");
         match self.settings.skips_undecodable {
             true => remark(&text),
+            false if self.settings.commits => return Err(Failure::failed(text).hint(hint(Part::Value))),
             false => report(&mut self.untested, &text),
         }
         Ok(false)

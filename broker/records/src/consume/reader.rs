@@ -145,16 +145,30 @@ impl Reader {
         Ok(())
     }
 
-    /// Fetches once from every leader, waiting up to half a second for new records.
-    pub(super) fn fetch(&mut self, client: &mut Client) -> Result<Vec<Fetched>, ClientError> {
+    /// Fetches once from every leader, waiting up to half a second for new records. Passes each
+    /// position that was out of range to `on_reset`, with its new offset.
+    pub(super) fn fetch(
+        &mut self,
+        client: &mut Client,
+        on_reset: &mut dyn FnMut(&TopicPartition, i64),
+    ) -> Result<Vec<Fetched>, ClientError> {
         let wait = if self.has_more() { WAIT } else { Duration::ZERO };
         let poll = self.consumer.poll(client, wait, FETCH_BYTES_MAX, PARTITION_BYTES_MAX);
-        poll.jumps.into_iter().for_each(|jump| self.report(jump));
+        for jump in poll.jumps {
+            if let Jump::OutOfRange { partition, to, .. } = &jump {
+                on_reset(partition, *to);
+            }
+            self.report(jump);
+        }
         poll.error.map_or(Ok(()), Err)?;
         if self.consumer.is_failing() {
             thread::sleep(RETRY_BACKOFF);
         }
-        let unstable = |it: &Fetched| Some(((it.topic.clone(), it.partition()), it.unstable_offsets()?));
+        let unstable = |it: &Fetched| {
+            let (offsets, partition) = (it.unstable_offsets()?, (it.topic.clone(), it.partition()));
+            let count = offsets.end.min(self.consumer.positions.stop(&partition)) - offsets.start;
+            Some((partition, count))
+        };
         self.unstable = poll.fetched.iter().filter_map(unstable).collect();
         let is_stuck =
             !self.unstable.is_empty() && self.unstable.len() == poll.fetched.len() && !self.is_held_up();
@@ -188,7 +202,8 @@ impl Reader {
         }
     }
 
-    /// What was skipped. If the command ends because no more records arrive, also what it is still waiting for.
+    /// What was skipped. If the command ends because no more records arrive, also what it is still waiting
+    /// for.
     pub(super) fn into_omissions(mut self, client: &mut Client, is_drained: bool) -> Omissions {
         self.unstable.retain(|(it, _)| is_drained && self.consumer.has_withheld_records(client, it));
         for ((name, index), count) in &self.unstable {

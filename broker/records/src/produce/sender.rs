@@ -1,13 +1,14 @@
 //! Feeds lines to the producer, and accounts for each of them.
+#![allow(clippy::disallowed_methods, reason = "commands run without a reactor and may sleep")]
 
 use std::collections::VecDeque;
+use std::thread;
 
 use client::Client;
 use client::admin::transactions::now_ms;
 use client::admin::{IfMissing, Topic};
 use client::error::ClientError;
 use client::producer::{NewRecord, ProduceError, Producer, ProducerSettings};
-use protocol::error_code::ErrorCode;
 use protocol::records::batch::HEADER_BYTES;
 use protocol::records::record::Header;
 
@@ -15,7 +16,7 @@ use super::receipt::{Position, Receipt};
 use super::topic_limits::TopicLimits;
 use crate::envelope::ProducerRecord;
 use crate::failure::Failure;
-use crate::interrupt::Interrupt;
+use crate::interrupt::{CHECK_INTERVAL, Interrupt};
 
 pub struct Sender {
     client: Client,
@@ -28,6 +29,7 @@ pub struct Sender {
     pending: VecDeque<Position>,
     receipt: Receipt,
     first_failure: Option<ProduceError>,
+    is_aborted: bool,
 }
 
 /// The limit on buffered bytes over all partitions.
@@ -50,6 +52,7 @@ impl Sender {
             pending: VecDeque::new(),
             receipt: Receipt::default(),
             first_failure: None,
+            is_aborted: false,
         })
     }
 
@@ -101,10 +104,12 @@ impl Sender {
         self.unsent_bytes = 0;
         self.producer.send(&mut self.client);
         while is_busy(&self.producer) || (self.producer.has_failed() && !self.producer.is_idle()) {
-            if self.interrupt.is_raised() && self.producer.pause().is_some() {
-                let (what, code) =
-                    ("interrupted while waiting to send".to_owned(), ErrorCode::REQUEST_TIMED_OUT);
-                self.producer.abandon(ClientError::Rejected { what, code, message: None });
+            let delay = self.producer.pause().unwrap_or(self.producer.throttle());
+            if !delay.is_zero() && self.interrupt.is_raised() {
+                self.producer.abort(&mut self.client);
+                self.is_aborted = true;
+            } else if delay > CHECK_INTERVAL {
+                thread::sleep(CHECK_INTERVAL);
             } else {
                 self.producer.advance(&mut self.client);
             }
@@ -114,6 +119,9 @@ impl Sender {
             if self.first_failure.is_none() {
                 self.first_failure = outcome.err();
             }
+        }
+        if self.is_aborted {
+            self.interrupt.check()?;
         }
         self.first_failure.as_ref().map_or(Ok(()), |failure| Err(Failure::from(&*failure.cause)))
     }

@@ -192,6 +192,10 @@ fn a_dead_letter_returns_to_the_topic_that_was_named() {
     api.fails("POST", &letter, &json!({"origin": "dlq"}), 409, "not a dead letter from dlq");
     run(&broker, "topic delete-records jobs --all --yes", "");
     api.fails("POST", &letter, &to_jobs, 409, "jobs no longer has its record");
+    run(&broker, "topic delete jobs --yes", "");
+    run(&broker, "topic create jobs", "");
+    write(&api, "jobs", Some("unrelated"), &[]);
+    api.fails("POST", &letter, &to_jobs, 409, "jobs no longer has its record");
     api.ok("POST", REGISTER, &json!({"name": "s", "schema": "\"int\""}));
     run(&broker, "group reset-offsets g --topic jobs --to end --execute", "");
     for (origin, status, why) in

@@ -4,6 +4,7 @@ use test_support::metrics_page::MetricsPage;
 
 use super::*;
 use crate::console::calls::client;
+use crate::support::polling::wait_until;
 
 #[test]
 fn every_view_shows_the_same_lag() {
@@ -46,6 +47,9 @@ fn every_view_shows_the_same_lag() {
             assert!(command[0] == "top" || column(&row["partitions"], "lag") == of_partitions, "{row}");
         }
 
+        wait_until(TIMEOUT, "the list is current", || {
+            api.get("/v1/groups").json()["items"][0]["id"] == group
+        });
         let shown = api.get(&format!("/v1/group?id={group}")).json();
         assert_eq!(column(&shown["partitions"]["items"], "lag"), of_partitions);
         for shown in [&shown, &api.get("/v1/groups").json()["items"][0]] {
@@ -77,4 +81,13 @@ fn every_view_shows_the_same_lag() {
         }
         client.retry(|client| client.delete_group(group)).unwrap();
     }
+    // A loss is reported once, also if no record is left to commit.
+    it.run("group reset-offsets late --topic t --to beginning --execute");
+    it.run("topic delete-records t --all --yes");
+    fails(
+        &it.server.run(&["consume", "t", "-e", "-g", "late"], b""),
+        1,
+        "10 offsets from 0 were deleted unread",
+    );
+    assert_eq!(it.run("consume t -e -g late"), "");
 }

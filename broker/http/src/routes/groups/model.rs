@@ -52,7 +52,8 @@ pub(super) struct GroupSummary {
     pub(super) lag_seconds: Option<f64>,
     /// Whether the age is unknown for some partition, so that `lag_seconds` is a lower bound.
     pub(super) is_lag_seconds_partial: bool,
-    /// The rates, and the trends that follow from them, are null until the caller's requests span 10 to 45 seconds.
+    /// The rates, and the trends that follow from them, are null until the caller's requests span 10 to 45
+    /// seconds.
     pub(super) trend: Option<Trend>,
     /// Records committed per second, over the last minute.
     pub(super) consume_rate: Option<f64>,
@@ -186,6 +187,8 @@ pub(super) struct OffsetReset {
 pub(super) struct ResetPartition {
     pub(super) topic: String,
     pub(super) partition: i32,
+    #[serde(skip)]
+    pub(super) start: i64,
     /// Null if no offset was committed.
     pub(super) before: Option<i64>,
     pub(super) after: i64,

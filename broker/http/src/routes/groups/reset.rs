@@ -56,7 +56,10 @@ pub(super) fn reset(caller: &mut Caller<'_>, params: ResetOffsets) -> Result<Off
         is_executed: !params.preview,
         member_count: group.members.len(),
         effect: ResetEffect::of(
-            partitions.iter().filter(|it| it.error.is_none()).map(|it| (it.before, it.after)),
+            partitions
+                .iter()
+                .filter(|it| it.error.is_none())
+                .map(|it| (it.before.unwrap_or(it.start), it.after)),
         ),
         partitions,
     })
@@ -109,6 +112,7 @@ fn plan(
             Some(ResetPartition {
                 topic: name.to_owned(),
                 partition,
+                start: log.start,
                 before,
                 after,
                 lag_before: before.and_then(|committed| records_behind(committed, log.end)),

@@ -61,6 +61,7 @@ pub(super) struct Resent {
 }
 
 struct Content {
+    timestamp: i64,
     key: Option<Vec<u8>>,
     value: Option<Vec<u8>>,
     headers: Vec<OwnedHeader>,
@@ -96,7 +97,7 @@ pub(super) fn resend(caller: &mut Caller<'_>, params: Resend) -> Result<Resent, 
             "{topic} is an internal topic; an old record would corrupt it"
         )));
     }
-    let Content { key, value, headers } = &content;
+    let Content { key, value, headers, .. } = &content;
     let headers: Vec<Header<'_>> =
         headers.iter().map(|(key, value)| Header { key, value: value.as_deref() }).collect();
     // With its old timestamp, retention could delete the message at once.
@@ -135,7 +136,8 @@ fn original(
         return Ok(found.filter(|it| (&it.key, &it.value) == (&letter.key, &letter.value)));
     }
     let why = format!("the dead letter has no key and no value, and {} no longer has its record", topic.name);
-    found.map(Some).ok_or_else(|| ApiError::conflict(why))
+    // A record that is newer than its dead letter is in another topic of the same name.
+    found.filter(|it| it.timestamp <= letter.timestamp).map(Some).ok_or_else(|| ApiError::conflict(why))
 }
 
 /// `None` if the partition has no record at the offset.
@@ -177,13 +179,13 @@ fn read(
 }
 
 impl Content {
-    fn of(Consumed { record, .. }: &Consumed<'_>) -> Result<Self, ApiError> {
+    fn of(Consumed { record, timestamp, .. }: &Consumed<'_>) -> Result<Self, ApiError> {
         if record.headers().len() > HEADERS_MAX {
             return Err(ApiError::conflict(format!("the message has more than {HEADERS_MAX} headers")));
         }
         let owned = |bytes: Option<&[u8]>| bytes.map(<[u8]>::to_vec);
         let headers = record.headers().map(|it| (it.key.to_vec(), owned(it.value))).collect();
-        Ok(Self { key: owned(record.key), value: owned(record.value), headers })
+        Ok(Self { timestamp: *timestamp, key: owned(record.key), value: owned(record.value), headers })
     }
 }
 
