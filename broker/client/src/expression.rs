@@ -43,18 +43,29 @@ impl Expression {
     /// Fails with the reason if the result depends on something that cannot be decoded. `decode` must use the
     /// readable notation.
     pub fn test(&self, candidate: &Candidate<'_>, decode: Decode<'_>) -> Result<bool, String> {
+        self.test_until(candidate, decode, &|| false)
+    }
+
+    /// Like [`Self::test`], but starts no comparison once `is_late`.
+    pub(crate) fn test_until(
+        &self,
+        candidate: &Candidate<'_>,
+        decode: Decode<'_>,
+        is_late: &dyn Fn() -> bool,
+    ) -> Result<bool, String> {
         let [key, value] = [Part::Key, Part::Value]
             .map(|part| self.uses[part as usize].then(|| decode(candidate.record, part)).flatten());
         let parts = [(Part::Key, &key), (Part::Value, &value)].map(|(part, decoding)| {
             Source::of(bytes_of(candidate.record, part), decoding.as_ref(), self.uses[part as usize])
         });
-        Fields { candidate, parts }.test(&self.condition)
+        Fields { candidate, parts, is_late }.test(&self.condition)
     }
 }
 
 struct Fields<'a> {
     candidate: &'a Candidate<'a>,
     parts: [Source<'a>; 2],
+    is_late: &'a dyn Fn() -> bool,
 }
 
 /// A key or a value.
@@ -98,6 +109,7 @@ impl Fields<'_> {
             Condition::Any(conditions) => self.find(conditions, true),
             Condition::All(conditions) => self.find(conditions, false),
             Condition::Not(condition) => self.test(condition).map(|it| !it),
+            Condition::Comparison(..) if (self.is_late)() => Err("the time is up".to_owned()),
             Condition::Comparison(left, operator, right) => {
                 // A missing field equals `null`, so that `!= null` selects the records that have a value.
                 let has_null = [left, right].iter().any(|it| matches!(it, Operand::Literal(Literal::Null)));
@@ -246,13 +258,14 @@ fn contains(whole: &Value<'_>, part: &Value<'_>) -> bool {
     match (whole, part) {
         // Comparing each item with a large field would take quadratic time, so the parser requires a literal.
         (Value::Container(array), _) if array.kind() == Kind::Array => {
-            let number =
-                if let Value::Number(it) | Value::Text(it) = part { Number::parse(it) } else { None };
+            let text = if let Value::Number(it) | Value::Text(it) = part { numeral(it) } else { "".into() };
+            let number = Number::parse(&text);
             array.children().any(|item| match (Value::of(item), part) {
                 (Value::Number(it), Value::Number(_) | Value::Text(_))
-                | (Value::Text(it), Value::Number(_)) => {
-                    number.as_ref().zip(Number::parse(&it)).is_some_and(|(a, b)| a.compare(&b).is_eq())
-                }
+                | (Value::Text(it), Value::Number(_)) => number
+                    .as_ref()
+                    .zip(Number::parse(&numeral(&it)))
+                    .is_some_and(|(a, b)| a.compare(&b).is_eq()),
                 (item, _) => is_equal(&item, part),
             })
         }

@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use protocol::records::batch::BatchView;
-use protocol::records::record::{Record, RecordError, Records};
+use protocol::records::record::{Record, Records};
 use schema::framing::Part;
 
 use crate::deserializer::{Content, Decode, decode_header};
@@ -78,11 +78,12 @@ impl Filter {
         window: &Window,
         decode: Decode<'_>,
         scanned_bytes: &mut usize,
-    ) -> Result<Found<'r>, RecordError> {
+    ) -> Result<Found<'r>, String> {
         let (mut matches, mut undecided) = (VecDeque::new(), None);
-        let deadline = self.expression.as_ref().map(|_| Instant::now() + BATCH_TIME_MAX);
+        let deadline = Instant::now() + BATCH_TIME_MAX;
+        let is_late = || Instant::now() >= deadline;
         for record in records {
-            let record = record?;
+            let record = record.map_err(|error| error.to_string())?;
             *scanned_bytes += record.len() * if self.expression.is_some() { DECODING_COST } else { 1 };
             let mut decode = |record: &Record<'_>, part| {
                 decode(record, part).inspect(|it| {
@@ -94,16 +95,15 @@ impl Filter {
             if !(is_wanted && window.offsets.contains(&offset) && self.matches(&record, &mut decode)) {
                 continue;
             }
-            if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
-                let why = format!("its batch takes more than {} s", BATCH_TIME_MAX.as_secs());
-                // The caller's budget is spent too.
-                *scanned_bytes += i32::MAX as usize;
-                // A backward scan needs the batch's last matches, so it can use none of the earlier ones.
-                matches.retain(|_| !window.is_backward);
-                return Ok(Found { matches, undecided: undecided.or(Some((offset, why))) });
-            }
             let candidate = Candidate { partition: window.partition, offset, timestamp, record: &record };
-            match self.expression.as_ref().map_or(Ok(true), |it| it.test(&candidate, &mut decode)) {
+            match self
+                .expression
+                .as_ref()
+                .map_or(Ok(true), |it| it.test_until(&candidate, &mut decode, &is_late))
+            {
+                Err(_) if is_late() => {
+                    return Err(format!("the filter takes more than {} s", BATCH_TIME_MAX.as_secs()));
+                }
                 Ok(true) => {}
                 Err(why) if window.is_backward || undecided.is_none() => {
                     undecided = Some((offset, why));

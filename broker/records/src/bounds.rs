@@ -118,7 +118,6 @@ impl Bounds {
         let or_end = |offset: Option<i64>| offset.filter(|offset| *offset >= 0).unwrap_or(listed.end);
         let next = match self.start {
             Start::Beginning => listed.earliest,
-            Start::End if self.has_stop() => listed.end,
             Start::End => listed.latest,
             Start::At(offset) => offset,
             Start::BeforeEnd(count) => listed.latest.saturating_sub(count),
@@ -127,6 +126,8 @@ impl Bounds {
         let until = self.until.map(|_| or_end(listed.until));
         let end = self.stops_at_end.then_some(listed.end);
         let stop = until.into_iter().chain(end).min();
+        // From the end, nothing that exists now is wanted, so no transaction is waited for.
+        let stop = stop.map(|stop| if self.start == Start::End { stop.min(listed.latest) } else { stop });
         Range { next: next.clamp(listed.earliest, listed.end.max(listed.earliest)), stop }
     }
 

@@ -53,8 +53,9 @@ fn consume_waits_for_a_transaction_and_fails_if_it_stays_open() {
     send(&open, 0, "held");
     open.flush(TIMEOUT).unwrap();
     assert_eq!(read(&broker, "0", "read_committed"), "first", "nothing that is committed is missing");
-    broker.stdout_of(&["produce", "orders", "--json"], r#"{"payload":"later","ts":4000000000000}"#);
-    assert_eq!(broker.stdout_of(&["consume", "orders", "--until", "2090-01-01"], ""), "first\n");
+    let later = client::time::now_ms() + 60_000;
+    broker.stdout_of(&["produce", "orders", "--json"], &json!({"payload": "later", "ts": later}).to_string());
+    assert_eq!(broker.stdout_of(&["consume", "orders", "--until", &later.to_string()], ""), "first\n");
     assert_eq!(broker.stdout_of(&["consume", "orders", "-o", "end", "-e"], ""), "");
     for end in [&["-e"][..], &["--idle-timeout", "100ms"]] {
         let outcome = broker.run(&[&["consume", "orders"], end].concat(), b"");

@@ -55,6 +55,17 @@ fn fields_are_compared_exactly() {
 }
 
 #[test]
+fn no_comparison_starts_after_the_deadline() {
+    let (expression, calls) =
+        (Expression::parse("offset == 1 or offset == 2").unwrap(), std::cell::Cell::new(0));
+    let tested = with_record(None, None, &[], |record| {
+        let candidate = Candidate { partition: 0, offset: 2, timestamp: 0, record };
+        expression.test_until(&candidate, &mut |_, _| None, &|| calls.replace(1) > 0)
+    });
+    assert_eq!(tested, Err("the time is up".to_owned()));
+}
+
+#[test]
 fn numbers_are_ordered_by_their_digits() {
     let ascending =
         "-1e400 -10 -9.5 -0.01 0 1e-400 0.0999 0.1 1 1.01 9 10 10.5 100 9223372036854775807 1e400";

@@ -118,7 +118,9 @@ fn what_a_filter_cannot_test_is_an_omission(broker: &Server, api: &Http) {
     };
     let (first, rest) = (consume(&["-g", "g", "-n", "1"]), consume(&["-g", "g"]));
     assert_eq!((first.code, first.out.as_str(), rest.out.as_str()), (0, "{\"n\":5}\n", "{\"n\":6}\n"));
-    fails(&rest, 1, "incomplete: the filter could not test 1 record");
+    // The group stays before the record that cannot be tested.
+    [rest, consume(&["-g", "g"])].iter().for_each(|it| fails(it, 1, "cannot test offset 3 of orders-0"));
+    fails(&consume(&[]), 1, "incomplete: the filter could not test 1 record");
     fails(&consume(&["--skip-undecodable"]), 0, "cannot test offset 3 of orders-0");
     fails(&consume(&["--share", "workers"]), 2, "--filter");
     let committed = [
@@ -127,7 +129,7 @@ fn what_a_filter_cannot_test_is_an_omission(broker: &Server, api: &Http) {
         "-e",
         "--decode",
         "--filter",
-        "key.topic == 'orders' and value.offset == 5",
+        "key.topic == 'orders' and value.offset == 3",
     ];
-    assert!(broker.stdout_of(&committed, "").starts_with(r#"{"type":"OffsetCommitValue","offset":5,"#));
+    assert!(broker.stdout_of(&committed, "").starts_with(r#"{"type":"OffsetCommitValue","offset":3,"#));
 }

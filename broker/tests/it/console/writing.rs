@@ -195,7 +195,7 @@ fn a_dead_letter_returns_to_the_topic_that_was_named() {
     run(&broker, "topic delete jobs --yes", "");
     run(&broker, "topic create jobs", "");
     write(&api, "jobs", Some("unrelated"), &[]);
-    api.fails("POST", &letter, &to_jobs, 409, "jobs no longer has its record");
+    api.fails("POST", &letter, &to_jobs, 409, "may have been created again");
     api.ok("POST", REGISTER, &json!({"name": "s", "schema": "\"int\""}));
     run(&broker, "group reset-offsets g --topic jobs --to end --execute", "");
     for (origin, status, why) in

@@ -71,7 +71,7 @@ function description(plan, isDeadLetter) {
         'The topic’s name comes from the dead-letter headers, which any producer can write, so check it. ',
         original_offset == null
           ? 'These headers are not sent.'
-          : `The dead letter is incomplete, so the record at offset ${original_offset} of that topic is sent.`,
+          : `The dead letter is incomplete, so the record at offset ${original_offset} of that topic is sent. If the topic was created again since, that is another record.`,
       ),
     plan.lacks_headers &&
       notice(

@@ -136,8 +136,15 @@ fn original(
         return Ok(found.filter(|it| (&it.key, &it.value) == (&letter.key, &letter.value)));
     }
     let why = format!("the dead letter has no key and no value, and {} no longer has its record", topic.name);
-    // A record that is newer than its dead letter is in another topic of the same name.
-    found.filter(|it| it.timestamp <= letter.timestamp).map(Some).ok_or_else(|| ApiError::conflict(why))
+    let found = found.ok_or_else(|| ApiError::conflict(why))?;
+    if found.timestamp > letter.timestamp {
+        return Err(ApiError::conflict(format!(
+            "the record in {} is newer than the dead letter, so the topic may have been created again; check \
+             that record, and resend it from there",
+            topic.name
+        )));
+    }
+    Ok(Some(found))
 }
 
 /// `None` if the partition has no record at the offset.

@@ -287,9 +287,9 @@ impl<'f> Scan<'f> {
             matches_max,
             is_backward: self.is_backward,
         };
-        let Found { matches, undecided } = records
-            .and_then(|records| self.filter.find(batch, records, &window, decode, &mut self.scanned_bytes))
-            .map_err(|error| error.to_string())?;
+        let records = records.map_err(|error| error.to_string())?;
+        let Found { matches, undecided } =
+            self.filter.find(batch, records, &window, decode, &mut self.scanned_bytes)?;
         if let Some(undecided) = undecided {
             self.undecided.entry(partition).or_insert(undecided);
         }
