@@ -63,10 +63,10 @@ pub(super) fn logs(client: &mut Client, node: i32, topics: &Topics) -> Result<Lo
         client.offsets_from(node, &queries, Isolation::ReadUncommitted)
     };
     let offsets = at(EARLIEST)?.into_iter().zip(at(LATEST)?);
-    let log = |(&(name, index), (start, end)): (&(&str, i32), (Result<i64, _>, Result<i64, _>))| {
+    let logs = led.iter().zip(offsets).filter_map(|(&(name, index), (start, end))| {
         Some(((name.to_owned(), index), start.ok()?..end.ok()?))
-    };
-    Ok(led.iter().zip(offsets).filter_map(log).collect())
+    });
+    Ok(logs.collect())
 }
 
 /// Returns the groups that have lost records first, then by their lag and by name.

@@ -81,7 +81,10 @@ fn every_view_shows_the_same_lag() {
         }
         client.retry(|client| client.delete_group(group)).unwrap();
     }
-    // A loss is reported once, also if no record is left to commit.
+    a_loss_is_reported_once_also_if_no_record_is_left(&it);
+}
+
+fn a_loss_is_reported_once_also_if_no_record_is_left(it: &Gateways) {
     it.run("group reset-offsets late --topic t --to beginning --execute");
     it.run("topic delete-records t --all --yes");
     fails(
