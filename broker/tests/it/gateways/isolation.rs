@@ -138,10 +138,10 @@ fn attacks(it: &Gateways, address: SocketAddr, has_conversions: bool) -> Vec<Att
             (request.topic_data[0].partition_data[0].index, request.timeout_ms) = (number as i32 % 4, 2000);
             log_in(address, "mallory").call::<_, ProduceResponse>(9, &request);
         }),
-        Box::new(move |_| abandon(&posting, "/topics/bad", &slow_post)),
+        Box::new(move |_| abandon(&posting, "/topics/bad", &slow_post, 2)),
         Box::new(move |number| {
             let body = json!({"schemaType": "JSON", "schema": large_schema(number).to_string()});
-            abandon(&registry, "/compatibility/subjects/bad-value/versions", &body);
+            abandon(&registry, "/compatibility/subjects/bad-value/versions", &body, 2);
         }),
         // Takes all that it can get as a new member, and leaves without settling anything.
         Box::new(move |number| {
@@ -156,7 +156,7 @@ fn attacks(it: &Gateways, address: SocketAddr, has_conversions: bool) -> Vec<Att
         let schema = r#"syntax="proto3"; message M { repeated M m = 1; int32 a = 2; }"#;
         let body =
             json!({"value_schema": schema, "records": [{"value": {"m": vec![json!({"a": 1}); 520_000]}}]});
-        attacks.push(Box::new(move |_| _ = posting.post("/topics/converted", &body)));
+        attacks.push(Box::new(move |_| abandon(&posting, "/topics/converted", &body, 20)));
     }
     attacks
 }
@@ -169,10 +169,10 @@ impl Drop for SetOnDrop<'_> {
     }
 }
 
-/// Sends a request, and leaves if the response takes two seconds.
-fn abandon(http: &Http, path: &str, body: &Value) {
+/// Sends a request, and leaves if the response takes too long.
+fn abandon(http: &Http, path: &str, body: &Value, seconds: u64) {
     let (mut stream, body) = (http.connect(), body.to_string());
-    stream.set_read_timeout(Some(Duration::from_secs(2))).unwrap();
+    stream.set_read_timeout(Some(Duration::from_secs(seconds))).unwrap();
     _ = stream.write_all((http.head("POST", path, body.len()) + &body).as_bytes());
     _ = stream.read(&mut [0]);
 }
