@@ -39,7 +39,7 @@ inputs() {
     shares) echo "$interop/java/Shares.java $interop/python/*shares.py $server/*share* broker/cluster/src/*share*" ;;
     streams-groups) echo "$interop/java/StreamsGroups.java $server/*streams* broker/cluster/src/*streams*" ;;
     secure)
-      echo "$interop/secure.sh $interop/*security.* docs/security.md"
+      echo "$interop/secure.sh $interop/*security.* docs/operate/security.md"
       echo "broker/security $server/auth* $server/net*"
       ;;
     kerberos) echo "$interop/kerberos.sh broker/security/src/sasl* broker/cluster/src/*kerberos* $server/auth*" ;;

@@ -4,7 +4,7 @@
 #   bench-harness/publish.sh --quick [RESULTS [SCRATCH]]    the published figures: 19 minutes, 5 GiB of disk
 #   bench-harness/publish.sh [RESULTS [SCRATCH]]            those and more, with more rounds: two hours, 30 GiB
 #
-# RESULTS is bench-harness/results by default, in which case the figures in README.md and docs/benchmarking.md
+# RESULTS is bench-harness/results by default, in which case the figures in README.md and docs/concepts/results.md
 # are rewritten too. The previous results are replaced only at the end; --quick keeps those in RESULTS/long.
 #
 # BENCH_BIN, MILLSTREAM_BIN  prebuilt binaries; by default built with `cargo build --profile dist`

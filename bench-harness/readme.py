@@ -2,7 +2,7 @@
 """The text that publish.sh derives from its results. Medians are the harness's own, so they equal the report's,
 except that the table with three replicas also counts late runs, and marks them.
 
-    readme.py section RESULTS               print the section "Results" of docs/benchmarking.md
+    readme.py section RESULTS               print the section "Results" of docs/concepts/results.md
     readme.py update RESULTS ROOT           rewrite that section and the README's headline figures in a checkout
     readme.py notes RESULTS                 print RESULTS/README.md
     readme.py shorten BENCH SCRATCH FILE... remove this machine's paths from result files
@@ -15,7 +15,7 @@ import sys
 import textwrap
 from pathlib import Path
 
-RESULTS_LINK = "../bench-harness/results"
+RESULTS_LINK = "../../bench-harness/results"
 OURS, FSYNCING, DEFAULT, DISK = "millstream", "kafka", "kafka-default", "bare disk"
 TARGETS = {OURS: "Millstream", FSYNCING: "Kafka, fsync before ack", DEFAULT: "Kafka default, no fsync"}
 CACHING = "millstream-caching"
@@ -185,7 +185,7 @@ def headline(results):
         ["Memory under that load", *cells(results, "small", "memory", "MiB", "MiB")],
         ["Ack latency of one record at a time, p50 / p99", *single_record_latencies(results)],
     ]
-    link = "[all results and the method](docs/benchmarking.md#results)"
+    link = "[all results and the method](docs/concepts/results.md#results)"
     caption = f"Apache Kafka {version}, `acks=all`, {machine} ({link})."
     return "\n\n".join([table(TARGETS.values(), rows), caption, *build_warning(sweep)])
 
@@ -247,7 +247,7 @@ def with_block(page, name, text):
 
 def update(results, root):
     """Rewrites both pages, or neither."""
-    blocks = [(root / "README.md", "headline", headline), (root / "docs/benchmarking.md", "results", section)]
+    blocks = [(root / "README.md", "headline", headline), (root / "docs/concepts/results.md", "results", section)]
     for page, text in [(page, with_block(page, name, write(results))) for page, name, write in blocks]:
         page.write_text(text)
 

@@ -1,5 +1,5 @@
 # Three nodes, each a broker and a controller, with their service, configuration and volumes.
-# Set `image` and `cluster_id` first; deploy/README.md has the commands.
+# Set `image` and `cluster_id` first; docs/operate/install.md has the commands.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -135,7 +135,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       initContainers:
         - name: bootstrap
-          image: millstream:0.1.0
+          image: millstream:0.2.0
           command: [bash, /etc/millstream/bootstrap.sh]
           env: &environment
             - name: POD_NAME
@@ -161,7 +161,7 @@ spec:
             - {name: config, mountPath: /etc/millstream, readOnly: true}
       containers:
         - name: broker
-          image: millstream:0.1.0
+          image: millstream:0.2.0
           args: [start, --config, /etc/millstream/broker.toml]
           env: *environment
           ports:

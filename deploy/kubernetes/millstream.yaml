@@ -1,5 +1,5 @@
 # A single broker, with its service, configuration and volume.
-# Set `image` to the one in your registry first; deploy/README.md has the commands.
+# Set `image` to the one in your registry first; docs/operate/install.md has the commands.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -76,7 +76,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: broker
-          image: millstream:0.1.0
+          image: millstream:0.2.0
           args: [start, --config, /etc/millstream/broker.toml]
           env:
             - name: POD_NAME

@@ -2,7 +2,7 @@
 """Runs the shell examples of the documentation: examples.py [PAGE ...]
 
 Each page gets a scratch directory, a broker, and its own network and process namespaces. The examples thus
-use the documented ports, cannot reach anything else, and leave no process behind. docs/contributing.md
+use the documented ports, cannot reach anything else, and leave no process behind. docs/internals/contributing.md
 describes the convention. With BENCH_BIN, the flags in examples of millstream-bench are checked too.
 """
 import concurrent.futures

@@ -1,6 +1,6 @@
 """Finds the shell examples of a Markdown page, and the comments that prepare or exempt them.
 
-docs/contributing.md describes the convention.
+docs/internals/contributing.md describes the convention.
 """
 import dataclasses
 import os

@@ -30,7 +30,7 @@ pub(super) fn page(report: &Report) -> String {
     let _ = writeln!(
         out,
         "</main>\n<footer>Made by millstream-bench {}. {CPU_SCOPE} \
-         Method and limits: docs/benchmarking.md.</footer>\n\
+         Method and limits: docs/reference/harness.md.</footer>\n\
          </body>\n</html>",
         env!("CARGO_PKG_VERSION")
     );

@@ -1,4 +1,4 @@
-//! Generates `docs/configuration.md` from the settings tables.
+//! Generates `docs/reference/configuration.md` from the settings tables.
 
 use std::fmt::Write;
 
@@ -38,17 +38,17 @@ cpu = 3
 tail_cache_bytes = "512 MiB"
 ```
 
-An Apache Kafka `server.properties` file can be used unchanged: see [below](#from-apache-kafka).
+An Apache Kafka `server.properties` file works too, unless it needs a Java plug-in: see [below](#from-apache-kafka).
 
 - **Layers.** Defaults (and `--default name=value`), then the file, then the environment, then the command line
   (`--override name=value`, then `--set name=value`). Later layers take precedence.
 - **Environment.** A setting's variable is `MILLSTREAM_` plus its name in upper case, with underscores for dots and dashes:
   `MILLSTREAM_LOG_SEGMENT_BYTES` is `log.segment.bytes`, and `MILLSTREAM_LISTENER_NAME_SASL_SSL_SCRAM_SHA_512_SASL_JAAS_CONFIG` is
   `listener.name.sasl_ssl.scram-sha-512.sasl.jaas.config`. `MILLSTREAM_CORE_2_CPU` is `cpu` in the third `[[core]]` table.
-  `KAFKA_` variables are read only in [the container image](../deploy/README.md#container); elsewhere a warning lists them.
+  `KAFKA_` variables are read only in [the container image](../operate/containers.md); elsewhere a warning lists them.
 - **Units.** A size, duration or rate may be a string with [a unit](#units). A plain number is in the unit in the setting's name.
 - **Cores.** Each `[[core]]` table is one core, so a file with one table makes a broker with one core. Settings of the whole broker
-  belong above the first table. A table can [pin partitions](partition-placement.md#pin-partitions) to its core.
+  belong above the first table. A table can [pin partitions](../operate/partition-placement.md#pin-partitions) to its core.
 - **Lists** are written as in Kafka (`"a,b"`) or as a TOML list.
 - **Tables.** `[kafka]` and `[node]` may be used to group settings and have no other effect. In TOML a name cannot be both a key and
   a prefix of another key, so these names need quotation marks if both are set: {quoted}.
@@ -56,7 +56,7 @@ An Apache Kafka `server.properties` file can be used unchanged: see [below](#fro
 - **Restrictions.** The broker refuses to start if a setting that restricts access would not be enforced and a listener would stay
   open: if its name is misspelled, its listener does not exist, or `listener.name.NAME.ssl.client.auth=required` is set on a listener
   without TLS. Other security settings that no listener can apply cause a warning.
-- **Secrets** may come from [providers](security.md#secrets-in-files), in any layer. A secret with a `${...}` that no provider
+- **Secrets** may come from [providers](../operate/security.md#secrets-in-files), in any layer. A secret with a `${...}` that no provider
   resolves prevents startup.
 - **Topics** and groups inherit their settings from the broker and can override them (see the last two sections).
 - **Dynamic changes.** Topic and group settings can be changed at runtime with `millstream config set` or any Kafka client, as can
@@ -71,8 +71,9 @@ The *Support* column has one of three values:
 
 - *supported*: the setting works as described.
 - *accepted*: the setting is parsed, validated and shown, but has no effect, for the reason given.
-- *not yet*: not implemented. The broker refuses to start with any value but the default. On a topic it may be set, because clients set it:
-  the value is stored but has no effect yet. On a group it is rejected.
+- *not yet*: not implemented. In TOML, a variable or `--set`, any value but the default prevents startup. In a `server.properties` file
+  [most cause only a warning](#from-apache-kafka). On a topic it may be set, because clients set it: the value is stored but has no
+  effect yet. On a group it is rejected.
 
 ## Kinds of node
 
@@ -135,7 +136,7 @@ nothing, so it works next to a running Millstream or Kafka broker. Run it as the
 | Addresses | A listener's address is not one of this machine; an HTTP port is also another listener's | A port is in use, which a start needs to be free |
 | Data directories | One cannot be written, belongs to another node or cluster, or is listed twice; a cluster member's are not formatted and `cluster_id` is not set | One of several has failed; less free space than `reserve_bytes` |
 
-It connects to no controller or identity provider, and does not read the metadata log: [`check-data-dir`](migration.md) does.
+It connects to no controller or identity provider, and does not read the metadata log: [`check-data-dir`](../operate/migrate.md) does.
 
 `--offline` checks a file for another machine. It skips the table's checks of this machine and the values of providers, and lists
 what it skipped. `--json` prints `valid`, `cores`, `pinned`, `errors`, `warnings`, `notes` and `skipped`.
@@ -150,7 +151,7 @@ and contains nothing quoted. It may also contain Millstream's own settings.
   that does not look like a setting is reported by its number only, because it may be part of a secret.
 - Settings that protect data or restrict access are never ignored. With an authorizer, policy or quota plug-in, the broker does not start until
   the setting is overridden on the command line. Kafka's standard authorizer is built in.
-- Listeners with TLS or SASL keep their settings: see [security.md](security.md). One that cannot be served (no key, a JCEKS store, a
+- Listeners with TLS or SASL keep their settings: see [Security](../operate/security.md). One that cannot be served (no key, a JCEKS store, a
   plug-in that checks passwords) stays closed. If it is the only listener or the inter-broker listener, the broker refuses to start. A plug-in that builds principals,
   validates tokens or creates TLS engines also prevents startup.
 - All values of `process.roles` work, with static and dynamic quorums: see [above](#kinds-of-node). A cluster that uses ZooKeeper must
@@ -161,7 +162,7 @@ and contains nothing quoted. It may also contain Millstream's own settings.
 
 ### Container images
 
-[The image](../deploy/README.md#container) reads the `KAFKA_` variables of Apache Kafka's, Confluent's and Bitnami's images, and a
+[The image](../operate/containers.md) reads the `KAFKA_` variables of Apache Kafka's, Confluent's and Bitnami's images, and a
 warning names those that it ignores. Bitnami's own variables supply settings that are not set otherwise. Each may have the suffix
 `_FILE` and then names a file with the value.
 
@@ -189,7 +190,7 @@ pub(crate) fn document() -> String {
         table(&mut out, "Update mode", shown.map(|row| (&row.setting, update_mode(row).to_owned())));
     }
     out.push_str(
-        "\n## Object store\n\nThese have the names of Kafka's plug-ins for [tiered storage](tiering.md), and are \
+        "\n## Object store\n\nThese have the names of Kafka's plug-ins for [tiered storage](../operate/tiering.md), and are \
          read at startup.\n\n",
     );
     table(&mut out, "Scope", PLUGIN_SETTINGS.iter().map(|own| (&own.setting, own_scope(own))));
@@ -308,7 +309,7 @@ fn example_of_the_introduction_is_a_configuration() {
 
 #[test]
 fn configuration_reference_is_up_to_date() {
-    test_support::generated_docs::check("configuration.md", &document());
+    test_support::generated_docs::check("reference/configuration.md", &document());
     assert_eq!(
         to_variable_form("log.segment.bytes"),
         "LOG_SEGMENT_BYTES",

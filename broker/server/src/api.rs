@@ -1,5 +1,5 @@
 //! The API tables, one for each kind of listener, and request dispatch. ApiVersions and
-//! docs/protocol-support.md are derived from the tables.
+//! docs/reference/protocol-support.md are derived from the tables.
 
 use std::rc::Rc;
 
@@ -461,7 +461,7 @@ mod tests {
         }
     }
 
-    /// Generates docs/protocol-support.md from the API tables.
+    /// Generates docs/reference/protocol-support.md from the API tables.
     fn protocol_support_page() -> String {
         let mut text = String::from(
             "# Protocol support\n\nApiVersions advertises exactly the APIs that a listener serves. This page \
@@ -486,15 +486,27 @@ mod tests {
              | API | key | versions | Purpose |\n|--|--|--|--|\n",
         );
         for (key, purpose) in [
-            (ApiKey::DescribeActivity, "Reports the [load of cores, partitions and clients](activity.md)"),
+            (
+                ApiKey::DescribeActivity,
+                "Reports the [load of cores, partitions and clients](../operate/activity.md)",
+            ),
             (ApiKey::MovePartitionToCore, "Moves a replica to another core of its broker"),
-            (ApiKey::SchemaRegistry, "Carries one request of the [schema registry](schemas.md)'s HTTP API"),
-            (ApiKey::RestConsumer, "Forwards a request to a consumer instance of the [REST proxy](rest.md)"),
-            (ApiKey::DescribeTiering, "Reports the backlog and errors of [tiered topics](tiering.md)"),
-            (ApiKey::DescribeSlowRequests, "Reads the [flight recorder](latency.md)"),
+            (
+                ApiKey::SchemaRegistry,
+                "Carries one request of the [schema registry](../develop/schemas.md)'s HTTP API",
+            ),
+            (
+                ApiKey::RestConsumer,
+                "Forwards a request to a consumer instance of the [REST proxy](../develop/rest.md)",
+            ),
+            (
+                ApiKey::DescribeTiering,
+                "Reports the backlog and errors of [tiered topics](../operate/tiering.md)",
+            ),
+            (ApiKey::DescribeSlowRequests, "Reads the [flight recorder](../operate/latency.md)"),
             (
                 ApiKey::ReportLogs,
-                "Lets the controller [compare the replicas](replication.md#elections-after-a-crash)",
+                "Lets the controller [compare the replicas](../concepts/replication.md#elections-after-a-crash)",
             ),
         ] {
             let (min, max) = key.versions();
@@ -517,7 +529,7 @@ mod tests {
     #[test]
     #[allow(clippy::disallowed_methods, reason = "a test of a file in the source tree")]
     fn protocol_support_is_current() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/protocol-support.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/protocol-support.md");
         if std::env::var_os("UPDATE_DOCS").is_some() {
             std::fs::write(path, protocol_support_page()).unwrap();
         }

@@ -4,7 +4,7 @@
 #   run.sh [CASE ...]      the cases are the files in cases/, without .js
 #
 # MILLSTREAM_BIN   the binary to test
-# UPDATE_DOCS=1    also write the screenshots in docs/console; waits some minutes for the charts to fill
+# UPDATE_DOCS=1    also write the screenshots in docs/images/console; waits some minutes for the charts to fill
 # REQUIRE=1        fail instead of skipping if Chromium or Node is missing
 # FIRST_PORT       the brokers listen on free ports from this one upward
 # INTEROP_CACHE    where the npm packages are kept between runs (target/interop)

@@ -76,10 +76,10 @@ alerted() {
   grep -i "$1" "$scratch/out" || { tail -c 400 "$scratch/out"; return 1; }
 }
 
-# Runs the first sh block of docs/security.md, with its two configuration files, on another port.
+# Runs the first sh block of docs/operate/security.md, with its two configuration files, on another port.
 docs_walkthrough() (
   port=$("$here/free_port.sh")
-  block() { awk -v begin='```'"$1" 'inside && /^```/ { exit } inside; $0 == begin { inside = 1 }' "$here/../../../docs/security.md" | sed "s/9093/$port/"; }
+  block() { awk -v begin='```'"$1" 'inside && /^```/ { exit } inside; $0 == begin { inside = 1 }' "$here/../../../docs/operate/security.md" | sed "s/9093/$port/"; }
   mkdir "$scratch/new" && ln -s "$(realpath "$MILLSTREAM_BIN")" "$scratch/new/millstream" && cd "$scratch/new" || exit 1
   block toml > broker.toml
   block properties | tee admin.properties | sed s/admin/alice/g > alice.properties
@@ -109,6 +109,6 @@ if [ -n "${MILLSTREAM_BIN:-}" ]; then
   check "renegotiation" alerted 'no renegotiation' 'R\n' "$sasl_ssl" -tls1_2
   check "Millstream's tools, with a token" bearer
   for fault in expired audience issuer unsigned forged; do check "a token that is not valid: $fault" bearer $fault; done
-  check "the walkthrough in docs/security.md" docs_walkthrough
+  check "the walkthrough in docs/operate/security.md" docs_walkthrough
 fi
 exit "$((failed > 0))"

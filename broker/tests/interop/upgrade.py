@@ -92,7 +92,7 @@ def upgrade_after_kill(trial, node):
 
 
 def roll_back_after_kill(trial, node):
-    """The new binary recovers the data first, as docs/upgrading.md requires."""
+    """The new binary recovers the data first, as docs/operate/upgrade.md requires."""
     pid = trial.cluster.nodes[node].pid
     trial.cluster.nodes[node].kill()
     # The main thread may end first, and the others keep the data directory locked.

@@ -1,4 +1,4 @@
-//! Each API requires the permissions that `docs/permissions.md` lists, and each of them affects the response.
+//! Each API requires the permissions that `docs/reference/permissions.md` lists, and each of them affects the response.
 //!
 //! No client authenticates here. Callers are distinguished by their loopback source address, and each has its
 //! own ACLs.
@@ -73,8 +73,9 @@ fn allow(host: Ipv4Addr, (operation, resource): (&str, &str)) -> AclCreation {
 
 /// The documented permissions, by API.
 fn permissions() -> BTreeMap<String, Vec<Permission>> {
-    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/permissions.md"))
-        .expect("the page of permissions is readable");
+    let page =
+        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/permissions.md"))
+            .expect("the page of permissions is readable");
     let mut permissions: BTreeMap<String, Vec<Permission>> = BTreeMap::new();
     // The second table is covered by controller_listener.rs.
     let rows = page.lines().skip_while(|line| !line.starts_with("|--")).skip(1);

@@ -98,7 +98,8 @@ fn every_documented_controller_permission_is_enforced() {
     let node = SingleNode::start("controller-permissions", "");
     node.allow(vec![acl("alter", "*", ALTER, None), acl("cluster_action", "*", CLUSTER_ACTION, None)]);
     let page =
-        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/permissions.md")).unwrap();
+        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/permissions.md"))
+            .unwrap();
     let rows =
         page.split_once("## Controllers").unwrap().1.lines().skip_while(|it| !it.starts_with("|--")).skip(1);
     let mut required = BTreeSet::new();

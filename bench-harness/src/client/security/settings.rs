@@ -17,7 +17,7 @@ impl Settings {
     /// Fails if a setting with this prefix remains, because ignoring it could weaken the connection.
     pub(super) fn reject(&self, prefix: &str) -> Result<(), String> {
         match self.0.iter().find(|it| it.key.starts_with(prefix) && !it.value.is_empty()) {
-            Some(it) => Err(format!("{} is not supported; see docs/benchmarking.md", name(it))),
+            Some(it) => Err(format!("{} is not supported; see docs/reference/harness.md", name(it))),
             None => Ok(()),
         }
     }

@@ -1,7 +1,7 @@
 //! DescribeActivity (32000), version 0. Private to Millstream.
 //!
 //! Reports the last second of each core, with its busiest partitions and clients, and totals by topic and the
-//! last hour. What the caller may not describe is left out. docs/activity.md explains the figures.
+//! last hour. What the caller may not describe is left out. docs/operate/activity.md explains the figures.
 
 use std::collections::{BTreeSet, HashMap};
 use std::rc::Rc;

@@ -23,7 +23,7 @@ pub(crate) struct Metric {
     pub(crate) name: &'static str,
     pub(crate) kind: Kind,
     pub(crate) source: Source,
-    /// Shown on `/metrics` and in `docs/metrics.md`.
+    /// Shown on `/metrics` and in `docs/reference/metrics.md`.
     pub(crate) help: &'static str,
 }
 

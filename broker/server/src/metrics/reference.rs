@@ -1,4 +1,4 @@
-//! Generates `docs/metrics.md` from the registry, and checks the registry's rows.
+//! Generates `docs/reference/metrics.md` from the registry, and checks the registry's rows.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -24,7 +24,7 @@ Each broker gives up to `topic_metrics_max` topics series of their own, and sums
 ones up to the limit. Unlike in Apache Kafka, what coordinators write to internal topics is not counted
 as produced.
 
-[Monitoring](monitoring.md) covers alerts, health checks and client metrics.
+[Monitoring](../operate/monitoring.md) covers alerts, health checks and client metrics.
 ";
 
 fn document() -> String {
@@ -43,7 +43,7 @@ fn document() -> String {
 
 #[test]
 fn metrics_reference_is_up_to_date() {
-    test_support::generated_docs::check("metrics.md", &document());
+    test_support::generated_docs::check("reference/metrics.md", &document());
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Every metric that the broker exports. Both `/metrics` and `docs/metrics.md` are generated from this table.
+//! Every metric that the broker exports. Both `/metrics` and `docs/reference/metrics.md` are generated from this table.
 //!
 //! To add a metric, add a row here and the value that it reads: a field of [`Metrics`](super::Metrics) if it
 //! is counted as the core works, or of [`CoreState`](super::state::CoreState) if it is computed on a scrape.
@@ -12,7 +12,7 @@ use super::metric::Source::{
 };
 use super::metric::{Kind, Metric, PREFIX};
 
-/// The metrics under their headings in `docs/metrics.md`.
+/// The metrics under their headings in `docs/reference/metrics.md`.
 pub(super) const SECTIONS: &[(&str, &[Metric])] = &[
     ("Requests", REQUESTS),
     ("Topics", TOPICS),

@@ -161,6 +161,6 @@ class Tab {
       path: `${ROOT}target/console/${name}.png`,
       fullPage: !isForDocs,
     });
-    if (isForDocs && IS_FOR_DOCS) fs.writeFileSync(`${ROOT}docs/console/${name}.png`, image);
+    if (isForDocs && IS_FOR_DOCS) fs.writeFileSync(`${ROOT}docs/images/console/${name}.png`, image);
   }
 }

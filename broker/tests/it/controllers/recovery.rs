@@ -1,4 +1,4 @@
-//! `millstream recover-quorum`, as docs/controllers.md describes it.
+//! `millstream recover-quorum`, as docs/operate/controllers.md describes it.
 
 use std::path::PathBuf;
 use std::process::Command;

@@ -1,4 +1,4 @@
-//! The planner's guarantees, as docs/cluster.md states them, on seeded random clusters.
+//! The planner's guarantees, as docs/operate/cluster.md states them, on seeded random clusters.
 
 use std::collections::BTreeMap;
 

@@ -210,7 +210,7 @@ mod tests {
             "# Permissions that each API requires\n\nFor Kafka's APIs, these are the same as in Apache Kafka. Sometimes \
              one of several permissions is enough. This page is generated from \
              `broker/server/src/auth/authorization/permissions.rs`;\n`UPDATE_DOCS=1 cargo test -p server` regenerates \
-             it. [Security](security.md) explains how to create ACLs.\n\n| API | Operation | On \
+             it. [Security](../operate/security.md) explains how to create ACLs.\n\n| API | Operation | On \
              |\n|--|--|--|\n",
         );
         let row = |(api, operation, resource_type): &(ApiKey, Operation, ResourceType)| {
@@ -231,7 +231,7 @@ mod tests {
     #[test]
     #[allow(clippy::disallowed_methods, reason = "a test of a file in the source tree")]
     fn permissions_page_is_current() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/permissions.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/permissions.md");
         if std::env::var_os("UPDATE_DOCS").is_some() {
             std::fs::write(path, document()).unwrap();
         }
