@@ -52,6 +52,13 @@ done
 cat {state}/log
 """
 
+PLAIN_MILLSTREAM = """#!/bin/bash
+exec {binary} "$@"
+"""
+
+BROKER = """millstream start --data-dir {state}/data --listen 127.0.0.1:9092 --http 127.0.0.1:9644 \\
+  --set schema_registry=true"""
+
 CLUSTER = """MILLSTREAM_BIN={binary} {root}/deploy/cluster.sh {state}/cluster > {state}/cluster.log 2>&1 &
 until grep -qs '^Try:' {state}/cluster.log; do
   kill -0 $! || {{ cat {state}/cluster.log; break; }}
@@ -68,13 +75,14 @@ sed 's/^node.id=.*/node.id=4/; s/,controller$//; s/:19092,.*/:49092/; /^cluster_
 class Shell:
     """One bash, which runs the commands of a page in order."""
 
-    def __init__(self, scratch):
+    def __init__(self, scratch, manages_broker):
+        self.manages_broker = manages_broker
         self.scratch, self.state, self.work = scratch, scratch / "state", scratch / "work"
         for directory in ("state/bin", "work", "user", "etc/millstream", "var/lib", "opt/kafka/config"):
             (scratch / directory).mkdir(parents=True)
         self.paths = {"binary": shlex.quote(BINARY), "state": self.state, "root": shlex.quote(str(ROOT))}
         (self.state / "pid").touch()
-        scripts = {"millstream": MILLSTREAM, "stop-broker": STOP_BROKER}
+        scripts = {"millstream": MILLSTREAM if manages_broker else PLAIN_MILLSTREAM, "stop-broker": STOP_BROKER}
         for name, script in scripts.items():
             (self.state / "bin" / name).write_text(script.format(**self.paths))
             (self.state / "bin" / name).chmod(0o755)
@@ -111,8 +119,9 @@ class Shell:
         if command.runs_on:
             # The command passes if it is still running when `timeout` ends it.
             text, expected = f"timeout 1 bash -o pipefail -c {shlex.quote(text)}", "124"
-        # `start` returns by itself here.
-        text = re.sub(r"(millstream start .*?) &( sleep \d+)?(?=\s*(#|$))", r"\1", text)
+        if self.manages_broker:
+            # `start` returns by itself here.
+            text = re.sub(r"(millstream start .*?) &( sleep \d+)?(?=\s*(#|$))", r"\1", text)
         status, output = self.run(text)
         where = f"line {command.line}: `{command.text.splitlines()[0]}`"
         assert status == expected, f"{where}: exit status {status}: {output[-700:]}"
@@ -128,10 +137,9 @@ def run_page(page, scratch):
         fcntl.ioctl(any_socket, set_flags, struct.pack("16sH22x", b"lo", up))
     # These nodes' ports are in the ephemeral range, so a client connection could take one first.
     pathlib.Path("/proc/sys/net/ipv4/ip_local_reserved_ports").write_text("39092-39093,49092")
-    shell = Shell(scratch)
-    broker = "millstream start --data-dir {state}/data --listen 127.0.0.1:9092 --http 127.0.0.1:9644"
-    broker += " --set schema_registry=true"
-    status, output = shell.run((CLUSTER if page.needs_cluster else broker).format(**shell.paths))
+    shell = Shell(scratch, manages_broker=page.fixture != "no broker")
+    fixture = {"broker": BROKER, "cluster": CLUSTER, "no broker": "true"}[page.fixture]
+    status, output = shell.run(fixture.format(**shell.paths))
     assert status == "0", f"the page's broker did not start: {output[-700:]}"
     for step in page.steps:
         shell.write(step) if isinstance(step, pages.File) else shell.check(step)

@@ -19,7 +19,7 @@ LOOKS_LIKE_SHELL = re.compile(rf"^\s*(\$ \S|([A-Z_]+=\S* )*({PROGRAMS}) [^ =:])"
 HIDDEN_CODE = re.compile(rf"^ *>[> ]*(```|~~~).*|(?<=\n\n) {{4,}}(\$ \S|({PROGRAMS}) [^ =:]).*", re.M)
 ELEMENT = re.compile(
     r"^(?P<indent> *)(?P<fence>```+|~~~+) *(?P<tag>[\w-]*).*\n(?P<body>(?s:.*?))^ *(?P=fence) *$"
-    r"|^ *<!-- *(?P<word>setup|file|cluster|not run|tested by)\b:?(?P<text>(?s:.*?))-->",
+    r"|^ *<!-- *(?P<word>setup|file|cluster|no broker|not run|tested by)\b:?(?P<text>(?s:.*?))-->",
     re.M,
 )
 
@@ -57,7 +57,8 @@ class Page:
     steps: list = dataclasses.field(default_factory=list)
     # The commands of the blocks that are not run.
     exempt: list = dataclasses.field(default_factory=list)
-    needs_cluster: bool = False
+    # What runs when the first command starts: "broker", "cluster" or "no broker".
+    fixture: str = "broker"
 
 
 def parse(text, root):
@@ -68,8 +69,8 @@ def parse(text, root):
     for found in ELEMENT.finditer(text):
         line = text.count("\n", 0, found.start()) + 1
         word, argument = found["word"], (found["text"] or "").strip()
-        if word == "cluster":
-            page.needs_cluster = True
+        if word in ("cluster", "no broker"):
+            page.fixture = word
         elif word == "setup":
             page.steps += [dataclasses.replace(it, is_shown=False) for it in script(argument, line)]
         elif word:
