@@ -4,6 +4,9 @@
 //! and the quorum has to recover and to replace its leader quickly (`liveness.rs`). Throughout,
 //! `invariants.rs` checks safety after every effect. Without brokers a run is cheap enough for a hundred
 //! thousand seeds.
+//!
+//! Up to five controllers die between any two effects, tear appends, fill and lose disks, and have drifting
+//! clocks. Messages are also lost in one direction only, while voters change and snapshots replace the log.
 
 mod coverage;
 mod disk;

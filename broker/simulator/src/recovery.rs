@@ -2,6 +2,17 @@
 //! lost, unless files were corrupted and the loss is reported with its offsets.
 //!
 //! One client sends one request at a time and keeps a model of the partitions, so a run is cheap.
+//! Partitions are emptied just before a crash, moved between cores and disks, and created again. In half of
+//! the runs, files of the stopped broker are removed or have a bit flipped, except for the metadata log,
+//! `meta.properties` and the directories of internal topics. After each restart:
+//!
+//! - Without corruption, every acknowledged record is at its offset and no loss is reported. Deleted records
+//!   and keys stay deleted, idempotent producers continue, transactions end atomically, and a topic inherits
+//!   nothing from its predecessor.
+//! - With corruption, the same holds, or an `ERROR` with `partition`, `first_offset` and optionally
+//!   `last_offset` covers the loss and the leader epoch rises, or the partition is offline and an `ERROR`
+//!   names it. The broker starts, and a partition with intact files keeps all that its segments hold.
+//!   `exceptions.rs` lists what the design cannot detect.
 
 mod corruption;
 mod downtime;

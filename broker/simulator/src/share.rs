@@ -1,4 +1,5 @@
 //! A share group whose workers consume what the other clients produce, with `read_committed`.
+//! They accept, release, reject, renew, stall and die. `share/deliveries.rs` has the guarantees.
 
 pub(crate) mod admin;
 mod checked_session;

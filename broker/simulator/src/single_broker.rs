@@ -1,4 +1,8 @@
 //! Simulates one broker and its clients under random faults.
+//!
+//! Producers, consumers, group members and transactions use mixed request versions, while disks fill up,
+//! connections break, the node crashes and partitions move between cores. No acknowledged record may be lost,
+//! duplicated or reordered, a transaction and its offsets are atomic, and no partition has two owners.
 
 use std::slice;
 use std::time::Duration;

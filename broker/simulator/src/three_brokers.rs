@@ -1,4 +1,11 @@
 //! Simulates a cluster of three brokers that replicate each other's partitions, and its controllers.
+//!
+//! To the faults and checks of `single_broker.rs` it adds clean and unclean elections, reassignments,
+//! replaced disks, removed directories, leaders that lose records their followers have, DeleteRecords,
+//! retention and compaction. The seed chooses the controllers (`topology.rs`). They are killed, frozen and
+//! partitioned, and their disks fill up or are replaced, while an operator changes topics and voters. All
+//! nodes must commit the same metadata, and no acknowledged topic change may be lost. `liveness.rs` has what
+//! must hold once the faults stop.
 
 mod controller_faults;
 mod faults;

@@ -1,4 +1,8 @@
 //! Tiered storage in a run: its settings, and random faults of the bucket and changes of tiered topics.
+//!
+//! The bucket refuses, delays and corrupts requests. One topic is deleted, created again, and has its tiering
+//! disabled and enabled. The bucket must hold only committed records, and all that a replica has deleted.
+//! Once the faults stop, it must hold exactly what the metadata lists, with nothing left to copy or delete.
 
 pub(crate) mod invariants;
 mod objects;

@@ -13,6 +13,9 @@ or reordered, groups must keep their offsets, a share group its member and deliv
 its tasks, and all replicas must end up identical.
 
 SEED repeats the random choices. Network partitions are skipped where namespaces are not allowed.
+
+A copied record that is read twice prints the stored data around it (cluster_evidence.py). Aborted records
+that a Kafka broker's own index hides are ignored, because Kafka 4.4 returns them to read_committed consumers.
 """
 import contextlib
 import json

@@ -202,6 +202,7 @@ telemetry() {
 }
 
 # Share consumers have their own broker, because dead letters need a feature level that `tools` changes.
+# Runs those of Java and librdkafka, Kafka's share group tools, and franz-go's own share tests.
 shares() {
   local port pid status=0
   port=$("$here/free_port.sh")

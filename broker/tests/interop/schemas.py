@@ -5,6 +5,9 @@
 
 `COMMAND BOOTSTRAP REGISTRY_URL` starts a client with the methods of python/registry_client.py. It reads one
 JSON request per line, and prints {"result": ...} or {"error": text, "code": number} for each.
+
+The clients evolve schemas in all three formats, produce to validated topics and read each other's records.
+Under concurrent registration and leader kills, no id may be lost, reused or denied by a node.
 """
 import concurrent.futures
 import functools

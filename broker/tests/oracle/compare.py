@@ -7,6 +7,7 @@
 
 Cases are the functions in cases/*.py without a leading underscore. A file that defines SETTINGS needs brokers
 with these settings; the environment variable SETTINGS gives those of the running brokers.
+In a case, `b.check` sends a request and compares the responses, and `b.call` sends one without comparing.
 
 differences.tsv lists the allowed differences and their reasons. A row that no longer matches is a failure
 too. The last line is `N passed, M failed`, counting one check per request.

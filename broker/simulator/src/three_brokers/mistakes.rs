@@ -1,5 +1,8 @@
 //! An operator does something ordinary after a failure, gets it wrong, and then corrects it. Whatever was
 //! acknowledged or committed must still be there afterwards, because some node had it all along.
+//!
+//! The operator reformats a controller in the wrong way, removes its metadata log, restores a broker from a
+//! backup, forgets to start one, duplicates an id, or mistypes or changes addresses.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

@@ -1,5 +1,8 @@
 //! An operator leaves a node with less than its bucket has, or the bucket with less than the node. Every
 //! record that either still has must remain readable, by the node or by a restore.
+//!
+//! The node loses its disk or the tier's metadata, is restored from a backup, has a backup started beside it,
+//! or gets an incomplete copy of the bucket.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};

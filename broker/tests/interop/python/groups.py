@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 """Tests consumer groups whose members are processes, written with any client.
 
+No record may be skipped while members join, leave and are killed.
+
   groups.py CLIENT HOST:PORT MEMBER-COMMAND ...
 
 `MEMBER-COMMAND name=value ...` runs a member, with the options name, address, group, topic, kind (assignor or

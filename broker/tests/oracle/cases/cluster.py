@@ -1,6 +1,7 @@
 """The responses of a leader, a follower and a broker without a replica, with Apache Kafka's controller.
 
 By default, broker 1 leads, broker 2 follows, and broker 3 has no replica.
+Cases act as a fourth broker that fetches and is fenced on command, so ISR changes do not depend on timing.
 """
 from batches import batch, idempotent, records
 from members import DEBUGGER, METADATA_LOG, NODES, TIMEOUT_S, FAKE_BROKER, Members
