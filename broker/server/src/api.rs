@@ -464,9 +464,9 @@ mod tests {
     /// Generates docs/reference/protocol-support.md from the API tables.
     fn protocol_support_page() -> String {
         let mut text = String::from(
-            "# Protocol support\n\nApiVersions advertises exactly the APIs that a listener serves. This page \
-             is generated from the tables in\n`broker/server/src/api.rs`; `UPDATE_DOCS=1 cargo test -p server` \
-             regenerates it.\n\n## Broker listeners\n\n",
+            "# Protocol support\n\n<!-- Generated from broker/server/src/api.rs by `UPDATE_DOCS=1 cargo test -p \
+             server`. -->\n\nApiVersions advertises exactly the APIs that a listener serves.\n\n\
+             ## Broker listeners\n\n",
         );
         text.push_str(&table(ApiKey::is_for_broker, broker_api));
         text.push_str(

@@ -1,4 +1,5 @@
-//! Each API requires the permissions that `docs/reference/permissions.md` lists, and each of them affects the response.
+//! Each API requires the permissions that `docs/reference/permissions.md` lists, and each of them affects
+//! the response.
 //!
 //! No client authenticates here. Callers are distinguished by their loopback source address, and each has its
 //! own ACLs.

@@ -10,6 +10,7 @@ mod features;
 mod imports;
 mod items;
 mod manifests;
+mod manual;
 mod measures;
 mod profiles;
 mod references;
@@ -238,6 +239,9 @@ fn the_tree_is_tidy() {
         ("api files", shape::api_files),
         ("dead files", references::dead_files),
         ("links", references::links),
+        ("mentions of pages", manual::mentions),
+        ("unlisted pages", manual::unlisted_pages),
+        ("length of the manual", manual::lengths),
     ];
     let found: Vec<String> = checks
         .iter()

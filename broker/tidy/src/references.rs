@@ -43,11 +43,7 @@ pub(crate) fn links(tree: &Tree) -> Vec<String> {
     let mut found = Vec::new();
     for (path, text) in tree.text.iter().filter(|(path, _)| path.ends_with(".md")) {
         let directory = path.rsplit_once('/').map_or("", |(directory, _)| directory);
-        for (at, _) in text.match_indices("](") {
-            let link = text[at + 2..].split([')', ' ', '\n']).next().unwrap_or_default();
-            if link.is_empty() || link.contains("://") || link.starts_with("mailto:") {
-                continue;
-            }
+        for (at, link) in links_in(text) {
             let (target, anchor) = link.split_once('#').unwrap_or((link, ""));
             let file = if target.is_empty() { path.clone() } else { resolve(directory, target) };
             if !tree.paths.contains(&file) {
@@ -60,8 +56,15 @@ pub(crate) fn links(tree: &Tree) -> Vec<String> {
     found
 }
 
+/// The position and the target of each relative link.
+pub(crate) fn links_in(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    text.match_indices("](")
+        .map(|(at, _)| (at, text[at + 2..].split([')', ' ', '\n']).next().unwrap_or_default()))
+        .filter(|(_, link)| !link.is_empty() && !link.contains("://") && !link.starts_with("mailto:"))
+}
+
 /// Whether GitHub gives one of the document's headings this anchor.
-fn has_heading(text: &str, anchor: &str) -> bool {
+pub(crate) fn has_heading(text: &str, anchor: &str) -> bool {
     text.lines().filter(|line| line.starts_with('#')).any(|line| {
         let title = line.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
         title.chars().filter(|c| c.is_alphanumeric() || matches!(c, '-' | '_')).eq(anchor.chars())
@@ -69,7 +72,7 @@ fn has_heading(text: &str, anchor: &str) -> bool {
 }
 
 /// The path from the root of `relative`, which starts at `directory`.
-fn resolve(directory: &str, relative: &str) -> String {
+pub(crate) fn resolve(directory: &str, relative: &str) -> String {
     let mut parts = Vec::new();
     for part in directory.split('/').chain(relative.split('/')) {
         match part {

@@ -1,4 +1,4 @@
-//! Every metric that the broker exports. Both `/metrics` and `docs/reference/metrics.md` are generated from this table.
+//! Every metric that the broker exports. `/metrics` and `docs/reference/metrics.md` come from this table.
 //!
 //! To add a metric, add a row here and the value that it reads: a field of [`Metrics`](super::Metrics) if it
 //! is counted as the core works, or of [`CoreState`](super::state::CoreState) if it is computed on a scrape.

@@ -207,10 +207,10 @@ mod tests {
     /// Generates the documentation page from the table.
     fn document() -> String {
         let mut text = String::from(
-            "# Permissions that each API requires\n\nFor Kafka's APIs, these are the same as in Apache Kafka. Sometimes \
-             one of several permissions is enough. This page is generated from \
-             `broker/server/src/auth/authorization/permissions.rs`;\n`UPDATE_DOCS=1 cargo test -p server` regenerates \
-             it. [Security](../operate/security.md) explains how to create ACLs.\n\n| API | Operation | On \
+            "# Permissions that each API requires\n\n<!-- Generated from \
+             broker/server/src/auth/authorization/permissions.rs by `UPDATE_DOCS=1 cargo test -p server`. -->\n\n\
+             For Kafka's APIs, these are the same as in Apache Kafka. Sometimes one of several permissions is \
+             enough.\n[Security](../operate/security.md) explains how to create ACLs.\n\n| API | Operation | On \
              |\n|--|--|--|\n",
         );
         let row = |(api, operation, resource_type): &(ApiKey, Operation, ResourceType)| {
