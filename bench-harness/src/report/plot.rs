@@ -62,7 +62,8 @@ const BOTTOM: f64 = 310.0;
 /// In a standalone SVG, the height of the title and of each legend row.
 const HEAD: f64 = 36.0;
 const NAME_ROW: f64 = 22.0;
-const NAMES_IN_A_ROW: usize = 2;
+/// The longest label that fits in a legend with two columns.
+const HALF_ROW_CHARS_MAX: usize = 36;
 /// More markers would hide the line.
 const MARKS_MAX: usize = 150;
 const COLORS: usize = 6;
@@ -160,7 +161,9 @@ impl Plot {
     /// Renders a standalone SVG with title and legend, which follows the viewer's color scheme.
     pub(super) fn file(&self, style: &str) -> String {
         let named: Vec<_> = self.series.iter().filter(|it| it.kind != Kind::Faint).collect();
-        let rows = named.len().div_ceil(NAMES_IN_A_ROW) as f64;
+        let columns =
+            if named.iter().all(|it| it.label.chars().count() <= HALF_ROW_CHARS_MAX) { 2 } else { 1 };
+        let rows = named.len().div_ceil(columns) as f64;
         let height = HEAD + HEIGHT + rows * NAME_ROW;
         let mut out = format!(
             "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 -{HEAD} {WIDTH} {height}\" width=\"{WIDTH}\" \
@@ -173,10 +176,10 @@ impl Plot {
             escaped(&self.title)
         );
         self.draw(&mut out);
-        let step = (RIGHT - LEFT) / NAMES_IN_A_ROW as f64;
+        let step = (RIGHT - LEFT) / columns as f64;
         for (at, series) in named.into_iter().enumerate() {
-            let x = LEFT + step * (at % NAMES_IN_A_ROW) as f64;
-            let y = HEIGHT + NAME_ROW * (at / NAMES_IN_A_ROW) as f64;
+            let x = LEFT + step * (at % columns) as f64;
+            let y = HEIGHT + NAME_ROW * (at / columns) as f64;
             let _ = writeln!(
                 out,
                 "<g class=\"{}\" transform=\"translate({x:.1} {y:.1})\">{}<text class=\"label\" x=\"34\" y=\"10.5\">{}</text></g>",
@@ -458,6 +461,20 @@ mod tests {
         {
             assert_eq!(percentile(nines), expected);
         }
+    }
+
+    #[test]
+    fn long_labels_get_a_legend_row_each() {
+        let second_entry = |label: &str| {
+            let series = || Series { label: label.into(), color: 0, kind: Kind::Main, parts: Vec::new() };
+            let axis = || Axis::linear("n", 1.0, number::plain);
+            let (id, title, about) = Default::default();
+            let file =
+                Plot { id, title, about, x: axis(), y: axis(), series: vec![series(), series()] }.file("");
+            file.rsplit("translate(").next().unwrap().split(')').next().unwrap().to_owned()
+        };
+        assert_eq!(second_entry("bare disk: p50"), "380.0 360.0");
+        assert_eq!(second_entry("millstream 0.2.0, fsync: every-ack: p50"), "74.0 382.0");
     }
 
     #[test]
