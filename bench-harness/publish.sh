@@ -15,7 +15,7 @@
 # RUN_IN                     seconds of load that warm up Apache Kafka's JVM: 90; with --quick 60
 # CLUSTER_RUN_IN             the same for its three nodes: 180; with --quick 90
 # CLUSTER_RATE               records a second with three replicas: 500
-# PARTITIONS                 of the sweep: 8,100,1000,10000
+# PARTITIONS                 of the sweep: 8,100,1000,10000. Apache Kafka takes minutes for the last
 # RECOVERY_GIB               on disk when a broker is killed: 1
 # RATE                       records a second of the part "paced": 10000
 # PACED_CPUS                 CPUs for the broker and the load of "paced", as in 0-3,6. For a virtual machine whose host

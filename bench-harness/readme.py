@@ -2,7 +2,7 @@
 """The text that publish.sh derives from its results. Medians are the harness's own, so they equal the report's,
 except that the table with three replicas also counts late runs, and marks them.
 
-    readme.py section RESULTS               print the section "Results" of docs/concepts/results.md
+    readme.py section RESULTS               print the generated section of docs/concepts/results.md
     readme.py update RESULTS ROOT           rewrite that section and the README's headline figures in a checkout
     readme.py notes RESULTS                 print RESULTS/README.md
     readme.py shorten BENCH SCRATCH FILE... remove this machine's paths from result files
@@ -16,6 +16,7 @@ import textwrap
 from pathlib import Path
 
 RESULTS_LINK = "../../bench-harness/results"
+HARNESS_LINK = "../reference/harness.md"
 OURS, FSYNCING, DEFAULT, DISK = "millstream", "kafka", "kafka-default", "bare disk"
 TARGETS = {OURS: "Millstream", FSYNCING: "Kafka, fsync before ack", DEFAULT: "Kafka default, no fsync"}
 CACHING = "millstream-caching"
@@ -48,7 +49,8 @@ def table(headings, rows):
 
 
 def paragraph(text):
-    return textwrap.fill(" ".join(text.split()), 130, break_long_words=False, break_on_hyphens=False)
+    """Wraps the text. A NUL becomes a space at which no line breaks."""
+    return textwrap.fill(" ".join(text.split()), 120, break_long_words=False, break_on_hyphens=False).replace("\0", " ")
 
 
 def sweep_table(sweep):
@@ -156,11 +158,10 @@ def replication(results, setting):
         latency, cpu = zip(*(latency_and_cpu(results, part, it) for it in targets))
         rows += [[f"{name}: ack latency p50 / p99", *latency], ["&ensp;CPU per record, all nodes", *cpu]]
     text = table(targets.values(), rows)
-    method = f"""Each cluster is three nodes on the same machine and disk, each a broker and a controller. Kafka's are
-        warmed up for {setting["CLUSTER_RUN_IN"]} s. Records have 1 KiB. With `write.caching=true`, a topic acknowledges
-        from memory, as Kafka does by default. Where the rate times the CPU per record nears the machine's CPUs, the
-        latency shows that the machine is too small for that cluster."""
-    return ["### Replication", paragraph(method), text, *([f"† {LATE}"] if "†" in text else [])]
+    method = f"""Each cluster is three combined nodes on one machine and disk. Kafka's are
+        warmed up for {setting["CLUSTER_RUN_IN"]} s. Records have 1 KiB. Where the rate times the CPU per record nears
+        the machine's CPUs, the machine is too small for that cluster."""
+    return ["## Replication", paragraph(method), text, *([f"† {LATE}"] if "†" in text else [])]
 
 
 def setup(sweep):
@@ -197,24 +198,22 @@ def section(results):
     (version, machine), workload = setup(sweep), sweep["workload"]
     recoveries = len((load(results / "recovery" / f"recovery-{OURS}.json") or {}).get("rounds", []))
     parts = [
-        paragraph(f"""Millstream and Apache Kafka {version} on {machine} ({sweep["machine"]["cpu"]["model"]}),
-            shared by the broker and the load generator, with `acks=all`. By default, Millstream fsyncs before it
-            acknowledges. Kafka does so with `flush.messages=1`, but not by default. CPU figures
-            [exclude](#resource-usage) the kernel's shared threads."""),
+        paragraph(f"""These runs used `acks=all` and Apache Kafka {version} on {machine}
+            ({sweep["machine"]["cpu"]["model"]}). Kafka's fsync is `flush.messages=1`. CPU figures
+            [exclude]({HARNESS_LINK}#resource-usage) the kernel's shared threads."""),
         *build_warning(sweep),
         f"![Ack latency by the number of partitions]({RESULTS_LINK}/latency.svg)",
         paragraph(f"""Latency and CPU are measured at {workload["produce"]["rate"]:,.0f} records/s of
-            {workload["records"]["bytes"]:,} bytes, with one consumer; the peak is the maximum throughput. The bare
-            disk is one thread that makes the same records durable, without a network."""),
+            {workload["records"]["bytes"]:,} bytes, with one consumer. The
+            [bare\0disk]({HARNESS_LINK}#partition-sweep) is one thread that makes the same records durable."""),
         sweep_table(sweep),
         other_table(results),
         paragraph(f"""Medians of interleaved runs of {setting["SECONDS_EACH"]} s. Rounds: {setting["ROUNDS"]}, but
             {setting["PEAK_ROUNDS"]} for the partition sweep's peaks, at most {setting["LARGE_ROUNDS"]} above 1,000
-            partitions, 1 for offset commits and {recoveries} for the kill. Except for the kill, Kafka first runs
-            under load for at least {setting["RUN_IN"]} s to warm up its JIT compiler.
-            [The\0report]({RESULTS_LINK}/report.md) has the spread of each figure (with plots:
-            `bench-harness/results/report.html`), and [these\0notes]({RESULTS_LINK}/README.md) describe the build and
-            the machine. `bench-harness/publish.sh\0--quick` regenerates this section on your machine.""").replace("\0", " "),
+            partitions, 1 for offset commits and {recoveries} for the kill. Except for the kill, Kafka was warmed
+            up for at least {setting["RUN_IN"]} s.
+            [The\0report]({RESULTS_LINK}/report.md) has each figure's spread, and
+            [these\0notes]({RESULTS_LINK}/README.md) describe the build and the machine."""),
         *replication(results, setting),
     ]
     return "\n\n".join(parts)

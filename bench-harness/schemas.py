@@ -5,6 +5,8 @@ One broker with one core gets the same Avro records of about 1 KiB, uncompressed
 case. Requests are built in advance and pipelined. Each round runs every case on a new topic, in a rotating
 order. Figures are medians, and ratios are taken within rounds. If the broker uses much less than one CPU, the
 disk is the limit: compare CPU per record, or put --scratch on a tmpfs.
+
+A run takes under three minutes. It fails if a valid record is not stored, or an invalid one is accepted.
 """
 
 import argparse

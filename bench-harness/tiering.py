@@ -12,6 +12,7 @@ Metadata  The time from the start of the process until ListOffsets returns the l
           memory at that point. These segments exist only as records in __remote_log_metadata.
 
 A real object store runs elsewhere, so SeaweedFS gets only idle CPU time and keeps its data on a tmpfs.
+With the defaults, a run takes about seven minutes, and needs 22 GiB of disk and 12 GiB of /dev/shm.
 """
 
 import argparse
