@@ -1,5 +1,5 @@
 # Three nodes, each a broker and a controller, with their service, configuration and volumes.
-# Set `image` and `cluster_id` first; docs/operate/install.md has the commands.
+# Set `image` and `cluster_id` first; docs/operate/containers.md has the commands.
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -1,5 +1,5 @@
 # A single broker, with its service, configuration and volume.
-# Set `image` to the one in your registry first; docs/operate/install.md has the commands.
+# Set `image` to the one in your registry first; docs/operate/containers.md has the commands.
 apiVersion: v1
 kind: ConfigMap
 metadata:

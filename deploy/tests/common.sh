@@ -3,8 +3,11 @@ here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 root=$(cd "$here/../.." && pwd)
 . "$root/broker/tests/interop/checks.sh"
 
-# Prints the one line of the README that starts with this text.
-readme_line() { [ "$(grep -c "^$1" "$root/README.md")" = 1 ] && grep "^$1" "$root/README.md"; }
+# manual_line PAGE TEXT    prints the one line of docs/operate/PAGE.md that starts with this text
+manual_line() {
+  local page=$root/docs/operate/$1.md
+  [ "$(grep -c "^$2" "$page")" = 1 ] && grep "^$2" "$page"
+}
 
 # Starts a broker from this binary outside the checkout, and produces and consumes with it.
 serves_records() {

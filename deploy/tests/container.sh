@@ -10,11 +10,11 @@ export BUILDAH_ISOLATION=chroot BUILDAH_LAYERS=false
 
 [ "$1" = check ] || { podman rm --all --force --time 0; exit; }
 
-# The README's line, in a directory that looks like the checkout.
+# The manual's line, in a directory that looks like the checkout.
 builds() {
   local line
   mkdir -p "$scratch/checkout/target" && ln -s "$root/deploy" "$scratch/checkout/" &&
-    ln -s "$scratch/package" "$scratch/checkout/target/" && line=$(readme_line 'podman build') &&
+    ln -s "$scratch/package" "$scratch/checkout/target/" && line=$(manual_line containers 'podman build') &&
     (cd "$scratch/checkout" && eval "$line") &&
     [ "$(podman inspect -f '{{.User}} {{.Config.Entrypoint}}' millstream)" = '65532:65532 [/usr/bin/millstream]' ]
 }

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the README's `cargo install` lines, and then each binary outside the checkout: install.sh SCRATCH
+# Runs the manual's `cargo install` lines, and then each binary outside the checkout: install.sh SCRATCH
 #
 #  INSTALL_PROFILE     replaces the `dist` profile; `dev` or `release` is quicker
 #  INSTALL_TARGET_DIR  where the builds are kept, and reused from (the checkout's target)
@@ -14,7 +14,7 @@ export CARGO_TARGET_DIR=${INSTALL_TARGET_DIR:-$root/target}
 # installs OPTION
 installs() {
   local line
-  line=$(readme_line "cargo install .* --$1 ") || return
+  line=$(manual_line install "cargo install .* --$1 ") || return
   line=${line/--profile dist/--profile ${INSTALL_PROFILE:-dist}}
   (cd "$root" && CARGO_INSTALL_ROOT=$scratch/$1 bash -c "$line") && serves_records "$scratch/$1/bin/millstream"
 }

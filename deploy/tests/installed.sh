@@ -74,7 +74,7 @@ updates() {
 
 is_removed() { dpkg --purge millstream && ! systemctl is-active millstream && [ ! -e /etc/millstream/broker.toml ] && [ -d /var/lib/millstream/greetings-0 ]; }
 
-# The commands from README.md.
+# The commands from docs/operate/install.md.
 unpacks() {
   hash -r
   tar -xzf /millstream.tar.gz -C /usr/local --strip-components=1 && systemd-sysusers /usr/local/lib/sysusers.d/millstream.conf &&

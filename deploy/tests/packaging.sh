@@ -37,10 +37,10 @@ builds_what_it_can() {
     grep -q MIT "$bare/out/image/share/doc/millstream/third-party-licenses"
 }
 
-# The README's line, with other directories.
+# The manual's line, with other directories.
 tarball_serves() {
   local line
-  line=$(readme_line 'sudo tar') && line=${line#sudo } && line=${line/target\/package/$bare/out} &&
+  line=$(manual_line install 'sudo tar') && line=${line#sudo } && line=${line/target\/package/$bare/out} &&
     mkdir "$scratch/local" && bash -c "${line/\/usr\/local/$scratch/local}" &&
     serves_records "$scratch/local/bin/millstream"
 }
