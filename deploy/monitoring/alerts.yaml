@@ -1,4 +1,4 @@
-# Alerts for Millstream brokers. runbooks.md explains each one under its name.
+# Alerts for Millstream brokers. Each `runbook` is the section of Millstream's manual that explains what to do.
 # `critical`: clients are affected, or soon will be. `warning`: can wait until the morning.
 groups:
   - name: millstream
@@ -11,6 +11,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} does not respond"
+          runbook: docs/operate/alerts.md#millstreamdown
 
       # /metrics waits five seconds for an unresponsive core, and then omits it.
       - alert: MillstreamCoreStuck
@@ -19,6 +20,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: a core does not respond, and its partitions are not served"
+          runbook: docs/operate/alerts.md#millstreamcorestuck
 
       - alert: MillstreamNotReady
         expr: max by (instance) (millstream_ready) == 0
@@ -26,6 +28,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has not been ready for 30 minutes"
+          runbook: docs/operate/alerts.md#millstreamnotready
 
       - alert: MillstreamBrokerFenced
         expr: max by (instance) (millstream_broker_fenced) > 0
@@ -33,6 +36,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} is fenced, and leads no partitions"
+          runbook: docs/operate/alerts.md#millstreambrokerfenced
 
       - alert: MillstreamQuorumWithoutLeader
         expr: max by (instance) (millstream_quorum_leader_id) < 0
@@ -40,6 +44,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} knows of no active controller"
+          runbook: docs/operate/alerts.md#millstreamquorumwithoutleader
 
       # An idle cluster writes two records a second, so a stopped voter passes this lag within a minute.
       - alert: MillstreamVoterBehind
@@ -48,6 +53,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: voter {{ $labels.voter }} is {{ $value }} records behind"
+          runbook: docs/operate/alerts.md#millstreamvoterbehind
 
       # A rolling restart causes at most one election per voter.
       - alert: MillstreamQuorumUnstable
@@ -55,6 +61,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: the active controller keeps changing"
+          runbook: docs/operate/alerts.md#millstreamquorumunstable
 
       - alert: MillstreamMetadataCommitsSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(millstream_quorum_commit_seconds_bucket[5m]))) > 0.5
@@ -62,6 +69,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: the p99 latency of metadata commits is {{ $value | humanizeDuration }}"
+          runbook: docs/operate/alerts.md#millstreammetadatacommitsslow
 
       # The controller's view, which includes brokers that Prometheus does not scrape.
       - alert: MillstreamBrokersMissing
@@ -70,6 +78,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: {{ $value }} registered brokers are fenced"
+          runbook: docs/operate/alerts.md#millstreambrokersmissing
 
       # A controlled shutdown is not a failover.
       - alert: MillstreamFailoversFrequent
@@ -80,12 +89,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: brokers keep failing"
+          runbook: docs/operate/alerts.md#millstreamfailoversfrequent
 
       - alert: MillstreamUncleanElection
         expr: max by (instance) (increase(millstream_controller_unclean_elections_total[30m])) > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has elected a leader that may lack acknowledged records"
+          runbook: docs/operate/alerts.md#millstreamuncleanelection
 
       - alert: MillstreamDiskLow
         expr: |
@@ -96,6 +107,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: the disk of {{ $labels.dir }} has {{ $value | humanizePercentage }} left"
+          runbook: docs/operate/alerts.md#millstreamdisklow
 
       # Only above 60 % usage, because a new topic grows steadily until its retention sets in.
       - alert: MillstreamDiskFillingUp
@@ -108,6 +120,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: the disk of {{ $labels.dir }} will be full within four hours"
+          runbook: docs/operate/alerts.md#millstreamdiskfillingup
 
       - alert: MillstreamDiskFull
         expr: max by (instance) (millstream_disk_full) > 0
@@ -115,6 +128,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: a disk is full, and produce requests are rejected"
+          runbook: docs/operate/alerts.md#millstreamdiskfull
 
       - alert: MillstreamDiskOffline
         expr: max by (instance, dir) (millstream_log_dir_offline) > 0
@@ -122,12 +136,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: the data directory {{ $labels.dir }} is offline"
+          runbook: docs/operate/alerts.md#millstreamdiskoffline
 
       - alert: MillstreamDiskHung
         expr: max by (instance, dir) (millstream_log_dir_hung) > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: the disk of {{ $labels.dir }} hangs"
+          runbook: docs/operate/alerts.md#millstreamdiskhung
 
       # The counter rises during the startup, before the first scrape.
       - alert: MillstreamRecordsLost
@@ -135,6 +151,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: {{ $value }} logs may have lost acknowledged records"
+          runbook: docs/operate/alerts.md#millstreamrecordslost
 
       - alert: MillstreamPartitionsOffline
         expr: sum by (instance) (millstream_offline_partitions) > 0
@@ -142,6 +159,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: {{ $value }} partitions have no leader"
+          runbook: docs/operate/alerts.md#millstreampartitionsoffline
 
       - alert: MillstreamUnderMinIsr
         expr: sum by (instance) (millstream_under_min_isr_partitions) > 0
@@ -149,6 +167,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: {{ $value }} partitions are below min.insync.replicas and reject acks=all"
+          runbook: docs/operate/alerts.md#millstreamunderminisr
 
       # Long enough for a restarted broker to catch up.
       - alert: MillstreamUnderReplicated
@@ -157,6 +176,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: {{ $value }} partitions are under-replicated"
+          runbook: docs/operate/alerts.md#millstreamunderreplicated
 
       - alert: MillstreamReplicasStuck
         expr: sum by (instance) (millstream_stuck_replicas) > 0
@@ -164,6 +184,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: {{ $value }} replicas cannot fetch from their leaders"
+          runbook: docs/operate/alerts.md#millstreamreplicasstuck
 
       - alert: MillstreamReplicasOffline
         expr: sum by (instance) (millstream_offline_replicas) > 0
@@ -171,6 +192,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: {{ $value }} replicas are offline"
+          runbook: docs/operate/alerts.md#millstreamreplicasoffline
 
       # The restart of a follower shrinks the ISR only once.
       - alert: MillstreamIsrFlapping
@@ -179,6 +201,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: followers keep dropping out of the ISR"
+          runbook: docs/operate/alerts.md#millstreamisrflapping
 
       # Half a second is a hundred times the latency of a healthy disk.
       - alert: MillstreamDiskSlow
@@ -187,6 +210,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: the p99 latency of durable writes is {{ $value | humanizeDuration }}"
+          runbook: docs/operate/alerts.md#millstreamdiskslow
 
       - alert: MillstreamFsyncSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(millstream_fsync_seconds_bucket[5m]))) > 0.25
@@ -194,6 +218,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: the p99 latency of fsync is {{ $value | humanizeDuration }}"
+          runbook: docs/operate/alerts.md#millstreamfsyncslow
 
       - alert: MillstreamTopicGrowsFast
         expr: |
@@ -203,6 +228,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: {{ $labels.topic }} grew by more than a tenth of a disk in an hour"
+          runbook: docs/operate/alerts.md#millstreamtopicgrowsfast
 
       # Other errors, such as NOT_LEADER_OR_FOLLOWER and REBALANCE_IN_PROGRESS, are part of normal operation.
       - alert: MillstreamRequestErrors
@@ -214,6 +240,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: {{ $labels.request }} requests keep failing with {{ $labels.error }}"
+          runbook: docs/operate/alerts.md#millstreamrequesterrors
 
       # A lag without an age consists of transaction markers, which consumers never receive.
       # The group alerts have no `instance`, because the partitions of a share group come from several brokers.
@@ -225,6 +252,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.group }} has a lag of {{ $value }} records on {{ $labels.topic }} and commits no offsets"
+          runbook: docs/operate/alerts.md#millstreamgroupstopped
 
       # The lowest lag of the last half hour exceeds the highest lag of the same period an hour earlier.
       # A partition counts once, even if its coordinator has moved.
@@ -237,6 +265,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.group }} reads {{ $labels.topic }} more slowly than it is written"
+          runbook: docs/operate/alerts.md#millstreamgroupfallsbehind
 
       - alert: MillstreamGroupDelayed
         expr: max by (group, topic) (millstream_group_lag_seconds) > 1800
@@ -244,6 +273,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.group }} is {{ $value | humanizeDuration }} behind on {{ $labels.topic }}"
+          runbook: docs/operate/alerts.md#millstreamgroupdelayed
 
       - alert: MillstreamGroupsUnavailable
         expr: sum by (instance) (millstream_group_partitions_loading) > 0
@@ -251,6 +281,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: groups wait for {{ $value }} partitions of __consumer_offsets to load"
+          runbook: docs/operate/alerts.md#millstreamgroupsunavailable
 
       # A share group's counters can be above 0 at their first scrape, which increase() would miss. So the queue alerts fire
       # if the broker started within half an hour, or if the counter is new or has changed since a scrape of its core back then.
@@ -265,6 +296,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Records were deleted before {{ $labels.group }} had settled them"
+          runbook: docs/operate/alerts.md#millstreamqueuerecordsdeleted
 
       - alert: MillstreamDeadLettersFailing
         expr: |
@@ -277,6 +309,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Dead letters of {{ $labels.group }} could not be written"
+          runbook: docs/operate/alerts.md#millstreamdeadlettersfailing
 
       # With a dead-letter queue, a dead letter or a failure follows within a minute, possibly on another broker.
       - alert: MillstreamQueueRecordsDiscarded
@@ -298,6 +331,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.group }} has discarded records, and has no dead-letter queue"
+          runbook: docs/operate/alerts.md#millstreamqueuerecordsdiscarded
 
       # Five minutes more than the default of transaction.max.timeout.ms. Raise it if you raise that setting.
       - alert: MillstreamTransactionHanging
@@ -306,6 +340,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: a transaction has blocked read_committed consumers for {{ $value | humanizeDuration }}"
+          runbook: docs/operate/alerts.md#millstreamtransactionhanging
 
       - alert: MillstreamTransactionsStuck
         expr: |
@@ -315,6 +350,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: {{ $value }} transactions cannot write their markers"
+          runbook: docs/operate/alerts.md#millstreamtransactionsstuck
 
       - alert: MillstreamTransactionsUnavailable
         expr: sum by (instance) (millstream_transaction_partitions_loading) > 0
@@ -322,12 +358,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: transactions wait for {{ $value }} partitions of __transaction_state to load"
+          runbook: docs/operate/alerts.md#millstreamtransactionsunavailable
 
       - alert: MillstreamCompactionFailed
         expr: sum by (instance) (millstream_cleaner_failed_logs) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: logs that are no longer compacted: {{ $value }}"
+          runbook: docs/operate/alerts.md#millstreamcompactionfailed
 
       - alert: MillstreamCompactionBehind
         expr: max by (instance) (millstream_cleaner_dirty_percent_max) > 90
@@ -335,6 +373,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: {{ $value }} % of a compacted log have not been compacted"
+          runbook: docs/operate/alerts.md#millstreamcompactionbehind
 
       - alert: MillstreamTieringFailing
         expr: sum by (instance, topic) (millstream_tier_partition_failing) > 0
@@ -342,6 +381,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: tiered storage fails for {{ $value }} partitions of {{ $labels.topic }}"
+          runbook: docs/operate/alerts.md#millstreamtieringfailing
 
       - alert: MillstreamTieringBehind
         expr: |
@@ -351,6 +391,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: the copy backlog keeps growing, and is at least {{ $value | humanize1024 }}B"
+          runbook: docs/operate/alerts.md#millstreamtieringbehind
 
       - alert: MillstreamTierMaintenanceFailing
         expr: sum by (instance, operation) (increase(millstream_tier_errors_total{operation=~"backup|delete|follow|sweep"}[15m])) > 0
@@ -358,6 +399,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: the tiered storage operation {{ $labels.operation }} keeps failing"
+          runbook: docs/operate/alerts.md#millstreamtiermaintenancefailing
 
       - alert: MillstreamGatewayRefusing
         expr: sum by (instance, gateway) (rate(millstream_gateway_refused_requests_total[5m])) > 0
@@ -365,6 +407,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: the {{ $labels.gateway }} gateway keeps refusing requests"
+          runbook: docs/operate/alerts.md#millstreamgatewayrefusing
 
       - alert: MillstreamGatewayFailing
         expr: sum by (instance, gateway) (rate(millstream_gateway_failed_requests_total[5m])) > 0
@@ -372,6 +415,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: requests to the {{ $labels.gateway }} gateway keep failing"
+          runbook: docs/operate/alerts.md#millstreamgatewayfailing
 
       - alert: MillstreamValidationUndecided
         expr: sum by (instance) (rate(millstream_schema_undecided_batches_total[5m])) > 0
@@ -379,6 +423,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: schema validation keeps making producers retry"
+          runbook: docs/operate/alerts.md#millstreamvalidationundecided
 
       - alert: MillstreamRegistryTimeouts
         expr: sum by (instance) (rate(millstream_schema_registry_timeouts_total[5m])) > 0
@@ -386,6 +431,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: requests to the schema registry keep timing out"
+          runbook: docs/operate/alerts.md#millstreamregistrytimeouts
 
       - alert: MillstreamConnectionsRefused
         expr: sum by (instance) (increase(millstream_connections_refused_total[5m])) > 0
@@ -393,6 +439,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} refuses connections above a connection limit"
+          runbook: docs/operate/alerts.md#millstreamconnectionsrefused
 
       # Not in the first hours after a start, while the caches fill up.
       - alert: MillstreamMemoryGrowing
@@ -407,6 +454,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: memory use has doubled to {{ $value | humanize1024 }}B in three hours"
+          runbook: docs/operate/alerts.md#millstreammemorygrowing
 
       - alert: MillstreamFileDescriptorsLow
         expr: max by (instance) (process_open_fds / process_max_fds and on (job, instance) millstream_ready) > 0.8
@@ -414,3 +462,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors"
+          runbook: docs/operate/alerts.md#millstreamfiledescriptorslow

@@ -169,297 +169,397 @@ tests:
         eval_time: 62m
         exp_alerts:
           - exp_labels: {job: pods, instance: b, severity: critical}
-            exp_annotations: {summary: b does not respond}
+            exp_annotations:
+              summary: b does not respond
+              runbook: docs/operate/alerts.md#millstreamdown
       - {alertname: MillstreamCoreStuck, eval_time: 60m, exp_alerts: []}
       - alertname: MillstreamCoreStuck
         eval_time: 62m
         exp_alerts:
           - exp_labels: {job: pods, instance: b, severity: critical}
-            exp_annotations: {summary: "b: a core does not respond, and its partitions are not served"}
+            exp_annotations:
+              summary: "b: a core does not respond, and its partitions are not served"
+              runbook: docs/operate/alerts.md#millstreamcorestuck
       - {alertname: MillstreamNotReady, eval_time: 89m, exp_alerts: []}
       - alertname: MillstreamNotReady
         eval_time: 91m
         exp_alerts:
           - exp_labels: {instance: b, severity: warning}
-            exp_annotations: {summary: "b has not been ready for 30 minutes"}
+            exp_annotations:
+              summary: "b has not been ready for 30 minutes"
+              runbook: docs/operate/alerts.md#millstreamnotready
       - {alertname: MillstreamBrokerFenced, eval_time: 62m, exp_alerts: []}
       - alertname: MillstreamBrokerFenced
         eval_time: 66m
         exp_alerts:
           - exp_labels: {instance: b, severity: critical}
-            exp_annotations: {summary: "b is fenced, and leads no partitions"}
+            exp_annotations:
+              summary: "b is fenced, and leads no partitions"
+              runbook: docs/operate/alerts.md#millstreambrokerfenced
       - {alertname: MillstreamQuorumWithoutLeader, eval_time: 60m, exp_alerts: []}
       - alertname: MillstreamQuorumWithoutLeader
         eval_time: 62m
         exp_alerts:
           - exp_labels: {instance: b, severity: critical}
-            exp_annotations: {summary: "b knows of no active controller"}
+            exp_annotations:
+              summary: "b knows of no active controller"
+              runbook: docs/operate/alerts.md#millstreamquorumwithoutleader
       - {alertname: MillstreamVoterBehind, eval_time: 66m, exp_alerts: []}
       - alertname: MillstreamVoterBehind
         eval_time: 75m
         exp_alerts:
           - exp_labels: {instance: b, voter: "3", severity: warning}
-            exp_annotations: {summary: "b: voter 3 is 500 records behind"}
+            exp_annotations:
+              summary: "b: voter 3 is 500 records behind"
+              runbook: docs/operate/alerts.md#millstreamvoterbehind
       - {alertname: MillstreamQuorumUnstable, eval_time: 66m, exp_alerts: []}
       - alertname: MillstreamQuorumUnstable
         eval_time: 80m
         exp_alerts:
           - exp_labels: {instance: b, severity: warning}
-            exp_annotations: {summary: "b: the active controller keeps changing"}
+            exp_annotations:
+              summary: "b: the active controller keeps changing"
+              runbook: docs/operate/alerts.md#millstreamquorumunstable
       - {alertname: MillstreamMetadataCommitsSlow, eval_time: 5m, exp_alerts: []}
       - alertname: MillstreamMetadataCommitsSlow
         eval_time: 20m
         exp_alerts:
           - exp_labels: {instance: b, severity: warning}
-            exp_annotations: {summary: "b: the p99 latency of metadata commits is 995ms"}
+            exp_annotations:
+              summary: "b: the p99 latency of metadata commits is 995ms"
+              runbook: docs/operate/alerts.md#millstreammetadatacommitsslow
       - {alertname: MillstreamBrokersMissing, eval_time: 70m, exp_alerts: []}
       - alertname: MillstreamBrokersMissing
         eval_time: 80m
         exp_alerts:
           - exp_labels: {instance: b, severity: warning}
-            exp_annotations: {summary: "b: 2 registered brokers are fenced"}
+            exp_annotations:
+              summary: "b: 2 registered brokers are fenced"
+              runbook: docs/operate/alerts.md#millstreambrokersmissing
       - {alertname: MillstreamFailoversFrequent, eval_time: 65m, exp_alerts: []}
       - alertname: MillstreamFailoversFrequent
         eval_time: 75m
         exp_alerts:
           - exp_labels: {instance: b, severity: warning}
-            exp_annotations: {summary: "b: brokers keep failing"}
+            exp_annotations:
+              summary: "b: brokers keep failing"
+              runbook: docs/operate/alerts.md#millstreamfailoversfrequent
       - {alertname: MillstreamUncleanElection, eval_time: 55m, exp_alerts: []}
       - alertname: MillstreamUncleanElection
         eval_time: 62m
         exp_alerts:
           - exp_labels: {instance: b, severity: critical}
-            exp_annotations: {summary: "b has elected a leader that may lack acknowledged records"}
+            exp_annotations:
+              summary: "b has elected a leader that may lack acknowledged records"
+              runbook: docs/operate/alerts.md#millstreamuncleanelection
       - {alertname: MillstreamDiskLow, eval_time: 65m, exp_alerts: []}
       - alertname: MillstreamDiskLow
         eval_time: 75m
         exp_alerts:
           - exp_labels: {instance: b, dir: /low, severity: warning}
-            exp_annotations: {summary: "b: the disk of /low has 10% left"}
+            exp_annotations:
+              summary: "b: the disk of /low has 10% left"
+              runbook: docs/operate/alerts.md#millstreamdisklow
       - {alertname: MillstreamDiskFillingUp, eval_time: 5h, exp_alerts: []}
       - alertname: MillstreamDiskFillingUp
         eval_time: 6h
         exp_alerts:
           - exp_labels: {instance: b, dir: /fills, severity: critical}
-            exp_annotations: {summary: "b: the disk of /fills will be full within four hours"}
+            exp_annotations:
+              summary: "b: the disk of /fills will be full within four hours"
+              runbook: docs/operate/alerts.md#millstreamdiskfillingup
       - {alertname: MillstreamDiskFull, eval_time: 59m, exp_alerts: []}
       - alertname: MillstreamDiskFull
         eval_time: 62m
         exp_alerts:
           - exp_labels: {instance: b, severity: critical}
-            exp_annotations: {summary: "b: a disk is full, and produce requests are rejected"}
+            exp_annotations:
+              summary: "b: a disk is full, and produce requests are rejected"
+              runbook: docs/operate/alerts.md#millstreamdiskfull
       - {alertname: MillstreamDiskOffline, eval_time: 59m, exp_alerts: []}
       - alertname: MillstreamDiskOffline
         eval_time: 62m
         exp_alerts:
           - exp_labels: {instance: b, dir: /lost, severity: critical}
-            exp_annotations: {summary: "b: the data directory /lost is offline"}
+            exp_annotations:
+              summary: "b: the data directory /lost is offline"
+              runbook: docs/operate/alerts.md#millstreamdiskoffline
       - {alertname: MillstreamDiskHung, eval_time: 59m, exp_alerts: []}
       - alertname: MillstreamDiskHung
         eval_time: 62m
         exp_alerts:
           - exp_labels: {instance: b, dir: /lost, severity: critical}
-            exp_annotations: {summary: "b: the disk of /lost hangs"}
+            exp_annotations:
+              summary: "b: the disk of /lost hangs"
+              runbook: docs/operate/alerts.md#millstreamdiskhung
       - {alertname: MillstreamRecordsLost, eval_time: 59m, exp_alerts: []}
       - alertname: MillstreamRecordsLost
         eval_time: 62m
         exp_alerts:
           - exp_labels: {instance: b, severity: warning}
-            exp_annotations: {summary: "b: 1 logs may have lost acknowledged records"}
+            exp_annotations:
+              summary: "b: 1 logs may have lost acknowledged records"
+              runbook: docs/operate/alerts.md#millstreamrecordslost
       - {alertname: MillstreamPartitionsOffline, eval_time: 59m, exp_alerts: []}
       - alertname: MillstreamPartitionsOffline
         eval_time: 62m
         exp_alerts:
           - exp_labels: {instance: b, severity: critical}
-            exp_annotations: {summary: "b: 3 partitions have no leader"}
+            exp_annotations:
+              summary: "b: 3 partitions have no leader"
+              runbook: docs/operate/alerts.md#millstreampartitionsoffline
       - {alertname: MillstreamUnderMinIsr, eval_time: 60m, exp_alerts: []}
       - alertname: MillstreamUnderMinIsr
         eval_time: 62m
         exp_alerts:
           - exp_labels: {instance: b, severity: critical}
-            exp_annotations: {summary: "b: 2 partitions are below min.insync.replicas and reject acks=all"}
+            exp_annotations:
+              summary: "b: 2 partitions are below min.insync.replicas and reject acks=all"
+              runbook: docs/operate/alerts.md#millstreamunderminisr
       - {alertname: MillstreamUnderReplicated, eval_time: 68m, exp_alerts: []}
       - alertname: MillstreamUnderReplicated
         eval_time: 72m
         exp_alerts:
           - exp_labels: {instance: b, severity: warning}
-            exp_annotations: {summary: "b: 4 partitions are under-replicated"}
+            exp_annotations:
+              summary: "b: 4 partitions are under-replicated"
+              runbook: docs/operate/alerts.md#millstreamunderreplicated
       - {alertname: MillstreamReplicasStuck, eval_time: 62m, exp_alerts: []}
       - alertname: MillstreamReplicasStuck
         eval_time: 67m
         exp_alerts:
           - exp_labels: {instance: b, severity: warning}
-            exp_annotations: {summary: "b: 3 replicas cannot fetch from their leaders"}
+            exp_annotations:
+              summary: "b: 3 replicas cannot fetch from their leaders"
+              runbook: docs/operate/alerts.md#millstreamreplicasstuck
       - {alertname: MillstreamReplicasOffline, eval_time: 62m, exp_alerts: []}
       - alertname: MillstreamReplicasOffline
         eval_time: 67m
         exp_alerts:
           - exp_labels: {instance: b, severity: warning}
-            exp_annotations: {summary: "b: 2 replicas are offline"}
+            exp_annotations:
+              summary: "b: 2 replicas are offline"
+              runbook: docs/operate/alerts.md#millstreamreplicasoffline
       - {alertname: MillstreamIsrFlapping, eval_time: 65m, exp_alerts: []}
       - alertname: MillstreamIsrFlapping
         eval_time: 95m
         exp_alerts:
           - exp_labels: {instance: b, severity: warning}
-            exp_annotations: {summary: "b: followers keep dropping out of the ISR"}
+            exp_annotations:
+              summary: "b: followers keep dropping out of the ISR"
+              runbook: docs/operate/alerts.md#millstreamisrflapping
       - {alertname: MillstreamDiskSlow, eval_time: 8m, exp_alerts: []}
       - alertname: MillstreamDiskSlow
         eval_time: 20m
         exp_alerts:
           - exp_labels: {instance: b, severity: warning}
-            exp_annotations: {summary: "b: the p99 latency of durable writes is 995ms"}
+            exp_annotations:
+              summary: "b: the p99 latency of durable writes is 995ms"
+              runbook: docs/operate/alerts.md#millstreamdiskslow
       - {alertname: MillstreamFsyncSlow, eval_time: 25m, exp_alerts: []}
       - alertname: MillstreamFsyncSlow
         eval_time: 40m
         exp_alerts:
           - exp_labels: {instance: b, severity: warning}
-            exp_annotations: {summary: "b: the p99 latency of fsync is 497.5ms"}
+            exp_annotations:
+              summary: "b: the p99 latency of fsync is 497.5ms"
+              runbook: docs/operate/alerts.md#millstreamfsyncslow
       - {alertname: MillstreamTopicGrowsFast, eval_time: 100m, exp_alerts: []}
       - alertname: MillstreamTopicGrowsFast
         eval_time: 3h
         exp_alerts:
           - exp_labels: {instance: b, topic: flood, severity: warning}
-            exp_annotations: {summary: "b: flood grew by more than a tenth of a disk in an hour"}
+            exp_annotations:
+              summary: "b: flood grew by more than a tenth of a disk in an hour"
+              runbook: docs/operate/alerts.md#millstreamtopicgrowsfast
       - {alertname: MillstreamRequestErrors, eval_time: 63m, exp_alerts: []}
       - alertname: MillstreamRequestErrors
         eval_time: 80m
         exp_alerts:
           - exp_labels: {instance: b, request: Produce, error: KAFKA_STORAGE_ERROR, severity: warning}
-            exp_annotations: {summary: "b: Produce requests keep failing with KAFKA_STORAGE_ERROR"}
+            exp_annotations:
+              summary: "b: Produce requests keep failing with KAFKA_STORAGE_ERROR"
+              runbook: docs/operate/alerts.md#millstreamrequesterrors
       - {alertname: MillstreamGroupStopped, eval_time: 14m, exp_alerts: []}
       - alertname: MillstreamGroupStopped
         eval_time: 7h
         exp_alerts:
           - exp_labels: {group: gone, topic: t, severity: warning}
-            exp_annotations: {summary: "gone has a lag of 10 records on t and commits no offsets"}
+            exp_annotations:
+              summary: "gone has a lag of 10 records on t and commits no offsets"
+              runbook: docs/operate/alerts.md#millstreamgroupstopped
       - {alertname: MillstreamGroupFallsBehind, eval_time: 1h, exp_alerts: []}
       - alertname: MillstreamGroupFallsBehind
         eval_time: 7h
         exp_alerts:
           - exp_labels: {group: slow, topic: t, severity: warning}
-            exp_annotations: {summary: slow reads t more slowly than it is written}
+            exp_annotations:
+              summary: slow reads t more slowly than it is written
+              runbook: docs/operate/alerts.md#millstreamgroupfallsbehind
       - {alertname: MillstreamGroupDelayed, eval_time: 45m, exp_alerts: []}
       - alertname: MillstreamGroupDelayed
         eval_time: 1h
         exp_alerts:
           - exp_labels: {group: gone, topic: t, severity: warning}
-            exp_annotations: {summary: "gone is 1h 0m 0s behind on t"}
+            exp_annotations:
+              summary: "gone is 1h 0m 0s behind on t"
+              runbook: docs/operate/alerts.md#millstreamgroupdelayed
       - {alertname: MillstreamGroupsUnavailable, eval_time: 4m, exp_alerts: []}
       - alertname: MillstreamGroupsUnavailable
         eval_time: 6m
         exp_alerts:
           - exp_labels: {instance: b, severity: critical}
-            exp_annotations: {summary: "b: groups wait for 5 partitions of __consumer_offsets to load"}
+            exp_annotations:
+              summary: "b: groups wait for 5 partitions of __consumer_offsets to load"
+              runbook: docs/operate/alerts.md#millstreamgroupsunavailable
       - {alertname: MillstreamQueueRecordsDeleted, eval_time: 91m, exp_alerts: []}
       - alertname: MillstreamQueueRecordsDeleted
         eval_time: 61m
         exp_alerts:
           - exp_labels: {group: late, severity: warning}
-            exp_annotations: {summary: "Records were deleted before late had settled them"}
+            exp_annotations:
+              summary: "Records were deleted before late had settled them"
+              runbook: docs/operate/alerts.md#millstreamqueuerecordsdeleted
       - {alertname: MillstreamDeadLettersFailing, eval_time: 92m, exp_alerts: []}
       - alertname: MillstreamDeadLettersFailing
         eval_time: 62m
         exp_alerts:
           - exp_labels: {group: failing, severity: warning}
-            exp_annotations: {summary: "Dead letters of failing could not be written"}
+            exp_annotations:
+              summary: "Dead letters of failing could not be written"
+              runbook: docs/operate/alerts.md#millstreamdeadlettersfailing
       - {alertname: MillstreamQueueRecordsDiscarded, eval_time: 62m, exp_alerts: []}
       - alertname: MillstreamQueueRecordsDiscarded
         eval_time: 70m
         exp_alerts:
           - exp_labels: {group: bare, severity: warning}
-            exp_annotations: {summary: "bare has discarded records, and has no dead-letter queue"}
+            exp_annotations:
+              summary: "bare has discarded records, and has no dead-letter queue"
+              runbook: docs/operate/alerts.md#millstreamqueuerecordsdiscarded
       - {alertname: MillstreamTransactionHanging, eval_time: 20m, exp_alerts: []}
       - alertname: MillstreamTransactionHanging
         eval_time: 25m
         exp_alerts:
           - exp_labels: {instance: b, severity: critical}
-            exp_annotations: {summary: "b: a transaction has blocked read_committed consumers for 25m 0s"}
+            exp_annotations:
+              summary: "b: a transaction has blocked read_committed consumers for 25m 0s"
+              runbook: docs/operate/alerts.md#millstreamtransactionhanging
       - {alertname: MillstreamTransactionsStuck, eval_time: 63m, exp_alerts: []}
       - alertname: MillstreamTransactionsStuck
         eval_time: 75m
         exp_alerts:
           - exp_labels: {instance: b, severity: critical}
-            exp_annotations: {summary: "b: 2 transactions cannot write their markers"}
+            exp_annotations:
+              summary: "b: 2 transactions cannot write their markers"
+              runbook: docs/operate/alerts.md#millstreamtransactionsstuck
       - {alertname: MillstreamTransactionsUnavailable, eval_time: 4m, exp_alerts: []}
       - alertname: MillstreamTransactionsUnavailable
         eval_time: 6m
         exp_alerts:
           - exp_labels: {instance: b, severity: critical}
-            exp_annotations: {summary: "b: transactions wait for 5 partitions of __transaction_state to load"}
+            exp_annotations:
+              summary: "b: transactions wait for 5 partitions of __transaction_state to load"
+              runbook: docs/operate/alerts.md#millstreamtransactionsunavailable
       - {alertname: MillstreamCompactionFailed, eval_time: 59m, exp_alerts: []}
       - alertname: MillstreamCompactionFailed
         eval_time: 60m
         exp_alerts:
           - exp_labels: {instance: b, severity: warning}
-            exp_annotations: {summary: "b: logs that are no longer compacted: 1"}
+            exp_annotations:
+              summary: "b: logs that are no longer compacted: 1"
+              runbook: docs/operate/alerts.md#millstreamcompactionfailed
       - {alertname: MillstreamCompactionBehind, eval_time: 5h, exp_alerts: []}
       - alertname: MillstreamCompactionBehind
         eval_time: 7h
         exp_alerts:
           - exp_labels: {instance: b, severity: warning}
-            exp_annotations: {summary: "b: 95 % of a compacted log have not been compacted"}
+            exp_annotations:
+              summary: "b: 95 % of a compacted log have not been compacted"
+              runbook: docs/operate/alerts.md#millstreamcompactionbehind
       - {alertname: MillstreamTieringFailing, eval_time: 70m, exp_alerts: []}
       - alertname: MillstreamTieringFailing
         eval_time: 80m
         exp_alerts:
           - exp_labels: {instance: b, severity: warning, topic: t}
-            exp_annotations: {summary: "b: tiered storage fails for 1 partitions of t"}
+            exp_annotations:
+              summary: "b: tiered storage fails for 1 partitions of t"
+              runbook: docs/operate/alerts.md#millstreamtieringfailing
       - {alertname: MillstreamTieringBehind, eval_time: 140m, exp_alerts: []}
       - alertname: MillstreamTieringBehind
         eval_time: 270m
         exp_alerts:
           - exp_labels: {instance: b, severity: warning}
-            exp_annotations: {summary: "b: the copy backlog keeps growing, and is at least 171kiB"}
+            exp_annotations:
+              summary: "b: the copy backlog keeps growing, and is at least 171kiB"
+              runbook: docs/operate/alerts.md#millstreamtieringbehind
       - {alertname: MillstreamTierMaintenanceFailing, eval_time: 80m, exp_alerts: []}
       - alertname: MillstreamTierMaintenanceFailing
         eval_time: 100m
         exp_alerts:
           - exp_labels: {instance: b, severity: warning, operation: backup}
-            exp_annotations: {summary: "b: the tiered storage operation backup keeps failing"}
+            exp_annotations:
+              summary: "b: the tiered storage operation backup keeps failing"
+              runbook: docs/operate/alerts.md#millstreamtiermaintenancefailing
           - exp_labels: {instance: b, severity: warning, operation: delete}
-            exp_annotations: {summary: "b: the tiered storage operation delete keeps failing"}
+            exp_annotations:
+              summary: "b: the tiered storage operation delete keeps failing"
+              runbook: docs/operate/alerts.md#millstreamtiermaintenancefailing
       - {alertname: MillstreamGatewayRefusing, eval_time: 70m, exp_alerts: []}
       - alertname: MillstreamGatewayRefusing
         eval_time: 80m
         exp_alerts:
           - exp_labels: {instance: b, gateway: rest, severity: warning}
-            exp_annotations: {summary: "b: the rest gateway keeps refusing requests"}
+            exp_annotations:
+              summary: "b: the rest gateway keeps refusing requests"
+              runbook: docs/operate/alerts.md#millstreamgatewayrefusing
       - {alertname: MillstreamGatewayFailing, eval_time: 70m, exp_alerts: []}
       - alertname: MillstreamGatewayFailing
         eval_time: 80m
         exp_alerts:
           - exp_labels: {instance: b, gateway: registry, severity: warning}
-            exp_annotations: {summary: "b: requests to the registry gateway keep failing"}
+            exp_annotations:
+              summary: "b: requests to the registry gateway keep failing"
+              runbook: docs/operate/alerts.md#millstreamgatewayfailing
       - {alertname: MillstreamValidationUndecided, eval_time: 70m, exp_alerts: []}
       - alertname: MillstreamValidationUndecided
         eval_time: 80m
         exp_alerts:
           - exp_labels: {instance: b, severity: warning}
-            exp_annotations: {summary: "b: schema validation keeps making producers retry"}
+            exp_annotations:
+              summary: "b: schema validation keeps making producers retry"
+              runbook: docs/operate/alerts.md#millstreamvalidationundecided
       - {alertname: MillstreamRegistryTimeouts, eval_time: 70m, exp_alerts: []}
       - alertname: MillstreamRegistryTimeouts
         eval_time: 80m
         exp_alerts:
           - exp_labels: {instance: b, severity: warning}
-            exp_annotations: {summary: "b: requests to the schema registry keep timing out"}
+            exp_annotations:
+              summary: "b: requests to the schema registry keep timing out"
+              runbook: docs/operate/alerts.md#millstreamregistrytimeouts
       - {alertname: MillstreamConnectionsRefused, eval_time: 61m, exp_alerts: []}
       - alertname: MillstreamConnectionsRefused
         eval_time: 70m
         exp_alerts:
           - exp_labels: {instance: b, severity: warning}
-            exp_annotations: {summary: b refuses connections above a connection limit}
+            exp_annotations:
+              summary: b refuses connections above a connection limit
+              runbook: docs/operate/alerts.md#millstreamconnectionsrefused
       - {alertname: MillstreamMemoryGrowing, eval_time: 6h, exp_alerts: []}
       - alertname: MillstreamMemoryGrowing
         eval_time: 7h
         exp_alerts:
           - exp_labels: {instance: b, severity: warning}
-            exp_annotations: {summary: "b: memory use has doubled to 3GiB in three hours"}
+            exp_annotations:
+              summary: "b: memory use has doubled to 3GiB in three hours"
+              runbook: docs/operate/alerts.md#millstreammemorygrowing
       - {alertname: MillstreamFileDescriptorsLow, eval_time: 65m, exp_alerts: []}
       - alertname: MillstreamFileDescriptorsLow
         eval_time: 75m
         exp_alerts:
           - exp_labels: {instance: b, severity: warning}
-            exp_annotations: {summary: "b uses 90% of its file descriptors"}
+            exp_annotations:
+              summary: "b uses 90% of its file descriptors"
+              runbook: docs/operate/alerts.md#millstreamfiledescriptorslow
   # A broker that has stopped exporting metrics, and one of the job in prometheus.yml that never did.
   - interval: 1m
     input_series:
@@ -471,9 +571,13 @@ tests:
         alertname: "MillstreamDown"
         exp_alerts:
           - exp_labels: {job: pods, instance: stopped, severity: critical}
-            exp_annotations: {summary: stopped does not respond}
+            exp_annotations:
+              summary: stopped does not respond
+              runbook: docs/operate/alerts.md#millstreamdown
           - exp_labels: {job: millstream, instance: never, severity: critical}
-            exp_annotations: {summary: never does not respond}
+            exp_annotations:
+              summary: never does not respond
+              runbook: docs/operate/alerts.md#millstreamdown
   # Share groups with partitions on two brokers. The coordinator of `moved` changes, and its lag stays the same.
   - interval: 1m
     input_series:
@@ -494,12 +598,16 @@ tests:
         alertname: "MillstreamGroupStopped"
         exp_alerts:
           - exp_labels: {group: gone, topic: t, severity: warning}
-            exp_annotations: {summary: "gone has a lag of 10 records on t and commits no offsets"}
+            exp_annotations:
+              summary: "gone has a lag of 10 records on t and commits no offsets"
+              runbook: docs/operate/alerts.md#millstreamgroupstopped
       - eval_time: 2h
         alertname: "MillstreamGroupFallsBehind"
         exp_alerts:
           - exp_labels: {group: slow, topic: t, severity: warning}
-            exp_annotations: {summary: "slow reads t more slowly than it is written"}
+            exp_annotations:
+              summary: "slow reads t more slowly than it is written"
+              runbook: docs/operate/alerts.md#millstreamgroupfallsbehind
   # Counters that are above 0 at their first scrape, at 2h. Each group is named after its broker: `running` was scraped all along,
   # `restarted` counts as much as before its restart, and Prometheus has a gap for `gap` and no history for `unseen`.
   - interval: 1m
@@ -532,23 +640,35 @@ tests:
         alertname: "MillstreamQueueRecordsDeleted"
         exp_alerts:
           - exp_labels: {group: running, severity: warning}
-            exp_annotations: {summary: "Records were deleted before running had settled them"}
+            exp_annotations:
+              summary: "Records were deleted before running had settled them"
+              runbook: docs/operate/alerts.md#millstreamqueuerecordsdeleted
           - exp_labels: {group: restarted, severity: warning}
-            exp_annotations: {summary: "Records were deleted before restarted had settled them"}
+            exp_annotations:
+              summary: "Records were deleted before restarted had settled them"
+              runbook: docs/operate/alerts.md#millstreamqueuerecordsdeleted
       - eval_time: 130m
         alertname: "MillstreamDeadLettersFailing"
         exp_alerts:
           - exp_labels: {group: running, severity: warning}
-            exp_annotations: {summary: "Dead letters of running could not be written"}
+            exp_annotations:
+              summary: "Dead letters of running could not be written"
+              runbook: docs/operate/alerts.md#millstreamdeadlettersfailing
           - exp_labels: {group: restarted, severity: warning}
-            exp_annotations: {summary: "Dead letters of restarted could not be written"}
+            exp_annotations:
+              summary: "Dead letters of restarted could not be written"
+              runbook: docs/operate/alerts.md#millstreamdeadlettersfailing
       - eval_time: 130m
         alertname: "MillstreamQueueRecordsDiscarded"
         exp_alerts:
           - exp_labels: {group: running-bare, severity: warning}
-            exp_annotations: {summary: "running-bare has discarded records, and has no dead-letter queue"}
+            exp_annotations:
+              summary: "running-bare has discarded records, and has no dead-letter queue"
+              runbook: docs/operate/alerts.md#millstreamqueuerecordsdiscarded
           - exp_labels: {group: restarted-bare, severity: warning}
-            exp_annotations: {summary: "restarted-bare has discarded records, and has no dead-letter queue"}
+            exp_annotations:
+              summary: "restarted-bare has discarded records, and has no dead-letter queue"
+              runbook: docs/operate/alerts.md#millstreamqueuerecordsdiscarded
       - eval_time: 151m
         alertname: "MillstreamQueueRecordsDeleted"
         exp_alerts: []

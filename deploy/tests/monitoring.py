@@ -18,7 +18,9 @@ import urllib.parse
 from broker import Broker, free_port, free_ports, get, until
 from checks import check
 
-MONITORING = pathlib.Path(__file__).parent.parent / "monitoring"
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+MONITORING = ROOT / "deploy/monitoring"
+RUNBOOKS = "docs/operate/alerts.md"
 TOOLS = pathlib.Path(sys.argv[1])
 DASHBOARDS = {path.stem: json.loads(path.read_text()) for path in sorted((MONITORING / "dashboards").glob("*.json"))}
 # The interval is long enough for rates at one scrape a second.
@@ -42,13 +44,23 @@ def alerts_fire():
 
 
 def runbooks_are_complete():
-    """Each alert has a runbook, a test in which it fires and one in which it does not."""
-    alerts = re.findall(r"^ *- alert: (\w+)", (MONITORING / "alerts.yaml").read_text(), re.M)
-    runbooks = re.findall(r"^## (\w+)", (MONITORING / "runbooks.md").read_text(), re.M)
+    """Each alert links to its runbook, and has a test in which it fires and one in which it does not."""
+    rules = (MONITORING / "alerts.yaml").read_text()
+    alerts = re.findall(r"^ *- alert: (\w+)", rules, re.M)
+    runbooks = re.findall(r"^## (\w+)", (ROOT / RUNBOOKS).read_text(), re.M)
     assert alerts and alerts == runbooks, (alerts, runbooks)
+    links = re.findall(r"^ *runbook: (.*)", rules, re.M)
+    assert links == [f"{RUNBOOKS}#{alert.lower()}" for alert in alerts], (alerts, links)
     tests = (pathlib.Path(__file__).parent / "alerts.yaml").read_text()
     firing, quiet = re.findall(r"- alertname: (\w+)\n", tests), re.findall(r"alertname: (\w+),.* exp_alerts: \[\]", tests)
     assert alerts == firing == quiet, (alerts, firing, quiet)
+
+
+def dashboards_name_pages():
+    """Each dashboard's description names a page of the manual."""
+    for name, dashboard in DASHBOARDS.items():
+        page = re.search(r"docs/\S+\.md", dashboard["description"])
+        assert page and (ROOT / page[0]).is_file(), f"{name}: {dashboard['description']}"
 
 
 def panels_have_places():
@@ -179,4 +191,5 @@ def filled(query):
     return query
 
 
-check("monitoring", rules_are_right, alerts_fire, runbooks_are_complete, panels_have_places, queries_find_something)
+check("monitoring", rules_are_right, alerts_fire, runbooks_are_complete, dashboards_name_pages, panels_have_places,
+      queries_find_something)

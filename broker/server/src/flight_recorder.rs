@@ -1,7 +1,8 @@
 //! A core's slowest recent requests and longest stalls, in fixed memory. See docs/operate/latency.md.
 //!
 //! A request only carries timestamps. If it is among the slowest of its period, `net/recording.rs`
-//! divides its time into stages. Its cause is worked out on demand (`diagnosis.rs`).
+//! divides its time into stages. Its cause is worked out on demand (`diagnosis.rs`). A full recorder takes
+//! about 1 MiB.
 
 use std::cell::{Cell, RefCell};
 use std::ops::Range;

@@ -2,6 +2,7 @@
 //!
 //! Reports the last second of each core, with its busiest partitions and clients, and totals by topic and the
 //! last hour. What the caller may not describe is left out. docs/operate/activity.md explains the figures.
+//! Leaving something out is not a denied attempt, so the audit log does not count it.
 
 use std::collections::{BTreeSet, HashMap};
 use std::rc::Rc;

@@ -1,4 +1,4 @@
-//! Derives settings from measurements. The rules are documented in docs/operate/tuning.md.
+//! Derives settings from measurements. The rules are documented in docs/reference/tuning.md.
 //!
 //! No setting here affects what an acknowledgement guarantees.
 
