@@ -479,7 +479,7 @@ mod tests {
         text.push_str(&table(ApiKey::is_for_controller, controller_api));
         text.push_str("\nFetch reads only the metadata log here, and needs version 13 or newer.\n");
         text.push_str(
-            "\n## Private APIs\n\nBroker listeners also serve five APIs that Apache Kafka does not have, for the \
+            "\n## Private APIs\n\nBroker listeners also serve these APIs that Apache Kafka does not have, for the \
              console and the commands.\nApiVersions lists them only for Millstream's own client, which it \
              recognizes by its software name. They are\nauthenticated, [authorized](permissions.md) and \
              throttled like any other. `protocol/schemas/millstream.txt`\ndefines their fields.\n\n\
