@@ -43,7 +43,7 @@ enum Command {
     Topic(topic::Arguments),
     /// Show which core owns each partition, and move partitions between cores
     Partition(cli::partition::Arguments),
-    /// Manage consumer groups, their members and their offsets
+    /// Manage consumer, share and streams groups, their members and their offsets
     Group(group::Arguments),
     /// Manage the subjects and schemas of the schema registry
     Schema(cli::schema::Arguments),

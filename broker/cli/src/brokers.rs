@@ -30,8 +30,8 @@ pub struct Brokers {
 /// The flags whose values a profile can hold.
 #[derive(clap::Args, Clone)]
 pub(crate) struct ClientFlags {
-    /// Bootstrap brokers, separated by commas. Without this flag, commands use MILLSTREAM_BOOTSTRAP, the
-    /// client settings, or 127.0.0.1:9092
+    /// Bootstrap brokers, separated by commas; the default port is 9092. Without this flag, commands use
+    /// MILLSTREAM_BOOTSTRAP, the client settings, or 127.0.0.1:9092
     #[arg(short, long, value_name = "HOST:PORT", help_heading = HEADING)]
     #[arg(visible_aliases = ["bootstrap-server", "brokers"], aliases = ["bootstrap-servers", "broker-list", "bootstrap-controller"])]
     bootstrap: Vec<String>,

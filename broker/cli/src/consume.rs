@@ -30,7 +30,9 @@ mod bound;
          key and payload (-1 for null), %R payload length as 4 binary bytes, %d delivery count (with \
          --share), %% and \\n \\t \
          \\x1f.\n\nA TIME is 2026-12-26, '2026-12-26 10:00' (local time), 2026-12-26T10:00:00Z, '10m ago', \
-         -10m, now, or milliseconds or seconds since 1970.\n\nExamples:\n  \
+         -10m, now, or milliseconds since 1970 (seconds if it has ten digits).\n\nIn a group, the command \
+         commits and leaves when it exits, also on SIGINT, SIGTERM and a closed pipe. A second Ctrl-C exits \
+         without waiting for that. -X group.id=NAME is the same as --group NAME.\n\nExamples:\n  \
          millstream consume orders -e                    # all existing records, then exit\n  \
          millstream consume orders -o end                # only new records\n  \
          millstream consume orders -o -10 -e             # the last ten of each partition\n  \
@@ -86,7 +88,7 @@ pub struct Arguments {
     /// when no record is left
     #[arg(short = 'e', long)]
     exit_at_end: bool,
-    /// Exit after this many records
+    /// Exit after this many records, not counting those that --filter leaves out
     #[arg(short, long, visible_short_alias = 'n', visible_alias = "max-messages", alias = "num")]
     #[arg(value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
@@ -100,7 +102,8 @@ pub struct Arguments {
     /// Format string for each record
     #[arg(short, long, value_name = "FORMAT", value_parser = Template::parse, conflicts_with_all = ["json", "key_delimiter"])]
     format: Option<Template>,
-    /// Print each record as a line of JSON, in kcat's format
+    /// Print each record as a line of JSON, in kcat's format. Bytes that are not UTF-8 become
+    /// {"base64": "..."}, and --share adds delivery_count
     #[arg(short = 'J', long)]
     json: bool,
     /// Also print keys, with this delimiter between key and payload
@@ -111,7 +114,9 @@ pub struct Arguments {
     /// Print null as NULL
     #[arg(short = 'Z', long)]
     null: bool,
-    /// Print as kafka-console-consumer.sh does with this property, such as print.key=true; may be repeated
+    /// Print as kafka-console-consumer.sh does with this property: print.key, print.value, print.timestamp,
+    /// print.partition, print.offset, print.delivery, print.headers, key.separator, line.separator,
+    /// headers.separator or null.literal; may be repeated
     #[arg(long = "property", alias = "formatter-property", value_name = "NAME=VALUE")]
     #[arg(conflicts_with_all = ["format", "json", "key_delimiter"])]
     properties: Vec<String>,
@@ -137,7 +142,8 @@ pub struct Arguments {
     .args(["decode", "readable", "key_deserializer", "value_deserializer", "filter"])
     .multiple(true))]
 struct DecodeOptions {
-    /// Print keys and payloads that have a schema id as JSON; --decode=key or --decode=value decodes only one
+    /// Print keys and payloads that have a schema id as JSON, and others unchanged; --decode=key or
+    /// --decode=value decodes only one
     #[arg(long, alias = "use-schema-registry", value_name = "PART", value_parser = ["key", "value"])]
     #[arg(num_args = 0..=1, require_equals = true, value_delimiter = ',', default_missing_value = "key,value")]
     decode: Vec<String>,

@@ -20,7 +20,8 @@ mod encoding;
 
 #[derive(clap::Args)]
 #[command(
-    after_help = "Each line is one record. Without --partition, records with equal keys go to the same \
+    after_help = "Each line is one record, without its LF or CRLF. At an invalid line, the command sends \
+         the lines before it and stops. Without --partition, records with equal keys go to the same \
          partition, chosen as by --partitioner, and records without a key go to each partition \
          in turn. The command exits once the broker has acknowledged all records. If it stops earlier, it \
          reports how many were acknowledged and at which line to resume.\n\nExamples:\n  \
@@ -53,7 +54,8 @@ pub struct Arguments {
     /// \x1f are supported
     #[arg(short = 'K', long, value_name = "TEXT", value_parser = bytes, conflicts_with = "json")]
     key_delimiter: Option<Bytes>,
-    /// parse.key=true, key.separator=TEXT and ignore.error=true, as for kafka-console-producer.sh
+    /// parse.key=true, key.separator=TEXT and ignore.error=true, as for kafka-console-producer.sh. With
+    /// parse.key, a line without the separator is invalid unless ignore.error is set
     #[arg(long = "property", alias = "reader-property", value_name = "NAME=VALUE")]
     #[arg(conflicts_with_all = ["json", "key_delimiter"])]
     properties: Vec<String>,
@@ -69,7 +71,8 @@ pub struct Arguments {
     /// Place keys as this client does by default: java (murmur2) or librdkafka (CRC-32)
     #[arg(long, value_name = "CLIENT", default_value = "java", value_parser = key_hash)]
     partitioner: KeyHash,
-    /// Ignore the partitions in JSON input, and choose them by key or in turn
+    /// Ignore the partitions in JSON input, and choose them by key or in turn; a topic with one partition
+    /// does not need this
     #[arg(long, alias = "ignore-partition", requires = "json")]
     ignore_partitions: bool,
     /// Compression codec: none, gzip, snappy, lz4 or zstd

@@ -19,7 +19,10 @@ pub struct Arguments {
 #[derive(clap::Subcommand)]
 enum Command {
     /// Save addresses and client settings under a name; it becomes the current profile if there is none
-    #[command(after_help = "Examples:
+    #[command(after_help = "The profile holds a copy of the settings, and the absolute paths of keys and \
+stores. To change it, create it again with --force.
+
+Examples:
   millstream profile create local --bootstrap localhost:9092
   millstream profile create prod --bootstrap kafka.example.org:9093 --command-config admin.properties")]
     Create {

@@ -1,4 +1,12 @@
-//! The parameters in a request's target.
+//! The parameters in a request's target. They have Confluent's names and meanings:
+//!
+//! - Registration, lookup and compatibility: `normalize`, `verbose`, `deleted`.
+//! - Lists: `offset`, `limit`, `subjectPrefix`, `contextPrefix`, `deleted`, `deletedOnly`,
+//!   `deletedAsNegative`, `latestOnly`, `aliases`, `ruleType`.
+//! - One schema: `subject`, `fetchMaxId`, `referenceFormat=qualified`, and `format`, which is `resolved` for
+//!   Avro or `serialized` for Protobuf.
+//! - Deletion: `permanent`. Config and mode: `defaultToGlobal`, `force`, `recursive`.
+//! - Associations: `dryRun`, `resourceType`, `associationType`, `lifecycle`, `cascadeLifecycle`.
 
 use percent_encoding::percent_decode_str;
 

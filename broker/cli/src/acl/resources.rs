@@ -11,7 +11,7 @@ pub(super) struct Resources {
     /// A topic, or '*' for all topics
     #[arg(long, value_name = "TOPIC")]
     topic: Vec<String>,
-    /// A consumer group, or '*' for all groups
+    /// A consumer, share or streams group, or '*' for all groups
     #[arg(long, value_name = "GROUP")]
     group: Vec<String>,
     /// A subject of the schema registry, or '*' for all subjects; short for the topic _schemas/SUBJECT

@@ -11,7 +11,8 @@ use crate::output::Output;
 #[derive(clap::Args)]
 #[command(
     after_help = "The changes are applied atomically. Other settings are left unchanged. Sizes and durations may
-have units.
+have units. A broker setting that is not dynamic is rejected. A dynamic one that Millstream does not use, \
+such as num.io.threads, is stored but has no effect.
 
 Examples:
   millstream config set topic orders retention.ms=7d segment.bytes=512M

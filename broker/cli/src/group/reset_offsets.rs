@@ -25,7 +25,10 @@ use crate::selection::{PartitionSelection, partitions_of};
 use crate::time::now_ms;
 
 #[derive(clap::Args)]
-#[command(after_help = "Examples:
+#[command(after_help = "The command reports how many records the group will skip or read again. \
+--all-groups resets each group only in the topics for which it has offsets.
+
+Examples:
   millstream group reset-offsets billing --topic orders --to beginning
   millstream group reset-offsets billing --topic orders --to '2 hours ago' --execute
   millstream group reset-offsets billing --shift -100 --execute

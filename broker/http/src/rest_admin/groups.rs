@@ -1,4 +1,5 @@
-//! Consumer groups, their consumers and assignments, and lag.
+//! Consumer groups, their consumers and assignments, and lag. Lags include the partitions without a consumer,
+//! and their `current_offset` is -1 if none is committed.
 
 use std::collections::BTreeMap;
 

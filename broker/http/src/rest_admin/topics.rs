@@ -166,6 +166,7 @@ pub(super) fn replicas(request: &mut Request<'_, '_>) -> Result<Vec<Object>, Res
     Ok(objects)
 }
 
+/// With `-` for the partition, or for the topic too, this lists the partitions that are moving.
 pub(super) fn reassignments(request: &mut Request<'_, '_>) -> Result<Vec<Object>, RestError> {
     let named = request.path.topic.is_some().then(|| request.topic()).transpose()?;
     let mut all = request.caller.client.retry(Client::reassignments)?;

@@ -109,7 +109,8 @@ fn message(kind: &str, description: &str) -> String {
     format!("{{errorType:'{kind}', description:'{description}'}}")
 }
 
-/// Empty unless the config enforces them.
+/// The names that top-level fields may not have, and that a compatible version must keep reserved. Empty
+/// unless the config enforces them.
 fn reserved_fields<'a>(config: &Config, content: &'a Content) -> BTreeSet<&'a str> {
     let list = content.property("confluent:reserved").filter(|_| config.validate_fields == Some(true));
     list.unwrap_or_default().split(',').map(str::trim).filter(|it| !it.is_empty()).collect()

@@ -44,7 +44,8 @@ pub(super) fn sort_maps(
 
 /// Estimates the values that the library would build, each of which can take hundreds of bytes.
 pub(super) fn count_values(model: &Model, message: &MessageType, payload: &[u8]) -> usize {
-    // The library decodes these again, by definitions other than the schema's.
+    // The library decodes these again, by definitions other than the schema's. A field can be as short as
+    // two bytes, so those count as a value.
     let name = message.full_name.strip_prefix("google.protobuf.");
     let is_opaque = matches!(name, Some("Any" | "Struct" | "Value" | "ListValue" | "FieldMask"));
     let nested = |field: Field<'_>| match (field.kind(message), field.wire_type) {

@@ -36,7 +36,7 @@ pub(crate) struct Arguments {
     /// Show the value for this topic
     #[arg(short, long, value_name = "NAME", conflicts_with = "group")]
     topic: Option<String>,
-    /// Show the value for this consumer group
+    /// Show the value for this consumer, share or streams group
     #[arg(short, long, value_name = "NAME")]
     group: Option<String>,
     /// Read the values from this configuration file instead of a running broker

@@ -1,4 +1,5 @@
-//! `POST /topics/{topic}`. The content type names the format of all records.
+//! `POST /topics/{topic}`. The content type names the format of all records. A schema that is given as text
+//! is registered under `{topic}-key` or `{topic}-value`.
 
 use std::iter;
 
