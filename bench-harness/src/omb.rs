@@ -19,6 +19,9 @@ use yaml::Entry;
 
 /// Convert an OpenMessaging Benchmark workload into a workload file.
 #[derive(Clone, Debug, clap::Args)]
+#[command(after_help = "Settings that cannot be converted are reported. The values of the driver's unknown
+settings are left out, because they may be secrets. A subscription with several consumers
+becomes a group.")]
 pub(crate) struct Args {
     /// The workload's YAML file.
     file: PathBuf,

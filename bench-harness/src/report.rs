@@ -43,6 +43,9 @@ use section::Machine;
 
 /// Render result files as HTML, Markdown, CSV or an SVG plot.
 #[derive(Clone, Debug, clap::Args)]
+#[command(after_help = "Probes, recovery tests, group loads and queue results are shown next to the runs
+from the same machine. Each queue.json is a comparison of its own, with a plot of the
+fetch latency. Results of the same name but another origin are numbered, as in `kafka #2`.")]
 pub(crate) struct Args {
     /// Result files of `run`, `compare`, `sweep`, `partitions`, `cores`, `recovery`, `groups`, `queue` and
     /// `raw`; for a directory, all .json files in it.

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::machine::CpuUtilization;
 use crate::workload::Workload;
 
+/// The version of a run's JSON file, whose field names include their units. `report` rejects any other.
 pub(crate) const FORMAT: u32 = 1;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

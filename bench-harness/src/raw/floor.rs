@@ -21,7 +21,9 @@ mod group_commit;
 mod operation;
 
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:
+#[command(after_help = "Needs io_uring and direct I/O. Without them, `partitions` measures only the brokers.
+
+Examples:
   millstream-bench raw floor /var/lib/kafka
   millstream-bench raw floor /mnt/nvme --partitions 1000 --rate 200000 --duration 10s --output floor.json")]
 pub(crate) struct Args {

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Compares Millstream with Apache Kafka for half a minute, and checks that the results are complete and no
-# record was lost. Speed is not checked, because the host may be busy.
+# record was lost. Speed is not checked, because the host may be busy. Then runs `queue`, and the harness
+# against a broker with TLS and SASL.
 #
 # BENCH_BIN and MILLSTREAM_BIN name the binaries, by default the release builds. Needs Java 17, and Maven or
 # curl the first time.

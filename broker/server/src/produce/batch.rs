@@ -1,5 +1,5 @@
 //! The partitions of a Produce request that one core owns. They are appended at once and then awaited
-//! together.
+//! together. At the request's deadline, completed partitions keep their results, and the rest time out.
 
 use std::future::poll_fn;
 use std::pin::Pin;
