@@ -16,7 +16,9 @@ use crate::format::{
     PARTITION_METADATA_VERSION, TEMP_SUFFIX,
 };
 
-/// A line of `recovery-point-`, `log-start-`, `replication-` and `cleaner-offset-checkpoint`.
+/// A line of `recovery-point-`, `log-start-`, `replication-` and `cleaner-offset-checkpoint`:
+/// `<topic> <partition> <offset>`. The offset is the recovery point, the log start offset, the high watermark
+/// and the first dirty offset, respectively.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionOffset {
     pub topic: String,
@@ -24,7 +26,7 @@ pub struct PartitionOffset {
     pub offset: i64,
 }
 
-/// A line of `leader-epoch-checkpoint`.
+/// A line of `leader-epoch-checkpoint`: `<epoch> <start offset>`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochStart {
     pub epoch: i32,
@@ -55,7 +57,8 @@ pub struct Truncation {
     pub end_offset: i64,
 }
 
-/// `meta.properties`, which identifies the cluster and node that own a data directory.
+/// `meta.properties`, which identifies the cluster and node that own a data directory. Its lines are
+/// `cluster.id=`, `directory.id=`, `node.id=` and `version=1`. The first two are base64url, of 22 characters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetaProperties {
     pub cluster_id: String,
@@ -192,6 +195,7 @@ pub fn parse_partition_metadata(bytes: &[u8]) -> Result<Uuid, Corruption> {
     Ok(id)
 }
 
+/// The lines `version: 0` and `topic_id: <base64url>`. Kafka: there is no trailing newline.
 pub fn print_partition_metadata(topic_id: Uuid) -> Vec<u8> {
     format!("version: {PARTITION_METADATA_VERSION}\ntopic_id: {topic_id}").into_bytes()
 }
@@ -248,6 +252,7 @@ pub fn parse_clean_shutdown(bytes: &[u8]) -> Option<i64> {
     (field("\"version\"")? == i64::from(CLEAN_SHUTDOWN_VERSION)).then(|| field("\"brokerEpoch\""))?
 }
 
+/// `{"version":0,"brokerEpoch":<number>}`.
 pub fn print_clean_shutdown(broker_epoch: i64) -> Vec<u8> {
     format!("{{\"version\":{CLEAN_SHUTDOWN_VERSION},\"brokerEpoch\":{broker_epoch}}}").into_bytes()
 }

@@ -38,7 +38,7 @@ pub enum Class {
     Append,
     /// Consumer reads of data that is no longer in memory.
     Read,
-    /// Recovery, preallocation and deletion.
+    /// Recovery, preallocation, compaction and deletion.
     Background,
 }
 

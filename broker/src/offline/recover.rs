@@ -36,7 +36,10 @@ mod owner;
          commit logs. Exits with 0 if no commit log is left. Exits with 1 if a directory is unusable or \
          a partition cannot be replayed, and then keeps the affected commit logs. If one is corrupt or \
          missing, the command replays what is intact, lists the offsets that are lost and exits with 1; \
-         --salvage accepts that loss.\n\nExamples:\n  \
+         --salvage accepts that loss.\n\nDirectories in use are rejected. Offsets that do not continue a \
+         partition's segments are discarded and logged as an error, and the next start bumps the leader \
+         epochs. The shutdown still counts as unclean: the next broker verifies the end of each log, and \
+         reports no clean shutdown to the controller.\n\nExamples:\n  \
          millstream recover --data-dir /var/lib/millstream\n  millstream recover --data-dir /disk1/kafka \
          --data-dir /disk2/kafka\n  millstream recover --config /opt/kafka/config/server.properties"
 )]

@@ -22,7 +22,8 @@ use crate::segment::{
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum MaintenanceJob {
     Preallocate(i64),
-    /// Gives preallocated space back to a full disk.
+    /// Gives preallocated space back to a full disk. Otherwise it is released when the segment is sealed, and
+    /// at a clean shutdown.
     Trim(i64),
     TakeLease,
     SaveCacheMarker,

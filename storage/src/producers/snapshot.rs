@@ -1,4 +1,7 @@
 //! Producer snapshot files, in Kafka's format version 1, with a checksum over the entries.
+//!
+//! Big-endian: the version (2 bytes), a CRC-32C of all that follows it (4), the entry count (4), and entries
+//! of 46 bytes with the fields of [`SnapshotEntry`] in their order.
 
 use protocol::crc32c::crc32c;
 

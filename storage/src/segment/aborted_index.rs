@@ -1,5 +1,8 @@
 //! A segment's aborted transaction index, for `read_committed` consumers. Stored as Kafka's `.txnindex`, with
 //! 34-byte entries.
+//!
+//! An entry is big-endian: the version 0 (2 bytes), and the fields of [`AbortedTransaction`] in their order.
+//! The active segment's file is written with each catalogue, and recovery rebuilds later entries.
 
 use crate::format::{ABORTED_INDEX_ENTRY_BYTES as ENTRY_BYTES, ABORTED_INDEX_VERSION, Corruption, bytes_at};
 

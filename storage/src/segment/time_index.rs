@@ -8,7 +8,7 @@ use protocol::records::batch::NO_TIMESTAMP;
 use super::sparse_index::{IndexEntry, SparseIndex};
 use crate::format::{Corruption, TIME_INDEX_ENTRY_BYTES, bytes_at};
 
-/// The largest timestamp so far, and the offset of the first batch that had it.
+/// The largest timestamp so far, and the last offset of the first batch that had it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Entry {
     timestamp: i64,

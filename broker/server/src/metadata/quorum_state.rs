@@ -1,6 +1,9 @@
 //! Kafka's `quorum-state` file, which is stored next to the metadata log and records its epoch, its leader
 //! and this node's vote.
 //!
+//! It is JSON, with `leaderEpoch`, `leaderId` and `votedId` (-1 for none). With `data_version` 0 it lists a
+//! static quorum's `currentVoters`. With 1, from `kraft.version` 1 on, it has `votedDirectoryId` instead.
+//!
 //! Millstream adds three fields. Kafka ignores them, and rewrites the file whenever it becomes leader or
 //! follower. So if `millstreamSince` is present, only Millstream has run on this data since the epoch that it
 //! names. `millstreamSoleVoter` is for `replay/electorate.rs`. `millstreamIncomplete` is present while a new

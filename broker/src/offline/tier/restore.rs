@@ -35,6 +35,11 @@ directories. It shows what it will restore and what will be missing, and prompts
 cluster then owns the objects: the old one can no longer copy or delete any. After an interruption, run the \
 command again.
 
+Topics keep their IDs, and records their offsets. Topic, group and cluster-wide configs are restored. A \
+partition ends before its newest segments if they lack their manifests; `millstream tier verify` finds that \
+while the old cluster runs. With --force, a log starts after a leading gap. --as-of fails if no backup is \
+that old.
+
 Examples:
   millstream tier restore --config /etc/millstream/broker.toml --dry-run
   millstream tier restore --config /etc/millstream/broker.toml --yes")]

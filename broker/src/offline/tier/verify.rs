@@ -42,6 +42,14 @@ Takes the object store from a broker's configuration, and the metadata from the 
 with 1 if an object is missing or corrupt, if offsets are in neither tier, if a restore would lack copied \
 records, if the store is ahead of the cluster, or if another cluster owns it. Orphans are only counted; --json lists them.
 
+Problems:
+  missing  An object of a remote segment does not exist
+  corrupt  A segment has the wrong size or, with --deep, checksum; or a backup the wrong checksum
+  gap      Offsets below the local log start offset are in no remote segment
+  owner    Another cluster owns the key prefix
+  ahead    The store has segments or a topic that the cluster does not know
+  restore  A restore would lack copied records, or use a backup that a test has written
+
 Examples:
   millstream tier verify --config /etc/millstream/broker.toml
   millstream tier verify orders --config /etc/millstream/broker.toml --deep --json")]

@@ -23,6 +23,7 @@ use crate::tier::error::TaskError;
 
 /// Larger reads would delay the disk's fsyncs.
 const READ_BYTES: usize = 512 << 10;
+/// These share the link, so below about 2 MB/s parts of the default size exceed the default timeout.
 const PARTS_IN_FLIGHT_MAX: usize = 8;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 

@@ -1,5 +1,5 @@
 //! Downloads segments' indexes and chunks into one core's caches. Each download is a task of its own, so it
-//! outlives the request that started it.
+//! outlives the request that started it, and the readers of a partition share it.
 //!
 //! Readers queue for space in the chunk cache, and hold one chunk at a time. Indexes never wait for space.
 //! So no two readers can wait for each other, however small the caches are.

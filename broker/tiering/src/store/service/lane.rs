@@ -167,6 +167,7 @@ fn printable(reason: &str) -> String {
 const BACKOFF: Backoff = Backoff::from_millis(45, 2_880).with_factor(4);
 /// Not the lowest priority, at which busy cores would starve the uploads until the disk is full.
 const NICE: i32 = 10;
+/// How long a part of an upload is retried, so that a short outage does not restart the whole copy.
 const PERSISTENCE: Duration = Duration::from_secs(180);
 const REASON_CHARS_MAX: usize = 500;
 /// Also limits a lane's connections.
