@@ -190,7 +190,7 @@ impl Placement {
 }
 
 /// From 16 cores on, core 0 takes half as many partitions and connections, because it also serves the whole
-/// broker.
+/// broker. The exception is a topic with just one partition for each core, which still uses core 0.
 pub(crate) fn has_half_share(core: usize, cores: usize) -> bool {
     core == 0 && cores >= 16
 }

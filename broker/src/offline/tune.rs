@@ -54,7 +54,7 @@ pub(crate) struct Arguments {
     /// as the data directories hold]
     #[arg(long, value_name = "N", conflicts_with = "action")]
     partitions: Option<u32>,
-    /// How long to measure, in total
+    /// How long to measure, in total: 0.1 to 600 seconds
     #[arg(long, value_name = "N", default_value = "5", conflicts_with = "action")]
     #[arg(value_parser = cli::time::duration_within("0.1", "600"))]
     seconds: Duration,

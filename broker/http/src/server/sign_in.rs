@@ -235,6 +235,7 @@ impl Server {
 
     /// Without `Path`, browsers send it only to the directory of the route, including a reverse proxy's
     /// prefix. Other applications and other clusters on the same host then neither see nor replace it.
+    /// `HttpOnly` hides it from scripts, and `SameSite=Strict` keeps it out of other sites' requests.
     fn cookie(&self, name: &str, token: &str, headers: &HeaderMap) -> String {
         let is_behind_tls =
             guards::text(headers, "origin").is_some_and(|origin| origin.starts_with("https:"));

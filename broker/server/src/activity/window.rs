@@ -33,7 +33,8 @@ pub(crate) struct Throughput {
     pub(crate) bytes_out: u64,
 }
 
-/// One core's counts of about a second. It does not change once it is finished.
+/// One core's counts of about a second. It does not change once it is finished. Until a broker's first
+/// window has ended, an empty one is reported, whose length and rates are 0.
 #[derive(Debug, Default)]
 pub(crate) struct Window {
     pub(crate) duration_ns: u64,

@@ -7,7 +7,8 @@ use protocol::api_key::ApiKey;
 use super::events::{Event, EventKind};
 use super::request::{FollowerTime, SlowRequest, Stage};
 
-/// An event is shown with a request if it covers this part of it.
+/// An event is shown with a request if it covers this part of it. That includes a `slow_write` to a data
+/// directory, which is never the cause.
 const RELEVANT_ONE_IN: u64 = 10;
 const EVENTS_MAX: usize = 8;
 
