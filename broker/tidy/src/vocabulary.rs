@@ -13,7 +13,7 @@ const RETIRED: &[(&[&str], &str)] = &[
     (&["say", "says", "said", "saying", "tell", "tells", "told", "telling"], "report, notify or state"),
     (&["hear", "hears", "heard", "hearing"], "receive"),
     (&["folder", "folders"], "directory"),
-    (&["home", "homes"], "log directory"),
+    (&["home", "homes"], "data directory"),
     (&["patience", "impatient"], "timeout, backoff or interval"),
     (&["damage", "damaged"], "corruption"),
     (&["mend", "mended"], "repair"),

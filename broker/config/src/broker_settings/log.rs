@@ -11,7 +11,7 @@ table! {
     row("cordoned.log.dirs", List, Text(""), Elements { may_be_empty: true }, Medium, PerBroker, Honoured,
         "Data directories that get no new replicas, or `*` for all.");
     row("log.dir.failure.timeout.ms", Long, Text("30000"), AtLeast(1), Low, ReadOnly, NotYet,
-        "How long a broker keeps running if it cannot report a failed log directory to the controller.");
+        "How long a broker keeps running if it cannot report a failed data directory to the controller.");
     row("log.segment.bytes", Int, Text("1073741824"), AtLeast(1_048_576), High, ClusterWide, as_topic("log.segment.bytes"),
         "Size at which a new segment is rolled.");
     row("log.roll.ms", Long, Null, Any, High, ClusterWide, as_topic("log.roll.ms"),

@@ -284,7 +284,7 @@ const MEMBERSHIP: &[Metric] = &[
         "Requests to the controller that timed out or were rejected: forwarded requests, topic creation, \
          producer id allocation and directory assignments."),
     gauge("directory_assignments_pending", Core(|it| it.metrics.membership.pending_assignments.get()),
-        "Replicas whose log directory the controller has not recorded yet."),
+        "Replicas whose data directory the controller has not recorded yet."),
     counter("full_disk_handovers", Core(|it| it.metrics.membership.full_disk_handovers.get()),
         "Requests to give up a leadership or leave an ISR because a disk is full."),
 ];
