@@ -2,8 +2,9 @@
 """Runs the shell examples of the documentation: examples.py [PAGE ...]
 
 Each page gets a scratch directory, a broker, and its own network and process namespaces. The examples thus
-use the documented ports, cannot reach anything else, and leave no process behind. docs/internals/contributing.md
-describes the convention. With BENCH_BIN, the flags in examples of millstream-bench are checked too.
+use the documented ports, cannot reach anything else, and leave no process behind. Only `online` blocks run
+outside, beforehand. docs/internals/testing.md describes the convention. With BENCH_BIN, the flags in examples
+of millstream-bench are checked too. run.sh describes REQUIRE and DEPLOY_CACHE.
 """
 import concurrent.futures
 import fcntl
@@ -25,11 +26,13 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 PAGES = ("README.md", "docs/**/*.md", "deploy/**/*.md")
 BINARY = os.path.abspath(os.environ["MILLSTREAM_BIN"])
 BENCH = os.environ.get("BENCH_BIN")
+CACHE = pathlib.Path(os.environ.get("DEPLOY_CACHE") or ROOT / "target/deploy").resolve() / "examples"
 USER_NAMESPACE = ["--map-root-user"] if os.geteuid() else []
 ISOLATE = ["unshare", *USER_NAMESPACE, "--net", "--uts", "--pid", "--mount-proc", "--kill-child"]
 # These are moved into the scratch directory.
 DIRECTORIES = re.compile(r"(?<![\w./~}-])/(etc/millstream|var/lib/millstream|opt/kafka|disk\d)\b")
 TIMEOUT_S = 60
+ONLINE_TIMEOUT_S = 900
 PAGES_AT_ONCE = 4
 
 STOP_BROKER = """#!/bin/bash
@@ -72,42 +75,68 @@ sed 's/^node.id=.*/node.id=4/; s/,controller$//; s/:19092,.*/:49092/; /^cluster_
   {state}/cluster/1.properties > server.properties"""
 
 
+class MissingTool(Exception):
+    """A program that an `online` block needs is not installed."""
+
+
+def toolchain_environment():
+    """The caller's environment, which may select compilers and mirrors, with downloads and builds in CACHE."""
+    # Cargo and rustup must find their files when HOME is a scratch directory.
+    rust = {"CARGO_HOME": os.path.expanduser("~/.cargo"), "RUSTUP_HOME": os.path.expanduser("~/.rustup")}
+    inherited = {name: value for name, value in os.environ.items() if not name.startswith("MILLSTREAM_")}
+    return rust | inherited | {
+        "MAVEN_OPTS": f"{os.environ.get('MAVEN_OPTS', '')} -XX:TieredStopAtLevel=1 -Dmaven.repo.local={CACHE}/maven",
+        "PIP_CACHE_DIR": f"{CACHE}/pip",
+        "PIP_COMPILE": "0",
+        "GOMODCACHE": f"{CACHE}/go/modules",
+        "GOCACHE": f"{CACHE}/go/build",
+        # The cache can be deleted, and its entries do not depend on the scratch directory's path.
+        "GOFLAGS": "-modcacherw -trimpath",
+        "CARGO_BUILD_BUILD_DIR": f"{CACHE}/cargo",
+        "CARGO_INCREMENTAL": "0",
+        "CARGO_PROFILE_DEV_DEBUG": "0",
+        "RUSTC_WORKSPACE_WRAPPER": "",
+    }
+
+
+def relocated(text, scratch):
+    return DIRECTORIES.sub(lambda found: f"{scratch}{found[0]}", text)
+
+
+def write(file, scratch):
+    path = scratch / "work" / relocated(re.sub("^~", str(scratch / "user"), file.name), scratch)
+    assert path.resolve().is_relative_to(scratch), f"{file.name} is outside the scratch directory"
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(relocated(file.text, scratch))
+    path.chmod(0o600)
+
+
 class Shell:
     """One bash, which runs the commands of a page in order."""
 
-    def __init__(self, scratch, manages_broker):
+    def __init__(self, scratch, manages_broker, environment):
         self.manages_broker = manages_broker
         self.scratch, self.state, self.work = scratch, scratch / "state", scratch / "work"
-        for directory in ("state/bin", "work", "user", "etc/millstream", "var/lib", "opt/kafka/config"):
-            (scratch / directory).mkdir(parents=True)
+        for directory in ("state/bin", "user", "etc/millstream", "var/lib", "opt/kafka/config"):
+            (scratch / directory).mkdir(parents=True, exist_ok=True)
         self.paths = {"binary": shlex.quote(BINARY), "state": self.state, "root": shlex.quote(str(ROOT))}
         (self.state / "pid").touch()
         scripts = {"millstream": MILLSTREAM if manages_broker else PLAIN_MILLSTREAM, "stop-broker": STOP_BROKER}
         for name, script in scripts.items():
             (self.state / "bin" / name).write_text(script.format(**self.paths))
             (self.state / "bin" / name).chmod(0o755)
-        environment = {"PATH": f"{self.state}/bin:{os.environ['PATH']}", "HOME": str(scratch / "user")}
+        environment = environment | {"PATH": f"{self.state}/bin:{os.environ['PATH']}", "HOME": str(scratch / "user")}
         self.bash = subprocess.Popen(
             ["bash", "-o", "pipefail"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1,
             cwd=self.work, env=environment | {"LANG": "C.UTF-8", "TMPDIR": str(self.state)},
         )
-
-    def relocated(self, text):
-        return DIRECTORIES.sub(lambda found: f"{self.scratch}{found[0]}", text)
-
-    def write(self, file):
-        path = self.work / self.relocated(re.sub("^~", str(self.scratch / "user"), file.name))
-        assert path.resolve().is_relative_to(self.scratch), f"{file.name} is outside the scratch directory"
-        path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_text(self.relocated(file.text))
-        path.chmod(0o600)
 
     def run(self, text):
         """Returns the status and the output. The trap catches failures before the last command of a list."""
         output = self.state / "output"
         output.unlink(missing_ok=True)
         self.bash.stdin.write(
-            f"failure=0; trap 'failure=$?' ERR\n{{ {self.relocated(text)}\n}} < /dev/null > {output} 2>&1\n"
+            f"failure=0; trap 'failure=$?' ERR\n{{ {relocated(text, self.scratch)}\n}} < /dev/null > {output} 2>&1\n"
             "echo $(($? ? $? : failure))\n"
         )
         is_done = select.select([self.bash.stdout], [], [], TIMEOUT_S)[0]
@@ -137,12 +166,13 @@ def run_page(page, scratch):
         fcntl.ioctl(any_socket, set_flags, struct.pack("16sH22x", b"lo", up))
     # These nodes' ports are in the ephemeral range, so a client connection could take one first.
     pathlib.Path("/proc/sys/net/ipv4/ip_local_reserved_ports").write_text("39092-39093,49092")
-    shell = Shell(scratch, manages_broker=page.fixture != "no broker")
+    environment = toolchain_environment() if page.online else {}
+    shell = Shell(scratch, manages_broker=page.fixture != "no broker", environment=environment)
     fixture = {"broker": BROKER, "cluster": CLUSTER, "no broker": "true"}[page.fixture]
     status, output = shell.run(fixture.format(**shell.paths))
     assert status == "0", f"the page's broker did not start: {output[-700:]}"
     for step in page.steps:
-        shell.write(step) if isinstance(step, pages.File) else shell.check(step)
+        write(step, scratch) if isinstance(step, pages.File) else shell.check(step)
 
 
 def check_exempt(command):
@@ -161,12 +191,25 @@ def check_exempt(command):
         assert is_known, f"line {command.line}: {done.stderr[:300]}"
 
 
-def has_examples(page):
-    return any(isinstance(step, pages.Command) and step.is_shown for step in page.steps)
+def check_online(command, scratch):
+    """Runs outside the namespaces, in a bash of its own, and with the caller's configuration files."""
+    done = subprocess.run(
+        ["timeout", str(ONLINE_TIMEOUT_S), "bash", "-e", "-o", "pipefail", "-c", command.text],
+        cwd=scratch / "work", env=toolchain_environment(),
+        stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace",
+    )
+    where = f"line {command.line}: `{command.text.splitlines()[0]}`"
+    if done.returncode == 127 and os.environ.get("REQUIRE") != "1":
+        raise MissingTool(f"{where}: {done.stdout.strip()[-200:]}")
+    assert done.returncode == 0, f"{where}: exit status {done.returncode}: {done.stdout[-700:]}"
 
 
-def run_isolated(path):
-    with tempfile.TemporaryDirectory(prefix="example-") as scratch:
+def run_examples(page, path):
+    with tempfile.TemporaryDirectory(prefix="example-") as directory:
+        scratch = pathlib.Path(directory)
+        (scratch / "work").mkdir()
+        for step in page.online:
+            write(step, scratch) if isinstance(step, pages.File) else check_online(step, scratch)
         command = [*ISOLATE, sys.executable, __file__, "--isolated", path, scratch]
         done = subprocess.run(command, capture_output=True, text=True)
     assert done.returncode == 0, done.stderr.strip()
@@ -179,11 +222,13 @@ def check_page(path):
         page = pages.parse(path.read_text(), ROOT)
         for command in page.exempt:
             check_exempt(command)
-        if has_examples(page):
-            run_isolated(path)
+        count = sum(isinstance(step, pages.Command) and step.is_shown for step in page.online + page.steps)
+        if count:
+            run_examples(page, path)
+    except MissingTool as error:
+        return f"skip examples: {name}: {error}"
     except (AssertionError, pages.Mistake) as error:
         return f"FAIL examples: {name}: {error}"
-    count = sum(isinstance(step, pages.Command) and step.is_shown for step in page.steps)
     if count or page.exempt:
         seconds = time.monotonic() - started
         return f"ok   examples: {name}: {count} commands run, {len(page.exempt)} exempt ({seconds:.1f} s)"
@@ -198,6 +243,8 @@ WRONG_PAGES = [
     ("```\nmillstream topic list\n```", "looks like shell"),
     ("Run:\n\n    millstream topic list", "would not be run"),
     ("> ```sh\n> true\n> ```", "would not be run"),
+    ("<!-- online -->\n```sh\nbash later.sh\n```\n<!-- file: later.sh -->\n```\nexit 3\n```", "exit status 3"),
+    ("<!-- online -->\n```console\n$ true\n```", "must be tagged `sh`"),
     ("<!-- tested by: missing.sh -->\n```sh\ntrue\n```", "does not exist"),
     ("<!-- tested by: LICENSE -->\n```sh\ntrue\n```", "neither a script nor a page"),
     ("<!-- not run: too slow -->\n```sh\ntrue\n```", "WHAT CI LACKS"),
@@ -229,7 +276,7 @@ def main(arguments):
     paths = [pathlib.Path(it).resolve() for it in arguments]
     paths = paths or [path for pattern in PAGES for path in sorted(ROOT.glob(pattern))]
     # The slow pages start first.
-    paths.sort(key=lambda path: "\n<!-- cluster" not in path.read_text())
+    paths.sort(key=lambda path: not re.search("\n<!-- (cluster|online)", path.read_text()))
     has_failed = False
     with concurrent.futures.ThreadPoolExecutor(PAGES_AT_ONCE) as pool:
         results = [pool.submit(check_page, path) for path in paths]

@@ -1,6 +1,6 @@
 """Finds the shell examples of a Markdown page, and the comments that prepare or exempt them.
 
-docs/internals/contributing.md describes the convention.
+docs/internals/testing.md describes the convention.
 """
 import dataclasses
 import os
@@ -19,7 +19,7 @@ LOOKS_LIKE_SHELL = re.compile(rf"^\s*(\$ \S|([A-Z_]+=\S* )*({PROGRAMS}) [^ =:])"
 HIDDEN_CODE = re.compile(rf"^ *>[> ]*(```|~~~).*|(?<=\n\n) {{4,}}(\$ \S|({PROGRAMS}) [^ =:]).*", re.M)
 ELEMENT = re.compile(
     r"^(?P<indent> *)(?P<fence>```+|~~~+) *(?P<tag>[\w-]*).*\n(?P<body>(?s:.*?))^ *(?P=fence) *$"
-    r"|^ *<!-- *(?P<word>setup|file|cluster|no broker|not run|tested by)\b:?(?P<text>(?s:.*?))-->",
+    r"|^ *<!-- *(?P<word>setup|file|cluster|no broker|online|not run|tested by)\b:?(?P<text>(?s:.*?))-->",
     re.M,
 )
 
@@ -55,6 +55,8 @@ class File:
 @dataclasses.dataclass
 class Page:
     steps: list = dataclasses.field(default_factory=list)
+    # The steps that come first, and have the network: all files of a page with `online` blocks, then those blocks.
+    online: list = dataclasses.field(default_factory=list)
     # The commands of the blocks that are not run.
     exempt: list = dataclasses.field(default_factory=list)
     # What runs when the first command starts: "broker", "cluster" or "no broker".
@@ -81,6 +83,9 @@ def parse(text, root):
         else:
             add_block(page, found["tag"], textwrap.dedent(found["body"]), line + 1, pending)
             pending = None
+    if page.online:
+        page.online[:0] = [step for step in page.steps if isinstance(step, File)]
+        page.steps = [step for step in page.steps if isinstance(step, Command)]
     return page
 
 
@@ -100,6 +105,10 @@ def add_block(page, tag, body, line, comment):
     word, argument = comment or (None, None)
     if word == "file":
         page.steps.append(File(argument, body))
+    elif word == "online":
+        if tag not in SCRIPT_TAGS:
+            raise Mistake(f"line {line - 1}: an `online` block must be tagged `sh`")
+        page.online += script(body, line)
     elif tag in SCRIPT_TAGS | SESSION_TAGS:
         commands = script(body, line) if tag in SCRIPT_TAGS else session(body, line)
         (page.exempt if word else page.steps).extend(commands)

@@ -7,7 +7,7 @@
 #  MILLSTREAM_BIN  the binary to install (target/release/millstream)
 #  REQUIRE=1       a check whose tools cannot be installed fails instead of being skipped. Checks that the
 #                  host does not allow are always skipped.
-#  DEPLOY_CACHE    where tools are kept between runs (target/deploy)
+#  DEPLOY_CACHE    where tools, and what the examples download and build, are kept between runs (target/deploy)
 #
 # `install` and `crates` compile the broker, so they run only when named. Prints one line per check, and
 # `N passed, M failed` at the end.
