@@ -84,6 +84,18 @@ write_licenses() {
     2> /dev/null | sed '/ (\//d' | sort -u || echo 'Cargo.lock in the source lists the third-party crates.'
 }
 
+# copy_manual DIR    Copies the manual, and the files that it links to, with their paths in the checkout.
+copy_manual() {
+  local page files=(README.md)
+  for page in README.md docs/*.md docs/*/*.md docs/*/*/*.md; do
+    # Each link starts a line, and a relative one becomes a path from the root.
+    mapfile -t -O ${#files[@]} files < <(
+      sed 's/](/\n&/g' "$page" | sed -n "s|^](\([^):#][^):#]*\)[)#].*|$(dirname "$page")/\1|p")
+  done
+  realpath -e --relative-to=. "${files[@]}" | sort -u | tar -c --mode=u=rwX,go=rX -T - |
+    tar -x --no-same-owner -C "$1"
+}
+
 # lay_out BINARY DIR    Creates the tree that is installed under /usr or /usr/local.
 lay_out() {
   local share=$2/share
@@ -98,6 +110,7 @@ lay_out() {
   "$1" completions zsh > "$share/zsh/site-functions/_millstream"
   install -m644 LICENSE "$here/broker.toml" "$share/doc/millstream/"
   cp -r "$here/machines" "$here/three-nodes" "$share/doc/millstream/"
+  copy_manual "$share/doc/millstream"
   install -m644 "$licenses" "$share/doc/millstream/third-party-licenses"
 }
 

@@ -3,7 +3,7 @@ here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 root=$(cd "$here/../.." && pwd)
 . "$root/broker/tests/interop/checks.sh"
 
-# manual_line PAGE TEXT    prints the one line of docs/operate/PAGE.md that starts with this text
+# manual_line PAGE TEXT    prints the one line of that page in docs/operate that starts with this text
 manual_line() {
   local page=$root/docs/operate/$1.md
   [ "$(grep -c "^$2" "$page")" = 1 ] && grep "^$2" "$page"
@@ -18,6 +18,9 @@ with Broker() as broker:
     assert broker.run("consume", "greetings", "-e") == "hello\n"
     assert broker.stop() == 0, broker.output()')
 }
+
+# runs_tutorial BINARY PAGE    The commands run in a scratch directory, outside the checkout.
+runs_tutorial() { serves_records "$1" && MILLSTREAM_BIN=$1 python3 "$here/examples.py" "$2"; }
 
 # Images and containers are stored in the scratch directory. Uses runc, because crun needs cgroups v2.
 podman() {

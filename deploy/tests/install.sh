@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the manual's `cargo install` lines, and then each binary outside the checkout: install.sh SCRATCH
+# Runs the manual's `cargo install` lines, and then the tutorial with each binary: install.sh SCRATCH
 #
 #  INSTALL_PROFILE     replaces the `dist` profile; `dev` or `release` is quicker
 #  INSTALL_TARGET_DIR  where the builds are kept, and reused from (the checkout's target)
@@ -16,7 +16,8 @@ installs() {
   local line
   line=$(manual_line install "cargo install .* --$1 ") || return
   line=${line/--profile dist/--profile ${INSTALL_PROFILE:-dist}}
-  (cd "$root" && CARGO_INSTALL_ROOT=$scratch/$1 bash -c "$line") && serves_records "$scratch/$1/bin/millstream"
+  (cd "$root" && CARGO_INSTALL_ROOT=$scratch/$1 bash -c "$line") &&
+    runs_tutorial "$scratch/$1/bin/millstream" "$root/docs/start.md"
 }
 
 # The path is last, so that the binary left in the target directory is the checkout's.

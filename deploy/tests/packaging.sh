@@ -8,7 +8,7 @@ client=packaging scratch=$1
 # A Linux with only basic tools. Its cargo records its calls, and builds by copying the binary under test.
 bare=$scratch/bare
 mkdir -p "$bare/bin" "$bare/target/dist"
-tools=(bash cc chmod cp date dirname env gzip install ldd ln mkdir mktemp mv readlink rm sed sort tar uname)
+tools=(bash cc chmod cp date dirname env gzip install ldd ln mkdir mktemp mv readlink realpath rm sed sort tar uname)
 for name in "${tools[@]}"; do ln -s "$(type -P "$name")" "$bare/bin/"; done
 cat > "$bare/bin/cargo" << CARGO
 #!/bin/bash
@@ -45,9 +45,18 @@ tarball_serves() {
     serves_records "$scratch/local/bin/millstream"
 }
 
-deb_serves() {
+deb_runs_tutorial() {
   dpkg -x "$scratch"/package/millstream_*.deb "$scratch/deb" &&
-    serves_records "$scratch/deb/usr/bin/millstream"
+    runs_tutorial "$scratch/deb/usr/bin/millstream" "$scratch/deb/usr/share/doc/millstream/docs/start.md"
+}
+
+# has_manual PREFIX    Every page is installed, and every link of the pages leads to an installed file.
+has_manual() {
+  local directory=$1/share/doc/millstream page target
+  diff -r "$root/docs" "$directory/docs" || return
+  while IFS=: read -r page target; do
+    [ -e "${page%/*}/${target#](}" ] || { echo "$page: no ${target#](}"; return 1; }
+  done < <(grep -roP --include='*.md' '\]\([^):#]+(?=[)#])' "$directory/docs")
 }
 
 without_mozilla() {
@@ -78,7 +87,9 @@ fails_before_building() {
 
 check "without git, python3, debhelper and strip, it builds once and lists the rest" builds_what_it_can
 check "that tarball serves records outside the checkout" tarball_serves
-check "the Debian package's binary serves records outside the checkout" deb_serves
+check "it has the manual" has_manual "$scratch/local"
+check "the Debian package's binary runs its tutorial outside the checkout" deb_runs_tutorial
+check "it has the manual, too" has_manual "$scratch/deb/usr"
 if without_mozilla true 2> /dev/null; then
   check "without Debian's CA directory, the machine's bundle is used" uses_the_bundle
 else
