@@ -124,6 +124,7 @@ debian_package() {
   cp "$here/broker.toml" "$work/"
   # Debian ships this license itself, and the configuration belongs under /etc.
   rm "$work/share/doc/millstream/"{LICENSE,broker.toml}
+  sed -i 's|](LICENSE)|](copyright)|' "$work/share/doc/millstream/README.md"
   printf 'millstream (%s) stable; urgency=medium\n\n  * Release %s.\n\n -- %s  %s\n' "$version" "$version" \
     "$(sed -n 's/^Maintainer: //p' "$here/debian/control")" "$(date -u -R -d "@$SOURCE_DATE_EPOCH")" > "$work/debian/changelog"
   (cd "$work" && DEB_BUILD_OPTIONS=noautodbgsym dpkg-buildpackage --build=binary --no-check-builddeps --unsigned-changes --unsigned-buildinfo) > "$out/deb/log" 2>&1 || { tail -20 "$out/deb/log"; return 1; }

@@ -25,7 +25,7 @@ mod man_pages;
     // `millstream-bench` reads the build profile from this text.
     after_help = concat!(
         "Exit codes: 0 success, 1 failure, 2 usage error, 4 no broker could be reached.\n\n",
-        "The manual starts at docs/README.md, in the source or under /usr/share/doc/millstream.\n\n",
+        "The manual starts at docs/README.md, in the source or in a package's share/doc/millstream.\n\n",
         "Build profile: ",
         env!("BUILD_PROFILE")
     )

@@ -123,4 +123,16 @@ def three_nodes():
         nodes.survive_a_lost_disk(lambda: (schedule(0), start(0)))
 
 
-check("kubernetes", manifests_are_valid, names_fit, configuration_serves, three_nodes)
+def versions_agree():
+    """The manifests, the image and the manual carry the workspace's version."""
+    root = DIRECTORY.parent.parent
+    version = re.search(r'^version = "(.*)"', (root / "Cargo.toml").read_text(), re.M)[1]
+    for name in (
+        "deploy/kubernetes/millstream.yaml", "deploy/kubernetes/cluster.yaml", "deploy/container/Containerfile",
+        "docs/operate/containers.md", "docs/operate/upgrade.md",
+    ):
+        found = re.findall(r'(?:millstream:|image\.version="|# Upgrading to )(\d+\.[\d.]+)', (root / name).read_text())
+        assert set(found) == {version}, (name, found)
+
+
+check("kubernetes", manifests_are_valid, versions_agree, names_fit, configuration_serves, three_nodes)

@@ -56,7 +56,7 @@ has_manual() {
   diff -r "$root/docs" "$directory/docs" || return
   while IFS=: read -r page target; do
     [ -e "${page%/*}/${target#](}" ] || { echo "$page: no ${target#](}"; return 1; }
-  done < <(grep -roP --include='*.md' '\]\([^):#]+(?=[)#])' "$directory/docs")
+  done < <(grep -roP --include='*.md' '\]\([^):#]+(?=[)#])' "$directory/docs" "$directory/README.md")
 }
 
 without_mozilla() {

@@ -38,7 +38,7 @@ cpu = 3
 tail_cache_bytes = "512 MiB"
 ```
 
-An Apache Kafka `server.properties` file works too, unless it needs a Java plug-in: see [below](#from-apache-kafka).
+An Apache Kafka `server.properties` file works too, with [a few exceptions](#from-apache-kafka).
 
 - **Layers.** Defaults (and `--default name=value`), then the file, then the environment, then the command line
   (`--override name=value`, then `--set name=value`). Later layers take precedence.
