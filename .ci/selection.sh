@@ -49,7 +49,7 @@ inputs() {
     console) echo "broker/tests/console broker/http broker/gateway" ;;
     # The reactor and the startup make the system calls that systemd and seccomp may forbid.
     package | container)
-      echo "deploy docs/start.md docs/operate/install.md docs/operate/containers.md"
+      echo "deploy README.md docs/start.md docs/operate/install.md docs/operate/containers.md"
       echo "broker/reactor/src $server/startup*"
       echo "broker/src/main.rs broker/src/process* broker/src/commands* broker/src/offline*"
       ;;
