@@ -66,6 +66,18 @@ has_manual() {
     millstream config check /etc/millstream/broker.toml && [ -s /usr/share/doc/millstream/third-party-licenses.gz ]
 }
 
+# The drop-in of the migration guide, with Kafka's user, configuration and directories.
+runs_as_kafka() {
+  local drop_in=/run/systemd/system/millstream.service.d/kafka.conf
+  useradd --system kafka && install -d -o kafka -g kafka /disk{1,2}/kafka /opt/kafka/config &&
+    printf 'listeners=PLAINTEXT://127.0.0.1:9092\nlog.dirs=/disk1/kafka,/disk2/kafka\n' > /opt/kafka/config/server.properties &&
+    : > /opt/kafka/config/jaas.conf && systemctl stop millstream &&
+    sed -n '/^```ini/,/^```$/{/^```/!p}' /usr/share/doc/millstream/docs/operate/migrate.md > "$drop_in" &&
+    systemctl daemon-reload && systemctl start millstream && echo moved | millstream produce migrated &&
+    [ "$(stat -c %U /disk?/kafka/migrated-0)" = kafka ] && systemctl stop millstream &&
+    rm "$drop_in" && systemctl daemon-reload && systemctl start millstream && [ "$(records)" = hello ]
+}
+
 updates() {
   local before
   before=$(main_pid)
@@ -92,6 +104,7 @@ check "killed and not restarted, it leaves all records in its segments" is_recov
 check "the watchdog restarts it when it hangs" is_watched
 check "a configuration error is reported, and causes no restart loop" refuses_mistakes
 check "manual, completions and licences are there" has_manual
+check "the migration guide's drop-in runs it as Kafka's user" runs_as_kafka
 check "an update restarts it with its records" updates
 check "removed, it leaves the records" is_removed
 check "the tarball is a service, too, and takes the records over" unpacks
