@@ -82,7 +82,7 @@ const CRATES: &[(&str, &str, &[&str])] = &[
         "server",
         &[
             "protocol", "storage", "cluster", "reactor", "security", "schema", "registry", "client", "json",
-            "tiering", "config", "fairness", "features",
+            "tiering", "config", "fairness", "workspace-hack",
         ],
     ),
     (
@@ -112,7 +112,7 @@ const CRATES: &[(&str, &str, &[&str])] = &[
         &["allocator", "server", "protocol", "storage", "cluster", "reactor", "tiering"],
     ),
     ("broker/allocator", "allocator", &[]),
-    ("broker/features", "features", &[]),
+    ("broker/workspace-hack", "workspace-hack", &[]),
     ("broker/tidy", "tidy", &[]),
     ("broker/test-support", "test-support", &["protocol"]),
     ("bench-harness", "bench-harness", &["protocol"]),
@@ -213,7 +213,7 @@ const IMPL_FILES_MAX: usize = 2;
 /// The packages that are not part of the product. The limits on types do not apply to them.
 const TOOLS: &[&str] = &["bench-harness", "protocol-generator", "simulator", "test-support", "tidy"];
 /// The package that has no code, and exists to enable features of its dependencies.
-const FEATURES_PACKAGE: &str = "features";
+const FEATURES_PACKAGE: &str = "workspace-hack";
 /// The packages that are built or run alone, without their tests.
 const BUILT_PACKAGES: &[&str] = &["broker", "simulator"];
 
