@@ -2,7 +2,8 @@
 
 use std::process::ExitCode;
 
-use allocator as _;
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     millstream::main()

@@ -3,10 +3,12 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
 
-use allocator as _;
 use simulator::performance::calibration::{self, Device, RealBroker};
 use simulator::performance::sweep;
 use simulator::{quorum, recovery, single_broker, three_brokers};
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const USAGE: &str =
     "usage: simulator single[-queue|-tier]|three[-queue|-tier]|[tier-]mistakes|recovery|sharing|caching|quorum COUNT [FIRST_SEED]

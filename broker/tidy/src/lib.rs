@@ -12,7 +12,6 @@ mod items;
 mod manifests;
 mod manual;
 mod measures;
-mod profiles;
 mod references;
 mod shape;
 mod source;
@@ -103,15 +102,13 @@ const CRATES: &[(&str, &str, &[&str])] = &[
             "tuning",
             "config",
             "server",
-            "allocator",
         ],
     ),
     (
         "broker/simulator",
         "simulator",
-        &["allocator", "server", "protocol", "storage", "cluster", "reactor", "tiering"],
+        &["server", "protocol", "storage", "cluster", "reactor", "tiering"],
     ),
-    ("broker/allocator", "allocator", &[]),
     ("broker/workspace-hack", "workspace-hack", &[]),
     ("broker/tidy", "tidy", &[]),
     ("broker/test-support", "test-support", &["protocol"]),
@@ -227,7 +224,6 @@ fn the_tree_is_tidy() {
         ("crates", manifests::crates),
         ("unused dependencies", manifests::unused_dependencies),
         ("features", features::one_set),
-        ("profiles", profiles::dist_is_optimized),
         ("words", words::words),
         ("names", words::names),
         ("environment", words::environment),
