@@ -7,20 +7,31 @@ use client::deserializer::Deserializer;
 use client::expression::Expression;
 use client::group::{GroupSession, MemberSettings};
 use cluster::units::parse_duration;
-use records::bounds::{Bound, Bounds, Start};
-use records::consume::{
-    Consumer, Decoder, DecoderSettings, OutputFormat, Queue, Reader, Settings, Subscription, Template,
-    Worker, print_notice,
-};
-use records::escapes::unescape;
 use schema::Notation;
 use schema::framing::Part;
 
+use self::bounds::{Bound, Bounds, Start};
+use self::consumer::{Consumer, Settings};
+use self::decoder::{Decoder, DecoderSettings};
+use self::printer::OutputFormat;
+use self::reader::{Reader, print_notice};
+use self::subscription::Subscription;
+use self::template::Template;
+use self::worker::{Queue, Worker};
 use crate::brokers::Brokers;
+use crate::escapes::unescape;
 use crate::failure::Failure;
 use crate::time::{now_ms, parse_time};
 
 mod bound;
+mod bounds;
+mod consumer;
+mod decoder;
+mod printer;
+mod reader;
+mod subscription;
+mod template;
+mod worker;
 
 #[derive(clap::Args)]
 #[command(

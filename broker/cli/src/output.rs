@@ -2,9 +2,9 @@
 
 use std::io::{self, BufWriter, IsTerminal, Write};
 
+pub use crate::messages::count;
+pub(crate) use crate::messages::remark;
 pub use client::time::format_time;
-pub use records::messages::count;
-pub(crate) use records::messages::remark;
 use serde::Serialize;
 
 use crate::failure::Failure;

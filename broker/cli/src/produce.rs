@@ -7,16 +7,30 @@ use std::path::PathBuf;
 use client::producer::{ALL_IN_SYNC_REPLICAS, ProducerSettings};
 use cluster::units::parse_bytes;
 use protocol::records::compression::Codec;
-use records::escapes::unescape;
-use records::produce::{Encoders, Input, KeyHash, LineFormat, Partitioner, Position, Sender, send_lines};
-use records::properties::Properties;
 
+use self::encoders::Encoders;
 use self::encoding::SchemaOptions;
+use self::input::Input;
+use self::line_format::LineFormat;
+use self::lines::send_lines;
+use self::partitioner::{KeyHash, Partitioner};
+use self::receipt::Position;
+use self::sender::Sender;
 use crate::brokers::Brokers;
+use crate::escapes::unescape;
 use crate::failure::Failure;
 use crate::progress::{Progress, Unit};
+use crate::properties::Properties;
 
+mod encoders;
 mod encoding;
+mod input;
+mod line_format;
+mod lines;
+mod partitioner;
+mod receipt;
+mod sender;
+mod topic_limits;
 
 #[derive(clap::Args)]
 #[command(

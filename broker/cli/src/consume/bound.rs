@@ -1,7 +1,6 @@
 //! Parses the `-o` option.
 
-use records::bounds::{Bound, Start};
-
+use super::bounds::{Bound, Start};
 use crate::time::{now_ms, parse_time};
 
 pub(super) fn parse(text: &str) -> Result<Bound, String> {

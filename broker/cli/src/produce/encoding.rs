@@ -2,9 +2,9 @@
 
 use client::Client;
 use client::schemas::{Codec, SchemaChoice, Version};
-use records::produce::Encoders;
 use schema::framing::Part;
 
+use super::encoders::Encoders;
 use crate::failure::Failure;
 use crate::subjects::subject_and_version;
 

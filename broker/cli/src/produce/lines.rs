@@ -4,26 +4,16 @@ use std::mem;
 use std::sync::Once;
 use std::time::Duration;
 
-pub use self::encoders::Encoders;
-pub use self::input::Input;
-use self::input::Next;
-pub use self::line_format::LineFormat;
-pub use self::partitioner::{KeyHash, Partitioner};
-pub use self::receipt::{Position, Receipt};
-pub use self::sender::Sender;
+use super::input::{Input, Next};
+use super::line_format::LineFormat;
+use super::partitioner::Partitioner;
+use super::receipt::Position;
+use super::sender::Sender;
 use crate::envelope::ProducerRecord;
 use crate::failure::Failure;
 use crate::interrupt::CHECK_INTERVAL;
 use crate::messages::remark;
 use crate::progress::Progress;
-
-mod encoders;
-mod input;
-mod line_format;
-mod partitioner;
-mod receipt;
-mod sender;
-mod topic_limits;
 
 /// Progress is reported in steps, since a report costs about as much as a short record.
 const PROGRESS_STEP_BYTES: u64 = 16 << 10;

@@ -19,9 +19,9 @@ use client::group::Assignment;
 use client::omissions::{OmissionReason, Omissions};
 use protocol::records::compression::Decompressor;
 
+use super::bounds::{Bounds, Range};
 use super::subscription::Subscription;
 use crate::DECOMPRESSED_BYTES_MAX;
-use crate::bounds::{Bounds, Range};
 use crate::failure::Failure;
 
 /// A callback that processes a record and returns whether to continue.
