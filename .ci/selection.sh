@@ -33,7 +33,7 @@ inputs() {
       echo "$server/*tier* $server/partition/remote* storage/src/*tier* broker/src/offline/tier*"
       ;;
     schemas)
-      echo "$interop/*schemas* $interop/python/registry_client.py broker/schema broker/registry broker/gateway"
+      echo "$interop/*schemas* $interop/python/registry_client.py broker/schema broker/registry broker/http/src"
       echo "$server/*schema*"
       ;;
     shares) echo "$interop/java/Shares.java $interop/python/*shares.py $server/*share* broker/cluster/src/*share*" ;;
@@ -46,7 +46,7 @@ inputs() {
     telemetry) echo "$interop/telemetry.sh $server/*telemetry*" ;;
     mirror) echo "$interop/mirror.py" ;;
     connect) echo "$interop/python/connect.py" ;;
-    console) echo "broker/tests/console broker/http broker/gateway" ;;
+    console) echo "broker/tests/console broker/http" ;;
     # The reactor and the startup make the system calls that systemd and seccomp may forbid.
     package | container)
       echo "deploy README.md docs/start.md docs/operate/install.md docs/operate/containers.md"

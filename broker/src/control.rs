@@ -16,9 +16,9 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use gateway::service_thread::{self, ServiceThread};
-use gateway::{accept_header, guards};
 use http_api::HttpApi;
+use http_api::service_thread::{self, ServiceThread};
+use http_api::{accept_header, guards};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 

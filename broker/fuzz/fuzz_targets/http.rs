@@ -3,8 +3,8 @@
 
 #![no_main]
 
-use gateway::authentication::Credentials;
-use gateway::{accept_header, guards, sessions};
+use http_api::authentication::Credentials;
+use http_api::{accept_header, guards, sessions};
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {

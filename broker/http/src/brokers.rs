@@ -8,12 +8,12 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+pub(crate) use crate::topics::find_topic;
 use client::Client;
 use client::admin::cluster::Node;
 use client::admin::{EARLIEST, EARLIEST_LOCAL, Isolation, LATEST, Target, Topic};
 use client::error::ClientError;
 use client::omissions::{OmissionReason, Omissions};
-pub(crate) use gateway::topics::find_topic;
 use protocol::error_code::ErrorCode;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::fetch_response::PartitionData;

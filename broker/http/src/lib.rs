@@ -7,20 +7,32 @@
 //! of its `route`. The handlers are in `routes`, and act through a `caller`. `delivery` sends the response.
 #![allow(clippy::disallowed_methods, reason = "runs outside the cores, so it may block and read the clock")]
 
-use gateway::{
-    authentication, cache, caller, csv, delivery, error, guards, json_response, rest, sessions, user, workers,
-};
-
+pub mod accept_header;
 mod assets;
+pub mod authentication;
 mod brokers;
+pub mod cache;
+pub mod caller;
+pub mod csv;
+pub mod delivery;
+pub mod error;
+pub mod guards;
+pub mod json_response;
 mod openapi;
 mod page;
 mod params;
+pub mod port;
 mod provider;
-pub mod rest_admin;
+pub mod rest;
 mod route;
 mod routes;
 mod server;
+pub mod service_thread;
+pub mod sessions;
 mod static_files;
+pub mod tls;
+pub mod topics;
+pub mod user;
+pub mod workers;
 
 pub use server::{HttpApi, Settings};

@@ -269,7 +269,7 @@ mod tests {
             ("config/src", "config"),
             ("cli/src", "cli"),
             ("client/src", "client"),
-            ("gateway/src", "gateway"),
+            ("http/src", "http_api"),
             ("security/src", "security"),
         ];
         let modules = crates.map(|(source, name)| logging_modules(&root.join(source), name)).concat();

@@ -10,7 +10,7 @@ use axum::extract::connect_info::Connected;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::serve::IncomingStream;
-use gateway::authentication::basic_credentials;
+use http_api::authentication::basic_credentials;
 use server::queries;
 use tokio::sync::Semaphore;
 

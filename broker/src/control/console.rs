@@ -10,7 +10,7 @@ use axum::extract::{ConnectInfo, Request, State};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
 use config::Config;
-use gateway::authentication::FailedSignIn;
+use http_api::authentication::FailedSignIn;
 use http_api::{HttpApi, Settings};
 use server::queries;
 use tokio::net::TcpListener;

@@ -10,11 +10,10 @@ use reactor::runtime::thread_spawn_error;
 
 use client::admin::address_of;
 use config::{Config, Gateway, GatewayKind, GatewayLimits};
-use gateway::port::{FailureReport, Port};
-use gateway::rest::{self, ConsumerInstances, GatewaySettings, Limits, Monitor};
-use gateway::service_thread::{self, ServiceThread};
-use gateway::tls::TlsAcceptor;
-use http_api::rest_admin;
+use http_api::port::{FailureReport, Port};
+use http_api::rest::{self, ConsumerInstances, GatewaySettings, Limits, Monitor};
+use http_api::service_thread::{self, ServiceThread};
+use http_api::tls::TlsAcceptor;
 use server::metrics::scrape::GatewayMetrics;
 use server::{queries, rest_consumers};
 use tokio::net::TcpListener;
@@ -154,7 +153,7 @@ async fn open(
         GatewayKind::RestProxy => {
             let consumers = Arc::<ConsumerInstances>::default();
             rest_consumers::install(forward_to(consumers.clone()), listener.name.clone(), handle);
-            rest::rest_proxy(settings, upstream("millstream-rest")?, consumers, rest_admin::routes())
+            rest::rest_proxy(settings, upstream("millstream-rest")?, consumers, rest::admin::routes())
         }
     };
     Port::spawn(socket, routes, tls, report_to(handle.clone()));

@@ -9,7 +9,7 @@ use reactor::Handle;
 use axum::serve::Listener;
 use config::HTTP;
 use config::values::Values;
-use gateway::tls::TlsAcceptor;
+use http_api::tls::TlsAcceptor;
 use server::queries;
 use server::ssl_settings;
 use tokio::sync::{mpsc, watch};

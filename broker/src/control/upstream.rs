@@ -9,7 +9,7 @@ use client::admin::address_of;
 use client::settings::{ClientSettings, LocalBroker};
 use cluster::access::Principal;
 use config::{Config, Listener};
-use gateway::user::{Refusal, Upstream};
+use http_api::user::{Refusal, Upstream};
 use security::tls::configs;
 use security::tls::settings::{SslSettings, Store};
 use security::tls::stores::StoreError;

@@ -60,12 +60,7 @@ const CRATES: &[(&str, &str, &[&str])] = &[
     ("broker/tiering", "tiering", &["protocol", "storage", "json"]),
     ("broker/tuning", "tuning", &["storage", "reactor", "json"]),
     ("broker/cli", "cli", &["protocol", "cluster", "json", "security", "schema", "client", "tuning"]),
-    (
-        "broker/gateway",
-        "gateway",
-        &["protocol", "cluster", "json", "security", "schema", "client", "fairness"],
-    ),
-    ("broker/http", "http-api", &["protocol", "cluster", "json", "security", "schema", "client", "gateway"]),
+    ("broker/http", "http-api", &["protocol", "cluster", "json", "security", "schema", "client", "fairness"]),
     (
         "broker/config",
         "config",

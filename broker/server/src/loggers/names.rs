@@ -9,7 +9,7 @@ use tracing_subscriber::filter::Targets;
 /// A module's *public path* is the one that operators know, and does not depend on its crate. Each row has a
 /// module with its public path, and covers the modules below it. The first match applies.
 const PUBLIC_PATHS: &[(&str, &str)] = &[
-    ("gateway::port", "millstream::admin::gateways::port"),
+    ("http_api::port", "millstream::admin::gateways::port"),
     ("millstream::commands", "millstream::cli"),
     ("millstream::control", "millstream::admin"),
     ("millstream::offline", "millstream::cli"),
@@ -163,7 +163,7 @@ mod tests {
             ("server::core_moves", "millstream::shard::core_moves"),
             ("millstream::process::signals", "millstream::server::signals"),
             ("millstream::control::https", "millstream::admin::encrypted"),
-            ("gateway::port", "millstream::admin::gateways::port"),
+            ("http_api::port", "millstream::admin::gateways::port"),
             ("millstream::controller", "millstream::controller"),
             ("reactor::ring", "reactor::ring"),
         ] {

@@ -15,6 +15,7 @@ use axum::routing::get;
 use crate::guards;
 use crate::user::Upstream;
 
+pub mod admin;
 pub mod call;
 mod consume;
 mod converter;
