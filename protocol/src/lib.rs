@@ -17,6 +17,8 @@ pub mod leader_hint;
 pub mod message;
 #[rustfmt::skip] // generated
 pub mod messages;
+#[doc(hidden)]
+pub mod node;
 pub mod partitioner;
 pub mod primitives;
 pub mod produce;

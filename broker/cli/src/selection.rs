@@ -5,8 +5,8 @@ use std::path::Path;
 use std::str::FromStr;
 
 use client::Client;
-use client::admin::activity::IDS_PER_BROKER;
 use client::admin::{IfMissing, Topic};
+use protocol::node::IDS_PER_BROKER;
 use regex::bytes::RegexBuilder;
 
 use crate::failure::Failure;

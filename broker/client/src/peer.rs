@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use protocol::api_key::ApiKey;
 use protocol::messages::Message;
+use protocol::node::Address;
 use reactor::offload::{offload, offload_lookup};
 use reactor::timeout::with_timeout;
 use reactor::{Conn, host};
@@ -18,11 +19,9 @@ use security::tls::conn::Tls;
 
 use crate::connection::{Connection, Pending, ProtocolError, Received, Response, Step, api_of};
 
-mod address;
 mod client_key;
 
 pub use crate::connection::api_versions_request;
-pub use address::Address;
 pub use client_key::ClientKey;
 
 /// Why a request to another node failed. The connection is closed, and the next request opens a new one.

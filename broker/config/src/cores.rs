@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use protocol::node::IDS_PER_BROKER;
 use reactor::topology::parse_cpu_list;
 use reactor::{CorePlan, Pin, Shares};
 use storage::commit_log::Limits;
 
 use super::keys::*;
 use super::values::{Problem, Values};
-use super::{Core, CoreCountSource, IDS_PER_BROKER, Listener, or_record};
+use super::{Core, CoreCountSource, Listener, or_record};
 
 /// A larger number of cores is assumed to be a mistake.
 pub(crate) const CORES_MAX: usize = 1024;

@@ -57,7 +57,6 @@ use std::ops::Deref;
 use std::path::PathBuf;
 use std::time::Duration;
 
-pub use client::admin::activity::IDS_PER_BROKER;
 use cluster::access::Authorizer;
 use cluster::controller;
 use cluster::group_settings::GroupDefaults;

@@ -1,6 +1,6 @@
 //! The settings of a broker in a cluster.
 
-use client::peer::Address;
+use protocol::node::Address;
 
 use cluster::metadata::SecurityProtocol;
 

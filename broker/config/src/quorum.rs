@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use client::peer::Address;
+use protocol::node::Address;
 
 use super::keys::*;
 use super::values::{Problem, Values};

@@ -5,7 +5,7 @@
 
 use std::net::IpAddr;
 
-use client::peer::Address;
+use protocol::node::Address;
 
 use super::keys::*;
 use super::listeners::{self, Endpoint, is_loopback, is_wildcard};

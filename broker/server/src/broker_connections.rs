@@ -12,8 +12,8 @@ use protocol::messages::Message;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::context::CoreContext;
-use client::peer::Address;
 use client::peer::{Credentials, Peer, PeerError};
+use protocol::node::Address;
 use reactor::log_limit::FailureStreak;
 use reactor::timeout::with_timeout;
 

@@ -61,11 +61,7 @@ const CRATES: &[(&str, &str, &[&str])] = &[
     ("broker/tuning", "tuning", &["storage", "reactor", "json"]),
     ("broker/cli", "cli", &["protocol", "cluster", "json", "security", "schema", "client", "tuning"]),
     ("broker/http", "http-api", &["protocol", "cluster", "json", "security", "schema", "client", "fairness"]),
-    (
-        "broker/config",
-        "config",
-        &["protocol", "storage", "cluster", "reactor", "security", "client", "tiering"],
-    ),
+    ("broker/config", "config", &["protocol", "storage", "cluster", "reactor", "security", "tiering"]),
     (
         "broker/server",
         "server",
@@ -89,8 +85,8 @@ const CRATES: &[(&str, &str, &[&str])] = &[
         "broker",
         "broker",
         &[
-            "protocol", "storage", "cluster", "reactor", "security", "client", "cli", "gateway", "http-api",
-            "tiering", "json", "tuning", "config", "server",
+            "protocol", "storage", "cluster", "reactor", "security", "client", "cli", "http-api", "tiering",
+            "json", "tuning", "config", "server",
         ],
     ),
     ("broker/simulator", "simulator", &["server", "protocol", "storage", "cluster", "reactor", "tiering"]),

@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 
 use client::Client;
 use client::admin::IfMissing;
-use client::admin::activity::{IDS_PER_BROKER, placement_name};
+use client::admin::activity::placement_name;
 use client::error::ClientError;
 use client::omissions::OmissionReason;
 use indicatif::HumanBytes;
 use protocol::messages::DescribeActivityRequest;
 use protocol::messages::describe_activity_response::PartitionActivity;
+use protocol::node::IDS_PER_BROKER;
 use serde::Serialize;
 
 use crate::brokers::Brokers;

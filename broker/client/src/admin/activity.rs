@@ -10,9 +10,6 @@ use crate::Client;
 use crate::error::ClientError;
 use crate::share_activity::{ShareActivityRequest, ShareActivityResponse, SharePartitionActivity};
 
-/// With `core_nodes`, the node IDs of a broker's cores start at the broker's ID times this.
-pub const IDS_PER_BROKER: i32 = 10_000;
-
 /// Names the `placement` field of a partition's activity.
 pub fn placement_name(placement: i8) -> &'static str {
     match placement {

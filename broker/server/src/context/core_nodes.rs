@@ -2,7 +2,7 @@
 //! the partition's leader, so it arrives at the owning core and needs no hop.
 
 use cluster::metadata::{Endpoint, Image};
-use config::IDS_PER_BROKER;
+use protocol::node::IDS_PER_BROKER;
 
 use super::CoreContext;
 use crate::placement::PartitionId;

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use client::peer::Address;
 use cluster::controller::is_internal_topic;
 use cluster::metadata::{NO_LEADER, Partition as PartitionState, Topic};
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use protocol::leader_hint::CurrentLeader;
+use protocol::node::Address;
 use protocol::topic_key::TopicKey;
 use reactor::budget;
 use storage::log::LogIdentity;

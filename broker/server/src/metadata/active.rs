@@ -13,8 +13,8 @@ use reactor::host;
 use protocol::messages::Message;
 
 use crate::promise::{Notified, Notifier};
-use client::peer::Address;
 use client::peer::{Credentials, Peer, PeerError};
+use protocol::node::Address;
 use reactor::timeout::with_deadline;
 
 /// What this node knows about the quorum's leader. The owner of the metadata log updates it, and every other

@@ -30,8 +30,8 @@ use super::replay::{ReplayState, open};
 use super::snapshot::MetadataDirListing;
 use super::{ControllerError, Epochs, METADATA_NAME, Node};
 use crate::partition::log_dir::LogDir;
-use client::peer::Address;
 use client::peer::{Credentials, PeerError};
+use protocol::node::Address;
 
 mod backlog;
 mod discovery;

@@ -4,9 +4,10 @@ use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use client::peer::{Address, resolve};
+use client::peer::resolve;
 use cluster::metadata::Endpoint;
 use cluster::sessions::{ProbeOutcome, ProbeTarget};
+use protocol::node::Address;
 use reactor::host;
 use reactor::timeout::with_timeout;
 

@@ -23,8 +23,8 @@ use crate::metadata::feed::CatchUpError;
 use crate::metadata::quorum_state::QuorumState;
 use crate::metadata::reader::MetadataReader;
 use crate::metadata::snapshot::SnapshotId;
-use client::peer::Address;
 use client::peer::Peer;
+use protocol::node::Address;
 use reactor::log_limit::FailureStreak;
 
 /// Kafka's leader id for an unknown leader.

@@ -17,7 +17,7 @@ pub(super) fn starting_point(
     stored: &QuorumState,
 ) -> (Settings, Recovered) {
     let (config, id) = (&node.quorum, node.settings.node_id);
-    let address = |it: &client::peer::Address| Address { host: it.host.clone(), port: it.port };
+    let address = |it: &protocol::node::Address| Address { host: it.host.clone(), port: it.port };
     let mut static_voters: Vec<_> = config.static_voters.iter().map(|(id, it)| (*id, address(it))).collect();
     let local = ReplicaKey { id, directory_id: node.metadata_dir };
     let evidence = Evidence {

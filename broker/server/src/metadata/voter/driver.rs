@@ -11,13 +11,13 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::peer::Address;
 use cluster::controller::ApiError;
 use cluster::quorum::{
     Channel, Effect, Election, Input, Leadership, Now, ProposeError, Quorum, Request, Response, Role,
     SnapshotRead, Token,
 };
 use protocol::error_code::ErrorCode;
+use protocol::node::Address;
 use reactor::host;
 use reactor::timeout::Timer;
 use storage::disk::Class;

@@ -4,8 +4,9 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use client::peer::{Address, Credentials, Peer, PeerError};
+use client::peer::{Credentials, Peer, PeerError};
 use cluster::quorum::{Channel, Request, Response, SendError};
+use protocol::node::Address;
 use reactor::host;
 use reactor::log_limit::FailureStreak;
 

@@ -1,6 +1,9 @@
-//! The host and port of a node.
+//! How nodes are addressed and numbered.
 
 use std::fmt;
+
+/// With `core_nodes`, the node IDs of a broker's cores start at the broker's ID times this.
+pub const IDS_PER_BROKER: i32 = 10_000;
 
 /// The address of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
