@@ -8,49 +8,19 @@ use std::ops::RangeInclusive;
 
 use protocol::crc32c::crc32c;
 use protocol::ids::Uuid;
+pub use settings::client_metrics::{CLIENT_METRICS_SETTINGS, find};
+use settings::client_metrics::{INTERVAL_MS, MATCH, METRICS};
 
 pub use crate::compat::client_metrics::*;
 use crate::groups::subscription::TopicPattern as Pattern;
-use crate::metadata::{DescribedConfig, Layers, Overrides};
-use crate::setting::Default::Text;
-use crate::setting::Importance::Medium;
-use crate::setting::Kind::{self, Int, List};
-use crate::setting::SupportLevel::Honoured;
-use crate::setting::Validator::{self, Any, RepeatedElements};
-use crate::setting::{InvalidValue, Setting, Value};
-
-const INTERVAL_MS: &str = "interval.ms";
-const MATCH: &str = "match";
-const METRICS: &str = "metrics";
-
-#[rustfmt::skip]
-pub const CLIENT_METRICS_SETTINGS: &[Setting] = &[
-    setting(INTERVAL_MS, Int, "300000", Any, "The interval at which a client pushes metrics."),
-    setting(MATCH, List, "", RepeatedElements, "Selects clients by attribute=pattern entries, all of which must match. An empty list selects \
-         every client."),
-    setting(METRICS, List, "", RepeatedElements, "Prefixes of the metric names to push, or `*` for all metrics."),
-];
-
-const fn setting(
-    name: &'static str,
-    kind: Kind,
-    default: &'static str,
-    valid: Validator,
-    doc: &'static str,
-) -> Setting {
-    Setting { name, kind, default: Text(default), valid, importance: Medium, standing: Honoured, doc }
-}
+use crate::metadata::Overrides;
+use crate::setting::{InvalidValue, Value};
 
 /// The valid push intervals.
 pub const INTERVALS_MS: RangeInclusive<i32> = 100..=3_600_000;
 /// A client without a subscription checks for one at this interval.
 const INTERVAL_MS_DEFAULT: i32 = 300_000;
 const ALL_METRICS: &str = "*";
-
-/// Finds a setting by name.
-pub fn find(name: &str) -> Option<Setting> {
-    CLIENT_METRICS_SETTINGS.iter().copied().find(|setting| setting.name == name)
-}
 
 /// One CLIENT_METRICS config resource.
 #[derive(Clone, Debug)]
@@ -117,13 +87,6 @@ impl Subscription {
 pub fn interval_ms(set: &Overrides) -> Result<i32, InvalidValue> {
     let interval_ms = value(set, INTERVAL_MS)?.as_i64().expect("interval.ms is an integer");
     Ok(i32::try_from(interval_ms).expect("interval.ms has type int"))
-}
-
-impl Layers<'_> {
-    /// The DescribeConfigs entries of a client metrics resource, sorted by name.
-    pub fn describe_client_metrics(&self) -> Vec<DescribedConfig> {
-        self.describe_all(CLIENT_METRICS_SETTINGS.iter().map(|setting| (setting, [].as_slice())))
-    }
 }
 
 fn value(set: &Overrides, name: &str) -> Result<Value, InvalidValue> {

@@ -129,24 +129,6 @@ pub(crate) mod replication {
     pub use crate::replication::ProposalOutcome as Verdict;
 }
 
-pub(crate) mod setting {
-    #[deprecated(note = "use `SupportLevel`")]
-    pub use crate::setting::SupportLevel as Standing;
-
-    #[deprecated(note = "use `Validator`")]
-    pub use crate::setting::Validator as Valid;
-
-    #[deprecated(note = "use `InvalidValue`")]
-    pub use crate::setting::InvalidValue as Invalid;
-}
-
-pub(crate) mod topic_settings {
-    #[deprecated(note = "use `dynamic_default`")]
-    pub fn changeable_default(name: &str) -> Option<crate::setting::Setting> {
-        crate::topic_settings::dynamic_default(name)
-    }
-}
-
 pub(crate) mod transactions {
     #[deprecated(note = "use `TicketReply`")]
     pub type Answer = crate::transactions::TicketReply;

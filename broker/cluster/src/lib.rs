@@ -16,10 +16,9 @@
 //! - [`share_state`]: the share coordinator, which stores the progress of share groups.
 //! - [`share_partition`]: the locks and delivery counts of a share group in one partition.
 //! - [`transactions`]: the transaction coordinator.
-//! - [`setting`]: parsing and validation of settings. [`topic_settings`] and [`group_settings`] list topic
-//!   and group configs, [`live_settings`] the dynamic broker settings, and [`client_metrics`] the metrics
-//!   subscriptions.
-//! - [`units`]: sizes, durations and rates with units.
+//! - [`group_settings`] and [`client_metrics`]: the effective configs of groups, and metrics subscriptions.
+//!
+//! The crate `settings` declares all settings. Those that are stored in the metadata are re-exported here.
 
 pub mod access;
 pub mod balance;
@@ -29,7 +28,6 @@ pub mod controller;
 pub mod data_dirs;
 pub mod group_settings;
 pub mod groups;
-pub mod live_settings;
 pub mod machine;
 pub mod metadata;
 pub mod quorum;
@@ -37,11 +35,9 @@ pub mod quota;
 pub mod replication;
 pub mod restart;
 pub mod sessions;
-pub mod setting;
 pub mod share_partition;
 pub mod share_state;
-pub mod tiering_settings;
-pub mod topic_settings;
 pub mod transactions;
-pub mod units;
 pub mod write_caching;
+
+pub use settings::{live_settings, setting, tiering_settings, topic_settings, units};

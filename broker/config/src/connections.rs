@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use cluster::setting::address_limits;
+use settings::setting::address_limits;
 
 use super::Listener;
 use super::keys::*;

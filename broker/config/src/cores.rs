@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use protocol::node::IDS_PER_BROKER;
 use reactor::topology::parse_cpu_list;
-use reactor::{CorePlan, Pin, Shares};
+use reactor::{CorePlan, Kind, Pin, Shares};
 use storage::commit_log::Limits;
 
 use super::keys::*;
@@ -14,6 +14,24 @@ use super::{Core, CoreCountSource, Listener, or_record};
 
 /// A larger number of cores is assumed to be a mistake.
 pub(crate) const CORES_MAX: usize = 1024;
+
+pub(crate) fn reactor_kind(values: &Values) -> Kind {
+    match values.get(REACTOR).as_str() {
+        "auto" => Kind::Auto,
+        "ring" => Kind::Ring,
+        "portable" => Kind::Portable,
+        other => unreachable!("the row of `{REACTOR}` does not allow `{other}`"),
+    }
+}
+
+pub(crate) fn pinning(values: &Values) -> Pin {
+    match values.get(PINNING).as_str() {
+        "auto" => Pin::Auto,
+        "on" => Pin::On,
+        "off" => Pin::Off,
+        other => unreachable!("the row of `{PINNING}` does not allow `{other}`"),
+    }
+}
 
 pub(crate) fn planned_cores(
     values: &Values,

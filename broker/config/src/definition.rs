@@ -2,9 +2,9 @@
 //! states what holds for it on any broker: how far it is supported and how it is changed.
 
 use cluster::group_settings::{self, GROUP_SETTINGS};
-use cluster::live_settings::{self, LISTENER_PREFIX, split_listener};
-use cluster::setting::{Setting, SupportLevel};
-use cluster::topic_settings::{self, Synonym, TOPIC_SETTINGS};
+use settings::live_settings::{self, LISTENER_PREFIX, split_listener};
+use settings::setting::{Setting, SupportLevel};
+use settings::topic_settings::{self, Synonym, TOPIC_SETTINGS};
 
 use super::kafka_file::{NO_ZOOKEEPER, REPLACED};
 use super::own_settings;

@@ -1,9 +1,9 @@
 //! Builds the DescribeConfigs result for a broker: every setting with its value and source.
 
-use cluster::live_settings;
 use cluster::metadata::configs::DescribedSynonym;
 use cluster::metadata::{DescribedConfig, Image, Overrides, ResourceKind, Source};
 use reactor::Layout;
+use settings::live_settings;
 
 use super::Config;
 use super::broker_settings::{self, AUTHORIZER_SETTINGS, BrokerSetting, UpdateMode};
@@ -195,7 +195,7 @@ mod tests {
         let text = |value: &Option<String>| value.clone().unwrap_or("null".to_owned());
         let synonym = |it: &DescribedSynonym| format!("{}:{}={}", it.source.code(), it.name, text(&it.value));
         let synonyms: Vec<String> = described.synonyms.iter().map(synonym).collect();
-        let kind = described.kind.map_or(0, cluster::setting::Kind::code);
+        let kind = described.kind.map_or(0, settings::setting::Kind::code);
         format!(
             "{}\t{}\t{}\t{kind}\t{}\t{}\t{}",
             described.name,

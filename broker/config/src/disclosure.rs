@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use cluster::live_settings::{self, LISTENER_PREFIX};
-use cluster::setting::{Kind, Setting, Validator};
 use serde::Serialize;
+use settings::live_settings::{self, LISTENER_PREFIX};
+use settings::setting::{Kind, Setting, Validator};
 
 use super::values::{self, Given, MECHANISMS, Origin};
 use super::{Config, broker_settings, own_settings};

@@ -2,7 +2,7 @@
 //! ignored and summarized in a few log lines. If ignoring one would remove a protection, the broker refuses
 //! to start.
 
-use cluster::setting::SupportLevel;
+use settings::setting::SupportLevel;
 
 use super::broker_settings::{self, REPLICATION_FACTORS};
 use super::file::Entry;

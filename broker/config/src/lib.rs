@@ -6,9 +6,7 @@
 //! module does no I/O itself: it takes text and returns values.
 
 mod access;
-pub mod audit_log;
 mod bitnami;
-pub mod broker_settings;
 pub mod connections;
 mod console;
 mod controller_listeners;
@@ -22,12 +20,10 @@ mod gateways;
 pub mod groups;
 mod kafka_file;
 pub mod kafka_variables;
-pub mod keys;
 mod layers;
 pub mod listeners;
 pub mod membership;
 pub mod metadata_log;
-pub(crate) mod own_settings;
 pub(crate) mod pins;
 pub mod presentation;
 pub(crate) mod providers;
@@ -44,7 +40,6 @@ pub mod schema_registry;
 pub mod secrets;
 mod share_state;
 mod sources;
-mod table;
 pub mod tiering;
 pub mod transactions;
 mod upstream;
@@ -65,6 +60,9 @@ use cluster::metadata::Overrides;
 use cluster::transactions::TransactionSettings;
 use protocol::messages::create_topics_request::CreatableTopic;
 use reactor::{CorePlan, Plan};
+pub use settings::choices::{AuditLog, Durability};
+use settings::own_settings;
+pub use settings::{broker_settings, keys};
 
 pub use dynamic::{DynamicSettings, LogCleaner};
 pub use gateways::{Gateway, GatewayKind, GatewayLimits};
@@ -102,6 +100,8 @@ pub struct Config {
     pub http: Option<HttpListener>,
     pub gateways: Vec<Gateway>,
     pub console: console::Console,
+    pub reactor: reactor::Kind,
+    pub pinning: reactor::Pin,
     pub cores: Vec<Core>,
     /// The CPUs for threads other than the cores; empty if not set. A start puts those in effect here.
     pub helper_cpus: Vec<usize>,
@@ -161,15 +161,6 @@ pub enum CoreCountSource {
     Tables,
     /// The number of CPUs that this process may use.
     Cpus,
-}
-
-/// When a record counts as written.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Durability {
-    /// Once it is on stable storage.
-    Synced,
-    /// Once the device has accepted it. A power loss may still lose it.
-    Written,
 }
 
 /// The default replication factor on a standalone node.
@@ -342,7 +333,7 @@ fn build(layers: Layers, parts: Parts, sources: &Sources<'_>) -> Config {
     let Parts { listeners, sasl, cores, pins, membership, growth_obstacle, console, authorizer, .. } = parts;
     let Layers { values, cores: tables, kafka_findings, warnings, unresolved, provided, .. } = layers;
     Config {
-        plain: PlainSettings::of(&values),
+        plain: PlainSettings::of(|name| values.given(name).map(|given| &given.value)),
         has_broker_role: values.has_role("broker"),
         has_controller_role: values.has_role("controller"),
         log_dirs: log_dirs(&values),
@@ -359,6 +350,8 @@ fn build(layers: Layers, parts: Parts, sources: &Sources<'_>) -> Config {
         http: parts.http,
         gateways: parts.gateways,
         console,
+        reactor: cores::reactor_kind(&values),
+        pinning: cores::pinning(&values),
         helper_cpus: cores::helper_cpus(&values, &cores).unwrap_or_default(),
         cores,
         core_count_source: cores::count_source(&values, tables.len()),

@@ -1,7 +1,7 @@
 //! Formats settings for people, in the configuration reference and in `config explain`.
 
-use cluster::setting::{Setting, Validator};
-use cluster::units::Unit;
+use settings::setting::{Setting, Validator};
+use settings::units::Unit;
 
 /// Returns a value of the setting `name` in a larger unit, if it is a whole number of those.
 pub fn humanized(name: &str, text: &str) -> Option<String> {

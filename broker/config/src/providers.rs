@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use cluster::access::JavaRegex;
-use cluster::setting::has_reference;
-use cluster::units::Unit;
+use settings::setting::has_reference;
+use settings::units::Unit;
 
 use super::file::Entry;
 use super::sasl::JAAS_PLACEHOLDER;

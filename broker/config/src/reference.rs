@@ -3,9 +3,9 @@
 use std::fmt::Write;
 
 use cluster::group_settings::GROUP_SETTINGS;
-use cluster::live_settings;
-use cluster::setting::{Setting, SupportLevel};
-use cluster::topic_settings::TOPIC_SETTINGS;
+use settings::live_settings;
+use settings::setting::{Setting, SupportLevel};
+use settings::topic_settings::TOPIC_SETTINGS;
 
 use super::broker_settings::{self, AREAS, BrokerSetting, SINGLE_NODE};
 use super::own_settings::{OWN_SETTINGS, OwnSetting, PLUGIN_SETTINGS};

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use cluster::metadata::Image;
 use cluster::quota::Window;
-use cluster::tiering_settings::{self, TOPIC_ENABLE};
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use settings::tiering_settings::{self, TOPIC_ENABLE};
 use tiering::metadata::METADATA_TOPIC;
 use tiering::store::config::{DiskCacheConfig, Location, StoreConfig};
 

@@ -57,7 +57,7 @@ pub(crate) fn validate(layers: &mut Layers, sources: &Sources<'_>) -> Parts {
     let mut sasl = or_record_all(sasl_settings(values, sources, &mut listeners, warnings), problems);
     let pins = pins::Pins::read(cores, problems);
     let cores = planned_cores(values, cores, sources.cpus, &listeners, problems);
-    warnings.extend(cores::warnings(&cores, values.get(PINNING)));
+    warnings.extend(cores::warnings(&cores, cores::pinning(values)));
     // After an error, listeners that merely failed to parse would be reported as missing.
     let cluster = problems.is_empty().then(|| cluster_parts(values, sources, &listeners));
     let (cluster, growth_obstacle) = match cluster.transpose() {

@@ -3,15 +3,14 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use cluster::live_settings::{self, LISTENER_PREFIX};
 use cluster::metadata::Overrides;
-use cluster::setting::{Setting, SupportLevel, Value};
-use cluster::{topic_settings, units};
+use settings::live_settings::{self, LISTENER_PREFIX};
+use settings::setting::{Setting, SupportLevel, Value};
+use settings::{topic_settings, units};
 
 use super::broker_settings;
-use super::broker_settings::node::keys::PROCESS_ROLES;
+use super::keys::{FieldType, Key, PROCESS_ROLES};
 use super::own_settings::{self, OWN_SETTINGS};
-use super::table::{FieldType, Key};
 
 /// Where a value was set. The variants are in the order in which layers are applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -275,7 +274,7 @@ impl Values {
 
     /// Like [`Self::value`], as the setting's type.
     pub fn get<T: FieldType>(&self, key: Key<T>) -> T {
-        self.given(key).map_or_else(|| key.default_value(), |given| key.convert(Some(&given.value)))
+        key.read(self.given(key).map(|given| &given.value))
     }
 
     /// Whether `process.roles` includes `role`.

@@ -1,6 +1,6 @@
 //! Maps `MILLSTREAM_` environment variables to settings. Letter case is ignored.
 
-use cluster::live_settings::LISTENER_PREFIX;
+use settings::live_settings::LISTENER_PREFIX;
 
 use super::cores::CORES_MAX;
 use super::own_settings::OWN_SETTINGS;

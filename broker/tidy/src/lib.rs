@@ -49,7 +49,8 @@ const CRATES: &[(&str, &str, &[&str])] = &[
     ("protocol", "protocol", &[]),
     ("protocol/generator", "protocol-generator", &[]),
     ("storage", "storage", &["protocol"]),
-    ("broker/cluster", "cluster", &["protocol"]),
+    ("broker/settings", "settings", &[]),
+    ("broker/cluster", "cluster", &["protocol", "settings"]),
     ("broker/reactor", "reactor", &["storage"]),
     ("broker/json", "json", &[]),
     ("broker/fairness", "fairness", &[]),
@@ -61,7 +62,11 @@ const CRATES: &[(&str, &str, &[&str])] = &[
     ("broker/tuning", "tuning", &["storage", "reactor", "json"]),
     ("broker/cli", "cli", &["protocol", "cluster", "json", "security", "schema", "client", "tuning"]),
     ("broker/http", "http-api", &["protocol", "cluster", "json", "security", "schema", "client", "fairness"]),
-    ("broker/config", "config", &["protocol", "storage", "cluster", "reactor", "security", "tiering"]),
+    (
+        "broker/config",
+        "config",
+        &["protocol", "storage", "settings", "cluster", "reactor", "security", "tiering"],
+    ),
     (
         "broker/server",
         "server",

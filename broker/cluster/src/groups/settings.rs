@@ -2,6 +2,8 @@
 
 use core::net::IpAddr;
 
+pub use settings::choices::MigrationPolicy;
+
 use super::Client;
 use crate::access::{Authorizer, Operation, RequestIdentity, Resource};
 use crate::group_settings::GroupDefaults;
@@ -59,25 +61,6 @@ pub struct Bounds {
     pub assignment_interval_ms: (i32, i32),
     pub heartbeat_interval_ms: (i32, i32),
     pub session_timeout_ms: (i32, i32),
-}
-
-/// group.consumer.migration.policy
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MigrationPolicy {
-    Disabled,
-    Upgrade,
-    Downgrade,
-    Bidirectional,
-}
-
-impl MigrationPolicy {
-    pub fn allows_upgrade(self) -> bool {
-        matches!(self, Self::Upgrade | Self::Bidirectional)
-    }
-
-    pub fn allows_downgrade(self) -> bool {
-        matches!(self, Self::Downgrade | Self::Bidirectional)
-    }
 }
 
 /// A consumer group's effective timing: its own configs within the bounds, or else the broker's.

@@ -2,7 +2,7 @@
 //! key `origin:NAME` adds the rest: `file PATH:LINE`, `environment VARIABLE`, `flag ARGUMENT` or `default …`.
 
 use cluster::metadata::{DescribedConfig, Source};
-use cluster::setting::Kind;
+use settings::setting::Kind;
 
 use crate::Config;
 use crate::values::Origin;

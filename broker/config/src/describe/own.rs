@@ -3,9 +3,9 @@
 
 use cluster::metadata::configs::DescribedSynonym;
 use cluster::metadata::{DescribedConfig, Source};
-use cluster::setting::Setting;
 use reactor::topology::format_cpu_list;
 use reactor::{Kind, Layout};
+use settings::setting::Setting;
 
 use crate::Config;
 use crate::broker_settings::AUTHORIZER_SETTINGS;

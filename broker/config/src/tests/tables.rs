@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use cluster::group_settings::{self, GROUP_SETTINGS};
-use cluster::live_settings;
 use cluster::metadata::{Image, MetadataRecord, ResourceKind};
-use cluster::setting::{Default as SettingDefault, Kind as SettingKind, Setting, SupportLevel};
-use cluster::topic_settings::TOPIC_SETTINGS;
 use security::tls::settings::SslSettings;
+use settings::live_settings;
+use settings::setting::{Default as SettingDefault, Kind as SettingKind, Setting, SupportLevel};
+use settings::topic_settings::TOPIC_SETTINGS;
 
 use super::*;
 use crate::broker_settings::{BrokerSetting, UpdateMode};
@@ -15,7 +15,7 @@ use crate::own_settings::OWN_SETTINGS;
 
 #[test]
 fn table_matches_kafka() {
-    let facts = include_str!("../broker_settings/kafka_facts.tsv");
+    let facts = include_str!("kafka_facts.tsv");
     let mut names = BTreeSet::new();
     for fact in facts.lines().skip(1) {
         let [name, kind, default, importance, internal, update] = fact.split('\t').collect::<Vec<_>>()[..]

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 use cluster::access::{Acls, Operation, RequestIdentity, Resource, ResourceType, Rule};
-use config::audit_log::AuditLog;
+use config::AuditLog;
 use reactor::host;
 use storage::disk::Class;
 

@@ -3,9 +3,8 @@
 use std::fmt;
 use std::marker::PhantomData;
 
-use cluster::setting::{Default, Kind, Setting, Value};
-
 use self::types::*;
+use crate::setting::{Default, Kind, Setting, Value};
 
 /// Declares a table, and the module `keys` with its keys. Each row has one of these forms:
 ///
@@ -16,7 +15,8 @@ use self::types::*;
 /// A [`FieldType`] that does not match its row is a compile error.
 macro_rules! table {
     ($table:ident: $row_type:ty; $($row:expr $(=> $key:ident: $type:ty $(, $field:ident)?)?;)*) => {
-        pub(crate) const $table: &[$row_type] = &[$($row),*];
+        #[allow(unreachable_pub, reason = "only some tables are exported")]
+        pub const $table: &[$row_type] = &[$($row),*];
 
         // A module of its own, because in a table `String` is a kind and not a type.
         pub(crate) mod keys {
@@ -24,7 +24,7 @@ macro_rules! table {
 
             $($(pub const $key: Key<$type> = {
                 use super::*;
-                const SETTING: cluster::setting::Setting = $row.setting;
+                const SETTING: crate::setting::Setting = $row.setting;
                 Key::new(&SETTING)
             };)?)*
         }
@@ -44,12 +44,8 @@ pub(crate) mod types {
     pub(crate) use std::path::PathBuf;
     pub(crate) use std::time::Duration;
 
-    pub(crate) use cluster::groups::MigrationPolicy;
-    pub(crate) use reactor::Pin;
-
     pub(crate) use super::Key;
-    pub(crate) use crate::Durability;
-    pub(crate) use crate::audit_log::AuditLog;
+    pub(crate) use crate::choices::{AuditLog, Durability, MigrationPolicy};
 }
 
 /// A setting whose value is a `T`. It is displayed as the setting's name.
@@ -70,11 +66,16 @@ impl<T: FieldType> Key<T> {
         Self { name: setting.name, setting, value_type: PhantomData }
     }
 
-    pub(crate) fn default_value(self) -> T {
+    pub fn default_value(self) -> T {
         self.convert(self.setting.default_value().as_ref())
     }
 
-    pub(crate) fn convert(self, value: Option<&Value>) -> T {
+    /// Returns the configured value, or else the default.
+    pub fn read(self, given: Option<&Value>) -> T {
+        if given.is_some() { self.convert(given) } else { self.default_value() }
+    }
+
+    fn convert(self, value: Option<&Value>) -> T {
         T::from_value(value).unwrap_or_else(|| panic!("`{self}` is unset or out of range"))
     }
 }
@@ -152,9 +153,6 @@ field_types! {
     PathBuf: String, |it| it.as_text().map(Self::from);
     AuditLog: String, |it| choice(it, [("off", Self::Off), ("denied", Self::Denied), ("all", Self::All)]);
     Durability: String, |it| choice(it, [("synced", Self::Synced), ("written", Self::Written)]);
-    Pin: String, |it| choice(it, [("auto", Self::Auto), ("on", Self::On), ("off", Self::Off)]);
-    reactor::Kind: String,
-        |it| choice(it, [("auto", Self::Auto), ("ring", Self::Ring), ("portable", Self::Portable)]);
     MigrationPolicy: String, |it| choice(it, [("disabled", Self::Disabled), ("upgrade", Self::Upgrade),
         ("downgrade", Self::Downgrade), ("bidirectional", Self::Bidirectional)]);
 }

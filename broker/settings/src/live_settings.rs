@@ -4,7 +4,7 @@
 mod inert;
 
 use crate::group_settings;
-use crate::metadata::Layers;
+use crate::layers::Layers;
 use crate::setting::Default::{Null, Text};
 use crate::setting::Importance::{Low, Medium};
 use crate::setting::Kind::{self, Boolean, Double, Int, Long, Password};
@@ -196,7 +196,7 @@ pub fn check(before: &Layers<'_>, after: &Layers<'_>) -> Result<(), InvalidValue
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::{Overrides, Source};
+    use crate::layers::{Overrides, Source};
 
     const NONE: [(&str, &str); 0] = [];
 

@@ -1,8 +1,8 @@
 //! The keys and the fields that the rows of all tables declare.
 
-pub use crate::table::Key;
+use crate::setting::Value;
 use crate::table::types::*;
-use crate::values::Values;
+pub use crate::table::{FieldType, Key};
 
 /// Visits each table, re-exports its keys, and then declares one struct with the fields of all of them.
 macro_rules! gather {
@@ -19,8 +19,9 @@ macro_rules! gather {
         }
 
         impl PlainSettings {
-            pub(crate) fn of(values: &Values) -> Self {
-                Self { $($field: values.get($key),)* }
+            /// `given` returns the configured value of the setting with a name.
+            pub fn of<'a>(given: impl Fn(&str) -> Option<&'a Value>) -> Self {
+                Self { $($field: $key.read(given($key.name)),)* }
             }
         }
     };

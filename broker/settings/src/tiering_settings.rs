@@ -1,6 +1,6 @@
 //! The topic configs of tiered storage (KIP-405, KIP-950, KIP-1241), and the constraints between them.
 
-use crate::metadata::{Layers, Overrides};
+use crate::layers::{Layers, Overrides};
 use crate::setting::{InvalidValue, Value};
 use crate::topic_settings;
 
@@ -54,7 +54,8 @@ pub fn check_defaults(layers: &Layers<'_>) -> Result<(), InvalidValue> {
 }
 
 /// Validates a topic's configs, in Kafka's order and with its messages.
-pub(crate) fn check(layers: &Layers<'_>) -> Result<(), InvalidValue> {
+#[doc(hidden)]
+pub fn check(layers: &Layers<'_>) -> Result<(), InvalidValue> {
     if !is_tiered(layers.own) {
         return Ok(());
     }
@@ -74,7 +75,8 @@ pub(crate) fn check(layers: &Layers<'_>) -> Result<(), InvalidValue> {
 }
 
 /// Disabling deletes the remote segments, so it needs explicit consent.
-pub(crate) fn check_change(before: &Overrides, after: &Overrides) -> Result<(), InvalidValue> {
+#[doc(hidden)]
+pub fn check_change(before: &Overrides, after: &Overrides) -> Result<(), InvalidValue> {
     if is_tiered(Some(before)) && !is_tiered(Some(after)) && !is_set(Some(after), DELETE_ON_DISABLE) {
         return Err(InvalidValue(DISABLED_WITHOUT_DELETION.to_owned()));
     }
@@ -177,7 +179,7 @@ const DISABLED_WITHOUT_DELETION: &str = "It is invalid to disable remote storage
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::Source;
+    use crate::layers::Source;
 
     fn overrides(text: &str) -> Overrides {
         text.split(' ').filter_map(|pair| pair.split_once('=')).collect()

@@ -80,7 +80,7 @@ pub fn to_plain_value(setting_name: &str, value: &str) -> Result<String, String>
     plain_value(setting_name, known.unwrap_or(Kind::Long), value)
 }
 
-/// Like [`to_plain_value`], for a setting that may not be in this crate's tables.
+/// Like [`to_plain_value`], for a setting that need not be a dynamic one.
 ///
 /// # Errors
 ///

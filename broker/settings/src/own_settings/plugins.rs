@@ -1,13 +1,12 @@
 //! The settings that Kafka passes to its plug-ins for tiered storage: Aiven's storage manager, and its own
 //! metadata manager.
 
-use cluster::setting::Default::{self, Null, Text};
-use cluster::setting::Importance::Medium;
-use cluster::setting::Kind::{self, Boolean, Int, Long, Password, Short, String};
-use cluster::setting::SupportLevel::Honoured;
-use cluster::setting::Validator::{self, Any, AtLeast};
-
 use super::{OwnSetting, node};
+use crate::setting::Default::{self, Null, Text};
+use crate::setting::Importance::Medium;
+use crate::setting::Kind::{self, Boolean, Int, Long, Password, Short, String};
+use crate::setting::SupportLevel::Honoured;
+use crate::setting::Validator::{self, Any, AtLeast};
 use crate::table::table;
 
 table! {

@@ -1,27 +1,26 @@
 //! Settings that are not in Kafka's broker table. Most are specific to Millstream, and some belong to Kafka's
 //! plug-ins.
 
-use cluster::setting::Default::{Null, Text};
-use cluster::setting::Importance::{High, Low, Medium};
-use cluster::setting::Kind::{Boolean, Int, List, Long, Password, String};
-use cluster::setting::SupportLevel::Honoured;
-use cluster::setting::Validator::{Any, AtLeast, Between, Elements, OneOf};
-use cluster::setting::{Default, Importance, Kind, Setting, SupportLevel, Validator};
-
+use crate::setting::Default::{Null, Text};
+use crate::setting::Importance::{High, Low, Medium};
+use crate::setting::Kind::{Boolean, Int, List, Long, Password, String};
+use crate::setting::SupportLevel::Honoured;
+use crate::setting::Validator::{Any, AtLeast, Between, Elements, OneOf};
+use crate::setting::{Default, Importance, Kind, Setting, SupportLevel, Validator};
 use crate::table::table;
 
 pub(crate) mod plugins;
 
-pub(crate) use plugins::PLUGIN_SETTINGS;
+pub use plugins::PLUGIN_SETTINGS;
 
 /// One Millstream setting.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct OwnSetting {
+pub struct OwnSetting {
     pub setting: Setting,
     /// Whether the setting may appear in a `[[core]]` table. At the top level it applies to all cores.
-    pub(crate) per_core: bool,
+    pub per_core: bool,
     /// Whether the setting may appear only in a `[[core]]` table.
-    pub(crate) only_per_core: bool,
+    pub only_per_core: bool,
 }
 
 table! {
@@ -31,10 +30,10 @@ table! {
         => CLUSTER_ID: Option<String>, cluster_id;
     node("reactor", String, Text("auto"), OneOf(&["auto", "ring", "portable"]), High, Honoured,
         "I/O backend of the cores: `ring` is io_uring, `portable` is epoll and slower, `auto` uses \
-         io_uring where it is available.") => REACTOR: reactor::Kind, reactor;
+         io_uring where it is available.") => REACTOR: String;
     node("pinning", String, Text("auto"), OneOf(&["auto", "on", "off"]), High, Honoured,
         "Whether each core's thread is pinned to one CPU; `auto` pins if this process has exclusive use \
-         of its CPUs.") => PINNING: Pin, pinning;
+         of its CPUs.") => PINNING: String;
     node("cores", String, Text("auto"), Any, High, Honoured,
         "Number of cores if there is no `[[core]]` table; `auto` uses all CPUs available to this process.") => CORES: String;
     node("helper_cpus", List, Null, Elements { may_be_empty: false }, Medium, Honoured,
@@ -214,11 +213,11 @@ table! {
          partition of the topic `orders`.") => PARTITIONS: Vec<String>;
 }
 
-pub(crate) fn all() -> impl Iterator<Item = &'static OwnSetting> {
+pub fn all() -> impl Iterator<Item = &'static OwnSetting> {
     OWN_SETTINGS.iter().chain(PLUGIN_SETTINGS)
 }
 
-pub(crate) fn find(name: &str) -> Option<&'static OwnSetting> {
+pub fn find(name: &str) -> Option<&'static OwnSetting> {
     all().find(|own| own.setting.name == name)
 }
 

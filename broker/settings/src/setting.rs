@@ -2,7 +2,7 @@
 //! parsed and formatted.
 //!
 //! Error messages are Kafka's, because clients show them to users. The settings themselves are listed in
-//! [`crate::topic_settings`] and in the broker's settings table.
+//! [`crate::topic_settings`] and the other tables of this crate.
 
 use core::net::IpAddr;
 use std::collections::{BTreeMap, BTreeSet};
@@ -266,7 +266,8 @@ fn is_offset_reset(text: &str) -> bool {
 }
 
 /// Parses `by_duration:PnDTnHnMn.nS`, with at least one part. The result saturates.
-pub(crate) fn reset_duration_ms(text: &str) -> Option<i64> {
+#[doc(hidden)]
+pub fn reset_duration_ms(text: &str) -> Option<i64> {
     let text = text.strip_prefix("by_duration:")?.strip_prefix(['P', 'p'])?;
     let (mut days, mut time) = text.split_once(['T', 't']).unwrap_or((text, ""));
     let parts = [

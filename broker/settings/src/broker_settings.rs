@@ -17,22 +17,21 @@ pub(crate) mod transactions;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use cluster::live_settings::LIVE_SETTINGS;
-use cluster::setting::Default::{self, Null, Required, Text};
-use cluster::setting::Importance::{self, High, Low, Medium};
-use cluster::setting::Kind::{self, Boolean, Class, Double, Int, List, Long, Password, Short, String};
-use cluster::setting::SupportLevel::{self, Accepted, Honoured, NotYet};
-use cluster::setting::Validator::{
-    self, Any, AtLeast, Between, Elements, ElementsOneOf, GzipLevel, NonEmptyString, OneOf, OneOfAnyCase,
-    UpTo,
-};
-use cluster::setting::{Setting, Value};
-use cluster::topic_settings::TOPIC_SETTINGS;
-
 use self::UpdateMode::{ClusterWide, PerBroker, ReadOnly};
 use self::groups::keys::OFFSETS_TOPIC_REPLICATION_FACTOR;
 use self::topics::keys::DEFAULT_REPLICATION_FACTOR;
+use crate::live_settings::LIVE_SETTINGS;
+use crate::setting::Default::{self, Null, Required, Text};
+use crate::setting::Importance::{self, High, Low, Medium};
+use crate::setting::Kind::{self, Boolean, Class, Double, Int, List, Long, Password, Short, String};
+use crate::setting::SupportLevel::{self, Accepted, Honoured, NotYet};
+use crate::setting::Validator::{
+    self, Any, AtLeast, Between, Elements, ElementsOneOf, GzipLevel, NonEmptyString, OneOf, OneOfAnyCase,
+    UpTo,
+};
+use crate::setting::{Setting, Value};
 use crate::table::{Key, table};
+use crate::topic_settings::TOPIC_SETTINGS;
 
 /// One broker setting.
 #[derive(Clone, Copy, Debug)]
@@ -55,7 +54,6 @@ pub enum UpdateMode {
 }
 
 impl UpdateMode {
-    #[cfg(test)]
     pub const fn name(self) -> &'static str {
         match self {
             Self::ReadOnly => "read-only",
@@ -66,7 +64,7 @@ impl UpdateMode {
 }
 
 /// The settings by area, with each area's title.
-pub(crate) const AREAS: &[(&str, &[BrokerSetting])] = &[
+pub const AREAS: &[(&str, &[BrokerSetting])] = &[
     ("Node, controller and metadata log", node::SETTINGS),
     ("Listeners, connections and requests", network::SETTINGS),
     ("Topic creation and deletion", topics::SETTINGS),
@@ -80,7 +78,7 @@ pub(crate) const AREAS: &[(&str, &[BrokerSetting])] = &[
 ];
 
 /// Returns the settings of all areas.
-pub(crate) fn all() -> impl Iterator<Item = &'static BrokerSetting> {
+pub fn all() -> impl Iterator<Item = &'static BrokerSetting> {
     AREAS.iter().flat_map(|(_, settings)| settings.iter())
 }
 
@@ -109,14 +107,14 @@ impl BrokerSetting {
 
     /// Returns the topic setting that takes its default from this setting.
     pub fn topic_setting(&self) -> Option<&'static str> {
-        let inherits = |synonyms: &[cluster::topic_settings::Synonym]| {
+        let inherits = |synonyms: &[crate::topic_settings::Synonym]| {
             synonyms.iter().any(|synonym| synonym.name == self.setting.name)
         };
         TOPIC_SETTINGS.iter().find(|topic| inherits(topic.synonyms)).map(|topic| topic.setting.name)
     }
 
     /// Whether a valid value must be rejected because the setting is not supported yet.
-    pub(crate) fn is_unsupported_value(&self, value: &Value) -> bool {
+    pub fn is_unsupported_value(&self, value: &Value) -> bool {
         let is_empty = matches!(value, Value::Text(text) if text.is_empty());
         let is_unset = self.setting.default == Null && is_empty;
         self.setting.standing == NotYet
@@ -130,7 +128,7 @@ impl BrokerSetting {
 
 /// The defaults that replace Kafka's on a standalone node, which cannot have three replicas and has only one
 /// possible role.
-pub(crate) const SINGLE_NODE: &[(&str, &str)] = &[
+pub const SINGLE_NODE: &[(&str, &str)] = &[
     ("node.id", "1"),
     ("process.roles", "broker,controller"),
     ("controller.listener.names", "CONTROLLER"),
@@ -142,12 +140,11 @@ pub(crate) const SINGLE_NODE: &[(&str, &str)] = &[
 ];
 
 /// The replication factors of new topics and of the offsets topic. A standalone node always uses 1.
-pub(crate) const REPLICATION_FACTORS: [Key<i32>; 2] =
-    [DEFAULT_REPLICATION_FACTOR, OFFSETS_TOPIC_REPLICATION_FACTOR];
+pub const REPLICATION_FACTORS: [Key<i32>; 2] = [DEFAULT_REPLICATION_FACTOR, OFFSETS_TOPIC_REPLICATION_FACTOR];
 
 /// Settings that Kafka passes to its authorizer. DescribeConfigs shows that they are set, but not their
 /// values.
-pub(crate) const AUTHORIZER_SETTINGS: &[&str] = &["super.users", "allow.everyone.if.no.acl.found"];
+pub const AUTHORIZER_SETTINGS: &[&str] = &["super.users", "allow.everyone.if.no.acl.found"];
 
 // Reasons why a setting is accepted but has no effect.
 const NO_LINGER: &str = "the active controller writes each decision at once";

@@ -1,4 +1,32 @@
-//! The levels of the audit log.
+//! The types of the broker settings whose value is one of a few words.
+
+/// When a record counts as written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Durability {
+    /// Once it is on stable storage.
+    Synced,
+    /// Once the device has accepted it. A power loss may still lose it.
+    Written,
+}
+
+/// group.consumer.migration.policy
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MigrationPolicy {
+    Disabled,
+    Upgrade,
+    Downgrade,
+    Bidirectional,
+}
+
+impl MigrationPolicy {
+    pub fn allows_upgrade(self) -> bool {
+        matches!(self, Self::Upgrade | Self::Bidirectional)
+    }
+
+    pub fn allows_downgrade(self) -> bool {
+        matches!(self, Self::Downgrade | Self::Bidirectional)
+    }
+}
 
 /// Which authorization decisions are logged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
