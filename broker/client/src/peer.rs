@@ -10,9 +10,9 @@ use bytes::{Bytes, BytesMut};
 use protocol::api_key::ApiKey;
 use protocol::messages::Message;
 use protocol::node::Address;
-use reactor::offload::{offload, offload_lookup};
+use reactor::offload::offload_to;
 use reactor::timeout::with_timeout;
-use reactor::{Conn, host};
+use reactor::{Conn, Pool, host};
 use security::sasl::credentials::ClientCredentials;
 use security::sasl::nonce;
 use security::tls::conn::Tls;
@@ -239,7 +239,7 @@ impl Peer {
                     open.connection.on_response(handshake, &response)
                 }
                 Step::Evaluate(challenge) => {
-                    let result = offload(move || challenge.evaluate()).await;
+                    let result = offload_to(Pool::Worker, move || challenge.evaluate()).await;
                     open.connection.on_evaluated(result, host().now_ns())
                 }
                 Step::Done => return Ok(()),
@@ -320,7 +320,7 @@ pub async fn resolve(address: &Address) -> Result<Vec<SocketAddr>, String> {
         return Ok(vec![SocketAddr::new(ip, address.port)]);
     }
     let host_and_port = (address.host.clone(), address.port);
-    offload_lookup(move || {
+    offload_to(Pool::Lookup, move || {
         host_and_port.to_socket_addrs().map(Iterator::collect).map_err(|error| error.to_string())
     })
     .await
@@ -364,7 +364,7 @@ mod tests {
             Box::pin(async {
                 let occupy = |_| {
                     let (held, released) = std::sync::mpsc::channel::<()>();
-                    (held, host().offload(Box::new(move || _ = released.recv())))
+                    (held, host().offload_to(Pool::Worker, Box::new(move || _ = released.recv())))
                 };
                 let occupied: Vec<_> = (0..8).map(occupy).collect();
                 let name = Address { host: "localhost".to_owned(), port: 1 };

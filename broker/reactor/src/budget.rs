@@ -1,6 +1,8 @@
 //! The time budget of a task. Nothing preempts a task, so a loop whose length depends on its input checks the
 //! budget and yields.
 
+use storage::disk::Class;
+
 use crate::host::host;
 
 /// How long a task may hold its core. The rest of [`crate::stalls::STALL_NS`] is for its last step.
@@ -14,6 +16,6 @@ pub fn is_spent() -> bool {
 /// Lets I/O, messages and the other tasks run, if the budget is spent.
 pub async fn yield_if_spent() {
     if is_spent() {
-        host().yield_now().await;
+        host().yield_as(Class::Append).await;
     }
 }

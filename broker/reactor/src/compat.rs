@@ -38,6 +38,42 @@ pub(crate) mod root {
     pub type Machine = crate::Runtime;
 }
 
+pub(crate) mod offload {
+    #[deprecated(note = "use `offload_to(Pool::Worker, ..)`")]
+    pub async fn offload<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+        crate::offload::offload_to(crate::Pool::Worker, work).await
+    }
+
+    #[deprecated(note = "use `offload_to(Pool::Handshake, ..)`")]
+    pub async fn offload_promptly<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+        crate::offload::offload_to(crate::Pool::Handshake, work).await
+    }
+
+    #[deprecated(note = "use `offload_to(Pool::UrgentHandshake, ..)`")]
+    pub async fn offload_urgently<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+        crate::offload::offload_to(crate::Pool::UrgentHandshake, work).await
+    }
+
+    #[deprecated(note = "use `offload_to(Pool::Lookup, ..)`")]
+    pub async fn offload_lookup<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+        crate::offload::offload_to(crate::Pool::Lookup, work).await
+    }
+
+    #[deprecated(note = "use `offload_to(Pool::Validator, ..)`")]
+    pub async fn offload_validation<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+        crate::offload::offload_to(crate::Pool::Validator, work).await
+    }
+
+    #[deprecated(note = "use `offload_to(Pool::Bulk, ..)`")]
+    pub async fn offload_bulk<T: Send + 'static>(
+        work: impl FnOnce() -> T + Send + 'static,
+        is_urgent: bool,
+    ) -> (T, u64) {
+        let pool = if is_urgent { crate::Pool::UrgentBulk } else { crate::Pool::Bulk };
+        crate::offload::offload_timed(pool, work).await
+    }
+}
+
 pub(crate) mod probe {
     #[deprecated(note = "use `ProbeError`")]
     pub use crate::probe::ProbeError as Obstacle;
@@ -58,4 +94,32 @@ impl crate::Runtime {
     pub fn found(&self) -> &crate::Environment {
         Self::environment(self)
     }
+}
+
+/// Implements the deprecated methods of a `Host` that has its own `yield_as` and `offload_to`. The trait's
+/// defaults cannot do that, because they forward in the other direction.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! forward_deprecated_host_methods {
+    () => {
+        $crate::forward_deprecated_host_methods! {
+            breathe: Background, yield_now: Append, yield_as_read: Read;
+            offload: Worker, offload_promptly: Handshake, offload_urgently: UrgentHandshake,
+            offload_lookup: Lookup, offload_validation: Validator
+        }
+    };
+    ($($yield:ident: $class:ident),*; $($offload:ident: $pool:ident),*) => {
+        $(fn $yield(&self) -> ::storage::disk::LocalFuture<'static, ()> {
+            self.yield_as(::storage::disk::Class::$class)
+        })*
+
+        $(fn $offload(&self, job: $crate::Job) -> ::storage::disk::LocalFuture<'static, ()> {
+            let running = self.offload_to($crate::Pool::$pool, job);
+            Box::pin(async move { _ = running.await })
+        })*
+
+        fn offload_bulk(&self, job: $crate::Job, is_urgent: bool) -> ::storage::disk::LocalFuture<'static, u64> {
+            self.offload_to(if is_urgent { $crate::Pool::UrgentBulk } else { $crate::Pool::Bulk }, job)
+        }
+    };
 }

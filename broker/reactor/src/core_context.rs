@@ -18,11 +18,11 @@ use crate::affinity::Affinity;
 use crate::busy::thread_cpu_ns;
 use crate::bytes_pool::BytesPool;
 use crate::clock::{Clock, Random};
-use crate::host::Job;
+use crate::host::{Job, Pool};
 use crate::limits;
 use crate::mailbox::Mailbox;
 use crate::plan::{CorePlan, DataDir, Hardware, Kind};
-use crate::pool::{Pool, Priority};
+use crate::pool::{Priority, ThreadPool};
 use crate::stalls::{StallDetector, Work};
 use crate::sys;
 
@@ -36,20 +36,20 @@ pub(crate) struct Shared {
     pub(crate) mailboxes: Vec<Arc<Mailbox>>,
     /// Threads for blocking file operations. Each data directory has its own, so that a disk that hangs
     /// delays no other.
-    pub(crate) files: Vec<Pool>,
+    pub(crate) files: Vec<ThreadPool>,
     /// One thread per data directory for `syncfs`, which may take long and is requested by all cores at once.
-    pub(crate) syncs: Vec<Pool>,
+    pub(crate) syncs: Vec<ThreadPool>,
     /// Threads for long computations.
-    pub(crate) workers: Pool,
+    pub(crate) workers: ThreadPool,
     /// Threads for short computations. They run at the same priority as cores, so there are few of them.
-    pub(crate) handshakes: Pool,
+    pub(crate) handshakes: ThreadPool,
     /// Threads for the lookups that connections to other nodes need, and for the schema registry.
-    lookups: Pool,
+    lookups: ThreadPool,
     /// Threads for large responses, metadata changes and page faults, which must not wait for a lookup that
     /// hangs.
-    pub(crate) bulk: Pool,
+    pub(crate) bulk: ThreadPool,
     /// Threads for the schema validation that is too slow for a core.
-    validators: Pool,
+    validators: ThreadPool,
     pub(crate) dirs: Vec<DataDir>,
     /// Each open file in a data directory holds a clone, so the reference count tracks the number of open
     /// files.
@@ -77,17 +77,20 @@ impl Shared {
         Self {
             clock: Clock::new(),
             mailboxes,
-            files: dirs.iter().map(|_| Pool::new("files", FILE_THREADS_MAX, file_cpus.clone())).collect(),
-            syncs: dirs.iter().map(|_| Pool::new("syncfs", 1, helper_cpus.clone())).collect(),
-            handshakes: Pool::new(
+            files: dirs
+                .iter()
+                .map(|_| ThreadPool::new("files", FILE_THREADS_MAX, file_cpus.clone()))
+                .collect(),
+            syncs: dirs.iter().map(|_| ThreadPool::new("syncfs", 1, helper_cpus.clone())).collect(),
+            handshakes: ThreadPool::new(
                 "handshake",
                 cores.div_ceil(CORES_PER_HANDSHAKE_THREAD),
                 helper_cpus.clone(),
             ),
-            lookups: Pool::new("lookup", LOOKUP_THREADS_MAX, helper_cpus.clone()),
-            bulk: Pool::new("bulk", cores.max(2), helper_cpus.clone()),
-            validators: Pool::new("validator", 2 * cores + 1, helper_cpus.clone()),
-            workers: Pool::new("worker", cores.max(2), helper_cpus).with_lowest_priority(),
+            lookups: ThreadPool::new("lookup", LOOKUP_THREADS_MAX, helper_cpus.clone()),
+            bulk: ThreadPool::new("bulk", cores.max(2), helper_cpus.clone()),
+            validators: ThreadPool::new("validator", 2 * cores + 1, helper_cpus.clone()),
+            workers: ThreadPool::new("worker", cores.max(2), helper_cpus).with_lowest_priority(),
             dirs,
             files_open: Arc::default(),
             pinned_cpus: affinity.cores().to_vec(),
@@ -182,29 +185,21 @@ impl CoreContext {
         self.shared.mailboxes[core].post(job)
     }
 
-    pub(crate) fn offload(&self, work: Job) -> LocalFuture<'static, ()> {
-        Box::pin(self.shared.workers.run(self.mailbox(), work))
-    }
-
-    pub(crate) fn offload_promptly(&self, priority: Priority, work: Job) -> LocalFuture<'static, ()> {
-        Box::pin(self.shared.handshakes.run_with(priority, self.mailbox(), work))
-    }
-
-    pub(crate) fn offload_lookup(&self, work: Job) -> LocalFuture<'static, ()> {
-        Box::pin(self.shared.lookups.run(self.mailbox(), work))
-    }
-
-    pub(crate) fn offload_bulk(&self, work: Job, is_urgent: bool) -> LocalFuture<'static, u64> {
-        let priority = if is_urgent { Priority::Urgent } else { Priority::Normal };
-        Box::pin(self.shared.bulk.run_with(priority, self.mailbox(), move || {
+    pub(crate) fn offload_to(&self, pool: Pool, job: Job) -> LocalFuture<'static, u64> {
+        let (threads, priority) = match pool {
+            Pool::Worker => (&self.shared.workers, Priority::Normal),
+            Pool::Handshake => (&self.shared.handshakes, Priority::Normal),
+            Pool::UrgentHandshake => (&self.shared.handshakes, Priority::Urgent),
+            Pool::Lookup => (&self.shared.lookups, Priority::Normal),
+            Pool::Validator => (&self.shared.validators, Priority::Normal),
+            Pool::Bulk => (&self.shared.bulk, Priority::Normal),
+            Pool::UrgentBulk => (&self.shared.bulk, Priority::Urgent),
+        };
+        Box::pin(threads.run_with(priority, self.mailbox(), move || {
             let started_ns = thread_cpu_ns();
-            work();
+            job();
             thread_cpu_ns() - started_ns
         }))
-    }
-
-    pub(crate) fn offload_validation(&self, work: Job) -> LocalFuture<'static, ()> {
-        Box::pin(self.shared.validators.run(self.mailbox(), work))
     }
 
     /// The maximum number of connections that leaves enough descriptors for files.

@@ -14,6 +14,26 @@ use crate::plan::{Hardware, Kind, Layout};
 /// Work sent to another core. It runs there between other tasks, in the order sent.
 pub type Job = Box<dyn FnOnce() + Send>;
 
+/// The helper threads that run a job. Each kind of work has its own, so that it never waits behind another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Pool {
+    /// Blocking or long work. Only these threads have the lowest priority, so busy cores can starve them.
+    Worker,
+    /// A short computation that never blocks and that a client waits for, such as a TLS handshake step.
+    Handshake,
+    /// [`Pool::Handshake`] ahead of the jobs that wait, for a connection between nodes.
+    UrgentHandshake,
+    /// Work that may block and that a connection or a request waits for, such as a DNS lookup.
+    Lookup,
+    /// The validation or decompression of records that a client waits for. It may be long.
+    Validator,
+    /// A computation of some milliseconds that never blocks.
+    Bulk,
+    /// [`Pool::Bulk`] ahead of the jobs that wait.
+    UrgentBulk,
+}
+
 /// An accepted connection being handed to the core that will serve it.
 #[derive(Debug)]
 pub struct Socket {
@@ -40,6 +60,10 @@ impl Stream {
 }
 
 /// One core's interface to the runtime. Each core thread sets its own once, at startup.
+///
+/// [`Host::yield_as`] and [`Host::offload_to`] default to the deprecated methods, so that an implementation
+/// of only those keeps its behavior.
+#[allow(deprecated, reason = "the default methods serve older implementations")]
 pub trait Host {
     /// This core's index, from 0 to `cores() - 1`.
     fn core(&self) -> usize;
@@ -57,56 +81,38 @@ pub trait Host {
     fn wall_ms(&self) -> i64;
     fn random(&self) -> u64;
     fn sleep(&self, duration: Duration) -> LocalFuture<'static, ()>;
-    /// Runs a task on this core. `Background` tasks must await [`Host::breathe`] after every 50 us of work.
+    /// Runs a task on this core. `Background` tasks must await [`Host::yield_as`] after every 50 us of work.
     /// A stall of the task is reported with the place of this call.
     #[track_caller]
     fn spawn(&self, class: Class, task: LocalFuture<'static, ()>);
-    /// Yields, so that all other work on this core runs first.
-    fn breathe(&self) -> LocalFuture<'static, ()>;
     /// See [`crate::budget`].
     fn is_budget_spent(&self) -> bool {
         false
     }
-    /// Yields in work that a client is waiting for. On a busy core it continues within the share of appends.
-    fn yield_now(&self) -> LocalFuture<'static, ()> {
-        self.breathe()
-    }
-    /// Like [`Host::yield_now`], but until the task next waits, its time counts towards the share of reads.
-    fn yield_as_read(&self) -> LocalFuture<'static, ()> {
-        self.yield_now()
+    /// Lets other work run. On a busy core the task continues within the share of `class`, towards which its
+    /// time counts until it next waits. Work that a client waits for yields as `Append` or `Read`.
+    fn yield_as(&self, class: Class) -> LocalFuture<'static, ()> {
+        match class {
+            Class::Append => self.yield_now(),
+            Class::Read => self.yield_as_read(),
+            Class::Background => self.breathe(),
+        }
     }
     /// Runs a job on another core (or later on this one). Order is preserved per pair of cores. Returns true
     /// if the target core was asleep.
     fn send(&self, core: usize, job: Job) -> bool;
-    /// Runs blocking or long CPU-bound work on a helper thread and waits for it.
-    fn offload(&self, work: Job) -> LocalFuture<'static, ()>;
-    /// Like [`Host::offload`], for a short computation that a client is waiting for. The work is neither
-    /// queued behind long jobs nor starved by busy cores. It must not block.
-    fn offload_promptly(&self, work: Job) -> LocalFuture<'static, ()> {
-        self.offload(work)
-    }
-    /// Like [`Host::offload_promptly`], but ahead of the work that waits: for a connection between nodes.
-    fn offload_urgently(&self, work: Job) -> LocalFuture<'static, ()> {
-        self.offload_promptly(work)
-    }
-    /// Like [`Host::offload`], for a lookup in DNS or in a file that a connection to another node waits for.
-    /// It may block, but is neither queued behind long jobs nor starved by busy cores.
-    fn offload_lookup(&self, work: Job) -> LocalFuture<'static, ()> {
-        self.offload(work)
-    }
-    /// Like [`Host::offload`], for the validation of records that a producer waits for. It may be long, but
-    /// is neither queued behind background jobs nor starved by busy cores.
-    fn offload_validation(&self, work: Job) -> LocalFuture<'static, ()> {
-        self.offload(work)
-    }
-    /// Like [`Host::offload`], for a computation of some milliseconds that never blocks. An urgent one
-    /// overtakes those that wait. Returns its CPU time in nanoseconds, or 0 if that is unknown.
-    fn offload_bulk(&self, work: Job, _is_urgent: bool) -> LocalFuture<'static, u64> {
-        let running = self.offload(work);
-        Box::pin(async move {
-            running.await;
-            0
-        })
+    /// Runs a job on a helper thread, even if the future is dropped. Resolves to the job's CPU time in
+    /// nanoseconds, or to 0 if that is unknown.
+    fn offload_to(&self, pool: Pool, job: Job) -> LocalFuture<'static, u64> {
+        match pool {
+            Pool::Worker => untimed(self.offload(job)),
+            Pool::Handshake => untimed(self.offload_promptly(job)),
+            Pool::UrgentHandshake => untimed(self.offload_urgently(job)),
+            Pool::Lookup => untimed(self.offload_lookup(job)),
+            Pool::Validator => untimed(self.offload_validation(job)),
+            Pool::Bulk => self.offload_bulk(job, false),
+            Pool::UrgentBulk => self.offload_bulk(job, true),
+        }
     }
     fn listen(&self, address: SocketAddr, backlog: i32) -> io::Result<Rc<dyn Listener>>;
     /// Like [`Host::listen`], but only reserves the port: connections are refused until [`Listener::listen`].
@@ -133,6 +139,46 @@ pub trait Host {
     fn exit(&self, status: i32) -> ! {
         std::process::exit(status)
     }
+
+    #[deprecated(note = "use `yield_as(Class::Background)`")]
+    fn breathe(&self) -> LocalFuture<'static, ()>;
+    #[deprecated(note = "use `yield_as(Class::Append)`")]
+    fn yield_now(&self) -> LocalFuture<'static, ()> {
+        self.breathe()
+    }
+    #[deprecated(note = "use `yield_as(Class::Read)`")]
+    fn yield_as_read(&self) -> LocalFuture<'static, ()> {
+        self.yield_now()
+    }
+    #[deprecated(note = "use `offload_to(Pool::Worker, ..)`")]
+    fn offload(&self, work: Job) -> LocalFuture<'static, ()>;
+    #[deprecated(note = "use `offload_to(Pool::Handshake, ..)`")]
+    fn offload_promptly(&self, work: Job) -> LocalFuture<'static, ()> {
+        self.offload(work)
+    }
+    #[deprecated(note = "use `offload_to(Pool::UrgentHandshake, ..)`")]
+    fn offload_urgently(&self, work: Job) -> LocalFuture<'static, ()> {
+        self.offload_promptly(work)
+    }
+    #[deprecated(note = "use `offload_to(Pool::Lookup, ..)`")]
+    fn offload_lookup(&self, work: Job) -> LocalFuture<'static, ()> {
+        self.offload(work)
+    }
+    #[deprecated(note = "use `offload_to(Pool::Validator, ..)`")]
+    fn offload_validation(&self, work: Job) -> LocalFuture<'static, ()> {
+        self.offload(work)
+    }
+    #[deprecated(note = "use `offload_to(Pool::Bulk, ..)`")]
+    fn offload_bulk(&self, work: Job, _is_urgent: bool) -> LocalFuture<'static, u64> {
+        untimed(self.offload(work))
+    }
+}
+
+fn untimed(running: LocalFuture<'static, ()>) -> LocalFuture<'static, u64> {
+    Box::pin(async move {
+        running.await;
+        0
+    })
 }
 
 /// A snapshot of a core's queue lengths.

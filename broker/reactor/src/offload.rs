@@ -4,40 +4,21 @@ use std::sync::{Arc, Mutex};
 
 use storage::disk::LocalFuture;
 
-use crate::host::{Job, host};
+pub use crate::compat::offload::*;
+use crate::host::{Job, Pool, host};
 
-/// Runs slow or blocking work on a helper thread and returns its result.
-pub async fn offload<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    run_offloaded(work, |job| host().offload(job)).await.0
+/// Runs work on a helper thread and returns its result.
+pub async fn offload_to<T: Send + 'static>(pool: Pool, work: impl FnOnce() -> T + Send + 'static) -> T {
+    run_offloaded(work, |job| host().offload_to(pool, job)).await.0
 }
 
-/// Like [`offload`], for a TLS handshake step, which is short, never blocks and has a client waiting.
-pub async fn offload_promptly<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    run_offloaded(work, |job| host().offload_promptly(job)).await.0
-}
-
-/// Like [`offload_promptly`], for a handshake between nodes, which overtakes those of clients.
-pub async fn offload_urgently<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    run_offloaded(work, |job| host().offload_urgently(job)).await.0
-}
-
-/// Like [`offload`], for a lookup in DNS or in a file that a connection to another node waits for.
-pub async fn offload_lookup<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    run_offloaded(work, |job| host().offload_lookup(job)).await.0
-}
-
-/// Like [`offload`], for the validation of records that a producer waits for.
-pub async fn offload_validation<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    run_offloaded(work, |job| host().offload_validation(job)).await.0
-}
-
-/// Like [`offload`], for a computation of some milliseconds that never blocks. An urgent one overtakes those
-/// that wait. Also returns its CPU time in nanoseconds.
-pub async fn offload_bulk<T: Send + 'static>(
+/// Like [`offload_to`], but also returns the work's CPU time in nanoseconds.
+#[doc(hidden)]
+pub async fn offload_timed<T: Send + 'static>(
+    pool: Pool,
     work: impl FnOnce() -> T + Send + 'static,
-    is_urgent: bool,
 ) -> (T, u64) {
-    run_offloaded(work, |job| host().offload_bulk(job, is_urgent)).await
+    run_offloaded(work, |job| host().offload_to(pool, job)).await
 }
 
 async fn run_offloaded<T: Send + 'static, R>(
@@ -88,9 +69,9 @@ mod tests {
                     let report = report.clone();
                     Box::new(move || report.send(name).unwrap())
                 };
-                drop(host().offload_promptly(Box::new(move || _ = released.recv())));
-                let client = host().offload_promptly(job("client"));
-                drop((host().offload_urgently(job("node")), held));
+                drop(host().offload_to(Pool::Handshake, Box::new(move || _ = released.recv())));
+                let client = host().offload_to(Pool::Handshake, job("client"));
+                drop((host().offload_to(Pool::UrgentHandshake, job("node")), held));
                 client.await;
                 assert_eq!(reports.try_iter().collect::<Vec<_>>(), ["node", "client"]);
             })
@@ -109,14 +90,14 @@ mod tests {
                     held.push(release);
                     Box::new(move || _ = released.recv())
                 };
-                (0..4).for_each(|_| drop(host().offload_bulk(hanging(), false)));
-                (0..20).for_each(|_| drop(host().offload_lookup(hanging())));
+                (0..4).for_each(|_| drop(host().offload_to(Pool::Bulk, hanging())));
+                (0..20).for_each(|_| drop(host().offload_to(Pool::Lookup, hanging())));
                 let compute = || {
                     let until_ns = thread_cpu_ns() + 1_000_000;
                     while thread_cpu_ns() < until_ns {}
                     std::thread::sleep(Duration::from_millis(50));
                 };
-                let urgent = host().offload_bulk(Box::new(compute), true);
+                let urgent = host().offload_to(Pool::UrgentBulk, Box::new(compute));
                 drop(held.remove(0));
                 let cpu_ns = with_timeout(Duration::from_secs(60), urgent).await.unwrap();
                 assert!((1_000_000..50_000_000).contains(&cpu_ns), "{cpu_ns}");
@@ -132,12 +113,21 @@ mod tests {
             Box::pin(async {
                 let occupy = |_| {
                     let (held, released) = mpsc::channel::<()>();
-                    (held, host().offload(Box::new(move || _ = released.recv())))
+                    (held, host().offload_to(Pool::Worker, Box::new(move || _ = released.recv())))
                 };
                 let occupied: Vec<_> = (0..8).map(occupy).collect();
-                assert_eq!(with_timeout(Duration::from_secs(60), offload_promptly(|| 7)).await, Some(7));
-                assert_eq!(with_timeout(Duration::from_secs(60), offload_lookup(|| 7)).await, Some(7));
-                assert_eq!(with_timeout(Duration::from_secs(60), offload_validation(|| 7)).await, Some(7));
+                assert_eq!(
+                    with_timeout(Duration::from_secs(60), offload_to(Pool::Handshake, || 7)).await,
+                    Some(7)
+                );
+                assert_eq!(
+                    with_timeout(Duration::from_secs(60), offload_to(Pool::Lookup, || 7)).await,
+                    Some(7)
+                );
+                assert_eq!(
+                    with_timeout(Duration::from_secs(60), offload_to(Pool::Validator, || 7)).await,
+                    Some(7)
+                );
                 drop(occupied);
             })
         };

@@ -19,7 +19,7 @@ use crate::mailbox::Mailbox;
 use crate::{affinity, sys};
 
 #[derive(Clone)]
-pub(crate) struct Pool {
+pub(crate) struct ThreadPool {
     shared: Arc<Shared>,
 }
 
@@ -51,7 +51,7 @@ struct State {
     spawn_failed: bool,
 }
 
-impl Pool {
+impl ThreadPool {
     pub(crate) fn new(name: &'static str, threads_max: usize, cpus: Vec<usize>) -> Self {
         let (state, work) = (Mutex::default(), Condvar::new());
         Self { shared: Arc::new(Shared { name, threads_max, cpus, is_nice: false, state, work }) }
@@ -223,7 +223,7 @@ mod tests {
 
     #[test]
     fn an_urgent_job_overtakes_the_queue() {
-        let pool = Pool::new("test", 1, Vec::new());
+        let pool = ThreadPool::new("test", 1, Vec::new());
         let ((release, released), (report, reports)) = (mpsc::channel(), mpsc::channel());
         let job = |name: &'static str| -> Job {
             let report = report.clone();

@@ -22,10 +22,9 @@ use crate::affinity;
 use crate::blocking::BlockingDisk;
 use crate::clock;
 use crate::core_context::{CoreContext, GuardedTask};
-use crate::host::{Conn, Host, Job, Listener, Load, Socket, clear_host, set_host};
+use crate::host::{Conn, Host, Job, Listener, Load, Pool, Socket, clear_host, set_host};
 use crate::mailbox::{Mailbox, Wakeup};
 use crate::plan::{Hardware, Kind, Layout};
-use crate::pool::Priority;
 use crate::socket;
 use crate::stalls::Work;
 
@@ -122,6 +121,8 @@ impl PortableHost {
 }
 
 impl Host for PortableHost {
+    crate::forward_deprecated_host_methods!();
+
     fn core(&self) -> usize {
         self.ctx.core
     }
@@ -155,11 +156,11 @@ impl Host for PortableHost {
     }
 
     fn spawn(&self, _class: Class, task: LocalFuture<'static, ()>) {
-        // tokio has no task classes, so fairness relies on `breathe`.
+        // tokio has no task classes, so fairness relies on tasks that yield.
         spawn_timed(self.ctx.clone(), self.ctx.guard(task));
     }
 
-    fn breathe(&self) -> LocalFuture<'static, ()> {
+    fn yield_as(&self, _class: Class) -> LocalFuture<'static, ()> {
         // The task resumes only after tokio has polled epoll and the timers.
         Box::pin(yield_now())
     }
@@ -172,28 +173,8 @@ impl Host for PortableHost {
         self.ctx.send(core, job)
     }
 
-    fn offload(&self, work: Job) -> LocalFuture<'static, ()> {
-        self.ctx.offload(work)
-    }
-
-    fn offload_promptly(&self, work: Job) -> LocalFuture<'static, ()> {
-        self.ctx.offload_promptly(Priority::Normal, work)
-    }
-
-    fn offload_urgently(&self, work: Job) -> LocalFuture<'static, ()> {
-        self.ctx.offload_promptly(Priority::Urgent, work)
-    }
-
-    fn offload_lookup(&self, work: Job) -> LocalFuture<'static, ()> {
-        self.ctx.offload_lookup(work)
-    }
-
-    fn offload_bulk(&self, work: Job, is_urgent: bool) -> LocalFuture<'static, u64> {
-        self.ctx.offload_bulk(work, is_urgent)
-    }
-
-    fn offload_validation(&self, work: Job) -> LocalFuture<'static, ()> {
-        self.ctx.offload_validation(work)
+    fn offload_to(&self, pool: Pool, job: Job) -> LocalFuture<'static, u64> {
+        self.ctx.offload_to(pool, job)
     }
 
     fn listen(&self, address: SocketAddr, backlog: i32) -> io::Result<Rc<dyn Listener>> {

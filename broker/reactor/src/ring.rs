@@ -47,10 +47,9 @@ use crate::blocking::BlockingDisk;
 use crate::busy::{BusyClock, thread_cpu_ns};
 use crate::clock;
 use crate::core_context::{CoreContext, GuardedTask};
-use crate::host::{Conn, Host, Job, Listener, Load, Socket, clear_host, set_host};
+use crate::host::{Conn, Host, Job, Listener, Load, Pool, Socket, clear_host, set_host};
 use crate::mailbox::{Mailbox, Wakeup};
 use crate::plan::{Hardware, Kind, Layout, Options};
-use crate::pool::Priority;
 use crate::socket;
 use crate::stalls::Work;
 
@@ -216,20 +215,13 @@ impl RingHost {
         });
         spawn_local_into(timed, queue).expect(QUEUE).detach();
     }
-
-    fn yield_as(&self, class: Class) -> LocalFuture<'static, ()> {
-        let (resumed, driver) = (self.yields.wait(class), self.driver.clone());
-        Box::pin(async move {
-            resumed.await;
-            // The task is likely to use its whole budget again, which no response should wait for.
-            driver.submit_sends();
-        })
-    }
 }
 
 const QUEUE: &str = "task queues live as long as the executor";
 
 impl Host for RingHost {
+    crate::forward_deprecated_host_methods!();
+
     fn core(&self) -> usize {
         self.ctx.core
     }
@@ -267,48 +259,25 @@ impl Host for RingHost {
         self.spawn_into(self.queues.of(class), self.ctx.guard(task));
     }
 
-    fn breathe(&self) -> LocalFuture<'static, ()> {
-        self.yield_as(Class::Background)
+    fn yield_as(&self, class: Class) -> LocalFuture<'static, ()> {
+        let (resumed, driver) = (self.yields.wait(class), self.driver.clone());
+        Box::pin(async move {
+            resumed.await;
+            // The task is likely to use its whole budget again, which no response should wait for.
+            driver.submit_sends();
+        })
     }
 
     fn is_budget_spent(&self) -> bool {
         self.ctx.stalls.is_budget_spent()
     }
 
-    fn yield_now(&self) -> LocalFuture<'static, ()> {
-        self.yield_as(Class::Append)
-    }
-
-    fn yield_as_read(&self) -> LocalFuture<'static, ()> {
-        self.yield_as(Class::Read)
-    }
-
     fn send(&self, core: usize, job: Job) -> bool {
         self.wakeups.send(core, job, || self.now_ns())
     }
 
-    fn offload(&self, work: Job) -> LocalFuture<'static, ()> {
-        self.ctx.offload(work)
-    }
-
-    fn offload_promptly(&self, work: Job) -> LocalFuture<'static, ()> {
-        self.ctx.offload_promptly(Priority::Normal, work)
-    }
-
-    fn offload_urgently(&self, work: Job) -> LocalFuture<'static, ()> {
-        self.ctx.offload_promptly(Priority::Urgent, work)
-    }
-
-    fn offload_lookup(&self, work: Job) -> LocalFuture<'static, ()> {
-        self.ctx.offload_lookup(work)
-    }
-
-    fn offload_bulk(&self, work: Job, is_urgent: bool) -> LocalFuture<'static, u64> {
-        self.ctx.offload_bulk(work, is_urgent)
-    }
-
-    fn offload_validation(&self, work: Job) -> LocalFuture<'static, ()> {
-        self.ctx.offload_validation(work)
+    fn offload_to(&self, pool: Pool, job: Job) -> LocalFuture<'static, u64> {
+        self.ctx.offload_to(pool, job)
     }
 
     fn listen(&self, address: SocketAddr, backlog: i32) -> io::Result<Rc<dyn Listener>> {

@@ -43,7 +43,7 @@ impl Pacer {
 
     async fn run_rounds(self: Rc<Self>) {
         while self.is_full() {
-            host().yield_now().await;
+            host().yield_as(Class::Append).await;
             self.admitted_ns.set(0);
             while !self.is_full() {
                 let Some((cost_ns, promise)) = self.waiting.borrow_mut().pop_front() else { return };
@@ -81,7 +81,7 @@ mod tests {
                     host().spawn(Class::Append, Box::pin(task));
                 }
                 while let before @ ..100 = done.get() {
-                    host().yield_now().await;
+                    host().yield_as(Class::Append).await;
                     assert!(done.get() - before <= 8, "a yield spans at most two rounds");
                 }
             })

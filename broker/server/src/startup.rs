@@ -128,7 +128,7 @@ async fn run_core(launch: Arc<Launch>, store: Option<Rc<dyn Store>>) {
     // Order: no job may reach a core before its components are registered.
     launch.cores_ready.fetch_add(1, Ordering::AcqRel);
     while launch.cores_ready.load(Ordering::Acquire) < shard.context.cores {
-        host().breathe().await;
+        host().yield_as(Class::Background).await;
     }
     if shard.context.core == 0 {
         let opened = Startup::run(&shard, &launch).await;

@@ -7,8 +7,8 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 
-use reactor::offload::offload_bulk;
-use reactor::{budget, host};
+use reactor::offload::offload_to;
+use reactor::{Pool, budget, host};
 
 /// Whether some work fits into a task's time slice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,14 +35,14 @@ impl Workload {
     pub(crate) async fn run<T: Send + 'static>(self, work: impl FnOnce() -> T + Send + 'static) -> T {
         match self {
             Self::Small => work(),
-            Self::Large => offload_bulk(work, true).await.0,
+            Self::Large => offload_to(Pool::UrgentBulk, work).await,
         }
     }
 
     /// Frees a large value on a helper thread, without waiting for that.
     pub(crate) fn discard(self, value: impl Send + 'static) {
         if self == Self::Large {
-            drop(host().offload_bulk(Box::new(move || drop(value)), true));
+            drop(host().offload_to(Pool::UrgentBulk, Box::new(move || drop(value))));
         }
     }
 }

@@ -10,7 +10,7 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use reactor::host::set_host;
-use reactor::{Conn, Host, Job, Listener, Load, Socket, Stream};
+use reactor::{Conn, Host, Job, Listener, Load, Pool, Socket, Stream};
 use server::simulated::Here;
 use storage::disk::memory::{Executor, Random, pause};
 use storage::disk::{Class, Disk, LocalFuture};
@@ -240,6 +240,8 @@ impl CoreHost {
 }
 
 impl Host for CoreHost {
+    reactor::forward_deprecated_host_methods!();
+
     fn core(&self) -> usize {
         self.core
     }
@@ -274,7 +276,7 @@ impl Host for CoreHost {
         }
     }
 
-    fn breathe(&self) -> LocalFuture<'static, ()> {
+    fn yield_as(&self, _class: Class) -> LocalFuture<'static, ()> {
         Box::pin(pause(1))
     }
 
@@ -293,7 +295,7 @@ impl Host for CoreHost {
         was_waiting
     }
 
-    fn offload(&self, work: Job) -> LocalFuture<'static, ()> {
+    fn offload_to(&self, _pool: Pool, work: Job) -> LocalFuture<'static, u64> {
         let (process, world) = (self.process(), self.world.clone());
         let done = Rc::new(Cell::new(false));
         let is_done = done.clone();
@@ -309,6 +311,7 @@ impl Host for CoreHost {
             while !is_done.get() {
                 pause(1).await;
             }
+            0
         })
     }
 

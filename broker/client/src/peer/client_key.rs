@@ -3,7 +3,8 @@
 
 use std::sync::{Arc, Mutex};
 
-use reactor::offload::offload_lookup;
+use reactor::Pool;
+use reactor::offload::offload_to;
 use rustls::ClientConfig;
 use security::tls::key::TlsKey;
 use security::tls::settings::SslSettings;
@@ -27,7 +28,7 @@ impl ClientKey {
     /// if they are unchanged. If loading fails, the previous keys stay in use.
     pub async fn reload(&self, settings: Option<SslSettings>) -> Arc<ClientConfig> {
         let Self { listener, key } = self.clone();
-        offload_lookup(move || {
+        offload_to(Pool::Lookup, move || {
             let mut key = key.lock().expect("no holder of this lock panics");
             let settings = settings.unwrap_or_else(|| (*key.settings).clone());
             match key.reload(settings) {

@@ -36,7 +36,7 @@ use super::setup::{apply_options, build, explain_error, is_transient, raise_work
 use super::slots::{FileSlots, Released};
 use super::transfer::{Progress, Transfer};
 use crate::plan::Options;
-use crate::pool::Pool;
+use crate::pool::ThreadPool;
 
 pub(super) struct Driver {
     ring: RefCell<IoUring>,
@@ -119,7 +119,7 @@ impl Driver {
         apply_options(&self.ring.borrow().submitter(), options, core);
     }
 
-    pub(super) fn buffer(&self, bytes: usize, helpers: &Pool) -> Buffer {
+    pub(super) fn buffer(&self, bytes: usize, helpers: &ThreadPool) -> Buffer {
         self.arena.borrow_mut().buffer(bytes, |chunk| self.register(&chunk), |job| helpers.spawn(job))
     }
 

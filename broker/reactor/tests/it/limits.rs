@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use reactor::probe::{ProbeError, io_uring};
 use reactor::runtime::{Main, allowed_cpus};
-use reactor::{Environment, Kind, Pin, Plan, host, start};
+use reactor::{Environment, Kind, Pin, Plan, Pool, host, start};
 use rustix::process::{Resource, Rlimit, setrlimit};
 use rustix::thread::{CapabilitySet, CpuSet, capabilities, sched_setaffinity, set_capabilities};
 use seccompiler::{
@@ -120,7 +120,7 @@ fn no_thread_can_be_started() {
         Box::pin(async {
             deny_syscalls([(libc::SYS_clone, Vec::new()), (libc::SYS_clone3, Vec::new())], libc::EAGAIN);
             assert!(std::thread::Builder::new().spawn(|| {}).is_err());
-            host().offload(Box::new(|| {})).await;
+            host().offload_to(Pool::Worker, Box::new(|| {})).await;
             let (one, other) = (disk(), disk());
             let both = futures_lite::future::zip(
                 one.open("one", Mode::DirectCreate),

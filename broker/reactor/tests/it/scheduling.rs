@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use reactor::{Handle, Kind, Pin, Plan, host, start};
+use reactor::{Handle, Kind, Pin, Plan, Pool, host, start};
 use storage::disk::{Class, LocalFuture};
 use test_support::isolation::run_alone;
 use test_support::test_dir::TestDir;
@@ -39,7 +39,7 @@ fn jobs_between_two_cores_keep_their_order() {
             let job = move || NEXT.with(|next| assert_eq!(next.replace(number + 1), number));
             host().send(other, Box::new(job));
             if number % 1000 == 0 {
-                host().breathe().await;
+                host().yield_as(Class::Background).await;
             }
         }
         while NEXT.get() < JOBS {
@@ -119,7 +119,7 @@ fn offloaded_work_runs_elsewhere_and_is_waited_for() {
         let worker_thread = Arc::new(Mutex::new(None));
         let shared = worker_thread.clone();
         let work = move || *shared.lock().unwrap() = Some(std::thread::current().id());
-        host().offload(Box::new(work)).await;
+        host().offload_to(Pool::Worker, Box::new(work)).await;
         assert!(worker_thread.lock().unwrap().is_some_and(|thread| thread != core));
     });
 }
@@ -157,7 +157,7 @@ fn yielding_background_task_keeps_foreground_latency_low() {
                     std::hint::spin_loop();
                 }
                 count.set(count.get() + 1);
-                host().breathe().await;
+                host().yield_as(Class::Background).await;
             }
         };
         host().spawn(Class::Background, Box::pin(background));

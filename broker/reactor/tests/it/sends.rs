@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_lite::future::{poll_once, yield_now};
 use reactor::{Conn, Kind, host};
+use storage::disk::Class;
 
 use super::{both, kinds, run, sleep_ms, spawn};
 
@@ -104,7 +105,7 @@ fn a_batched_send_precedes_a_large_send_and_a_close() {
 fn a_batch_is_submitted_after_a_long_poll_and_before_a_task_resumes() {
     check(|| async {
         let (conn, peer) = pair().await;
-        let mut resumed = host().yield_now();
+        let mut resumed = host().yield_as(Class::Append);
         assert!(poll_once(&mut resumed).await.is_none());
         sleep_ms(1).await;
         open_batch().await;

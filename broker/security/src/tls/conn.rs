@@ -10,9 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
-use reactor::offload::{offload_promptly, offload_urgently};
+use reactor::offload::offload_to;
 use reactor::timeout::with_timeout;
-use reactor::{Conn, Socket, host};
+use reactor::{Conn, Pool, Socket, host};
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::Acceptor;
 use rustls::{ClientConfig, ContentType, ServerConfig};
@@ -93,8 +93,8 @@ impl Tls {
                 let outcome = handshake.process(&mut received, &mut output);
                 (handshake, received, output, outcome)
             };
-            (handshake, received, output, outcome) =
-                if is_urgent { offload_urgently(step).await } else { offload_promptly(step).await };
+            let pool = if is_urgent { Pool::UrgentHandshake } else { Pool::Handshake };
+            (handshake, received, output, outcome) = offload_to(pool, step).await;
             let written = inner.write(&[output.into()]).await;
             outcome.map_err(|error| io::Error::other(explain(&error))).and(written)?;
             if handshake.is_complete() {

@@ -1,6 +1,7 @@
 //! Divides a long loop into steps, between which other tasks run.
 
 use reactor::host;
+use storage::disk::Class;
 
 /// How many entries are visited before other tasks may run.
 pub(crate) const ENTRIES_PER_STEP: usize = 256;
@@ -17,7 +18,7 @@ impl Steps {
         self.entries += entries;
         if self.entries >= ENTRIES_PER_STEP {
             self.entries = 0;
-            host().breathe().await;
+            host().yield_as(Class::Background).await;
         }
     }
 }

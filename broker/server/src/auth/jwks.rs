@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::backoff::Backoff;
-use reactor::host;
+use reactor::{Pool, host};
 
 use super::Auth;
 use crate::connections::Caller;
 use crate::mailbox;
 use reactor::log_limit::LogLimit;
-use reactor::offload::offload;
+use reactor::offload::offload_to;
 use security::sasl::jwt::Jwks;
 use security::sasl::settings::OauthBearer;
 use security::web;
@@ -87,7 +87,9 @@ impl Auth {
     /// them.
     async fn fetch_jwks(self: &Rc<Self>, listener: &str, oauth: &OauthBearer) -> Result<(), String> {
         let (url, https) = (oauth.jwks_url.clone(), oauth.https.clone());
-        let jwks = Arc::new(offload(move || Jwks::parse(&web::read(&url, &https, FETCH_TIMEOUT)?)).await?);
+        let jwks = Arc::new(
+            offload_to(Pool::Worker, move || Jwks::parse(&web::read(&url, &https, FETCH_TIMEOUT)?)).await?,
+        );
         self.install_jwks(listener, jwks.clone()).await;
         jwks.check_usable()
     }

@@ -5,7 +5,7 @@ use std::mem;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use reactor::host;
+use reactor::{Pool, host};
 
 use bytes::Bytes;
 use cluster::access::Principal;
@@ -14,7 +14,7 @@ use storage::disk::LocalFuture;
 
 use super::Auth;
 use crate::connections::{Caller, Identity};
-use reactor::offload::offload;
+use reactor::offload::offload_to;
 use security::sasl::Mechanism;
 use security::sasl::auth_state::{Attempt, AuthState};
 use security::sasl::jwt::TokenError;
@@ -95,7 +95,7 @@ impl Auth {
         };
         let (auth, caller) = (self.clone(), caller.clone());
         Box::pin(async move {
-            let (attempt, step) = offload(move || {
+            let (attempt, step) = offload_to(Pool::Worker, move || {
                 let step = attempt.exchange.step_blocking(&message, &gssapi);
                 (attempt, step)
             })

@@ -7,7 +7,8 @@ use std::rc::Rc;
 use config::Listener;
 use config::keys::{SSL_CLIENT_AUTH, SSL_TRUSTSTORE_CERTIFICATES, SSL_TRUSTSTORE_LOCATION};
 use config::values::{Origin, Values};
-use reactor::offload::offload;
+use reactor::Pool;
+use reactor::offload::offload_to;
 use security::tls::key::TlsKey;
 use security::tls::settings::{ClientAuth, SslSettings};
 use security::tls::stores::StoreError;
@@ -54,7 +55,7 @@ impl Auth {
             let renewed = match server_ssl_settings(&values, &self.context.config.listeners[index]) {
                 Ok(settings) => {
                     let renewed;
-                    (key, renewed) = offload(move || {
+                    (key, renewed) = offload_to(Pool::Worker, move || {
                         let renewed = key.reload(settings);
                         (key, renewed)
                     })
@@ -98,7 +99,7 @@ async fn load_dynamic_trust(values: &Values, listener: &Listener) -> Result<(), 
     if settings.client_auth == ClientAuth::None {
         return Ok(());
     }
-    offload(move || TlsKey::for_server(settings).map(drop)).await.map_err(|error| {
+    offload_to(Pool::Worker, move || TlsKey::for_server(settings).map(drop)).await.map_err(|error| {
         let remedy = "restore the file, or start without this listener and unset the setting";
         StoreError::Setting(name, format!("the dynamic value cannot be applied ({error}); {remedy}"))
     })

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use cluster::access::Principal;
 use protocol::primitives::Reader;
 use reactor::host;
+use storage::disk::Class;
 
 use super::{Caller, Connections};
 use crate::flight_recorder::request::AppendTrace;
@@ -127,7 +128,7 @@ impl Connections {
         let (ids, mut clients) = (self.active.ids.take(), self.active.closed.take());
         for (step, ids) in ids.chunks(CONNECTIONS_PER_STEP).enumerate() {
             if step > 0 {
-                host().breathe().await;
+                host().yield_as(Class::Background).await;
             }
             let open = self.open.borrow();
             for (key, counts) in ids.iter().filter_map(|id| take_counts(&open.get(id)?.caller)) {

@@ -17,6 +17,7 @@ use futures_util::stream::{self, StreamExt};
 use protocol::records::legacy::entries;
 use reactor::host;
 use reactor::timeout::with_deadline;
+use storage::disk::Class;
 use storage::log::ReadOutcome;
 
 use super::Coordinators;
@@ -216,7 +217,7 @@ impl LagTracker {
             if from >= lagging.end_offset {
                 return Some(NextRecord::NoneBefore(from));
             }
-            host().breathe().await;
+            host().yield_as(Class::Background).await;
             match first_record_in(&batch, from)? {
                 NextRecord::NoneBefore(next_offset) if next_offset < lagging.end_offset => {
                     offset = next_offset
@@ -257,7 +258,7 @@ impl LagTracker {
 /// Lets other tasks run once every `POSITIONS_PER_TURN` iterations of a loop.
 async fn pace(iteration: usize) {
     if (iteration + 1).is_multiple_of(POSITIONS_PER_TURN) {
-        host().breathe().await;
+        host().yield_as(Class::Background).await;
     }
 }
 

@@ -13,7 +13,8 @@ use cluster::setting::SupportLevel;
 use config::values::Values;
 use config::{Config, HTTP, broker_settings, describe};
 use protocol::error_code::ErrorCode;
-use reactor::offload::offload;
+use reactor::Pool;
+use reactor::offload::offload_to;
 use reactor::timeout::with_timeout;
 use security::tls::certificate::Purpose;
 use security::tls::key::TlsKey;
@@ -106,7 +107,7 @@ impl ListenerCheck {
         if let Some(why) = &self.unenforced {
             return Err(invalid(why.clone()));
         }
-        let loading = offload(move || {
+        let loading = offload_to(Pool::Worker, move || {
             self.listeners.iter().try_for_each(|listener| {
                 load(&config, &self.values, listener).map_err(|error| format!("listener {listener}: {error}"))
             })

@@ -16,7 +16,8 @@ use std::time::Duration;
 
 use cluster::metadata::Partition as PartitionState;
 use config::LogCleaner;
-use reactor::host;
+use reactor::offload::offload_to;
+use reactor::{Pool, host};
 use storage::Error;
 use storage::catalogue::Entry;
 use storage::compaction::{Cleanable, CompactionHooks, CompactionStats, CompactionSummary, Task};
@@ -142,7 +143,7 @@ async fn dirtiest(maintenance: &Rc<Maintenance>) -> Option<Candidate> {
                 break;
             }
             directory = last;
-            host().breathe().await;
+            host().yield_as(Class::Background).await;
         }
     }
     maintenance.log_cleaner.dirty_ratio_max.set(ratio_max);
@@ -295,14 +296,14 @@ async fn clean_log(
 fn compaction_hooks(maintenance: &Rc<Maintenance>) -> CompactionHooks {
     let (maintenance, limiter) = (maintenance.clone(), Rc::new(Cell::new(RateLimiter::new(host().now_ns()))));
     CompactionHooks {
-        offload: Rc::new(|job| host().offload(job)),
+        offload: Rc::new(|job| Box::pin(offload_to(Pool::Worker, job))),
         pause: Rc::new(move |bytes| Box::pin(throttle(maintenance.clone(), limiter.clone(), bytes))),
     }
 }
 
 /// Yields to other tasks, then sleeps as long as `bytes` take at the cleaner's I/O rate.
 async fn throttle(maintenance: Rc<Maintenance>, limiter: Rc<Cell<RateLimiter>>, bytes: u64) {
-    host().breathe().await;
+    host().yield_as(Class::Background).await;
     let bytes_per_second =
         || maintenance.log_cleaner.settings.get().io_max_bytes_per_second / maintenance.context.cores as f64;
     let rate = bytes_per_second();

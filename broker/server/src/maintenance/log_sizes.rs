@@ -54,7 +54,7 @@ impl Maintenance {
                     // A failure to open has already been logged.
                     is_complete &= !partition.opened().await.is_err_and(|error| error.is_transient());
                 }
-                host().breathe().await;
+                host().yield_as(Class::Background).await;
             }
         }
         // After a transient failure, the next scrape tries again.

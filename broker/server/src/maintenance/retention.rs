@@ -59,7 +59,7 @@ async fn apply_retention(maintenance: &Rc<Maintenance>, log_dir: &Rc<LogDir>) {
             return;
         }
         directory = last;
-        host().breathe().await;
+        host().yield_as(Class::Background).await;
     }
 }
 
@@ -75,7 +75,7 @@ async fn check_replica_files(maintenance: &Maintenance, log_dir: &Rc<LogDir>) {
         {
             partition.handle_read_error(&log, &error).await;
         }
-        host().breathe().await;
+        host().yield_as(Class::Background).await;
     }
 }
 
@@ -147,7 +147,7 @@ pub(super) async fn open_uncatalogued_logs(maintenance: &Rc<Maintenance>, log_di
         {
             // A failure to open has already been logged.
             let _ = partition.opened().await;
-            host().breathe().await;
+            host().yield_as(Class::Background).await;
         }
     }
 }

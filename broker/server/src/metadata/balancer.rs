@@ -6,9 +6,9 @@ use std::time::Duration;
 use cluster::balance::{Balancer, Obstacle, Step};
 use cluster::controller::Controller;
 use cluster::machine::Uptime;
-use reactor::host;
 use reactor::log_limit::FailureStreak;
-use reactor::offload::offload;
+use reactor::offload::offload_to;
+use reactor::{Pool, host};
 
 use super::{ControllerError, Voter};
 use crate::context::CoreContext;
@@ -73,7 +73,7 @@ impl Term {
             }
             Step::Unbalanced(imbalance) => {
                 self.obstacle = None;
-                let plan = offload(move || imbalance.plan()).await;
+                let plan = offload_to(Pool::Worker, move || imbalance.plan()).await;
                 if !plan.is_empty() {
                     tracing::info!(partitions = plan.len(), "balancing the cluster");
                 }

@@ -15,7 +15,7 @@ use cluster::metadata::{Image, MetadataRecord};
 use config::metadata_log::MetadataLog;
 use protocol::records::batch::BatchHeader;
 use protocol::records::builder::BatchBuilder;
-use reactor::host;
+use reactor::{Pool, host};
 use storage::Error;
 use storage::disk::{Class, Disk, File, Mode, Sync};
 use storage::format::METADATA_LOG;
@@ -197,7 +197,7 @@ impl MetadataMaintenance {
         remove_unfinished(disk).await?;
         let written = write(disk, id, &image, &quorum, last_timestamp_ms).await;
         // Dropping a large image is slow, so a helper thread does it.
-        host().offload(Box::new(move || drop(image))).await;
+        host().offload_to(Pool::Worker, Box::new(move || drop(image))).await;
         if written.is_err() {
             // The partial file may be what filled the disk.
             remove_unfinished(disk).await?;
@@ -316,7 +316,7 @@ impl SnapshotWriter {
                 batch = self.batch(false);
             }
             if host().now_ns() - self.started_ns > STEP_NS {
-                host().breathe().await;
+                host().yield_as(Class::Background).await;
                 self.started_ns = host().now_ns();
             }
         }

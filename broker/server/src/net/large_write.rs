@@ -4,6 +4,7 @@ use std::io;
 
 use bytes::Bytes;
 use reactor::{Conn, budget, host};
+use storage::disk::Class;
 
 /// Encrypting and sending this much takes about one budget.
 const PIECE_BYTES: usize = 256 << 10;
@@ -15,7 +16,7 @@ pub(super) async fn write(conn: &dyn Conn, mut parts: &mut [Bytes], is_consumer:
     }
     while !parts.is_empty() {
         if is_consumer {
-            host().yield_as_read().await;
+            host().yield_as(Class::Read).await;
         } else {
             budget::yield_if_spent().await;
         }

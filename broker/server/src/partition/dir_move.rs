@@ -334,7 +334,7 @@ fn pause(dir_move: &Rc<Move>) -> CopyThrottle {
         let dir_move = dir_move.clone();
         dir_move.copied_bytes.set(dir_move.copied_bytes.get() + bytes as u64);
         Box::pin(async move {
-            host().breathe().await;
+            host().yield_as(Class::Background).await;
             dir_move.check()
         })
     })

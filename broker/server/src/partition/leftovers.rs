@@ -61,7 +61,7 @@ pub(super) async fn remove(mut removal: Removal) {
     loop {
         match removal.step().await {
             Ok(true) => return,
-            Ok(false) => host().breathe().await,
+            Ok(false) => host().yield_as(Class::Background).await,
             Err(error) => {
                 return tracing::warn!(%error, "failed to remove the directory of a deleted topic; the next start retries");
             }

@@ -13,6 +13,7 @@ use foldhash::fast::FixedState;
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use reactor::{budget, host};
+use storage::disk::Class;
 use storage::log::LogIdentity;
 use tokio::sync::Mutex;
 
@@ -74,7 +75,7 @@ impl Partitions {
         let ids: Vec<PartitionId> = self.created().keys().copied().collect();
         for (step, ids) in ids.chunks(PARTITIONS_PER_STEP).enumerate() {
             if step > 0 {
-                host().breathe().await;
+                host().yield_as(Class::Background).await;
             }
             ids.iter().filter_map(|id| self.existing(*id)).for_each(|partition| visit(&partition));
         }

@@ -9,6 +9,7 @@ use protocol::records::legacy::entries;
 use protocol::records::record::Record;
 use reactor::host;
 use storage::Error;
+use storage::disk::Class;
 use storage::log::{Log, ReadOutcome};
 
 const READ_BYTES: usize = 256 << 10;
@@ -81,7 +82,7 @@ pub(crate) async fn for_each_batch<E: From<ReadError>>(
             offset = batch.next_offset();
             each(&batch).await?;
             if host().now_ns() - started_ns > STEP_NS {
-                host().breathe().await;
+                host().yield_as(Class::Background).await;
                 started_ns = host().now_ns();
             }
         }

@@ -18,8 +18,8 @@ use protocol::records::batch::BatchView;
 use protocol::records::compression::Decompressor;
 use protocol::records::produced::{Rules, accept_with_records};
 use reactor::log_limit::LogLimit;
-use reactor::offload::offload_validation;
-use reactor::{budget, host};
+use reactor::offload::offload_to;
+use reactor::{Pool, budget, host};
 use registry::Registry;
 use schema::Cancellation;
 use storage::disk::LocalFuture;
@@ -202,7 +202,7 @@ impl SchemaValidator {
                 cache: self.cache.borrow().clone(),
                 now_ms: host().wall_ms(),
             };
-            Box::pin(offload_validation(move || job.run(&stop)))
+            Box::pin(offload_to(Pool::Validator, move || job.run(&stop)))
         };
         let ticket = self.threads.enqueue(Owner { user: batch.user, resource: topic.topic });
         let has_expired = |ran_ns| ran_ns >= GRACE_NS && host().now_ns() >= batch.deadline_ns;
@@ -220,7 +220,7 @@ impl SchemaValidator {
             let evicted = Arc::make_mut(&mut self.cache.borrow_mut()).merge(work.parsed);
             if !evicted.is_empty() {
                 // Not the helpers of the lowest priority, or evicted schemas could pile up.
-                offload_validation(move || drop(evicted)).await;
+                offload_to(Pool::Validator, move || drop(evicted)).await;
             }
         }
         accepted

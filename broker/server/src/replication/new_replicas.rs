@@ -73,7 +73,7 @@ async fn create_directories(replication: Rc<Replication>) {
         if replication.new_replicas.pending.borrow().len() > UNPACED_MAX {
             host().sleep(Duration::from_nanos(host().now_ns() - started_ns) * PAUSE_FACTOR).await;
         } else {
-            host().breathe().await;
+            host().yield_as(Class::Background).await;
         }
     }
     replication.new_replicas.is_creating.set(false);

@@ -8,7 +8,8 @@ use futures_util::FutureExt;
 use protocol::error_code::ErrorCode;
 use protocol::messages::Message;
 use protocol::primitives::EncodeError;
-use reactor::offload::offload_bulk;
+use reactor::Pool;
+use reactor::offload::offload_timed;
 use storage::disk::LocalFuture;
 use tokio::sync::Mutex;
 
@@ -73,7 +74,7 @@ pub(crate) async fn run<T: Send + 'static>(
     if workload == Workload::Small {
         return work();
     }
-    let (result, cpu_ns) = offload_bulk(work, false).await;
+    let (result, cpu_ns) = offload_timed(Pool::Bulk, work).await;
     let mailbox = mailbox::local::<Mailbox>();
     if mailbox.is_timed() {
         mailbox.add_spent_ns(cpu_ns);

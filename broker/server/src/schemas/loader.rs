@@ -9,9 +9,9 @@ use cluster::controller::ApiError;
 use config::schema_registry::SCHEMAS_TOPIC;
 use futures_util::future::join;
 use protocol::error_code::ErrorCode;
-use reactor::host;
 use reactor::log_limit::{FailureStreak, LogLimit};
-use reactor::offload::offload_lookup;
+use reactor::offload::offload_to;
+use reactor::{Pool, host};
 use storage::disk::Class;
 
 use super::snapshot::{Chunk, CurrentSnapshot, Snapshot};
@@ -155,7 +155,7 @@ impl Loader {
         let replaced = self.current.get();
         self.publish(snapshot).await;
         // It shares nothing with its successor, so freeing it takes long.
-        offload_lookup(move || drop(replaced)).await;
+        offload_to(Pool::Lookup, move || drop(replaced)).await;
         Ok(())
     }
 
@@ -171,7 +171,7 @@ impl Loader {
         // Decoding takes about as long as applying, so the two overlap.
         while let Some(chunk) = next? {
             let position = chunk.end;
-            let applying = offload_lookup(move || snapshot.apply(chunk));
+            let applying = offload_to(Pool::Lookup, move || snapshot.apply(chunk));
             if position.offset >= end_offset {
                 return Ok(applying.await);
             }
@@ -191,7 +191,8 @@ impl Loader {
         if start.offset >= end_offset {
             return Ok(None);
         }
-        let decoded = offload_lookup(move || Chunk::decode(&parts.concat(), start, end_offset)).await;
+        let decoded =
+            offload_to(Pool::Lookup, move || Chunk::decode(&parts.concat(), start, end_offset)).await;
         decoded.map(Some).map_err(|error| {
             ApiError::new(ErrorCode::KAFKA_STORAGE_ERROR, format!("cannot read {SCHEMAS_TOPIC}: {error}"))
         })

@@ -18,10 +18,10 @@ use fairness::{Budget, Name, Owner, Scheduler};
 use protocol::error_code::ErrorCode;
 use protocol::records::batch::BatchHeader;
 use protocol::records::builder::BatchBuilder;
-use reactor::host;
 use reactor::log_limit::FailureStreak;
-use reactor::offload::offload_lookup;
+use reactor::offload::offload_to;
 use reactor::timeout::with_deadline;
+use reactor::{Pool, host};
 use registry::{Check, Decision, Environment, Permission, Record, Registry, Request, Response};
 use schema::Cancellation;
 use storage::disk::LocalFuture;
@@ -181,7 +181,9 @@ impl RegistryService {
             let (call, registry, acls) =
                 (call.clone(), snapshot.registry.clone(), self.acls.get(&self.context));
             let cluster_id = self.context.image.borrow().cluster_id.clone();
-            Box::pin(offload_lookup(move || call.decide(&registry, acls.as_deref(), &cluster_id, &stop)))
+            Box::pin(offload_to(Pool::Lookup, move || {
+                call.decide(&registry, acls.as_deref(), &cluster_id, &stop)
+            }))
         };
         let ticket = self.queue_of(call).threads.enqueue(call.owner());
         let (decided, time_ns) =

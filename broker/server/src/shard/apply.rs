@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use cluster::metadata::{Image, MetadataRecord, ResourceKind};
 use reactor::{budget, host};
-use storage::disk::LocalFuture;
+use storage::disk::{Class, LocalFuture};
 
 use super::Shard;
 use super::images::Update;
@@ -53,7 +53,7 @@ impl Shard {
         for partition in detached {
             deletions.push(self.maintenance.delete_partition(partition));
             if deletions.len().is_multiple_of(DELETIONS_PER_ROUND) {
-                host().yield_now().await;
+                host().yield_as(Class::Append).await;
             }
         }
         for deletion in deletions {

@@ -17,10 +17,10 @@ use cluster::topic_settings::ACCEPTS_DEAD_LETTERS;
 use protocol::backoff::Backoff;
 use protocol::error_code::ErrorCode;
 use protocol::messages::create_topics_request::CreatableTopicConfig;
-use reactor::host;
 use reactor::log_limit::CauseLimit;
-use reactor::offload::offload_validation;
+use reactor::offload::offload_to;
 use reactor::timeout::with_deadline;
+use reactor::{Pool, host};
 
 use crate::auto_creation::{AutoCreation, default_topic};
 use crate::broker_connections::{BrokerConnections, Lane};
@@ -125,7 +125,7 @@ impl DeadLetterWriter {
             let now_ms = host().wall_ms();
             let letters;
             // A batch may decompress to more than a core can process without delaying others.
-            (letters, composer) = offload_validation(move || {
+            (letters, composer) = offload_to(Pool::Validator, move || {
                 (composer.compose(missing_end, &parts.concat(), now_ms), composer)
             })
             .await;
@@ -163,7 +163,7 @@ impl DeadLetterWriter {
             Ok(is_written)
         };
         if !produce(letters.batch.clone(), letters.count).await? && letters.count > 1 {
-            for letter in offload_validation(move || letters.split()).await {
+            for letter in offload_to(Pool::Validator, move || letters.split()).await {
                 produce(letter, 1).await?;
             }
         }

@@ -4,7 +4,7 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use reactor::host;
+use reactor::{Pool, host};
 
 use cluster::client_metrics::{self, ClientSubscription, Subscription};
 use cluster::metadata::{Image, Overrides, ResourceKind};
@@ -19,7 +19,7 @@ use crate::context::CoreContext;
 use crate::mailbox;
 use crate::metrics::clients::ClientMetrics;
 use crate::telemetry;
-use reactor::offload::offload;
+use reactor::offload::offload_to;
 
 /// The clients whose telemetry state is kept on this core.
 pub(crate) struct TelemetryService {
@@ -70,7 +70,9 @@ impl TelemetryService {
                     Err(error) => error,
                     Ok(()) if push.metrics.is_empty() => ErrorCode::NONE,
                     Ok(()) => {
-                        let read = offload(move || telemetry::read(&push, &client.id, bytes_max)).await;
+                        let read =
+                            offload_to(Pool::Worker, move || telemetry::read(&push, &client.id, bytes_max))
+                                .await;
                         service.clients.borrow_mut().store(client.instance_id, read)
                     }
                 }

@@ -13,8 +13,8 @@ use bytes::Bytes;
 use cluster::tiering_settings::is_tiered;
 use config::groups::OFFSETS_TOPIC;
 use config::schema_registry::SCHEMAS_TOPIC;
-use reactor::host;
-use reactor::offload::offload;
+use reactor::offload::offload_to;
+use reactor::{Pool, host};
 use storage::disk::Class;
 use tiering::backup::{Revision, StoredRevision, Subject, is_overruled};
 use tiering::metadata::METADATA_TOPIC;
@@ -170,7 +170,7 @@ impl BackupWriter {
         }
         let image = self.context.image.borrow().clone();
         let (offset, header) = (image.offset, Header::new(&image, &self.context.config, host().wall_ms()));
-        let (hash, records) = offload(move || {
+        let (hash, records) = offload_to(Pool::Worker, move || {
             let records = cluster_backup::records(&image);
             (BuildHasherDefault::<DefaultHasher>::default().hash_one(&records), records)
         })
@@ -189,7 +189,8 @@ impl BackupWriter {
             let revision = self
                 .outrank(Subject::Cluster, stored, leader, Revision { epoch: leader.epoch, offset })
                 .await?;
-            let bytes = offload(move || cluster_backup::encode(revision, &header, records)).await;
+            let bytes =
+                offload_to(Pool::Worker, move || cluster_backup::encode(revision, &header, records)).await;
             self.write(Subject::Cluster, revision, bytes).await?;
         }
         Ok(Some((offset, hash)))

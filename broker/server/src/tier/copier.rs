@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use config::tiering::TieringConfig;
 use protocol::ids::Uuid;
-use reactor::host;
-use reactor::offload::offload;
+use reactor::offload::offload_to;
 use reactor::timeout::now_ms;
+use reactor::{Pool, host};
 use storage::checkpoint::print_epochs;
 use storage::log::{ExportedSegment, SegmentInfo};
 use tiering::copy::{CopyLag, due_segments, segment_epochs};
@@ -188,7 +188,9 @@ impl Copier {
                     log_checksums: Some(Arc::new(checksums)),
                 };
                 let (name, segment) = (led.name.clone(), segment.clone());
-                index_objects.insert(offload(move || IndexObjects::encode(&name, &segment, &indexes)).await)
+                index_objects.insert(
+                    offload_to(Pool::Worker, move || IndexObjects::encode(&name, &segment, &indexes)).await,
+                )
             }
         };
         objects.clone().put(&*self.remote.store, &led.name, segment).await?;

@@ -7,8 +7,8 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use reactor::host;
-use reactor::offload::offload;
+use reactor::offload::offload_to;
+use reactor::{Pool, host};
 use storage::retention::Limits;
 use tiering::layout::{ObjectKind, SegmentKey, partition_prefix};
 use tiering::leader_log::LeaderLog;
@@ -107,8 +107,11 @@ impl Expiry {
     async fn plan(&self, led: &LedPartition, log: &LeaderLog, policy: Policy) -> Option<Plan> {
         let (owned, now_ms) = (log.clone(), host().wall_ms());
         let plan = move || retention::plan(owned, policy, now_ms);
-        let mut plan =
-            if log.remote.segments().len() > INLINE_SEGMENTS_MAX { offload(plan).await } else { plan() };
+        let mut plan = if log.remote.segments().len() > INLINE_SEGMENTS_MAX {
+            offload_to(Pool::Worker, plan).await
+        } else {
+            plan()
+        };
         let missing = self.remote.missing.of(led.id);
         if policy != Policy::DeleteAll && missing.iter().any(|id| log.remote.get(*id).is_some()) {
             // A copy that replaces a missing one only looks redundant.

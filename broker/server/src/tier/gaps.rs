@@ -14,8 +14,8 @@ use client::list_offsets::{
 };
 use cluster::metadata::NO_LEADER;
 use protocol::error_code::ErrorCode;
-use reactor::host;
-use reactor::offload::offload;
+use reactor::offload::offload_to;
+use reactor::{Pool, host};
 use storage::disk::Class;
 use storage::leader_epochs::LeaderEpochs;
 use tiering::metadata::RemoteLog;
@@ -170,7 +170,7 @@ impl GapChecker {
         let remote = self.metadata.cancel_deletions(partition, replica.remote_offsets.start).await?;
         let first_gap = |offset: i64| {
             let (remote, replica) = (remote.clone(), replica.clone());
-            offload(move || replica.first_gap(&remote, offset))
+            offload_to(Pool::Worker, move || replica.first_gap(&remote, offset))
         };
         let Some(offsets) = first_gap(0).await else { return Ok(None) };
         for &broker in peers {

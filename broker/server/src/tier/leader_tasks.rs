@@ -118,7 +118,7 @@ impl LeaderTasks {
                     let running = running.inspect(|led| _ = self.copier.check_backlog(led));
                     all.extend(running.or_else(|| self.start_partition(id)).map(|led| (id, led)));
                 }
-                host().breathe().await;
+                host().yield_as(Class::Background).await;
             }
             former.values().for_each(|led| led.end());
             former.keys().for_each(|id| self.remote.missing.clear(*id));

@@ -96,7 +96,7 @@ impl LocalRetention {
                 if partition.log().is_some_and(|log| log.lost_epochs_end().is_some()) {
                     without_epochs.push((id, partition));
                 }
-                host().breathe().await;
+                host().yield_as(Class::Background).await;
             }
             if !without_epochs.is_empty() && !self.is_restoring_epochs.replace(true) {
                 // In a task of its own, so that local retention never waits for the store.

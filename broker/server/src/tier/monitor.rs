@@ -77,7 +77,7 @@ impl TierMonitor {
         for (visited, id) in (1..).zip(ids) {
             described.extend(self.describe_partition(id));
             if visited % PARTITIONS_PER_STEP == 0 {
-                host().breathe().await;
+                host().yield_as(Class::Background).await;
             }
         }
         described

@@ -3,7 +3,8 @@
 use std::rc::Rc;
 
 use protocol::ids::Uuid;
-use reactor::offload::offload;
+use reactor::Pool;
+use reactor::offload::offload_to;
 use tiering::backup::{Revision, Subject};
 use tiering::layout::partition_prefix;
 use tiering::metadata::{METADATA_TOPIC, RemoteMetadata};
@@ -106,6 +107,8 @@ pub(super) async fn metadata_topic_in(
     revision: Revision,
 ) -> Result<Option<Uuid>, StoreError> {
     let backup = Subject::Cluster.read(store, revision).await?;
-    Ok(offload(move || Some(ClusterBackup::decode(&backup).ok()?.image.topics.by_name(METADATA_TOPIC)?.id))
-        .await)
+    Ok(offload_to(Pool::Worker, move || {
+        Some(ClusterBackup::decode(&backup).ok()?.image.topics.by_name(METADATA_TOPIC)?.id)
+    })
+    .await)
 }

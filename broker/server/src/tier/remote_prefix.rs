@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::try_join;
-use reactor::offload::offload_lookup;
+use reactor::Pool;
+use reactor::offload::offload_to;
 use reactor::timeout::with_timeout;
 use storage::checkpoint::parse_epochs;
 use storage::format::Corruption;
@@ -138,7 +139,7 @@ impl PrefixLoader {
     ) -> Result<RemotePrefix, StoreError> {
         let objects = IndexObjects::fetch(&*self.store, partition, segment).await?;
         let (partition, segment) = (partition.clone(), segment.clone());
-        let decoding = offload_lookup(move || {
+        let decoding = offload_to(Pool::Lookup, move || {
             let indexes = objects.decode(&partition, &segment)?;
             let corrupt = |corruption: Corruption| {
                 let key = object_key(&partition, &segment, ObjectKind::Indexes);

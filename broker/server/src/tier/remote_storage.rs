@@ -6,6 +6,7 @@ use std::sync::Arc;
 use config::tiering::TieringConfig;
 use futures_util::future::join_all;
 use reactor::host;
+use storage::disk::Class;
 use tiering::layout::delete_segment;
 use tiering::metadata::{Event, RemoteLog};
 use tiering::segment::{RemotePartition, RemoteSegment, SegmentState};
@@ -62,7 +63,7 @@ impl RemoteStorage {
             for (count, object) in (1..).zip(page.objects) {
                 visit(object);
                 if count % OBJECTS_PER_STEP == 0 {
-                    host().breathe().await;
+                    host().yield_as(Class::Background).await;
                 }
             }
             token = page.next;

@@ -7,8 +7,8 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use reactor::host;
-use reactor::offload::offload;
+use reactor::offload::offload_to;
+use reactor::{Pool, host};
 use tiering::backup::{AbandonedSegments, PartitionState, is_overruled};
 use tiering::comparison::{self, Comparison};
 use tiering::inventory::Inventory;
@@ -148,7 +148,8 @@ impl StoreCheck {
         drop(turn);
         let node_id = context.config.node_id;
         let Comparison { unlisted, mut ahead } =
-            offload(move || comparison::compare(&log, node_id, &stored, expected.as_ref())).await;
+            offload_to(Pool::Worker, move || comparison::compare(&log, node_id, &stored, expected.as_ref()))
+                .await;
         ahead.retain(|it| !abandoned.contains(&it.id));
         if !unlisted.is_empty() || !ahead.is_empty() {
             ownership.verify().await?;
@@ -167,7 +168,7 @@ impl StoreCheck {
         listed: &RemoteLog,
     ) -> (Inventory, Inventory) {
         let (name, listed) = (led.name.clone(), listed.clone());
-        let (missing, inventory, unfinished) = offload(move || {
+        let (missing, inventory, unfinished) = offload_to(Pool::Worker, move || {
             let is_unfinished = |id| listed.get(id).is_none_or(|it| it.state == SegmentState::CopyStarted);
             let mut unfinished = Inventory::default();
             unfinished.partitions.insert(

@@ -10,6 +10,7 @@ use std::rc::Rc;
 use cluster::tiering_settings::TieringSettings;
 use protocol::ids::Uuid;
 use reactor::host;
+use storage::disk::Class;
 use tiering::backup::{Subject, mark_deleted};
 use tiering::metadata::RemoteLog;
 use tiering::segment::RemotePartition;
@@ -96,7 +97,7 @@ impl TopicDeletion {
             for entry in snapshot.iter().filter(|(partition, _)| is_unknown(&partition.topic_id)) {
                 unknown.entry(entry.0.topic_id).or_default().push(entry);
             }
-            host().breathe().await;
+            host().yield_as(Class::Background).await;
         }
         if unknown.is_empty() {
             return Ok(());

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
-use reactor::{Conn, Hardware, Host, Job, Listener, Load, Socket};
+use reactor::{Conn, Hardware, Host, Job, Listener, Load, Pool, Socket};
 use storage::disk::memory::{MemoryDisk, Random, pause};
 use storage::disk::{Class, Disk, LocalFuture};
 
@@ -55,6 +55,8 @@ impl ModelHost {
 }
 
 impl Host for ModelHost {
+    reactor::forward_deprecated_host_methods!();
+
     fn core(&self) -> usize {
         self.core
     }
@@ -89,7 +91,7 @@ impl Host for ModelHost {
         self.machine().spawn(self.core, task);
     }
 
-    fn breathe(&self) -> LocalFuture<'static, ()> {
+    fn yield_as(&self, _class: Class) -> LocalFuture<'static, ()> {
         Box::pin(pause(1))
     }
 
@@ -97,9 +99,12 @@ impl Host for ModelHost {
         self.machine().send(self.core, core, job)
     }
 
-    fn offload(&self, work: Job) -> LocalFuture<'static, ()> {
+    fn offload_to(&self, _pool: Pool, work: Job) -> LocalFuture<'static, u64> {
         work();
-        Box::pin(pause(1))
+        Box::pin(async {
+            pause(1).await;
+            0
+        })
     }
 
     fn listen(&self, address: SocketAddr, _backlog: i32) -> io::Result<Rc<dyn Listener>> {

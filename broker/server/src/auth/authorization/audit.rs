@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use cluster::access::{Acls, Operation, RequestIdentity, Resource, ResourceType, Rule};
 use config::AuditLog;
-use reactor::host;
+use reactor::{Pool, host};
 use storage::disk::Class;
 
 use super::Permissions;
@@ -124,7 +124,7 @@ impl Audit {
                     tracing::info!(target: loggers::AUDIT, "{}", line.replace(char::is_control, " "));
                 }
             };
-            host().offload(Box::new(write)).await;
+            host().offload_to(Pool::Worker, Box::new(write)).await;
         }
         self.is_writing.set(false);
     }

@@ -120,7 +120,7 @@ impl<M: Machine + 'static> Coordinator<M> {
             if budget::is_spent() {
                 let this = self.clone();
                 let continuing = async move {
-                    host().yield_now().await;
+                    host().yield_as(Class::Append).await;
                     this.decide_backlog();
                 };
                 return host().spawn(Class::Append, Box::pin(continuing));

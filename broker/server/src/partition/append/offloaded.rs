@@ -6,8 +6,8 @@ use bytes::Bytes;
 use protocol::records::compression::{DecompressError, Decompressor};
 use protocol::records::produced::{BatchRejection, Rules, accept, only_batch};
 use protocol::records::record::RecordError;
-use reactor::host;
-use reactor::offload::{offload, offload_validation};
+use reactor::offload::offload_to;
+use reactor::{Pool, host};
 
 /// Returns the batch as it is to be stored.
 pub(super) async fn validate(records: &Bytes, version: i16, rules: Rules) -> Result<Bytes, BatchRejection> {
@@ -23,9 +23,9 @@ pub(super) async fn validate(records: &Bytes, version: i16, rules: Rules) -> Res
         }
     };
     let usual_bytes_max = records.len().saturating_mul(USUAL_EXPANSION_MAX).max(USUAL_BYTES_MIN);
-    match offload_validation(validation(usual_bytes_max.min(rules.unpacked_bytes_max))).await {
+    match offload_to(Pool::Validator, validation(usual_bytes_max.min(rules.unpacked_bytes_max))).await {
         Err(BatchRejection::Malformed(RecordError::Decompress(DecompressError::TooLarge { .. }))) => {
-            offload(validation(rules.unpacked_bytes_max)).await
+            offload_to(Pool::Worker, validation(rules.unpacked_bytes_max)).await
         }
         validated => validated,
     }

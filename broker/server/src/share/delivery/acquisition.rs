@@ -12,6 +12,7 @@ use protocol::error_code::ErrorCode;
 use reactor::host;
 use reactor::timeout::now_ms;
 use storage::Error;
+use storage::disk::Class;
 use storage::log::Log;
 
 use super::Delivery;
@@ -42,7 +43,7 @@ impl Delivery {
         let mut attempt = self.attempt(visit, readers).await;
         for _ in 1..ATTEMPTS_MAX {
             if matches!(attempt, Ok(Attempt::Retry)) {
-                host().breathe().await;
+                host().yield_as(Class::Background).await;
                 attempt = self.attempt(visit, readers).await;
             }
         }

@@ -9,8 +9,8 @@ use config::groups::OFFSETS_TOPIC;
 use protocol::error_code::ErrorCode;
 use protocol::records::compression::Decompressor;
 use protocol::records::legacy::entries;
-use reactor::host;
-use reactor::offload::offload;
+use reactor::offload::offload_to;
+use reactor::{Pool, host};
 use tiering::backup::{BYTES_MAX, Backup, CompactedLog, Revision};
 
 use crate::partition::records::{LogItem, ReadError, StoredRecord, for_each_in_batch};
@@ -66,7 +66,7 @@ impl LogFollower {
             let work = move || {
                 apply_batches(&mut contents, topic, offset, &parts.concat()).map(|next| (contents, next))
             };
-            (self.contents, self.next_offset) = offload(work).await?;
+            (self.contents, self.next_offset) = offload_to(Pool::Worker, work).await?;
             if self.contents.bytes() > BYTES_MAX {
                 return Err(FollowError::TooLarge);
             }
@@ -76,8 +76,10 @@ impl LogFollower {
 
     pub(super) async fn encode(&mut self, revision: Revision) -> Bytes {
         let contents = take(&mut self.contents);
-        let (bytes, contents) =
-            offload(move || (Backup { revision, entries: contents.entries() }.encode(), contents)).await;
+        let (bytes, contents) = offload_to(Pool::Worker, move || {
+            (Backup { revision, entries: contents.entries() }.encode(), contents)
+        })
+        .await;
         self.contents = contents;
         bytes
     }

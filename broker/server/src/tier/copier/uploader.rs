@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use config::tiering::TieringConfig;
-use reactor::offload::offload;
+use reactor::Pool;
+use reactor::offload::offload_to;
 use reactor::timeout::with_timeout;
 use storage::format::{Corruption, SegmentFile, segment_file_name};
 use storage::log::ExportedSegment;
@@ -119,7 +120,7 @@ async fn read_part(
         part.push(segment.read((position + done) as u64, READ_BYTES.min(bytes - done)).await?);
     }
     let verify = move || part.iter().try_for_each(|it| verifier.update(it)).map(|()| (part, verifier));
-    offload(verify).await.map_err(|found| corrupt(segment, found))
+    offload_to(Pool::Worker, verify).await.map_err(|found| corrupt(segment, found))
 }
 
 fn corrupt(segment: &ExportedSegment, found: Corruption) -> TaskError {

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use cluster::controller::ApiError;
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
-use reactor::host;
 use reactor::log_limit::{FailureStreak, LogLimit};
-use reactor::offload::offload_lookup;
+use reactor::offload::offload_to;
+use reactor::{Pool, host};
 use tiering::metadata::{METADATA_TOPIC, Snapshot};
 use tokio::sync::Semaphore;
 
@@ -125,7 +125,8 @@ impl Loader {
         let (partition, offset, skipped_before) = (self.index, snapshot.offset, skipped(&snapshot));
         let parts = self.context.client.fetch(leader, Position { offset, last_epoch: None }).await?;
         let _thread = self.context.threads.acquire().await;
-        let applied = offload_lookup(move || snapshot.apply_batches(&parts.concat(), end_offset)).await;
+        let applied =
+            offload_to(Pool::Lookup, move || snapshot.apply_batches(&parts.concat(), end_offset)).await;
         let snapshot = applied.map_err(|error| {
             let message = format!("cannot read {METADATA_TOPIC}-{partition}: {error}");
             ApiError::new(ErrorCode::KAFKA_STORAGE_ERROR, message)

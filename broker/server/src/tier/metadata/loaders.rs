@@ -5,8 +5,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cluster::controller::ApiError;
-use reactor::host;
-use reactor::offload::{offload, offload_lookup};
+use reactor::offload::offload_to;
+use reactor::{Pool, host};
 use storage::checkpoint::{read_small_file, write_atomically};
 use storage::disk::Class;
 use tiering::metadata::{METADATA_TOPIC, Snapshot, SnapshotFile};
@@ -111,8 +111,9 @@ impl Loaders {
         let read = read_small_file(&*log_dir.disk, FILE, FILE_BYTES_MAX).await;
         let Some(bytes) = read.map_err(|error| error.to_string())? else { return Ok(()) };
         let started_ns = host().now_ns();
-        let file =
-            offload_lookup(move || SnapshotFile::decode(&bytes)).await.map_err(|error| error.to_string())?;
+        let file = offload_to(Pool::Lookup, move || SnapshotFile::decode(&bytes))
+            .await
+            .map_err(|error| error.to_string())?;
         if file.snapshots.len() != self.loaders.len() {
             return Err("the file is for another partition count".to_owned());
         }
@@ -137,7 +138,8 @@ impl Loaders {
         });
         let file = SnapshotFile { topic_id, snapshots: snapshots.collect() };
         unsaved_records.set(0);
-        let (segments, encoded) = offload(move || (segment_count(&file), file.encode())).await;
+        let (segments, encoded) =
+            offload_to(Pool::Worker, move || (segment_count(&file), file.encode())).await;
         self.saved_segments.set(segments);
         let bytes = encoded.map_err(|error| error.to_string())?;
         write_atomically(&*log_dir.disk, FILE, bytes).await.map_err(|error| error.to_string())

@@ -9,8 +9,8 @@ use std::rc::Rc;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use reactor::host;
-use reactor::offload::offload_validation;
+use reactor::offload::offload_to;
+use reactor::{Pool, host};
 use storage::disk::Class;
 use tiering::layout::{CHECKSUM_CHUNK_BYTES, IndexObjects, ObjectKind, object_key};
 use tiering::read::{Chunk, ChunkRange, SegmentMap};
@@ -204,7 +204,7 @@ impl Downloads {
                 StoreError::new(ErrorKind::Corrupt, error.to_string())
             })
         };
-        offload_validation(decode).await
+        offload_to(Pool::Validator, decode).await
     }
 
     async fn download_chunk(&self, object: &str, mut range: ChunkRange) -> Result<Chunk, StoreError> {

@@ -3,8 +3,9 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use reactor::host;
-use reactor::offload::offload_validation;
+use reactor::offload::offload_to;
+use reactor::{Pool, host};
+use storage::disk::Class;
 use storage::log::TimestampAndOffset;
 
 use super::view::{ReadError, SEGMENTS_PER_STEP, Section, View};
@@ -37,7 +38,7 @@ pub(super) async fn search(view: &View, search: TimeSearch) -> SearchResult {
             }
         }
         if passed % SEGMENTS_PER_STEP == 0 {
-            host().breathe().await;
+            host().yield_as(Class::Background).await;
         }
     }
     let mut newest: Option<TimestampAndOffset> = None;
@@ -62,7 +63,7 @@ async fn search_section(view: &View, mut section: Section, search: TimeSearch) -
     while let Some(found) = view.first_chunk(&section, &map).await? {
         found.download.unread_since_ns.set(None);
         let (chunk, offsets) = (found.chunk.clone(), section.offsets.clone());
-        let searching = offload_validation(move || match search {
+        let searching = offload_to(Pool::Validator, move || match search {
             TimeSearch::First(since) => chunk.first_since(offsets, since),
             TimeSearch::Newest(_) => chunk.newest(offsets),
         });
