@@ -13,12 +13,12 @@ use protocol::messages::{
     DescribeActivityResponse, DescribeSlowRequestsRequest, DescribeSlowRequestsResponse,
 };
 use protocol::records::compression::Codec;
+use test_broker::server::Server;
+use test_support::polling::wait_until;
 use test_support::test_dir::TestDir;
 use test_support::wire::{Wire, batch_of};
 
 use crate::core_usage::cpu_seconds;
-use crate::support::polling::wait_until;
-use crate::support::server::Server;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 

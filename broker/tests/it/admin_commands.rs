@@ -10,13 +10,12 @@ use protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::messages::*;
 use serde_json::{Value, json};
+use test_broker::commands::{Outcome, binary, command, fails, run};
+use test_broker::ports::free_address;
+use test_broker::server::Server;
+use test_support::polling::wait_until;
 use test_support::test_dir::TestDir;
 use test_support::wire::Wire;
-
-use crate::support::commands::{BINARY, Outcome, command, fails, run};
-use crate::support::polling::wait_until;
-use crate::support::ports::free_address;
-use crate::support::server::Server;
 
 const MINUTE_MS: i64 = 60_000;
 
@@ -138,7 +137,7 @@ fn topics_get_partitions_settings_with_units_and_are_deleted_by_pattern() {
     // Nobody reads the output, as after `| head -1`.
     let (_, closed) = std::io::pipe().unwrap();
     let line = format!("topic create new orders -b {}", it.broker.address());
-    let status = command(BINARY).args(words(&line)).stdout(closed).stderr(Stdio::null()).status().unwrap();
+    let status = command(binary()).args(words(&line)).stdout(closed).stderr(Stdio::null()).status().unwrap();
     assert_eq!((status.code(), it.partition_count("new")), (Some(1), Some(1)));
 }
 

@@ -16,13 +16,12 @@ use protocol::messages::{
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rskafka::client::{ClientBuilder, Credentials, SaslConfig};
+use test_broker::commands::{self, run};
+use test_broker::ports::free_address;
+use test_broker::server::Server;
+use test_support::polling::wait_until;
 use test_support::test_dir::TestDir;
 use test_support::wire::{self, Received, Wire};
-
-use crate::support::commands::{self, run};
-use crate::support::polling::wait_until;
-use crate::support::ports::free_address;
-use crate::support::server::Server;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 const USERS: &str = "listener.name.sasl_plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule \

@@ -16,11 +16,11 @@ use std::net::Ipv4Addr;
 
 use protocol::messages::create_acls_request::AclCreation;
 use protocol::messages::{CreateAclsRequest, CreateAclsResponse};
+use test_broker::server::Server;
 use test_support::test_dir::TestDir;
 use test_support::wire::Wire;
 
 use self::requests::{GROUP, Probe, TOPIC, TRANSACTION};
-use crate::support::server::Server;
 
 const SETTINGS: &str = "
 listeners = 'PLAINTEXT://127.0.0.1:0'

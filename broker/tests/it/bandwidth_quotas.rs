@@ -11,11 +11,11 @@ use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaError;
 use rdkafka::producer::{BaseRecord, DeliveryResult, Producer, ProducerContext, ThreadedProducer};
 use rdkafka::{ClientContext, Offset, TopicPartitionList};
+use test_broker::server::Server;
 use test_support::isolation::run_alone;
 use test_support::wire::Wire;
 
 use crate::quotas::set_quota;
-use crate::support::server::Server;
 
 /// Usage older than this does not count. A client at its limit bursts once per window.
 const WINDOW: Duration = Duration::from_secs(11);

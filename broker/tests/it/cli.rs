@@ -6,11 +6,10 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::time::Instant;
 
 use serde_json::Value;
+use test_broker::commands::{fails, offline, run};
+use test_broker::ports::free_address;
+use test_broker::server::Server;
 use test_support::test_dir::TestDir;
-
-use crate::support::commands::{fails, offline, run};
-use crate::support::ports::free_address;
-use crate::support::server::Server;
 
 #[test]
 fn topics_are_created_described_and_deleted() {

@@ -5,9 +5,10 @@ mod pure_rust;
 
 use std::thread;
 
-use crate::support::librdkafka;
-use crate::support::server::Server;
-use crate::support::test_records;
+use test_broker::server::Server;
+use test_broker::test_records;
+
+use crate::librdkafka;
 
 #[test]
 fn clients_on_the_portable_reactor() {

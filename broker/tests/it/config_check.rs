@@ -5,11 +5,10 @@ use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
 
 use serde_json::{Value, json};
+use test_broker::commands::{self, Outcome, binary, fails, run};
+use test_broker::ports::free_address;
+use test_broker::server::Server;
 use test_support::test_dir::TestDir;
-
-use crate::support::commands::{self, BINARY, Outcome, fails, run};
-use crate::support::ports::free_address;
-use crate::support::server::Server;
 
 const KEYS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/tls");
 
@@ -71,7 +70,7 @@ fn check_and_start_fail_with_the_same_message() {
         fails(&checked, 1, expected);
         assert_eq!((&report["valid"], lines(&report, "errors").len()), (&json!(false), 1), "{report}");
         assert!(!directory.data().exists() && !directory.join("node-7/.lock").exists(), "{settings}");
-        let log = Server::new(&directory, [BINARY, "start", &file]).expect_refusal();
+        let log = Server::new(&directory, [binary(), "start", &file]).expect_refusal();
         assert!(log.ends_with(&checked.err), "{log}\n{checked:?}");
         assert!(!directory.data().join("meta.properties").exists(), "{settings}");
         let (offline, report) = check(&file, &["--offline"]);
@@ -87,7 +86,7 @@ fn check_and_start_give_the_same_warnings_and_the_check_works_next_to_the_broker
                     sasl.oauthbearer.expected.audience = 'b'\nssl.truststore.location = 'DIR/trust'\n\
                     reactor = 'portable'\ntail_cache_bytes = '500T'\ncore = [{ cpu = 5000 }, { cpu = 5000 }]";
     let file = write(&directory, settings);
-    let broker = Server::new(&directory, [BINARY, "start", &file, "--override", "node.id=3"]).started();
+    let broker = Server::new(&directory, [binary(), "start", &file, "--override", "node.id=3"]).started();
     let (checked, report) = check(&file, &["--override", "node.id=3"]);
     assert_eq!(
         (checked.code, &report["cores"], &report["pinned"]),
@@ -139,7 +138,7 @@ fn unwritable_directory_names_the_user_and_the_remedy() {
     fs::set_permissions(directory.data(), fs::Permissions::from_mode(0o555)).unwrap();
     // In a user namespace of its own, even root is subject to file permissions.
     let is_root = rustix::process::geteuid().is_root();
-    let prefix: &[&str] = if is_root { &["unshare", "--user", BINARY] } else { &[BINARY] };
+    let prefix: &[&str] = if is_root { &["unshare", "--user", binary()] } else { &[binary()] };
     for settings in ["", "log.dirs = 'DIR/data/new'"] {
         let file = write(&directory, settings);
         let checked =

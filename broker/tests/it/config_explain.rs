@@ -5,12 +5,11 @@ use std::fs;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use serde_json::{Value, json};
+use test_broker::commands::{self, binary, fails};
+use test_broker::ports::free_address;
+use test_broker::server::Server;
 use test_support::test_dir::TestDir;
 use test_support::wire::Wire;
-
-use crate::support::commands::{self, BINARY, fails};
-use crate::support::ports::free_address;
-use crate::support::server::Server;
 
 const SETTINGS: &str = "listeners = 'PLAINTEXT://127.0.0.1:0'
 tail_cache_bytes = '8MiB'
@@ -37,7 +36,7 @@ fn start(directory: &TestDir) -> (Server, String) {
     let file = directory.join("broker.toml").display().to_string();
     fs::write(&file, SETTINGS).unwrap();
     let data = directory.data().display().to_string();
-    let start = [BINARY, "start", &file, "--data-dir", &data, "--set", "num.partitions=3"];
+    let start = [binary(), "start", &file, "--data-dir", &data, "--set", "num.partitions=3"];
     let variables = ["env", "MILLSTREAM_CORE_0_UNWRITTEN_BYTES=4096", "MILLSTREAM_PINNING=off"];
     (Server::new(directory, variables.into_iter().chain(start)).started(), file)
 }

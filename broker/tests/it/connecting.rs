@@ -11,12 +11,11 @@ use std::time::{Duration, Instant};
 use protocol::api_key::ApiKey;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
+use test_broker::commands::{Outcome, binary, command, fails};
+use test_broker::ports::free_address;
+use test_broker::server::Server;
+use test_support::polling::wait_until;
 use test_support::test_dir::TestDir;
-
-use crate::support::commands::{BINARY, Outcome, command, fails};
-use crate::support::polling::wait_until;
-use crate::support::ports::free_address;
-use crate::support::server::Server;
 
 const KEYS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/tls");
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -60,7 +59,7 @@ impl Listeners {
     fn run(&self, line: &str) -> Outcome {
         let words: Vec<String> = line.split(' ').map(|word| expand(&self.places, word)).collect();
         let (variables, arguments) = words.split_at(words.iter().take_while(|it| it.contains('=')).count());
-        let mut command = command(BINARY);
+        let mut command = command(binary());
         command.envs(variables.iter().filter_map(|it| it.split_once('='))).args(arguments);
         command.env("XDG_CONFIG_HOME", self.server.directory().path()).current_dir(KEYS);
         let output = command.stdin(Stdio::null()).output().unwrap();

@@ -4,10 +4,9 @@ use std::time::{Duration, Instant};
 
 use protocol::messages::{FetchRequest, FetchResponse, MetadataRequest, MetadataResponse};
 use protocol::records::compression::Codec;
+use test_broker::server::Server;
 use test_support::test_dir::TestDir;
 use test_support::wire::{self, Wire, batch_of, fetch_request, frame, produce_request};
-
-use crate::support::server::Server;
 
 /// Adjacent partitions are on different cores.
 const TWO_CORES: &str = "

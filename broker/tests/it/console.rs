@@ -17,11 +17,10 @@ mod writing;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-
-use crate::support::http::{Http, escape};
-use crate::support::polling::wait_until;
-use crate::support::ports::free_address;
-use crate::support::server::Server;
+use test_broker::http::{Http, escape};
+use test_broker::ports::free_address;
+use test_broker::server::Server;
+use test_support::polling::wait_until;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const WRITES: &str = "console_writes=true";

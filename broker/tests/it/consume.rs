@@ -12,11 +12,10 @@ use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::message::Message;
 use rustix::process::{Pid, Signal, kill_process};
+use test_broker::commands::fails;
+use test_broker::server::Server;
+use test_support::polling::wait_until;
 use test_support::wire::Wire;
-
-use crate::support::commands::fails;
-use crate::support::polling::wait_until;
-use crate::support::server::Server;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Records of 100 bytes, several times as many as a pipe holds.

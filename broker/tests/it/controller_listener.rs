@@ -10,12 +10,12 @@ use std::time::Duration;
 use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
 use protocol::messages as m;
+use test_broker::ports::free_address;
+use test_broker::server::Server;
+use test_support::polling::wait_until;
 use test_support::test_dir::TestDir;
 use test_support::wire::Wire;
 
-use crate::support::polling::wait_until;
-use crate::support::ports::free_address;
-use crate::support::server::Server;
 use requests::{Client, acl, create_topic, errors, forward, log_in};
 
 const TIMEOUT: Duration = Duration::from_secs(30);

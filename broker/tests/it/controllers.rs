@@ -7,12 +7,11 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
 
 use serde_json::Value;
+use test_broker::commands::{self, Outcome, binary, fails};
+use test_broker::ports::free_address;
+use test_broker::server::Server;
+use test_support::polling::wait_until;
 use test_support::test_dir::TestDir;
-
-use crate::support::commands::{self, BINARY, Outcome, fails};
-use crate::support::polling::wait_until;
-use crate::support::ports::free_address;
-use crate::support::server::Server;
 
 mod metadata_log;
 mod recovery;
@@ -56,7 +55,7 @@ impl Node {
             self.directory.data().display()
         );
         fs::write(self.file(), properties).unwrap();
-        Server::new(&self.directory, [BINARY, "start", &self.file()])
+        Server::new(&self.directory, [binary(), "start", &self.file()])
     }
 
     fn format(&self, flags: &[&str]) -> Outcome {

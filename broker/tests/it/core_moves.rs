@@ -10,12 +10,12 @@ use protocol::messages::{
 use rdkafka::consumer::Consumer;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rdkafka::{ClientConfig, Message, Offset, TopicPartitionList};
+use test_broker::server::Server;
 use test_support::metrics_page::MetricsPage;
 use test_support::test_dir::TestDir;
 use test_support::wire::Wire;
 
-use crate::support::librdkafka;
-use crate::support::server::Server;
+use crate::librdkafka;
 
 const TWO_CORES: &str = "
 node.id = 7

@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use rdkafka::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
+use test_broker::server::{Server, expect_refusal};
 use test_support::test_dir::TestDir;
 
-use crate::support::librdkafka;
-use crate::support::server::{Server, expect_refusal};
+use crate::librdkafka;
 
 pub(crate) const TWO_CORES: &str = "
 node.id = 7

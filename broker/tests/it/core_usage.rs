@@ -8,12 +8,11 @@ use std::time::{Duration, Instant};
 use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
+use test_broker::commands::{fails, run, spawn_command};
+use test_broker::server::Server;
+use test_support::polling::wait_until;
 use test_support::test_dir::TestDir;
 use test_support::wire::Wire;
-
-use crate::support::commands::{fails, run, spawn_command};
-use crate::support::polling::wait_until;
-use crate::support::server::Server;
 
 const LOAD_SECONDS: f64 = 0.2;
 /// `/proc/PID/stat` counts user and system time in hundredths of a second, and truncates each.

@@ -26,11 +26,11 @@ use protocol::messages::{
 use protocol::partitioner::partition_of_coordinator;
 use protocol::records::batch::batches;
 use protocol::records::compression::Codec;
+use test_broker::commands::binary;
+use test_broker::ports::free_address;
+use test_broker::server::Server;
 use test_support::test_dir::copy_dir;
 use test_support::wire::{Wire, batch_of, produce_request};
-
-use crate::support::ports::free_address;
-use crate::support::server::Server;
 
 const PARTITIONS: i32 = 4;
 const OFFLINE: i16 = ErrorCode::KAFKA_STORAGE_ERROR.0;
@@ -289,7 +289,7 @@ fn a_lost_disk_can_be_reformatted() {
     fs::remove_dir_all(disks.path("b")).expect("the test's directory");
     let reason = disks.refused(&["a", "b"]);
     let command = reason.split("millstream format ").nth(1).expect("the command to run");
-    let formatted = Command::new(env!("CARGO_BIN_EXE_millstream"))
+    let formatted = Command::new(binary())
         .arg("format")
         .args(command.split_whitespace())
         .output()
@@ -377,7 +377,7 @@ fn an_emptied_disk_can_be_replaced_without_errors() {
     }
     let reason = disks.refused(&["a", "c"]);
     let command = reason.split("millstream format ").nth(1).expect("the command to run");
-    let formatted = Command::new(env!("CARGO_BIN_EXE_millstream"))
+    let formatted = Command::new(binary())
         .arg("format")
         .args(command.split_whitespace())
         .output()
@@ -517,7 +517,7 @@ fn offline_partitions(http: &str) -> u64 {
 
 /// Runs a CLI command against the broker and returns its standard output.
 fn run(disks: &Disks, arguments: &[&str], input: &str) -> String {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_millstream"));
+    let mut command = Command::new(binary());
     command.args(arguments).args(["-b", &disks.0.address().to_string()]);
     let mut running = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("the binary runs");
     let mut stdin = running.stdin.take().expect("stdin is piped");

@@ -7,9 +7,9 @@ use std::process::Stdio;
 use client::time::{format_time, now_ms};
 use rustix::fs::{Mode, OFlags};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
+use test_broker::commands::{binary, command, fails};
 
 use crate::admin_commands::Operator;
-use crate::support::commands::{BINARY, command, fails};
 
 /// Runs a command on a terminal on which `reply` is typed. Returns its exit code and standard error.
 fn on_terminal(it: &Operator, line: &str, reply: &str) -> (i32, String) {
@@ -17,7 +17,7 @@ fn on_terminal(it: &Operator, line: &str, reply: &str) -> (i32, String) {
     grantpt(&master).and_then(|()| unlockpt(&master)).unwrap();
     let (path, flags) = (ptsname(&master, Vec::new()).unwrap(), OFlags::NOCTTY | OFlags::CLOEXEC);
     let device = File::from(rustix::fs::open(path, OFlags::RDWR | flags, Mode::empty()).unwrap());
-    let mut process = command(BINARY)
+    let mut process = command(binary())
         .args(line.split(' ').chain(["-b", &it.broker.bootstrap()]))
         .stdin(device.try_clone().unwrap())
         .stdout(Stdio::null())

@@ -5,12 +5,11 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use serde_json::{Value, json};
+use test_broker::commands::{binary, command, fails, run};
+use test_broker::ports::free_address;
+use test_broker::server::Server;
+use test_support::machine::Fixture;
 use test_support::test_dir::TestDir;
-
-use crate::support::commands::{BINARY, command, fails, run};
-use crate::support::fixture::Fixture;
-use crate::support::ports::free_address;
-use crate::support::server::Server;
 
 fn text(path: &Path) -> &str {
     path.to_str().unwrap()
@@ -181,7 +180,7 @@ fn a_bundle_contains_no_planted_secret() {
         ],
     ]
     .concat();
-    let start = [&["env"], &variables[..], &[BINARY, "start"], &configuration].concat();
+    let start = [&["env"], &variables[..], &[binary(), "start"], &configuration].concat();
     let server = Server::new(&directory, start).started();
     let admin = |arguments: &[&str], input: &str| {
         let outcome = run(&[arguments, &["-b", &plain]].concat(), input.as_bytes());
@@ -199,7 +198,13 @@ fn a_bundle_contains_no_planted_secret() {
         let mut doctor = command("env");
         // Without the configuration, this variable would count as one.
         doctor.args(variables.iter().filter(|it| arguments.contains(&&*file) || !it.starts_with("MILL")));
-        doctor.args([BINARY, "doctor"]).args(arguments).args(["-b", &sasl, "-F", text(&client), "--bundle"]);
+        doctor.args([binary(), "doctor"]).args(arguments).args([
+            "-b",
+            &sasl,
+            "-F",
+            text(&client),
+            "--bundle",
+        ]);
         let output = doctor.arg(&archive).output().unwrap();
         assert!(archive.exists(), "{output:?}");
         let bundle = unpack(&archive);

@@ -23,12 +23,11 @@ use protocol::messages::{
 use protocol::records::batch::BatchHeader;
 use protocol::records::builder::BatchBuilder;
 use protocol::records::compression::Codec;
+use test_broker::commands;
+use test_broker::ports::free_address;
+use test_broker::server::Server;
 use test_support::isolation::run_alone;
 use test_support::wire::{Received, Wire, batch_of, frame, produce_request};
-
-use crate::support::commands;
-use crate::support::ports::free_address;
-use crate::support::server::Server;
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;

@@ -5,11 +5,10 @@ use std::fs;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use serde_json::Value;
+use test_broker::commands::fails;
+use test_broker::server::Server;
 use test_support::test_dir::TestDir;
 use test_support::wire::Wire;
-
-use crate::support::commands::fails;
-use crate::support::server::Server;
 
 const STATIC: &str = "broker, static";
 

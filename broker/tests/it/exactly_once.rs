@@ -24,10 +24,9 @@ use rdkafka::message::Message;
 use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer, ThreadedProducer};
 use rdkafka::{Offset, TopicPartitionList};
 use storage::disk::memory::Random;
+use test_broker::kill_schedule::{self, sleep_between_ms};
+use test_broker::server::Server;
 use test_support::wire::Wire;
-
-use crate::support::kill_schedule::{self, sleep_between_ms};
-use crate::support::server::Server;
 
 const INPUT: &str = "input";
 const OUTPUT: &str = "output";

@@ -11,10 +11,9 @@ use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse, FetchRequest, FetchResponse};
 use protocol::records::batch::batches;
 use protocol::records::compression::Codec;
+use test_broker::server::Server;
 use test_support::test_dir::TestDir;
 use test_support::wire::{Received, Wire, batch_of, decode_response, fetch_request, frame};
-
-use crate::support::server::Server;
 
 /// Adjacent partitions are on different cores. Connections are never moved between cores.
 const TWO_CORES: &str = "

@@ -6,10 +6,9 @@ use std::time::Duration;
 
 use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use serde_json::Value;
+use test_broker::server::Server;
+use test_support::polling::wait_until;
 use test_support::wire::Wire;
-
-use crate::support::polling::wait_until;
-use crate::support::server::Server;
 
 fn slowest(broker: &Server, api: &str) -> Value {
     let printed = broker.stdout_of(&["top", "slow", "--api", api, "--json"], "");

@@ -12,12 +12,12 @@ use std::net::TcpListener;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use test_broker::commands::{fails, run};
+use test_broker::http::{Http, Response};
+use test_broker::server::Server;
 use test_support::test_dir::TestDir;
 
 use crate::console::{self, column};
-use crate::support::commands::{fails, run};
-use crate::support::http::{Http, Response};
-use crate::support::server::Server;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const PORTS: [&str; 2] = ["schema_registry_listen=127.0.0.1:0", "rest_listen=127.0.0.1:0"];

@@ -7,10 +7,9 @@ use std::time::{Duration, Instant};
 use protocol::messages::delete_topics_request::DeleteTopicState;
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::messages::*;
+use test_broker::server::Server;
 use test_support::test_dir::TestDir;
 use test_support::wire::{Received, Wire};
-
-use crate::support::server::Server;
 
 const SETTINGS: &str = "listeners = 'PLAINTEXT://127.0.0.1:0'\nhttp_listen = '127.0.0.1:0'\n";
 const TIMEOUT: Duration = Duration::from_secs(20);

@@ -8,12 +8,11 @@ use std::time::Duration;
 use rdkafka::config::ClientConfig;
 use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer, ThreadedProducer};
 use serde_json::{Value, json};
+use test_broker::commands::{Outcome, binary, fails};
+use test_broker::ports::free_address;
+use test_broker::server::Server;
+use test_support::polling::wait_until;
 use test_support::test_dir::TestDir;
-
-use crate::support::commands::{BINARY, Outcome, fails};
-use crate::support::polling::wait_until;
-use crate::support::ports::free_address;
-use crate::support::server::Server;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -31,7 +30,7 @@ impl Node {
              http_listen = '{http}'\ncores = 1\noffsets.topic.num.partitions = 3\n\
              transaction.state.log.num.partitions = 3\n{settings}"
         );
-        let mut server = Server::prepare_config(BINARY.as_ref(), &TestDir::new("growth"), &settings);
+        let mut server = Server::prepare_config(binary().as_ref(), &TestDir::new("growth"), &settings);
         server.spawn();
         Self { server, controller, http }
     }

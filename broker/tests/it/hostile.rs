@@ -14,10 +14,9 @@ mod topics;
 
 use std::time::{Duration, Instant};
 
+use test_broker::healthy_client::HealthyClient;
+use test_broker::server::Server;
 use test_support::isolation::run_alone;
-
-use crate::support::healthy_client::HealthyClient;
-use crate::support::server::Server;
 
 const MIB: u64 = 1 << 20;
 

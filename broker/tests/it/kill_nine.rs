@@ -1,7 +1,7 @@
 //! The broker is repeatedly killed with SIGKILL while producers run at full speed. Afterwards every
 //! acknowledged record must be there, once and in order.
 //!
-//! `support/kill_schedule.rs` describes how to repeat or prolong a run.
+//! `test_broker::kill_schedule` describes how to repeat or prolong a run.
 
 mod ledger;
 
@@ -20,13 +20,13 @@ use rdkafka::config::ClientConfig;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use storage::disk::memory::Random;
+use test_broker::kill_schedule::{self, sleep_between_ms};
+use test_broker::server::Server;
 use test_support::isolation::run_alone;
 use test_support::wire::Wire;
 
 use self::ledger::{Ledger, Payload};
-use crate::support::kill_schedule::{self, sleep_between_ms};
-use crate::support::librdkafka;
-use crate::support::server::Server;
+use crate::librdkafka;
 
 const TOPIC: &str = "endures";
 const PARTITIONS: i32 = 8;

@@ -16,11 +16,10 @@ use protocol::messages::{
 use protocol::records::batch::{BatchHeader, batches};
 use protocol::records::builder::BatchBuilder;
 use protocol::records::compression::{Codec, Decompressor};
+use test_broker::server::Server;
+use test_support::polling::wait_until;
 use test_support::test_dir::TestDir;
 use test_support::wire::Wire;
-
-use crate::support::polling::wait_until;
-use crate::support::server::Server;
 
 /// The timeout for background work. Generous, because the host may be busy.
 const TIMEOUT: Duration = Duration::from_secs(60);

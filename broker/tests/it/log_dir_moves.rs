@@ -19,10 +19,9 @@ use protocol::messages::{
 };
 use protocol::records::batch::batches;
 use protocol::records::compression::Codec;
+use test_broker::server::{Server, own_disk};
 use test_support::test_dir::{TestDir, copy_dir};
 use test_support::wire::{Wire, batch_of};
-
-use crate::support::server::{Server, own_disk};
 
 /// Moving a small log takes far less.
 const TIMEOUT: Duration = Duration::from_secs(30);

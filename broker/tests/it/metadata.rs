@@ -15,9 +15,8 @@ use protocol::records::batch::{BatchHeader, BatchView, batches, stamp};
 use protocol::records::builder::BatchBuilder;
 use protocol::records::compression::{Codec, Decompressor};
 use protocol::records::control::{ControlRecord, control_batch};
+use test_broker::server::Server;
 use test_support::wire::{Wire, batch_of};
-
-use crate::support::server::Server;
 
 const METADATA_DIR: &str = "__cluster_metadata-0";
 const NEWEST: &str = "00000000000000000275-0000000001.checkpoint";

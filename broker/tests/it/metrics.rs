@@ -12,13 +12,13 @@ use protocol::messages::*;
 use protocol::records::batch::BatchHeader;
 use protocol::records::builder::BatchBuilder;
 use protocol::records::compression::Codec;
+use test_broker::server::Server;
 use test_support::metrics_page::MetricsPage;
+use test_support::polling::wait_until;
 use test_support::test_dir::TestDir;
 use test_support::wire::{Received, Wire, batch_of, fetch_request, frame, produce_request};
 
 use crate::quotas::set_quota;
-use crate::support::polling::wait_until;
-use crate::support::server::Server;
 
 /// The second listener is served by core 1, and its connections never migrate.
 const TWO_CORES: &str = "

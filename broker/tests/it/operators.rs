@@ -10,17 +10,16 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use test_broker::commands::{binary, fails, offline, run};
+use test_broker::ports::free_address;
+use test_broker::server::Server;
 use test_support::test_dir::TestDir;
-
-use crate::support::commands::{BINARY, fails, offline, run};
-use crate::support::ports::free_address;
-use crate::support::server::Server;
 
 /// Starts a broker with only a configuration file.
 fn start_with_file(directory: &TestDir, name: &str, content: &str) -> Server {
     let file = directory.join(name);
     fs::write(&file, content).unwrap();
-    Server::new(directory, [BINARY, "start", "--config", file.to_str().unwrap()]).started()
+    Server::new(directory, [binary(), "start", "--config", file.to_str().unwrap()]).started()
 }
 
 /// The file is written for three brokers, and has a key that Kafka does not know either.
@@ -176,7 +175,7 @@ fn a_non_utf8_environment_variable_does_not_prevent_startup() {
     let directory = TestDir::new("code-page");
     let address = free_address().to_string();
     let data = directory.data();
-    let start = [BINARY, "start", "--dev", "--listen", &address, "--data-dir", data.to_str().unwrap()];
+    let start = [binary(), "start", "--dev", "--listen", &address, "--data-dir", data.to_str().unwrap()];
     let with_variable = [OsStr::new("env"), OsStr::from_bytes(b"LAST_USER=M\xfcller")];
     let mut broker = Server::new(&directory, with_variable.into_iter().chain(start.map(OsStr::new)));
     broker.spawn();

@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use reactor::runtime::allowed_cpus;
 use reactor::topology::format_cpu_list;
+use test_broker::server::{Server, expect_refusal};
+use test_support::polling::wait_until;
 use test_support::test_dir::TestDir;
-
-use crate::support::polling::wait_until;
-use crate::support::server::{Server, expect_refusal};
 
 const LISTENER: &str = "listeners = 'PLAINTEXT://127.0.0.1:0'\n";
 

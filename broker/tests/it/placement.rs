@@ -5,11 +5,10 @@ use std::time::{Duration, Instant};
 
 use protocol::records::compression::Codec;
 use serde_json::Value;
+use test_broker::commands::{self, fails};
+use test_broker::server::Server;
 use test_support::test_dir::TestDir;
 use test_support::wire::{Wire, batch_of};
-
-use crate::support::commands::{self, fails};
-use crate::support::server::Server;
 
 /// A configuration with one `[[core]]` table for each list of pins. The first list is on line 3.
 fn settings(pins: &[&str]) -> String {

@@ -9,10 +9,9 @@ use std::time::Duration;
 use rdkafka::config::ClientConfig;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rustix::process::{Pid, Signal, kill_process};
-
-use crate::support::commands::fails;
-use crate::support::polling::wait_until;
-use crate::support::server::Server;
+use test_broker::commands::fails;
+use test_broker::server::Server;
+use test_support::polling::wait_until;
 
 #[test]
 fn produce_spreads_records_and_accounts_for_every_line() {

@@ -15,13 +15,13 @@ use rdkafka::config::ClientConfig;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
+use test_broker::commands::{Outcome, binary, command, fails, offline};
+use test_broker::http::Http;
+use test_broker::server::Server;
+use test_support::polling::wait_until;
 use test_support::wire::Wire;
 
 use crate::console::{column, start};
-use crate::support::commands::{BINARY, Outcome, command, fails, offline};
-use crate::support::http::Http;
-use crate::support::polling::wait_until;
-use crate::support::server::Server;
 
 /// In these tests a queue's topic and its share group have the same name.
 struct Fixture {
@@ -86,7 +86,7 @@ fn a_failed_write_accepts_nothing(it: &Fixture) {
     let run = |out: File| {
         let arguments =
             ["consume", "full", "--share", "full", "-e", "-f", "%s#%d ", "-b", &it.broker.bootstrap()];
-        command(BINARY).args(arguments).stdout(out).output().unwrap().status.code()
+        command(binary()).args(arguments).stdout(out).output().unwrap().status.code()
     };
     assert_eq!(run(File::options().write(true).open("/dev/full").unwrap()), Some(1));
     let path = it.broker.data().with_file_name("printed");

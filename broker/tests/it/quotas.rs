@@ -11,10 +11,9 @@ use protocol::messages::{
     ProduceResponse,
 };
 use protocol::records::compression::Codec;
+use test_broker::server::Server;
 use test_support::isolation::run_alone;
 use test_support::wire::{Wire, batch_of, fetch_request, produce_request};
-
-use crate::support::server::Server;
 
 /// Allows a burst of two seconds' worth instead of ten.
 const SHORT_WINDOW: [&str; 4] = ["--shards", "2", "--set", "quota.window.num=3"];

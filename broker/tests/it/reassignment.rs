@@ -4,9 +4,8 @@
 use std::fs;
 
 use serde_json::{Value, json};
-
-use crate::support::commands::fails;
-use crate::support::server::Server;
+use test_broker::commands::fails;
+use test_broker::server::Server;
 
 #[test]
 fn a_file_is_validated_executed_verified_and_rolled_back() {

@@ -11,11 +11,10 @@ use protocol::messages::{
     JoinGroupRequest, JoinGroupResponse,
 };
 use protocol::records::compression::Codec;
+use test_broker::server::Server;
+use test_support::polling::wait_until;
 use test_support::test_dir::TestDir;
 use test_support::wire::{Received, Wire, batch_of, fetch_request, frame};
-
-use crate::support::polling::wait_until;
-use crate::support::server::Server;
 
 const SOON: Duration = Duration::from_secs(10);
 const AT_ONCE: Duration = Duration::from_millis(500);

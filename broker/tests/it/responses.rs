@@ -17,11 +17,12 @@ use protocol::messages::{
 use protocol::records::batch::{BatchHeader, batches};
 use protocol::records::builder::BatchBuilder;
 use protocol::records::compression::Codec;
+use test_broker::commands::binary;
+use test_broker::server::Server;
 use test_support::test_dir::TestDir;
 use test_support::wire::{Received, Wire, batch_of, decode_response, fetch_request, frame, produce_request};
 
 use self::kafka_log::{COMMITTED, HIGH_WATERMARK, LAST_STABLE_OFFSET, TIME_STEP_MS, TOPIC};
-use crate::support::server::Server;
 
 const SETTINGS: &str = "
 listeners = 'PLAINTEXT://127.0.0.1:0'
@@ -105,7 +106,7 @@ fn read_committed_fetches_match_kafka() {
 
 /// The lines that `millstream consume` prints.
 fn consumed(broker: &Server) -> Vec<String> {
-    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_millstream"));
+    let mut command = std::process::Command::new(binary());
     let bootstrap = broker.address().to_string();
     let output = command
         .args(["consume", TOPIC, "--idle-timeout", "1ms", "--bootstrap", &bootstrap])

@@ -9,12 +9,12 @@ mod reads;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use test_broker::http::{Http, Response};
+use test_broker::server::Server;
 
 use crate::console::column;
 use crate::gateways::code;
 use crate::gateways::schemas::replay_registry_exchanges;
-use crate::support::http::{Http, Response};
-use crate::support::server::Server;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const SETTINGS: [&str; 3] =

@@ -10,9 +10,8 @@ mod graceful;
 mod lost_catalogue;
 mod recover;
 
+use test_broker::server::Server;
 use test_support::isolation::run_alone;
-
-use crate::support::server::Server;
 
 /// Runs a check on both reactors, if the host supports both.
 fn on_each_reactor(name: &str, check: fn(Server)) {

@@ -2,9 +2,8 @@
 
 use schema::framing::Guid;
 use serde_json::{Value, json};
-
-use crate::support::commands::{Outcome, fails};
-use crate::support::server::Server;
+use test_broker::commands::{Outcome, fails};
+use test_broker::server::Server;
 
 const LINE: &str = r#"{"type":"record","name":"Line","fields":[{"name":"sku","type":"string"}]}"#;
 const ORDER: &str = r#"{"type":"record","name":"Order","fields":[{"name":"line","type":"Line"}]}"#;

@@ -11,12 +11,11 @@ use protocol::records::batch::BatchHeader;
 use protocol::records::builder::BatchBuilder;
 use protocol::records::compression::Codec;
 use serde_json::{Value, json};
+use test_broker::commands::fails;
+use test_broker::server::Server;
 use test_support::metrics_page::MetricsPage;
+use test_support::polling::wait_until;
 use test_support::wire::Wire;
-
-use crate::support::commands::fails;
-use crate::support::polling::wait_until;
-use crate::support::server::Server;
 
 const TOPIC: &str = "_schemas";
 const ENABLED: &[&str] = &["--set", "schema_registry=true", "--http", "127.0.0.1:0"];

@@ -15,11 +15,10 @@ use protocol::records::compression::Codec;
 use protocol::records::record::Header;
 use schema::framing::Guid;
 use serde_json::{Value, json};
+use test_broker::server::Server;
 use test_support::metrics_page::MetricsPage;
+use test_support::polling::wait_until;
 use test_support::wire::{Received, Wire, batch_of, decode_response, frame, produce_request};
-
-use crate::support::polling::wait_until;
-use crate::support::server::Server;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const IDS: &str = "confluent.value.schema.validation=true";

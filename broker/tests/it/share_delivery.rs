@@ -13,13 +13,12 @@ use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource
 use protocol::messages::*;
 use protocol::records::batch::{BatchHeader, batches};
 use protocol::records::builder::BatchBuilder;
+use test_broker::server::Server;
+use test_broker::share_consumer::{ACCEPT, REJECT, RELEASE, ShareConsumer, set_start_offsets};
 use test_support::metrics_page::MetricsPage;
+use test_support::polling::wait_until;
 use test_support::test_dir::TestDir;
 use test_support::wire::Wire;
-
-use crate::support::polling::wait_until;
-use crate::support::server::Server;
-use crate::support::share_consumer::{ACCEPT, REJECT, RELEASE, ShareConsumer, set_start_offsets};
 
 const SETTINGS: &str = "
 listeners = 'PLAINTEXT://127.0.0.1:0'

@@ -4,12 +4,11 @@ use std::time::Duration;
 
 use protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
+use test_broker::server::Server;
+use test_broker::share_consumer::{ACCEPT, REJECT, ShareConsumer, set_start_offsets};
+use test_support::polling::wait_until;
 use test_support::test_dir::TestDir;
 use test_support::wire::Wire;
-
-use crate::support::polling::wait_until;
-use crate::support::server::Server;
-use crate::support::share_consumer::{ACCEPT, REJECT, ShareConsumer, set_start_offsets};
 
 const SETTINGS: &str = "
 listeners = 'PLAINTEXT://127.0.0.1:0'

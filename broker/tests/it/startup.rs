@@ -8,11 +8,10 @@ use protocol::messages::{
     DescribeClusterRequest, DescribeClusterResponse, MetadataRequest, MetadataResponse,
 };
 use protocol::records::compression::Codec;
+use test_broker::server::{Server, expect_refusal};
 use test_support::isolation::run_alone;
 use test_support::test_dir::TestDir;
 use test_support::wire::{Wire, batch_of};
-
-use crate::support::server::{Server, expect_refusal};
 
 const OWN_LISTENER: &str = "
 listeners = 'PLAINTEXT://127.0.0.1:0'
@@ -26,30 +25,28 @@ listener = 'OWN://127.0.0.1:0'
 #[test]
 fn ephemeral_ports_are_advertised() {
     let directory = TestDir::new("free-ports");
-    let ports = Server::with_config(&directory, OWN_LISTENER).check_ports();
+    let ports = check_ports(&Server::with_config(&directory, OWN_LISTENER));
     // After a restart, the registration has the new ports.
-    assert_eq!(Server::with_config(&directory, OWN_LISTENER).check_ports().len(), ports.len());
+    assert_eq!(check_ports(&Server::with_config(&directory, OWN_LISTENER)).len(), ports.len());
 }
 
-impl Server {
-    /// Checks that each listener advertises its own port to its clients.
-    fn check_ports(&self) -> Vec<u16> {
-        let listening = self.listening();
-        assert_eq!(listening.len(), 2, "{}", self.banner());
-        for address in &listening {
-            let mut wire = Wire::connect(*address);
-            let metadata: MetadataResponse = wire.call(12, &MetadataRequest::default());
-            let brokers: Vec<_> = metadata.brokers.iter().map(|it| (it.host.as_str(), it.port)).collect();
-            assert_eq!(brokers, [("127.0.0.1", i32::from(address.port()))]);
-            let cluster: DescribeClusterResponse = wire
-                .call(1, &DescribeClusterRequest { endpoint_type: 1, ..DescribeClusterRequest::default() });
-            let brokers: Vec<_> = cluster.brokers.iter().map(|it| (it.host.as_str(), it.port)).collect();
-            assert_eq!(brokers, [("127.0.0.1", i32::from(address.port()))]);
-        }
-        let first = format!("kcat -P -b {} ", listening[0]);
-        assert!(self.banner().contains(&first), "{}", self.banner());
-        listening.iter().map(SocketAddr::port).collect()
+/// Checks that each listener advertises its own port to its clients.
+fn check_ports(broker: &Server) -> Vec<u16> {
+    let listening = broker.listening();
+    assert_eq!(listening.len(), 2, "{}", broker.banner());
+    for address in &listening {
+        let mut wire = Wire::connect(*address);
+        let metadata: MetadataResponse = wire.call(12, &MetadataRequest::default());
+        let brokers: Vec<_> = metadata.brokers.iter().map(|it| (it.host.as_str(), it.port)).collect();
+        assert_eq!(brokers, [("127.0.0.1", i32::from(address.port()))]);
+        let cluster: DescribeClusterResponse =
+            wire.call(1, &DescribeClusterRequest { endpoint_type: 1, ..DescribeClusterRequest::default() });
+        let brokers: Vec<_> = cluster.brokers.iter().map(|it| (it.host.as_str(), it.port)).collect();
+        assert_eq!(brokers, [("127.0.0.1", i32::from(address.port()))]);
     }
+    let first = format!("kcat -P -b {} ", listening[0]);
+    assert!(broker.banner().contains(&first), "{}", broker.banner());
+    listening.iter().map(SocketAddr::port).collect()
 }
 
 #[test]

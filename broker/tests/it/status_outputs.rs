@@ -12,12 +12,11 @@ use protocol::records::batch::BatchHeader;
 use protocol::records::builder::BatchBuilder;
 use protocol::records::compression::Codec;
 use serde_json::{Value, json};
+use test_broker::commands::fails;
+use test_broker::server::Server;
+use test_support::polling::wait_until;
 use test_support::test_dir::TestDir;
 use test_support::wire::{Wire, batch_of, produce_request};
-
-use crate::support::commands::fails;
-use crate::support::polling::wait_until;
-use crate::support::server::Server;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 /// The number of single-record batches in each partition of `orders`.

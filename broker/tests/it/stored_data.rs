@@ -16,11 +16,11 @@ use std::process::Command;
 use std::{env, fs};
 
 use protocol::records::compression::{Codec, compress, decompress};
+use test_broker::commands::binary;
+use test_broker::server::Server;
 use test_support::archive;
 use test_support::test_dir::TestDir;
 use test_support::wire::Wire;
-
-use crate::support::server::Server;
 
 /// Far above the decompressed size of any fixture.
 const ARCHIVE_BYTES_MAX: usize = 256 << 20;
@@ -122,7 +122,7 @@ fn legacy_messages_written_by_apache_kafka_are_served() {
     check_records(&directory);
     check_records(&directory);
     for command in [&["verify"][..], &["dump", "--print-data-log"]] {
-        let mut millstream = Command::new(env!("CARGO_BIN_EXE_millstream"));
+        let mut millstream = Command::new(binary());
         let done =
             millstream.arg("log").args(command).arg(directory.data()).output().expect("the binary runs");
         let output = String::from_utf8_lossy(&done.stdout);

@@ -5,7 +5,7 @@ use std::fs;
 use std::os::unix::net::UnixDatagram;
 use std::time::Duration;
 
-use crate::support::server::Server;
+use test_broker::server::Server;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 

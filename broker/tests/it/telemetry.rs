@@ -13,10 +13,9 @@ use protocol::messages::{
 };
 use rdkafka::config::ClientConfig;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
+use test_broker::server::Server;
 use test_support::test_dir::TestDir;
 use test_support::wire::Wire;
-
-use crate::support::server::Server;
 
 const TWO_CORES: &str = "listeners = 'PLAINTEXT://127.0.0.1:0'\nhttp_listen = '127.0.0.1:0'\ncores = 2\n";
 const WITHOUT_PAGE: &str = "listeners = 'PLAINTEXT://127.0.0.1:0'\n";

@@ -11,16 +11,15 @@ use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer, ThreadedPr
 use serde_json::{Value, json};
 use storage::checkpoint::EpochStart;
 use storage::leader_epochs::LeaderEpochs;
+use test_broker::commands::{Outcome, binary, fails, run};
+use test_broker::ports::free_address;
+use test_broker::server::Server;
+use test_support::polling::wait_until;
 use test_support::test_dir::{TestDir, copy_dir};
 use tiering::backup::PartitionState;
 use tiering::segment::RemotePartition;
 use tiering::store::memory::MemoryStore;
 use tiering::store::service::block_on;
-
-use crate::support::commands::{BINARY, Outcome, fails, run};
-use crate::support::polling::wait_until;
-use crate::support::ports::free_address;
-use crate::support::server::Server;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Every batch starts a segment, so all but the last are copied.
@@ -46,7 +45,7 @@ impl Node {
              remote.log.manager.task.interval.ms = 100\ntier_backup_interval_ms = 200\n\
              tier_upload_interval_ms = 0\n{settings}"
         );
-        Self { server: Server::prepare_config(BINARY.as_ref(), &dir, &settings), controller }
+        Self { server: Server::prepare_config(binary().as_ref(), &dir, &settings), controller }
     }
 
     fn started(self) -> Self {

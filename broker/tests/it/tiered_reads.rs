@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use crate::support::commands::fails;
-use crate::support::http::Http;
-use crate::support::polling::wait_until;
-use crate::support::ports::free_address;
-use crate::support::server::Server;
+use test_broker::commands::fails;
+use test_broker::http::Http;
+use test_broker::ports::free_address;
+use test_broker::server::Server;
+use test_support::polling::wait_until;
 
 const SETTINGS: [&str; 9] = [
     "remote.log.storage.system.enable=true",

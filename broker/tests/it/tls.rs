@@ -13,12 +13,11 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use test_broker::commands::{self, fails, run};
+use test_broker::healthy_client::HealthyClient;
+use test_broker::ports::free_address;
+use test_broker::server::Server;
 use test_support::test_dir::TestDir;
-
-use crate::support::commands::{self, fails, run};
-use crate::support::healthy_client::HealthyClient;
-use crate::support::ports::free_address;
-use crate::support::server::Server;
 
 /// The timeout for background work. Generous, because the host may be busy.
 const TIMEOUT: Duration = Duration::from_secs(60);

@@ -13,12 +13,12 @@ use rustix::process::{Pid, Signal, kill_process};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use rustix::termios::{LocalModes, Winsize, tcgetattr, tcsetwinsize};
 use serde_json::{Value, json};
+use test_broker::commands::{binary, command};
+use test_broker::server::Server;
+use test_support::polling::wait_until;
 use test_support::test_dir::TestDir;
 
 use crate::core_nodes::TWO_CORES;
-use crate::support::commands::{BINARY, command};
-use crate::support::polling::wait_until;
-use crate::support::server::Server;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -77,7 +77,7 @@ fn cores_that_are_advertised_as_nodes_do_not_repeat_rows() {
     let broker = with_lag(Server::with_config(&TestDir::new("top-core-nodes"), TWO_CORES));
     let core_listener = broker.listening()[2].to_string();
     let rows = |name: &str| {
-        let output = command(BINARY).args(["top", name, "--json", "-b", &core_listener]).output().unwrap();
+        let output = command(binary()).args(["top", name, "--json", "-b", &core_listener]).output().unwrap();
         assert!(output.status.success(), "{output:?}");
         serde_json::from_slice::<Value>(&output.stdout).unwrap()[name].as_array().unwrap().clone()
     };
@@ -142,7 +142,7 @@ fn spawn_on_terminal(arguments: &[&str]) -> (Child, File, File) {
     let (path, flags) = (ptsname(&master, Vec::new()).unwrap(), OFlags::NOCTTY | OFlags::CLOEXEC);
     let device = File::from(rustix::fs::open(path, OFlags::RDWR | flags, Mode::empty()).unwrap());
     let (input, output) = (device.try_clone().unwrap(), device.try_clone().unwrap());
-    let process = command(BINARY).args(arguments).stdin(input).stdout(output).spawn().unwrap();
+    let process = command(binary()).args(arguments).stdin(input).stdout(output).spawn().unwrap();
     (process, File::from(master), device)
 }
 

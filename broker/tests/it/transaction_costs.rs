@@ -10,10 +10,9 @@ use protocol::messages::{
 };
 use protocol::records::batch::BatchHeader;
 use protocol::records::builder::BatchBuilder;
+use test_broker::server::Server;
 use test_support::test_dir::TestDir;
 use test_support::wire::{Wire, produce_request};
-
-use crate::support::server::Server;
 
 const ONE_CORE: &str = "
 listeners = 'PLAINTEXT://127.0.0.1:0'

@@ -9,12 +9,11 @@ use protocol::records::compression::{Codec, decompress};
 use rdkafka::config::ClientConfig;
 use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer, ThreadedProducer};
 use serde_json::{Value, json};
+use test_broker::commands::fails;
+use test_broker::http::Http;
+use test_broker::server::Server;
 use test_support::archive;
 use test_support::test_dir::TestDir;
-
-use crate::support::commands::fails;
-use crate::support::http::Http;
-use crate::support::server::Server;
 
 type TransactionalProducer = ThreadedProducer<DefaultProducerContext>;
 

@@ -7,12 +7,11 @@ use std::path::Path;
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
+use test_broker::commands::{Outcome, binary, fails, run, spawn_command};
+use test_broker::ports::free_address;
+use test_broker::server::Server;
+use test_support::machine::Fixture;
 use test_support::test_dir::TestDir;
-
-use crate::support::commands::{BINARY, Outcome, fails, run, spawn_command};
-use crate::support::fixture::Fixture;
-use crate::support::ports::free_address;
-use crate::support::server::Server;
 
 fn text(path: &Path) -> &str {
     path.to_str().unwrap()
@@ -48,7 +47,7 @@ fn a_tuned_file_passes_the_check_and_starts_a_broker() {
         assert_eq!(check["pinned"], content.contains("pinning = \"on\""));
         assert!(!check["warnings"].to_string().contains("tail_cache_bytes"), "{check}");
 
-        let server = Server::new(&dir, [BINARY, "start", text(&file), "--listen", &address]).started();
+        let server = Server::new(&dir, [binary(), "start", text(&file), "--listen", &address]).started();
         server.stdout_of(&["produce", "orders"], "hello\n");
         assert_eq!(server.stdout_of(&["consume", "orders", "-e"], ""), "hello\n");
         server.shut_down();

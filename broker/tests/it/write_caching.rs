@@ -7,10 +7,10 @@ use std::time::Duration;
 use protocol::records::compression::Codec;
 use serde_json::Value;
 use storage::format::UNSYNCED;
+use test_broker::commands::binary;
+use test_broker::server::Server;
+use test_support::polling::wait_until;
 use test_support::wire::{Wire, batch_of};
-
-use crate::support::polling::wait_until;
-use crate::support::server::Server;
 
 const TOPICS: [&str; 2] = ["synced", "cached"];
 const RECORDS: i64 = 50;
@@ -81,7 +81,7 @@ fn recover_reports_a_lost_cache_and_requests_new_epochs_only_on_a_single_node() 
     });
     server.kill();
     let wants_new_epochs = || {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_millstream"));
+        let mut command = Command::new(binary());
         let done = command.args(["recover", "--data-dir"]).arg(&data).output().unwrap();
         assert!(done.status.success() && String::from_utf8_lossy(&done.stderr).contains(LOSS), "{done:?}");
         data.join(UNSYNCED).exists()

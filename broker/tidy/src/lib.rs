@@ -97,6 +97,8 @@ const CRATES: &[(&str, &str, &[&str])] = &[
     ("broker/simulator", "simulator", &["server", "protocol", "storage", "cluster", "reactor", "tiering"]),
     ("broker/workspace-hack", "workspace-hack", &[]),
     ("broker/tidy", "tidy", &[]),
+    ("protocol/test-vectors", "test-vectors", &["protocol"]),
+    ("broker/test-broker", "test-broker", &["protocol", "storage", "client", "test-support"]),
     ("broker/test-support", "test-support", &["protocol"]),
     ("bench-harness", "bench-harness", &["protocol"]),
 ];
@@ -194,7 +196,15 @@ const FIELDS_MAX: usize = 16;
 const IMPL_FILES_MAX: usize = 2;
 
 /// The packages that are not part of the product. The limits on types do not apply to them.
-const TOOLS: &[&str] = &["bench-harness", "protocol-generator", "simulator", "test-support", "tidy"];
+const TOOLS: &[&str] = &[
+    "bench-harness",
+    "protocol-generator",
+    "simulator",
+    "test-broker",
+    "test-support",
+    "test-vectors",
+    "tidy",
+];
 /// The package that has no code, and exists to enable features of its dependencies.
 const FEATURES_PACKAGE: &str = "workspace-hack";
 /// The packages that are built or run alone, without their tests.

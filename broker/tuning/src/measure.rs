@@ -276,8 +276,9 @@ const SYNCS_UNLINKED_FILES: [u32; 3] = [0xef53, 0x5846_5342, 0x0102_1994];
 mod tests {
     use std::cell::Cell;
 
+    use test_support::machine::Fixture;
+
     use super::*;
-    use crate::system::fixture::Fixture;
 
     #[test]
     fn statistics_have_their_true_values() {

@@ -6,8 +6,6 @@
 mod block;
 mod cpus;
 mod devices;
-#[cfg(test)]
-pub(crate) mod fixture;
 mod kernel;
 mod process;
 mod root;

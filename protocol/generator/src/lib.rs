@@ -17,7 +17,7 @@ const LIST: &str = "src/messages.rs";
 /// The directory with one generated file per message.
 const MESSAGES_DIR: &str = "src/messages";
 /// The same list, for tests that iterate over every message.
-const TEST_TABLE: &str = "tests/it/support/codec/table.rs";
+const TEST_TABLE: &str = "test-vectors/src/codec/table.rs";
 
 /// Generates all files from the `schemas` directory, keyed by their path inside the `protocol` crate.
 pub fn generate_from(protocol: &Path) -> Result<BTreeMap<String, String>, String> {

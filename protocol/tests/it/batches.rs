@@ -8,8 +8,7 @@ use protocol::records::compression::{Codec, Decompressor};
 use protocol::records::control::{self, ControlRecord};
 use protocol::records::record::{Header, Record, RecordError};
 use serde_json::{Map, Value, json};
-
-use crate::support::rows::{self, Row, hex};
+use test_vectors::rows::{self, Row, hex};
 
 const CAP_BYTES: usize = 1 << 20;
 

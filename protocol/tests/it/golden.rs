@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::api_key::ApiKey;
 use protocol::primitives::Reader;
+use test_vectors::codec;
+use test_vectors::vectors::{self, Vector};
 
 use self::json::DebugValue;
-use crate::support::codec;
-use crate::support::vectors::{self, Vector};
 
 #[test]
 fn every_version_of_every_message_agrees_with_kafka() {

@@ -7,10 +7,9 @@ use protocol::messages::{
 };
 use protocol::primitives::{DecodeError, Reader, Writer};
 use test_support::allocations::cost_of;
-
-use crate::support::codec;
-use crate::support::mutations::{Rng, mutate};
-use crate::support::vectors;
+use test_vectors::codec;
+use test_vectors::mutations::{Rng, mutate};
+use test_vectors::vectors;
 
 const MUTATIONS: usize = 100_000;
 const SEED: u64 = 20_261_121;

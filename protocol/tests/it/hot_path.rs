@@ -17,9 +17,8 @@ use protocol::messages::{FetchRequest, FetchResponse, Message, ProduceRequest, P
 use protocol::primitives::{DecodeError, Writer};
 use protocol::produce::{self, ProducePartitionResponse, ProduceRequestView, ProduceResponseWriter};
 use test_support::allocations::cost_of;
-
-use crate::support::mutations::{Rng, mutate};
-use crate::support::vectors;
+use test_vectors::mutations::{Rng, mutate};
+use test_vectors::vectors;
 
 const SEED: u64 = 20_261_121;
 

@@ -10,7 +10,6 @@ mod hot_path;
 mod oracle;
 mod produced;
 mod record_mutations;
-mod support;
 
 use test_support::allocations::CountingAllocator;
 

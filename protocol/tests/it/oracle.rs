@@ -5,10 +5,9 @@ use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{self as theirs, ApiKey, RequestKind, ResponseKind};
 use kafka_protocol::protocol::{Decodable, Encodable};
 use protocol::primitives::Reader;
-
-use crate::support::codec;
-use crate::support::mutations::{Rng, mutate};
-use crate::support::vectors;
+use test_vectors::codec;
+use test_vectors::mutations::{Rng, mutate};
+use test_vectors::vectors;
 
 /// The number of mutations, which produce values that no vector contains.
 const MUTATIONS: usize = 200_000;

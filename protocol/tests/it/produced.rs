@@ -6,8 +6,7 @@ use protocol::records::batch::{BatchHeader, BatchView, stamp};
 use protocol::records::builder::BatchBuilder;
 use protocol::records::compression::{Codec, Decompressor};
 use protocol::records::produced::{BatchRejection, RecordFault, Rules, accept, only_batch};
-
-use crate::support::rows::{self, Append, hex};
+use test_vectors::rows::{self, Append, hex};
 
 /// Shortly after the timestamps of the recorded batches.
 const NOW_MS: i64 = 1_700_000_001_000;

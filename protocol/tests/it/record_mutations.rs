@@ -6,9 +6,8 @@ use protocol::records::compression::{Codec, DecompressError, Decompressor, compr
 use protocol::records::control::ControlRecord;
 use protocol::records::produced::{Rules, accept, only_batch};
 use test_support::allocations::cost_of;
-
-use crate::support::mutations::{Rng, mutate};
-use crate::support::rows;
+use test_vectors::mutations::{Rng, mutate};
+use test_vectors::rows;
 
 const MUTATIONS: usize = 100_000;
 const SEED: u64 = 20_261_121;
@@ -141,7 +140,7 @@ fn mutated_compressed_data_neither_panics_nor_exceeds_the_memory_limit() {
             assert!(cost.peak <= bound(&bytes), "{codec:?}: {} bytes", cost.peak);
         }
         for _ in 0..4_000 {
-            let noise: Vec<u8> = (0..rng.below(200)).map(|_| rng.next() as u8).collect();
+            let noise: Vec<u8> = (0..rng.below(200)).map(|_| rng.bits() as u8).collect();
             // Start with the codec's magic and header, or use only random bytes.
             let kept = if rng.below(3) == 0 { 0 } else { rng.below(20) };
             let bytes = [&compressed[..kept], &noise].concat();

@@ -7,4 +7,3 @@ mod cases;
 mod json_schema;
 mod memory;
 mod protobuf;
-mod random;

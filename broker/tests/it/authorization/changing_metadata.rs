@@ -14,12 +14,12 @@ use protocol::messages::{
     DeleteTopicsResponse, ElectLeadersRequest, ElectLeadersResponse, FetchRequest, FetchResponse, Message,
 };
 use protocol::records::compression::Codec;
+use test_broker::server::Server;
+use test_broker::share_consumer::{ShareConsumer, set_start_offsets};
 use test_support::test_dir::TestDir;
 use test_support::wire::{self, Received, Wire};
 
 use super::{RESOURCES, SETTINGS, allow};
-use crate::support::server::Server;
-use crate::support::share_consumer::{ShareConsumer, set_start_offsets};
 
 const APPLICATION: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 const DENY: i8 = 2;

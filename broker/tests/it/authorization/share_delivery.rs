@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use client::share_activity::{ShareActivityRequest, ShareActivityResponse};
 use protocol::messages::{ShareAcknowledgeResponse, ShareFetchRequest, ShareFetchResponse};
 use protocol::records::compression::Codec;
+use test_broker::share_consumer::{ShareConsumer, acknowledgement, opening_fetch, set_start_offsets};
 use test_support::wire::{Wire, batch_of};
 
 use super::requests::{Probe, probe};
-use crate::support::share_consumer::{ShareConsumer, acknowledgement, opening_fetch, set_start_offsets};
 
 const QUEUE: &str = "deliveries";
 

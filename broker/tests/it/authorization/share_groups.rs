@@ -4,10 +4,10 @@ use protocol::messages::alter_share_group_offsets_request::AlterShareGroupOffset
 use protocol::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
 use protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use protocol::messages::*;
+use test_broker::share_consumer::set_start_offsets;
 use test_support::wire::Wire;
 
 use super::requests::{Probe, TOPIC, probe};
-use crate::support::share_consumer::set_start_offsets;
 
 /// A topic, and an empty group with state for it.
 const QUEUE: &str = "jobs";

@@ -6,12 +6,12 @@ use protocol::error_code::ErrorCode;
 use protocol::messages::streams_group_heartbeat_request::{Subtopology, TopicInfo, Topology};
 use protocol::messages::update_features_request::FeatureUpdateKey;
 use protocol::messages::*;
+use test_broker::server::Server;
 use test_support::test_dir::TestDir;
 use test_support::wire::Wire;
 
 use super::requests::{self, Probe, TOPIC, probe};
 use super::{RESOURCES, SETTINGS, allow};
-use crate::support::server::Server;
 
 const APPLICATION: &str = "application";
 

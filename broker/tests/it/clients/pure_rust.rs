@@ -6,9 +6,9 @@ use rskafka::chrono::{DateTime, Utc};
 use rskafka::client::partition::{Compression, OffsetAt, PartitionClient, UnknownTopicHandling};
 use rskafka::client::{Client, ClientBuilder};
 use rskafka::record::{Record, RecordAndOffset};
+use test_broker::test_records::{ByPartition, TestRecord, assert_same, varied};
 
-use crate::support::librdkafka;
-use crate::support::test_records::{ByPartition, TestRecord, assert_same, varied};
+use crate::librdkafka;
 
 const PARTITIONS: usize = 2;
 const BATCH_RECORDS: usize = 30;

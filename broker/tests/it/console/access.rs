@@ -6,14 +6,14 @@ use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::{Value, json};
+use test_broker::commands::{fails, run};
+use test_broker::http::Http;
+use test_broker::ports::free_address;
+use test_broker::server::Server;
+use test_support::polling::wait_until;
 use test_support::test_dir::TestDir;
 
 use super::{TIMEOUT, WRITES, start};
-use crate::support::commands::{fails, run};
-use crate::support::http::Http;
-use crate::support::polling::wait_until;
-use crate::support::ports::free_address;
-use crate::support::server::Server;
 use crate::tls::{key, session};
 
 pub(super) const AUTHORIZER: &str =

@@ -3,10 +3,10 @@
 use client::Client;
 use client::settings::ClientSettings;
 use serde_json::Value;
+use test_broker::http::Http;
+use test_broker::server::Server;
 
 use super::{TIMEOUT, WRITES, column, start};
-use crate::support::http::Http;
-use crate::support::server::Server;
 
 pub(super) fn writable(name: &str, settings: &[&str]) -> (Server, Http) {
     start(name, &[settings, &[WRITES, "group.initial.rebalance.delay.ms=0"]].concat())
@@ -22,34 +22,4 @@ pub(crate) fn client(broker: &Server) -> Client {
 /// One field of each item of a page.
 pub(super) fn items(page: &Value, field: &str) -> Value {
     column(&page["items"], field)
-}
-
-impl Http {
-    #[track_caller]
-    pub(super) fn json(&self, path: &str) -> Value {
-        self.get(path).json()
-    }
-
-    #[track_caller]
-    pub(super) fn bytes(&self, path: &str) -> Vec<u8> {
-        let response = self.get(path);
-        assert_eq!(response.status, 200, "{}", response.text());
-        response.body
-    }
-
-    #[track_caller]
-    pub(super) fn ok(&self, method: &str, path: &str, body: &Value) -> Value {
-        self.send(method, path, body).json()
-    }
-
-    #[track_caller]
-    pub(super) fn fails(&self, method: &str, path: &str, body: &Value, status: u16, why: &str) {
-        let response = self.send(method, path, body);
-        let text = response.text();
-        assert!(
-            response.status == status && text.contains(why),
-            "{method} {path}: {} {text}",
-            response.status
-        );
-    }
 }

@@ -4,15 +4,15 @@ use protocol::messages::alter_partition_reassignments_request::{ReassignablePart
 use protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
+use test_broker::commands::binary;
+use test_broker::http::Http;
+use test_broker::ports::free_address;
+use test_broker::server::Server;
+use test_support::polling::wait_until;
 use test_support::test_dir::TestDir;
 use test_support::wire::Wire;
 
 use super::{TIMEOUT, column};
-use crate::support::commands::BINARY;
-use crate::support::http::Http;
-use crate::support::polling::wait_until;
-use crate::support::ports::free_address;
-use crate::support::server::Server;
 
 pub(super) fn start_three_nodes() -> [Server; 3] {
     start_three_nodes_with(&[])
@@ -32,7 +32,7 @@ pub(crate) fn start_three_nodes_with(more: &[&str]) -> [Server; 3] {
         );
         let data = directory.data().display().to_string();
         let settings = settings.split(' ').chain(more.iter().copied()).flat_map(|it| ["--set", it]);
-        Server::new(&directory, [BINARY, "start", "--data-dir", &data].into_iter().chain(settings))
+        Server::new(&directory, [binary(), "start", "--data-dir", &data].into_iter().chain(settings))
     });
     servers.iter_mut().for_each(Server::spawn);
     servers.iter_mut().for_each(Server::until_banner);

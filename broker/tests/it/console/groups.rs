@@ -8,14 +8,14 @@ use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rdkafka::{Offset, TopicPartitionList};
 use serde_json::{Value, json};
+use test_broker::server::Server;
+use test_broker::test_records::TestRecord;
 use test_support::metrics_page::MetricsPage;
+use test_support::polling::wait_until;
 
 use super::TIMEOUT;
 use super::calls::{client, items, writable};
-use crate::support::librdkafka::{create, produce};
-use crate::support::polling::wait_until;
-use crate::support::server::Server;
-use crate::support::test_records::TestRecord;
+use crate::librdkafka::{create, produce};
 
 pub(super) fn consumer(broker: &Server, group: &str, protocol: &str) -> BaseConsumer {
     let mut config = ClientConfig::new();

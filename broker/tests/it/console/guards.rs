@@ -4,12 +4,12 @@ use std::fs;
 use std::io::{Read, Write};
 
 use serde_json::json;
+use test_broker::http::{Http, Response};
+use test_broker::server::Server;
+use test_support::polling::wait_until;
 use test_support::test_dir::TestDir;
 
 use super::{TIMEOUT, WRITES, start};
-use crate::support::http::{Http, Response};
-use crate::support::polling::wait_until;
-use crate::support::server::Server;
 
 #[test]
 fn cross_site_and_rebound_requests_change_nothing() {

@@ -6,14 +6,14 @@ use protocol::records::compression::Codec;
 use rdkafka::config::ClientConfig;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use serde_json::{Value, json};
+use test_broker::http::Http;
+use test_broker::test_records::{ByPartition, CODECS, TestRecord, assert_same, varied};
+use test_support::polling::wait_until;
 use test_support::wire::{Wire, batch_of};
 
 use super::TIMEOUT;
 use super::calls::{client, items, writable};
-use crate::support::http::Http;
-use crate::support::librdkafka::{consume, create, produce};
-use crate::support::polling::wait_until;
-use crate::support::test_records::{ByPartition, CODECS, TestRecord, assert_same, varied};
+use crate::librdkafka::{consume, create, produce};
 
 /// Follows the cursor to its end, and returns all messages.
 pub(super) fn scan(api: &Http, topic: &str, query: &str) -> Vec<Value> {

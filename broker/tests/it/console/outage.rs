@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use test_broker::http::Http;
+use test_broker::test_records::varied;
 
 use super::calls::{client, items};
 use super::cluster::{start_three_nodes, until};
 use super::column;
 use super::groups::{commit, consumer};
-use crate::support::http::Http;
-use crate::support::librdkafka::produce;
-use crate::support::test_records::varied;
+use crate::librdkafka::produce;
 
 #[test]
 fn a_broker_that_is_down_is_named_and_the_rest_is_shown() {

@@ -1,12 +1,12 @@
 //! Commands and routes report what their results lack, and put the worst problem first.
 
 use serde_json::{Value, json};
+use test_broker::commands::{Outcome, fails, run};
+use test_broker::http::Http;
 
 use super::access::start_secured;
 use super::cluster::{start_three_nodes, until};
 use super::column;
-use crate::support::commands::{Outcome, fails, run};
-use crate::support::http::Http;
 
 fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()

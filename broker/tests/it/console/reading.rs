@@ -1,14 +1,14 @@
 //! Deserializers, filters and CSV files, in `/v1` and in `consume`, which must agree.
 
 use serde_json::{Value, json};
+use test_broker::commands::fails;
+use test_broker::http::{Http, escape};
+use test_broker::server::Server;
+use test_broker::test_records::TestRecord;
 
 use super::calls::{items, writable};
 use super::messages::{offsets, record, scan};
-use crate::support::commands::fails;
-use crate::support::http::{Http, escape};
-use crate::support::librdkafka::{create, produce};
-use crate::support::server::Server;
-use crate::support::test_records::TestRecord;
+use crate::librdkafka::{create, produce};
 
 const PAYMENT: &str = r#"{"type": "record", "name": "Payment", "fields": [
     {"name": "total",

@@ -1,12 +1,12 @@
 //! Topics, messages and groups as a user sees them who may read only some topics.
 
 use serde_json::{Value, json};
+use test_support::polling::wait_until;
 
 use super::TIMEOUT;
 use super::access::start_secured;
 use super::calls::{client, items};
 use super::groups::{commit, consumer, fill, join};
-use crate::support::polling::wait_until;
 
 #[test]
 fn a_user_sees_and_changes_only_what_the_acls_allow() {

@@ -3,12 +3,12 @@
 use std::fs;
 
 use serde_json::{Value, json};
+use test_broker::http::Http;
+use test_support::polling::wait_until;
 use test_support::test_dir::TestDir;
 
 use super::TIMEOUT;
 use super::access::start_secured;
-use crate::support::http::Http;
-use crate::support::polling::wait_until;
 
 #[test]
 fn the_backlog_and_the_last_error_are_shown_as_far_as_the_acls_allow() {

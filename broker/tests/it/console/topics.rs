@@ -1,12 +1,12 @@
 //! The routes for topics, their partitions and their settings.
 
 use serde_json::{Value, json};
+use test_broker::test_records::varied;
+use test_support::polling::wait_until;
 
 use super::TIMEOUT;
 use super::calls::{client, items, writable};
-use crate::support::librdkafka::{create, produce};
-use crate::support::polling::wait_until;
-use crate::support::test_records::varied;
+use crate::librdkafka::{create, produce};
 
 #[test]
 fn topics_are_created_changed_and_deleted() {

@@ -6,17 +6,17 @@ use std::thread;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
+use test_broker::http::Http;
+use test_broker::server::Server;
+use test_broker::test_records::{TestRecord, varied};
+use test_support::polling::wait_until;
 
 use super::TIMEOUT;
 use super::access::start_secured;
 use super::calls::{items, writable};
 use super::cluster::{start_three_nodes_with, until};
 use super::{WRITES, column};
-use crate::support::http::Http;
-use crate::support::librdkafka::{consume, create, produce};
-use crate::support::polling::wait_until;
-use crate::support::server::Server;
-use crate::support::test_records::{TestRecord, varied};
+use crate::librdkafka::{consume, create, produce};
 
 const REGISTRY: &str = "schema_registry=true";
 const REGISTER: &str = "/v1/subject/version";

@@ -5,15 +5,15 @@ use std::net::SocketAddr;
 
 use protocol::error_code::ErrorCode;
 use protocol::messages as m;
+use test_broker::commands::{binary, run};
+use test_broker::ports::free_address;
+use test_broker::server::Server;
+use test_support::polling::wait_until;
 use test_support::test_dir::TestDir;
 use test_support::wire::Wire;
 
 use super::requests::{self, Client, acl, create_topic, errors, forward, log_in, probe};
 use super::{ALTER, SECURITY, TIMEOUT};
-use crate::support::commands::{BINARY, run};
-use crate::support::polling::wait_until;
-use crate::support::ports::free_address;
-use crate::support::server::Server;
 
 const SHORT_TIMEOUTS: &str = "
 'controller.quorum.election.timeout.ms' = 300
@@ -50,7 +50,7 @@ fn voters(name: &str, roles: &str, protocol: &str, settings: &str) -> [Node; 3] 
         let formatted =
             run(&["format", &data, "--node-id", &id, "--cluster-id", "MkU3OEVBNTcwNTJENDM2Qg"], b"");
         assert_eq!(formatted.code, 0, "{formatted:?}");
-        let server = Server::new(&directory, [BINARY, "start", "--config", file.to_str().unwrap()]);
+        let server = Server::new(&directory, [binary(), "start", "--config", file.to_str().unwrap()]);
         Node { server, clients, controller }
     })
 }

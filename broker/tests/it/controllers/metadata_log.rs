@@ -3,11 +3,11 @@
 use std::fs;
 use std::path::PathBuf;
 
+use test_broker::server::Server;
+use test_support::polling::wait_until;
 use test_support::wire::Wire;
 
 use super::{CLUSTER_ID, COMBINED, Node, TIMEOUT, quorum, start_together};
-use crate::support::polling::wait_until;
-use crate::support::server::Server;
 
 /// Starts three combined nodes with a static quorum. Returns them with the leader first.
 fn start_quorum(name: &str, more: &str) -> [Server; 3] {

@@ -1,9 +1,10 @@
 //! The gateways grant what the listener and the ACLs grant, and nothing more.
 
+use test_support::polling::wait_until;
+
 use super::streams::Stream;
 use super::*;
 use crate::console::access::{start_secured, start_with_token};
-use crate::support::polling::wait_until;
 use crate::tls::{key, session};
 
 /// Its REST client is `bob`, who may write to the topic `t`.

@@ -10,15 +10,15 @@ use protocol::messages::{ProduceRequest, ProduceResponse, SchemaRegistryRequest,
 use protocol::records::batch::BatchHeader;
 use protocol::records::builder::BatchBuilder;
 use protocol::records::compression::Codec;
+use test_broker::ports::free_address;
+use test_broker::share_consumer::{ACCEPT, ShareConsumer, set_start_offsets};
 use test_support::metrics_page::MetricsPage;
+use test_support::polling::wait_until;
 use test_support::wire::{Wire, batch_of, produce_request};
 
 use super::*;
 use crate::console::access::start_secured;
 use crate::controller_listener::requests::log_in;
-use crate::support::polling::wait_until;
-use crate::support::ports::free_address;
-use crate::support::share_consumer::{ACCEPT, ShareConsumer, set_start_offsets};
 
 const VALIDATED: &str = "-c millstream.value.payload.validation=true";
 const MIB: u64 = 1 << 20;

@@ -1,10 +1,10 @@
 //! Every view of a group's lag agrees, also where the lag is awkward.
 
 use test_support::metrics_page::MetricsPage;
+use test_support::polling::wait_until;
 
 use super::*;
 use crate::console::calls::client;
-use crate::support::polling::wait_until;
 
 #[test]
 fn every_view_shows_the_same_lag() {

@@ -8,9 +8,8 @@ use protocol::api_key::ApiKey;
 use protocol::frame::RequestHead;
 use protocol::messages::*;
 use protocol::primitives::Writer;
+use test_broker::server::Server;
 use test_support::wire::{Received, Wire, fetch_request, produce_request};
-
-use crate::support::server::Server;
 
 /// Every request gets a response or a disconnect within this time.
 const TIMEOUT: Duration = Duration::from_secs(10);

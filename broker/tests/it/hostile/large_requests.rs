@@ -5,11 +5,11 @@ use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use test_broker::server::Server;
 use test_support::wire::{Received, Wire};
 
 use super::MIB;
 use super::tiny_elements::{Heavy, TOPIC, all};
-use crate::support::server::Server;
 
 /// Allows for one frame of 100 MiB, or several smaller ones whose processing takes up to about 200 MiB each.
 pub(crate) const PEAK_BYTES_MAX: u64 = 1024 * MIB;

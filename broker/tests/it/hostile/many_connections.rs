@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, MetadataRequest};
 use protocol::records::compression::Codec;
 use rustix::process::{Resource, getrlimit};
+use test_broker::server::Server;
 use test_support::wire::{Received, Wire, batch_of, fetch_request, frame, produce_request};
 
 use super::{MIB, QUIET_BYTES_MAX};
-use crate::support::server::Server;
 
 const IDLE: usize = 10_000;
 /// File descriptors that the broker and this process need for other purposes.

@@ -16,10 +16,10 @@ use protocol::messages::{
 };
 use protocol::records::batch::BatchHeader;
 use protocol::records::builder::BatchBuilder;
+use test_support::polling::wait_until;
 use test_support::wire::Wire;
 
 use super::WAIT_MAX;
-use crate::support::polling::wait_until;
 
 /// The name of the topic and of the group.
 const NAME: &str = "jobs";

@@ -4,8 +4,9 @@ use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
+use test_broker::ports::free_address;
+
 use super::*;
-use crate::support::ports::free_address;
 
 #[test]
 fn the_process_and_its_directories_are_as_the_kernel_sees_them() {

@@ -7,10 +7,9 @@ use protocol::records::batch::{BatchHeader, stamp};
 use protocol::records::builder::BatchBuilder;
 use protocol::records::compression::Codec;
 use protocol::records::control::ControlRecord;
+use test_broker::server::Server;
 use test_support::test_dir::TestDir;
 use test_support::wire::{Wire, batch_of};
-
-use crate::support::server::Server;
 
 pub(crate) const TOPIC: &str = "payments";
 /// The producer whose transaction is open.

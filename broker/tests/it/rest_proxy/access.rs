@@ -7,12 +7,12 @@ use protocol::error_code::ErrorCode;
 use protocol::messages::{RestConsumerRequest, RestConsumerResponse};
 use security::sasl::credentials::ClientCredentials;
 use serde_json::{Value, json};
+use test_broker::http::Http;
+use test_broker::server::Server;
 
 use super::reads::{Events, RECORDS};
 use super::{Instance, SETTINGS, TIMEOUT, cluster_path, code, column, fill, path_of};
 use crate::console::access::start_secured;
-use crate::support::http::Http;
-use crate::support::server::Server;
 
 /// Returns the clients of `admin` and `bob`.
 fn start(name: &str) -> (Server, [Http; 2]) {

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
+use test_broker::http::Http;
 
 use super::{Instance, at_offset, cluster_path, code, column, path_of, start};
-use crate::support::http::Http;
 
 /// Follows every link from the list of clusters. Returns the bodies by kind.
 pub(super) fn crawl(http: &Http) -> BTreeMap<String, Vec<Value>> {

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::thread;
 
 use serde_json::{Value, json};
+use test_broker::http::Http;
+use test_support::polling::wait_until;
 
 use super::admin::crawl;
 use super::reads::Events;
 use super::{Instance, SETTINGS, TIMEOUT, cluster_path, code, column, produce};
 use crate::console::calls::client;
 use crate::console::cluster::{start_three_nodes_with, until};
-use crate::support::http::Http;
-use crate::support::polling::wait_until;
 
 #[test]
 fn any_node_serves_an_instance_and_a_lost_one_can_be_replaced() {

@@ -1,9 +1,9 @@
 //! The consumer instances of one node.
 
 use serde_json::{Value, json};
+use test_support::polling::wait_until;
 
 use super::{Instance, TIMEOUT, at_offset, code, column, first_partition, produce, start};
-use crate::support::polling::wait_until;
 
 #[test]
 fn auto_commit_covers_only_the_records_that_the_client_has_confirmed() {

@@ -6,10 +6,10 @@ use std::net::TcpStream;
 use rdkafka::ClientConfig;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use serde_json::{Value, json};
+use test_broker::http::Http;
+use test_support::polling::wait_until;
 
 use super::{Instance, TIMEOUT, code, column, produce, send_unchunked, start};
-use crate::support::http::Http;
-use crate::support::polling::wait_until;
 
 pub(super) const RECORDS: &str = "/topics/t/partitions/0/records?format=json";
 

@@ -9,12 +9,12 @@ use std::time::{Duration, Instant};
 use protocol::records::batch::batches;
 use protocol::records::compression::Codec;
 use storage::commit_log::MARKER;
+use test_broker::server::Server;
 use test_support::wire::{Wire, batch_of};
 
 use super::deletion::delete;
 use super::diverged_consumer::assert_detects_truncation;
 use super::recover::recovered;
-use crate::support::server::Server;
 
 pub(super) const TOPIC: &str = "small";
 pub(super) const PARTITIONS: i32 = 12;

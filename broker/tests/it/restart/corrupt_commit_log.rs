@@ -5,11 +5,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use test_broker::commands::binary;
+use test_broker::server::Server;
 use test_support::wire::Wire;
 
 use super::commit_log::{PARTITIONS, ROUNDS, TOPIC, check, files, has_marker, produce};
 use super::diverged_consumer::assert_detects_truncation;
-use crate::support::server::Server;
 
 type Acked = BTreeMap<i32, Vec<Vec<u8>>>;
 
@@ -33,7 +34,7 @@ fn killed(name: &str) -> (Server, Acked, PathBuf) {
 
 /// Runs a command with a path as its last argument, checks its exit code, and returns all that it printed.
 fn run(arguments: &[&str], path: &Path, code: i32) -> String {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_millstream"));
+    let mut command = Command::new(binary());
     let done = command.args(arguments).arg(path).output().expect("the binary runs");
     let output = String::from_utf8_lossy(&[done.stdout, done.stderr].concat()).into_owned();
     assert_eq!(done.status.code(), Some(code), "{arguments:?}: {output}");

@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 
 use protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 use protocol::records::compression::Codec;
+use test_broker::server::Server;
 use test_support::test_dir::copy_dir;
 use test_support::wire::{Wire, batch_of, frame};
 
 use super::graceful::check_numbers;
-use crate::support::server::Server;
 
 /// Removal runs in the background.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);

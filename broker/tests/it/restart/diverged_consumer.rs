@@ -5,9 +5,8 @@ use protocol::error_code::ErrorCode;
 use protocol::messages::fetch_response::{EpochEndOffset, PartitionData};
 use protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use protocol::messages::{FetchResponse, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
+use test_broker::server::Server;
 use test_support::wire::{Wire, fetch_request};
-
-use crate::support::server::Server;
 
 /// Checks that a consumer that has read up to `read_to` in epoch 0 learns that this epoch now ends at `end`.
 pub(super) fn assert_detects_truncation(server: &Server, topic: &str, index: i32, read_to: i64, end: i64) {

@@ -12,9 +12,8 @@ use protocol::messages::{
     CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
 };
 use protocol::records::compression::Codec;
+use test_broker::server::{Server, own_disk};
 use test_support::wire::{Wire, batch_of};
-
-use crate::support::server::{Server, own_disk};
 
 const DISK_MIB: u64 = 256;
 const BATCH_BYTES: usize = 500_000;

@@ -8,9 +8,8 @@ use std::time::{Duration, Instant};
 use protocol::messages::ProduceResponse;
 use protocol::records::batch::batches;
 use protocol::records::compression::{Codec, Decompressor};
+use test_broker::server::Server;
 use test_support::wire::{Received, Wire, batch_of, decode_response, fetch_request, frame, produce_request};
-
-use crate::support::server::Server;
 
 const TOPIC: &str = "stops";
 const PRODUCERS: i32 = 4;

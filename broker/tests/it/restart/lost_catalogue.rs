@@ -13,12 +13,12 @@ use protocol::messages::{
 };
 use protocol::records::batch::batches;
 use protocol::records::compression::Codec;
+use test_broker::server::Server;
 use test_support::wire::{Wire, batch_of};
 
 use super::commit_log::until;
 use super::diverged_consumer::assert_detects_truncation;
 use super::recover::recovered;
-use crate::support::server::Server;
 
 const TOPIC: &str = "orders";
 const EARLIEST: i64 = -2;

@@ -5,17 +5,18 @@ use std::fs;
 use std::process::{Command, Output};
 
 use storage::format::METADATA_LOG;
+use test_broker::commands::binary;
+use test_broker::server::Server;
 use test_support::wire::Wire;
 
 use super::commit_log::{PARTITIONS, ROUNDS, TOPIC, check, copied, crashed, files, has_marker, produce};
 use super::deletion::delete;
 use super::diverged_consumer::assert_detects_truncation;
-use crate::support::server::Server;
 
 const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 
 fn recover(server: &Server) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_millstream"));
+    let mut command = Command::new(binary());
     command.args(["recover", "--data-dir"]).arg(server.data()).output().expect("the binary runs")
 }
 

@@ -7,6 +7,7 @@ use std::process::Command;
 
 use protocol::records::batch::batches;
 use storage::commit_log::MARKER;
+use test_broker::commands::binary;
 use test_support::test_dir::TestDir;
 
 use super::contents::{SMALL, SMALL_PARTITIONS};
@@ -25,7 +26,7 @@ fn after_power_loss(name: &str) -> TestDir {
 
 /// Runs a command, checks its exit code, and returns standard output followed by standard error.
 fn run(directory: &TestDir, arguments: &[&str], code: i32) -> String {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_millstream"));
+    let mut command = Command::new(binary());
     let done = command.args(arguments).current_dir(directory.path()).output().expect("the binary runs");
     let output = String::from_utf8_lossy(&[done.stdout, done.stderr].concat()).into_owned();
     assert_eq!(done.status.code(), Some(code), "{output}");

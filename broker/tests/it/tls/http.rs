@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use test_broker::commands::run;
+use test_broker::ports::free_address;
+use test_broker::server::Server;
 
 use super::{TIMEOUT, key, session};
-use crate::support::commands::run;
-use crate::support::ports::free_address;
-use crate::support::server::Server;
 
 /// HTTP opens after the other listeners.
 fn connect(address: &str) -> TcpStream {

@@ -4,11 +4,11 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use rustls::client::Resumption;
+use test_broker::healthy_client::HealthyClient;
 use test_support::isolation::run_alone;
 
 use super::session::{self, Client, Stream, send_request, skip_response};
 use super::{TIMEOUT, TlsBroker, key};
-use crate::support::healthy_client::HealthyClient;
 
 const CLIENTS: usize = 10_000;
 const QUIET_BYTES_MAX: u64 = 20 << 10;

@@ -8,13 +8,13 @@ use std::time::SystemTime;
 use rustls::crypto::aws_lc_rs;
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ServerConfig, ServerConnection};
+use test_broker::commands::run;
+use test_broker::server::Server;
+use test_support::polling::wait_until;
 use test_support::test_dir::TestDir;
 
 use super::session::{certificate, client, private_key, roots, round_trip};
 use super::{TIMEOUT, TlsBroker, key};
-use crate::support::commands::run;
-use crate::support::polling::wait_until;
-use crate::support::server::Server;
 
 fn trusting(name: &str, store: &str) -> TlsBroker {
     let own = key("server.pem");

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::{ClientConfig, NamedGroup};
+use test_broker::commands::{Outcome, run};
 use test_support::test_dir::TestDir;
 
 use super::{TlsBroker, key, properties, requiring_certificates, session};
-use crate::support::commands::{Outcome, run};
 
 fn text(name: &str) -> String {
     fs::read_to_string(key(name)).expect("a file in the source tree")

@@ -62,9 +62,9 @@ mod tests {
     use std::os::unix::fs::MetadataExt;
 
     use serde_json::json;
+    use test_support::machine::Fixture;
 
     use super::*;
-    use crate::system::fixture::Fixture;
 
     #[test]
     fn a_bundle_is_private_and_redacted() {

@@ -69,8 +69,9 @@ const ENTRIES_MAX: usize = 100_000;
 
 #[cfg(test)]
 mod tests {
+    use test_support::machine::Fixture;
+
     use super::*;
-    use crate::system::fixture::Fixture;
 
     #[test]
     fn a_listing_is_limited_and_stays_in_its_directory() {

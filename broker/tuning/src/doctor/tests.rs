@@ -3,13 +3,13 @@
 use std::os::unix::fs::{PermissionsExt, symlink};
 
 use reactor::{Kind, Pin};
+use test_support::machine::Fixture;
 
 use super::Severity::{Note, Problem, Unknown, Warning};
 use super::data_dir::{DataDir, Space, Writes};
 use super::*;
 use crate::cores::pinned_cpus;
 use crate::setup::{CoreSetup, Setup};
-use crate::system::fixture::Fixture;
 use crate::system::{Coalescing, System};
 use crate::tune::plan::{Host, Plan};
 use crate::tune::tuner::Tuner;

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::fixture::Fixture;
+use test_support::machine::Fixture;
+
 use super::*;
 
 fn disks(system: &System, path: &str) -> Vec<Disk> {

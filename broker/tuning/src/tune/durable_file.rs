@@ -62,9 +62,9 @@ const XATTR_BYTES_MAX: usize = 64 << 10;
 #[cfg(test)]
 mod tests {
     use rustix::fs::setxattr;
+    use test_support::machine::Fixture;
 
     use super::*;
-    use crate::system::fixture::Fixture;
 
     #[test]
     fn a_replaced_file_has_its_own_acl_and_no_other() {

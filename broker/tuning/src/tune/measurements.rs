@@ -124,9 +124,10 @@ const WAKEUP_SHARE: f64 = 0.1;
 mod tests {
     use std::time::Duration;
 
+    use test_support::machine::Fixture;
+
     use super::*;
     use crate::system::System;
-    use crate::system::fixture::Fixture;
 
     #[test]
     fn a_filesystem_is_measured_once_and_nothing_is_created() {

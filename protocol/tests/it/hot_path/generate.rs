@@ -6,8 +6,7 @@ use protocol::messages::{
     FetchRequest, FetchResponse, ProduceRequest, ProduceResponse, fetch_request, fetch_response,
     produce_request, produce_response,
 };
-
-use crate::support::mutations::Rng;
+use test_vectors::mutations::Rng;
 
 impl Rng {
     fn i32(&mut self) -> i32 {

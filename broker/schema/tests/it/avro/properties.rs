@@ -2,10 +2,10 @@
 
 use schema::{Format, Schema};
 use serde_json::{Value, json};
+use test_support::random::Random;
 
 use super::{encode, findings, parse, record};
 use crate::cases;
-use crate::random::Random;
 
 /// Returns a schema that is not a union, its label in a union, and one of its values.
 fn sample(random: &mut Random, depth: usize) -> (Value, String, Value) {

@@ -2,10 +2,10 @@
 
 use schema::Format;
 use serde_json::{Value, json};
+use test_support::random::Random;
 
 use super::{DRAFT_7, DRAFT_2020, kinds, parse, violation};
 use crate::cases;
-use crate::random::Random;
 
 /// The keywords for which a compatible verdict is a guarantee. The rules for the others are lax.
 const EXACT: &str =

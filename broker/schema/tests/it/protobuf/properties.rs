@@ -2,9 +2,9 @@
 
 use prost_reflect::{DescriptorPool, DynamicMessage};
 use schema::{Direction, Policy};
+use test_support::random::Random;
 
 use super::*;
-use crate::random::Random;
 
 #[test]
 fn every_form_of_a_schema_means_the_same_to_another_compiler() {

@@ -1,8 +1,9 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
+use test_support::machine::Fixture;
+
 use super::*;
-use crate::system::fixture::Fixture;
 
 fn plan(fixture: &Fixture, dirs: &[&str], pinned: &[usize]) -> Plan {
     let dirs: Vec<PathBuf> = dirs.iter().map(PathBuf::from).collect();

@@ -1,6 +1,7 @@
+use test_support::machine::Fixture;
+
 use super::*;
 use crate::measure::Throughput;
-use crate::system::fixture::Fixture;
 use crate::system::{Cpu, System, format_cpu_list};
 use crate::tune::measurements::WRITE_SIZES;
 

@@ -5,8 +5,9 @@ use std::os::unix::fs::symlink;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 
+use test_support::machine::Fixture;
+
 use super::*;
-use crate::system::fixture::Fixture;
 use crate::tune::plan::{Host, Plan};
 
 const PINNED: &[usize] = &[1, 2, 3, 5, 6, 7];

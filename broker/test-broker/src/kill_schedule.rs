@@ -8,16 +8,16 @@ use std::{env, thread};
 
 use storage::disk::memory::Random;
 
-pub(crate) fn rounds(default: u64) -> u64 {
+pub fn rounds(default: u64) -> u64 {
     from_environment("KILL_NINE_ROUNDS").unwrap_or(default)
 }
 
-pub(crate) fn seed() -> u64 {
+pub fn seed() -> u64 {
     let now = || SystemTime::now().duration_since(UNIX_EPOCH).expect("the clock is after 1970");
     from_environment("KILL_NINE_SEED").unwrap_or_else(|| now().as_nanos() as u64 % 1_000_000_007)
 }
 
-pub(crate) fn sleep_between_ms(random: &mut Random, low: u64, high: u64) {
+pub fn sleep_between_ms(random: &mut Random, low: u64, high: u64) {
     thread::sleep(Duration::from_millis(low + random.below(high - low)));
 }
 

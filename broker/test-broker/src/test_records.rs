@@ -1,28 +1,27 @@
 //! Test records, as client-independent values that can be compared.
 
 /// The compression codecs, by their names in client configuration.
-#[allow(dead_code, reason = "one test binary uses it")]
-pub(crate) const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
+pub const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 
 /// One record, apart from its offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct TestRecord {
-    pub(crate) key: Option<Vec<u8>>,
+pub struct TestRecord {
+    pub key: Option<Vec<u8>>,
     /// `None` is a tombstone.
-    pub(crate) value: Option<Vec<u8>>,
+    pub value: Option<Vec<u8>>,
     /// Sorted by name and never null, so that every client can represent them.
-    pub(crate) headers: Vec<(String, Vec<u8>)>,
-    pub(crate) timestamp_ms: i64,
+    pub headers: Vec<(String, Vec<u8>)>,
+    pub timestamp_ms: i64,
 }
 
 /// Records by partition, in order.
-pub(crate) type ByPartition = Vec<Vec<TestRecord>>;
+pub type ByPartition = Vec<Vec<TestRecord>>;
 
 const NOON_MS: i64 = 1_780_000_000_000;
 
 /// Generates records of every kind: with and without key, value and headers; empty and null; text and random
 /// bytes; small and large.
-pub(crate) fn varied(partitions: usize, each: usize) -> ByPartition {
+pub fn varied(partitions: usize, each: usize) -> ByPartition {
     (0..partitions).map(|partition| (0..each).map(|at| one(partition, at)).collect()).collect()
 }
 
@@ -60,7 +59,7 @@ fn one(partition: usize, at: usize) -> TestRecord {
 
 /// # Panics
 /// If the records differ. The message shows only the first difference.
-pub(crate) fn assert_same(found: &ByPartition, expected: &ByPartition) {
+pub fn assert_same(found: &ByPartition, expected: &ByPartition) {
     assert_eq!(found.len(), expected.len(), "partitions");
     for (partition, (found, expected)) in found.iter().zip(expected).enumerate() {
         for (at, (found, expected)) in found.iter().zip(expected).enumerate() {

@@ -3,21 +3,37 @@
 use std::env;
 use std::ffi::OsStr;
 use std::io::Write;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::LazyLock;
 
-pub(crate) const BINARY: &str = env!("CARGO_BIN_EXE_millstream");
+/// The binary under test: the one in `MILLSTREAM_BIN`, or else the one that Cargo built beside this test.
+pub fn binary() -> &'static str {
+    static PATH: LazyLock<PathBuf> = LazyLock::new(|| match env::var_os("MILLSTREAM_BIN") {
+        // Cargo runs a test in its package's directory, so a relative path starts at the workspace.
+        Some(path) => Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path),
+        // Test binaries are at `target/<profile>/deps/<name>`.
+        None => env::current_exe().unwrap().ancestors().nth(2).unwrap().join("millstream"),
+    });
+    assert!(
+        PATH.is_file(),
+        "there is no broker at {}: run `cargo build --bin millstream` with this test's profile, or set \
+         MILLSTREAM_BIN",
+        PATH.display()
+    );
+    PATH.to_str().expect("the binary's path is UTF-8")
+}
 
 /// The exit code and output of a command.
 #[derive(Debug)]
-pub(crate) struct Outcome {
-    pub(crate) code: i32,
-    pub(crate) out: String,
-    pub(crate) err: String,
+pub struct Outcome {
+    pub code: i32,
+    pub out: String,
+    pub err: String,
 }
 
 /// A command without the `MILLSTREAM_*` variables and the profiles of the user who runs the test.
-pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
+pub fn command(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
     let variables = env::vars_os().map(|(name, _)| name);
     for name in variables.filter(|name| name.to_string_lossy().starts_with("MILLSTREAM_")) {
@@ -28,13 +44,13 @@ pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
 }
 
 /// Spawns a command with all standard streams piped.
-pub(crate) fn spawn_command(arguments: &[&str]) -> Child {
-    let mut command = command(BINARY);
+pub fn spawn_command(arguments: &[&str]) -> Child {
+    let mut command = command(binary());
     command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     command.spawn().unwrap()
 }
 
-pub(crate) fn run(arguments: &[&str], input: &[u8]) -> Outcome {
+pub fn run(arguments: &[&str], input: &[u8]) -> Outcome {
     let mut process = spawn_command(arguments);
     // This cannot deadlock: the inputs fit into a pipe, or the command reads everything before it writes. A
     // command that rejects its arguments reads nothing.
@@ -45,12 +61,12 @@ pub(crate) fn run(arguments: &[&str], input: &[u8]) -> Outcome {
 }
 
 /// Runs a command that takes a path instead of a broker address.
-pub(crate) fn offline(arguments: &[&str], path: &Path) -> Outcome {
+pub fn offline(arguments: &[&str], path: &Path) -> Outcome {
     run(&[arguments, &[path.to_str().unwrap()]].concat(), b"")
 }
 
 #[track_caller]
-pub(crate) fn fails(outcome: &Outcome, code: i32, why: &str) {
+pub fn fails(outcome: &Outcome, code: i32, why: &str) {
     assert_eq!(outcome.code, code, "{outcome:?}");
     assert!(outcome.err.contains(why), "no `{why}` in {outcome:?}");
 }

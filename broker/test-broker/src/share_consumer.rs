@@ -17,36 +17,36 @@ use protocol::messages::{
     FindCoordinatorResponse, ShareAcknowledgeRequest, ShareAcknowledgeResponse, ShareFetchRequest,
     ShareFetchResponse,
 };
+use test_support::polling::wait_until;
 use test_support::wire::{Received, Wire, decode_response, frame};
 
-use super::polling::wait_until;
-use super::server::Server;
+use crate::server::Server;
 
-pub(crate) const ACCEPT: i8 = 1;
-pub(crate) const RELEASE: i8 = 2;
-pub(crate) const REJECT: i8 = 3;
+pub const ACCEPT: i8 = 1;
+pub const RELEASE: i8 = 2;
+pub const REJECT: i8 = 3;
 const TIMEOUT: Duration = Duration::from_secs(60);
 const VERSION: i16 = 2;
 
-pub(crate) struct ShareConsumer {
-    pub(crate) wire: Wire,
+pub struct ShareConsumer {
+    pub wire: Wire,
     /// The next fetch. By default it waits longer than the test does.
-    pub(crate) request: ShareFetchRequest,
-    pub(crate) response: ShareFetchResponse,
+    pub request: ShareFetchRequest,
+    pub response: ShareFetchResponse,
 }
 
 impl ShareConsumer {
-    pub(crate) fn new(wire: Wire, group: &str, member: &str, topic: Uuid, partitions: i32) -> Self {
+    pub fn new(wire: Wire, group: &str, member: &str, topic: Uuid, partitions: i32) -> Self {
         Self { wire, request: opening_fetch(group, member, topic, partitions), response: Default::default() }
     }
 
-    pub(crate) fn fetch(&mut self) -> String {
+    pub fn fetch(&mut self) -> String {
         self.send();
         self.receive()
     }
 
     /// Sends a fetch, and returns once the broker is serving it.
-    pub(crate) fn start_waiting(&mut self, broker: &Server) {
+    pub fn start_waiting(&mut self, broker: &Server) {
         self.send();
         wait_until(TIMEOUT, "the fetch waits", || broker.sum("millstream_share_fetches_waiting") > 0);
     }
@@ -56,7 +56,7 @@ impl ShareConsumer {
     }
 
     /// The acquired ranges and the errors of a fetch.
-    pub(crate) fn receive(&mut self) -> String {
+    pub fn receive(&mut self) -> String {
         let Received::Frame(body) = self.wire.receive(TIMEOUT) else { panic!("no response") };
         self.response = decode_response(&body, VERSION).1;
         let error = |code| (code != 0).then(|| ErrorCode(code).name().to_owned());
@@ -74,7 +74,7 @@ impl ShareConsumer {
 
     /// Acknowledges records of partition 0, which must succeed.
     #[track_caller]
-    pub(crate) fn acknowledge(&mut self, first_offset: i64, last_offset: i64, types: &[i8]) {
+    pub fn acknowledge(&mut self, first_offset: i64, last_offset: i64, types: &[i8]) {
         let batch = AcknowledgementBatch { first_offset, last_offset, acknowledge_types: types.to_vec() };
         let response: ShareAcknowledgeResponse =
             self.wire.call(VERSION, &acknowledgement(&self.request, vec![batch]));
@@ -83,7 +83,7 @@ impl ShareConsumer {
     }
 }
 
-pub(crate) fn opening_fetch(group: &str, member: &str, topic_id: Uuid, partitions: i32) -> ShareFetchRequest {
+pub fn opening_fetch(group: &str, member: &str, topic_id: Uuid, partitions: i32) -> ShareFetchRequest {
     let partition = |partition_index| FetchPartition { partition_index, ..Default::default() };
     ShareFetchRequest {
         group_id: Some(group.to_owned()),
@@ -97,7 +97,7 @@ pub(crate) fn opening_fetch(group: &str, member: &str, topic_id: Uuid, partition
 }
 
 /// A request for partition 0 in place of a fetch.
-pub(crate) fn acknowledgement(
+pub fn acknowledgement(
     fetch: &ShareFetchRequest,
     batches: Vec<AcknowledgementBatch>,
 ) -> ShareAcknowledgeRequest {
@@ -112,7 +112,7 @@ pub(crate) fn acknowledgement(
 }
 
 /// Creates or resets the group, and returns the topic's id. -1 leaves the offset to the leader.
-pub(crate) fn set_start_offsets(admin: &mut Wire, name: &str, offsets: &[i64]) -> Uuid {
+pub fn set_start_offsets(admin: &mut Wire, name: &str, offsets: &[i64]) -> Uuid {
     let partition = |(partition_index, &start_offset)| AlterShareGroupOffsetsRequestPartition {
         partition_index,
         start_offset,

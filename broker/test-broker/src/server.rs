@@ -16,8 +16,8 @@ use test_support::isolation::run_shared;
 use test_support::test_dir::{TestDir, copy_dir};
 use test_support::wire::Wire;
 
-use super::commands::{self, BINARY, Outcome};
-use super::ports::free_address;
+use crate::commands::{self, Outcome, binary};
+use crate::ports::free_address;
 
 /// A broker that does not respond within this time is considered dead.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
@@ -26,7 +26,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 const LOG_LINES_SHOWN: usize = 40;
 
 /// A broker process. Dropping it kills the process.
-pub(crate) struct Server {
+pub struct Server {
     directory: TestDir,
     /// The program and the arguments of every start.
     command_line: Vec<OsString>,
@@ -42,7 +42,7 @@ pub(crate) struct Server {
 }
 
 /// A wrapper command that mounts a private tmpfs at the data directory, for as long as the broker runs.
-pub(crate) fn own_disk(mib: u64) -> [String; 5] {
+pub fn own_disk(mib: u64) -> [String; 5] {
     let script = format!("mkdir -p {{}} && mount -t tmpfs -o size={mib}m tmpfs {{}} && exec \"$@\"");
     ["unshare", "-Urm", "sh", "-c", &script].map(str::to_owned)
 }
@@ -51,42 +51,42 @@ pub(crate) fn own_disk(mib: u64) -> [String; 5] {
 impl Server {
     /// Starts a broker in a new directory, on a port that it keeps across restarts. The arguments follow
     /// `start --dev`.
-    pub(crate) fn start(name: &str, arguments: &[&str]) -> Self {
+    pub fn start(name: &str, arguments: &[&str]) -> Self {
         Self::start_wrapped(name, &[], arguments)
     }
 
     /// Like `start`, in an existing directory.
-    pub(crate) fn start_in(directory: &TestDir, arguments: &[&str]) -> Self {
+    pub fn start_in(directory: &TestDir, arguments: &[&str]) -> Self {
         Self::prepare(directory, &[], arguments).started()
     }
 
     /// Like `start`, under a wrapper: a shell command that runs its remaining arguments. `{}` in it stands
     /// for the data directory.
-    pub(crate) fn start_wrapped(name: &str, wrapper: &[String], arguments: &[&str]) -> Self {
+    pub fn start_wrapped(name: &str, wrapper: &[String], arguments: &[&str]) -> Self {
         Self::prepare(&TestDir::new(name), wrapper, arguments).started()
     }
 
     /// Starts a broker with a TOML configuration file.
-    pub(crate) fn with_config(directory: &TestDir, settings: &str) -> Self {
-        Self::prepare_config(BINARY.as_ref(), directory, settings).started()
+    pub fn with_config(directory: &TestDir, settings: &str) -> Self {
+        Self::prepare_config(binary().as_ref(), directory, settings).started()
     }
 
     /// Prepares a broker on a copy of a data directory, without starting it.
-    pub(crate) fn on_data(name: &str, data: &Path, arguments: &[&str]) -> Self {
+    pub fn on_data(name: &str, data: &Path, arguments: &[&str]) -> Self {
         let server = Self::prepare(&TestDir::new(name), &[], arguments);
         copy_dir(data, &server.data());
         server
     }
 
     /// Like `start_wrapped`, in an existing directory and without starting the broker.
-    pub(crate) fn prepare(directory: &TestDir, wrapper: &[String], arguments: &[&str]) -> Self {
+    pub fn prepare(directory: &TestDir, wrapper: &[String], arguments: &[&str]) -> Self {
         let (address, data) = (free_address(), directory.data().display().to_string());
         let mut words: Vec<_> = wrapper.iter().map(|word| word.replace("{}", &data)).collect();
         if !wrapper.is_empty() {
             // The shell's `$0`.
             words.push("sh".to_owned());
         }
-        let start = [BINARY, "start", "--dev", "--listen", &address.to_string(), "--data-dir", &data];
+        let start = [binary(), "start", "--dev", "--listen", &address.to_string(), "--data-dir", &data];
         words.extend(start.map(str::to_owned));
         let mut server = Self::new(directory, words);
         server.fixed_address = Some(address);
@@ -96,7 +96,7 @@ impl Server {
 
     /// Like `with_config`, for any version's binary and without starting the broker. The data directory is
     /// inside `directory`, unless the settings have `log.dirs`.
-    pub(crate) fn prepare_config(binary: &Path, directory: &TestDir, settings: &str) -> Self {
+    pub fn prepare_config(binary: &Path, directory: &TestDir, settings: &str) -> Self {
         let file = directory.join("broker.toml");
         fs::write(&file, settings).expect("the test's directory is writable");
         let mut words = vec![binary.into(), "start".into(), "--dev".into(), "--config".into(), file];
@@ -107,7 +107,7 @@ impl Server {
     }
 
     /// Prepares a broker with exactly this command line, without starting it.
-    pub(crate) fn new(directory: &TestDir, command_line: impl IntoIterator<Item: Into<OsString>>) -> Self {
+    pub fn new(directory: &TestDir, command_line: impl IntoIterator<Item: Into<OsString>>) -> Self {
         static NEXT: AtomicUsize = AtomicUsize::new(0);
         run_shared();
         raise_open_files();
@@ -124,7 +124,7 @@ impl Server {
         }
     }
 
-    pub(crate) fn started(mut self) -> Self {
+    pub fn started(mut self) -> Self {
         self.start_again();
         self
     }
@@ -133,7 +133,7 @@ impl Server {
 /// Starting and stopping.
 impl Server {
     /// Starts the broker, expects it to refuse and exit, and returns its standard error.
-    pub(crate) fn expect_refusal(&mut self) -> String {
+    pub fn expect_refusal(&mut self) -> String {
         self.spawn();
         let started = Instant::now();
         while self.exit_status().is_none() {
@@ -146,18 +146,18 @@ impl Server {
     }
 
     /// Starts the binary on the same data and port, and waits until it responds.
-    pub(crate) fn start_again(&mut self) {
+    pub fn start_again(&mut self) {
         self.spawn();
         self.until_ready();
     }
 
     /// Replaces the arguments for the following starts.
-    pub(crate) fn set_arguments(&mut self, arguments: &[&str]) {
+    pub fn set_arguments(&mut self, arguments: &[&str]) {
         self.arguments = arguments.iter().map(|&argument| argument.to_owned()).collect();
     }
 
     /// Starts the binary and does not wait for it.
-    pub(crate) fn spawn(&mut self) {
+    pub fn spawn(&mut self) {
         assert!(self.child.is_none(), "{} is already running", self.name());
         let banner = File::create(&self.banner_path).expect("the test's directory is writable");
         let log = File::options().create(true).append(true).open(&self.log_path);
@@ -168,7 +168,7 @@ impl Server {
     }
 
     /// Waits until the broker responds to ApiVersions. Without a fixed address, waits for the banner instead.
-    pub(crate) fn until_ready(&mut self) {
+    pub fn until_ready(&mut self) {
         let Some(address) = self.fixed_address else { return self.until_banner() };
         let call =
             |mut wire: Wire| wire.try_call::<_, ApiVersionsResponse>(0, &ApiVersionsRequest::default());
@@ -176,7 +176,7 @@ impl Server {
     }
 
     /// Waits for the last line of the banner, which ends the startup.
-    pub(crate) fn until_banner(&mut self) {
+    pub fn until_banner(&mut self) {
         let is_complete =
             |banner: String| banner.split_once("Try:").is_some_and(|(_, rest)| rest.contains('\n'));
         self.until("print its banner", |server| is_complete(server.banner()));
@@ -195,20 +195,20 @@ impl Server {
     }
 
     /// Kills the broker with SIGKILL.
-    pub(crate) fn kill(&mut self) {
+    pub fn kill(&mut self) {
         let mut child = self.child.take().expect("the broker is running");
         child.kill().expect("our own child can be killed");
         child.wait().expect("our own child can be waited for");
     }
 
     /// Sends SIGTERM and waits for the broker to exit.
-    pub(crate) fn stop(&mut self) -> ExitStatus {
+    pub fn stop(&mut self) -> ExitStatus {
         self.request_stop();
         self.until_exit()
     }
 
     /// Waits for a broker that is shutting down.
-    pub(crate) fn until_exit(&mut self) -> ExitStatus {
+    pub fn until_exit(&mut self) -> ExitStatus {
         let started = Instant::now();
         loop {
             if let Some(status) = self.exit_status() {
@@ -221,19 +221,19 @@ impl Server {
     }
 
     /// Like `stop`, and requires a successful exit.
-    pub(crate) fn shut_down(mut self) {
+    pub fn shut_down(mut self) {
         let status = self.stop();
         assert!(status.success(), "{} exited with {status}", self.name());
     }
 
     /// Sends SIGTERM without waiting.
-    pub(crate) fn request_stop(&self) {
+    pub fn request_stop(&self) {
         let child = self.child.as_ref().expect("the broker is running");
         kill_process(Pid::from_child(child), Signal::TERM).expect("our own child can be signalled");
     }
 
     /// Returns `None` while the broker is running.
-    pub(crate) fn exit_status(&mut self) -> Option<ExitStatus> {
+    pub fn exit_status(&mut self) -> Option<ExitStatus> {
         self.child
             .as_mut()
             .expect("the broker was started")
@@ -243,7 +243,7 @@ impl Server {
 
     /// # Panics
     /// If the broker has exited.
-    pub(crate) fn assert_alive(&mut self) {
+    pub fn assert_alive(&mut self) {
         let status = self.exit_status();
         assert!(status.is_none(), "{} exited with {status:?}", self.name());
     }
@@ -251,16 +251,16 @@ impl Server {
 
 /// Inspection.
 impl Server {
-    pub(crate) fn directory(&self) -> TestDir {
+    pub fn directory(&self) -> TestDir {
         self.directory.clone()
     }
 
-    pub(crate) fn data(&self) -> PathBuf {
+    pub fn data(&self) -> PathBuf {
         self.directory.data()
     }
 
     /// Translates a path in the broker's mount namespace into one that other processes can open.
-    pub(crate) fn path_in_namespace(&self, path: &Path) -> PathBuf {
+    pub fn path_in_namespace(&self, path: &Path) -> PathBuf {
         let path = fs::canonicalize(self.data())
             .expect("the data directory exists")
             .join(path.file_name().expect("a file"));
@@ -268,39 +268,39 @@ impl Server {
     }
 
     /// The address of the first listener.
-    pub(crate) fn address(&self) -> SocketAddr {
+    pub fn address(&self) -> SocketAddr {
         self.fixed_address.unwrap_or_else(|| self.listening()[0])
     }
 
     /// The value for `bootstrap.servers`.
-    pub(crate) fn bootstrap(&self) -> String {
+    pub fn bootstrap(&self) -> String {
         self.address().to_string()
     }
 
     /// The listeners' addresses according to the banner, in their configured order.
-    pub(crate) fn listening(&self) -> Vec<SocketAddr> {
+    pub fn listening(&self) -> Vec<SocketAddr> {
         let banner = self.banner();
         let lines = banner.lines().filter_map(|line| line.trim_start().strip_prefix("listening "));
         lines.map(|line| line.split(' ').next().unwrap_or_default().parse().expect("address:port")).collect()
     }
 
     /// Standard output of the latest start.
-    pub(crate) fn banner(&self) -> String {
+    pub fn banner(&self) -> String {
         fs::read_to_string(&self.banner_path).unwrap_or_default()
     }
 
     /// Standard error of all starts.
-    pub(crate) fn log(&self) -> String {
+    pub fn log(&self) -> String {
         String::from_utf8_lossy(&fs::read(&self.log_path).unwrap_or_default()).into_owned()
     }
 
     /// The banner, followed by the log.
-    pub(crate) fn output(&self) -> String {
+    pub fn output(&self) -> String {
         self.banner() + &self.log()
     }
 
     /// The head and the body of `/metrics`.
-    pub(crate) fn metrics(&self) -> (String, String) {
+    pub fn metrics(&self) -> (String, String) {
         let banner = self.banner();
         let url = banner.lines().find_map(|line| line.trim_start().strip_prefix("metrics   http://"));
         let address = url.expect("metrics are served").trim_end_matches("/metrics");
@@ -313,43 +313,43 @@ impl Server {
     }
 
     /// The values of all series of a metric, in the order of the page.
-    pub(crate) fn metric_values(&self, name: &str) -> Vec<u64> {
+    pub fn metric_values(&self, name: &str) -> Vec<u64> {
         let ((_, body), prefix) = (self.metrics(), format!("{name}{{"));
         let lines = body.lines().filter(|line| line.starts_with(&prefix));
         lines.map(|line| line.rsplit(' ').next().unwrap_or_default().parse().expect("a count")).collect()
     }
 
     /// Sums a metric over all cores and other labels.
-    pub(crate) fn sum(&self, name: &str) -> u64 {
+    pub fn sum(&self, name: &str) -> u64 {
         self.metric_values(name).iter().sum()
     }
 
     /// Messages sent between cores.
-    pub(crate) fn core_hops(&self) -> u64 {
+    pub fn core_hops(&self) -> u64 {
         self.sum("millstream_core_hops_total")
     }
 
     /// Open connections by core.
-    pub(crate) fn connections(&self) -> Vec<u64> {
+    pub fn connections(&self) -> Vec<u64> {
         self.metric_values("millstream_connections")
     }
 
     /// The current resident set size.
-    pub(crate) fn resident_bytes(&self) -> u64 {
+    pub fn resident_bytes(&self) -> u64 {
         self.memory("VmRSS:")
     }
 
     /// The resident memory that no file backs.
-    pub(crate) fn anonymous_bytes(&self) -> u64 {
+    pub fn anonymous_bytes(&self) -> u64 {
         self.memory("RssAnon:")
     }
 
     /// The peak resident set size since the start or the last `reset_peak`.
-    pub(crate) fn peak_bytes(&self) -> u64 {
+    pub fn peak_bytes(&self) -> u64 {
         self.memory("VmHWM:")
     }
 
-    pub(crate) fn reset_peak(&self) {
+    pub fn reset_peak(&self) {
         // 5: resets the peak resident set size, proc(5).
         fs::write(format!("/proc/{}/clear_refs", self.pid()), "5").expect("our own child's /proc");
     }
@@ -362,7 +362,7 @@ impl Server {
         kib.unwrap_or_else(|_| panic!("{} has no {field}; it has exited", self.name())) * 1024
     }
 
-    pub(crate) fn pid(&self) -> u32 {
+    pub fn pid(&self) -> u32 {
         self.child.as_ref().expect("the broker is running").id()
     }
 
@@ -373,18 +373,18 @@ impl Server {
 
 /// CLI commands against this broker.
 impl Server {
-    pub(crate) fn run(&self, arguments: &[&str], input: &[u8]) -> Outcome {
+    pub fn run(&self, arguments: &[&str], input: &[u8]) -> Outcome {
         commands::run(&[arguments, &["--bootstrap", &self.bootstrap()]].concat(), input)
     }
 
     /// Spawns a command with all standard streams piped.
-    pub(crate) fn spawn_command(&self, arguments: &[&str]) -> Child {
+    pub fn spawn_command(&self, arguments: &[&str]) -> Child {
         commands::spawn_command(&[arguments, &["--bootstrap", &self.bootstrap()]].concat())
     }
 
     /// Runs a command that must succeed, and returns its standard output.
     #[track_caller]
-    pub(crate) fn stdout_of(&self, arguments: &[&str], input: &str) -> String {
+    pub fn stdout_of(&self, arguments: &[&str], input: &str) -> String {
         let outcome = self.run(arguments, input.as_bytes());
         assert_eq!(outcome.code, 0, "{arguments:?}: {outcome:?}");
         outcome.out
@@ -407,8 +407,8 @@ impl Drop for Server {
 }
 
 /// Starts a broker whose TOML configuration it must reject, and returns its standard error.
-pub(crate) fn expect_refusal(directory: &TestDir, settings: &str) -> String {
-    Server::prepare_config(BINARY.as_ref(), directory, settings).expect_refusal()
+pub fn expect_refusal(directory: &TestDir, settings: &str) -> String {
+    Server::prepare_config(binary().as_ref(), directory, settings).expect_refusal()
 }
 
 /// Ten thousand connections need as many descriptors, here and in the broker.

@@ -19,21 +19,21 @@ const ROUNDS_PER_CONNECTION: usize = 10;
 const PAUSE: Duration = Duration::from_millis(5);
 
 /// A running client.
-pub(crate) struct HealthyClient {
+pub struct HealthyClient {
     stopping: Arc<AtomicBool>,
     thread: JoinHandle<Latencies>,
 }
 
 /// The client's round-trip latencies.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Latencies {
-    pub(crate) rounds: usize,
-    pub(crate) longest: Duration,
-    pub(crate) mean: Duration,
+pub struct Latencies {
+    pub rounds: usize,
+    pub longest: Duration,
+    pub mean: Duration,
 }
 
 impl HealthyClient {
-    pub(crate) fn start(address: SocketAddr) -> Self {
+    pub fn start(address: SocketAddr) -> Self {
         Wire::connect(address).create_topic(TOPIC, PARTITIONS);
         let stopping = Arc::new(AtomicBool::new(false));
         let flag = stopping.clone();
@@ -42,7 +42,7 @@ impl HealthyClient {
 
     /// # Panics
     /// If the client got a wrong response, or none, or waited longer than `wait_max` for one.
-    pub(crate) fn stop(self, wait_max: Duration) -> Latencies {
+    pub fn stop(self, wait_max: Duration) -> Latencies {
         self.stopping.store(true, Ordering::Relaxed);
         let latencies = self.thread.join().expect("the healthy client got correct responses");
         assert!(latencies.rounds > 0, "the healthy client never got a response");

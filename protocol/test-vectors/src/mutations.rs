@@ -1,22 +1,22 @@
 //! Reproducible random corruption of encoded messages.
 
 /// A seeded random number generator (xorshift64*).
-pub(crate) struct Rng(u64);
+pub struct Rng(u64);
 
 impl Rng {
-    pub(crate) fn new(seed: u64) -> Self {
+    pub fn new(seed: u64) -> Self {
         Self(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
     }
 
-    pub(crate) fn next(&mut self) -> u64 {
+    pub fn bits(&mut self) -> u64 {
         self.0 ^= self.0 >> 12;
         self.0 ^= self.0 << 25;
         self.0 ^= self.0 >> 27;
         self.0.wrapping_mul(0x2545_f491_4f6c_dd1d) >> 11
     }
 
-    pub(crate) fn below(&mut self, limit: usize) -> usize {
-        (self.next() % limit.max(1) as u64) as usize
+    pub fn below(&mut self, limit: usize) -> usize {
+        (self.bits() % limit.max(1) as u64) as usize
     }
 }
 
@@ -39,15 +39,15 @@ const EDGES: &[&[u8]] = &[
 ];
 
 /// Applies one to four random mutations.
-pub(crate) fn mutate(bytes: &mut Vec<u8>, rng: &mut Rng) {
+pub fn mutate(bytes: &mut Vec<u8>, rng: &mut Rng) {
     for _ in 0..1 + rng.below(4) {
         let at = rng.below(bytes.len());
         match rng.below(7) {
-            _ if bytes.is_empty() => bytes.push(rng.next() as u8),
+            _ if bytes.is_empty() => bytes.push(rng.bits() as u8),
             0 => bytes[at] ^= 1 << rng.below(8),
-            1 => bytes[at] = rng.next() as u8,
+            1 => bytes[at] = rng.bits() as u8,
             2 => bytes.truncate(at),
-            3 => bytes.insert(at, rng.next() as u8),
+            3 => bytes.insert(at, rng.bits() as u8),
             4 => drop(bytes.remove(at)),
             5 => {
                 // Duplicate a range of the message.

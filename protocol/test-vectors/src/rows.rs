@@ -4,23 +4,23 @@ use serde_json::Value;
 
 use super::tables;
 
-pub(crate) struct Row {
-    pub(crate) magic: i8,
-    pub(crate) codec: String,
-    pub(crate) kind: String,
-    pub(crate) bytes: Vec<u8>,
+pub struct Row {
+    pub magic: i8,
+    pub codec: String,
+    pub kind: String,
+    pub bytes: Vec<u8>,
     /// Kafka's decoding, one value per batch.
-    pub(crate) read: Vec<Value>,
+    pub read: Vec<Value>,
 }
 
 impl Row {
-    pub(crate) fn name(&self) -> String {
+    pub fn name(&self) -> String {
         format!("magic {} {} {}", self.magic, self.codec, self.kind)
     }
 }
 
-pub(crate) fn batches() -> Vec<Row> {
-    tables::parse(include_bytes!("../../fixtures/batches.tsv.zst"), row)
+pub fn batches() -> Vec<Row> {
+    tables::parse(include_bytes!("../../tests/fixtures/batches.tsv.zst"), row)
 }
 
 fn row(line: &str) -> Row {
@@ -36,18 +36,18 @@ fn row(line: &str) -> Row {
 }
 
 /// A Kafka broker's response to a produced batch, and what it stored in its log.
-pub(crate) struct Append {
+pub struct Append {
     /// The row of `batches` that was sent: magic, codec, kind.
-    pub(crate) batch: [String; 3],
-    pub(crate) topic_kind: String,
-    pub(crate) error: i16,
-    pub(crate) record_errors: Vec<i32>,
+    pub batch: [String; 3],
+    pub topic_kind: String,
+    pub error: i16,
+    pub record_errors: Vec<i32>,
     /// `None` if the stored bytes equal the sent bytes.
-    pub(crate) stored: Option<Vec<u8>>,
+    pub stored: Option<Vec<u8>>,
 }
 
-pub(crate) fn appends() -> Vec<Append> {
-    tables::parse(include_bytes!("../../fixtures/append.tsv.zst"), append)
+pub fn appends() -> Vec<Append> {
+    tables::parse(include_bytes!("../../tests/fixtures/append.tsv.zst"), append)
 }
 
 fn append(line: &str) -> Append {
@@ -64,10 +64,10 @@ fn append(line: &str) -> Append {
     }
 }
 
-pub(crate) fn unhex(hex: &str) -> Vec<u8> {
+pub fn unhex(hex: &str) -> Vec<u8> {
     (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect()
 }
 
-pub(crate) fn hex(bytes: &[u8]) -> String {
+pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -7,23 +7,23 @@ use std::fmt;
 use protocol::messages::Message;
 use protocol::primitives::{DecodeError, EncodeError, Reader, Writer};
 
-pub(crate) use self::table::MESSAGES;
+pub use self::table::MESSAGES;
 
-pub(crate) struct Codec {
-    pub(crate) name: &'static str,
-    pub(crate) key: Option<i16>,
-    pub(crate) first: i16,
-    pub(crate) last: i16,
+pub struct Codec {
+    pub name: &'static str,
+    pub key: Option<i16>,
+    pub first: i16,
+    pub last: i16,
     /// Decodes a message and discards it.
-    pub(crate) accepts: fn(&mut Reader<'_>, i16) -> Result<(), DecodeError>,
-    pub(crate) decode: Decode,
-    pub(crate) default: fn() -> Box<dyn Value>,
+    pub accepts: fn(&mut Reader<'_>, i16) -> Result<(), DecodeError>,
+    pub decode: Decode,
+    pub default: fn() -> Box<dyn Value>,
 }
 
-pub(crate) type Decode = fn(&mut Reader<'_>, i16) -> Result<Box<dyn Value>, DecodeError>;
+pub type Decode = fn(&mut Reader<'_>, i16) -> Result<Box<dyn Value>, DecodeError>;
 
 /// A message of any type.
-pub(crate) trait Value: fmt::Debug {
+pub trait Value: fmt::Debug {
     fn encode(&self, version: i16) -> Result<Vec<u8>, EncodeError>;
     /// Whether decoding `bytes` yields this value.
     fn is_read_from(&self, bytes: &[u8], version: i16) -> bool;
@@ -53,16 +53,16 @@ const fn codec<M: Message + 'static>() -> Codec {
     }
 }
 
-pub(crate) fn find(name: &str) -> &'static Codec {
+pub fn find(name: &str) -> &'static Codec {
     MESSAGES.iter().find(|codec| codec.name == name).unwrap_or_else(|| panic!("no message {name}"))
 }
 
-pub(crate) fn request(key: i16) -> Option<&'static Codec> {
+pub fn request(key: i16) -> Option<&'static Codec> {
     MESSAGES.iter().find(|codec| codec.key == Some(key) && codec.name.ends_with("Request"))
 }
 
 /// Decodes a frame as a broker does: the header, then the message in the version that the header specifies.
-pub(crate) fn decode_request(frame: &[u8]) {
+pub fn decode_request(frame: &[u8]) {
     let mut r = Reader::new(frame);
     let Ok(head) = protocol::frame::RequestHead::decode(&mut r) else { return };
     if let Some(codec) = request(head.key.as_i16()) {

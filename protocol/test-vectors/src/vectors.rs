@@ -3,18 +3,18 @@
 use super::rows::unhex;
 use super::tables;
 
-pub(crate) struct Vector {
-    pub(crate) message: String,
-    pub(crate) version: i16,
-    pub(crate) variant: String,
-    pub(crate) bytes: Vec<u8>,
+pub struct Vector {
+    pub message: String,
+    pub version: i16,
+    pub variant: String,
+    pub bytes: Vec<u8>,
     /// Kafka's own JSON form, if it was recorded.
-    pub(crate) json: Option<serde_json::Value>,
+    pub json: Option<serde_json::Value>,
 }
 
 /// Every version of every message, in several variants.
-pub(crate) fn all() -> Vec<Vector> {
-    tables::parse(include_bytes!("../../fixtures/vectors.tsv.zst"), vector)
+pub fn all() -> Vec<Vector> {
+    tables::parse(include_bytes!("../../tests/fixtures/vectors.tsv.zst"), vector)
 }
 
 fn vector(line: &str) -> Vector {

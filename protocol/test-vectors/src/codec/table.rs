@@ -5,7 +5,7 @@ use protocol::messages::*;
 
 use super::{Codec, codec};
 
-pub(crate) const MESSAGES: &[Codec] = &[
+pub const MESSAGES: &[Codec] = &[
     codec::<AbortTransactionRecord>(),
     codec::<AbortedTxn>(),
     codec::<AccessControlEntryRecord>(),

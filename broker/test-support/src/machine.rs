@@ -1,5 +1,4 @@
 //! Copies of `/sys` and `/proc` of typical machines, laid out as the kernel does, in a temporary directory.
-#![allow(dead_code, reason = "the tests of several crates include this file, and each uses a part")]
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -7,12 +6,12 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// The root directory of a machine, deleted when dropped.
-pub(crate) struct Fixture {
-    pub(crate) root: PathBuf,
+pub struct Fixture {
+    pub root: PathBuf,
 }
 
 impl Fixture {
-    pub(crate) fn empty() -> Self {
+    pub fn empty() -> Self {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let name = format!("millstream-root-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
         let root = std::env::temp_dir().join(name);
@@ -29,7 +28,7 @@ impl Fixture {
     /// | `nvme0n1`, `mq-deadline` | 0 | 40-44 | `/mnt/nvme`, XFS on a partition |
     /// | `nvme1n1`, `nvme2n1` (multipath) | 1 | 50-54, 60-64 | `/mnt/lvm`, XFS on LVM on md |
     /// | `eth0` | 0 | 70-73, on CPUs 0-3 | |
-    pub(crate) fn bare_metal() -> Self {
+    pub fn bare_metal() -> Self {
         let it = Self::empty();
         it.kernel("6.8.0-45-generic", "tsc", "tsc hpet acpi_pm", 128, 8);
         it.write("/proc/cpuinfo", "processor\t: 0\nflags\t\t: fpu tsc constant_tsc nonstop_tsc");
@@ -56,7 +55,7 @@ impl Fixture {
 
     /// A KVM machine with 16 GiB and CPUs 0-3, where 0-1 and 2-3 are siblings. It has no governor or swap.
     /// `/` is ext4 on `vda` (IRQs 24-25), and the network card is `ens4` (IRQs 30-31).
-    pub(crate) fn virtual_machine() -> Self {
+    pub fn virtual_machine() -> Self {
         let it = Self::empty();
         it.kernel("5.15.0-113-generic", "kvm-clock", "kvm-clock tsc acpi_pm", 16, 0);
         it.remove("/proc/sys/kernel/io_uring_disabled");
@@ -76,7 +75,7 @@ impl Fixture {
 
     /// A container on a host with CPUs 0-7 and 32 GiB. It has a quota of 1.5 CPUs, 1 GiB and a seccomp
     /// filter, and sees no interrupts or disks. `/` is an overlay; `/var/lib/millstream` is on ext4.
-    pub(crate) fn container() -> Self {
+    pub fn container() -> Self {
         let it = Self::empty();
         it.kernel("6.1.0-25-amd64", "tsc", "tsc acpi_pm", 32, 0);
         it.remove("/proc/sys/kernel/io_uring_disabled");
@@ -95,7 +94,7 @@ impl Fixture {
     }
 
     /// Boots the bare-metal server with all but its first physical core isolated. A shell has CPUs 0 and 8.
-    pub(crate) fn isolated_server() -> Self {
+    pub fn isolated_server() -> Self {
         let it = Self::bare_metal();
         it.write(&format!("{CPUS}/isolated"), "1-7,9-15");
         it.write(&format!("{CPUS}/nohz_full"), "(null)");
@@ -104,7 +103,7 @@ impl Fixture {
     }
 
     /// A desktop with four performance cores, CPUs 0-7 in pairs, and eight efficiency cores, CPUs 8-15.
-    pub(crate) fn hybrid() -> Self {
+    pub fn hybrid() -> Self {
         let it = Self::empty();
         it.kernel("6.8.0-45-generic", "tsc", "tsc", 64, 0);
         it.cpus(
@@ -118,7 +117,7 @@ impl Fixture {
     }
 
     /// Gives a CPU the C-states of a Xeon.
-    pub(crate) fn idle_states(&self, cpu: usize) {
+    pub fn idle_states(&self, cpu: usize) {
         self.write(&format!("{CPUS}/cpu{cpu}/power/pm_qos_resume_latency_us"), "0");
         for (state, (name, latency)) in [("POLL", "0"), ("C1E", "10"), ("C6", "133")].into_iter().enumerate()
         {
@@ -129,7 +128,7 @@ impl Fixture {
     }
 
     /// Adds a broker that runs as `millstream.service`, with the affinity of the process and of each core.
-    pub(crate) fn broker(&self, pid: u32, allowed: &str, cores: &[&str], open_files: u64) {
+    pub fn broker(&self, pid: u32, allowed: &str, cores: &[&str], open_files: u64) {
         let group = "/system.slice/millstream.service";
         self.process(&pid.to_string(), allowed, (open_files, open_files), 8 << 20, group);
         let others = ["millstream", "signals"].map(|name| (name.to_owned(), allowed));
@@ -141,39 +140,39 @@ impl Fixture {
         }
     }
 
-    pub(crate) fn path(&self, path: &str) -> PathBuf {
+    pub fn path(&self, path: &str) -> PathBuf {
         self.root.join(path.trim_start_matches('/'))
     }
 
     /// Writes a file, with a final newline.
-    pub(crate) fn write(&self, path: &str, text: &str) {
+    pub fn write(&self, path: &str, text: &str) {
         fs::write(self.with_parent(path), format!("{text}\n")).expect("the fixture is writable");
     }
 
     /// Reads a file, without its final newline.
-    pub(crate) fn read(&self, path: &str) -> String {
+    pub fn read(&self, path: &str) -> String {
         fs::read_to_string(self.path(path)).expect("the fixture has this file").trim_end().to_owned()
     }
 
-    pub(crate) fn replace(&self, path: &str, old: &str, new: &str) {
+    pub fn replace(&self, path: &str, old: &str, new: &str) {
         let text = self.read(path);
         assert!(text.contains(old), "{path} lacks {old}");
         self.write(path, &text.replace(old, new));
     }
 
-    pub(crate) fn remove(&self, path: &str) {
+    pub fn remove(&self, path: &str) {
         let path = self.path(path);
         fs::remove_file(&path).or_else(|_| fs::remove_dir_all(&path)).expect("the fixture has this path");
     }
 
     /// Creates a relative link, as sysfs has them.
-    pub(crate) fn link(&self, path: &str, target: &str) {
+    pub fn link(&self, path: &str, target: &str) {
         let up = "../".repeat(path.matches('/').count() - 1);
         symlink(up + target.trim_start_matches('/'), self.with_parent(path)).expect("the link is new");
     }
 
     /// Replaces the mount table. Each line is one of `mountinfo`, from the device number on.
-    pub(crate) fn mounts(&self, lines: &[&str]) {
+    pub fn mounts(&self, lines: &[&str]) {
         let lines: Vec<String> = (30..).zip(lines).map(|(id, line)| format!("{id} 1 {line}")).collect();
         self.write("/proc/self/mountinfo", &lines.join("\n"));
     }

@@ -11,7 +11,7 @@ const FIRST_PORT: u32 = 12_000;
 const PORTS: u32 = 20_000;
 
 /// Returns an unused loopback address, a different one on each call.
-pub(crate) fn free_address() -> SocketAddr {
+pub fn free_address() -> SocketAddr {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     loop {
         let index = (std::process::id() * 97 + NEXT.fetch_add(1, Ordering::Relaxed)) % PORTS;

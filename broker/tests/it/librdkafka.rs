@@ -11,8 +11,7 @@ use rdkafka::error::KafkaError;
 use rdkafka::message::{BorrowedMessage, Header, Headers, Message, OwnedHeaders};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer, ProducerContext, ThreadedProducer};
 use rdkafka::{ClientContext, Offset, TopicPartitionList};
-
-use super::test_records::{ByPartition, TestRecord, assert_same, varied};
+use test_broker::test_records::{ByPartition, TestRecord, assert_same, varied};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 

@@ -1,0 +1,15 @@
+//! Runs the `millstream` binary for tests, with small clients for it.
+#![allow(
+    clippy::unwrap_used,
+    clippy::disallowed_methods,
+    reason = "tests use real processes, files, sockets and time"
+)]
+
+pub mod commands;
+pub mod healthy_client;
+pub mod http;
+pub mod kill_schedule;
+pub mod ports;
+pub mod server;
+pub mod share_consumer;
+pub mod test_records;
