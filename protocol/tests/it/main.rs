@@ -7,7 +7,6 @@ mod generated_is_current;
 mod golden;
 mod hostile;
 mod hot_path;
-mod oracle;
 mod produced;
 mod record_mutations;
 

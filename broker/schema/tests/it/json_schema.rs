@@ -2,7 +2,6 @@
 
 mod compatibility;
 mod limits;
-mod properties;
 
 use std::path::Path;
 use std::{env, fs};

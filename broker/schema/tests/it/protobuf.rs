@@ -1,7 +1,6 @@
 //! Protobuf. `protox`, an independent compiler, is the second opinion.
 
 mod payloads;
-mod properties;
 mod texts;
 
 use base64::Engine as _;

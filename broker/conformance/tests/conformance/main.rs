@@ -1,0 +1,18 @@
+//! Tests against other projects' clients and parsers. Those take long to compile, so `cargo test` includes
+//! this package only with `--workspace`.
+#![allow(
+    clippy::unwrap_used,
+    clippy::disallowed_methods,
+    reason = "tests use real processes, files, sockets and time"
+)]
+
+mod bandwidth_quotas;
+mod clients;
+mod core_moves;
+mod core_nodes;
+mod exactly_once;
+mod json_schema;
+mod kill_nine;
+mod librdkafka;
+mod messages;
+mod protobuf;
