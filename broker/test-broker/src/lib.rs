@@ -6,6 +6,7 @@
 )]
 
 pub mod commands;
+pub mod group_member;
 pub mod healthy_client;
 pub mod http;
 pub mod kill_schedule;
@@ -13,3 +14,5 @@ pub mod ports;
 pub mod server;
 pub mod share_consumer;
 pub mod test_records;
+pub mod topics;
+pub mod transactional_producer;

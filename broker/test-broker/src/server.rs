@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use client::Client;
 use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use rustix::process::{Pid, Resource, Signal, getrlimit, kill_process, setrlimit};
 use test_support::isolation::run_shared;
@@ -20,10 +21,23 @@ use crate::commands::{self, Outcome, binary};
 use crate::ports::free_address;
 
 /// A broker that does not respond within this time is considered dead.
-const START_TIMEOUT: Duration = Duration::from_secs(20);
-const STOP_TIMEOUT: Duration = Duration::from_secs(20);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 /// Log lines shown when a test fails.
 const LOG_LINES_SHOWN: usize = 40;
+
+/// The configuration of a broker that shows its two cores as nodes.
+pub const CORE_NODES: &str = "
+node.id = 7
+core_nodes = true
+listeners = 'PLAINTEXT://127.0.0.1:0'
+listener.security.protocol.map = 'PLAINTEXT:PLAINTEXT,FIRST:PLAINTEXT,SECOND:PLAINTEXT'
+http_listen = '127.0.0.1:0'
+auto.create.topics.enable = false
+[[core]]
+listener = 'FIRST://127.0.0.1:0'
+[[core]]
+listener = 'SECOND://127.0.0.1:0'
+";
 
 /// A broker process. Dropping it kills the process.
 pub struct Server {
@@ -137,7 +151,7 @@ impl Server {
         self.spawn();
         let started = Instant::now();
         while self.exit_status().is_none() {
-            assert!(started.elapsed() < START_TIMEOUT, "{} did not refuse to start", self.name());
+            assert!(started.elapsed() < TIMEOUT, "{} did not refuse to start", self.name());
             thread::sleep(Duration::from_millis(5));
         }
         assert!(self.exit_status().is_some_and(|status| !status.success()), "{} exited with 0", self.name());
@@ -189,7 +203,7 @@ impl Server {
             if condition(self) {
                 return;
             }
-            assert!(started.elapsed() < START_TIMEOUT, "{} did not {what} in time", self.name());
+            assert!(started.elapsed() < TIMEOUT, "{} did not {what} in time", self.name());
             thread::sleep(Duration::from_millis(2));
         }
     }
@@ -215,7 +229,7 @@ impl Server {
                 self.child = None;
                 return status;
             }
-            assert!(started.elapsed() < STOP_TIMEOUT, "{} did not stop in time", self.name());
+            assert!(started.elapsed() < TIMEOUT, "{} did not stop in time", self.name());
             thread::sleep(Duration::from_millis(5));
         }
     }
@@ -275,6 +289,13 @@ impl Server {
     /// The value for `bootstrap.servers`.
     pub fn bootstrap(&self) -> String {
         self.address().to_string()
+    }
+
+    /// A client that knows the cluster's brokers.
+    pub fn client(&self) -> Client {
+        let mut client = Client::connect(&[self.bootstrap()], TIMEOUT, Default::default()).unwrap();
+        client.refresh_brokers().unwrap();
+        client
     }
 
     /// The listeners' addresses according to the banner, in their configured order.

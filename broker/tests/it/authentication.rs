@@ -1,5 +1,4 @@
-//! SASL listeners: third-party clients authenticate with each mechanism, and clients that violate the
-//! protocol's order are disconnected.
+//! SASL listeners: mechanisms, tokens and secrets, and clients that violate the protocol's order.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -13,9 +12,6 @@ use protocol::messages::{
     MetadataRequest, MetadataResponse, SaslAuthenticateRequest, SaslAuthenticateResponse,
     SaslHandshakeRequest, SaslHandshakeResponse,
 };
-use rdkafka::config::ClientConfig;
-use rdkafka::consumer::{BaseConsumer, Consumer};
-use rskafka::client::{ClientBuilder, Credentials, SaslConfig};
 use test_broker::commands::{self, run};
 use test_broker::ports::free_address;
 use test_broker::server::Server;
@@ -35,8 +31,7 @@ struct SaslBroker {
 
 impl SaslBroker {
     fn start(name: &str, settings: &[&str]) -> Self {
-        let mut server = Server::start(name, &["--shards", "2"]);
-        server.stop();
+        let mut server = Server::prepare(&TestDir::new(name), &[], &[]);
         let address = free_address();
         let listeners = format!("listeners=PLAINTEXT://{},SASL_PLAINTEXT://{address}", server.address());
         let mechanisms = "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512";
@@ -82,33 +77,6 @@ fn is_served(wire: &mut Wire) -> bool {
 
 fn is_closed(wire: &mut Wire) -> bool {
     matches!(wire.receive(TIMEOUT), Received::Closed)
-}
-
-#[test]
-fn clients_authenticate_with_each_mechanism() {
-    let broker = SaslBroker::start("sasl", &[]);
-    broker.add_user("alice", "pass=word,");
-    let address = broker.address.to_string();
-    let client = |password: &str| -> BaseConsumer {
-        let mut config = ClientConfig::new();
-        config.set("bootstrap.servers", &address).set("security.protocol", "sasl_plaintext");
-        config.set("sasl.mechanism", "PLAIN").set("sasl.username", "carol").set("sasl.password", password);
-        config.create().expect("librdkafka accepts these settings")
-    };
-    let brokers = client("c").fetch_metadata(None, TIMEOUT).expect("carol authenticates").brokers().len();
-    assert_eq!(brokers, 1);
-    assert!(client("x").fetch_metadata(None, Duration::from_secs(2)).is_err());
-
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-    let can_authenticate = |config: fn(Credentials) -> SaslConfig, password: &str| {
-        let config = config(Credentials::new("alice".to_owned(), password.to_owned()));
-        let connecting = ClientBuilder::new(vec![address.clone()]).sasl_config(config).build();
-        let connecting = async { tokio::time::timeout(Duration::from_secs(5), connecting).await };
-        matches!(runtime.block_on(connecting), Ok(Ok(_)))
-    };
-    for config in [SaslConfig::ScramSha256, SaslConfig::ScramSha512] {
-        assert!(can_authenticate(config, "pass=word,") && !can_authenticate(config, "password"));
-    }
 }
 
 #[test]

@@ -5,12 +5,11 @@ use std::net::{SocketAddr, TcpStream};
 use std::thread;
 use std::time::Duration;
 
-use rdkafka::config::ClientConfig;
-use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer, ThreadedProducer};
 use serde_json::{Value, json};
 use test_broker::commands::{Outcome, binary, fails};
 use test_broker::ports::free_address;
 use test_broker::server::Server;
+use test_broker::transactional_producer::TransactionalProducer;
 use test_support::polling::wait_until;
 use test_support::test_dir::TestDir;
 
@@ -113,13 +112,10 @@ impl Node {
     }
 }
 
-fn send(producer: &ThreadedProducer<DefaultProducerContext>, text: &str) {
+fn send(producer: &mut TransactionalProducer, text: &str) {
     for partition in 0..3 {
-        let payload = format!("{text} {partition}");
-        let record: BaseRecord<'_, (), str> = BaseRecord::to("orders").partition(partition).payload(&payload);
-        producer.send(record).map_err(|(error, _)| error).unwrap();
+        producer.send("orders", partition, &format!("{text} {partition}"));
     }
-    producer.flush(TIMEOUT).unwrap();
 }
 
 #[test]
@@ -128,12 +124,8 @@ fn a_single_node_grows_to_three_and_can_then_be_lost() {
     first.fill();
     first.ok("group reset-offsets billing --topic orders --to 1 --execute");
     first.ok("group reset-offsets workers --share --to-group billing --execute");
-    let mut config = ClientConfig::new();
-    config.set("bootstrap.servers", first.server.bootstrap()).set("transactional.id", "open");
-    let producer: ThreadedProducer<DefaultProducerContext> = config.create().unwrap();
-    producer.init_transactions(TIMEOUT).unwrap();
-    producer.begin_transaction().unwrap();
-    send(&producer, "before");
+    let mut producer = TransactionalProducer::new(&first.server, "open");
+    send(&mut producer, "before");
     fails(&first.run("cluster grow --yes"), 1, "no other node has joined");
     fails(&first.run("cluster restart-check 1"), 1, "12 partitions would have no leader");
     assert_eq!((first.get("/readyz").0, first.get("/readyz?restart").0), (200, 503));
@@ -156,8 +148,8 @@ fn a_single_node_grows_to_three_and_can_then_be_lost() {
     assert_eq!(first.ok("cluster grow --dry-run").lines().next(), Some("There is nothing to do."));
     fails(&first.run("cluster decommission 3 --yes"), 1, "needs 3 brokers");
 
-    send(&producer, "after");
-    producer.commit_transaction(TIMEOUT).unwrap();
+    send(&mut producer, "after");
+    producer.commit().unwrap();
     drop(producer);
     assert_eq!(second.ok("cluster restart-check 1 --wait 20s"), "Node 1 can be stopped.\n");
     first.server.kill();

@@ -1,13 +1,10 @@
 //! `millstream produce`: how records are spread, and what it reports when it stops early.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::io::Write;
 use std::ops::Range;
 use std::time::Duration;
 
-use rdkafka::config::ClientConfig;
-use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rustix::process::{Pid, Signal, kill_process};
 use test_broker::commands::fails;
 use test_broker::server::Server;
@@ -76,7 +73,7 @@ fn an_interrupt_ends_the_wait_for_a_quota() {
 }
 
 #[test]
-fn a_file_can_be_one_record_and_keys_can_go_where_librdkafka_puts_them() {
+fn a_file_can_be_one_record() {
     let broker = Server::start("produce-choices", &["--shards", "1"]);
     let files = [("text", "\u{feff}a\r\n\nb\n"), ("empty", "")].map(|(name, text)| {
         fs::write(broker.directory().join(name), text).unwrap();
@@ -84,22 +81,6 @@ fn a_file_can_be_one_record_and_keys_can_go_where_librdkafka_puts_them() {
     });
     broker.stdout_of(&["produce", "files", "--whole-file", "--file", &files[0], "--file", &files[1]], "");
     assert_eq!(broker.stdout_of(&["consume", "files", "-e", "-f", "%S[%s]"], ""), "9[\u{feff}a\r\n\nb\n]0[]");
-
-    ["ours", "theirs"].iter().for_each(|topic| create(&broker, topic, "7", &[]));
-    let producer: BaseProducer =
-        ClientConfig::new().set("bootstrap.servers", broker.bootstrap()).create().unwrap();
-    let keys = Vec::from_iter((0..50).map(|it| format!("key {it}")));
-    keys.iter().for_each(|key| {
-        producer.send(BaseRecord::to("theirs").key(key).payload("")).map_err(|it| it.0).unwrap()
-    });
-    producer.flush(Duration::from_secs(20)).unwrap();
-    broker
-        .stdout_of(&["produce", "ours", "-K", ":", "--partitioner", "librdkafka"], &(keys.join(":\n") + ":"));
-    let [ours, theirs] = ["ours", "theirs"].map(|topic| {
-        let placed = broker.stdout_of(&["consume", topic, "-e", "-f", "%p %k\n"], "");
-        BTreeSet::from_iter(placed.lines().map(str::to_owned))
-    });
-    assert_eq!((ours.len(), ours), (50, theirs));
 }
 
 fn a_user_who_may_only_write_is_denied_nothing(broker: &Server) {

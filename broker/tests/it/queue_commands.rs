@@ -11,13 +11,12 @@ use protocol::messages::{
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, StreamsGroupHeartbeatRequest,
     StreamsGroupHeartbeatResponse,
 };
-use rdkafka::config::ClientConfig;
-use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use test_broker::commands::{Outcome, binary, command, fails, offline};
 use test_broker::http::Http;
 use test_broker::server::Server;
+use test_broker::transactional_producer::TransactionalProducer;
 use test_support::polling::wait_until;
 use test_support::wire::Wire;
 
@@ -112,13 +111,9 @@ fn markers_are_gaps_and_undecodable_records_are_dead_letters(it: &Fixture) {
     it.ok("topic create dlq.mixed -c errors.deadletterqueue.group.enable=true");
     it.ok("config set group mixed errors.deadletterqueue.topic.name=dlq.mixed share.isolation.level=read_committed");
     it.fill("mixed", 1, "a\n\0\0\0\0\x07unknown schema\n");
-    let mut config = ClientConfig::new();
-    config.set("bootstrap.servers", it.broker.bootstrap()).set("transactional.id", "writer");
-    let producer: BaseProducer = config.create().unwrap();
-    producer.init_transactions(TIMEOUT).unwrap();
-    producer.begin_transaction().unwrap();
-    producer.send(BaseRecord::<(), str>::to("mixed").payload("b")).map_err(|it| it.0).unwrap();
-    producer.commit_transaction(TIMEOUT).unwrap();
+    let mut producer = TransactionalProducer::new(&it.broker, "writer");
+    producer.send("mixed", 0, "b");
+    producer.commit().unwrap();
     wait_until(TIMEOUT, "the marker is written", || it.partition("mixed")["end"] == 4);
 
     let stopped = it.run("consume mixed --share mixed -e --decode");

@@ -1,7 +1,4 @@
-//! Clients push the metrics that a subscription requests (KIP-714), and the metrics page shows them.
-
-use std::thread;
-use std::time::{Duration, Instant};
+//! Subscriptions to the metrics of clients (KIP-714).
 
 use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
@@ -11,8 +8,6 @@ use protocol::messages::{
     GetTelemetrySubscriptionsResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
     PushTelemetryRequest, PushTelemetryResponse,
 };
-use rdkafka::config::ClientConfig;
-use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use test_broker::server::Server;
 use test_support::test_dir::TestDir;
 use test_support::wire::Wire;
@@ -20,7 +15,6 @@ use test_support::wire::Wire;
 const TWO_CORES: &str = "listeners = 'PLAINTEXT://127.0.0.1:0'\nhttp_listen = '127.0.0.1:0'\ncores = 2\n";
 const WITHOUT_PAGE: &str = "listeners = 'PLAINTEXT://127.0.0.1:0'\n";
 const CLIENT_METRICS: i8 = 16;
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Sets the client metrics subscription.
 fn subscribe(wire: &mut Wire, settings: &[(&str, &str)]) {
@@ -37,50 +31,6 @@ fn subscribe(wire: &mut Wire, settings: &[(&str, &str)]) {
     let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
     let response: IncrementalAlterConfigsResponse = wire.call(1, &request);
     assert_eq!(response.responses[0].error_code, 0, "{:?}", response.responses[0].error_message);
-}
-
-/// Waits for a metric to appear on the page, and returns its lines.
-fn shown(broker: &Server, name: &str) -> Vec<String> {
-    let started = Instant::now();
-    loop {
-        let (_, page) = broker.metrics();
-        let lines: Vec<String> =
-            page.lines().filter(|line| line.starts_with(name)).map(str::to_owned).collect();
-        if !lines.is_empty() {
-            return lines;
-        }
-        assert!(started.elapsed() < TIMEOUT, "no {name} in {page}");
-        thread::sleep(Duration::from_millis(50));
-    }
-}
-
-#[test]
-fn librdkafka_pushes_the_subscribed_metrics() {
-    let directory = TestDir::new("telemetry-librdkafka");
-    let broker = Server::with_config(&directory, TWO_CORES);
-    let wire = &mut Wire::connect(broker.address());
-    let wanted = "org.apache.kafka.producer.connection.,org.apache.kafka.producer.node.";
-    subscribe(wire, &[("metrics", wanted), ("interval.ms", "200"), ("match", "client_id=matched-.*")]);
-    let producer = |client_id: &str| {
-        let producer: BaseProducer = ClientConfig::new()
-            .set("bootstrap.servers", broker.address().to_string())
-            .set("client.id", client_id)
-            .create()
-            .expect("a producer");
-        producer.send(BaseRecord::<(), str>::to("t").payload("x")).expect("the producer's queue has space");
-        producer.flush(TIMEOUT).expect("it is acknowledged");
-        producer
-    };
-    let _running = [producer("matched-\"1\""), producer("unmatched")];
-    let lines = shown(&broker, "org_apache_kafka_producer_connection_creation_total{");
-    assert!(lines[0].contains("client_id=\"matched-\\\"1\\\"\",client_instance_id=\""), "{lines:?}");
-    let value: f64 = lines[0].rsplit(' ').next().and_then(|text| text.parse().ok()).expect("a number");
-    assert!(value >= 1.0, "{lines:?}");
-    assert!(
-        shown(&broker, "org_apache_kafka_producer_node_request_latency_avg{")[0].contains("node_id=\"1\"")
-    );
-    let (_, page) = broker.metrics();
-    assert!(!page.contains("unmatched") && !page.contains("producer_record_queue"), "{page}");
 }
 
 #[test]

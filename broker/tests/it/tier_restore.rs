@@ -6,14 +6,13 @@ use std::path::{Path, PathBuf};
 use std::thread::sleep;
 use std::time::{Duration, UNIX_EPOCH};
 
-use rdkafka::config::ClientConfig;
-use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer, ThreadedProducer};
 use serde_json::{Value, json};
 use storage::checkpoint::EpochStart;
 use storage::leader_epochs::LeaderEpochs;
 use test_broker::commands::{Outcome, binary, fails, run};
 use test_broker::ports::free_address;
 use test_broker::server::Server;
+use test_broker::transactional_producer::TransactionalProducer;
 use test_support::polling::wait_until;
 use test_support::test_dir::{TestDir, copy_dir};
 use tiering::backup::PartitionState;
@@ -128,15 +127,10 @@ impl Node {
     }
 
     fn commit_transaction(&self, value: &str) {
-        let mut config = ClientConfig::new();
-        config.set("bootstrap.servers", self.server.bootstrap()).set("transactional.id", "t");
-        let producer: ThreadedProducer<DefaultProducerContext> = config.create().unwrap();
-        producer.init_transactions(TIMEOUT).unwrap();
-        producer.begin_transaction().unwrap();
-        producer.send(BaseRecord::<(), str>::to("orders").partition(0).payload(value)).unwrap();
-        producer.flush(TIMEOUT).unwrap();
+        let mut producer = TransactionalProducer::new(&self.server, "t");
+        producer.send("orders", 0, value);
         pass_segment_ms();
-        producer.commit_transaction(TIMEOUT).unwrap();
+        producer.commit().unwrap();
     }
 }
 

@@ -14,11 +14,9 @@ use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use rustix::termios::{LocalModes, Winsize, tcgetattr, tcsetwinsize};
 use serde_json::{Value, json};
 use test_broker::commands::{binary, command};
-use test_broker::server::Server;
+use test_broker::server::{CORE_NODES, Server};
 use test_support::polling::wait_until;
 use test_support::test_dir::TestDir;
-
-use crate::core_nodes::TWO_CORES;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -74,7 +72,7 @@ fn groups_and_topics_show_their_lag_and_size() {
 
 #[test]
 fn cores_that_are_advertised_as_nodes_do_not_repeat_rows() {
-    let broker = with_lag(Server::with_config(&TestDir::new("top-core-nodes"), TWO_CORES));
+    let broker = with_lag(Server::with_config(&TestDir::new("top-core-nodes"), CORE_NODES));
     let core_listener = broker.listening()[2].to_string();
     let rows = |name: &str| {
         let output = command(binary()).args(["top", name, "--json", "-b", &core_listener]).output().unwrap();

@@ -1,4 +1,4 @@
-//! Transactions of librdkafka, and what operators see of them.
+//! Transactions, and what operators see of them.
 
 use std::io::{BufRead, BufReader};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -6,31 +6,15 @@ use std::time::{Duration, Instant};
 use std::{fs, thread};
 
 use protocol::records::compression::{Codec, decompress};
-use rdkafka::config::ClientConfig;
-use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer, ThreadedProducer};
 use serde_json::{Value, json};
 use test_broker::commands::fails;
 use test_broker::http::Http;
 use test_broker::server::Server;
+use test_broker::transactional_producer::TransactionalProducer;
 use test_support::archive;
 use test_support::test_dir::TestDir;
 
-type TransactionalProducer = ThreadedProducer<DefaultProducerContext>;
-
 const TIMEOUT: Duration = Duration::from_secs(20);
-
-fn producer(broker: &Server, id: &str) -> TransactionalProducer {
-    let mut config = ClientConfig::new();
-    config.set("bootstrap.servers", broker.bootstrap()).set("transactional.id", id).set("linger.ms", "0");
-    let producer: TransactionalProducer = config.create().unwrap();
-    producer.init_transactions(TIMEOUT).unwrap();
-    producer
-}
-
-fn send(producer: &TransactionalProducer, partition: i32, text: &str) {
-    let record: BaseRecord<'_, (), str> = BaseRecord::to("orders").partition(partition).payload(text);
-    producer.send(record).map_err(|(error, _)| error).unwrap();
-}
 
 /// Consumes a partition at the given isolation level.
 fn read(broker: &Server, partition: &str, isolation: &str) -> String {
@@ -47,10 +31,8 @@ fn read_stable(broker: &Server) -> String {
 fn consume_waits_for_a_transaction_and_fails_if_it_stays_open() {
     let broker = Server::start("transactions-consume", &["--shards", "1"]);
     broker.stdout_of(&["produce", "orders"], "first\n");
-    let open = producer(&broker, "open");
-    open.begin_transaction().unwrap();
-    send(&open, 0, "held");
-    open.flush(TIMEOUT).unwrap();
+    let mut open = TransactionalProducer::new(&broker, "open");
+    open.send("orders", 0, "held");
     assert_eq!(read(&broker, "0", "read_committed"), "first", "nothing that is committed is missing");
     let later = client::time::now_ms() + 60_000;
     broker.stdout_of(&["produce", "orders", "--json"], &json!({"payload": "later", "ts": later}).to_string());
@@ -63,7 +45,7 @@ fn consume_waits_for_a_transaction_and_fails_if_it_stays_open() {
     let mut process = broker.spawn_command(&["consume", "orders", "-e"]);
     let mut lines = BufReader::new(process.stdout.take().unwrap()).lines().map(Result::unwrap);
     assert_eq!(lines.next().unwrap(), "first");
-    open.commit_transaction(TIMEOUT).unwrap();
+    open.commit().unwrap();
     assert_eq!(Vec::from_iter(lines), ["held", "later"]);
     assert!(process.wait().unwrap().success());
 }
@@ -72,11 +54,9 @@ fn consume_waits_for_a_transaction_and_fails_if_it_stays_open() {
 fn transactions_are_atomic_for_read_committed_consumers() {
     let broker = Server::start("transactions", &["--shards", "2"]);
     broker.stdout_of(&["topic", "create", "orders", "--partitions", "2"], "");
-    let first = producer(&broker, "billing");
-    first.begin_transaction().unwrap();
-    send(&first, 0, "a");
-    send(&first, 1, "b");
-    first.flush(TIMEOUT).unwrap();
+    let mut first = TransactionalProducer::new(&broker, "billing");
+    first.send("orders", 0, "a");
+    first.send("orders", 1, "b");
     assert_eq!(read(&broker, "0", "read_uncommitted"), "a");
     assert_eq!(read(&broker, "0", "read_committed"), "", "it is not decided");
 
@@ -92,24 +72,19 @@ fn transactions_are_atomic_for_read_committed_consumers() {
         "{shown}"
     );
 
-    first.commit_transaction(TIMEOUT).unwrap();
+    first.commit().unwrap();
     assert_eq!((&*read(&broker, "0", "read_committed"), &*read(&broker, "1", "read_committed")), ("a", "b"));
-    first.begin_transaction().unwrap();
-    send(&first, 0, "never");
-    first.flush(TIMEOUT).unwrap();
-    first.abort_transaction(TIMEOUT).unwrap();
+    first.send("orders", 0, "never");
+    first.abort().unwrap();
     assert_eq!(read(&broker, "0", "read_committed"), "a");
     assert_eq!(read(&broker, "0", "read_uncommitted"), "a never");
 
     // A second producer with the same transactional id aborts the first one's open transaction and fences it.
-    first.begin_transaction().unwrap();
-    send(&first, 0, "late");
-    first.flush(TIMEOUT).unwrap();
-    let second = producer(&broker, "billing");
-    assert!(first.commit_transaction(TIMEOUT).is_err(), "the first producer is fenced");
-    second.begin_transaction().unwrap();
-    send(&second, 0, "c");
-    second.commit_transaction(TIMEOUT).unwrap();
+    first.send("orders", 0, "late");
+    let mut second = TransactionalProducer::new(&broker, "billing");
+    assert!(first.commit().is_err(), "the first producer is fenced");
+    second.send("orders", 0, "c");
+    second.commit().unwrap();
     assert_eq!(read(&broker, "0", "read_committed"), "a c");
 }
 
@@ -119,10 +94,8 @@ fn operators_find_and_end_transactions() {
     broker.stdout_of(&["topic", "create", "orders"], "");
     fails(&broker.run(&["transaction", "describe", "nobody"], b""), 1, "there is no transactional id nobody");
     fails(&broker.run(&["transaction", "abort", "nobody"], b""), 1, "there is no transactional id nobody");
-    let stuck = producer(&broker, "stuck");
-    stuck.begin_transaction().unwrap();
-    send(&stuck, 0, "a");
-    stuck.flush(TIMEOUT).unwrap();
+    let mut stuck = TransactionalProducer::new(&broker, "stuck");
+    stuck.send("orders", 0, "a");
     let hanging = ["transaction", "list", "--hanging", "--silent-for", "0"];
     assert_eq!(broker.stdout_of(&hanging, "").lines().count(), 1, "its coordinator knows of it");
     assert_eq!(broker.stdout_of(&["transaction", "abort", "stuck"], ""), "stuck aborted\n");
@@ -132,13 +105,11 @@ fn operators_find_and_end_transactions() {
         assert!(started.elapsed() < TIMEOUT, "read_committed consumers are still blocked");
         thread::sleep(Duration::from_millis(20));
     }
-    assert!(stuck.commit_transaction(TIMEOUT).is_err(), "the producer is fenced");
+    assert!(stuck.commit().is_err(), "the producer is fenced");
 
     // With `__transaction_state` deleted, no coordinator will ever end this transaction.
-    let lost = producer(&broker, "lost");
-    lost.begin_transaction().unwrap();
-    send(&lost, 0, "c");
-    lost.flush(TIMEOUT).unwrap();
+    let mut lost = TransactionalProducer::new(&broker, "lost");
+    lost.send("orders", 0, "c");
     broker.stdout_of(&["topic", "delete", "__transaction_state", "--yes"], "");
     broker.stdout_of(&["produce", "orders"], "d\n");
     assert_eq!(read_stable(&broker), "b");
@@ -154,17 +125,16 @@ fn operators_find_and_end_transactions() {
 fn transactions_that_end_during_the_search_do_not_hang() {
     let broker = Server::start("transactions-busy", &["--shards", "2"]);
     broker.stdout_of(&["topic", "create", "orders"], "");
-    let busy = producer(&broker, "busy");
+    let mut busy = TransactionalProducer::new(&broker, "busy");
     let hanging = ["transaction", "list", "--hanging", "--silent-for", "0", "--topic", "orders"];
     let is_done = AtomicBool::new(false);
     let listed: Vec<_> = thread::scope(|scope| {
         scope.spawn(|| {
             let started = Instant::now();
             while !is_done.load(Ordering::Relaxed) && started.elapsed() < TIMEOUT {
-                busy.begin_transaction().unwrap();
-                send(&busy, 0, "a");
+                busy.send("orders", 0, "a");
                 thread::sleep(Duration::from_millis(5));
-                busy.commit_transaction(TIMEOUT).unwrap();
+                busy.commit().unwrap();
                 thread::sleep(Duration::from_millis(5));
             }
         });
@@ -217,10 +187,9 @@ fn the_console_lists_and_aborts_an_open_transaction() {
         Server::start("transactions-console", &["--shards", "2", "--set", "console_writes=true"]);
     let http = Http::of(&mut broker);
     broker.stdout_of(&["topic", "create", "orders", "--partitions", "2"], "");
-    let (_idle, stuck) = (producer(&broker, "idle"), producer(&broker, "stuck"));
-    stuck.begin_transaction().unwrap();
-    send(&stuck, 1, "a");
-    stuck.flush(TIMEOUT).unwrap();
+    let (_idle, mut stuck) =
+        (TransactionalProducer::new(&broker, "idle"), TransactionalProducer::new(&broker, "stuck"));
+    stuck.send("orders", 1, "a");
     assert_eq!(http.get("/v1/transactions").json()["total"], 2);
     let open = &http.get("/v1/transactions?state=ongoing").json()["items"][0];
     assert_eq!((&open["id"], &open["partitions"]), (&json!("stuck"), &json!(["orders-1"])));
@@ -228,7 +197,7 @@ fn the_console_lists_and_aborts_an_open_transaction() {
     let abort = |id: &str| http.post("/v1/transactions/abort", &json!({"id": id}));
     assert_eq!([abort("nobody").error(), abort("idle").error()], ["404 not_found", "409 conflict"]);
     abort("stuck").json();
-    assert!(stuck.commit_transaction(TIMEOUT).is_err(), "the producer is fenced");
+    assert!(stuck.commit().is_err(), "the producer is fenced");
 }
 
 #[test]

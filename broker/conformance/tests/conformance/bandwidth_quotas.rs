@@ -15,8 +15,6 @@ use test_broker::server::Server;
 use test_support::isolation::run_alone;
 use test_support::wire::Wire;
 
-use crate::quotas::set_quota;
-
 /// Usage older than this does not count. A client at its limit bursts once per window.
 const WINDOW: Duration = Duration::from_secs(11);
 const FLOODED_FOR: Duration = Duration::from_secs(5 + 2 * 11 + 1);
@@ -87,8 +85,9 @@ fn producers_and_consumers_are_throttled_to_their_quota() {
     let free = Acknowledged::default();
     let free_producer = producer(&server, "free", &free);
     flood(&free_producer, Duration::from_secs(3));
-    set_quota(wire, "client-id", Some("held"), "producer_byte_rate", PRODUCED);
-    set_quota(wire, "client-id", Some("held"), "consumer_byte_rate", CONSUMED);
+    for limit in [format!("producer_byte_rate={PRODUCED}"), format!("consumer_byte_rate={CONSUMED}")] {
+        server.stdout_of(&["quota", "set", "--client", "held", &limit], "");
+    }
 
     let throttled = Acknowledged::default();
     // Their connections are spread over both cores.

@@ -7,23 +7,11 @@ use std::time::{Duration, Instant};
 use rdkafka::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
-use test_broker::server::{Server, expect_refusal};
+use test_broker::server::{CORE_NODES, Server, expect_refusal};
 use test_support::test_dir::TestDir;
 
 use crate::librdkafka;
 
-pub(crate) const TWO_CORES: &str = "
-node.id = 7
-core_nodes = true
-listeners = 'PLAINTEXT://127.0.0.1:0'
-listener.security.protocol.map = 'PLAINTEXT:PLAINTEXT,FIRST:PLAINTEXT,SECOND:PLAINTEXT'
-http_listen = '127.0.0.1:0'
-auto.create.topics.enable = false
-[[core]]
-listener = 'FIRST://127.0.0.1:0'
-[[core]]
-listener = 'SECOND://127.0.0.1:0'
-";
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Returns the nodes with their ports, and the leader of each partition of a topic.
@@ -39,7 +27,7 @@ fn metadata(bootstrap: &str, topic: &str) -> (Vec<(i32, u16)>, Vec<i32>) {
 #[test]
 fn requests_come_to_the_core_of_their_partition() {
     let directory = TestDir::new("core-nodes");
-    let broker = Server::with_config(&directory, TWO_CORES);
+    let broker = Server::with_config(&directory, CORE_NODES);
     let listening = broker.listening();
     let [ordinary, first, second] = &listening[..] else { panic!("{listening:?}") };
     let bootstrap = second.to_string();
@@ -96,7 +84,7 @@ fn one_by_one(producer: &BaseProducer, numbers: Range<i32>) {
 
 #[test]
 fn each_core_needs_an_address() {
-    let without = TWO_CORES.replace("listener = 'SECOND://127.0.0.1:0'\n", "");
+    let without = CORE_NODES.replace("listener = 'SECOND://127.0.0.1:0'\n", "");
     let error = expect_refusal(&TestDir::new("core-nodes-refused"), &without);
     assert!(error.contains("1 of 2 cores have a `listener`"), "{error}");
 }

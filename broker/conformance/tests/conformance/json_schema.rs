@@ -1,11 +1,12 @@
-//! Seeded tests with generated and with mutated schemas.
+//! Generated and mutated JSON schemas. The `jsonschema` crate is the second opinion.
 
-use schema::Format;
+use schema::{Direction, Format, Origin, Policy, Schema, SchemaError, Source};
 use serde_json::{Value, json};
 use test_support::random::Random;
 
-use super::{DRAFT_7, DRAFT_2020, kinds, parse, violation};
-use crate::cases;
+const DRAFT_7: &str = "http://json-schema.org/draft-07/schema#";
+const DRAFT_2020: &str = "https://json-schema.org/draft/2020-12/schema";
+const SAMPLES: &str = include_str!("../../../schema/tests/fixtures/json.jsonl");
 
 /// The keywords for which a compatible verdict is a guarantee. The rules for the others are lax.
 const EXACT: &str =
@@ -97,14 +98,15 @@ fn a_compatible_reader_accepts_what_the_writer_does() {
 
 #[test]
 fn a_mutated_schema_is_refused_or_equals_its_printed_text() {
-    let (samples, mut accepted) = (cases::fixture("json.jsonl"), 0);
+    let samples: Vec<Value> = SAMPLES.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let mut accepted = 0;
     for seed in 0..5000 {
         let mut random = Random(seed);
         let sample = random.pick(&samples)["new"].as_str().unwrap();
         let text = String::from_utf8_lossy(&random.mutate(sample.as_bytes())).into_owned();
-        let Ok(schema) = cases::parse(Format::Json, &text, &[]) else { continue };
+        let Ok(schema) = try_parse(&text) else { continue };
         accepted += 1;
-        let again = cases::parse(Format::Json, &schema.normalized_text(), &[]).unwrap();
+        let again = try_parse(&schema.normalized_text()).unwrap();
         assert_eq!(again.canonical_text(), schema.normalized_text());
         assert!(kinds(&schema, &again).is_empty(), "{text}");
         let payload = value(&mut random, 2).to_string();
@@ -112,4 +114,21 @@ fn a_mutated_schema_is_refused_or_equals_its_printed_text() {
         assert_eq!(schema.validate(&[], &payload), again.validate(&[], &payload), "{text}");
     }
     assert!(accepted > 200, "{accepted}");
+}
+
+fn try_parse(text: &str) -> Result<Schema, SchemaError> {
+    Schema::parse(&Source { format: Format::Json, text, dependencies: &[], origin: Origin::New })
+}
+
+fn parse(schema: &Value) -> Schema {
+    try_parse(&schema.to_string()).unwrap()
+}
+
+/// Empty if the payload is valid.
+fn violation(schema: &Schema, payload: &Value) -> String {
+    schema.validate(&[], payload.to_string().as_bytes()).err().map(|it| it.to_string()).unwrap_or_default()
+}
+
+fn kinds(old: &Schema, new: &Schema) -> Vec<&'static str> {
+    new.incompatibilities(old, Direction::Backward, Policy::Strict).iter().map(|it| it.kind).collect()
 }

@@ -6,8 +6,10 @@
     reason = "tests use real processes, files, sockets and time"
 )]
 
+mod authentication;
 mod bandwidth_quotas;
 mod clients;
+mod consume;
 mod core_moves;
 mod core_nodes;
 mod exactly_once;
@@ -15,4 +17,6 @@ mod json_schema;
 mod kill_nine;
 mod librdkafka;
 mod messages;
+mod partitioners;
 mod protobuf;
+mod telemetry;

@@ -1,10 +1,14 @@
-//! Generated and mutated schemas and payloads.
+//! Generated and mutated Protobuf schemas and payloads. `protox`, an independent compiler, is the second
+//! opinion.
 
-use prost_reflect::{DescriptorPool, DynamicMessage};
-use schema::{Direction, Policy};
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use prost_reflect::{DescriptorPool, DynamicMessage, FileDescriptor};
+use protox::file::{File, FileResolver, GoogleFileResolver};
+use schema::{Direction, Format, Origin, Policy, Schema, SchemaError, Source};
 use test_support::random::Random;
 
-use super::*;
+const EVERYTHING: &str = include_str!("../../../schema/tests/fixtures/everything.proto");
 
 #[test]
 fn every_form_of_a_schema_means_the_same_to_another_compiler() {
@@ -91,6 +95,25 @@ fn mutated_well_known_types_are_refused_or_converted() {
     }
 }
 
+#[test]
+fn indexes_may_count_map_entries() {
+    let text = proto3(
+        "package p; message A { map<bool, A> m = 1; message B { int32 b = 1; } message C { string c = 1; } }",
+    );
+    let descriptor = parse(&parse_descriptor(&compile(&text)).canonical_text());
+    assert_eq!(descriptor.message_indexes("p.A.B"), Some(vec![0, 1]));
+    assert_eq!(descriptor.record_name(&[0, 1]).unwrap(), "p.A.B");
+    assert_eq!(descriptor.record_name(&[0, 0]), None);
+
+    let normalized = parse(&descriptor.normalized_text());
+    assert_eq!(normalized.message_indexes("A.B"), Some(vec![0, 0]));
+    assert_eq!(normalized.message_indexes("A.MEntry"), None);
+    for entries in [0, 1] {
+        assert_eq!(normalized.decode(&[0, entries], b"\x08\x01").unwrap(), r#"{"b":1}"#);
+        assert_eq!(normalized.decode(&[0, entries + 1], b"\x0a\x01x").unwrap(), r#"{"c":"x"}"#);
+    }
+}
+
 fn check_printing(schema: &Schema) {
     let (canonical, normalized) = (schema.canonical_text(), schema.normalized_text());
     let stored = parse_stored(&canonical);
@@ -117,4 +140,48 @@ fn message(random: &mut Random, name: &str, depth: usize) -> String {
         statements.insert(random.below(n), statement);
     }
     format!("message {name} {{ {} }}", statements.join("\n"))
+}
+
+fn try_parse(text: &str) -> Result<Schema, SchemaError> {
+    Schema::parse(&Source { format: Format::Protobuf, text, dependencies: &[], origin: Origin::New })
+}
+
+fn compile(text: &str) -> FileDescriptor {
+    struct OneFile(String);
+    impl FileResolver for OneFile {
+        fn open_file(&self, name: &str) -> Result<File, protox::Error> {
+            GoogleFileResolver::new().open_file(name).or_else(|_| File::from_source(name, &self.0))
+        }
+    }
+    let mut compiler = protox::Compiler::with_file_resolver(OneFile(text.to_owned()));
+    compiler.open_file("default").unwrap_or_else(|error| panic!("{error:?}\n{text}"));
+    compiler.descriptor_pool().get_file_by_name("default").unwrap()
+}
+
+fn parse_descriptor(file: &FileDescriptor) -> Schema {
+    parse(&BASE64_STANDARD.encode(file.encode_to_vec()))
+}
+
+fn parse(text: &str) -> Schema {
+    try_parse(text).unwrap_or_else(|error| panic!("{error}\n{text}"))
+}
+
+fn parse_stored(text: &str) -> Schema {
+    let source = Source { format: Format::Protobuf, text, dependencies: &[], origin: Origin::Stored };
+    Schema::parse(&source).unwrap_or_else(|error| panic!("{error}\n{text}"))
+}
+
+fn proto3(body: &str) -> String {
+    format!("syntax = \"proto3\"; {body}")
+}
+
+fn serialized(schema: &Schema) -> String {
+    schema.formatted_text("serialized").unwrap()
+}
+
+/// A length-delimited field.
+fn delimited(number: u32, value: &[u8]) -> Vec<u8> {
+    let mut field = Vec::new();
+    prost::encoding::bytes::encode(number, &value.to_vec(), &mut field);
+    field
 }

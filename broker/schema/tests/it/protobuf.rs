@@ -1,12 +1,10 @@
-//! Protobuf. `protox`, an independent compiler, is the second opinion.
+//! Protobuf. The package `conformance` compares generated schemas with another compiler.
 
 mod payloads;
 mod texts;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use prost_reflect::FileDescriptor;
-use protox::file::{File, FileResolver, GoogleFileResolver};
 use schema::{Format, Origin, Schema, SchemaError, Source};
 
 use crate::cases;
@@ -32,22 +30,6 @@ fn proto3(body: &str) -> String {
 
 fn serialized(schema: &Schema) -> String {
     schema.formatted_text("serialized").unwrap()
-}
-
-fn compile(text: &str) -> FileDescriptor {
-    struct OneFile(String);
-    impl FileResolver for OneFile {
-        fn open_file(&self, name: &str) -> Result<File, protox::Error> {
-            GoogleFileResolver::new().open_file(name).or_else(|_| File::from_source(name, &self.0))
-        }
-    }
-    let mut compiler = protox::Compiler::with_file_resolver(OneFile(text.to_owned()));
-    compiler.open_file("default").unwrap_or_else(|error| panic!("{error:?}\n{text}"));
-    compiler.descriptor_pool().get_file_by_name("default").unwrap()
-}
-
-fn parse_descriptor(file: &FileDescriptor) -> Schema {
-    parse(&BASE64_STANDARD.encode(file.encode_to_vec()))
 }
 
 /// A length-delimited field.

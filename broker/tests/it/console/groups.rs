@@ -1,43 +1,19 @@
-//! The routes for groups, against members and offsets of librdkafka.
+//! The routes for groups.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use client::admin::transactions::now_ms;
-use rdkafka::config::ClientConfig;
-use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
-use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
-use rdkafka::{Offset, TopicPartitionList};
 use serde_json::{Value, json};
+use test_broker::group_member::GroupMember;
 use test_broker::server::Server;
 use test_broker::test_records::TestRecord;
+use test_broker::topics::{create, produce};
+use test_broker::transactional_producer::TransactionalProducer;
 use test_support::metrics_page::MetricsPage;
 use test_support::polling::wait_until;
 
 use super::TIMEOUT;
-use super::calls::{client, items, writable};
-use crate::librdkafka::{create, produce};
-
-pub(super) fn consumer(broker: &Server, group: &str, protocol: &str) -> BaseConsumer {
-    let mut config = ClientConfig::new();
-    config.set("bootstrap.servers", broker.bootstrap()).set("group.id", group).set("client.id", "reader");
-    config.set("group.protocol", protocol).set("enable.auto.commit", "false").create().unwrap()
-}
-
-pub(super) fn commit(consumer: &BaseConsumer, topic: &str, offsets: &[i64]) {
-    let mut list = TopicPartitionList::new();
-    for (index, offset) in (0..).zip(offsets) {
-        list.add_partition_offset(topic, index, Offset::Offset(*offset)).unwrap();
-    }
-    consumer.commit(&list, CommitMode::Sync).unwrap();
-}
-
-pub(super) fn join(consumer: &BaseConsumer, topic: &str) {
-    consumer.subscribe(&[topic]).unwrap();
-    wait_until(TIMEOUT, "the member has partitions", || {
-        consumer.poll(Duration::from_millis(20));
-        consumer.assignment().unwrap().count() > 0
-    });
-}
+use super::calls::{items, writable};
 
 /// Creates a topic whose partitions have ten records each, a minute apart. Returns the first timestamp.
 pub(super) fn fill(broker: &Server, topic: &str, partitions: usize) -> i64 {
@@ -48,8 +24,8 @@ pub(super) fn fill(broker: &Server, topic: &str, partitions: usize) -> i64 {
         headers: Vec::new(),
         timestamp_ms: first_ms + at * 60_000,
     };
-    create(&broker.bootstrap(), topic, partitions as i32, &[]);
-    produce(&broker.bootstrap(), topic, "gzip", &vec![(0..10).map(record).collect(); partitions]);
+    create(broker, topic, partitions as i32, &[]);
+    produce(broker, topic, "gzip", &vec![(0..10).map(record).collect(); partitions]);
     first_ms
 }
 
@@ -57,11 +33,11 @@ pub(super) fn fill(broker: &Server, topic: &str, partitions: usize) -> i64 {
 fn members_and_lag_are_shown_for_both_protocols() {
     let (broker, api) = writable("console-lag", &[]);
     let first_ms = fill(&broker, "orders", 3);
-    client(&broker).delete_records(1, "orders", &[(1, 6)]).unwrap();
+    broker.client().delete_records(1, "orders", &[(1, 6)]).unwrap();
     for protocol in ["classic", "consumer"] {
-        let member = consumer(&broker, protocol, protocol);
-        join(&member, "orders");
-        commit(&member, "orders", &[3, 2, 10]);
+        let mut member = GroupMember::new(&broker, protocol, protocol);
+        member.join("orders");
+        member.commit("orders", &[3, 2, 10]);
         let (before_ms, group, after_ms) =
             (now_ms(), api.json(&format!("/v1/group?id={protocol}")), now_ms());
         assert_eq!(
@@ -79,7 +55,7 @@ fn members_and_lag_are_shown_for_both_protocols() {
         assert_eq!((&seconds[2], &group["lag_seconds"]), (&json!(0.0), &seconds[0]));
         let described = &group["members"][0];
         assert_eq!(described["assignment"], json!([{"topic": "orders", "partitions": [0, 1, 2]}]));
-        assert_eq!((&described["client_id"], &described["lag"]), (&json!("reader"), &json!(15)));
+        assert_eq!((&described["client_id"], &described["lag"]), (&json!("millstream"), &json!(15)));
         let metrics = MetricsPage::parse(&broker.metrics().1);
         assert_eq!(metrics.get(&format!("group_lag group={protocol}")), 15.0);
 
@@ -89,6 +65,7 @@ fn members_and_lag_are_shown_for_both_protocols() {
         let reset = json!({"id": protocol, "to": "earliest"});
         api.fails("POST", "/v1/group/reset", &reset, 409, "has members");
         api.fails("DELETE", &format!("/v1/group?id={protocol}"), &Value::Null, 409, "cannot delete");
+        member.leave();
     }
     api.fails("GET", "/v1/group?id=nobody", &Value::Null, 404, "there is no group");
     api.fails("DELETE", "/v1/topics/__consumer_offsets", &Value::Null, 409, "internal topic");
@@ -97,39 +74,35 @@ fn members_and_lag_are_shown_for_both_protocols() {
 #[test]
 fn a_marker_is_no_lag_in_seconds_and_an_offset_beyond_the_end_is_no_lag_at_all() {
     let (broker, api) = writable("console-lag-edges", &[]);
-    create(&broker.bootstrap(), "t", 1, &[]);
-    let mut config = ClientConfig::new();
-    config.set("bootstrap.servers", broker.bootstrap()).set("transactional.id", "writer");
-    let producer: BaseProducer = config.create().unwrap();
-    producer.init_transactions(TIMEOUT).unwrap();
-    producer.begin_transaction().unwrap();
-    producer.send(BaseRecord::<(), str>::to("t").payload("v")).map_err(|it| it.0).unwrap();
-    producer.commit_transaction(TIMEOUT).unwrap();
-    commit(&consumer(&broker, "../done <b>", "classic"), "t", &[1]);
-    commit(&consumer(&broker, "beyond", "classic"), "t", &[99]);
+    create(&broker, "t", 1, &[]);
+    let mut producer = TransactionalProducer::new(&broker, "writer");
+    producer.send("t", 0, "v");
+    producer.commit().unwrap();
+    GroupMember::new(&broker, "../done <b>", "classic").commit("t", &[1]);
+    GroupMember::new(&broker, "beyond", "classic").commit("t", &[99]);
     wait_until(TIMEOUT, "the marker is written", || api.json("/v1/topics/t")["records"] == 2);
     let groups = api.json("/v1/groups");
     assert_eq!(items(&groups, "lag"), json!([1, null]));
     assert_eq!(items(&groups, "lag_seconds"), json!([0.0, null]));
     assert_eq!(items(&groups, "trend"), json!(["caught_up", null]));
     api.ok("DELETE", "/v1/group?id=..%2Fdone%20%3Cb%3E", &Value::Null);
-    assert_eq!(client(&broker).groups().unwrap().len(), 1);
+    assert_eq!(broker.client().groups().unwrap().len(), 1);
 }
 
 #[test]
 fn rates_and_the_time_to_catch_up_follow_from_the_samples() {
     let (broker, api) = writable("console-trend", &[]);
     fill(&broker, "t", 1);
-    let groups = ["behind", "catching", "stalled"].map(|id| consumer(&broker, id, "classic"));
-    groups.iter().for_each(|group| commit(group, "t", &[0]));
+    let mut groups = ["behind", "catching", "stalled"].map(|id| GroupMember::new(&broker, id, "classic"));
+    groups.iter_mut().for_each(|group| group.commit("t", &[0]));
     let started = Instant::now();
     assert_eq!(items(&api.json("/v1/groups"), "trend"), json!([null, null, null]));
     // A write by the same user must not drop the samples.
     for _ in 0..2 {
         api.ok("POST", "/v1/topics/t/messages", &json!({"value": "v"}));
     }
-    commit(&groups[0], "t", &[1]);
-    commit(&groups[1], "t", &[8]);
+    groups[0].commit("t", &[1]);
+    groups[1].commit("t", &[8]);
     wait_until(TIMEOUT, "the samples span ten seconds", || {
         !api.json("/v1/group?id=stalled")["trend"].is_null()
     });
@@ -149,9 +122,9 @@ fn rates_and_the_time_to_catch_up_follow_from_the_samples() {
 fn offsets_are_previewed_and_reset() {
     let (broker, api) = writable("console-reset", &[]);
     let first_ms = fill(&broker, "t", 3);
-    client(&broker).delete_records(1, "t", &[(0, 2)]).unwrap();
-    commit(&consumer(&broker, "g", "classic"), "t", &[5, 8]);
-    let committed = || json!(client(&broker).committed("g").unwrap()["t"].values().collect::<Vec<_>>());
+    broker.client().delete_records(1, "t", &[(0, 2)]).unwrap();
+    GroupMember::new(&broker, "g", "classic").commit("t", &[5, 8]);
+    let committed = || json!(broker.client().committed("g").unwrap()["t"].values().collect::<Vec<_>>());
     let reset = |mut body: Value, preview: bool| {
         (body["id"], body["preview"]) = (json!("g"), json!(preview));
         json!({"items": api.ok("POST", "/v1/group/reset", &body)["partitions"]})
@@ -196,7 +169,7 @@ fn offsets_are_previewed_and_reset() {
 fn the_number_of_kafka_requests_does_not_grow_with_the_cluster() {
     let (broker, api) = writable("console-requests", &[]);
     fill(&broker, "hot", 2);
-    let mut client = client(&broker);
+    let mut client = broker.client();
     let mut commit = |group: &str, topic: &str, offset| {
         client.retry(|it| it.commit(group, &[(topic.to_owned(), [(0, offset)].into())].into())).unwrap()
     };

@@ -1,19 +1,18 @@
-//! The routes that read and produce messages, against records that librdkafka wrote.
+//! The routes that read and produce messages.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use protocol::records::compression::Codec;
-use rdkafka::config::ClientConfig;
-use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use serde_json::{Value, json};
 use test_broker::http::Http;
 use test_broker::test_records::{ByPartition, CODECS, TestRecord, assert_same, varied};
+use test_broker::topics::{consume, create, produce};
+use test_broker::transactional_producer::TransactionalProducer;
 use test_support::polling::wait_until;
 use test_support::wire::{Wire, batch_of};
 
 use super::TIMEOUT;
-use super::calls::{client, items, writable};
-use crate::librdkafka::{consume, create, produce};
+use super::calls::{items, writable};
 
 /// Follows the cursor to its end, and returns all messages.
 pub(super) fn scan(api: &Http, topic: &str, query: &str) -> Vec<Value> {
@@ -75,8 +74,8 @@ fn every_record_is_returned_as_it_was_produced_in_time_order() {
     let (broker, api) = writable("console-browse", &[]);
     let records = varied(3, 60);
     for codec in CODECS {
-        create(&broker.bootstrap(), codec, 3, &[("retention.ms", "-1")]);
-        produce(&broker.bootstrap(), codec, codec, &records);
+        create(&broker, codec, 3, &[("retention.ms", "-1")]);
+        produce(&broker, codec, codec, &records);
         let forward = scan(&api, codec, "from=oldest&limit=47");
         let mut backward = scan(&api, codec, "limit=47");
         backward.reverse();
@@ -113,13 +112,13 @@ fn every_record_is_returned_as_it_was_produced_in_time_order() {
     ] {
         api.fails("GET", &format!("/v1/topics/lz4/messages?{query}"), &Value::Null, 400, why);
     }
-    assert!(client(&broker).groups().unwrap().is_empty(), "reading joins no group");
+    assert!(broker.client().groups().unwrap().is_empty(), "reading joins no group");
 }
 
 #[test]
 fn a_tail_returns_each_new_message_once_also_from_new_partitions() {
     let (broker, api) = writable("console-tail", &[]);
-    create(&broker.bootstrap(), "t", 1, &[]);
+    create(&broker, "t", 1, &[]);
     broker.stdout_of(&["produce", "t"], "old\n");
     let mut cursor = api.json("/v1/topics/t/messages?from=end")["cursor"].clone();
     assert_eq!(api.json("/v1/topics/t/messages")["tail_cursor"], cursor);
@@ -132,32 +131,27 @@ fn a_tail_returns_each_new_message_once_also_from_new_partitions() {
     assert_eq!(poll(), []);
     broker.stdout_of(&["produce", "t"], "a\nb\nc\n");
     assert_eq!([poll(), poll(), poll()], [vec![(0, 1), (0, 2)], vec![(0, 3)], vec![]]);
-    client(&broker).create_partitions("t", 2, None, false).unwrap();
+    broker.client().create_partitions("t", 2, None, false).unwrap();
     broker.stdout_of(&["produce", "t", "-p", "1"], "d\n");
     assert_eq!([poll(), poll()], [vec![(1, 0)], vec![]]);
 
     api.ok("DELETE", "/v1/topics/t", &Value::Null);
-    create(&broker.bootstrap(), "t", 2, &[]);
+    create(&broker, "t", 2, &[]);
     api.fails("GET", &path(&cursor), &Value::Null, 409, "created again");
 }
 
 #[test]
 fn markers_are_hidden_and_so_are_open_and_aborted_transactions_by_default() {
     let (broker, api) = writable("console-transactions", &[]);
-    create(&broker.bootstrap(), "t", 1, &[]);
-    let mut config = ClientConfig::new();
-    config.set("bootstrap.servers", broker.bootstrap()).set("transactional.id", "writer");
-    let producer: BaseProducer = config.create().unwrap();
-    producer.init_transactions(TIMEOUT).unwrap();
+    create(&broker, "t", 1, &[]);
+    let mut producer = TransactionalProducer::new(&broker, "writer");
     for outcome in ["committed", "aborted", "committed", "open"] {
-        producer.begin_transaction().unwrap();
         for _ in 0..2 {
-            producer.send(BaseRecord::<(), str>::to("t").payload(outcome)).map_err(|it| it.0).unwrap();
-            producer.flush(TIMEOUT).unwrap();
+            producer.send("t", 0, outcome);
         }
         match outcome {
-            "committed" => producer.commit_transaction(TIMEOUT).unwrap(),
-            "aborted" => producer.abort_transaction(TIMEOUT).unwrap(),
+            "committed" => producer.commit().unwrap(),
+            "aborted" => producer.abort().unwrap(),
             _ => {}
         }
     }
@@ -191,10 +185,10 @@ fn markers_are_hidden_and_so_are_open_and_aborted_transactions_by_default() {
 fn compacted_and_deleted_offsets_are_skipped() {
     let (broker, api) = writable("console-compacted", &["log.cleaner.backoff.ms=50"]);
     let settings = [("cleanup.policy", "compact"), ("segment.ms", "1"), ("min.cleanable.dirty.ratio", "0")];
-    create(&broker.bootstrap(), "t", 1, &settings);
+    create(&broker, "t", 1, &settings);
     let mut records = vec![record("first", "v")];
     records.extend(vec![record("repeated", "v"); 5_000]);
-    produce(&broker.bootstrap(), "t", "none", &vec![records]);
+    produce(&broker, "t", "none", &vec![records]);
     let repeated = |query: &str| offsets(&scan(&api, "t", &format!("key=repeated&limit=1000&{query}")));
     wait_until(TIMEOUT, "the log is compacted", || {
         api.ok("POST", "/v1/topics/t/messages", &json!({"key": "roll", "value": "v"}));
@@ -204,10 +198,10 @@ fn compacted_and_deleted_offsets_are_skipped() {
     assert!(offsets(&scan(&api, "t", "limit=1")).ends_with(&[5_000, 0]));
     api.fails("GET", "/v1/topics/t/partitions/0/messages/17", &Value::Null, 404, "no message");
 
-    create(&broker.bootstrap(), "retained", 1, &[]);
+    create(&broker, "retained", 1, &[]);
     broker.stdout_of(&["produce", "retained"], "a\nb\nc\nd\n");
     let cursor = api.json("/v1/topics/retained/messages?from=oldest&limit=1")["cursor"].clone();
-    client(&broker).delete_records(1, "retained", &[(0, 3)]).unwrap();
+    broker.client().delete_records(1, "retained", &[(0, 3)]).unwrap();
     let rest = api.json(&format!("/v1/topics/retained/messages?cursor={}", cursor.as_str().unwrap()));
     assert_eq!((items(&rest, "offset"), &rest["cursor"]), (json!([3]), &Value::Null));
     assert_eq!(rest["omissions"][0]["reason"], "deleted");
@@ -216,11 +210,11 @@ fn compacted_and_deleted_offsets_are_skipped() {
 #[test]
 fn large_values_are_truncated_and_downloaded_whole_and_a_compression_bomb_is_skipped() {
     let (broker, api) = writable("console-large", &[]);
-    create(&broker.bootstrap(), "t", 1, &[("max.message.bytes", "20000000"), ("retention.ms", "-1")]);
+    create(&broker, "t", 1, &[("max.message.bytes", "20000000"), ("retention.ms", "-1")]);
     let large: Vec<u8> = (0..5_000_000_u32).map(|it| (it % 251) as u8).collect();
     let mut records = vec![record("large", large.clone())];
     records.extend(vec![record("medium", "m".repeat(200_000)); 30]);
-    produce(&broker.bootstrap(), "t", "none", &vec![records]);
+    produce(&broker, "t", "none", &vec![records]);
 
     let value = api.json("/v1/topics/t/messages?from=oldest&value_bytes=3")["items"][0]["value"].clone();
     assert_eq!(value, json!({"encoding": "base64", "data": "AAEC", "size": 5_000_000, "is_truncated": true}));
@@ -248,32 +242,25 @@ fn large_values_are_truncated_and_downloaded_whole_and_a_compression_bomb_is_ski
 }
 
 #[test]
-fn produced_messages_go_where_java_puts_them_and_stay_text_in_csv() {
+fn produced_messages_are_found_by_their_key_and_stay_text_in_csv() {
     let (broker, api) = writable("console-produce", &[]);
-    for topic in ["ours", "theirs"] {
-        create(&broker.bootstrap(), topic, 7, &[("retention.ms", "-1")]);
-    }
-    let mut config = ClientConfig::new();
-    config.set("bootstrap.servers", broker.bootstrap()).set("partitioner", "murmur2");
-    let producer: BaseProducer = config.create().unwrap();
+    create(&broker, "ours", 7, &[("retention.ms", "-1")]);
     let mut expected: ByPartition = vec![Vec::new(); 7];
     for key in (0..20).map(|it| format!("customer-{it}")) {
-        producer.send(BaseRecord::<str, ()>::to("theirs").key(&key)).map_err(|it| it.0).unwrap();
-        producer.flush(TIMEOUT).unwrap();
-        let theirs = places(&scan(&api, "theirs", &format!("key={key}&key_partition=true")));
         let headers = json!([{"key": "h", "value": "/w==", "value_encoding": "base64"}]);
         let ours = api.ok("POST", "/v1/topics/ours/messages", &json!({"key": key, "headers": headers}));
-        assert_eq!(places(std::slice::from_ref(&ours)), theirs);
+        let found = places(&scan(&api, "ours", &format!("key={key}&key_partition=true")));
+        assert_eq!(places(std::slice::from_ref(&ours)), found);
         let (headers, timestamp_ms) =
             (vec![("h".to_owned(), vec![255])], ours["timestamp_ms"].as_i64().unwrap());
-        expected[theirs[0].0 as usize].push(TestRecord {
+        expected[found[0].0 as usize].push(TestRecord {
             key: Some(key.into()),
             value: None,
             headers,
             timestamp_ms,
         });
     }
-    assert_same(&consume(&broker.bootstrap(), "ours", &expected), &expected);
+    assert_same(&consume(&broker, "ours", expected.len()), &expected);
     api.fails("POST", "/v1/topics/ours/messages", &json!({"partition": 7}), 400, "partitions 0 to 6");
     api.fails(
         "POST",

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use test_broker::group_member::GroupMember;
 use test_broker::http::Http;
 use test_broker::test_records::varied;
+use test_broker::topics::produce;
 
-use super::calls::{client, items};
+use super::calls::items;
 use super::cluster::{start_three_nodes, until};
 use super::column;
-use super::groups::{commit, consumer};
-use crate::librdkafka::produce;
 
 #[test]
 fn a_broker_that_is_down_is_named_and_the_rest_is_shown() {
@@ -23,8 +23,8 @@ fn a_broker_that_is_down_is_named_and_the_rest_is_shown() {
             "",
         );
     }
-    produce(&servers[0].bootstrap(), "spread", "none", &varied(3, 4));
-    commit(&consumer(&servers[0], "g", "classic"), "spread", &[1, 1, 1]);
+    produce(&servers[0], "spread", "none", &varied(3, 4));
+    GroupMember::new(&servers[0], "g", "classic").commit("spread", &[1, 1, 1]);
     let size = api.json("/v1/topics/spread")["size_bytes"].clone();
     let sizes = items(&api.json("/v1/topics/spread/partitions"), "size_bytes");
     let size_of =
@@ -42,7 +42,7 @@ fn a_broker_that_is_down_is_named_and_the_rest_is_shown() {
     servers[2].kill();
     until(&api, "/v1/topics/spread", |it| it["offline_partitions"] == 1);
     let target = BTreeMap::from([(("moving".to_owned(), 0), Some(vec![3]))]);
-    assert!(client(&servers[0]).reassign(&target).unwrap().is_empty());
+    assert!(servers[0].client().reassign(&target).unwrap().is_empty());
     until(&api, "/v1/topics/moving/partitions", |it| items(it, "adding_replicas") == json!([[3]]));
     let topics = until(&api, "/v1/topics", |it| items(it, "missing_brokers") == json!([[3], [3], [3]]));
     assert_eq!(items(&topics, "name"), json!(["mirrored", "moving", "spread"]));

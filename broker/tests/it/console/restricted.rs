@@ -1,12 +1,13 @@
 //! Topics, messages and groups as a user sees them who may read only some topics.
 
 use serde_json::{Value, json};
+use test_broker::group_member::GroupMember;
 use test_support::polling::wait_until;
 
 use super::TIMEOUT;
 use super::access::start_secured;
-use super::calls::{client, items};
-use super::groups::{commit, consumer, fill, join};
+use super::calls::items;
+use super::groups::fill;
 
 #[test]
 fn a_user_sees_and_changes_only_what_the_acls_allow() {
@@ -15,11 +16,11 @@ fn a_user_sees_and_changes_only_what_the_acls_allow() {
     for topic in ["readable", "visible", "secret"] {
         fill(&broker, topic, 1);
         for group in ["shared", "private"] {
-            commit(&consumer(&broker, group, "classic"), topic, &[4]);
+            GroupMember::new(&broker, group, "classic").commit(topic, &[4]);
         }
     }
-    let member = consumer(&broker, "shared", "classic");
-    join(&member, "secret");
+    let mut member = GroupMember::new(&broker, "shared", "classic");
+    member.join("secret");
     for grant in ["read --topic readable", "describe --topic visible", "describe --group shared"] {
         let command = format!("acl add --allow-principal User:bob --operation {grant}");
         broker.stdout_of(&command.split(' ').collect::<Vec<_>>(), "");
@@ -70,7 +71,7 @@ fn a_user_sees_and_changes_only_what_the_acls_allow() {
         bob.fails(method, path, &body, 403, "_authorization_failed");
     }
     assert!(denials() > before);
-    drop(member);
+    member.leave();
     wait_until(TIMEOUT, "the member has left", || bob.json("/v1/group?id=shared")["member_count"] == 0);
     bob.fails(
         "POST",
@@ -79,18 +80,18 @@ fn a_user_sees_and_changes_only_what_the_acls_allow() {
         403,
         "group_authorization_failed",
     );
-    assert_eq!(client(&broker).committed("shared").unwrap()["readable"][&0], 4);
+    assert_eq!(broker.client().committed("shared").unwrap()["readable"][&0], 4);
 }
 
 #[test]
 fn a_consumer_group_with_a_hidden_topic_shows_the_lag_of_its_other_topics() {
     let (broker, http) = start_secured("console-hidden-topic", "SASL_PLAINTEXT", &[]);
-    let member = consumer(&broker, "shared", "consumer");
+    let mut member = GroupMember::new(&broker, "shared", "consumer");
     for topic in ["readable", "secret"] {
         fill(&broker, topic, 1);
-        commit(&member, topic, &[4]);
+        member.commit(topic, &[4]);
     }
-    join(&member, "secret");
+    member.join("secret");
     for grant in ["read --topic readable", "describe --group shared"] {
         let command = format!("acl add --allow-principal User:bob --operation {grant}");
         broker.stdout_of(&command.split(' ').collect::<Vec<_>>(), "");

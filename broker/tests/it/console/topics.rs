@@ -2,11 +2,11 @@
 
 use serde_json::{Value, json};
 use test_broker::test_records::varied;
+use test_broker::topics::{create, produce};
 use test_support::polling::wait_until;
 
 use super::TIMEOUT;
-use super::calls::{client, items, writable};
-use crate::librdkafka::{create, produce};
+use super::calls::{items, writable};
 
 #[test]
 fn topics_are_created_changed_and_deleted() {
@@ -25,7 +25,7 @@ fn topics_are_created_changed_and_deleted() {
 
     api.ok("POST", "/v1/topics/orders/partitions", &json!({"count": 5}));
     api.fails("POST", "/v1/topics/orders/partitions", &json!({"count": 3}), 400, "cannot add partitions");
-    assert_eq!(client(&broker).topics().unwrap()[0].partitions.len(), 5);
+    assert_eq!(broker.client().topics().unwrap()[0].partitions.len(), 5);
 
     let setting = |name: &str| {
         let all = api.json("/v1/topics/orders/configs?limit=1000");
@@ -46,19 +46,19 @@ fn topics_are_created_changed_and_deleted() {
         api.fails("GET", &format!("/v1/topics/orders{path}"), &Value::Null, 404, "there is no topic orders");
     }
     api.fails("POST", "/v1/topics/orders/messages", &json!({"value": "v"}), 404, "there is no topic orders");
-    assert!(client(&broker).topics().unwrap().is_empty(), "no request created the topic again");
+    assert!(broker.client().topics().unwrap().is_empty(), "no request created the topic again");
 }
 
 #[test]
 fn sizes_offsets_cores_and_rates_are_those_of_the_broker() {
     let (broker, api) = writable("console-topic-figures", &[]);
     for (name, partitions) in [("small", 1), ("large", 3), ("unused", 2)] {
-        create(&broker.bootstrap(), name, partitions, &[]);
+        create(&broker, name, partitions, &[]);
     }
-    produce(&broker.bootstrap(), "small", "none", &varied(1, 2));
-    produce(&broker.bootstrap(), "large", "none", &varied(3, 40));
-    client(&broker).delete_records(1, "large", &[(1, 15)]).unwrap();
-    let dirs = client(&broker).log_dirs_of(1, None).unwrap();
+    produce(&broker, "small", "none", &varied(1, 2));
+    produce(&broker, "large", "none", &varied(3, 40));
+    broker.client().delete_records(1, "large", &[(1, 15)]).unwrap();
+    let dirs = broker.client().log_dirs_of(1, None).unwrap();
     let large = dirs[0].topics.iter().find(|it| it.name == "large").unwrap();
     let size = |index| large.partitions.iter().find(|it| it.partition_index == index).unwrap().partition_size;
 
@@ -77,7 +77,7 @@ fn sizes_offsets_cores_and_rates_are_those_of_the_broker() {
     assert_eq!(items(&partitions, "isr"), json!([[1], [1]]));
     let request =
         protocol::messages::DescribeActivityRequest { partition_topics: None, ..Default::default() };
-    let replicas = client(&broker).activity_of(1, &request).unwrap().partitions;
+    let replicas = broker.client().activity_of(1, &request).unwrap().partitions;
     let core = |index| replicas.iter().find(|it| it.topic == "large" && it.partition == index).unwrap().core;
     assert_eq!(items(&partitions, "core"), json!([core(1), core(2)]));
 

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use test_broker::http::Http;
 use test_broker::server::Server;
 use test_broker::test_records::{TestRecord, varied};
+use test_broker::topics::{consume, create, produce};
 use test_support::polling::wait_until;
 
 use super::TIMEOUT;
@@ -16,7 +17,6 @@ use super::access::start_secured;
 use super::calls::{items, writable};
 use super::cluster::{start_three_nodes_with, until};
 use super::{WRITES, column};
-use crate::librdkafka::{consume, create, produce};
 
 const REGISTRY: &str = "schema_registry=true";
 const REGISTER: &str = "/v1/subject/version";
@@ -135,11 +135,11 @@ fn json_is_encoded_by_the_chosen_schema() {
 #[test]
 fn a_message_is_resent_byte_for_byte() {
     let (broker, api) = writable("console-resend", &[]);
-    create(&broker.bootstrap(), "t", 2, &[("retention.ms", "-1"), ("max.message.bytes", "8000000")]);
+    create(&broker, "t", 2, &[("retention.ms", "-1"), ("max.message.bytes", "8000000")]);
     let mut records = varied(2, 20);
     let large = (0..900_000).map(|it| (it % 251) as u8).collect();
     records[1][19] = TestRecord { value: Some(large), ..records[1][19].clone() };
-    produce(&broker.bootstrap(), "t", "zstd", &records);
+    produce(&broker, "t", "zstd", &records);
     assert!(api.ok("POST", &resend_path("t", 1, 0), &json!({"preview": true}))["produced"].is_null());
     for offset in 0..20 {
         let produced = &api.ok("POST", &resend_path("t", 1, offset), &json!({}))["produced"];
@@ -148,7 +148,7 @@ fn a_message_is_resent_byte_for_byte() {
         assert_ne!(timestamp_ms, original.timestamp_ms);
         records[1].push(TestRecord { timestamp_ms, ..original });
     }
-    assert!(consume(&broker.bootstrap(), "t", &records) == records);
+    assert!(consume(&broker, "t", records.len()) == records);
     for (partition, offset) in [(1, 40), (1, 41), (2, 0)] {
         api.fails("POST", &resend_path("t", partition, offset), &json!({}), 404, "there is no message");
     }
@@ -278,7 +278,7 @@ fn a_partition_that_was_not_emptied_is_reported() {
     let api = Http::of(&mut servers[0]);
     until(&api, "/v1/cluster", |it| column(&it["brokers"], "state") == json!(["up", "up", "up"]));
     run(&servers[0], "topic create t --replica-assignment 1,2,3 -c retention.ms=-1", "");
-    produce(&servers[0].bootstrap(), "t", "none", &varied(3, 4));
+    produce(&servers[0], "t", "none", &varied(3, 4));
     let (_, request) = plan(&api, "t");
     servers[2].kill();
     api.fails("POST", "/v1/topics/t/empty", &request, 503, "emptied 2 of 3 partitions, but not 2: ");

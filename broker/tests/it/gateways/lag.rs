@@ -4,7 +4,6 @@ use test_support::metrics_page::MetricsPage;
 use test_support::polling::wait_until;
 
 use super::*;
-use crate::console::calls::client;
 
 #[test]
 fn every_view_shows_the_same_lag() {
@@ -12,7 +11,7 @@ fn every_view_shows_the_same_lag() {
         "gateways-lag",
         &["offsets.topic.num.partitions=1", "group.initial.rebalance.delay.ms=0"],
     );
-    let (api, mut client) = (Http::of(&mut it.server), client(&it.server));
+    let (api, mut client) = (Http::of(&mut it.server), it.server.client());
     // Partition 0 has the offsets 4 to 10, partition 1 has 0 to 10, and partition 2 is empty.
     it.run("topic create t --partitions 3");
     for partition in ["0", "1"] {

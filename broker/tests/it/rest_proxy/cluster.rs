@@ -10,7 +10,6 @@ use test_support::polling::wait_until;
 use super::admin::crawl;
 use super::reads::Events;
 use super::{Instance, SETTINGS, TIMEOUT, cluster_path, code, column, produce};
-use crate::console::calls::client;
 use crate::console::cluster::{start_three_nodes_with, until};
 
 #[test]
@@ -47,7 +46,7 @@ fn any_node_serves_an_instance_and_a_lost_one_can_be_replaced() {
     assert_eq!(events.data()["value"], 6);
 
     let target = BTreeMap::from([(("t".to_owned(), 1), Some(vec![1, 3]))]);
-    assert!(client(&servers[0]).reassign(&target).unwrap().is_empty());
+    assert!(servers[0].client().reassign(&target).unwrap().is_empty());
     let moves = nodes[0].get(&format!("{cluster}/topics/-/partitions/-/reassignment")).json();
     assert_eq!(column(&moves["data"], "adding_replicas"), json!([[3]]));
 }

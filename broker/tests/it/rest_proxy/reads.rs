@@ -3,10 +3,9 @@
 use std::io::{BufRead, BufReader, Lines};
 use std::net::TcpStream;
 
-use rdkafka::ClientConfig;
-use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use serde_json::{Value, json};
 use test_broker::http::Http;
+use test_broker::transactional_producer::TransactionalProducer;
 use test_support::polling::wait_until;
 
 use super::{Instance, TIMEOUT, code, column, produce, send_unchunked, start};
@@ -63,7 +62,7 @@ fn pages_start_anywhere_and_name_the_next_offset() {
     assert_eq!(code(http.get("/topics/t/partitions/2/records")), 40402);
     assert_eq!(code(http.get("/topics/none/partitions/0/records")), 40403);
 
-    let mut client = crate::console::calls::client(&server);
+    let mut client = server.client();
     let leader = client.topics().unwrap()[0].leader(0).unwrap();
     client.delete_records(leader, "t", &[(0, 3)]).unwrap();
     assert_eq!(page(&http, "offset=1"), json!([[3, 4], 5]));
@@ -93,15 +92,10 @@ fn a_stream_follows_the_partition_resumes_and_ends_with_its_client() {
 #[test]
 fn the_isolation_level_hides_aborted_transactions() {
     let (server, http) = start("rest-isolation", &[]);
-    let mut config = ClientConfig::new();
-    config.set("bootstrap.servers", server.bootstrap()).set("transactional.id", "writer");
-    let producer: BaseProducer = config.create().unwrap();
-    producer.init_transactions(TIMEOUT).unwrap();
-    producer.begin_transaction().unwrap();
-    producer.send(BaseRecord::<(), str>::to("t").partition(0).payload("5")).map_err(|it| it.0).unwrap();
-    producer.flush(TIMEOUT).unwrap();
+    let mut producer = TransactionalProducer::new(&server, "writer");
+    producer.send("t", 0, "5");
     assert_eq!(page(&http, "offset=4"), json!([[4], 5]));
-    producer.abort_transaction(TIMEOUT).unwrap();
+    producer.abort().unwrap();
     wait_until(TIMEOUT, "the transaction is skipped", || page(&http, "offset=4") == json!([[4], 7]));
     assert_eq!(page(&http, "offset=4&isolation.level=read_uncommitted"), json!([[4, 5], 7]));
     let instance = Instance::subscribed(&http, json!({"isolation.level": "read_committed"}));

@@ -29,25 +29,6 @@ fn an_invalid_payload_is_refused_with_its_field() {
 }
 
 #[test]
-fn indexes_may_count_map_entries() {
-    let text = proto3(
-        "package p; message A { map<bool, A> m = 1; message B { int32 b = 1; } message C { string c = 1; } }",
-    );
-    let descriptor = parse(&parse_descriptor(&compile(&text)).canonical_text());
-    assert_eq!(descriptor.message_indexes("p.A.B"), Some(vec![0, 1]));
-    assert_eq!(descriptor.record_name(&[0, 1]).unwrap(), "p.A.B");
-    assert_eq!(descriptor.record_name(&[0, 0]), None);
-
-    let normalized = parse(&descriptor.normalized_text());
-    assert_eq!(normalized.message_indexes("A.B"), Some(vec![0, 0]));
-    assert_eq!(normalized.message_indexes("A.MEntry"), None);
-    for entries in [0, 1] {
-        assert_eq!(normalized.decode(&[0, entries], b"\x08\x01").unwrap(), r#"{"b":1}"#);
-        assert_eq!(normalized.decode(&[0, entries + 1], b"\x0a\x01x").unwrap(), r#"{"c":"x"}"#);
-    }
-}
-
-#[test]
 fn json_is_mapped_both_ways() {
     let schema = parse(&proto3(
         "import 'google/protobuf/timestamp.proto'; enum E { A = 0; B = 1; }
