@@ -23,10 +23,10 @@ use crate::escapes::unescape;
 use crate::failure::Failure;
 use crate::time::{now_ms, parse_time};
 
-mod bound;
 mod bounds;
 mod consumer;
 mod decoder;
+mod offset_option;
 mod printer;
 mod reader;
 mod subscription;
@@ -84,7 +84,7 @@ pub struct Arguments {
     prefetch: u16,
     /// Start position: beginning, end, OFFSET, -N (N before the end) or s@TIME; e@TIME sets the stop
     /// position; may be given twice
-    #[arg(short, long = "offset", value_name = "OFFSET", allow_hyphen_values = true, value_parser = bound::parse)]
+    #[arg(short, long = "offset", value_name = "OFFSET", allow_hyphen_values = true, value_parser = offset_option::parse)]
     offsets: Vec<Bound>,
     /// Start at the oldest record, which is the default
     #[arg(long)]

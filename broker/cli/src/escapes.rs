@@ -1,7 +1,7 @@
 //! Backslash escapes in command line arguments: `\n`, `\t`, `\x1f`.
 
 /// Replaces the escapes in `text` with the bytes they stand for.
-pub fn unescape(text: &str) -> Result<Vec<u8>, String> {
+pub(crate) fn unescape(text: &str) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
     while let Some((first, after)) = rest.split_first() {

@@ -77,7 +77,7 @@ pub fn report_all(failures: Vec<impl Into<Failure>>) -> Result<(), Failure> {
 }
 
 /// Ends a command that has printed its result. Each omission is a line on standard error, and fails it.
-pub fn check_complete(omissions: &Omissions) -> Result<(), Failure> {
+pub(crate) fn check_complete(omissions: &Omissions) -> Result<(), Failure> {
     report_all(omissions.iter().map(|it| Failure::failed(format!("incomplete: {}", it.message))).collect())
 }
 

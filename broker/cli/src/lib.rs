@@ -19,7 +19,6 @@ pub mod group;
 pub mod interrupt;
 pub mod live_state;
 pub mod log;
-mod messages;
 pub mod output;
 pub mod partition;
 pub mod printable;

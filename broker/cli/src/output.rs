@@ -2,8 +2,6 @@
 
 use std::io::{self, BufWriter, IsTerminal, Write};
 
-pub use crate::messages::count;
-pub(crate) use crate::messages::remark;
 pub use client::time::format_time;
 use serde::Serialize;
 
@@ -126,6 +124,17 @@ pub(crate) fn print_message(text: &str) -> Result<(), Failure> {
     let mut output = Output::stdout();
     output.message(text)?;
     output.flush()
+}
+
+/// Writes a remark to standard error, where it does not disturb the data on standard output.
+pub(crate) fn remark(text: &str) {
+    // A failure to write to standard error cannot be reported anywhere.
+    let _ = writeln!(io::stderr().lock(), "millstream: {}", printable(text));
+}
+
+/// Formats a number with a noun that has a regular plural.
+pub fn count(number: u64, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
 /// Formats an optional value. By convention `absent` is `-` if there is none, and `?` if it is unknown.

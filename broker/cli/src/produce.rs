@@ -8,8 +8,7 @@ use client::producer::{ALL_IN_SYNC_REPLICAS, ProducerSettings};
 use cluster::units::parse_bytes;
 use protocol::records::compression::Codec;
 
-use self::encoders::Encoders;
-use self::encoding::SchemaOptions;
+use self::encoding::{Encoders, SchemaOptions};
 use self::input::Input;
 use self::line_format::LineFormat;
 use self::lines::send_lines;
@@ -22,7 +21,6 @@ use crate::failure::Failure;
 use crate::progress::{Progress, Unit};
 use crate::properties::Properties;
 
-mod encoders;
 mod encoding;
 mod input;
 mod line_format;

@@ -3,9 +3,9 @@
 
 #![no_main]
 
+use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use http_api::authentication::Credentials;
 use http_api::{accept_header, guards, sessions};
-use http::{HeaderMap, HeaderName, HeaderValue, Method};
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     let mut parts = bytes.splitn(2, |it| *it == b'\r');

@@ -13,7 +13,7 @@ use security::sasl::credentials::ClientCredentials;
 use crate::error::ApiError;
 use crate::user::{Connector, User};
 
-pub const INVALID_CREDENTIALS: &str = "invalid_credentials";
+pub(crate) const INVALID_CREDENTIALS: &str = "invalid_credentials";
 pub(crate) const PASSWORD: &str = "password";
 
 /// In the order in which they are tried. A user may have a password for only one of them.
@@ -46,7 +46,7 @@ impl Credentials {
     }
 
     /// Authenticates with each suitable mechanism of the listener until one succeeds. Blocks.
-    pub fn verify(&self, connector: &Connector) -> Result<User, ApiError> {
+    pub(crate) fn verify(&self, connector: &Connector) -> Result<User, ApiError> {
         let upstream = &connector.upstream;
         let (mut attempts, kind) = match self {
             // These characters separate the fields of SASL messages.
@@ -101,7 +101,7 @@ fn authorization<'a>(headers: &'a HeaderMap, scheme: &str) -> Option<&'a str> {
 }
 
 /// The ways to sign in that a listener with these mechanisms offers.
-pub fn methods(mechanisms: &[Mechanism]) -> Vec<&'static str> {
+pub(crate) fn methods(mechanisms: &[Mechanism]) -> Vec<&'static str> {
     let password = PASSWORD_MECHANISMS.iter().any(|it| mechanisms.contains(it)).then_some(PASSWORD);
     password.into_iter().chain(mechanisms.contains(&Mechanism::OauthBearer).then_some("token")).collect()
 }

@@ -8,10 +8,9 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-pub(crate) use crate::topics::find_topic;
 use client::Client;
 use client::admin::cluster::Node;
-use client::admin::{EARLIEST, EARLIEST_LOCAL, Isolation, LATEST, Target, Topic};
+use client::admin::{EARLIEST, EARLIEST_LOCAL, Isolation, LATEST, Target, Topic, TopicOperations};
 use client::error::ClientError;
 use client::omissions::{OmissionReason, Omissions};
 use protocol::error_code::ErrorCode;
@@ -88,6 +87,7 @@ type Led<'t> = Vec<(&'t str, Vec<(i32, usize)>)>;
 pub(crate) const FETCH_BYTES_MAX: i32 = 4 << 20;
 /// The last Fetch version that identifies topics by name.
 const FETCH_BY_NAME: i16 = 12;
+const TOPIC_NAME_BYTES_MAX: usize = 249;
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(5);
 /// A longer delay is checked again, since the quota may have been raised.
 const THROTTLE_DELAY_MAX: Duration = Duration::from_secs(5);
@@ -339,6 +339,15 @@ impl Fetched {
     pub(crate) fn records(&self) -> &[u8] {
         self.partition.records.as_deref().unwrap_or_default()
     }
+}
+
+/// Describes one topic, without creating it.
+pub(crate) fn find_topic(client: &mut Client, name: &str) -> Result<(Topic, TopicOperations), ApiError> {
+    if name.len() > TOPIC_NAME_BYTES_MAX {
+        return Err(ApiError::bad_request(format!("a topic name has at most {TOPIC_NAME_BYTES_MAX} bytes")));
+    }
+    let missing = || Err(ClientError::NoSuchTopic(name.to_owned()));
+    Ok(client.retry(|client| client.topics_named([name])?.pop().unwrap_or_else(missing))?)
 }
 
 fn describe(MissingBroker { broker, message, .. }: &MissingBroker) -> String {

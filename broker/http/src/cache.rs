@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 const ENTRIES_MAX: usize = 256;
 
 #[derive(Default)]
-pub struct Cache(Mutex<HashMap<String, Entry>>);
+pub(crate) struct Cache(Mutex<HashMap<String, Entry>>);
 
 struct Entry {
     value: Arc<dyn Any + Send + Sync>,
@@ -17,18 +17,18 @@ struct Entry {
 }
 
 impl Cache {
-    pub fn get<T: Any + Send + Sync>(&self, key: &str) -> Option<Arc<T>> {
+    pub(crate) fn get<T: Any + Send + Sync>(&self, key: &str) -> Option<Arc<T>> {
         let entries = self.entries();
         let entry = entries.get(key).filter(|entry| entry.expires > Instant::now())?;
         entry.value.clone().downcast().ok()
     }
 
-    pub fn put<T: Any + Send + Sync>(&self, key: &str, value: Arc<T>, lifetime: Duration) {
+    pub(crate) fn put<T: Any + Send + Sync>(&self, key: &str, value: Arc<T>, lifetime: Duration) {
         self.insert(key, Entry { value, expires: Instant::now() + lifetime, survives_writes: false });
     }
 
     /// Like [`Self::put`], for observations of the past, which no write makes stale.
-    pub fn keep<T: Any + Send + Sync>(&self, key: &str, value: Arc<T>, lifetime: Duration) {
+    pub(crate) fn keep<T: Any + Send + Sync>(&self, key: &str, value: Arc<T>, lifetime: Duration) {
         self.insert(key, Entry { value, expires: Instant::now() + lifetime, survives_writes: true });
     }
 

@@ -22,31 +22,31 @@ const BROKER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a broker that timed out is left out, so that it does not delay every request.
 const SLOW_BROKER_BACKOFF: Duration = Duration::from_secs(5);
 
-pub struct Caller<'a> {
-    pub client: &'a mut Client,
-    pub cache: &'a Cache,
+pub(crate) struct Caller<'a> {
+    pub(crate) client: &'a mut Client,
+    pub(crate) cache: &'a Cache,
     /// Clients with a short timeout, by the ID and the address of their broker.
     pub(crate) quick_clients: &'a mut BTreeMap<String, Client>,
 }
 
 /// The results of a query of every broker. Both lists are sorted by node ID.
-pub struct BrokerResults<T> {
-    pub results: Vec<(i32, T)>,
-    pub missing: Vec<MissingBroker>,
+pub(crate) struct BrokerResults<T> {
+    pub(crate) results: Vec<(i32, T)>,
+    pub(crate) missing: Vec<MissingBroker>,
 }
 
 /// A broker whose share is not included in a response.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
-pub struct MissingBroker {
-    pub broker: i32,
+pub(crate) struct MissingBroker {
+    pub(crate) broker: i32,
     /// `down`, `timed_out`, `unsupported` (Apache Kafka), or the code of another error.
-    pub code: String,
-    pub message: String,
+    pub(crate) code: String,
+    pub(crate) message: String,
 }
 
 impl Caller<'_> {
     /// Returns this user's cached value for `key`, or computes it and keeps it for `lifetime`.
-    pub fn cached<T: Any + Send + Sync>(
+    pub(crate) fn cached<T: Any + Send + Sync>(
         &mut self,
         key: &str,
         lifetime: Duration,
@@ -61,13 +61,13 @@ impl Caller<'_> {
     }
 
     /// A client of this node with a short timeout, for requests that wait while there is no controller.
-    pub fn quick_client(&mut self) -> &mut Client {
+    pub(crate) fn quick_client(&mut self) -> &mut Client {
         self.quick_clients.entry(String::new()).or_insert_with(|| self.client.fork(&[], BROKER_TIMEOUT))
     }
 
     /// Runs `query` for every broker in parallel, with a short timeout. A broker that is down, slow or
     /// refuses the query is reported as missing. `query` gets the node ID to send its requests to.
-    pub fn each_broker<T: Send>(
+    pub(crate) fn each_broker<T: Send>(
         &mut self,
         query: impl Fn(&mut Client, i32) -> Result<T, ClientError> + Sync,
     ) -> Result<BrokerResults<T>, ApiError> {
@@ -76,7 +76,7 @@ impl Caller<'_> {
     }
 
     /// Like [`Self::each_broker`], for the given brokers.
-    pub fn each_of<T: Send>(
+    pub(crate) fn each_of<T: Send>(
         &mut self,
         nodes: &[Node],
         query: impl Fn(&mut Client, i32) -> Result<T, ClientError> + Sync,

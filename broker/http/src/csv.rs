@@ -21,7 +21,7 @@ enum Field {
 }
 
 /// Converts the array `rows` of the JSON object. `declared_columns` is called if the array is empty.
-pub fn from_json(
+pub(crate) fn from_json(
     json: &[u8],
     rows: &str,
     declared_columns: &dyn Fn() -> Vec<String>,

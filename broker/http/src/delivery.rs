@@ -20,7 +20,7 @@ const BUDGET_BYTES: usize = 128 << 20;
 const CHUNK_BYTES: usize = 64 << 10;
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub struct Delivery {
+pub(crate) struct Delivery {
     budget: Budget,
     timeout: Duration,
 }
@@ -32,7 +32,7 @@ impl Default for Delivery {
 }
 
 impl Delivery {
-    pub fn body(&self, bytes: Vec<u8>) -> Result<Body, ApiError> {
+    pub(crate) fn body(&self, bytes: Vec<u8>) -> Result<Body, ApiError> {
         self.body_for(None, bytes)
     }
 

@@ -8,7 +8,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, header};
 use crate::error::ApiError;
 
 /// No form can send this header, and a script of another origin only after a CORS preflight, which fails.
-pub const REQUEST_HEADER: &str = "X-Millstream-Request";
+pub(crate) const REQUEST_HEADER: &str = "X-Millstream-Request";
 
 const SECURITY_HEADERS: [(&str, &str); 5] = [
     (
@@ -23,7 +23,7 @@ const SECURITY_HEADERS: [(&str, &str); 5] = [
     ("cross-origin-opener-policy", "same-origin"),
 ];
 
-pub fn add_security_headers(headers: &mut HeaderMap) {
+pub(crate) fn add_security_headers(headers: &mut HeaderMap) {
     for (name, value) in SECURITY_HEADERS {
         headers.insert(HeaderName::from_static(name), HeaderValue::from_static(value));
     }

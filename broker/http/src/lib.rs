@@ -1,23 +1,25 @@
-//! The JSON API under /v1, the web console, and in `rest_admin` the REST proxy's administration routes.
+//! The broker's HTTP services: the JSON API under /v1, the web console, and the gateways, which are the REST
+//! proxy and the schema registry's port.
 //!
-//! The API is a Kafka client of one of the broker's listeners, with the credentials of whoever sent the
-//! request, so authentication, ACLs, quotas and the audit log apply as to any client.
+//! Each is a Kafka client of one of the broker's listeners, with the credentials of whoever sent the request,
+//! so authentication, ACLs, quotas and the audit log apply as to any client.
 //!
-//! `server` checks a request with `guards`, finds its `user` in `sessions`, and has `workers` run the handler
-//! of its `route`. The handlers are in `routes`, and act through a `caller`. `delivery` sends the response.
+//! `server` serves the API, whose handlers are in `routes`, and [`rest`] serves a gateway's [`port`]. Both
+//! check a request with [`guards`], find its [`user`] in [`sessions`], and have `workers` run its handler,
+//! which acts through a `caller`. `delivery` sends the response.
 #![allow(clippy::disallowed_methods, reason = "runs outside the cores, so it may block and read the clock")]
 
 pub mod accept_header;
 mod assets;
 pub mod authentication;
 mod brokers;
-pub mod cache;
-pub mod caller;
-pub mod csv;
-pub mod delivery;
+mod cache;
+mod caller;
+mod csv;
+mod delivery;
 pub mod error;
 pub mod guards;
-pub mod json_response;
+mod json_response;
 mod openapi;
 mod page;
 mod params;
@@ -31,8 +33,7 @@ pub mod service_thread;
 pub mod sessions;
 mod static_files;
 pub mod tls;
-pub mod topics;
 pub mod user;
-pub mod workers;
+mod workers;
 
 pub use server::{HttpApi, Settings};

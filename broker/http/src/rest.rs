@@ -15,16 +15,16 @@ use axum::routing::get;
 use crate::guards;
 use crate::user::Upstream;
 
-pub mod admin;
-pub mod call;
+mod admin;
+mod call;
 mod consume;
 mod converter;
 mod cors;
 mod endpoint;
-pub mod error;
+mod error;
 mod gateway;
-pub mod media;
-pub mod metadata;
+mod media;
+mod metadata;
 mod monitor;
 mod produce;
 mod registry;
@@ -39,12 +39,11 @@ pub use gateway::{GatewaySettings, Limits};
 pub use monitor::Monitor;
 pub use usage::Usage;
 
-/// Serves every path of the REST proxy's port. `admin` has the administration routes of v3.
+/// Serves every path of the REST proxy's port.
 pub fn rest_proxy(
     settings: GatewaySettings,
     upstream: Upstream,
     consumers: Arc<ConsumerInstances>,
-    admin: Router,
 ) -> (Router, Monitor) {
     let gateway = Arc::new(Gateway::new(settings, upstream));
     let root = Endpoint::new(|call: Call| call.respond(|_, _| Ok(serde_json::Map::new())));
@@ -54,7 +53,7 @@ pub fn rest_proxy(
         .merge(produce::routes())
         .merge(metadata::routes())
         .merge(consume::routes(consumers))
-        .merge(admin)
+        .merge(admin::routes())
         .method_not_allowed_fallback(refuse(StatusCode::METHOD_NOT_ALLOWED))
         .fallback(refuse(StatusCode::NOT_FOUND))
         .layer(from_fn_with_state(gateway.clone(), serve))

@@ -22,7 +22,7 @@ const SESSIONS_PER_USER_MAX: usize = 16;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Key([u8; 32]);
 
-pub struct Sessions {
+pub(crate) struct Sessions {
     by_key: HashMap<Key, Session>,
     total_max: usize,
     /// Keeps one user from ending the sessions of the others.
@@ -36,7 +36,7 @@ struct Session {
 }
 
 impl Key {
-    pub fn of_cookie(token: &str) -> Self {
+    pub(crate) fn of_cookie(token: &str) -> Self {
         Self(Sha256::new_with_prefix("cookie ").chain_update(token).finalize().into())
     }
 
@@ -50,7 +50,7 @@ impl Key {
 }
 
 /// Returns an unpredictable value for a session cookie.
-pub fn new_token() -> String {
+pub(crate) fn new_token() -> String {
     let mut bytes = [0; 32];
     getrandom(&mut bytes, GetRandomFlags::empty()).expect("getrandom does not fail once Linux has booted");
     URL_SAFE_NO_PAD.encode(bytes)
@@ -63,18 +63,18 @@ impl Default for Sessions {
 }
 
 impl Sessions {
-    pub fn new(total_max: usize, per_user_max: usize) -> Self {
+    pub(crate) fn new(total_max: usize, per_user_max: usize) -> Self {
         Self { by_key: HashMap::new(), total_max, per_user_max }
     }
 
-    pub fn find(&mut self, key: Key, now: Instant) -> Option<Arc<User>> {
+    pub(crate) fn find(&mut self, key: Key, now: Instant) -> Option<Arc<User>> {
         let session = self.by_key.get_mut(&key).filter(|session| session.is_valid(now))?;
         session.last_used = now;
         Some(session.user.clone())
     }
 
     /// At a limit, the session that was used least recently ends.
-    pub fn start(&mut self, key: Key, user: Arc<User>, now: Instant) {
+    pub(crate) fn start(&mut self, key: Key, user: Arc<User>, now: Instant) {
         let is_own = |session: &Session| session.user.name == user.name;
         let has_too_many = self.by_key.values().filter(|it| is_own(it)).count() >= self.per_user_max;
         if has_too_many || self.by_key.len() >= self.total_max {
@@ -87,12 +87,12 @@ impl Sessions {
         self.by_key.insert(key, Session { user, started: now, last_used: now });
     }
 
-    pub fn end(&mut self, key: Key) {
+    pub(crate) fn end(&mut self, key: Key) {
         self.by_key.remove(&key);
     }
 
     /// Ends the expired sessions, and returns the users of the others.
-    pub fn expire(&mut self, now: Instant) -> Vec<Arc<User>> {
+    pub(crate) fn expire(&mut self, now: Instant) -> Vec<Arc<User>> {
         self.by_key.retain(|_, session| session.is_valid(now));
         self.by_key.values().map(|session| session.user.clone()).collect()
     }

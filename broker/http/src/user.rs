@@ -42,14 +42,14 @@ pub struct Upstream {
 }
 
 /// Opens users' connections to the listener, and limits how many stay open.
-pub struct Connector {
-    pub upstream: Upstream,
+pub(crate) struct Connector {
+    pub(crate) upstream: Upstream,
     idle_permits: Arc<Semaphore>,
 }
 
-pub struct User {
+pub(crate) struct User {
     /// `None` for a token that names no user.
-    pub name: Option<String>,
+    pub(crate) name: Option<String>,
     /// When the user's token expires.
     pub(crate) expires: Option<Instant>,
     settings: ClientSettings,
@@ -68,7 +68,7 @@ struct Connections {
 
 impl Upstream {
     /// The user of every request, if the listener has no authentication.
-    pub fn anonymous_user(&self) -> Option<Arc<User>> {
+    pub(crate) fn anonymous_user(&self) -> Option<Arc<User>> {
         let anonymous = || Arc::new(User::new(Some("ANONYMOUS".to_owned()), self.settings.clone()));
         self.mechanisms.is_empty().then(anonymous)
     }
@@ -76,7 +76,7 @@ impl Upstream {
 
 impl Connector {
     /// `idle_max` limits the sets of idle connections, over all users.
-    pub fn new(upstream: Upstream, idle_max: usize) -> Self {
+    pub(crate) fn new(upstream: Upstream, idle_max: usize) -> Self {
         Self { upstream, idle_permits: Arc::new(Semaphore::new(idle_max)) }
     }
 
@@ -95,7 +95,7 @@ impl Connector {
 }
 
 impl User {
-    pub fn new(name: Option<String>, settings: ClientSettings) -> Self {
+    pub(crate) fn new(name: Option<String>, settings: ClientSettings) -> Self {
         Self {
             name,
             expires: None,
@@ -111,7 +111,7 @@ impl User {
     }
 
     /// Runs `action` with this user's connections. Blocks.
-    pub fn read<T>(
+    pub(crate) fn read<T>(
         &self,
         connector: &Connector,
         action: impl FnOnce(&mut Caller<'_>) -> Result<T, ApiError>,
@@ -140,7 +140,7 @@ impl User {
     }
 
     /// Like [`Self::read`], but authenticates again first, so that revoked credentials change nothing.
-    pub fn write<T>(
+    pub(crate) fn write<T>(
         &self,
         connector: &Connector,
         action: impl FnOnce(&mut Caller<'_>) -> Result<T, ApiError>,
@@ -152,7 +152,7 @@ impl User {
     }
 
     /// Frees the connections and the cached results that are too old to be used.
-    pub fn close_expired(&self) {
+    pub(crate) fn close_expired(&self) {
         self.idle().retain(|(connections, _)| connections.opened.elapsed() < CONNECTION_LIFETIME);
         self.cache.remove_expired();
     }

@@ -20,7 +20,7 @@ const LOWEST_PRIORITY: i32 = 19;
 /// A job's result. Its type is erased, so that the code that runs jobs is compiled once.
 pub(crate) type Output = Box<dyn Any + Send>;
 
-pub struct Workers {
+pub(crate) struct Workers {
     threads: Arc<Semaphore>,
     waiting: Semaphore,
     is_background: bool,
@@ -28,7 +28,7 @@ pub struct Workers {
 
 impl Workers {
     /// Workers at the lowest priority.
-    pub fn new(threads_max: usize, waiting_max: usize) -> Self {
+    pub(crate) fn new(threads_max: usize, waiting_max: usize) -> Self {
         Self {
             threads: Arc::new(Semaphore::new(threads_max)),
             waiting: Semaphore::new(waiting_max),
@@ -60,7 +60,7 @@ impl Workers {
 
     /// Dropping the future cancels a job that has not started. One that has started keeps its thread until it
     /// ends.
-    pub async fn run<T: Send + 'static>(
+    pub(crate) async fn run<T: Send + 'static>(
         &self,
         job: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
     ) -> Result<T, ApiError> {

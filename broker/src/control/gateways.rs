@@ -153,7 +153,7 @@ async fn open(
         GatewayKind::RestProxy => {
             let consumers = Arc::<ConsumerInstances>::default();
             rest_consumers::install(forward_to(consumers.clone()), listener.name.clone(), handle);
-            rest::rest_proxy(settings, upstream("millstream-rest")?, consumers, rest::admin::routes())
+            rest::rest_proxy(settings, upstream("millstream-rest")?, consumers)
         }
     };
     Port::spawn(socket, routes, tls, report_to(handle.clone()));

@@ -8,14 +8,14 @@ use client::error::ClientError;
 
 /// The value of one `-o` option.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Bound {
+pub(super) enum Bound {
     Start(Start),
     /// Stop before the first record with this timestamp or a later one.
     Until(i64),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Start {
+pub(super) enum Start {
     Beginning,
     End,
     At(i64),
@@ -26,7 +26,7 @@ pub enum Start {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Bounds {
+pub(super) struct Bounds {
     start: Start,
     until: Option<i64>,
     stops_at_end: bool,
@@ -51,7 +51,7 @@ struct ListedOffsets {
 }
 
 impl Bounds {
-    pub fn of(given: &[Bound], stops_at_end: bool) -> Result<Self, String> {
+    pub(super) fn of(given: &[Bound], stops_at_end: bool) -> Result<Self, String> {
         let mut bounds = Self { start: Start::Beginning, until: None, stops_at_end };
         let (mut starts, mut ends) = (0, 0);
         for bound in given {
@@ -68,7 +68,7 @@ impl Bounds {
     }
 
     /// Whether the start time is later than the stop time.
-    pub fn is_reversed(&self) -> bool {
+    pub(super) fn is_reversed(&self) -> bool {
         matches!((self.start, self.until), (Start::Since(since), Some(until)) if since > until)
     }
 

@@ -23,18 +23,18 @@ use crate::failure::{Failure, check_complete};
 use crate::interrupt::{CHECK_INTERVAL, Interrupt};
 use crate::progress::{Progress, Unit};
 
-pub struct Settings {
-    pub format: OutputFormat,
-    pub decoder: Decoder,
+pub(super) struct Settings {
+    pub(super) format: OutputFormat,
+    pub(super) decoder: Decoder,
     /// The number of records after which to exit.
-    pub count: u64,
-    pub idle_timeout: Option<Duration>,
-    pub metadata_interval: Duration,
-    pub has_start_position: bool,
-    pub is_quiet: bool,
+    pub(super) count: u64,
+    pub(super) idle_timeout: Option<Duration>,
+    pub(super) metadata_interval: Duration,
+    pub(super) has_start_position: bool,
+    pub(super) is_quiet: bool,
 }
 
-pub struct Consumer {
+pub(super) struct Consumer {
     client: Client,
     group: Option<GroupSession>,
     settings: Settings,
@@ -49,13 +49,17 @@ const JOIN_NOTICE_DELAY: Duration = Duration::from_secs(5);
 const REPRINTED: &str = "the group will receive the records since its last commit again";
 
 impl Consumer {
-    pub fn new(client: Client, group: Option<GroupSession>, settings: Settings) -> Result<Self, Failure> {
+    pub(super) fn new(
+        client: Client,
+        group: Option<GroupSession>,
+        settings: Settings,
+    ) -> Result<Self, Failure> {
         let printer = Printer::stdout(group.is_none())?;
         let interrupt = if group.is_some() { Interrupt::watch()? } else { Interrupt::default() };
         Ok(Self { client, group, settings, printer, interrupt, active_at: Instant::now() })
     }
 
-    pub fn run(mut self, mut reader: Reader) -> Result<(), Failure> {
+    pub(super) fn run(mut self, mut reader: Reader) -> Result<(), Failure> {
         let total = reader.offsets_left().filter(|_| self.group.is_none() && !self.settings.is_quiet);
         let mut progress = total.map_or_else(Progress::hidden, |_| Progress::beside_output(Unit::Records));
         progress.set_total(total.unwrap_or(0).min(self.settings.count));

@@ -13,21 +13,21 @@ use schema::framing::Part;
 
 use super::reader::Consumed;
 use crate::failure::Failure;
-use crate::messages::{count, remark};
+use crate::output::{count, remark};
 
-pub struct DecoderSettings {
+pub(super) struct DecoderSettings {
     /// The parts that are printed decoded.
-    pub parts: Vec<Part>,
+    pub(super) parts: Vec<Part>,
     /// For the key and the value. Without one, `Auto` applies, and a failure to decode the output is fatal.
-    pub deserializers: [Option<Deserializer>; 2],
-    pub notation: Notation,
-    pub filter: Option<Expression>,
-    pub skips_undecodable: bool,
+    pub(super) deserializers: [Option<Deserializer>; 2],
+    pub(super) notation: Notation,
+    pub(super) filter: Option<Expression>,
+    pub(super) skips_undecodable: bool,
     /// Whether a group commits the records that are passed, so that a later run would not see them.
-    pub commits: bool,
+    pub(super) commits: bool,
 }
 
-pub struct Decoder {
+pub(super) struct Decoder {
     settings: DecoderSettings,
     codec: Codec,
     /// The records that the filter could not test.
@@ -53,7 +53,7 @@ impl Replacements {
 }
 
 impl Decoder {
-    pub fn new(settings: DecoderSettings) -> Self {
+    pub(super) fn new(settings: DecoderSettings) -> Self {
         Self { settings, codec: Codec::default(), untested: 0, undecoded: 0 }
     }
 

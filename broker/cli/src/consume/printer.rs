@@ -18,13 +18,13 @@ use crate::envelope::{Envelope, Headers, Text};
 use crate::failure::Failure;
 use crate::interrupt::{CHECK_INTERVAL, becomes_ready};
 
-pub enum OutputFormat {
+pub(super) enum OutputFormat {
     Text { template: Template, shows_null: bool },
     Json,
 }
 
 impl OutputFormat {
-    pub fn prints_key(&self) -> bool {
+    pub(super) fn prints_key(&self) -> bool {
         match self {
             Self::Text { template, .. } => template.prints_key(),
             Self::Json => true,

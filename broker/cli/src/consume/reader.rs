@@ -27,7 +27,7 @@ use crate::failure::Failure;
 /// A callback that processes a record and returns whether to continue.
 pub(super) type RecordHandler<'t> = dyn FnMut(&Consumed<'_>) -> Result<ControlFlow<()>, Failure> + 't;
 
-pub struct Reader {
+pub(super) struct Reader {
     consumer: Consumer,
     subscription: Subscription,
     bounds: Bounds,
@@ -53,7 +53,7 @@ const PARTITION_BYTES_MAX: usize = 4 << 20;
 pub(super) const CORRUPTION_HINT: &str = "run `millstream log verify DATA_DIR` on the broker's host to check whether the data on disk is corrupt too";
 
 impl Reader {
-    pub fn open(
+    pub(super) fn open(
         client: &mut Client,
         subscription: Subscription,
         bounds: Bounds,
@@ -269,6 +269,6 @@ impl Reader {
 }
 
 /// Prints a notice to standard error, so that it does not mix with the records.
-pub fn print_notice(text: &str) {
+pub(super) fn print_notice(text: &str) {
     let _ = writeln!(io::stderr(), "millstream: {text}");
 }

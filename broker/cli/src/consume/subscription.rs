@@ -6,9 +6,9 @@ use client::error::ClientError;
 use cluster::groups::subscription::TopicPattern;
 
 use crate::failure::Failure;
-use crate::messages::remark;
+use crate::output::remark;
 
-pub struct Subscription {
+pub(super) struct Subscription {
     names: Vec<String>,
     /// Each pattern with the text that it was given as.
     patterns: Vec<(String, TopicPattern)>,
@@ -18,7 +18,7 @@ pub struct Subscription {
 
 impl Subscription {
     /// A name may be a list separated by commas. One that starts with `^` is a pattern, as in librdkafka.
-    pub fn new(names: &[String], patterns: &[String], partitions: &[i32]) -> Result<Self, String> {
+    pub(super) fn new(names: &[String], patterns: &[String], partitions: &[i32]) -> Result<Self, String> {
         let (anchored, names): (Vec<&String>, Vec<&String>) =
             names.iter().partition(|it| it.starts_with('^'));
         let names = names.into_iter().flat_map(|list| list.split(',')).map(str::to_owned).collect();

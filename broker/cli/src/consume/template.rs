@@ -5,7 +5,7 @@ use crate::escapes::escape;
 use crate::properties::Properties;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Template {
+pub(super) struct Template {
     parts: Vec<Part>,
     /// What a null key or payload is printed as.
     null: Vec<u8>,
@@ -34,7 +34,7 @@ enum Part {
 }
 
 impl Template {
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
         let mut template = Self { parts: Vec::new(), null: Vec::new() };
         let mut rest = text.as_bytes();
         while let Some((first, after)) = rest.split_first() {
@@ -59,14 +59,14 @@ impl Template {
     }
 
     /// Returns the default template: one line per payload, preceded by the key if a delimiter is given.
-    pub fn lines(key_delimiter: Option<Vec<u8>>) -> Self {
+    pub(super) fn lines(key_delimiter: Option<Vec<u8>>) -> Self {
         let key = key_delimiter.map(|delimiter| [Part::Key, Part::Bytes(delimiter)]);
         let parts = key.into_iter().flatten().chain([Part::Payload, Part::Bytes(b"\n".to_vec())]);
         Self { parts: parts.collect(), null: Vec::new() }
     }
 
     /// Returns the format that `kafka-console-consumer.sh` prints with these properties.
-    pub fn of_properties(given: &[String]) -> Result<Self, String> {
+    pub(super) fn of_properties(given: &[String]) -> Result<Self, String> {
         let mut properties = Properties::parse(given)?;
         let label = |text: &str| Part::Bytes(text.as_bytes().to_vec());
         let columns = [

@@ -24,17 +24,17 @@ use super::subscription::Subscription;
 use crate::DECOMPRESSED_BYTES_MAX;
 use crate::failure::{Failure, check_complete};
 use crate::interrupt::{CHECK_INTERVAL, Interrupt};
-use crate::messages::{count, remark};
+use crate::output::{count, remark};
 
-pub struct Queue {
-    pub group: String,
-    pub subscription: Subscription,
+pub(super) struct Queue {
+    pub(super) group: String,
+    pub(super) subscription: Subscription,
     /// The most records to hold at a time.
-    pub records_max: u16,
-    pub exits_at_end: bool,
+    pub(super) records_max: u16,
+    pub(super) exits_at_end: bool,
 }
 
-pub struct Worker {
+pub(super) struct Worker {
     client: Client,
     consumer: ShareConsumer,
     queue: Queue,
@@ -59,7 +59,7 @@ const OFFSET_RESET: &str = "share.auto.offset.reset";
 const REDELIVERED: &str = "the group may deliver them again";
 
 impl Worker {
-    pub fn new(client: Client, queue: Queue, settings: Settings) -> Result<Self, Failure> {
+    pub(super) fn new(client: Client, queue: Queue, settings: Settings) -> Result<Self, Failure> {
         Ok(Self {
             client,
             consumer: ShareConsumer::new(queue.group.clone()),
@@ -75,7 +75,7 @@ impl Worker {
         })
     }
 
-    pub fn run(mut self) -> Result<(), Failure> {
+    pub(super) fn run(mut self) -> Result<(), Failure> {
         let worked = self.start().and_then(|()| self.work());
         if let Err(error) = self.consumer.close(&mut self.client) {
             remark(&format!("{error}; the group removes this member when its session expires"));

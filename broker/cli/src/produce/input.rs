@@ -17,7 +17,7 @@ const READ_BYTES: usize = 256 << 10;
 const LINE_BYTES_MAX: usize = 256 << 20;
 const UTF8_BOM: &[u8] = b"\xef\xbb\xbf";
 
-pub struct Input {
+pub(super) struct Input {
     name: String,
     reader: BufReader<File>,
     line: Vec<u8>,
@@ -43,7 +43,7 @@ pub(super) enum Next<'a> {
 
 impl Input {
     /// Opens all files before anything is sent. `-` is standard input, which is also the default.
-    pub fn all(files: &[PathBuf], is_whole: bool) -> Result<Vec<Self>, Failure> {
+    pub(super) fn all(files: &[PathBuf], is_whole: bool) -> Result<Vec<Self>, Failure> {
         let stdin = files.is_empty().then_some(Path::new("-"));
         let paths = files.iter().map(PathBuf::as_path).chain(stdin);
         paths.map(|path| Ok(Self { is_whole, ..Self::open(path)? })).collect()
@@ -154,11 +154,11 @@ impl Input {
         }
     }
 
-    pub fn bytes(&self) -> u64 {
+    pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    pub fn name(&self) -> &str {
+    pub(super) fn name(&self) -> &str {
         &self.name
     }
 

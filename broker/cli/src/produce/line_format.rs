@@ -1,23 +1,23 @@
 //! Converts an input line to a record.
 
-use super::encoders::Encoders;
+use super::encoding::Encoders;
 use crate::envelope::ProducerRecord;
 
 #[derive(Default)]
-pub struct LineFormat {
-    pub is_json: bool,
-    pub key_delimiter: Option<Vec<u8>>,
+pub(super) struct LineFormat {
+    pub(super) is_json: bool,
+    pub(super) key_delimiter: Option<Vec<u8>>,
     /// Whether a line without the delimiter is an error, as in Kafka's console producer.
-    pub needs_delimiter: bool,
+    pub(super) needs_delimiter: bool,
     /// The key for records that have none.
-    pub key: Option<Vec<u8>>,
+    pub(super) key: Option<Vec<u8>>,
     /// Appended after the record's own headers.
-    pub headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+    pub(super) headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
     /// Overrides the record's own partition.
-    pub partition: Option<i32>,
-    pub ignores_partitions: bool,
-    pub is_empty_null: bool,
-    pub encoders: Encoders,
+    pub(super) partition: Option<i32>,
+    pub(super) ignores_partitions: bool,
+    pub(super) is_empty_null: bool,
+    pub(super) encoders: Encoders,
 }
 
 impl LineFormat {

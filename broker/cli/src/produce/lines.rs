@@ -12,14 +12,14 @@ use super::sender::Sender;
 use crate::envelope::ProducerRecord;
 use crate::failure::Failure;
 use crate::interrupt::CHECK_INTERVAL;
-use crate::messages::remark;
+use crate::output::remark;
 use crate::progress::Progress;
 
 /// Progress is reported in steps, since a report costs about as much as a short record.
 const PROGRESS_STEP_BYTES: u64 = 16 << 10;
 
 /// Pushes the lines of an input from `next` on, and leaves `next` at the first line that was not pushed.
-pub fn send_lines(
+pub(super) fn send_lines(
     input: &mut Input,
     format: &LineFormat,
     partitioner: &mut Partitioner,

@@ -6,7 +6,7 @@ use protocol::partitioner::partition_of_key;
 
 use crate::envelope::ProducerRecord;
 
-pub struct Partitioner {
+pub(super) struct Partitioner {
     hash: KeyHash,
     /// Takes turns by record rather than by batch, so that the shares are even for any amount of input and
     /// however it arrives.
@@ -15,7 +15,7 @@ pub struct Partitioner {
 
 /// The two families of clients disagree about the partition of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum KeyHash {
+pub(super) enum KeyHash {
     /// Java's client.
     Murmur2,
     /// librdkafka's `consistent_random`, which treats an empty key as none.
@@ -23,7 +23,7 @@ pub enum KeyHash {
 }
 
 impl Partitioner {
-    pub fn new(hash: KeyHash) -> Self {
+    pub(super) fn new(hash: KeyHash) -> Self {
         Self { hash, without_key: RoundRobin::at_random() }
     }
 

@@ -4,14 +4,14 @@ use client::producer::{Appended, ProduceError};
 
 /// A line of one of the inputs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Position {
-    pub input: usize,
-    pub line: u64,
+pub(super) struct Position {
+    pub(super) input: usize,
+    pub(super) line: u64,
 }
 
 #[derive(Default)]
-pub struct Receipt {
-    pub acknowledged: u64,
+pub(super) struct Receipt {
+    pub(super) acknowledged: u64,
     /// The first line that was not acknowledged.
     pub(super) resume_at: Option<Position>,
     /// How many of the acknowledged records come after that line, because other partitions accepted them.
@@ -32,7 +32,7 @@ impl Receipt {
         }
     }
 
-    pub fn describe(&self, input_names: &[&str], has_acks: bool) -> String {
+    pub(super) fn describe(&self, input_names: &[&str], has_acks: bool) -> String {
         let Position { input, line } = self.resume_at.unwrap_or(Position { input: 0, line: 1 });
         let were = if self.acknowledged == 1 { "record was" } else { "records were" };
         let done = if has_acks { "acknowledged" } else { "sent, without acknowledgements" };

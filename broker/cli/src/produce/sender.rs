@@ -18,7 +18,7 @@ use crate::envelope::ProducerRecord;
 use crate::failure::Failure;
 use crate::interrupt::{CHECK_INTERVAL, Interrupt};
 
-pub struct Sender {
+pub(super) struct Sender {
     client: Client,
     producer: Producer,
     pub(super) limits: TopicLimits,
@@ -36,7 +36,11 @@ pub struct Sender {
 const UNSENT_BYTES_MAX: usize = 32 << 20;
 
 impl Sender {
-    pub fn open(mut client: Client, topic: &str, mut settings: ProducerSettings) -> Result<Self, Failure> {
+    pub(super) fn open(
+        mut client: Client,
+        topic: &str,
+        mut settings: ProducerSettings,
+    ) -> Result<Self, Failure> {
         let topic = client.topic(topic, IfMissing::Create)?;
         let limits = TopicLimits::read(&mut client, &topic.name);
         settings.batch_bytes = settings.batch_bytes.min(limits.batch_bytes).min(UNSENT_BYTES_MAX);
@@ -61,7 +65,7 @@ impl Sender {
     }
 
     /// Returns what has been written, after [`Self::flush`]. `next` is the first line that was not pushed.
-    pub fn into_receipt(self, next: Position) -> Receipt {
+    pub(super) fn into_receipt(self, next: Position) -> Receipt {
         Receipt { resume_at: self.receipt.resume_at.or(Some(next)), ..self.receipt }
     }
 
@@ -95,7 +99,7 @@ impl Sender {
     }
 
     /// Sends the buffered records and waits for their outcomes.
-    pub fn flush(&mut self) -> Result<(), Failure> {
+    pub(super) fn flush(&mut self) -> Result<(), Failure> {
         self.send_while(|producer| !producer.is_idle())
     }
 

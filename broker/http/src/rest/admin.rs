@@ -59,7 +59,7 @@ const COLLECTIONS: &[(&str, &str, Option<&str>, Select)] = &[
 ];
 const PARTITION: &str = "{topic}/partitions/{partition}";
 
-pub fn routes() -> Router {
+pub(super) fn routes() -> Router {
     let mut routes = Vec::new();
     let mut add = |path: &str, handler| routes.push((format!("{CLUSTER}/{path}"), handler));
     for &(path, kind, item_path, select) in COLLECTIONS {

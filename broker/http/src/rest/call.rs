@@ -36,18 +36,18 @@ const UNBUDGETED_BYTES: usize = 16 << 10;
 type Action = Box<dyn FnOnce(&Call, &mut Caller<'_>) -> Result<Output, RestError> + Send>;
 
 #[derive(Clone)]
-pub struct Call {
+pub(crate) struct Call {
     gateway: Arc<Gateway>,
     user: Arc<User>,
     owner: Owner,
     /// Set for a job on a worker once nobody waits for its result.
     is_abandoned: Option<Arc<AtomicBool>>,
-    pub headers: Arc<HeaderMap>,
-    pub uri: Uri,
+    pub(crate) headers: Arc<HeaderMap>,
+    pub(crate) uri: Uri,
 }
 
 /// Like axum's extractor of this name, with the proxy's error format.
-pub struct Path<T>(pub T);
+pub(crate) struct Path<T>(pub(crate) T);
 
 /// A request's share of the memory for bodies.
 pub(super) struct Reservation(fairness::Reservation);
@@ -100,12 +100,12 @@ impl Call {
         Arc::ptr_eq(&self.user, &other.user)
     }
 
-    pub fn settings(&self) -> &GatewaySettings {
+    pub(crate) fn settings(&self) -> &GatewaySettings {
         &self.gateway.settings
     }
 
     /// The start of absolute links: the URL by which the client reached the proxy, without a final slash.
-    pub fn base_url(&self) -> String {
+    pub(crate) fn base_url(&self) -> String {
         let first = |name| {
             let value = guards::text(&self.headers, name)?.split(',').next()?.trim();
             Some(value).filter(|value| !value.is_empty())
@@ -116,7 +116,7 @@ impl Call {
         format!("{}://{host}{prefix}", if uses_tls { "https" } else { "http" })
     }
 
-    pub fn query<T: DeserializeOwned>(&self) -> Result<T, RestError> {
+    pub(crate) fn query<T: DeserializeOwned>(&self) -> Result<T, RestError> {
         let query = axum::extract::Query::try_from_uri(&self.uri);
         query.map(|query| query.0).map_err(|error| RestError::bad_request(error.body_text()))
     }
@@ -126,7 +126,7 @@ impl Call {
         self.read_at_most(body, BODY_BYTES_MAX).await
     }
 
-    pub async fn read_at_most(&self, body: Body, bytes_max: usize) -> Result<Bytes, RestError> {
+    pub(crate) async fn read_at_most(&self, body: Body, bytes_max: usize) -> Result<Bytes, RestError> {
         let too_large = || RestError::new(413, format!("the body exceeds {} MiB", bytes_max >> 20));
         if body.size_hint().lower() > bytes_max as u64 {
             return Err(too_large());
@@ -162,7 +162,7 @@ impl Call {
 
     /// Runs `action` on a worker, with the user's connections. Workers are few, so it must not wait for
     /// records or for the HTTP client.
-    pub async fn run<T: Send + 'static>(
+    pub(crate) async fn run<T: Send + 'static>(
         &self,
         action: impl FnOnce(&Self, &mut Caller<'_>) -> Result<T, RestError> + Send + 'static,
     ) -> Result<T, RestError> {
@@ -198,7 +198,7 @@ impl Call {
     }
 
     /// Sends `body` within the memory budget and the deadline for responses.
-    pub fn response(
+    pub(crate) fn response(
         &self,
         status: StatusCode,
         media_type: &'static str,

@@ -21,16 +21,16 @@ pub(super) const KAFKA_FAILED: u32 = 50002;
 pub(super) const RETRIABLE: u32 = 50003;
 
 #[derive(Clone, Debug, Serialize)]
-pub struct RestError {
+pub(crate) struct RestError {
     /// An HTTP status, which two more digits may follow.
-    pub error_code: u32,
-    pub message: String,
+    pub(crate) error_code: u32,
+    pub(crate) message: String,
     #[serde(skip)]
     is_failed_sign_in: bool,
 }
 
 impl RestError {
-    pub fn new(error_code: u32, message: impl Into<String>) -> Self {
+    pub(crate) fn new(error_code: u32, message: impl Into<String>) -> Self {
         Self { error_code, message: message.into(), is_failed_sign_in: false }
     }
 
@@ -38,11 +38,11 @@ impl RestError {
         Self::new(status.as_u16().into(), format!("HTTP {status}"))
     }
 
-    pub fn bad_request(why: impl Display) -> Self {
+    pub(crate) fn bad_request(why: impl Display) -> Self {
         Self::new(400, format!("Bad Request: {why}"))
     }
 
-    pub fn no_such_partition(topic: &str, partition: i32) -> Self {
+    pub(crate) fn no_such_partition(topic: &str, partition: i32) -> Self {
         Self::new(NO_SUCH_PARTITION, format!("topic {topic} has no partition {partition}"))
     }
 
@@ -58,7 +58,7 @@ impl RestError {
         Self::new(RETRIABLE, format!("{}; the records may have been written", self.message))
     }
 
-    pub fn status(&self) -> StatusCode {
+    pub(crate) fn status(&self) -> StatusCode {
         let status = if self.error_code < 1000 { self.error_code } else { self.error_code / 100 };
         let status = u16::try_from(status).ok().and_then(|status| StatusCode::from_u16(status).ok());
         status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)

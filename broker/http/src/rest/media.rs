@@ -11,7 +11,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use super::error::RestError;
 use crate::{accept_header, guards};
 
-pub const JSON: &str = "application/json";
+pub(crate) const JSON: &str = "application/json";
 pub(super) const V2: &str = "application/vnd.kafka.v2+json";
 /// The types of v2's bodies without records.
 pub(super) const V2_TYPES: [&str; 3] = [V2, "application/vnd.kafka+json", JSON];
@@ -61,7 +61,7 @@ pub(super) fn content_type(headers: &HeaderMap) -> Option<String> {
 }
 
 /// Refuses a body that is declared to have none of the `accepted` types, or to be compressed.
-pub fn check_content_type(headers: &HeaderMap, accepted: &[&str]) -> Result<(), RestError> {
+pub(crate) fn check_content_type(headers: &HeaderMap, accepted: &[&str]) -> Result<(), RestError> {
     if guards::text(headers, "content-encoding").is_some_and(|it| !it.eq_ignore_ascii_case("identity")) {
         return Err(RestError::new(415, "Unsupported Media Type: send the body without `Content-Encoding`"));
     }
@@ -83,7 +83,7 @@ pub(super) fn negotiate(headers: &HeaderMap, offered: &[&'static str]) -> Option
 }
 
 /// Parses a body. Invalid JSON gets status 400, and JSON of the wrong shape 422. An empty body is `{}`.
-pub fn parse<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, RestError> {
+pub(crate) fn parse<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, RestError> {
     let body = body.strip_prefix(BYTE_ORDER_MARK).unwrap_or(body);
     let body = if body.trim_ascii().is_empty() { b"{}" } else { body };
     json::from_slice(body).map_err(|error| match error.is_data() {
@@ -93,7 +93,7 @@ pub fn parse<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, RestError> {
 }
 
 /// Reads an optional number, boolean or text, whether or not it is quoted.
-pub fn lenient<'de, D: Deserializer<'de>, T: FromStr>(deserializer: D) -> Result<Option<T>, D::Error> {
+pub(crate) fn lenient<'de, D: Deserializer<'de>, T: FromStr>(deserializer: D) -> Result<Option<T>, D::Error> {
     let Some(text) = deserializer.deserialize_any(ScalarText)? else { return Ok(None) };
     // Python writes `True`.
     let parsed = text.parse().or_else(|_| text.to_lowercase().parse());
@@ -101,7 +101,7 @@ pub fn lenient<'de, D: Deserializer<'de>, T: FromStr>(deserializer: D) -> Result
 }
 
 /// Like [`lenient`], for a required field.
-pub fn required<'de, D: Deserializer<'de>, T: FromStr>(deserializer: D) -> Result<T, D::Error> {
+pub(crate) fn required<'de, D: Deserializer<'de>, T: FromStr>(deserializer: D) -> Result<T, D::Error> {
     lenient(deserializer)?.ok_or_else(|| Error::custom("unexpected null"))
 }
 
@@ -141,11 +141,11 @@ impl Visitor<'_> for ScalarText {
 }
 
 /// Encodes a path segment or a query's value for a link.
-pub fn percent_encode(text: &str) -> String {
+pub(crate) fn percent_encode(text: &str) -> String {
     const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
     utf8_percent_encode(text, RESERVED).to_string()
 }
 
-pub fn to_json(value: &impl Serialize) -> Vec<u8> {
+pub(crate) fn to_json(value: &impl Serialize) -> Vec<u8> {
     serde_json::to_vec(value).expect("responses have only text as keys")
 }

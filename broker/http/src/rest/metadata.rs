@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::call::{Call, Path};
 use super::endpoint::Endpoint;
 use super::error::RestError;
-use crate::topics::find_topic;
+use crate::brokers::find_topic;
 
 pub(super) fn routes() -> Router {
     Router::new()
@@ -25,7 +25,7 @@ pub(super) fn routes() -> Router {
         .route("/topics/{topic}/partitions/{partition}/offsets", get(Endpoint::new(offsets)))
 }
 
-pub fn find_partition(topic: &Topic, index: i32) -> Result<&Partition, RestError> {
+pub(crate) fn find_partition(topic: &Topic, index: i32) -> Result<&Partition, RestError> {
     topic.partition(index).ok_or_else(|| RestError::no_such_partition(&topic.name, index))
 }
 

@@ -33,11 +33,11 @@ use super::offsets::{self, Offset};
 use super::options::Settings;
 use super::page::{Budget, Page};
 use super::reader::Reader;
+use crate::brokers::find_topic;
 use crate::caller::Caller;
 use crate::rest::call::Call;
 use crate::rest::error::{NOT_FOUND, RestError};
 use crate::rest::metadata::find_partition;
-use crate::topics::find_topic;
 
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 const COMMIT_INTERVAL: Duration = Duration::from_secs(1);

@@ -27,12 +27,12 @@ use super::format::RecordFormat;
 use super::options::{WAIT_MAX, parse_format, parse_isolation};
 use super::page::{Budget, Page};
 use super::reader::Reader;
+use crate::brokers::find_topic;
 use crate::guards;
 use crate::rest::call::{Call, Path};
 use crate::rest::error::RestError;
 use crate::rest::media::{self, EmbeddedFormat};
 use crate::rest::metadata::find_partition;
-use crate::topics::find_topic;
 
 const EVENT_STREAM: &str = "text/event-stream";
 const RECORDS_DEFAULT: usize = 500;

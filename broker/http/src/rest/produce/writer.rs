@@ -17,12 +17,12 @@ use protocol::records::record::Header;
 use serde::Deserialize;
 
 use super::encoding::{EncodedRecord, Encoding};
+use crate::brokers::find_topic;
 use crate::caller::Caller;
 use crate::rest::call::Call;
 use crate::rest::converter::{Converter, Schemas};
 use crate::rest::error::{RETRIABLE, RestError};
 use crate::rest::media::EmbeddedFormat;
-use crate::topics::find_topic;
 
 const INVALID_SCHEMA: u32 = 42205;
 const POOL_IDLE_TIMEOUT: Duration = Duration::from_secs(600);
