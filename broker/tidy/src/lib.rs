@@ -1,22 +1,16 @@
-//! Checks of the source text that the compiler cannot make: layers, names, sizes, features and links.
+//! Checks of the source text that prevent faults, and that neither the compiler nor Clippy can make.
 //!
-//! Every check returns its findings, so that one run shows all of them. The limits and tables are in this
-//! file, except for the retired words in `vocabulary.rs` and the ceilings of single types in `ceilings.txt`.
+//! Every check returns its findings, so that one run shows all of them. The tables are in this file.
 #![cfg(test)]
-#![expect(clippy::disallowed_methods, reason = "a development tool writes files directly")]
 
-mod ceilings;
-mod features;
+mod cells;
 mod imports;
 mod items;
 mod manifests;
 mod manual;
-mod measures;
 mod references;
-mod shape;
 mod source;
 mod tree;
-mod vocabulary;
 mod words;
 
 use tree::Tree;
@@ -41,7 +35,18 @@ const LAYERS: &[&[&str]] = &[
     &["partition"],
     &["context"],
     &["flight_recorder", "mailbox"],
-    &["fair_work", "loggers", "metrics", "pacer", "placement", "promise", "retries", "vec_pool", "workload"],
+    &[
+        "fair_work",
+        "loggers",
+        "metrics",
+        "pacer",
+        "placement",
+        "promise",
+        "retries",
+        "vec_pool",
+        "version",
+        "workload",
+    ],
 ];
 
 /// The workspace's crates: directory, package, and the workspace crates that it may depend on.
@@ -71,19 +76,8 @@ const CRATES: &[(&str, &str, &[&str])] = &[
         "broker/server",
         "server",
         &[
-            "protocol",
-            "storage",
-            "cluster",
-            "reactor",
-            "security",
-            "schema",
-            "registry",
-            "client",
-            "json",
-            "tiering",
-            "config",
-            "fairness",
-            "workspace-hack",
+            "protocol", "storage", "cluster", "reactor", "security", "schema", "registry", "client", "json",
+            "tiering", "config", "fairness",
         ],
     ),
     (
@@ -144,29 +138,17 @@ const PRINTERS: &[&str] = &[
 
 /// Words banned in crates that must not do I/O or read the clock: directory, words.
 const PURE: &[(&str, &[&str])] = &[
-    ("protocol/src/", &["async", ".await", "std::fs", "std::net", "std::thread", "Instant", "SystemTime"]),
-    (
-        "broker/cluster/src/",
-        &["async", ".await", "std::fs", "std::net", "std::thread", "Instant", "SystemTime"],
-    ),
-    (
-        "broker/client/src/connection",
-        &["async", ".await", "std::fs", "std::net", "std::thread", "Instant", "SystemTime"],
-    ),
-    (
-        "broker/client/src/group/member",
-        &["async", ".await", "std::net", "std::thread", "Instant", "SystemTime"],
-    ),
-    (
-        "broker/schema/src/",
-        &["async", ".await", "std::fs", "std::net", "std::thread", "Instant", "SystemTime"],
-    ),
-    (
-        "broker/registry/src/",
-        &["async", ".await", "std::fs", "std::net", "std::thread", "Instant", "SystemTime"],
-    ),
+    ("protocol/src/", IMPURE),
+    ("broker/settings/src/", IMPURE),
+    ("broker/cluster/src/", IMPURE),
+    ("broker/client/src/connection", IMPURE),
+    ("broker/client/src/group/member", IMPURE),
+    ("broker/schema/src/", IMPURE),
+    ("broker/registry/src/", IMPURE),
     ("storage/src/", &["std::fs", "std::net", "std::thread", "Instant", "SystemTime"]),
 ];
+const IMPURE: &[&str] =
+    &["async", ".await", "std::fs", "std::net", "std::thread", "Instant", "SystemTime", "Utc::now"];
 
 /// A crate's directory, and files in it that may use each other in a cycle.
 const ALLOWED_CYCLES: &[(&str, &[&str])] = &[
@@ -176,9 +158,33 @@ const ALLOWED_CYCLES: &[(&str, &[&str])] = &[
     ("broker/simulator", &["world", "network", "process", "connection"]),
 ];
 
-const BANNED_NAMES: &[&str] = &[
-    "util", "utils", "helper", "helpers", "common", "misc", "manager", "managers", "base", "types", "shared",
-    "data", "mod",
+/// The types whose cells other modules can still write: package, type, count. Never add or raise a row.
+const WRITABLE_CELLS: &[(&str, &str, usize)] = &[
+    ("http-api", "Consumer", 1),
+    ("registry", "Version", 1),
+    ("server", "Auth", 1),
+    ("server", "Caller", 4),
+    ("server", "Connection", 2),
+    ("server", "ConnectionMeter", 1),
+    ("server", "Connections", 2),
+    ("server", "ControllerListener", 2),
+    ("server", "ControllerMetrics", 1),
+    ("server", "CoreContext", 3),
+    ("server", "Download", 2),
+    ("server", "FetchService", 1),
+    ("server", "LedPartition", 2),
+    ("server", "LoaderContext", 1),
+    ("server", "MembershipMetrics", 4),
+    ("server", "Metrics", 1),
+    ("server", "Move", 1),
+    ("server", "Partition", 1),
+    ("server", "Partitions", 1),
+    ("server", "ReadyList", 1),
+    ("server", "RecentCounts", 4),
+    ("server", "ReplicationMetrics", 1),
+    ("server", "SchemaMetrics", 1),
+    ("server", "TierMetrics", 1),
+    ("storage", "Log", 1),
 ];
 
 /// Registry hosts that the product downloads from for its users: file, word.
@@ -186,16 +192,8 @@ const DOWNLOADS: &[(&str, &str)] = &[("bench-harness/src/target/jars.rs", concat
 
 /// Generated code is exempt. Another test checks that it is up to date.
 const GENERATED: &str = "protocol/src/messages/";
-const FILE_LINES_MAX: usize = 800;
-const FUNCTION_LINES_MAX: usize = 70;
-const COMMENT_COLUMNS_MAX: usize = 110;
-/// The lines of all the Rust files in broker/src, including comments and tests.
-const BINARY_LINES_MAX: usize = 19_999;
-const FIELDS_MAX: usize = 16;
-/// The number of files that may contain an inherent `impl` of one type.
-const IMPL_FILES_MAX: usize = 2;
 
-/// The packages that are not part of the product. The limits on types do not apply to them.
+/// The packages that are not part of the product. They may expose cells.
 const TOOLS: &[&str] = &[
     "bench-harness",
     "protocol-generator",
@@ -205,10 +203,8 @@ const TOOLS: &[&str] = &[
     "test-vectors",
     "tidy",
 ];
-/// The package that has no code, and exists to enable features of its dependencies.
-const FEATURES_PACKAGE: &str = "workspace-hack";
-/// The packages that are built or run alone, without their tests.
-const BUILT_PACKAGES: &[&str] = &["broker", "simulator"];
+/// The package that has no code, and only unifies the features of its dependencies. Any crate may use it.
+const WORKSPACE_HACK: &str = "workspace-hack";
 
 #[test]
 fn the_tree_is_tidy() {
@@ -219,21 +215,13 @@ fn the_tree_is_tidy() {
         ("cycles", imports::cycles),
         ("crates", manifests::crates),
         ("unused dependencies", manifests::unused_dependencies),
-        ("features", features::one_set),
         ("words", words::words),
-        ("names", words::names),
         ("environment", words::environment),
-        ("retired words", vocabulary::retired_words),
-        ("sizes", shape::sizes),
-        ("comment width", shape::comment_width),
-        ("binary size", shape::binary_size),
-        ("types", ceilings::types),
-        ("api files", shape::api_files),
+        ("writable cells", cells::writable),
         ("dead files", references::dead_files),
         ("links", references::links),
         ("mentions of pages", manual::mentions),
         ("unlisted pages", manual::unlisted_pages),
-        ("length of the manual", manual::lengths),
     ];
     let found: Vec<String> = checks
         .iter()

@@ -2,7 +2,7 @@
 
 use crate::source::occurrences;
 use crate::tree::{Tree, package_name};
-use crate::{CRATES, FEATURES_PACKAGE};
+use crate::{CRATES, WORKSPACE_HACK};
 
 struct Dependency<'a> {
     name: &'a str,
@@ -31,7 +31,7 @@ pub(crate) fn crates(tree: &Tree) -> Vec<String> {
             continue;
         };
         for Dependency { name, section } in dependencies(manifest) {
-            let is_ours = CRATES.iter().any(|(_, package, _)| *package == name);
+            let is_ours = name != WORKSPACE_HACK && CRATES.iter().any(|(_, package, _)| *package == name);
             if is_ours && !section.contains("dev-") && !allowed.contains(&name) {
                 found.push(format!("{directory}/Cargo.toml: may not depend on `{name}`"));
             }
@@ -47,7 +47,7 @@ pub(crate) fn crates(tree: &Tree) -> Vec<String> {
 /// Finds dependencies that a crate's code does not name, and those of the workspace that no crate has.
 pub(crate) fn unused_dependencies(tree: &Tree) -> Vec<String> {
     let mut found = Vec::new();
-    for (directory, manifest) in tree.crates().filter(|(_, it)| package_name(it) != FEATURES_PACKAGE) {
+    for (directory, manifest) in tree.crates().filter(|(_, it)| package_name(it) != WORKSPACE_HACK) {
         let code = |parts: &[&str], with_tests: bool| -> String {
             let prefixes: Vec<String> = parts.iter().map(|part| format!("{directory}/{part}")).collect();
             let files = if with_tests { &tree.code_with_tests } else { &tree.code };
@@ -58,7 +58,7 @@ pub(crate) fn unused_dependencies(tree: &Tree) -> Vec<String> {
             (code(&["src/", "build.rs"], false), code(&["src/", "tests/", "benches/"], true));
         for Dependency { name, section } in dependencies(manifest) {
             let code = if section.contains("dev-") { &all } else { &product };
-            if name != FEATURES_PACKAGE && !names_crate(code, name) {
+            if name != WORKSPACE_HACK && !names_crate(code, name) {
                 found.push(format!("{directory}/Cargo.toml: `{name}` in [{section}] is not used"));
             }
         }
@@ -97,10 +97,10 @@ mod tests {
     }
 
     #[test]
-    fn the_features_crate_is_neither_used_nor_a_user() {
+    fn the_workspace_hack_is_neither_used_nor_a_user() {
         let tree = Tree::of(&[
-            ("f/Cargo.toml", "[package]\nname = \"features\"\n[dependencies]\na = 1"),
-            ("x/Cargo.toml", "[dev-dependencies]\nfeatures.workspace = true"),
+            ("f/Cargo.toml", "[package]\nname = \"workspace-hack\"\n[dependencies]\na = 1"),
+            ("x/Cargo.toml", "[dev-dependencies]\nworkspace-hack.workspace = true"),
         ]);
         assert!(unused_dependencies(&tree).is_empty());
     }

@@ -1,8 +1,8 @@
-//! Checks of words that must not occur in code, in file names or in any text.
+//! Checks of words that must not occur in code or in any text.
 
 use crate::source::{line_of, occurrences};
 use crate::tree::Tree;
-use crate::{BANNED_NAMES, DOWNLOADS, GENERATED, PURE, WORDS};
+use crate::{DOWNLOADS, PURE, WORDS};
 
 pub(crate) fn words(tree: &Tree) -> Vec<String> {
     let mut found = Vec::new();
@@ -22,14 +22,6 @@ pub(crate) fn words(tree: &Tree) -> Vec<String> {
         }
     }
     found
-}
-
-pub(crate) fn names(tree: &Tree) -> Vec<String> {
-    let rust = tree.code.keys().filter(|path| !path.starts_with(GENERATED));
-    let bad =
-        rust.filter(|path| path.trim_end_matches(".rs").split('/').any(|part| BANNED_NAMES.contains(&part)));
-    bad.map(|path| format!("{path}: the name is too generic; if no specific name fits, split the module"))
-        .collect()
 }
 
 /// Finds references to the development environment: its paths, registry hosts and ticket numbers.
@@ -71,12 +63,6 @@ mod tests {
             words(&tree),
             ["protocol/src/a.rs:2: `dbg!`", "protocol/src/a.rs:2: `Instant` is not allowed in this crate"]
         );
-    }
-
-    #[test]
-    fn a_generic_file_name_is_found() {
-        let found = names(&Tree::of(&[("x/src/util.rs", ""), ("x/src/utilization.rs", "")]));
-        assert!(found.len() == 1 && found[0].starts_with("x/src/util.rs: "), "{found:?}");
     }
 
     #[test]
