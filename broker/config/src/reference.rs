@@ -14,7 +14,7 @@ use super::variables::to_variable_form;
 
 const INTRODUCTION: &str = r#"# Configuration
 
-<!-- Generated from the tables in broker/config by `UPDATE_DOCS=1 cargo test -p config`. -->
+<!-- Generated from the tables in broker/settings by `UPDATE_DOCS=1 cargo test -p config`. -->
 
 The configuration is one [TOML](https://toml.io) file. Every setting that Kafka also has uses Kafka's name:
 
