@@ -75,7 +75,6 @@ impl ConnectionLimits {
         }
     }
 
-    #[inline]
     pub fn of_address(&self, address: IpAddr) -> usize {
         self.by_address.get(&address.to_canonical()).copied().unwrap_or(self.per_address)
     }

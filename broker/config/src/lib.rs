@@ -183,12 +183,10 @@ impl Config {
         Ok(build(layers, parts, sources))
     }
 
-    #[inline]
     pub fn has_broker_role(&self) -> bool {
         self.has_broker_role
     }
 
-    #[inline]
     pub fn has_controller_role(&self) -> bool {
         self.has_controller_role
     }
@@ -292,13 +290,11 @@ impl Config {
         }
     }
 
-    #[inline]
     pub fn tail_cache_bytes(&self, core: usize) -> usize {
         self.cores[core].tail_cache_bytes
     }
 
     /// Returns `None` if the core has no commit log.
-    #[inline]
     pub fn commit_log_limits(&self, core: usize) -> Option<storage::commit_log::Limits> {
         Some(self.cores[core].commit_log).filter(|it| it.file_bytes > 0 && it.segment_write_bytes > 0)
     }
@@ -323,7 +319,6 @@ impl Config {
     }
 
     /// Returns the memory budget for decoding a request of `body_bytes` bytes.
-    #[inline]
     pub fn request_weight_max(&self, body_bytes: usize) -> usize {
         REQUEST_WEIGHT_BASE + body_bytes.saturating_mul(REQUEST_WEIGHT).min(REQUEST_WEIGHT_MAX)
     }
@@ -420,7 +415,6 @@ fn log_dirs(values: &Values) -> Vec<PathBuf> {
 impl Deref for Config {
     type Target = PlainSettings;
 
-    #[inline]
     fn deref(&self) -> &PlainSettings {
         &self.plain
     }

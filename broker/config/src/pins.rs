@@ -33,7 +33,6 @@ impl Pins {
         self.0.is_empty()
     }
 
-    #[inline]
     pub fn core_of(&self, topic: &str, partition: i32) -> Option<usize> {
         let pins = self.0.get(topic)?;
         pins.get(&Some(partition)).or_else(|| pins.get(&None)).copied()

@@ -55,7 +55,6 @@ impl SchemaRegistry {
 
     /// Whether `topic` is the registry's, and so must keep its records. With only `--dev`, another registry
     /// may own `_schemas`: then it must have the configs with which this one creates it.
-    #[inline]
     pub fn protects(&self, image: &Image, topic: &str) -> bool {
         let has_config = |(name, value): &(&str, &str)| {
             image.configs.of(ResourceKind::Topic, topic).and_then(|configs| configs.get(name)) == Some(value)

@@ -95,8 +95,7 @@ impl Launch {
         (Arc::new(launch), reports)
     }
 
-    /// The main future of a core, from startup to shutdown. It is boxed here, because a future is compiled
-    /// in the crate that boxes it, with that crate's optimization level.
+    /// The main future of a core, from startup to shutdown.
     pub fn run_core(self: Arc<Self>, store: Option<Rc<dyn Store>>) -> LocalFuture<'static, ()> {
         Box::pin(run_core(self, store))
     }

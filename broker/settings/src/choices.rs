@@ -39,7 +39,6 @@ pub enum AuditLog {
 impl AuditLog {
     /// Whether a decision is logged. Kafka: filtering out a resource that the client did not request by name
     /// is not a denied attempt.
-    #[inline]
     pub fn logs(self, is_allowed: bool, is_attempt: bool) -> bool {
         match self {
             Self::Off => false,

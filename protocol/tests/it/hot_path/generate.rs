@@ -44,7 +44,7 @@ impl Rng {
     fn records(&mut self) -> Bytes {
         let longest = if self.one_in(10) { 20_000 } else { 100 };
         let len = self.below(longest);
-        // Repeated, because this crate is not optimized.
+        // Repeated, which is faster than drawing every byte.
         let period: Vec<u8> = (0..len.min(100)).map(|_| self.next() as u8).collect();
         Bytes::from(period.repeat(len / 100 + 1)).slice(..len)
     }
