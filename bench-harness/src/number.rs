@@ -1,5 +1,7 @@
 //! Formats numbers for display, and parses durations and sizes.
 
+use chrono::DateTime;
+
 /// Formats a value with about three significant digits and thousands separators.
 pub(crate) fn plain(value: f64) -> String {
     let size = value.abs();
@@ -70,23 +72,8 @@ pub(crate) fn count(value: f64) -> String {
 
 /// Formats a Unix timestamp in milliseconds as a UTC date and time.
 pub(crate) fn date(ms: i64) -> String {
-    let seconds = ms.div_euclid(1000);
-    let (days, second) = (seconds.div_euclid(86_400), seconds.rem_euclid(86_400));
-    // The Gregorian calendar repeats every 400 years. Years start in March here, so that leap days come last.
-    let shifted = days + 719_468;
-    let (era, day) = (shifted.div_euclid(146_097), shifted.rem_euclid(146_097));
-    let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
-    let day_of_year = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day_of_year + 2) / 153;
-    let day_of_month = day_of_year - (153 * month + 2) / 5 + 1;
-    let month = if month < 10 { month + 3 } else { month - 9 };
-    let year = year + era * 400 + i64::from(month <= 2);
-    format!(
-        "{year:04}-{month:02}-{day_of_month:02} {:02}:{:02}:{:02} UTC",
-        second / 3600,
-        second / 60 % 60,
-        second % 60
-    )
+    let time = DateTime::from_timestamp(ms.div_euclid(1000), 0);
+    time.map_or_else(|| format!("{ms} ms since 1970"), |time| time.to_string())
 }
 
 fn short(value: f64) -> String {

@@ -47,7 +47,7 @@ pub(crate) fn key_count(text: &str, keys: &[&str]) -> usize {
 /// Suggests the name closest to a misspelled one. Returns an empty string if none is close.
 pub(crate) fn did_you_mean<'a>(wrong: &str, names: impl Iterator<Item = &'a str>) -> String {
     let max_distance = 2 + wrong.len() / 6;
-    match names.map(|name| (distance(wrong, name), name)).min() {
+    match names.map(|name| (strsim::levenshtein(wrong, name), name)).min() {
         Some((distance, name)) if distance <= max_distance => format!("; did you mean `{name}`?"),
         _ => String::new(),
     }
@@ -79,22 +79,6 @@ fn with_suggestion(message: &str) -> String {
     let mut words = message.split('`').skip(1).step_by(2);
     let suggestion = words.next().map(|wrong| did_you_mean(wrong, words)).unwrap_or_default();
     format!("{message}{suggestion}")
-}
-
-/// The Levenshtein distance.
-fn distance(a: &str, b: &str) -> usize {
-    let b: Vec<char> = b.chars().collect();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, from) in a.chars().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, to) in b.iter().enumerate() {
-            let replaced = diagonal + usize::from(from != *to);
-            diagonal = row[j + 1];
-            row[j + 1] = replaced.min(diagonal + 1).min(row[j] + 1);
-        }
-    }
-    row[b.len()]
 }
 
 impl fmt::Display for Problem {

@@ -5,10 +5,11 @@ use cluster::group_settings::{self, GROUP_SETTINGS};
 use settings::live_settings::{self, LISTENER_PREFIX, split_listener};
 use settings::setting::{Setting, SupportLevel};
 use settings::topic_settings::{self, Synonym, TOPIC_SETTINGS};
+use strsim::levenshtein;
 
 use super::kafka_file::{NO_ZOOKEEPER, REPLACED};
 use super::own_settings;
-use super::values::{MECHANISMS, SYNONYMS, edit_distance, is_per_listener};
+use super::values::{MECHANISMS, SYNONYMS, is_per_listener};
 use super::variables::to_variable_form;
 use super::{broker_settings, secrets};
 
@@ -175,7 +176,7 @@ pub fn suggestions(key: &str) -> Vec<&'static str> {
     let names = own.chain(of_broker).chain(TOPIC_SETTINGS.iter().map(|it| it.setting.name));
     let rank = |name: &'static str| {
         let form = to_variable_form(name);
-        let distance = edit_distance(key, &form);
+        let distance = levenshtein(key, &form);
         (distance <= 1 + key.len() / 6 || form.contains(key)).then_some((distance, name))
     };
     let mut ranked: Vec<_> =

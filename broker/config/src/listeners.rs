@@ -7,9 +7,10 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 
 use cluster::metadata::SecurityProtocol;
+use strsim::levenshtein;
 
 use super::keys::*;
-use super::values::{Problem, Values, edit_distance};
+use super::values::{Problem, Values};
 
 /// A listener's bind address and advertised address.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -157,7 +158,7 @@ fn check_controller_port(
     let quorum: Vec<String> = quorum.into_iter().flat_map(|key| values.get(key)).collect();
     let is_controller = |it: &&Endpoint| {
         quorum.iter().any(|address| address.ends_with(&format!(":{}", it.port)))
-            || controller_names(values).iter().any(|name| edit_distance(name, &it.name) <= name.len() / 5)
+            || controller_names(values).iter().any(|name| levenshtein(name, &it.name) <= name.len() / 5)
     };
     match endpoints.iter().filter(is_plain).find(is_controller) {
         Some(Endpoint { name, .. }) => Err(format!(

@@ -6,10 +6,11 @@ use std::collections::BTreeMap;
 
 use cluster::metadata::SecurityProtocol;
 use security::java_options::JavaOptions;
+use strsim::levenshtein;
 
 use super::keys::*;
 use super::listeners::{self, Declared, HTTP};
-use super::values::{Origin, Problem, Scoped, Values, edit_distance};
+use super::values::{Origin, Problem, Scoped, Values};
 use super::{broker_settings, roles};
 
 /// The listeners that a setting applies to.
@@ -121,7 +122,7 @@ impl<'a> Restrictions<'a> {
         let suffixes = name.match_indices('.').filter(|_| is_scoped).map(|(at, _)| &name[at + 1..]);
         let (intended, is_unprefixed) = std::iter::once(name.as_str()).chain(suffixes).find_map(|wrong| {
             let near =
-                RESTRICTING.iter().map(|(it, ..)| (edit_distance(wrong, &it.replace('_', ".")), *it)).min();
+                RESTRICTING.iter().map(|(it, ..)| (levenshtein(wrong, &it.replace('_', ".")), *it)).min();
             let (_, intended) = near.filter(|(edits, it)| *edits <= if it.len() < 12 { 1 } else { 2 })?;
             Some((intended, wrong == name))
         })?;

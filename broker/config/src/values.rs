@@ -7,6 +7,7 @@ use cluster::metadata::Overrides;
 use settings::live_settings::{self, LISTENER_PREFIX};
 use settings::setting::{Setting, SupportLevel, Value};
 use settings::{topic_settings, units};
+use strsim::levenshtein;
 
 use super::broker_settings;
 use super::keys::{FieldType, Key, PROCESS_ROLES};
@@ -333,28 +334,12 @@ fn unknown(name: &str) -> String {
 /// Returns the name closest to a misspelled one, if any is close enough.
 pub(crate) fn nearest(wrong: &str, names: impl Iterator<Item = &'static str>) -> Option<&'static str> {
     let max_distance = 2 + wrong.len() / 6;
-    let nearest = names.map(|name| (edit_distance(wrong, name), name)).min();
+    let nearest = names.map(|name| (levenshtein(wrong, name), name)).min();
     nearest.filter(|(distance, _)| *distance <= max_distance).map(|(_, name)| name)
 }
 
 pub(crate) fn did_you_mean(wrong: &str, names: impl Iterator<Item = &'static str>) -> String {
     nearest(wrong, names).map_or_else(String::new, |name| format!("; did you mean `{name}`?"))
-}
-
-/// Returns the Levenshtein distance between two strings.
-pub(crate) fn edit_distance(a: &str, b: &str) -> usize {
-    let b: Vec<char> = b.chars().collect();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, from) in a.chars().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, to) in b.iter().enumerate() {
-            let replaced = diagonal + usize::from(from != *to);
-            diagonal = row[j + 1];
-            row[j + 1] = replaced.min(diagonal + 1).min(row[j] + 1);
-        }
-    }
-    row[b.len()]
 }
 
 /// Parses a value, converting its unit if the setting has one.

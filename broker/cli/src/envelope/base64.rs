@@ -1,37 +1,21 @@
 //! Base64, standard alphabet with padding.
 
-const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-const PAD: u8 = b'=';
+use base64::engine::general_purpose::{GeneralPurpose, NO_PAD, PAD};
+use base64::{Engine, alphabet};
+
+const PADDED: GeneralPurpose =
+    GeneralPurpose::new(&alphabet::STANDARD, PAD.with_decode_allow_trailing_bits(true));
+const UNPADDED: GeneralPurpose =
+    GeneralPurpose::new(&alphabet::STANDARD, NO_PAD.with_decode_allow_trailing_bits(true));
 
 pub(super) fn encode(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for group in bytes.chunks(3) {
-        let bits =
-            group.iter().enumerate().fold(0u32, |bits, (at, byte)| bits | u32::from(*byte) << (16 - 8 * at));
-        for at in 0..4 {
-            let char = if at <= group.len() { ALPHABET[(bits >> (18 - 6 * at) & 63) as usize] } else { PAD };
-            text.push(char.into());
-        }
-    }
-    text
+    PADDED.encode(bytes)
 }
 
-/// Returns `None` if `text` is not valid Base64. Padding is optional.
+/// Returns `None` if `text` is not valid Base64. Padding is optional, but must be complete.
 pub(super) fn decode(text: &str) -> Option<Vec<u8>> {
-    let chars = text.trim_end_matches(char::from(PAD)).as_bytes();
-    let padding = text.len() - chars.len();
-    if chars.len() % 4 == 1 || padding > 2 || (padding > 0 && !text.len().is_multiple_of(4)) {
-        return None;
-    }
-    let mut bytes = Vec::with_capacity(chars.len() * 3 / 4);
-    for group in chars.chunks(4) {
-        let mut bits = 0u32;
-        for (at, char) in group.iter().enumerate() {
-            bits |= (ALPHABET.iter().position(|known| known == char)? as u32) << (18 - 6 * at);
-        }
-        bytes.extend_from_slice(&bits.to_be_bytes()[1..group.len()]);
-    }
-    Some(bytes)
+    let engine = if text.ends_with('=') { &PADDED } else { &UNPADDED };
+    engine.decode(text).ok()
 }
 
 #[cfg(test)]
@@ -54,6 +38,13 @@ mod tests {
         }
         let all: Vec<u8> = (0..=255).collect();
         assert_eq!(decode(&encode(&all)).unwrap(), all);
+    }
+
+    #[test]
+    fn unused_bits_are_ignored() {
+        for text in ["Zh", "Zh=="] {
+            assert_eq!(decode(text).unwrap(), b"f");
+        }
     }
 
     #[test]

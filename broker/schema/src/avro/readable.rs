@@ -2,6 +2,8 @@
 //!
 //! A value that has no such form, such as a time beyond the end of a day, is `None`.
 
+use chrono::{DateTime, Datelike, NaiveDate};
+
 use super::graph::Logical;
 use super::logical::SECONDS_PER_DAY;
 use crate::framing::Guid;
@@ -29,15 +31,9 @@ pub(super) fn bytes(logical: Logical, bytes: &[u8]) -> Option<String> {
     }
 }
 
-/// Counts in eras of 400 years that start on 1 March, so that a leap day ends its year.
-fn date(days_since_1970: i64) -> Option<String> {
-    let days = days_since_1970 + 719_468;
-    let (era, day) = (days.div_euclid(146_097), days.rem_euclid(146_097));
-    let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day + 2) / 153;
-    let (year, day) = (400 * era + year + i64::from(month >= 10), day - (153 * month + 2) / 5 + 1);
-    (0..=9999).contains(&year).then(|| format!("{year:04}-{:02}-{day:02}", (month + 2) % 12 + 1))
+fn date(days_since_1970: i64) -> Option<NaiveDate> {
+    let date = DateTime::from_timestamp(days_since_1970.checked_mul(SECONDS_PER_DAY)?, 0)?.date_naive();
+    (0..=9999).contains(&date.year()).then_some(date)
 }
 
 fn time(units: i64, digits: u32) -> String {
