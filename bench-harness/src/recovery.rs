@@ -22,6 +22,7 @@ use crate::failure::Failure;
 use crate::figure::Figure;
 use crate::heading::FileHeader;
 use crate::number;
+use crate::random::Random;
 use crate::result::TargetFacts;
 use crate::session::{Session, SessionArgs};
 use crate::target::{Limits, RunningBroker, Target};
@@ -295,15 +296,10 @@ impl Filler {
 /// Builds a batch of incompressible 1 KiB records.
 fn batch(records: i32) -> io::Result<Bytes> {
     let mut batch = BatchBuilder::new(BatchHeader::default());
-    let mut state = 0x9e37_79b9_7f4a_7c15_u64;
+    let mut random = Random::new(0);
     let mut value = [0; RECORD_BYTES];
     for _ in 0..records {
-        for word in value.chunks_exact_mut(8) {
-            state ^= state << 13;
-            state ^= state >> 7;
-            state ^= state << 17;
-            word.copy_from_slice(&state.to_le_bytes());
-        }
+        random.fill(&mut value);
         batch.append(clock::wall_ms(), None, Some(&value), &[]).map_err(io::Error::other)?;
     }
     batch.build().map(Bytes::from).map_err(io::Error::other)

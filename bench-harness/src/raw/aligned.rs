@@ -1,5 +1,7 @@
 //! Buffers for direct I/O.
 
+use crate::random::Random;
+
 /// A multiple of the direct I/O alignment of all common file systems and devices.
 pub(super) const BLOCK_BYTES: usize = 4096;
 
@@ -27,12 +29,6 @@ impl Aligned {
 
     /// Fills the buffer with pseudo-random bytes, so that no lower layer can compress or skip them.
     pub(super) fn fill(&mut self, seed: u64) {
-        let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
-        for word in self.bytes_mut().chunks_exact_mut(8) {
-            state ^= state << 13;
-            state ^= state >> 7;
-            state ^= state << 17;
-            word.copy_from_slice(&state.to_le_bytes());
-        }
+        Random::new(seed).fill(self.bytes_mut());
     }
 }

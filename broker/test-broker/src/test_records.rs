@@ -27,14 +27,9 @@ pub fn varied(partitions: usize, each: usize) -> ByPartition {
 
 fn one(partition: usize, at: usize) -> TestRecord {
     let noise = |bytes: usize| -> Vec<u8> {
-        let mut state = (partition as u64 + 1).wrapping_mul(0x9E37_79B9_7F4A_7C15).wrapping_add(at as u64);
-        let mut next = || {
-            state ^= state << 13;
-            state ^= state >> 7;
-            state ^= state << 17;
-            (state >> 32) as u8
-        };
-        (0..bytes).map(|_| next()).collect()
+        let mut noise = vec![0; bytes];
+        fastrand::Rng::with_seed(((partition as u64) << 32) | at as u64).fill(&mut noise);
+        noise
     };
     let key = match at % 4 {
         0 => None,

@@ -196,12 +196,11 @@ mod tests {
 
     /// Returns partly compressible data: repeated text mixed with random bytes.
     pub(super) fn sample(bytes: usize) -> Vec<u8> {
-        let mut seed = 42u64;
+        let mut rng = fastrand::Rng::with_seed(42);
         let mut out = Vec::new();
         while out.len() < bytes {
-            seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            out.extend_from_slice(if seed >> 63 == 0 { b"the same words " } else { &[0; 8] });
-            out.extend_from_slice(&seed.to_be_bytes()[..4]);
+            out.extend_from_slice(if rng.bool() { b"the same words " } else { &[0; 8] });
+            out.extend_from_slice(&rng.u32(..).to_be_bytes());
         }
         out.truncate(bytes);
         out

@@ -1,18 +1,15 @@
 //! Reproducible random corruption of encoded messages.
 
-/// A seeded random number generator (xorshift64*).
-pub struct Rng(u64);
+/// A seeded random number generator.
+pub struct Rng(fastrand::Rng);
 
 impl Rng {
     pub fn new(seed: u64) -> Self {
-        Self(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
+        Self(fastrand::Rng::with_seed(seed))
     }
 
     pub fn bits(&mut self) -> u64 {
-        self.0 ^= self.0 >> 12;
-        self.0 ^= self.0 << 25;
-        self.0 ^= self.0 >> 27;
-        self.0.wrapping_mul(0x2545_f491_4f6c_dd1d) >> 11
+        self.0.u64(..1 << 53)
     }
 
     pub fn below(&mut self, limit: usize) -> usize {

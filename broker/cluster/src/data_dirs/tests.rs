@@ -318,11 +318,8 @@ impl Disks {
 fn disk_changes_never_serve_a_used_partition_as_new() {
     const PARTITIONS: usize = 6;
     for seed in 0..2000_u64 {
-        let mut state = seed;
-        let mut rng = |bound: usize| {
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            (state >> 33) as usize % bound
-        };
+        let mut source = fastrand::Rng::with_seed(seed);
+        let mut rng = |bound: usize| source.usize(..bound);
         let first = Disk { id: Some(A), has_metadata_log: true, directories: BTreeMap::new() };
         let mut disks = Disks {
             image: image(&[A], &[if seed % 2 == 0 { UNASSIGNED } else { A }; PARTITIONS]),

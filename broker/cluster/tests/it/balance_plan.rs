@@ -1,5 +1,4 @@
-//! Examples of plans. `properties` checks the guarantees on random clusters. They are not unit
-//! tests, because they limit the CPU time of the optimized planner.
+//! Examples of plans. `properties` checks the guarantees on random clusters.
 
 use std::collections::BTreeSet;
 
@@ -11,12 +10,15 @@ mod properties;
 const SEEDS: u64 = 100;
 
 /// A seeded random number generator.
-struct Rng(u64);
+struct Rng(fastrand::Rng);
 
 impl Rng {
+    fn new(seed: u64) -> Self {
+        Self(fastrand::Rng::with_seed(seed))
+    }
+
     fn below(&mut self, end: u64) -> u64 {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) % end
+        self.0.u64(..end)
     }
 }
 
@@ -73,7 +75,7 @@ fn copied(partitions: &[Partition], planned: &[Vec<i32>]) -> u64 {
 #[test]
 fn plan_never_worsens_balance_and_is_stable() {
     for seed in 0..SEEDS {
-        let mut rng = Rng(seed);
+        let mut rng = Rng::new(seed);
         let count = 3 + rng.below(9);
         let brokers = brokers(i32::try_from(count).unwrap(), i32::try_from(rng.below(5)).unwrap());
         let (of, replicas) = (1 + rng.below(120), 1 + usize::try_from(rng.below(3)).unwrap());
@@ -99,7 +101,7 @@ fn plan_never_worsens_balance_and_is_stable() {
 #[test]
 fn draining_a_broker_moves_little_else() {
     for seed in 0..SEEDS {
-        let mut rng = Rng(seed);
+        let mut rng = Rng::new(seed);
         let all = brokers(7, 7);
         let even: Vec<Partition> = partitions(&mut rng, 7, 200, 3);
         let even = moved(&even, &plan(&all, &even).unwrap());
@@ -163,7 +165,7 @@ fn negligible_traffic_causes_no_moves() {
 #[test]
 fn uncorrelated_traffic_and_size_are_both_balanced() {
     for seed in 0..SEEDS {
-        let mut rng = Rng(seed);
+        let mut rng = Rng::new(seed);
         let mut before = partitions(&mut rng, 6, 300, 2);
         for partition in &mut before {
             partition.traffic = 1000 << rng.below(10);
@@ -190,7 +192,7 @@ fn new_replicas_are_spread_over_racks() {
 
 #[test]
 fn ten_thousand_partitions_are_planned_within_a_second() {
-    let mut rng = Rng(1);
+    let mut rng = Rng::new(1);
     let before = partitions(&mut rng, 30, 10_000, 3);
     // Measure thread CPU time, so that other processes do not affect the result.
     let now = || clock_gettime(ClockId::ThreadCPUTime);
@@ -202,7 +204,7 @@ fn ten_thousand_partitions_are_planned_within_a_second() {
 
 #[test]
 fn draining_moves_only_the_replicas_of_the_excluded_broker() {
-    let before = partitions(&mut Rng(3), 5, 200, 2);
+    let before = partitions(&mut Rng::new(3), 5, 200, 2);
     let after = drain(&brokers(4, 2), &before).unwrap();
     for (it, after) in before.iter().zip(&after) {
         let is_replaced = |(old, new): (&i32, &i32)| if *old == 5 { *new < 5 } else { old == new };

@@ -66,7 +66,7 @@ fn value(random: &mut Random, depth: usize) -> Value {
 fn validation_agrees_with_the_library_and_every_schema_reads_itself() {
     let keywords: Vec<_> = EXACT.split(' ').chain(OTHERS.split(' ')).collect();
     for seed in 0..600 {
-        let mut random = Random(seed);
+        let mut random = Random::new(seed);
         let mut text = schema(&mut random, &keywords, 1 + seed as usize % 3);
         text["$schema"] = json!(random.pick(&[DRAFT_7, DRAFT_2020]));
         let (ours, library) = (parse(&text), jsonschema::options().offline().build(&text).unwrap());
@@ -79,7 +79,7 @@ fn validation_agrees_with_the_library_and_every_schema_reads_itself() {
 
 #[test]
 fn a_compatible_reader_accepts_what_the_writer_does() {
-    let (keywords, mut random) = (EXACT.split(' ').collect::<Vec<_>>(), Random(1));
+    let (keywords, mut random) = (EXACT.split(' ').collect::<Vec<_>>(), Random::new(1));
     let payloads: Vec<_> = (0..80).map(|_| value(&mut random, 2)).collect();
     let samples = (0..120).map(|index| {
         let schema = parse(&schema(&mut random, &keywords, 1 + index % 2));
@@ -101,7 +101,7 @@ fn a_mutated_schema_is_refused_or_equals_its_printed_text() {
     let samples: Vec<Value> = SAMPLES.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let mut accepted = 0;
     for seed in 0..5000 {
-        let mut random = Random(seed);
+        let mut random = Random::new(seed);
         let sample = random.pick(&samples)["new"].as_str().unwrap();
         let text = String::from_utf8_lossy(&random.mutate(sample.as_bytes())).into_owned();
         let Ok(schema) = try_parse(&text) else { continue };

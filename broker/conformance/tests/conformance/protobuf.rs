@@ -13,7 +13,10 @@ const EVERYTHING: &str = include_str!("../../../schema/tests/fixtures/everything
 #[test]
 fn every_form_of_a_schema_means_the_same_to_another_compiler() {
     let generated = (0..60).map(|seed| {
-        proto3(&format!("package a.b; enum E {{ Z = 0; N = -1; }} {}", message(&mut Random(seed), "Top", 2)))
+        proto3(&format!(
+            "package a.b; enum E {{ Z = 0; N = -1; }} {}",
+            message(&mut Random::new(seed), "Top", 2)
+        ))
     });
     for text in generated.chain([EVERYTHING.to_owned()]) {
         let (schema, expected) = (parse(&text), parse_descriptor(&compile(&text)));
@@ -36,8 +39,8 @@ fn a_mutated_schema_is_refused_or_printed_stably() {
     let descriptor = BASE64_STANDARD.decode(serialized(&parse(EVERYTHING))).unwrap();
     let mut accepted = 0;
     for seed in 0..300 {
-        let text = String::from_utf8_lossy(&Random(seed).mutate(EVERYTHING.as_bytes())).into_owned();
-        for schema in [text, BASE64_STANDARD.encode(Random(seed).mutate(&descriptor))]
+        let text = String::from_utf8_lossy(&Random::new(seed).mutate(EVERYTHING.as_bytes())).into_owned();
+        for schema in [text, BASE64_STANDARD.encode(Random::new(seed).mutate(&descriptor))]
             .iter()
             .flat_map(|it| try_parse(it))
         {
@@ -59,7 +62,7 @@ fn the_validator_agrees_with_a_decoder_on_mutated_payloads() {
     schema.encode(&[1], json, &mut payload).unwrap();
     payload.extend(delimited(5, &delimited(2, &payload)));
     for seed in 0..5000 {
-        let mutated = Random(seed).mutate(&payload);
+        let mutated = Random::new(seed).mutate(&payload);
         let (ours, theirs) =
             (schema.validate(&[1], &mutated), DynamicMessage::decode(order.clone(), &mutated[..]));
         assert_eq!(ours.is_ok(), theirs.is_ok(), "seed {seed}: {ours:?}, {:?}", theirs.as_ref().err());
@@ -81,8 +84,8 @@ fn mutated_well_known_types_are_refused_or_converted() {
     };
     let (payload, mut accepted) = (encode(json).unwrap(), 0);
     for seed in 0..2000 {
-        let from_json = encode(&String::from_utf8_lossy(&Random(seed).mutate(json.as_bytes())));
-        let payloads = from_json.into_iter().chain([Random(seed).mutate(&payload)]);
+        let from_json = encode(&String::from_utf8_lossy(&Random::new(seed).mutate(json.as_bytes())));
+        let payloads = from_json.into_iter().chain([Random::new(seed).mutate(&payload)]);
         for encoded in payloads.flat_map(|it| encode(&schema.decode(&[], &it)?)) {
             assert!(schema.decode(&[], &encoded).is_ok(), "seed {seed}");
             accepted += 1;

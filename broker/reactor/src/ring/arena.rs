@@ -301,18 +301,17 @@ mod tests {
         let mut free = FreeBlocks::new();
         let mut lent = vec![false; CHUNK_BLOCKS];
         let mut runs = Vec::new();
-        let mut state = 1_u64;
+        let mut rng = fastrand::Rng::with_seed(1);
         for _ in 0..20_000 {
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            let blocks = 1 + (state >> 33) as usize % 40;
-            if (state >> 60) < 8 {
+            let blocks = rng.usize(1..=40);
+            if rng.bool() {
                 if let Some(first) = free.allocate(blocks) {
                     assert!(lent[first..first + blocks].iter().all(|lent| !lent), "lent twice");
                     lent[first..first + blocks].fill(true);
                     runs.push((first, blocks));
                 }
             } else if !runs.is_empty() {
-                let (first, blocks) = runs.swap_remove((state >> 40) as usize % runs.len());
+                let (first, blocks) = runs.swap_remove(rng.usize(..runs.len()));
                 lent[first..first + blocks].fill(false);
                 free.release(first, blocks);
             }

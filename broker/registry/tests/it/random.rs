@@ -14,7 +14,7 @@ const EVERYTHING: &str = "/schemas?deleted=true&subjectPrefix=:*:";
 fn compaction_changes_no_response_and_frees_no_id() {
     let mut statuses = BTreeSet::new();
     for seed in seeds(20) {
-        let (mut random, mut original, mut compacted) = (Random(seed), Node::default(), Node::default());
+        let (mut random, mut original, mut compacted) = (Random::new(seed), Node::default(), Node::default());
         let mut guids = BTreeMap::new();
         for step in 1..200 {
             let (method, target, body) = random.request(step);
@@ -43,7 +43,7 @@ fn compaction_changes_no_response_and_frees_no_id() {
 fn corrupt_records_and_requests_leave_a_working_registry() {
     let (records, exchanges) = (records(), exchanges());
     for seed in seeds(40) {
-        let (mut random, mut node) = (Random(seed), Node::default());
+        let (mut random, mut node) = (Random::new(seed), Node::default());
         for mut record in records.clone() {
             record.key = random.mutate(&record.key);
             record.value = record.value.map(|it| random.mutate(&it));
@@ -64,12 +64,15 @@ fn seeds(count: u64) -> Range<u64> {
     0..count * std::env::var("MILLSTREAM_SEEDS_TIMES").map_or(1, |it| it.parse().unwrap())
 }
 
-struct Random(u64);
+struct Random(fastrand::Rng);
 
 impl Random {
+    fn new(seed: u64) -> Self {
+        Self(fastrand::Rng::with_seed(seed))
+    }
+
     fn below(&mut self, bound: usize) -> usize {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) as usize % bound
+        self.0.usize(..bound)
     }
 
     fn pick(&mut self, choices: &[&'static str]) -> &'static str {

@@ -129,11 +129,8 @@ fn a_segment_may_start_before_the_history() {
 #[test]
 fn lookups_agree_with_a_comparison_of_each_record() {
     let branches = [history(&[(0, 0), (2, 15), (3, 30)]), history(&[(0, 0), (1, 22)])];
-    let (own, mut seed) = (&branches[0], 1_u64);
-    let mut random = |below: i64| {
-        seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        (seed >> 33) as i64 % below
-    };
+    let (own, mut rng) = (&branches[0], fastrand::Rng::with_seed(1));
+    let mut random = |below: i64| rng.i64(0..below);
     for _ in 0..200 {
         let (mut log, mut copies) = (RemoteLog::default(), vec![Vec::new(); 60]);
         for id in 0..8 {

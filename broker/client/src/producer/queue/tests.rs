@@ -103,11 +103,8 @@ fn refused_records_fail_alone_and_the_others_keep_their_order() {
 #[test]
 fn losses_cause_no_duplicate_and_no_false_outcome() {
     for seed in 0..300_u64 {
-        let mut state = seed;
-        let (log, outcomes) = produce(ProducerSettings::default(), || {
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            state >> 61 == 0
-        });
+        let mut rng = fastrand::Rng::with_seed(seed);
+        let (log, outcomes) = produce(ProducerSettings::default(), || rng.u8(..8) == 0);
         assert!(log.len() > 50 && log.is_sorted_by(|a, b| a < b), "seed {seed}: {log:?}");
         for (number, outcome) in (0..).zip(outcomes) {
             match outcome {

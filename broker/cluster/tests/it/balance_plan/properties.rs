@@ -31,7 +31,7 @@ impl Rng {
 
 /// Returns up to six old brokers with skewed replicas, of which one may be removed, and up to two new ones.
 fn random_cluster(seed: u64) -> Cluster {
-    let mut rng = Rng(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+    let mut rng = Rng::new(seed);
     let (old, new) = (2 + rng.index(5), rng.index(3));
     let all = brokers(i32::try_from(old + new).unwrap(), [0, 0, 2, 3][rng.index(4)]);
     let mut usable = all.clone();
@@ -173,7 +173,7 @@ fn round_robin(brokers: usize, topics: usize, count: usize, factor: usize) -> Ve
 }
 
 fn with_sizes(mut partitions: Vec<Partition>, seed: u64, kind: u64) -> Vec<Partition> {
-    let mut rng = Rng(seed);
+    let mut rng = Rng::new(seed);
     partitions.iter_mut().for_each(|it| it.bytes = rng.bytes(kind));
     partitions
 }
@@ -181,7 +181,7 @@ fn with_sizes(mut partitions: Vec<Partition>, seed: u64, kind: u64) -> Vec<Parti
 #[test]
 fn a_balanced_cluster_is_left_unchanged() {
     for seed in 0..SEEDS {
-        let mut rng = Rng(seed);
+        let mut rng = Rng::new(seed);
         let (count, racks) = [(3, 0), (3, 3), (4, 0), (6, 3), (6, 2)][rng.index(5)];
         let before = round_robin(count, 1 + rng.index(4), count * (1 + rng.index(3)), 1 + rng.index(3));
         let before = with_sizes(before, seed, 1);
@@ -216,7 +216,7 @@ fn a_fourth_broker_leads_its_share_of_the_coordinators() {
 fn adding_a_broker_copies_little_more_than_it_receives() {
     let (mut all_copied, mut all_shares) = (0, 0);
     for seed in 0..SEEDS / 2 {
-        let mut rng = Rng(seed);
+        let mut rng = Rng::new(seed);
         let before = with_sizes(round_robin(5, 8, 1 + rng.index(20), 1 + rng.index(3)), seed, 1 + seed % 3);
         let before = moved(&before, &plan(&brokers(5, 0), &before).unwrap());
         let planned = plan(&brokers(6, 0), &before).unwrap();

@@ -4,12 +4,15 @@ use fancy_regex::Regex;
 
 use super::*;
 
-struct Random(u64);
+struct Random(fastrand::Rng);
 
 impl Random {
+    fn new(seed: u64) -> Self {
+        Self(fastrand::Rng::with_seed(seed))
+    }
+
     fn below(&mut self, limit: usize) -> usize {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) as usize % limit
+        self.0.usize(..limit)
     }
 
     fn one_of(&mut self, words: &'static str) -> &'static str {
@@ -37,7 +40,7 @@ impl Random {
 }
 
 fn compare(rounds: usize, generate: fn(&mut Random) -> String) {
-    let (mut random, mut matches) = (Random(1), 0);
+    let (mut random, mut matches) = (Random::new(1), 0);
     for _ in 0..rounds {
         let (text, mut patterns) = (generate(&mut random), Patterns::default());
         let (id, library) =

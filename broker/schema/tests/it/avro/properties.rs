@@ -68,7 +68,7 @@ fn check_printing(schema: &Schema) {
 #[test]
 fn printing_is_stable_and_keeps_the_meaning() {
     for seed in 0..200 {
-        let mut random = Random(seed);
+        let mut random = Random::new(seed);
         let (schema, ..) = sample(&mut random, 0);
         check_printing(&parse(&schema));
         for _ in 0..20 {
@@ -82,7 +82,7 @@ fn printing_is_stable_and_keeps_the_meaning() {
 fn valid_payloads_survive_both_conversions() {
     let read = |json: &str| json::from_str::<Value>(json).unwrap();
     for seed in 0..500 {
-        let mut random = Random(seed);
+        let mut random = Random::new(seed);
         let (schema, label, value) = sample(&mut random, 0);
         let schema = parse(&schema);
         let bytes = encode(&schema, &value.to_string()).unwrap();

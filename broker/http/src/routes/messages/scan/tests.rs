@@ -116,11 +116,8 @@ fn partitions_are_merged_by_time_in_both_directions() {
 
 #[test]
 fn every_match_is_returned_once_and_in_offset_order_whatever_the_log_and_the_limits() {
-    let mut state = 1_u64;
-    let mut random = |below: u64| {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        ((state >> 33) % below) as i64
-    };
+    let mut rng = fastrand::Rng::with_seed(1);
+    let mut random = |below: i64| rng.i64(0..below);
     let (mut logs, mut matching): ([MemoryLog; 4], [Vec<i64>; 4]) = Default::default();
     for _ in 0..120 {
         let at = random(4) as usize;
