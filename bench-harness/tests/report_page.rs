@@ -16,6 +16,7 @@ use base64::engine::general_purpose::STANDARD;
 use hdrhistogram::Histogram;
 use hdrhistogram::serialization::{Serializer as _, V2DeflateSerializer};
 use serde_json::{Value, json};
+use test_support::prerequisites::skip;
 
 const RECORDS: u64 = 10_000;
 const SECONDS: usize = 20;
@@ -285,9 +286,7 @@ fn run(browser: &Path, scheme: &str, width: usize, directory: &Path, more: &[Str
 fn browser_or_skip() -> Option<PathBuf> {
     let browser = browser();
     if browser.is_none() {
-        let why = "no Chromium on this machine; BENCH_BROWSER names one";
-        assert!(std::env::var("REQUIRE").as_deref() != Ok("1"), "{why}");
-        eprintln!("skipped: {why}");
+        skip("no Chromium on this machine; BENCH_BROWSER names one");
     }
     browser
 }

@@ -15,6 +15,7 @@ use protocol::records::batch::BatchHeader;
 use protocol::records::builder::BatchBuilder;
 use rustix::process::{Signal, getpid, kill_process};
 use test_support::allocations::{CountingAllocator, allocations_of_others};
+use test_support::prerequisites::skip;
 use test_support::test_dir::TestDir;
 use test_support::wire::{Wire, produce_request};
 
@@ -32,7 +33,7 @@ const RUN: usize = 10;
 #[test]
 fn a_produce_request_allocates_eight_times_plus_once_per_partition() {
     if let Err(obstacle) = reactor::probe::io_uring(2) {
-        return println!("skipped: the portable reactor allocates for its helper threads: {obstacle}");
+        return skip(format!("the portable reactor allocates for its helper threads: {obstacle}"));
     }
     let directory = TestDir::new("allocations");
     let (broker, wire) = start(&directory);

@@ -14,8 +14,9 @@ use super::*;
 
 /// Not a real test. The tests below re-execute this binary, and this function then acts as a fake broker.
 #[test]
-fn fake_broker_main() {
-    let Ok(address) = std::env::var("FAKE_BROKER_LISTENS") else { return };
+#[ignore = "needs FAKE_BROKER_LISTENS"]
+fn on_demand_fake_broker() {
+    let address = std::env::var("FAKE_BROKER_LISTENS").expect("another test starts this one");
     let listener = TcpListener::bind(address).unwrap();
     println!("serving");
     for stream in listener.incoming() {
@@ -62,7 +63,8 @@ fn paths(scratch: &Path) -> BrokerPaths {
     BrokerPaths { scratch: scratch.join("data"), log: scratch.join("log") }
 }
 
-pub(crate) const SERVE: &str = "\"--exact\", \"target::tests::fake_broker_main\", \"--nocapture\"";
+pub(crate) const SERVE: &str =
+    "\"--exact\", \"target::tests::on_demand_fake_broker\", \"--ignored\", \"--nocapture\"";
 
 #[test]
 fn a_broker_starts_is_killed_starts_again_and_stops() {
@@ -157,6 +159,7 @@ fn build_other_than_dist_is_flagged() {
     let release = facts("Usage\nBuild profile: release");
     assert_eq!(release.title(), "echo (release build, not dist), fsync: os");
     assert!(release.build_warning().unwrap().contains("--profile dist"));
+    assert!(facts("Build profile: debug").build_warning().unwrap().contains("UNOPTIMIZED"));
     for output in ["Build profile: dist", "a version that reports no profile"] {
         let facts = facts(output);
         assert_eq!((facts.title().as_str(), facts.build_warning()), ("echo, fsync: os", None));

@@ -14,6 +14,7 @@ use client::Client;
 use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use rustix::process::{Pid, Resource, Signal, getrlimit, kill_process, setrlimit};
 use test_support::isolation::run_shared;
+use test_support::prerequisites::skip;
 use test_support::test_dir::{TestDir, copy_dir};
 use test_support::wire::Wire;
 
@@ -59,6 +60,18 @@ pub struct Server {
 pub fn own_disk(mib: u64) -> [String; 5] {
     let script = format!("mkdir -p {{}} && mount -t tmpfs -o size={mib}m tmpfs {{}} && exec \"$@\"");
     ["unshare", "-Urm", "sh", "-c", &script].map(str::to_owned)
+}
+
+/// Whether [`own_disk`] works here. If not, the test is reported as skipped.
+pub fn can_mount() -> bool {
+    match commands::command("unshare")
+        .args(["-Urm", "sh", "-c", "mount -t tmpfs -o size=1m tmpfs /tmp"])
+        .output()
+    {
+        Ok(done) if done.status.success() => return true,
+        failure => skip(format!("`unshare` cannot mount a private file system: {failure:?}")),
+    }
+    false
 }
 
 /// Construction.

@@ -8,6 +8,8 @@ pub mod isolation;
 pub mod machine;
 pub mod metrics_page;
 pub mod polling;
+pub mod prerequisites;
 pub mod random;
+pub mod seeds;
 pub mod test_dir;
 pub mod wire;

@@ -15,6 +15,7 @@ use protocol::messages::{
 use protocol::records::compression::Codec;
 use test_broker::server::Server;
 use test_support::polling::wait_until;
+use test_support::prerequisites::skip;
 use test_support::test_dir::TestDir;
 use test_support::wire::{Wire, batch_of};
 
@@ -63,7 +64,7 @@ fn the_load_is_the_cpu_time_on_both_reactors() {
 #[test]
 fn spinning_is_not_load() {
     if let Err(obstacle) = reactor::probe::io_uring(1) {
-        return println!("skipped: the portable reactor does not spin: {obstacle}");
+        return skip(format!("the portable reactor does not spin: {obstacle}"));
     }
     let (reported, used, _) = reported_and_used_seconds("spin_us = 10000", Duration::from_millis(20));
     assert!(reported > 0.0 && reported < used / 3.0, "{reported} of {used} s");

@@ -8,6 +8,7 @@ use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use serde_json::Value;
 use test_broker::server::Server;
 use test_support::polling::wait_until;
+use test_support::prerequisites::skip;
 use test_support::wire::Wire;
 
 fn slowest(broker: &Server, api: &str) -> Value {
@@ -18,7 +19,7 @@ fn slowest(broker: &Server, api: &str) -> Value {
 #[test]
 fn a_request_to_a_stopped_process_is_blamed_on_the_missing_cpu() {
     if let Err(obstacle) = reactor::probe::io_uring(1) {
-        return println!("skipped: the portable reactor does not time its wakeups: {obstacle}");
+        return skip(format!("the portable reactor does not time its wakeups: {obstacle}"));
     }
     let broker = Server::start("recorder-stopped", &["--shards", "1"]);
     let mut wire = Wire::connect(broker.address());

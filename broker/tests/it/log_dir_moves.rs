@@ -19,7 +19,7 @@ use protocol::messages::{
 };
 use protocol::records::batch::batches;
 use protocol::records::compression::Codec;
-use test_broker::server::{Server, own_disk};
+use test_broker::server::{Server, can_mount, own_disk};
 use test_support::test_dir::{TestDir, copy_dir};
 use test_support::wire::{Wire, batch_of};
 
@@ -251,8 +251,7 @@ fn a_restart_completes_a_move_interrupted_at_any_stage() {
 #[test]
 fn a_move_is_abandoned_if_the_target_is_full() {
     let small = own_disk(24);
-    if !std::process::Command::new(&small[0]).args(["-Urm", "true"]).status().is_ok_and(|it| it.success()) {
-        println!("skipped: no file system can be mounted here");
+    if !can_mount() {
         return;
     }
     let directory = TestDir::new("moves-full");

@@ -7,13 +7,14 @@ use reactor::runtime::allowed_cpus;
 use reactor::topology::format_cpu_list;
 use test_broker::server::{Server, expect_refusal};
 use test_support::polling::wait_until;
+use test_support::prerequisites::skip;
 use test_support::test_dir::TestDir;
 
 const LISTENER: &str = "listeners = 'PLAINTEXT://127.0.0.1:0'\n";
 
 #[test]
 fn no_other_thread_may_run_on_the_cpu_of_a_core() {
-    let [first, .., last] = allowed_cpus().unwrap().cpus[..] else { return };
+    let [first, .., last] = allowed_cpus().unwrap().cpus[..] else { return skip("there is only one CPU") };
     for settings in [
         format!("[[core]]\ncpu = {last}"),
         format!("reactor = 'portable'\ncores = 1\nhelper_cpus = [{first}]"),

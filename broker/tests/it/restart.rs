@@ -11,16 +11,21 @@ mod lost_catalogue;
 mod recover;
 
 use test_broker::server::Server;
-use test_support::isolation::run_alone;
+use test_support::prerequisites::skip;
 
 /// Runs a check on both reactors, if the host supports both.
 fn on_each_reactor(name: &str, check: fn(Server)) {
     let start = |kind: &str| {
         let reactor = format!("reactor={kind}");
-        Server::start(&format!("{name}-{kind}"), &["--shards", "2", "--set", &reactor])
+        Server::start(
+            &format!("{name}-{kind}"),
+            &["--shards", "2", "--http", "127.0.0.1:0", "--set", &reactor],
+        )
     };
     let server = start("auto");
-    if !server.output().contains("portable") {
+    if server.output().contains("portable") {
+        skip("io_uring is not available");
+    } else {
         check(start("portable"));
     }
     check(server);
@@ -28,7 +33,6 @@ fn on_each_reactor(name: &str, check: fn(Server)) {
 
 #[test]
 fn a_shutdown_under_load_completes_requests_in_flight_and_is_clean() {
-    run_alone();
     on_each_reactor("stop", graceful::under_load);
 }
 
@@ -39,7 +43,6 @@ fn a_waiting_fetch_does_not_delay_shutdown() {
 
 #[test]
 fn a_second_signal_stops_at_once() {
-    run_alone();
     on_each_reactor("stop-twice", graceful::twice);
 }
 

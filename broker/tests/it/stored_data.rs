@@ -1,11 +1,10 @@
 //! Data directories written in earlier on-disk formats open in this version with nothing lost.
 //!
 //! The archives are in `fixtures/`. Each format has one after a clean shutdown, one killed with records in
-//! its commit logs, and format 1 one after a power loss. To add those of another version, as `new-*` (nothing
-//! is generated unless the variable is set):
+//! its commit logs, and format 1 one after a power loss. To add those of another version, as `new-*`:
 //!
 //! ```sh
-//! MAKE_STORED_DATA=path/to/millstream cargo test -p broker --test it stored_data
+//! MAKE_STORED_DATA=path/to/millstream cargo test -p broker --test it stored_data::on_demand -- --ignored
 //! ```
 
 mod contents;
@@ -135,8 +134,9 @@ fn legacy_messages_written_by_apache_kafka_are_served() {
 }
 
 #[test]
-fn fixtures_are_generated_on_request() {
-    let Some(binary) = env::var_os("MAKE_STORED_DATA") else { return };
+#[ignore = "needs MAKE_STORED_DATA"]
+fn on_demand_fixtures_are_generated() {
+    let binary = env::var_os("MAKE_STORED_DATA").expect("MAKE_STORED_DATA names a binary");
     for name in ["new-stopped", "new-killed"] {
         let directory = TestDir::new(&format!("make-{name}"));
         let broker = Server::prepare_config(Path::new(&binary), &directory, &settings(&directory)).started();

@@ -7,6 +7,7 @@ use std::thread;
 
 use test_broker::server::Server;
 use test_broker::test_records;
+use test_support::prerequisites::skip;
 
 use crate::librdkafka;
 
@@ -19,8 +20,7 @@ fn clients_on_the_portable_reactor() {
 fn clients_on_the_default_reactor() {
     let server = Server::start("clients-auto", &["--shards", "2"]);
     if server.output().contains("portable") {
-        println!("skipped: this host supports only the portable reactor, which has its own test");
-        return;
+        return skip("this host supports only the portable reactor, which has its own test");
     }
     check(server);
 }

@@ -23,6 +23,7 @@ use storage::disk::memory::Random;
 use test_broker::kill_schedule::{self, sleep_between_ms};
 use test_broker::server::Server;
 use test_support::isolation::run_alone;
+use test_support::prerequisites::skip;
 use test_support::wire::Wire;
 
 use self::ledger::{Ledger, Payload};
@@ -54,8 +55,7 @@ fn acknowledged_records_survive_kills_on_the_default_reactor() {
     run_alone();
     let server = Server::start("kill-nine-auto", &["--shards", "2"]);
     if server.output().contains("portable") {
-        println!("skipped: this host supports only the portable reactor, which has its own test");
-        return;
+        return skip("this host supports only the portable reactor, which has its own test");
     }
     acknowledged_records_survive_kills(server, Duration::ZERO);
 }

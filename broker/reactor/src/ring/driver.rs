@@ -549,6 +549,8 @@ pub(super) const RING_FAILED: &str = "io_uring_enter failed; a core cannot conti
 mod tests {
     use std::time::Instant;
 
+    use test_support::prerequisites::skip;
+
     use super::super::pump::Eventfd;
     use super::super::setup::SUBMISSIONS;
     use super::*;
@@ -558,7 +560,7 @@ mod tests {
     fn wakeup_works_with_a_full_submission_queue() {
         let wakeup = Eventfd::new().unwrap();
         let Ok(driver) = Driver::new(wakeup.try_clone().unwrap(), 0, 1, 1) else {
-            return println!("skipped: io_uring is not available");
+            return skip("io_uring is not available");
         };
         let silent = Eventfd::new().unwrap().try_clone().unwrap();
         let waits = (0..SUBMISSIONS).map(|_| driver.ready(silent.as_raw_fd(), libc::POLLIN as u32));

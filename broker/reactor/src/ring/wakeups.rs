@@ -74,6 +74,8 @@ impl DeferredWakeups {
 mod tests {
     use std::sync::atomic::Ordering;
 
+    use test_support::prerequisites::skip;
+
     use super::*;
     use crate::mailbox::testing::counting_mailbox;
     use crate::ring;
@@ -96,7 +98,7 @@ mod tests {
         let (mailboxes, mut eventfds): (Vec<_>, Vec<_>) = (0..300).map(|_| ring::mailbox().unwrap()).unzip();
         let Some(driver) = Driver::new(eventfds.pop().unwrap(), 0, 1, 1).ok().filter(|it| it.can_signal())
         else {
-            return println!("skipped: io_uring is not available");
+            return skip("io_uring is not available");
         };
         let wakeups = DeferredWakeups::new(mailboxes.clone(), Some(driver));
         for (core, mailbox) in mailboxes.iter().enumerate().take(eventfds.len()) {

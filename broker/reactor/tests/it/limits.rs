@@ -17,30 +17,10 @@ use seccompiler::{
     apply_filter,
 };
 use storage::disk::{Class, Mode, Sync};
+use test_support::prerequisites::skip;
 use test_support::test_dir::TestDir;
 
-use super::{child, disk, kinds};
-
-#[test]
-fn runtime_works_under_real_world_limits() {
-    let names = [
-        "io_uring_is_denied",
-        "io_uring_lacks_ext_arg",
-        "no_thread_can_be_started",
-        "there_is_no_ipv6",
-        "there_is_no_ipv4",
-        "few_files_may_be_open",
-        "little_memory_may_be_locked",
-        "just_enough_memory",
-        "too_few_descriptors_for_the_rings",
-        "one_cpu",
-    ];
-    for name in names {
-        let output = child(&format!("limits::{name}"), &[]);
-        let text = String::from_utf8_lossy(&output.stdout);
-        assert!(output.status.success(), "{name}: {text}\n{}", String::from_utf8_lossy(&output.stderr));
-    }
-}
+use super::{disk, in_own_process, kinds};
 
 /// Runs a runtime that writes durably and reads back on every core. Returns the detected environment.
 fn smoke_test(kind: Kind, cores: usize) -> Environment {
@@ -68,19 +48,20 @@ fn smoke_test(kind: Kind, cores: usize) -> Environment {
 }
 
 #[test]
-#[ignore = "run by runtime_works_under_real_world_limits"]
 fn io_uring_is_denied() {
-    let denied = [libc::SYS_io_uring_setup, libc::SYS_io_uring_enter, libc::SYS_io_uring_register];
-    deny_syscalls(denied.map(|call| (call, Vec::new())), libc::EPERM);
+    in_own_process(|| {
+        let denied = [libc::SYS_io_uring_setup, libc::SYS_io_uring_enter, libc::SYS_io_uring_register];
+        deny_syscalls(denied.map(|call| (call, Vec::new())), libc::EPERM);
 
-    assert_eq!(io_uring(1), Err(ProbeError::Seccomp));
-    let environment = smoke_test(Kind::Auto, 2);
-    assert_eq!(environment.kind, Kind::Portable);
-    assert!(environment.warnings()[0].contains("seccomp"));
-    let plan = Plan { kind: Kind::Ring, ..Plan::new(1, Vec::new()) };
-    let error = start(plan, Arc::new(|| unreachable!("the runtime must not start"))).err().unwrap();
-    assert_eq!(error.kind(), ErrorKind::Unsupported);
-    assert!(error.to_string().contains("--security-opt"), "{error}");
+        assert_eq!(io_uring(1), Err(ProbeError::Seccomp));
+        let environment = smoke_test(Kind::Auto, 2);
+        assert_eq!(environment.kind, Kind::Portable);
+        assert!(environment.warnings()[0].contains("seccomp"));
+        let plan = Plan { kind: Kind::Ring, ..Plan::new(1, Vec::new()) };
+        let error = start(plan, Arc::new(|| unreachable!("the runtime must not start"))).err().unwrap();
+        assert_eq!(error.kind(), ErrorKind::Unsupported);
+        assert!(error.to_string().contains("--security-opt"), "{error}");
+    });
 }
 
 /// Installs a seccomp filter for this thread and those it spawns. The given system calls fail with `errno`:
@@ -101,56 +82,60 @@ fn arg_matches(argument: u8, mask: u64, value: u64) -> Vec<SeccompRule> {
 
 /// Simulates Linux 5.10, which lacks `IORING_ENTER_EXT_ARG`.
 #[test]
-#[ignore = "run by runtime_works_under_real_world_limits"]
 fn io_uring_lacks_ext_arg() {
-    const EXT_ARG: u64 = 8;
-    deny_syscalls([(libc::SYS_io_uring_enter, arg_matches(3, EXT_ARG, EXT_ARG))], libc::EINVAL);
-    if io_uring(1) == Err(ProbeError::NoOperations(vec!["EXT_ARG"])) {
-        assert_eq!(smoke_test(Kind::Auto, 2).kind, Kind::Portable);
-    } else {
-        assert_eq!(kinds(), [Kind::Portable]);
-    }
+    in_own_process(|| {
+        const EXT_ARG: u64 = 8;
+        deny_syscalls([(libc::SYS_io_uring_enter, arg_matches(3, EXT_ARG, EXT_ARG))], libc::EINVAL);
+        if io_uring(1) == Err(ProbeError::NoOperations(vec!["EXT_ARG"])) {
+            assert_eq!(smoke_test(Kind::Auto, 2).kind, Kind::Portable);
+        } else {
+            assert_eq!(kinds(), [Kind::Portable]);
+        }
+    });
 }
 
 /// Simulates other processes having exhausted the user's or container's thread limit.
 #[test]
-#[ignore = "run by runtime_works_under_real_world_limits"]
 fn no_thread_can_be_started() {
-    let main: Main = Arc::new(|| {
-        Box::pin(async {
-            deny_syscalls([(libc::SYS_clone, Vec::new()), (libc::SYS_clone3, Vec::new())], libc::EAGAIN);
-            assert!(std::thread::Builder::new().spawn(|| {}).is_err());
-            host().offload_to(Pool::Worker, Box::new(|| {})).await;
-            let (one, other) = (disk(), disk());
-            let both = futures_lite::future::zip(
-                one.open("one", Mode::DirectCreate),
-                other.open("other", Mode::BufferedCreate),
-            );
-            let (one, other) = both.await;
-            one.unwrap();
-            other.unwrap();
-        })
+    in_own_process(|| {
+        let main: Main = Arc::new(|| {
+            Box::pin(async {
+                deny_syscalls([(libc::SYS_clone, Vec::new()), (libc::SYS_clone3, Vec::new())], libc::EAGAIN);
+                assert!(std::thread::Builder::new().spawn(|| {}).is_err());
+                host().offload_to(Pool::Worker, Box::new(|| {})).await;
+                let (one, other) = (disk(), disk());
+                let both = futures_lite::future::zip(
+                    one.open("one", Mode::DirectCreate),
+                    other.open("other", Mode::BufferedCreate),
+                );
+                let (one, other) = both.await;
+                one.unwrap();
+                other.unwrap();
+            })
+        });
+        for kind in kinds() {
+            let dir = TestDir::new("reactor");
+            let plan = Plan { kind, pin: Pin::Off, ..Plan::new(1, vec![dir.path().to_owned()]) };
+            start(plan, main.clone()).unwrap().join().unwrap();
+        }
     });
-    for kind in kinds() {
-        let dir = TestDir::new("reactor");
-        let plan = Plan { kind, pin: Pin::Off, ..Plan::new(1, vec![dir.path().to_owned()]) };
-        start(plan, main.clone()).unwrap().join().unwrap();
-    }
 }
 
 #[test]
-#[ignore = "run by runtime_works_under_real_world_limits"]
 fn there_is_no_ipv6() {
-    check_wildcard_listener("127.0.0.1", libc::AF_INET6);
+    in_own_process(|| {
+        check_wildcard_listener("127.0.0.1", libc::AF_INET6);
+    });
 }
 
 #[test]
-#[ignore = "run by runtime_works_under_real_world_limits"]
 fn there_is_no_ipv4() {
-    if std::net::TcpListener::bind("[::1]:0").is_err() {
-        return println!("skipped: this host has no IPv6 either");
-    }
-    check_wildcard_listener("::1", libc::AF_INET);
+    in_own_process(|| {
+        if std::net::TcpListener::bind("[::1]:0").is_err() {
+            return skip("this host has no IPv6 either");
+        }
+        check_wildcard_listener("::1", libc::AF_INET);
+    });
 }
 
 /// Checks that a wildcard listener opens when one address family is missing, and is reachable through the
@@ -176,29 +161,30 @@ fn check_wildcard_listener(address: &'static str, missing: i32) {
 
 /// The soft limit is raised to the hard limit, which files and connections share.
 #[test]
-#[ignore = "run by runtime_works_under_real_world_limits"]
 fn few_files_may_be_open() {
-    setrlimit(Resource::Nofile, Rlimit { current: Some(64), maximum: Some(400) }).unwrap();
-    let main: Main = Arc::new(|| {
-        Box::pin(async {
-            let connections_max = host().connections_max();
-            assert!((200..400).contains(&connections_max), "{connections_max}");
-            let mut files = Vec::new();
-            for number in 0..100 {
-                files.push(disk().open(&number.to_string(), Mode::DirectCreate).await.unwrap());
-            }
-            assert!(host().connections_max() <= connections_max - 100);
-            drop(files);
-            assert_eq!(host().connections_max(), connections_max);
-        })
+    in_own_process(|| {
+        setrlimit(Resource::Nofile, Rlimit { current: Some(64), maximum: Some(400) }).unwrap();
+        let main: Main = Arc::new(|| {
+            Box::pin(async {
+                let connections_max = host().connections_max();
+                assert!((200..400).contains(&connections_max), "{connections_max}");
+                let mut files = Vec::new();
+                for number in 0..100 {
+                    files.push(disk().open(&number.to_string(), Mode::DirectCreate).await.unwrap());
+                }
+                assert!(host().connections_max() <= connections_max - 100);
+                drop(files);
+                assert_eq!(host().connections_max(), connections_max);
+            })
+        });
+        for kind in kinds() {
+            let dir = TestDir::new("reactor");
+            let plan = Plan { kind, pin: Pin::Off, ..Plan::new(1, vec![dir.path().to_owned()]) };
+            let runtime = start(plan, main.clone()).unwrap();
+            assert_eq!(runtime.environment().open_files, 400);
+            runtime.join().unwrap();
+        }
     });
-    for kind in kinds() {
-        let dir = TestDir::new("reactor");
-        let plan = Plan { kind, pin: Pin::Off, ..Plan::new(1, vec![dir.path().to_owned()]) };
-        let runtime = start(plan, main.clone()).unwrap();
-        assert_eq!(runtime.environment().open_files, 400);
-        runtime.join().unwrap();
-    }
 }
 
 /// Limits locked memory as for an unprivileged user.
@@ -211,60 +197,65 @@ fn limit_memlock(bytes: u64) {
 }
 
 #[test]
-#[ignore = "run by runtime_works_under_real_world_limits"]
 fn little_memory_may_be_locked() {
-    limit_memlock(64 << 10);
-    if kinds().contains(&Kind::Ring) {
-        let (soft, hard, needed) = (64 << 10, 64 << 10, 512 << 10);
-        assert_eq!(io_uring(1), Err(ProbeError::Memlock { soft, hard, needed }));
-    }
-    assert_eq!(smoke_test(Kind::Auto, 2).kind, Kind::Portable);
+    in_own_process(|| {
+        let has_rings = kinds().contains(&Kind::Ring);
+        limit_memlock(64 << 10);
+        if has_rings {
+            let (soft, hard, needed) = (64 << 10, 64 << 10, 512 << 10);
+            assert_eq!(io_uring(1), Err(ProbeError::Memlock { soft, hard, needed }));
+        }
+        assert_eq!(smoke_test(Kind::Auto, 2).kind, Kind::Portable);
+    });
 }
 
 #[test]
-#[ignore = "run by runtime_works_under_real_world_limits"]
 fn just_enough_memory() {
-    limit_memlock(512 << 10);
-    // The runtime raises the soft limit itself.
-    setrlimit(Resource::Memlock, Rlimit { current: Some(4096), maximum: Some(512 << 10) }).unwrap();
-    let environment = smoke_test(Kind::Auto, 4);
-    assert_eq!(environment.memlock.soft, 512 << 10);
-    // The limit suffices for four cores' rings, unless this user's other processes use some of it; the
-    // runtime then warns.
-    let is_explained = || environment.warnings()[0].contains("ulimit -l") || kinds() == [Kind::Portable];
-    assert!(environment.kind == Kind::Ring || is_explained(), "{:?}", environment.warnings());
+    in_own_process(|| {
+        limit_memlock(512 << 10);
+        // The runtime raises the soft limit itself.
+        setrlimit(Resource::Memlock, Rlimit { current: Some(4096), maximum: Some(512 << 10) }).unwrap();
+        let environment = smoke_test(Kind::Auto, 4);
+        assert_eq!(environment.memlock.soft, 512 << 10);
+        // The limit suffices for four cores' rings, unless this user's other processes use some of it; the
+        // runtime then warns.
+        let is_explained = || environment.warnings()[0].contains("ulimit -l") || kinds() == [Kind::Portable];
+        assert!(environment.kind == Kind::Ring || is_explained(), "{:?}", environment.warnings());
+    });
 }
 
 #[test]
-#[ignore = "run by runtime_works_under_real_world_limits"]
 fn too_few_descriptors_for_the_rings() {
-    let start_runtime = |kind| {
-        let dir = TestDir::new("reactor");
-        let plan = Plan { kind, pin: Pin::Off, ..Plan::new(12, vec![dir.path().to_owned()]) };
-        start(plan, Arc::new(|| Box::pin(async {})))
-    };
-    setrlimit(Resource::Nofile, Rlimit { current: Some(72), maximum: Some(72) }).unwrap();
-    if kinds().contains(&Kind::Ring) {
-        assert!(start_runtime(Kind::Ring).is_err());
-    }
-    let runtime = start_runtime(Kind::Auto).unwrap();
-    assert_eq!(runtime.environment().kind, Kind::Portable);
-    println!("{:?}", runtime.environment().warnings());
-    runtime.join().unwrap();
+    in_own_process(|| {
+        let start_runtime = |kind| {
+            let dir = TestDir::new("reactor");
+            let plan = Plan { kind, pin: Pin::Off, ..Plan::new(12, vec![dir.path().to_owned()]) };
+            start(plan, Arc::new(|| Box::pin(async {})))
+        };
+        setrlimit(Resource::Nofile, Rlimit { current: Some(72), maximum: Some(72) }).unwrap();
+        if kinds().contains(&Kind::Ring) {
+            assert!(start_runtime(Kind::Ring).is_err());
+        }
+        let runtime = start_runtime(Kind::Auto).unwrap();
+        assert_eq!(runtime.environment().kind, Kind::Portable);
+        println!("{:?}", runtime.environment().warnings());
+        runtime.join().unwrap();
+    });
 }
 
 #[test]
-#[ignore = "run by runtime_works_under_real_world_limits"]
 fn one_cpu() {
-    let allowed = allowed_cpus().unwrap().cpus;
-    let mut set = CpuSet::new();
-    set.set(allowed[0]);
-    sched_setaffinity(None, &set).unwrap();
-    let allowed = allowed_cpus().unwrap();
-    assert_eq!((allowed.cores(), allowed.cpus.len()), (1, 1));
-    for kind in kinds() {
-        smoke_test(kind, 1);
-        let crowded = smoke_test(kind, 2);
-        assert!(crowded.warnings().iter().any(|warning| warning.contains("compete for CPU time")));
-    }
+    in_own_process(|| {
+        let allowed = allowed_cpus().unwrap().cpus;
+        let mut set = CpuSet::new();
+        set.set(allowed[0]);
+        sched_setaffinity(None, &set).unwrap();
+        let allowed = allowed_cpus().unwrap();
+        assert_eq!((allowed.cores(), allowed.cpus.len()), (1, 1));
+        for kind in kinds() {
+            smoke_test(kind, 1);
+            let crowded = smoke_test(kind, 2);
+            assert!(crowded.warnings().iter().any(|warning| warning.contains("compete for CPU time")));
+        }
+    });
 }

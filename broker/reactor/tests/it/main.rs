@@ -3,21 +3,24 @@
 
 mod compat;
 mod conn;
+mod deprecated_host;
 mod disk;
 mod limits;
 mod scheduling;
 mod sends;
 mod stalls;
 
-use std::io;
+use std::process::Command;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{env, io, thread};
 
 use reactor::runtime::Main;
 use reactor::{Kind, Pin, Plan, host, start};
 use storage::disk::{Class, Disk, LocalFuture};
 use test_support::isolation::run_shared;
+use test_support::prerequisites::skip;
 use test_support::test_dir::TestDir;
 
 /// Runs `main` on every core, once for each kind of runtime.
@@ -44,17 +47,24 @@ fn kinds() -> Vec<Kind> {
     let mut kinds = vec![Kind::Portable];
     match reactor::probe::io_uring(1) {
         Ok(_) => kinds.push(Kind::Ring),
-        Err(obstacle) => println!("skipping Ring: {obstacle}"),
+        Err(obstacle) => skip(format!("io_uring is not available: {obstacle}")),
     }
     kinds
 }
 
-/// Runs one ignored test of this binary in a child process.
-fn child(test: &str, variables: &[(&str, &str)]) -> std::process::Output {
+/// Runs the calling test's `body` in a child process, in which no other test runs.
+fn in_own_process(body: fn()) {
+    const IS_CHILD: &str = "REACTOR_TEST_IS_CHILD";
+    if env::var_os(IS_CHILD).is_some() {
+        return body();
+    }
     run_shared();
-    let mut command = std::process::Command::new(std::env::current_exe().unwrap());
-    command.args(["--ignored", "--exact", "--nocapture", test]);
-    command.envs(variables.iter().copied()).output().unwrap()
+    let mut command = Command::new(env::current_exe().unwrap());
+    // The test harness names each thread after its test.
+    command.args(["--include-ignored", "--exact", "--nocapture", thread::current().name().unwrap()]);
+    let output = command.env(IS_CHILD, "1").output().unwrap();
+    let text = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && text.contains(" 1 passed"), "{text}");
 }
 
 fn disk() -> Rc<dyn Disk> {

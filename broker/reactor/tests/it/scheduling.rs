@@ -204,21 +204,10 @@ async fn round_trips(count: usize) -> Vec<u64> {
 
 #[test]
 fn idle_runtime_uses_no_cpu() {
-    run_alone();
-    // Use a child process, since other tests run concurrently in this one.
-    for kind in kinds() {
-        let output = super::child("scheduling::idle_for_a_second", &[("REACTOR_KIND", &format!("{kind:?}"))]);
-        assert!(output.status.success(), "{kind:?}: {output:?}");
-    }
+    super::in_own_process(|| kinds().into_iter().for_each(idle_for_a_second));
 }
 
-#[test]
-#[ignore = "run by idle_runtime_uses_no_cpu"]
-fn idle_for_a_second() {
-    let kind = match std::env::var("REACTOR_KIND").as_deref() {
-        Ok("Portable") => Kind::Portable,
-        _ => Kind::Ring,
-    };
+fn idle_for_a_second(kind: Kind) {
     let main = || {
         Box::pin(async {
             let listener = host().listen("127.0.0.1:0".parse().unwrap(), 1).unwrap();

@@ -48,7 +48,7 @@ fn verdicts_are_those_recorded() {
 
 #[test]
 #[ignore = "needs SCHEMA_CASES"]
-fn verdicts_are_those_of_apache_avro() {
+fn on_demand_verdicts_are_those_of_apache_avro() {
     cases::check_compatibility(Format::Avro, &cases::external("avro-apache.jsonl"));
 }
 

@@ -152,7 +152,7 @@ fn conversions_keep_order_and_digits() {
 
 #[test]
 #[ignore = "needs a checkout of JSON-Schema-Test-Suite in JSON_SCHEMA_SUITE"]
-fn the_official_test_suite_passes() {
+fn on_demand_the_official_test_suite_passes() {
     let suite = env::var("JSON_SCHEMA_SUITE").unwrap();
     let remotes = read_tree(&Path::new(&suite).join("remotes"), "http://localhost:1234");
     let remotes: Vec<_> = remotes.iter().map(|(name, text)| (name.as_str(), text.as_str())).collect();

@@ -2,7 +2,6 @@
 
 use std::fs::{self, File};
 use std::io::Write;
-use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -12,7 +11,7 @@ use protocol::messages::{
     CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
 };
 use protocol::records::compression::Codec;
-use test_broker::server::{Server, own_disk};
+use test_broker::server::{Server, can_mount, own_disk};
 use test_support::wire::{Wire, batch_of};
 
 const DISK_MIB: u64 = 256;
@@ -20,21 +19,6 @@ const BATCH_BYTES: usize = 500_000;
 /// Each core checks the free space periodically; this is long enough for all to do so.
 const SPACE_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Whether the test can mount a private disk. Prints the reason if not.
-fn can_mount() -> bool {
-    let mut unshare = Command::new("unshare");
-    let outcome = unshare.args(["-Urm", "sh", "-c", "mount -t tmpfs -o size=1m tmpfs /tmp"]).output();
-    match outcome {
-        Ok(done) if done.status.success() => return true,
-        Ok(done) => {
-            let reason = String::from_utf8_lossy(&done.stderr).trim().to_owned();
-            println!("skipped: no mount namespace of our own here: {reason}");
-        }
-        Err(error) => println!("skipped: unshare cannot be run: {error}"),
-    }
-    false
-}
 
 /// Other programs fill the disk, ignoring the reserve. Metadata changes then fail with an error, and succeed
 /// once there is space.

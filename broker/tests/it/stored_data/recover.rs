@@ -8,6 +8,7 @@ use std::process::Command;
 use protocol::records::batch::batches;
 use storage::commit_log::MARKER;
 use test_broker::commands::binary;
+use test_support::prerequisites::skip;
 use test_support::test_dir::TestDir;
 
 use super::contents::{SMALL, SMALL_PARTITIONS};
@@ -166,7 +167,7 @@ fn root_creates_files_as_the_user_of_the_broker() {
     let directory = after_power_loss("recover-owner");
     let before = paths(&directory.data());
     if before.iter().any(|path| chown(path, Some(USER), Some(USER)).is_err()) {
-        return println!("skipped: only root can give files away");
+        return skip("only root can give files away");
     }
     fs::set_permissions(directory.data(), fs::Permissions::from_mode(0o755)).expect("our own directory");
     run(&directory, BOTH, 0);

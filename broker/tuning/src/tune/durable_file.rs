@@ -63,6 +63,7 @@ const XATTR_BYTES_MAX: usize = 64 << 10;
 mod tests {
     use rustix::fs::setxattr;
     use test_support::machine::Fixture;
+    use test_support::prerequisites::skip;
 
     use super::*;
 
@@ -76,7 +77,7 @@ mod tests {
         let acl: Vec<u8> = [2].into_iter().chain(words).flat_map(u32::to_le_bytes).collect();
         ["with", "without"].into_iter().for_each(|name| dir.write(name, "old"));
         match setxattr(dir.path("with"), ACL, &acl, XattrFlags::empty()) {
-            Err(Errno::OPNOTSUPP) => return,
+            Err(Errno::OPNOTSUPP) => return skip("the file system has no ACLs"),
             set => set.unwrap(),
         }
         setxattr(&dir.root, "system.posix_acl_default", &acl, XattrFlags::empty()).unwrap();

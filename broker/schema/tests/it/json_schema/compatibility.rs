@@ -13,7 +13,7 @@ fn verdicts_are_as_recorded() {
 
 #[test]
 #[ignore = "needs SCHEMA_CASES"]
-fn verdicts_agree_with_apicurio() {
+fn on_demand_verdicts_agree_with_apicurio() {
     cases::check_compatibility(Format::Json, &cases::external("json-apicurio.jsonl"));
 }
 
