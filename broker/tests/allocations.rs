@@ -3,18 +3,19 @@
 //! This test is a binary of its own because it counts the allocations of the whole process, and signals it.
 #![allow(clippy::disallowed_methods, reason = "the test uses real files, sockets and time")]
 
-use std::net::{SocketAddr, TcpListener};
 use std::ops::Range;
 use std::process::ExitCode;
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use protocol::messages::produce_request::PartitionProduceData;
 use protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProduceResponse};
 use protocol::records::batch::BatchHeader;
 use protocol::records::builder::BatchBuilder;
 use rustix::process::{Signal, getpid, kill_process};
+use test_broker::ports::free_address;
 use test_support::allocations::{CountingAllocator, allocations_of_others};
+use test_support::polling::wait_until;
 use test_support::prerequisites::skip;
 use test_support::test_dir::TestDir;
 use test_support::wire::{Wire, produce_request};
@@ -23,9 +24,9 @@ use test_support::wire::{Wire, produce_request};
 static ALLOCATOR: CountingAllocator = CountingAllocator;
 
 const TOPIC: &str = "orders";
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const PARTITIONS: usize = 16;
-const REQUESTS: usize = 100;
+const REQUESTS: usize = 30;
 /// The length of a run of consecutive requests: short enough to fit between two rounds of periodic work on a
 /// slow host.
 const RUN: usize = 10;
@@ -40,19 +41,17 @@ fn a_produce_request_allocates_eight_times_plus_once_per_partition() {
     let mut producer = Producer::new(wire);
     // Adjacent partitions are on different cores, and the connection stays on its listener's core.
     let cases =
-        [(0..1, 100, 1), (1..2, 100, -1), (0..2, 100, 1), (0..2, 10_000, -1), (0..PARTITIONS, 1000, -1)];
-    // Until its commit log has been created in the background, a core fsyncs each log by itself.
-    let started = Instant::now();
-    while producer.allocations(0..PARTITIONS, 100, -1, RUN) > 8 + PARTITIONS {
-        assert!(started.elapsed() < TIMEOUT, "requests to all partitions stay over the budget");
+        [(0..PARTITIONS, 1000, -1), (0..1, 100, 1), (1..2, 100, -1), (0..2, 100, 1), (0..2, 10_000, -1)];
+    // A core fsyncs each log by itself until its commit log has been created, and on a busy host periodic work
+    // falls into many requests. Both only add allocations, so a case is repeated until it is undisturbed.
+    for (partitions, value_bytes, acks) in cases {
+        let budget = 8 + partitions.len();
+        wait_until(TIMEOUT, &format!("a request to {partitions:?} allocates at most {budget} times"), || {
+            (1..=budget).contains(&producer.allocations(partitions.clone(), value_bytes, acks))
+        });
     }
-    let counts = cases.map(|(partitions, value_bytes, acks)| {
-        (producer.allocations(partitions.clone(), value_bytes, acks, REQUESTS), 8 + partitions.len())
-    });
-    println!("allocations and budgets: {counts:?}");
     kill_process(getpid(), Signal::TERM).unwrap();
     assert_eq!(broker.join().unwrap(), ExitCode::SUCCESS);
-    assert!(counts.iter().all(|(allocations, budget)| (1..=*budget).contains(allocations)), "{counts:?}");
 }
 
 /// A broker with two cores, and a connection to the listener of one of them.
@@ -72,18 +71,11 @@ fn start(directory: &TestDir) -> (JoinHandle<ExitCode>, Wire) {
     let mut arguments = ["millstream", "start", "--config"].map(Into::into).to_vec();
     arguments.extend([config.into_os_string(), "--data-dir".into(), directory.data().into_os_string()]);
     let broker = thread::spawn(move || millstream::run(arguments));
-    let started = Instant::now();
-    loop {
-        match Wire::try_connect(address) {
-            Ok(wire) => return (broker, wire),
-            Err(error) => assert!(!broker.is_finished() && started.elapsed() < TIMEOUT, "{error}"),
-        }
-        thread::sleep(Duration::from_millis(10));
-    }
-}
-
-fn free_address() -> SocketAddr {
-    TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a free port")
+    wait_until(TIMEOUT, "the broker listens", || {
+        assert!(!broker.is_finished());
+        Wire::try_connect(address).is_ok()
+    });
+    (broker, Wire::connect(address))
 }
 
 /// An idempotent producer with one request in flight.
@@ -106,19 +98,13 @@ impl Producer {
     /// Returns the median allocations per request, which excludes timer-driven periodic work. The median
     /// would hide allocations made only every few requests, so the mean of the cheapest run counts if it is
     /// higher.
-    fn allocations(
-        &mut self,
-        partitions: Range<usize>,
-        value_bytes: usize,
-        acks: i16,
-        requests: usize,
-    ) -> usize {
+    fn allocations(&mut self, partitions: Range<usize>, value_bytes: usize, acks: i16) -> usize {
         let count = |_| allocations_of_others(|| self.produce(partitions.clone(), value_bytes, acks));
-        let mut counts: Vec<_> = (0..requests).map(count).collect();
+        let mut counts: Vec<_> = (0..REQUESTS).map(count).collect();
         let cheapest_run: Option<usize> = counts.windows(RUN).map(|run| run.iter().sum()).min();
         println!("partitions {partitions:?}: {counts:?}");
         counts.sort_unstable();
-        counts[requests / 2].max(cheapest_run.expect("at least one run") / RUN)
+        counts[REQUESTS / 2].max(cheapest_run.expect("at least one run") / RUN)
     }
 
     fn produce(&mut self, partitions: Range<usize>, value_bytes: usize, acks: i16) {

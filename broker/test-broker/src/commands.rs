@@ -1,11 +1,15 @@
 //! Runs CLI commands as child processes.
 
-use std::env;
 use std::ffi::OsStr;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::LazyLock;
+use std::sync::{LazyLock, mpsc};
+use std::{env, thread};
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::server::TIMEOUT;
 
 /// The binary under test: the one in `MILLSTREAM_BIN`, or else the one that Cargo built beside this test.
 pub fn binary() -> &'static str {
@@ -55,7 +59,17 @@ pub fn run(arguments: &[&str], input: &[u8]) -> Outcome {
     // This cannot deadlock: the inputs fit into a pipe, or the command reads everything before it writes. A
     // command that rejects its arguments reads nothing.
     let _ = process.stdin.take().unwrap().write_all(input);
-    let output = process.wait_with_output().unwrap();
+    finish(process)
+}
+
+/// Waits for a command whose output is piped. If it hangs, it is killed and the test fails.
+pub fn finish(process: Child) -> Outcome {
+    let (pid, (sender, receiver)) = (Pid::from_child(&process), mpsc::channel());
+    thread::spawn(move || sender.send(process.wait_with_output().unwrap()));
+    let Ok(output) = receiver.recv_timeout(TIMEOUT) else {
+        let _ = kill_process(pid, Signal::KILL);
+        panic!("a command did not end within {TIMEOUT:?}: {:?}", receiver.recv_timeout(TIMEOUT));
+    };
     let text = |bytes| String::from_utf8(bytes).unwrap();
     Outcome { code: output.status.code().unwrap(), out: text(output.stdout), err: text(output.stderr) }
 }

@@ -1,11 +1,10 @@
-//! A well-behaved client that runs while others misbehave. It produces, fetches its records back, and
-//! measures its latency.
+//! A well-behaved client that runs while others misbehave. It produces, and fetches its records back.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use protocol::records::batch::batches;
 use protocol::records::compression::Codec;
@@ -21,15 +20,7 @@ const PAUSE: Duration = Duration::from_millis(5);
 /// A running client.
 pub struct HealthyClient {
     stopping: Arc<AtomicBool>,
-    thread: JoinHandle<Latencies>,
-}
-
-/// The client's round-trip latencies.
-#[derive(Clone, Copy, Debug)]
-pub struct Latencies {
-    pub rounds: usize,
-    pub longest: Duration,
-    pub mean: Duration,
+    thread: JoinHandle<()>,
 }
 
 impl HealthyClient {
@@ -40,37 +31,28 @@ impl HealthyClient {
         Self { stopping, thread: thread::spawn(move || run(address, &flag)) }
     }
 
+    /// Lets the client finish with a round on each partition, on a new connection.
+    ///
     /// # Panics
-    /// If the client got a wrong response, or none, or waited longer than `wait_max` for one.
-    pub fn stop(self, wait_max: Duration) -> Latencies {
+    /// If the client got a wrong response, or none.
+    pub fn stop(self) {
         self.stopping.store(true, Ordering::Relaxed);
-        let latencies = self.thread.join().expect("the healthy client got correct responses");
-        assert!(latencies.rounds > 0, "the healthy client never got a response");
-        assert!(
-            latencies.longest <= wait_max,
-            "the healthy client was delayed: {latencies:?}, allowed {wait_max:?}"
-        );
-        latencies
+        self.thread.join().expect("the healthy client got correct responses");
     }
 }
 
-fn run(address: SocketAddr, stopping: &AtomicBool) -> Latencies {
-    let (mut rounds, mut longest, mut all) = (0, Duration::ZERO, Duration::ZERO);
-    let mut wire = None;
-    while !stopping.load(Ordering::Relaxed) {
-        let started = Instant::now();
-        if rounds % ROUNDS_PER_CONNECTION == 0 {
-            wire = None;
+fn run(address: SocketAddr, stopping: &AtomicBool) {
+    for first in (0..).step_by(ROUNDS_PER_CONNECTION) {
+        let is_last = stopping.load(Ordering::Relaxed);
+        let mut wire = Wire::connect(address);
+        for number in first..first + ROUNDS_PER_CONNECTION {
+            round(&mut wire, number);
+            thread::sleep(PAUSE);
         }
-        let wire = wire.get_or_insert_with(|| Wire::connect(address));
-        round(wire, rounds);
-        let took = started.elapsed();
-        rounds += 1;
-        longest = longest.max(took);
-        all += took;
-        thread::sleep(PAUSE);
+        if is_last {
+            return;
+        }
     }
-    Latencies { rounds, longest, mean: all / rounds.max(1) as u32 }
 }
 
 /// Produces one record and fetches it back.

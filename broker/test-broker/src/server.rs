@@ -8,12 +8,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use client::Client;
 use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use rustix::process::{Pid, Resource, Signal, getrlimit, kill_process, setrlimit};
 use test_support::isolation::run_shared;
+use test_support::polling::wait_until;
 use test_support::prerequisites::skip;
 use test_support::test_dir::{TestDir, copy_dir};
 use test_support::wire::Wire;
@@ -162,13 +163,7 @@ impl Server {
     /// Starts the broker, expects it to refuse and exit, and returns its standard error.
     pub fn expect_refusal(&mut self) -> String {
         self.spawn();
-        let started = Instant::now();
-        while self.exit_status().is_none() {
-            assert!(started.elapsed() < TIMEOUT, "{} did not refuse to start", self.name());
-            thread::sleep(Duration::from_millis(5));
-        }
-        assert!(self.exit_status().is_some_and(|status| !status.success()), "{} exited with 0", self.name());
-        self.child = None;
+        assert!(!self.until_exit().success(), "{} exited with 0", self.name());
         self.log()
     }
 
@@ -194,31 +189,27 @@ impl Server {
         self.child = Some(command.spawn().expect("the broker's binary starts"));
     }
 
-    /// Waits until the broker responds to ApiVersions. Without a fixed address, waits for the banner instead.
+    /// Waits until the broker has printed its banner and, if its address is fixed, responds to ApiVersions.
     pub fn until_ready(&mut self) {
-        let Some(address) = self.fixed_address else { return self.until_banner() };
+        self.until_banner();
+        let Some(address) = self.fixed_address else { return };
         let call =
             |mut wire: Wire| wire.try_call::<_, ApiVersionsResponse>(0, &ApiVersionsRequest::default());
-        self.until("respond", |_| Wire::try_connect(address).is_ok_and(|wire| call(wire).is_ok()));
+        self.until("responds", |_| Wire::try_connect(address).is_ok_and(|wire| call(wire).is_ok()));
     }
 
     /// Waits for the last line of the banner, which ends the startup.
     pub fn until_banner(&mut self) {
         let is_complete =
             |banner: String| banner.split_once("Try:").is_some_and(|(_, rest)| rest.contains('\n'));
-        self.until("print its banner", |server| is_complete(server.banner()));
+        self.until("prints its banner", |server| is_complete(server.banner()));
     }
 
     fn until(&mut self, what: &str, condition: impl Fn(&Self) -> bool) {
-        let started = Instant::now();
-        loop {
+        wait_until(TIMEOUT, &format!("{} {what}", self.name()), || {
             self.assert_alive();
-            if condition(self) {
-                return;
-            }
-            assert!(started.elapsed() < TIMEOUT, "{} did not {what} in time", self.name());
-            thread::sleep(Duration::from_millis(2));
-        }
+            condition(self)
+        });
     }
 
     /// Kills the broker with SIGKILL.
@@ -236,15 +227,13 @@ impl Server {
 
     /// Waits for a broker that is shutting down.
     pub fn until_exit(&mut self) -> ExitStatus {
-        let started = Instant::now();
-        loop {
-            if let Some(status) = self.exit_status() {
-                self.child = None;
-                return status;
-            }
-            assert!(started.elapsed() < TIMEOUT, "{} did not stop in time", self.name());
-            thread::sleep(Duration::from_millis(5));
-        }
+        let mut status = None;
+        wait_until(TIMEOUT, &format!("{} exits", self.name()), || {
+            status = self.exit_status();
+            status.is_some()
+        });
+        self.child = None;
+        status.unwrap()
     }
 
     /// Like `stop`, and requires a successful exit.

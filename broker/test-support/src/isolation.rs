@@ -1,7 +1,7 @@
 //! Decides which tests of one binary run at the same time.
 //!
 //! Tests that mostly wait run side by side, which is why `.cargo/config.toml` sets more test threads than a
-//! small host has CPUs. A test that measures latency or memory, or saturates the host, calls [`run_alone`].
+//! small host has CPUs. A test that needs much memory or saturates the host calls [`run_alone`].
 //!
 //! This is a read-write lock that a test holds until its thread ends. Unlike `std::sync::RwLock` it limits
 //! the number of readers, and prefers them: a waiting exclusive test does not keep the others from starting.

@@ -22,7 +22,7 @@ use protocol::records::compression::Codec;
 use rustix::net::{self, AddressFamily, SocketType};
 
 /// The timeout for a response that must arrive.
-const TIMEOUT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// No response in any test is larger.
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
 /// The memory budget for decoding a response. It is generous, because tests request large responses.

@@ -365,7 +365,7 @@ fn tokens_authenticate_until_they_are_expired() {
     assert!((60..65).contains(&((number(&listed, "expires_ms") - number(&token, "issued_ms")) / MINUTE_MS)));
     fails(&with(&alice, "token expire other -y"), 1, "there is no token other");
     assert_eq!(with(&alice, &format!("token expire {id} -y")).out, format!("{id} expired\n"));
-    wait_until(Duration::from_secs(10), "the token is rejected", || with(&bearer, "topic list").code != 0);
+    wait_until(Duration::from_secs(60), "the token is rejected", || with(&bearer, "topic list").code != 0);
 
     let removed = it.ok("user rm alice --mechanism SCRAM-SHA-512");
     assert_eq!(removed, "alice removed for this mechanism, but still has another\n");
@@ -398,7 +398,7 @@ fn commands_report_only_what_they_did() {
         transaction_timeout_ms: 1_500,
         ..Default::default()
     };
-    wait_until(Duration::from_secs(20), "the coordinator is ready", || {
+    wait_until(Duration::from_secs(60), "the coordinator is ready", || {
         it.wire.call::<_, FindCoordinatorResponse>(3, &find).error_code == 0
             && it.wire.call::<_, InitProducerIdResponse>(4, &init).error_code == 0
     });

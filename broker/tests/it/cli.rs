@@ -3,7 +3,6 @@
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
-use std::time::Instant;
 
 use serde_json::Value;
 use test_broker::commands::{fails, offline, run};
@@ -144,11 +143,14 @@ fn dynamic_configs_are_shown_and_changed() {
         "Not a number of type LONG",
     );
     fails(&broker.run(&["config", "set", "topic", "orders", "no.such=1"], b""), 1, "INVALID_CONFIG");
-    let started = Instant::now();
-    let set_other = ["config", "set", "topic", "other", "retention.ms=1"];
+    // These would hang if they retried until their timeout.
+    let set_other = ["config", "set", "topic", "other", "retention.ms=1", "--timeout=3600"];
     fails(&broker.run(&set_other, b""), 1, "there is no topic other");
-    fails(&broker.run(&["config", "get", "topic", "other"], b""), 1, "there is no topic other");
-    assert!(started.elapsed().as_secs() < 20, "the error must come at once, not after the retry timeout");
+    fails(
+        &broker.run(&["config", "get", "topic", "other", "--timeout=3600"], b""),
+        1,
+        "there is no topic other",
+    );
     fails(
         &broker.run(&["config", "get", "topic", "orders", "no.such"], b""),
         1,

@@ -6,19 +6,19 @@ use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt;
 use std::process::Stdio;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use protocol::api_key::ApiKey;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
-use test_broker::commands::{Outcome, binary, command, fails};
+use test_broker::commands::{Outcome, binary, command, fails, finish};
 use test_broker::ports::free_address;
 use test_broker::server::Server;
 use test_support::polling::wait_until;
 use test_support::test_dir::TestDir;
 
 const KEYS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/tls");
-const TIMEOUT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const ALICE: &str = r"-X sasl.mechanisms=PLAIN -X sasl.username=alice -X sasl.password=te\a";
 
 /// A broker with one listener of each kind. `{NAME}` in a command stands for a listener's address, and
@@ -62,9 +62,7 @@ impl Listeners {
         let mut command = command(binary());
         command.envs(variables.iter().filter_map(|it| it.split_once('='))).args(arguments);
         command.env("XDG_CONFIG_HOME", self.server.directory().path()).current_dir(KEYS);
-        let output = command.stdin(Stdio::null()).output().unwrap();
-        let text = |bytes| String::from_utf8(bytes).unwrap();
-        Outcome { code: output.status.code().unwrap(), out: text(output.stdout), err: text(output.stderr) }
+        finish(command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap())
     }
 
     #[track_caller]
@@ -74,12 +72,11 @@ impl Listeners {
         outcome
     }
 
-    /// The command must also fail long before its timeout of 30 seconds.
+    /// A command that retried until its timeout would hang.
     #[track_caller]
     fn fails(&self, line: &str, code: i32, why: &str) {
-        let started = Instant::now();
-        fails(&self.run(line), code, &expand(&self.places, why));
-        assert!(started.elapsed() < TIMEOUT, "{line}");
+        let timeout = if line.starts_with("profile ") { "" } else { " --timeout 3600" };
+        fails(&self.run(&format!("{line}{timeout}")), code, &expand(&self.places, why));
     }
 
     fn write(&self, name: &str, text: &str) {

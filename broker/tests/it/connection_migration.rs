@@ -1,10 +1,11 @@
 //! A connection migrates to the core that owns its partitions, without losing or reordering requests.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use protocol::messages::{FetchRequest, FetchResponse, MetadataRequest, MetadataResponse};
 use protocol::records::compression::Codec;
 use test_broker::server::Server;
+use test_support::polling::wait_until;
 use test_support::test_dir::TestDir;
 use test_support::wire::{self, Wire, batch_of, fetch_request, frame, produce_request};
 
@@ -19,7 +20,7 @@ listener = 'OWN://127.0.0.1:0'
 ";
 const TOPIC: &str = "t";
 const VERSION: i16 = 12;
-const TIMEOUT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn start(directory: &TestDir, listener: usize) -> (Server, Wire) {
     let broker = Server::with_config(directory, TWO_CORES);
@@ -47,23 +48,16 @@ fn a_synchronous_producer_migrates_to_the_core_of_its_partition() {
     let (broker, mut producer) = start(&directory, 0);
     let mut next = [0; 2];
     for index in [0, 1, 0] {
-        let started = Instant::now();
-        loop {
+        wait_until(TIMEOUT, &format!("requests to partition {index} stay on one core"), || {
             let before = broker.core_hops();
             produce(&mut producer, index, &mut next[index as usize], 8);
-            if broker.core_hops() == before {
-                break;
-            }
-            assert!(started.elapsed() < TIMEOUT, "partition {index}: requests still cross cores");
-        }
+            broker.core_hops() == before
+        });
         assert_eq!(broker.connections().iter().sum::<u64>(), 1);
     }
     assert!((2..=3).contains(&moves(&broker)), "to one core, to the other, and back: {}", moves(&broker));
     producer.finish();
-    let started = Instant::now();
-    while broker.connections() != [0, 0] {
-        assert!(started.elapsed() < TIMEOUT, "the close of a migrated connection was not noticed");
-    }
+    wait_until(TIMEOUT, "the close of a migrated connection is noticed", || broker.connections() == [0, 0]);
 }
 
 /// The first version that identifies topics by id, as followers do.
@@ -94,15 +88,11 @@ fn a_follower_is_served_by_the_core_of_its_partitions() {
     let (broker, mut follower) = start(&directory, 0);
     for index in [0, 1] {
         let mut request = first_fetch(&mut follower, index);
-        let started = Instant::now();
-        loop {
+        wait_until(TIMEOUT, &format!("fetches of partition {index} stay on one core"), || {
             let before = broker.core_hops();
             fetch_in_session(&mut follower, &mut request, 8);
-            if broker.core_hops() == before {
-                break;
-            }
-            assert!(started.elapsed() < TIMEOUT, "partition {index}: fetches still cross cores");
-        }
+            broker.core_hops() == before
+        });
     }
 }
 

@@ -18,7 +18,7 @@ use test_support::wire::Wire;
 
 use requests::{Client, acl, create_topic, errors, forward, log_in};
 
-const TIMEOUT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Users log in with PLAIN on all listeners. Each password is the user's name.
 const SECURITY: &str = r#"

@@ -18,7 +18,7 @@ mod recovery;
 
 const CLUSTER_ID: &str = "MkU3OEVBNTcwNTJENDM2Qg";
 const COMBINED: &str = "broker,controller";
-const TIMEOUT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A node's directory and addresses.
 struct Node {

@@ -17,7 +17,7 @@ use test_support::wire::Wire;
 const LOAD_SECONDS: f64 = 0.2;
 /// `/proc/PID/stat` counts user and system time in hundredths of a second, and truncates each.
 const TICK_SECONDS: f64 = 0.01;
-const TIMEOUT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[test]
 fn cpu_time_and_affinity_are_reported_with_io_uring() {

@@ -29,6 +29,7 @@ use protocol::records::compression::Codec;
 use test_broker::commands::binary;
 use test_broker::ports::free_address;
 use test_broker::server::Server;
+use test_support::polling::wait_until;
 use test_support::test_dir::copy_dir;
 use test_support::wire::{Wire, batch_of, produce_request};
 
@@ -39,7 +40,7 @@ const MISSING: i16 = ErrorCode::NOT_LEADER_OR_FOLLOWER.0;
 /// The leader id of a leaderless partition.
 const NO_LEADER: i32 = -1;
 /// Far longer than anything here takes.
-const TIMEOUT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A broker with named data directories: `data` is the first, and the others are its siblings.
 struct Disks(Server);
@@ -566,11 +567,9 @@ fn groups_on_a_failed_directory_return_with_it() {
     assert!(!lost.is_empty() && !kept.is_empty());
     disks.rename("b", "gone");
     let away = (ErrorCode::COORDINATOR_NOT_AVAILABLE.0, ErrorCode::NOT_COORDINATOR.0);
-    let started = Instant::now();
-    while lost.iter().any(|group| use_group(&disks, group, 7) != away) {
-        assert!(started.elapsed() < TIMEOUT, "{:?}", use_group(&disks, lost[0], 7));
-        thread::sleep(Duration::from_millis(50));
-    }
+    wait_until(TIMEOUT, "the lost groups have no coordinator", || {
+        lost.iter().all(|group| use_group(&disks, group, 7) == away)
+    });
     kept.iter().for_each(|group| assert_eq!(use_group(&disks, group, 8), (0, 0)));
     disks.stop(true);
     disks.rename("gone", "b");

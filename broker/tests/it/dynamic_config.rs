@@ -26,7 +26,7 @@ use protocol::records::compression::Codec;
 use test_broker::commands;
 use test_broker::ports::free_address;
 use test_broker::server::Server;
-use test_support::isolation::run_alone;
+use test_support::polling::wait_until;
 use test_support::wire::{Received, Wire, batch_of, frame, produce_request};
 
 const TOPIC: i8 = 2;
@@ -230,11 +230,9 @@ fn first_offsets(wire: &mut Wire, name: &str) -> Vec<i64> {
 }
 
 fn until_compacted(wire: &mut Wire, name: &str, beyond: i64) {
-    let started = Instant::now();
-    while !first_offsets(wire, name).iter().all(|first| *first > beyond) {
-        assert!(started.elapsed() < TIMEOUT, "{:?}", first_offsets(wire, name));
-        thread::sleep(Duration::from_millis(20));
-    }
+    wait_until(TIMEOUT, &format!("{name} starts after offset {beyond}"), || {
+        first_offsets(wire, name).iter().all(|first| *first > beyond)
+    });
 }
 
 #[test]
@@ -368,26 +366,27 @@ fn a_shorter_assignment_interval_applies_to_a_waiting_group() {
 
 #[test]
 fn a_logger_level_can_be_raised_and_reset() {
-    run_alone();
     let server = Server::start("settings-loggers", &["--shards", "2"]);
     let wire = &mut Wire::connect(server.address());
+    let closes = || server.output().matches("connection closed").count();
+    let close = || {
+        let mut wire = Wire::connect(server.address());
+        wire.send_frame(&[0; 4]).expect("the kernel accepts the bytes");
+        assert!(matches!(wire.receive(TIMEOUT), Received::Closed));
+    };
     let logs_close = || {
-        let before = server.output().matches("connection closed").count();
-        Wire::connect(server.address()).send_frame(&[0; 4]).expect("the kernel accepts the bytes");
-        let started = Instant::now();
-        while started.elapsed() < Duration::from_millis(500) {
-            if server.output().matches("connection closed").count() > before {
-                return true;
-            }
-            thread::sleep(Duration::from_millis(10));
-        }
-        false
+        let before = closes();
+        close();
+        // The log is written in the background.
+        thread::sleep(Duration::from_millis(500));
+        closes() > before
     };
     assert_eq!(value(wire, LOGGER, "1", "millstream::net"), "INFO");
     assert!(!logs_close());
     alter(wire, LOGGER, "1", &[("millstream::net", Some("DEBUG"))]);
     assert_eq!(value(wire, LOGGER, "1", "millstream::net"), "DEBUG");
-    assert!(logs_close());
+    close();
+    wait_until(TIMEOUT, "the close is logged", || closes() > 0);
     alter(wire, LOGGER, "1", &[("millstream::net", None)]);
     assert!(!logs_close());
     assert_eq!(try_alter(wire, LOGGER, "1", &[("no::such", Some("INFO"))]), ErrorCode::INVALID_CONFIG);

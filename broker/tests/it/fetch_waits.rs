@@ -2,7 +2,7 @@
 //! messages between cores.
 
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use protocol::error_code::ErrorCode;
 use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
@@ -12,6 +12,7 @@ use protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse, FetchReque
 use protocol::records::batch::batches;
 use protocol::records::compression::Codec;
 use test_broker::server::Server;
+use test_support::polling::wait_until;
 use test_support::test_dir::TestDir;
 use test_support::wire::{Received, Wire, batch_of, decode_response, fetch_request, frame};
 
@@ -27,8 +28,9 @@ listener = 'SECOND://127.0.0.1:0'
 ";
 const TOPIC: &str = "t";
 const VERSION: i16 = 12;
-const TIMEOUT: Duration = Duration::from_secs(20);
-const WAIT: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// Longer than any timeout, so a fetch that gets a response did not end at its maximum wait.
+const WAIT: Duration = Duration::from_secs(3600);
 
 /// Fetches both partitions repeatedly, connected to core 1.
 struct Consumer {
@@ -48,12 +50,7 @@ impl Consumer {
 
     /// Receives the response for both partitions, ordered by partition index.
     fn receive(&mut self) -> Vec<PartitionData> {
-        let started = Instant::now();
         let Received::Frame(body) = self.wire.receive(TIMEOUT) else { panic!("no response") };
-        assert!(
-            started.elapsed() < WAIT / 2,
-            "the fetch completed at its max wait, not when records arrived"
-        );
         let (_, response) = decode_response::<FetchResponse>(&body, VERSION);
         let mut partitions = response.responses.into_iter().next().expect("one topic").partitions;
         partitions.sort_by_key(|partition| partition.partition_index);
@@ -192,14 +189,9 @@ fn a_waiting_fetch_is_canceled_on_disconnect() {
     let directory = TestDir::new("fetch-gone");
     let (broker, _producer, mut consumer) = start(&directory);
     let until = |count| {
-        let started = Instant::now();
-        while broker.sum("millstream_fetches_waiting") != count {
-            assert!(
-                started.elapsed() < WAIT / 2,
-                "the number of waiting fetch parts did not become {count} (max wait {WAIT:?})"
-            );
-            thread::sleep(Duration::from_millis(10));
-        }
+        wait_until(TIMEOUT, &format!("{count} parts of fetches wait"), || {
+            broker.sum("millstream_fetches_waiting") == count
+        });
     };
     consumer.send_fetch();
     until(2);

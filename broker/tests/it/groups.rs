@@ -1,18 +1,18 @@
 //! Groups in the real process: deletion of their topics, the limit on groups per request, and the empty group
 //! id.
 
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use protocol::messages::delete_topics_request::DeleteTopicState;
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::messages::*;
 use test_broker::server::Server;
+use test_support::polling::wait_until;
 use test_support::test_dir::TestDir;
 use test_support::wire::{Received, Wire};
 
 const SETTINGS: &str = "listeners = 'PLAINTEXT://127.0.0.1:0'\nhttp_listen = '127.0.0.1:0'\n";
-const TIMEOUT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn start(directory: &TestDir) -> (Server, Wire) {
     let broker = Server::with_config(directory, SETTINGS);
@@ -51,11 +51,7 @@ fn deleting_a_topic_deletes_its_offsets_and_leaves_no_parked_requests() {
     let request = DeleteTopicsRequest { topics: vec![gone], timeout_ms: 10_000, ..Default::default() };
     let response: DeleteTopicsResponse = wire.call(6, &request);
     assert_eq!(response.responses[0].error_code, 0);
-    let started = Instant::now();
-    while broker.sum("millstream_group_offsets") > 0 {
-        assert!(started.elapsed() < TIMEOUT, "the offset was not deleted");
-        thread::sleep(Duration::from_millis(20));
-    }
+    wait_until(TIMEOUT, "the offset is deleted", || broker.sum("millstream_group_offsets") == 0);
     assert_eq!(broker.sum("millstream_group_requests_parked"), 0);
 }
 

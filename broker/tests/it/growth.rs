@@ -13,7 +13,7 @@ use test_broker::transactional_producer::TransactionalProducer;
 use test_support::polling::wait_until;
 use test_support::test_dir::TestDir;
 
-const TIMEOUT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 struct Node {
     server: Server,

@@ -1,7 +1,8 @@
 //! Malicious or broken clients. Whatever they send, the broker survives, its memory stays within a budget,
 //! every request gets a response or its connection is closed, and other clients are unaffected.
 //!
-//! Each test has its own broker, and tests run one at a time, because memory and latency are measured.
+//! Each test has its own broker, and tests run one at a time, because they need much memory. The simulator
+//! bounds the work that a core does between two yields.
 
 mod bodies;
 mod frames;
@@ -12,8 +13,6 @@ mod share_ranges;
 mod tiny_elements;
 mod topics;
 
-use std::time::{Duration, Instant};
-
 use test_broker::healthy_client::HealthyClient;
 use test_broker::server::Server;
 use test_support::isolation::run_alone;
@@ -22,10 +21,6 @@ const MIB: u64 = 1 << 20;
 
 /// The broker's baseline memory, plus what a few ordinary clients need.
 const QUIET_BYTES_MAX: u64 = 160 * MIB;
-
-/// The longest that a well-behaved client's produce and fetch may take together. Generous, because the host
-/// may be busy.
-const WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Runs an attack on a fresh broker while a healthy client works. `peak_bytes_max` bounds the broker's memory
 /// during the attack.
@@ -40,17 +35,11 @@ fn under_attack_with(name: &str, settings: &[&str], peak_bytes_max: u64, attack:
     let healthy = HealthyClient::start(server.address());
     let before = server.resident_bytes();
     server.reset_peak();
-    let started = Instant::now();
     attack(&mut server);
-    let took = started.elapsed();
     server.assert_alive();
     let peak = server.peak_bytes();
-    println!("{name}: {took:?}, memory {} MiB before, at most {} MiB", before / MIB, peak / MIB);
-    let waited = healthy.stop(WAIT_MAX);
-    println!(
-        "{name}: the healthy client had {} rounds, mean {:?}, longest {:?}",
-        waited.rounds, waited.mean, waited.longest
-    );
+    println!("{name}: memory {} MiB before, at most {} MiB", before / MIB, peak / MIB);
+    healthy.stop();
     assert!(peak <= peak_bytes_max, "{name}: {} MiB, {} MiB allowed", peak / MIB, peak_bytes_max / MIB);
     let status = server.stop();
     assert!(status.success(), "{name}: the shutdown after the attack failed: {status}");

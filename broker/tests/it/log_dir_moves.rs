@@ -20,11 +20,12 @@ use protocol::messages::{
 use protocol::records::batch::batches;
 use protocol::records::compression::Codec;
 use test_broker::server::{Server, can_mount, own_disk};
+use test_support::polling::wait_until;
 use test_support::test_dir::{TestDir, copy_dir};
 use test_support::wire::{Wire, batch_of};
 
 /// Moving a small log takes far less.
-const TIMEOUT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const SEGMENT_BYTES: usize = 1 << 20;
 const FUTURE_DIR: &str = "t-0.0123456789abcdef0123456789abcdef-future";
 
@@ -175,13 +176,12 @@ fn groups_keep_working_while_their_log_moves() {
         let response: OffsetCommitResponse = wire.call(8, &request);
         response.topics[0].partitions[0].error_code
     };
-    let started = Instant::now();
-    while commit(0) != 0 {
+    wait_until(TIMEOUT, "there is a coordinator", || {
         // The first FindCoordinator triggers the creation of `__consumer_offsets`.
         let request = FindCoordinatorRequest { key: group.clone(), ..Default::default() };
         let _: FindCoordinatorResponse = disks.wire().call(3, &request);
-        assert!(started.elapsed() < TIMEOUT, "no coordinator");
-    }
+        commit(0) == 0
+    });
     let directories = || ["a", "b"].map(|dir| names(&disks.path(dir), "__consumer_offsets-"));
     let index = protocol::partitioner::partition_of_coordinator(&group, 50);
     let name = format!("__consumer_offsets-{index}");
@@ -283,11 +283,7 @@ fn a_stray_directory_does_not_block_a_move() {
         .expect("a new file");
     fs::write(old.join("00000000000000000000.log"), "").expect("a new file");
     assert_eq!(disks.request_move(&disks.path("b"), "t", 0), 0);
-    let started = Instant::now();
-    while !names(&disks.path("a"), "t-0").is_empty() {
-        assert!(started.elapsed() < TIMEOUT, "the log did not move: {}", disks.0.output());
-        thread::sleep(Duration::from_millis(5));
-    }
+    wait_until(TIMEOUT, "the log has moved", || names(&disks.path("a"), "t-0").is_empty());
     assert!(disks.read(0).into_iter().eq(0..3));
     let kept = names(&disks.path("b"), "t-0").into_iter().filter(|name| name.ends_with("-stray"));
     assert_eq!(kept.count(), 1, "nothing is lost");
@@ -312,11 +308,9 @@ fn invalid_moves_get_kafkas_errors_and_deletion_cleans_up_a_move() {
     let request = DeleteTopicsRequest { topic_names: names, timeout_ms: 10_000, ..Default::default() };
     let deleted: DeleteTopicsResponse = disks.wire().call(5, &request);
     assert_eq!(deleted.responses[0].error_code, 0);
-    let started = Instant::now();
-    while ["a", "b"].iter().any(|dir| !names_of(&disks, dir).is_empty()) {
-        assert!(started.elapsed() < TIMEOUT, "the deleted topic left directories behind");
-        thread::sleep(Duration::from_millis(5));
-    }
+    wait_until(TIMEOUT, "the deleted topic's directories are gone", || {
+        ["a", "b"].iter().all(|dir| names_of(&disks, dir).is_empty())
+    });
 }
 
 fn names_of(disks: &Disks, dir: &str) -> Vec<String> {

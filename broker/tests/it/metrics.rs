@@ -31,7 +31,7 @@ offsets.topic.num.partitions = 1
 [[core]]
 listener = 'OWN://127.0.0.1:0'
 ";
-const TIMEOUT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn scrape(server: &Server) -> MetricsPage {
     MetricsPage::parse(&server.metrics().1)

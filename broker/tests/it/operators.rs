@@ -7,12 +7,12 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use test_broker::commands::{binary, fails, offline, run};
 use test_broker::ports::free_address;
 use test_broker::server::Server;
+use test_support::polling::wait_until;
 use test_support::test_dir::TestDir;
 
 /// Starts a broker with only a configuration file.
@@ -180,9 +180,5 @@ fn a_non_utf8_environment_variable_does_not_prevent_startup() {
     let mut broker = Server::new(&directory, with_variable.into_iter().chain(start.map(OsStr::new)));
     broker.spawn();
     let is_served = || run(&["topic", "list", "--bootstrap", &address], b"").code == 0;
-    let started = Instant::now();
-    while !is_served() {
-        assert!(started.elapsed() < Duration::from_secs(20), "no client is served");
-        thread::sleep(Duration::from_millis(50));
-    }
+    wait_until(Duration::from_secs(60), "a client is served", is_served);
 }

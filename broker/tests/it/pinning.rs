@@ -57,7 +57,7 @@ fn napi_busy_polling_is_enabled_per_core_or_reported_as_missing() {
         assert_eq!(setting(&broker, "core.1.napi_busy_poll_us"), if can_poll { "37" } else { "0" });
         assert_eq!(broker.log().contains("`napi_busy_poll_us` has no effect"), !can_poll);
         // Linux 6.13 and newer show a ring's state, except while the ring is locked.
-        wait_until(Duration::from_secs(20), "one ring polls", || {
+        wait_until(Duration::from_secs(60), "one ring polls", || {
             let files = fs::read_dir(format!("/proc/{}/fdinfo", broker.pid())).unwrap().flatten();
             let rings: String = files.flat_map(|it| fs::read_to_string(it.path())).collect();
             !rings.contains("NAPI:") || rings.matches("napi_busy_poll_dt:\t37000\n").count() == 1

@@ -61,7 +61,7 @@ fn an_interrupt_ends_the_wait_for_a_quota() {
     fs::write(&file, format!("{}\n", "1".repeat(999)).repeat(1000)).unwrap();
     create(&broker, "slow", "1", &[]);
     let process = broker.spawn_command(&["produce", "slow", "--file", file.to_str().unwrap()]);
-    wait_until(Duration::from_secs(20), "a batch arrives", || !counts(&broker, "slow").is_empty());
+    wait_until(Duration::from_secs(60), "a batch arrives", || !counts(&broker, "slow").is_empty());
     kill_process(Pid::from_child(&process), Signal::INT).unwrap();
     let output = process.wait_with_output().unwrap();
     let (report, written) = (String::from_utf8(output.stderr).unwrap(), counts(&broker, "slow")[0]);
@@ -92,7 +92,7 @@ fn a_user_who_may_only_write_is_denied_nothing(broker: &Server) {
     broker.stdout_of(&["produce", "inbox"], &lines(0..3));
     // The log is written in the background, so a later denial shows that it is complete.
     fails(&broker.run(&["consume", "inbox", "-e"], b""), 1, "TOPIC_AUTHORIZATION_FAILED");
-    wait_until(Duration::from_secs(20), "the denial", || broker.output().contains("Denied operation = READ"));
+    wait_until(Duration::from_secs(60), "the denial", || broker.output().contains("Denied operation = READ"));
     assert!(!broker.output().contains("DESCRIBE_CONFIGS"), "{}", broker.output());
 }
 
@@ -139,7 +139,7 @@ fn an_interrupt_reports_where_to_resume(broker: &Server) {
     let mut process = broker.spawn_command(&["produce", "interrupted"]);
     let mut input = process.stdin.take().unwrap();
     input.write_all(b"0\n1\n2\nincomplete").unwrap();
-    wait_until(Duration::from_secs(20), "the lines arrive", || numbers(broker, "interrupted").len() == 3);
+    wait_until(Duration::from_secs(60), "the lines arrive", || numbers(broker, "interrupted").len() == 3);
     kill_process(Pid::from_child(&process), Signal::INT).unwrap();
     let output = process.wait_with_output().unwrap();
     let report = String::from_utf8(output.stderr).unwrap();

@@ -16,7 +16,7 @@ use test_support::polling::wait_until;
 use test_support::test_dir::TestDir;
 use test_support::wire::{Received, Wire, batch_of, fetch_request, frame};
 
-const SOON: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const AT_ONCE: Duration = Duration::from_millis(500);
 
 #[test]
@@ -30,13 +30,13 @@ fn connections_over_the_limit_wait_until_others_close() {
     }
     let mut waiting = crowd.split_off(5);
     for wire in &mut crowd {
-        assert!(matches!(wire.receive(SOON), Received::Frame(_)));
+        assert!(matches!(wire.receive(TIMEOUT), Received::Frame(_)));
     }
     assert!(waiting.iter_mut().all(|wire| matches!(wire.receive(AT_ONCE / 5), Received::TimedOut)));
     crowd.truncate(2);
     for wire in &mut waiting[..3] {
         assert!(
-            matches!(wire.receive(SOON), Received::Frame(_)),
+            matches!(wire.receive(TIMEOUT), Received::Frame(_)),
             "waiting connections are served in arrival order"
         );
     }
@@ -89,10 +89,10 @@ fn disconnected_clients_are_released_within_seconds() {
         })
         .collect();
     let open = || broker.connections().iter().sum::<u64>();
-    wait_until(SOON, "all clients are connected", || open() == 21);
+    wait_until(TIMEOUT, "all clients are connected", || open() == 21);
     thread::sleep(AT_ONCE);
     drop(leaving);
-    wait_until(SOON, "the closed connections are released", || open() == 1);
+    wait_until(TIMEOUT, "the closed connections are released", || open() == 1);
 }
 
 fn join_request(group: &str) -> JoinGroupRequest {
@@ -111,7 +111,7 @@ fn join(wire: &mut Wire, group: &str) -> JoinGroupResponse {
     let started = Instant::now();
     loop {
         let response: JoinGroupResponse = wire.call(3, &join_request(group));
-        if response.error_code == 0 || started.elapsed() > SOON {
+        if response.error_code == 0 || started.elapsed() > TIMEOUT {
             return response;
         }
         // FindCoordinator triggers the creation of `__consumer_offsets`.

@@ -19,6 +19,7 @@ use protocol::records::builder::BatchBuilder;
 use protocol::records::compression::Codec;
 use test_broker::commands::binary;
 use test_broker::server::Server;
+use test_support::polling::wait_until;
 use test_support::test_dir::TestDir;
 use test_support::wire::{Received, Wire, batch_of, decode_response, fetch_request, frame, produce_request};
 
@@ -30,7 +31,7 @@ http_listen = '127.0.0.1:0'
 'offsets.topic.num.partitions' = 1
 ";
 const READ_COMMITTED: i8 = 1;
-const TIMEOUT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn fetch(wire: &mut Wire, offset: i64, isolation_level: i8, wait: Duration) -> PartitionData {
     fetch_of(TOPIC, wire, offset, isolation_level, wait)
@@ -203,14 +204,8 @@ fn a_fetch_of_old_records_never_waits() {
         [(1 << 20, 1 << 20, 50 << 20), (i32::MAX, 50 << 20, 1 << 20), (5 << 20, 300_000, 50 << 20)]
     {
         let mut request = fetch_request(TOPIC, 0, 0, partition_max_bytes);
-        (request.min_bytes, request.max_bytes, request.max_wait_ms) =
-            (min_bytes, max_bytes, TIMEOUT.as_millis() as i32);
-        let started = Instant::now();
+        (request.min_bytes, request.max_bytes, request.max_wait_ms) = (min_bytes, max_bytes, i32::MAX);
         let response: FetchResponse = wire.call(12, &request);
-        assert!(
-            started.elapsed() < TIMEOUT / 2,
-            "at least {min_bytes} of {partition_max_bytes} and {max_bytes} bytes"
-        );
         assert!(!base_offsets(&response.responses[0].partitions[0]).is_empty());
     }
     // The fetch does not wait either when another partition's batch does not fit into the response.
@@ -219,11 +214,8 @@ fn a_fetch_of_old_records_never_waits() {
     assert_eq!(wire.produce(other, 0, &batch_of(Codec::None, &[7; 60_000])).error_code, 0);
     let mut request = fetch_request(other, 0, 0, 1 << 20);
     request.topics.push(fetch_request(TOPIC, 0, 0, 1 << 20).topics.remove(0));
-    (request.min_bytes, request.max_bytes, request.max_wait_ms) =
-        (120_000, 120_000, TIMEOUT.as_millis() as i32);
-    let started = Instant::now();
+    (request.min_bytes, request.max_bytes, request.max_wait_ms) = (120_000, 120_000, i32::MAX);
     let response: FetchResponse = wire.call(12, &request);
-    assert!(started.elapsed() < TIMEOUT / 2, "there is nothing to wait for");
     assert_eq!(
         response
             .responses
@@ -255,11 +247,10 @@ fn delete_records_is_rejected_for_internal_topics() {
         ErrorCode(response.topics[0].partitions[0].error_code)
     };
     assert_eq!(delete(&mut wire, "__consumer_offsets"), ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
-    let started = Instant::now();
-    while delete(&mut wire, "__consumer_offsets") == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
-        assert!(started.elapsed() < TIMEOUT, "__consumer_offsets was not created");
+    wait_until(TIMEOUT, "__consumer_offsets is created", || {
         let request = FindCoordinatorRequest { key: "g".to_owned(), ..Default::default() };
         let _: FindCoordinatorResponse = wire.call(3, &request);
-    }
+        delete(&mut wire, "__consumer_offsets") != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+    });
     assert_eq!(delete(&mut wire, "__consumer_offsets"), ErrorCode::INVALID_TOPIC_EXCEPTION);
 }

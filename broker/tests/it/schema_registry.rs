@@ -190,7 +190,7 @@ fn automatic_creation_uses_the_registrys_definition() {
     let topic = metadata_request::MetadataRequestTopic { name: Some(TOPIC.to_owned()), ..Default::default() };
     let request =
         MetadataRequest { topics: Some(vec![topic]), allow_auto_topic_creation: true, ..Default::default() };
-    wait_until(Duration::from_secs(30), "the topic", || {
+    wait_until(Duration::from_secs(60), "the topic", || {
         wire.call::<_, MetadataResponse>(9, &request).topics[0].error_code == 0
     });
     assert_eq!(ok(register(wire, "orders"))["id"], 1);

@@ -1,8 +1,7 @@
 //! What a start prints and opens: actual ports for port 0, per-core listeners, and the lock that allows one
 //! broker per directory.
 
-use std::net::{SocketAddr, TcpListener};
-use std::time::{Duration, Instant};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 
 use protocol::messages::{
     DescribeClusterRequest, DescribeClusterResponse, MetadataRequest, MetadataResponse,
@@ -79,6 +78,27 @@ fn a_listener_without_a_host_is_reached_by_both_families() {
     }
 }
 
+/// A script that waits for the next broker's port would otherwise get a connection that nobody serves.
+#[test]
+fn a_killed_broker_accepts_no_connections() {
+    let directory = TestDir::new("killed-ports");
+    // No other test listens on this address, so none can take over a port.
+    let settings =
+        format!("rest_listen = '127.0.0.1:0'\nschema_registry_listen = '127.0.0.1:0'{OWN_LISTENER}")
+            .replace("127.0.0.1", "127.0.0.77");
+    for _ in 0..3 {
+        let mut broker = Server::with_config(&directory, &settings);
+        let mut addresses: Vec<SocketAddr> =
+            broker.banner().split([' ', '/', ',', '\n']).filter_map(|word| word.parse().ok()).collect();
+        addresses.sort();
+        addresses.dedup();
+        assert_eq!(addresses.len(), 5, "{}", broker.banner());
+        broker.kill();
+        addresses.retain(|address| TcpStream::connect(address).is_ok());
+        assert_eq!(addresses, []);
+    }
+}
+
 #[test]
 fn metrics_are_served_as_openmetrics() {
     let directory = TestDir::new("metrics");
@@ -122,10 +142,9 @@ fn an_idle_broker_is_small_and_its_partitions_cost_little() {
     // The rest is the executable, of which a debug build maps 10 MiB more.
     let idle_mib_max = if cfg!(debug_assertions) { 50 } else { 40 };
     assert!(idle <= idle_mib_max << 20, "{} MiB when idle", idle >> 20);
-    let started = Instant::now();
     wire.create_topic("many", PARTITIONS);
-    let took = started.elapsed();
-    assert!(took < Duration::from_secs(2), "{PARTITIONS} partitions took {took:?}");
+    let entries = std::fs::read_dir(broker.data()).unwrap().count();
+    assert!(entries < 100, "{entries} files and directories: an unused partition needs none");
     let each = broker.resident_bytes().saturating_sub(idle) / PARTITIONS as u64;
     assert!(each <= 4096, "{each} bytes per empty partition");
 }

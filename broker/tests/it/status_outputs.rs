@@ -18,7 +18,7 @@ use test_support::polling::wait_until;
 use test_support::test_dir::TestDir;
 use test_support::wire::{Wire, batch_of, produce_request};
 
-const TIMEOUT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The number of single-record batches in each partition of `orders`.
 const RECORDS: [u64; 3] = [5, 0, 2];
 /// A `ConsumerProtocolAssignment` of version 0, for partitions 0 and 2 of `orders`.

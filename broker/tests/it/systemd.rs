@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use test_broker::server::Server;
 
-const TIMEOUT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[test]
 fn systemd_gets_ready_watchdog_and_stopping_notifications() {

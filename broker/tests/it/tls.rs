@@ -11,12 +11,13 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use test_broker::commands::{self, fails, run};
 use test_broker::healthy_client::HealthyClient;
 use test_broker::ports::free_address;
 use test_broker::server::Server;
+use test_support::polling::wait_until;
 use test_support::test_dir::TestDir;
 
 /// The timeout for background work. Generous, because the host may be busy.
@@ -126,11 +127,7 @@ fn keys_are_reloaded_and_invalid_ones_are_ignored() {
     let (ca, stranger) = (trust("ca.pem"), trust("stranger.pem"));
     let is_served = |properties: &Path| broker.command(&["topic", "list"], properties, "").code == 0;
     let until = |what: &dyn Fn() -> bool| {
-        let started = Instant::now();
-        while !what() {
-            assert!(started.elapsed() < TIMEOUT, "new keys are not used");
-            thread::sleep(Duration::from_millis(200));
-        }
+        wait_until(TIMEOUT, "the new keys are used", what);
     };
     assert!(is_served(&ca) && !is_served(&stranger));
     fs::write(&path, "no key at all").expect("a file of ours");
@@ -177,9 +174,12 @@ fn invalid_handshakes_are_closed_and_delay_no_other_client() {
     plain.set_read_timeout(Some(TIMEOUT)).expect("a socket of ours");
     (&plain).write_all(&hello).expect("the connection is open");
     assert_eq!((&plain).read(&mut [0; 9]).unwrap_or(0), 0, "a plaintext listener closes the connection");
-    let latencies = healthy.stop(Duration::from_secs(5));
-    assert!(latencies.mean < Duration::from_secs(1), "{latencies:?}");
-    drop(half);
+    healthy.stop();
+    // The healthy client did not have to wait for these handshakes to time out.
+    for socket in half {
+        socket.set_nonblocking(true).expect("a socket of ours");
+        assert_eq!(socket.peek(&mut [0]).map_err(|error| error.kind()), Err(std::io::ErrorKind::WouldBlock));
+    }
 }
 
 /// A client may send its first requests together with the end of the handshake.

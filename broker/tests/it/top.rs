@@ -18,7 +18,7 @@ use test_broker::server::{CORE_NODES, Server};
 use test_support::polling::wait_until;
 use test_support::test_dir::TestDir;
 
-const TIMEOUT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn view(broker: &Server, name: &str) -> Value {
     serde_json::from_str(&broker.stdout_of(&["top", name, "--json"], "")).unwrap()

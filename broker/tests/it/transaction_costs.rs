@@ -11,6 +11,7 @@ use protocol::messages::{
 use protocol::records::batch::BatchHeader;
 use protocol::records::builder::BatchBuilder;
 use test_broker::server::Server;
+use test_support::polling::wait_until;
 use test_support::test_dir::TestDir;
 use test_support::wire::{Wire, produce_request};
 
@@ -33,11 +34,10 @@ fn partitions_are_added_and_get_their_markers_in_batches() {
     let mut wire = Wire::connect(broker.address());
     wire.create_topic(TOPIC, PARTITIONS as i32);
     let mut producer = init_producer(&mut wire);
-    let started = Instant::now();
-    while commit_log_writes(&broker) == 0 {
+    wait_until(TIMEOUT, "there is a commit log", || {
         transact(&mut wire, &mut producer);
-        assert!(started.elapsed() < TIMEOUT, "there is no commit log");
-    }
+        commit_log_writes(&broker) > 0
+    });
     let records = |wire: &mut Wire| wire.fetch("__transaction_state", 0, 0, 1).high_watermark as u64;
     let before = (records(&mut wire), commit_log_writes(&broker));
     (0..ROUNDS).for_each(|_| transact(&mut wire, &mut producer));

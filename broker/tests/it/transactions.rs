@@ -12,9 +12,10 @@ use test_broker::http::Http;
 use test_broker::server::Server;
 use test_broker::transactional_producer::TransactionalProducer;
 use test_support::archive;
+use test_support::polling::wait_until;
 use test_support::test_dir::TestDir;
 
-const TIMEOUT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Consumes a partition at the given isolation level.
 fn read(broker: &Server, partition: &str, isolation: &str) -> String {
@@ -100,11 +101,7 @@ fn operators_find_and_end_transactions() {
     assert_eq!(broker.stdout_of(&hanging, "").lines().count(), 1, "its coordinator knows of it");
     assert_eq!(broker.stdout_of(&["transaction", "abort", "stuck"], ""), "stuck aborted\n");
     broker.stdout_of(&["produce", "orders"], "b\n");
-    let started = Instant::now();
-    while read_stable(&broker) != "b" {
-        assert!(started.elapsed() < TIMEOUT, "read_committed consumers are still blocked");
-        thread::sleep(Duration::from_millis(20));
-    }
+    wait_until(TIMEOUT, "read_committed consumers continue", || read_stable(&broker) == "b");
     assert!(stuck.commit().is_err(), "the producer is fenced");
 
     // With `__transaction_state` deleted, no coordinator will ever end this transaction.

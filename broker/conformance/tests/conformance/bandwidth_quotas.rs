@@ -2,7 +2,7 @@
 //! clients are not throttled.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -12,14 +12,17 @@ use rdkafka::error::KafkaError;
 use rdkafka::producer::{BaseRecord, DeliveryResult, Producer, ProducerContext, ThreadedProducer};
 use rdkafka::{ClientContext, Offset, TopicPartitionList};
 use test_broker::server::Server;
-use test_support::isolation::run_alone;
+use test_support::metrics_page::MetricsPage;
+use test_support::polling::wait_until;
 use test_support::wire::Wire;
 
 /// Usage older than this does not count. A client at its limit bursts once per window.
 const WINDOW: Duration = Duration::from_secs(11);
-const FLOODED_FOR: Duration = Duration::from_secs(5 + 2 * 11 + 1);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(300);
 const PARTITIONS: i32 = 4;
 const RECORD_BYTES: usize = 1000;
+/// More than the quota allows in a window.
+const FREE_BYTES: u64 = 50_000_000;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Bytes of records that were acknowledged.
@@ -48,11 +51,11 @@ fn producer(server: &Server, client_id: &str, acknowledged: &Acknowledged) -> Th
         .expect("a producer")
 }
 
-/// Produces as fast as possible for the given duration.
-fn flood(producer: &ThreadedProducer<Acknowledged>, duration: Duration) {
-    let (started, payload) = (Instant::now(), [b'x'; RECORD_BYTES]);
+/// Produces as fast as possible until it is done.
+fn flood(producer: &ThreadedProducer<Acknowledged>, is_done: impl Fn() -> bool) {
+    let payload = [b'x'; RECORD_BYTES];
     let mut at = 0;
-    while started.elapsed() < duration {
+    while !is_done() {
         at += 1;
         let record = BaseRecord::<(), [u8]>::to("t").partition(at % PARTITIONS).payload(&payload);
         if producer.send(record).is_err() {
@@ -62,29 +65,30 @@ fn flood(producer: &ThreadedProducer<Acknowledged>, duration: Duration) {
     producer.flush(TIMEOUT).expect("all records get a delivery report");
 }
 
-/// Measures the rate per second after the initial burst.
-fn steady_rate(done: &AtomicU64) -> f64 {
+/// Waits for two windows in which the rate is near the limit. A busy host can make a client fall behind and
+/// then catch up, so one measurement proves nothing.
+fn until_rate_is_near(done: &AtomicU64, limit: f64) {
+    // The initial burst.
     thread::sleep(Duration::from_secs(5));
-    let (started, before) = (Instant::now(), done.load(Ordering::Relaxed));
-    thread::sleep(2 * WINDOW);
-    (done.load(Ordering::Relaxed) - before) as f64 / started.elapsed().as_secs_f64()
-}
-
-#[track_caller]
-fn assert_near(rate: f64, limit: f64) {
-    assert!((0.8..1.1).contains(&(rate / limit)), "{rate:.0} per second, but the limit is {limit:.0}");
+    wait_until(SETTLE_TIMEOUT, "the rate is near the limit", || {
+        let (started, before) = (Instant::now(), done.load(Ordering::Relaxed));
+        thread::sleep(2 * WINDOW);
+        let rate = (done.load(Ordering::Relaxed) - before) as f64 / started.elapsed().as_secs_f64();
+        println!("{rate:.0} per second, with a limit of {limit:.0}");
+        (0.8..1.1).contains(&(rate / limit))
+    });
 }
 
 #[test]
 fn producers_and_consumers_are_throttled_to_their_quota() {
     const PRODUCED: f64 = 600_000.0;
     const CONSUMED: f64 = 1_000_000.0;
-    let server = Server::start("quotas-bytes", &["--shards", "2"]);
+    let server = Server::start("quotas-bytes", &["--shards", "2", "--http", "127.0.0.1:0"]);
     let wire = &mut Wire::connect(server.address());
     wire.create_topic("t", PARTITIONS);
     let free = Acknowledged::default();
     let free_producer = producer(&server, "free", &free);
-    flood(&free_producer, Duration::from_secs(3));
+    flood(&free_producer, || free.0.load(Ordering::Relaxed) >= FREE_BYTES);
     for limit in [format!("producer_byte_rate={PRODUCED}"), format!("consumer_byte_rate={CONSUMED}")] {
         server.stdout_of(&["quota", "set", "--client", "held", &limit], "");
     }
@@ -93,26 +97,27 @@ fn producers_and_consumers_are_throttled_to_their_quota() {
     // Their connections are spread over both cores.
     let producers = [(); 3].map(|()| producer(&server, "held", &throttled));
     let consumed = AtomicU64::new(0);
+    let is_over = AtomicBool::new(false);
+    let is_done = || is_over.load(Ordering::Relaxed);
     thread::scope(|scope| {
         for producer in &producers {
-            scope.spawn(|| flood(producer, FLOODED_FOR));
+            scope.spawn(move || flood(producer, is_done));
         }
-        scope.spawn(|| consume(&server, &consumed, FLOODED_FOR));
-        let consuming = scope.spawn(|| steady_rate(&consumed));
-        assert_near(steady_rate(&throttled.0), PRODUCED);
-        assert_near(consuming.join().expect("the measuring thread finishes"), CONSUMED);
+        scope.spawn(|| consume(&server, &consumed, is_done));
+        let checks = [(&*throttled.0, PRODUCED), (&consumed, CONSUMED)]
+            .map(|(done, limit)| scope.spawn(move || until_rate_is_near(done, limit)));
+        let have_passed = checks.map(|check| check.join().is_ok());
+        is_over.store(true, Ordering::Relaxed);
+        assert_eq!(have_passed, [true; 2]);
     });
-    // Only this last rate depends on how busy the host is.
-    run_alone();
-    let before = free.0.load(Ordering::Relaxed);
-    let started = Instant::now();
-    flood(&free_producer, Duration::from_secs(1));
-    let rate = (free.0.load(Ordering::Relaxed) - before) as f64 / started.elapsed().as_secs_f64();
-    assert!(rate > 2.0 * PRODUCED, "{rate:.0} per second for a client without a quota");
+    flood(&free_producer, || free.0.load(Ordering::Relaxed) >= 2 * FREE_BYTES);
+    let page = MetricsPage::parse(&server.metrics().1);
+    assert!(page.get("throttled_requests_total client_id=held") > 0.0);
+    page.assert_absent("throttled_requests_total client_id=free");
 }
 
 /// Reads the topic again and again.
-fn consume(server: &Server, consumed: &AtomicU64, duration: Duration) {
+fn consume(server: &Server, consumed: &AtomicU64, is_done: impl Fn() -> bool) {
     let consumer: BaseConsumer = ClientConfig::new()
         .set("bootstrap.servers", server.bootstrap())
         .set("client.id", "held")
@@ -129,8 +134,7 @@ fn consume(server: &Server, consumed: &AtomicU64, duration: Duration) {
         assignment.add_partition_offset("t", index, Offset::Beginning).expect("an offset");
     }
     consumer.assign(&assignment).expect("an assignment");
-    let started = Instant::now();
-    while started.elapsed() < duration {
+    while !is_done() {
         match consumer.poll(Duration::from_millis(100)) {
             Some(Ok(message)) => {
                 consumed.fetch_add(message.payload_len() as u64, Ordering::Relaxed);

@@ -12,7 +12,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use test_broker::server::Server;
 use test_support::polling::wait_until;
 
-const TIMEOUT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Records of 100 bytes, several times as many as a pipe holds.
 const RECORDS: usize = 4000;
 

@@ -12,7 +12,7 @@ use test_support::test_dir::TestDir;
 
 use crate::librdkafka;
 
-const TIMEOUT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns the nodes with their ports, and the leader of each partition of a topic.
 fn metadata(bootstrap: &str, topic: &str) -> (Vec<(i32, u16)>, Vec<i32>) {

@@ -38,7 +38,7 @@ const ROUNDS: u64 = 50;
 /// The maximum number of records in one transaction.
 const BATCH: u64 = 20;
 
-const TIMEOUT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The test fails if no transaction commits for this long.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(60);
 

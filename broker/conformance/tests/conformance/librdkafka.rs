@@ -13,7 +13,7 @@ use rdkafka::producer::{BaseProducer, BaseRecord, Producer, ProducerContext, Thr
 use rdkafka::{ClientContext, Offset, TopicPartitionList};
 use test_broker::test_records::{ByPartition, TestRecord, assert_same, varied};
 
-const TIMEOUT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Waits, and then handles the delivery reports that have arrived. `poll` spins through its last millisecond.
 pub(crate) fn poll_after<C: ProducerContext>(producer: &BaseProducer<C>, pause: Duration) {

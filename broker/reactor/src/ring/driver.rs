@@ -547,8 +547,9 @@ pub(super) const RING_FAILED: &str = "io_uring_enter failed; a core cannot conti
 
 #[cfg(test)]
 mod tests {
-    use std::time::Instant;
+    use std::thread;
 
+    use test_support::polling::wait_until;
     use test_support::prerequisites::skip;
 
     use super::super::pump::Eventfd;
@@ -558,6 +559,12 @@ mod tests {
 
     #[test]
     fn wakeup_works_with_a_full_submission_queue() {
+        let waiting = thread::spawn(wait_with_a_full_submission_queue);
+        wait_until(Duration::from_secs(60), "the wakeup ends the wait", || waiting.is_finished());
+        waiting.join().unwrap();
+    }
+
+    fn wait_with_a_full_submission_queue() {
         let wakeup = Eventfd::new().unwrap();
         let Ok(driver) = Driver::new(wakeup.try_clone().unwrap(), 0, 1, 1) else {
             return skip("io_uring is not available");
@@ -565,16 +572,10 @@ mod tests {
         let silent = Eventfd::new().unwrap().try_clone().unwrap();
         let waits = (0..SUBMISSIONS).map(|_| driver.ready(silent.as_raw_fd(), libc::POLLIN as u32));
         let waits: Vec<_> = waits.collect();
-        let started = Instant::now();
         wakeup.signal();
         for _ in 0..2 {
-            driver.wait(Some(Duration::from_secs(5))).unwrap();
+            driver.wait(None).unwrap();
         }
-        assert!(
-            started.elapsed() < Duration::from_secs(4),
-            "missed the wakeup and slept for {:?}",
-            started.elapsed()
-        );
         drop(waits);
     }
 }

@@ -7,7 +7,6 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use reactor::{Handle, Kind, Pin, Plan, Pool, host, start};
 use storage::disk::{Class, LocalFuture};
-use test_support::isolation::run_alone;
 use test_support::test_dir::TestDir;
 
 use super::{check, kinds, run, sleep_ms, spawn};
@@ -102,7 +101,7 @@ fn other_threads_reach_a_core_through_the_handle() {
         for round in 0..1000 {
             let reply_tx = reply_tx.clone();
             handle.send(round % 2, Box::new(move || reply_tx.send((round, host().core())).unwrap()));
-            assert_eq!(reply_rx.recv_timeout(Duration::from_secs(5)).unwrap(), (round, round % 2));
+            assert_eq!(reply_rx.recv_timeout(Duration::from_secs(60)).unwrap(), (round, round % 2));
         }
         for core in 0..2 {
             let stop = stop.clone();
@@ -126,26 +125,31 @@ fn offloaded_work_runs_elsewhere_and_is_waited_for() {
 
 #[test]
 fn sleep_is_never_early_and_not_very_late() {
-    run_alone();
     check(1, || async {
-        sleep_ms(1).await; // The first one may be slow.
-        let mut late_us: Vec<u64> = Vec::new();
-        for _ in 0..50 {
-            let before = host().now_ns();
-            sleep_ms(2).await;
-            let slept_us = (host().now_ns() - before) / 1000;
-            assert!(slept_us >= 2000, "slept {slept_us} us");
-            late_us.push(slept_us - 2000);
+        // A busy host can make any one attempt late.
+        for _ in 0..200 {
+            let short_sleeps = async {
+                for _ in 0..10 {
+                    let due_ns = host().now_ns() + 2_000_000;
+                    sleep_ms(2).await;
+                    assert!(host().now_ns() >= due_ns, "woke early");
+                }
+                true
+            };
+            let long_sleep = async {
+                sleep_ms(200).await;
+                false
+            };
+            if futures_lite::future::or(long_sleep, short_sleeps).await {
+                return;
+            }
         }
-        late_us.sort_unstable();
-        println!("late by {} us at the median, {} us at worst", late_us[25], late_us[49]);
-        assert!(late_us[25] < 20_000, "late by {} us", late_us[25]);
+        panic!("ten sleeps of 2 ms never ended before one of 200 ms");
     });
 }
 
 #[test]
 fn yielding_background_task_keeps_foreground_latency_low() {
-    run_alone();
     check(1, || async {
         let working = Rc::new(Cell::new(true));
         let chunks = Rc::new(Cell::new(0_u64));
@@ -161,23 +165,17 @@ fn yielding_background_task_keeps_foreground_latency_low() {
             }
         };
         host().spawn(Class::Background, Box::pin(background));
-        let mut latencies_us = round_trips(2000).await;
+        let mut chunks_per_echo = round_trips(500, &chunks).await;
         working.set(false);
-        latencies_us.sort_unstable();
-        println!(
-            "echo p50 {} us, p99 {} us, {} chunks",
-            latencies_us[1000],
-            latencies_us[1980],
-            chunks.get()
-        );
+        chunks_per_echo.sort_unstable();
         assert!(chunks.get() > 10, "the background task was starved");
-        // A core that polled its sockets only on a preempt timer would take milliseconds.
-        assert!(latencies_us[1000] < 1000, "echo took {} us at the median", latencies_us[1000]);
+        // A core that polled its sockets only on a preempt timer would run milliseconds of chunks.
+        assert!(chunks_per_echo[250] < 20, "{} chunks ran during the median echo", chunks_per_echo[250]);
     });
 }
 
-/// Returns the latency of `count` echoes on this core, in microseconds.
-async fn round_trips(count: usize) -> Vec<u64> {
+/// Returns by how much `chunks` grew during each of `count` echoes on this core.
+async fn round_trips(count: usize, chunks: &Cell<u64>) -> Vec<u64> {
     let listener = host().listen("127.0.0.1:0".parse().unwrap(), 1).unwrap();
     let near = host().connect(listener.local()).await.unwrap();
     let far = host().adopt(listener.accept().await.unwrap()).unwrap();
@@ -188,18 +186,18 @@ async fn round_trips(count: usize) -> Vec<u64> {
         }
     });
     let request = [Bytes::from_static(&[7; 100])];
-    let mut times = Vec::new();
+    let mut growths = Vec::new();
     for _ in 0..count {
-        let before = host().now_ns();
+        let before = chunks.get();
         near.write(&request).await.unwrap();
         let mut response = BytesMut::new();
         while response.len() < 100 {
             near.read(&mut response).await.unwrap();
         }
-        times.push((host().now_ns() - before) / 1000);
+        growths.push(chunks.get() - before);
     }
     near.close();
-    times
+    growths
 }
 
 #[test]
@@ -272,7 +270,6 @@ fn panic_in_a_task_stops_the_runtime() {
 /// With `spin`, an idle core busy-polls, so senders need not wake it.
 #[test]
 fn a_core_that_spins_is_not_woken() {
-    run_alone();
     if !kinds().contains(&Kind::Ring) {
         return;
     }
@@ -283,8 +280,14 @@ fn a_core_that_spins_is_not_woken() {
             let result = result.clone();
             Box::pin(async move {
                 if host().core() == 0 {
-                    sleep_ms(20).await;
-                    result.store(host().send(1, Box::new(|| {})), Ordering::Relaxed);
+                    // On a busy host, the other core may take long to fall asleep.
+                    for _ in 0..1000 {
+                        sleep_ms(20).await;
+                        result.store(host().send(1, Box::new(|| {})), Ordering::Relaxed);
+                        if !expected || result.load(Ordering::Relaxed) {
+                            break;
+                        }
+                    }
                 }
             })
         };

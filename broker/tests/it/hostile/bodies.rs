@@ -12,7 +12,7 @@ use test_broker::server::Server;
 use test_support::wire::{Received, Wire, fetch_request, produce_request};
 
 /// Every request gets a response or a disconnect within this time.
-const TIMEOUT: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// How many byte positions at the start of a request are overwritten.
 const POSITIONS: usize = 48;
 

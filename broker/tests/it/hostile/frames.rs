@@ -10,7 +10,7 @@ use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, Message};
 use protocol::primitives::Reader;
 use test_support::wire::{Received, Wire, frame};
 
-const TIMEOUT: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// socket.request.max.bytes
 const FRAME_BYTES_MAX: i32 = 104_857_600;
 

@@ -15,7 +15,7 @@ use super::tiny_elements::{Heavy, TOPIC, all};
 pub(crate) const PEAK_BYTES_MAX: u64 = 1024 * MIB;
 
 /// Every request gets a response or a disconnect within this time.
-const TIMEOUT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// socket.request.max.bytes
 const FRAME_BYTES_MAX: usize = 104_857_600;
 const AT_ONCE: usize = 4;

@@ -40,7 +40,7 @@ pub(crate) fn bad_batches(address: SocketAddr) {
     assert_eq!(fetched.high_watermark, 0, "no rejected batch was stored");
 
     wire.send(&frame(9, 1, &produce_request(TOPIC, 0, Some(&wrong_crc()), 0))).expect("sent");
-    let received = wire.receive(Duration::from_secs(5));
+    let received = wire.receive(Duration::from_secs(60));
     assert!(
         matches!(received, Received::Closed),
         "with acks=0 a rejected batch closes the connection: {received:?}"

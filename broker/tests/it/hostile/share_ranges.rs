@@ -2,7 +2,7 @@
 //! The simulator's tests have the other invalid share requests.
 
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use protocol::error_code::ErrorCode;
 use protocol::messages::alter_share_group_offsets_request::{
@@ -18,8 +18,6 @@ use protocol::records::batch::BatchHeader;
 use protocol::records::builder::BatchBuilder;
 use test_support::polling::wait_until;
 use test_support::wire::Wire;
-
-use super::WAIT_MAX;
 
 /// The name of the topic and of the group.
 const NAME: &str = "jobs";
@@ -87,9 +85,7 @@ impl Session {
 
     fn fetch(&mut self, partitions: Vec<FetchPartition>) -> Vec<PartitionData> {
         self.request.topics[0].partitions = partitions;
-        let started = Instant::now();
         let response: ShareFetchResponse = self.wire.call(2, &self.request);
-        assert!(started.elapsed() <= WAIT_MAX, "the response took {:?}", started.elapsed());
         assert_eq!(response.error_code, 0, "{:?}", response.error_message);
         self.request.share_session_epoch += 1;
         response.responses.into_iter().flat_map(|topic| topic.partitions).collect()

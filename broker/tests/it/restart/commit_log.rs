@@ -3,13 +3,13 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use protocol::records::batch::batches;
 use protocol::records::compression::Codec;
 use storage::commit_log::MARKER;
 use test_broker::server::Server;
+use test_support::polling::wait_until;
 use test_support::wire::{Wire, batch_of};
 
 use super::deletion::delete;
@@ -179,9 +179,5 @@ pub(super) fn files(server: &Server) -> Vec<String> {
 }
 
 pub(super) fn until(what: &str, condition: impl Fn() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(20);
-    while !condition() {
-        assert!(Instant::now() < deadline, "timed out waiting until {what}");
-        thread::sleep(Duration::from_millis(20));
-    }
+    wait_until(Duration::from_secs(60), what, condition);
 }

@@ -4,18 +4,19 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 use protocol::records::compression::Codec;
 use test_broker::server::Server;
+use test_support::polling::wait_until;
 use test_support::test_dir::copy_dir;
 use test_support::wire::{Wire, batch_of, frame};
 
 use super::graceful::check_numbers;
 
 /// Removal runs in the background.
-const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn produce_numbers(wire: &mut Wire, topic: &str, index: i32, count: u64) {
     for number in 0..count {
@@ -42,15 +43,9 @@ fn directories(data: &Path, topic: &str) -> BTreeSet<String> {
 }
 
 fn until_directories_are(server: &Server, topic: &str, expected: &[&str]) {
-    let started = Instant::now();
-    loop {
-        let found = directories(&server.data(), topic);
-        if found.iter().eq(expected) {
-            return;
-        }
-        assert!(started.elapsed() < REMOVAL_TIMEOUT, "{found:?} are left, {expected:?} expected");
-        thread::sleep(Duration::from_millis(20));
-    }
+    wait_until(REMOVAL_TIMEOUT, &format!("only {expected:?} are left"), || {
+        directories(&server.data(), topic).iter().eq(expected)
+    });
 }
 
 /// Recreates what a crash can leave: one directory not yet renamed, and one not yet emptied.

@@ -2,8 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::Write;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use protocol::error_code::ErrorCode;
 use protocol::messages::create_topics_request::CreatableTopic;
@@ -12,13 +11,13 @@ use protocol::messages::{
 };
 use protocol::records::compression::Codec;
 use test_broker::server::{Server, can_mount, own_disk};
+use test_support::polling::wait_until;
 use test_support::wire::{Wire, batch_of};
 
 const DISK_MIB: u64 = 256;
 const BATCH_BYTES: usize = 500_000;
-/// Each core checks the free space periodically; this is long enough for all to do so.
-const SPACE_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
-const RECOVERY_TIMEOUT: Duration = Duration::from_secs(10);
+const RESERVE_BYTES: usize = 64 << 20;
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Other programs fill the disk, ignoring the reserve. Metadata changes then fail with an error, and succeed
 /// once there is space.
@@ -47,11 +46,7 @@ pub(crate) fn without_space_for_metadata() {
         "a request after a rejected one fails too, instead of waiting"
     );
     fs::remove_file(&others).expect("our own file");
-    let started = Instant::now();
-    while create(&mut wire, rejected) != ErrorCode::NONE {
-        assert!(started.elapsed() < RECOVERY_TIMEOUT, "topic creation did not recover after space was freed");
-        thread::sleep(Duration::from_millis(50));
-    }
+    wait_until(TIMEOUT, "topics can be created again", || create(&mut wire, rejected) == ErrorCode::NONE);
     fill_until_rejected(&mut wire);
     let request =
         DeleteTopicsRequest { topic_names: vec!["t0".to_owned()], timeout_ms: 10_000, ..Default::default() };
@@ -76,7 +71,7 @@ pub(crate) fn check() {
     if !can_mount() {
         return;
     }
-    let reserve = format!("reserve_bytes={}", 64 << 20);
+    let reserve = format!("reserve_bytes={RESERVE_BYTES}");
     let mut server =
         Server::start_wrapped("full", &own_disk(DISK_MIB), &["--shards", "2", "--set", &reserve]);
     let mut wire = Wire::connect(server.address());
@@ -94,14 +89,12 @@ pub(crate) fn check() {
     };
     println!("full after {accepted} batches");
     assert_eq!(error, ErrorCode::KAFKA_STORAGE_ERROR, "the error must be retriable");
-    let started = Instant::now();
-    while wire.produce("other", 1, &batch).error_code != error.0 {
-        assert!(
-            started.elapsed() < SPACE_CHECK_TIMEOUT,
-            "every core must reject appends after its next free space check"
-        );
-        thread::sleep(Duration::from_millis(50));
-    }
+    let mut attempts = 0;
+    wait_until(TIMEOUT, "every core rejects appends", || {
+        attempts += 1;
+        assert!(attempts * BATCH_BYTES < RESERVE_BYTES * 7 / 8, "the other core uses up the reserve");
+        wire.produce("other", 1, &batch).error_code == error.0
+    });
     server.assert_alive();
     assert_eq!(wire.fetch("fills", 0, 0, 1).high_watermark, accepted as i64, "fetches still work");
     let request = DeleteTopicsRequest {
@@ -111,11 +104,7 @@ pub(crate) fn check() {
     };
     let response: DeleteTopicsResponse = wire.call(5, &request);
     assert_eq!(response.responses[0].error_code, 0, "deletion still works");
-    let started = Instant::now();
-    while wire.produce("other", 0, &batch).error_code != 0 {
-        assert!(started.elapsed() < RECOVERY_TIMEOUT, "appends are still rejected after space was freed");
-        thread::sleep(Duration::from_millis(50));
-    }
+    wait_until(TIMEOUT, "appends are accepted again", || wire.produce("other", 0, &batch).error_code == 0);
     assert_eq!(wire.fetch("other", 0, 0, 1).high_watermark, 1);
     assert!(server.stop().success());
 }

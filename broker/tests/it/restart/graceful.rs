@@ -1,14 +1,16 @@
 //! SIGTERM, once and twice.
 
-use std::net::SocketAddr;
+use std::io::Write;
+use std::net::{SocketAddr, TcpStream};
 use std::os::unix::process::ExitStatusExt;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use protocol::messages::ProduceResponse;
 use protocol::records::batch::batches;
 use protocol::records::compression::{Codec, Decompressor};
 use test_broker::server::Server;
+use test_support::polling::wait_until;
 use test_support::wire::{Received, Wire, batch_of, decode_response, fetch_request, frame, produce_request};
 
 const TOPIC: &str = "stops";
@@ -16,7 +18,7 @@ const PRODUCERS: i32 = 4;
 /// The number of requests that a producer has in flight.
 const IN_FLIGHT: usize = 5;
 const CLEAN_MARKER: &str = ".kafka_cleanshutdown";
-const TIMEOUT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Producers run until they are disconnected. The shutdown is clean, and all acknowledged records are there
 /// after the restart.
@@ -25,10 +27,11 @@ pub(crate) fn under_load(mut server: Server) {
     Wire::connect(address).create_topic(TOPIC, PRODUCERS);
     let producers: Vec<_> =
         (0..PRODUCERS).map(|index| thread::spawn(move || produce_until_closed(address, index))).collect();
-    thread::sleep(Duration::from_millis(500));
-    let started = Instant::now();
+    let mut wire = Wire::connect(address);
+    wait_until(TIMEOUT, "all producers are at work", || {
+        (0..PRODUCERS).all(|index| wire.fetch(TOPIC, index, 0, 1).high_watermark > 10 * IN_FLIGHT as i64)
+    });
     let status = server.stop();
-    println!("stopped after {:?}", started.elapsed());
     assert!(status.success(), "a requested shutdown must exit successfully: {status}");
     let acknowledged: Vec<_> = producers
         .into_iter()
@@ -94,14 +97,13 @@ pub(crate) fn with_a_waiting_consumer(mut server: Server) {
     let mut wire = Wire::connect(server.address());
     wire.create_topic(TOPIC, 1);
     let mut waiting = fetch_request(TOPIC, 0, 0, 1 << 20);
-    (waiting.max_wait_ms, waiting.min_bytes) = (60_000, 1);
+    (waiting.max_wait_ms, waiting.min_bytes) = (i32::MAX, 1);
     wire.send(&frame(12, 1, &waiting)).expect("sent");
-    thread::sleep(Duration::from_millis(200));
-    let started = Instant::now();
+    wait_until(TIMEOUT, "the fetch waits", || server.sum("millstream_fetches_waiting") > 0);
     let status = server.stop();
-    let took = started.elapsed();
     assert!(status.success(), "{status}");
-    assert!(took < Duration::from_secs(5), "a waiting consumer held up the stop for {took:?}");
+    // A shutdown that waited for the fetch would give up, and close the connection without a response.
+    assert!(matches!(wire.receive(TIMEOUT), Received::Frame(_)));
 }
 
 /// A client that does not read its response delays the first shutdown.
@@ -112,18 +114,18 @@ pub(crate) fn twice(mut server: Server) {
     for _ in 0..20 {
         assert_eq!(wire.produce(TOPIC, 0, &batch).error_code, 0);
     }
-    let mut non_reading = Wire::connect(server.address());
+    let mut non_reading = TcpStream::connect(server.address()).unwrap();
+    non_reading.set_read_timeout(Some(TIMEOUT)).unwrap();
     // Fetch the newest records, which are returned at once in one response that exceeds the socket buffers.
     let request = fetch_request(TOPIC, 0, 8, i32::MAX);
-    non_reading.send(&frame(12, 1, &request)).expect("sent");
-    thread::sleep(Duration::from_millis(200));
+    non_reading.write_all(&frame(12, 1, &request)).expect("sent");
+    non_reading.peek(&mut [0]).expect("the response begins");
     server.request_stop();
+    wait_until(TIMEOUT, "the shutdown begins", || server.log().contains("a second signal stops at once"));
     thread::sleep(Duration::from_millis(500));
     server.assert_alive();
-    let started = Instant::now();
     let status = server.stop();
-    let took = started.elapsed();
-    assert!(took < Duration::from_secs(1), "the second signal took {took:?}");
+    assert!(!server.log().contains("shutdown did not complete"), "the timeout ended it, not the signal");
     assert_eq!((status.code(), status.signal()), (Some(143), None), "as a shell reports SIGTERM");
     server.start_again();
     let fetched = Wire::connect(server.address()).fetch(TOPIC, 0, 0, 1);

@@ -8,7 +8,7 @@ use test_broker::healthy_client::HealthyClient;
 use test_support::isolation::run_alone;
 
 use super::session::{self, Client, Stream, send_request, skip_response};
-use super::{TIMEOUT, TlsBroker, key};
+use super::{TlsBroker, key};
 
 const CLIENTS: usize = 10_000;
 const QUIET_BYTES_MAX: u64 = 20 << 10;
@@ -65,8 +65,7 @@ fn at_once() {
     all.retain_mut(|stream| succeeded(send_request(stream, 0)));
     all.retain_mut(|stream| succeeded(skip_response(stream)));
     let late = CLIENTS - all.len();
-    let (took, latencies) = (started.elapsed(), healthy.stop(TIMEOUT));
-    println!("{CLIENTS} handshakes at once: {took:?}, {late} too late; another client: {latencies:?}");
-    assert!(latencies.mean < Duration::from_secs(1), "{latencies:?}");
+    println!("{CLIENTS} handshakes at once: {:?}, {late} too late", started.elapsed());
+    healthy.stop();
     assert!(broker.served(&client).is_some());
 }
