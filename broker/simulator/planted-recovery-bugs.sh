@@ -51,8 +51,8 @@ edit storage/src/commit_log/scan.rs 'self.file.torn = verdict.torn;' \
     'if let Some(it) = self.file.corruption.first().filter(|_| BUG) { return Err(it.clone().at(reader.name)); }
      self.file.torn = verdict.torn;'
 
-(cd "$copy" && cargo build --quiet -p simulator --target-dir "$root/target")
-cp "$root/target/debug/simulator" "$copy/simulator"
+(cd "$copy" && cargo build --quiet --profile ci -p simulator --target-dir "$root/target")
+cp "$root/target/ci/simulator" "$copy/simulator"
 
 # Prints the message and the seed of the first failure, if there is one.
 first_failure() {

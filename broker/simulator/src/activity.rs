@@ -14,6 +14,7 @@ use protocol::messages::{
 use protocol::records::batch::BatchHeader;
 use protocol::records::builder::BatchBuilder;
 use reactor::host;
+use test_support::seeds::seeds;
 
 use crate::client::Client;
 use crate::clients::{Clients, TOPIC};
@@ -196,7 +197,7 @@ fn rates_are_those_of_the_load() {
 
 #[test]
 fn the_hot_partition_and_client_are_named_within_two_seconds_and_then_forgotten() {
-    for seed in 0..5 {
+    for seed in seeds(5) {
         let run = Run::new(seed);
         run.produce("light", request_to(TOPIC, &[0, 1]), (20, 10));
         run.wait_ms(1000 + seed * 230);

@@ -1,10 +1,12 @@
-//! Runs hundreds of simulation seeds. CI runs ten times as many.
+//! Runs one seed of each scenario, or hundreds together with the slow tests.
 //!
 //! `MILLSTREAM_SEED=n` reruns one seed and prints its trace. `MILLSTREAM_SEEDS_TIMES=n` multiplies the number
 //! of seeds. `MILLSTREAM_SEEDS_FROM=n` makes a fifth of the `recovery` seeds start at `n`; CI derives it from
 //! the commit, so that new seeds run every time.
 
 use std::panic::catch_unwind;
+
+use test_support::seeds::{chosen, multiplied, number};
 
 use crate::{quorum, recovery, single_broker, three_brokers};
 
@@ -24,17 +26,9 @@ const SHARING_SEEDS: u64 = 30;
 const CACHING_SEEDS: u64 = 12;
 const QUORUM_SEEDS: u64 = 200;
 
-fn number(variable: &str) -> Option<u64> {
-    std::env::var(variable).ok().and_then(|text| text.parse().ok())
-}
-
 /// Runs the even or the odd seeds, so that two cores share the work.
 fn run_seeds(run: Scenario, seeds: u64, half: u64) {
-    run_chosen_seeds(run, 0..multiplied(seeds), half);
-}
-
-fn multiplied(seeds: u64) -> u64 {
-    seeds * number("MILLSTREAM_SEEDS_TIMES").unwrap_or(1)
+    run_chosen_seeds(run, multiplied(seeds), half);
 }
 
 /// The seeds from 0, of which the last fifth is replaced by those that start at `from`.
@@ -44,7 +38,7 @@ fn partly_from(from: Option<u64>, count: u64) -> impl Iterator<Item = u64> {
 }
 
 fn run_chosen_seeds(run: Scenario, seeds: impl Iterator<Item = u64>, half: u64) {
-    if let Some(seed) = number("MILLSTREAM_SEED") {
+    if let Some(seed) = chosen() {
         if seed % 2 == half {
             run(seed, true);
         }
@@ -65,6 +59,7 @@ fn one_broker_invariants_hold_for_even_seeds() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_broker_invariants_hold_for_odd_seeds() {
     run_seeds(single_broker::run, SINGLE_BROKER_SEEDS, 1);
 }
@@ -75,6 +70,7 @@ fn three_broker_invariants_hold_for_even_seeds() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn three_broker_invariants_hold_for_odd_seeds() {
     run_seeds(three_brokers::run, THREE_BROKERS_SEEDS, 1);
 }
@@ -110,7 +106,7 @@ fn mistakes_of_an_operator_destroy_no_remote_record() {
 }
 
 fn run_recovery_seeds(half: u64) {
-    let seeds = partly_from(number("MILLSTREAM_SEEDS_FROM"), multiplied(RECOVERY_SEEDS));
+    let seeds = partly_from(number("MILLSTREAM_SEEDS_FROM"), multiplied(RECOVERY_SEEDS).end);
     run_chosen_seeds(recovery::run, seeds, half);
 }
 
@@ -120,11 +116,13 @@ fn recovery_invariants_hold_for_even_seeds() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn recovery_invariants_hold_for_odd_seeds() {
     run_recovery_seeds(1);
 }
 
 #[test]
+#[ignore = "slow"]
 fn recovery_seeds_are_deterministic_and_reach_replay_and_corruption() {
     let runs = || (0..RECOVERY_SEEDS).map(|seed| recovery::explore(seed, false));
     assert!(runs().any(|run| run.replays > 0), "no record depended on a commit log");
@@ -156,6 +154,7 @@ fn quorum_invariants_hold_for_even_seeds() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn quorum_invariants_hold_for_odd_seeds() {
     run_seeds(quorum::run, QUORUM_SEEDS, 1);
 }
@@ -167,6 +166,7 @@ fn a_candidate_that_cannot_win_does_not_outrun_one_that_can() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn quorum_seeds_reach_every_fault_and_transition() {
     let mut coverage = quorum::Coverage::default();
     (0..100).for_each(|seed| coverage.add(&quorum::explore(seed, false)));
@@ -174,6 +174,7 @@ fn quorum_seeds_reach_every_fault_and_transition() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn runs_are_deterministic() {
     for seed in 0..4 {
         assert_eq!(quorum::run(seed, false), quorum::run(seed, false), "seed {seed}");

@@ -17,6 +17,7 @@ use storage::disk::Disk;
 use storage::disk::memory::{ENOSPC, Executor, Fault, MemoryDisk, Operation, Random};
 use storage::group_commit::GroupCommit;
 use storage::log::{DiscardReason, DiscardedRange, Log, LogConfig, LogIdentity, ReadOutcome, Stamp};
+use test_support::seeds::seeds;
 
 use crate::support::world::{NOW_MS, batch, split, split_bytes, stamp, stamped};
 
@@ -343,7 +344,7 @@ fn path(at: usize) -> String {
 
 #[test]
 fn acknowledged_data_survives_power_loss_at_any_point() {
-    for seed in 0..1500 {
+    for seed in seeds(1500) {
         let mut core = Core::any(seed);
         core.warm_up();
         for _ in 0..4 {
@@ -357,7 +358,7 @@ fn acknowledged_data_survives_power_loss_at_any_point() {
 
 #[test]
 fn appends_rolled_back_on_a_full_disk_do_not_reappear() {
-    for seed in 0..600 {
+    for seed in seeds(600) {
         let mut core = Core::any(seed);
         core.warm_up();
         for _ in 0..4 {
@@ -490,7 +491,7 @@ fn appends_of_many_logs_share_a_group_commit() {
 
 #[test]
 fn sync_of_a_busy_log_issues_one_fsync() {
-    for seed in 0..200 {
+    for seed in seeds(200) {
         let mut core = Core::new(seed, 1 << 20);
         if core.config.segment_bytes < 1 << 19 {
             continue;

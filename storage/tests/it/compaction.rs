@@ -13,6 +13,7 @@ use storage::compaction::{Cleanable, CompactionHooks, Task};
 use storage::disk::LocalFuture;
 use storage::disk::memory::{ENOSPC, Fault, Operation, pause};
 use storage::log::{Log, LogConfig, ReadOutcome};
+use test_support::seeds::seeds;
 
 use crate::support::cleaning::{CODECS, KeyValue, hooks, keyed, records_of, single_record, task, tombstone};
 use crate::support::world::{self, NOW_MS, World, stamp};
@@ -299,7 +300,7 @@ fn log_without_duplicate_keys_is_unchanged() {
 
 #[test]
 fn concurrent_readers_are_unaffected() {
-    for seed in 0..150 {
+    for seed in seeds(150) {
         let mut world = World::with(seed, config());
         world.cache = Rc::new(storage::cache::TailCache::new(0));
         let batches: Vec<Vec<u8>> = (0..40)
@@ -335,7 +336,7 @@ fn concurrent_readers_are_unaffected() {
 
 #[test]
 fn crash_at_any_step_leaves_the_old_or_the_new_segments() {
-    for seed in 0..600 {
+    for seed in seeds(600) {
         let world = World::with(seed, config());
         let batches: Vec<Vec<u8>> = (0..50)
             .map(|at| single_record(&format!("k{}", at % 7), &format!("{at}{}", "v".repeat(90))))
@@ -399,7 +400,7 @@ fn full_disk_fails_only_the_compaction() {
 
 #[test]
 fn segments_can_be_deleted_during_compaction() {
-    for seed in 0..200 {
+    for seed in seeds(200) {
         let world = World::with(seed, config());
         let batches: Vec<Vec<u8>> = (0..50)
             .map(|at| single_record(&format!("k{}", at % 7), &format!("{at}{}", "v".repeat(90))))
@@ -429,7 +430,7 @@ fn segments_can_be_deleted_during_compaction() {
 
 #[test]
 fn log_can_be_closed_or_deleted_during_compaction() {
-    for seed in 0..200 {
+    for seed in seeds(200) {
         let world = World::with(seed, config());
         let batches: Vec<Vec<u8>> = (0..50)
             .map(|at| single_record(&format!("k{}", at % 7), &format!("{at}{}", "v".repeat(90))))

@@ -6,6 +6,7 @@ use protocol::records::batch::BatchHeader;
 use storage::Error;
 use storage::catalogue::Entry;
 use storage::log::{Log, LogConfig, LogIdentity};
+use test_support::seeds::seeds;
 
 use crate::support::world::{NOW_MS, World, batch, dir, of_producer, stamp, stamped};
 
@@ -23,7 +24,7 @@ fn filled(world: &World, count: i64) -> (Rc<Log>, Vec<Vec<u8>>) {
 #[test]
 fn acknowledged_batches_survive_power_loss_with_any_catalogue() {
     let config = LogConfig { segment_bytes: 5000, index_interval_bytes: 500, ..LogConfig::default() };
-    for seed in 0..20 {
+    for seed in seeds(20) {
         let world = World::with(seed, config.clone());
         let (log, mut expected) = filled(&world, 10);
         let stale = log.checkpoint();
@@ -75,7 +76,7 @@ fn recovery_reads_only_beyond_the_checkpoint() {
 #[test]
 fn data_recovered_after_a_kill_survives_a_later_power_loss() {
     // The data that recovery read may not be durable yet, so it must be fsynced before more is appended.
-    for seed in 0..30 {
+    for seed in seeds(30) {
         let world = World::new(seed);
         let log = world.open(None);
         world.append(&log, &batch(1, 5000, 0));

@@ -1,23 +1,24 @@
 //! Random operations against a list of batches as the model, with crashes, faults and reopening at any step.
 //!
-//! To rerun one seed: `MILLSTREAM_SEED=n cargo test -p storage --test it random_operations`.
+//! To rerun one seed:
+//! `MILLSTREAM_SEED=n cargo test -p storage --test it random_operations -- --include-ignored`.
 
 mod model;
 mod run;
+
+use test_support::seeds;
 
 use self::run::Run;
 
 /// Runs a range of seeds. The seeds are split across tests so that they run in parallel.
 fn run_seeds(from: u64, to: u64) {
-    if let Some(seed) = std::env::var("MILLSTREAM_SEED").ok().and_then(|seed| seed.parse::<u64>().ok()) {
+    if let Some(seed) = seeds::chosen() {
         if (from..to).contains(&(seed % SEEDS)) {
             Run::new(seed).run_to_end();
         }
         return;
     }
-    let times =
-        std::env::var("MILLSTREAM_SEEDS_TIMES").ok().and_then(|times| times.parse().ok()).unwrap_or(1);
-    for seed in (0..times).flat_map(|time| (from..to).map(move |seed| seed + time * SEEDS)) {
+    for seed in seeds::multiplied(SEEDS).filter(|seed| (from..to).contains(&(seed % SEEDS))) {
         let failed = std::panic::catch_unwind(|| Run::new(seed).run_to_end()).is_err();
         assert!(!failed, "run it again with MILLSTREAM_SEED={seed}");
     }
@@ -31,16 +32,19 @@ fn acknowledged_data_survives_1() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn acknowledged_data_survives_2() {
     run_seeds(150, 300);
 }
 
 #[test]
+#[ignore = "slow"]
 fn acknowledged_data_survives_3() {
     run_seeds(300, 450);
 }
 
 #[test]
+#[ignore = "slow"]
 fn acknowledged_data_survives_4() {
     run_seeds(450, SEEDS);
 }

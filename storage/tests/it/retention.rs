@@ -7,6 +7,7 @@ use protocol::records::batch::BatchHeader;
 use storage::disk::memory::{ENOSPC, Fault, Operation};
 use storage::log::{Log, LogConfig};
 use storage::retention::Limits;
+use test_support::seeds::seeds;
 
 use crate::support::world::{World, batch, of_producer};
 
@@ -126,7 +127,7 @@ fn segments_without_timestamps_expire_by_modification_time() {
 
 #[test]
 fn crash_at_any_step_leaves_no_hole() {
-    for seed in 0..200 {
+    for seed in seeds(200) {
         let world = World::with(seed, config());
         let log = filled(&world, 30);
         let stale = log.checkpoint();

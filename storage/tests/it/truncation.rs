@@ -5,6 +5,7 @@ use std::rc::Rc;
 use protocol::records::batch::BatchHeader;
 use storage::disk::memory::{Fault, Operation};
 use storage::log::{Log, LogConfig, Offsets, Stamp};
+use test_support::seeds::seeds;
 
 use crate::support::world::{NOW_MS, World, batch, of_producer, stamp, stamped};
 
@@ -162,7 +163,7 @@ fn saved_start_survives_a_crash_unless_truncated_below_it() {
 
 #[test]
 fn a_truncation_whose_fsync_failed_is_durable_after_recovery() {
-    for seed in 0..20 {
+    for seed in seeds(20) {
         let mut world = World::with(seed, LogConfig::default());
         let (log, _) = filled(&world, 5);
         world.disk.fail(Fault::on(Operation::Sync).path(".log").after(seed % 2));

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use cluster::balance::plan::{Broker, Partition, TooFewBrokers, UNASSIGNED, drain, plan};
 use rustix::time::{ClockId, clock_gettime};
+use test_support::seeds::seeds;
 
 mod properties;
 
@@ -74,7 +75,7 @@ fn copied(partitions: &[Partition], planned: &[Vec<i32>]) -> u64 {
 
 #[test]
 fn plan_never_worsens_balance_and_is_stable() {
-    for seed in 0..SEEDS {
+    for seed in seeds(SEEDS) {
         let mut rng = Rng::new(seed);
         let count = 3 + rng.below(9);
         let brokers = brokers(i32::try_from(count).unwrap(), i32::try_from(rng.below(5)).unwrap());
@@ -100,7 +101,7 @@ fn plan_never_worsens_balance_and_is_stable() {
 
 #[test]
 fn draining_a_broker_moves_little_else() {
-    for seed in 0..SEEDS {
+    for seed in seeds(SEEDS) {
         let mut rng = Rng::new(seed);
         let all = brokers(7, 7);
         let even: Vec<Partition> = partitions(&mut rng, 7, 200, 3);
@@ -164,7 +165,7 @@ fn negligible_traffic_causes_no_moves() {
 
 #[test]
 fn uncorrelated_traffic_and_size_are_both_balanced() {
-    for seed in 0..SEEDS {
+    for seed in seeds(SEEDS) {
         let mut rng = Rng::new(seed);
         let mut before = partitions(&mut rng, 6, 300, 2);
         for partition in &mut before {

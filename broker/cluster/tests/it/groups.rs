@@ -16,6 +16,7 @@ use cluster::metadata::Image;
 use protocol::ids::Uuid;
 use protocol::messages::ListGroupsRequest;
 use protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use test_support::seeds::seeds;
 
 /// A random command that may or may not be valid.
 fn random_command(random: &mut Random) -> String {
@@ -145,7 +146,7 @@ fn replay_gives_the_state_that_deciding_did() {
 
 #[test]
 fn every_request_gets_a_reply_and_all_groups_expire() {
-    for seed in 0..100 {
+    for seed in seeds(100) {
         let mut random = Random::new(seed);
         let mut groups = GroupsUnderTest::new();
         for _ in 0..150 {

@@ -7,6 +7,7 @@ use cluster::controller::{
 };
 use cluster::metadata::{Image, MetadataRecord, NO_LEADER};
 use cluster::quota::Mutations;
+use test_support::seeds::seeds;
 
 use crate::support::cluster_under_test::{ClusterUnderTest, settings};
 use crate::support::random::{Random, pick};
@@ -69,7 +70,7 @@ fn random_change(random: &mut Random, topic: &str) -> String {
 
 #[test]
 fn replay_gives_the_state_that_deciding_did() {
-    for seed in 0..200 {
+    for seed in seeds(200) {
         let mut random = Random::new(seed);
         let mut cluster = ClusterUnderTest::new();
         cluster.command("broker 1");

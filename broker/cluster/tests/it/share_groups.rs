@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use cluster::groups::{CoordinatorRecord, ShareRecord};
 use protocol::ids::Uuid;
+use test_support::seeds::seeds;
 
 use crate::support::groups_under_test::GroupsUnderTest;
 use crate::support::random::{Random, pick};
@@ -45,7 +46,7 @@ fn assigned(records: &[CoordinatorRecord]) -> BTreeSet<(Uuid, i32)> {
 
 #[test]
 fn assigned_partitions_have_state_and_no_state_is_orphaned() {
-    for seed in 0..300 {
+    for seed in seeds(300) {
         let (mut random, mut groups) = (Random::new(seed), GroupsUnderTest::new());
         groups.command("topic t 2");
         for step in 0..100 {

@@ -1,9 +1,9 @@
 //! Random requests and corrupt input, with fixed seeds. `MILLSTREAM_SEEDS_TIMES` multiplies their number.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 
 use serde_json::Value;
+use test_support::seeds;
 
 use crate::node::{Node, expand};
 use crate::recorded::{exchanges, records};
@@ -13,7 +13,7 @@ const EVERYTHING: &str = "/schemas?deleted=true&subjectPrefix=:*:";
 #[test]
 fn compaction_changes_no_response_and_frees_no_id() {
     let mut statuses = BTreeSet::new();
-    for seed in seeds(20) {
+    for seed in seeds::multiplied(20) {
         let (mut random, mut original, mut compacted) = (Random::new(seed), Node::default(), Node::default());
         let mut guids = BTreeMap::new();
         for step in 1..200 {
@@ -42,7 +42,7 @@ fn compaction_changes_no_response_and_frees_no_id() {
 #[test]
 fn corrupt_records_and_requests_leave_a_working_registry() {
     let (records, exchanges) = (records(), exchanges());
-    for seed in seeds(40) {
+    for seed in seeds::multiplied(40) {
         let (mut random, mut node) = (Random::new(seed), Node::default());
         for mut record in records.clone() {
             record.key = random.mutate(&record.key);
@@ -58,10 +58,6 @@ fn corrupt_records_and_requests_leave_a_working_registry() {
         let versions: Vec<Value> = json::from_str(&node.send("GET", EVERYTHING, b"").body).unwrap();
         assert_eq!(versions.len(), node.registry.counts().versions, "seed {seed}");
     }
-}
-
-fn seeds(count: u64) -> Range<u64> {
-    0..count * std::env::var("MILLSTREAM_SEEDS_TIMES").map_or(1, |it| it.parse().unwrap())
 }
 
 struct Random(fastrand::Rng);

@@ -7,6 +7,7 @@ use storage::commit_log::parse_file_name;
 use storage::disk::Disk;
 use storage::disk::memory::{ENOSPC, Fault, Operation};
 use storage::format::{CLEAN_SHUTDOWN, CLEANER_OFFSETS};
+use test_support::seeds::seeds;
 
 use super::model::Topic;
 use super::partition::{Batch, Record};
@@ -85,7 +86,7 @@ impl Script {
 
 #[test]
 fn a_new_topic_takes_no_record_while_the_cleaner_checkpoint_of_its_predecessor_exists() {
-    for seed in 0..6 {
+    for seed in seeds(6) {
         let mut run =
             Script::new(seed, &["log.cleaner.backoff.ms=200", "log.cleaner.dedupe.buffer.size=1048576"]);
         let has_line = |run: &Script| {

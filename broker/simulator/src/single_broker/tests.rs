@@ -17,6 +17,7 @@ use protocol::records::batch::BatchHeader;
 use protocol::records::builder::BatchBuilder;
 use reactor::host;
 use storage::disk::memory::{ENOSPC, Fault, Operation};
+use test_support::seeds::seeds;
 
 use super::*;
 use crate::client::{Client, CoordinatorType, check_error_code};
@@ -30,7 +31,7 @@ const SLACK_MS: i32 = 100;
 
 /// Runs a scenario with two clients of a broker whose topic has a partition on each of two cores.
 fn check(scenario: impl AsyncFnOnce(&mut Client, &mut Client) + Copy + 'static) {
-    for seed in 0..20 {
+    for seed in seeds(20) {
         let mut run = Run::new(World::new(seed, false));
         let address = run.node.address;
         run.clients = Clients::new(&run.world, &[address], 2, History::of_one_broker());
@@ -146,7 +147,7 @@ fn a_waiting_fetch_fails_when_its_topic_is_deleted() {
 /// Only a catalogue has a producer's last five batches; Kafka's snapshot has one.
 #[test]
 fn a_duplicate_is_detected_after_a_crash_during_a_start_with_fewer_cores() {
-    for seed in 0..100 {
+    for seed in seeds(100) {
         let mut run = Run::new(World::new(seed, false));
         let address = run.node.address;
         let write = |run: &Run, sequences: std::ops::Range<i32>| {
@@ -179,7 +180,7 @@ fn a_duplicate_is_detected_after_a_crash_during_a_start_with_fewer_cores() {
 /// The abort's write may fail before the task that sends markers has begun to wait for it.
 #[test]
 fn an_abort_that_meets_a_full_disk_is_completed_when_there_is_space() {
-    for seed in 0..10 {
+    for seed in seeds(10) {
         let mut run = Run::new(World::new(seed, false));
         let address = run.node.address;
         let connect =

@@ -6,6 +6,7 @@ mod controller_requests;
 mod coordinators;
 mod core_moves;
 mod crafted;
+mod deletions;
 mod disks;
 mod fetches;
 mod followers;
@@ -16,8 +17,10 @@ mod metrics;
 mod outdated_nodes;
 mod overlap;
 mod power_loss;
+mod rejoining;
 mod schema_validation;
 mod schemas;
+mod sequence_gaps;
 mod share;
 mod streams;
 mod tiering;
@@ -37,6 +40,7 @@ use protocol::messages::{
 use protocol::records::batch::BatchHeader;
 use protocol::records::builder::BatchBuilder;
 use storage::disk::memory::{Fault, Operation};
+use test_support::seeds::seeds;
 
 use super::*;
 use crate::client::Client;
@@ -158,7 +162,7 @@ fn a_broker_with_a_full_disk_applies_metadata_once() {
 
 #[test]
 fn a_follower_does_not_acknowledge_failed_writes() {
-    for seed in 0..4 {
+    for seed in seeds(4) {
         let run = Run::healthy(seed, &[]);
         assert_eq!(run.produce(100, -1), ErrorCode::NONE);
         run.silence_controller();
@@ -169,7 +173,7 @@ fn a_follower_does_not_acknowledge_failed_writes() {
 
 #[test]
 fn corruption_found_by_a_fetch_is_repaired_despite_crashes() {
-    for seed in 0..60 {
+    for seed in seeds(60) {
         let mut run = Run::healthy(seed, &[("segment.bytes", "1048576")]);
         (0..4).for_each(|_| assert_eq!(run.produce(600_000, -1), ErrorCode::NONE));
         let (intact, at) = (run.fetch(2), seed as usize % 2);

@@ -8,6 +8,7 @@ use storage::commit_log::Limits;
 use storage::disk::Disk;
 use storage::disk::memory::{EIO, ENOSPC, Fault, Operation};
 use storage::log::Log;
+use test_support::seeds::seeds;
 
 use super::{Core, LOGS, dir};
 use crate::support::world::{NOW_MS, batch, stamp, stamped};
@@ -46,7 +47,7 @@ impl Core {
 
 #[test]
 fn truncated_records_do_not_return_while_other_logs_fill_the_commit_log() {
-    for seed in 0..100 {
+    for seed in seeds(100) {
         let mut core = Core::any(seed);
         core.warm_up();
         for _ in 0..8 {
@@ -65,7 +66,7 @@ fn truncated_records_do_not_return_while_other_logs_fill_the_commit_log() {
 #[test]
 fn io_errors_lose_nothing_that_was_acknowledged() {
     use Operation::{Allocate, Sync, SyncDir, Truncate, Write};
-    for seed in 0..150 {
+    for seed in seeds(150) {
         let mut core = Core::any(seed);
         core.warm_up();
         for _ in 0..3 {
@@ -83,7 +84,7 @@ fn io_errors_lose_nothing_that_was_acknowledged() {
 #[test]
 fn a_region_whose_first_group_found_no_space_leaves_no_gap() {
     let context = &mut Context::from_waker(Waker::noop());
-    for seed in 0..20 {
+    for seed in seeds(20) {
         let mut core = Core::warm(seed, 40 << 10);
         // Each of these appends fills a region.
         core.append_unflushed(0, 5000);
@@ -135,7 +136,7 @@ fn truncation_works_when_the_commit_log_cannot_grow() {
 
 #[test]
 fn acknowledged_tail_keeps_its_preallocation_after_a_rollback() {
-    for seed in 0..100 {
+    for seed in seeds(100) {
         let mut core = Core::warm(seed, 1 << 20);
         // This append makes more preallocation due.
         core.append_unflushed(0, 10_000);
@@ -158,7 +159,7 @@ fn acknowledged_tail_keeps_its_preallocation_after_a_rollback() {
 
 #[test]
 fn recovery_on_a_full_disk_uses_preallocated_space() {
-    for seed in 0..20 {
+    for seed in seeds(20) {
         let mut core = Core::warm(seed, 1 << 20);
         (0..LOGS).for_each(|at| core.append(at, 20_000));
         core.executor.run();
@@ -170,7 +171,7 @@ fn recovery_on_a_full_disk_uses_preallocated_space() {
 
 #[test]
 fn a_tail_whose_write_found_no_space_is_written_later() {
-    for seed in 0..40 {
+    for seed in seeds(40) {
         let mut core = Core::warm(seed, 1 << 20);
         core.disk.fail(Fault::on(Operation::Write).path(".log").errno(ENOSPC));
         let syncing = core.logs[0].sync();

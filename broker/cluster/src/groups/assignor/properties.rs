@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use protocol::ids::Uuid;
 use storage::disk::memory::Random;
+use test_support::seeds::seeds;
 
 use super::super::assignment::Assignment;
 use super::{Assignor, Subscriber, TopicSize};
@@ -124,7 +125,7 @@ impl World {
 }
 
 fn worlds(homogeneous: bool, mut check: impl FnMut(&mut World, u64)) {
-    for seed in 0..150 {
+    for seed in seeds(150) {
         let mut random = Random::new(seed);
         let mut world = World::default();
         for _ in 0..60 {

@@ -12,6 +12,7 @@ use protocol::messages::leave_group_request::MemberIdentity;
 use protocol::messages::*;
 use protocol::primitives::Writer;
 use storage::disk::memory::Random;
+use test_support::seeds::seeds;
 
 use crate::groups::consumer_protocol::parse_assignment;
 use crate::groups::group::Kind;
@@ -520,7 +521,7 @@ impl super::ConsumerGroup {
 
 #[test]
 fn partitions_have_one_owner_and_the_group_converges() {
-    for seed in 0..SEEDS {
+    for seed in seeds(SEEDS) {
         let mut world = World::new(seed);
         for step in 0..200 {
             world.step();

@@ -11,6 +11,7 @@ use protocol::messages::streams_group_heartbeat_request::{
 };
 use protocol::messages::*;
 use storage::disk::memory::Random;
+use test_support::seeds::seeds;
 
 use super::StreamsGroup;
 use super::limits::*;
@@ -248,7 +249,7 @@ fn join_request() -> StreamsGroupHeartbeatRequest {
 
 #[test]
 fn members_never_conflict_and_converge() {
-    for seed in 0..60 {
+    for seed in seeds(60) {
         let mut world = World::new(seed);
         for _ in 0..250 {
             world.step();

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use test_support::seeds::seeds;
+
 use super::*;
 
 const CLUSTERS: u64 = 2000;
@@ -145,7 +147,7 @@ fn check_bytes(brokers: &[Broker], after: &[Partition], seed: u64) {
 
 #[test]
 fn plans_are_valid_even_deterministic_and_final() {
-    for seed in 0..CLUSTERS {
+    for seed in seeds(CLUSTERS) {
         let cluster = random_cluster(seed);
         let planned = plan(&cluster.usable, &cluster.partitions).unwrap();
         let after = moved(&cluster.partitions, &planned);
@@ -180,7 +182,7 @@ fn with_sizes(mut partitions: Vec<Partition>, seed: u64, kind: u64) -> Vec<Parti
 
 #[test]
 fn a_balanced_cluster_is_left_unchanged() {
-    for seed in 0..SEEDS {
+    for seed in seeds(SEEDS) {
         let mut rng = Rng::new(seed);
         let (count, racks) = [(3, 0), (3, 3), (4, 0), (6, 3), (6, 2)][rng.index(5)];
         let before = round_robin(count, 1 + rng.index(4), count * (1 + rng.index(3)), 1 + rng.index(3));

@@ -8,6 +8,7 @@ use protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, SaslAuthenticateRequest, SaslAuthenticateResponse,
     SaslHandshakeRequest, SaslHandshakeResponse,
 };
+use test_support::seeds::seeds;
 
 use super::*;
 
@@ -23,7 +24,7 @@ const SASL: &[&str] = &[
 
 /// Runs a scenario against a broker with these settings.
 fn check_with(settings: &[&str], scenario: impl AsyncFnOnce(SocketAddr) + Copy + 'static) {
-    for seed in 0..5 {
+    for seed in seeds(5) {
         let mut run = Run::new(World::new(seed, false));
         let settings: Vec<_> = settings.iter().map(|&setting| setting.to_owned()).collect();
         run.node = Node::new(&run.world, 1, &settings);

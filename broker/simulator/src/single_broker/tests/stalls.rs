@@ -19,6 +19,7 @@ use protocol::messages::{
 };
 use protocol::records::compression::Codec;
 use test_support::allocations::HeapTraffic;
+use test_support::seeds::seeds;
 
 use super::*;
 
@@ -161,7 +162,7 @@ fn work_on_many_partitions_yields() {
 #[test]
 fn a_large_topic_that_is_deleted_under_load_leaves_nothing_to_its_successor() {
     const PARTITIONS: i32 = 300;
-    for seed in 0..10 {
+    for seed in seeds(10) {
         let mut run = Run::new(World::new(seed, false));
         let address = run.node.address;
         run.clients = Clients::new(&run.world, &[address], PARTITIONS, History::of_one_broker());

@@ -5,6 +5,7 @@ use std::io;
 
 use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use reactor::host;
+use test_support::seeds::seeds;
 
 use super::followers::{count, logged};
 use super::*;
@@ -114,7 +115,7 @@ async fn keep_writing(brokers: Rc<[SocketAddr]>, partition: i32, writes: Rc<Writ
 
 #[test]
 fn the_partitions_of_a_killed_broker_accept_writes_within_a_second() {
-    for seed in 0..12 {
+    for seed in seeds(12) {
         let mut run = Run::probed(seed, if seed < 8 { COMBINED } else { SEPARATE });
         let is_active = seed % 2 == 0;
         let at = run.broker_index(is_active);
@@ -145,7 +146,7 @@ fn dropped_connections_cause_no_failover() {
 
 #[test]
 fn a_frozen_or_powerless_broker_fails_over_when_its_session_expires() {
-    for seed in 0..4 {
+    for seed in seeds(4) {
         let [is_frozen, is_active] = [1, 2].map(|bit| seed & bit != 0);
         let mut run = Run::probed(seed, COMBINED);
         let at = run.broker_index(is_active);
@@ -162,7 +163,7 @@ fn a_frozen_or_powerless_broker_fails_over_when_its_session_expires() {
 
 #[test]
 fn a_restarted_broker_does_not_wait_for_its_old_session() {
-    for seed in 0..8 {
+    for seed in seeds(8) {
         let mut run = Run::probed(seed, if seed < 4 { COMBINED } else { SEPARATE });
         let at = run.broker_index(seed % 2 == 0);
         assert!(seed & 2 == 0 || run.nodes[at].stop(TIMEOUT));
@@ -197,7 +198,7 @@ fn a_second_process_with_the_id_of_a_live_broker_is_refused() {
 
 #[test]
 fn a_shutdown_pauses_no_partition_for_more_than_300_ms() {
-    for seed in 0..8 {
+    for seed in seeds(8) {
         let mut run = Run::probed(seed, if seed < 6 { COMBINED } else { SEPARATE });
         let at = run.broker_index(seed % 2 == 0);
         let pause_ms = run.pause_ms(at, |run| assert!(run.nodes[at].stop(Duration::from_secs(5))));
@@ -292,7 +293,7 @@ fn a_single_node_grows_to_three_under_load_and_can_then_be_lost() {
 
 #[test]
 fn no_broker_is_fenced_when_two_of_five_controllers_become_unreachable() {
-    for seed in 0..8 {
+    for seed in seeds(8) {
         let topology = Topology::new(Layout::Separate(5), Voters::Static);
         let settings = ["broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=300"];
         let mut run = Run::of(World::new(seed, false), topology, &settings);

@@ -10,6 +10,7 @@ use protocol::messages::{
 };
 use reactor::host;
 use test_support::metrics_page::MetricsPage;
+use test_support::seeds::seeds;
 
 use super::*;
 use crate::clients::topic;
@@ -74,7 +75,7 @@ fn auto_create_request(name: &str) -> MetadataRequest {
 
 #[test]
 fn a_request_fails_at_its_timeout_and_is_not_carried_out_later() {
-    for seed in 0..4 {
+    for seed in seeds(4) {
         let mut run = Run::started_with(seed, &[]);
         run.create_by_client("kept");
         // A partitioned controller still receives what was written to its connection once the network heals.
@@ -95,7 +96,7 @@ fn a_request_fails_at_its_timeout_and_is_not_carried_out_later() {
 
 #[test]
 fn a_request_outlasts_an_outage_only_if_its_client_stays() {
-    for seed in 0..4 {
+    for seed in seeds(4) {
         let mut run = Run::started_with(seed, &[]);
         ["kept", "deleted"].into_iter().for_each(|name| run.create_by_client(name));
         run.stop_controller();
@@ -208,7 +209,7 @@ fn producers_get_ids_from_stock_without_a_controller_and_then_a_quick_error() {
 
 #[test]
 fn a_new_replica_has_its_directory_before_the_first_append_and_until_its_deletion() {
-    for seed in 0..20 {
+    for seed in seeds(20) {
         let mut run = Run::started_with(seed, &[]);
         let with_directory = |run: &Run, name: &str| {
             let path = format!("{name}-0/partition.metadata");

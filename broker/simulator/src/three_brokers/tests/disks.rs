@@ -5,6 +5,7 @@ use cluster::metadata::Partition;
 use protocol::records::batch::batches;
 use storage::disk::memory::ENOSPC;
 use storage::format::METADATA_LOG;
+use test_support::seeds::seeds;
 
 use super::followers::{count, logged};
 use super::*;
@@ -105,7 +106,7 @@ fn a_missing_corrupt_or_diverged_metadata_log_is_fetched_again() {
 /// Regression test: records that arrived while the log was closing left its segment preallocated.
 #[test]
 fn a_shutdown_trims_the_metadata_log_although_records_keep_arriving() {
-    for seed in 0..6 {
+    for seed in seeds(6) {
         let mut run = Run::new(World::new(seed, false));
         run.controllers[0].crash(Crash::Killed);
         run.controllers[0].settings.push("metadata.max.idle.interval.ms=100".to_owned());

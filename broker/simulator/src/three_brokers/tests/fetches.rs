@@ -10,6 +10,7 @@ use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, FetchRequest};
 use protocol::records::batch::batches;
 use test_support::allocations::{CountingAllocator, cost_of};
+use test_support::seeds::seeds;
 
 use super::*;
 use crate::clients::topic;
@@ -232,7 +233,7 @@ fn a_fetch_of_one_ready_partition_costs_the_same_among_10_and_1000() {
 #[test]
 fn a_consumer_misses_nothing_while_partitions_limits_and_connections_change() {
     const PARTITIONS: i32 = 6;
-    for seed in 0..16 {
+    for seed in seeds(16) {
         let run = leader(seed, 1, PARTITIONS, &[1]);
         let mut session =
             Session::new(&run, CONSUMER, seed % 4 != 0, (0..PARTITIONS).map(|index| (0, index)));
@@ -324,7 +325,7 @@ fn subscriptions_end_with_their_session_or_connection() {
 
 #[test]
 fn a_follower_of_an_idle_partition_gets_the_full_lag_time_after_an_append() {
-    for seed in 0..4 {
+    for seed in seeds(4) {
         let mut run = Run::with_settings(World::new(seed, false), &["replica.lag.time.max.ms=6000"]);
         run.wait_for_all();
         run.clients.create_topics(CONTROLLER, 3, &[]);

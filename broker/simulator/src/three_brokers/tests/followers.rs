@@ -7,6 +7,7 @@ use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsets
 use protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use storage::disk::Disk;
 use storage::disk::memory::Executor;
+use test_support::seeds::seeds;
 use tracing_subscriber::util::SubscriberInitExt;
 
 use super::*;
@@ -105,7 +106,7 @@ fn recover(run: &mut Run) {
 
 #[test]
 fn a_replica_starts_inside_a_batch_where_its_leader_does() {
-    for seed in 0..12 {
+    for seed in seeds(12) {
         let policy = ["delete", "compact,delete"][seed as usize % 2];
         let mut run = Run::healthy(seed, &[("cleanup.policy", policy)]);
         kill(&mut run, &[2]);
@@ -142,7 +143,7 @@ fn an_emptied_replica_fetches_what_an_unclean_leader_has_below_its_start() {
 
 #[test]
 fn an_acknowledged_delete_records_survives_a_power_loss_on_every_replica() {
-    for seed in 0..6 {
+    for seed in seeds(6) {
         let mut run = Run::healthy(seed, &[]);
         (0..3).for_each(|_| write(&run, 0, "key", 10, -1));
         let misses_deletion = seed % 2 == 1;
@@ -218,7 +219,7 @@ fn missing_segment_files_are_fetched_again() {
 
 #[test]
 fn many_logs_that_fail_at_once_do_not_fail_their_disk() {
-    for seed in 0..4 {
+    for seed in seeds(4) {
         let mut run = Run::healthy(seed, &[]);
         let topic = crate::clients::topic("wide", 24, 3, &[]);
         run.clients.wait_for("wide", crate::clients::create_topic(run.nodes[0].address, topic));

@@ -3,6 +3,7 @@
 use protocol::ids::Uuid;
 use storage::checkpoint::{parse_meta_properties, print_meta_properties};
 use storage::format::{META_PROPERTIES, METADATA_LOG};
+use test_support::seeds::seeds;
 
 use super::*;
 
@@ -58,7 +59,7 @@ fn a_replica_that_was_removed_with_the_metadata_log_does_not_lead_empty() {
 /// The old catalogue names segments that the repaired replica does not have.
 #[test]
 fn a_replica_that_is_killed_right_after_its_repair_can_lead() {
-    for seed in 0..4 {
+    for seed in seeds(4) {
         let mut run = Run::healthy(seed, &[("retention.ms", "-1")]);
         (0..3).for_each(|_| assert_eq!(run.produce(100, -1), ErrorCode::NONE));
         assert!(run.nodes[1].stop(TIMEOUT));

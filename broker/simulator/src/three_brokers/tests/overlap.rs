@@ -2,6 +2,7 @@
 //! that loses such records.
 
 use storage::disk::memory::ENOSPC;
+use test_support::seeds::seeds;
 use tracing::Level;
 
 use super::followers::{count, logged, logged_at};
@@ -105,7 +106,7 @@ fn followers_ahead_of_their_leader_neither_raise_the_high_watermark_nor_leave_th
 
 #[test]
 fn a_leader_that_lost_its_tail_does_not_reuse_the_offsets_in_the_same_epoch() {
-    for seed in 0..8 {
+    for seed in seeds(8) {
         let [is_kafka_3, is_last_in_isr, is_killed] = [1, 2, 4].map(|bit| seed & bit != 0);
         let mut run = cluster_of(Topology { is_kafka_3, ..ONE_CONTROLLER }, seed, 1, &[]);
         replicate_ahead_of_the_leader(&run, Duration::from_secs(60));

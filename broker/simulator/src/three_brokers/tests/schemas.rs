@@ -11,6 +11,7 @@ use protocol::messages::{
     SchemaRegistryRequest, SchemaRegistryResponse,
 };
 use reactor::host;
+use test_support::seeds::{chosen, multiplied, seeds};
 
 use super::*;
 use crate::client::maybe_pause;
@@ -175,8 +176,7 @@ fn run_with_faults(seed: u64, is_verbose: bool) -> usize {
 
 #[test]
 fn ids_are_unique_durable_and_readable_despite_faults() {
-    let number = |variable| std::env::var(variable).ok().and_then(|text| text.parse::<u64>().ok());
-    if let Some(seed) = number("MILLSTREAM_SEED") {
+    if let Some(seed) = chosen() {
         trace::with_logging(|| run_with_faults(seed, true));
         return;
     }
@@ -184,8 +184,8 @@ fn ids_are_unique_durable_and_readable_despite_faults() {
         catch_unwind(|| run_with_faults(seed, false))
             .unwrap_or_else(|_| panic!("run it again with MILLSTREAM_SEED={seed}"))
     };
-    let deletions: usize = (0..SEEDS * number("MILLSTREAM_SEEDS_TIMES").unwrap_or(1)).map(run).sum();
-    assert!(deletions as u64 > SEEDS, "only {deletions} deletions succeeded");
+    let deletions: usize = multiplied(SEEDS).map(run).sum();
+    assert!(deletions as u64 > seeds(SEEDS).end, "only {deletions} deletions succeeded");
 }
 
 impl Run {

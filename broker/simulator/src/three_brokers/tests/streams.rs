@@ -9,6 +9,7 @@ use protocol::messages::streams_group_heartbeat_request::{self as request, Subto
 use protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use reactor::host;
 use storage::disk::memory::Random;
+use test_support::seeds::seeds;
 
 use super::*;
 use crate::client::{CoordinatorType, check_error_code};
@@ -134,7 +135,7 @@ fn every_task_has_one_owner_through_coordinator_failovers() {
         "group.streams.session.timeout.ms=3600000",
         "group.streams.num.standby.replicas=1",
     ];
-    for seed in 0..2 {
+    for seed in seeds(2) {
         let mut run = Run::with_settings(World::new(seed, false), &settings);
         run.start_all();
         run.wait_for_all();

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use storage::disk::memory::Random;
+use test_support::seeds::seeds;
 
 use super::*;
 
@@ -60,7 +61,7 @@ fn check(sizes: &[i32], threads: &mut [Thread], replicas: usize) {
 
 #[test]
 fn a_member_only_gains_or_only_loses_and_nothing_moves_without_a_change() {
-    for seed in 0..100 {
+    for seed in seeds(100) {
         let mut random = Random::new(seed);
         let sizes: Vec<i32> = (0..=random.below(4)).map(|_| 1 + random.below(12) as i32).collect();
         let replicas = random.below(3) as usize;
