@@ -16,6 +16,7 @@ use rustix::process::setpriority_process;
 
 use crate::host::Job;
 use crate::mailbox::Mailbox;
+use crate::runtime::STACK_BYTES;
 use crate::{affinity, sys};
 
 #[derive(Clone)]
@@ -158,7 +159,7 @@ impl ThreadPool {
 
     fn start_thread(&self) -> io::Result<()> {
         let shared = self.shared.clone();
-        let thread = thread::Builder::new().name(shared.name.into());
+        let thread = thread::Builder::new().name(shared.name.into()).stack_size(STACK_BYTES);
         let started = thread.spawn(move || {
             // If setting the affinity fails, for example in a sandbox, only performance suffers.
             let _ = affinity::bind(&shared.cpus);

@@ -30,6 +30,10 @@ use crate::probe::{self, ProbeError};
 use crate::ring;
 use crate::topology::Topology;
 
+/// The stack of cores and helper threads. Unoptimized, compiling the deepest regex that a client may send
+/// takes up to 4 MiB, twice the default. Pages that are never touched cost no memory.
+pub(crate) const STACK_BYTES: usize = 8 << 20;
+
 /// The main task that every core runs, with [`crate::host()`] set.
 pub type Main = Arc<dyn Fn() -> LocalFuture<'static, ()> + Send + Sync>;
 
@@ -271,7 +275,8 @@ fn launch(shared: &Arc<Shared>, bodies: Vec<CoreThread>) -> io::Result<Vec<JoinH
             let is_up = result.is_ok();
             report.send(result).is_ok() && is_up && go.recv().is_ok()
         };
-        match thread::Builder::new().name(format!("core-{core}")).spawn(move || body(&ready)) {
+        let thread = thread::Builder::new().name(format!("core-{core}")).stack_size(STACK_BYTES);
+        match thread.spawn(move || body(&ready)) {
             Ok(thread) => threads.push(thread),
             Err(error) => failure = Some(thread_spawn_error(error)),
         }

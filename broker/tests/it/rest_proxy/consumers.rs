@@ -1,7 +1,9 @@
 //! The consumer instances of one node.
 
+use protocol::messages::{ListTransactionsRequest, ListTransactionsResponse};
 use serde_json::{Value, json};
 use test_support::polling::wait_until;
+use test_support::wire::Wire;
 
 use super::{Instance, TIMEOUT, at_offset, code, column, first_partition, produce, start};
 
@@ -59,6 +61,20 @@ fn a_pattern_follows_topics_as_they_come_and_go() {
     }
     assert_eq!(code(http.delete(&format!("{}/subscription", instance.path))), 204);
     assert_eq!(code(instance.get("/records")), 40903);
+}
+
+#[test]
+fn the_deepest_pattern_fits_in_the_stack_of_a_consumer_and_of_a_core() {
+    let (server, http) = start("rest-deep-pattern", &[]);
+    let instance = Instance::create(&http, json!({}));
+    // An empty quotation lets one repetition apply to another.
+    let pattern = |depth| format!("t{}", r"+\Q\E".repeat(depth));
+    assert_eq!(instance.post("/subscription", json!({"topic_pattern": pattern(251)})), 422);
+    assert_eq!(instance.post("/subscription", json!({"topic_pattern": pattern(245)})), 204);
+    let request =
+        ListTransactionsRequest { transactional_id_pattern: Some(pattern(245)), ..Default::default() };
+    let response: ListTransactionsResponse = Wire::connect(server.address()).call(2, &request);
+    assert_eq!(response.error_code, 0);
 }
 
 #[test]

@@ -190,7 +190,9 @@ impl Key {
 }
 
 fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), RestError> {
-    let spawned = thread::Builder::new().name(name.to_owned()).spawn(work);
+    /// Unoptimized, compiling the deepest `topic_pattern` takes up to 4 MiB, twice the default.
+    const STACK_BYTES: usize = 8 << 20;
+    let spawned = thread::Builder::new().name(name.to_owned()).stack_size(STACK_BYTES).spawn(work);
     spawned.map(drop).map_err(|error| RestError::new(RETRIABLE, format!("cannot start a thread: {error}")))
 }
 
