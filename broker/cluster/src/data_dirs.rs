@@ -232,6 +232,7 @@ impl<'a> Validator<'a> {
 
     fn find_places(&mut self) -> Result<(), String> {
         self.find_completed_moves();
+        // Any order: the set sorts them.
         let arrived: BTreeSet<(Uuid, i32)> = self.places.keys().copied().collect();
         for (at, dir) in self.dirs.iter().enumerate() {
             for (of, directory) in dir.folders.iter().enumerate() {

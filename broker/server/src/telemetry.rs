@@ -4,7 +4,7 @@
 //! `cluster::client_metrics` decides which metrics are requested from a client. This module takes the time as
 //! an argument and never waits.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ pub(crate) struct Telemetry {
     subscriptions: Vec<Subscription>,
     /// Incremented whenever the subscriptions change.
     version: u64,
-    instances: HashMap<Uuid, Instance>,
+    instances: BTreeMap<Uuid, Instance>,
     /// Data points that were pushed but are not exported.
     dropped: u64,
 }

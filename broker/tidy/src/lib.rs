@@ -4,6 +4,7 @@
 #![cfg(test)]
 
 mod cells;
+mod hash_order;
 mod imports;
 mod items;
 mod manifests;
@@ -92,6 +93,7 @@ const CRATES: &[(&str, &str, &[&str])] = &[
     ("broker/workspace-hack", "workspace-hack", &[]),
     ("broker/tidy", "tidy", &[]),
     ("protocol/test-vectors", "test-vectors", &["protocol"]),
+    ("broker/conformance", "conformance", &[]),
     ("broker/test-broker", "test-broker", &["protocol", "storage", "client", "test-support"]),
     ("broker/test-support", "test-support", &["protocol"]),
     ("bench-harness", "bench-harness", &["protocol"]),
@@ -120,7 +122,8 @@ const WORDS: &[(&str, &[&str])] = &[
     ("print!", PRINTERS),
     ("eprint!", PRINTERS),
 ];
-const JSON_PARSERS: &[&str] = &["broker/json/", "bench-harness/", "/tests/"];
+const JSON_PARSERS: &[&str] =
+    &["broker/json/", "bench-harness/", "broker/test-broker/", "protocol/test-vectors/", "/tests/"];
 const PRINTERS: &[&str] = &[
     "/build.rs",
     "broker/cli/",
@@ -130,6 +133,8 @@ const PRINTERS: &[&str] = &[
     "broker/src/main.rs",
     "broker/src/process/banner.rs",
     "broker/simulator/",
+    "broker/test-broker/",
+    "broker/test-support/src/prerequisites.rs",
     "bench-harness/",
     "protocol/generator/",
     "/tests/",
@@ -150,6 +155,23 @@ const PURE: &[(&str, &[&str])] = &[
 const IMPURE: &[&str] =
     &["async", ".await", "std::fs", "std::net", "std::thread", "Instant", "SystemTime", "Utc::now"];
 
+/// The crates whose code runs on a core.
+const ON_CORES: &[&str] = &[
+    "protocol",
+    "storage",
+    "broker/client",
+    "broker/cluster",
+    "broker/config",
+    "broker/fairness",
+    "broker/reactor",
+    "broker/registry",
+    "broker/schema",
+    "broker/security",
+    "broker/server",
+    "broker/settings",
+    "broker/tiering",
+];
+
 /// A crate's directory, and files in it that may use each other in a cycle.
 const ALLOWED_CYCLES: &[(&str, &[&str])] = &[
     // An operation in flight keeps its file open, and the file submits operations.
@@ -163,7 +185,7 @@ const WRITABLE_CELLS: &[(&str, &str, usize)] = &[
     ("http-api", "Consumer", 1),
     ("registry", "Version", 1),
     ("server", "Auth", 1),
-    ("server", "Caller", 4),
+    ("server", "Caller", 3),
     ("server", "Connection", 2),
     ("server", "ConnectionMeter", 1),
     ("server", "Connections", 2),
@@ -218,6 +240,7 @@ fn the_tree_is_tidy() {
         ("words", words::words),
         ("environment", words::environment),
         ("writable cells", cells::writable),
+        ("hash order", hash_order::iterations),
         ("dead files", references::dead_files),
         ("links", references::links),
         ("mentions of pages", manual::mentions),

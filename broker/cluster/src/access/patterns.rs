@@ -158,6 +158,7 @@ impl<T: Content> Patterns<T> {
         mut is_wanted: impl FnMut((&[u8], PatternType), &T) -> bool,
     ) -> bool {
         let Some(of) = self.of(kind) else { return false };
+        // Any order: the predicate has no side effects.
         if of.literal.iter().any(|(name, content)| is_wanted((name, PatternType::Literal), content)) {
             return true;
         }

@@ -62,6 +62,7 @@ impl Auth {
         let mut cache = self.token_credentials.borrow_mut();
         let key = (id.to_owned(), hash);
         if !cache.contains_key(&key) {
+            // Any order: each entry is judged alone.
             cache.retain(|(id, _), _| image.security.tokens.contains_key(id));
             cache.insert(key.clone(), credential(hash, &config.secret, id));
         }

@@ -220,6 +220,7 @@ impl ConnectionBalancer {
     fn address_throttle_ms(&mut self, from: IpAddr, limit: f64, window: Window, now: Uptime) -> i64 {
         let by_address = &mut self.rates.by_address;
         if by_address.len() >= ADDRESSES_MAX {
+            // Any order: each entry is judged alone.
             by_address.retain(|_, rate| !rate.is_idle(window, now));
         }
         if by_address.len() >= ADDRESSES_MAX && !by_address.contains_key(&from) {

@@ -66,6 +66,7 @@ impl TxnEndWatches {
     /// Treats all watched transactions in a partition as ended: under another leader any of them may end, and
     /// its marker is replicated here unnoticed.
     pub(crate) fn record_leader_change(&self, id: PartitionId) {
+        // Any order: each watch only sets its own flag.
         self.0.borrow().values().flatten().for_each(|it| it.record_txn_end(id));
     }
 

@@ -163,9 +163,9 @@ impl CachedPartitions {
             }
         }
         if self.response.len() < self.len() {
+            // Any order: they are sorted below.
             let mut unnamed: Vec<_> = self.slots.values().copied().collect();
             unnamed.retain(|slot| self.entries[*slot as usize].order < first_order);
-            // Sort, because the map's order is random and simulated runs must be repeatable.
             unnamed.sort_unstable();
             self.remove(unnamed);
         }
@@ -241,6 +241,7 @@ impl CachedPartitions {
 
     fn mark_all_changed(&mut self) {
         self.changed.clear();
+        // Any order: they are sorted below.
         self.changed.extend(self.slots.values());
         self.changed.iter().for_each(|slot| self.entries[*slot as usize].is_changed = true);
         self.sort_changed();

@@ -5,7 +5,9 @@
 //! partitions. The session id encodes the core, and a fetch on another core borrows the session's fetcher by
 //! message.
 
-use foldhash::{HashMap, HashMapExt};
+use std::collections::HashMap;
+
+use foldhash::fast::FixedState;
 use protocol::error_code::ErrorCode;
 
 use super::fetcher::Fetcher;
@@ -53,12 +55,12 @@ pub(crate) struct FetchSessionCache {
     cores: usize,
     /// For consumers. With none, followers get no sessions either.
     slots: usize,
-    open: HashMap<i32, Session>,
+    open: HashMap<i32, Session, FixedState>,
 }
 
 impl FetchSessionCache {
     pub(crate) fn new(core: usize, cores: usize, slots: usize) -> Self {
-        Self { core, cores, slots, open: HashMap::new() }
+        Self { core, cores, slots, open: HashMap::default() }
     }
 
     /// Opens a session, whose fetcher must be put back later. Returns its id and the fetcher of the session

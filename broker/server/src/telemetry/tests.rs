@@ -151,6 +151,18 @@ fn disconnected_clients_expire() {
     assert_eq!(fixture.telemetry.snapshot().instances, 0);
 }
 
+/// A simulation must repeat from its seed.
+#[test]
+fn the_lowest_id_is_evicted_among_instances_that_expire_together() {
+    let fixture = &mut Fixture::new();
+    for at in 0..INSTANCES_MAX as u64 + 2 {
+        fixture.client.instance_id = Uuid::from_u64_pair(1, at);
+        fixture.get_subscription().unwrap();
+    }
+    let is_kept = |at| fixture.telemetry.instances.contains_key(&Uuid::from_u64_pair(1, at));
+    assert_eq!([0, 1, 2].map(is_kept), [false, false, true]);
+}
+
 #[test]
 fn instances_and_bytes_are_limited() {
     let fixture = &mut Fixture::new();
