@@ -1,4 +1,4 @@
-//! Every public path, field, variant and method of version 0.1.0 still compiles. Nothing here runs.
+//! Released public paths, fields, variants and methods still compile. Nothing here runs.
 #![allow(deprecated, unused, clippy::all, clippy::too_many_lines, reason = "only names the released items")]
 
 macro_rules! items {
@@ -360,6 +360,144 @@ fn names() {
     methods!(cluster::transactions::Transactions: counts);
 }
 
+/// The quorum, share partitions and settings, as of version 0.2.0.
+#[rustfmt::skip]
+fn later_names() {
+    items! { cluster::client_metrics:
+        CLIENT_METRICS_SETTINGS Client ClientSubscription INTERVALS_MS Subscription find hash interval_ms
+        subscription_for
+    }
+    items! { cluster::group_settings:
+        DeadLetterQueue GROUP_SETTINGS GroupDefaults GroupSetting OffsetReset ShareGroupConfig
+        StreamsGroupConfig bounds check check_default find unsupported_value_error
+    }
+    fields!(cluster::group_settings::DeadLetterQueue: topic copies_records);
+    fields! { cluster::group_settings::GroupDefaults:
+        share_max_size share_max_sessions share_initialize_retry_interval_ms streams_max_size
+        serves_streams_protocol
+    }
+    methods!(cluster::group_settings::GroupDefaults: new);
+    fields!(cluster::group_settings::GroupSetting: setting synonyms is_internal);
+    items!(cluster::group_settings::OffsetReset: Latest Earliest ByDuration);
+    fields! { cluster::group_settings::ShareGroupConfig:
+        session_timeout_ms heartbeat_interval_ms assignment_interval_ms record_lock_duration_ms
+        delivery_count_limit max_record_locks offset_reset is_read_committed allows_renewal
+        dead_letter_queue drops_dead_letters
+    }
+    methods!(cluster::group_settings::ShareGroupConfig: is_enabled of);
+    fields! { cluster::group_settings::StreamsGroupConfig:
+        session_timeout_ms heartbeat_interval_ms assignment_interval_ms initial_rebalance_delay_ms
+        num_standby_replicas acceptable_recovery_lag task_offset_interval_ms rack_aware_assignment_tags
+    }
+    methods!(cluster::group_settings::StreamsGroupConfig: is_enabled of);
+    items! { cluster::live_settings:
+        ALL_LOG_DIRS ASSIGNMENT_INTERVAL_MS CORDONED CORDONED_LOG_DIRS DEAD_LETTER_AUTO_CREATE
+        DEAD_LETTER_PREFIX DEDUPE_BUFFER_SIZE LISTENER_PREFIX LIVE_SETTINGS check find key_setting
+        listener_limit own per_broker_only split_listener without_effect
+    }
+    items! { cluster::quorum:
+        Address BatchId Channel Effect Election Input Lane Leadership LogIndex Now OTHER_HISTORY_ADVICE
+        ProposeError Quorum RecentBatches RecordsRead Recovered ReplicaKey ReplicaStatus Request Response
+        Role SendError Settings SnapshotId SnapshotRead Status Timeouts Token
+    }
+    fields!(cluster::quorum::Address: host port);
+    fields!(cluster::quorum::BatchId: base_offset end_offset epoch previous_epoch crc);
+    methods!(cluster::quorum::BatchId: of);
+    fields!(cluster::quorum::Channel: address lane);
+    items! { cluster::quorum::Effect:
+        PersistElection Truncate Append WriteSnapshot Send Respond RespondWithRecords RespondWithSnapshot
+        Proposed Commit LeadershipChanged Warn
+    }
+    fields!(cluster::quorum::Election: epoch leader_id voted);
+    items! { cluster::quorum::Input:
+        Tick Request Response Propose UpgradeVersion Appended SnapshotWritten SnapshotInstalled WriteFailed
+        SnapshotTaken LogTrimmed Shutdown
+    }
+    items!(cluster::quorum::Lane: Election Fetch Membership);
+    fields!(cluster::quorum::Leadership: role epoch leader_id);
+    methods! { cluster::quorum::LogIndex:
+        end_offset kraft_version last_epoch new push set_committed set_incomplete voters
+    }
+    fields!(cluster::quorum::Now: monotonic_ms wall_ms);
+    items!(cluster::quorum::ProposeError: NotLeader OffsetTaken WriteFailed Invalid);
+    methods! { cluster::quorum::Quorum:
+        check_snapshot current_as_of_ms deadline_ms end_offset established_epoch has_handed_over
+        high_watermark is_incomplete is_sole_voter kraft_version last_committed leader_address leadership
+        new status step verified_leader_address voters
+    }
+    methods!(cluster::quorum::RecentBatches: commit compare last_committed push sample truncate);
+    fields!(cluster::quorum::RecordsRead: offset bytes_max);
+    methods!(cluster::quorum::RecordsRead: into_response);
+    fields!(cluster::quorum::Recovered: election log takes_over);
+    fields!(cluster::quorum::ReplicaKey: id directory_id);
+    methods!(cluster::quorum::ReplicaKey: names);
+    fields!(cluster::quorum::ReplicaStatus: key end_offset last_fetch_wall_ms last_caught_up_wall_ms);
+    items! { cluster::quorum::Request:
+        Vote BeginQuorumEpoch EndQuorumEpoch Fetch FetchSnapshot DescribeQuorum AddRaftVoter RemoveRaftVoter
+        UpdateRaftVoter ApiVersions
+    }
+    items! { cluster::quorum::Response:
+        Vote BeginQuorumEpoch EndQuorumEpoch Fetch FetchSnapshot DescribeQuorum AddRaftVoter RemoveRaftVoter
+        UpdateRaftVoter ApiVersions
+    }
+    methods!(cluster::quorum::Response: for_version);
+    items!(cluster::quorum::Role: Unattached Prospective Candidate Leader Follower Resigned);
+    items!(cluster::quorum::SendError: Refused Unsupported Failed);
+    fields! { cluster::quorum::Settings:
+        cluster_id local listener endpoints static_voters bootstrap auto_join timeouts fetch_bytes_max seed
+    }
+    fields!(cluster::quorum::SnapshotId: end_offset epoch);
+    fields!(cluster::quorum::SnapshotRead: id position bytes_max);
+    methods!(cluster::quorum::SnapshotRead: into_response);
+    fields! { cluster::quorum::Status:
+        leadership is_voter voted end_offset last_epoch high_watermark kraft_version voters observers
+        has_uncommitted_voter_change
+    }
+    fields! { cluster::quorum::Timeouts:
+        fetch_ms election_ms election_backoff_max_ms request_ms retry_backoff_ms
+    }
+    items! { cluster::setting:
+        Default Importance InvalidValue Kind Setting SupportLevel Validator Value address_limits
+        has_reference
+    }
+    items! { cluster::share_partition:
+        Acknowledgements AcquireLimits AcquireMode AcquiredRange Cause DeadLetterRange LogBatch PendingWrite
+        SessionId SharePartition Tally Version
+    }
+    methods!(cluster::share_partition::Acknowledgements: is_empty);
+    fields!(cluster::share_partition::AcquireLimits: mode records_max range_len);
+    items!(cluster::share_partition::AcquireMode: BatchOptimized RecordLimit);
+    methods!(cluster::share_partition::AcquireMode: from_code);
+    fields!(cluster::share_partition::AcquiredRange: offsets delivery_count);
+    items!(cluster::share_partition::Cause: Rejected DeliveryLimit);
+    fields!(cluster::share_partition::DeadLetterRange: first_offset last_offset delivery_count cause);
+    fields!(cluster::share_partition::LogBatch: offsets is_skipped);
+    fields!(cluster::share_partition::SessionId: 0);
+    methods! { cluster::share_partition::SharePartition:
+        acknowledge acquire acquire_more complete_dead_letters complete_write continues dead_letters
+        end_offset expire_locks in_flight is_last_delivery_next is_start_stored is_stored load needs_write
+        next_expiry next_read next_write release_session request_write skip_deleted start_offset take_tally
+    }
+    fields! { cluster::share_partition::Tally:
+        deliveries redeliveries accepted discarded expired_locks dead_letters dead_letter_failures deleted
+    }
+    methods!(cluster::share_partition::Tally: add);
+    items!(cluster::tiering_settings: SYSTEM_ENABLE TOPIC_ENABLE TieringSettings check_defaults is_tiered);
+    fields! { cluster::tiering_settings::TieringSettings:
+        is_enabled is_copy_disabled deletes_on_disable local_retention_ms local_retention_bytes copy_lag_ms
+        copy_lag_bytes
+    }
+    methods!(cluster::tiering_settings::TieringSettings: resolve);
+    items! { cluster::topic_settings:
+        ACCEPTS_DEAD_LETTERS CompressionType KEY_VALIDATION RECORD_NAME_STRATEGY Synonym TOPIC_NAME_STRATEGY
+        TOPIC_RECORD_NAME_STRATEGY TimestampType TopicSetting VALUE_VALIDATION ValidationSettings
+        WRITE_CACHING dynamic_default find
+    }
+    items!(cluster::units: Unit parse_byte_rate parse_bytes parse_duration to_plain_value to_plain_value_of);
+    items!(cluster::units::Unit: Bytes BytesPerSecond Microseconds Milliseconds Seconds Minutes Hours);
+    methods!(cluster::units::Unit: of);
+}
+
 // Generic methods cannot be named without their argument types.
 
 fn principal_user(name: impl Into<Box<str>>) {
@@ -430,4 +568,8 @@ fn leadership_low_watermark(
     is_there: impl Fn(i32) -> bool,
 ) {
     let _ = <cluster::replication::Leadership>::low_watermark(it, leader_start, is_there);
+}
+
+fn acknowledgements_parse(batches: Vec<(i64, i64, &[i8])>, may_renew: bool) {
+    let _ = <cluster::share_partition::Acknowledgements>::parse(batches, may_renew);
 }
