@@ -61,11 +61,6 @@ impl Consent {
         Ok(is_confirmed)
     }
 
-    /// Like [`confirm_on_terminal`], for the milder form of a command that has these flags.
-    pub(crate) fn confirm_on_terminal(&self, action: &str) -> Result<(), Failure> {
-        confirm_on_terminal(self.yes || self.dry_run, action)
-    }
-
     /// Reports what is done, unless the prompt has.
     pub(crate) fn announce(&self, action: &str) {
         match (self.dry_run, self.yes) {
@@ -74,16 +69,6 @@ impl Consent {
             _ => {}
         }
     }
-}
-
-/// Whether a person is there to reply. A script that captures standard error would hide the prompt.
-pub(crate) fn is_interactive() -> bool {
-    io::stdin().is_terminal() && io::stderr().is_terminal()
-}
-
-/// Prompts on a terminal, for the commands that scripts may run without `--yes`.
-pub(crate) fn confirm_on_terminal(yes: bool, action: &str) -> Result<(), Failure> {
-    if yes || !is_interactive() { Ok(()) } else { prompt(action, "yes") }
 }
 
 fn prompt(statement: &str, word: &str) -> Result<(), Failure> {

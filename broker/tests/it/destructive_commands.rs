@@ -1,4 +1,4 @@
-//! Commands that destroy something refuse doubtful input, state what they affect, and prompt on a terminal.
+//! Commands that destroy something refuse doubtful input and state what they affect. Only some prompt.
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -8,6 +8,7 @@ use client::time::{format_time, now_ms};
 use rustix::fs::{Mode, OFlags};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use test_broker::commands::{binary, command, fails};
+use test_broker::transactional_producer::TransactionalProducer;
 
 use crate::admin_commands::Operator;
 
@@ -70,9 +71,14 @@ fn doubtful_times_change_nothing_and_others_are_spelled_out() {
 }
 
 #[test]
-fn commands_that_scripts_run_without_yes_prompt_on_a_terminal() {
+fn commands_that_scripts_run_without_yes_do_not_prompt_on_a_terminal() {
     let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-    let settings = [authorizer, "super.users=User:ANONYMOUS", "schema_registry=true"];
+    let settings = [
+        authorizer,
+        "super.users=User:ANONYMOUS",
+        "schema_registry=true",
+        "transaction.state.log.num.partitions=1",
+    ];
     let it = Operator::start("destructive-prompts", &settings);
     it.fill("orders");
     it.ok("group reset-offsets billing -t orders --to 1 --execute");
@@ -81,25 +87,32 @@ fn commands_that_scripts_run_without_yes_prompt_on_a_terminal() {
     fails(&it.run("acl add --allow-principal User:b --consumer --topic orders"), 2, "--group");
     it.broker.stdout_of(&["user", "add", "alice"], "secret\n");
     it.broker.stdout_of(&["schema", "register", "lines", "-"], "\"string\"");
-    for (line, question) in [
-        (
-            "group reset-offsets billing --to beginning --execute",
-            "skips no records and repeats up to 2 records",
-        ),
-        ("group delete billing", "deleting billing with all committed offsets"),
-        ("acl remove --subject lines", "removing 3 ACLs"),
-        ("user remove alice", "removing credentials of alice"),
-        ("schema delete lines", "soft-deleting lines"),
+    TransactionalProducer::new(&it.broker, "writer").send("orders", 0, "open");
+    for (line, listing, removed) in [
+        ("group reset-offsets billing --to beginning --execute", "group describe billing", "orders [0]\t1\t"),
+        ("group delete billing", "group list", "billing"),
+        ("acl remove --subject lines", "acl list", "lines"),
+        ("user remove alice", "user list", "alice"),
+        ("schema delete lines", "schema list", "lines"),
+        ("transaction abort writer", "transaction list", "Ongoing"),
     ] {
-        // The second question shows that the first reply changed nothing.
-        for (reply, expected) in [("no", 1), ("yes", 0)] {
-            let (code, shown) = on_terminal(&it, line, reply);
-            assert!(
-                code == expected && shown.contains(&format!("{question}. Type `yes`")),
-                "{line}: {shown}"
-            );
-        }
+        assert!(it.ok(listing).contains(removed), "{listing}");
+        let (code, shown) = on_terminal(&it, line, "no");
+        assert!(code == 0 && !it.ok(listing).contains(removed), "{line}: {shown}");
     }
     assert_eq!(on_terminal(&it, "group reset-offsets billing -t orders --to 1 --yes", "no").0, 0);
     assert_eq!(on_terminal(&it, "group delete billing --yes", "no").0, 0);
+}
+
+#[test]
+fn commands_that_need_yes_prompt_unless_given_execute() {
+    let mut it = Operator::start("destructive-execute", &[]);
+    it.fill("orders");
+    for (flags, reply, code, prompts, start) in
+        [("1", "no", 1, true, 0), ("1", "delete", 0, true, 1), ("2 --execute", "no", 0, false, 2)]
+    {
+        let (exit, shown) =
+            on_terminal(&it, &format!("topic delete-records orders --before-offset {flags}"), reply);
+        assert_eq!((exit, shown.contains("Type `delete`"), it.starts("orders")), (code, prompts, [start; 2]));
+    }
 }

@@ -1,8 +1,5 @@
 //! `millstream acl remove`.
 
-use std::collections::BTreeSet;
-
-use client::Client;
 use cluster::access::{Operation, ResourceType};
 use protocol::messages::create_acls_request::AclCreation;
 use protocol::messages::delete_acls_request::DeleteAclsFilter;
@@ -10,9 +7,8 @@ use protocol::messages::delete_acls_request::DeleteAclsFilter;
 use super::bindings::Bindings;
 use super::format_acl;
 use crate::brokers::Brokers;
-use crate::consent::{confirm_on_terminal, is_interactive};
 use crate::failure::{Failure, report_all};
-use crate::output::{Output, count, remark};
+use crate::output::{Output, remark};
 
 #[derive(clap::Args)]
 #[command(after_help = "Examples:
@@ -24,7 +20,7 @@ Without a principal, all ACLs of the specified resources are removed, or those f
 pub(crate) struct Arguments {
     #[command(flatten)]
     rules: Bindings,
-    /// Do not prompt for confirmation on a terminal
+    /// Has no effect, because this command does not prompt
     #[arg(short, long, alias = "force")]
     yes: bool,
     #[command(flatten)]
@@ -47,9 +43,6 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
             .collect()
     };
     let mut client = arguments.brokers.connect()?;
-    if !arguments.yes && is_interactive() {
-        confirm(&mut client, &filters)?;
-    }
     let results = client.retry(|client| client.delete_acls(filters.clone()))?;
     let (mut output, mut failures) = (Output::report(), Vec::new());
     let has_matches = results.iter().any(|deletions| !deletions.is_empty());
@@ -70,15 +63,6 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
     output.flush()?;
     report_all(failures)
-}
-
-fn confirm(client: &mut Client, filters: &[DeleteAclsFilter]) -> Result<(), Failure> {
-    let mut matched = BTreeSet::new();
-    for filter in filters {
-        matched.extend(client.retry(|client| client.acls(filter))?.iter().map(format_acl));
-    }
-    matched.iter().for_each(|acl| remark(acl));
-    confirm_on_terminal(matched.is_empty(), &format!("removing {}", count(matched.len() as u64, "ACL")))
 }
 
 fn with_operations(filter: &DeleteAclsFilter, operations: &[Operation]) -> Vec<DeleteAclsFilter> {

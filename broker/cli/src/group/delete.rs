@@ -5,7 +5,6 @@ use protocol::error_code::ErrorCode;
 
 use super::GroupNames;
 use crate::brokers::Brokers;
-use crate::consent::confirm_on_terminal;
 use crate::failure::{Failure, report_all};
 use crate::output::Output;
 
@@ -17,7 +16,7 @@ use crate::output::Output;
 pub(crate) struct Arguments {
     #[command(flatten)]
     groups: GroupNames,
-    /// Do not prompt for confirmation on a terminal
+    /// Has no effect, because this command does not prompt
     #[arg(short, long)]
     yes: bool,
     #[command(flatten)]
@@ -27,7 +26,6 @@ pub(crate) struct Arguments {
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut client = arguments.brokers.connect()?;
     let names = arguments.groups.get();
-    confirm_on_terminal(arguments.yes, &format!("deleting {} with all committed offsets", names.join(", ")))?;
     let mut output = Output::report();
     let mut failures = Vec::new();
     for name in &names {

@@ -18,7 +18,6 @@ use super::position::{Target, export_field};
 use super::{OFFSETS_TOPIC, format_partition, no_such_group, nothing_committed};
 use crate::brokers::Brokers;
 use crate::completeness::Completeness;
-use crate::consent::{confirm_on_terminal, is_interactive};
 use crate::failure::{Failure, report_all};
 use crate::output::{JSON_VERSION, Output, Table, cell, count, format_time, remark};
 use crate::selection::{PartitionSelection, partitions_of};
@@ -54,10 +53,10 @@ pub(crate) struct Arguments {
     partitions: Vec<i32>,
     #[command(flatten)]
     target: Target,
-    /// Commit the new offsets, on a terminal after a confirmation
+    /// Commit the new offsets
     #[arg(long)]
     execute: bool,
-    /// Like --execute, without the confirmation
+    /// The same as --execute
     #[arg(short, long)]
     yes: bool,
     /// Only show the new offsets, which is the default
@@ -159,7 +158,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
             Err(failure) => omit(group, failure, &mut failures, &mut completeness),
         }
     }
-    announce(arguments, &resets)?;
+    announce(&resets);
     for mut reset in if arguments.executes() { mem::take(&mut resets) } else { Vec::new() } {
         match commit(&mut client, &mut reset) {
             Ok(errors) => {
@@ -186,10 +185,10 @@ fn omit(group: &str, cause: Failure, failures: &mut Vec<Failure>, completeness: 
     completeness.omissions.add(OmissionReason::Unavailable, format!("group {group} is omitted"));
 }
 
-/// Reports which time is meant and how many records are affected, and on a terminal prompts.
-fn announce(arguments: &Arguments, resets: &[Reset]) -> Result<(), Failure> {
+/// Reports which time is meant and how many records are affected.
+fn announce(resets: &[Reset]) {
     let (whom, time_ms) = match resets {
-        [] => return Ok(()),
+        [] => return,
         [only] => (format!("group {}", only.group), only.time_ms),
         [first, ..] => (count(resets.len() as u64, "group"), first.time_ms),
     };
@@ -206,13 +205,9 @@ fn announce(arguments: &Arguments, resets: &[Reset]) -> Result<(), Failure> {
         amount(effect.skipped_records),
         amount(effect.repeated_records)
     );
-    if arguments.execute && !arguments.yes && is_interactive() {
-        return confirm_on_terminal(false, &action);
-    }
     if time_ms.is_some() || effect.skipped_records > 0 || effect.repeated_records > 0 {
         remark(&action);
     }
-    Ok(())
 }
 
 /// Returns the groups that have offsets for any of the topics, or for any topic if none is named.

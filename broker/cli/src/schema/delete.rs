@@ -15,8 +15,7 @@ use crate::subjects;
   millstream schema delete orders-value 3
   millstream schema delete orders-value --permanent --yes
 
-A soft deletion hides versions, but their records can still be decoded. Without a terminal, only \
---permanent needs --yes.")]
+A soft deletion hides versions, but their records can still be decoded. Only --permanent prompts.")]
 pub(crate) struct Arguments {
     /// The subject
     #[arg(value_parser = subjects::subject)]
@@ -38,11 +37,9 @@ pub(crate) struct Arguments {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let Arguments { subject, number, permanent, consent, .. } = arguments;
-    let part = number.map(|it| format!("version {it} of ")).unwrap_or_default();
     if *permanent {
+        let part = number.map(|it| format!("version {it} of ")).unwrap_or_default();
         consent.confirm(&format!("permanently deleting {part}{subject}"), subject)?;
-    } else {
-        consent.confirm_on_terminal(&format!("soft-deleting {part}{subject}"))?;
     }
     let mut client = arguments.brokers.connect()?;
     let versions = match (consent.dry_run, *number) {

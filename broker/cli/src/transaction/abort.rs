@@ -3,7 +3,6 @@
 use super::hanging::Hanging;
 use super::no_such_id;
 use crate::brokers::Brokers;
-use crate::consent::confirm_on_terminal;
 use crate::failure::{Failure, report_all};
 use crate::output::Output;
 use crate::selection::distinct;
@@ -27,7 +26,7 @@ pub(crate) struct Arguments {
     /// Also abort transactions for which the coordinator recorded a commit; their records are lost
     #[arg(long, requires = "hanging")]
     force: bool,
-    /// Do not prompt for confirmation on a terminal
+    /// Has no effect, because this command does not prompt
     #[arg(short, long)]
     yes: bool,
 }
@@ -41,8 +40,6 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         let found = client.retry(|client| client.transaction(id))?.ok_or_else(|| no_such_id(id))?;
         states.push(found.transaction_state);
     }
-    let action = format!("aborting the open transactions of {}, and fencing the producers", ids.join(", "));
-    confirm_on_terminal(arguments.yes || ids.is_empty(), &action)?;
     let mut output = Output::report();
     let mut failures = Vec::new();
     for (id, state) in ids.iter().zip(states) {
@@ -59,7 +56,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     output.flush()?;
     report_all(failures)?;
     if arguments.hanging.hanging {
-        arguments.hanging.end(&mut client, false, arguments.force, arguments.yes)?;
+        arguments.hanging.end(&mut client, false, arguments.force)?;
     }
     Ok(())
 }

@@ -16,7 +16,7 @@ pub(crate) struct Arguments {
     /// Commit without proof from the coordinator's log; records of aborted transactions may become visible
     #[arg(long, requires = "topic")]
     force: bool,
-    /// Do not prompt for confirmation on a terminal
+    /// Has no effect, because this command does not prompt
     #[arg(short, long)]
     yes: bool,
 }
@@ -26,5 +26,5 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         let usage = Failure::usage("only its producer can commit a transaction that is in progress");
         return Err(usage.hint("add --hanging to commit transactions that no coordinator will end"));
     }
-    arguments.hanging.end(&mut arguments.brokers.connect()?, true, arguments.force, arguments.yes)
+    arguments.hanging.end(&mut arguments.brokers.connect()?, true, arguments.force)
 }

@@ -10,7 +10,6 @@ use client::error::ClientError;
 use cluster::units::parse_duration;
 
 use crate::completeness::Completeness;
-use crate::consent::confirm_on_terminal;
 use crate::failure::{Failure, report_all};
 use crate::output::{Output, remark};
 
@@ -47,13 +46,7 @@ impl Hanging {
 
     /// Commits or aborts the hanging transactions for which that matches the coordinator's log, or all of
     /// them with `force`.
-    pub(super) fn end(
-        &self,
-        client: &mut Client,
-        is_commit: bool,
-        force: bool,
-        yes: bool,
-    ) -> Result<(), Failure> {
+    pub(super) fn end(&self, client: &mut Client, is_commit: bool, force: bool) -> Result<(), Failure> {
         let mut completeness = Completeness::default();
         let found = self.find(client, &mut completeness)?;
         if found.is_empty() {
@@ -65,9 +58,6 @@ impl Hanging {
                 "the outcome of a transaction is read from the coordinators' log; --force skips that check",
             )
         })?;
-        let verb = if is_commit { "committing" } else { "aborting" };
-        let locations: Vec<String> = found.iter().map(OpenTransaction::location).collect();
-        confirm_on_terminal(yes || found.is_empty(), &format!("{verb} {}", locations.join(", ")))?;
         let (mut output, mut failures) = (Output::report(), Vec::new());
         for open in &found {
             let recorded = history.as_ref().map(|history| history.of(open));

@@ -5,7 +5,6 @@ use client::error::ClientError;
 
 use super::Mechanism;
 use crate::brokers::Brokers;
-use crate::consent::confirm_on_terminal;
 use crate::failure::{Failure, report_all};
 use crate::output::{Output, remark};
 
@@ -22,7 +21,7 @@ pub(crate) struct Arguments {
     /// Remove only the credential for this mechanism; defaults to all
     #[arg(long, value_enum, ignore_case = true)]
     mechanism: Option<Mechanism>,
-    /// Do not prompt for confirmation on a terminal
+    /// Has no effect, because this command does not prompt
     #[arg(short, long)]
     yes: bool,
     #[command(flatten)]
@@ -31,7 +30,6 @@ pub(crate) struct Arguments {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut client = arguments.brokers.connect()?;
-    confirm_on_terminal(arguments.yes, &format!("removing credentials of {}", arguments.names.join(", ")))?;
     let mut output = Output::report();
     let mut failures = Vec::new();
     for name in &arguments.names {
