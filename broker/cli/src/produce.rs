@@ -63,11 +63,11 @@ pub struct Arguments {
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     from_line: u64,
     /// Split each line into key and payload at the first occurrence of this delimiter; escapes such as \t and
-    /// \x1f are supported
+    /// \x1f are supported, and blank lines are skipped
     #[arg(short = 'K', long, value_name = "TEXT", value_parser = bytes, conflicts_with = "json")]
     key_delimiter: Option<Bytes>,
     /// parse.key=true, key.separator=TEXT and ignore.error=true, as for kafka-console-producer.sh. With
-    /// parse.key, a line without the separator is invalid unless ignore.error is set
+    /// parse.key, a line without the separator is invalid unless it is blank or ignore.error is set
     #[arg(long = "property", alias = "reader-property", value_name = "NAME=VALUE")]
     #[arg(conflicts_with_all = ["json", "key_delimiter"])]
     properties: Vec<String>,

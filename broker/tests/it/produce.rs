@@ -36,6 +36,16 @@ fn produce_spreads_records_and_accounts_for_every_line() {
 }
 
 #[test]
+fn blank_lines_are_skipped_when_keys_are_parsed() {
+    let broker = Server::start("produce-blank", &["--shards", "1"]);
+    for (topic, flag, value) in [("kafka", "--property", "parse.key=true"), ("kcat", "-K", "\t")] {
+        let outcome = broker.run(&["produce", topic, flag, value], b"a\t1\n\n \r\n\t\nb\t2\n\n");
+        assert_eq!((outcome.code, outcome.err.as_str()), (0, ""));
+        assert_eq!(broker.stdout_of(&["consume", topic, "-e", "-f", "%k=%s,"], ""), "a=1,=,b=2,");
+    }
+}
+
+#[test]
 fn produce_reports_input_that_would_not_arrive_as_meant() {
     let broker = Server::start("produce-surprises", &["--shards", "1"]);
     let (keyed, text) = (["produce", "keyed", "--property", "parse.key=true"], b"a\t1\nb 2\nc\t3\n");

@@ -21,9 +21,11 @@ pub(super) struct LineFormat {
 }
 
 impl LineFormat {
-    /// A blank line is no record where JSON is expected.
+    /// A blank line is no record where JSON or a key is expected, unless it has the key's delimiter.
     pub(super) fn skips(&self, line: &[u8]) -> bool {
-        (self.is_json || self.encoders.has_value() && !self.is_empty_null) && line.trim_ascii().is_empty()
+        let expects_json = self.is_json || self.encoders.has_value() && !self.is_empty_null;
+        line.trim_ascii().is_empty()
+            && (expects_json || self.key_delimiter.is_some() && self.key_and_payload(line).is_none())
     }
 
     /// Parses `line`, which must not include its line ending.
@@ -37,12 +39,14 @@ impl LineFormat {
         Ok(record)
     }
 
+    fn key_and_payload<'l>(&self, line: &'l [u8]) -> Option<(&'l [u8], &'l [u8])> {
+        let delimiter = self.key_delimiter.as_deref()?;
+        let at = line.windows(delimiter.len()).position(|window| window == delimiter)?;
+        Some((&line[..at], &line[at + delimiter.len()..]))
+    }
+
     fn split(&self, line: &[u8]) -> Result<ProducerRecord, String> {
-        let delimiter = self.key_delimiter.as_deref();
-        let found = delimiter.and_then(|delimiter| {
-            let at = line.windows(delimiter.len()).position(|window| window == delimiter)?;
-            Some((&line[..at], &line[at + delimiter.len()..]))
-        });
+        let found = self.key_and_payload(line);
         if found.is_none() && self.needs_delimiter {
             return Err("there is no key separator; to send such lines without a key, add --property ignore.error=true".to_owned());
         }
