@@ -34,6 +34,10 @@ impl<'w> Output<'w> {
         Self { out: BufWriter::new(Box::new(bytes)), is_terminal }
     }
 
+    pub(crate) fn is_terminal(&self) -> bool {
+        self.is_terminal
+    }
+
     pub fn bytes(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         self.out.write_all(bytes).map_err(|error| Failure::from_output_error(&error))
     }

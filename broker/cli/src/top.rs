@@ -8,6 +8,7 @@ use protocol::messages::DescribeSlowRequestsRequest;
 
 use crate::brokers::Brokers;
 use crate::failure::{Failure, check_complete};
+use crate::group::lag_figures::remark_unless_outage;
 use crate::output::Output;
 use crate::time::{duration_within, now_ms, parse_time};
 
@@ -19,7 +20,7 @@ mod snapshot;
 mod terminal;
 
 use sampler::{SLOW_REQUESTS, Sampler};
-use snapshot::View;
+use snapshot::{Rows, View};
 
 #[derive(clap::Args)]
 #[command(after_help = "\
@@ -71,7 +72,7 @@ pub fn run(arguments: &Arguments) -> Result<(), Failure> {
     if arguments.json {
         output.json(&snapshot)?;
     } else {
-        for (position, section) in sections::of(&snapshot).iter().enumerate() {
+        for (position, section) in sections::of(&snapshot, output.is_terminal()).iter().enumerate() {
             if position > 0 {
                 output.line("")?;
             }
@@ -79,5 +80,9 @@ pub fn run(arguments: &Arguments) -> Result<(), Failure> {
         }
     }
     output.flush()?;
-    check_complete(&snapshot.omissions)
+    let Rows::Groups { groups } = &snapshot.rows else { return check_complete(&snapshot.omissions) };
+    if !arguments.json && !output.is_terminal() {
+        groups.iter().for_each(|group| group.lag.remark_deleted(&group.name));
+    }
+    check_complete(&remark_unless_outage(&snapshot.omissions))
 }

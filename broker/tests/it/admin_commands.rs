@@ -217,7 +217,7 @@ fn group_offsets_are_reset_exported_and_deleted() {
     let request = OffsetCommitRequest { group_id: "billing".to_owned(), topics, ..Default::default() };
     let _: OffsetCommitResponse = it.wire.call(8, &request);
     let beyond = it.run("group describe billing");
-    fails(&beyond, 1, "unknown in orders [0]: its committed offset is beyond the end");
+    fails(&beyond, 0, "unknown in orders [0]: its committed offset is beyond the end");
     assert!(
         beyond.out.contains("\nlag\t?\n") && beyond.out.contains("orders [0]\t99\t4\t?\t-\t?\n"),
         "{beyond:?}"

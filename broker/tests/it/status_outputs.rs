@@ -159,7 +159,7 @@ fn check_groups(broker: &Server, wire: &mut Wire) {
     let (member, generation) = join(wire, "billing");
     let [table, listing] =
         ["--members", "--json"].map(|it| broker.run(&["group", "describe", "billing", it], b""));
-    assert_eq!([table.code, listing.code], [1, 1]);
+    assert_eq!([table.code, listing.code], [0, 0]);
     let (table, listing): (_, Value) = (table.out, serde_json::from_str(&listing.out).unwrap());
     // Without a committed offset the lag is unknown.
     assert_rows(&table, &["state\tStable", "members\t1", "lag\t?", "orders [0]\t-\t5\t-"]);

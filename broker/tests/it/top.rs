@@ -71,6 +71,31 @@ fn groups_and_topics_show_their_lag_and_size() {
 }
 
 #[test]
+fn a_piped_lag_is_a_number_and_the_rest_goes_to_standard_error() {
+    let broker = broker_with_lag("top-piped-lag");
+    let run = |line: &str, input: &str| broker.stdout_of(&Vec::from_iter(line.split(' ')), input);
+    let check = |lag: &str, remark: &str| {
+        for (command, row) in
+            [(&["top", "groups"][..], "billing"), (&["group", "describe", "billing"], "lag")]
+        {
+            let outcome = broker.run(command, b"");
+            let line = outcome.out.lines().find(|line| line.starts_with(row)).unwrap();
+            assert_eq!((line.split('\t').nth(1), outcome.code), (Some(lag), 0), "{outcome:?}");
+            assert!(outcome.err.contains(remark), "{outcome:?}");
+        }
+        assert_eq!(view(&broker, "groups")["problems"], json!([]));
+    };
+    run("produce orders", &"x\n".repeat(1_000));
+    run("topic delete-records orders --before-offset 5 --yes", "");
+    check("1007", "includes 2 deleted unread");
+    run("topic add-partitions orders --to 2", "");
+    run("produce orders -p 1", "x\n");
+    check("1007", "orders [1]: it has no committed offset");
+    run("group reset-offsets billing --topic orders:0 --to end --execute", "");
+    check("?", "orders [1]: it has no committed offset");
+}
+
+#[test]
 fn cores_that_are_advertised_as_nodes_do_not_repeat_rows() {
     let broker = with_lag(Server::with_config(&TestDir::new("top-core-nodes"), CORE_NODES));
     let core_listener = broker.listening()[2].to_string();

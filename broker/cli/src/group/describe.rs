@@ -9,9 +9,10 @@ use client::admin::offset_kind::OffsetKind;
 use client::admin::{IfMissing, Topic};
 use client::error::ClientError;
 use client::lag::{AgeSearch, GroupLag, PartitionLag};
+use client::omissions::OmissionReason;
 use serde::Serialize;
 
-use super::lag_figures::LagFigures;
+use super::lag_figures::{LagFigures, remark_unless_outage};
 use super::list::list_groups;
 use super::{GroupNames, no_such_group};
 use crate::brokers::Brokers;
@@ -83,6 +84,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     if groups.is_empty() && !failures.is_empty() {
         return report_all(failures);
     }
+    let has_named_groups = arguments.all || groups.len() == names.len();
     let mut output = Output::report();
     if arguments.json {
         output.json(&Listing { version: JSON_VERSION, groups, completeness: &completeness })?;
@@ -95,6 +97,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         }
     }
     output.flush()?;
+    if has_named_groups {
+        completeness.omissions = remark_unless_outage(&completeness.omissions);
+    }
     failures.extend(completeness.check().err());
     report_all(failures)
 }
@@ -107,9 +112,17 @@ fn describe(
     let Some(group) = client.retry(|client| client.group(name))? else { return Ok(None) };
     let (mut lag, mut errors) =
         (GroupLag::new(Some(&group), &OffsetKind::of_type(group.kind).read(client, name)?), Vec::new());
-    let found = lag.topics().into_iter().map(|name| client.topic(name, IfMissing::Fail));
-    let found = found.filter_map(|topic| topic.map_err(|error| errors.push(error)).ok());
-    let topics: BTreeMap<String, Topic> = found.map(|topic| (topic.name.clone(), topic)).collect();
+    let mut topics = BTreeMap::new();
+    for name in lag.topics() {
+        match client.topic(name, IfMissing::Fail) {
+            Ok(topic) => _ = topics.insert(topic.name.clone(), topic),
+            // Members keep the partitions of a deleted topic until the next rebalance.
+            Err(error @ ClientError::NoSuchTopic(_)) => {
+                completeness.omissions.add(OmissionReason::Deleted, error.to_string());
+            }
+            Err(error) => errors.push(error),
+        }
+    }
     lag.complete(&topics);
     for of_topic in lag.partitions.chunk_by_mut(|a, b| a.topic == b.topic) {
         let Some(topic) = topics.get(&of_topic[0].topic) else { continue };

@@ -87,6 +87,10 @@ pub(super) fn with_lag(
         for it in &mut lag.partitions {
             match logs.get(&(it.topic.clone(), it.partition)) {
                 Some(log) => it.measure(log),
+                None if !topics.contains_key(&it.topic) => {
+                    let text = format!("some lags are unknown: there is no topic {}", it.topic);
+                    omissions.add(OmissionReason::Deleted, text);
+                }
                 None => {
                     let text =
                         format!("some lags are unknown: {} [{}] is not available", it.topic, it.partition);

@@ -14,7 +14,7 @@ pub(super) struct Section {
 }
 
 impl Section {
-    fn new<R>(header: &'static [&'static str], rows: &[R], cells: fn(&R) -> Vec<String>) -> Self {
+    fn new<R>(header: &'static [&'static str], rows: &[R], cells: impl Fn(&R) -> Vec<String>) -> Self {
         Self { header, rows: rows.iter().map(cells).collect() }
     }
 
@@ -50,7 +50,7 @@ const SLOW_HEADER: &[&str] =
 /// A column of sentences, which may take the rest of a line.
 pub(super) const CAUSE: &str = "CAUSE";
 
-pub(super) fn of(snapshot: &Snapshot) -> Vec<Section> {
+pub(super) fn of(snapshot: &Snapshot, is_terminal: bool) -> Vec<Section> {
     match &snapshot.rows {
         Rows::Cores { cores, partitions, clients } => vec![
             Section::new(CORE_HEADER, cores, core_cells),
@@ -58,7 +58,9 @@ pub(super) fn of(snapshot: &Snapshot) -> Vec<Section> {
             Section::new(CLIENT_HEADER, clients, client_cells),
         ],
         Rows::Topics { topics } => vec![Section::new(TOPIC_HEADER, topics, topic_cells)],
-        Rows::Groups { groups } => vec![Section::new(GROUP_HEADER, groups, group_cells)],
+        Rows::Groups { groups } => {
+            vec![Section::new(GROUP_HEADER, groups, |it| group_cells(it, is_terminal))]
+        }
         Rows::Slow(slowest) => vec![Section::new(SLOW_HEADER, &slowest.requests, slow_cells)],
     }
 }
@@ -111,10 +113,14 @@ fn topic_cells(topic: &TopicRow) -> Vec<String> {
     ]
 }
 
-fn group_cells(group: &GroupRow) -> Vec<String> {
+fn group_cells(group: &GroupRow, is_terminal: bool) -> Vec<String> {
     vec![
         group.name.clone(),
-        group.lag.format(|lag| HumanCount(lag.unsigned_abs()).to_string()),
+        if is_terminal {
+            group.lag.format(|lag| HumanCount(lag.unsigned_abs()).to_string())
+        } else {
+            group.lag.plain()
+        },
         group.state.clone(),
         cell(group.members, "?"),
         group.topics.join(","),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use client::admin::activity::placement_name;
 use client::admin::slow_requests::SlowRequests;
-use client::omissions::Omissions;
+use client::omissions::{OmissionReason, Omissions};
 use protocol::messages::DescribeActivityResponse;
 use protocol::messages::describe_activity_response::{ClientActivity, CoreActivity, PartitionActivity};
 use serde::Serialize;
@@ -30,7 +30,7 @@ pub(super) struct Snapshot {
     #[serde(flatten)]
     pub(super) rows: Rows,
     pub(super) omissions: Omissions,
-    /// The messages of `omissions`.
+    /// The messages of `omissions`, except for missing commits, which are normal in a new group.
     pub(super) problems: Vec<String>,
 }
 
@@ -109,7 +109,8 @@ pub(super) struct GroupRow {
 
 impl Snapshot {
     pub(super) fn new(rows: Rows, omissions: Omissions) -> Self {
-        let problems = omissions.iter().map(|it| it.message.clone()).collect();
+        let problems = omissions.iter().filter(|it| it.reason != OmissionReason::NoCommit);
+        let problems = problems.map(|it| it.message.clone()).collect();
         Self { version: JSON_VERSION, rows, omissions, problems }
     }
 }

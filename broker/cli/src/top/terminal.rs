@@ -77,7 +77,7 @@ fn interact(
         if let Some((_, sample)) = samples.try_iter().filter(|(view, _)| *view == screen.view).last() {
             // Figures that are no longer current would mislead.
             (screen.sections, screen.problems) = match sample {
-                Ok(snapshot) => (sections::of(&snapshot), snapshot.problems),
+                Ok(snapshot) => (sections::of(&snapshot, true), snapshot.problems),
                 Err(error) => (Vec::new(), vec![error.to_string()]),
             };
             (has_changed, updated) = (true, Instant::now());

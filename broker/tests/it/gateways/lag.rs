@@ -35,7 +35,7 @@ fn every_view_shows_the_same_lag() {
         for command in [&["group", "describe", group, "--json"][..], &["top", "groups", "--json"]] {
             let outcome = it.server.run(command, b"");
             let document: Value = serde_json::from_str(&outcome.out).unwrap();
-            assert_eq!(outcome.code, i32::from(exact.is_none()), "{command:?} {document}");
+            assert_eq!(outcome.code, 0, "{command:?} {document}");
             assert_eq!(column(&document["omissions"], "reason"), reasons, "{command:?}");
             let row = &document["groups"][0];
             assert_eq!(

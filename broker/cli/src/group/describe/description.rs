@@ -84,6 +84,14 @@ impl Partition {
 }
 
 pub(super) fn print(output: &mut Output<'_>, group: &Description) -> Result<(), Failure> {
+    let lag = if group.partitions.is_empty() {
+        "-".to_owned()
+    } else if output.is_terminal() {
+        group.lag.format(|it| it.to_string())
+    } else {
+        group.lag.remark_deleted(&group.name);
+        group.lag.plain()
+    };
     let mut facts = Table::new(&["GROUP", &group.name]);
     for (fact, value) in [
         ("type", group.kind.to_owned()),
@@ -91,7 +99,7 @@ pub(super) fn print(output: &mut Output<'_>, group: &Description) -> Result<(), 
         ("assignor", group.assignor.clone()),
         ("coordinator", group.coordinator.to_string()),
         ("members", group.members.len().to_string()),
-        ("lag", group.lag.format(|it| it.to_string())),
+        ("lag", lag),
     ] {
         facts.row(vec![fact.to_owned(), value]);
     }
