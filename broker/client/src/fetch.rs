@@ -1,7 +1,7 @@
 //! Reads partitions from their leaders in rounds. A round sends one Fetch request to every leader, and the
 //! caller then reads the records of the responses.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
 use std::time::Duration;
 
@@ -12,7 +12,6 @@ use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::{FetchRequest, FetchResponse};
 use protocol::records::aborted::AbortedFilter;
 use protocol::records::compression::Decompressor;
-use protocol::records::control::{ControlRecord, only_record};
 use protocol::records::legacy::entries;
 use protocol::records::record::Record;
 
@@ -20,6 +19,7 @@ use crate::Client;
 use crate::admin::{Isolation, Topic};
 use crate::connection::Pending;
 use crate::error::ClientError;
+use crate::withheld::WithheldSearch;
 
 #[derive(Clone, Copy, Debug)]
 pub struct FetchSettings {
@@ -197,27 +197,8 @@ impl Fetched {
 
     /// False if the response shows that only open and aborted transactions come before `stop`.
     pub(crate) fn may_have_committed_records(&self, stop: i64) -> bool {
-        let (mut open, mut reached) = (BTreeSet::new(), self.offset);
-        for entry in entries(self.batches()) {
-            let Ok(entry) = entry else { return true };
-            let batch = entry.batch();
-            let is_committed = match only_record(&batch).filter(|_| batch.is_control()) {
-                Some(marker) => {
-                    open.remove(&batch.producer_id()) && !matches!(marker, Ok(ControlRecord::Abort { .. }))
-                }
-                None if batch.base_offset() >= stop => false,
-                None => {
-                    open.insert(batch.producer_id());
-                    !batch.is_transactional()
-                }
-            };
-            if is_committed {
-                return true;
-            }
-            reached = batch.next_offset();
-        }
-        // One transaction is known to be open. The markers of others may follow.
-        reached < self.response.high_watermark && (reached < stop || open.len() > 1)
+        let mut search = WithheldSearch::new(self.offset..stop);
+        search.accept(self.batches(), self.response.high_watermark).unwrap_or(true)
     }
 
     /// Passes the records before `stop` to `handler`. Unless it breaks, returns the partition's next offset.

@@ -39,6 +39,7 @@ pub mod settings;
 pub mod share;
 pub mod share_activity;
 pub mod time;
+pub mod withheld;
 
 /// A client with at most one connection to each broker.
 pub struct Client {

@@ -1,4 +1,5 @@
 //! Converts the rows of a JSON response to CSV (RFC 4180), with the columns in the order of the fields.
+//! Scripts read columns by position, so a new field goes last.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -37,8 +38,7 @@ pub(crate) fn from_json(
         }
     }
     let header = if rows.is_empty() { declared_columns().join(",") } else { columns.join(",") };
-    // Without the byte order mark, Excel reads the file in the system's legacy encoding.
-    let mut csv = format!("\u{feff}{header}\r\n");
+    let mut csv = format!("{header}\r\n");
     for Row(fields) in &rows {
         let value = |column: &&str| fields.iter().find(|(name, _)| name == column).map(|(_, it)| cell(it));
         csv += &columns.iter().map(|it| value(it).unwrap_or_default()).collect::<Vec<_>>().join(",");
@@ -105,7 +105,7 @@ mod tests {
             {"name": "=1+1", "lag": -1, "isr": [1, 2]},
             {"name": "a\"b,\nc", "lag": null, "isr": []},
             {"name": " @x", "extra": true}]}"#;
-        let expected = "\u{feff}name,lag,isr,extra\r\n\"'=1+1\",-1,\"[1,2]\",\r\n\"a\"\"b,\nc\",,\"[]\",\r\n\
+        let expected = "name,lag,isr,extra\r\n\"'=1+1\",-1,\"[1,2]\",\r\n\"a\"\"b,\nc\",,\"[]\",\r\n\
                         \"' @x\",,,true\r\n";
         assert_eq!(
             String::from_utf8(from_json(json.as_bytes(), "items", &Vec::new).unwrap()).unwrap(),

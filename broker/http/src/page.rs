@@ -2,6 +2,7 @@
 
 use std::cmp::Ordering;
 
+use client::omissions::{OmissionReason, Omissions};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -106,22 +107,21 @@ impl Paging {
         Ok(Page { items: items.into_iter().skip(offset).take(limit).collect(), total, offset, limit })
     }
 
-    /// Adds what is missing to a page. A CSV file has no place for that, and is refused.
-    pub(crate) fn partial<T>(
-        &self,
-        page: Page<T>,
-        completeness: Completeness,
-    ) -> Result<PartialPage<T>, ApiError> {
-        completeness.warnings.first().map_or(Ok(()), |why| self.refuse_csv(why))?;
-        Ok(PartialPage { page, completeness })
-    }
-
-    pub(crate) fn refuse_csv(&self, why: &str) -> Result<(), ApiError> {
-        if self.format == Some(Format::Csv) { Err(incomplete_csv(why)) } else { Ok(()) }
+    /// Refuses a CSV file if an outage has kept rows from being listed. Unlike an unknown figure, which is an
+    /// empty cell, that would go unnoticed.
+    pub(crate) fn check_rows(&self, of_listing: &Omissions) -> Result<(), ApiError> {
+        match of_listing.iter().find(|it| it.reason == OmissionReason::Unavailable) {
+            Some(outage) if self.format == Some(Format::Csv) => Err(incomplete_csv(&outage.message)),
+            _ => Ok(()),
+        }
     }
 }
 
 impl<T> Page<T> {
+    pub(crate) fn partial(self, completeness: Completeness) -> PartialPage<T> {
+        PartialPage { page: self, completeness }
+    }
+
     /// Replaces the items, for details that are too expensive to collect for more than one page.
     pub(crate) fn map<U>(self, detail: impl FnMut(T) -> U) -> Page<U> {
         let Self { items, total, offset, limit } = self;

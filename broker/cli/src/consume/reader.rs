@@ -17,6 +17,7 @@ pub(super) use client::fetch::Consumed;
 use client::fetch::Fetched;
 use client::group::Assignment;
 use client::omissions::{OmissionReason, Omissions};
+use client::withheld::TRANSACTION_WAIT;
 use protocol::records::compression::Decompressor;
 
 use super::bounds::{Bounds, Range};
@@ -46,8 +47,6 @@ pub(super) struct Reader {
 }
 
 const WAIT: Duration = Duration::from_millis(500);
-/// Long enough for the transactions of a working application, but not for those of a failed one.
-const TRANSACTION_WAIT: Duration = Duration::from_secs(5);
 const FETCH_BYTES_MAX: usize = 32 << 20;
 const PARTITION_BYTES_MAX: usize = 4 << 20;
 pub(super) const CORRUPTION_HINT: &str = "run `millstream log verify DATA_DIR` on the broker's host to check whether the data on disk is corrupt too";

@@ -35,7 +35,9 @@ export async function request(method, path, { query, body, signal } = {}) {
 export async function requestFile(url) {
   const { blob, headers } = await send(url, {});
   const name = headers.get('Content-Disposition')?.match(/filename="([^"]+)"/)?.[1] ?? 'download';
-  return new File([blob], name, { type: 'application/octet-stream' });
+  // Without a byte order mark, Excel reads CSV in the system's legacy encoding.
+  const parts = headers.get('Content-Type')?.startsWith('text/csv') ? ['\ufeff', blob] : [blob];
+  return new File(parts, name, { type: 'application/octet-stream' });
 }
 
 async function send(url, { method, body, signal }) {

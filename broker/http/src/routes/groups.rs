@@ -8,7 +8,6 @@ use client::admin::offset_kind::OffsetKind;
 use client::admin::transactions::now_ms;
 use client::error::ClientError;
 use client::lag::{GroupLag, PartitionLag};
-use client::omissions::OmissionReason;
 use protocol::error_code::ErrorCode;
 
 use crate::brokers::{Brokers, find_topic};
@@ -56,6 +55,7 @@ fn list(caller: &mut Caller<'_>, params: ListGroups) -> Result<Groups, ApiError>
         Some(topic) => groups_of_topic(&mut brokers, topic)?,
         None => all_groups(&mut brokers)?,
     };
+    paging.check_rows(brokers.omissions())?;
     let lags = match paging.sort.as_deref() {
         Some("lag") => all_lags(&mut brokers, &all, topic)?,
         _ => Arc::default(),
@@ -84,11 +84,7 @@ fn list(caller: &mut Caller<'_>, params: ListGroups) -> Result<Groups, ApiError>
     let (history, now_ms) = (LagHistory::of(brokers.caller.cache), now_ms());
     let mut summaries = snapshots.iter().map(|snapshot| summary(snapshot, topic, &history, now_ms));
     let page = page.map(|_| summaries.next().expect("each group of the page has a snapshot"));
-    let completeness = brokers.into_completeness();
-    // A row marks its own figures as partial, but a file cannot show that rows are missing.
-    let outage = completeness.omissions.iter().find(|it| it.reason == OmissionReason::Unavailable);
-    outage.map_or(Ok(()), |it| paging.refuse_csv(&it.message))?;
-    Ok(Groups { page, completeness })
+    Ok(Groups { page, completeness: brokers.into_completeness() })
 }
 
 fn describe(caller: &mut Caller<'_>, params: DescribeGroup) -> Result<GroupDetail, ApiError> {

@@ -7,6 +7,7 @@ use client::Client;
 use client::admin::{Isolation, Topic};
 use client::omissions::OmissionReason;
 use client::search::Filter;
+use client::withheld::TRANSACTION_WAIT;
 use cluster::access::Operation;
 use protocol::partitioner::partition_of_key;
 
@@ -71,7 +72,14 @@ fn browse(caller: &mut Caller<'_>, params: Browse) -> Result<Messages, ApiError>
         None => first_cursor(&topic, &params)?,
     };
     let decoder = Decoder::new(&topic.name, params.reading(), !filter.matches_all());
-    let mut pager = Pager { brokers: Brokers::new(caller)?, topic: &topic, filter: &filter, decoder };
+    let awaits_commits_until = is_csv.then(|| Instant::now() + TRANSACTION_WAIT);
+    let mut pager = Pager {
+        brokers: Brokers::new(caller)?,
+        topic: &topic,
+        filter: &filter,
+        decoder,
+        awaits_commits_until,
+    };
     let slice = pager.open(&mut cursor, is_first, &selected, limits.isolation)?;
     let deadline = Instant::now() + if is_csv { CSV_SCAN_TIME_MAX } else { SCAN_TIME_MAX };
     let mut items = pager.read(&mut cursor, limits, deadline)?;
@@ -99,7 +107,7 @@ fn browse(caller: &mut Caller<'_>, params: Browse) -> Result<Messages, ApiError>
         rows: None,
     };
     if is_csv {
-        check_complete(&messages, limits.messages)?;
+        check_complete(&messages, limits.messages, cursor.direction)?;
         messages.rows = Some(messages.items.drain(..).map(MessageRow::of).collect());
     }
     Ok(messages)
@@ -139,8 +147,8 @@ fn read_one(
     logs.get(&index).filter(|log| log.contains(&offset)).ok_or_else(missing)?;
     let mut cursor = Cursor::new(&topic, Direction::Forward, [(index, offset..offset + 1)].into());
     let (filter, limits) = (&Filter::default(), Limits { messages: 1, value_bytes, isolation, ..LIMITS });
-    let mut pager =
-        Pager { brokers, topic: &topic, filter, decoder: Decoder::new(&topic.name, reading, false) };
+    let decoder = Decoder::new(&topic.name, reading, false);
+    let mut pager = Pager { brokers, topic: &topic, filter, decoder, awaits_commits_until: None };
     if let Some(message) = pager.read(&mut cursor, limits, Instant::now() + SCAN_TIME_MAX)?.pop() {
         return Ok(message);
     }
@@ -222,8 +230,11 @@ fn first_cursor(topic: &Topic, params: &Browse) -> Result<Cursor, ApiError> {
 }
 
 /// A file cannot show that something is missing from it.
-fn check_complete(messages: &Messages, limit: usize) -> Result<(), ApiError> {
-    if let Some(omission) = messages.completeness.omissions.iter().next() {
+fn check_complete(messages: &Messages, limit: usize, direction: Direction) -> Result<(), ApiError> {
+    // Withheld records are at the ends of the logs.
+    let needs_ends = direction == Direction::Backward || messages.items.len() < limit;
+    let mut omissions = messages.completeness.omissions.iter();
+    if let Some(omission) = omissions.find(|it| needs_ends || it.reason != OmissionReason::OpenTransaction) {
         let is_open = omission.reason == OmissionReason::OpenTransaction;
         let hint = if is_open { "; wait for it to end, or include open transactions" } else { "" };
         return Err(ApiError::conflict(format!("the file would be incomplete: {}{hint}", omission.message)));

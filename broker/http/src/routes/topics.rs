@@ -69,7 +69,7 @@ fn list(caller: &mut Caller<'_>, params: ListTopics) -> Result<PartialPage<Topic
         let usage = Usage::collect(&mut brokers, &page.items);
         page.items.iter_mut().for_each(|topic| usage.apply(topic));
     }
-    paging.partial(page.map(|topic| topic.summary), brokers.into_completeness())
+    Ok(page.map(|topic| topic.summary).partial(brokers.into_completeness()))
 }
 
 fn describe(caller: &mut Caller<'_>, params: NamedTopic) -> Result<TopicDetail, ApiError> {

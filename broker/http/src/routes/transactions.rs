@@ -83,6 +83,7 @@ struct Transaction {
 fn list(caller: &mut Caller<'_>, ListParams { state, paging }: ListParams) -> Result<Transactions, ApiError> {
     let BrokerResults { results, missing } =
         caller.each_broker(|it, node| it.transactional_ids_of(node, None))?;
+    paging.check_rows(&Completeness::of_missing(&missing, Omissions::default()).omissions)?;
     let mut ids: Vec<_> = results.into_iter().flat_map(|(_, ids)| ids).collect();
     ids.retain(|it| {
         paging.matches(&it.id) && state.as_ref().is_none_or(|s| s.eq_ignore_ascii_case(&it.state))
@@ -119,7 +120,7 @@ fn list(caller: &mut Caller<'_>, ListParams { state, paging }: ListParams) -> Re
             partitions: partitions.collect(),
         }
     });
-    Ok(Transactions { page: paging.partial(page, Completeness::of_missing(&missing, omissions))?, missing })
+    Ok(Transactions { page: page.partial(Completeness::of_missing(&missing, omissions)), missing })
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -192,7 +193,8 @@ fn list_hanging(caller: &mut Caller<'_>, params: HangingParams) -> Result<Hangin
         start_offset: it.start_offset,
         last_write_ms: it.last_write_ms,
     });
-    Ok(HangingTransactions { page: paging.partial(page, completeness)?, skipped_partitions })
+    paging.check_rows(&completeness.omissions)?;
+    Ok(HangingTransactions { page: page.partial(completeness), skipped_partitions })
 }
 
 fn silent_for(silent_ms: Option<u32>) -> Duration {

@@ -82,7 +82,9 @@ async function searches(tab) {
     await tab.go('/topics/invoices?q=overdue');
     await becomes(keys(tab), invoices(107, 57, 7));
     const [file] = await Promise.all([tab.page.waitForEvent('download'), tab.link('CSV').click()]);
-    assert.deepEqual(fs.readFileSync(await file.path(), 'utf8').match(/invoice-\d+/g), invoices(107, 57, 7));
+    const csv = fs.readFileSync(await file.path(), 'utf8');
+    assert.match(csv, /^\ufeffpartition,/, 'one byte order mark, for Excel');
+    assert.deepEqual(csv.match(/invoice-\d+/g), invoices(107, 57, 7));
   });
 
   await check('a search shows its progress, and can be cancelled and continued', async () => {

@@ -163,7 +163,7 @@ fn markers_are_hidden_and_so_are_open_and_aborted_transactions_by_default() {
     let unstable = |query| api.json(&format!("/v1/topics/t/messages{query}"))["unstable_offsets"].clone();
     assert_eq!(["", "?uncommitted=true"].map(unstable), [2, 0]);
     let hidden = "an open transaction hides the records of t [0] from offset 9";
-    api.fails("GET", "/v1/topics/t/messages?format=csv", &Value::Null, 409, hidden);
+    assert_eq!(api.get("/v1/topics/t/messages?format=csv").text().lines().count(), 5);
     let omissions = json!([{"reason": "open_transaction", "message": hidden}]);
     assert_eq!(api.json("/v1/topics/t/messages")["omissions"], omissions);
     assert_eq!(api.get("/v1/topics/t/messages?format=csv&uncommitted=true").text().lines().count(), 9);
@@ -275,7 +275,7 @@ fn produced_messages_are_found_by_their_key_and_stay_text_in_csv() {
     assert_eq!(
         String::from_utf8(api.bytes("/v1/topics/ours/messages?partitions=3&limit=1&format=csv")).unwrap(),
         format!(
-            "\u{feff}partition,offset,timestamp_ms,key,key_encoding,key_size,value,value_encoding,value_size,\
+            "partition,offset,timestamp_ms,key,key_encoding,key_size,value,value_encoding,value_size,\
              is_truncated,headers\r\n3,{offset},1000,,,,\"'=1+\"\"1\"\"\",\"text\",6,false,\"[]\"\r\n"
         )
     );

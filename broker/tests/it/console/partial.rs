@@ -51,7 +51,7 @@ fn with_a_broker_down_results_are_partial_and_the_worst_comes_first() {
     let status: Value = serde_json::from_str(&command("cluster status").out).unwrap();
     assert_eq!(column(&status["partitions"], "topic"), json!(["c", "b", "a"]));
     assert_eq!(status["wrong"][0], "1 partition without leader");
-    for line in ["log dirs", "partition list", "cluster api-versions"] {
+    for line in ["log dirs", "partition list", "cluster api-versions", "top groups"] {
         incomplete(&command(line), "unavailable", "broker 3 is down");
     }
     for line in ["topic describe", "topic offsets", "topic producers c", "transaction list --hanging"] {
@@ -65,7 +65,11 @@ fn with_a_broker_down_results_are_partial_and_the_worst_comes_first() {
     }
     assert_omits(&api.json("/v1/topics/c/partitions"), "unavailable", "c [0]");
     assert_omits(&api.json("/v1/transactions/hanging"), "unavailable", "1 of 3 partitions");
-    api.fails("GET", "/v1/topics?format=csv", &Value::Null, 409, "would be incomplete");
+    // A CSV file is refused only if it may lack rows.
+    for path in ["groups", "transactions", "transactions/hanging"] {
+        api.fails("GET", &format!("/v1/{path}?format=csv"), &Value::Null, 409, "would be incomplete");
+    }
+    assert_eq!(api.get("/v1/topics?format=csv").text().matches(",\"[3]\"").count(), 3);
 }
 
 #[test]
@@ -92,4 +96,12 @@ fn a_verdict_names_what_the_acls_hide() {
     let api = http.as_user("bob", "secret");
     assert_omits(&api.json("/v1/cluster"), "denied", "reserve_bytes");
     assert_omits(&api.json("/v1/transactions/hanging"), "denied", "1 of 1 partitions");
+    assert!(api.bytes("/v1/transactions/hanging?format=csv").ends_with(b"\r\n"));
+
+    // Bob may list this group, but not describe it.
+    broker.stdout_of(&words("group reset-offsets billing -t secret --to 0 --execute"), "");
+    for (line, code) in [("top groups", 0), ("group describe --all", 0), ("group describe billing other", 1)]
+    {
+        fails(&command(line), code, "GROUP_AUTHORIZATION_FAILED");
+    }
 }

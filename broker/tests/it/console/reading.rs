@@ -72,7 +72,7 @@ fn files_suit_spreadsheets(broker: &Server, api: &Http) {
     let text = |path| String::from_utf8(api.bytes(path)).unwrap();
     let csv = text("/v1/topics/amounts/messages?format=csv");
     assert!(
-        csv.starts_with('\u{feff}') && csv.contains(",\"-12.5\",") && csv.contains(",\"'-1+2\","),
+        csv.starts_with("partition,") && csv.contains(",\"-12.5\",") && csv.contains(",\"'-1+2\","),
         "{csv}"
     );
     for (full, empty) in [

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::time::Instant;
+use std::thread;
+use std::time::{Duration, Instant};
 
 use client::admin::{Isolation, LATEST, Topic};
 use client::omissions::OmissionReason;
 use client::search::Filter;
+use client::withheld::WithheldSearch;
 
 use super::cursor::{Cursor, Direction, Origin, PARTITIONS_MAX, Unread};
 use super::decoder::Decoder;
@@ -20,6 +22,8 @@ pub(super) struct Pager<'p, 'c, 'a> {
     pub(super) topic: &'p Topic,
     pub(super) filter: &'p Filter,
     pub(super) decoder: Decoder<'p>,
+    /// For an export, until when to wait for the committed records behind open transactions.
+    pub(super) awaits_commits_until: Option<Instant>,
 }
 
 /// The partitions of a slice, as one call found them.
@@ -30,6 +34,8 @@ pub(super) struct Slice {
 }
 
 const ROUNDS_MAX: usize = 2_000;
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const SEARCH_BYTES_MAX: i32 = 256 << 10;
 
 impl Pager<'_, '_, '_> {
     /// Fits the cursor to the logs. A cursor that `is_new`, or that has finished its slice, gets its offsets.
@@ -51,15 +57,15 @@ impl Pager<'_, '_, '_> {
         }
         // Queried first, so that records that arrive in between do not count as unstable.
         let high_watermarks = high_watermarks(&mut self.brokers, self.topic, indexes);
-        let logs = log_ranges(&mut self.brokers, self.topic, indexes, isolation)?;
-        let unstable_offsets = self.report_open_transactions(&logs, &high_watermarks);
+        let slice = self.await_stable(indexes, &high_watermarks, isolation)?;
+        let logs = &slice.logs;
         if is_new || is_next {
-            cursor.unread = self.first_unread(cursor.origin, &logs, isolation);
+            cursor.unread = self.first_unread(cursor.origin, logs, isolation);
         } else {
-            self.report_deletions(&cursor.unread, &logs);
-            *cursor = cursor.clone().resumed(self.topic, indexes, &logs);
+            self.report_deletions(&cursor.unread, logs);
+            *cursor = cursor.clone().resumed(self.topic, indexes, logs);
         }
-        Ok(Slice { logs, unstable_offsets })
+        Ok(slice)
     }
 
     /// Fetches until the scan has its messages or has used its budget. Every call advances, so that a
@@ -70,7 +76,7 @@ impl Pager<'_, '_, '_> {
         limits: Limits,
         deadline: Instant,
     ) -> Result<Vec<Message>, ApiError> {
-        let Self { brokers, topic, filter, decoder } = self;
+        let Self { brokers, topic, filter, decoder, .. } = self;
         let mut scan = Scan::new(cursor, filter, Limits { decodes_headers: decoder.is_enabled(), ..limits });
         for round in 0..ROUNDS_MAX {
             let (indexes, reads): (Vec<i32>, Vec<Read>) = scan.next_reads().into_iter().unzip();
@@ -94,18 +100,58 @@ impl Pager<'_, '_, '_> {
         Ok(items)
     }
 
-    /// Returns the number of hidden offsets.
-    fn report_open_transactions(&mut self, logs: &Unread, high_watermarks: &[(i32, i64)]) -> i64 {
-        let mut hidden = 0;
-        for (index, end) in high_watermarks {
-            let Some(log) = logs.get(index).filter(|log| log.end < *end) else { continue };
-            let (name, first) = (&self.topic.name, log.end);
-            let why =
-                format!("an open transaction hides the records of {name} [{index}] from offset {first}");
-            self.brokers.omit(OmissionReason::OpenTransaction, why);
-            hidden += end - first;
+    /// Finds the readable offsets. A page reports every open transaction. An export waits for those that
+    /// withhold committed records, and reports only one that outlasts the wait.
+    fn await_stable(
+        &mut self,
+        indexes: &[i32],
+        high_watermarks: &[(i32, i64)],
+        isolation: Isolation,
+    ) -> Result<Slice, ApiError> {
+        loop {
+            let logs = log_ranges(&mut self.brokers, self.topic, indexes, isolation)?;
+            let mut unstable: Unread = high_watermarks
+                .iter()
+                .filter_map(|(index, end)| Some((*index, logs.get(index)?.end..*end)))
+                .collect();
+            unstable.retain(|_, offsets| !offsets.is_empty());
+            if let Some(deadline) = self.awaits_commits_until {
+                match unstable.iter().find(|(index, offsets)| self.may_withhold(**index, offsets, deadline)) {
+                    Some(_) if Instant::now() < deadline => {
+                        thread::sleep(POLL_INTERVAL);
+                        continue;
+                    }
+                    Some((index, offsets)) => self.report_open_transaction(*index, offsets.start),
+                    None => {}
+                }
+            } else {
+                unstable
+                    .iter()
+                    .for_each(|(index, offsets)| self.report_open_transaction(*index, offsets.start));
+            }
+            return Ok(Slice { logs, unstable_offsets: unstable.values().map(|it| it.end - it.start).sum() });
         }
-        hidden
+    }
+
+    /// False if `offsets` have only open and aborted transactions.
+    fn may_withhold(&mut self, index: i32, offsets: &Range<i64>, deadline: Instant) -> bool {
+        let mut search = WithheldSearch::new(offsets.clone());
+        loop {
+            let read = Read { offset: search.next_offset(), bytes_max: SEARCH_BYTES_MAX };
+            let mut fetched = self.brokers.fetch(&[(self.topic, index)], &[read], Isolation::ReadUncommitted);
+            let Some(fetched) = fetched.pop().flatten() else { return true };
+            match search.accept(fetched.records(), fetched.partition.high_watermark) {
+                Some(is_withholding) => return is_withholding,
+                None if search.next_offset() == read.offset || Instant::now() >= deadline => return true,
+                None => {}
+            }
+        }
+    }
+
+    fn report_open_transaction(&mut self, index: i32, first: i64) {
+        let name = &self.topic.name;
+        let why = format!("an open transaction hides the records of {name} [{index}] from offset {first}");
+        self.brokers.omit(OmissionReason::OpenTransaction, why);
     }
 
     fn report_deletions(&mut self, unread: &Unread, logs: &Unread) {

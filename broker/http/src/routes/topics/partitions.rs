@@ -34,7 +34,7 @@ pub(super) fn list(
     if may_describe_cluster {
         add_sizes(&mut brokers, &topic, &mut page.items);
     }
-    params.paging.partial(page, brokers.into_completeness())
+    Ok(page.partial(brokers.into_completeness()))
 }
 
 pub(super) fn add(caller: &mut Caller<'_>, params: AddPartitions) -> Result<ChangedTopic, ApiError> {

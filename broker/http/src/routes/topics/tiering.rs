@@ -21,7 +21,7 @@ pub(super) fn list(
     let mut reported = query(&mut brokers, &topic);
     if reported.is_empty() {
         brokers.check()?;
-        return params.paging.partial(params.paging.page(Vec::new())?, brokers.into_completeness());
+        return Ok(params.paging.page(Vec::new())?.partial(brokers.into_completeness()));
     }
     let wanted = topic.partitions.iter().filter(|it| params.paging.matches(&it.index.to_string()));
     let unknown = |partition| PartitionTiering { partition, ..PartitionTiering::default() };
@@ -29,7 +29,7 @@ pub(super) fn list(
         wanted.map(|it| reported.remove(&it.index).unwrap_or_else(|| unknown(it.index))).collect();
     params.paging.sort(&mut partitions, SORT_KEYS)?;
     topic.by_leader(&topic.indexes()).1.into_iter().for_each(|error| brokers.report(error));
-    params.paging.partial(params.paging.page(partitions)?, brokers.into_completeness())
+    Ok(params.paging.page(partitions)?.partial(brokers.into_completeness()))
 }
 
 /// Returns the partitions that their leaders report as tiered.
