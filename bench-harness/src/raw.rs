@@ -85,3 +85,10 @@ fn write_document<R: Serialize>(
 }
 
 const HOUR_NS: u64 = 3_600_000_000_000;
+
+/// Whether the probes can run here. If not, the test is reported as skipped.
+#[cfg(test)]
+fn has_io_uring() -> bool {
+    let skip = |error| test_support::prerequisites::skip(format!("io_uring is not available: {error}"));
+    io_uring::IoUring::new(1).map_err(skip).is_ok()
+}

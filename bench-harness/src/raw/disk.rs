@@ -293,7 +293,10 @@ const DEPTH_MAX: usize = 256;
 
 #[cfg(test)]
 mod tests {
+    use test_support::prerequisites::has_direct_io;
+
     use super::*;
+    use crate::raw::has_io_uring;
 
     fn args(sizes: &[usize], depths: &[usize]) -> Args {
         Args {
@@ -333,6 +336,9 @@ mod tests {
 
     #[test]
     fn falls_back_to_unregistered_buffers() {
+        if !has_io_uring() {
+            return;
+        }
         let path = std::env::current_exe().unwrap().with_extension("locked.probe");
         let file = OpenOptions::new().write(true).create(true).truncate(true).open(&path).unwrap();
         let case = Case { bytes: 4096, depth: 2, dsync: false, prewritten: false };
@@ -346,6 +352,9 @@ mod tests {
 
     #[test]
     fn writes_are_counted_and_new_space_is_not_written_twice() {
+        if !has_io_uring() || !has_direct_io() {
+            return;
+        }
         // Use target/, because /tmp may be a tmpfs without direct I/O.
         let directory = std::env::current_exe().unwrap().parent().unwrap().to_owned();
         let path = directory.join(format!("raw-disk-{}.probe", std::process::id()));

@@ -445,9 +445,13 @@ const RING_ENTRIES: u32 = 1024;
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::raw::has_io_uring;
 
     #[test]
     fn every_request_comes_back() {
+        if !has_io_uring() {
+            return;
+        }
         for case in [
             Case { bytes: 100, connections: 1, depth: 1 },
             Case { bytes: 1000, connections: 3, depth: 8 },

@@ -1,8 +1,7 @@
 //! Creates, fills and reads topics.
 
 use client::Client;
-use client::admin::Target;
-use client::admin::topics::IfMissing;
+use client::admin::{IfMissing, Target};
 use client::error::ClientError;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::messages::{ProduceRequest, ProduceResponse};

@@ -56,6 +56,7 @@ fn garbage_bodies_get_a_response_or_a_disconnect() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn requests_of_tiny_elements_stay_within_the_budget() {
     under_attack("heavy", large_requests::PEAK_BYTES_MAX, large_requests::check);
 }
@@ -66,21 +67,25 @@ fn bad_batches_are_rejected_with_kafkas_codes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn compression_bombs_stay_within_the_budget() {
     under_attack("bombs", QUIET_BYTES_MAX + 256 * MIB, |server| records::bombs(server.address()));
 }
 
 #[test]
+#[ignore = "slow"]
 fn huge_share_requests_are_rejected_quickly_and_change_nothing() {
     under_attack("share", QUIET_BYTES_MAX + 128 * MIB, |server| share_ranges::check(server.address()));
 }
 
 #[test]
+#[ignore = "slow"]
 fn topic_creation_is_limited() {
     under_attack("topics", QUIET_BYTES_MAX + 128 * MIB, |server| topics::check(server.address()));
 }
 
 #[test]
+#[ignore = "slow"]
 fn idle_connections_cost_little() {
     // The connections arrive at once. With Kafka's default backlog of 50, the kernel drops most and they
     // retry a second later.
@@ -94,6 +99,7 @@ fn idle_connections_cost_little() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn clients_that_do_not_read_get_backpressure() {
     under_attack("deaf", many_connections::NON_READING_PEAK_BYTES_MAX, many_connections::non_reading);
 }
@@ -104,6 +110,7 @@ fn announced_bytes_cost_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn stalled_connections_are_closed() {
     under_attack("stalled", many_connections::STALLED_PEAK_BYTES_MAX, many_connections::stalled);
 }

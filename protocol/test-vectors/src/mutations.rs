@@ -1,5 +1,8 @@
 //! Reproducible random corruption of encoded messages.
 
+use bytes::Bytes;
+use protocol::ids::Uuid;
+
 /// A seeded random number generator.
 pub struct Rng(fastrand::Rng);
 
@@ -14,6 +17,49 @@ impl Rng {
 
     pub fn below(&mut self, limit: usize) -> usize {
         (self.bits() % limit.max(1) as u64) as usize
+    }
+}
+
+/// Random values for the fields of messages.
+impl Rng {
+    pub fn i32(&mut self) -> i32 {
+        self.bits() as i32
+    }
+
+    pub fn i64(&mut self) -> i64 {
+        self.bits() as i64 - (1 << 52)
+    }
+
+    pub fn one_in(&mut self, n: usize) -> bool {
+        self.below(n) == 0
+    }
+
+    pub fn text(&mut self) -> String {
+        // Sometimes long enough to need a multi-byte compact length.
+        let longest = if self.one_in(20) { 300 } else { 12 };
+        let len = self.below(longest);
+        (0..len).map(|_| char::from(b'a' + self.below(26) as u8)).collect()
+    }
+
+    pub fn maybe<T>(&mut self, value: impl FnOnce(&mut Self) -> T) -> Option<T> {
+        if self.one_in(3) { None } else { Some(value(self)) }
+    }
+
+    pub fn many<T>(&mut self, most: usize, mut one: impl FnMut(&mut Self) -> T) -> Vec<T> {
+        let most = if self.one_in(50) { 150 } else { most };
+        (0..self.below(most + 1)).map(|_| one(self)).collect()
+    }
+
+    pub fn uuid(&mut self) -> Uuid {
+        Uuid::from_u64_pair(self.bits(), self.bits())
+    }
+
+    pub fn records(&mut self) -> Bytes {
+        let longest = if self.one_in(10) { 20_000 } else { 100 };
+        let len = self.below(longest);
+        // Repeated, which is faster than drawing every byte.
+        let period: Vec<u8> = (0..len.min(100)).map(|_| self.bits() as u8).collect();
+        Bytes::from(period.repeat(len / 100 + 1)).slice(..len)
     }
 }
 

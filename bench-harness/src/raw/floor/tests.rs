@@ -3,8 +3,11 @@
 use std::fs;
 use std::os::fd::AsRawFd;
 
+use test_support::prerequisites::has_direct_io;
+
 use super::group_commit::{CHUNK_BYTES, COMMIT_SLOT};
 use super::*;
+use crate::raw::has_io_uring;
 
 /// Runs on a disk that takes `commit_ns(n)` for the n-th commit, and no time for anything else.
 fn simulate(scheduler: &mut GroupCommit, commit_ns: impl Fn(usize) -> i64) -> Vec<Operation> {
@@ -112,6 +115,9 @@ fn records_in(device: &Device, file: usize, appends: Appends) -> u64 {
 
 #[test]
 fn every_paced_record_is_on_disk_and_the_counts_are_those_of_the_files() {
+    if !has_io_uring() || !has_direct_io() {
+        return;
+    }
     // Records and their numbers straddle blocks.
     let appends = Appends { partitions: 3, record_bytes: 1023, rate: Some(10_000.0), duration_s: 0.3 };
     let (floor, device) = paced(&directory(), appends, 10_000.0).unwrap();
@@ -137,6 +143,9 @@ fn every_paced_record_is_on_disk_and_the_counts_are_those_of_the_files() {
 
 #[test]
 fn the_peak_counts_the_records_that_are_in_its_files() {
+    if !has_io_uring() || !has_direct_io() {
+        return;
+    }
     let appends = Appends { partitions: 2, record_bytes: 1024, rate: None, duration_s: 60.0 };
     let (floor, device) = peak(&directory(), appends, 10 << 20).unwrap();
     let in_files = [0, 1].map(|file| records_in(&device, file, appends));
@@ -158,6 +167,8 @@ fn invalid_appends_and_a_missing_directory_are_rejected() {
     ] {
         assert!(matches!(measure(&directory(), bad), Err(Failure::Usage(_))), "{bad:?}");
     }
-    let why = measure(&directory().join("missing"), good).unwrap_err().to_string();
-    assert!(why.contains("missing: failed to create a file"), "{why}");
+    if has_io_uring() {
+        let why = measure(&directory().join("missing"), good).unwrap_err().to_string();
+        assert!(why.contains("missing: failed to create a file"), "{why}");
+    }
 }

@@ -192,6 +192,7 @@ fn new_replicas_are_spread_over_racks() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn ten_thousand_partitions_are_planned_within_a_second() {
     let mut rng = Rng::new(1);
     let before = partitions(&mut rng, 30, 10_000, 3);

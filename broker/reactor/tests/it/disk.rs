@@ -9,6 +9,7 @@ use futures_lite::future::poll_once;
 use reactor::{Kind, Load, host};
 use storage::buffer::Buffer;
 use storage::disk::{BLOCK_BYTES, Class, File, Mode, Sync};
+use test_support::prerequisites::has_direct_io;
 
 use super::{check, disk, kinds, run, sleep_ms};
 
@@ -255,6 +256,9 @@ fn buffered_files_accept_any_position_and_length() {
 
 #[test]
 fn unaligned_direct_write_is_rejected_without_effect() {
+    if !has_direct_io() {
+        return;
+    }
     check(1, || async {
         let file = create("log").await;
         file.write_at(0, numbered(1, 1).freeze(), Sync::Durable, Class::Append).await.unwrap();

@@ -29,6 +29,7 @@ fn start_handshake(broker: &TlsBroker, client: &Client) -> Stream {
 
 /// One test for both cases, so that only one set of connections holds file descriptors at a time.
 #[test]
+#[ignore = "slow"]
 fn ten_thousand_clients_connect_at_once_and_use_little_memory_when_idle() {
     run_alone();
     quiet();

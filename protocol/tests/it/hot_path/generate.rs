@@ -1,54 +1,11 @@
 //! Random Produce and Fetch messages of any version.
 
-use bytes::Bytes;
 use protocol::ids::Uuid;
 use protocol::messages::{
     FetchRequest, FetchResponse, ProduceRequest, ProduceResponse, fetch_request, fetch_response,
     produce_request, produce_response,
 };
 use test_vectors::mutations::Rng;
-
-impl Rng {
-    fn i32(&mut self) -> i32 {
-        self.next() as i32
-    }
-
-    fn i64(&mut self) -> i64 {
-        self.next() as i64 - (1 << 52)
-    }
-
-    fn one_in(&mut self, n: usize) -> bool {
-        self.below(n) == 0
-    }
-
-    fn text(&mut self) -> String {
-        // Sometimes long enough to need a multi-byte compact length.
-        let longest = if self.one_in(20) { 300 } else { 12 };
-        let len = self.below(longest);
-        (0..len).map(|_| char::from(b'a' + self.below(26) as u8)).collect()
-    }
-
-    fn maybe<T>(&mut self, value: impl FnOnce(&mut Self) -> T) -> Option<T> {
-        if self.one_in(3) { None } else { Some(value(self)) }
-    }
-
-    fn many<T>(&mut self, most: usize, mut one: impl FnMut(&mut Self) -> T) -> Vec<T> {
-        let most = if self.one_in(50) { 150 } else { most };
-        (0..self.below(most + 1)).map(|_| one(self)).collect()
-    }
-
-    fn uuid(&mut self) -> Uuid {
-        Uuid::from_u64_pair(self.next(), self.next())
-    }
-
-    fn records(&mut self) -> Bytes {
-        let longest = if self.one_in(10) { 20_000 } else { 100 };
-        let len = self.below(longest);
-        // Repeated, which is faster than drawing every byte.
-        let period: Vec<u8> = (0..len.min(100)).map(|_| self.next() as u8).collect();
-        Bytes::from(period.repeat(len / 100 + 1)).slice(..len)
-    }
-}
 
 pub(crate) fn produce_request(rng: &mut Rng, version: i16) -> ProduceRequest {
     ProduceRequest {

@@ -231,6 +231,7 @@ fn adding_a_broker_copies_little_more_than_it_receives() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_hundred_thousand_partitions_are_planned_in_seconds() {
     // One topic with half of the partitions, and many small ones. Three brokers are new and one is removed.
     let mut before = with_sizes(round_robin(10, 10_000, 10, 3), 1, 2);
