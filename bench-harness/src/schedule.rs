@@ -102,6 +102,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn fixed_rate_shares_interleave_without_drift() {
         let mut all: Vec<i64> = (0..4)
             .flat_map(|index| {

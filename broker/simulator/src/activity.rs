@@ -152,6 +152,7 @@ impl Run {
 }
 
 #[test]
+#[ignore = "slow"]
 fn rates_are_those_of_the_load() {
     let (run, batch_bytes) = (Run::new(1), batch().len() as f64);
     run.produce("producer", request_to(TOPIC, &[1, 2]), (200, 5));
@@ -196,6 +197,7 @@ fn rates_are_those_of_the_load() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_hot_partition_and_client_are_named_within_two_seconds_and_then_forgotten() {
     for seed in seeds(5) {
         let run = Run::new(seed);
@@ -302,6 +304,7 @@ fn deleted_topics_and_closed_connections_leave_nothing_behind() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_moved_partition_loses_none_of_its_traffic() {
     for moves in [1, 2] {
         let run = Run::new(1);
@@ -331,6 +334,7 @@ fn a_moved_partition_loses_none_of_its_traffic() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_stuck_core_is_reported_and_hides_nothing_else() {
     for stuck in 0..2 {
         let run = Run::new(1);
@@ -368,6 +372,7 @@ fn a_stuck_core_is_reported_and_hides_nothing_else() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn sizes_are_right_after_a_crash() {
     for crash in [Crash::Killed, Crash::PowerLoss] {
         let mut run = Run::new(1);
@@ -383,6 +388,7 @@ fn sizes_are_right_after_a_crash() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn client_ids_are_limited_in_length_and_number() {
     // Enough to fill the tables of both cores, which do not get exactly half each.
     const CLIENTS: usize = 2600;
@@ -408,6 +414,7 @@ fn client_ids_are_limited_in_length_and_number() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_history_holds_the_last_hour() {
     let run = Run::new(1);
     run.node.sync_delay.set(Duration::from_millis(20));

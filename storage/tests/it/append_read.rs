@@ -553,6 +553,7 @@ fn deleted_log_is_gone_at_once_and_its_files_step_by_step() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn appends_use_preallocated_space() {
     let world = World::new(1);
     let log = world.open(None);

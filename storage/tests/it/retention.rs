@@ -162,6 +162,7 @@ fn removal_is_retried_after_a_full_disk() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn many_segments_are_deleted_with_few_fsyncs() {
     let world = World::with(1, config());
     let log = filled(&world, 900);

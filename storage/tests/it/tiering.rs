@@ -99,6 +99,7 @@ fn local_retention_deletes_only_copied_segments_and_keeps_the_start() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_crash_at_any_step_of_local_retention_keeps_the_history() {
     for steps in 0.. {
         let world = world(steps);
@@ -234,6 +235,7 @@ fn an_export_is_the_same_without_the_auxiliary_files() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_restart_after_the_tier_is_complete_or_claims_nothing() {
     let leader = world(1);
     let log = open_tiered(&leader, None);

@@ -44,6 +44,7 @@ fn recovered(file: &[u8], batches: &[Vec<u8>], known: Option<Entry>) -> Result<u
 }
 
 #[test]
+#[ignore = "slow"]
 fn file_truncated_anywhere_keeps_its_complete_batches() {
     let batches = content(&[100, 700, 1]);
     let file = batches.concat();

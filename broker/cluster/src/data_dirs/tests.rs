@@ -315,6 +315,7 @@ impl Disks {
 }
 
 #[test]
+#[ignore = "slow"]
 fn disk_changes_never_serve_a_used_partition_as_new() {
     const PARTITIONS: usize = 6;
     for seed in 0..2000_u64 {

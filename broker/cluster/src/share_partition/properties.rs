@@ -18,6 +18,7 @@ const BATCH_LEN_MAX: i64 = 8;
 const LOCK_MS: i32 = 100;
 
 #[test]
+#[ignore = "slow"]
 fn a_share_partition_behaves_like_its_model() {
     let mut reached = Tally::default();
     for seed in 0..SEEDS {

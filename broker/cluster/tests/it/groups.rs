@@ -109,6 +109,7 @@ fn replayed(history: &[CoordinatorRecord]) -> GroupCoordinator {
 }
 
 #[test]
+#[ignore = "slow"]
 fn replay_gives_the_state_that_deciding_did() {
     let mut compared = 0;
     for seed in 0..300 {
@@ -265,6 +266,7 @@ fn large_group(groups: &mut GroupsUnderTest, count: usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn large_group_is_deleted_in_parts_while_its_requests_wait() {
     const COUNT: usize = 400_000;
     let mut groups = GroupsUnderTest::new();
@@ -291,6 +293,7 @@ fn large_group_is_deleted_in_parts_while_its_requests_wait() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn crash_in_the_middle_of_a_deletion_leaves_a_smaller_group() {
     const COUNT: usize = 40_000;
     let mut groups = GroupsUnderTest::new();

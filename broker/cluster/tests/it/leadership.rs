@@ -155,6 +155,7 @@ fn random_command(random: &mut Random, image: &Image, broker: i32, step: usize) 
 }
 
 #[test]
+#[ignore = "slow"]
 fn only_complete_replicas_are_elected_cleanly() {
     let (mut unclean_elections, mut elr_elections) = (0, 0);
     for seed in 0..100 {

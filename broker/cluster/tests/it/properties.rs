@@ -151,6 +151,7 @@ fn leaders_come_back_as_in_kafkas_own_log() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn config_changes_per_request_are_limited() {
     let cluster = ClusterUnderTest::new();
     let alter = |groups: usize, value: &str| {

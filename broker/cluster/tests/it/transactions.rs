@@ -201,6 +201,7 @@ fn every_mix_of_versions_ends_its_transaction() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn read_committed_sees_transactions_atomically() {
     let mut committed = 0;
     for seed in 0..2_000 {

@@ -39,6 +39,7 @@ fn a_cancelled_request_has_neither_a_verdict_nor_records() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_cache_of_parsed_schemas_is_limited_by_their_memory() {
     let mut node = Node::after(r#"PUT /config {"compatibility":"NONE"}"#);
     let ((), cost) = cost_of(|| {

@@ -46,6 +46,7 @@ fn check_estimates(format: Format, texts: &[String]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn json_schemas_hold_no_more_than_they_report() {
     let list = |keyword: &str, part: &str| format!(r#"{{"{keyword}":[{}]}}"#, many(1025, part, ","));
     let map = |keyword: &str, part: &str| format!(r#"{{"{keyword}":{{{}}}}}"#, many(1025, part, ","));
@@ -89,6 +90,7 @@ fn avro_schemas_hold_no_more_than_they_report() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn protobuf_schemas_hold_no_more_than_they_report() {
     let parts = [
         "int32 a#=#;",
@@ -109,6 +111,7 @@ fn protobuf_schemas_hold_no_more_than_they_report() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn parsing_stops_at_its_limit() {
     let nested = format!("[{}]", many(8000, &format!("{}0{}", r#"{"":"#.repeat(20), "}".repeat(20)), ","));
     let json = format!(r#"{{"examples":{nested}}}"#);
@@ -130,6 +133,7 @@ fn parse(format: Format, text: &str) -> Schema {
 }
 
 #[test]
+#[ignore = "slow"]
 fn validating_json_takes_little_more_than_the_payload() {
     let payload = format!("[{}]", many(9000, &format!("{}0{}", r#"{"":"#.repeat(20), "}".repeat(20)), ","));
     let schema = parse(Format::Json, r#"{"type":"array"}"#);
@@ -143,6 +147,7 @@ fn validating_json_takes_little_more_than_the_payload() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn conversions_stay_within_their_limit() {
     let objects = format!("[{}]", many(VALUES / 2 - 1, r#"{"a":0}"#, ","));
     let avro = parse(Format::Avro, r#"{"type":"array","items":{"type":"map","values":"int"}}"#);

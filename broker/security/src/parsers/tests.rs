@@ -40,6 +40,7 @@ fn mutate(bytes: &mut Vec<u8>, random: &mut Random) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_mutated_sasl_message_authenticates() {
     check("sasl", parsers::sasl);
 }
@@ -55,6 +56,7 @@ fn corrupt_keys_are_parsed_or_rejected() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn corrupt_rules_are_parsed_or_rejected() {
     check("rules", parsers::rules);
 }

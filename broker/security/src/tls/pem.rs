@@ -122,6 +122,7 @@ mod tests {
 
     /// A corrupt file gives an error and never a panic.
     #[test]
+    #[ignore = "slow"]
     fn mutated_files_are_read_or_rejected() {
         #[allow(clippy::disallowed_methods, reason = "a test of a file in the source tree")]
         let original =

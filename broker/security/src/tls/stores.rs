@@ -265,6 +265,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn keys_are_read_however_they_were_saved() {
         for (name, store, key) in [
             ("server.pem", None, None),

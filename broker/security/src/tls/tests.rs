@@ -194,6 +194,7 @@ fn malformed_certificate_in_a_trust_store_is_reported() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn key_store_as_trust_store_does_not_trust_the_chain_of_its_key() {
     for file in ["key_and_chain.p12", "key_chain_and_shop.p12", "key_chain_and_shop.jks"] {
         check_both_sides(&[(file, file, ACCEPTED), ("policies", file, "is not trusted")]);

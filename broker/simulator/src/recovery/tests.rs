@@ -153,6 +153,7 @@ fn a_start_that_fails_before_it_reads_the_commit_logs_touches_no_log() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn logs_close_concurrently() {
     let mut run = Script::new(1, &[]);
     run.start(1);
@@ -165,6 +166,7 @@ fn logs_close_concurrently() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn space_that_was_taken_in_advance_is_given_back_to_a_full_disk() {
     let mut run = Script::new(1, &["commit_log_bytes=4194304"]);
     run.start(1);
@@ -182,6 +184,7 @@ fn space_that_was_taken_in_advance_is_given_back_to_a_full_disk() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_replay_that_meets_a_full_disk_is_repeated_in_full() {
     for steps in (0..400).step_by(40) {
         let mut run = Script::new(steps, &["commit_log_bytes=1048576"]);

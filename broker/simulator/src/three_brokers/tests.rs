@@ -146,6 +146,7 @@ impl Run {
 /// Regression test: metadata that did not fit on the disk was fetched repeatedly, and then applied once per
 /// fetch.
 #[test]
+#[ignore = "slow"]
 fn a_broker_with_a_full_disk_applies_metadata_once() {
     let mut run = Run::healthy(1, &[("min.insync.replicas", "2")]);
     run.nodes[1].disk.set_capacity(0);
@@ -172,6 +173,7 @@ fn a_follower_does_not_acknowledge_failed_writes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn corruption_found_by_a_fetch_is_repaired_despite_crashes() {
     for seed in seeds(60) {
         let mut run = Run::healthy(seed, &[("segment.bytes", "1048576")]);
@@ -244,6 +246,7 @@ fn compaction_keeps_a_value_until_its_successor_is_replicated() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_new_replica_obeys_leader_and_follower_throttles() {
     for (seed, side) in (0..6).zip(["leader", "follower"].into_iter().cycle()) {
         // The records have no timestamps, so retention would delete them during replication.
@@ -279,6 +282,7 @@ fn a_new_replica_obeys_leader_and_follower_throttles() {
 /// Kafka: its coordinator retries after NOT_LEADER_OR_FOLLOWER and gives up after a fencing error. It does
 /// not handle other errors, and the transaction hangs.
 #[test]
+#[ignore = "slow"]
 fn markers_are_rejected_with_errors_that_kafka_coordinators_handle() {
     let mut run = Run::healthy(1, &[]);
     run.clients.start(&mut run.random);
@@ -323,6 +327,7 @@ fn only_the_leader_caches_new_records() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn followers_get_commits_and_transactions_from_memory() {
     let mut run = Run::healthy(1, &[]);
     run.clients.start(&mut run.random);

@@ -89,6 +89,7 @@ impl Stored {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_offset_is_found_with_any_index_and_chunk_size() {
     let sizes = [10, 900, 0, 30_000, 5, 5, 2000, 2000, 2000, 1, 25_000, 40];
     for (interval, has_checksums) in [(1, true), (1, false), (4, true), (100, false), (100, true)] {

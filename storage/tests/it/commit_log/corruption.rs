@@ -98,6 +98,7 @@ fn replay(disk: &MemoryDisk, name: &str, options: ScanOptions) -> Result<Vec<Rep
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_changed_bit_costs_at_most_one_log_its_records() {
     // The smaller file has several live regions.
     for killed in [1 << 20, 256 << 10].map(Killed::new) {

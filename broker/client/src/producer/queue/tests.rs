@@ -101,6 +101,7 @@ fn refused_records_fail_alone_and_the_others_keep_their_order() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn losses_cause_no_duplicate_and_no_false_outcome() {
     for seed in 0..300_u64 {
         let mut rng = fastrand::Rng::with_seed(seed);

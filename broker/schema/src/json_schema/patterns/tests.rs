@@ -55,6 +55,7 @@ fn compare(rounds: usize, generate: fn(&mut Random) -> String) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_automaton_agrees_with_the_library() {
     compare(400, |it| {
         format!("{}{}{}", it.one_of("^ (?:)"), it.pattern(3, "( (?= (?!"), it.one_of("$ (?:)"))

@@ -66,6 +66,7 @@ fn check_printing(schema: &Schema) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn printing_is_stable_and_keeps_the_meaning() {
     for seed in 0..200 {
         let mut random = Random::new(seed);

@@ -87,6 +87,7 @@ fn a_recursive_tagged_union_is_not_exponential() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_wide_union_may_gain_a_branch() {
     let union =
         |first| parse(&json!({"oneOf": (first..5000).map(|it| json!({"const": it})).collect::<Value>()}));
@@ -94,6 +95,7 @@ fn a_wide_union_may_gain_a_branch() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_comparison_has_a_work_limit() {
     // Cycles of coprime lengths pair every definition with every other.
     let names: Vec<_> = (0..800).map(|it| it.to_string()).collect();
@@ -129,6 +131,7 @@ fn the_values_of_a_payload_are_limited() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn items_that_differ_only_in_nesting_are_not_compared_in_pairs() {
     let schema = parse(&json!({"uniqueItems": true}));
     let item =

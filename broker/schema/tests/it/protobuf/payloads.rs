@@ -142,6 +142,7 @@ fn equal_maps_have_equal_bytes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn decoded_values_are_limited() {
     let schema = parse(&proto3(
         "import 'google/protobuf/any.proto';

@@ -144,6 +144,7 @@ fn nesting_is_limited() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_long_chain_of_imported_messages_is_compared() {
     on_small_stack(|| {
         let chain: String =

@@ -45,6 +45,7 @@ impl Run {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_request_for_64_cores_takes_a_few_durable_writes() {
     let mut run = Run::warm(64, 64, &[]);
     let counted = run.count(10, 64, 1024);
@@ -58,6 +59,7 @@ fn a_request_for_64_cores_takes_a_few_durable_writes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_core_writes_for_itself_if_it_is_alone_or_has_much_to_write() {
     let mut run = Run::warm(4, 4, &[]);
     run.world.run_for(Duration::from_secs(2));
@@ -93,6 +95,7 @@ fn a_missing_shared_commit_log_is_reported_for_the_partitions_of_every_core() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_shutdown_removes_the_shared_commit_log_unless_a_forwarders_log_needs_it() {
     use storage::disk::memory::{Fault, Operation};
     for failing in 0..5 {

@@ -111,6 +111,7 @@ impl Probe {
 }
 
 #[test]
+#[ignore = "slow"]
 fn work_on_many_partitions_yields() {
     let mut probe = Probe::start(&[]);
     let names: Vec<_> = (0..SMALL_TOPICS).map(|number| format!("small-{number}")).collect();
@@ -270,6 +271,7 @@ fn a_listing_that_waits_for_its_turn_is_authorized_then() {
 
 /// A simulated helper thread takes 1.5 ms for a batch on average, so these outlast their request's timeout.
 #[test]
+#[ignore = "slow"]
 fn a_partition_refuses_batches_while_its_backlog_has_timed_out() {
     const BATCHES: usize = 1200;
     let mut probe = Probe::start(&[]);

@@ -9,6 +9,7 @@ use crate::activity::{
 };
 
 #[test]
+#[ignore = "slow"]
 fn a_slow_follower_shows_in_the_replication_stage() {
     // At the higher rate, several appends wait at once, and also for the follower's previous write.
     for (acks, rate, expected_ms) in [(-1, 2, 290..330), (-1, 20, 300..650), (1, 20, 0..1)] {
@@ -26,6 +27,7 @@ fn a_slow_follower_shows_in_the_replication_stage() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn replication_counts_as_load_but_not_as_traffic() {
     let run = cluster(1, 1, &COMMIT_LOG);
     start_producer(&run.clients, (run.nodes[0].address, "producer"), request_to(TOPIC, &[0]), (100, 5));

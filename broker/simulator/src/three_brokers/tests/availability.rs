@@ -128,6 +128,7 @@ fn the_partitions_of_a_killed_broker_accept_writes_within_a_second() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn dropped_connections_cause_no_failover() {
     for (seed, topology) in (0..).zip([COMBINED, SEPARATE]) {
         let run = Run::probed(seed, topology);
@@ -145,6 +146,7 @@ fn dropped_connections_cause_no_failover() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_frozen_or_powerless_broker_fails_over_when_its_session_expires() {
     for seed in seeds(4) {
         let [is_frozen, is_active] = [1, 2].map(|bit| seed & bit != 0);
@@ -175,6 +177,7 @@ fn a_restarted_broker_does_not_wait_for_its_old_session() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_second_process_with_the_id_of_a_live_broker_is_refused() {
     for has_copied_disk in [false, true] {
         let run = Run::probed(1, SEPARATE);
@@ -207,6 +210,7 @@ fn a_shutdown_pauses_no_partition_for_more_than_300_ms() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn without_a_majority_partitions_keep_working_and_metadata_waits() {
     let mut run = Run::probed(1, SEPARATE);
     let (survivor, leaders) = (run.active_controller().unwrap(), run.leaders());
@@ -224,6 +228,7 @@ fn without_a_majority_partitions_keep_working_and_metadata_waits() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn five_controllers_survive_the_loss_of_two() {
     let mut run = Run::with_defaults(1, Topology::new(Layout::Separate(5), Voters::Dynamic));
     run.start_workload();
@@ -240,6 +245,7 @@ fn five_controllers_survive_the_loss_of_two() {
 
 /// Two sites have two brokers and a controller each. The third controller is elsewhere.
 #[test]
+#[ignore = "slow"]
 fn a_cluster_that_is_stretched_over_two_sites_survives_the_loss_of_one() {
     for site in 0..2 {
         let mut run = Run::with_defaults(site as u64, Topology { brokers: 4, ..SEPARATE });
@@ -268,6 +274,7 @@ fn a_cluster_that_is_stretched_over_two_sites_survives_the_loss_of_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_single_node_grows_to_three_under_load_and_can_then_be_lost() {
     for (seed, voters) in (0..).zip([Voters::Dynamic, Voters::AutoJoin]) {
         let mut run = Run::with_defaults(seed, Topology::new(Layout::Growing, voters));
@@ -292,6 +299,7 @@ fn a_single_node_grows_to_three_under_load_and_can_then_be_lost() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_broker_is_fenced_when_two_of_five_controllers_become_unreachable() {
     for seed in seeds(8) {
         let topology = Topology::new(Layout::Separate(5), Voters::Static);

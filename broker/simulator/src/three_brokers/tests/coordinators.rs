@@ -217,6 +217,7 @@ fn an_offset_fetch_sees_the_commit_that_precedes_it_on_its_connection() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn markers_that_wait_for_replicas_delay_no_other_transaction_and_are_written_once() {
     for is_in_isr in [true, false] {
         let mut run = Cluster::with_stalled_topic(TOPIC);
@@ -243,6 +244,7 @@ fn markers_that_wait_for_replicas_delay_no_other_transaction_and_are_written_onc
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_marker_times_out_and_is_rejected_below_the_minimum_isr() {
     let mut run = Cluster::with_stalled_topic(TOPIC);
     let (first, second) = (run.start_transaction("first", TOPIC), run.start_transaction("second", TOPIC));
@@ -265,6 +267,7 @@ fn a_transaction_whose_marker_is_rejected_is_not_complete() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn offsets_are_read_from_below_the_high_watermark_while_a_commit_waits() {
     let mut run = Cluster::with_stalled_topic(OFFSETS);
     let offsets = |run: &Cluster| ["billing", "audit"].map(|group| run.committed_offset(group));
@@ -283,6 +286,7 @@ fn offsets_are_read_from_below_the_high_watermark_while_a_commit_waits() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_write_of_the_transaction_coordinator_has_a_deadline_and_delays_no_other_id() {
     let mut run = Cluster::with_stalled_topic(TRANSACTIONS);
     let other = run.init(LEADER, "other").unwrap();

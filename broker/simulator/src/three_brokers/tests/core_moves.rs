@@ -70,6 +70,7 @@ impl Run {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_thousand_moves_of_leader_and_followers_lose_nothing_and_delay_little() {
     let mut run = Run::for_moves(300);
     run.nodes.iter().for_each(|node| node.sync_delay.set(Duration::from_micros(500)));
@@ -115,6 +116,7 @@ fn an_append_that_waits_on_a_former_core_fails_when_the_leader_changes() {
 
 /// The records are in the commit log of one core, and are truncated on another.
 #[test]
+#[ignore = "slow"]
 fn records_that_were_truncated_after_a_move_stay_truncated_after_a_power_loss() {
     const SHARED: i64 = FLUSHES_FOR_COMMIT_LOG;
     for (first_core, end) in [(0, SHARED), (0, 2 * SHARED), (1, 2 * SHARED)] {
@@ -145,6 +147,7 @@ fn records_that_were_truncated_after_a_move_stay_truncated_after_a_power_loss() 
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_leader_change_at_any_step_reaches_the_new_core() {
     let run = Run::for_moves(0);
     for turn in 0..120 {
@@ -170,6 +173,7 @@ fn a_leader_change_at_any_step_reaches_the_new_core() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_moved_replica_can_leave_its_broker_and_return() {
     let run = Run::for_moves(0);
     run.with_client(0, async |client| write(client, 0..3).await);

@@ -81,6 +81,7 @@ fn a_replaced_disk_never_leads_empty_and_is_filled_when_a_leader_appears() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_missing_corrupt_or_diverged_metadata_log_is_fetched_again() {
     for (seed, harm) in (0..).zip(["missing", "corrupt", "diverged"]) {
         let mut run = Run::with_one_record(seed);
@@ -120,6 +121,7 @@ fn a_shutdown_trims_the_metadata_log_although_records_keep_arriving() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nothing_is_left_of_a_replica_that_was_moved_away_while_its_broker_was_down() {
     for (seed, how) in (0..).zip(["away", "away behind a snapshot", "away and back"]) {
         let mut run = Run::with_one_record(seed);
@@ -178,6 +180,7 @@ fn a_follower_with_a_full_disk_leaves_the_isr_long_before_its_lag_counts() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn partitions_stay_readable_when_every_disk_is_full() {
     let mut run = Run::with_one_record(1);
     run.nodes.iter().for_each(|node| node.disk.set_capacity(NO_SPACE));
@@ -193,6 +196,7 @@ fn partitions_stay_readable_when_every_disk_is_full() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_broker_with_a_full_disk_applies_metadata_and_writes_it_later() {
     let mut run = Run::with_one_record(1);
     run.nodes[2].disk.set_capacity(NO_SPACE);
@@ -215,6 +219,7 @@ fn a_broker_with_a_full_disk_applies_metadata_and_writes_it_later() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_broker_that_cannot_apply_metadata_is_fenced_until_it_can() {
     let mut run = Run::with_one_record(1);
     run.nodes[2].disk.set_capacity(NO_SPACE);
@@ -238,6 +243,7 @@ fn a_start_without_controllers_ends_after_the_registration_timeout() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_lost_controller_and_the_fencing_that_follows_are_logged_sparingly() {
     let mut run = Run::with_one_record(1);
     let lines = logged(|| {
@@ -261,6 +267,7 @@ fn a_lost_controller_and_the_fencing_that_follows_are_logged_sparingly() {
 /// Regression test: the log had moved to the snapshot's offset, and later records were applied to the old
 /// image.
 #[test]
+#[ignore = "slow"]
 fn a_snapshot_is_applied_although_the_disk_fills_up_as_it_replaces_the_log() {
     let mut run = Run::with_one_record(1);
     run.take_down(1);

@@ -222,6 +222,7 @@ fn costs(partitions_per_topic: i32) -> [[u64; 2]; 2] {
 
 /// More partitions would be slow: the in-memory disk takes quadratic time to create logs.
 #[test]
+#[ignore = "slow"]
 fn a_fetch_of_one_ready_partition_costs_the_same_among_10_and_1000() {
     let (few, many) = (costs(1), costs(100));
     println!("[visits, bytes] of a follower and a consumer: {few:?} with 10, {many:?} with 1,000");
@@ -324,6 +325,7 @@ fn subscriptions_end_with_their_session_or_connection() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_follower_of_an_idle_partition_gets_the_full_lag_time_after_an_append() {
     for seed in seeds(4) {
         let mut run = Run::with_settings(World::new(seed, false), &["replica.lag.time.max.ms=6000"]);

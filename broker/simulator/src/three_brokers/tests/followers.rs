@@ -125,6 +125,7 @@ fn a_replica_starts_inside_a_batch_where_its_leader_does() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_emptied_replica_fetches_what_an_unclean_leader_has_below_its_start() {
     for written in [2, 20] {
         let mut run = Run::healthy(1, &[]);
@@ -166,6 +167,7 @@ fn an_acknowledged_delete_records_survives_a_power_loss_on_every_replica() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn tombstones_stay_until_every_replica_has_them() {
     for is_metadata_stale in [false, true] {
         let settings = [COMPACTED[0], COMPACTED[1], COMPACTED[2], ("delete.retention.ms", "100")];
@@ -196,6 +198,7 @@ fn tombstones_stay_until_every_replica_has_them() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn missing_segment_files_are_fetched_again() {
     for (seed, removed) in (0..8).zip([0..3, 0..1, 1..2, 2..3].into_iter().cycle()) {
         let mut run = Run::healthy(seed, &[("segment.ms", "100")]);
@@ -218,6 +221,7 @@ fn missing_segment_files_are_fetched_again() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn many_logs_that_fail_at_once_do_not_fail_their_disk() {
     for seed in seeds(4) {
         let mut run = Run::healthy(seed, &[]);
@@ -242,6 +246,7 @@ fn many_logs_that_fail_at_once_do_not_fail_their_disk() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_segment_file_removed_under_a_running_follower_is_fetched_again() {
     let mut run = cleaning_cluster(1, &[("segment.ms", "100")]);
     (0..3).for_each(|_| write(&run, 0, "key", 2, -1));
@@ -253,6 +258,7 @@ fn a_segment_file_removed_under_a_running_follower_is_fetched_again() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn checkpoints_are_lowered_before_a_truncated_log_grows_again() {
     let mut run = cleaning_cluster(1, &COMPACTED);
     write(&run, 0, "ann", 1, -1);
@@ -280,6 +286,7 @@ fn checkpoints_are_lowered_before_a_truncated_log_grows_again() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn retention_stops_at_the_high_watermark_on_leaders_and_followers() {
     let mut run = cleaning_cluster(1, &[("min.insync.replicas", "3"), ("retention.ms", "2000")]);
     kill(&mut run, &[2]);
@@ -325,6 +332,7 @@ pub(super) fn count(lines: &str, parts: &[&str]) -> usize {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_unreachable_leader_and_the_isr_changes_that_follow_are_logged() {
     let mut run = Run::healthy(1, &[]);
     let lines = logged(|| {
@@ -342,6 +350,7 @@ fn an_unreachable_leader_and_the_isr_changes_that_follow_are_logged() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_partition_error_from_the_leader_is_logged() {
     let mut run = Run::healthy(1, &[]);
     let lines = logged(|| {

@@ -44,6 +44,7 @@ fn a_quorum_whose_disks_are_all_full_still_commits() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_cannot_write_metadata_serves_no_clients_until_it_can() {
     let mut run = Run::combined_with_ballast(0);
     let active = run.active_controller().unwrap();

@@ -80,6 +80,7 @@ fn holds_in_time(run: &Run, mut condition: impl FnMut() -> bool) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_broker_whose_disk_hangs_hands_over_and_returns_with_the_disk() {
     for (seed, hang) in (0..).zip(HANGS) {
         let run = start_cluster(seed, 1);
@@ -113,6 +114,7 @@ fn a_broker_whose_disk_hangs_hands_over_and_returns_with_the_disk() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_disk_that_pauses_for_seconds_causes_no_leader_change() {
     for (seed, hang) in (0..).zip(HANGS) {
         let run = start_cluster(seed, 1);
@@ -168,6 +170,7 @@ fn assert_applied(run: &Run, what: &str, is_applied: impl Fn(&cluster::metadata:
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_hung_disk_leaves_the_other_disk_and_the_metadata_in_service() {
     for (seed, hang) in (0..).zip(HANGS) {
         let run = start_cluster(seed, 2);

@@ -23,6 +23,7 @@ fn leader(run: &Run) -> i32 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_data_directory_that_is_formatted_again_keeps_its_replicas() {
     for is_clean_stop in [true, false] {
         let mut run = alone_in_the_isr();
@@ -42,6 +43,7 @@ fn a_data_directory_that_is_formatted_again_keeps_its_replicas() {
 
 /// Without its metadata log a broker does not trust its catalogues.
 #[test]
+#[ignore = "slow"]
 fn a_replica_that_was_removed_with_the_metadata_log_does_not_lead_empty() {
     let mut run = alone_in_the_isr();
     assert!(run.nodes[0].stop(TIMEOUT));

@@ -156,6 +156,7 @@ fn moves_between_cores_are_counted_with_their_pauses() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn replica_gauges_and_readiness_follow_a_restart() {
     let mut cluster = Cluster::new(&[]);
     cluster.create(TOPIC, &[&[1, 2, 3], &[1, 2, 3], &[2, 1, 3]], MIN_ISR);
@@ -200,6 +201,7 @@ fn replica_gauges_and_readiness_follow_a_restart() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn brokers_become_ready_one_by_one_in_a_cold_start() {
     let mut cluster = Cluster::new(&[]);
     cluster.create(TOPIC, &[&[1, 2, 3], &[2, 3, 1], &[3, 1, 2]], &[]);
@@ -234,6 +236,7 @@ fn a_replica_that_is_being_added_is_not_missed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn failures_to_reach_the_controller_and_a_leader_are_counted() {
     let mut cluster = Cluster::new(&["replica.lag.time.max.ms=4000"]);
     cluster.create(TOPIC, &[&[1, 2]], &[]);

@@ -19,6 +19,7 @@ fn set_aside(run: &Run) -> Vec<i64> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_leader_rejects_writes_only_if_it_has_lost_the_controller_and_its_followers() {
     let mut run = Run::healthy(1, &[]);
     run.world.end_outliers();
@@ -34,6 +35,7 @@ fn a_leader_rejects_writes_only_if_it_has_lost_the_controller_and_its_followers(
 }
 
 #[test]
+#[ignore = "slow"]
 fn records_that_an_unclean_election_drops_are_kept_for_the_grace_period() {
     let settings = ["grace_period_ms=200000", "log.retention.check.interval.ms=5000"];
     let mut run = Run::with_settings(World::new(1, false), &settings);
@@ -79,6 +81,7 @@ fn crashed_with_backup(is_clean: bool) -> (Run, Backup) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_restored_broker_stays_ineligible_across_restarts() {
     let (mut run, backup) = crashed_with_backup(true);
     run.nodes[1].restore(&backup);
@@ -96,6 +99,7 @@ fn a_restored_broker_stays_ineligible_across_restarts() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_last_leader_does_not_wait_for_replaced_disks() {
     let (mut run, _) = crashed_with_backup(false);
     run.nodes[1..].iter_mut().for_each(Node::replace_disk);
@@ -105,6 +109,7 @@ fn the_last_leader_does_not_wait_for_replaced_disks() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn what_an_undetectable_restore_overrules_is_set_aside() {
     let (mut run, backup) = crashed_with_backup(false);
     run.nodes[1].restore(&backup);

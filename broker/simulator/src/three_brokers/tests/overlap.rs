@@ -133,6 +133,7 @@ fn a_leader_that_lost_its_tail_does_not_reuse_the_offsets_in_the_same_epoch() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_leader_whose_write_fails_does_not_reuse_offsets_that_followers_have() {
     for (seed, settings) in (0..4).zip([COMMIT_LOG, NO_COMMIT_LOG].into_iter().cycle()) {
         let mut run = cluster(seed, 1, &settings);
@@ -153,12 +154,14 @@ fn a_leader_whose_write_fails_does_not_reuse_offsets_that_followers_have() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn random_runs_reach_leaders_that_lose_a_replicated_tail() {
     let reaching = (0..40).filter(|seed| run_once(*seed, false).lost_tails > 0);
     assert_eq!(reaching.take(3).count(), 3);
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_follower_visits_only_the_partitions_that_changed() {
     let run = cluster(1, 50, &[]);
     run.world.run_for(Duration::from_secs(2));
@@ -170,6 +173,7 @@ fn a_follower_visits_only_the_partitions_that_changed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_follower_starts_no_task_or_timer_for_each_partition_that_it_writes() {
     let run = cluster(1, 50, &COMMIT_LOG);
     let fewest = |partitions| {

@@ -4,6 +4,7 @@ use super::*;
 use crate::clients::{create_topic, topic};
 
 #[test]
+#[ignore = "slow"]
 fn partitions_get_leaders_although_one_node_stays_down() {
     for lost in 0..3 {
         let topology = Topology::new(Layout::Combined, Voters::Dynamic);

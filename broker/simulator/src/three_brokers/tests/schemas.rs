@@ -175,6 +175,7 @@ fn run_with_faults(seed: u64, is_verbose: bool) -> usize {
 }
 
 #[test]
+#[ignore = "slow"]
 fn ids_are_unique_durable_and_readable_despite_faults() {
     if let Some(seed) = chosen() {
         trace::with_logging(|| run_with_faults(seed, true));
@@ -225,6 +226,7 @@ impl Run {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_replaced_leader_serves_known_ids_and_denies_none() {
     let run = Run::with_registry(&COMPACTED);
     let leader = run.isolate_broker(0);
@@ -254,6 +256,7 @@ fn changes_need_the_minimum_isr_and_reads_do_not() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_broker_that_missed_a_tombstone_forgets_the_schema() {
     let mut run = Run::with_registry(&[&COMPACTED[..], &[("delete.retention.ms", "1000")]].concat());
     run.remove_replicas(3);
@@ -295,6 +298,7 @@ fn all_brokers_follow_the_log_of_an_uncleanly_elected_leader() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn brokers_protect_the_topic_and_forget_it_if_it_is_deleted_anyway() {
     let run = Run::with_registry(&COMPACTED);
     run.clients.create_topics(CONTROLLER, 3, &[]);

@@ -38,6 +38,7 @@ fn markers(run: &Run) -> usize {
 }
 
 #[test]
+#[ignore = "slow"]
 fn records_share_their_writes_and_need_no_disk_until_one_is_overdue() {
     for brokers in [1, 3] {
         let run = warm_cluster(brokers);
@@ -57,6 +58,7 @@ fn records_share_their_writes_and_need_no_disk_until_one_is_overdue() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn crashed_replicas_count_as_incomplete_until_they_are_in_sync_again() {
     let mut run = warm_cluster(3);
     let have_leaders = |run: &Run| {

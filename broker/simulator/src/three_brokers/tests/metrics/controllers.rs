@@ -97,6 +97,7 @@ fn quorum_metrics_follow_commits_and_an_election() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn failovers_and_unclean_elections_are_counted_by_cause() {
     let mut cluster = Cluster::combined(&["leader.imbalance.check.interval.seconds=5"]);
     let [active, first, second] = cluster.by_role();

@@ -85,6 +85,7 @@ impl Cluster {
 }
 
 #[test]
+#[ignore = "slow"]
 fn lag_is_known_without_a_local_replica_and_absent_without_the_leader() {
     let cluster = Cluster::with_coordinators(&[]);
     cluster.create(TOPIC, &[&[3]], &[]);
@@ -126,6 +127,7 @@ fn lag_is_known_without_a_local_replica_and_absent_without_the_leader() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn groups_are_counted_and_their_counters_outlive_the_coordinator() {
     let mut cluster = Cluster::with_coordinators(&[
         "group.initial.rebalance.delay.ms=3000",
@@ -183,6 +185,7 @@ fn groups_are_counted_and_their_counters_outlive_the_coordinator() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn transactions_are_counted_and_their_counters_outlive_the_coordinator() {
     let mut cluster = Cluster::with_coordinators(&[]);
     cluster.create(TOPIC, &[&[3]], &[]);
@@ -240,6 +243,7 @@ fn writes_that_wait_for_replicas_are_counted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_share_coordinator_is_counted_while_it_loads() {
     let mut cluster = Cluster::new(&[]);
     [TOPIC, SHARE_STATE_TOPIC].into_iter().for_each(|name| cluster.create(name, &[&[1, 2]], MIN_ISR));

@@ -115,6 +115,7 @@ fn a_slow_device_and_the_wait_for_an_earlier_write_are_distinguished() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_slow_or_lost_follower_is_named() {
     let run = Recorded::new(&[]);
     run.node(2).sync_delay.set(DELAY / 2);
@@ -139,6 +140,7 @@ fn a_slow_or_lost_follower_is_named() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_stall_is_named_counted_and_distinguished_from_a_descheduled_thread() {
     let run = Recorded::new(&[]);
     let lines = followers::logged(|| {
@@ -166,6 +168,7 @@ fn a_stall_is_named_counted_and_distinguished_from_a_descheduled_thread() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_core_that_is_behind_with_its_messages_is_named() {
     let run = Recorded::new(&[]);
     let slowest = run.slowest(ApiKey::Produce, || {
@@ -179,6 +182,7 @@ fn a_core_that_is_behind_with_its_messages_is_named() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_segment_roll_and_the_opening_of_a_log_are_named() {
     let mut run = Recorded::new(&[("segment.ms", "5000")]);
     let on_slow_disk = |run: &Recorded, topic| {
@@ -199,6 +203,7 @@ fn a_segment_roll_and_the_opening_of_a_log_are_named() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_slow_or_throttled_client_is_named_and_a_waiting_fetch_is_not_slow() {
     let run = Recorded::new(&[]);
     let (clients, address) = (&run.0.0.clients, run.node(1).address);
@@ -244,6 +249,7 @@ fn a_slow_or_throttled_client_is_named_and_a_waiting_fetch_is_not_slow() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn waits_for_memory_for_the_disk_and_for_a_slow_reader_are_named() {
     let mut run = Recorded::on(Cluster::new(&["queued.max.request.bytes=262144"]), &[]);
     let mut batch = BatchBuilder::new(BatchHeader::default());

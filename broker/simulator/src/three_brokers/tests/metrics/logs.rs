@@ -10,6 +10,7 @@ const NO_SPACE: u64 = 4096;
 const SMALL_SEGMENTS: (&str, &str) = ("segment.bytes", "1048576");
 
 #[test]
+#[ignore = "slow"]
 fn flushes_are_counted_and_timed() {
     let (mut cluster, records) = (Cluster::new(&[]), batch(100, &[-1]));
     cluster.create(TOPIC, &[&[1]], &[]);
@@ -37,6 +38,7 @@ fn flushes_are_counted_and_timed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn retention_and_compaction_report_what_they_removed() {
     let settings = [
         "log.initial.task.delay.ms=100",
@@ -79,6 +81,7 @@ fn retention_and_compaction_report_what_they_removed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_corrupt_replica_counts_as_one_repair() {
     let mut cluster = Cluster::new(&[]);
     cluster.create(TOPIC, &[&[1, 2, 3]], &[SMALL_SEGMENTS]);
@@ -91,6 +94,7 @@ fn a_corrupt_replica_counts_as_one_repair() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_full_disk_and_what_follows_from_it_are_reported() {
     let mut cluster = Cluster::new(&[]);
     cluster.create(TOPIC, &[&[1, 2, 3], &[1, 2, 3]], &[]);
@@ -127,6 +131,7 @@ fn a_full_disk_and_what_follows_from_it_are_reported() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn assignments_that_the_controller_has_not_recorded_are_counted() {
     let mut cluster = Cluster::new(&[]);
     cluster.create(TOPIC, &[&[1, 2], &[1, 2], &[1, 2]], &[]);

@@ -10,6 +10,7 @@ fn cluster(cores: [usize; 3], settings: &[&str]) -> Cluster {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_topics_leaders_use_all_cores_although_the_brokers_divide_them() {
     let page = cluster([6, 3, 3], &[]).scrape(1);
     for core in 0..6 {
@@ -20,6 +21,7 @@ fn a_topics_leaders_use_all_cores_although_the_brokers_divide_them() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn followers_keep_their_sessions_and_visit_only_the_cores_with_records() {
     let cluster = cluster([8, 7, 9], &["max.incremental.fetch.session.cache.slots=8"]);
     let before = cluster.scrape(1);

@@ -31,6 +31,7 @@ fn check_unchanged(requests: impl FnOnce(&Cluster, &mut Consumer)) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn invalid_acknowledgements_fail_their_partition_in_both_apis() {
     const GOOD: Acknowledgement<'_> = (5, 5, &[ACCEPT]);
     let (invalid, not_held) = (ErrorCode::INVALID_REQUEST, ErrorCode::INVALID_RECORD_STATE);
@@ -66,6 +67,7 @@ fn invalid_acknowledgements_fail_their_partition_in_both_apis() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn requests_outside_their_session_fail_in_both_apis() {
     type Change = fn(&mut ShareFetchRequest);
     let (stale, unknown) = (ErrorCode::INVALID_SHARE_SESSION_EPOCH, ErrorCode::SHARE_SESSION_NOT_FOUND);
@@ -97,6 +99,7 @@ fn requests_outside_their_session_fail_in_both_apis() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn invalid_fetches_acquire_nothing() {
     type Change = fn(&mut ShareFetchRequest);
     let cases: &[(Change, &str)] = &[

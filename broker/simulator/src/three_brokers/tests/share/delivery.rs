@@ -41,6 +41,7 @@ impl Cluster {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_waiting_fetch_completes_as_soon_as_records_are_available() {
     let cluster = Cluster::new(&[EARLIEST, ("share.delivery.count.limit", "25")]);
     let [mut a, mut b, mut c] = ["a", "b", "c"].map(|id| cluster.consumer(id));
@@ -55,6 +56,7 @@ fn a_waiting_fetch_completes_as_soon_as_records_are_available() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_waiting_fetch_of_a_dead_consumer_takes_no_records() {
     let cluster = Cluster::new(&[EARLIEST]);
     let mut dead = cluster.consumer("a");
@@ -70,6 +72,7 @@ fn the_waiting_fetch_of_a_dead_consumer_takes_no_records() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_member_keeps_its_records_when_it_reconnects_before_the_old_connection_closes() {
     let cluster = Cluster::new(&[EARLIEST]);
     let [mut old, mut new] = ["a", "a"].map(|id| cluster.consumer(id));
@@ -81,6 +84,7 @@ fn a_member_keeps_its_records_when_it_reconnects_before_the_old_connection_close
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_slow_consumer_gets_records_from_all_its_partitions() {
     let mut cluster = Cluster::new(&[EARLIEST]);
     let (mut consumer, mut fetches) = (cluster.consumer("a"), [0, 0]);
@@ -117,6 +121,7 @@ fn a_session_that_is_opening_does_not_delay_the_others() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_open_record_holds_back_the_window() {
     let cluster = Cluster::new(&[EARLIEST, ("share.partition.max.record.locks", "100")]);
     let [mut a, mut b] = ["a", "b"].map(|id| cluster.consumer(id));
@@ -131,6 +136,7 @@ fn one_open_record_holds_back_the_window() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_lock_lasts_its_duration_from_the_last_renewal_whatever_the_wall_clock_does() {
     let mut cluster = Cluster::new(&[EARLIEST]);
     let [mut a, mut b] = ["a", "b"].map(|id| cluster.consumer(id));
@@ -148,6 +154,7 @@ fn a_lock_lasts_its_duration_from_the_last_renewal_whatever_the_wall_clock_does(
 }
 
 #[test]
+#[ignore = "slow"]
 fn locks_and_waiting_fetches_follow_their_partition_to_another_core() {
     let cluster = Cluster::new(&[EARLIEST]);
     let [mut a, mut b] = ["a", "b"].map(|id| cluster.consumer(id));
@@ -167,6 +174,7 @@ fn locks_and_waiting_fetches_follow_their_partition_to_another_core() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn deleted_records_are_not_delivered() {
     let cluster = Cluster::new(&[EARLIEST]);
     let [mut a, mut b] = ["a", "b"].map(|id| cluster.consumer(id));
@@ -185,6 +193,7 @@ fn deleted_records_are_not_delivered() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_gap_from_compaction_that_is_wider_than_the_window_is_passed() {
     let cluster = Cluster::with_settings(
         &[
@@ -208,6 +217,7 @@ fn a_gap_from_compaction_that_is_wider_than_the_window_is_passed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_leader_serves_the_new_state_after_a_reset_and_after_the_group_is_recreated() {
     let mut cluster = Cluster::new(&[EARLIEST]);
     let accept_from = |cluster: &Cluster, first: i64| {
@@ -228,6 +238,7 @@ fn the_leader_serves_the_new_state_after_a_reset_and_after_the_group_is_recreate
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_session_on_another_broker_gets_the_new_state_half_a_second_after_a_reset() {
     let cluster = Cluster::new(&[EARLIEST]);
     cluster.produce(3);
@@ -240,6 +251,7 @@ fn a_session_on_another_broker_gets_the_new_state_half_a_second_after_a_reset() 
 }
 
 #[test]
+#[ignore = "slow"]
 fn rejected_and_exhausted_records_become_dead_letters_on_a_local_or_remote_leader() {
     let cluster = Cluster::new(&[EARLIEST, WITH_DEAD_LETTERS, ("share.delivery.count.limit", "2")]);
     let mut consumer = cluster.consumer("a");

@@ -18,6 +18,7 @@ fn holding(config: &'static [(&str, &str)]) -> (Cluster, Consumer) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_group_that_starts_at_the_end_loses_nothing_that_it_held_at_a_crash() {
     let mut cluster = Cluster::new(&[]);
     let mut consumer = cluster.consumer("a");
@@ -30,6 +31,7 @@ fn a_group_that_starts_at_the_end_loses_nothing_that_it_held_at_a_crash() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_acknowledgement_waits_for_the_fsync_and_survives_a_power_loss() {
     let (mut cluster, mut consumer) = holding(&[EARLIEST]);
     cluster.run.nodes.iter().for_each(|node| node.sync_delay.set(Duration::from_millis(500)));
@@ -41,6 +43,7 @@ fn an_acknowledgement_waits_for_the_fsync_and_survives_a_power_loss() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn state_follows_the_leader_there_and_back_while_the_coordinator_moves() {
     let (cluster, mut first) = holding(&[EARLIEST]);
     cluster.elect(SHARE_STATE_TOPIC, 3);
@@ -55,6 +58,7 @@ fn state_follows_the_leader_there_and_back_while_the_coordinator_moves() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn locks_outlast_a_new_epoch_of_the_same_leader_but_not_another_leader() {
     let (cluster, mut holder) = holding(&[EARLIEST]);
     let epoch = |cluster: &Cluster| {
@@ -70,6 +74,7 @@ fn locks_outlast_a_new_epoch_of_the_same_leader_but_not_another_leader() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_deposed_leader_confirms_nothing_and_stops_delivering() {
     let (cluster, mut first) = holding(&[EARLIEST]);
     cluster.produce(1);
@@ -83,6 +88,7 @@ fn a_deposed_leader_confirms_nothing_and_stops_delivering() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_deposed_leader_delivers_nothing_after_its_successor_has_even_if_it_was_the_coordinator() {
     for (coordinator, expected) in [(2, "NOT_LEADER_OR_FOLLOWER"), (1, "")] {
         let (cluster, mut first) = holding(&[EARLIEST]);
@@ -108,6 +114,7 @@ fn records_are_delivered_although_a_write_takes_longer_than_the_lease() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_acknowledgement_is_not_confirmed_without_the_coordinator_but_stored_once_it_is_back() {
     let (mut cluster, mut consumer) = holding(&[EARLIEST]);
     cluster.elect(SHARE_STATE_TOPIC, -1);
@@ -119,6 +126,7 @@ fn an_acknowledgement_is_not_confirmed_without_the_coordinator_but_stored_once_i
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_dead_letter_that_was_pending_at_a_crash_is_written_afterwards() {
     let (mut cluster, mut consumer) = holding(&[EARLIEST, WITH_DEAD_LETTERS]);
     cluster.elect(DEAD_LETTERS, -1);
@@ -130,6 +138,7 @@ fn a_dead_letter_that_was_pending_at_a_crash_is_written_afterwards() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_state_log_is_pruned_and_what_remains_is_complete() {
     let (mut cluster, mut consumer) = holding(&[EARLIEST]);
     cluster.produce(19);

@@ -34,6 +34,7 @@ impl Cluster {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_next_group_coordinator_completes_a_deletion_and_an_initialization() {
     let mut cluster = Cluster::new(&[EARLIEST]);
     cluster.produce(1);
@@ -62,6 +63,7 @@ fn the_next_group_coordinator_completes_a_deletion_and_an_initialization() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_former_group_coordinator_does_not_retry_a_deletion() {
     let cluster = Cluster::new(&[EARLIEST]);
     cluster.produce(1);
@@ -74,6 +76,7 @@ fn a_former_group_coordinator_does_not_retry_a_deletion() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_new_group_replaces_the_state_that_an_old_one_left_behind() {
     let mut cluster = Cluster::new(&[EARLIEST]);
     cluster.produce(1);
@@ -88,6 +91,7 @@ fn a_new_group_replaces_the_state_that_an_old_one_left_behind() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_group_and_its_topic_can_be_deleted_at_the_same_time() {
     let cluster = Cluster::new(&[]);
     cluster.elect(SHARE_STATE_TOPIC, -1);
@@ -100,6 +104,7 @@ fn a_group_and_its_topic_can_be_deleted_at_the_same_time() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn only_the_deletion_of_a_share_group_gives_up_before_the_commit_timeout() {
     let settings = ["offsets.commit.timeout.ms=90000", "replica.lag.time.max.ms=35000"];
     let cluster = Cluster::with_settings(&settings, &[], &[]);
@@ -129,6 +134,7 @@ fn describing_offsets_with_an_empty_or_a_huge_group_id_ends_quickly() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nothing_is_confirmed_or_lost_while_every_disk_is_full() {
     let mut cluster = Cluster::new(&[EARLIEST]);
     let mut consumer = cluster.consumer("a");

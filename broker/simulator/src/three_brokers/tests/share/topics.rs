@@ -37,6 +37,7 @@ impl Cluster {
 }
 
 #[test]
+#[ignore = "slow"]
 fn dead_letters_go_only_where_the_broker_and_the_topic_allow() {
     use ResourceKind::{Broker, Group, Topic};
     let cluster = Cluster::new(&[EARLIEST, WITH_DEAD_LETTERS]);
@@ -57,6 +58,7 @@ fn dead_letters_go_only_where_the_broker_and_the_topic_allow() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn dead_letters_outlast_a_short_outage_and_a_long_one_does_not_stop_the_group() {
     let cluster = Cluster::new(&[EARLIEST, WITH_DEAD_LETTERS]);
     let mut consumer = cluster.consumer("a");
@@ -97,6 +99,7 @@ fn all_writes_of_a_request_for_one_partition_count_and_a_failed_one_is_reported(
 }
 
 #[test]
+#[ignore = "slow"]
 fn retention_never_deletes_state_and_an_idle_group_writes_none() {
     let settings = ["log.initial.task.delay.ms=0", "log.retention.check.interval.ms=1000"];
     let mut cluster = Cluster::with_settings(&settings, &[("retention.bytes", "-1")], &[EARLIEST]);

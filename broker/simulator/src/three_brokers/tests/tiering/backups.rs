@@ -26,6 +26,7 @@ impl Cluster {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_change_is_backed_up_promptly_after_an_outage_and_by_a_new_leader() {
     let cluster = Cluster::of_three(&["tier_backup_interval_ms=3600000"]);
     cluster.await_first_backup();

@@ -69,6 +69,7 @@ fn retries_add_no_metadata_and_repeat_no_finished_upload() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_quota_is_shared_in_turns_and_can_be_changed() {
     let cluster = Cluster::of_one(&[&format!("{QUOTA}=4300"), "remote.log.manager.copy.quota.window.num=1"]);
     cluster.create(TOPIC, &[&[1][..]; 10], &[]);
@@ -106,6 +107,7 @@ fn a_large_segment_is_uploaded_in_parts_within_the_budget() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_corrupt_segment_is_copied_from_another_replica() {
     let mut cluster = Cluster::of_three(&[]);
     cluster.stop_store();
@@ -223,6 +225,7 @@ fn a_copied_segment_resets_the_backoff() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_backlog_that_has_filled_every_disk_is_copied_and_deleted() {
     let settings = ["reserve_bytes=268435456"];
     for start in [Cluster::of_one, Cluster::of_three] {

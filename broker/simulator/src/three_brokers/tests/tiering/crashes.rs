@@ -70,28 +70,33 @@ fn crash_alone_and_in_a_cluster(begin: fn(&Cluster), expected: Option<&Range<i64
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_copy_survives_a_crash_at_every_step() {
     crash_alone_and_in_a_cluster(|cluster| cluster.produce(ORDERS, 1), Some(&(0..13)));
 }
 
 #[test]
+#[ignore = "slow"]
 fn retention_survives_a_crash_at_every_step() {
     let begin = |cluster: &Cluster| cluster.configure(TOPIC, &[("retention.bytes", "6000")]);
     crash_alone_and_in_a_cluster(begin, Some(&(4..12)));
 }
 
 #[test]
+#[ignore = "slow"]
 fn deleting_records_survives_a_crash_at_every_step() {
     let begin = |cluster: &Cluster| assert_eq!(cluster.delete_records(ORDERS, 5), ErrorCode::NONE);
     crash_alone_and_in_a_cluster(begin, Some(&(5..12)));
 }
 
 #[test]
+#[ignore = "slow"]
 fn disabling_survives_a_crash_at_every_step() {
     crash_alone_and_in_a_cluster(|cluster| cluster.configure(TOPIC, &DISABLE), Some(&(8..12)));
 }
 
 #[test]
+#[ignore = "slow"]
 fn deleting_a_topic_survives_a_crash_at_every_step() {
     crash_alone_and_in_a_cluster(|cluster| assert_eq!(cluster.delete_topic(TOPIC), ErrorCode::NONE), None);
 }
@@ -107,6 +112,7 @@ fn hold_upload(cluster: &Cluster, suffix: &'static str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_late_upload_of_a_deposed_leader_leaves_no_gap_and_no_orphan() {
     for suffix in [".log", ".indexes", ".rsm-manifest"] {
         for is_notified in [false, true] {

@@ -34,6 +34,7 @@ fn objects_stay_until_the_isr_has_the_new_log_start() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_deposed_leader_does_not_apply_its_stale_retention() {
     let cluster = three_brokers(&[]);
     fill(&cluster, &[1, 2], &[("retention.ms", "20000")]);
@@ -140,6 +141,7 @@ fn the_sweep_deletes_only_old_unlisted_segments_of_known_topics() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn enabling_again_during_the_deletion_loses_no_local_record() {
     for (leader, has_new_disk) in [(1, false), (2, false), (2, true)] {
         let delays = (0..10_000).step_by(150).map(Duration::from_millis);

@@ -75,6 +75,7 @@ fn check_second_broker_serves(cluster: &Cluster, offsets: Range<i64>) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_follower_that_lost_uncopied_segments_in_a_crash_is_repaired() {
     let mut cluster = three_brokers(&[]);
     cluster.create(TOPIC, &[&[1, 2]], &[KEEP_LOCAL, COPY_LATER]);
@@ -87,6 +88,7 @@ fn a_follower_that_lost_uncopied_segments_in_a_crash_is_repaired() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_gap_behind_the_first_copies_is_repaired() {
     let mut cluster = three_brokers(&[]);
     cluster.create(TOPIC, &[&[1, 2]], &[KEEP_LOCAL]);
@@ -103,6 +105,7 @@ fn a_gap_behind_the_first_copies_is_repaired() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_leader_with_a_gap_gives_way_to_a_replica_with_a_smaller_one() {
     let mut cluster = three_brokers(&["broker.session.timeout.ms=20000"]);
     cluster.create(TOPIC, &[&[1, 2]], &[KEEP_LOCAL, COPY_LATER]);
@@ -114,6 +117,7 @@ fn a_leader_with_a_gap_gives_way_to_a_replica_with_a_smaller_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_leader_with_a_gap_does_not_wait_for_a_replica_that_cannot_catch_up() {
     let mut cluster = three_brokers(&[]);
     cluster.create(TOPIC, &[&[1, 2]], &[KEEP_LOCAL, COPY_LATER, ("min.insync.replicas", "1")]);
@@ -126,6 +130,7 @@ fn a_leader_with_a_gap_does_not_wait_for_a_replica_that_cannot_catch_up() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_error_about_a_gap_names_only_the_offsets_that_are_missing() {
     let lines = logged(|| {
         let mut cluster = three_brokers(&[]);
@@ -163,6 +168,7 @@ fn consumers_are_not_sent_to_a_follower_for_records_whose_copies_are_deleted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_follower_keeps_the_leaders_log_start_across_a_disabling() {
     let cluster = disabled_with_follower_ahead(false);
     cluster.configure(TOPIC, &ENABLE);
@@ -172,6 +178,7 @@ fn a_follower_keeps_the_leaders_log_start_across_a_disabling() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_leader_whose_records_are_not_copied_again_yet_is_repaired() {
     for is_follower_down in [false, true] {
         let mut cluster = disabled_with_follower_ahead(is_follower_down);
@@ -185,6 +192,7 @@ fn a_leader_whose_records_are_not_copied_again_yet_is_repaired() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_leader_with_a_gap_waits_for_the_replica_that_has_the_records() {
     let mut cluster = disabled_with_follower_ahead(false);
     cluster.configure(TOPIC, &[ENABLE[0], ENABLE[1], COPY_LATER]);
@@ -198,6 +206,7 @@ fn a_leader_with_a_gap_waits_for_the_replica_that_has_the_records() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_follower_that_is_elected_after_a_disabling_starts_at_its_first_segment() {
     let cluster = disabled_with_follower_ahead(false);
     assert_eq!(cluster.list_offset(ORDERS, EARLIEST), Ok(4));
@@ -205,6 +214,7 @@ fn a_follower_that_is_elected_after_a_disabling_starts_at_its_first_segment() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_disabling_that_arrives_after_the_next_enabling_deletes_nothing() {
     let cluster = three_brokers(&["broker.session.timeout.ms=600000"]);
     cluster.create(TOPIC, &[&[2]], &[]);

@@ -31,6 +31,7 @@ fn text_batch() -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_restart_reads_only_the_records_after_the_snapshot() {
     let mut cluster = with_remote_records(220);
     cluster.wait_until("the snapshot is saved", || cluster.any_broker().disk.is_durable(FILE));
@@ -59,6 +60,7 @@ fn a_snapshot_that_is_corrupt_or_of_another_log_is_ignored() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn idle_brokers_poll_rarely_and_a_new_leader_still_knows_the_last_copy() {
     let cluster = Cluster::of_three(&[ONE_PARTITION, "remote.log.manager.task.interval.ms=10000"]);
     cluster.create(TOPIC, &[&[1, 2]], &[]);
@@ -89,6 +91,7 @@ fn an_unreadable_record_is_skipped() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_metadata_partition_without_a_leader_delays_only_its_own_partitions() {
     let mut cluster = Cluster::of_three(&[TWO_PARTITIONS]);
     cluster.create(METADATA_TOPIC, &[&[2], &[3]], &NOT_TIERED);

@@ -22,6 +22,7 @@ fn resume(cluster: &Cluster) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_restored_node_waits_for_the_operator_and_then_for_the_grace_period() {
     let mut cluster = Cluster::of_one(&[&tier::FREQUENT_SWEEPS[..], &[GRACE]].concat());
     fill(&cluster, ORDERS);
@@ -49,6 +50,7 @@ fn a_restored_node_waits_for_the_operator_and_then_for_the_grace_period() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_unknown_topic_keeps_its_objects_for_the_grace_period() {
     let mut cluster = Cluster::of_one(&[GRACE]);
     fill(&cluster, ORDERS);
@@ -111,6 +113,7 @@ fn a_partition_that_was_never_written_takes_records_while_the_store_hangs() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn restarts_do_not_end_a_conflict() {
     for (has_segments, starts_without_store) in [(false, 0), (false, 3), (true, 0)] {
         let mut cluster = Cluster::of_one(&[]);

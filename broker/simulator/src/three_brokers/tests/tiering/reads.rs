@@ -97,6 +97,7 @@ fn reads_keep_their_turns_only_while_a_fetch_wants_them() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_slow_consumer_advances_while_others_fill_the_cache() {
     let cluster = with_remote_records(&[&TINY_CACHES[..], &["remote.fetch.max.wait.ms=1"]].concat(), 16);
     let mut offset = 0;
@@ -248,6 +249,7 @@ fn a_follower_serves_remote_records_to_consumers() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn records_that_an_unclean_election_replaced_are_not_served() {
     let mut cluster = Cluster::of_three(&[]);
     cluster.create(

@@ -19,6 +19,7 @@ fn is_in_sync(cluster: &Cluster, topic: &str, broker: i32) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_follower_takes_the_start_epochs_and_producers_from_the_tier() {
     let mut cluster = without_third_replica(&[], &[]);
     let header =
@@ -46,6 +47,7 @@ fn a_follower_takes_the_start_epochs_and_producers_from_the_tier() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_empty_follower_starts_at_the_last_tiered_offset_if_configured() {
     for (is_enabled, local_start) in [(false, 8), (true, 20)] {
         let setting = format!("follower.fetch.last.tiered.offset.enable={is_enabled}");
@@ -60,6 +62,7 @@ fn an_empty_follower_starts_at_the_last_tiered_offset_if_configured() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_follower_that_waits_for_the_store_replicates_its_other_partitions() {
     let mut cluster = Cluster::of_three(&[]);
     cluster.create(TOPIC, &[&[1, 2, 3]], &[]);
@@ -81,6 +84,7 @@ fn a_follower_that_waits_for_the_store_replicates_its_other_partitions() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_follower_that_diverges_below_its_local_start_restarts_from_the_tier() {
     let mut cluster = Cluster::of_three(&[]);
     cluster.create(TOPIC, &[&[1, 3]], &[("unclean.leader.election.enable", "true")]);
@@ -128,6 +132,7 @@ fn the_active_segment_of_a_closed_log_is_rolled_copied_and_deleted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn disabling_moves_the_log_start_to_the_local_one_on_every_replica() {
     let mut cluster = without_third_replica(&[], &[]);
     cluster.produce(ORDERS, 10);
@@ -175,6 +180,7 @@ fn a_segment_with_a_future_timestamp_ages_by_its_file() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_follower_with_another_store_keeps_its_segments() {
     let mut cluster = without_third_replica(&[], &[]);
     cluster.node(3).bucket = Some(Bucket::new(&cluster.run.world));

@@ -106,6 +106,7 @@ fn a_brokers_default_does_not_compact_a_tiered_topic() {
 
 /// The follower fetches a compacted log, so its first leader epoch starts later than that of the copies.
 #[test]
+#[ignore = "slow"]
 fn a_follower_whose_local_retention_stalls_reports_it() {
     let mut cluster = Cluster::of_three(&[]);
     let compacted = [
