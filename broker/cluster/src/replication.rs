@@ -37,9 +37,22 @@ struct Follower {
     /// When the follower was last fully caught up. All times are monotonic.
     caught_up_ms: i64,
     fetched_ms: i64,
-    /// The leader's end offset at the time of the last fetch.
-    leader_end: i64,
+    /// The leader's end offset at the time of the last fetch, unless the follower has been away since.
+    leader_end: Option<i64>,
+    /// Until when the high watermark waits for the follower although it is outside the ISR. Under continuous
+    /// load it would otherwise always be one fetch short of joining.
+    awaited_until_ms: i64,
 }
+
+impl Follower {
+    /// What a follower had before it restarted or left the ISR says nothing about how close it is now.
+    fn record_absence(&mut self) {
+        (self.leader_end, self.awaited_until_ms) = (None, NEVER);
+    }
+}
+
+/// A follower that is one fetch behind gets twice the duration of that fetch to join, and at least this long.
+const JOIN_WAIT_MS_MIN: i64 = 100;
 
 /// A time further in the past than any permitted lag.
 const NEVER: i64 = i64::MIN / 2;
@@ -124,9 +137,18 @@ impl Leadership {
         self.update_followers(partition, now_ms);
         if partition.partition_epoch > self.partition_epoch {
             self.partition_epoch = partition.partition_epoch;
-            self.isr = partition.isr.to_vec();
+            self.set_isr(partition.isr.to_vec());
             self.proposed = None;
         }
+    }
+
+    fn set_isr(&mut self, isr: Vec<i32>) {
+        for follower in &mut self.followers {
+            if self.isr.contains(&follower.id) && !isr.contains(&follower.id) {
+                follower.record_absence();
+            }
+        }
+        self.isr = isr;
     }
 
     fn update_followers(&mut self, partition: &Partition, now_ms: i64) {
@@ -141,7 +163,8 @@ impl Leadership {
                     // Kafka: an ISR member starts with the full lag allowance, as if it had just caught up.
                     caught_up_ms: if self.isr.contains(&id) { now_ms } else { NEVER },
                     fetched_ms: NEVER,
-                    leader_end: 0,
+                    leader_end: None,
+                    awaited_until_ms: NEVER,
                 });
             }
         }
@@ -206,15 +229,23 @@ impl Leadership {
         if (0..follower.broker_epoch).contains(&fetched.broker_epoch) {
             return true;
         }
+        if fetched.broker_epoch != follower.broker_epoch {
+            follower.record_absence();
+        }
         follower.start_offset = fetched.log_start_offset;
         if fetched.offset >= leader_end {
             follower.caught_up_ms = follower.caught_up_ms.max(now_ms);
-        } else if fetched.offset >= follower.leader_end {
+            follower.awaited_until_ms = now_ms + JOIN_WAIT_MS_MIN;
+        } else if follower.leader_end.is_some_and(|end| fetched.offset >= end) {
             // The follower has reached the leader's end offset as of its previous fetch.
             follower.caught_up_ms = follower.caught_up_ms.max(follower.fetched_ms);
+            follower.awaited_until_ms = now_ms + JOIN_WAIT_MS_MIN.max(2 * (now_ms - follower.fetched_ms));
+        } else if fetched.offset != follower.end_offset {
+            // One fetch was not enough. An unchanged offset may only be the same fetch, read again.
+            follower.awaited_until_ms = NEVER;
         }
         (follower.broker_epoch, follower.end_offset) = (fetched.broker_epoch, fetched.offset);
-        (follower.fetched_ms, follower.leader_end) = (now_ms, leader_end);
+        (follower.fetched_ms, follower.leader_end) = (now_ms, Some(leader_end));
         true
     }
 
@@ -231,7 +262,7 @@ impl Leadership {
     }
 
     /// Computes the high watermark, which never falls below the previous `high_watermark`. It waits for the
-    /// ISR and for caught-up followers that `may_join` accepts as eligible for the ISR.
+    /// ISR, and for followers that are at most one fetch behind and that `may_join` accepts as eligible.
     pub fn high_watermark(
         &self,
         high_watermark: i64,
@@ -246,7 +277,7 @@ impl Leadership {
             return high_watermark;
         }
         let is_close =
-            |it: &Follower| it.fetched_ms != NEVER && now_ms - it.caught_up_ms <= limits.lag_max_ms;
+            |it: &Follower| now_ms <= it.awaited_until_ms && now_ms - it.caught_up_ms <= limits.lag_max_ms;
         let counts = |it: &&Follower| {
             self.is_in_maximal_isr(it.id) || (is_close(it) && may_join(it.id, it.broker_epoch))
         };
@@ -338,7 +369,8 @@ impl Leadership {
         }
         match outcome {
             ProposalOutcome::Taken { isr, partition_epoch } => {
-                (self.isr, self.partition_epoch) = (isr, partition_epoch)
+                self.set_isr(isr);
+                self.partition_epoch = partition_epoch;
             }
             ProposalOutcome::Refused => {}
             ProposalOutcome::Overtaken => return,
@@ -511,5 +543,44 @@ mod tests {
         // A fully caught-up follower of an idle partition never leaves the ISR.
         fetch(&mut leadership, 2, 90, 90, 32_000);
         assert_eq!(leadership.shrink(90, LIMITS, 900_000), None);
+    }
+
+    #[test]
+    fn high_watermark_does_not_wait_for_a_follower_that_returns_far_behind() {
+        // A restart, a pause, and a restart outside the ISR.
+        for (isr, broker_epoch) in [(&[1, 2, 3][..], 80), (&[1, 2, 3], 73), (&[1, 2], 80)] {
+            let mut leadership = Leadership::new(&partition(isr, 0), 1, 10, 1000);
+            fetch(&mut leadership, 3, 50, 50, 1000);
+            leadership.apply_metadata(&partition(&[1, 2], 1), 2000);
+            fetch(&mut leadership, 2, 900, 900, 9000);
+            for offset in [50, 100] {
+                let fetched = FollowerFetch { replica_id: 3, broker_epoch, offset, log_start_offset: 0 };
+                leadership.fetched(fetched, 900, 9000);
+                let watermark = leadership.high_watermark(800, 900, LIMITS, 9000, always_eligible);
+                assert_eq!(watermark, 900, "{isr:?}, {fetched:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn high_watermark_waits_for_a_joining_follower_only_while_it_keeps_up() {
+        // The follower's next fetch, and the high watermark after it.
+        for (case, offset, now_ms, expected) in [
+            ("the same fetch is read again", 50, 4010, 60),
+            ("it needs as long as before", 60, 7000, 60),
+            ("it falls behind", 55, 4010, 70),
+            ("it is throttled", 50, 11_000, 70),
+        ] {
+            let mut leadership = Leadership::new(&partition(&[1, 2], 0), 1, 10, 1000);
+            fetch(&mut leadership, 3, 20, 50, 1000);
+            fetch(&mut leadership, 3, 50, 60, 4000);
+            fetch(&mut leadership, 2, 70, 70, now_ms);
+            fetch(&mut leadership, 3, offset, 70, now_ms);
+            assert_eq!(
+                leadership.high_watermark(60, 70, LIMITS, now_ms, always_eligible),
+                expected,
+                "{case}"
+            );
+        }
     }
 }
