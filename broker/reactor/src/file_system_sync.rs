@@ -1,7 +1,6 @@
 //! Syncs a data directory's filesystem, on one thread for all cores.
 
 use std::cell::Cell;
-use std::fs::File;
 use std::io;
 use std::time::Instant;
 
@@ -19,13 +18,27 @@ thread_local!(static LAST_ATTEMPT: Cell<Option<Attempt>> = const { Cell::new(Non
 /// Call it on the directory's own thread.
 pub(crate) fn sync(ops: &DirOps, requested: Instant) -> io::Result<()> {
     let file = ops.file_for_sync().ok_or(io::ErrorKind::Unsupported)?;
-    serve(requested, || sync_through(&file))
+    serve(requested, || sync_with(|| Ok(rustix::fs::syncfs(&file)?), || file.sync_all()))
 }
 
-fn sync_through(file: &File) -> io::Result<()> {
-    rustix::fs::syncfs(file)?;
+/// `syncfs` reports the write-back error of any program's file, however old, so its failure only means that
+/// each log has to fsync its own. That loses no error: the kernel tracks a file's errors apart from its
+/// filesystem's, and a log keeps the descriptor that it wrote through until the data is synced.
+fn sync_with(
+    syncfs: impl FnOnce() -> io::Result<()>,
+    fsync: impl FnOnce() -> io::Result<()>,
+) -> io::Result<()> {
+    let synced = syncfs();
     // XFS flushes the device's cache in `syncfs` only if its journal has changes, but in every fsync.
-    file.sync_all()
+    fsync()?;
+    synced.map_err(|error| {
+        tracing::warn!(
+            %error,
+            "a write to a data directory's filesystem has failed, perhaps another program's; each log fsyncs \
+             its own files until the next start"
+        );
+        io::Error::from_raw_os_error(libc::EOPNOTSUPP)
+    })
 }
 
 /// One attempt serves all requests that it covers. The kernel reports a failure only once, so that too goes
@@ -65,5 +78,16 @@ mod tests {
         assert_eq!(errno(serve(later, || Err(io::Error::from_raw_os_error(libc::EIO)))), Some(libc::EIO));
         assert_eq!(errno(serve(earlier, || Ok(()))), Some(libc::EIO));
         assert_eq!(serve(later, || Ok(())).unwrap_err().kind(), io::ErrorKind::Unsupported);
+    }
+
+    #[test]
+    fn only_the_fsync_of_our_own_file_reports_a_failed_device() {
+        let fail = || Err(io::Error::from_raw_os_error(libc::EIO));
+        let errno = |outcome: io::Result<()>| outcome.unwrap_err().raw_os_error();
+        assert_eq!(errno(sync_with(fail, fail)), Some(libc::EIO));
+        assert_eq!(errno(sync_with(|| Ok(()), fail)), Some(libc::EIO));
+        let requested = Instant::now();
+        assert_eq!(errno(serve(requested, || sync_with(fail, || Ok(())))), Some(libc::EOPNOTSUPP));
+        assert_eq!(errno(serve(requested, || Ok(()))), Some(libc::EOPNOTSUPP), "another core has waited too");
     }
 }

@@ -45,8 +45,9 @@ fn reserve_or_release(dir: &Path, bytes: u64, free_bytes: u64) -> io::Result<()>
     }
     match fs::remove_file(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        // Order: the space is free only once the filesystem has committed the deletion.
-        removed => removed.and_then(|()| Ok(syncfs(File::open(dir)?)?)),
+        // Order: the space is free only once the filesystem has committed the deletion. An error of
+        // `syncfs` may be about any program's file.
+        removed => removed.and_then(|()| File::open(dir)).map(|dir| _ = syncfs(dir)),
     }
 }
 

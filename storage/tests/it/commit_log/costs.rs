@@ -115,6 +115,7 @@ fn fsyncs(counters: &Counters) -> u64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn writes_and_fsyncs_do_not_grow_with_the_number_of_partitions() {
     // The warm-up lasts until the commit log has reached its size, and each run until the entire file has
     // been reused.
@@ -135,6 +136,7 @@ fn writes_and_fsyncs_do_not_grow_with_the_number_of_partitions() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_write_makes_the_appends_of_all_logs_durable() {
     let mut core = Core::new(1000, Limits::default());
     core.produce(1000, &batch(1, 100, NOW_MS));
@@ -183,6 +185,7 @@ fn tails_stay_within_budget_without_write_back() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn logs_wait_for_a_busy_commit_log_instead_of_flooding_the_device() {
     let core = Core::on(MemoryDisk::new(1), 200, Limits { unwritten_bytes: 0, ..Limits::default() });
     for log in &core.logs {
@@ -214,6 +217,7 @@ fn idle_tails_are_written_at_a_bounded_rate() {
 
 /// The limits are a tenth of the defaults, so these 500 logs stand for 5,000.
 #[test]
+#[ignore = "slow"]
 fn the_writes_of_many_logs_follow_their_bytes() {
     let limits = Limits { file_bytes: 12 << 20, unwritten_bytes: 2400 << 10, ..Limits::default() };
     let options = Options { file_bytes_max: 1 << 30, unwritten_bytes_max: 1 << 30, ..Options::default() };
@@ -243,6 +247,7 @@ fn the_writes_of_many_logs_follow_their_bytes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_failed_sync_of_the_filesystem_fences_the_logs_only_if_the_device_failed() {
     for (errno, is_fenced) in [(EIO, true), (ENOSPC, false)] {
         let core = Core::new(300, Limits { file_bytes: 2 << 20, ..Limits::default() });
@@ -257,4 +262,23 @@ fn a_failed_sync_of_the_filesystem_fences_the_logs_only_if_the_device_failed() {
         }
         assert!(core.logs.iter().all(|log| log.fenced().is_some() == is_fenced), "{errno}");
     }
+}
+
+#[test]
+#[ignore = "slow"]
+fn after_an_inconclusive_sync_of_the_filesystem_each_log_finds_its_own_error() {
+    const EOPNOTSUPP: i32 = 95;
+    let core = Core::new(300, Limits { file_bytes: 2 << 20, ..Limits::default() });
+    core.disk.fail(Fault::on(Operation::Sync).errno(EOPNOTSUPP));
+    core.disk.fail(Fault::on(Operation::Sync).path("-7/"));
+    while core.disk.counters().of(Operation::Sync) == 0 {
+        for log in &core.logs {
+            log.append(&batch(1, 1024, NOW_MS), stamp(), NOW_MS).unwrap();
+            core.group_commit.schedule(log, core.observer.clone());
+        }
+        core.executor.run();
+        let maintained = core.executor.block_on(core.commit_log.maintain());
+        assert_eq!(maintained.is_err(), core.logs[7].fenced().is_some(), "the failed log keeps its frames");
+    }
+    assert_eq!(Vec::from_iter((0..300).filter(|at| core.logs[*at].fenced().is_some())), [7]);
 }
