@@ -95,7 +95,7 @@ fn a_killed_broker_accepts_no_connections() {
         assert_eq!(addresses.len(), 5, "{}", broker.banner());
         broker.kill();
         addresses.retain(|address| TcpStream::connect(address).is_ok());
-        assert_eq!(addresses, []);
+        assert!(addresses.is_empty(), "{addresses:?}");
     }
 }
 

@@ -7,13 +7,14 @@ use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::os::fd::{AsRawFd, RawFd};
+use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Poll, ready};
 
 use bytes::{Bytes, BytesMut};
+use rustix::event::epoll;
 use storage::disk::LocalFuture;
 
 use super::driver::{Driver, Outcome, Pending};
@@ -42,6 +43,9 @@ async fn ready(driver: &Rc<Driver>, fd: RawFd, events: i16) -> io::Result<()> {
 pub(super) struct RingListener {
     driver: Rc<Driver>,
     listener: TcpListener,
+    /// An epoll instance that watches the socket, and that the ring polls in its place. A ring outlives a
+    /// killed process and keeps what it polls open, so the port would still accept connections for a while.
+    readiness: OwnedFd,
     local: SocketAddr,
     backlog: i32,
 }
@@ -49,7 +53,9 @@ pub(super) struct RingListener {
 impl RingListener {
     pub(super) fn new(driver: Rc<Driver>, listener: TcpListener, backlog: i32) -> io::Result<Self> {
         let local = listener.local_addr()?;
-        Ok(Self { driver, listener, local, backlog })
+        let readiness = epoll::create(epoll::CreateFlags::CLOEXEC)?;
+        epoll::add(&readiness, &listener, epoll::EventData::new_u64(0), epoll::EventFlags::IN)?;
+        Ok(Self { driver, listener, readiness, local, backlog })
     }
 
     async fn next(&self) -> io::Result<Socket> {
@@ -57,7 +63,7 @@ impl RingListener {
             match self.listener.accept() {
                 Ok((stream, peer)) => return socket::with_addresses(stream, peer),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    readable(&self.driver, self.listener.as_raw_fd()).await?;
+                    readable(&self.driver, self.readiness.as_raw_fd()).await?;
                 }
                 Err(error) if socket::is_transient_accept_error(&error) => {}
                 Err(error) => return Err(error),
