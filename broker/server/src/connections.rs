@@ -22,7 +22,6 @@ use crate::context::CoreContext;
 use crate::fetch::ConnectionFetchState;
 use crate::metadata::client::forward::ForwardedClient;
 use crate::pacer::Pacer;
-use crate::produce::retries::RetriableErrors;
 use crate::quota::{ConnectionQuota, QuotaClient};
 use crate::share::sessions::ConnectionId;
 use reactor::log_limit::CauseLimit;
@@ -82,7 +81,6 @@ pub(crate) struct Caller {
     pub(crate) identity: Rc<RefCell<Identity>>,
     pub(crate) quota_state: Rc<ConnectionQuota>,
     pub(crate) meter: Rc<ConnectionMeter>,
-    pub(crate) retries: Rc<RefCell<RetriableErrors>>,
     /// Times out this connection's Produce and Fetch requests, which are awaited one at a time.
     pub(crate) timer: Rc<Timer>,
 }

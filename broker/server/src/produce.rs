@@ -19,6 +19,7 @@ use crate::context::CoreContext;
 use crate::coordinator::Coordinators;
 use crate::flight_recorder::request::AppendTrace;
 use crate::mailbox;
+use crate::partition::append::sequence_gaps::RefusedBatches;
 use crate::partition::append::{AppendFuture, ProduceOutcome};
 use crate::partition::partitions::Partitions;
 use crate::placement::PartitionId;
@@ -26,14 +27,12 @@ use crate::vec_pool::VecPool;
 
 mod batch;
 mod responders;
-pub(crate) mod retries;
 mod trace;
 mod txn_verifier;
 
 pub(crate) use batch::ProduceParams;
 use batch::{Batch, Entry, Finished};
 use responders::{Origin, Responders};
-use retries::RetriableErrors;
 use txn_verifier::TxnVerifier;
 
 /// One core's state of the produce path.
@@ -42,6 +41,7 @@ pub(crate) struct ProduceService {
     partitions: Rc<Partitions>,
     coordinators: Rc<Coordinators>,
     txn_verifier: TxnVerifier,
+    refused: RefCell<RefusedBatches>,
     /// Batches sent to other cores, by id. Each belongs to a [`Request`], which removes it.
     remote: RefCell<HashMap<u64, RemoteBatch>>,
     next_batch_id: Cell<u64>,
@@ -69,6 +69,7 @@ impl ProduceService {
             partitions,
             coordinators,
             txn_verifier: TxnVerifier::default(),
+            refused: RefCell::default(),
             remote: RefCell::default(),
             next_batch_id: Cell::new(0),
             responders: Responders::default(),
@@ -196,15 +197,11 @@ pub(crate) struct Request {
 
 impl Request {
     /// Waits for one outcome per partition, in request order. A connection awaits its requests in order,
-    /// which both `timer` and `retries` rely on. Other cores apply the deadline to their own batches.
-    pub(crate) async fn outcomes(
-        &mut self,
-        timer: &Timer,
-        retries: &RefCell<RetriableErrors>,
-    ) -> &[ProduceOutcome] {
+    /// which `timer` relies on. Other cores apply the deadline to their own batches.
+    pub(crate) async fn outcomes(&mut self, timer: &Timer) -> &[ProduceOutcome] {
         if let Some(batch) = &mut self.local {
             let finished = batch.finish(&self.service, timer).await;
-            self.collect(finished, retries);
+            self.collect(finished);
         }
         while !self.remote.is_empty() {
             let (service, batch_id) = (&self.service, self.remote.start);
@@ -217,7 +214,7 @@ impl Request {
             let Some((finished, spent_ns)) = returning.await else { break };
             self.remote.start += 1;
             self.service.context.mailbox.add_spent_ns(spent_ns);
-            self.collect(finished, retries);
+            self.collect(finished);
         }
         &self.outcomes
     }
@@ -226,15 +223,14 @@ impl Request {
         self.trace.take()
     }
 
-    fn collect(&mut self, Finished { mut entries, trace }: Finished, retries: &RefCell<RetriableErrors>) {
+    fn collect(&mut self, Finished { mut entries, trace }: Finished) {
         if let Some(trace) =
             trace.filter(|it| self.trace.as_ref().is_none_or(|last| it.ended_ns() > last.ended_ns()))
         {
             self.trace = Some(trace);
         }
-        let mut retries = retries.borrow_mut();
-        for Entry { position, id, outcome, .. } in entries.drain(..) {
-            self.outcomes[position] = retries.adjust_outcome(id, outcome);
+        for Entry { position, outcome, .. } in entries.drain(..) {
+            self.outcomes[position] = outcome;
         }
         self.service.entry_pool.put(entries);
     }

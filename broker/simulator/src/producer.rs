@@ -98,15 +98,14 @@ impl Producer {
             Client::connect_to_leader(&self.brokers, topic_partition, &mut self.leader_epoch, "producer")
                 .await?;
         let last_resent = waiting.back().map(|batch| batch.first);
+        // Kafka: a snapshot has only a producer's last batch, so retries of earlier ones are not recognized.
+        // The final check still requires each of them in the log exactly once.
+        let history = self.history.clone();
+        let may_be_forgotten = |batch: &Batch| history.is_tiered.get() && Some(batch.first) < last_resent;
         for batch in waiting.iter() {
             client.send(PRODUCE, &self.request(batch)).await?;
         }
         loop {
-            // Kafka: an unknown producer may start at any sequence number. So in a cluster a second batch
-            // could overtake a first one that was rejected before it reached a log: for lack of replicas, or
-            // by a broker that did not know the topic yet.
-            let is_known = self.brokers.len() == 1 || waiting.front().map_or(*next, |first| first.first) > 0;
-            let in_flight_max = if is_known { in_flight_max } else { 1 };
             while waiting.len() < in_flight_max && !self.is_stopping.get() {
                 let batch = self.batch(id, *next);
                 *next += batch.count;
@@ -124,12 +123,14 @@ impl Producer {
             match error {
                 ErrorCode::NONE => self.observe_acknowledgement(first, response.base_offset),
                 ErrorCode::DUPLICATE_SEQUENCE_NUMBER => {}
-                // Kafka: a snapshot has only a producer's last batch, so retries of earlier ones are not
-                // recognized. The final check still requires each of them in the log exactly once.
-                ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER
-                    if self.history.is_tiered.get() && Some(first.first) < last_resent => {}
+                ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER if may_be_forgotten(first) => {}
                 error if error.is_retriable() => {
-                    receive_remaining(&mut client, error, waiting.len() - 1).await?;
+                    for batch in waiting.iter().skip(1) {
+                        // That error would make some clients write duplicates.
+                        let is_gap =
+                            receive_error(&mut client).await? == ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER;
+                        assert!(!is_gap || may_be_forgotten(batch), "a gap is reported after {error}");
+                    }
                     return Err(io::Error::other(error.to_string()));
                 }
                 error => panic!(
@@ -171,15 +172,9 @@ impl Producer {
     }
 }
 
-/// Receives the responses that follow a retriable error. None may be OUT_OF_ORDER_SEQUENCE_NUMBER, which
-/// would make some clients write duplicates.
-async fn receive_remaining(client: &mut Client, first: ErrorCode, count: usize) -> io::Result<()> {
-    for _ in 0..count {
-        let response: ProduceResponse = client.receive(REQUEST_TIMEOUT).await?;
-        let error = ErrorCode(response.responses[0].partition_responses[0].error_code);
-        assert!(error != ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER, "{error} after {first}");
-    }
-    Ok(())
+async fn receive_error(client: &mut Client) -> io::Result<ErrorCode> {
+    let response: ProduceResponse = client.receive(REQUEST_TIMEOUT).await?;
+    Ok(ErrorCode(response.responses[0].partition_responses[0].error_code))
 }
 
 pub(crate) fn produce_request((topic, index): (&str, i32), batch: Bytes) -> ProduceRequest {

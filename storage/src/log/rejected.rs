@@ -1,6 +1,9 @@
 //! Tracks producers whose first batch was rejected for a transient reason, such as a full disk. An unknown
 //! producer may start at any sequence number, so without this its later in-flight batches could overtake the
 //! rejected one.
+//!
+//! This is released behavior of [`Log`](super::Log), kept for other programs. The broker does not rely on it:
+//! it must also cover batches that never reached this log, and holds their successors back itself.
 
 use std::collections::BTreeMap;
 

@@ -83,10 +83,10 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
         user: caller.identity.borrow().user,
     };
     let (mut appends, shard) = (builder.start(&params), shard.clone());
-    let (listener, timer, retries) = (caller.listener.clone(), caller.timer.clone(), caller.retries.clone());
+    let (listener, timer) = (caller.listener.clone(), caller.timer.clone());
     let meter = caller.meter.clone();
     Reply::Later(Box::pin(async move {
-        let outcomes = appends.outcomes(&timer, &retries).await;
+        let outcomes = appends.outcomes(&timer).await;
         let reply = build_reply(&shard, &listener, &header, acks, &body, outcomes);
         meter.set_append_trace(appends.take_trace());
         reply

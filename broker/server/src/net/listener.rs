@@ -18,14 +18,13 @@ use super::affinity::Affinity;
 use super::connection::{ConnectionTask, Migration};
 use crate::connections::balancer::{Admission, NewConnection};
 use crate::connections::{Caller, ClientInfo, Connection, Identity};
-use crate::produce::retries::RetriableErrors;
 use crate::shard::{Shard, current_shard};
 use reactor::timeout::with_timeout;
 use security::tls::conn::{Session, Tls};
 use security::tls::subject;
 
-/// How long the kernel may take to release the port of a killed process. Sockets registered with an io_uring
-/// close some milliseconds after their process exits, or seconds on an overloaded machine.
+/// How long the kernel may take to release the port of a killed process: some milliseconds, or seconds on an
+/// overloaded machine.
 const PORT_RELEASE_MAX: Duration = Duration::from_secs(5);
 /// After this long the wait is logged, and a listener that the node can do without is given up.
 const PORT_RELEASE_USUAL: Duration = Duration::from_secs(1);
@@ -120,7 +119,6 @@ pub(crate) async fn accept_all(shard: Rc<Shard>, socket: Rc<dyn Listener>, index
                         affinity,
                         info: ClientInfo::default(),
                         identity: Identity::anonymous(),
-                        retries: RetriableErrors::default(),
                     };
                     let encryption =
                         if is_encrypted { Encryption::Handshake(index) } else { Encryption::None };
@@ -151,7 +149,6 @@ struct ClientState {
     affinity: Affinity,
     info: ClientInfo,
     identity: Identity,
-    retries: RetriableErrors,
 }
 
 enum Encryption {
@@ -266,7 +263,7 @@ async fn handshake_and_serve(
 }
 
 fn serve(shard: &Rc<Shard>, peer: SocketAddr, conn: Rc<dyn Conn>, tls: Option<Rc<Tls>>, client: ClientState) {
-    let ClientState { listener, is_controller, affinity, info, identity, retries } = client;
+    let ClientState { listener, is_controller, affinity, info, identity } = client;
     let connection = Rc::new(Connection {
         conn,
         tls,
@@ -280,7 +277,6 @@ fn serve(shard: &Rc<Shard>, peer: SocketAddr, conn: Rc<dyn Conn>, tls: Option<Rc
             identity: Rc::new(identity.into()),
             quota_state: Rc::default(),
             meter: Rc::default(),
-            retries: Rc::new(retries.into()),
             timer: Rc::default(),
         },
         opened_ns: host().now_ns(),
@@ -326,7 +322,6 @@ fn migrate(shard: &Rc<Shard>, migration: Migration, caller: &Caller) {
         affinity,
         info: caller.client_info.take(),
         identity: caller.identity.borrow().clone(),
-        retries: caller.retries.take(),
     };
     let encryption = session.map_or(Encryption::None, Encryption::Established);
     hand_to(shard, core, Arrival { socket, encryption, client });

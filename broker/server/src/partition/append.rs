@@ -30,16 +30,20 @@ mod codec_cost;
 mod offloaded;
 mod outcome;
 pub(super) mod queue;
+pub(crate) mod sequence_gaps;
 
 use codec_cost::CodecCost;
 pub(crate) use outcome::{ProduceOutcome, append_error_code};
 use outcome::{accepted, rejected};
 use queue::Arrival;
+use sequence_gaps::BatchId;
 
 /// The records of a produce request for one partition.
 #[derive(Clone)]
 pub(crate) struct ProducedRecords {
     pub(crate) records: Bytes,
+    /// For how long the producer has retried this batch and no earlier one.
+    pub(crate) retried_for: Duration,
     /// The version of the Produce request.
     pub(crate) version: i16,
     /// Whether the entire ISR must have the records (acks=all).
@@ -148,7 +152,6 @@ impl Flushing {
             (Ok(()), Some(wait)) => Stage::Replicating(wait, self.appended, self.in_log()),
             (Ok(()), None) => Stage::Done(Some(accepted(&self.appended))),
             (Err(error), _) => {
-                self.partition.core_move.record_refused_append();
                 if error.is_transient() && self.log_dir.health.should_log_shortage() {
                     tracing::error!(partition = %self.partition.dir, %error, "records are refused for now because of a transient storage error");
                 }
@@ -215,11 +218,6 @@ impl Partition {
     ) -> Option<Result<AppendFuture, ProduceOutcome>> {
         let is_backlogged = !self.has_validation() && self.queued_appends.is_overdue(host().now_ns());
         let log = self.log().filter(|_| is_backlogged)?;
-        // Order: a new producer must start with the batch expected first, and this one overtakes the queue.
-        let producer_id = only_batch(&produced.records, produced.version).map(|it| it.producer_id());
-        if let Some(oldest) = producer_id.ok().and_then(|id| self.queued_appends.oldest_batch_of(id)) {
-            log.expect_retry(&oldest);
-        }
         let failure = Failure::Transient("earlier batches have waited too long for validation".to_owned());
         let duplicate = self
             .check_can_append(&log, produced.acks_all)
@@ -274,7 +272,7 @@ impl Partition {
                 log = self.opened().await.map_err(|error| ProduceOutcome::rejected(error_code(&error)))?;
                 self.check_can_append(&log, produced.acks_all)?;
                 match self.check_same_leader(produced, arrival).and(validated) {
-                    Ok(batch) => self.append_validated(&log, &batch, host().wall_ms())?,
+                    Ok(batch) => self.append_validated(&log, produced, &batch, host().wall_ms())?,
                     Err(failure) => self.reject(&log, produced, failure)?,
                 }
             }
@@ -345,7 +343,7 @@ impl Partition {
         let batch = only_batch(&produced.records, produced.version).map_err(ProduceOutcome::from)?;
         let now_ms = host().wall_ms();
         match self.validate_inline(batch, now_ms) {
-            Ok(batch) => Ok(self.append_validated(log, &batch, now_ms)?),
+            Ok(batch) => Ok(self.append_validated(log, produced, &batch, now_ms)?),
             Err(
                 Failure::Deferred
                 | Failure::Batch(BatchRejection::Malformed(RecordError::Decompress(
@@ -383,7 +381,9 @@ impl Partition {
         let outcome = match failure {
             Failure::Batch(rejection) => ProduceOutcome::from(rejection),
             Failure::Deferred => unreachable!("a deferred batch is validated again"),
-            _ if log.is_duplicate(batch) => return self.append_validated(log, batch, host().wall_ms()),
+            _ if log.is_duplicate(batch) => {
+                return self.append_validated(log, produced, batch, host().wall_ms());
+            }
             Failure::Records(record_errors) => {
                 self.log_dir().metrics.schema_rejected_batches.add(1);
                 let message = record_errors.first().map(|(_, reason)| reason.clone());
@@ -394,14 +394,8 @@ impl Partition {
                 }
             }
             Failure::Transient(message) => {
-                log.expect_retry(batch);
                 self.log_dir().metrics.schema_undecided_batches.add(self.has_validation().into());
-                self.core_move.record_refused_append();
-                // Kafka: clients retry NOT_ENOUGH_REPLICAS, and know that nothing was stored.
-                ProduceOutcome {
-                    message: Some(message),
-                    ..ProduceOutcome::rejected(ErrorCode::NOT_ENOUGH_REPLICAS)
-                }
+                ProduceOutcome::retriable(message)
             }
         };
         Err(outcome.with_log_start(log))
@@ -410,20 +404,20 @@ impl Partition {
     fn append_validated(
         self: &Rc<Self>,
         log: &Rc<Log>,
+        produced: &ProducedRecords,
         batch: &[u8],
         now_ms: i64,
     ) -> Result<Appended, ProduceOutcome> {
+        if BatchId::of(batch).is_some_and(|it| it.is_early(&log.producers(), produced.retried_for)) {
+            let message = "an earlier batch of this producer has not arrived yet".to_owned();
+            return Err(ProduceOutcome::retriable(message).with_log_start(log));
+        }
         let stamp = Stamp {
             leader_epoch: self.leader_epoch.get(),
             log_append_time: self.settings.borrow().rules.log_append_time.then_some(now_ms),
             offsets: Offsets::Assign,
         };
-        let appended = log.append(batch, stamp, now_ms).map_err(|error| {
-            if matches!(error, AppendError::Storage(_)) {
-                self.core_move.record_refused_append();
-            }
-            rejected(&error, log)
-        })?;
+        let appended = log.append(batch, stamp, now_ms).map_err(|error| rejected(&error, log))?;
         if !appended.duplicate {
             self.count_produced(batch);
             self.flush(log);

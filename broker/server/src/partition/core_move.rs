@@ -5,9 +5,7 @@
 
 use std::cell::Cell;
 use std::rc::Rc;
-use std::time::Duration;
 
-use reactor::host;
 use storage::Error;
 
 use super::follower::FollowerState;
@@ -16,27 +14,11 @@ use super::replica::snapshot::ReplicationSnapshot;
 use super::transactions::{BlockingTransaction, PendingMarkers};
 use super::{Partition, State};
 
-/// How long after a batch was refused for a transient reason its successors may still be in flight. Only the
-/// open log remembers that they must not overtake it.
-const REFUSAL_MEMORY: Duration = Duration::from_secs(5);
-
 #[derive(Default)]
 pub(super) struct CoreMoveState {
     guards: Cell<usize>,
     /// Set once the partition is retired.
     moved_to: Cell<Option<usize>>,
-    refused_ns: Cell<Option<u64>>,
-}
-
-impl CoreMoveState {
-    pub(super) fn record_refused_append(&self) {
-        self.refused_ns.set(Some(host().now_ns()));
-    }
-
-    fn has_refused_lately(&self) -> bool {
-        let is_recent = |refused_ns| host().now_ns() - refused_ns < REFUSAL_MEMORY.as_nanos() as u64;
-        self.refused_ns.get().is_some_and(is_recent)
-    }
 }
 
 /// Keeps a partition whose log is open on its core.
@@ -90,8 +72,8 @@ impl Partition {
             Some("its disk hangs")
         } else if self.must_open_before_core_move() || self.history.has_stale_checkpoints() {
             Some("its log is being recovered")
-        } else if self.log_dir().health.is_full() || self.core_move.has_refused_lately() {
-            Some("its disk is full, or it has just refused records")
+        } else if self.log_dir().health.is_full() {
+            Some("its disk is full")
         } else {
             None
         }
@@ -119,14 +101,7 @@ impl Partition {
             *self.state.borrow_mut() = State::Opening(Opening::default());
             return Ok(false);
         };
-        let end_offset = log.end_offset();
         self.pause_and_sync(&log).await?;
-        // The last appends may have been rolled back since the drain, with their successors among the held
-        // work.
-        if log.end_offset() < end_offset || self.core_move.has_refused_lately() {
-            self.end_pause(&log);
-            return Err(Error::Full);
-        }
         let entry = self.close_paused(&log).await?;
         self.log_dir().update_entry(entry);
         Ok(true)

@@ -6,18 +6,21 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use bytes::Bytes;
 use cluster::machine::ProducerEpoch;
 use fairness::Name;
 use protocol::error_code::ErrorCode;
 use protocol::records::batch::BatchView;
+use reactor::host;
 use reactor::timeout::Timer;
 
 use super::ProduceService;
 use super::trace::{Awaited, Tracer};
 use super::txn_verifier::TransactionalBatch;
 use crate::flight_recorder::request::AppendTrace;
+use crate::partition::append::sequence_gaps::{Attempt, BatchId};
 use crate::partition::append::{AppendFuture, ProduceOutcome, ProducedRecords};
 use crate::partition::meter::Transit;
 use crate::placement::PartitionId;
@@ -42,8 +45,10 @@ pub(crate) struct ProduceParams {
 pub(super) struct Entry {
     /// The partition's position in the request.
     pub(super) position: usize,
-    pub(super) id: PartitionId,
+    id: PartitionId,
     records: Bytes,
+    /// Set by the owner for an idempotent producer.
+    attempt: Option<Attempt>,
     pub(super) outcome: ProduceOutcome,
 }
 
@@ -51,7 +56,8 @@ impl Entry {
     /// The outcome starts as a timeout. Kafka: after a timeout the records stay in the log; they may still
     /// become durable, and a retry finds them there.
     pub(super) fn new(position: usize, id: PartitionId, records: Bytes) -> Self {
-        Self { position, id, records, outcome: ProduceOutcome::rejected(ErrorCode::REQUEST_TIMED_OUT) }
+        let outcome = ProduceOutcome::rejected(ErrorCode::REQUEST_TIMED_OUT);
+        Self { position, id, records, attempt: None, outcome }
     }
 }
 
@@ -78,9 +84,7 @@ impl Batch {
         params: &ProduceParams,
     ) -> Self {
         let mut waits = service.wait_pool.take();
-        waits.extend(
-            entries.iter_mut().map(|it| append(service, it.id, std::mem::take(&mut it.records), params)),
-        );
+        waits.extend(entries.iter_mut().map(|entry| append(service, entry, params)));
         let tracer =
             Tracer::new(params.started_ns + params.transit.hop_ns, params.slow_from_ns, params.acks_all);
         let mut batch = Self { entries, waits, next: 0, deadline_ns: params.deadline_ns, tracer };
@@ -91,6 +95,12 @@ impl Batch {
     /// Waits for all outcomes, or until the deadline. Must be called only once.
     pub(super) async fn finish(&mut self, service: &ProduceService, timer: &Timer) -> Finished {
         poll_fn(|context| self.poll(timer, context)).await;
+        let now = Duration::from_nanos(host().now_ns());
+        for entry in &self.entries {
+            if let Some(attempt) = entry.attempt {
+                service.refused.borrow_mut().record_outcome(attempt, entry.outcome.error, now);
+            }
+        }
         service.wait_pool.put(std::mem::take(&mut self.waits));
         Finished { entries: std::mem::take(&mut self.entries), trace: self.tracer.finish(service) }
     }
@@ -120,18 +130,20 @@ impl Batch {
     }
 }
 
-fn append(
-    service: &Rc<ProduceService>,
-    id: PartitionId,
-    records: Bytes,
-    params: &ProduceParams,
-) -> AppendFuture {
+fn append(service: &Rc<ProduceService>, entry: &mut Entry, params: &ProduceParams) -> AppendFuture {
+    let (id, records) = (entry.id, std::mem::take(&mut entry.records));
     let partition = match service.partitions.get(id) {
         Ok(partition) => partition,
         Err(error) => return AppendFuture::rejected(ProduceOutcome::rejected(error)),
     };
+    let leader_epoch = partition.leader_epoch.get();
+    entry.attempt = BatchId::of(&records).map(|batch| Attempt { partition: id, leader_epoch, batch });
+    let retried_for = entry.attempt.map_or(Duration::ZERO, |attempt| {
+        service.refused.borrow_mut().record_arrival(attempt, Duration::from_nanos(params.started_ns))
+    });
     let produced = ProducedRecords {
         records,
+        retried_for,
         version: params.version,
         acks_all: params.acks_all,
         deadline_ns: params.deadline_ns,
@@ -158,10 +170,9 @@ fn transactional_batch(produced: &ProducedRecords, params: &ProduceParams) -> Op
 #[cfg(test)]
 mod tests {
     use std::future::pending;
-    use std::time::Duration;
 
     use protocol::ids::Uuid;
-    use reactor::{Plan, host};
+    use reactor::Plan;
     use storage::disk::LocalFuture;
 
     use super::*;

@@ -1,6 +1,7 @@
 //! Writes a batch with acks=all to a partition's leader, on this broker or another.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use protocol::error_code::ErrorCode;
@@ -56,8 +57,15 @@ impl Producer {
 fn append(partitions: &Rc<Partitions>, id: PartitionId, records: Bytes) -> LocalFuture<'static, ErrorCode> {
     let transit = Transit { read_ns: host().now_ns(), hop_ns: 0 };
     let version = *ProduceRequest::VERSIONS.end();
-    let produced =
-        ProducedRecords { records, version, acks_all: true, deadline_ns: u64::MAX, transit, user: None };
+    let produced = ProducedRecords {
+        records,
+        retried_for: Duration::ZERO,
+        version,
+        acks_all: true,
+        deadline_ns: u64::MAX,
+        transit,
+        user: None,
+    };
     let appended = partitions.get(id).map(|partition| partition.append(produced));
     Box::pin(async move {
         match appended {

@@ -72,7 +72,12 @@ impl Session {
     ) -> Option<Result<i64, ErrorCode>> {
         let request = produce_request(partition, batch);
         let request = ProduceRequest { transactional_id, timeout_ms: TIMEOUT_MS, ..request };
-        let response: ProduceResponse = self.call(12, request)?;
+        let mut response: ProduceResponse = self.call(12, request.clone())?;
+        // Lost producer state shows only in the response to a retry.
+        if response.responses[0].partition_responses[0].error_code == ErrorCode::NOT_ENOUGH_REPLICAS.0 {
+            self.world.run_for(Duration::from_millis(500));
+            response = self.call(12, request)?;
+        }
         let response = &response.responses[0].partition_responses[0];
         Some(self.outcome(response.error_code)?.map(|()| response.base_offset))
     }

@@ -29,6 +29,11 @@ impl ProduceOutcome {
         }
     }
 
+    /// Kafka: clients retry NOT_ENOUGH_REPLICAS, and know that nothing was stored.
+    pub(super) fn retriable(message: String) -> Self {
+        Self { message: Some(message), ..Self::rejected(ErrorCode::NOT_ENOUGH_REPLICAS) }
+    }
+
     /// Adds the log start offset. Kafka: errors include it, except for oversized or corrupt batches and
     /// storage errors.
     pub(super) fn with_log_start(self, log: &Log) -> Self {

@@ -5,7 +5,6 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use bytes::Bytes;
 use protocol::records::produced::only_batch;
 
 use super::{AppendFuture, ProducedRecords};
@@ -60,13 +59,8 @@ impl AppendQueue {
     }
 
     pub(in crate::partition) fn has_batch_of(&self, producer_id: i64) -> bool {
-        self.oldest_batch_of(producer_id).is_some()
-    }
-
-    pub(super) fn oldest_batch_of(&self, producer_id: i64) -> Option<Bytes> {
-        self.0.borrow().iter().find_map(|(produced, ..)| {
-            let batch = only_batch(&produced.records, produced.version).ok()?;
-            (batch.producer_id() == producer_id).then(|| produced.records.slice_ref(batch.bytes()))
+        self.0.borrow().iter().any(|(produced, ..)| {
+            only_batch(&produced.records, produced.version).is_ok_and(|it| it.producer_id() == producer_id)
         })
     }
 }

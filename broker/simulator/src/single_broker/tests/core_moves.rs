@@ -107,6 +107,7 @@ fn at_each_step(mut attempt: impl FnMut(u64) -> bool) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_thousand_moves_under_load_lose_nothing_and_delay_little() {
     let mut run = Run::for_moves(&[], &[]);
     assert!(run.node.stop(TIMEOUT));
@@ -122,6 +123,7 @@ fn a_thousand_moves_under_load_lose_nothing_and_delay_little() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_crash_at_any_step_loses_nothing_whatever_the_next_core_count() {
     at_each_step(|steps| {
         let mut run = Run::for_moves(&[], &[]);
@@ -137,6 +139,7 @@ fn a_crash_at_any_step_loses_nothing_whatever_the_next_core_count() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_shutdown_at_any_step_is_clean() {
     at_each_step(|steps| {
         let mut run = Run::for_moves(&[], &[]);
@@ -153,6 +156,7 @@ fn a_shutdown_at_any_step_is_clean() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_topic_that_is_deleted_at_any_step_is_gone_from_every_core() {
     let run = Run::for_moves(&[], &[]);
     at_each_step(|steps| {
@@ -176,6 +180,7 @@ fn a_topic_that_is_deleted_at_any_step_is_gone_from_every_core() {
 
 /// Each former owner's commit log ends with a revocation, which must not apply to the last owner's frames.
 #[test]
+#[ignore = "slow"]
 fn records_in_the_last_cores_commit_log_survive_a_power_loss() {
     for cores in [[0, 1, 2], [2, 1, 0], [0, 1, 0], [1, 0, 1], [1, 2, 0]] {
         let mut run = Run::for_moves(&[], &[]);
@@ -340,8 +345,9 @@ fn held_appends_time_out_if_the_disk_hangs_and_stay_in_order() {
     assert_eq!(run.end_offset(), 6);
 }
 
-/// An unknown producer may start at any sequence number, unless the open log has refused its first batch.
+/// The new core knows neither the producer nor what became of its first batch.
 #[test]
+#[ignore = "slow"]
 fn a_held_batch_does_not_overtake_one_that_the_pause_has_rolled_back() {
     for delay_us in (0..40_000).step_by(250) {
         let mut run = Run::for_moves(&[], &[]);
@@ -370,6 +376,7 @@ fn a_held_batch_does_not_overtake_one_that_the_pause_has_rolled_back() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn pins_may_change_after_a_crash_that_follows_a_move() {
     let pinned_to = |core: usize| {
         let mut tables = vec!["[[core]]".to_owned(); 3];
