@@ -5,6 +5,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
+use crate::client::build_profile;
 use crate::client::security::{Security, SecurityArgs};
 use crate::cost::{self, ProcessMonitor};
 use crate::failure::Failure;
@@ -92,6 +93,7 @@ impl BrokerArgs {
         let facts = TargetFacts {
             name: self.label.clone().unwrap_or_default(),
             bootstrap: self.bootstrap.clone().unwrap_or_default(),
+            build_profile: self.bootstrap.as_ref().and_then(|it| build_profile::detect(it, &security)),
             pid: self.pid,
             security: security.name(),
             ..TargetFacts::default()

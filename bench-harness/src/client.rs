@@ -9,6 +9,7 @@
 
 pub(crate) mod admin;
 pub(crate) mod batch;
+pub(crate) mod build_profile;
 pub(crate) mod connection;
 pub(crate) mod connector;
 pub(crate) mod error;

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::client::build_profile;
 use crate::machine::CpuUtilization;
 use crate::workload::Workload;
 
@@ -120,8 +121,10 @@ impl TargetFacts {
     /// A warning if the broker was not built with the `dist` profile, which published figures use.
     pub(crate) fn build_warning(&self) -> Option<String> {
         let (name, profile) = (self.name(), self.slow_profile()?);
+        let effect =
+            if profile == build_profile::UNOPTIMIZED { ", UNOPTIMIZED and several times slower" } else { "" };
         Some(format!(
-            "{name} is a {profile} build; for representative figures, use cargo build --profile dist"
+            "{name} is a {profile} build{effect}; for representative figures, use cargo build --profile dist"
         ))
     }
 

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use crate::client::build_profile;
 use crate::client::security::SecurityArgs;
 use crate::cost::{CPU_SCOPE, ProcessMonitor};
 use crate::failure::Failure;
@@ -107,6 +108,7 @@ pub(crate) fn main(args: Args) -> Result<(), Failure> {
     // Clear the progress bar before printing anything else.
     drop(progress);
     result.broker = watch.and_then(|watch| watch.finish(&result.records));
+    result.target.build_profile = build_profile::detect(&options.bootstrap, &options.security);
     result.machine = machine::facts(args.data_dir.as_deref());
     if let Some(path) = &args.output {
         write_json(path, &result)?;

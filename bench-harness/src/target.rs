@@ -8,6 +8,7 @@ use file::{Fsync, SHIPPED, Start, TargetFile};
 pub(crate) use limits::{Limits, run_on_cpus};
 pub(crate) use process::RunningBroker;
 
+use crate::client::build_profile;
 use crate::client::security::Security;
 use crate::failure::Failure;
 use crate::number::seconds;
@@ -257,6 +258,9 @@ impl Target {
     }
 
     fn detect_build_profile(&self) -> Result<Option<String>, Failure> {
+        if let Some(bootstrap) = &self.bootstrap {
+            return Ok(build_profile::detect(bootstrap, &self.security));
+        }
         let arguments = &self.file.profile_arguments;
         let Some(start) = self.file.start.as_ref().filter(|_| !arguments.is_empty()) else { return Ok(None) };
         let output = command_output(start, arguments)?;

@@ -19,7 +19,7 @@ mod man_pages;
 #[derive(Parser)]
 #[command(
     name = "millstream",
-    version,
+    version = server::version::VERSION,
     about = "A Kafka-compatible broker, built on thread-per-core and io_uring",
     propagate_version = true,
     // `millstream-bench` reads the build profile from this text.

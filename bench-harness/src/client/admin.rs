@@ -416,7 +416,7 @@ fn list_offsets_topics(topics: &TopicSet, slots: &[usize], bound: Bound) -> Vec<
 }
 
 /// Returns `HOST:PORT`, adding Kafka's default port if there is none.
-fn with_port(address: &str) -> String {
+pub(super) fn with_port(address: &str) -> String {
     let address = address.trim();
     let after_host = address.rfind(']').map_or(address, |end| &address[end..]);
     if after_host.contains(':') { address.to_owned() } else { format!("{address}:{KAFKA_PORT}") }

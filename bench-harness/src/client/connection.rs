@@ -51,8 +51,17 @@ pub(crate) struct Connection {
 impl Connection {
     /// Connects, authenticates and sends ApiVersions.
     pub(crate) fn open(address: &str, security: &Security, timeout: Duration) -> Result<Self, ClientError> {
+        Self::open_as(CLIENT_ID, address, security, timeout)
+    }
+
+    pub(super) fn open_as(
+        software_name: &str,
+        address: &str,
+        security: &Security,
+        timeout: Duration,
+    ) -> Result<Self, ClientError> {
         let mut it = Self::establish(address, security, timeout)?;
-        it.negotiate()?;
+        it.negotiate(software_name)?;
         Ok(it)
     }
 
@@ -105,9 +114,9 @@ impl Connection {
         Ok(String::from_utf8_lossy(&response.auth_bytes).into_owned())
     }
 
-    fn negotiate(&mut self) -> Result<(), ClientError> {
+    fn negotiate(&mut self, software_name: &str) -> Result<(), ClientError> {
         let request = ApiVersionsRequest {
-            client_software_name: CLIENT_ID.to_owned(),
+            client_software_name: software_name.to_owned(),
             client_software_version: env!("CARGO_PKG_VERSION").to_owned(),
             ..ApiVersionsRequest::default()
         };

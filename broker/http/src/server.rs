@@ -44,6 +44,7 @@ const JSON: &str = "application/json";
 pub struct Settings {
     pub node_id: i32,
     pub allows_writes: bool,
+    pub is_optimized: bool,
     /// The names of this server, besides `localhost` and IP addresses.
     pub own_hosts: Vec<String>,
     /// Further names. These may be a reverse proxy's, and so appear in `Origin` but not in `Host`.

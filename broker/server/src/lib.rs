@@ -43,6 +43,7 @@ mod telemetry;
 pub mod tier;
 mod topic_client;
 mod vec_pool;
+pub mod version;
 mod workload;
 
 pub use auth::tls_keys::ssl_settings;

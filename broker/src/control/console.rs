@@ -26,6 +26,7 @@ pub(super) fn create(config: &Config) -> Option<HttpApi> {
     let settings = || Settings {
         node_id: config.node_id,
         allows_writes: config.console.allows_writes,
+        is_optimized: server::version::IS_OPTIMIZED,
         own_hosts: config.console.own_hosts.clone(),
         public_hosts: config.console.hosts.clone(),
         uses_tls: config.http_tls,

@@ -11,6 +11,7 @@ use indicatif::HumanBytes;
 use reactor::topology::name_cpus;
 use reactor::{Kind, Layout, Runtime};
 use server::startup::BoundListener;
+use server::version::{IS_OPTIMIZED, VERSION};
 
 /// Where the parts of the HTTP server are served.
 #[derive(Clone, Copy, Default)]
@@ -94,7 +95,8 @@ fn size(bytes: u64) -> String {
 
 /// `found` has one line per property of the host or the configuration.
 fn text(config: &Config, found: &str, listening: &[BoundListener], http: Http) -> String {
-    let mut lines = vec![format!("Millstream {}", env!("CARGO_PKG_VERSION"))];
+    let advice = if IS_OPTIMIZED { "" } else { ": for measurements and production, build with --release" };
+    let mut lines = vec![format!("Millstream {VERSION}{advice}")];
     lines.extend(found.lines().map(|line| format!("  {line}")));
     for (listening, listener) in listening.iter().zip(&config.listeners) {
         let core = listening.core.map_or_else(String::new, |core| format!(", core {core} alone"));

@@ -65,6 +65,8 @@ function account() {
       'div',
       isAnonymous() ? h('span', 'Anonymous') : name(user),
       h('small.muted', `${version}${canWrite() ? '' : ' · Read-only'}`),
+      !session.data.is_optimized &&
+        h('small.unoptimized', { title: 'For measurements, build with --release' }, 'Unoptimized build'),
     ),
     iconButton(
       isDark() ? 'Use the light theme' : 'Use the dark theme',

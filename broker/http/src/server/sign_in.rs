@@ -79,6 +79,8 @@ struct Session {
     /// The node that serves this request.
     node_id: i32,
     version: &'static str,
+    /// False for a development build, which is several times slower.
+    is_optimized: bool,
 }
 
 impl Server {
@@ -225,6 +227,7 @@ impl Server {
             allows_writes: self.settings.allows_writes,
             node_id: self.settings.node_id,
             version: env!("CARGO_PKG_VERSION"),
+            is_optimized: self.settings.is_optimized,
         })
     }
 

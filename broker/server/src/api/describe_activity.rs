@@ -31,6 +31,7 @@ use crate::connections::Caller;
 use crate::placement::PartitionId;
 use crate::request::{Reply, Request};
 use crate::shard::Shard;
+use crate::version::VERSION;
 
 mod reports;
 mod share_groups;
@@ -87,7 +88,7 @@ async fn describe(
     let reports = CoreReports::collect(&shard.context, !topics.is_empty()).await;
     let mut response = DescribeActivityResponse {
         node_id: shard.context.config.node_id,
-        version: env!("CARGO_PKG_VERSION").to_owned(),
+        version: VERSION.to_owned(),
         timestamp_ms: host().wall_ms(),
         uptime_ms: shard.monitoring.activity.uptime_ms() as i64,
         window_ms: i32::try_from((shard.monitoring.activity.window().duration_ns + 500_000) / 1_000_000)

@@ -54,7 +54,7 @@ impl SupportBundle {
             json!({ "status": or_missing(live.status), "brokers": brokers })
         });
         let documents = vec![
-            ("about", json!({ "millstream": env!("CARGO_PKG_VERSION"), "created_ms": now_ms() })),
+            ("about", json!({ "millstream": server::version::VERSION, "created_ms": now_ms() })),
             ("findings", json!(report)),
             ("system", json!(facts)),
             ("configuration", or_missing(configuration)),
