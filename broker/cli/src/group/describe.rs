@@ -77,7 +77,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
                 remark(&format!("group {name} was just deleted, or groups of its type are disabled"));
             }
             Ok(None) => failures.push(no_such_group(name)),
-            Err(error) if names.len() > 1 => completeness.report(error),
+            Err(error) if arguments.all || names.len() > 1 => completeness.report(error),
             Err(error) => failures.push(error.into()),
         }
     }
