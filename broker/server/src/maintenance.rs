@@ -25,6 +25,7 @@ mod retention;
 pub(crate) mod unsynced;
 
 use checkpoint_files::CheckpointFiles;
+pub(crate) use checkpoints::METADATA_WAIT_MAX;
 use log_cleaner::CleanerState;
 
 /// One core's state of log maintenance.

@@ -250,7 +250,7 @@ impl Partition {
     pub(crate) async fn delete(self: Rc<Self>) {
         self.cancel_work();
         match self.rename_for_deletion().await {
-            Ok(Some(removal)) => host().spawn(Class::Background, Box::pin(leftovers::remove(removal))),
+            Ok(Some(removal)) => self.log_dir().deletion_turns.remove_in_background(removal),
             Ok(None) => {}
             Err(error) => tracing::error!(partition = %self.dir, %error, "failed to delete the log"),
         }
@@ -267,7 +267,7 @@ impl Partition {
             set_aside => set_aside?,
         };
         if let Some(removal) = removal {
-            host().spawn(Class::Background, Box::pin(leftovers::remove(removal)));
+            self.log_dir().deletion_turns.remove_in_background(removal);
         }
         self.forget_offsets_from(0);
         self.log_dir().discard(&self.dir);
@@ -286,10 +286,16 @@ impl Partition {
         self.history.start_generation();
         self.notify_all();
         let id = Uuid::from_u64_pair(host().random(), host().random());
+        // Order: the log stops at once, however long its directory has to wait.
+        if let Some(log) = &log {
+            log.start_deletion().await;
+        }
+        let log_dir = self.log_dir();
+        let _turn = log_dir.deletion_turns.rename().await;
         match log {
-            Some(log) => log.delete(id).await.map(Some),
+            Some(log) => log.finish_deletion(id).await.map(Some),
             // The log was never opened, or is corrupt.
-            None => leftovers::rename_deleted(&self.log_dir().disk, &self.dir, id).await,
+            None => leftovers::rename_deleted(&log_dir.disk, &self.dir, id).await,
         }
     }
 }

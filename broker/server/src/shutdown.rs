@@ -105,6 +105,8 @@ pub(crate) async fn shut_down(shard: &Rc<Shard>, was_open: bool) {
         .await;
     // Order: before any core closes its logs, because a log in transit belongs to none.
     mailbox::local::<Mover>().finish().await;
+    // Order: before the commit logs close, because a deleted log has its lease until it is renamed.
+    shard.maintenance.finish_deletions(timeout / 2).await;
     if was_open {
         shard.maintenance.replay_leftover_commit_logs().await;
     }

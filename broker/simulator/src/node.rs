@@ -33,6 +33,8 @@ pub(crate) struct Node {
     pub(crate) disk_us_max: u64,
     /// Extra latency of each fsync. Reset when the broker exits.
     pub(crate) sync_delay: Rc<Cell<Duration>>,
+    /// Extra latency of each rename.
+    pub(crate) rename_delay: Rc<Cell<Duration>>,
     /// `name=value` pairs for the next start. The last value of a name counts.
     pub(crate) settings: Vec<String>,
     /// The object store, if the settings enable tiered storage.
@@ -88,6 +90,7 @@ impl Node {
             gates: vec![Rc::default()],
             disk_us_max,
             sync_delay: Rc::default(),
+            rename_delay: Rc::default(),
             settings,
             bucket: None,
             random,
@@ -115,7 +118,8 @@ impl Node {
     pub(crate) fn slow_disks(&self) -> Vec<Rc<dyn Disk>> {
         let slow = |(disk, gate): (MemoryDisk, &Rc<Gate>)| {
             let (world, sync_delay) = (self.world.clone(), self.sync_delay.clone());
-            let latency = Latency { world, us_max: self.disk_us_max, sync_delay, gate: gate.clone() };
+            let (rename_delay, gate) = (self.rename_delay.clone(), gate.clone());
+            let latency = Latency { world, us_max: self.disk_us_max, sync_delay, rename_delay, gate };
             Rc::new(SlowDisk { disk, latency }) as Rc<dyn Disk>
         };
         self.disks().into_iter().zip(&self.gates).map(slow).collect()

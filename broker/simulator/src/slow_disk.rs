@@ -28,6 +28,8 @@ pub(crate) struct Latency {
     pub(crate) us_max: u64,
     /// Extra latency of each fsync and each synchronous write.
     pub(crate) sync_delay: Rc<Cell<Duration>>,
+    /// Extra latency of each rename.
+    pub(crate) rename_delay: Rc<Cell<Duration>>,
     pub(crate) gate: Rc<Gate>,
 }
 
@@ -105,7 +107,15 @@ impl Latency {
         &self,
         operation: LocalFuture<'a, io::Result<()>>,
     ) -> LocalFuture<'a, io::Result<()>> {
-        match self.sync_delay.get() {
+        self.apply_to_write(self.sync_delay.get(), operation)
+    }
+
+    fn apply_to_write<'a, T: 'a>(
+        &self,
+        extra: Duration,
+        operation: LocalFuture<'a, T>,
+    ) -> LocalFuture<'a, T> {
+        match extra {
             Duration::ZERO => self.apply(Access::Write, operation),
             delay => self.delay(delay, self.apply(Access::Write, operation)),
         }
@@ -143,7 +153,7 @@ impl Disk for SlowDisk {
     }
 
     fn rename(&self, from: &str, to: &str) -> LocalFuture<'_, io::Result<()>> {
-        self.latency.apply(Access::Write, self.disk.rename(from, to))
+        self.latency.apply_to_write(self.latency.rename_delay.get(), self.disk.rename(from, to))
     }
 
     fn remove(&self, path: &str) -> LocalFuture<'_, io::Result<()>> {

@@ -148,21 +148,32 @@ impl Log {
     pub fn delete(self: &Rc<Self>, id: Uuid) -> LocalFuture<'static, Result<Removal, Error>> {
         let log = Rc::clone(self);
         Box::pin(async move {
-            // Order: start closing before fencing, so that waiters woken by the fence do not treat it as a
-            // failure.
-            let closed = log.start_closing();
-            log.fence(&Error::Fenced("the log was deleted".to_owned()));
-            log.state.borrow_mut().discard_unsynced();
-            closed.await;
-            let (topic, partition) = (&log.dir.topic, log.dir.partition);
-            let new_name = suffixed_dir_name(topic, partition, PartitionDirState::Deleted, id);
-            let directory = log.dir.directory();
-            let removal = partition_dir::delete(&log.disk, &directory, new_name).await?;
-            log.forget_lease();
-            log.cache.evict_log(&log.tails, &log.windows);
-            log.clear_read_ahead();
-            Ok(removal)
+            log.start_deletion().await;
+            log.finish_deletion(id).await
         })
+    }
+
+    /// The first half of [`Self::delete`], which starts no I/O: fences the log, and waits until it is idle.
+    #[doc(hidden)]
+    pub async fn start_deletion(&self) {
+        // Order: start closing before fencing, so that waiters woken by the fence do not treat it as a
+        // failure.
+        let closed = self.start_closing();
+        self.fence(&Error::Fenced("the log was deleted".to_owned()));
+        self.state.borrow_mut().discard_unsynced();
+        closed.await;
+    }
+
+    /// The second half of [`Self::delete`], which renames the directory.
+    #[doc(hidden)]
+    pub async fn finish_deletion(&self, id: Uuid) -> Result<Removal, Error> {
+        assert!(self.fenced().is_some(), "{} is deleted while in use", self.dir);
+        let new_name = suffixed_dir_name(&self.dir.topic, self.dir.partition, PartitionDirState::Deleted, id);
+        let removal = partition_dir::delete(&self.disk, &self.dir.directory(), new_name).await?;
+        self.forget_lease();
+        self.cache.evict_log(&self.tails, &self.windows);
+        self.clear_read_ahead();
+        Ok(removal)
     }
 
     fn entry(&self, is_clean: bool) -> Entry {

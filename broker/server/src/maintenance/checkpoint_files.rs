@@ -45,8 +45,8 @@ pub(super) struct CheckpointFiles {
     listed: RefCell<HashSet<u64, FixedState>>,
     /// The same for the recovery points, which are those of the last clean shutdown.
     listed_at_shutdown: RefCell<HashSet<u64, FixedState>>,
-    /// How many deleted logs of each name a slow disk has yet to rename.
-    late_deletions: RefCell<BTreeMap<LogName, usize>>,
+    /// How many deleted logs of each name still have their directory.
+    pending_deletions: RefCell<BTreeMap<LogName, usize>>,
     is_sealed: Cell<bool>,
     write_lock: Mutex<()>,
 }
@@ -91,19 +91,19 @@ impl CheckpointFiles {
         self.listed.borrow().contains(&hash) || self.listed_at_shutdown.borrow().contains(&hash)
     }
 
-    pub(super) fn count_late_deletion(&self, name: LogName, is_pending: bool) {
-        let mut all = self.late_deletions.borrow_mut();
+    pub(super) fn count_deletion(&self, name: LogName, is_pending: bool) {
+        let mut all = self.pending_deletions.borrow_mut();
         let count = all.remove(&name).unwrap_or(0);
         let count = if is_pending { count + 1 } else { count - 1 };
         all.extend((count > 0).then_some((name, count)));
     }
 
     pub(super) fn is_being_deleted(&self, name: &LogName) -> bool {
-        self.late_deletions.borrow().contains_key(name)
+        self.pending_deletions.borrow().contains_key(name)
     }
 
-    pub(super) fn has_late_deletions(&self) -> bool {
-        !self.late_deletions.borrow().is_empty()
+    pub(super) fn has_pending_deletions(&self) -> bool {
+        !self.pending_deletions.borrow().is_empty()
     }
 
     /// `None` once the shutdown has written the files.

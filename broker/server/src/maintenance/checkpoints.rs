@@ -17,7 +17,7 @@ use storage::log::LogIdentity;
 use tokio::sync::MutexGuard;
 
 use super::Maintenance;
-use super::checkpoint_files::{Lines, LogName};
+use super::checkpoint_files::{CheckpointFiles, Lines, LogName};
 use crate::partition::Partition;
 use crate::partition::log_dir::LogDir;
 use crate::partition::log_dir::checkpoints::Checkpoint;
@@ -30,8 +30,8 @@ const INTERVAL_PER_LOG: Duration = Duration::from_millis(1);
 /// How soon a checkpoint follows a log recovery, so that the next startup does not read the same data again.
 const URGENT_INTERVAL: Duration = Duration::from_millis(200);
 /// How long the application of metadata waits for a disk. It then continues without it.
-const METADATA_WAIT_MAX: Duration = Duration::from_secs(5);
-const LATE_DELETION_POLL_INTERVAL: Duration = Duration::from_millis(50);
+pub(crate) const METADATA_WAIT_MAX: Duration = Duration::from_secs(5);
+const DELETION_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Maintenance {
     pub(super) fn start_checkpoints(self: &Rc<Self>) {
@@ -132,9 +132,7 @@ impl Maintenance {
             let (maintenance, dir) = (self.clone(), log_dir.location.index);
             spawn_task(async move { maintenance.checkpoint_everywhere(dir).await })
         };
-        let working = self.partitions.log_dirs.iter().filter(|it| {
-            !it.health.hangs() && !self.checkpoint_files[it.location.index].has_late_deletions()
-        });
+        let working = self.partitions.log_dirs.iter().filter(|it| !it.health.hangs());
         with_timeout(METADATA_WAIT_MAX, join_all(working.map(checkpoint))).await;
     }
 
@@ -174,8 +172,13 @@ impl Maintenance {
         let name = (log.topic.clone(), log.partition);
         self.on(0, async move |it| {
             let files = &it.checkpoint_files[dir];
-            while files.is_being_deleted(&name) {
-                host().sleep(LATE_DELETION_POLL_INTERVAL).await;
+            // On other disks too, or a crash could leave two directories of one replica.
+            let is_in_the_way = |other: &Rc<LogDir>| {
+                let at = other.location.index;
+                it.checkpoint_files[at].is_being_deleted(&name) && (at == dir || !other.health.hangs())
+            };
+            while it.partitions.log_dirs.iter().any(is_in_the_way) {
+                host().sleep(DELETION_POLL_INTERVAL).await;
             }
             // Order: a collection that is in progress may still find the earlier log.
             drop(it.lock_collection().await);
@@ -183,25 +186,17 @@ impl Maintenance {
         })
     }
 
-    /// Deletes a detached partition. Resolves when its name may be used again: once its directory is moved
-    /// away, or on a slow disk once [`Self::claim_name`] is known to wait for that.
+    /// Deletes a detached partition in the background. Resolves without waiting for the disk, as soon as
+    /// [`Self::claim_name`] is known to wait for the deletion.
     pub(crate) fn delete_partition(self: &Rc<Self>, partition: Rc<Partition>) -> Promised<()> {
-        let (maintenance, log_dir) = (self.clone(), partition.log_dir());
-        let (dir, name) =
-            (log_dir.location.index, (partition.dir().topic.clone(), partition.dir().partition));
-        let mut deleted = spawn_task(partition.delete());
+        let (maintenance, dir) = (self.clone(), partition.log_dir().location.index);
+        let name = (partition.dir().topic.clone(), partition.dir().partition);
+        let count = move |is_pending| {
+            let name = name.clone();
+            maintenance.on(0, async move |it| it.count_deletion(dir, name, is_pending))
+        };
+        let deleted = spawn_task(partition.delete());
         spawn_task(async move {
-            // Waiting for each of several topics would add up to the loss of the broker's session.
-            let is_slow = log_dir.health.hangs()
-                || maintenance.on(0, async move |it| it.checkpoint_files[dir].has_late_deletions()).await;
-            if !is_slow && with_timeout(METADATA_WAIT_MAX, &mut deleted).await.is_some() {
-                return;
-            }
-            let count = move |is_pending| {
-                let name = name.clone();
-                maintenance
-                    .on(0, async move |it| it.checkpoint_files[dir].count_late_deletion(name, is_pending))
-            };
             count(true).await;
             let finishing = async move {
                 deleted.await;
@@ -209,6 +204,27 @@ impl Maintenance {
             };
             host().spawn(Class::Append, Box::pin(finishing));
         })
+    }
+
+    fn count_deletion(&self, dir: usize, name: LogName, is_pending: bool) {
+        self.checkpoint_files[dir].count_deletion(name, is_pending);
+        if let Some(feed) = self.controller.feed() {
+            feed.set_deleting(self.has_pending_deletions());
+        }
+    }
+
+    /// Core 0 only: whether a deleted partition of any core still has its directory.
+    pub(crate) fn has_pending_deletions(&self) -> bool {
+        self.checkpoint_files.iter().any(CheckpointFiles::has_pending_deletions)
+    }
+
+    /// Core 0 only: waits for the pending deletions, unless one of them is on a disk that hangs.
+    pub(crate) async fn finish_deletions(&self, timeout: Duration) {
+        let mut dirs = self.partitions.log_dirs.iter().zip(&self.checkpoint_files);
+        let is_stuck = dirs.any(|(log_dir, files)| log_dir.health.hangs() && files.has_pending_deletions());
+        if !is_stuck && let Some(feed) = self.controller.feed() {
+            feed.deletions_finished(timeout).await;
+        }
     }
 
     /// Core 0 only: excludes the collection of checkpoint lines from the cores. It is never held during I/O.

@@ -16,7 +16,7 @@ use super::local::LocalController;
 use super::monitor::BrokerMonitor;
 use super::mutation_quota::MutationQuota;
 use super::remote::RemoteController;
-use super::{BrokerLifecycle, ControllerError, MetadataService, Node, QuorumStatus, Voter};
+use super::{BrokerLifecycle, ControllerError, MetadataFeed, MetadataService, Node, QuorumStatus, Voter};
 use crate::context::CoreContext;
 use crate::placement::PartitionId;
 use crate::promise::spawn_task;
@@ -74,6 +74,11 @@ impl ControllerClient {
         self.service.replace(Some(service));
         self.remote.get_or_init(|| Rc::new(RemoteController::new(self.context.clone(), lifecycle)));
         self.is_registered.set(true);
+    }
+
+    /// Core 0 only: the feed of the metadata service, while that runs.
+    pub(crate) fn feed(&self) -> Option<Rc<MetadataFeed>> {
+        self.service.borrow().as_ref().map(|service| service.feed().clone())
     }
 
     /// Core 0 only: gives up the metadata service at shutdown. `None` if startup failed before it existed.

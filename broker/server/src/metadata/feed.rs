@@ -14,6 +14,9 @@ use super::active::ActiveController;
 use crate::metrics::Metrics;
 use crate::promise::{Notified, Notifier};
 
+/// How long deletions delay a snapshot. A disk that hangs must not make the metadata log grow forever.
+const SNAPSHOT_DELAY_MAX: Duration = Duration::from_secs(60);
+
 /// The next committed metadata to apply.
 pub(crate) enum MetadataUpdate {
     /// Records with their offsets, and the offset after the last one.
@@ -45,6 +48,8 @@ pub(crate) struct MetadataFeed {
     changes: Notifier,
     /// The offset after the last record that every core has applied.
     applied_end_offset: Cell<i64>,
+    /// Applied records have removed replicas whose directories are not renamed yet.
+    is_deleting: Cell<bool>,
     kraft_version: Cell<i16>,
     /// When records or a part of a snapshot last arrived.
     progress_ns: Cell<u64>,
@@ -154,6 +159,25 @@ impl MetadataFeed {
         self.changes.until(|| (self.applied_end_offset.get() >= end_offset).then_some(())).await;
     }
 
+    pub(crate) fn set_deleting(&self, is_deleting: bool) {
+        if self.is_deleting.replace(is_deleting) && !is_deleting {
+            self.changes.notify_all();
+        }
+    }
+
+    /// Waits up to `timeout` until the directories of all removed replicas are renamed.
+    pub(crate) async fn deletions_finished(&self, timeout: Duration) {
+        let deadline_ns = host().now_ns().saturating_add(timeout.as_nanos() as u64);
+        with_deadline(deadline_ns, self.changes.until(|| (!self.is_deleting.get()).then_some(()))).await;
+    }
+
+    /// Waits until a snapshot may replace the records below `end_offset`. A startup completes only the
+    /// deletions that come after its snapshot, and keeps other directories as strays.
+    pub(super) async fn carried_out(&self, end_offset: i64) {
+        self.applied(end_offset).await;
+        self.deletions_finished(SNAPSHOT_DELAY_MAX).await;
+    }
+
     /// Resolves when more records are committed or applied.
     pub(crate) fn changed(&self) -> Notified {
         self.changes.notified()
@@ -191,6 +215,7 @@ impl MetadataFeed {
             }),
             changes: Notifier::default(),
             applied_end_offset: Cell::new(0),
+            is_deleting: Cell::new(false),
             kraft_version: Cell::new(0),
             progress_ns: Cell::new(0),
         })

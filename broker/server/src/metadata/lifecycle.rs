@@ -290,9 +290,10 @@ impl BrokerLifecycle {
         host().exit(EXIT_FAILURE)
     }
 
-    /// Call after metadata has been applied. Sends a heartbeat at once if this broker has been fenced, or if
-    /// another one waits for its progress in order to shut down.
+    /// Call after each step of applying metadata. Sends a heartbeat at once if this broker has been fenced,
+    /// or if another one waits for its progress in order to shut down.
     pub(crate) fn record_applied(&self, image: &Image) {
+        self.health.record_progress();
         if self.target.get() != TargetState::Serving {
             return;
         }

@@ -168,7 +168,11 @@ impl Observer {
                 // Order: startup must read the existing records before a new snapshot replaces them.
                 if observer.feed.applied_end_offset() > 0 {
                     let offset = observer.feed.applied_end_offset().min(observer.log.durable_offset());
-                    observer.maintenance.run_due(async || SnapshotPoint { offset, contents: None }).await;
+                    let snapshot_point = async || {
+                        observer.feed.carried_out(offset).await;
+                        SnapshotPoint { offset, contents: None }
+                    };
+                    observer.maintenance.run_due(snapshot_point).await;
                 }
                 observer.record_committed().await;
                 drop(observer);

@@ -24,6 +24,7 @@ pub(crate) mod catalogue;
 pub(crate) mod checkpoints;
 pub(crate) mod commit_logs;
 mod decompression;
+mod deletion_turns;
 mod health;
 pub(crate) mod watched_disk;
 
@@ -31,6 +32,7 @@ use catalogue::Catalogue;
 use checkpoints::Checkpoints;
 use commit_logs::{CommitLogs, Leftovers};
 use decompression::Decompression;
+use deletion_turns::DeletionTurns;
 use health::DiskHealth;
 use watched_disk::{DiskWatch, WatchedDisk};
 
@@ -86,6 +88,7 @@ pub(crate) struct LogDir {
     tier: OnceCell<Weak<dyn TierHooks>>,
     validator: OnceCell<Rc<SchemaValidator>>,
     pub(super) decompression: Decompression,
+    pub(super) deletion_turns: DeletionTurns,
 }
 
 impl LogDir {
@@ -121,6 +124,7 @@ impl LogDir {
             tier: OnceCell::new(),
             validator: OnceCell::new(),
             decompression: Decompression::default(),
+            deletion_turns: DeletionTurns::new(),
         };
         disks.into_iter().zip(watches).zip(locations).map(|it| Rc::new(log_dir(it))).collect()
     }

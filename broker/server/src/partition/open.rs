@@ -241,13 +241,16 @@ impl Partition {
     /// about this replica, and whether its records are missing.
     async fn prepare_uncatalogued(&self, log_dir: &LogDir) -> Result<(Option<Entry>, bool), Error> {
         let checkpoint = log_dir.checkpoints.get(self.id());
+        let has_checkpoint = checkpoint != Checkpoint::default();
+        if !has_checkpoint {
+            // Order: before the directory is read, which may be that of a log whose deletion is pending.
+            self.claim_name(log_dir).await?;
+        }
         let has_lost_owner = leftovers::has_lost_owner(&*log_dir.disk, &self.dir).await?;
         if has_lost_owner {
             tracing::error!(partition = %self.dir, first_offset = 0, "acknowledged records may be lost: the directory has no partition.metadata and is set aside");
         }
-        if checkpoint != Checkpoint::default()
-            && !leftovers::rename_if_stray(&*log_dir.disk, &self.dir).await?
-        {
+        if has_checkpoint && !leftovers::rename_if_stray(&*log_dir.disk, &self.dir).await? {
             let entry = checkpoint.entry(&self.dir);
             if leftovers::holds_segments(&*log_dir.disk, &self.dir).await? {
                 return Ok((entry, false));
@@ -266,14 +269,16 @@ impl Partition {
                 return Err(Corruption::new(0, found).at(&self.dir.directory()));
             }
         }
-        log_dir.checkpoints.forget(self.id());
-        // Order: before the first append, or a crash would apply an earlier log's checkpoints to this one.
-        self.claim_name(log_dir).await?;
+        if has_checkpoint {
+            self.claim_name(log_dir).await?;
+        }
         leftovers::rename_if_stray(&*log_dir.disk, &self.dir).await?;
         Ok((None, has_lost_owner))
     }
 
+    /// Call before the first append, or a crash would apply an earlier log's checkpoints to this one.
     async fn claim_name(&self, log_dir: &LogDir) -> Result<(), Error> {
+        log_dir.checkpoints.forget(self.id());
         // The claim waits for the deletions of this name, and this replica's own waits for the log.
         // A separate task, because its writes must not be cancelled.
         let claiming = spawn_task(log_dir.cluster().claim_name(log_dir.location.index, &self.dir));

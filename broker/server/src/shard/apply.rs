@@ -18,7 +18,7 @@ const DELETIONS_PER_ROUND: usize = 16;
 
 impl Shard {
     /// Switches this core to a new image, and updates its partitions. The future does what need not be atomic
-    /// with that, and resolves when the directories of removed partitions are moved away.
+    /// with that, and resolves when the deletions of removed partitions have started.
     pub(super) fn apply_records(self: &Rc<Self>, update: &Update) -> LocalFuture<'static, ()> {
         // Order: detach the partitions while the image still has them.
         let detached: Vec<_> = update.records().iter().flat_map(|(_, record)| self.detach(record)).collect();

@@ -14,7 +14,7 @@ use super::Shard;
 use super::images::{Images, Update};
 use crate::context::CoreContext;
 use crate::mailbox;
-use crate::maintenance::Maintenance;
+use crate::maintenance::{METADATA_WAIT_MAX, Maintenance};
 use crate::metadata::service::Subscriber;
 use crate::metadata::{CommittedRecords, ControllerClient, cost};
 
@@ -30,8 +30,7 @@ pub(crate) fn subscriber(shard: &Shard) -> Subscriber {
                 // A node without replicas has nothing to carry out.
                 publish_replayed(committed).await;
             } else if context.is_single_node() {
-                // A single node commits no command before the previous one is applied.
-                publish(&committed, 0..committed.records.len()).await;
+                publish_on_single_node(&committed).await;
             } else {
                 stepwise.publish(committed).await;
             }
@@ -49,8 +48,19 @@ pub(crate) async fn publish_replayed(replayed: CommittedRecords) {
     publisher.switch(replayed, all, publisher.context.config.has_broker_role(), apply).await;
 }
 
-/// Resolves when every core has applied the records and moved the directories of removed partitions away.
-async fn publish(committed: &CommittedRecords, range: Range<usize>) {
+/// A single node commits no command before the previous one is applied, and has no session to lose. So its
+/// reply to a deletion waits for the directories, unless the disk is already behind.
+async fn publish_on_single_node(committed: &CommittedRecords) {
+    let maintenance = mailbox::local::<Maintenance>();
+    let is_behind = maintenance.has_pending_deletions();
+    publish(committed, 0..committed.records.len(), &|| {}).await;
+    if !is_behind {
+        maintenance.finish_deletions(METADATA_WAIT_MAX).await;
+    }
+}
+
+/// Resolves when every core has applied the records, and has started to delete the removed partitions.
+async fn publish(committed: &CommittedRecords, range: Range<usize>, after_step: &dyn Fn()) {
     let publisher = mailbox::local::<Publisher>();
     // The records of a transaction are carried out on the image that has its end.
     let is_divisible = !committed.records[range.clone()]
@@ -61,6 +71,7 @@ async fn publish(committed: &CommittedRecords, range: Range<usize>) {
         let end = start + publisher.step_len(&committed.records[start..range.end], is_divisible);
         publisher.prepare_removals(&committed.records[start..end]).await;
         publisher.switch(committed.clone(), start..end, false, Shard::apply_records).await;
+        after_step();
         if end == range.end {
             return;
         }
@@ -159,7 +170,7 @@ impl StepwisePublisher {
         let (context, node_id) = (&self.context, self.context.config.node_id);
         if records.is_empty() && kraft_version != context.kraft_version.get() {
             // Control records may have changed `kraft.version`.
-            return publish(&committed, 0..0).await;
+            return publish(&committed, 0..0, &|| {}).await;
         }
         // Order: before any core applies them, or this process would lead and fetch in its successor's name.
         if let Some(lifecycle) = self.controller.upgrade().and_then(|it| it.lifecycle())
@@ -168,9 +179,8 @@ impl StepwisePublisher {
             lifecycle.exit_as_replaced();
         }
         let mut start = 0;
-        // Order: a removed partition's directory is moved away before a later record creates another with the
-        // same name.
-        for records in records.split_inclusive(|(_, record)| is_apply_barrier(record, node_id)) {
+        // Order: all cores announce their deletions before a later record creates a log with the same name.
+        for records in records.chunk_by(|before, after| !is_apply_barrier(before, after, node_id)) {
             if self.has_removed.get()
                 && records.iter().any(|(_, it)| keeps_replica(it, node_id) == Some(true))
             {
@@ -178,22 +188,28 @@ impl StepwisePublisher {
                 mailbox::local::<Maintenance>().checkpoint_all().await;
                 self.has_removed.set(false);
             }
-            publish(&committed, start..start + records.len()).await;
+            publish(&committed, start..start + records.len(), &|| self.record_step()).await;
             start += records.len();
             if records.last().is_some_and(|(_, it)| keeps_replica(it, node_id) == Some(false)) {
                 self.has_removed.set(true);
             }
-            if let Some(lifecycle) = self.controller.upgrade().and_then(|it| it.lifecycle()) {
-                lifecycle.record_applied(&context.image.borrow());
-            }
+        }
+    }
+
+    fn record_step(&self) {
+        if let Some(lifecycle) = self.controller.upgrade().and_then(|it| it.lifecycle()) {
+            lifecycle.record_applied(&self.context.image.borrow());
         }
     }
 }
 
-/// Whether something must happen before the next record is applied: removing a replica, or logging a fencing.
-fn is_apply_barrier(record: &MetadataRecord, node_id: i32) -> bool {
-    matches!(record, MetadataRecord::BrokerRegistrationChange(it) if it.broker_id == node_id)
-        || is_removal(record, node_id)
+/// Whether something must happen between two records: removing a replica, or logging a fencing.
+fn is_apply_barrier(before: &(i64, MetadataRecord), after: &(i64, MetadataRecord), node_id: i32) -> bool {
+    match &before.1 {
+        MetadataRecord::BrokerRegistrationChange(it) => it.broker_id == node_id,
+        MetadataRecord::RemoveTopic(_) => !are_independent(before, after),
+        record => is_removal(record, node_id),
+    }
 }
 
 fn is_removal(record: &MetadataRecord, node_id: i32) -> bool {

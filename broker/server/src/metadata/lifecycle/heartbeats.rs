@@ -16,6 +16,8 @@ pub(super) struct HeartbeatHealth {
     accepted_ns: Cell<Option<u64>>,
     was_isolated: Cell<bool>,
     applied_offset: Cell<i64>,
+    /// Records were applied since the last accepted heartbeat.
+    has_advanced: Cell<bool>,
     /// How long the metadata has not advanced while heartbeats were accepted. Time without any controller
     /// does not count, or all brokers would fence themselves when one comes back.
     stalled_for: Cell<Duration>,
@@ -54,8 +56,14 @@ impl HeartbeatHealth {
         if let Some(lasted) = self.failures.succeeded(now_ns) {
             tracing::info!(?lasted, "heartbeats to the controller work again");
         }
-        let is_stalled = self.applied_offset.replace(applied_offset) == applied_offset && is_delayed;
+        let has_same_offset = self.applied_offset.replace(applied_offset) == applied_offset;
+        let is_stalled = !self.has_advanced.take() && has_same_offset && is_delayed;
         self.stalled_for.set(if is_stalled { self.stalled_for.get() + pause } else { Duration::ZERO });
+    }
+
+    /// Records a step of an update, whose offset counts as applied only at its end.
+    pub(super) fn record_progress(&self) {
+        self.has_advanced.set(true);
     }
 
     pub(super) fn check_contact(&self, session_timeout: Duration, now_ns: u64) -> Option<bool> {

@@ -153,9 +153,7 @@ impl CommittedState {
                 Workload::of(cost::of_copying(state.image())).run(move || state.image().clone()).await;
             contents = Some(SnapshotContents { image, quorum, last_timestamp_ms });
         }
-        // Order: the topics that these records delete are removed first. A startup only sees the deletions
-        // that come after the snapshot.
-        self.feed.applied(offset).await;
+        self.feed.carried_out(offset).await;
         SnapshotPoint { offset, contents }
     }
 
