@@ -1,7 +1,8 @@
 //! Data directories written in earlier on-disk formats open in this version with nothing lost.
 //!
 //! The archives are in `fixtures/`. Each format has one after a clean shutdown, one killed with records in
-//! its commit logs, and format 1 one after a power loss. To add those of another version, as `new-*`:
+//! its commit logs, and format 1 one after a power loss. Those named `shared` are of four cores that share
+//! commit logs, and also have a topic with write caching. To add those of another version, as `new-*`:
 //!
 //! ```sh
 //! MAKE_STORED_DATA=path/to/millstream cargo test -p broker --test it stored_data::on_demand -- --ignored
@@ -26,12 +27,16 @@ const ARCHIVE_BYTES_MAX: usize = 256 << 20;
 
 /// Two data directories, two cores, and no expiration, so that the fixtures stay valid as they age.
 fn settings(directory: &TestDir) -> String {
+    settings_for(directory, 2)
+}
+
+fn settings_for(directory: &TestDir, cores: usize) -> String {
     let (a, b) = (directory.join("data/a"), directory.join("data/b"));
     format!(
         "log.dirs = '{},{}'
 listeners = 'PLAINTEXT://127.0.0.1:0'
 http_listen = '127.0.0.1:0'
-cores = 2
+cores = {cores}
 commit_log_bytes = 1048576
 log.cleaner.backoff.ms = 50
 log.segment.delete.delay.ms = 0
@@ -100,6 +105,43 @@ fn data_with_commit_logs_of_version_2_is_served() {
     }
 }
 
+#[test]
+fn data_with_commit_logs_of_version_3_is_served() {
+    for name in ["commit-log-3-stopped", "commit-log-3-killed"] {
+        check(name);
+    }
+}
+
+#[test]
+fn cached_records_survive_a_clean_shutdown() {
+    check_shared("commit-log-3-shared-stopped", 4);
+}
+
+#[test]
+fn shared_commit_logs_are_replayed_by_the_same_cores() {
+    check_shared("commit-log-3-shared-killed", 4);
+}
+
+#[test]
+fn shared_commit_logs_are_replayed_by_fewer_cores() {
+    check_shared("commit-log-3-shared-killed", 1);
+}
+
+fn check_shared(name: &str, cores: usize) {
+    let (directory, was_killed) = (extract_as(name, &format!("{name}-{cores}")), name.ends_with("killed"));
+    for is_first_start in [true, false] {
+        let broker = Server::with_config(&directory, &settings_for(&directory, cores));
+        let mut wire = Wire::connect(broker.address());
+        contents::check(&mut wire);
+        contents::check_shared(&mut wire, was_killed);
+        let log = broker.log();
+        let is_loss = |line: &str| line.contains("the replica used write.caching");
+        assert_eq!(is_loss(&log), was_killed && is_first_start, "{log}");
+        assert!(log.lines().all(|line| is_loss(line) || !line.contains("ERROR")), "{log}");
+        broker.shut_down();
+    }
+}
+
 /// Apache Kafka 4.3.1 wrote this fixture: a topic with messages of magic 1, and one from which records were
 /// deleted.
 #[test]
@@ -137,10 +179,16 @@ fn legacy_messages_written_by_apache_kafka_are_served() {
 #[ignore = "needs MAKE_STORED_DATA"]
 fn on_demand_fixtures_are_generated() {
     let binary = env::var_os("MAKE_STORED_DATA").expect("MAKE_STORED_DATA names a binary");
-    for name in ["new-stopped", "new-killed"] {
+    for (name, cores) in
+        [("new-stopped", 2), ("new-killed", 2), ("new-shared-stopped", 4), ("new-shared-killed", 4)]
+    {
         let directory = TestDir::new(&format!("make-{name}"));
-        let broker = Server::prepare_config(Path::new(&binary), &directory, &settings(&directory)).started();
+        let broker = Server::prepare_config(Path::new(&binary), &directory, &settings_for(&directory, cores))
+            .started();
         contents::write(&mut Wire::connect(broker.address()), &directory.data());
+        if name.contains("shared") {
+            contents::write_shared(broker.address(), &directory.data());
+        }
         if name.ends_with("stopped") {
             broker.shut_down()
         } else {

@@ -1,5 +1,7 @@
 //! Writes the fixtures' data, and checks that clients can read it back.
 
+use std::net::SocketAddr;
+use std::ops::Range;
 use std::path::Path;
 use std::thread;
 use std::time::Duration;
@@ -32,6 +34,11 @@ const RECORDS: i64 = 3;
 /// The records of `small` go through the commit log, which alone has the last of them.
 pub(crate) const SMALL_PARTITIONS: i32 = 6;
 pub(crate) const SMALL: i64 = 25;
+const SHARED_PARTITIONS: i32 = 16;
+const SHARED: i64 = 40;
+const CACHED: i64 = 205;
+/// The `flush.messages` of `cached`.
+const UNSYNCED_MAX: i64 = 20;
 const KEYS: i64 = 20;
 const ROUNDS: i64 = 40;
 const TRIMMED_AT: i64 = 37;
@@ -137,6 +144,32 @@ pub(crate) fn write(wire: &mut Wire, data: &Path) {
     }
 }
 
+/// Keeps all cores active, so that they share commit logs, and ends with records in a write cache.
+pub(crate) fn write_shared(address: SocketAddr, data: &Path) {
+    let mut wire = Wire::connect(address);
+    create(&mut wire, "shared", SHARED_PARTITIONS, NONE);
+    create(
+        &mut wire,
+        "cached",
+        1,
+        &[("write.caching", "true"), ("flush.messages", &UNSYNCED_MAX.to_string())],
+    );
+    let fill = |topic, partition, count| {
+        let mut wire = Wire::connect(address);
+        for offset in 0..count {
+            let record = stored(topic, partition, offset);
+            append(&mut wire, topic, partition, &batch(BatchHeader::default(), &[record]), offset);
+        }
+    };
+    thread::scope(|scope| {
+        for partition in 0..SHARED_PARTITIONS {
+            scope.spawn(move || fill("shared", partition, SHARED));
+        }
+    });
+    fill("cached", 0, CACHED);
+    assert!(["a", "b"].iter().any(|dir| data.join(dir).join("cached-0/millstream-write-caching").exists()));
+}
+
 fn trim(wire: &mut Wire) {
     let partition = DeleteRecordsPartition { partition_index: 1, offset: TRIMMED_AT };
     let topic = DeleteRecordsTopic { name: "segments".to_owned(), partitions: vec![partition] };
@@ -233,10 +266,11 @@ fn read(wire: &mut Wire, topic: &str, partition: i32) -> (Vec<Stored>, i64) {
     }
 }
 
+fn all(topic: &str, partition: i32, offsets: Range<i64>) -> Vec<Stored> {
+    offsets.map(|offset| stored(topic, partition, offset)).collect()
+}
+
 pub(crate) fn check(wire: &mut Wire) {
-    let all = |topic: &str, partition: i32, offsets: std::ops::Range<i64>| -> Vec<Stored> {
-        offsets.map(|offset| stored(topic, partition, offset)).collect()
-    };
     for partition in 0..5 {
         assert_eq!(read(wire, "codecs", partition).0, all("codecs", partition, 0..BATCHES * RECORDS));
     }
@@ -251,6 +285,15 @@ pub(crate) fn check(wire: &mut Wire) {
     append(wire, "exactly-once", 0, &idempotent(producer_id, BATCHES - 1), (BATCHES - 1) * RECORDS);
     check_table(wire);
     check_offsets(wire);
+}
+
+pub(crate) fn check_shared(wire: &mut Wire, was_killed: bool) {
+    for partition in 0..SHARED_PARTITIONS {
+        assert_eq!(read(wire, "shared", partition).0, all("shared", partition, 0..SHARED));
+    }
+    let (cached, _) = read(wire, "cached", 0);
+    let end = if was_killed { (cached.len() as i64).max(CACHED - UNSYNCED_MAX + 1) } else { CACHED };
+    assert_eq!(cached, all("cached", 0, 0..end));
 }
 
 fn check_table(wire: &mut Wire) {
