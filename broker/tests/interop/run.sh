@@ -9,7 +9,7 @@
 #                neither, Apache Kafka is started, which validates the suites themselves.
 # ROUNDS         how often kill-nine, exactly-once, transform, chaos and schemas kill brokers; cluster's faults
 # SEED           the seed of their random choices
-# RELEASED_BIN   a binary of the last release, for upgrade
+# RELEASED_BIN   a binary of the last release, for upgrade and released
 # WEED_BIN       a SeaweedFS binary for tiering; otherwise micromamba installs one, or its S3 part is skipped
 # REQUIRE=1      a suite whose client cannot be installed fails instead of being skipped
 # SERIAL=1       run one suite at a time
@@ -28,7 +28,7 @@ shared_suites=(kcat confluent kafka-python aiokafka kafkajs platformatic java fr
   groups-{java,confluent,kafka-python,aiokafka,kafkajs,franz-go,kcat,tools} streams streams-groups transactions connect)
 # Suites that start their own brokers. The long, CPU-heavy ones come first, so that they overlap with the plain
 # clients, and the light ones with the timing-sensitive groups-*.
-standalone_suites=(transform swap upgrade mirror shares secure dump-log machine telemetry kerberos chaos exactly-once kill-nine)
+standalone_suites=(transform swap upgrade mirror shares secure dump-log released machine telemetry kerberos chaos exactly-once kill-nine)
 mode=run
 case ${1:-} in --list | --install) mode=${1#--} && shift ;; esac
 suites=("$@")
@@ -167,7 +167,7 @@ needs() {
     telemetry) has_java && has_python ;;
     kill-nine | chaos) has_python && { has_java > /dev/null || true; } ;;
     schemas) has_python && has_node && has_go ;;
-    machine) has_python ;;
+    machine | released) has_python ;;
     tiering) has_python && has_aiven && { has_seaweedfs > "$scratch/seaweedfs" || true; } ;;
     swap | cluster | quorum | upgrade) has_python && has_java ;;
     mirror) KAFKA_VERSION=$connect_version has_java && has_python ;;
@@ -361,6 +361,11 @@ tiering() {
   return $status
 }
 
+released() {
+  [ -n "${MILLSTREAM_BIN:-}" ] && [ -n "${RELEASED_BIN:-}" ] || { echo "skip released: it needs MILLSTREAM_BIN and RELEASED_BIN"; return; }
+  limited "$cache/python/bin/python" "$here/released.py" "$scratch/released"
+}
+
 mirror() {
   [ -n "${MILLSTREAM_BIN:-}" ] || { echo "skip mirror: it runs between Millstream clusters"; return; }
   KAFKA_VERSION=$connect_version limited "$cache/python/bin/python" "$here/mirror.py" "$scratch/mirror" "$here/kafka.sh" "$here/broker.sh"
@@ -494,6 +499,7 @@ run() {
     cluster) cluster ;;
     quorum) quorum ;;
     upgrade) upgrade ;;
+    released) released ;;
     mirror) mirror ;;
     schemas) schemas ;;
     disk-replacement) disk_replacement ;;
