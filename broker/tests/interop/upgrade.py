@@ -86,13 +86,14 @@ def start_as(trial, kind, node):
     trial.is_available()
 
 
-def upgrade_after_kill(trial, node):
+def restart_after_kill(trial, kind, node):
+    """Each version replays the other's commit logs."""
     trial.cluster.nodes[node].kill()
-    start_as(trial, "ours", node)
+    start_as(trial, kind, node)
 
 
-def roll_back_after_kill(trial, node):
-    """The new binary recovers the data first, as docs/operate/upgrade.md requires."""
+def roll_back_after_recover(trial, node):
+    """The new binary recovers the data first, as the packaged systemd unit does."""
     pid = trial.cluster.nodes[node].pid
     trial.cluster.nodes[node].kill()
     # The main thread may end first, and the others keep the data directory locked.
@@ -108,11 +109,12 @@ def combined(directory, kafka, ours):
         check("the release stores transactions", trial.is_available)
         check("one node is upgraded", lambda: restart_as(trial, "ours", 1))
         check("the release leads a mixed quorum", lambda: is_led_by(trial, "released"))
-        check("a killed node is upgraded", lambda: upgrade_after_kill(trial, 2))
+        check("a killed node is upgraded", lambda: restart_after_kill(trial, "ours", 2))
         check("the new version leads a mixed quorum", lambda: is_led_by(trial, "ours"))
         check("all nodes are upgraded", lambda: restart_as(trial, "ours", 3))
-        check("a killed node is rolled back", lambda: roll_back_after_kill(trial, 1))
-        check("all nodes are rolled back", lambda: restart_as(trial, "released", 2, 3))
+        check("a recovered node is rolled back", lambda: roll_back_after_recover(trial, 1))
+        check("a killed node is rolled back", lambda: restart_after_kill(trial, "released", 2))
+        check("all nodes are rolled back", lambda: restart_as(trial, "released", 3))
         check("the release serves what both versions stored", trial.is_available)
 
 
