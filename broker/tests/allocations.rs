@@ -26,10 +26,8 @@ static ALLOCATOR: CountingAllocator = CountingAllocator;
 const TOPIC: &str = "orders";
 const TIMEOUT: Duration = Duration::from_secs(120);
 const PARTITIONS: usize = 16;
-const REQUESTS: usize = 30;
-/// The length of a run of consecutive requests: short enough to fit between two rounds of periodic work on a
-/// slow host.
-const RUN: usize = 10;
+/// Requests are counted in cycles, so that allocations that only every few requests make are noticed.
+const CYCLE: usize = 12;
 
 #[test]
 fn a_produce_request_allocates_eight_times_plus_once_per_partition() {
@@ -42,13 +40,8 @@ fn a_produce_request_allocates_eight_times_plus_once_per_partition() {
     // Adjacent partitions are on different cores, and the connection stays on its listener's core.
     let cases =
         [(0..PARTITIONS, 1000, -1), (0..1, 100, 1), (1..2, 100, -1), (0..2, 100, 1), (0..2, 10_000, -1)];
-    // A core fsyncs each log by itself until its commit log has been created, and on a busy host periodic work
-    // falls into many requests. Both only add allocations, so a case is repeated until it is undisturbed.
     for (partitions, value_bytes, acks) in cases {
-        let budget = 8 + partitions.len();
-        wait_until(TIMEOUT, &format!("a request to {partitions:?} allocates at most {budget} times"), || {
-            (1..=budget).contains(&producer.allocations(partitions.clone(), value_bytes, acks))
-        });
+        producer.check_budget(partitions, value_bytes, acks);
     }
     kill_process(getpid(), Signal::TERM).unwrap();
     assert_eq!(broker.join().unwrap(), ExitCode::SUCCESS);
@@ -95,16 +88,18 @@ impl Producer {
         Self { wire, header, sequences: [0; PARTITIONS] }
     }
 
-    /// Returns the median allocations per request, which excludes timer-driven periodic work. The median
-    /// would hide allocations made only every few requests, so the mean of the cheapest run counts if it is
-    /// higher.
-    fn allocations(&mut self, partitions: Range<usize>, value_bytes: usize, acks: i16) -> usize {
-        let count = |_| allocations_of_others(|| self.produce(partitions.clone(), value_bytes, acks));
-        let mut counts: Vec<_> = (0..REQUESTS).map(count).collect();
-        let cheapest_run: Option<usize> = counts.windows(RUN).map(|run| run.iter().sum()).min();
-        println!("partitions {partitions:?}: {counts:?}");
-        counts.sort_unstable();
-        counts[REQUESTS / 2].max(cheapest_run.expect("at least one run") / RUN)
+    /// A core fsyncs each log by itself until it has a commit log, and on a busy host periodic work falls
+    /// into most requests. Both only add allocations, so each place in the cycle counts with its minimum.
+    fn check_budget(&mut self, partitions: Range<usize>, value_bytes: usize, acks: i16) {
+        let (budget, mut minima) = (8 + partitions.len(), [usize::MAX; CYCLE]);
+        wait_until(TIMEOUT, &format!("a request to {partitions:?} allocates at most {budget} times"), || {
+            for minimum in &mut minima {
+                let count = allocations_of_others(|| self.produce(partitions.clone(), value_bytes, acks));
+                *minimum = count.min(*minimum);
+            }
+            println!("partitions {partitions:?}: {minima:?}");
+            (1..=budget).contains(&(minima.iter().sum::<usize>() / CYCLE))
+        });
     }
 
     fn produce(&mut self, partitions: Range<usize>, value_bytes: usize, acks: i16) {

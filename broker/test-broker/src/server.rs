@@ -94,6 +94,15 @@ impl Server {
         Self::prepare(&TestDir::new(name), wrapper, arguments).started()
     }
 
+    /// Like `start`, with output that cannot be written.
+    pub fn start_mute(name: &str, arguments: &[&str]) -> Self {
+        let wrapper = ["sh", "-c", "exec \"$@\" > /dev/full 2>&1"].map(str::to_owned);
+        let mut server = Self::prepare(&TestDir::new(name), &wrapper, arguments);
+        server.spawn();
+        server.until_response();
+        server
+    }
+
     /// Starts a broker with a TOML configuration file.
     pub fn with_config(directory: &TestDir, settings: &str) -> Self {
         Self::prepare_config(binary().as_ref(), directory, settings).started()
@@ -192,7 +201,13 @@ impl Server {
     /// Waits until the broker has printed its banner and, if its address is fixed, responds to ApiVersions.
     pub fn until_ready(&mut self) {
         self.until_banner();
-        let Some(address) = self.fixed_address else { return };
+        if self.fixed_address.is_some() {
+            self.until_response();
+        }
+    }
+
+    fn until_response(&mut self) {
+        let address = self.address();
         let call =
             |mut wire: Wire| wire.try_call::<_, ApiVersionsResponse>(0, &ApiVersionsRequest::default());
         self.until("responds", |_| Wire::try_connect(address).is_ok_and(|wire| call(wire).is_ok()));

@@ -259,8 +259,7 @@ fn check_signals(broker: Listeners) {
 
 #[test]
 fn broker_outlives_its_terminal() {
-    let closed_output = ["sh", "-c", "exec \"$@\" > /dev/full 2>&1"].map(str::to_owned);
-    let server = Server::start_wrapped("hangup", &closed_output, &["--shards", "1"]);
+    let server = Server::start_mute("hangup", &["--shards", "1"]);
     kill_process(Pid::from_raw(server.pid().try_into().unwrap()).unwrap(), Signal::HUP).unwrap();
     server.stdout_of(&["topic", "create", "orders"], "");
     server.shut_down();

@@ -271,10 +271,15 @@ fn compaction_obeys_its_io_limit_and_changes_to_it() {
         "listeners = 'PLAINTEXT://127.0.0.1:0'\nhttp_listen = '127.0.0.1:0'\ncores = 1\n\
          log.cleaner.backoff.ms = 20\nlog.cleaner.io.max.bytes.per.second = {BYTES_PER_SECOND}\n"
     );
+    // After a clean stop every closed segment is ready for compaction, so that each topic takes one run.
+    let filled = Server::with_config(&directory, &settings);
+    for topic in ["paced", "slow"] {
+        create_filled_topic(&mut Wire::connect(filled.address()), topic);
+    }
+    filled.shut_down();
     let broker = Server::with_config(&directory, &settings);
     let mut wire = Wire::connect(broker.address());
     let runs = |broker: &Server| broker.sum("millstream_cleaner_runs_total");
-    create_filled_topic(&mut wire, "paced");
     let started = Instant::now();
     set(&mut wire, TOPIC, "paced", "cleanup.policy", "compact");
     wait_until(TIMEOUT, "the topic is compacted", || runs(&broker) == 1);
@@ -286,7 +291,6 @@ fn compaction_obeys_its_io_limit_and_changes_to_it() {
     assert!(took >= min_duration.mul_f64(0.95), "{moved} bytes in {took:?}");
     // At this rate compaction would take two weeks, until the rate is changed.
     set(&mut wire, BROKER, "", RATE, "1");
-    create_filled_topic(&mut wire, "slow");
     set(&mut wire, TOPIC, "slow", "cleanup.policy", "compact");
     thread::sleep(Duration::from_millis(1_500));
     assert_eq!(runs(&broker), 1);

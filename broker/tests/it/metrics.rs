@@ -214,10 +214,14 @@ fn check_errors(broker: &mut Fixture) {
 }
 
 fn check_hops_and_migration(broker: &mut Fixture) {
-    let before = broker.scrape();
-    (0..6).for_each(|at| broker.produce("t", at % 2, &batch(1)));
-    // Adjacent partitions are on different cores.
-    broker.scrape().since(&before).assert_values(&[("core_hops_total", 3), ("connections_moved_total", 0)]);
+    // Adjacent partitions are on different cores. Periodic work may add a hop of its own.
+    wait_until(TIMEOUT, "six requests take three hops", || {
+        let before = broker.scrape();
+        (0..6).for_each(|at| broker.produce("t", at % 2, &batch(1)));
+        let counted = broker.scrape().since(&before);
+        counted.assert_values(&[("connections_moved_total", 0)]);
+        counted.get("core_hops_total") == 3.0
+    });
     let before = broker.scrape();
     broker.produce("t", 0, &batch(1));
     let of_core_one = i32::from(broker.scrape().since(&before).get("produced_batches_total core=1") == 0.0);

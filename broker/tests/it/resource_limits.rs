@@ -142,21 +142,14 @@ fn partitions_beyond_the_soft_limit_of_open_files_accept_records() {
 /// As when the broker's log output goes to a full disk or a closed pipe.
 #[test]
 fn unwritable_log_output_does_not_stop_the_broker() {
-    let mute = ["sh", "-c", "exec \"$@\" > /dev/full 2>&1"].map(str::to_owned);
-    let mut server = Server::start_wrapped("mute", &mute, &["--shards", "1"]);
+    let mut server = Server::start_mute("mute", &["--shards", "1"]);
     let mut wire = Wire::connect(server.address());
     wire.create_topic("t", 1);
     assert_eq!(wire.produce("t", 0, &batch_of(Codec::None, b"x")).error_code, 0);
     assert!(server.stop().success());
     server.set_arguments(&["--set", "cores=none"]);
     server.spawn();
-    let exit_status = loop {
-        if let Some(status) = server.exit_status() {
-            break status;
-        }
-        thread::sleep(Duration::from_millis(5));
-    };
-    assert_eq!(exit_status.code(), Some(2));
+    assert_eq!(server.until_exit().code(), Some(2));
 }
 
 /// The limit is set by `ulimit -f` or systemd's `LimitFSIZE`.

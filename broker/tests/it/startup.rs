@@ -139,8 +139,14 @@ fn an_idle_broker_is_small_and_its_partitions_cost_little() {
     wire.create_topic("one", 1);
     let (idle, anonymous) = (broker.resident_bytes(), broker.anonymous_bytes());
     assert!(anonymous <= 10 << 20, "{} MiB of anonymous memory when idle", anonymous >> 20);
-    // The rest is the executable, of which a debug build maps 10 MiB more.
-    let idle_mib_max = if cfg!(debug_assertions) { 50 } else { 40 };
+    // The rest is the executable, of which a build with assertions maps 10 MiB more.
+    let idle_mib_max = if broker.output().to_lowercase().contains("unoptimized") {
+        75
+    } else if cfg!(debug_assertions) {
+        50
+    } else {
+        40
+    };
     assert!(idle <= idle_mib_max << 20, "{} MiB when idle", idle >> 20);
     wire.create_topic("many", PARTITIONS);
     let entries = std::fs::read_dir(broker.data()).unwrap().count();

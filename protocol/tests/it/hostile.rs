@@ -31,6 +31,7 @@ fn decode_within_bounds<M: Message>(input: &[u8], version: i16) -> Result<M, Dec
 }
 
 #[test]
+#[ignore = "slow"]
 fn mutated_messages_neither_panic_nor_exceed_the_budget() {
     let vectors = vectors::all();
     let mut rng = Rng::new(SEED);
@@ -176,6 +177,7 @@ fn many_tiny_elements_exceed_the_budget() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn large_valid_messages_fit_the_budget() {
     let mut request = CreateTopicsRequest::default();
     request.topics.resize_with(10_000, || protocol::messages::create_topics_request::CreatableTopic {

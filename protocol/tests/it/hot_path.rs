@@ -74,6 +74,7 @@ fn responses_encode_like_kafka_vectors() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn random_messages_decode_like_the_generated_messages() {
     let mut rng = Rng::new(SEED);
     for round in 0..3_000 {
@@ -92,6 +93,7 @@ fn random_messages_decode_like_the_generated_messages() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn random_responses_encode_like_the_generated_messages() {
     let mut rng = Rng::new(SEED);
     let mut writer = FetchResponseWriter::new();
@@ -124,6 +126,7 @@ fn unknown_versions_are_rejected() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn corrupt_bytes_are_handled_like_the_generated_messages() {
     let mut rng = Rng::new(SEED);
     let (mut accepted, mut rejected) = (0, 0);

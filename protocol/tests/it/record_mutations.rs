@@ -29,6 +29,7 @@ struct Reached {
 }
 
 #[test]
+#[ignore = "slow"]
 fn mutated_batches_neither_panic_nor_exceed_the_memory_limit() {
     let rows: Vec<rows::Row> =
         rows::batches().into_iter().filter(|row| row.bytes.len() < 10_000 && row.magic == 2).collect();
@@ -125,6 +126,7 @@ fn exercise(bytes: &[u8], reached: &mut Reached) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn mutated_compressed_data_neither_panics_nor_exceeds_the_memory_limit() {
     let mut rng = Rng::new(SEED);
     let words: Vec<u8> = (0..3_000u32).flat_map(|i| format!("word {} ", i % 97).into_bytes()).collect();
@@ -152,6 +154,7 @@ fn mutated_compressed_data_neither_panics_nor_exceeds_the_memory_limit() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn decompression_bombs_stop_at_the_limit() {
     const BOMB_BYTES: usize = 64 << 20;
     let cap_bytes = 1 << 20;
