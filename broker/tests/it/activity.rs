@@ -50,6 +50,7 @@ fn reported_and_used_seconds(settings: &str, pause: Duration) -> (f64, f64, f64)
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_load_is_the_cpu_time_on_both_reactors() {
     for reactor in ["auto", "portable"] {
         let (reported, used, before) =

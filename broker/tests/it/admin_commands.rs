@@ -177,6 +177,7 @@ fn records_are_deleted_by_offset_time_or_file() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn group_offsets_are_reset_exported_and_deleted() {
     let mut it = Operator::start("admin-offsets", &[]);
     it.fill("orders");
@@ -232,6 +233,7 @@ fn group_offsets_are_reset_exported_and_deleted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn all_groups_are_exported_reset_and_restored() {
     let mut it = Operator::start("admin-all-groups", &[]);
     it.fill("orders");

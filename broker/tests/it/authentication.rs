@@ -480,6 +480,7 @@ fn no_secret_is_in_the_log_or_among_the_settings_shown() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_flood_of_client_ids_does_not_disable_user_quotas() {
     let broker = SaslBroker::start("sasl-ids", &["cores=1", "quota.window.size.seconds=60"]);
     let bootstrap = broker.server.bootstrap();

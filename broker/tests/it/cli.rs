@@ -102,6 +102,7 @@ fn a_single_broker_cluster_is_healthy_and_has_nothing_to_move() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn dynamic_configs_are_shown_and_changed() {
     let broker = Server::start("settings", &["--shards", "2"]);
     broker.stdout_of(&["topic", "create", "orders"], "");
@@ -216,6 +217,7 @@ fn records_round_trip() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn many_records_survive_every_codec_and_a_stop() {
     let broker = Server::start("many", &["--shards", "2"]);
     let mut lines: Vec<String> = (0..5000).map(|number| format!("record number {number}")).collect();

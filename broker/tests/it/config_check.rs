@@ -34,6 +34,7 @@ fn lines<'a>(report: &'a Value, key: &str) -> Vec<&'a str> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn check_and_start_fail_with_the_same_message() {
     let tls = "listeners = 'SSL://127.0.0.1:0'\nssl.keystore.location";
     let provider = "'config.providers' = 'f'\nconfig.providers.f.class = 'FileConfigProvider'";

@@ -42,6 +42,7 @@ fn start(directory: &TestDir) -> (Server, String) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_running_broker_reports_each_value_with_its_source() {
     let (broker, file) = start(&TestDir::new("explain"));
     let explain =

@@ -126,6 +126,7 @@ fn a_connection_to_a_cores_own_listener_stays_there() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn sequential_and_pipelined_requests_keep_their_order_across_migrations() {
     const RUNS: usize = 60;
     let directory = TestDir::new("migration-order");

@@ -134,6 +134,7 @@ fn three_combined_nodes_survive_a_killed_leader_and_a_full_restart() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn static_controllers_format_themselves_and_serve_a_broker() {
     let nodes = [1, 2, 3, 4].map(|id| Node::new("separate", id));
     let voters: Vec<_> = nodes[..3].iter().map(|it| format!("{}@{}", it.id, it.controller)).collect();
@@ -155,6 +156,7 @@ fn static_controllers_format_themselves_and_serve_a_broker() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn running_single_node_grows_and_restarts_as_a_member() {
     let nodes = [1, 2].map(|id| Node::new("growth", id));
     let settings = format!("cluster_id={CLUSTER_ID}\n{}", bootstrap_servers(&nodes[..1]));

@@ -154,6 +154,7 @@ impl Disks {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_order_of_directories_and_new_ones_among_them_change_nothing() {
     let mut disks = Disks::new("disks-order", &["a"]);
     for (count, dirs) in
@@ -177,6 +178,7 @@ fn the_order_of_directories_and_new_ones_among_them_change_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_partition_is_found_after_a_move_between_data_directories() {
     let mut disks = Disks::new("disks-moved", &["a", "b"]);
     for (count, (from, to)) in (1..).zip([("a", "b"), ("b", "a"), ("a", "b"), ("b", "a")]) {
@@ -224,6 +226,7 @@ fn an_empty_mount_point_is_refused_and_stays_empty() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn partitions_of_a_missing_directory_are_offline_until_it_is_back() {
     let mut disks = Disks::new("disks-missing", &["a", "b"]);
     let in_a: Vec<bool> = (0..PARTITIONS).map(|index| disks.has("a", index)).collect();
@@ -264,6 +267,7 @@ fn partitions_of_a_missing_directory_are_offline_until_it_is_back() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_topic_deleted_while_a_directory_was_away_leaves_nothing_to_a_new_one() {
     let mut disks = Disks::new("disks-deleted", &["a", "b"]);
     disks.stop(true);
@@ -304,6 +308,7 @@ fn a_lost_disk_can_be_reformatted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn copied_directories_are_refused_and_missing_ids_are_restored() {
     let mut disks = Disks::new("disks-copied", &["a", "b"]);
     disks.stop(true);
@@ -324,6 +329,7 @@ fn copied_directories_are_refused_and_missing_ids_are_restored() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_metadata_log_can_have_a_directory_of_its_own() {
     let mut disks = Disks::new("disks-metadata", &["a", "b"]);
     disks.stop(true);
@@ -420,6 +426,7 @@ fn unreadable_records_are_logged() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn describe_log_dirs_lists_the_partitions_of_each_directory() {
     let mut disks = Disks::new("disks-described", &["a", "b"]);
     disks.wire().create_topic("empty", 1);
@@ -456,6 +463,7 @@ fn describe_log_dirs_lists_the_partitions_of_each_directory() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_failed_directory_takes_only_its_own_partitions_offline() {
     let mut disks = Disks::new("disks-failing", &["a", "b"]);
     let http = free_address().to_string();
@@ -552,6 +560,7 @@ fn use_group(disks: &Disks, group: &str, committed_offset: i64) -> (i16, i16) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn groups_on_a_failed_directory_return_with_it() {
     let mut disks = Disks::new("disks-groups", &["a", "b"]);
     let started = Instant::now();

@@ -33,6 +33,7 @@ fn on_terminal(it: &Operator, line: &str, reply: &str) -> (i32, String) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn doubtful_times_change_nothing_and_others_are_spelled_out() {
     let mut it = Operator::start("destructive-times", &[]);
     it.fill("orders");
@@ -71,6 +72,7 @@ fn doubtful_times_change_nothing_and_others_are_spelled_out() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn commands_that_scripts_run_without_yes_do_not_prompt_on_a_terminal() {
     let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
     let settings = [

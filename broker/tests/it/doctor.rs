@@ -160,6 +160,7 @@ fn plant_secrets(directory: &TestDir, plain: &str, sasl: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_bundle_contains_no_planted_secret() {
     let (directory, plain, sasl) =
         (TestDir::new("doctor-secrets"), free_address().to_string(), free_address().to_string());

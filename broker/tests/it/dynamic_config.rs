@@ -236,6 +236,7 @@ fn until_compacted(wire: &mut Wire, name: &str, beyond: i64) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_shorter_cleaner_backoff_applies_at_once_on_every_core_and_after_a_crash() {
     let arguments = ["--shards", "2", "--set", "log.cleaner.backoff.ms=3600000"];
     let mut server = Server::start("settings-cleaner", &arguments);

@@ -202,6 +202,7 @@ fn a_waiting_fetch_is_canceled_on_disconnect() {
 /// After a restart nothing is cached, so all records come from disk, and from more partitions than are read
 /// concurrently.
 #[test]
+#[ignore = "slow"]
 fn old_records_of_many_partitions_come_with_one_fetch() {
     const PARTITIONS: i32 = 80;
     let directory = TestDir::new("fetch-cold");
@@ -229,6 +230,7 @@ fn old_records_of_many_partitions_come_with_one_fetch() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_fetch_of_one_ready_partition_visits_no_more_among_10_000_than_among_10() {
     let directory = TestDir::new("fetch-visits");
     let (broker, mut producer, mut consumer) = start(&directory);

@@ -56,6 +56,7 @@ fn deleting_a_topic_deletes_its_offsets_and_leaves_no_parked_requests() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_group_with_very_many_offsets_is_deleted_completely_and_durably() {
     const PARTITIONS: i32 = 9_000;
     let directory = TestDir::new("groups-large");

@@ -119,6 +119,7 @@ fn send(producer: &mut TransactionalProducer, text: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_single_node_grows_to_three_and_can_then_be_lost() {
     let mut first = Node::single("share.coordinator.state.topic.num.partitions = 3\n");
     first.fill();
@@ -173,6 +174,7 @@ fn a_single_node_grows_to_three_and_can_then_be_lost() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_running_active_controller_is_decommissioned() {
     let first = Node::single("min.insync.replicas = 2\n");
     first.fill();

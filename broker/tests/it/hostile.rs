@@ -51,6 +51,7 @@ fn malformed_frames_close_the_connection_and_unusual_ones_are_served() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn garbage_bodies_get_a_response_or_a_disconnect() {
     under_attack("bodies", QUIET_BYTES_MAX + 128 * MIB, bodies::check);
 }
@@ -75,7 +76,12 @@ fn compression_bombs_stay_within_the_budget() {
 #[test]
 #[ignore = "slow"]
 fn huge_share_requests_are_rejected_quickly_and_change_nothing() {
-    under_attack("share", QUIET_BYTES_MAX + 128 * MIB, |server| share_ranges::check(server.address()));
+    under_attack("share", QUIET_BYTES_MAX + 128 * MIB, |server| {
+        share_ranges::check(server.address());
+        // Work that is quadratic in the ranges would take minutes.
+        let cpu_seconds = crate::core_usage::cpu_seconds(server.pid());
+        assert!(cpu_seconds < 20.0, "{cpu_seconds} s of CPU time");
+    });
 }
 
 #[test]

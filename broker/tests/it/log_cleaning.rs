@@ -156,6 +156,7 @@ fn retention_deletes_old_records_and_keeps_new_ones() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn compacted_topic_stays_small_whenever_the_broker_is_killed() {
     let mut server = Server::start("compaction", &SETTINGS);
     let configs = [

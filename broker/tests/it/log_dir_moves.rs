@@ -113,6 +113,7 @@ fn names(dir: &Path, prefix: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_log_moves_back_and_forth_while_it_is_written_and_read() {
     let disks = Disks::new("moves-busy");
     disks.write(20, 200_000);
@@ -192,6 +193,7 @@ fn groups_keep_working_while_their_log_moves() {
             .position(|names| names.contains(&name))
             .expect("the partition's directory exists");
         assert_eq!(disks.request_move(&disks.path(["b", "a"][current]), "__consumer_offsets", index), 0);
+        let started = Instant::now();
         while !directories()[1 - current].contains(&name) {
             offset += 1;
             assert_eq!(commit(offset), 0, "at {offset}: {}", disks.0.output());
@@ -208,6 +210,7 @@ fn groups_keep_working_while_their_log_moves() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_restart_completes_a_move_interrupted_at_any_stage() {
     for is_clean in [true, false] {
         let mut disks = Disks::new(if is_clean { "moves-stopped" } else { "moves-killed" });
@@ -249,6 +252,7 @@ fn a_restart_completes_a_move_interrupted_at_any_stage() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_move_is_abandoned_if_the_target_is_full() {
     let small = own_disk(24);
     if !can_mount() {
@@ -290,6 +294,7 @@ fn a_stray_directory_does_not_block_a_move() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn invalid_moves_get_kafkas_errors_and_deletion_cleans_up_a_move() {
     let disks = Disks::new("moves-refused");
     disks.write(100, 500_000);

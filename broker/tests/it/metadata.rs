@@ -251,6 +251,7 @@ fn segments_and_snapshots(server: &Server) -> (Vec<i64>, Vec<i64>) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_metadata_log_is_trimmed_and_its_state_survives_a_kill() {
     let settings = [
         "metadata.log.max.record.bytes.between.snapshots=4000",

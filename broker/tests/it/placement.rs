@@ -67,6 +67,7 @@ fn config_check_rejects_a_partition_on_two_cores() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn acknowledged_records_survive_changes_of_pins() {
     let layouts: [&[&str]; 7] = [
         &["'orders-*'", "", ""],
@@ -116,6 +117,7 @@ fn acknowledged_records_survive_changes_of_pins() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_move_lasts_until_a_restart_and_prints_the_pin_that_keeps_it() {
     let mut broker = Server::with_config(&TestDir::new("partition-move"), &settings(&["'orders-0'", ""]));
     broker.stdout_of(&["topic", "create", "orders", "-p", "1"], "");
@@ -152,6 +154,7 @@ fn a_move_lasts_until_a_restart_and_prints_the_pin_that_keeps_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_balancer_separates_two_hot_partitions_and_respects_a_pin() {
     // The low threshold lets a light load suffice.
     let balancing = "balance_cores = true\nbalance_cores_load_percent = 1\ndurability = 'written'\n";

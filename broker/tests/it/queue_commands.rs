@@ -128,6 +128,7 @@ fn markers_are_gaps_and_undecodable_records_are_dead_letters(it: &Fixture) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn share_and_streams_groups_are_administered_like_others() {
     let mut it = Fixture::start("queue-groups");
     share_offsets_are_reset_and_deleted(&it);

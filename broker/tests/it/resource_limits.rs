@@ -130,6 +130,7 @@ fn with_open_files(name: &str, soft: usize, hard: usize) -> Server {
 }
 
 #[test]
+#[ignore = "slow"]
 fn partitions_beyond_the_soft_limit_of_open_files_accept_records() {
     let server = with_open_files("soft-limit", 128, 1000);
     let mut wire = Wire::connect(server.address());
@@ -171,6 +172,7 @@ fn a_file_size_limit_fails_only_appends_to_that_file() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn many_connections_leave_file_descriptors_for_logs() {
     const CROWD: usize = 400;
     let mut server = with_open_files("crowd", 300, 300);

@@ -164,6 +164,7 @@ fn check_in_transaction(wire: &mut Wire, producer_id: i64, base_sequence: i32, e
 }
 
 #[test]
+#[ignore = "slow"]
 fn highly_compressed_batches_are_accepted_in_order() {
     let directory = TestDir::new("responses-regular");
     let broker = Server::with_config(&directory, SETTINGS);

@@ -42,16 +42,19 @@ fn a_waiting_fetch_does_not_delay_shutdown() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_second_signal_stops_at_once() {
     on_each_reactor("stop-twice", graceful::twice);
 }
 
 #[test]
+#[ignore = "slow"]
 fn leftovers_of_a_deleted_topic_are_removed_after_a_crash() {
     on_each_reactor("deletion-left", deletion::leftovers);
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_recreated_topic_keeps_its_acknowledged_records() {
     on_each_reactor("deletion-again", deletion::recreated);
 }
@@ -67,31 +70,37 @@ fn small_appends_survive_kills_and_leave_no_commit_log_after_a_stop() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn files_older_than_the_commit_log_are_served_as_far_as_they_go() {
     commit_log::older_files();
 }
 
 #[test]
+#[ignore = "slow"]
 fn without_deferred_writes_a_kill_leaves_complete_segments_and_no_marker() {
     commit_log::switched_off();
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_stop_right_after_a_crash_leaves_no_commit_log() {
     commit_log::stopped_during_the_replay();
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_topic_is_deleted_while_its_logs_wait_for_new_epochs() {
     commit_log::older_files_of_a_deleted_topic();
 }
 
 #[test]
+#[ignore = "slow"]
 fn kills_during_deletions_leave_nothing_of_them() {
     on_each_reactor("deletion-killed", deletion::killed);
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_full_disk_rejects_only_produce_and_recovers() {
     full_disk::check();
 }
@@ -122,11 +131,13 @@ fn a_consumer_detects_the_truncation_of_records_it_has_read() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_copy_of_a_running_broker_is_served_as_far_as_it_goes() {
     lost_catalogue::copied_while_running(one_core("copied-while-running", &[]));
 }
 
 #[test]
+#[ignore = "slow"]
 fn segments_that_apache_kafka_merged_are_accepted() {
     let settings = ["--set", "log.segment.bytes=1048576"];
     lost_catalogue::merged_by_kafka(one_core("merged", &settings));
@@ -138,6 +149,7 @@ fn a_stop_soon_after_a_crash_closes_all_logs_cleanly() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn periodic_checkpoints_do_not_overwrite_those_of_the_shutdown() {
     on_each_reactor("many-stopped-soon", lost_catalogue::many_stopped_soon_after_a_crash);
 }

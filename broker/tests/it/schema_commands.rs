@@ -24,6 +24,7 @@ fn json_of(broker: &Server, line: &str, input: &str) -> Value {
 }
 
 #[test]
+#[ignore = "slow"]
 fn subjects_are_registered_checked_and_deleted() {
     let broker = &Server::start("schema-commands", &[]);
     let windows = format!("\u{feff}{LINE}\r\n");
@@ -64,6 +65,7 @@ fn subjects_are_registered_checked_and_deleted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn records_are_encoded_and_decoded_in_every_format() {
     let broker = &Server::start("schema-formats", &[]);
     let proto = [

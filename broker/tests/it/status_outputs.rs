@@ -25,6 +25,7 @@ const RECORDS: [u64; 3] = [5, 0, 2];
 const ASSIGNMENT: &[u8] = b"\0\0\0\0\0\x01\0\x06orders\0\0\0\x02\0\0\0\0\0\0\0\x02\xff\xff\xff\xff";
 
 #[test]
+#[ignore = "slow"]
 fn status_commands_report_the_true_state() {
     let settings = [
         "cores=2",

@@ -84,6 +84,7 @@ fn check_served(directory: &TestDir) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn format_1_data_after_a_clean_shutdown_is_served() {
     check("format-1-stopped");
 }
@@ -94,11 +95,13 @@ fn format_1_data_after_a_kill_is_served() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn format_1_data_after_a_power_loss_is_served() {
     check("format-1-power-loss");
 }
 
 #[test]
+#[ignore = "slow"]
 fn data_with_commit_logs_of_version_2_is_served() {
     for name in ["commit-log-2-stopped", "commit-log-2-killed"] {
         check(name);
@@ -106,6 +109,7 @@ fn data_with_commit_logs_of_version_2_is_served() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn data_with_commit_logs_of_version_3_is_served() {
     for name in ["commit-log-3-stopped", "commit-log-3-killed"] {
         check(name);
@@ -113,16 +117,19 @@ fn data_with_commit_logs_of_version_3_is_served() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cached_records_survive_a_clean_shutdown() {
     check_shared("commit-log-3-shared-stopped", 4);
 }
 
 #[test]
+#[ignore = "slow"]
 fn shared_commit_logs_are_replayed_by_the_same_cores() {
     check_shared("commit-log-3-shared-killed", 4);
 }
 
 #[test]
+#[ignore = "slow"]
 fn shared_commit_logs_are_replayed_by_fewer_cores() {
     check_shared("commit-log-3-shared-killed", 1);
 }

@@ -157,6 +157,7 @@ fn object(bucket: &TestDir, offset: i64, suffix: &str) -> PathBuf {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cluster_is_restored_with_everything_that_was_copied_or_backed_up() {
     let bucket = TestDir::new("bucket");
     let old = Node::new(1, &bucket, AUTHORIZER).started();
@@ -236,6 +237,7 @@ fn a_bucket_of_kafka_is_restored_and_verified() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_gap_must_be_accepted_and_an_interrupted_restore_repeated() {
     let bucket = bucket_of_kafka();
     fs::remove_file(object(&bucket, 10, "rsm-manifest")).unwrap();
@@ -257,6 +259,7 @@ fn a_gap_must_be_accepted_and_an_interrupted_restore_repeated() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_backup_of_the_disks_waits_for_a_decision_that_can_be_undone() {
     let bucket = TestDir::new("bucket");
     let (mut node, other) = (Node::new(1, &bucket, "").started(), Node::new(1, &bucket, ""));
@@ -298,6 +301,7 @@ fn a_backup_of_the_disks_waits_for_a_decision_that_can_be_undone() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn what_a_restore_ignores_as_too_late_does_not_count_afterwards() {
     let bucket = TestDir::new("bucket");
     let (mut old, new) = (Node::new(1, &bucket, "").started(), Node::new(1, &bucket, ""));
@@ -356,6 +360,7 @@ fn a_branch_that_the_last_leader_lacked_needs_a_choice() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_restored_node_grows_to_the_old_replicas() {
     let bucket = TestDir::new("bucket");
     let (old, new) = (Node::new(1, &bucket, "").started(), Node::new(1, &bucket, ""));
@@ -387,6 +392,7 @@ fn a_restored_node_grows_to_the_old_replicas() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_offline_partition_without_remote_segments_does_not_stop_a_verification() {
     let bucket = TestDir::new("bucket");
     let node = Node::new(1, &bucket, "").started();

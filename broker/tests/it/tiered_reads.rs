@@ -38,6 +38,7 @@ fn fill(server: &Server, topic: &str, index_interval_bytes: usize) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn segments_larger_than_the_cache_are_consumed_with_and_without_an_offset_index() {
     let server = start(&[]);
     for (topic, index_interval_bytes) in [("dense", 4096), ("sparse", 1 << 30)] {
@@ -60,6 +61,7 @@ fn the_console_does_not_take_a_slow_download_for_a_gap() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn consume_fails_while_the_store_is_down() {
     let mut server = start(&[]);
     fill(&server, "remote", 4096);

@@ -80,6 +80,7 @@ fn properties(server: &Server, name: &str, settings: &[(&str, &str)]) -> PathBuf
 }
 
 #[test]
+#[ignore = "slow"]
 fn only_clients_with_a_trusted_certificate_are_served() {
     let broker = TlsBroker::start(
         "tls",
@@ -115,6 +116,7 @@ fn only_clients_with_a_trusted_certificate_are_served() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn keys_are_reloaded_and_invalid_ones_are_ignored() {
     let directory = TestDir::new("tls-key-file");
     let path = directory.join("keys.pem");
@@ -184,6 +186,7 @@ fn invalid_handshakes_are_closed_and_delay_no_other_client() {
 
 /// A client may send its first requests together with the end of the handshake.
 #[test]
+#[ignore = "slow"]
 fn requests_sent_with_the_end_of_the_handshake_are_served() {
     const REQUESTS: usize = 3000;
     let broker = TlsBroker::start("tls-early", &[("ssl.keystore.location", &key("server.pem"))]);

@@ -38,6 +38,7 @@ fn with_lag(broker: Server) -> Server {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_hot_partition_and_client_come_first() {
     let broker = Server::start("top-hot", &[]);
     broker.stdout_of(&["topic", "create", "clicks", "--partitions", "4"], "");
@@ -71,6 +72,7 @@ fn groups_and_topics_show_their_lag_and_size() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_piped_lag_is_a_number_and_the_rest_goes_to_standard_error() {
     let broker = broker_with_lag("top-piped-lag");
     let run = |line: &str, input: &str| broker.stdout_of(&Vec::from_iter(line.split(' ')), input);

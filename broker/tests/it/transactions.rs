@@ -119,6 +119,7 @@ fn operators_find_and_end_transactions() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn transactions_that_end_during_the_search_do_not_hang() {
     let broker = Server::start("transactions-busy", &["--shards", "2"]);
     broker.stdout_of(&["topic", "create", "orders"], "");

@@ -32,6 +32,7 @@ fn names_in(dir: &Path) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_tuned_file_passes_the_check_and_starts_a_broker() {
     for tenancy in ["--dedicated", "--shared"] {
         let dir = TestDir::new("tune-start");

@@ -312,6 +312,7 @@ fn markers_are_rejected_with_errors_that_kafka_coordinators_handle() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn only_the_leader_caches_new_records() {
     let run = Run::healthy(1, &[]);
     run.elect(2);

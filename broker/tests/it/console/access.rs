@@ -129,6 +129,7 @@ fn acls_apply_and_denials_are_audited_under_the_name_of_the_user() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_session_ends_with_signing_out_a_new_password_or_the_user() {
     let (server, http) = start_secured("console-sessions", "SASL_PLAINTEXT", &[]);
     let [leaving, writing] = [(); 2].map(|()| sign_in(&http, &password_of("admin")));

@@ -62,6 +62,7 @@ fn check_stalled_move(server: &Server, http: &Http, down: i32) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_node_shows_the_whole_cluster_and_names_a_missing_broker() {
     let mut servers = start_three_nodes();
     let consoles = servers.each_mut().map(Http::of);

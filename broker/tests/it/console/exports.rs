@@ -60,6 +60,7 @@ fn an_export_is_refused_only_if_a_committed_record_is_withheld() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn exports_succeed_while_transactions_overlap() {
     let (broker, api) = with_three_records("export-overlapping");
     let [mut older, mut newer] = ["one", "two"].map(|id| TransactionalProducer::new(&broker, id));

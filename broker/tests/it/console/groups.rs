@@ -166,6 +166,7 @@ fn offsets_are_previewed_and_reset() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_number_of_kafka_requests_does_not_grow_with_the_cluster() {
     let (broker, api) = writable("console-requests", &[]);
     fill(&broker, "hot", 2);

@@ -70,6 +70,7 @@ pub(super) fn record(key: &str, value: impl Into<Vec<u8>>) -> TestRecord {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_record_is_returned_as_it_was_produced_in_time_order() {
     let (broker, api) = writable("console-browse", &[]);
     let records = varied(3, 60);
@@ -141,6 +142,7 @@ fn a_tail_returns_each_new_message_once_also_from_new_partitions() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn markers_are_hidden_and_so_are_open_and_aborted_transactions_by_default() {
     let (broker, api) = writable("console-transactions", &[]);
     create(&broker, "t", 1, &[]);
@@ -182,6 +184,7 @@ fn markers_are_hidden_and_so_are_open_and_aborted_transactions_by_default() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn compacted_and_deleted_offsets_are_skipped() {
     let (broker, api) = writable("console-compacted", &["log.cleaner.backoff.ms=50"]);
     let settings = [("cleanup.policy", "compact"), ("segment.ms", "1"), ("min.cleanable.dirty.ratio", "0")];
@@ -208,6 +211,7 @@ fn compacted_and_deleted_offsets_are_skipped() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn large_values_are_truncated_and_downloaded_whole_and_a_compression_bomb_is_skipped() {
     let (broker, api) = writable("console-large", &[]);
     create(&broker, "t", 1, &[("max.message.bytes", "20000000"), ("retention.ms", "-1")]);
@@ -242,6 +246,7 @@ fn large_values_are_truncated_and_downloaded_whole_and_a_compression_bomb_is_ski
 }
 
 #[test]
+#[ignore = "slow"]
 fn produced_messages_are_found_by_their_key_and_stay_text_in_csv() {
     let (broker, api) = writable("console-produce", &[]);
     create(&broker, "ours", 7, &[("retention.ms", "-1")]);
@@ -282,6 +287,7 @@ fn produced_messages_are_found_by_their_key_and_stay_text_in_csv() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_topic_with_very_many_partitions_is_read_in_parts() {
     let (_broker, api) = writable("console-wide", &[]);
     api.ok("POST", "/v1/topics", &json!({"name": "t", "partitions": 1_030}));

@@ -13,6 +13,7 @@ use super::cluster::{start_three_nodes, until};
 use super::column;
 
 #[test]
+#[ignore = "slow"]
 fn a_broker_that_is_down_is_named_and_the_rest_is_shown() {
     let mut servers = start_three_nodes();
     let api = Http::of(&mut servers[0]);

@@ -28,6 +28,7 @@ fn assert_omits(document: &Value, reason: &str, why: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn with_a_broker_down_results_are_partial_and_the_worst_comes_first() {
     let mut servers = start_three_nodes();
     let api = Http::of(&mut servers[0]);

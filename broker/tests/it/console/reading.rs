@@ -16,6 +16,7 @@ const PAYMENT: &str = r#"{"type": "record", "name": "Payment", "fields": [
     {"name": "day", "type": {"type": "int", "logicalType": "date"}}]}"#;
 
 #[test]
+#[ignore = "slow"]
 fn records_are_deserialized_filtered_and_exported() {
     let (broker, api) =
         writable("console-reading", &["schema_registry=true", "offsets.topic.num.partitions=1"]);

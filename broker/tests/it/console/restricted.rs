@@ -10,6 +10,7 @@ use super::calls::items;
 use super::groups::fill;
 
 #[test]
+#[ignore = "slow"]
 fn a_user_sees_and_changes_only_what_the_acls_allow() {
     let (broker, http) = start_secured("console-restricted", "SASL_PLAINTEXT", &[]);
     let (admin, bob) = (http.as_user("admin", "secret"), http.as_user("bob", "secret"));

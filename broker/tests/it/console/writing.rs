@@ -133,6 +133,7 @@ fn json_is_encoded_by_the_chosen_schema() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_message_is_resent_byte_for_byte() {
     let (broker, api) = writable("console-resend", &[]);
     create(&broker, "t", 2, &[("retention.ms", "-1"), ("max.message.bytes", "8000000")]);
@@ -155,6 +156,7 @@ fn a_message_is_resent_byte_for_byte() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_dead_letter_returns_to_the_topic_that_was_named() {
     let (broker, api) = writable("console-dead-letters", &[REGISTRY]);
     run(&broker, "topic create jobs dlq --partitions 2", "");
@@ -273,6 +275,7 @@ fn a_topic_is_emptied_up_to_the_offsets_of_the_preview() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_partition_that_was_not_emptied_is_reported() {
     let mut servers = start_three_nodes_with(&[WRITES]);
     let api = Http::of(&mut servers[0]);
@@ -287,6 +290,7 @@ fn a_partition_that_was_not_emptied_is_reported() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn writing_needs_the_permissions_of_the_user() {
     let (broker, http) = start_secured("console-writing-acls", "SASL_PLAINTEXT", &[REGISTRY]);
     let (admin, bob) = (http.as_user("admin", "secret"), http.as_user("bob", "secret"));

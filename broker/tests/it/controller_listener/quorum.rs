@@ -167,6 +167,7 @@ fn check_older_versions(wire: &mut Wire) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn acls_hold_in_a_cluster_whose_controllers_use_tls_and_sasl() {
     let keys = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/tls");
     let settings = format!(

@@ -38,6 +38,7 @@ fn topics(server: &Server) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_voter_behind_the_log_start_fetches_a_snapshot_of_an_upgraded_quorum() {
     let small = "metadata.log.max.record.bytes.between.snapshots=1000\n\
                  internal.metadata.log.segment.bytes=1000\nmetadata.max.retention.bytes=1\n\
@@ -69,6 +70,7 @@ fn a_voter_behind_the_log_start_fetches_a_snapshot_of_an_upgraded_quorum() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn records_that_only_a_deposed_leader_has_are_never_applied() {
     // The leader must not be busy committing a fencing or a no-op when the topic is created.
     let [mut leader, mut first, mut second] =

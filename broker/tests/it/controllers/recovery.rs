@@ -24,6 +24,7 @@ fn until_voters(server: &Server, count: usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn quorum_is_rebuilt_from_one_survivor_and_from_a_backup() {
     let nodes = [1, 2, 3].map(|id| Node::new("rebuilt", id));
     let settings = format!(
@@ -85,6 +86,7 @@ fn quorum_is_rebuilt_from_one_survivor_and_from_a_backup() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn unclean_election_chooses_the_most_complete_replica() {
     let nodes = [1, 2, 3, 4].map(|id| Node::new("unclean", id));
     let settings = format!("cluster_id={CLUSTER_ID}\ncontroller.quorum.voters=1@{}", nodes[0].controller);

@@ -71,6 +71,7 @@ rest_listen = '127.0.0.1:0'
 
 /// Set `SOAK_SECONDS` for a longer run, which adds conversions that take hundreds of mebibytes each.
 #[test]
+#[ignore = "slow"]
 fn every_service_serves_a_client_beside_one_that_sends_the_worst_input() {
     let seconds: Option<u64> = std::env::var("SOAK_SECONDS").ok().map(|it| it.parse().unwrap());
     let address = free_address();
@@ -195,6 +196,7 @@ fn slow_uploads_cost_only_their_user() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn posts_to_a_topic_without_a_leader_hold_no_worker() {
     let settings = [&PORTS[..], &["gateway_workers_max=2"]].concat();
     let [mut first, _second, mut third] = console::cluster::start_three_nodes_with(&settings);

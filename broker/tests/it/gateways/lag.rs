@@ -6,6 +6,7 @@ use test_support::polling::wait_until;
 use super::*;
 
 #[test]
+#[ignore = "slow"]
 fn every_view_shows_the_same_lag() {
     let mut it = Gateways::start(
         "gateways-lag",

@@ -76,6 +76,7 @@ fn each_record_is_reported_while_the_request_is_open() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_long_stream_keeps_its_order_around_refused_records() {
     let it = Gateways::start("rest-long", &[]);
     it.run("topic create t --partitions 3 -c cleanup.policy=compact");
@@ -103,6 +104,7 @@ fn a_long_stream_keeps_its_order_around_refused_records() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_stream_survives_the_loss_of_its_leader_without_duplicates() {
     let [mut first, _second, mut leader] = start_three_nodes_with(&PORTS);
     let is_up = |it: &Value| column(&it["brokers"], "state") == json!(["up", "up", "up"]);

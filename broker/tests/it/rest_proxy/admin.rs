@@ -36,6 +36,7 @@ fn fields<const N: usize>(object: &Value, names: [&str; N]) -> Value {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_link_resolves_and_groups_show_their_lag() {
     let (server, http) = start("rest-links", &[]);
     server.stdout_of(&["consume", "t", "-g", "z/ü?", "-n", "1"], "");

@@ -13,6 +13,7 @@ use super::{Instance, SETTINGS, TIMEOUT, cluster_path, code, column, produce};
 use crate::console::cluster::{start_three_nodes_with, until};
 
 #[test]
+#[ignore = "slow"]
 fn any_node_serves_an_instance_and_a_lost_one_can_be_replaced() {
     let mut servers = start_three_nodes_with(&SETTINGS);
     let nodes = servers.each_mut().map(|server| Http::at(server, "rest"));

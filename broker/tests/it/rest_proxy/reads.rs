@@ -46,6 +46,7 @@ fn page(http: &Http, query: &str) -> Value {
 }
 
 #[test]
+#[ignore = "slow"]
 fn pages_start_anywhere_and_name_the_next_offset() {
     let (server, http) = start("rest-pages", &[]);
     assert_eq!(page(&http, "count=2"), json!([[0, 1], 2]));

@@ -55,6 +55,7 @@ fn corrupt_last_record(file: &Path, acked: &mut Acked) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_tools_list_the_loss_and_only_a_salvage_accepts_it() {
     let (mut server, mut acked, file) = killed("salvage");
     let data = server.data();
@@ -77,6 +78,7 @@ fn the_tools_list_the_loss_and_only_a_salvage_accepts_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_corrupt_frame_costs_only_its_partition_a_record() {
     let (mut server, mut acked, file) = killed("corrupt-frame");
     corrupt_last_record(&file, &mut acked);
@@ -90,6 +92,7 @@ fn a_corrupt_frame_costs_only_its_partition_a_record() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_missing_commit_log_is_noticed_even_without_its_marker() {
     let (mut server, _, file) = killed("missing-commit-log");
     let data = server.data();

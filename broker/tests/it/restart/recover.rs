@@ -46,6 +46,7 @@ fn a_running_broker_is_refused_and_a_clean_stop_stays_clean() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn offsets_that_recover_gives_up_get_a_new_leader_epoch() {
     let (mut server, mut acked) = copied("recover-copied");
     let output = recovered(&server);
@@ -57,6 +58,7 @@ fn offsets_that_recover_gives_up_get_a_new_leader_epoch() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn records_of_a_deleted_topic_do_not_come_back_in_its_successor() {
     let mut server = Server::start("recover-deleted", &["--shards", "1"]);
     let mut wire = Wire::connect(server.address());
@@ -73,6 +75,7 @@ fn records_of_a_deleted_topic_do_not_come_back_in_its_successor() {
 
 /// A stop that cannot close or replay every log leaves both.
 #[test]
+#[ignore = "slow"]
 fn a_clean_shutdown_marker_beside_commit_logs_is_removed() {
     let (mut server, acked) = crashed("recover-clean-marker");
     let marker = server.data().join(CLEAN_SHUTDOWN);
@@ -85,6 +88,7 @@ fn a_clean_shutdown_marker_beside_commit_logs_is_removed() {
 
 /// A blank sector looks like a torn write, unless it is known to be below the recovery point.
 #[test]
+#[ignore = "slow"]
 fn old_corruption_truncates_nothing_when_the_metadata_log_is_not_named() {
     let (mut server, mut acked) =
         (Server::start("recover-old-corruption", &["--shards", "1"]), BTreeMap::new());

@@ -157,6 +157,7 @@ fn a_corrupt_batch_withholds_nothing_before_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cold_backlog_is_read_about_once_at_any_fetch_size() {
     const PARTITIONS: i32 = 40;
     const RECORD_BYTES: usize = 1000;

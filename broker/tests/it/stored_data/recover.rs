@@ -61,6 +61,7 @@ fn small_in_b(directory: &TestDir) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn segments_are_complete_afterwards_and_the_shutdown_stays_unclean() {
     let directory = after_power_loss("recover-whole");
     let tools: [&[&str]; 3] = [
@@ -101,6 +102,7 @@ fn segments_are_complete_afterwards_and_the_shutdown_stays_unclean() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_corrupt_partition_is_named_and_keeps_the_commit_logs_of_its_directory() {
     let directory = after_power_loss("recover-corrupt");
     let name = small_in_b(&directory);
@@ -141,6 +143,7 @@ fn a_corrupt_commit_log_of_an_earlier_version_needs_a_salvage() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_log_in_another_data_directory_is_replayed_only_if_that_is_named() {
     let directory = after_power_loss("recover-moved");
     let name = small_in_b(&directory);

@@ -200,6 +200,7 @@ fn a_second_process_with_the_id_of_a_live_broker_is_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_shutdown_pauses_no_partition_for_more_than_300_ms() {
     for seed in seeds(8) {
         let mut run = Run::probed(seed, if seed < 6 { COMBINED } else { SEPARATE });

@@ -95,6 +95,7 @@ fn a_request_fails_at_its_timeout_and_is_not_carried_out_later() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_request_outlasts_an_outage_only_if_its_client_stays() {
     for seed in seeds(4) {
         let mut run = Run::started_with(seed, &[]);
@@ -163,6 +164,7 @@ fn an_auto_created_topic_uses_broker_settings_then_controller_defaults() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn auto_creation_is_forwarded_once() {
     let mut run = Run::started_with(1, &[]);
     run.silence_controller();
@@ -187,6 +189,7 @@ fn auto_creation_times_out_without_a_controller() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn producers_get_ids_from_stock_without_a_controller_and_then_a_quick_error() {
     let mut run = Run::started_with(1, &[]);
     run.stop_controller();

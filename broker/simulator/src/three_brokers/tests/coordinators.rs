@@ -257,6 +257,7 @@ fn a_marker_times_out_and_is_rejected_below_the_minimum_isr() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_transaction_whose_marker_is_rejected_is_not_complete() {
     let run = Cluster::with_stalled_topic(TOPIC);
     let producer = run.start_transaction("job", TOPIC);

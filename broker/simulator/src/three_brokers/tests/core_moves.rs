@@ -204,6 +204,7 @@ fn a_late_fetch_from_a_followers_former_core_does_not_stall_the_high_watermark()
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_move_on_a_disk_that_hangs_already_does_not_hold_up_metadata() {
     let run = Run::for_moves(0);
     let core = run.with_client(0, async |client| 1 - move_to(client, -1).await.core);

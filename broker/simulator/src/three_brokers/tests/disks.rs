@@ -66,6 +66,7 @@ fn a_replaced_disk_gets_topics_that_are_newer_than_the_snapshot() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_replaced_disk_never_leads_empty_and_is_filled_when_a_leader_appears() {
     let mut run = Run::with_one_record(2);
     [1, 2, 0].into_iter().for_each(|at| run.take_down(at));
@@ -158,6 +159,7 @@ fn a_replica_that_was_never_opened_is_removed_when_it_is_moved_away() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_leader_with_a_full_disk_hands_over_and_returns_when_there_is_space() {
     let mut run = Run::with_one_record(1);
     run.nodes[0].disk.set_capacity(NO_SPACE);

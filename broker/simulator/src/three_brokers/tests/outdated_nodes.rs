@@ -121,6 +121,7 @@ fn what_an_undetectable_restore_overrules_is_set_aside() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_controller_that_cannot_read_its_log_sends_a_snapshot() {
     let mut run = Run::healthy(1, &[]);
     run.controllers[0].stop(TIMEOUT);

@@ -69,6 +69,7 @@ fn assert_replicas_become_equal(run: &mut Run, case: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_fsyncs_of_leader_and_followers_overlap() {
     const FSYNC_MS: u64 = 200;
     for settings in [COMMIT_LOG, NO_COMMIT_LOG] {

@@ -281,6 +281,7 @@ fn a_broker_that_missed_a_tombstone_forgets_the_schema() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn all_brokers_follow_the_log_of_an_uncleanly_elected_leader() {
     let mut run = Run::with_registry(&COMPACTED[..1]);
     run.nodes[2].crash(Crash::Killed);

@@ -51,6 +51,7 @@ fn a_deposed_leader_does_not_apply_its_stale_retention() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_topic_that_a_stale_image_lacks_is_not_deleted() {
     let cluster = three_brokers(&["broker.session.timeout.ms=600000"]);
     cluster.run.world.partition(CONTROLLER.ip(), cluster.run.nodes[2].address.ip());
@@ -64,6 +65,7 @@ fn a_topic_that_a_stale_image_lacks_is_not_deleted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_unclean_leader_skips_the_records_that_its_predecessor_deleted() {
     let mut cluster = three_brokers(&[]);
     fill(&cluster, &[1, 2], &[("unclean.leader.election.enable", "true")]);

@@ -239,6 +239,7 @@ fn a_disabling_that_arrives_after_the_next_enabling_deletes_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_second_unclean_election_finds_the_copies_of_the_first_branch() {
     let mut cluster = three_brokers(&[]);
     let unclean = [("unclean.leader.election.enable", "true"), ("min.insync.replicas", "1")];

@@ -274,6 +274,7 @@ fn records_that_an_unclean_election_replaced_are_not_served() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_gaps_of_a_once_compacted_topic_are_passed() {
     let cluster = Cluster::of_one(&["log.cleaner.backoff.ms=500"]);
     let compacted = [

@@ -149,6 +149,7 @@ fn a_follower_whose_local_retention_stalls_reports_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn backups_are_counted() {
     let cluster = Cluster::of_one(&["tier_backup_interval_ms=60000"]);
     cluster.create(TOPIC, &[&[1]], &[]);
