@@ -47,6 +47,7 @@ mod waiters;
 
 use crate::placement::PartitionId;
 use append::queue::AppendQueue;
+use append::sequence_gaps::RejectedBatches;
 use core_move::CoreMoveState;
 use dir_move::MoveState;
 use follower::FollowerState;
@@ -85,6 +86,7 @@ pub(crate) struct Partition {
     move_state: MoveState,
     core_move: CoreMoveState,
     queued_appends: AppendQueue,
+    rejected_batches: RejectedBatches,
     pending_markers: PendingMarkers,
     blocking_transaction: BlockingTransaction,
     meter: PartitionMeter,
@@ -114,6 +116,7 @@ impl Partition {
             move_state: MoveState::default(),
             core_move: CoreMoveState::default(),
             queued_appends: AppendQueue::default(),
+            rejected_batches: RejectedBatches::default(),
             pending_markers: PendingMarkers::default(),
             subscribers: Subscribers::default(),
             sweep: Sweep::default(),

@@ -398,6 +398,7 @@ impl Partition {
                 ProduceOutcome::retriable(message)
             }
         };
+        self.rejected_batches.record(batch, outcome.error);
         Err(outcome.with_log_start(log))
     }
 
@@ -408,7 +409,8 @@ impl Partition {
         batch: &[u8],
         now_ms: i64,
     ) -> Result<Appended, ProduceOutcome> {
-        if BatchId::of(batch).is_some_and(|it| it.is_early(&log.producers(), produced.retried_for)) {
+        let awaited = BatchId::of(batch).and_then(|it| it.awaited(&log.producers(), produced.retried_for));
+        if awaited.is_some_and(|it| !self.rejected_batches.contains(it)) {
             let message = "an earlier batch of this producer has not arrived yet".to_owned();
             return Err(ProduceOutcome::retriable(message).with_log_start(log));
         }
@@ -417,7 +419,10 @@ impl Partition {
             log_append_time: self.settings.borrow().rules.log_append_time.then_some(now_ms),
             offsets: Offsets::Assign,
         };
-        let appended = log.append(batch, stamp, now_ms).map_err(|error| rejected(&error, log))?;
+        let appended = log
+            .append(batch, stamp, now_ms)
+            .map_err(|error| rejected(&error, log))
+            .inspect_err(|outcome| self.rejected_batches.record(batch, outcome.error))?;
         if !appended.duplicate {
             self.count_produced(batch);
             self.flush(log);

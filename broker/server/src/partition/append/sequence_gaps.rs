@@ -7,8 +7,9 @@
 //!
 //! So a gap gets a retriable error at first. Clients retry their oldest batch first: if the same batch comes
 //! back without an earlier one, the gap is real, as for a producer that has expired, and Kafka's rules apply.
-//! Refusing needs no state, so forgetting anything here costs only another retry.
+//! Refusing needs no state, so a new leader or core keeps the order too.
 
+use std::cell::RefCell;
 use std::mem;
 use std::time::Duration;
 
@@ -19,16 +20,17 @@ use storage::producers::{Producers, decrement, increment};
 
 use crate::placement::PartitionId;
 
-/// How long an unknown producer's gap is refused. It is below the backoff of common clients, so that an
-/// expired producer needs only one retry.
-const UNKNOWN_PRODUCER_GRACE: Duration = Duration::from_millis(50);
-/// How long a known producer's gap is refused before it is reported.
+/// How long a known producer's gap is refused before it is reported. An unknown producer continues with its
+/// first retry, because Sarama makes only three, without a backoff.
 const KNOWN_PRODUCER_GRACE: Duration = Duration::from_millis(500);
 /// A batch that is not retried for this long no longer holds back its successors.
 const ABANDONED_AFTER: Duration = Duration::from_secs(10);
 /// The limits of a generation of [`RefusedBatches`]. The time is Java's default `delivery.timeout.ms`.
 const GENERATION_TIME: Duration = Duration::from_secs(120);
 const GENERATION_ENTRIES_MAX: usize = 7000;
+/// A full generation lasts this long and admits nobody, or too many producers would evict each other forever.
+const GENERATION_TIME_MIN: Duration = Duration::from_secs(10);
+const REJECTED_BATCHES_MAX: usize = 64;
 
 /// A batch's place in its producer's sequence.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -49,20 +51,23 @@ impl BatchId {
         })
     }
 
-    /// Whether the batch leaves a gap that an earlier batch may still fill. `retried_for` is the result of
-    /// [`RefusedBatches::record_arrival`].
-    pub(super) fn is_early(self, producers: &Producers, retried_for: Duration) -> bool {
+    /// The first missing batch, if this one leaves a gap that may still be filled. `retried_for` is the
+    /// result of [`RefusedBatches::record_arrival`].
+    pub(super) fn awaited(self, producers: &Producers, retried_for: Duration) -> Option<Self> {
+        let first = Self { sequence: 0, ..self };
         let Some(producer) = producers.get(self.producer_id) else {
-            return self.sequence != 0 && retried_for < UNKNOWN_PRODUCER_GRACE;
+            return (self != first && retried_for.is_zero()).then_some(first);
         };
-        let leaves_gap = match producer.last_batch() {
-            _ if self.epoch < producer.epoch => false,
+        if self.epoch < producer.epoch || retried_for >= KNOWN_PRODUCER_GRACE {
+            return None;
+        }
+        match producer.last_batch() {
             Some(last) if self.epoch == producer.epoch => {
-                is_after(self.sequence, increment(last.last_sequence, 1))
+                let next = Self { sequence: increment(last.last_sequence, 1), ..self };
+                next.goes_before(self).then_some(next)
             }
-            _ => self.sequence != 0,
-        };
-        leaves_gap && retried_for < KNOWN_PRODUCER_GRACE
+            _ => (self != first).then_some(first),
+        }
     }
 
     /// Whether a client would send this batch first. A new epoch starts its sequence again.
@@ -78,6 +83,27 @@ impl BatchId {
 /// Sequence numbers wrap around, so half of them count as later than any other.
 fn is_after(sequence: i32, other: i32) -> bool {
     (1..=i32::MAX / 2).contains(&decrement(sequence, other))
+}
+
+/// A partition's latest transactional batches that failed for good, so that their gap is known to be real.
+/// After a retriable error for a successor, librdkafka could not abort until that batch had timed out.
+#[derive(Default)]
+pub(crate) struct RejectedBatches(RefCell<Vec<BatchId>>);
+
+impl RejectedBatches {
+    pub(super) fn record(&self, records: &[u8], error: ErrorCode) {
+        // The successors must not displace the cause.
+        let is_cause = !error.is_retriable() && error != ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER;
+        if is_cause && BatchView::parse(records).is_ok_and(|it| it.is_transactional()) {
+            let mut latest = self.0.borrow_mut();
+            latest.splice(..0, BatchId::of(records));
+            latest.truncate(REJECTED_BATCHES_MAX);
+        }
+    }
+
+    pub(super) fn contains(&self, batch: BatchId) -> bool {
+        self.0.borrow().contains(&batch)
+    }
 }
 
 /// One arrival of a batch.
@@ -124,13 +150,15 @@ impl RefusedBatches {
     }
 
     pub(crate) fn record_outcome(&mut self, attempt: Attempt, error: ErrorCode, now: Duration) {
+        self.age(now);
+        let has_room = self.young.len() < GENERATION_ENTRIES_MAX
+            && self.young.len() + self.old.len() < 2 * GENERATION_ENTRIES_MAX;
         let oldest = match self.take(&attempt) {
             Some(oldest) if error.is_retriable() => oldest.updated(attempt, now),
-            None if error.is_retriable() => Refusal::new(attempt, now),
+            None if error.is_retriable() && has_room => Refusal::new(attempt, now),
             Some(oldest) if oldest.batch != attempt.batch => oldest,
             _ => return,
         };
-        self.age(now);
         self.young.insert(attempt.key(), oldest);
     }
 
@@ -142,7 +170,8 @@ impl RefusedBatches {
     }
 
     fn age(&mut self, now: Duration) {
-        if self.young.len() >= GENERATION_ENTRIES_MAX || now >= self.young_since + GENERATION_TIME {
+        let is_full = self.young.len() >= GENERATION_ENTRIES_MAX;
+        if now >= self.young_since + if is_full { GENERATION_TIME_MIN } else { GENERATION_TIME } {
             (self.old, self.young_since) = (mem::take(&mut self.young), now);
         }
     }
@@ -206,11 +235,12 @@ mod tests {
         ] {
             let batch = BatchId { producer_id, epoch, sequence };
             assert_eq!(
-                batch.is_early(&producers, Duration::ZERO),
+                batch.awaited(&producers, Duration::ZERO).is_some(),
                 is_early,
                 "{producer_id} {epoch} {sequence}"
             );
-            assert!(!batch.is_early(&producers, KNOWN_PRODUCER_GRACE));
+            let wait = if producer_id == 7 { KNOWN_PRODUCER_GRACE } else { Duration::from_micros(1) };
+            assert!(batch.awaited(&producers, wait).is_none());
         }
     }
 
@@ -243,9 +273,10 @@ mod tests {
                 0,
             );
         }
-        assert_eq!(refused.young.len() + refused.old.len(), 2 * GENERATION_ENTRIES_MAX);
+        assert_eq!(refused.young.len() + refused.old.len(), GENERATION_ENTRIES_MAX);
+        assert_eq!(refuse(refused, attempt(0), 1), 1, "the first producers are not evicted");
         for generation in [1, 2] {
-            refused.record_arrival(attempt(0), GENERATION_TIME * generation);
+            refused.age(GENERATION_TIME * generation);
         }
         assert_eq!(refused.young.capacity() + refused.old.capacity(), 0);
     }

@@ -53,3 +53,24 @@ fn an_expired_producer_continues_and_a_real_gap_is_reported() {
     assert_eq!(send(&run, 0, 50), ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER);
     assert_eq!(send(&run, 0, 42), STORED);
 }
+
+#[test]
+fn the_gap_behind_a_rejected_batch_of_a_transaction_is_reported_at_once() {
+    let mut run =
+        Run::with_settings(World::new(4, false), &["transaction.partition.verification.enable=false"]);
+    run.start_all();
+    run.wait_for_all();
+    run.clients.create_topics(CONTROLLER, 3, &[("max.message.bytes", "500")]);
+    run.elect(1);
+    let errors = [(0, 1), (1, 900), (2, 1)].map(|(base_sequence, bytes)| {
+        let header =
+            BatchHeader { producer_id: 7, producer_epoch: 0, base_sequence, ..BatchHeader::default() };
+        let mut batch = BatchBuilder::new(BatchHeader { transactional: true, ..header });
+        batch.append(-1, None, Some(&vec![b'.'; bytes]), &[]).unwrap();
+        let request = produce_request((TOPIC, 0), batch.build().unwrap().into());
+        let response: ProduceResponse =
+            run.call(0, 9, ProduceRequest { transactional_id: Some("t".to_owned()), ..request });
+        ErrorCode(response.responses[0].partition_responses[0].error_code)
+    });
+    assert_eq!(errors, [STORED, ErrorCode::MESSAGE_TOO_LARGE, ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER]);
+}
