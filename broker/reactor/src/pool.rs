@@ -16,8 +16,11 @@ use rustix::process::setpriority_process;
 
 use crate::host::Job;
 use crate::mailbox::Mailbox;
-use crate::runtime::STACK_BYTES;
 use crate::{affinity, sys};
+
+/// The stack of cores and helper threads. Unoptimized, compiling the deepest regex that a client may send
+/// takes up to 4 MiB, twice the default. Pages that are never touched cost no memory.
+pub(crate) const STACK_BYTES: usize = 8 << 20;
 
 #[derive(Clone)]
 pub(crate) struct ThreadPool {

@@ -25,14 +25,11 @@ use crate::limits;
 use crate::mailbox::Mailbox;
 pub use crate::plan::{CorePlan, Kind, Options, Pin, Plan, Shares};
 use crate::plan::{DataDir, Hardware, Layout};
+use crate::pool::STACK_BYTES;
 use crate::portable;
 use crate::probe::{self, ProbeError};
 use crate::ring;
 use crate::topology::Topology;
-
-/// The stack of cores and helper threads. Unoptimized, compiling the deepest regex that a client may send
-/// takes up to 4 MiB, twice the default. Pages that are never touched cost no memory.
-pub(crate) const STACK_BYTES: usize = 8 << 20;
 
 /// The main task that every core runs, with [`crate::host()`] set.
 pub type Main = Arc<dyn Fn() -> LocalFuture<'static, ()> + Send + Sync>;

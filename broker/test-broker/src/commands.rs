@@ -5,11 +5,13 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::{LazyLock, mpsc};
+use std::time::Duration;
 use std::{env, thread};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::server::TIMEOUT;
+/// A command that runs for this long is considered hung.
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The binary under test: the one in `MILLSTREAM_BIN`, or else the one that Cargo built beside this test.
 pub fn binary() -> &'static str {
