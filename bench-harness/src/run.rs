@@ -114,6 +114,9 @@ pub(crate) fn main(args: Args) -> Result<(), Failure> {
         write_json(path, &result)?;
     }
     print!("{}", summary(&result));
+    if let Some(warning) = result.target.build_warning() {
+        eprintln!("warning: {warning}");
+    }
     match result.outcome {
         Outcome::Valid => Ok(()),
         Outcome::Invalid { why } => Err(Failure::failed(format!("the run is invalid: {why}"))),

@@ -4,9 +4,12 @@
 use std::net::{SocketAddr, TcpListener, TcpStream};
 
 use protocol::messages::{
-    DescribeClusterRequest, DescribeClusterResponse, MetadataRequest, MetadataResponse,
+    DescribeActivityRequest, DescribeActivityResponse, DescribeClusterRequest, DescribeClusterResponse,
+    MetadataRequest, MetadataResponse,
 };
 use protocol::records::compression::Codec;
+use test_broker::commands::run;
+use test_broker::http::Http;
 use test_broker::server::{Server, expect_refusal};
 use test_support::isolation::run_alone;
 use test_support::test_dir::TestDir;
@@ -20,6 +23,20 @@ http_listen = '127.0.0.1:0'
 [[core]]
 listener = 'OWN://127.0.0.1:0'
 ";
+
+#[test]
+fn an_unoptimized_broker_says_so_everywhere() {
+    let mut broker = Server::start("unoptimized", &[]);
+    let is_optimized = Http::of(&mut broker).json("/v1/session")["is_optimized"].as_bool().unwrap();
+    if std::env::var_os("MILLSTREAM_BIN").is_none() {
+        assert_eq!(is_optimized, server::version::IS_OPTIMIZED);
+    }
+    let activity: DescribeActivityResponse =
+        Wire::connect(broker.address()).call(0, &DescribeActivityRequest::default());
+    for text in [run(&["--version"], b"").out, broker.banner(), activity.version] {
+        assert_eq!(text.contains(" (unoptimized)"), !is_optimized, "{text}");
+    }
+}
 
 #[test]
 fn ephemeral_ports_are_advertised() {
