@@ -41,7 +41,7 @@ bug "DeleteRecords succeeds although its offset was not saved"
 edit broker/server/src/partition/delete_records.rs 'if log.saved_start_offset() < offset {' \
     'if !BUG && log.saved_start_offset() < offset {'
 bug "a missing commit log counts as empty"
-edit storage/src/commit_log/leftover.rs 'LossCause::Missing(name) }));' \
+edit storage/src/commit_log/leftover.rs $'LossCause::Missing(name)\n        }));' \
     'LossCause::Missing(name) }).filter(|_| !BUG));'
 bug "a corrupt last group counts as torn"
 edit storage/src/commit_log/region_scan.rs 'group.lacks_sector && !is_known_to_be_complete(file, group)' \
@@ -51,8 +51,8 @@ edit storage/src/commit_log/scan.rs 'self.file.torn = verdict.torn;' \
     'if let Some(it) = self.file.corruption.first().filter(|_| BUG) { return Err(it.clone().at(reader.name)); }
      self.file.torn = verdict.torn;'
 
-(cd "$copy" && cargo build --quiet --profile ci -p simulator --target-dir "$root/target")
-cp "$root/target/ci/simulator" "$copy/simulator"
+(cd "$copy" && cargo build --quiet --config .ci/optimized.toml -p simulator --target-dir "$root/target")
+cp "$root/target/debug/simulator" "$copy/simulator"
 
 # Prints the message and the seed of the first failure, if there is one.
 first_failure() {

@@ -12,15 +12,15 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const USAGE: &str =
     "usage: simulator single[-queue|-tier]|three[-queue|-tier]|[tier-]mistakes|recovery|sharing|caching|quorum COUNT [FIRST_SEED]
-  cargo run --profile ci -p simulator -- single 1000     # a thousand runs of a single broker
-  cargo run --profile ci -p simulator -- three-queue 50  # three brokers, with a share group among the clients
-  cargo run --profile ci -p simulator -- three-tier 50   # three brokers, with tiered topics and a faulty object store
-  cargo run --profile ci -p simulator -- mistakes 200    # three brokers, and an operator who formats or restores wrongly
-  cargo run --profile ci -p simulator -- recovery 1000   # restarts of one broker, with failing disks and corrupted files
-  cargo run --profile ci -p simulator -- sharing 1000    # cores that share a commit log, with crashes and core moves
-  cargo run --profile ci -p simulator -- caching 200     # topics with and without write.caching, on one node and on three
-  cargo run --profile ci -p simulator -- quorum 100000   # the KRaft state machine alone, and what the runs reached
-  cargo run --profile ci -p simulator -- three 1 17      # seed 17 with three brokers, with a trace
+  cargo simulate single 1000     # a thousand runs of a single broker
+  cargo simulate three-queue 50  # three brokers, with a share group among the clients
+  cargo simulate three-tier 50   # three brokers, with tiered topics and a faulty object store
+  cargo simulate mistakes 200    # three brokers, and an operator who formats or restores wrongly
+  cargo simulate recovery 1000   # restarts of one broker, with failing disks and corrupted files
+  cargo simulate sharing 1000    # cores that share a commit log, with crashes and core moves
+  cargo simulate caching 200     # topics with and without write.caching, on one node and on three
+  cargo simulate quorum 100000   # the KRaft state machine alone, and what the runs reached
+  cargo simulate three 1 17      # seed 17 with three brokers, with a trace
 usage: simulator scaling                    # predicts throughput and latency by cores; writes SVG
        simulator calibration ADDRESS PID CORES LATENCY_US IOPS MB_PER_S
                                             # compares the predictions with a running broker on such a disk";
@@ -76,10 +76,7 @@ fn run_seeds(arguments: &[String]) -> ExitCode {
     let mut failed = 0;
     for seed in first..first + count {
         if catch_unwind(AssertUnwindSafe(|| run(seed, count == 1))).is_err() {
-            eprintln!(
-                "seed {seed} failed; to see its trace:  cargo run --profile ci -p simulator -- {} 1 {seed}",
-                arguments[0]
-            );
+            eprintln!("seed {seed} failed; to see its trace:  cargo simulate {} 1 {seed}", arguments[0]);
             failed += 1;
         }
     }
