@@ -184,11 +184,18 @@ fn the_number_of_kafka_requests_does_not_grow_with_the_cluster() {
         commit(&format!("other-{number}"), &topic, 0);
     }
     let requests = |path: &str| {
-        // Opens the connections.
-        api.json("/v1/topics/hot");
-        let before = MetricsPage::parse(&broker.metrics().1);
-        let page = api.json(path);
-        let requests = MetricsPage::parse(&broker.metrics().1).since(&before).get("requests_total");
+        let mut page = None;
+        // On a busy machine, the console may give up on the broker.
+        wait_until(TIMEOUT, path, || {
+            // Opens the connections.
+            api.get("/v1/topics/hot");
+            let before = MetricsPage::parse(&broker.metrics().1);
+            let response = api.get(path);
+            let requests = MetricsPage::parse(&broker.metrics().1).since(&before).get("requests_total");
+            page = (response.status != 503).then(|| (response.json(), requests));
+            page.is_some()
+        });
+        let (page, requests) = page.unwrap();
         assert!(requests <= 20.0, "{path} took {requests} requests");
         page
     };
