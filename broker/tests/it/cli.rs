@@ -175,7 +175,10 @@ fn records_round_trip() {
     let broker = Server::start("records", &["--shards", "2"]);
     broker.stdout_of(&["topic", "create", "orders"], "");
     let produce = ["produce", "orders", "-K", ":", "-Z", "-H", "from=test", "-H", "mark"];
-    broker.stdout_of(&produce, "alice:1\nbob:2:3\nno key\n\nalice:\n");
+    broker.stdout_of(&produce, "alice:1\nbob:2:3\nno key\n\n");
+    // A blank line is a record only where no keys are parsed.
+    broker.stdout_of(&["produce", "orders", "-Z", "-H", "from=test", "-H", "mark"], "\n");
+    broker.stdout_of(&produce, "alice:\n");
     let format = "%t/%p/%o %k(%K)=%s(%S) %h\\n";
     assert_eq!(
         broker.stdout_of(&["consume", "orders", "-e", "-f", format], ""),
