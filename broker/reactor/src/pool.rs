@@ -51,6 +51,8 @@ struct State {
     queue: VecDeque<Job>,
     threads: usize,
     idle: usize,
+    /// The threads that have a job. One that is still starting is neither idle nor running.
+    running: usize,
     /// The last attempt to start a thread failed.
     spawn_failed: bool,
 }
@@ -131,7 +133,7 @@ impl ThreadPool {
     /// Returns the number of running and of queued jobs.
     pub(crate) fn load(&self) -> (usize, usize) {
         let state = lock(&self.shared.state);
-        (state.threads - state.idle, state.queue.len())
+        (state.running, state.queue.len())
     }
 
     /// Runs `job`, which must not panic, on a helper thread.
@@ -186,9 +188,11 @@ impl Shared {
         let mut state = lock(&self.state);
         loop {
             if let Some(job) = state.queue.pop_front() {
+                state.running += 1;
                 drop(state);
                 job();
                 state = lock(&self.state);
+                state.running -= 1;
                 continue;
             }
             state.idle += 1;

@@ -20,6 +20,10 @@ fn queued_jobs_and_transfers_are_counted() {
         let sender = sender.clone();
         Box::pin(async move {
             let file = host().disks()[0].open("file", Mode::DirectCreate).await.unwrap();
+            // The helper thread that opened the file may still count as running.
+            while host().load().transfers > 0 {
+                host().sleep(std::time::Duration::from_millis(1)).await;
+            }
             let mut reads: Vec<_> = (0..READS).map(|_| file.read_at(0, 4096, Class::Read)).collect();
             std::future::poll_fn(|context| {
                 reads.retain_mut(|read| read.as_mut().poll(context).is_pending());
