@@ -39,13 +39,13 @@ fn escaped_text_is_found(broker: &Server, api: &Http) {
 }
 
 fn long_keys_are_read_and_exported(broker: &Server, api: &Http) {
-    create(&broker, "ids", 1, &[("retention.ms", "-1")]);
+    create(broker, "ids", 1, &[("retention.ms", "-1")]);
     // Each resembles another schema ID.
     let keyed = |it: i64| TestRecord { key: Some((it << 32).to_be_bytes().into()), ..record("", "paid") };
     let mut records: Vec<TestRecord> = (1..=100).map(keyed).collect();
     let headers = vec![("kafka_dlt-original-offset".to_owned(), 300_i64.to_be_bytes().into())];
     records.push(TestRecord { headers, ..record("abc", "paid") });
-    produce(&broker, "ids", "none", &vec![records]);
+    produce(broker, "ids", "none", &vec![records]);
     let csv = |query| {
         String::from_utf8(api.bytes(&format!("/v1/topics/ids/messages?format=csv&limit=200&{query}")))
             .unwrap()

@@ -151,11 +151,9 @@ impl RefusedBatches {
 
     pub(crate) fn record_outcome(&mut self, attempt: Attempt, error: ErrorCode, now: Duration) {
         self.age(now);
-        let has_room = self.young.len() < GENERATION_ENTRIES_MAX
-            && self.young.len() + self.old.len() < 2 * GENERATION_ENTRIES_MAX;
         let oldest = match self.take(&attempt) {
             Some(oldest) if error.is_retriable() => oldest.updated(attempt, now),
-            None if error.is_retriable() && has_room => Refusal::new(attempt, now),
+            None if error.is_retriable() && !self.is_full() => Refusal::new(attempt, now),
             Some(oldest) if oldest.batch != attempt.batch => oldest,
             _ => return,
         };
@@ -169,9 +167,14 @@ impl RefusedBatches {
         self.young.remove(&attempt.key()).or_else(|| self.old.remove(&attempt.key()))
     }
 
+    fn is_full(&self) -> bool {
+        self.young.len() >= GENERATION_ENTRIES_MAX
+            || self.young.len() + self.old.len() >= 2 * GENERATION_ENTRIES_MAX
+    }
+
     fn age(&mut self, now: Duration) {
-        let is_full = self.young.len() >= GENERATION_ENTRIES_MAX;
-        if now >= self.young_since + if is_full { GENERATION_TIME_MIN } else { GENERATION_TIME } {
+        let lifetime = if self.is_full() { GENERATION_TIME_MIN } else { GENERATION_TIME };
+        if now >= self.young_since + lifetime {
             (self.old, self.young_since) = (mem::take(&mut self.young), now);
         }
     }
