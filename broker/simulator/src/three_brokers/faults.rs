@@ -165,6 +165,7 @@ impl Run {
             0..3 if self.controllers.is_empty() => self.replace_controller_disk(at),
             0..2 => self.nodes[at].replace_disk(),
             2 => self.nodes[at].remove_directory(METADATA_LOG),
+            _ if partitions.is_empty() => {}
             _ => {
                 let directory = &partitions[self.random.below(partitions.len() as u64) as usize];
                 self.nodes[at].remove_directory(directory);
