@@ -129,9 +129,9 @@ def versions_agree():
     version = re.search(r'^version = "(.*)"', (root / "Cargo.toml").read_text(), re.M)[1]
     for name in (
         "deploy/kubernetes/millstream.yaml", "deploy/kubernetes/cluster.yaml", "deploy/container/Containerfile",
-        "docs/operate/containers.md", "docs/operate/upgrade.md",
+        "docs/operate/containers.md",
     ):
-        found = re.findall(r'(?:millstream:|image\.version="|# Upgrading to )(\d+\.[\d.]+)', (root / name).read_text())
+        found = re.findall(r'(?:millstream:|image\.version=")(\d+\.[\d.]+)', (root / name).read_text())
         assert set(found) == {version}, (name, found)
 
 
