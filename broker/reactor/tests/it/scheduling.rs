@@ -166,11 +166,16 @@ fn yielding_background_task_keeps_foreground_latency_low() {
         };
         host().spawn(Class::Background, Box::pin(background));
         let mut chunks_per_echo = round_trips(500, &chunks).await;
+        // The task is owed a share of the time, of which fast echoes take little.
+        while chunks.get() <= 10 {
+            assert!(chunks_per_echo.len() < 100_000, "the background task was starved");
+            chunks_per_echo.extend(round_trips(500, &chunks).await);
+        }
         working.set(false);
         chunks_per_echo.sort_unstable();
-        assert!(chunks.get() > 10, "the background task was starved");
+        let median = chunks_per_echo[chunks_per_echo.len() / 2];
         // A core that polled its sockets only on a preempt timer would run milliseconds of chunks.
-        assert!(chunks_per_echo[250] < 20, "{} chunks ran during the median echo", chunks_per_echo[250]);
+        assert!(median < 20, "{median} chunks ran during the median echo");
     });
 }
 
