@@ -22,7 +22,56 @@ pub struct TailCache {
     aged_id: Cell<u64>,
 }
 
+/// What a cache holds, and what it has done since it was created.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CacheUsage {
+    pub limit_bytes: usize,
+    pub tail_bytes: usize,
+    /// Records that were read from disk.
+    pub window_bytes: usize,
+    pub index_bytes: usize,
+    /// All that segment writes have added.
+    pub written_bytes: u64,
+    /// Record bytes that readers got from memory.
+    pub hit_bytes: u64,
+    /// Record bytes that had to be read from disk.
+    pub miss_bytes: u64,
+    /// For how many calls of [`TailCache::age`] the oldest tail has been cached.
+    pub tail_age: u64,
+}
+
 impl TailCache {
+    /// Changes the limit. Only [`Self::trim`] and insertions evict.
+    #[doc(hidden)]
+    pub fn set_limit(&self, bytes: usize) {
+        let (windows, ahead) = (bytes / 8, bytes / 4);
+        self.tails.limit_bytes.set(bytes - windows - ahead);
+        self.windows.limit_bytes.set(windows);
+        self.ahead.limit_bytes.set(ahead);
+    }
+
+    /// Evicts a few chunks if the limit is exceeded. Returns false if another call would evict more.
+    #[doc(hidden)]
+    pub fn trim(&self) -> bool {
+        let evict =
+            |budget: &&Budget| budget.held_bytes.get() > budget.limit_bytes.get() && budget.evict_oldest();
+        !(0..64).all(|_| [&self.tails, &self.windows, &self.ahead].iter().any(evict))
+    }
+
+    #[doc(hidden)]
+    pub fn usage(&self) -> CacheUsage {
+        CacheUsage {
+            limit_bytes: [&self.tails, &self.windows, &self.ahead]
+                .iter()
+                .map(|it| it.limit_bytes.get())
+                .sum(),
+            tail_bytes: self.tails.held_bytes.get(),
+            window_bytes: self.windows.held_bytes.get() + self.ahead.held_bytes.get(),
+            ..CacheUsage::default()
+        }
+    }
+
     /// Creates a cache of at most `bytes`. Windows get an eighth of that, and read-ahead a quarter.
     pub fn new(bytes: usize) -> Self {
         let (windows, ahead) = (bytes / 8, bytes / 4);
@@ -39,7 +88,7 @@ impl TailCache {
     /// evicted before its reader arrives is a wasted read.
     pub(crate) fn try_reserve_ahead(&self, bytes: usize) -> bool {
         let in_flight = self.ahead_bytes.get() + bytes;
-        let has_capacity = self.ahead.held_bytes.get() + in_flight <= self.ahead.limit_bytes;
+        let has_capacity = self.ahead.held_bytes.get() + in_flight <= self.ahead.limit_bytes.get();
         if has_capacity {
             self.ahead_bytes.set(in_flight);
         }
@@ -48,7 +97,7 @@ impl TailCache {
 
     /// The size of a window that each of `readers` can count on, besides the one that it has finished.
     pub(crate) fn window_share(&self, readers: usize) -> usize {
-        self.windows.limit_bytes / (2 * readers.max(1))
+        self.windows.limit_bytes.get() / (2 * readers.max(1))
     }
 
     pub(crate) fn release_ahead(&self, bytes: usize) {
@@ -181,7 +230,7 @@ impl ChunkList {
 
 /// A memory limit and the eviction order of the chunks charged to it.
 struct Budget {
-    limit_bytes: usize,
+    limit_bytes: Cell<usize>,
     held_bytes: Cell<usize>,
     held_chunks: Cell<usize>,
     next_id: Cell<u64>,
@@ -192,7 +241,7 @@ struct Budget {
 impl Budget {
     fn new(limit_bytes: usize) -> Self {
         Self {
-            limit_bytes,
+            limit_bytes: Cell::new(limit_bytes),
             held_bytes: Cell::new(0),
             held_chunks: Cell::new(0),
             next_id: Cell::new(0),
@@ -208,7 +257,7 @@ impl Budget {
             list.chunks.borrow_mut().push_back((id, chunk));
             self.queue.borrow_mut().push_back((Rc::downgrade(list), id));
         }
-        while self.held_bytes.get() > self.limit_bytes && self.evict_oldest() {}
+        while self.held_bytes.get() > self.limit_bytes.get() && self.evict_oldest() {}
         self.prune_queue();
     }
 

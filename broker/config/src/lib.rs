@@ -23,6 +23,7 @@ pub mod kafka_variables;
 mod layers;
 pub mod listeners;
 pub mod membership;
+mod memory;
 pub mod metadata_log;
 pub(crate) mod pins;
 pub mod presentation;
@@ -70,6 +71,7 @@ pub use keys::PlainSettings;
 use keys::*;
 use layers::Layers;
 pub use listeners::{HTTP, HttpListener, Listener};
+pub use memory::MemoryPlan;
 pub use sources::{CommandLine, ConfigError, Sources};
 use validation::{Parts, validate};
 use values::{Origin, Problem, Values};
@@ -109,7 +111,7 @@ pub struct Config {
     pub pins: pins::Pins,
     /// The load, as a fraction of a core, from which a core gives up partitions. `None` disables balancing.
     pub core_balance_threshold: Option<f64>,
-    pub queued_max_request_bytes: usize,
+    pub memory: MemoryPlan,
     pub schema_registry: schema_registry::SchemaRegistry,
     pub groups: GroupSettings,
     pub group_defaults: GroupDefaults,
@@ -165,8 +167,6 @@ pub enum CoreCountSource {
 
 /// The default replication factor on a standalone node.
 const STANDALONE_REPLICATION_FACTOR: i16 = 1;
-/// The limit used when `queued.max.request.bytes` is -1.
-const QUEUED_REQUEST_BYTES: usize = 512 << 20;
 /// The memory budget of a decoded request: a factor per request byte, a base and a maximum. A request with
 /// 100,000 topics fits. Some responses take ten times as much memory as their request.
 const REQUEST_WEIGHT: usize = 16;
@@ -294,6 +294,15 @@ impl Config {
         self.cores[core].tail_cache_bytes
     }
 
+    /// A core's `tail_cache_bytes`, if that is set.
+    pub fn cache_bytes_max(&self, core: usize) -> Option<usize> {
+        let own = &self.cores[core];
+        own.values
+            .given(TAIL_CACHE_BYTES)
+            .or(self.values.given(TAIL_CACHE_BYTES))
+            .map(|_| own.tail_cache_bytes)
+    }
+
     /// Returns `None` if the core has no commit log.
     pub fn commit_log_limits(&self, core: usize) -> Option<storage::commit_log::Limits> {
         Some(self.cores[core].commit_log).filter(|it| it.file_bytes > 0 && it.segment_write_bytes > 0)
@@ -352,7 +361,7 @@ fn build(layers: Layers, parts: Parts, sources: &Sources<'_>) -> Config {
         core_count_source: cores::count_source(&values, tables.len()),
         pins,
         core_balance_threshold: cores::balance_threshold(&values),
-        queued_max_request_bytes: queued_max_request_bytes(&values),
+        memory: MemoryPlan::of(&values),
         groups: GroupSettings { authorizer: authorizer.clone(), ..groups::settings(&values) },
         group_defaults: groups::defaults(&values),
         schema_registry: schema_registry::SchemaRegistry::of(&values),
@@ -386,11 +395,6 @@ fn notes(values: &Values, kafka_findings: &[kafka_file::Findings], obstacle: Opt
 
 fn closed_listener_notes(values: &Values, why: &str) -> Vec<String> {
     controller_listeners::notes(values, &format!(", so no other node can join this one: {why}"))
-}
-
-/// Kafka: -1 means "no limit". No broker can honor that, so a default limit applies.
-fn queued_max_request_bytes(values: &Values) -> usize {
-    usize::try_from(values.get(QUEUED_MAX_REQUEST_BYTES)).unwrap_or(QUEUED_REQUEST_BYTES)
 }
 
 /// Returns a configured replication factor, or 1 for a single-node configuration.

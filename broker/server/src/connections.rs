@@ -34,12 +34,12 @@ pub(crate) mod balancer;
 mod controller_listener;
 mod expiry;
 pub(crate) mod meter;
-mod read_budget;
+pub(crate) mod transfers;
 
 use balancer::ConnectionBalancer;
 use controller_listener::{ControllerConnection, ControllerListener};
 use meter::{ActiveConnections, ConnectionMeter};
-use read_budget::ReadBudget;
+use transfers::Transfers;
 
 /// One client's connection.
 pub(crate) struct Connection {
@@ -53,6 +53,7 @@ pub(crate) struct Connection {
     pub(crate) active_ns: Cell<u64>,
     /// The number of requests that were read and whose responses are not written yet.
     pub(crate) in_flight: Cell<usize>,
+    pub(crate) transfers: Transfers,
 }
 
 impl Connection {
@@ -183,7 +184,6 @@ pub(crate) struct Connections {
     /// Distributes connections among the cores. This field and the next are used only on core 0.
     pub(crate) balancer: RefCell<ConnectionBalancer>,
     limits: RefCell<ConnectionLimits>,
-    read_budget: ReadBudget,
     pub(crate) controller_listener: ControllerListener,
     next_id: Cell<u64>,
     open: RefCell<BTreeMap<u64, Rc<Connection>>>,
@@ -206,8 +206,7 @@ impl Connections {
             bound_listeners: RefCell::default(),
             balancer: RefCell::new(ConnectionBalancer::new(context.cores)),
             limits: RefCell::new(context.config.connection_limits.clone()),
-            read_budget: ReadBudget::new(context.config.queued_max_request_bytes / context.cores),
-            controller_listener: ControllerListener::new(&context),
+            controller_listener: ControllerListener::new(),
             next_id: Cell::new(0),
             open: RefCell::default(),
             active: ActiveConnections::default(),
@@ -262,10 +261,6 @@ impl Connections {
         if is_controller { self.controller_listener.is_closed.get() } else { self.context.is_closing() }
     }
 
-    pub(crate) fn read_budget(&self, is_controller: bool) -> &ReadBudget {
-        if is_controller { &self.controller_listener.read_budget } else { &self.read_budget }
-    }
-
     /// Closes the connections that have been idle since `before_ns`.
     fn close_idle(&self, before_ns: u64) -> usize {
         let open = self.open.borrow();
@@ -285,10 +280,11 @@ impl Connections {
         }
     }
 
-    /// Closes the given connections, if they are still open.
-    fn close(&self, ids: &[u64]) {
+    /// Closes the connections that hold memory for which others wait, and make no progress.
+    fn close_blocking(&self, now_ns: u64) -> usize {
         let open = self.open.borrow();
-        ids.iter().filter_map(|id| open.get(id)).for_each(|connection| connection.conn.close());
+        let blocking = open.values().filter(|it| it.transfers.blocks_others(&self.context.memory, now_ns));
+        blocking.map(|connection| connection.conn.close()).count()
     }
 
     /// Releases the subscriptions of connections that have stopped fetching without a session.

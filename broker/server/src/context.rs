@@ -8,10 +8,12 @@ use std::sync::Arc;
 use cluster::metadata::Image;
 use config::{Config, DynamicSettings};
 use reactor::host;
+use storage::cache::TailCache;
 use tokio::sync::Mutex;
 
 use crate::flight_recorder::FlightRecorder;
 use crate::mailbox::Mailbox;
+use crate::memory::Memory;
 use crate::metrics::Metrics;
 use crate::placement::Placement;
 use crate::promise::{Promise, promise};
@@ -47,6 +49,7 @@ pub(crate) struct CoreContext {
     pub(crate) recorder: FlightRecorder,
     pub(crate) placement: Rc<Placement>,
     pub(crate) mailbox: Rc<Mailbox>,
+    pub(crate) memory: Rc<Memory>,
     /// The shutdown has started: no new connections are accepted, and requests in flight complete.
     pub(crate) closing: Signal,
     /// Everything is closed and the core may exit.
@@ -54,7 +57,12 @@ pub(crate) struct CoreContext {
 }
 
 impl CoreContext {
-    pub(crate) fn new(config: Arc<Config>, cluster_id: &str, metrics: Rc<Metrics>) -> Self {
+    pub(crate) fn new(
+        config: Arc<Config>,
+        cluster_id: &str,
+        metrics: Rc<Metrics>,
+        cache: Rc<TailCache>,
+    ) -> Self {
         let (core, cores) = (host().core(), host().cores());
         let observer = metrics.clone();
         reactor::fsyncs::observe(move |duration_ns| observer.record_fsync(duration_ns));
@@ -70,6 +78,7 @@ impl CoreContext {
             kraft_version: Cell::new(0),
             is_single_node: Cell::new(config.may_be_single_node()),
             mailbox: Rc::new(Mailbox::new(core, cores, metrics.clone(), placement.clone())),
+            memory: Memory::new(&config.memory, (core, cores), cache, config.cache_bytes_max(core)),
             placement,
             metrics,
             recorder: FlightRecorder::new(config.stall_warning_us),

@@ -23,6 +23,7 @@ use crate::placement::PartitionId;
 use crate::promise::spawn_task;
 use crate::replication::throttles::Throttles;
 
+pub(crate) mod allowance;
 mod connection;
 pub(crate) mod fetcher;
 mod links;

@@ -18,6 +18,7 @@ mod flight_recorder;
 pub mod loggers;
 mod mailbox;
 mod maintenance;
+mod memory;
 pub mod metadata;
 pub mod metrics;
 mod net;

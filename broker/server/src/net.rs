@@ -1,5 +1,6 @@
 //! Client connections: accepting them, framing requests and writing responses.
 
+mod admission;
 mod affinity;
 mod close_log;
 pub(crate) mod connection;

@@ -11,6 +11,9 @@ use security::sasl::scram::{Credential, Hash};
 use storage::disk::{Class, LocalFuture};
 
 use crate::auth::authorization::audit;
+use crate::mailbox;
+use crate::memory::MemoryManager;
+pub use crate::memory::MemorySample;
 use crate::metrics::Snapshot;
 use crate::metrics::groups::{Lag, Position};
 pub use crate::replication::readiness::{NotReady, explain};
@@ -27,6 +30,11 @@ pub fn restart_problems() -> LocalFuture<'static, Vec<String>> {
 
 pub fn collect_metrics() -> LocalFuture<'static, Snapshot> {
     Box::pin(gauges::collect_metrics(current_shard()))
+}
+
+/// Adapts the caches to the process's and the host's memory. Core 0 only.
+pub fn report_memory(sample: MemorySample) {
+    mailbox::local::<MemoryManager>().record_sample(sample);
 }
 
 /// Measures the lag of those positions that this core is responsible for.

@@ -22,6 +22,7 @@ use crate::fetch::FetchService;
 use crate::mailbox;
 use crate::maintenance::Maintenance;
 use crate::maintenance::catalogues::ClosedLogs;
+use crate::memory::MemoryManager;
 use crate::metadata::ControllerClient;
 use crate::partition::log_dir::LogDir;
 use crate::partition::partitions::Partitions;
@@ -149,6 +150,7 @@ impl Shard {
         mailbox::register(&self.coordinators);
         mailbox::register(self);
         mailbox::register(&self.quotas);
+        mailbox::register(&self.context.memory);
         mailbox::register(&self.replication.throttles);
         mailbox::register(&self.controller);
         mailbox::register(&self.coordinators.producer_ids);
@@ -166,6 +168,7 @@ impl Shard {
         let mover = Mover::new(context, partitions, maintenance, replication, self.share.deliveries.clone());
         mailbox::register(&Rc::new(mover));
         if self.context.core == 0 {
+            mailbox::register(&Rc::new(MemoryManager::new(&self.context.config.memory, self.context.cores)));
             mailbox::register(&Rc::new(publisher::Publisher::new(self.context.clone())));
         }
     }

@@ -121,7 +121,9 @@ pub enum Progress {
 async fn run_core(launch: Arc<Launch>, store: Option<Rc<dyn Store>>) {
     let metrics = Rc::new(Metrics::default());
     let log_dirs = LogDir::for_all_dirs(&launch.config, &launch.locations, &metrics);
-    let context = Rc::new(CoreContext::new(launch.config.clone(), &launch.cluster_id, metrics));
+    let cache = log_dirs[0].cache.clone();
+    let context = Rc::new(CoreContext::new(launch.config.clone(), &launch.cluster_id, metrics, cache));
+    host().spawn(Class::Append, Box::pin(context.memory.clone().run()));
     let auth = Auth::new(context.clone(), launch.keys.of_listeners.clone(), launch.keys.client_keys());
     let shard = Shard::install(context, log_dirs, auth, launch.keys.to_brokers.clone(), store);
     // Order: no job may reach a core before its components are registered.

@@ -36,6 +36,8 @@ table! {
          of its CPUs.") => PINNING: String;
     node("cores", String, Text("auto"), Any, High, Honoured,
         "Number of cores if there is no `[[core]]` table; `auto` uses all CPUs available to this process.") => CORES: String;
+    node("memory_bytes", Long, Null, AtLeast(32 << 20), High, Honoured,
+        "The memory limit of the process. What requests do not use caches recent records.") => MEMORY_BYTES: Option<usize>;
     node("helper_cpus", List, Null, Elements { may_be_empty: false }, Medium, Honoured,
         "The CPUs for all threads other than pinned cores, such as `0-1,16-17`. By default, those of the \
          affinity mask that have no core, preferably neither isolated nor SMT siblings of a core.") => HELPER_CPUS: Vec<String>;

@@ -35,6 +35,7 @@ const LAYERS: &[&[&str]] = &[
     &["metadata"],
     &["partition"],
     &["context"],
+    &["memory"],
     &["flight_recorder", "mailbox"],
     &[
         "fair_work",

@@ -15,13 +15,16 @@ use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
 use protocol::fetch::FetchRequestView;
 use reactor::host;
+use reactor::timeout::with_timeout;
 
 use crate::auth::authorization::Permissions;
 use crate::connections::Caller;
+use crate::fetch::allowance::Grant;
 use crate::fetch::fetcher::{FetchLimits, Fetcher, RoutingContext};
 use crate::fetch::partitions::{CachedPartitions, FetchMode, PartitionKey, Rejection, Route, TopicRef};
 use crate::fetch::sessions::{FINAL_EPOCH, INITIAL_EPOCH, NewSession};
 use crate::fetch::{Admission, FetcherLease};
+use crate::memory::Use;
 use crate::placement::PartitionId;
 use crate::replication::throttles::ThrottleSide;
 use crate::request::{CloseReason, Header, Reply, Request};
@@ -73,6 +76,8 @@ fn admit(shard: &Rc<Shard>, request: &FetchRequestView<'_>, version: i16) -> Adm
 const TOPIC_IDS_FROM: i16 = 13;
 /// Kafka: clients before this version cannot fetch from a follower.
 const FOLLOWER_READS_FROM: i16 = 11;
+/// Half of the time after which clients give up on a request by default.
+const MEMORY_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum FetchKind {
@@ -115,12 +120,17 @@ impl Fetch<'_> {
     async fn serve(&self, mut lease: FetcherLease, kind: FetchKind) -> Reply {
         let Self { shard, caller, header, .. } = *self;
         let mut session_id = if kind == FetchKind::Incremental { self.request.session_id } else { 0 };
-        let is_valid = self.read(lease.fetcher()).await;
+        let mut grant = self.grant().await;
+        let is_valid = match &mut grant {
+            Some(grant) => self.read(lease.fetcher(), grant).await,
+            None => true,
+        };
         let partitions = &mut lease.fetcher().partitions;
         let throttle_ms = if is_valid { self.throttle_time_ms(partitions) } else { 0 };
+        let (is_withheld, is_limited) = (throttle_ms > 0 || grant.is_none(), partitions.is_limited());
         let reply = if !is_valid {
             response::invalid_request(shard, header, &self.request)
-        } else if throttle_ms > 0 {
+        } else if is_withheld {
             // Kafka: a throttled fetch gets an empty response, and the session continues as if the fetch had
             // not happened.
             response::empty(shard, header, ErrorCode::NONE, session_id, throttle_ms)
@@ -140,7 +150,7 @@ impl Fetch<'_> {
                 .filter(|it| !self.is_follower() && shard.context.core_nodes(&it.listener).is_none());
             response::partitions(shard, caller, header, session_id, partitions)
         };
-        partitions.end_fetch(is_valid && throttle_ms <= 0);
+        partitions.end_fetch(is_valid && !is_withheld);
         let is_oversized = partitions.is_oversized();
         match session_id {
             0 if is_oversized => drop(lease),
@@ -149,14 +159,32 @@ impl Fetch<'_> {
             0 => caller.fetch_state.keep(lease),
             id => lease.put_back(id).await,
         }
+        if let Some(grant) = grant {
+            caller.fetch_state.allowance.finish(grant, is_limited);
+        }
         reply
+    }
+
+    /// Waits for the response's memory. `None` if there is none in time.
+    async fn grant(&self) -> Option<Grant> {
+        let Self { shard, caller, request, .. } = self;
+        let usage = if self.is_from_broker() { Use::Replication } else { Use::Fetch };
+        let size = |bytes: i32| usize::try_from(bytes.min(shard.context.config.fetch_max_bytes)).unwrap_or(0);
+        let (memory, sizes) = (&shard.context.memory, (size(request.min_bytes), size(request.max_bytes)));
+        match caller.fetch_state.allowance.try_grant(memory, usage, sizes) {
+            Ok(grant) => Some(grant),
+            Err(need) => {
+                Box::pin(with_timeout(MEMORY_TIMEOUT, memory.acquire(usage, need))).await.map(Grant::reserved)
+            }
+        }
     }
 
     /// Reads until `min_bytes` are available or `max_wait_ms` elapses. Returns false if the entire request is
     /// rejected.
-    async fn read(&self, fetcher: &mut Fetcher) -> bool {
+    async fn read(&self, fetcher: &mut Fetcher, grant: &mut Grant) -> bool {
         let Self { shard, caller, request, .. } = self;
-        let bytes_max = request.max_bytes.min(self.bytes_max());
+        let bytes_max =
+            request.max_bytes.min(self.bytes_max()).min(grant.bytes_max.try_into().unwrap_or(i32::MAX));
         let isolation_is_known = matches!(request.isolation_level, 0 | 1);
         let metadata_version = shard.fetch.metadata_version();
         // Kafka: an unknown isolation level is rejected, unless no partition is readable anyway.
@@ -167,9 +195,9 @@ impl Fetch<'_> {
             bytes_max: usize::try_from(bytes_max).unwrap_or(0),
             deadline_ns: if is_rejected { 0 } else { host().now_ns() + wait.as_nanos() as u64 },
         };
-        caller
-            .quota_state
-            .add_cpu_time(fetcher.read(&shard.fetch, limits, &caller.fetch_state, &caller.timer).await);
+        let reading =
+            fetcher.read(&shard.fetch, limits, &mut grant.charge, &caller.fetch_state, &caller.timer);
+        caller.quota_state.add_cpu_time(reading.await);
         if shard.fetch.metadata_version() != metadata_version {
             fetcher.partitions.withhold_revoked(may_read(self.permissions(), self.is_follower()));
         }
@@ -258,11 +286,9 @@ impl Fetch<'_> {
 
     /// Creates a fetch session for these partitions. Returns its id, or 0 if the session cache is full.
     async fn open_session(&self, partitions: &mut CachedPartitions) -> i32 {
-        let is_follower = self.shard.context.image.borrow().brokers.contains_key(&self.request.replica_id)
-            && self.permissions().allow(Operation::ClusterAction, Resource::CLUSTER);
         let opening = NewSession {
             uses_ids: self.header.version >= TOPIC_IDS_FROM,
-            is_follower,
+            is_follower: self.is_from_broker(),
             partitions: partitions.len(),
         };
         let id = self.shard.fetch.open_session(self.choose_session_core(partitions), opening).await;
@@ -291,6 +317,13 @@ impl Fetch<'_> {
 
     fn is_follower(&self) -> bool {
         self.request.replica_id >= 0
+    }
+
+    /// Any client can send a replica id.
+    fn is_from_broker(&self) -> bool {
+        self.is_follower()
+            && self.shard.context.image.borrow().brokers.contains_key(&self.request.replica_id)
+            && self.permissions().allow(Operation::ClusterAction, Resource::CLUSTER)
     }
 
     fn permissions(&self) -> Permissions<'_> {

@@ -14,7 +14,9 @@ use protocol::messages::share_fetch_request::FetchPartition;
 use reactor::host;
 
 use crate::connections::Caller;
+use crate::fetch::allowance::RESERVED_BYTES_MIN;
 use crate::fetch::sessions::{FINAL_EPOCH, INITIAL_EPOCH};
+use crate::memory::{Need, Use};
 use crate::placement::PartitionId;
 use crate::request::share_session::{PartitionAcknowledgements, SessionRequest};
 use crate::request::{Reply, Request, check_partition_count};
@@ -100,6 +102,8 @@ fn limits(
     let shard = &request.shard;
     let mut bytes_max =
         usize::try_from(body.max_bytes.min(shard.context.config.fetch_max_bytes)).unwrap_or(0);
+    let need = Need::between(RESERVED_BYTES_MIN, bytes_max);
+    bytes_max = bytes_max.min(shard.context.memory.suggested_bytes(Use::Fetch, need));
     if shard.quotas.are_set() {
         bytes_max = bytes_max.min(shard.quotas.fetch_bytes_max(&request.caller.quota_client(client_id)));
     }

@@ -1,12 +1,10 @@
-//! The connections of the controller listeners, which core 0 serves. They have counts and request memory of
+//! The connections of the controller listeners, which core 0 serves. They have connection counts of
 //! their own, so that clients cannot use up what the quorum needs, and they outlive the broker's shutdown.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
 
 use super::balancer::ConnectionBalancer;
-use super::read_budget::ReadBudget;
-use crate::context::CoreContext;
 use crate::metadata::Voter;
 
 /// What a connection to a controller listener has in addition to a client's.
@@ -25,17 +23,15 @@ pub(crate) struct ControllerListener {
     next_id: Cell<u64>,
     pub(super) is_closed: Cell<bool>,
     pub(super) balancer: RefCell<ConnectionBalancer>,
-    pub(super) read_budget: ReadBudget,
 }
 
 impl ControllerListener {
-    pub(super) fn new(context: &CoreContext) -> Self {
+    pub(super) fn new() -> Self {
         Self {
             voter: OnceCell::new(),
             next_id: Cell::new(0),
             is_closed: Cell::new(false),
             balancer: RefCell::new(ConnectionBalancer::new(1)),
-            read_budget: ReadBudget::new(context.config.queued_max_request_bytes / context.cores),
         }
     }
 

@@ -32,14 +32,13 @@ impl Connections {
 
     pub(crate) fn close_stalled(&self) {
         self.expire_fetch_state(host().now_ns());
-        let mut stalled = self.read_budget.stalled(host().now_ns());
-        stalled.extend(self.controller_listener.read_budget.stalled(host().now_ns()));
-        if !stalled.is_empty() {
+        let connections = self.close_blocking(host().now_ns());
+        if connections > 0 {
             tracing::warn!(
-                connections = stalled.len(),
-                "closed stalled connections whose unfinished requests fill queued.max.request.bytes"
+                connections,
+                "closed stalled connections, because others wait for their memory (`memory_bytes`, \
+                 `queued.max.request.bytes`)"
             );
-            self.close(&stalled);
         }
     }
 

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use reactor::host;
 
+use super::allowance::Allowance;
 use super::{FetchService, FetcherLease};
 
 /// A client that is still consuming fetches again within this time.
@@ -17,6 +18,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(crate) struct ConnectionFetchState {
+    pub(crate) allowance: Allowance,
     /// The fetcher of the last fetch outside a session, and when that fetch ended.
     cached: RefCell<Option<(FetcherLease, u64)>>,
     is_disconnected: Cell<bool>,

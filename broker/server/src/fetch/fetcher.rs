@@ -14,6 +14,7 @@ use super::links::LinkState;
 use super::messages::{Command, FetcherId, ReadCommand, Report, ReportKind};
 use super::partitions::{CachedPartitions, FetchMode, PartitionKey, Rejection, Route};
 use super::{ConnectionFetchState, FetchService, Inbox, send_command};
+use crate::memory::Charge;
 use reactor::timeout::Timer;
 
 /// A set of subscribed partitions. It moves between cores with its session's fetches.
@@ -80,6 +81,7 @@ impl Fetcher {
         &mut self,
         service: &Rc<FetchService>,
         limits: FetchLimits,
+        charge: &mut Charge,
         connection: &ConnectionFetchState,
         timer: &Timer,
     ) -> u64 {
@@ -98,6 +100,7 @@ impl Fetcher {
             }
             let partitions = &mut fetch.fetcher.partitions;
             partitions.trim_to(limits.bytes_max);
+            charge.resize(partitions.bytes());
             let awaits_download = service.context.config.tiering.is_some() && partitions.awaits_download();
             if !is_over && (awaits_download || !partitions.has_enough(limits.bytes_min)) {
                 is_over = !fetch.wait(fetch.deadline_ns(awaits_download), connection, timer).await;

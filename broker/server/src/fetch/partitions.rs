@@ -350,6 +350,11 @@ impl CachedPartitions {
         self.changed().any(|it| it.result.is_downloading) && !self.has_enough(1)
     }
 
+    /// Whether a byte limit has kept records out of the current fetch.
+    pub(crate) fn is_limited(&self) -> bool {
+        self.changed().any(|it| it.result.is_limited)
+    }
+
     /// The record bytes that the current fetch has found.
     pub(crate) fn bytes(&self) -> usize {
         self.changed().map(|entry| entry.result.bytes).sum()

@@ -89,7 +89,9 @@ fn explain_stage(request: &SlowRequest, stage: Stage, stage_ns: u64) -> Finding 
         append.map_or((request.core, String::new()), |it| (it.core, it.log_dir.display().to_string()));
     let text = match stage {
         Stage::Receive => format!("the request took {time} to arrive from the client"),
-        Stage::Memory => format!("it waited {time} for memory within `queued.max.request.bytes`"),
+        Stage::Memory => {
+            format!("it waited {time} for memory within `memory_bytes` or `queued.max.request.bytes`")
+        }
         Stage::Queue => format!("it waited {time} for core {}", request.core),
         Stage::EarlierRequests => format!("it waited {time} for earlier requests of its connection"),
         Stage::Handler if request.api == ApiKey::Fetch => format!("reading the records took {time}"),

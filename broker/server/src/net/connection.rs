@@ -12,16 +12,16 @@ use std::time::Duration;
 use reactor::{Conn, Socket, budget, host};
 
 use bytes::{Buf, Bytes};
-use protocol::api_key::ApiKey;
 
 use super::affinity::Affinity;
 use super::frames::{FrameError, FrameReader};
-use super::recording::{Departure, NextArrival};
+use super::recording::{Completed, Departure, NextArrival};
 use super::replies::{Batch, ResponseQueue, WriteAction};
-use super::{close_log, large_write, throttle};
+use super::{admission, close_log, large_write, throttle};
 use crate::api;
 use crate::connections::Connection;
 use crate::flight_recorder::request::Stage;
+use crate::memory::{Charge, Need, Use};
 use crate::request::group::pace_request;
 use crate::shard::Shard;
 use reactor::timeout::with_timeout;
@@ -55,7 +55,7 @@ pub(crate) struct ConnectionTask {
 impl ConnectionTask {
     pub(crate) fn new(shard: Rc<Shard>, connection: Rc<Connection>, number: u64) -> Self {
         shard.auth.require_authentication(&connection.caller);
-        let replies = ResponseQueue::new(shard.context.metrics.clone());
+        let replies = ResponseQueue::new(shard.context.metrics.clone(), shard.context.memory.clone());
         Self {
             shard,
             connection,
@@ -151,18 +151,19 @@ impl ConnectionTask {
     }
 
     async fn read_requests(&self, mut affinity: Affinity) -> Result<Option<Migration>, ReadError> {
-        let Self { shard, connection, number, replies, .. } = self;
-        let share = shard.connections.read_budget(connection.caller.controller.is_some()).share(*number);
-        let mut frames = FrameReader::default();
+        let Self { shard, connection, replies, .. } = self;
+        let (mut frames, mut charge) = (FrameReader::default(), None);
         loop {
-            while self.wait_until_ready().await
+            // A request that has its memory must not wait with it.
+            while (charge.is_some() || self.wait_until_ready().await)
                 && !self.is_closing()
                 && let Some(frame) = frames.next(shard.auth.frame_bytes_max(&connection.caller))?
             {
+                connection.transfers.end_read();
                 if let Some(turn) = pace_request(&shard.coordinators, &frame) {
                     turn.await;
                 }
-                let target_core = self.handle(frame, &mut affinity)?;
+                let target_core = self.handle(frame, charge.take(), &mut affinity)?;
                 if let Some(core) = target_core
                     && frames.held_bytes() == 0
                     && let Some((socket, session)) = Box::pin(self.release()).await
@@ -178,13 +179,9 @@ impl ConnectionTask {
                     self.yield_if_spent().await;
                 }
             }
-            if replies.has_ended() || self.is_closing() {
+            if replies.has_ended() || self.is_closing() || !self.admit(&mut frames, &mut charge).await {
                 return Ok(None);
             }
-            if share.wait_for_capacity(frames.held_bytes()).await {
-                self.next_arrival.record_pause(Stage::Memory);
-            }
-            frames.reserve(|bytes| share.try_reserve(bytes));
             let read = frames.read(&*connection.conn).await?;
             if read == 0 {
                 return Ok(None);
@@ -195,6 +192,41 @@ impl ConnectionTask {
                 self.yield_if_spent().await;
             }
         }
+    }
+
+    /// Precedes each read, and charges a large request as a whole. Returns false if the connection has ended.
+    async fn admit(&self, frames: &mut FrameReader, charge: &mut Option<Charge>) -> bool {
+        let (memory, caller) = (&self.shard.context.memory, &self.connection.caller);
+        if memory.is_scarce(Use::Produce) {
+            frames.shorten_read();
+        }
+        let Some((api, bytes)) = frames.large_frame() else { return true };
+        let (usage, need) = (admission::read_use(caller, api), Need::exactly(bytes));
+        if charge.is_none() {
+            *charge = memory.try_acquire(usage, need);
+        }
+        if charge.is_none() {
+            *charge = Box::pin(self.wait_for_memory(usage, need)).await;
+            self.next_arrival.record_pause(Stage::Memory);
+        }
+        self.connection.transfers.record_read(usage, frames.held_bytes(), bytes, host().now_ns());
+        charge.is_some()
+    }
+
+    async fn wait_for_memory(&self, usage: Use, need: Need) -> Option<Charge> {
+        let mut acquiring = pin!(async {
+            self.replies.wait_until_drained().await;
+            self.shard.context.memory.acquire(usage, need).await
+        });
+        while !self.replies.has_ended() && !self.is_closing() {
+            if let Some(charge) = with_timeout(CHECK_INTERVAL, acquiring.as_mut()).await {
+                return Some(charge);
+            }
+            if self.connection.conn.peer_is_done() {
+                self.record_disconnect();
+            }
+        }
+        None
     }
 
     async fn yield_if_spent(&self) {
@@ -248,11 +280,16 @@ impl ConnectionTask {
     }
 
     /// Dispatches one request. Returns the core to which the connection should migrate, if any.
-    fn handle(&self, frame: Bytes, affinity: &mut Affinity) -> Result<Option<usize>, ReadError> {
+    fn handle(
+        &self,
+        frame: Bytes,
+        charge: Option<Charge>,
+        affinity: &mut Affinity,
+    ) -> Result<Option<usize>, ReadError> {
         let Self { shard, connection, replies, .. } = self;
-        let request_bytes = frame.len();
         let timing = shard.context.metrics.request_started(&frame, host().now_ns());
         timing.name_work();
+        let charge = admission::request_charge(&shard.context.memory, timing.api, frame.len(), charge);
         shard.connections.count_request(self.number, &connection.caller, &frame);
         let is_only_request = replies.len() == 0;
         shard.context.mailbox.take_cores_used();
@@ -260,7 +297,7 @@ impl ConnectionTask {
         let reply = dispatch(shard, &connection.caller, frame);
         let target_core = affinity.record_request(shard.context.mailbox.take_cores_used(), is_only_request);
         connection.in_flight.set(replies.len() + 1);
-        if replies.push(reply, request_bytes, timing, self.next_arrival.take()) {
+        if replies.push(reply, charge, timing, self.next_arrival.take()) {
             Ok(target_core)
         } else {
             Err(ReadError::Rejected)
@@ -295,8 +332,8 @@ impl ConnectionTask {
             let written = match write_directly(&*connection.conn, &mut batch.responses.parts) {
                 Ok(()) if !batch.responses.parts.is_empty() => {
                     ready_ns = Some(host().now_ns());
-                    let is_consumer = self.is_for_consumer(&batch);
-                    large_write::write(&*connection.conn, &mut batch.responses.parts, is_consumer).await
+                    let usage = self.held_up_by(&batch);
+                    large_write::write(connection, &mut batch.responses.parts, usage).await
                 }
                 written => written,
             };
@@ -320,10 +357,14 @@ impl ConnectionTask {
         connection.conn.close();
     }
 
-    fn is_for_consumer(&self, batch: &Batch) -> bool {
-        let (caller, fetches) = (&self.connection.caller, [ApiKey::Fetch as i16, ApiKey::ShareFetch as i16]);
-        let is_node = caller.controller.is_some() || caller.fetch_state.is_follower();
-        !is_node && batch.requests.iter().any(|it| fetches.contains(&it.timing.api))
+    /// The memory that stays charged until a batch is written: its records, or the requests behind it.
+    fn held_up_by(&self, batch: &Batch) -> Use {
+        let usage = |(request, charge): &(Completed, Charge)| match charge.usage() {
+            Use::Requests => admission::request_use(request.timing.api),
+            records => records,
+        };
+        let largest = batch.requests.iter().max_by_key(|(request, _)| request.response_bytes);
+        largest.map_or(Use::Requests, usage)
     }
 
     fn record_sent(&self, mut batch: Batch, mut departure: Departure) {
@@ -331,7 +372,7 @@ impl ConnectionTask {
         connection.active_ns.set(departure.sent_ns);
         shard.context.metrics.sent_bytes.add(sent_bytes);
         shard.connections.count_sent(self.number, &connection.caller, sent_bytes);
-        for request in batch.requests.drain(..) {
+        for (request, _charge) in batch.requests.drain(..) {
             shard.context.metrics.request_completed(
                 &request.timing,
                 request.response_bytes,

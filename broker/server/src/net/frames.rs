@@ -9,6 +9,8 @@ use bytes::{Buf, Bytes, BytesMut};
 
 use reactor::timeout::with_timeout;
 
+use super::admission::FREE_BYTES;
+
 /// Bounds on the buffer space for one read. The length that a frame announces never suffices to get more.
 const READ_BYTES_MIN: usize = 1 << 10;
 const READ_BYTES_MAX: usize = 256 << 10;
@@ -95,11 +97,18 @@ impl FrameReader {
         Ok(read)
     }
 
-    /// Must precede each read. Unless its memory is granted, a frame's buffer grows as the bytes arrive.
-    pub(super) fn reserve(&mut self, try_reserve: impl FnOnce(usize) -> bool) {
-        if !try_reserve(self.presized_bytes().unwrap_or(0)) {
-            self.previous_frame_bytes = 0;
-        }
+    /// The API key and size of an incomplete frame that must be charged before more of it is read. Announcing
+    /// a frame is not enough for that.
+    pub(super) fn large_frame(&self) -> Option<(i16, usize)> {
+        let api = i16::from_be_bytes(*self.buffer.get(4..)?.first_chunk()?);
+        let bytes = self.buffer.len() + self.missing();
+        let is_due = self.buffer.len() >= FREE_BYTES || self.presized_bytes().is_some();
+        (is_due && bytes > FREE_BYTES).then_some((api, bytes))
+    }
+
+    /// Keeps the next read from taking in much that is not charged.
+    pub(super) fn shorten_read(&mut self) {
+        self.read_bytes = self.read_bytes.min(FREE_BYTES);
     }
 
     /// The known size of the current frame, if the previous one justifies allocating that at once.
@@ -224,15 +233,13 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_is_presized_only_if_its_memory_is_granted() {
-        for (available, presized) in [(200_004, 200_000), (200_003, 0)] {
-            let mut frames = reader_with(&frame(70_000));
+    fn a_frame_is_charged_before_it_is_presized_but_not_for_its_announcement() {
+        for (previous, received, is_charged) in [(70_000, 6, true), (100, 6, false), (100, FREE_BYTES, true)]
+        {
+            let mut frames = reader_with(&frame(previous));
             frames.next(usize::MAX).unwrap().unwrap();
-            frames.grow();
-            frames.buffer.put_i32(200_000);
-            frames.reserve(|bytes| bytes <= available);
-            frames.grow();
-            assert_eq!(frames.spare_capacity(), presized + READ_BYTES_MIN);
+            frames.buffer.put(&frame(200_000)[..received]);
+            assert_eq!(frames.large_frame(), is_charged.then_some((0x0707, 200_004)));
         }
     }
 

@@ -3,30 +3,40 @@
 use std::io;
 
 use bytes::Bytes;
-use reactor::{Conn, budget, host};
+use reactor::{budget, host};
 use storage::disk::Class;
+
+use crate::connections::Connection;
+use crate::memory::Use;
 
 /// Encrypting and sending this much takes about one budget.
 const PIECE_BYTES: usize = 256 << 10;
 
 /// A consumer that gets more than one piece at once is catching up, which is read work.
-pub(super) async fn write(conn: &dyn Conn, mut parts: &mut [Bytes], is_consumer: bool) -> io::Result<()> {
+pub(super) async fn write(connection: &Connection, mut parts: &mut [Bytes], usage: Use) -> io::Result<()> {
     if parts.iter().map(Bytes::len).sum::<usize>() <= PIECE_BYTES {
-        return conn.write(parts).await;
+        return write_piece(connection, parts, usage).await;
     }
     while !parts.is_empty() {
-        if is_consumer {
+        if usage == Use::Fetch {
             host().yield_as(Class::Read).await;
         } else {
             budget::yield_if_spent().await;
         }
         let (last, rest) = split_piece(parts);
-        conn.write(&parts[..=last]).await?;
+        write_piece(connection, &parts[..=last], usage).await?;
         let next = last + usize::from(rest.is_empty());
         parts[last] = rest;
         parts = &mut parts[next..];
     }
     Ok(())
+}
+
+async fn write_piece(connection: &Connection, parts: &[Bytes], usage: Use) -> io::Result<()> {
+    connection.transfers.start_write(usage, host().now_ns());
+    let written = connection.conn.write(parts).await;
+    connection.transfers.end_write();
+    written
 }
 
 /// Shortens the last part of the first piece. Returns its index, and its remainder.

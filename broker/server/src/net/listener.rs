@@ -17,6 +17,7 @@ use storage::disk::Class;
 use super::affinity::Affinity;
 use super::connection::{ConnectionTask, Migration};
 use crate::connections::balancer::{Admission, NewConnection};
+use crate::connections::transfers::Transfers;
 use crate::connections::{Caller, ClientInfo, Connection, Identity};
 use crate::shard::{Shard, current_shard};
 use reactor::timeout::with_timeout;
@@ -282,6 +283,7 @@ fn serve(shard: &Rc<Shard>, peer: SocketAddr, conn: Rc<dyn Conn>, tls: Option<Rc
         opened_ns: host().now_ns(),
         active_ns: Cell::new(host().now_ns()),
         in_flight: Cell::new(0),
+        transfers: Transfers::default(),
     });
     let number = shard.connections.add(connection.clone());
     let serving = ConnectionTask::new(shard.clone(), connection, number).serve(affinity, on_connection_end);

@@ -10,8 +10,10 @@ use protocol::api_key::ApiKey;
 use reactor::host;
 use storage::disk::LocalFuture;
 
+use super::admission::{self, FREE_BYTES};
 use super::recording::{Arrival, Completed, Detail};
 use crate::connections::Caller;
+use crate::memory::{Charge, Memory, Use};
 use crate::metrics::{Metrics, RequestTiming};
 use crate::request::response::Response;
 use crate::request::{CloseReason, Reply};
@@ -30,7 +32,7 @@ const WRITE_BYTES_MAX: usize = 1 << 20;
 // Pools of vectors, so that idle connections, which are the majority, hold none.
 thread_local! {
     static QUEUES: VecPool<Queued> = VecPool::default();
-    static COMPLETED: VecPool<Completed> = VecPool::default();
+    static COMPLETED: VecPool<(Completed, Charge)> = VecPool::default();
 }
 
 enum Entry {
@@ -41,6 +43,7 @@ enum Entry {
 struct Queued {
     entry: Entry,
     held_bytes: usize,
+    charge: Charge,
     timing: RequestTiming,
     arrival: Arrival,
 }
@@ -50,6 +53,7 @@ struct Queued {
 pub(crate) struct ResponseQueue {
     /// Counts the requests that end without a response. The writer counts the others.
     metrics: Rc<Metrics>,
+    memory: Rc<Memory>,
     queue: RefCell<VecDeque<Queued>>,
     /// Bytes of requests that await their response, plus bytes of ready responses.
     held_bytes: Cell<usize>,
@@ -68,7 +72,7 @@ pub(crate) enum WriteAction {
 pub(crate) struct Batch {
     /// The responses, concatenated.
     pub(crate) responses: Response,
-    pub(super) requests: Vec<Completed>,
+    pub(super) requests: Vec<(Completed, Charge)>,
     held_bytes: usize,
 }
 
@@ -77,7 +81,7 @@ impl Batch {
         Self { responses: Response::empty(), requests: COMPLETED.with(VecPool::take), held_bytes: 0 }
     }
 
-    fn add(&mut self, mut response: Response, held_bytes: usize, request: Completed) {
+    fn add(&mut self, mut response: Response, held_bytes: usize, request: (Completed, Charge)) {
         self.held_bytes += held_bytes;
         self.requests.push(request);
         self.responses.parts.append(&mut response.parts);
@@ -90,19 +94,28 @@ impl Batch {
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        self.requests.iter().map(|it| it.response_bytes).sum()
+        self.requests.iter().map(|(it, _)| it.response_bytes).sum()
     }
 }
 
 impl ResponseQueue {
-    pub(crate) fn new(metrics: Rc<Metrics>) -> Self {
+    pub(crate) fn new(metrics: Rc<Metrics>, memory: Rc<Memory>) -> Self {
         let (queue, held_bytes, ended, reader) = Default::default();
-        Self { metrics, queue, held_bytes, ended, reader }
+        Self { metrics, memory, queue, held_bytes, ended, reader }
     }
 
     /// Whether the connection must stop handling requests until responses are written.
     pub(crate) fn is_full(&self) -> bool {
-        self.queue.borrow().len() >= PIPELINE_MAX || self.held_bytes.get() >= QUEUED_BYTES_MAX
+        let (queue, held_bytes) = (self.queue.borrow(), self.held_bytes.get());
+        let usage = || queue.back().map_or(Use::Requests, |it| it.charge.usage());
+        queue.len() >= PIPELINE_MAX
+            || held_bytes >= QUEUED_BYTES_MAX
+            || (held_bytes >= FREE_BYTES && self.memory.is_scarce(usage()))
+    }
+
+    /// Whether every response is written.
+    pub(crate) fn is_drained(&self) -> bool {
+        self.queue.borrow().is_empty() && self.held_bytes.get() == 0
     }
 
     /// Waits until another request may be handled, or the connection has ended.
@@ -122,7 +135,7 @@ impl ResponseQueue {
     pub(super) fn push(
         &self,
         reply: Reply,
-        request_bytes: usize,
+        mut charge: Charge,
         timing: RequestTiming,
         arrival: Arrival,
     ) -> bool {
@@ -134,9 +147,10 @@ impl ResponseQueue {
             }
             Reply::Now(response) => {
                 let bytes = response.bytes();
+                charge.resize(bytes);
                 (Entry::Ready(response), bytes)
             }
-            Reply::Later(waiting) => (Entry::Waiting(waiting), memory_of(timing.api, request_bytes)),
+            Reply::Later(waiting) => (Entry::Waiting(waiting), memory_of(timing.api, charge.bytes())),
             // Queue the close, so that earlier responses are still written.
             last @ (Reply::Close(_) | Reply::Last(_)) => (Entry::Waiting(Box::pin(async move { last })), 0),
         };
@@ -145,7 +159,7 @@ impl ResponseQueue {
         if queue.capacity() == 0 {
             *queue = QUEUES.with(VecPool::take).into();
         }
-        queue.push_back(Queued { entry, held_bytes, timing, arrival });
+        queue.push_back(Queued { entry, held_bytes, charge, timing, arrival });
         !closes
     }
 
@@ -163,7 +177,7 @@ impl ResponseQueue {
     /// Waits until every response is written, or the connection has ended.
     pub(crate) async fn wait_until_drained(&self) {
         poll_fn(|context| {
-            if self.ended.get() || (self.queue.borrow().is_empty() && self.held_bytes.get() == 0) {
+            if self.ended.get() || self.is_drained() {
                 return Poll::Ready(());
             }
             *self.reader.borrow_mut() = Some(context.waker().clone());
@@ -186,14 +200,20 @@ impl ResponseQueue {
         while parts < WRITE_PARTS_MAX && bytes < WRITE_BYTES_MAX {
             // Remove the entry while polling it, because a handler's future may access this queue.
             let Some(queued) = self.queue.borrow_mut().pop_front() else { break };
-            let Queued { entry, held_bytes, timing, arrival } = queued;
+            let Queued { entry, held_bytes, charge, timing, arrival } = queued;
             timing.name_work();
             let response = match entry {
                 Entry::Ready(response) => response,
                 Entry::Waiting(mut waiting) => match waiting.as_mut().poll(context) {
                     Poll::Pending => {
                         let entry = Entry::Waiting(waiting);
-                        self.queue.borrow_mut().push_front(Queued { entry, held_bytes, timing, arrival });
+                        self.queue.borrow_mut().push_front(Queued {
+                            entry,
+                            held_bytes,
+                            charge,
+                            timing,
+                            arrival,
+                        });
                         break;
                     }
                     Poll::Ready(Reply::Now(response)) => response,
@@ -201,7 +221,7 @@ impl ResponseQueue {
                         let close = Entry::Waiting(Box::pin(async {
                             Reply::Close(CloseReason::AuthenticationFailed)
                         }));
-                        let closing = Queued { entry: close, held_bytes: 0, timing, arrival };
+                        let closing = Queued { entry: close, held_bytes: 0, charge, timing, arrival };
                         self.queue.borrow_mut().push_front(closing);
                         response
                     }
@@ -214,7 +234,13 @@ impl ResponseQueue {
                     }
                     Poll::Ready(Reply::Close(reason)) => {
                         let entry = Entry::Waiting(Box::pin(async move { Reply::Close(reason) }));
-                        self.queue.borrow_mut().push_front(Queued { entry, held_bytes, timing, arrival });
+                        self.queue.borrow_mut().push_front(Queued {
+                            entry,
+                            held_bytes,
+                            charge,
+                            timing,
+                            arrival,
+                        });
                         break;
                     }
                     Poll::Ready(Reply::Nothing) => {
@@ -231,7 +257,8 @@ impl ResponseQueue {
             let request =
                 Completed { timing, arrival, detail: Detail::take(caller), response_bytes: response.bytes() };
             bytes += request.response_bytes;
-            batch.get_or_insert_with(Batch::new).add(response, held_bytes, request);
+            let charge = admission::response_charge(&self.memory, caller, timing.api, request.response_bytes);
+            batch.get_or_insert_with(Batch::new).add(response, held_bytes, (request, charge));
         }
         if let Some(batch) = batch {
             return Poll::Ready(WriteAction::Write(batch));
@@ -275,18 +302,25 @@ fn wake(slot: &RefCell<Option<Waker>>) {
 
 #[cfg(test)]
 mod tests {
+    use config::MemoryPlan;
+    use storage::cache::TailCache;
+
     use super::*;
 
     #[test]
-    fn a_waiting_request_counts_with_its_decoded_size() {
-        for (api, expected) in [(ApiKey::Produce, 64), (ApiKey::Metadata, 4)] {
+    fn pipelining_is_limited_by_the_decoded_size_and_by_memory() {
+        for (api, limit_mib, expected) in
+            [(ApiKey::Produce, 4096, 64), (ApiKey::Metadata, 4096, 4), (ApiKey::Produce, 256, 9)]
+        {
             let metrics = Rc::<Metrics>::default();
-            let replies = ResponseQueue::new(metrics.clone());
+            let memory =
+                Memory::new(&MemoryPlan::new(limit_mib << 20), (0, 1), Rc::new(TailCache::new(0)), None);
+            let replies = ResponseQueue::new(metrics.clone(), memory.clone());
             while !replies.is_full() {
                 let timing = metrics.request_started(&(api as i16).to_be_bytes(), 0);
                 replies.push(
                     Reply::Later(Box::pin(std::future::pending())),
-                    1 << 20,
+                    admission::request_charge(&memory, api as i16, 1 << 20, None),
                     timing,
                     Arrival::default(),
                 );

@@ -98,7 +98,8 @@ impl LogDir {
         locations: &[DirLocation],
         metrics: &Rc<Metrics>,
     ) -> Vec<Rc<Self>> {
-        let cache = Rc::new(TailCache::new(config.tail_cache_bytes(host().core())));
+        // The core's `Memory` sets the limit.
+        let cache = Rc::new(TailCache::new(0));
         let watched = |disk: Rc<dyn Disk>| {
             let watch = DiskWatch::new();
             (Rc::new(WatchedDisk::new(disk, watch.clone())) as Rc<dyn Disk>, watch)

@@ -9,6 +9,8 @@ use storage::disk::Class;
 
 use super::{Shard, core_balancer};
 use crate::context::CoreContext;
+use crate::mailbox;
+use crate::memory::MemoryManager;
 use crate::partition::log_dir::watched_disk;
 
 const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -19,6 +21,7 @@ const MAINTENANCE_RETRY_INTERVAL: Duration = Duration::from_secs(60);
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Read-ahead data is kept for its reader at least this long, and at most twice as long.
 const CACHE_AGING_INTERVAL: Duration = Duration::from_secs(5);
+const MEMORY_ROUND_INTERVAL: Duration = Duration::from_secs(1);
 const TELEMETRY_EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
 const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// How often to check whether an identity provider's keys are due for a refresh.
@@ -103,6 +106,7 @@ fn start_for_member(shard: &Rc<Shard>) {
 fn start_on_core_zero(shard: &Rc<Shard>) {
     let config = &shard.context.config;
     every(shard, WAITING_CONNECTIONS_INTERVAL, async |it| it.connections.check_waiting_connections());
+    every(shard, MEMORY_ROUND_INTERVAL, async |_| mailbox::local::<MemoryManager>().start_round());
     every(shard, TLS_RELOAD_INTERVAL, async |it| it.auth.reload_tls_keys().await);
     if config.sasl.values().any(|sasl| sasl.oauthbearer.is_some()) {
         every(shard, JWKS_CHECK_INTERVAL, async |it| it.auth.refresh_jwks().await);

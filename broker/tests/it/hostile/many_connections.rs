@@ -21,7 +21,7 @@ pub(crate) const IDLE_BYTES_MAX: u64 = IDLE as u64 * IDLE_BYTES_EACH;
 
 /// socket.request.max.bytes
 const FRAME_BYTES_MAX: usize = 104_857_600;
-/// The default of queued.max.request.bytes.
+/// What requests in flight may take.
 const QUEUED_BYTES_MAX: u64 = 512 * MIB;
 
 pub(crate) fn idle(server: &mut Server) {
