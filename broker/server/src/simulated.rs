@@ -22,6 +22,7 @@ use storage::format::{META_PROPERTIES, PARTITION_METADATA};
 use tiering::store::Store;
 
 use crate::mailbox::{self, Components};
+use crate::memory::{MemoryManager, Use};
 use crate::metadata::snapshot::BOOTSTRAP_SNAPSHOT;
 use crate::metrics::groups::Position;
 use crate::metrics::prometheus;
@@ -197,6 +198,26 @@ pub async fn fetch_counts() -> (u64, usize) {
 pub fn produced() -> (u64, u64) {
     let metrics = &current_shard().context.metrics;
     (metrics.produced_batches.get(), metrics.produced_bytes.get())
+}
+
+/// The sums of a broker's memory accounts.
+#[derive(Debug, Default)]
+pub struct MemoryTotals {
+    /// Produce requests, and responses to consumers.
+    pub record_bytes: usize,
+    pub lent_bytes: usize,
+    pub cache_bytes: usize,
+}
+
+impl MemoryTotals {
+    /// Runs on each core.
+    pub fn add_core(&mut self) {
+        let shard = current_shard();
+        let memory = &shard.context.memory;
+        self.record_bytes += memory.used_bytes(Use::Produce) + memory.used_bytes(Use::Fetch);
+        self.lent_bytes += mailbox::find_local::<MemoryManager>().map_or(0, |it| it.lent_bytes());
+        self.cache_bytes += shard.partitions.log_dirs[0].cache.held_bytes();
+    }
 }
 
 /// A core's thread-local state.

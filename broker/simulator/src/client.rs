@@ -116,7 +116,11 @@ impl Client {
     }
 
     pub(crate) async fn write(&self, bytes: Bytes) -> io::Result<()> {
-        with_timeout(REQUEST_TIMEOUT, self.conn.write(&[bytes])).await?
+        self.write_within(REQUEST_TIMEOUT, bytes).await
+    }
+
+    pub(crate) async fn write_within(&self, timeout: Duration, bytes: Bytes) -> io::Result<()> {
+        with_timeout(timeout, self.conn.write(&[bytes])).await?
     }
 
     /// Receives the response to the oldest request in flight.

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use protocol::ids::Uuid;
-use server::simulated::{Broker, begin_closing};
+use server::simulated::{Broker, MemoryTotals, begin_closing};
 use storage::checkpoint::parse_meta_properties;
 use storage::disk::Disk;
 use storage::disk::memory::{MemoryDisk, Random};
@@ -171,6 +171,22 @@ impl Node {
     pub(crate) fn inspect<T>(&self, read: impl FnOnce() -> T) -> Option<T> {
         let (process, broker) = self.running.as_ref()?;
         (broker.has_shards() && !process.has_exited() && !process.has_returned()).then(|| process.on(0, read))
+    }
+
+    pub(crate) fn memory(&self) -> MemoryTotals {
+        let mut totals = MemoryTotals::default();
+        if let Some((process, _)) = self.running.as_ref().filter(|(_, broker)| broker.has_shards()) {
+            (0..process.cores()).for_each(|core| process.on(core, || totals.add_core()));
+        }
+        totals
+    }
+
+    /// Once the clients have left, every charge for their records and every loan must come back.
+    pub(crate) fn check_memory_is_returned(&self) {
+        let is_returned = || matches!(self.memory(), MemoryTotals { record_bytes: 0, lent_bytes: 0, .. });
+        // A connection whose close was lost keeps its memory until others need it, or until it expires.
+        let timeout = Duration::from_secs(660);
+        assert!(self.world.run_until(timeout, is_returned), "node {}: {:?}", self.id, self.memory());
     }
 
     /// Like SIGSTOP and SIGCONT.

@@ -157,7 +157,7 @@ impl Producer {
         let count = 1 + self.random.below(4) as u32;
         for number in first..first + count {
             let padding = match self.random.below(20) {
-                0 => self.random.below(12_000),
+                0 => self.random.below(20_000),
                 _ => self.random.below(200),
             };
             let mut value = Value { producer: self.number, number }.to_bytes();

@@ -36,7 +36,7 @@ struct Run {
 /// If an invariant is violated.
 pub fn run(seed: u64, is_verbose: bool) -> u64 {
     trace::with_logging_if(is_verbose, || {
-        let mut run = Run::new(World::new(seed, is_verbose));
+        let mut run = Run::with_any_memory(World::new(seed, is_verbose));
         run.start();
         run.inject_faults_and_check()
     })
@@ -45,7 +45,7 @@ pub fn run(seed: u64, is_verbose: bool) -> u64 {
 /// Like [`run`], with the workers of a share group among the clients.
 pub fn run_with_queue(seed: u64, is_verbose: bool) -> u64 {
     trace::with_logging_if(is_verbose, || {
-        let mut run = Run::new(World::new(seed, is_verbose));
+        let mut run = Run::with_any_memory(World::new(seed, is_verbose));
         run.node.settings.extend(share::SETTINGS.map(str::to_owned));
         run.start();
         run.queue = Some(Queue::create(&run.clients, 1, run.random.fork()));
@@ -56,7 +56,7 @@ pub fn run_with_queue(seed: u64, is_verbose: bool) -> u64 {
 /// Like [`run`], with tiered topics and a faulty object store. Some seeds have a share group too.
 pub fn run_with_tier(seed: u64, is_verbose: bool) -> u64 {
     trace::with_logging_if(is_verbose, || {
-        let mut run = Run::new(World::new(seed, is_verbose));
+        let mut run = Run::with_any_memory(World::new(seed, is_verbose));
         run.node.settings.extend([tier::SETTINGS, &share::SETTINGS].concat().into_iter().map(str::to_owned));
         run.tier = Some(Tier::new(&run.world, slice::from_mut(&mut run.node)));
         run.start();
@@ -72,6 +72,12 @@ impl Run {
         let partitions = 1 + random.below(3) as i32;
         let clients = Clients::new(&world, &[node.address], partitions, History::of_one_broker());
         Self { world, random, node, clients, queue: None, tier: None }
+    }
+
+    fn with_any_memory(world: World) -> Self {
+        let mut run = Self::new(world);
+        run.node.settings.extend(memory_settings(&mut run.random).iter().map(ToString::to_string));
+        run
     }
 
     fn inject_faults_and_check(mut self) -> u64 {
@@ -173,6 +179,7 @@ impl Run {
             assert!(self.world.now_ns() < until_ns, "clients are stuck");
         }
         self.check();
+        self.node.check_memory_is_returned();
         match self.random.below(3) {
             0 => assert!(self.node.stop(TIMEOUT), "the broker did not stop in time"),
             1 => self.node.crash(Crash::PowerLoss),
@@ -189,6 +196,11 @@ impl Run {
         self.queue.iter_mut().for_each(|queue| queue.check(&self.clients));
         self.tier.iter().for_each(|tier| tier.check(&self.clients, slice::from_ref(&self.node)));
     }
+}
+
+/// In half of the runs, large requests and new consumers have to borrow their memory, and wait for it.
+pub(crate) fn memory_settings(random: &mut Random) -> &'static [&'static str] {
+    if random.one_in(2) { &["memory_bytes=33554432", "queued.max.request.bytes=20000"] } else { &[] }
 }
 
 /// Random broker settings, with sizes small enough for many runs per second.

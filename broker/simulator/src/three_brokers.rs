@@ -28,7 +28,7 @@ use crate::metadata::{Metadata, MetadataHistory};
 use crate::node::Node;
 use crate::operator::Operator;
 use crate::share::{self, Queue};
-use crate::single_broker::settings;
+use crate::single_broker::{memory_settings, settings};
 use crate::tier::{self, Tier};
 use crate::topic_changes::TopicChanges;
 use crate::topology::{Layout, Topology, controller_address};
@@ -128,6 +128,7 @@ fn random_settings(random: &mut Random, topology: Topology) -> Vec<&'static str>
     if !random.one_in(6) {
         settings.push("metadata.max.idle.interval.ms=5000");
     }
+    settings.extend(memory_settings(random));
     settings
 }
 

@@ -3,6 +3,7 @@
 
 mod connections;
 mod core_moves;
+mod memory;
 mod stalls;
 
 use protocol::error_code::ErrorCode;

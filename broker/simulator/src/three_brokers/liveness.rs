@@ -45,6 +45,7 @@ impl Run {
             let node = waiting(&run.clients.process).or_else(|| waiting(&run.operator.process))?;
             Some(format!("a request to {node} never got a response"))
         });
+        self.all_nodes().for_each(Node::check_memory_is_returned);
         let crash = if self.random.one_in(2) { Crash::Killed } else { Crash::PowerLoss };
         self.nodes.iter_mut().for_each(|node| node.crash(crash));
         if self.random.one_in(2) {
