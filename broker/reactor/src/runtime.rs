@@ -18,6 +18,8 @@ pub use self::cpus::{AllowedCpus, allowed_cpus};
 pub use self::dirs::{DirInfo, DirectIo, WriteCache};
 pub use self::environment::Environment;
 pub use self::memory::Memory;
+#[doc(hidden)]
+pub use self::memory::{resident_bytes, spare_bytes, usable_bytes};
 use crate::affinity::{self, Affinity};
 use crate::core_context::{CoreContext, Shared};
 use crate::host::Job;
