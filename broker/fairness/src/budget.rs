@@ -1,6 +1,7 @@
 //! An amount of memory, or a number of places, that users share.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use crate::{Name, lock};
@@ -12,26 +13,58 @@ pub struct Budget(Arc<Mutex<State>>);
 #[derive(Debug)]
 struct State {
     limit: usize,
+    /// The limit for the holder of the overdraft.
+    ceiling: usize,
+    /// Its holder, and the sum of its reservations that do not count towards `limit`.
+    overdraft: Option<(Holder, usize)>,
     used: usize,
     by_user: BTreeMap<Name, usize>,
 }
+
+/// A piece of work, which may have several reservations.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Holder(u64);
 
 /// Part of a budget, until it is dropped.
 #[derive(Debug)]
 pub struct Reservation {
     budget: Budget,
     user: Option<Name>,
+    holder: Holder,
     amount: usize,
+    is_overdrawn: bool,
+}
+
+impl Holder {
+    pub fn unique() -> Self {
+        static NEXT: AtomicU64 = AtomicU64::new(0);
+        Self(NEXT.fetch_add(1, Ordering::Relaxed))
+    }
 }
 
 impl Budget {
     pub fn new(limit: usize) -> Self {
-        Self(Arc::new(Mutex::new(State { limit, used: 0, by_user: BTreeMap::new() })))
+        Self::with_overdraft(limit, limit)
+    }
+
+    /// For one holder at a time the limit is `ceiling`, so that a small budget still admits the largest work.
+    pub fn with_overdraft(limit: usize, ceiling: usize) -> Self {
+        Self(Arc::new(Mutex::new(State {
+            limit,
+            ceiling,
+            overdraft: None,
+            used: 0,
+            by_user: BTreeMap::new(),
+        })))
     }
 
     /// Returns an empty reservation. Those without a user may take all of the budget.
     pub fn reservation(&self, user: Option<Name>) -> Reservation {
-        Reservation { budget: self.clone(), user, amount: 0 }
+        self.reservation_of(Holder::unique(), user)
+    }
+
+    pub fn reservation_of(&self, holder: Holder, user: Option<Name>) -> Reservation {
+        Reservation { budget: self.clone(), user, holder, amount: 0, is_overdrawn: false }
     }
 
     pub fn reserve(&self, user: Option<Name>, amount: usize) -> Option<Reservation> {
@@ -45,6 +78,10 @@ impl Budget {
 }
 
 impl Reservation {
+    pub fn amount(&self) -> usize {
+        self.amount
+    }
+
     /// Whether more than half of the budget is used, or more than half of what this user may have.
     pub fn is_scarce(&self) -> bool {
         let state = lock(&self.budget.0);
@@ -64,10 +101,16 @@ impl Reservation {
         let used = resized(state.used);
         let own = self.user.map_or(0, |user| resized(state.by_user.get(&user).copied().unwrap_or(0)));
         // The last place goes to a user who has none.
-        let is_fair = state.limit.checked_sub(used).is_some_and(|free| own <= free + 1);
-        if amount > self.amount && !is_fair {
+        let fits = |limit: usize| limit.checked_sub(used).is_some_and(|free| own <= free + 1);
+        let (holder, overdrawn) = state.overdraft.unwrap_or((self.holder, 0));
+        let besides = overdrawn - if self.is_overdrawn { self.amount } else { 0 };
+        let (grows, exceeds) = (amount > self.amount, !fits(state.limit.saturating_add(besides)));
+        if grows && (!fits(state.ceiling) || exceeds && holder != self.holder) {
             return false;
         }
+        self.is_overdrawn = exceeds && amount > 0 && (grows || self.is_overdrawn);
+        let overdrawn = besides + if self.is_overdrawn { amount } else { 0 };
+        state.overdraft = (overdrawn > 0).then_some((holder, overdrawn));
         match self.user {
             Some(user) if own > 0 => state.by_user.insert(user, own),
             Some(user) => state.by_user.remove(&user),
@@ -104,5 +147,17 @@ mod tests {
         assert!(lock(&budget.0).by_user.is_empty());
         let mut anonymous = budget.reserve(None, 16).unwrap();
         assert!(!anonymous.resize(17) && !anonymous.resize(usize::MAX) && budget.used() == 16);
+    }
+
+    #[test]
+    fn one_holder_at_a_time_exceeds_the_limit() {
+        let (budget, holder) = (Budget::with_overdraft(4, 16), Holder::unique());
+        let _small = budget.reserve(None, 1).unwrap();
+        let [mut body, mut records] = [(); 2].map(|()| budget.reservation_of(holder, None));
+        assert!(body.resize(5) && body.resize(6) && records.resize(6) && !records.resize(10));
+        drop(body);
+        assert_eq!([3, 4].map(|it| budget.reserve(None, it).is_some()), [true, false]);
+        drop(records);
+        assert!(budget.reserve(None, 15).is_some());
     }
 }

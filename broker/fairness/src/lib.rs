@@ -11,7 +11,7 @@ mod scheduler;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::{LazyLock, Mutex, MutexGuard};
 
-pub use budget::{Budget, Reservation};
+pub use budget::{Budget, Holder, Reservation};
 pub use scheduler::{Load, Scheduler, Ticket};
 
 /// Stands for the name of a user, a topic or a subject.
