@@ -19,6 +19,7 @@ use std::time::Duration;
 use blocking::BlockingConnection;
 use settings::ClientSettings;
 
+mod activity_field;
 pub mod admin;
 pub mod blocking;
 pub mod connection;
@@ -30,6 +31,7 @@ pub mod fetch;
 pub mod group;
 pub mod lag;
 pub mod list_offsets;
+pub mod memory_activity;
 pub mod omissions;
 pub mod peer;
 pub mod producer;

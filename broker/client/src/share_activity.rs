@@ -1,14 +1,13 @@
 //! The delivery counts of share groups, which a broker reports for the partitions that it leads.
 //!
-//! They travel in a tagged field of an otherwise empty DescribeActivity, because the generated messages are
-//! released and cannot gain fields. A broker that does not know the field reports no partitions.
+//! They travel in a tagged field of DescribeActivity. A broker that does not know it reports no partitions.
 
 use std::ops::RangeInclusive;
 
 use protocol::messages::{DescribeActivityRequest, DescribeActivityResponse, Message};
 use protocol::primitives::{DecodeError, EncodeError, Reader, Writer};
 
-const TAG: u32 = 0;
+use crate::activity_field::{Tag, seek_field, write_field};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ShareActivityRequest {
@@ -49,14 +48,16 @@ impl Message for ShareActivityRequest {
 
     /// Fails for any other DescribeActivity request.
     fn decode(r: &mut Reader<'_>, _version: i16) -> Result<Self, DecodeError> {
-        if !seek_field::<DescribeActivityRequest>(r)? {
+        if !seek_field::<DescribeActivityRequest>(r, Tag::ShareGroups)? {
             return Err(DecodeError::Version);
         }
         Ok(Self { group: r.nullable_string(true)? })
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
-        write_field::<DescribeActivityRequest>(w, |w| w.nullable_string(self.group.as_deref(), true))
+        write_field::<DescribeActivityRequest>(w, Tag::ShareGroups, |w| {
+            w.nullable_string(self.group.as_deref(), true)
+        })
     }
 }
 
@@ -67,7 +68,7 @@ impl Message for ShareActivityResponse {
     const FLEXIBLE_FROM: Option<i16> = Some(0);
 
     fn decode(r: &mut Reader<'_>, _version: i16) -> Result<Self, DecodeError> {
-        if !seek_field::<DescribeActivityResponse>(r)? {
+        if !seek_field::<DescribeActivityResponse>(r, Tag::ShareGroups)? {
             return Ok(Self::default());
         }
         Ok(Self {
@@ -76,7 +77,7 @@ impl Message for ShareActivityResponse {
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
-        write_field::<DescribeActivityResponse>(w, |w| {
+        write_field::<DescribeActivityResponse>(w, Tag::ShareGroups, |w| {
             w.array_len(Some(self.partitions.len()), true)?;
             self.partitions.iter().try_for_each(|partition| partition.write(w))
         })
@@ -116,27 +117,6 @@ impl SharePartitionActivity {
         w.no_tags();
         Ok(())
     }
-}
-
-/// Skips the untagged fields of an `M`. Returns true if the reader is then at the value of the tagged one.
-fn seek_field<M: Message>(r: &mut Reader<'_>) -> Result<bool, DecodeError> {
-    let untagged = M::decode(&mut r.clone(), 0)?.to_bytes(0).map_err(|_| DecodeError::Version)?;
-    // The last byte is the count of tagged fields.
-    r.skip(untagged.len() - 1)?;
-    Ok(r.tag_count()? > 0 && r.tag()?.0 == TAG)
-}
-
-/// Writes an empty `M` with the tagged field.
-fn write_field<M: Message>(
-    w: &mut Writer,
-    write_value: impl FnOnce(&mut Writer) -> Result<(), EncodeError>,
-) -> Result<(), EncodeError> {
-    let untagged = M::default().to_bytes(0)?;
-    w.raw(&untagged[..untagged.len() - 1]);
-    w.unsigned_varint(1);
-    let start = w.begin_tag(TAG);
-    write_value(w)?;
-    w.end_tag(start)
 }
 
 #[cfg(test)]

@@ -62,6 +62,7 @@ static FILES: &[(&str, &[u8])] = embed! {
     "pages/cores.js",
     "pages/cores/causes.js",
     "pages/cores/load-history.js",
+    "pages/cores/memory.js",
     "pages/cores/model.js",
     "pages/cores/slow-requests.js",
     "pages/cores/stages.js",

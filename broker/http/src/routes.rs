@@ -6,6 +6,7 @@ mod acls;
 mod activity;
 mod cluster;
 pub(crate) mod groups;
+mod memory;
 mod messages;
 mod quotas;
 mod schemas;
@@ -17,6 +18,7 @@ mod users;
 pub(crate) fn all() -> Vec<Route> {
     let mut routes = cluster::routes();
     routes.extend(activity::routes());
+    routes.extend(memory::routes());
     routes.extend(slow_requests::routes());
     routes.extend(topics::routes());
     routes.extend(messages::routes());

@@ -100,6 +100,17 @@ fn a_disk_below_its_reserve_is_a_problem() {
 }
 
 #[test]
+fn memory_has_the_limit_and_every_core() {
+    let (_server, http) = start("console-memory", &["--set", "memory_bytes=300MiB"]);
+    let broker = &http.get("/v1/memory").json()["brokers"][0];
+    assert_eq!(
+        (&broker["limit_bytes"], column(&broker["cores"], "core")),
+        (&json!(300 << 20), json!([0, 1]))
+    );
+    assert_eq!(broker["cores"][1]["used_bytes"]["produce"], 0);
+}
+
+#[test]
 fn activity_names_the_busy_partition_and_history_has_its_records() {
     let (server, http) = start("console-activity", &[]);
     server.stdout_of(&["topic", "create", "orders", "--partitions", "4"], "");

@@ -2,6 +2,7 @@
 //! exact times or a faulty disk, are tested in the simulator.
 
 mod machine;
+mod memory;
 mod security;
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};

@@ -8,6 +8,7 @@ use protocol::messages::{
 use super::Target;
 use crate::Client;
 use crate::error::ClientError;
+use crate::memory_activity::{MemoryActivityRequest, MemoryActivityResponse};
 use crate::share_activity::{ShareActivityRequest, ShareActivityResponse, SharePartitionActivity};
 
 /// Names the `placement` field of a partition's activity.
@@ -31,6 +32,16 @@ impl Client {
         let response: DescribeActivityResponse = self.request(Target::Node(node), request, i16::MAX)?;
         let what = || format!("activity of node {node}");
         ClientError::check(response.error_code, response.error_message.as_deref(), what)?;
+        Ok(response)
+    }
+
+    /// Describes the memory of one broker. Fails with [`ClientError::Unsupported`] on Apache Kafka.
+    pub fn memory_of(&mut self, node: i32) -> Result<MemoryActivityResponse, ClientError> {
+        let response: MemoryActivityResponse =
+            self.request(Target::Node(node), &MemoryActivityRequest, i16::MAX)?;
+        ClientError::check(response.error_code, None, || {
+            "the brokers' memory requires Describe on the cluster".to_owned()
+        })?;
         Ok(response)
     }
 

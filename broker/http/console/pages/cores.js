@@ -13,6 +13,7 @@ import { currentQuery, hrefWith } from '../lib/router.js';
 import { name } from '../lib/text.js';
 import { clientsCard, partitionsCard } from './cores/causes.js';
 import { LoadHistory } from './cores/load-history.js';
+import { memoryCard } from './cores/memory.js';
 import { busiestFirst, causes, coresOf } from './cores/model.js';
 import { slowRequestsCard } from './cores/slow-requests.js';
 import { stagesCard } from './cores/stages.js';
@@ -45,6 +46,7 @@ function content(activity) {
     tiles(activity.brokers, cores, selected),
     h('div.columns', partitionsCard(shown, scope), clientsCard(shown, scope)),
     h('div.columns', loadCard(history, compared, shown.length), stagesCard(compared)),
+    memoryCard(selected),
     slowRequestsCard(selected),
   ];
 }

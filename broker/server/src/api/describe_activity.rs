@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use client::memory_activity::MemoryActivityRequest;
 use client::share_activity::ShareActivityRequest;
 use cluster::access::{Operation, Resource};
 use protocol::api_key::ApiKey;
@@ -33,6 +34,7 @@ use crate::request::{Reply, Request};
 use crate::shard::Shard;
 use crate::version::VERSION;
 
+mod memory;
 mod reports;
 mod share_groups;
 
@@ -44,12 +46,13 @@ const HISTORY_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>) -> Reply {
     let budget = shard.context.config.request_weight_max(request.body.len());
-    match ShareActivityRequest::decode(
-        &mut Reader::with_budget(&request.body, budget),
-        request.header.version,
-    ) {
-        Ok(body) => share_groups::respond(shard, caller, request.header, body),
-        Err(_) => super::decoded(shard, caller, request, respond),
+    let (reader, version) = (Reader::with_budget(&request.body, budget), request.header.version);
+    if let Ok(body) = ShareActivityRequest::decode(&mut reader.clone(), version) {
+        share_groups::respond(shard, caller, request.header, body)
+    } else if MemoryActivityRequest::decode(&mut reader.clone(), version).is_ok() {
+        memory::respond(shard, caller, request.header)
+    } else {
+        super::decoded(shard, caller, request, respond)
     }
 }
 

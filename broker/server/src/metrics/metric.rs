@@ -68,6 +68,8 @@ pub(crate) enum Source {
     ApiHistogram(&'static Buckets, fn(&ApiMetrics) -> &Histogram),
     /// The number of errors of each API and error code.
     ApiErrors,
+    /// One series for each use of memory.
+    MemoryUse(fn(&Snapshot) -> &[(String, u64)]),
     /// The number of groups of each type and state.
     GroupState,
     /// One series for each share group that the core delivers to.
@@ -105,6 +107,7 @@ impl Source {
             Self::Core(_) | Self::CoreIfKnown(_) | Self::CoreHistogram(..) => &["core"],
             Self::Api(_) | Self::ApiHistogram(..) => &["core", "request"],
             Self::ApiErrors => &["core", "request", "error"],
+            Self::MemoryUse(_) => &["core", "use"],
             Self::GroupState => &["core", "type", "state"],
             Self::ShareGroup(_) => &["core", "group"],
             Self::Quota(_) => &["core", "quota", "user", "client_id"],

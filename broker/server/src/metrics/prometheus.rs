@@ -140,6 +140,11 @@ impl FamilyWriter<'_> {
                     }
                 }
             }
+            Source::MemoryUse(read) => {
+                for (usage, value) in read(snapshot) {
+                    self.write_sample(&[core, usage], Some(Integer(*value)));
+                }
+            }
             Source::GroupState => {
                 for (&(group_type, state), &count) in &snapshot.state.groups.groups {
                     self.write_sample(&[core, group_type, state], Some(Integer(count as u64)));

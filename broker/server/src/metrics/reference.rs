@@ -66,6 +66,7 @@ fn rows_are_unique_and_need_no_escaping() {
 const TESTS: &[&str] = &[
     include_str!("../../../tests/it/metrics.rs"),
     include_str!("../../../tests/it/metrics/machine.rs"),
+    include_str!("../../../tests/it/metrics/memory.rs"),
     include_str!("../../../tests/it/metrics/security.rs"),
     include_str!("../../../tests/it/schema_validation.rs"),
     include_str!("../../../tests/it/share_delivery.rs"),

@@ -7,8 +7,8 @@ use super::histogram::{BATCHES, BYTES, LATENCY};
 use super::metric::Number::{Float, Integer, Signed};
 use super::metric::Source::{
     self, Api, ApiErrors, ApiHistogram, Controller, ControllerHistogram, Core, CoreHistogram, CoreIfKnown,
-    Gateway, GroupState, LogDir, Offset, Process, QuorumRole, Quota, Readiness, ShareGroup, Tier, TierErrors,
-    TierGauge, TierPartition, TierSum, Topic, VoterLag,
+    Gateway, GroupState, LogDir, MemoryUse, Offset, Process, QuorumRole, Quota, Readiness, ShareGroup, Tier,
+    TierErrors, TierGauge, TierPartition, TierSum, Topic, VoterLag,
 };
 use super::metric::{Kind, Metric, PREFIX};
 
@@ -18,6 +18,7 @@ pub(super) const SECTIONS: &[(&str, &[Metric])] = &[
     ("Topics", TOPICS),
     ("Connections and security", CONNECTIONS),
     ("Quotas", QUOTAS),
+    ("Memory", MEMORY),
     ("Storage", STORAGE),
     ("Data directories", LOG_DIRS),
     ("Retention and compaction", CLEANUP),
@@ -148,6 +149,24 @@ const QUOTAS: &[Metric] = &[
          an empty `user` and `client_id`."),
     counter("throttled_seconds", Quota(|it| Float(it.time_ms as f64 / 1000.0)),
         "Throttle time imposed on clients."),
+];
+
+#[rustfmt::skip]
+const MEMORY: &[Metric] = &[
+    gauge("memory_limit_bytes", CoreIfKnown(|it| it.state.memory_limit_bytes.map(Integer)),
+        "The value of `memory_bytes` in effect. Core 0 reports it for the whole process."),
+    gauge("memory_used_bytes", MemoryUse(|it| &it.state.memory.used_bytes),
+        "Memory for `produce` and other `requests`, for `fetch` and `replication` responses, `compaction`, \
+         `unwritten` records, `cached_writes`, `cached_reads` and `cached_indexes`. A response can share its \
+         bytes with the cache."),
+    counter("memory_waits", MemoryUse(|it| &it.state.memory.waits),
+        "Times that the core's own share was not enough, so that work borrowed memory or waited for it."),
+    counter("cache_hit_bytes", Core(|it| it.state.memory.cache_hit_bytes),
+        "Record bytes that readers got from memory."),
+    counter("cache_miss_bytes", Core(|it| it.state.memory.cache_miss_bytes),
+        "Record bytes that had to be read from disk."),
+    gauge("cache_recent_seconds", Core(|it| it.state.memory.cache_recent_seconds),
+        "Age of the oldest cached write, in steps of five seconds. Consumers that lag less read from memory."),
 ];
 
 #[rustfmt::skip]

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use client::memory_activity::CoreMemory;
 use cluster::share_partition::Tally;
 use cluster::transactions;
 use reactor::Load;
@@ -34,6 +35,9 @@ pub(crate) struct CoreState {
     pub(crate) transaction_open_ns_max: u64,
     pub(crate) replicas: ReplicaCounts,
     pub(crate) commit_logs: CommitLogMetrics,
+    pub(crate) memory: CoreMemory,
+    /// `None` except on core 0.
+    pub(crate) memory_limit_bytes: Option<u64>,
     pub(crate) cleaner: CleanerMetrics,
     pub(crate) transactions: TransactionMetrics,
     pub(crate) groups: GroupMetrics,

@@ -2,11 +2,14 @@
 
 use std::rc::Rc;
 
+use client::memory_activity::CoreMemory;
 use cluster::quorum::{Leadership, ReplicaStatus, Role};
 use reactor::host;
 use storage::commit_log::CommitLog;
 
 use super::Shard;
+use super::periodic::CACHE_AGING_INTERVAL;
+use crate::memory::Use;
 use crate::metadata::Voter;
 use crate::metrics::Snapshot;
 use crate::metrics::controller::ControllerState;
@@ -42,6 +45,9 @@ pub(crate) async fn collect_metrics(shard: Rc<Shard>) -> Snapshot {
         transaction_open_ns_max: logs.transaction_open_ns_max,
         replicas,
         commit_logs: commit_log_metrics(&shard.partitions.log_dirs),
+        memory: core_memory(&shard),
+        memory_limit_bytes: (shard.context.core == 0)
+            .then_some(shard.context.config.memory.limit_bytes as u64),
         cleaner: shard.maintenance.log_cleaner.metrics(),
         transactions: shard.coordinators.transaction_metrics(),
         groups,
@@ -52,6 +58,35 @@ pub(crate) async fn collect_metrics(shard: Rc<Shard>) -> Snapshot {
         tier,
         controller: shard.controller.voter().ok().map(|voter| controller_state(voter)),
     })
+}
+
+pub(crate) fn core_memory(shard: &Shard) -> CoreMemory {
+    let (memory, log_dirs) = (&shard.context.memory, &shard.partitions.log_dirs);
+    let cache = log_dirs[0].cache.usage();
+    let charged = Use::ALL.map(|it| (use_name(it), memory.used_bytes(it) as u64));
+    let stored = [
+        ("unwritten", commit_log_metrics(log_dirs).unwritten_bytes),
+        ("cached_writes", cache.tail_bytes as u64),
+        ("cached_reads", cache.window_bytes as u64),
+        ("cached_indexes", cache.index_bytes as u64),
+    ];
+    CoreMemory {
+        used_bytes: charged.into_iter().chain(stored).map(|(name, bytes)| (name.to_owned(), bytes)).collect(),
+        waits: Use::ALL.map(|it| (use_name(it).to_owned(), memory.waits(it))).into(),
+        cache_hit_bytes: cache.hit_bytes,
+        cache_miss_bytes: cache.miss_bytes,
+        cache_recent_seconds: cache.tail_age * CACHE_AGING_INTERVAL.as_secs(),
+    }
+}
+
+fn use_name(usage: Use) -> &'static str {
+    match usage {
+        Use::Produce => "produce",
+        Use::Requests => "requests",
+        Use::Fetch => "fetch",
+        Use::Replication => "replication",
+        Use::Compaction => "compaction",
+    }
 }
 
 fn controller_state(voter: &Voter) -> ControllerState {

@@ -20,7 +20,7 @@ const PRODUCER_EXPIRY_INTERVAL: Duration = Duration::from_secs(60);
 const MAINTENANCE_RETRY_INTERVAL: Duration = Duration::from_secs(60);
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Read-ahead data is kept for its reader at least this long, and at most twice as long.
-const CACHE_AGING_INTERVAL: Duration = Duration::from_secs(5);
+pub(super) const CACHE_AGING_INTERVAL: Duration = Duration::from_secs(5);
 const MEMORY_ROUND_INTERVAL: Duration = Duration::from_secs(1);
 const TELEMETRY_EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
 const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(500);

@@ -114,7 +114,15 @@ fn acls_apply_and_denials_are_audited_under_the_name_of_the_user() {
         );
     }
     (0..3).for_each(|_| drop(bob.get("/v1/cluster").json()));
-    for path in ["/v1/acls", "/v1/users", "/v1/quotas", "/v1/activity", "/v1/history", "/v1/slow-requests"] {
+    for path in [
+        "/v1/acls",
+        "/v1/users",
+        "/v1/quotas",
+        "/v1/activity",
+        "/v1/history",
+        "/v1/memory",
+        "/v1/slow-requests",
+    ] {
         admin.get(path).json();
         assert_eq!(bob.get(path).error(), "403 cluster_authorization_failed", "{path}");
     }

@@ -19,7 +19,7 @@ use crate::placement::PartitionId;
 use crate::shard::Shard;
 
 /// A core that takes longer to report is unresponsive.
-const REPORT_TIMEOUT_NS: u64 = 1_000_000_000;
+pub(super) const REPORT_TIMEOUT_NS: u64 = 1_000_000_000;
 /// A census runs at low priority. A core that is too busy to finish it reports the previous one.
 const CENSUS_TIMEOUT_NS: u64 = 700_000_000;
 /// The client id under which clients beyond the limit are summed.

@@ -1,5 +1,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
+use client::memory_activity::CoreMemory;
 use cluster::quota::{Holder, QuotaType};
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
@@ -173,7 +174,17 @@ fn busy_snapshot() -> Snapshot {
         ..TieredPartition::default()
     };
     let tier = Some(TierGauges::new(vec![tiered], vec![("copy", 1)], 0));
-    metrics.snapshot(CoreState { log_bytes: Some(5), log_dirs, topics, tier, ..CoreState::default() })
+    let by_use = vec![("fetch".to_owned(), 6)];
+    let memory = CoreMemory { used_bytes: by_use.clone(), waits: by_use, ..CoreMemory::default() };
+    metrics.snapshot(CoreState {
+        memory,
+        memory_limit_bytes: Some(7),
+        log_bytes: Some(5),
+        log_dirs,
+        topics,
+        tier,
+        ..CoreState::default()
+    })
 }
 
 fn scrape_of(cores: Vec<Option<Snapshot>>) -> Scrape {
