@@ -2,6 +2,7 @@
 //! control thread, gateways. [`server::startup`] has the cores' part.
 
 use std::path::PathBuf;
+use std::sync::mpsc::RecvTimeoutError;
 use std::sync::{Arc, OnceLock};
 
 use config::{Config, GatewayKind};
@@ -34,7 +35,7 @@ use purger::Purger;
 /// Runs the broker until it is stopped.
 fn run(mut config: Config) -> Result<(), ServerError> {
     signals::survive_incidental_signals()?;
-    let purger = Purger::new();
+    let mut purger = Purger::new(config.memory.limit_bytes);
     let Preflight { keys, host: inspected, options, dirs } = preflight::before_start(&mut config)?;
     // Order: before any thread is started, so that all but the cores inherit these CPUs.
     if let Err(error) = options.affinity.bind_helper() {
@@ -51,11 +52,11 @@ fn run(mut config: Config) -> Result<(), ServerError> {
     let cores = Arc::new(OnceLock::new());
     signals::stop_on_signal(cores.clone(), launch.clone(), config.shutdown_timeout())?;
     let service = object_store::start(&config, &metadata_dir)?;
-    let runtime = start_with(plan, inspected, options, core_main(launch, service, cores.clone()))?;
+    let runtime = start_with(plan, inspected, options, core_main(launch.clone(), service, cores.clone()))?;
     cores.get_or_init(|| runtime.handle());
     let mut early_control = None;
     let listening = loop {
-        match reports.recv() {
+        match reports.recv_timeout(purger.interval()) {
             // A failure is retried below: the key of the HTTP server may be a dynamic setting.
             Ok(Progress::AwaitingQuorum) => early_control = control::start(&config, runtime.handle()).ok(),
             Ok(Progress::Finished(Ok(listening))) => break listening,
@@ -64,7 +65,10 @@ fn run(mut config: Config) -> Result<(), ServerError> {
                 let _ = runtime.join();
                 return Err(error);
             }
-            Err(_) => return runtime.join().map_err(ServerError::from),
+            // Recovery needs the purger before that has its own thread.
+            Err(RecvTimeoutError::Timeout) if launch.has_shards() => purger.check(&runtime.handle()),
+            Err(RecvTimeoutError::Timeout) => {}
+            Err(RecvTimeoutError::Disconnected) => return runtime.join().map_err(ServerError::from),
         }
     };
     let control = early_control.map_or_else(|| control::start(&config, runtime.handle()), Ok)?;
@@ -76,7 +80,7 @@ fn run(mut config: Config) -> Result<(), ServerError> {
     control.gateways.watch(&gateways);
     let [registry, rest] =
         [GatewayKind::SchemaRegistry, GatewayKind::RestProxy].map(|it| gateways.address(it));
-    purger.into_iter().for_each(Purger::start);
+    purger.start(runtime.handle());
     startup_pages::release();
     banner::print(&config, &runtime, &listening, banner::Http { metrics, console, registry, rest });
     systemd::notify_ready();
