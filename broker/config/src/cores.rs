@@ -150,7 +150,7 @@ fn plan_cores(values: &Values, cores: &[Values], count: usize) -> Vec<Core> {
             };
             let is_default = |key| own.given(key).or(values.given(key)).is_none();
             let is_commit_log_elastic = is_default(COMMIT_LOG_BYTES) && is_default(UNWRITTEN_BYTES);
-            let tail_cache_bytes = size(TAIL_CACHE_BYTES);
+            let tail_cache_bytes = (!is_default(TAIL_CACHE_BYTES)).then(|| size(TAIL_CACHE_BYTES));
             Core {
                 plan,
                 napi_busy_poll_us: size(NAPI_BUSY_POLL_US) as u32,

@@ -37,6 +37,8 @@ pub struct Gateway {
 pub struct GatewayLimits {
     pub workers: usize,
     pub memory_bytes: usize,
+    /// The limit for one request at a time, so that the largest fits however small the process's memory is.
+    pub memory_bytes_max: usize,
     pub converters: usize,
     pub consumers: usize,
     pub partition_reads: usize,
@@ -47,6 +49,7 @@ impl GatewayLimits {
         Self {
             workers: values.get(GATEWAY_WORKERS_MAX),
             memory_bytes: values.get(GATEWAY_MEMORY_BYTES),
+            memory_bytes_max: values.get(GATEWAY_MEMORY_BYTES),
             converters: values.get(REST_CONVERTERS_MAX),
             consumers: values.get(REST_CONSUMERS_MAX),
             partition_reads: values.get(REST_READS_MAX),

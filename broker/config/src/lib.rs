@@ -112,6 +112,7 @@ pub struct Config {
     /// The load, as a fraction of a core, from which a core gives up partitions. `None` disables balancing.
     pub core_balance_threshold: Option<f64>,
     pub memory: MemoryPlan,
+    pub(crate) is_dev: bool,
     pub schema_registry: schema_registry::SchemaRegistry,
     pub groups: GroupSettings,
     pub group_defaults: GroupDefaults,
@@ -146,7 +147,8 @@ pub struct Core {
     pub plan: CorePlan,
     /// A start sets this to zero if the host cannot poll.
     pub napi_busy_poll_us: u32,
-    pub tail_cache_bytes: usize,
+    /// `None` leaves the cache's size to the memory limit.
+    pub tail_cache_bytes: Option<usize>,
     pub commit_log: storage::commit_log::Limits,
     /// Neither `commit_log_bytes` nor `unwritten_bytes` is configured, so both rise with the number of logs.
     pub is_commit_log_elastic: bool,
@@ -180,7 +182,10 @@ impl Config {
         if !layers.problems.is_empty() {
             return Err(ConfigError(layers.problems));
         }
-        Ok(build(layers, parts, sources))
+        let mut config = build(layers, parts, sources);
+        config.fit_memory(None);
+        config.warnings.extend(config.memory_warning());
+        Ok(config)
     }
 
     pub fn has_broker_role(&self) -> bool {
@@ -290,17 +295,8 @@ impl Config {
         }
     }
 
-    pub fn tail_cache_bytes(&self, core: usize) -> usize {
+    pub fn tail_cache_bytes(&self, core: usize) -> Option<usize> {
         self.cores[core].tail_cache_bytes
-    }
-
-    /// A core's `tail_cache_bytes`, if that is set.
-    pub fn cache_bytes_max(&self, core: usize) -> Option<usize> {
-        let own = &self.cores[core];
-        own.values
-            .given(TAIL_CACHE_BYTES)
-            .or(self.values.given(TAIL_CACHE_BYTES))
-            .map(|_| own.tail_cache_bytes)
     }
 
     /// Returns `None` if the core has no commit log.
@@ -361,7 +357,8 @@ fn build(layers: Layers, parts: Parts, sources: &Sources<'_>) -> Config {
         core_count_source: cores::count_source(&values, tables.len()),
         pins,
         core_balance_threshold: cores::balance_threshold(&values),
-        memory: MemoryPlan::of(&values),
+        memory: MemoryPlan::new(0),
+        is_dev: sources.command_line.dev,
         groups: GroupSettings { authorizer: authorizer.clone(), ..groups::settings(&values) },
         group_defaults: groups::defaults(&values),
         schema_registry: schema_registry::SchemaRegistry::of(&values),

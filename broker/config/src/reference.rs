@@ -28,14 +28,13 @@ log.segment.bytes = "256 MiB"
 
 reactor = "ring"
 pinning = "on"
+memory_bytes = "8 GiB"
 
 [[core]]
 cpu = 2
-tail_cache_bytes = "512 MiB"
 
 [[core]]
 cpu = 3
-tail_cache_bytes = "512 MiB"
 ```
 
 An Apache Kafka `server.properties` file works too, with [a few exceptions](#from-apache-kafka).

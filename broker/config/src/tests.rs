@@ -7,7 +7,7 @@ use reactor::{Kind, Pin};
 use super::broker_settings::SINGLE_NODE;
 use super::*;
 
-fn load_all(
+pub(crate) fn load_all(
     file: &str,
     environment: &[(&str, &str)],
     command_line: &CommandLine,
@@ -123,8 +123,14 @@ fn cores_are_described_one_by_one() {
                 registered_buffer_bytes = '4 MiB'\nappend_shares = 5\n";
     let config = load(file);
     let [first, second] = &config.cores[..] else { panic!("two cores") };
-    assert_eq!((first.plan.cpu, first.tail_cache_bytes, first.plan.shares.read), (Some(4), 2 << 20, 10));
-    assert_eq!((second.plan.cpu, second.tail_cache_bytes, second.plan.shares.append), (None, 3 << 20, 5));
+    assert_eq!(
+        (first.plan.cpu, first.tail_cache_bytes, first.plan.shares.read),
+        (Some(4), Some(2 << 20), 10)
+    );
+    assert_eq!(
+        (second.plan.cpu, second.tail_cache_bytes, second.plan.shares.append),
+        (None, Some(3 << 20), 5)
+    );
     assert_eq!(second.plan.registered_bytes, 4 << 20);
     assert_eq!(
         rejected("cores = 3\n[[core]]\ncpu = 1\n"),
@@ -290,7 +296,7 @@ fn units_apply_in_every_layer() {
     let environment = [("MILLSTREAM_TAIL_CACHE_BYTES", "512Mi")];
     let config = load_all("log.retention.hours = '7 days'", &environment, &flags).unwrap();
     assert_eq!((config.fetch_max_bytes, config.statics.get("log.retention.hours")), (3 << 19, Some("168")));
-    assert_eq!((config.cores[0].plan.spin.as_micros(), config.tail_cache_bytes(0)), (50, 512 << 20));
+    assert_eq!((config.cores[0].plan.spin.as_micros(), config.tail_cache_bytes(0)), (50, Some(512 << 20)));
 }
 
 #[test]

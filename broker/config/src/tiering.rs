@@ -96,10 +96,11 @@ impl TieringConfig {
                 REMOTE_LOG_MANAGER_FETCH_QUOTA_WINDOW_SIZE_SECONDS,
             ),
             chunk_bytes: values.get(RSM_CONFIG_CHUNK_SIZE),
-            chunk_cache_bytes: chunk_cache_bytes(values),
-            index_cache_bytes: cache_bytes(values, RSM_CONFIG_FETCH_INDEXES_CACHE_SIZE),
             prefetch_bytes: values.get(RSM_CONFIG_FETCH_CHUNK_CACHE_PREFETCH_MAX_SIZE),
-            upload_bytes: values.get(TIER_UPLOAD_BYTES),
+            // `Config::fit_memory` decides these.
+            chunk_cache_bytes: 0,
+            index_cache_bytes: 0,
+            upload_bytes: 0,
         }))
     }
 }
@@ -238,7 +239,8 @@ fn has_disk_cache(values: &Values) -> bool {
 
 fn disk_cache(values: &Values, warnings: &mut Vec<String>) -> Option<DiskCacheConfig> {
     let (class, path) = (RSM_CONFIG_FETCH_CHUNK_CACHE_CLASS, RSM_CONFIG_FETCH_CHUNK_CACHE_PATH);
-    let bytes = cache_bytes(values, RSM_CONFIG_FETCH_CHUNK_CACHE_SIZE) as u64;
+    let size = RSM_CONFIG_FETCH_CHUNK_CACHE_SIZE;
+    let bytes = u64::try_from(values.get(size)).unwrap_or_else(|_| size.default_value() as u64);
     match (has_disk_cache(values), values.get(path).filter(|it| !it.is_empty())) {
         (true, Some(path)) => return Some(DiskCacheConfig { path: path.into(), bytes }),
         (true, None) => warnings.push(format!("ignored, `{path}` is not set: {class}")),
@@ -248,15 +250,16 @@ fn disk_cache(values: &Values, warnings: &mut Vec<String>) -> Option<DiskCacheCo
     None
 }
 
-/// A size that was chosen for a disk could exceed the machine's memory.
-fn chunk_cache_bytes(values: &Values) -> usize {
-    let name = RSM_CONFIG_FETCH_CHUNK_CACHE_SIZE;
-    if has_disk_cache(values) { name.default_value() as usize } else { cache_bytes(values, name) }
-}
-
-/// For Aiven's plug-in, -1 is no limit.
-fn cache_bytes(values: &Values, name: Key<i64>) -> usize {
-    usize::try_from(values.get(name)).unwrap_or_else(|_| name.default_value() as usize)
+/// The memory for chunks, indexes and uploads, where it is set.
+pub(crate) fn configured_sizes(values: &Values) -> [Option<usize>; 3] {
+    // For Aiven's plug-in, -1 is no limit.
+    let cache = |key: Key<i64>| values.given(key).and_then(|_| usize::try_from(values.get(key)).ok());
+    [
+        // A size that was chosen for a disk could exceed the machine's memory.
+        cache(RSM_CONFIG_FETCH_CHUNK_CACHE_SIZE).filter(|_| !has_disk_cache(values)),
+        cache(RSM_CONFIG_FETCH_INDEXES_CACHE_SIZE),
+        values.given(TIER_UPLOAD_BYTES).map(|_| values.get(TIER_UPLOAD_BYTES)),
+    ]
 }
 
 fn duration(values: &Values, key: Key<Duration>) -> Duration {

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use crate::error::ApiError;
 
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
-const BUDGET_BYTES: usize = 128 << 20;
+const BUDGET_BYTES_MAX: usize = 128 << 20;
 /// A body of one chunk needs no budget, since connections are limited. A large body is written a chunk at a
 /// time, between other connections' requests.
 const CHUNK_BYTES: usize = 64 << 10;
@@ -25,13 +25,16 @@ pub(crate) struct Delivery {
     timeout: Duration,
 }
 
-impl Default for Delivery {
-    fn default() -> Self {
-        Self { budget: Budget::new(BUDGET_BYTES), timeout: DELIVERY_TIMEOUT }
-    }
+/// A budget of about `bytes`, which also admits one response of the largest size.
+pub(crate) fn response_budget(bytes: usize) -> Budget {
+    Budget::with_overdraft(bytes.min(BUDGET_BYTES_MAX), BUDGET_BYTES_MAX)
 }
 
 impl Delivery {
+    pub(crate) fn new(bytes: usize) -> Self {
+        Self { budget: response_budget(bytes), timeout: DELIVERY_TIMEOUT }
+    }
+
     pub(crate) fn body(&self, bytes: Vec<u8>) -> Result<Body, ApiError> {
         self.body_for(None, bytes)
     }

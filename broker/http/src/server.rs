@@ -51,6 +51,8 @@ pub struct Settings {
     pub public_hosts: Vec<String>,
     pub uses_tls: bool,
     pub single_sign_on: Option<SingleSignOn>,
+    /// The memory for unsent responses.
+    pub response_bytes: usize,
 }
 
 /// The API and the console of one node.
@@ -88,12 +90,12 @@ impl HttpApi {
     pub fn new(settings: Settings) -> Self {
         Self(Arc::new(Server {
             provider: settings.single_sign_on.clone().map(|it| Arc::new(Provider::new(it))),
+            delivery: Delivery::new(settings.response_bytes),
             settings,
             backend: OnceLock::new(),
             sessions: Mutex::default(),
             workers: Workers::new(WORKERS_MAX, QUEUED_MAX),
             sign_in_workers: Workers::new(SIGN_IN_WORKERS_MAX, SIGN_INS_QUEUED_MAX),
-            delivery: Delivery::default(),
             expiry_task: Once::new(),
         }))
     }

@@ -198,8 +198,12 @@ fn renormalized(content: &Content, schema: &Schema) -> Option<String> {
 
 /// Parsed versions, so that neither a transitive check nor the parameter `format` parses them for each
 /// request. All snapshots share it.
-#[derive(Debug, Default)]
-pub(crate) struct Cache(Mutex<Entries>);
+#[derive(Debug)]
+pub(crate) struct Cache {
+    entries: Mutex<Entries>,
+    /// A larger schema is kept alone.
+    limit_bytes: usize,
+}
 
 #[derive(Debug, Default)]
 struct Entries {
@@ -207,7 +211,17 @@ struct Entries {
     bytes: usize,
 }
 
+impl Default for Cache {
+    fn default() -> Self {
+        Self::new(CACHE_BYTES_MAX)
+    }
+}
+
 impl Cache {
+    pub(crate) fn new(limit_bytes: usize) -> Self {
+        Self { entries: Mutex::default(), limit_bytes: limit_bytes.min(CACHE_BYTES_MAX) }
+    }
+
     pub(crate) fn parse(
         &self,
         version: &Version,
@@ -222,7 +236,7 @@ impl Cache {
         let bytes = key.memory_bytes() + schema.memory_bytes();
         if bytes <= CACHE_BYTES_MAX {
             let mut entries = self.entries();
-            let evicted = (entries.bytes + bytes > CACHE_BYTES_MAX).then(|| std::mem::take(&mut *entries));
+            let evicted = (entries.bytes + bytes > self.limit_bytes).then(|| std::mem::take(&mut *entries));
             entries.bytes += bytes;
             entries.schemas.insert(key, schema.clone());
             // Order: freeing may take long, so not under the lock.
@@ -232,6 +246,6 @@ impl Cache {
     }
 
     fn entries(&self) -> MutexGuard<'_, Entries> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

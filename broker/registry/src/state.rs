@@ -66,6 +66,11 @@ impl Registered {
 }
 
 impl Registry {
+    /// An empty registry that caches at most so many bytes of parsed schemas.
+    pub fn with_cache_bytes(bytes: usize) -> Self {
+        Self { cache: Arc::new(Cache::new(bytes)), ..Self::default() }
+    }
+
     /// Applies a record without parsing its schema. Returns false if it is skipped, because it is unreadable,
     /// of an unknown type, or in conflict with an earlier one.
     pub fn apply(&mut self, key: &[u8], value: Option<&[u8]>, timestamp_ms: i64) -> bool {

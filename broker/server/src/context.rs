@@ -78,7 +78,7 @@ impl CoreContext {
             kraft_version: Cell::new(0),
             is_single_node: Cell::new(config.may_be_single_node()),
             mailbox: Rc::new(Mailbox::new(core, cores, metrics.clone(), placement.clone())),
-            memory: Memory::new(&config.memory, (core, cores), cache, config.cache_bytes_max(core)),
+            memory: Memory::new(&config.memory, (core, cores), cache, config.tail_cache_bytes(core)),
             placement,
             metrics,
             recorder: FlightRecorder::new(config.stall_warning_us),

@@ -22,7 +22,6 @@ pub(crate) mod service;
 pub(crate) use otlp::Pushed;
 
 /// The client telemetry state of one core.
-#[derive(Default)]
 pub(crate) struct Telemetry {
     subscriptions: Vec<Subscription>,
     /// Incremented whenever the subscriptions change.
@@ -30,6 +29,7 @@ pub(crate) struct Telemetry {
     instances: BTreeMap<Uuid, Instance>,
     /// Data points that were pushed but are not exported.
     dropped: u64,
+    limit_bytes: usize,
 }
 
 /// A client instance that is or was connected to this core.
@@ -76,6 +76,11 @@ const BYTES_MAX: usize = 32 << 20;
 const DECOMPRESSED_BYTES_MAX: usize = 16 << 20;
 
 impl Telemetry {
+    pub(crate) fn new(limit_bytes: usize) -> Self {
+        let limit_bytes = limit_bytes.min(BYTES_MAX);
+        Self { subscriptions: Vec::new(), version: 0, instances: BTreeMap::new(), dropped: 0, limit_bytes }
+    }
+
     /// Replaces the subscriptions.
     pub(crate) fn subscribe(&mut self, subscriptions: Vec<Subscription>) {
         self.subscriptions = subscriptions;
@@ -126,7 +131,8 @@ impl Telemetry {
         match read {
             Ok(Pushed { series, dropped }) => {
                 let bytes = series.iter().map(|it| it.name.len() + it.labels.len()).sum();
-                let fits = all_bytes - instance.bytes + bytes <= BYTES_MAX;
+                let others = all_bytes - instance.bytes;
+                let fits = others == 0 || others + bytes <= self.limit_bytes;
                 self.dropped += (dropped + if fits { 0 } else { series.len() }) as u64;
                 (instance.pushed, instance.bytes) =
                     if fits { (series.into(), bytes) } else { Default::default() };

@@ -37,7 +37,8 @@ table! {
     node("cores", String, Text("auto"), Any, High, Honoured,
         "Number of cores if there is no `[[core]]` table; `auto` uses all CPUs available to this process.") => CORES: String;
     node("memory_bytes", Long, Null, AtLeast(32 << 20), High, Honoured,
-        "The memory limit of the process. What requests do not use caches recent records.") => MEMORY_BYTES: Option<usize>;
+        "The memory limit of the process. What other work does not use caches recent records. The default is a \
+         quarter of the machine's or cgroup's memory, and more on small machines or if other sizes are set.") => MEMORY_BYTES: Option<usize>;
     node("helper_cpus", List, Null, Elements { may_be_empty: false }, Medium, Honoured,
         "The CPUs for all threads other than pinned cores, such as `0-1,16-17`. By default, those of the \
          affinity mask that have no core, preferably neither isolated nor SMT siblings of a core.") => HELPER_CPUS: Vec<String>;
@@ -114,7 +115,7 @@ table! {
         => GATEWAY_WORKERS_MAX: usize;
     node("gateway_memory_bytes", Long, Text("268435456"), AtLeast(1_048_576), Low, Honoured,
         "Most memory for each gateway's request bodies and their records. One user gets at most half. The \
-         REST proxy's parsed schemas may take as much again.") => GATEWAY_MEMORY_BYTES: usize;
+         REST proxy's parsed schemas may take as much again. If not set, at most a quarter of `memory_bytes`.") => GATEWAY_MEMORY_BYTES: usize;
     node("rest_converters_max", Int, Text("8"), Between(2, 1024), Low, Honoured,
         "Most requests that convert many or large records by their schemas at once. One topic gets at most \
          half.") => REST_CONVERTERS_MAX: usize;
@@ -166,7 +167,8 @@ table! {
         "The parameter `audience` of single sign-on, for providers that choose a token's audience by it, \
          such as Auth0.") => CONSOLE_OIDC_AUDIENCE: Option<String>;
     node("tier_upload_bytes", Long, Text("67108864"), AtLeast(1), Low, Honoured,
-        "Memory for segments that are being copied to the object store, for all cores together.") => TIER_UPLOAD_BYTES: usize;
+        "Memory for segments that are being copied to the object store, for all cores together. If not set, \
+         at most a sixteenth of `memory_bytes`.") => TIER_UPLOAD_BYTES: usize;
     node("tier_upload_interval_ms", Long, Text("3600000"), AtLeast(0), Medium, Honoured,
         "How long a tiered partition's active segment may hold a record before it is rolled, so that it can be \
          copied. A lower `segment.ms` applies instead. 0 disables both.") => TIER_UPLOAD_INTERVAL_MS: Duration;
@@ -178,7 +180,8 @@ table! {
     node("tier_sweep_min_age_ms", Long, Text("86400000"), AtLeast(0), Low, Honoured,
         "The age from which an orphaned object is deleted. A complete segment waits for `grace_period_ms` too.") => TIER_SWEEP_MIN_AGE_MS: Duration;
     core("tail_cache_bytes", Long, Text("33554432"), AtLeast(1 << 20), High, Honoured,
-        "Memory per core for caching the newest records, from which consumers at the end of a log are served.")
+        "Caps a core's cache of recent records, but only if it is set. Otherwise the default has no effect, and \
+         the cache takes what is left of `memory_bytes`.")
         => TAIL_CACHE_BYTES: usize;
     core("commit_log_bytes", Long, Text("134217728"), AtLeast(0), High, Honoured,
         "Maximum size of a core's commit log (its write-ahead log) in each data directory; 0 disables \
@@ -186,13 +189,15 @@ table! {
          this or `unwritten_bytes` is set, both rise with the number of partitions in use.") => COMMIT_LOG_BYTES: usize;
     core("unwritten_bytes", Long, Text("25165824"), AtLeast(0), Medium, Honoured,
         "Memory per core for acknowledged records that are in the commit log but not yet in their \
-         segments. With many partitions, a larger value makes segment writes fewer and larger.") => UNWRITTEN_BYTES: usize;
+         segments. With many partitions, a larger value makes segment writes fewer and larger. If not set, \
+         all cores together take at most an eighth of `memory_bytes`.") => UNWRITTEN_BYTES: usize;
     core("segment_write_bytes", Long, Text("1048576"), Between(0, 2 << 20), Medium, Honoured,
         "How much a partition buffers before it is written to its segment. With 0, records are in their \
          segment and fsynced before they are acknowledged, so Apache Kafka can start after a crash \
          without `millstream recover`; with many partitions that is much slower.") => SEGMENT_WRITE_BYTES: usize;
     core("registered_buffer_bytes", Long, Text("67108864"), AtLeast(1 << 20), Medium, Honoured,
-        "Maximum memory per core that is registered with the kernel for direct I/O.") => REGISTERED_BUFFER_BYTES: usize;
+        "Maximum memory per core that is registered with the kernel for direct I/O. If not set, all cores \
+         together take at most an eighth of `memory_bytes`.") => REGISTERED_BUFFER_BYTES: usize;
     core("append_shares", Int, Text("1000"), AtLeast(1), Low, Honoured,
         "Relative share of a busy core for appends and other work that clients wait for.") => APPEND_SHARES: usize;
     core("read_shares", Int, Text("400"), AtLeast(1), Low, Honoured,

@@ -29,6 +29,7 @@ pub(super) fn create(config: &Config) -> Option<HttpApi> {
         is_optimized: server::version::IS_OPTIMIZED,
         own_hosts: config.console.own_hosts.clone(),
         public_hosts: config.console.hosts.clone(),
+        response_bytes: config.memory.http_response_bytes,
         uses_tls: config.http_tls,
         single_sign_on: config.console.single_sign_on.clone(),
     };

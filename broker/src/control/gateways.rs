@@ -134,7 +134,8 @@ async fn open(
     rustix::net::listen(&socket, BACKLOG)?;
     let address = socket.local_addr()?;
     let host = if address.ip().is_unspecified() { &listener.advertised_host } else { gateway.address.host() };
-    let GatewayLimits { workers, memory_bytes, converters, consumers, partition_reads } = gateway.limits;
+    let GatewayLimits { workers, memory_bytes, memory_bytes_max, converters, consumers, partition_reads } =
+        gateway.limits;
     let settings = GatewaySettings {
         node_id: config.node_id,
         address: address_of(host, address.port().into()),
@@ -143,7 +144,15 @@ async fn open(
         is_loopback: address.ip().is_loopback(),
         uses_tls: config.http_tls,
         origins: gateway.origins.clone(),
-        limits: Limits { workers, memory_bytes, converters, consumers, partition_reads },
+        limits: Limits {
+            workers,
+            memory_bytes,
+            memory_bytes_max,
+            response_bytes: config.memory.http_response_bytes,
+            converters,
+            consumers,
+            partition_reads,
+        },
     };
     let upstream = |client_id| {
         upstream::describe(config, listener, *bound, client_id, handle.clone()).map_err(io::Error::other)

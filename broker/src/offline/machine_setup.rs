@@ -9,11 +9,14 @@ pub(crate) fn of(config: &Config, has_arguments: bool) -> Setup {
     let core = |index: usize| {
         let core = &config.cores[index];
         let unwritten = config.commit_log_limits(index).map_or(0, |limits| limits.unwritten_bytes);
-        let bytes =
-            core.tail_cache_bytes.saturating_add(core.plan.registered_bytes).saturating_add(unwritten);
+        let bytes = core
+            .tail_cache_bytes
+            .unwrap_or(0)
+            .saturating_add(core.plan.registered_bytes)
+            .saturating_add(unwritten);
         CoreSetup {
             cpu: core.plan.cpu,
-            memory_bytes: bytes as u64,
+            memory_bytes: if config.has_configured_sizes(index) { bytes as u64 } else { 0 },
             registered_bytes: core.plan.registered_bytes as u64,
         }
     };
@@ -27,6 +30,7 @@ pub(crate) fn of(config: &Config, has_arguments: bool) -> Setup {
         helper_cpus: config.helper_cpus.clone(),
         reactor: config.reactor,
         pinning: config.pinning,
+        memory_bytes: config.configured_memory_bytes().map(|it| it as u64),
         reserve_bytes: config.reserve_bytes,
         is_synced: config.durability == Durability::Synced,
     }

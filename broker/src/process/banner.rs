@@ -39,8 +39,9 @@ fn settings(config: &Config, layout: &Layout) -> String {
         Durability::Synced => "synced",
         Durability::Written => "written",
     };
-    let reserve = size(config.reserve_bytes);
-    let mut lines = vec![format!("settings  durability {durability}, reserve_bytes {reserve}")];
+    let (reserve, memory) = (size(config.reserve_bytes), size(config.memory.limit_bytes as u64));
+    let mut lines =
+        vec![format!("settings  durability {durability}, reserve_bytes {reserve}, memory_bytes {memory}")];
     lines.extend(config.describe_roles().map(|roles| format!("node      {roles}")));
     lines.extend(config.tiering.iter().map(tier_settings));
     let cores = (0..config.cores.len()).map(|core| (core, core_settings(config, layout.kind, core)));
@@ -75,8 +76,9 @@ fn tier_settings(tiering: &TieringConfig) -> String {
 fn core_settings(config: &Config, kind: Kind, core: usize) -> String {
     let own = &config.cores[core];
     let commit_log = config.commit_log_limits(core);
+    let cache_bytes = own.tail_cache_bytes.unwrap_or(config.memory_bytes_per_core());
     let mut settings = vec![
-        format!("tail_cache_bytes {}", size(own.tail_cache_bytes as u64)),
+        format!("tail_cache_bytes {}", size(cache_bytes as u64)),
         format!("commit_log_bytes {}", size(commit_log.map_or(0, |it| it.file_bytes))),
     ];
     settings.extend(commit_log.map(|it| format!("unwritten_bytes {}", size(it.unwritten_bytes as u64))));
@@ -163,8 +165,8 @@ mod tests {
         let config = load(file, &[]);
         assert_eq!(
             settings(&config, &Layout { kind: Kind::Ring, pinned_cpus: vec![4, 6, 2] }),
-            "settings  durability written, reserve_bytes 256 MiB\n\
-             cores 0-1 cpu 4 6, tail_cache_bytes 32 MiB, commit_log_bytes 128 MiB, unwritten_bytes 24 MiB, \
+            "settings  durability written, reserve_bytes 256 MiB, memory_bytes 4 GiB\n\
+             cores 0-1 cpu 4 6, tail_cache_bytes 1.33 GiB, commit_log_bytes 128 MiB, unwritten_bytes 24 MiB, \
              spin_us 50\n\
              core 2    cpu 2, tail_cache_bytes 1.50 MiB, commit_log_bytes 0 B, spin_us 50\n"
         );

@@ -214,7 +214,9 @@ fn load_from(
         read: read_file,
         resolve: |path| std::fs::canonicalize(path).ok(),
     };
-    Config::load(&sources).map_err(|error| error.to_string())
+    let mut config = Config::load(&sources).map_err(|error| error.to_string())?;
+    config.fit_memory(reactor::runtime::usable_bytes());
+    Ok(config)
 }
 
 /// In the container image, returns the first of `paths` that exists. A path that cannot be checked is also

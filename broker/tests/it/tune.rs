@@ -46,7 +46,7 @@ fn a_tuned_file_passes_the_check_and_starts_a_broker() {
         let check: Value = serde_json::from_str(&check).unwrap();
         assert_eq!(check["cores"], content.matches("[[core]]").count());
         assert_eq!(check["pinned"], content.contains("pinning = \"on\""));
-        assert!(!check["warnings"].to_string().contains("tail_cache_bytes"), "{check}");
+        assert!(!check["warnings"].to_string().contains("memory"), "{check}");
 
         let server = Server::new(&dir, [binary(), "start", text(&file), "--listen", &address]).started();
         server.stdout_of(&["produce", "orders"], "hello\n");
@@ -81,7 +81,7 @@ fn retuning_keeps_other_settings_and_needs_consent() {
     let tuned = fs::read_to_string(&file).unwrap();
     assert!(tuned.starts_with(&kept) && tuned.ends_with(&format!("{first}{second}")), "{tuned}");
     assert!(tuned.contains("\ncores = 2  # kept") && !tuned.contains("commit_log_bytes"), "{tuned}");
-    assert!(tuned.contains("\ntail_cache_bytes = \"15872 MiB\"  # a quarter of the 128 GiB"), "{tuned}");
+    assert!(tuned.contains("\nmemory_bytes = \"32 GiB\"  # a quarter of the 128 GiB"), "{tuned}");
     assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o640);
     assert!(link.is_symlink());
     succeeds(run(&["config", "check", "--offline", text(&link)], b""));

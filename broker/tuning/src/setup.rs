@@ -18,6 +18,8 @@ pub struct Setup {
     pub helper_cpus: Vec<usize>,
     pub reactor: Kind,
     pub pinning: Pin,
+    /// The setting of this name, if it is set.
+    pub memory_bytes: Option<u64>,
     pub reserve_bytes: u64,
     /// False with `durability = "written"`.
     pub is_synced: bool,
@@ -26,7 +28,7 @@ pub struct Setup {
 #[derive(Clone, Copy, Debug)]
 pub struct CoreSetup {
     pub cpu: Option<usize>,
-    /// The most that its cache and its buffers take.
+    /// The most that its cache and its buffers take. Zero if none of these is set, since they then adapt.
     pub memory_bytes: u64,
     pub registered_bytes: u64,
 }

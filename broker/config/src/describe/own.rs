@@ -54,9 +54,23 @@ fn node_setting(setting: &Setting, config: &Config, layout: &Layout, cluster_id:
         "reactor" => Some(if layout.kind == Kind::Ring { "ring" } else { "portable" }.to_owned()),
         "helper_cpus" => (!layout.pinned_cpus.is_empty()).then(|| format_cpu_list(&config.helper_cpus)),
         "pinning" => Some(if layout.pinned_cpus.is_empty() { "off" } else { "on" }.to_owned()),
-        _ => line.value,
+        name => fitted_size(name, config).map(|it| it.to_string()).or(line.value),
     };
     line
+}
+
+/// The node's sizes that follow the memory limit.
+fn fitted_size(name: &str, config: &Config) -> Option<usize> {
+    match name {
+        "memory_bytes" => Some(config.memory.limit_bytes),
+        "gateway_memory_bytes" => Some(config.gateways.first()?.limits.memory_bytes),
+        "tier_upload_bytes" => Some(config.tiering.as_ref()?.upload_bytes),
+        _ if config.values.given(name).is_some() => None,
+        "tail_cache_bytes" => Some(config.memory_bytes_per_core()),
+        "rsm.config.fetch.chunk.cache.size" => Some(config.tiering.as_ref()?.chunk_cache_bytes),
+        "rsm.config.fetch.indexes.cache.size" => Some(config.tiering.as_ref()?.index_cache_bytes),
+        _ => None,
+    }
 }
 
 fn core_setting(setting: &Setting, config: &Config, layout: &Layout, core: usize) -> DescribedConfig {
@@ -70,6 +84,11 @@ fn core_setting(setting: &Setting, config: &Config, layout: &Layout, core: usize
         "napi_busy_poll_us" => Some(config.cores[core].napi_busy_poll_us.to_string()),
         "append_shares" | "read_shares" | "background_shares" | "registered_buffer_bytes" if is_portable => {
             None
+        }
+        "registered_buffer_bytes" => Some(config.cores[core].plan.registered_bytes.to_string()),
+        "unwritten_bytes" => Some(config.cores[core].commit_log.unwritten_bytes.to_string()),
+        "tail_cache_bytes" if config.tail_cache_bytes(core).is_none() => {
+            Some(config.memory_bytes_per_core().to_string())
         }
         _ => line.value,
     };

@@ -51,7 +51,7 @@ fn controller_only_node_is_small_and_serves_no_clients() {
     let config = load(stock);
     assert_eq!((config.listeners.len(), &config.other_controllers), (1, &OtherControllers::None));
     assert!(!config.has_broker_role() && !config.may_be_single_node() && config.membership.is_none());
-    assert_eq!((config.cores.len(), config.tail_cache_bytes(0)), (1, 4 << 20));
+    assert_eq!((config.cores.len(), config.tail_cache_bytes(0)), (1, Some(4 << 20)));
     assert!(config.commit_log_limits(0).is_none());
     assert_eq!(load(&format!("{stock} cores=2")).cores.len(), 2);
 }

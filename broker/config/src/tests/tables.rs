@@ -277,6 +277,7 @@ fn honoured_settings_change_what_the_broker_starts_with() {
             ("listeners", _) => "'PLAINTEXT://:1'",
             ("advertised.listeners", _) => "'PLAINTEXT://h:1'",
             ("segment_write_bytes", _) => "0",
+            ("memory_bytes", _) => "123456789",
             ("controller.quorum.auto.join.enable", _) => "true",
             ("open_controller_listener", _) => {
                 let both = "listeners = 'PLAINTEXT://:1,CONTROLLER://:2'";

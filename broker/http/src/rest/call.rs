@@ -13,7 +13,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use fairness::Owner;
+use fairness::{Holder, Owner};
 use futures_util::StreamExt;
 use percent_encoding::percent_decode_str;
 use serde::Serialize;
@@ -40,6 +40,7 @@ pub(crate) struct Call {
     gateway: Arc<Gateway>,
     user: Arc<User>,
     owner: Owner,
+    holder: Holder,
     /// Set for a job on a worker once nobody waits for its result.
     is_abandoned: Option<Arc<AtomicBool>>,
     pub(crate) headers: Arc<HeaderMap>,
@@ -65,6 +66,7 @@ impl Call {
         let (headers, uri) = (Arc::new(request.headers().clone()), request.uri().clone());
         Self {
             owner: gateway.owner(&user, &resource_of(uri.path())),
+            holder: Holder::unique(),
             gateway,
             user,
             is_abandoned: None,
@@ -157,7 +159,12 @@ impl Call {
 
     /// Returns an empty reservation.
     pub(super) fn reservation(&self) -> Reservation {
-        Reservation(self.gateway.memory.reservation(self.owner.user))
+        Reservation(self.gateway.memory.reservation_of(self.holder, self.owner.user))
+    }
+
+    /// Returns an empty reservation of the memory for pages of records.
+    pub(super) fn page_reservation(&self) -> fairness::Reservation {
+        self.gateway.page_memory.reservation(self.owner.user)
     }
 
     /// Runs `action` on a worker, with the user's connections. Workers are few, so it must not wait for

@@ -26,7 +26,6 @@ use forwarding::Forwarder;
 pub use instances::ConsumerInstances;
 use instances::Key;
 use options::Options;
-use page::Budget;
 
 mod command;
 mod consumer;
@@ -43,7 +42,6 @@ mod reader;
 struct Service {
     instances: Arc<ConsumerInstances>,
     forwarder: Arc<Forwarder>,
-    budget: Budget,
 }
 
 #[derive(Deserialize)]
@@ -55,9 +53,8 @@ struct InstancePath {
 }
 
 pub(super) fn routes(instances: Arc<ConsumerInstances>) -> Router {
-    let budget = Budget::default();
-    let reads = Endpoint::with_state(partition::read, budget.clone());
-    let service = Arc::new(Service { instances, forwarder: Arc::default(), budget });
+    let reads = Endpoint::new(partition::read);
+    let service = Arc::new(Service { instances, forwarder: Arc::default() });
     let instance = Endpoint::with_state(use_instance, service.clone());
     Router::new()
         .route("/consumers/{group}", post(Endpoint::with_state(create, service)))
@@ -83,13 +80,7 @@ async fn create(
         if forwarding::is_taken_elsewhere(call, caller, &key)? {
             return Err(key.taken());
         }
-        reservation.start(Consumer::new(
-            call.detached(),
-            caller,
-            key.group.clone(),
-            settings,
-            service.budget.clone(),
-        ))?;
+        reservation.start(Consumer::new(call.detached(), caller, key.group.clone(), settings))?;
         let (group, name) = (percent_encode(&key.group), percent_encode(&key.name));
         let base_uri = format!("{}/consumers/{group}/instances/{name}", call.base_url());
         Ok(json!({ "instance_id": key.name, "base_uri": base_uri }))

@@ -10,7 +10,7 @@ use super::cors;
 use super::error::RestError;
 use super::usage::Responses;
 use crate::authentication::{self, Credentials};
-use crate::delivery::Delivery;
+use crate::delivery::{Delivery, response_budget};
 use crate::error::ApiError;
 use crate::guards;
 use crate::sessions::{Key, Sessions};
@@ -44,6 +44,10 @@ pub struct Limits {
     /// Workers mostly wait for brokers.
     pub workers: usize,
     pub memory_bytes: usize,
+    /// Replaces `memory_bytes` for one request at a time.
+    pub memory_bytes_max: usize,
+    /// The memory for unsent pages of records, and as much again for other responses.
+    pub response_bytes: usize,
     pub converters: usize,
     pub consumers: usize,
     pub partition_reads: usize,
@@ -56,6 +60,9 @@ pub(super) struct Gateway {
     /// The bytes of large request bodies, and of the records that are made of them.
     pub(super) memory: Budget,
     pub(super) schema_memory: Budget,
+    /// Pages of records. Apart from `delivery`, or slow consumers would make the responses to producers fail.
+    pub(super) page_memory: Budget,
+    large_batch: Mutex<()>,
     pub(super) consumers: Budget,
     pub(super) partition_reads: Budget,
     pub(super) worker_slots: Scheduler,
@@ -77,9 +84,11 @@ impl Gateway {
             anonymous: upstream.anonymous_user(),
             connector: Connector::new(upstream, limits.workers),
             workers: Workers::for_applications(limits.workers),
-            delivery: Delivery::default(),
-            memory: Budget::new(limits.memory_bytes),
-            schema_memory: Budget::new(limits.memory_bytes),
+            delivery: Delivery::new(limits.response_bytes),
+            memory: Budget::with_overdraft(limits.memory_bytes, limits.memory_bytes_max),
+            schema_memory: Budget::with_overdraft(limits.memory_bytes, limits.memory_bytes_max),
+            page_memory: response_budget(limits.response_bytes),
+            large_batch: Mutex::default(),
             consumers: Budget::new(limits.consumers),
             partition_reads: Budget::new(limits.partition_reads),
             worker_slots: Scheduler::new(limits.workers),
@@ -127,6 +136,11 @@ impl Gateway {
         job: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
     ) -> Result<T, ApiError> {
         self.workers.run_in_turn(self.worker_slots.enqueue(owner), job).await
+    }
+
+    /// Waits until no other reader is decompressing an unusually large batch.
+    pub(super) fn lock_large_batch(&self) -> MutexGuard<'_, ()> {
+        self.large_batch.lock().expect("no holder of this lock panics")
     }
 
     /// Names the ways to authenticate, for a response with status 401.

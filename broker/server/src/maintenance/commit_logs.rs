@@ -32,8 +32,6 @@ use sharing::DirPeers;
 /// How many logs a core replays concurrently. A log that a client requests is opened at once, in addition.
 const CONCURRENT_REPLAYS_MAX: usize = 32;
 
-/// With default settings, the tails of all cores may take this fraction of the memory.
-const MEMORY_SHARE: u64 = 8;
 /// With default settings, a commit log may grow to this size. It bounds what a core reads after a crash.
 const ELASTIC_FILE_BYTES_MAX: u64 = 1 << 30;
 
@@ -121,7 +119,7 @@ impl Maintenance {
         let mut options = Options { cores, ..Options::default() };
         if config.cores[core].is_commit_log_elastic {
             options.file_bytes_max = ELASTIC_FILE_BYTES_MAX;
-            options.unwritten_bytes_max = (hardware.memory_bytes / MEMORY_SHARE) as usize / cores / dirs;
+            options.unwritten_bytes_max = config.memory.unwritten_bytes / cores / dirs;
         }
         let node =
             |core| config.commit_log_limits(core).map(|_| *hardware.numa_nodes.get(core).unwrap_or(&0));

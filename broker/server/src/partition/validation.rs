@@ -120,8 +120,9 @@ pub(crate) struct SchemaValidator {
 }
 
 impl SchemaValidator {
-    pub(crate) fn new(hooks: Weak<dyn RegistryHooks>) -> Self {
-        let (caught_up_ns, cache, message, outage_lines, timeout_lines) = Default::default();
+    pub(crate) fn new(hooks: Weak<dyn RegistryHooks>, cache_bytes: usize) -> Self {
+        let cache = RefCell::new(Arc::new(SchemaCache::new(cache_bytes)));
+        let (caught_up_ns, message, outage_lines, timeout_lines) = Default::default();
         let (inline_steps_left, threads) = (Cell::new(INLINE_STEPS), Scheduler::preemptive(THREADS_PER_CORE));
         Self { hooks, caught_up_ns, cache, message, inline_steps_left, threads, outage_lines, timeout_lines }
     }

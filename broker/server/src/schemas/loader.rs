@@ -12,6 +12,7 @@ use protocol::error_code::ErrorCode;
 use reactor::log_limit::{FailureStreak, LogLimit};
 use reactor::offload::offload_to;
 use reactor::{Pool, host};
+use registry::Registry;
 use storage::disk::Class;
 
 use super::snapshot::{Chunk, CurrentSnapshot, Snapshot};
@@ -93,7 +94,7 @@ impl Loader {
         let latest = self.latest();
         let Some(leader) = leader else {
             if latest.is_none() {
-                self.publish(Snapshot::default()).await;
+                self.publish(self.empty_snapshot()).await;
             }
             return Ok(());
         };
@@ -108,6 +109,11 @@ impl Loader {
             None => self.load(leader, end_offset).await?,
         }
         Ok(())
+    }
+
+    fn empty_snapshot(&self) -> Snapshot {
+        let registry = Registry::with_cache_bytes(self.context.config.memory.schema_cache_bytes);
+        Snapshot { registry, ..Snapshot::default() }
     }
 
     fn check_partition_count(&self) -> Result<(), ApiError> {
@@ -142,7 +148,7 @@ impl Loader {
         let started_ns = host().now_ns();
         let position = Position { offset: self.leader.start_offset(leader).await?, last_epoch: None };
         let mut snapshot =
-            self.read(Snapshot { position, ..Snapshot::default() }, leader, end_offset).await?;
+            self.read(Snapshot { position, ..self.empty_snapshot() }, leader, end_offset).await?;
         // Compaction may have replaced a record by a later one meanwhile, so that neither was read.
         let mut compacted_records = 0;
         while snapshot.compacted_records > compacted_records {

@@ -29,7 +29,8 @@ pub(crate) struct TelemetryService {
 
 impl TelemetryService {
     pub(crate) fn new(context: Rc<CoreContext>) -> Self {
-        Self { context, clients: RefCell::default() }
+        let clients = Telemetry::new(context.config.memory.telemetry_bytes / context.cores);
+        Self { context, clients: RefCell::new(clients) }
     }
 
     pub(crate) fn client_metrics(&self) -> ClientMetrics {

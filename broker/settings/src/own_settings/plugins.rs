@@ -65,11 +65,13 @@ table! {
     plugin("rsm.config.fetch.chunk.cache.path", String, Null, Any,
         "The directory of a `DiskChunkCache`, for this broker alone.") => RSM_CONFIG_FETCH_CHUNK_CACHE_PATH: Option<String>;
     plugin("rsm.config.fetch.chunk.cache.size", Long, Text("268435456"), AtLeast(-1),
-        "Memory for downloaded records, divided among the cores; -1 is the default.") => RSM_CONFIG_FETCH_CHUNK_CACHE_SIZE: i64;
+        "Memory for downloaded records, divided among the cores. If not set or -1, at most an eighth of \
+         `memory_bytes`.") => RSM_CONFIG_FETCH_CHUNK_CACHE_SIZE: i64;
     plugin("rsm.config.fetch.chunk.cache.prefetch.max.size", Int, Text("33554432"), AtLeast(0),
         "How many bytes are downloaded ahead of a reader.") => RSM_CONFIG_FETCH_CHUNK_CACHE_PREFETCH_MAX_SIZE: usize;
     plugin("rsm.config.fetch.indexes.cache.size", Long, Text("67108864"), AtLeast(-1),
-        "Memory for the indexes of remote segments, divided among the cores; -1 is the default.")
+        "Memory for the indexes of remote segments, divided among the cores. If not set or -1, at most a \
+         sixteenth of `memory_bytes`.")
         => RSM_CONFIG_FETCH_INDEXES_CACHE_SIZE: i64;
     plugin("rsm.config.upload.rate.limit.bytes.per.second", Long, Null, AtLeast(1),
         "Like `remote.log.manager.copy.max.bytes.per.second`. The lower one applies.")

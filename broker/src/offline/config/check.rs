@@ -43,6 +43,8 @@ struct Report {
     warnings: Vec<String>,
     notes: Vec<String>,
     skipped: Vec<String>,
+    /// The limit in effect. Null in the same cases as `cores`.
+    memory_bytes: Option<usize>,
 }
 
 const SKIPPED_OFFLINE: [&str; 4] = [
@@ -77,6 +79,7 @@ impl Report {
     fn add_offline(&mut self, config: &Config) {
         self.cores = (config.core_count_source != CoreCountSource::Cpus).then_some(config.cores.len());
         let cores = self.cores.map_or_else(|| "one per CPU".to_owned(), |cores| cores.to_string());
+        self.memory_bytes = config.configured_memory_bytes();
         let has_cpus = config.cores.iter().any(|core| core.plan.cpu.is_some());
         (self.warnings, self.notes) = (config.warnings.clone(), config.notes.clone());
         if has_cpus && config.pinning == reactor::Pin::Auto {
@@ -96,6 +99,7 @@ impl Report {
             Ok(host) => {
                 let pinned = if host.pinned { "pinned" } else { "not pinned" };
                 findings.notes.push(format!("cores: {}, {pinned}: {}", host.cores, host.pinning));
+                self.memory_bytes = Some(config.memory.limit_bytes);
                 (self.cores, self.pinned) = (Some(host.cores), Some(host.pinned));
             }
             Err(error) => self.errors.push(error.to_string()),

@@ -120,6 +120,11 @@ fn add_file(explanation: &mut Explanation, definition: &Definition, file: &Path)
     if is_per_core && config.core_count_source == CoreCountSource::Cpus {
         explanation.notes.push("the file sets no number of cores, so this machine's is used".to_owned());
     }
+    if definition.setting.name == "memory_bytes" && config.configured_memory_bytes().is_none() {
+        explanation
+            .notes
+            .push(format!("on this machine it would be {} MiB", config.memory.limit_bytes >> 20));
+    }
     let snapshot =
         Snapshot { broker: describe::offline(&config), origins: origins::describe(&config), resource: None };
     explanation.add_values(definition, &snapshot)

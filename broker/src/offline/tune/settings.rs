@@ -66,6 +66,7 @@ pub(super) fn tune(system: &System, source: &Source, request: &Request<'_>) -> R
     let text = document::retune(&source.toml, &recommendation).map_err(failure)?;
     let tuned = validate(&text, source)?;
     recommendation.notes.extend(overridden(&tuned, &recommendation));
+    recommendation.notes.extend(cache_note(&source.config, &tuned));
     if let Some(destination) = &destination {
         destination.write(&text, source)?;
     }
@@ -138,8 +139,6 @@ fn measure(machine: &Machine, config: &Config, time: Duration) -> Result<Measure
 }
 
 fn current(config: &Config, request: &Request<'_>) -> Current {
-    let commit_logs: Vec<_> = (0..config.cores.len()).map(|core| config.commit_log_limits(core)).collect();
-    let unwritten_bytes = commit_logs.iter().flatten().map(|limits| limits.unwritten_bytes as u64).max();
     let cores = config.cores.iter().map(|core| CurrentCore {
         cpu: core.plan.cpu,
         settings: core.values.iter().map(|(name, _)| name).collect(),
@@ -152,7 +151,7 @@ fn current(config: &Config, request: &Request<'_>) -> Current {
         }),
         has_io_uring: config.reactor != Kind::Portable && reactor::probe::io_uring(1).is_ok(),
         has_core_nodes: config.core_nodes,
-        kept_unwritten_bytes: commit_logs.iter().any(Option::is_none).then(|| unwritten_bytes.unwrap_or(0)),
+        keeps_commit_log: (0..config.cores.len()).any(|core| config.commit_log_limits(core).is_none()),
         cores: cores.collect(),
         helper_cpus: config.helper_cpus.clone(),
         has_napi: config.cores.iter().all(|core| core.napi_busy_poll_us > 0),
@@ -182,6 +181,15 @@ fn overridden(tuned: &Config, recommendation: &Recommendation) -> Vec<String> {
         _ => None,
     };
     recommendation.settings.iter().filter_map(note).collect()
+}
+
+fn cache_note(before: &Config, tuned: &Config) -> Option<String> {
+    let has_cap = |config: &Config| config.cores.iter().any(|core| core.tail_cache_bytes.is_some());
+    let note = match has_cap(tuned) {
+        true => "a variable sets `tail_cache_bytes`, which keeps the cache from using `memory_bytes`",
+        false => "`tail_cache_bytes` is removed, so that the cache takes what is left of `memory_bytes`",
+    };
+    has_cap(before).then(|| note.to_owned())
 }
 
 fn print_summary(

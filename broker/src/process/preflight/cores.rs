@@ -6,17 +6,19 @@ use std::path::Path;
 use config::{Config, CoreCountSource};
 use indicatif::HumanBytes;
 use reactor::network_card::probe_napi;
-use reactor::runtime::{Memory, Options, plan_affinity};
+use reactor::runtime::{Memory, Options, plan_affinity, usable_bytes};
 use reactor::topology::{Topology, name_cpus};
 use reactor::{Environment, Kind, Pin};
 
 use super::Findings;
 
-/// The share of the memory above which too little is left for requests, connections and the kernel.
+/// The share of the memory above which too little is left for short peaks and the kernel.
 const MEMORY_PERCENT_MAX: u128 = 90;
 
 pub(super) fn check(config: &Config, host: &Environment, findings: &mut Findings) {
-    findings.warnings.extend(memory_warning(config, host.memory));
+    let total_bytes = usable_bytes().unwrap_or(0);
+    let limit_bytes = host.memory.limit_bytes.filter(|it| *it <= total_bytes);
+    findings.warnings.extend(memory_warning(config, Memory { total_bytes, limit_bytes }));
     // With pinning, a missing CPU has already failed the start.
     if !host.pinned {
         findings.warnings.extend(cpu_warnings(config, &host.allowed.cpus, &host.pinning));
@@ -78,15 +80,23 @@ fn memory_warning(config: &Config, memory: Memory) -> Option<String> {
     let (mut caches, mut buffers) = (0_u64, 0_u64);
     for (index, core) in config.cores.iter().enumerate() {
         let unwritten = config.commit_log_limits(index).map_or(0, |limits| limits.unwritten_bytes);
-        caches = caches.saturating_add(core.tail_cache_bytes as u64);
+        caches = caches.saturating_add(core.tail_cache_bytes.unwrap_or(0) as u64);
         buffers = buffers.saturating_add(core.plan.registered_bytes as u64).saturating_add(unwritten as u64);
     }
     let (available, owner) = match memory.limit_bytes {
         Some(limit) => (limit, "the cgroup's memory limit is"),
         None => (memory.total_bytes, "this machine's memory is"),
     };
+    let is_excessive =
+        |bytes: u64| available > 0 && u128::from(bytes) * 100 > u128::from(available) * MEMORY_PERCENT_MAX;
+    if let Some(limit) = config.configured_memory_bytes().map(|it| it as u64) {
+        return is_excessive(limit).then(|| {
+            let (limit, available) = (HumanBytes(limit), HumanBytes(available));
+            format!("`memory_bytes` is {limit}, but {owner} {available}: leave at least a tenth free")
+        });
+    }
     let needed = caches.saturating_add(buffers);
-    (available > 0 && u128::from(needed) * 100 > u128::from(available) * MEMORY_PERCENT_MAX).then(|| {
+    is_excessive(needed).then(|| {
         format!(
             "the cores may use {} of memory, but {owner} {}: lower `tail_cache_bytes` ({} for all cores), or \
              `registered_buffer_bytes` and `unwritten_bytes` ({}). Each applies per core, and `cores` is {}",
@@ -145,6 +155,19 @@ mod tests {
         assert!(warning(3400 << 20, None).unwrap().contains("this machine's memory is 3.32 GiB"));
         let huge = load("cores = 9\ntail_cache_bytes = '8000 PiB'");
         assert!(memory_warning(&huge, Memory { total_bytes: 1 << 40, limit_bytes: None }).is_some());
+    }
+
+    #[test]
+    fn defaults_fit_a_small_cgroup_and_a_configured_limit_is_compared_with_it() {
+        let warning = |file| {
+            let mut config = load(file);
+            config.fit_memory(Some(256 << 20));
+            memory_warning(&config, Memory { total_bytes: 4 << 30, limit_bytes: Some(256 << 20) })
+        };
+        assert_eq!([warning("cores = 16"), warning("memory_bytes = '230 MiB'")], [None, None]);
+        assert!(
+            warning("memory_bytes = '231 MiB'").unwrap().starts_with("`memory_bytes` is 231.00 MiB, but")
+        );
     }
 
     #[test]

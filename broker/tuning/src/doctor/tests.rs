@@ -26,6 +26,7 @@ fn setup(dir: &str) -> Setup {
         helper_cpus: Vec::new(),
         reactor: Kind::Auto,
         pinning: Pin::Auto,
+        memory_bytes: None,
         reserve_bytes: 256 << 20,
         is_synced: true,
     }
@@ -122,6 +123,16 @@ fn a_container() {
     let large = Setup { cores: vec![CoreSetup { memory_bytes: 8 << 30, ..CORE }], ..setup("/logs") };
     check(&facts(&fixture, large), "memory-limit", Problem, &["64 GiB of the machine's 32 GiB"]);
     check(&facts(&fixture, setup("/logs")), "memory-limit", Unknown, &["cgroup"]);
+}
+
+#[test]
+fn the_memory_limit_is_compared_with_what_huge_pages_leave() {
+    let fixture = Fixture::bare_metal();
+    fixture.replace("/proc/meminfo", "MemTotal:", "Hugetlb: 67108864 kB\nMemTotal:");
+    let cores = vec![CoreSetup { memory_bytes: 0, ..CORE }];
+    let with = |memory_bytes| facts(&fixture, Setup { memory_bytes, cores: cores.clone(), ..setup("/") });
+    check(&with(None), "memory-limit", FINE, &["adapts to the machine's 64 GiB"]);
+    check(&with(Some(96 << 30)), "memory-limit", Problem, &["is 96 GiB of", "Lower `memory_bytes`"]);
 }
 
 #[test]

@@ -26,6 +26,8 @@ pub struct Memory {
     pub transparent_huge_pages: Option<Choice>,
     /// Memory that is reserved for explicit huge pages and unused.
     pub free_huge_page_bytes: Option<u64>,
+    /// The total without all explicit huge pages.
+    pub usable_bytes: Option<u64>,
 }
 
 /// What the signs indicate; their absence proves nothing.
@@ -68,6 +70,7 @@ impl System {
             swappiness: self.value("/proc/sys/vm/swappiness"),
             transparent_huge_pages: self.choice("/sys/kernel/mm/transparent_hugepage/enabled"),
             free_huge_page_bytes: free_pages.and_then(|pages| pages.checked_mul(bytes("Hugepagesize:")?)),
+            usable_bytes: bytes("MemTotal:").map(|it| it.saturating_sub(bytes("Hugetlb:").unwrap_or(0))),
         }
     }
 

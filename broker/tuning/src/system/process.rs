@@ -105,9 +105,9 @@ impl System {
             quota.parse::<u64>().ok()?.checked_mul(1000)?.checked_div(period.parse().ok()?)
         };
         let memory = |dir: &Path| {
-            let bytes = self.value(dir.join("memory.max"));
+            let files = ["memory.max", "memory.high", "memory.limit_in_bytes"].into_iter();
             // v1 represents "no limit" as a number near 2^63.
-            bytes.or_else(|| self.value(dir.join("memory.limit_in_bytes"))).filter(|it: &u64| *it < 1 << 62)
+            files.filter_map(|name| self.value(dir.join(name))).filter(|it: &u64| *it < 1 << 62).min()
         };
         let smallest = |controller, read: &dyn Fn(&Path) -> Option<u64>| {
             self.cgroup_dirs(groups, controller).iter().map(|dir| read(dir).unwrap_or(UNLIMITED)).min()

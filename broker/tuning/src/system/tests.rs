@@ -86,6 +86,8 @@ fn cgroup_limits_are_the_smallest_of_the_ancestors() {
     fixture.write("/sys/fs/cgroup/system.slice/memory.max", "4096");
     fixture.write("/sys/fs/cgroup/system.slice/millstream.service/memory.max", "8192");
     assert_eq!(limits(), (Some(2500), Some(4096)));
+    fixture.write("/sys/fs/cgroup/system.slice/millstream.service/memory.high", "2048");
+    assert_eq!(limits(), (Some(2500), Some(2048)));
 
     fixture.write("/proc/900/cgroup", "4:memory:/docker/a\n2:cpu,cpuacct:/docker/a\n0::/");
     assert_eq!(limits(), (None, None));

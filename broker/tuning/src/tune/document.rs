@@ -139,23 +139,46 @@ impl<'a> Document<'a> {
                 added.push_str(&format!("{} = {value}\n", setting.name));
             }
             for entry in entries {
-                let lines = self.lines_of(entry);
-                let rest = self.text[entry.value.end..lines.end].trim();
-                let is_alone = !self.text[lines.start..entry.key_start].contains(['{', ',']);
-                if !is_alone || !(rest.is_empty() || rest.starts_with('#')) {
-                    let text = format!("`{}` is inside an inline table", setting.name);
-                    return Err(Error::new(text, "put it on a line of its own"));
-                }
-                edits.push((entry.value.start..lines.end, format!("{value}\n")));
+                edits.push((
+                    entry.value.start..self.own_lines(entry, setting.name)?.end,
+                    format!("{value}\n"),
+                ));
             }
         }
-        if !added.is_empty() {
+        for name in &recommendation.removed {
+            for entry in self.entries.iter().filter(|it| it.sets(name)) {
+                edits.push((self.own_lines(entry, name)?, String::new()));
+            }
+        }
+        if let Some(heading) = self.earlier_heading() {
+            edits.push((heading, format!("{HEADING}{added}")));
+        } else if !added.is_empty() {
             let at = self.end_of_top_level();
             let before = if at > 0 { "\n" } else { "" };
             let after = if self.text[at..].starts_with(|it: char| it != '\n') { "\n" } else { "" };
             edits.push((at..at, format!("{before}{HEADING}{added}{after}")));
         }
         Ok(self.edited(edits))
+    }
+
+    /// Fails if the entry shares its lines with another.
+    fn own_lines(&self, entry: &Entry, name: &str) -> Result<Range<usize>, Error> {
+        let lines = self.lines_of(entry);
+        let rest = self.text[entry.value.end..lines.end].trim();
+        let is_alone = !self.text[lines.start..entry.key_start].contains(['{', ',']);
+        if !is_alone || !(rest.is_empty() || rest.starts_with('#')) {
+            return Err(Error::new(
+                format!("`{name}` is inside an inline table"),
+                "put it on a line of its own",
+            ));
+        }
+        Ok(lines)
+    }
+
+    fn earlier_heading(&self) -> Option<Range<usize>> {
+        let at = self.text[..self.end_of_top_level()].find(HEADING_START)?;
+        let is_in_value = self.entries.iter().any(|entry| entry.value.contains(&at));
+        Some(self.line_at(at)).filter(|line| line.start == at && !is_in_value)
     }
 
     /// Returns the position before the first table's header, its comment and the blank lines above those.
@@ -227,7 +250,8 @@ fn start_paragraph(text: &mut String) {
     }
 }
 
-const HEADING: &str = "# Measured by `millstream tune`. Sizes are per core.\n";
+const HEADING_START: &str = "# Measured by `millstream tune`. Sizes";
+const HEADING: &str = "# Measured by `millstream tune`. Sizes are per core, except for `memory_bytes`.\n";
 
 #[cfg(test)]
 mod tests;

@@ -14,7 +14,7 @@ pub struct Machine {
     pub online_cpus: usize,
     /// The cgroup's CPU quota, in thousandths of a CPU.
     pub quota_millis: Option<u64>,
-    /// The smaller of the machine's memory and the cgroup's limit.
+    /// The smaller of the machine's memory, less huge pages, and the cgroup's limit.
     pub memory_bytes: u64,
     pub is_memory_limited: bool,
 }
@@ -34,7 +34,7 @@ impl Machine {
         if cpus.is_empty() {
             return Err(unreadable("/sys/devices/system/cpu/online"));
         }
-        let total_bytes = system.memory().total_bytes.ok_or_else(|| unreadable("/proc/meminfo"))?;
+        let total_bytes = system.memory().usable_bytes.ok_or_else(|| unreadable("/proc/meminfo"))?;
         let limit_bytes = process.cgroup.memory_bytes.filter(|limit| *limit < total_bytes);
         Ok(Self {
             cpus,

@@ -22,8 +22,8 @@ pub struct Current {
     pub has_io_uring: bool,
     pub has_core_nodes: bool,
     /// Set if a core has its commit log disabled. That decides whether Apache Kafka can start after a crash,
-    /// so the commit log's settings are then kept. The value is the largest `unwritten_bytes` in effect.
-    pub kept_unwritten_bytes: Option<u64>,
+    /// so the commit log's settings are then kept.
+    pub keeps_commit_log: bool,
     pub cores: Vec<CurrentCore>,
     /// Empty if not configured.
     pub helper_cpus: Vec<usize>,
@@ -46,6 +46,8 @@ pub struct Recommendation {
     pub settings: Vec<Setting>,
     pub cores: Vec<Core>,
     pub notes: Vec<String>,
+    /// The settings that are removed wherever they are set.
+    pub removed: Vec<&'static str>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -71,22 +73,20 @@ impl Recommendation {
         let memory = Memory::of(machine, current.tenancy);
         let layout = Layout::of(machine, &constraints(current, &memory));
         let (cores, disks) = (layout.cores.len() as u64, &measurements.disks[..]);
-        let core_bytes = memory.bytes / cores;
-        let buffer_bytes_max = round_down(core_bytes / 4);
+        let buffer_bytes_max = round_down(memory.bytes / cores / 8);
 
         let (registered, registered_reason) = capped(registered_buffers(disks, cores), buffer_bytes_max);
-        let (unwritten, commit_log_settings) = match current.kept_unwritten_bytes {
-            Some(bytes) => (bytes, Vec::new()),
-            None => commit_log_settings(disks, cores, current.partitions, buffer_bytes_max),
+        let sharing = sharing_cores(machine, &layout.cores);
+        let (capacity_note, commit_log_settings) = match current.keeps_commit_log {
+            true => (None, Vec::new()),
+            false => commit_log_settings(disks, (cores, sharing), current.partitions, buffer_bytes_max),
         };
-        let tail_cache = round_down(core_bytes.saturating_sub(registered + unwritten));
-        let tail_cache_reason = format!("{}, divided by {cores}, less the buffers", memory.reason);
         let spin = spin(&measurements.wakeup, &layout, current.has_napi);
         let mut settings = vec![
             Setting::new("cores", Value::Number(cores), layout.count_reason),
             Setting::new("pinning", Value::Word(layout.pinning.to_owned()), layout.pinning_reason),
             spin,
-            Setting::new("tail_cache_bytes", Value::Bytes(tail_cache), tail_cache_reason),
+            Setting::new("memory_bytes", Value::Bytes(memory.bytes), memory.reason),
             Setting::new("registered_buffer_bytes", Value::Bytes(registered), registered_reason),
         ];
         settings.extend(commit_log_settings);
@@ -96,15 +96,15 @@ impl Recommendation {
         }
         let mut notes = notes(machine, disks, current);
         notes.extend(isolation_note(machine, &layout.cores));
-        if current.kept_unwritten_bytes.is_none() {
-            notes.extend(partition_note(cores * unwritten / UNWRITTEN_BYTES_PER_LOG, current.partitions));
-        }
-        Self { settings, cores: layout.cores, notes }
+        notes.extend(capacity_note);
+        Self { settings, cores: layout.cores, notes, removed: REMOVED.into() }
     }
 
     /// Whether this decides the setting, so that a value in a `[[core]]` table is replaced or removed.
     pub fn decides(&self, name: &str) -> bool {
-        name == "cpu" || self.settings.iter().any(|setting| setting.name == name)
+        name == "cpu"
+            || self.removed.contains(&name)
+            || self.settings.iter().any(|setting| setting.name == name)
     }
 }
 
@@ -125,7 +125,7 @@ impl fmt::Display for Value {
     }
 }
 
-/// The memory for the caches and buffers of all cores. The rest is for requests, connections and the system.
+/// The broker's memory limit.
 struct Memory {
     bytes: u64,
     reason: String,
@@ -135,15 +135,23 @@ impl Memory {
     fn of(machine: &Machine, tenancy: Tenancy) -> Self {
         let size = format_bytes(machine.memory_bytes);
         let cpus = machine.cpus.len().max(machine.isolated_cpus().len());
-        let (divisor, reason) = match tenancy {
-            _ if machine.is_memory_limited => (2, format!("half of the cgroup's limit of {size}")),
-            // A broker with some of the CPUs is not alone on the machine.
-            Tenancy::Dedicated if cpus * 2 > machine.online_cpus => {
-                (2, format!("half of the {size} of memory"))
-            }
-            _ => (4, format!("a quarter of the {size} of memory")),
+        let all = match machine.is_memory_limited {
+            true => format!("the cgroup's limit of {size}"),
+            false => format!("the {size} of memory"),
         };
-        Self { bytes: machine.memory_bytes / divisor, reason }
+        // A broker with some of the CPUs is not alone on the machine.
+        let is_alone = machine.is_memory_limited || cpus * 2 > machine.online_cpus;
+        let (quarters, part) = match tenancy {
+            Tenancy::Dedicated if is_alone => (3, "three quarters"),
+            _ if machine.is_memory_limited => (2, "half"),
+            _ => (1, "a quarter"),
+        };
+        let quarter = machine.memory_bytes / 4;
+        let (bytes, reason) = match (3 * quarter).clamp(CORE_BYTES_MIN, SMALL_MEMORY_BYTES) {
+            floor if floor > quarters * quarter => (floor, format!("the default for {all}")),
+            _ => (quarters * quarter, format!("{part} of {all}")),
+        };
+        Self { bytes: bytes / MIB * MIB, reason }
     }
 }
 
@@ -169,9 +177,7 @@ fn constraints(current: &Current, memory: &Memory) -> Constraints {
 fn is_tuned(name: &str, current: &Current) -> bool {
     match name {
         "cpu" | "spin_us" | "tail_cache_bytes" | "registered_buffer_bytes" => true,
-        "commit_log_bytes" | "segment_write_bytes" | "unwritten_bytes" => {
-            current.kept_unwritten_bytes.is_none()
-        }
+        "commit_log_bytes" | "segment_write_bytes" | "unwritten_bytes" => !current.keeps_commit_log,
         _ => false,
     }
 }
@@ -203,17 +209,27 @@ fn registered_buffers(disks: &[DiskMeasurement], cores: u64) -> (u64, String) {
     )
 }
 
-/// Returns `unwritten_bytes`, and the three settings.
+/// The most cores that write to one commit log. Pinned cores share it within their NUMA node.
+fn sharing_cores(machine: &Machine, cores: &[Core]) -> u64 {
+    let node =
+        |core: &Core| machine.cpus.iter().chain(&machine.outside).find(|it| Some(it.id) == core.cpu)?.node;
+    let mut nodes: Vec<_> = cores.iter().map(node).collect();
+    nodes.sort_unstable();
+    let largest = nodes.chunk_by(PartialEq::eq).map(|it| it.len() as u64).max();
+    largest.filter(|it| *it >= SHARING_CORES_MIN).map_or(1, |it| it.min(SHARING_CORES_MAX))
+}
+
+/// Returns a note on how many partitions they suit, and the three settings.
 fn commit_log_settings(
     disks: &[DiskMeasurement],
-    cores: u64,
+    (cores, sharing): (u64, u64),
     partitions: u64,
     buffer_bytes_max: u64,
-) -> (u64, Vec<Setting>) {
+) -> (Option<String>, Vec<Setting>) {
     // A core has a commit log in each directory, and divides `unwritten_bytes` among them.
     let dirs = disks.iter().map(|disk| disk.dirs.len() as u64).sum::<u64>();
     let logs = partitions.div_ceil(cores * dirs);
-    let (commit_log, commit_log_reason) = commit_log(disks, cores, logs);
+    let (commit_log, commit_log_reason) = commit_log(disks, (cores, sharing), logs);
     let by_rate = unwritten(disks, commit_log);
     let by_partitions = unwritten_for_partitions(logs, dirs, commit_log);
     let larger = if by_partitions.0 > by_rate.0 { by_partitions } else { by_rate };
@@ -224,22 +240,28 @@ fn commit_log_settings(
         Setting::new("segment_write_bytes", Value::Bytes(segment_write), segment_write_reason),
         Setting::new("unwritten_bytes", Value::Bytes(unwritten), unwritten_reason),
     ];
-    (unwritten, settings)
+    let per_core =
+        (unwritten / UNWRITTEN_BYTES_PER_LOG).min(dirs * commit_log / SHARED_BYTES_PER_LOG / sharing);
+    (partition_note(cores * per_core, partitions), settings)
 }
 
-/// Reclaiming a commit log fsyncs segments, so a slow fsync or many logs call for a large one.
-fn commit_log(disks: &[DiskMeasurement], cores: u64, logs: u64) -> (u64, String) {
+/// Reclaiming a commit log fsyncs segments, so a slow fsync, many cores or many logs call for a large one.
+fn commit_log(disks: &[DiskMeasurement], (cores, sharing): (u64, u64), logs: u64) -> (u64, String) {
     let slowest = disks.iter().map(|disk| disk.fsync).max_by_key(|it| it.median).expect("there is a disk");
-    let wanted = if slowest.median < FSYNC_FAST { 32 * MIB } else { 128 * MIB };
-    let (wanted, reason) = match (logs * COMMIT_LOG_BYTES_PER_LOG).next_multiple_of(MIB) {
+    let wanted = if slowest.median < FSYNC_FAST && sharing == 1 { 32 * MIB } else { 128 * MIB };
+    let (logs, each) =
+        (logs * sharing, if sharing > 1 { SHARED_BYTES_PER_LOG } else { COMMIT_LOG_BYTES_PER_LOG });
+    let (wanted, reason) = match (logs * each).next_multiple_of(MIB) {
         bytes if bytes > wanted => {
-            let each = format_bytes(COMMIT_LOG_BYTES_PER_LOG);
+            let each = format_bytes(each);
             // A start after a crash reads all of it.
             (bytes.min(GIB), format!("{each} for each of its {logs} partitions, up to 1 GiB"))
         }
+        _ if sharing > 1 => (wanted, format!("{sharing} cores share it; fsync: {slowest}")),
         _ => (wanted, format!("fsync: {slowest}")),
     };
-    let share = |disk: &DiskMeasurement| Some(disk.capacity_bytes? / 20 / cores / disk.dirs.len() as u64);
+    let files = cores.div_ceil(sharing);
+    let share = |disk: &DiskMeasurement| Some(disk.capacity_bytes? / 20 / files / disk.dirs.len() as u64);
     match disks.iter().filter_map(share).min().filter(|share| *share < wanted) {
         Some(share) => (round_down(share).max(16 * MIB), format!("{reason}; limited by the disk's size")),
         None => (wanted, reason),
@@ -306,7 +328,7 @@ fn notes(machine: &Machine, disks: &[DiskMeasurement], current: &Current) -> Vec
     if current.tenancy == Tenancy::Unknown && current.has_io_uring && machine.quota_millis.is_none() {
         notes.push("if only the broker uses these CPUs, add --dedicated to pin the cores".to_owned());
     }
-    if current.kept_unwritten_bytes.is_some() {
+    if current.keeps_commit_log {
         notes.push("the commit log is disabled, so its settings are kept".to_owned());
     }
     for disk in disks {
@@ -320,7 +342,7 @@ fn notes(machine: &Machine, disks: &[DiskMeasurement], current: &Current) -> Vec
                 .push(format!("{dir} completed only {samples} fsyncs; more --seconds give steadier figures"));
         }
     }
-    let names = current.cores.iter().flat_map(|core| &core.settings);
+    let names = current.cores.iter().flat_map(|core| &core.settings).filter(|it| !REMOVED.contains(it));
     let mut replaced: Vec<_> = names.filter(|name| **name != "cpu" && is_tuned(name, current)).collect();
     replaced.sort();
     replaced.dedup();
@@ -358,6 +380,14 @@ const UNWRITTEN_BYTES_PER_LOG: u64 = 48 << 10;
 /// With that memory, a tail is written at about 72 KiB. The live regions of the commit log must hold it
 /// until then, with the frames' headers and padding.
 const COMMIT_LOG_BYTES_PER_LOG: u64 = 128 << 10;
+/// What the broker's default for a commit log grows by.
+const SHARED_BYTES_PER_LOG: u64 = 80 << 10;
+const SHARING_CORES_MIN: u64 = 3;
+const SHARING_CORES_MAX: u64 = 64;
+/// The broker's default limit is no smaller if the machine allows.
+const SMALL_MEMORY_BYTES: u64 = 512 * MIB;
+/// A cap would keep the cache from using what is left of `memory_bytes`.
+const REMOVED: [&str; 1] = ["tail_cache_bytes"];
 /// The least memory with which another core is worthwhile.
 const CORE_BYTES_MIN: u64 = 32 * MIB;
 /// Only a disk with power-loss protection completes an fsync faster.

@@ -31,7 +31,7 @@ use super::command::{
 use super::membership::{Membership, Subscription};
 use super::offsets::{self, Offset};
 use super::options::Settings;
-use super::page::{Budget, Page};
+use super::page::Page;
 use super::reader::Reader;
 use crate::brokers::find_topic;
 use crate::caller::Caller;
@@ -70,18 +70,12 @@ pub(super) struct Consumer {
 }
 
 impl Consumer {
-    pub(super) fn new(
-        call: Call,
-        caller: &Caller<'_>,
-        group: String,
-        settings: Settings,
-        budget: Budget,
-    ) -> Self {
+    pub(super) fn new(call: Call, caller: &Caller<'_>, group: String, settings: Settings) -> Self {
         Self {
             settings,
             is_deleted: Arc::default(),
             source: consumer::Consumer::new(settings.isolation, settings.reset),
-            reader: Reader::new(&call, settings.format, budget),
+            reader: Reader::new(&call, settings.format),
             call,
             client: own_client(caller),
             group,
@@ -264,15 +258,20 @@ impl Consumer {
         self.has_polled = true;
         self.source.positions.acknowledge();
         self.maintain()?;
-        let (mut page, mut wait, deadline) =
-            (Page::new(None, poll.bytes_max), Duration::ZERO, Instant::now() + poll.wait);
+        let (mut page, mut wait, deadline) = (
+            Page::new(self.call.page_reservation(), None, poll.bytes_max),
+            Duration::ZERO,
+            Instant::now() + poll.wait,
+        );
         // A deletion acknowledges all records, so a poll that it interrupts must not return any.
         while !self.is_deleted.load(Ordering::Relaxed) && !reply.is_closed() {
             match (
                 self.reader.read(&self.call, &mut self.client, &mut self.source, &mut page, wait),
                 &mut self.membership,
             ) {
-                (Ok(()), _) if self.source.is_failing() => thread::sleep(RETRY_BACKOFF),
+                (Ok(()), _) if self.source.is_failing() || page.awaits_memory() => {
+                    thread::sleep(RETRY_BACKOFF)
+                }
                 (Ok(()), _) => {}
                 (Err(_), _) if !page.is_empty() => return Ok(page),
                 (Err(error), Some(membership)) if error.error_code == NOT_FOUND => {
@@ -292,7 +291,7 @@ impl Consumer {
             }
         }
         self.source.positions.rewind();
-        Ok(Page::new(None, None))
+        Ok(Page::new(self.call.page_reservation(), None, None))
     }
 
     /// Sends heartbeats, commits and rejoins the group, when these are due.

@@ -17,7 +17,7 @@ use crate::rest::media::{BYTE_ORDER_MARK, EmbeddedFormat};
 
 const UNDECODABLE: u32 = 40801;
 /// A record's JSON can be many times its size.
-const RECORD_BYTES_MAX: usize = 64 << 20;
+pub(super) const RECORD_BYTES_MAX: usize = 64 << 20;
 
 #[derive(Clone, Copy)]
 pub(super) struct RecordFormat {
@@ -60,21 +60,23 @@ impl RecordWriter {
             self.embed(client, converter, topic, record, part).map_err(|it| locate(part.name(), it))
         };
         let (key, value) = (embed(Part::Key)?, embed(Part::Value)?);
-        let mut line = format!(r#"{{"topic":{},"key":{key},"value":{value}"#, json!(topic));
-        line += &format!(r#","partition":{partition},"offset":{offset}"#);
+        let mut rest = format!(r#","partition":{partition},"offset":{offset}"#);
         if self.format.has_timestamp {
-            line += &format!(r#","timestamp":{timestamp}"#);
+            rest += &format!(r#","timestamp":{timestamp}"#);
         }
         if self.format.has_headers {
-            write_headers(record, &mut line);
+            write_headers(record, &mut rest);
         }
+        // In one allocation, because a growing string would copy a large value again.
+        let name = json!(topic).to_string();
+        let line = [r#"{"topic":"#, &name, r#","key":"#, &key, r#","value":"#, &value, &rest, "}"].concat();
         if line.len() > RECORD_BYTES_MAX {
             return Err(locate(
                 "record",
                 undecodable(format!("its JSON exceeds {} MiB", RECORD_BYTES_MAX >> 20)),
             ));
         }
-        Ok(line + "}")
+        Ok(line)
     }
 
     fn embed(
@@ -91,7 +93,7 @@ impl RecordWriter {
         };
         let Some(bytes) = bytes else { return Ok("null".to_owned()) };
         match format {
-            EmbeddedFormat::Binary => Ok(format!("\"{}\"", STANDARD.encode(bytes))),
+            EmbeddedFormat::Binary => Ok(["\"", &STANDARD.encode(bytes), "\""].concat()),
             EmbeddedFormat::String => Ok(json!(String::from_utf8_lossy(bytes)).to_string()),
             EmbeddedFormat::Json => embed_json(bytes),
             EmbeddedFormat::Schema(_) => {

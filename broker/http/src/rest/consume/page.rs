@@ -1,22 +1,16 @@
-//! The records of one response, and the memory that all readers of a node share. When that is scarce, pages
-//! get smaller, so slow clients cannot stop the others.
-
-use std::sync::{Arc, Mutex, MutexGuard};
+//! The records of one response, which count towards the port's memory for pages until they are sent. When
+//! that is scarce, pages get smaller, so slow clients hold up only the readers of large records.
 
 use bytes::Bytes;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use fairness::Reservation;
 
+use super::format::RECORD_BYTES_MAX;
+
+/// This much of a page needs no budget, since readers are limited.
 const SMALL_BYTES: usize = 128 << 10;
 const LARGE_BYTES: usize = 4 << 20;
-const LARGE_PAGES_MAX: usize = 32;
 
-#[derive(Clone)]
-pub(super) struct Budget {
-    large_pages: Arc<Semaphore>,
-    large_batch: Arc<Mutex<()>>,
-}
-
-/// It takes its first record whatever the limits, so that a reader always advances.
+/// It takes its first record whatever its size, once there is memory for it.
 pub(super) struct Page {
     /// Each record's offset and JSON.
     records: Vec<(i64, String)>,
@@ -26,31 +20,23 @@ pub(super) struct Page {
     payload_bytes_max: usize,
     json_bytes: usize,
     has_refused: bool,
-    /// Present if the page may be large.
-    permit: Option<OwnedSemaphorePermit>,
+    is_large: bool,
+    /// The size of a first record for which there was no memory.
+    awaited_bytes: Option<usize>,
+    reservation: Reservation,
 }
 
-/// A large page counts until it has been sent.
 struct Rendered {
     text: String,
-    _permit: Option<OwnedSemaphorePermit>,
-}
-
-impl Default for Budget {
-    fn default() -> Self {
-        Self { large_pages: Arc::new(Semaphore::new(LARGE_PAGES_MAX)), large_batch: Arc::default() }
-    }
-}
-
-impl Budget {
-    /// Waits until no other reader is decompressing an unusually large batch.
-    pub(super) fn lock_large_batch(&self) -> MutexGuard<'_, ()> {
-        self.large_batch.lock().expect("no holder of this lock panics")
-    }
+    _reservation: Reservation,
 }
 
 impl Page {
-    pub(super) fn new(records_max: Option<usize>, payload_bytes_max: Option<usize>) -> Self {
+    pub(super) fn new(
+        reservation: Reservation,
+        records_max: Option<usize>,
+        payload_bytes_max: Option<usize>,
+    ) -> Self {
         Self {
             records: Vec::new(),
             records_max: records_max.unwrap_or(usize::MAX),
@@ -58,18 +44,31 @@ impl Page {
             payload_bytes_max: payload_bytes_max.unwrap_or(usize::MAX),
             json_bytes: 0,
             has_refused: false,
-            permit: None,
+            is_large: false,
+            awaited_bytes: None,
+            reservation,
         }
     }
 
     /// Makes the page large if the budget allows.
-    pub(super) fn enlarge(&mut self, budget: &Budget) {
-        self.permit = self.permit.take().or_else(|| budget.large_pages.clone().try_acquire_owned().ok());
+    pub(super) fn enlarge(&mut self) {
+        self.is_large = self.is_large || !self.reservation.is_scarce() && self.reserve(LARGE_BYTES);
     }
 
     /// Gives back a share of the budget that the page does not use.
     pub(super) fn shrink(&mut self) {
-        self.permit.take_if(|_| self.json_bytes < SMALL_BYTES);
+        self.is_large &= self.json_bytes >= SMALL_BYTES;
+        assert!(self.reservation.resize(self.json_bytes.saturating_sub(SMALL_BYTES)), "records are reserved");
+    }
+
+    pub(super) fn awaits_memory(&self) -> bool {
+        self.awaited_bytes.is_some()
+    }
+
+    /// Returns false while there is still no memory for the first record, so that it is not fetched in vain.
+    pub(super) fn try_resume(&mut self) -> bool {
+        self.awaited_bytes = self.awaited_bytes.filter(|bytes| !self.reserve(*bytes));
+        !self.awaits_memory()
     }
 
     /// How many bytes are worth fetching.
@@ -91,20 +90,30 @@ impl Page {
             || self.json_bytes + payload_bytes > self.capacity()
             || self.payload_bytes + payload_bytes > self.payload_bytes_max;
         self.has_refused |= is_full && !self.is_empty();
+        // Base64 adds a third. A record that is too large must get to its error, and not wait forever.
         !self.has_refused
+            && !self.awaits_memory()
+            && self.make_room(RECORD_BYTES_MAX.min(payload_bytes / 3 * 4))
     }
 
-    pub(super) fn push(&mut self, offset: i64, payload_bytes: usize, json: String) {
+    /// Returns false if there is no memory for the record.
+    #[must_use]
+    pub(super) fn push(&mut self, offset: i64, payload_bytes: usize, json: String) -> bool {
+        if !self.make_room(json.len()) {
+            return false;
+        }
         self.payload_bytes += payload_bytes;
         self.json_bytes += json.len();
         self.records.push((offset, json));
+        true
     }
 
     /// Returns a JSON array between `prefix` and `suffix`.
     pub(super) fn into_json(self, prefix: &str, suffix: &str) -> Bytes {
-        let records: Vec<&str> = self.records.iter().map(|(_, json)| json.as_str()).collect();
-        let text = [prefix, "[", &records.join(","), "]", suffix].concat();
-        Bytes::from_owner(Rendered { text, _permit: self.permit })
+        let mut parts = vec![prefix, "["];
+        parts.extend(self.records.iter().flat_map(|(_, json)| [",", json.as_str()]).skip(1));
+        parts.extend(["]", suffix]);
+        Bytes::from_owner(Rendered { text: parts.concat(), _reservation: self.reservation })
     }
 
     /// Returns a server-sent event for each record.
@@ -114,11 +123,25 @@ impl Page {
             .into_iter()
             .map(|(offset, json)| format!("id: {offset}\ndata: {json}\n\n"))
             .collect();
-        Bytes::from_owner(Rendered { text, _permit: self.permit })
+        Bytes::from_owner(Rendered { text, _reservation: self.reservation })
     }
 
     fn capacity(&self) -> usize {
-        if self.permit.is_some() { LARGE_BYTES } else { SMALL_BYTES }
+        if self.is_large { LARGE_BYTES } else { SMALL_BYTES }
+    }
+
+    fn make_room(&mut self, record_bytes: usize) -> bool {
+        let fits = self.reserve(self.json_bytes + record_bytes);
+        match fits {
+            true => {}
+            false if self.is_empty() => self.awaited_bytes = Some(record_bytes),
+            false => self.has_refused = true,
+        }
+        fits
+    }
+
+    fn reserve(&mut self, page_bytes: usize) -> bool {
+        self.reservation.resize(page_bytes.saturating_sub(SMALL_BYTES).max(self.reservation.amount()))
     }
 }
 
@@ -130,22 +153,45 @@ impl AsRef<[u8]> for Rendered {
 
 #[cfg(test)]
 mod tests {
+    use fairness::Budget;
+
     use super::*;
+
+    fn fill(budget: &Budget, bytes: usize) -> Page {
+        let mut page = Page::new(budget.reservation(None), None, None);
+        page.enlarge();
+        assert_eq!(
+            page.admit(bytes / 2) && page.push(0, bytes / 2, "1".repeat(bytes)),
+            !page.awaits_memory()
+        );
+        page.shrink();
+        page
+    }
 
     #[test]
     fn unsent_pages_make_later_ones_small() {
-        let budget = Budget::default();
-        let fill = || {
-            let mut page = Page::new(None, None);
-            page.enlarge(&budget);
-            assert!(page.admit(2 * SMALL_BYTES));
-            page.push(0, 2 * SMALL_BYTES, "1".repeat(2 * SMALL_BYTES));
-            page.shrink();
-            page
-        };
-        let mut unsent: Vec<Bytes> = (0..LARGE_PAGES_MAX).map(|_| fill().into_events()).collect();
+        let budget = Budget::new(2 * LARGE_BYTES);
+        let fill = || fill(&budget, 2 * SMALL_BYTES);
+        let mut unsent: Vec<Bytes> = (0..=LARGE_BYTES / SMALL_BYTES).map(|_| fill().into_events()).collect();
         assert!(!fill().admit(1));
         unsent.pop();
         assert!(fill().admit(1));
+    }
+
+    #[test]
+    fn a_large_record_waits_for_unsent_ones_and_a_small_one_does_not() {
+        let budget = Budget::with_overdraft(LARGE_BYTES, 8 * LARGE_BYTES);
+        let unsent = fill(&budget, 2 * LARGE_BYTES).into_json("", "");
+        let mut waiting = fill(&budget, 2 * LARGE_BYTES);
+        assert_eq!(budget.used(), 2 * LARGE_BYTES - SMALL_BYTES);
+        assert!(waiting.is_empty() && !waiting.try_resume() && !fill(&budget, SMALL_BYTES).is_empty());
+        drop(unsent);
+        assert!(waiting.try_resume() && waiting.admit(LARGE_BYTES));
+    }
+
+    #[test]
+    fn no_record_is_too_large_for_an_unused_budget() {
+        let reservation = crate::delivery::response_budget(1).reservation(Some(fairness::Name::of("a")));
+        assert!(Page::new(reservation, None, None).admit(2 * RECORD_BYTES_MAX));
     }
 }

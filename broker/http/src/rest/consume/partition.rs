@@ -7,7 +7,6 @@ use std::num::NonZeroUsize;
 use std::time::{Duration, Instant};
 
 use axum::body::Body;
-use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use client::Client;
@@ -25,9 +24,10 @@ use tokio::time::{sleep, timeout};
 use super::command::{Destination, parse_time};
 use super::format::RecordFormat;
 use super::options::{WAIT_MAX, parse_format, parse_isolation};
-use super::page::{Budget, Page};
+use super::page::Page;
 use super::reader::Reader;
 use crate::brokers::find_topic;
+use crate::error::ApiError;
 use crate::guards;
 use crate::rest::call::{Call, Path};
 use crate::rest::error::RestError;
@@ -39,6 +39,8 @@ const RECORDS_DEFAULT: usize = 500;
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// A stream ends if its client takes nothing for this long.
 const SEND_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a large record waits for the memory of other responses.
+const MEMORY_TIMEOUT: Duration = Duration::from_secs(30);
 /// How much longer than its own wait a fetch may take.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -69,15 +71,11 @@ struct Read {
 /// The most records, and bytes of keys and values, of a page.
 type PageLimits = (Option<usize>, Option<usize>);
 
-pub(super) async fn read(
-    State(budget): State<Budget>,
-    call: Call,
-    Path(partition): Path<(String, i32)>,
-) -> Result<Response, RestError> {
+pub(super) async fn read(call: Call, Path(partition): Path<(String, i32)>) -> Result<Response, RestError> {
     let is_stream = media::negotiate(&call.headers, &[media::JSON, EVENT_STREAM]) == Some(EVENT_STREAM);
     let query: Query = call.query()?;
     let start = query.start(guards::text(&call.headers, "last-event-id").filter(|it| !it.is_empty()))?;
-    let (consumer, reader) = query.reader(&call, budget)?;
+    let (consumer, reader) = query.reader(&call)?;
     let place = call.gateway().partition_reads.reserve(call.owner().user, 1).ok_or_else(|| {
         let limit = call.settings().limits.partition_reads;
         RestError::new(
@@ -112,6 +110,16 @@ pub(super) async fn read(
     Ok(([("content-type", EVENT_STREAM), ("x-accel-buffering", "no")], body).into_response())
 }
 
+async fn wait_for_memory(page: &mut Page, deadline: Instant) -> Result<(), ApiError> {
+    while Instant::now() < deadline {
+        sleep(RETRY_BACKOFF).await;
+        if page.try_resume() {
+            return Ok(());
+        }
+    }
+    Err(ApiError::busy())
+}
+
 fn error_event(error: RestError) -> Bytes {
     [b"event: error\ndata: ", &media::to_json(&error)[..], b"\n\n"].concat().into()
 }
@@ -132,7 +140,7 @@ impl Query {
         }
     }
 
-    fn reader(&self, call: &Call, budget: Budget) -> Result<(Consumer, Reader), RestError> {
+    fn reader(&self, call: &Call) -> Result<(Consumer, Reader), RestError> {
         let accept = guards::text(&call.headers, "accept");
         let value = parse_format("format", self.format.as_deref())?
             .or(accept.and_then(EmbeddedFormat::of_media_type));
@@ -140,7 +148,7 @@ impl Query {
         let key = parse_format("key.format", self.key_format.as_deref())?.unwrap_or(value);
         let isolation = parse_isolation(self.isolation.as_deref())?.unwrap_or(Isolation::ReadCommitted);
         let format = RecordFormat { key, value, has_headers: true, has_timestamp: true };
-        Ok((Consumer::new(isolation, Reset::SkipDeleted), Reader::new(call, format, budget)))
+        Ok((Consumer::new(isolation, Reset::SkipDeleted), Reader::new(call, format)))
     }
 }
 
@@ -215,17 +223,20 @@ impl Read {
         wait: Duration,
     ) -> Result<(Self, Page), RestError> {
         let started = Instant::now();
+        let mut page = Page::new(call.page_reservation(), limits.0, limits.1);
         loop {
-            let (before, left, page) =
-                (self.position(), wait.saturating_sub(started.elapsed()), Page::new(limits.0, limits.1));
+            let (before, left) = (self.position(), wait.saturating_sub(started.elapsed()));
             let filling = call
                 .run(move |call, caller| self.fill(call, caller.client, page, left).map(|page| (self, page)));
-            let (read, page) = filling.await?;
-            let is_skipping = read.position() != before && started.elapsed() < WAIT_MAX;
-            if !page.is_empty() || left.is_zero() && !is_skipping && read.consumer.is_settled() {
-                return Ok((read, page));
+            (self, page) = filling.await?;
+            if page.awaits_memory() {
+                wait_for_memory(&mut page, started + wait + MEMORY_TIMEOUT).await?;
+                continue;
             }
-            self = read;
+            let is_skipping = self.position() != before && started.elapsed() < WAIT_MAX;
+            if !page.is_empty() || left.is_zero() && !is_skipping && self.consumer.is_settled() {
+                return Ok((self, page));
+            }
             if !is_skipping {
                 self.wait_for_records(left).await;
             }
@@ -248,7 +259,7 @@ impl Read {
         if is_throttled {
             client.disconnect();
         }
-        if !page.is_empty() {
+        if !page.is_empty() || page.awaits_memory() {
             return Ok(page);
         }
         outcome?;

@@ -10,7 +10,7 @@ use client::fetch::Fetched;
 use protocol::records::compression::Decompressor;
 
 use super::format::{RecordFormat, RecordWriter, undecodable};
-use super::page::{Budget, Page};
+use super::page::Page;
 use crate::rest::call::Call;
 use crate::rest::converter::Converter;
 use crate::rest::error::RestError;
@@ -22,12 +22,11 @@ const ROUND_WAIT_MAX: Duration = Duration::from_millis(250);
 
 pub(super) struct Reader {
     writer: RecordWriter,
-    budget: Budget,
 }
 
 impl Reader {
-    pub(super) fn new(call: &Call, format: RecordFormat, budget: Budget) -> Self {
-        Self { writer: RecordWriter::new(call, format), budget }
+    pub(super) fn new(call: &Call, format: RecordFormat) -> Self {
+        Self { writer: RecordWriter::new(call, format) }
     }
 
     /// Fetches once. The page may have gained records even if this fails; the error then recurs later.
@@ -39,14 +38,19 @@ impl Reader {
         page: &mut Page,
         wait: Duration,
     ) -> Result<(), RestError> {
+        if !page.try_resume() {
+            return Ok(());
+        }
         // A reader that waits is at the end of its partitions, and needs no large page.
         if wait.is_zero() {
-            page.enlarge(&self.budget);
+            page.enlarge();
         }
         let poll = consumer.poll(client, wait.min(ROUND_WAIT_MAX), page.fetch_bytes(), page.fetch_bytes());
         let mut converter = Converter::new(call);
-        let filled =
-            poll.fetched.iter().try_for_each(|it| self.fill(client, consumer, &mut converter, page, it));
+        let filled = poll
+            .fetched
+            .iter()
+            .try_for_each(|it| self.fill(call, client, consumer, &mut converter, page, it));
         self.writer.trim(call);
         page.shrink();
         filled.and(poll.error.map_or(Ok(()), |error| Err(error.into())))
@@ -54,6 +58,7 @@ impl Reader {
 
     fn fill(
         &mut self,
+        call: &Call,
         client: &mut Client,
         consumer: &mut Consumer,
         converter: &mut Converter,
@@ -67,17 +72,17 @@ impl Reader {
                 if !page.admit(bytes) {
                     return ControlFlow::Break(Ok(()));
                 }
-                match self.writer.write(client, converter, &fetched.topic, consumed) {
-                    Ok(json) => page.push(consumed.offset, bytes, json),
-                    Err(error) => return ControlFlow::Break(Err(error)),
+                let written = self.writer.write(client, converter, &fetched.topic, consumed);
+                match written.map(|json| page.push(consumed.offset, bytes, json)) {
+                    Ok(true) => ControlFlow::Continue(()),
+                    refused => ControlFlow::Break(refused.map(drop)),
                 }
-                ControlFlow::Continue(())
             })
         };
         let flow = attempt(converter, USUAL_BATCH_BYTES_MAX).or_else(|_| {
             // Order: the holder of the lock may be waiting for a converter.
             converter.release();
-            let _only_one = self.budget.lock_large_batch();
+            let _only_one = call.gateway().lock_large_batch();
             attempt(converter, BATCH_BYTES_MAX)
         });
         flow.map_err(undecodable)?.break_value().unwrap_or(Ok(()))

@@ -6,20 +6,37 @@ use std::sync::Arc;
 use registry::Identity;
 use schema::Schema;
 
-/// The limit on the schemas' memory. A larger schema is parsed for each batch.
+/// The highest limit on the schemas' memory. A larger schema is parsed for each batch.
 const BYTES_MAX: usize = 32 << 20;
 /// A smaller schema counts as this size, which limits their number.
 const ENTRY_BYTES_MIN: usize = 8 << 10;
 
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub(super) struct SchemaCache {
     schemas: BTreeMap<Identity, Arc<Schema>>,
     /// The keys with their sizes, oldest first.
     order: VecDeque<(Identity, usize)>,
     bytes: usize,
+    /// A larger schema is kept alone.
+    limit_bytes: usize,
+}
+
+impl Default for SchemaCache {
+    fn default() -> Self {
+        Self::new(BYTES_MAX)
+    }
 }
 
 impl SchemaCache {
+    pub(super) fn new(limit_bytes: usize) -> Self {
+        Self {
+            schemas: BTreeMap::new(),
+            order: VecDeque::new(),
+            bytes: 0,
+            limit_bytes: limit_bytes.min(BYTES_MAX),
+        }
+    }
+
     pub(super) fn get(&self, key: &Identity) -> Option<&Arc<Schema>> {
         self.schemas.get(key)
     }
@@ -35,7 +52,7 @@ impl SchemaCache {
         if self.schemas.contains_key(&key) {
             return vec![schema];
         }
-        while self.bytes + bytes > BYTES_MAX
+        while self.bytes + bytes > self.limit_bytes
             && self.order.len() > kept
             && let Some((oldest, bytes)) = self.order.pop_front()
         {
@@ -90,5 +107,14 @@ mod tests {
         let evicted: Vec<_> = (1..=5).map(|id| cache.merge(parsed(id, 12)).len()).collect();
         assert_eq!(evicted.iter().sum::<usize>() + cache.schemas.len(), 5);
         assert!(evicted[0] == 0 && evicted[4] == 1 && cache.bytes <= BYTES_MAX, "{evicted:?}");
+    }
+
+    #[test]
+    fn a_schema_above_a_small_limit_is_kept_alone() {
+        let mut cache = SchemaCache::new(ENTRY_BYTES_MIN);
+        assert_eq!(
+            [1, 2].map(|id| (cache.merge(parsed(id, 1)).len(), cache.schemas.len())),
+            [(0, 1), (1, 1)]
+        );
     }
 }

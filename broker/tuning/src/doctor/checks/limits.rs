@@ -93,16 +93,18 @@ pub(super) fn cpu(facts: &Facts, cores: &Cores) -> Verdict {
 }
 
 pub(super) fn memory(facts: &Facts, cores: &Cores) -> Verdict {
-    let Some(total) = facts.memory.total_bytes else { return unread(facts, "the memory size") };
+    let Some(total) = facts.memory.usable_bytes else { return unread(facts, "the memory size") };
     let limit = facts.process.cgroup.memory_bytes.unwrap_or(UNLIMITED);
-    let (needed, available) = (cores.sum(|core| core.memory_bytes), total.min(limit));
+    let (configured, available) = (facts.setup.memory_bytes, total.min(limit));
+    let needed = configured.unwrap_or_else(|| cores.sum(|core| core.memory_bytes));
     let owner = if limit < total { "the cgroup's" } else { "the machine's" };
-    let fact = format!(
-        "caches and buffers take up to {} of {owner} {}",
-        format_bytes(needed),
-        format_bytes(available)
-    );
-    // The rest is for requests, connections and the kernel.
+    let (part, all) = (format_bytes(needed), format_bytes(available));
+    let fact = match configured {
+        Some(_) => format!("`memory_bytes` is {part} of {owner} {all}"),
+        None if needed == 0 => format!("`memory_bytes` adapts to {owner} {all}"),
+        None => format!("caches and buffers take up to {part} of {owner} {all}"),
+    };
+    // The rest is for short peaks and the kernel.
     if needed <= available - available / 10 {
         let is_known = facts.process.cgroup.memory_bytes.is_some();
         return if is_known { Verdict::ok(fact) } else { unread(facts, "the cgroup's memory limit") };
@@ -110,10 +112,11 @@ pub(super) fn memory(facts: &Facts, cores: &Cores) -> Verdict {
     let mebibytes = needed.div_ceil(1 << 20) * 2;
     let remedy = match limit < total {
         true => set_cgroup(facts, &format!("--memory={mebibytes}m"), &format!("MemoryMax={mebibytes}M")),
-        false => Remedy::new("Lower `tail_cache_bytes`, which applies to each core, or `cores`."),
+        false if configured.is_some() => Remedy::new("Lower `memory_bytes`."),
+        false => Remedy::new("Replace `tail_cache_bytes`, which applies to each core, with `memory_bytes`."),
     };
     let severity = if needed > available { Problem } else { Warning };
-    severity.because(format!("{fact}; under load, the kernel may kill the broker"), remedy)
+    severity.because(format!("{fact}; under load, the broker may run out of memory"), remedy)
 }
 
 fn effective(facts: &Facts, limit: Limit) -> u64 {

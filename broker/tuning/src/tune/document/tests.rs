@@ -4,19 +4,17 @@ use crate::tune::recommendation::{Setting, Value};
 fn recommendation(cpus: &[Option<usize>]) -> Recommendation {
     let setting = |name, value| Setting { name, value, reason: "why".to_owned() };
     Recommendation {
-        settings: vec![
-            setting("spin_us", Value::Number(50)),
-            setting("tail_cache_bytes", Value::Bytes(1 << 30)),
-        ],
+        settings: vec![setting("spin_us", Value::Number(50)), setting("memory_bytes", Value::Bytes(1 << 30))],
         cores: cpus.iter().map(|cpu| Core { cpu: *cpu, reason: cpu.map(|_| "free".to_owned()) }).collect(),
         notes: Vec::new(),
+        removed: vec!["tail_cache_bytes"],
     }
 }
 
 /// `BOTH` in `expected` stands for the heading and both settings. Tuning again must change nothing.
 #[track_caller]
 fn check(text: &str, cpus: &[Option<usize>], expected: &str) {
-    let both = format!("{HEADING}spin_us = 50  # why\ntail_cache_bytes = \"1 GiB\"  # why");
+    let both = format!("{HEADING}spin_us = 50  # why\nmemory_bytes = \"1 GiB\"  # why");
     let tuned = retune(text, &recommendation(cpus)).unwrap();
     assert_eq!(tuned, expected.replace("BOTH", &both));
     assert_eq!(retune(&tuned, &recommendation(cpus)).unwrap(), tuned);
@@ -38,13 +36,13 @@ fn new_settings_go_above_the_first_table_and_its_comment() {
 #[test]
 fn existing_settings_are_replaced_where_they_are() {
     check(
-        "# Mine.\n'spin_us'=7 # old\ndurability = 'synced'\n[node]\n  tail_cache_bytes = '5 MiB'\n[[core]]\n",
+        "# Mine.\n'spin_us'=7 # old\ndurability = 'synced'\n[node]\n  memory_bytes = '5 MiB'\n[[core]]\n",
         &[None],
-        "# Mine.\n'spin_us'=50  # why\ndurability = 'synced'\n[node]\n  tail_cache_bytes = \"1 GiB\"  # why\n\
+        "# Mine.\n'spin_us'=50  # why\ndurability = 'synced'\n[node]\n  memory_bytes = \"1 GiB\"  # why\n\
          [[core]]\n",
     );
-    let tuned = retune("\u{feff}spin_us = 1\r\ntail_cache_bytes = 2\r\n[[core]]", &recommendation(&[None]));
-    assert_eq!(tuned.unwrap(), "spin_us = 50  # why\r\ntail_cache_bytes = \"1 GiB\"  # why\r\n[[core]]\r\n");
+    let tuned = retune("\u{feff}spin_us = 1\r\nmemory_bytes = 2\r\n[[core]]", &recommendation(&[None]));
+    assert_eq!(tuned.unwrap(), "spin_us = 50  # why\r\nmemory_bytes = \"1 GiB\"  # why\r\n[[core]]\r\n");
 }
 
 #[test]
@@ -90,4 +88,14 @@ fn any_text_stays_one_value() {
     let text = "a\"\\\n\u{7f}\u{1b} # 注文\ndurability = \"written\"";
     let table: toml::Table = text_line("log.dirs", text).parse().unwrap();
     assert_eq!((table.len(), table["log.dirs"].as_str()), (1, Some(text)));
+}
+
+#[test]
+fn a_file_of_an_earlier_version_loses_its_cache_size() {
+    check(
+        "# Measured by `millstream tune`. Sizes are per core.\ntail_cache_bytes = \"4 GiB\"  # half\n\n\
+         [[core]]\ntail_cache_bytes = 5\n",
+        &[None],
+        "BOTH\n\n[[core]]\n",
+    );
 }

@@ -34,7 +34,7 @@ fn current(tenancy: Tenancy) -> Current {
         tenancy,
         has_io_uring: true,
         has_core_nodes: false,
-        kept_unwritten_bytes: None,
+        keeps_commit_log: false,
         cores: Vec::new(),
         helper_cpus: Vec::new(),
         has_napi: false,
@@ -95,9 +95,9 @@ fn a_dedicated_server_has_a_reason_for_every_value() {
         "cores 6 8 physical cores, less 2 for interrupts and helper threads",
         "pinning \"on\" the CPUs are dedicated, have no quota, and the backend is io_uring",
         "spin_us 50 a wakeup takes 22 µs; poll for twice that, up to 100 µs",
-        "tail_cache_bytes \"10752 MiB\" half of the 128 GiB of memory, divided by 6, less the buffers",
+        "memory_bytes \"96 GiB\" three quarters of the 128 GiB of memory",
         "registered_buffer_bytes \"128 MiB\" direct writes reach 2.9 GiB/s, 500 MiB/s per core",
-        "commit_log_bytes \"32 MiB\" fsync: median 30 µs, p99 90 µs, 500 samples",
+        "commit_log_bytes \"128 MiB\" 3 cores share it; fsync: median 30 µs, p99 90 µs, 500 samples",
         "segment_write_bytes \"1 MiB\" up to 2.9 GiB/s in writes of 1 MiB, 2.9 GiB/s in 2 MiB",
         "unwritten_bytes \"24 MiB\" writes need 256 KiB to reach 80% of the best rate (2.9 GiB/s)",
     ];
@@ -170,18 +170,22 @@ fn helper_threads_get_efficiency_cores_or_the_configured_cpus() {
 
 #[test]
 fn the_write_path_grows_with_the_partitions() {
-    let check = |partitions, dirs, memory, expected: &str| {
+    let check = |cores, partitions, dirs, memory, expected: &str| {
         let mut measurements = nvme();
         measurements.disks[0].dirs = vec!["/disk".into(); dirs];
         let current = Current { partitions, ..current(Tenancy::Unknown) };
-        let found = summary(&machine(4, 1, 1, memory), &measurements, &current);
+        let found = summary(&machine(cores, 1, 1, memory), &measurements, &current);
         assert!(found.ends_with(&format!(" {expected} []")), "{found}");
     };
-    check(1000, 1, 64 * GIB, "32MiB 1MiB 24MiB");
-    check(16_384, 1, 64 * GIB, "512MiB 1MiB 192MiB");
-    check(16_384, 2, 64 * GIB, "256MiB 1MiB 192MiB");
-    check(16_384, 1, 4 * GIB, "512MiB 1MiB 64MiB");
-    check(u32::MAX.into(), 1, 64 * GIB, "1GiB 1MiB 768MiB");
+    check(2, 500, 1, 64 * GIB, "32MiB 1MiB 24MiB");
+    check(2, 8192, 1, 64 * GIB, "512MiB 1MiB 192MiB");
+    check(2, 8192, 2, 64 * GIB, "256MiB 1MiB 192MiB");
+    check(2, 8192, 1, 4 * GIB, "512MiB 1MiB 64MiB");
+    check(2, u32::MAX.into(), 1, 64 * GIB, "1GiB 1MiB 768MiB");
+    // These cores share a commit log.
+    check(16, 1000, 1, 64 * GIB, "128MiB 1MiB 24MiB");
+    check(16, 4096, 1, 64 * GIB, "320MiB 1MiB 24MiB");
+    check(16, 4096, 2, 64 * GIB, "160MiB 1MiB 24MiB");
 }
 
 #[test]
@@ -209,18 +213,18 @@ fn the_slowest_disk_decides() {
         assert_eq!(found, format!("3 on 100 {expected} [1-3]"));
     };
     let (fast, network) = (disk(30, [1500, 2600, 3000, 3000]), disk(900, [60, 125, 125, 125]));
-    check(vec![fast.clone()], "2432MiB 256MiB 32MiB 1MiB 24MiB");
-    check(vec![network.clone()], "2560MiB 64MiB 128MiB 1MiB 24MiB");
+    check(vec![fast.clone()], "12GiB 256MiB 128MiB 1MiB 24MiB");
+    check(vec![network.clone()], "12GiB 64MiB 128MiB 1MiB 24MiB");
     let mut busy = disk(900, [60, 70, 90, 125]);
     busy.throughput[1..3].iter_mut().for_each(|it| it.peak_bytes_per_second = 120 * MIB);
-    check(vec![busy], "2560MiB 64MiB 128MiB 1MiB 24MiB");
-    check(vec![fast, disk(8000, [8, 30, 80, 110])], "2304MiB 256MiB 128MiB 2MiB 96MiB");
-    check(vec![DiskMeasurement { capacity_bytes: Some(GIB), ..network }], "2560MiB 64MiB 17MiB 1MiB 12MiB");
+    check(vec![busy], "12GiB 64MiB 128MiB 1MiB 24MiB");
+    check(vec![fast, disk(8000, [8, 30, 80, 110])], "12GiB 256MiB 128MiB 2MiB 96MiB");
+    check(vec![DiskMeasurement { capacity_bytes: Some(GIB), ..network }], "12GiB 64MiB 50MiB 1MiB 24MiB");
 }
 
 #[test]
 fn a_disabled_commit_log_stays_disabled() {
-    let current = Current { kept_unwritten_bytes: Some(0), ..current(Tenancy::Unknown) };
+    let current = Current { keeps_commit_log: true, ..current(Tenancy::Unknown) };
     let it = Recommendation::of(&machine(2, 1, 1, 8 * GIB), &nvme(), &current);
     for name in ["commit_log_bytes", "segment_write_bytes", "unwritten_bytes", "durability"] {
         assert!(!it.decides(name), "{name}");
@@ -228,7 +232,7 @@ fn a_disabled_commit_log_stays_disabled() {
 }
 
 #[test]
-fn every_machine_gets_distinct_cpus_and_at_most_half_of_its_memory() {
+fn every_machine_gets_distinct_cpus_and_at_most_three_quarters_of_its_memory() {
     let tenancies = [Tenancy::Dedicated, Tenancy::Shared, Tenancy::Unknown];
     for (physical, threads, nodes) in [(1, 1, 1), (1, 2, 1), (3, 1, 1), (6, 2, 2), (72, 4, 8), (640, 2, 4)] {
         for (memory, tenancy) in
@@ -236,17 +240,25 @@ fn every_machine_gets_distinct_cpus_and_at_most_half_of_its_memory() {
         {
             let current = current(tenancy);
             let it = Recommendation::of(&machine(physical, threads, nodes, memory), &nvme(), &current);
-            let mut core_bytes = 0;
+            let (mut core_bytes, mut limit) = (0, 0);
             for setting in &it.settings {
-                assert!(is_tuned(setting.name, &current) || ["cores", "pinning"].contains(&setting.name));
+                assert!(
+                    is_tuned(setting.name, &current)
+                        || ["cores", "pinning", "memory_bytes"].contains(&setting.name)
+                );
                 let Value::Bytes(bytes) = setting.value else { continue };
                 assert!(bytes >= MIB && bytes.is_multiple_of(MIB), "{it:?}");
-                if !["commit_log_bytes", "segment_write_bytes"].contains(&setting.name) {
+                if setting.name == "memory_bytes" {
+                    limit = bytes;
+                } else if !["commit_log_bytes", "segment_write_bytes"].contains(&setting.name) {
                     core_bytes += bytes;
                 }
             }
             assert!((1..=1024).contains(&it.cores.len()), "{it:?}");
-            assert!(core_bytes * it.cores.len() as u64 <= memory / 2, "{memory}: {it:?}");
+            assert!(
+                core_bytes * it.cores.len() as u64 <= limit / 4 && limit <= memory / 4 * 3,
+                "{memory}: {it:?}"
+            );
             assert!(it.cores.windows(2).all(|two| two[0].cpu.is_none() || two[0].cpu < two[1].cpu), "{it:?}");
         }
     }
