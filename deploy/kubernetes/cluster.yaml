@@ -169,7 +169,7 @@ spec:
             - {name: controller, containerPort: 9093}
             - {name: http, containerPort: 9644}
           # With integer CPUs and limits equal to the requests, the static CPU manager policy grants exclusive
-          # CPUs.
+          # CPUs. The broker takes a quarter of the memory limit; `memory_bytes` may be up to three quarters.
           resources:
             requests: {cpu: "2", memory: 4Gi}
             limits: {cpu: "2", memory: 4Gi}

@@ -89,7 +89,7 @@ spec:
             - {name: kafka, containerPort: 9092}
             - {name: http, containerPort: 9644}
           # With integer CPUs and limits equal to the requests, the static CPU manager policy grants exclusive
-          # CPUs.
+          # CPUs. The broker takes a quarter of the memory limit; `memory_bytes` may be up to three quarters.
           resources:
             requests: {cpu: "2", memory: 4Gi}
             limits: {cpu: "2", memory: 4Gi}

@@ -441,7 +441,7 @@ groups:
           summary: "{{ $labels.instance }} refuses connections above a connection limit"
           runbook: docs/operate/alerts.md#millstreamconnectionsrefused
 
-      # Not in the first hours after a start, while the caches fill up.
+      # Not in the first hours after a start, nor within the memory limit, which the caches fill.
       - alert: MillstreamMemoryGrowing
         expr: |
           max by (instance) (
@@ -449,6 +449,7 @@ groups:
               and process_resident_memory_bytes > 1024 ^ 3
               and time() - process_start_time_seconds > 6 * 3600
               and on (job, instance) millstream_ready
+              unless on (job, instance) (process_resident_memory_bytes <= on (job, instance) millstream_memory_limit_bytes)
           )
         for: 15m
         labels: {severity: warning}
