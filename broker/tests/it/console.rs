@@ -101,7 +101,7 @@ fn a_disk_below_its_reserve_is_a_problem() {
 
 #[test]
 fn memory_has_the_limit_and_every_core() {
-    let (_server, http) = start("console-memory", &["--set", "memory_bytes=300MiB"]);
+    let (_server, http) = start("console-memory", &["memory_bytes=300MiB"]);
     let broker = &http.get("/v1/memory").json()["brokers"][0];
     assert_eq!(
         (&broker["limit_bytes"], column(&broker["cores"], "core")),
