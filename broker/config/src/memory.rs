@@ -9,7 +9,7 @@ use super::{Config, Core};
 mod tests;
 
 const MIB: usize = 1 << 20;
-/// The default limit is at least this, and `CORE_BYTES` per core, if the machine allows. `--dev` takes no more.
+/// The default limit is at least this, and `CORE_BYTES` per core, if memory allows. `--dev` takes no more.
 const SMALL_BYTES: usize = 512 * MIB;
 const CORE_BYTES: usize = 32 * MIB;
 /// No buffer shrinks further.

@@ -31,7 +31,7 @@ pub fn spare_bytes() -> Option<i64> {
     spare(&meminfo(), cgroup::root(), &cgroup::groups())
 }
 
-/// This process's memory, including what is swapped out, but not the program's code, which the kernel can drop.
+/// This process's memory, including what is swapped out, but not its code, which the kernel can drop.
 pub fn resident_bytes() -> Option<u64> {
     let status = fs::read_to_string("/proc/self/status").ok()?;
     let kib = |name| field(&status, name).unwrap_or(0);

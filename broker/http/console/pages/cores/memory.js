@@ -37,7 +37,8 @@ function memoryTable(brokers, selected) {
     numberColumn('Misses', 'misses', bytes, { hint: 'Records that were read from disk', kind: 'optional' }),
     numberColumn('Waits', 'waits', count, { hint: 'How often work had to borrow memory or wait for it' }),
   ];
-  return table({ label: TITLE, columns, rows: rows.map((it) => total(it, selected)), key: (it) => it.broker });
+  const totals = rows.map((it) => total(it, selected));
+  return table({ label: TITLE, columns, rows: totals, key: (it) => it.broker });
 }
 
 function total(broker, selected) {
