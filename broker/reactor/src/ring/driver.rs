@@ -24,7 +24,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use io_uring::squeue::{Entry, Flags};
 use io_uring::types::{SubmitArgs, Timespec};
-use io_uring::{IoUring, cqueue, opcode};
+use io_uring::{EnterFlags, IoUring, cqueue, opcode};
 use slab::Slab;
 use storage::buffer::Buffer;
 
@@ -300,11 +300,25 @@ impl Driver {
         self.submit()
     }
 
-    /// Reaps completions, without a system call.
+    /// Reaps completions. Only a burst takes system calls: its last event would otherwise wait for a round of
+    /// the event loop per [`POSTED_PER_CALL`] earlier ones.
     pub(super) fn reap(&self) {
+        while self.reap_posted() >= POSTED_PER_CALL {
+            let (ring, flags) = (self.ring.borrow(), EnterFlags::GETEVENTS.bits());
+            // SAFETY: the call submits nothing and has no argument.
+            if let Err(error) = unsafe { ring.submitter().enter::<libc::sigset_t>(0, 0, flags, None) } {
+                assert!(is_transient(&error), "{RING_FAILED}: {}", explain_error(error));
+            }
+        }
+    }
+
+    /// Returns the number of completions.
+    fn reap_posted(&self) -> usize {
+        let mut count = 0;
         loop {
             let next = self.ring.borrow_mut().completion().next();
-            let Some(completion) = next else { return };
+            let Some(completion) = next else { return count };
+            count += 1;
             match completion.user_data() {
                 IGNORED => {}
                 WAKEUP => self.is_wakeup_armed.set(cqueue::more(completion.flags())),
@@ -545,6 +559,9 @@ static INCREMENT: [u8; 8] = 1_u64.to_ne_bytes();
 
 pub(super) const RING_FAILED: &str = "io_uring_enter failed; a core cannot continue without its ring";
 
+/// From Linux 6.13 on, one system call may post no more deferred completions than this.
+const POSTED_PER_CALL: usize = 20;
+
 #[cfg(test)]
 mod tests {
     use std::thread;
@@ -556,6 +573,23 @@ mod tests {
     use super::super::setup::SUBMISSIONS;
     use super::*;
     use crate::mailbox::Wakeup;
+
+    #[test]
+    fn a_burst_of_events_is_reaped_in_one_round() {
+        let [wakeup, event] = [(); 2].map(|()| Eventfd::new().unwrap());
+        let Ok(driver) = Driver::new(wakeup.try_clone().unwrap(), 0, 1, 1) else {
+            return skip("io_uring is not available");
+        };
+        let waits: Vec<_> =
+            (0..200).map(|_| driver.ready(event.eventfd().unwrap(), libc::POLLIN as u32)).collect();
+        driver.submit_queued().unwrap();
+        event.signal();
+        driver.submit_queued().unwrap();
+        driver.reap();
+        let state = driver.state.borrow();
+        let finished = waits.iter().filter(|it| matches!(state.ops[it.key].body, OpState::Finished(..)));
+        assert_eq!(finished.count(), 200);
+    }
 
     #[test]
     fn wakeup_works_with_a_full_submission_queue() {
