@@ -239,7 +239,7 @@ impl Peer {
                     open.connection.on_response(handshake, &response)
                 }
                 Step::Evaluate(challenge) => {
-                    let result = offload_to(Pool::Worker, move || challenge.evaluate()).await;
+                    let result = offload_to(Pool::Lookup, move || challenge.evaluate()).await;
                     open.connection.on_evaluated(result, host().now_ns())
                 }
                 Step::Done => return Ok(()),

@@ -1,6 +1,6 @@
 //! Per-core state common to both runtimes: the core's index, mailbox, helper threads and clock.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::future::Future;
 use std::io;
 use std::os::fd::AsFd;
@@ -15,6 +15,7 @@ use bytes::BytesMut;
 use storage::disk::LocalFuture;
 
 use crate::affinity::Affinity;
+use crate::budget::ROUND_NS;
 use crate::busy::thread_cpu_ns;
 use crate::bytes_pool::BytesPool;
 use crate::clock::{Clock, Random};
@@ -41,6 +42,10 @@ pub(crate) struct Shared {
     pub(crate) syncs: Vec<ThreadPool>,
     /// Threads for long computations.
     pub(crate) workers: ThreadPool,
+    /// The same at the cores' priority. They are separate because a thread needs a privilege to raise its own.
+    prompt_workers: ThreadPool,
+    /// Anybody can occupy these, so they do nothing else.
+    logins: ThreadPool,
     /// Threads for short computations. They run at the same priority as cores, so there are few of them.
     pub(crate) handshakes: ThreadPool,
     /// Threads for the lookups that connections to other nodes need, and for the schema registry.
@@ -90,7 +95,13 @@ impl Shared {
             lookups: ThreadPool::new("lookup", LOOKUP_THREADS_MAX, helper_cpus.clone()),
             bulk: ThreadPool::new("bulk", cores.max(2), helper_cpus.clone()),
             validators: ThreadPool::new("validator", 2 * cores + 1, helper_cpus.clone()),
-            workers: ThreadPool::new("worker", cores.max(2), helper_cpus).with_lowest_priority(),
+            logins: ThreadPool::new(
+                "login",
+                cores.div_ceil(CORES_PER_HANDSHAKE_THREAD).max(2),
+                helper_cpus.clone(),
+            ),
+            prompt_workers: ThreadPool::new("worker-prompt", cores.max(2), helper_cpus.clone()),
+            workers: ThreadPool::new("worker", cores.max(2), helper_cpus).with_low_priority(),
             dirs,
             files_open: Arc::default(),
             pinned_cpus: affinity.cores().to_vec(),
@@ -134,6 +145,7 @@ pub(crate) struct CoreContext {
     pub(crate) shared: Arc<Shared>,
     pub(crate) random: Random,
     pub(crate) stalls: StallDetector,
+    round_started_ns: Cell<u64>,
     scratch: RefCell<Box<[u8]>>,
     received: RefCell<BytesPool>,
 }
@@ -149,6 +161,7 @@ impl CoreContext {
             shared,
             random: Random::default(),
             stalls,
+            round_started_ns: Cell::new(0),
             scratch,
             received: RefCell::default(),
         }
@@ -176,6 +189,19 @@ impl CoreContext {
         &self.shared.mailboxes[self.core]
     }
 
+    /// Starts a round with the current slice.
+    pub(crate) fn start_round(&self) {
+        self.round_started_ns.set(self.stalls.slice_started_ns());
+    }
+
+    pub(crate) fn round_started_ns(&self) -> u64 {
+        self.round_started_ns.get()
+    }
+
+    pub(crate) fn is_round_spent(&self) -> bool {
+        self.stalls.slice_started_ns() - self.round_started_ns.get() >= ROUND_NS
+    }
+
     /// Returns true if more jobs may be queued.
     pub(crate) fn run_jobs(&self) -> bool {
         self.mailbox().run_some(|| _ = self.stalls.end_slice(Work::MESSAGE))
@@ -188,6 +214,8 @@ impl CoreContext {
     pub(crate) fn offload_to(&self, pool: Pool, job: Job) -> LocalFuture<'static, u64> {
         let (threads, priority) = match pool {
             Pool::Worker => (&self.shared.workers, Priority::Normal),
+            Pool::PromptWorker => (&self.shared.prompt_workers, Priority::Normal),
+            Pool::Login => (&self.shared.logins, Priority::Normal),
             Pool::Handshake => (&self.shared.handshakes, Priority::Normal),
             Pool::UrgentHandshake => (&self.shared.handshakes, Priority::Urgent),
             Pool::Lookup => (&self.shared.lookups, Priority::Normal),

@@ -18,7 +18,7 @@ pub type Job = Box<dyn FnOnce() + Send>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Pool {
-    /// Blocking or long work. Only these threads have the lowest priority, so busy cores can starve them.
+    /// Blocking or long work. Only these threads have a low priority: a tenth of a CPU that a core wants.
     Worker,
     /// A short computation that never blocks and that a client waits for, such as a TLS handshake step.
     Handshake,
@@ -32,6 +32,12 @@ pub enum Pool {
     Bulk,
     /// [`Pool::Bulk`] ahead of the jobs that wait.
     UrgentBulk,
+    /// [`Pool::Worker`] at the cores' priority, for work that a client waits for or that has fallen behind.
+    #[doc(hidden)]
+    PromptWorker,
+    /// A step of a client's authentication that may block.
+    #[doc(hidden)]
+    Login,
 }
 
 /// An accepted connection being handed to the core that will serve it.
@@ -98,6 +104,17 @@ pub trait Host {
             Class::Background => self.breathe(),
         }
     }
+    /// Like yielding as `Append`, but in a queue of its own, so that no other task waits behind all clients.
+    #[doc(hidden)]
+    fn yield_as_client(&self) -> LocalFuture<'static, ()> {
+        self.yield_as(Class::Append)
+    }
+    /// Whether the tasks or messages before this one have kept the event loop from new events for
+    /// [`crate::budget::ROUND_NS`]. Reads no clock.
+    #[doc(hidden)]
+    fn is_round_spent(&self) -> bool {
+        false
+    }
     /// Runs a job on another core (or later on this one). Order is preserved per pair of cores. Returns true
     /// if the target core was asleep.
     fn send(&self, core: usize, job: Job) -> bool;
@@ -105,7 +122,7 @@ pub trait Host {
     /// nanoseconds, or to 0 if that is unknown.
     fn offload_to(&self, pool: Pool, job: Job) -> LocalFuture<'static, u64> {
         match pool {
-            Pool::Worker => untimed(self.offload(job)),
+            Pool::Worker | Pool::PromptWorker | Pool::Login => untimed(self.offload(job)),
             Pool::Handshake => untimed(self.offload_promptly(job)),
             Pool::UrgentHandshake => untimed(self.offload_urgently(job)),
             Pool::Lookup => untimed(self.offload_lookup(job)),

@@ -40,7 +40,7 @@ struct Shared {
     threads_max: usize,
     /// The threads' CPU affinity; if empty, it is inherited from the spawning thread.
     cpus: Vec<usize>,
-    /// Whether the threads run at the lowest priority.
+    /// Whether the threads run at a low priority.
     is_nice: bool,
     state: Mutex<State>,
     work: Condvar,
@@ -63,8 +63,8 @@ impl ThreadPool {
         Self { shared: Arc::new(Shared { name, threads_max, cpus, is_nice: false, state, work }) }
     }
 
-    /// Makes the pool's threads run at the lowest priority. Must be called before the pool is used.
-    pub(crate) fn with_lowest_priority(self) -> Self {
+    /// Makes the pool's threads run at a low priority. Must be called before the pool is used.
+    pub(crate) fn with_low_priority(self) -> Self {
         let mut shared = Arc::into_inner(self.shared).expect("the pool is not shared yet");
         shared.is_nice = true;
         Self { shared: Arc::new(shared) }
@@ -170,7 +170,7 @@ impl ThreadPool {
             let _ = affinity::bind(&shared.cpus);
             if shared.is_nice {
                 // On Linux the nice value applies to this thread only.
-                let _ = setpriority_process(None, NICEST);
+                let _ = setpriority_process(None, NICE);
             }
             shared.serve();
         })?;
@@ -218,8 +218,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().expect("the pool lock is never poisoned")
 }
 
-/// The nice value of the lowest scheduling priority.
-const NICEST: i32 = 19;
+/// Gives a thread a tenth of a CPU that a core wants too. The lowest priority would give it a seventieth.
+const NICE: i32 = 10;
 /// How long an idle helper thread waits before it exits.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 

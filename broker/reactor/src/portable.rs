@@ -79,7 +79,7 @@ fn set_up(ctx: &CoreContext) -> io::Result<Runtime> {
 async fn serve(ctx: &CoreContext, wakeup: &Notify) {
     let mailbox = ctx.mailbox();
     loop {
-        ctx.stalls.start_slice();
+        start_slice(ctx);
         let more = ctx.run_jobs();
         // Order: check after running the jobs, since the stop notification may have been one of them.
         if ctx.shared.is_stopping() {
@@ -97,12 +97,23 @@ async fn serve(ctx: &CoreContext, wakeup: &Notify) {
 fn spawn_timed(ctx: Rc<CoreContext>, mut task: GuardedTask) {
     let work = Work::of_caller();
     spawn_local(poll_fn(move |context| {
-        ctx.stalls.start_slice();
+        start_slice(&ctx);
         let polled = Pin::new(&mut task).poll(context);
         ctx.stalls.end_slice(work);
         polled
     }));
 }
+
+/// tokio does not report its rounds. One starts after a sleep, and when a task that has yielded resumes.
+fn start_slice(ctx: &CoreContext) {
+    let ended_ns = ctx.stalls.slice_started_ns();
+    if ctx.stalls.start_slice() - ended_ns >= SLEEP_NS_MIN {
+        ctx.start_round();
+    }
+}
+
+/// A longer gap between two slices counts as a sleep.
+const SLEEP_NS_MIN: u64 = 100_000;
 
 struct PortableHost {
     ctx: Rc<CoreContext>,
@@ -161,8 +172,19 @@ impl Host for PortableHost {
     }
 
     fn yield_as(&self, _class: Class) -> LocalFuture<'static, ()> {
-        // The task resumes only after tokio has polled epoll and the timers.
-        Box::pin(yield_now())
+        let ctx = self.ctx.clone();
+        Box::pin(async move {
+            let round = ctx.round_started_ns();
+            // The task resumes only after tokio has polled epoll and the timers.
+            yield_now().await;
+            if ctx.round_started_ns() == round {
+                ctx.start_round();
+            }
+        })
+    }
+
+    fn is_round_spent(&self) -> bool {
+        self.ctx.is_round_spent()
     }
 
     fn is_budget_spent(&self) -> bool {

@@ -41,7 +41,7 @@ use self::pump::Eventfd;
 use self::tasks::{CountedTask, RunnableCount};
 use self::timers::Timers;
 use self::wakeups::DeferredWakeups;
-use self::yields::Yields;
+use self::yields::{YieldClass, Yields};
 use crate::affinity;
 use crate::blocking::BlockingDisk;
 use crate::busy::{BusyClock, thread_cpu_ns};
@@ -199,6 +199,15 @@ impl RingHost {
         }
     }
 
+    fn yield_in(&self, class: YieldClass) -> LocalFuture<'static, ()> {
+        let (resumed, driver) = (self.yields.wait(class), self.driver.clone());
+        Box::pin(async move {
+            resumed.await;
+            // The task is likely to use its whole budget again, which no response should wait for.
+            driver.submit_sends();
+        })
+    }
+
     #[track_caller]
     fn spawn_into(&self, queue: TaskQueueHandle, task: GuardedTask) {
         let (ctx, yields, work) = (self.ctx.clone(), self.yields.clone(), Work::of_caller());
@@ -260,12 +269,15 @@ impl Host for RingHost {
     }
 
     fn yield_as(&self, class: Class) -> LocalFuture<'static, ()> {
-        let (resumed, driver) = (self.yields.wait(class), self.driver.clone());
-        Box::pin(async move {
-            resumed.await;
-            // The task is likely to use its whole budget again, which no response should wait for.
-            driver.submit_sends();
-        })
+        self.yield_in(class.into())
+    }
+
+    fn yield_as_client(&self) -> LocalFuture<'static, ()> {
+        self.yield_in(YieldClass::Client)
+    }
+
+    fn is_round_spent(&self) -> bool {
+        self.ctx.is_round_spent()
     }
 
     fn is_budget_spent(&self) -> bool {

@@ -65,6 +65,7 @@ pub(super) async fn pump(
     let spin_ns = ctx.plan.spin.as_nanos() as u64;
     let mut worked_ns = now_ns;
     loop {
+        ctx.start_round();
         let more = ctx.run_jobs();
         // Order: check after running the jobs, since the stop notification may have been one of them.
         if ctx.shared.is_stopping() {
@@ -94,6 +95,7 @@ pub(super) async fn pump(
                 ctx.stalls.end_slice(Work::EVENT_LOOP);
                 submitted_ns = now_ns;
             }
+            ctx.start_round();
             executor().yield_task_queue_now().await;
             if driver.end_round() {
                 ctx.stalls.end_slice(Work::EVENT_LOOP);

@@ -15,13 +15,32 @@ use crate::budget::BUDGET_NS;
 use crate::plan::Shares;
 use crate::stalls::STALL_NS;
 
+/// A [`Class`], with the connections of clients apart from the rest of `Append`.
+#[derive(Clone, Copy)]
+pub(super) enum YieldClass {
+    Append,
+    Client,
+    Read,
+    Background,
+}
+
+impl From<Class> for YieldClass {
+    fn from(class: Class) -> Self {
+        match class {
+            Class::Append => Self::Append,
+            Class::Read => Self::Read,
+            Class::Background => Self::Background,
+        }
+    }
+}
+
 pub(super) struct Yields {
     /// By class, most urgent first.
-    classes: [ClassQueue; 3],
+    classes: [ClassQueue; 4],
     waiting: Cell<usize>,
     round_started_ns: Cell<u64>,
     /// The class as which the running task has resumed.
-    resumed: Cell<Option<Class>>,
+    resumed: Cell<Option<YieldClass>>,
 }
 
 #[derive(Default)]
@@ -40,14 +59,16 @@ struct YieldedTask {
 
 impl Yields {
     pub(super) fn new(shares: Shares) -> Self {
-        let shares = [shares.append, shares.read, shares.background].map(|it| it.max(1) as f64);
-        let all: f64 = shares.iter().sum();
-        let classes = shares.map(|it| ClassQueue { share: it / all, ..ClassQueue::default() });
+        let [append, read, background] =
+            [shares.append, shares.read, shares.background].map(|it| it.max(1) as f64);
+        let all = append + read + background;
+        let classes = [append, append, read, background]
+            .map(|it| ClassQueue { share: it / all, ..ClassQueue::default() });
         Self { classes, waiting: Cell::new(0), round_started_ns: Cell::new(0), resumed: Cell::new(None) }
     }
 
     /// Waits until the core is otherwise idle, or until the class is due its share.
-    pub(super) fn wait(self: &Rc<Self>, class: Class) -> LocalFuture<'static, ()> {
+    pub(super) fn wait(self: &Rc<Self>, class: YieldClass) -> LocalFuture<'static, ()> {
         let (yields, task) = (self.clone(), Rc::new(YieldedTask::default()));
         Box::pin(poll_fn(move |context| {
             if task.is_released.get() {
@@ -116,7 +137,7 @@ mod tests {
     /// The percentage of a core that 50 readers get, if other tasks take `others_ns` of every round.
     fn percent_of_readers(read: usize, step_ns: u64, others_ns: u64) -> u64 {
         let yields = Rc::new(Yields::new(Shares { append: 950 - read, read, background: 50 }));
-        let mut readers: Vec<_> = (0..50).map(|_| yields.wait(Class::Read)).collect();
+        let mut readers: Vec<_> = (0..50).map(|_| yields.wait(YieldClass::Read)).collect();
         let (mut now_ns, mut read_ns) = (0, 0);
         for _ in 0..2000 {
             yields.release(others_ns > 0, now_ns);
@@ -125,11 +146,24 @@ mod tests {
                 while reader.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_ready() {
                     yields.charge(step_ns);
                     (*reader, now_ns, read_ns) =
-                        (yields.wait(Class::Read), now_ns + step_ns, read_ns + step_ns);
+                        (yields.wait(YieldClass::Read), now_ns + step_ns, read_ns + step_ns);
                 }
             }
         }
         (100 * read_ns + now_ns / 2) / now_ns
+    }
+
+    #[test]
+    fn other_tasks_resume_before_clients_that_yielded_earlier() {
+        let yields = Rc::new(Yields::new(Shares::default()));
+        let mut tasks =
+            [YieldClass::Client, YieldClass::Client, YieldClass::Append].map(|it| yields.wait(it));
+        let mut resumed = || {
+            tasks.each_mut().map(|it| it.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_ready())
+        };
+        assert_eq!(resumed(), [false; 3]);
+        yields.release(true, BUDGET_NS);
+        assert_eq!(resumed(), [true, false, true]);
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use reactor::offload::offload_to;
 use reactor::{Handle, Kind, Pin, Plan, Pool, host, start};
 use storage::disk::{Class, LocalFuture};
 use test_support::test_dir::TestDir;
@@ -301,4 +302,15 @@ fn a_core_that_spins_is_not_woken() {
         start(plan, Arc::new(main)).unwrap().join().unwrap();
         assert_eq!(was_woken.load(Ordering::Relaxed), expected, "spins for {spin:?}");
     }
+}
+
+#[test]
+fn no_helper_thread_has_the_lowest_priority() {
+    check(1, || async {
+        let nice = || rustix::process::getpriority_process(None).unwrap();
+        assert!((10..=nice().max(10)).contains(&offload_to(Pool::Worker, nice).await));
+        for pool in [Pool::PromptWorker, Pool::Login, Pool::Lookup] {
+            assert_eq!(offload_to(pool, nice).await, nice(), "{pool:?}");
+        }
+    });
 }

@@ -95,7 +95,7 @@ impl Auth {
         };
         let (auth, caller) = (self.clone(), caller.clone());
         Box::pin(async move {
-            let (attempt, step) = offload_to(Pool::Worker, move || {
+            let (attempt, step) = offload_to(Pool::Login, move || {
                 let step = attempt.exchange.step_blocking(&message, &gssapi);
                 (attempt, step)
             })

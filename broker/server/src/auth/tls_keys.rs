@@ -55,7 +55,7 @@ impl Auth {
             let renewed = match server_ssl_settings(&values, &self.context.config.listeners[index]) {
                 Ok(settings) => {
                     let renewed;
-                    (key, renewed) = offload_to(Pool::Worker, move || {
+                    (key, renewed) = offload_to(Pool::Lookup, move || {
                         let renewed = key.reload(settings);
                         (key, renewed)
                     })
@@ -99,7 +99,7 @@ async fn load_dynamic_trust(values: &Values, listener: &Listener) -> Result<(), 
     if settings.client_auth == ClientAuth::None {
         return Ok(());
     }
-    offload_to(Pool::Worker, move || TlsKey::for_server(settings).map(drop)).await.map_err(|error| {
+    offload_to(Pool::Lookup, move || TlsKey::for_server(settings).map(drop)).await.map_err(|error| {
         let remedy = "restore the file, or start without this listener and unset the setting";
         StoreError::Setting(name, format!("the dynamic value cannot be applied ({error}); {remedy}"))
     })

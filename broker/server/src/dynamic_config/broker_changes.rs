@@ -107,7 +107,7 @@ impl ListenerCheck {
         if let Some(why) = &self.unenforced {
             return Err(invalid(why.clone()));
         }
-        let loading = offload_to(Pool::Worker, move || {
+        let loading = offload_to(Pool::Lookup, move || {
             self.listeners.iter().try_for_each(|listener| {
                 load(&config, &self.values, listener).map_err(|error| format!("listener {listener}: {error}"))
             })

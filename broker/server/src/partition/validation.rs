@@ -219,7 +219,7 @@ impl SchemaValidator {
         if !work.parsed.is_empty() {
             let evicted = Arc::make_mut(&mut self.cache.borrow_mut()).merge(work.parsed);
             if !evicted.is_empty() {
-                // Not the helpers of the lowest priority, or evicted schemas could pile up.
+                // Not the helpers of low priority, or evicted schemas could pile up.
                 offload_to(Pool::Validator, move || drop(evicted)).await;
             }
         }
