@@ -78,6 +78,12 @@ impl Cleanable {
         self.dirty_bytes > 0 && self.end > self.first_dirty
     }
 
+    /// The most memory that the key map can use at this load factor.
+    #[doc(hidden)]
+    pub fn key_bytes_max(&self, load: f64) -> usize {
+        key_offsets::KeyOffsets::bytes_for(self.end - self.first_dirty, load)
+    }
+
     /// The dirty section's share of the cleanable bytes.
     pub fn dirty_ratio(&self) -> f64 {
         match self.clean_bytes + self.dirty_bytes {

@@ -74,6 +74,7 @@ struct Allotment {
 
 enum LoanMessage {
     Request(Use, LoanId, Need),
+    Limit(Use, usize),
     /// The loan shrinks to this size. Zero also withdraws a request.
     Reduce(Use, LoanId, usize),
 }
@@ -147,6 +148,11 @@ impl Memory {
         self.send(LoanMessage::Request(usage, LoanId { core: self.core, number }, need));
         let _waiting = WaitGuard { memory: self, usage, number };
         promised.await
+    }
+
+    /// Sets how much core 0 lends for a use that has a dynamic setting. Existing loans stay.
+    pub(crate) fn limit_loans(&self, usage: Use, bytes: usize) {
+        self.send(LoanMessage::Limit(usage, bytes));
     }
 
     /// The size to choose for work that cannot wait.

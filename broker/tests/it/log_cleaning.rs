@@ -314,3 +314,29 @@ fn compaction_obeys_its_io_limit_and_changes_to_it() {
     assert_eq!(runs(&broker), 2);
     broker.shut_down();
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_lone_compaction_has_the_whole_dedupe_buffer_as_last_set() {
+    const KEYS: usize = 70_000;
+    let server = Server::start("lone-compaction", &SETTINGS);
+    let mut wire = Wire::connect(server.address());
+    let mut keys = BatchBuilder::new(BatchHeader::default());
+    (0..KEYS)
+        .for_each(|key| _ = keys.append(now_ms(), Some(&key.to_le_bytes()[..3]), Some(b""), &[]).unwrap());
+    let keys = keys.build().unwrap();
+    // A mebibyte holds 47,000 keys.
+    for (topic, bytes, expected_passes) in [("one", "2097152", 1), ("two", "1048577", 2)] {
+        set(&mut wire, BROKER, "", "log.cleaner.dedupe.buffer.size", bytes);
+        create(&server, topic, &[("cleanup.policy", "compact"), ("segment.bytes", "1048576")]);
+        // The second batch seals the first one's segment.
+        (0..2).for_each(|_| assert_eq!(wire.produce(topic, 0, &keys).error_code, 0));
+        let passes = || -> Vec<String> {
+            let is_pass = |line: &&str| line.contains("log compaction finished") && line.contains(topic);
+            server.log().lines().filter(is_pass).map(str::to_owned).collect()
+        };
+        let end = format!("first_dirty_offset={KEYS}");
+        wait_until(TIMEOUT, "the segment is compacted", || passes().iter().any(|it| it.contains(&end)));
+        assert_eq!(passes().len(), expected_passes);
+    }
+}

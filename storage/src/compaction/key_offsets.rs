@@ -24,7 +24,7 @@ impl KeyOffsets {
     /// Creates a map for the offsets from `base_offset` to `end`, using at most `bytes_max` and filled up to
     /// the load factor `load`.
     pub(crate) fn new(secret: [u64; 2], base_offset: i64, end: i64, bytes_max: usize, load: f64) -> Self {
-        let load = if load > 0.0 { load.min(LOAD_MAX) } else { LOAD_MAX };
+        let load = usable_load(load);
         let wanted = usize::try_from(end.saturating_sub(base_offset)).unwrap_or(usize::MAX);
         let slots_max = (bytes_max / SLOT_BYTES).max(SLOTS_MIN);
         let slots = if (wanted as f64) < slots_max as f64 * load {
@@ -34,6 +34,11 @@ impl KeyOffsets {
         };
         let len_max = ((slots as f64 * load) as usize).clamp(1, slots - 1);
         Self { secret, base_offset, slots: vec![[0; 5]; slots], len: 0, len_max, next_offset: base_offset }
+    }
+
+    /// The size of a map that has room for this many keys.
+    pub(crate) fn bytes_for(keys: i64, load: f64) -> usize {
+        ((keys as f64 / usable_load(load) + 2.0) as usize).saturating_mul(SLOT_BYTES)
     }
 
     /// Records that `key` occurs at `offset`, which must exceed all offsets inserted so far.
@@ -85,6 +90,10 @@ impl KeyOffsets {
         let [first, second] = siphash(self.secret, key);
         [(first >> 32) as u32, first as u32, (second >> 32) as u32, second as u32]
     }
+}
+
+fn usable_load(load: f64) -> f64 {
+    if load > 0.0 { load.min(LOAD_MAX) } else { LOAD_MAX }
 }
 
 /// SipHash-2-4 with 128-bit output, as specified by its authors.

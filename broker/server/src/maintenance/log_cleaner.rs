@@ -1,7 +1,7 @@
 //! The log cleaner. Each core compacts its logs one at a time, the one with the highest dirty ratio first.
 //!
-//! The `log.cleaner.*` settings give the memory, the I/O rate and the backoff; memory and rate are divided
-//! among the cores. They can change at any time: a backoff then ends, and a compaction in progress continues
+//! The `log.cleaner.*` settings give the memory, the I/O rate and the backoff; running compactions share
+//! the first two. They can change at any time: a backoff then ends, and a compaction in progress continues
 //! at the new rate with the memory that it started with. A log that is not open is evaluated from its
 //! catalogue entry. The compaction rules are in `storage::compaction`.
 
@@ -16,8 +16,9 @@ use std::time::Duration;
 
 use cluster::metadata::Partition as PartitionState;
 use config::LogCleaner;
+use reactor::host;
 use reactor::offload::offload_to;
-use reactor::{Pool, host};
+use reactor::timeout::with_timeout;
 use storage::Error;
 use storage::catalogue::Entry;
 use storage::compaction::{Cleanable, CompactionHooks, CompactionStats, CompactionSummary, Task};
@@ -25,6 +26,7 @@ use storage::disk::Class;
 use storage::log::Log;
 
 use super::Maintenance;
+use crate::memory::{Charge, Use};
 use crate::metrics::state::CleanerMetrics;
 use crate::partition::Partition;
 use crate::partition::log_dir::LogDir;
@@ -32,6 +34,12 @@ use crate::partition::settings::TopicSettings;
 use crate::placement::PartitionId;
 use crate::promise::{Promise, promise};
 
+mod shares;
+
+use shares::{Budget, Share, StepPriority};
+
+/// How often the cleaner checks for a shutdown while it waits for memory, and for a hung disk while it has some.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How many logs are evaluated before yielding to other tasks.
 const LOGS_PER_STEP: usize = 16;
 
@@ -48,6 +56,8 @@ pub(crate) struct CleanerState {
     failed: RefCell<BTreeMap<PartitionId, FailedLog>>,
     /// The highest dirty ratio of any log at the last check.
     dirty_ratio_max: Cell<f64>,
+    /// The same for [`shares::backlog`]. That log waits for whichever is being compacted.
+    backlog_max: Cell<f64>,
 }
 
 impl CleanerState {
@@ -57,6 +67,7 @@ impl CleanerState {
             sleeper: RefCell::default(),
             failed: RefCell::default(),
             dirty_ratio_max: Cell::default(),
+            backlog_max: Cell::default(),
         }
     }
 
@@ -98,6 +109,7 @@ struct Candidate {
     id: PartitionId,
     cleanable: Cleanable,
     is_due: bool,
+    backlog: f64,
 }
 
 pub(super) fn start(maintenance: &Rc<Maintenance>) {
@@ -109,7 +121,7 @@ pub(super) fn start(maintenance: &Rc<Maintenance>) {
 async fn run_cleaner(maintenance: Rc<Maintenance>) {
     while !maintenance.context.is_closing() {
         let made_progress = match dirtiest(&maintenance).await {
-            Some(dirty) => clean(&maintenance, dirty.id).await,
+            Some(dirty) => clean_within_budget(&maintenance, &dirty).await,
             None => false,
         };
         if !made_progress {
@@ -121,7 +133,7 @@ async fn run_cleaner(maintenance: Rc<Maintenance>) {
 
 /// Returns the log with the highest dirty ratio among those that are due for compaction.
 async fn dirtiest(maintenance: &Rc<Maintenance>) -> Option<Candidate> {
-    let (mut dirtiest, mut ratio_max) = (None::<Candidate>, 0.0_f64);
+    let (mut dirtiest, mut ratio_max, mut backlog_max) = (None::<Candidate>, 0.0_f64, 0.0_f64);
     let is_same_log = |(partition, generation): &FailedLog| {
         partition.upgrade().is_some_and(|partition| partition.history.generation() == *generation)
     };
@@ -132,6 +144,7 @@ async fn dirtiest(maintenance: &Rc<Maintenance>) -> Option<Candidate> {
             let (candidates, last) = candidates_after(maintenance, log_dir, directory.as_deref());
             for mut candidate in candidates {
                 ratio_max = ratio_max.max(candidate.cleanable.dirty_ratio());
+                backlog_max = backlog_max.max(candidate.backlog);
                 candidate.is_due = candidate.is_due || is_overdue(maintenance, &candidate).await;
                 let is_dirtier =
                     |other: &Candidate| candidate.cleanable.dirty_ratio() > other.cleanable.dirty_ratio();
@@ -147,6 +160,7 @@ async fn dirtiest(maintenance: &Rc<Maintenance>) -> Option<Candidate> {
         }
     }
     maintenance.log_cleaner.dirty_ratio_max.set(ratio_max);
+    maintenance.log_cleaner.backlog_max.set(backlog_max);
     dirtiest
 }
 
@@ -187,7 +201,9 @@ fn candidate(maintenance: &Maintenance, log_dir: &LogDir, entry: &Entry) -> Opti
     let min_lag_ms = settings.config.min_compaction_lag_ms;
     let cleanable = Cleanable::of(&facts, checkpoint, min_lag_ms, host().wall_ms());
     let is_due = cleanable.dirty_ratio() > settings.config.min_cleanable_dirty_ratio;
-    cleanable.has_work().then_some(Candidate { id, cleanable, is_due })
+    let backlog =
+        shares::backlog(cleanable, settings.config.min_cleanable_dirty_ratio, settings.config.segment_bytes);
+    cleanable.has_work().then_some(Candidate { id, cleanable, is_due, backlog })
 }
 
 fn facts_of(partition: &Partition, log: &Log) -> CompactionSummary {
@@ -212,7 +228,41 @@ async fn is_overdue(maintenance: &Rc<Maintenance>, dirty: &Candidate) -> bool {
 }
 
 /// Compacts one log. Returns true if it made progress, in which case there may be more to do.
-async fn clean(maintenance: &Rc<Maintenance>, id: PartitionId) -> bool {
+async fn clean_within_budget(maintenance: &Rc<Maintenance>, dirty: &Candidate) -> bool {
+    let Some((charge, share)) = wait_for_memory(maintenance, dirty.cleanable).await else { return false };
+    let (mut cleaning, log_dir) =
+        (pin!(clean(maintenance, dirty.id, share)), maintenance.partitions.log_dir(dirty.id));
+    while log_dir.as_ref().is_none_or(|it| !it.health.hangs()) {
+        if let Some(made_progress) = with_timeout(CHECK_INTERVAL, cleaning.as_mut()).await {
+            return made_progress;
+        }
+    }
+    // A disk that hangs must not stop the other cores' compactions.
+    drop(charge);
+    cleaning.await
+}
+
+/// `None` if the broker shuts down first.
+async fn wait_for_memory(maintenance: &Maintenance, cleanable: Cleanable) -> Option<(Charge, Share)> {
+    let (context, cleaner) = (&maintenance.context, maintenance.log_cleaner.settings.get());
+    let budget =
+        Budget::new(cleaner.dedupe_buffer_size, context.config.memory.compaction_bytes, context.cores);
+    context.memory.limit_loans(Use::Compaction, budget.bytes());
+    let need = budget.need(cleanable.key_bytes_max(cleaner.io_buffer_load_factor));
+    let mut acquiring = pin!(context.memory.acquire(Use::Compaction, need));
+    loop {
+        let acquired = with_timeout(CHECK_INTERVAL, acquiring.as_mut()).await;
+        if context.is_closing() {
+            return None;
+        }
+        if let Some(charge) = acquired {
+            let share = budget.share(charge.bytes());
+            return Some((charge, share));
+        }
+    }
+}
+
+async fn clean(maintenance: &Rc<Maintenance>, id: PartitionId, share: Share) -> bool {
     let Ok(partition) = maintenance.partitions.get(id) else { return false };
     let _guard = partition.stay();
     let log = match partition.opened().await {
@@ -224,6 +274,10 @@ async fn clean(maintenance: &Rc<Maintenance>, id: PartitionId) -> bool {
     // truncated.
     let Some(generation) = partition.history.generation() else { return false };
     let settings = partition.settings.borrow().clone();
+    // Either may have changed during the wait for memory.
+    if !settings.config.cleanup_compact || partition.is_being_copied() {
+        return false;
+    }
     let (checkpoint, min_lag_ms) = (partition.cleaner_checkpoint(), settings.config.min_compaction_lag_ms);
     let cleanable = Cleanable::of(&facts_of(&partition, &log), checkpoint, min_lag_ms, host().wall_ms());
     let started_ns = host().now_ns();
@@ -234,7 +288,7 @@ async fn clean(maintenance: &Rc<Maintenance>, id: PartitionId) -> bool {
     let retains_tombstones = maintenance.context.is_cluster_member()
         && maintenance.context.partition_state(id).is_none_or(lacks_replica);
     let expired_ms = if retains_tombstones { i64::MIN } else { metadata_ms };
-    let compacted = clean_log(maintenance, &log, &settings, cleanable, expired_ms).await;
+    let compacted = clean_log(maintenance, &log, &settings, cleanable, expired_ms, share).await;
     partition.maintain(&log);
     match compacted {
         // The log was truncated meanwhile, so the result's offsets refer to records that are gone.
@@ -279,33 +333,35 @@ async fn clean_log(
     settings: &TopicSettings,
     cleanable: Cleanable,
     expired_ms: i64,
+    share: Share,
 ) -> Result<CompactionStats, Error> {
     let cleaner = maintenance.log_cleaner.settings.get();
     let task = Task {
         cleanable,
         delete_retention_ms: settings.config.delete_retention_ms,
         now_ms: host().wall_ms(),
-        key_bytes_max: cleaner.dedupe_buffer_size / maintenance.context.cores,
+        key_bytes_max: share.key_bytes,
         key_load: cleaner.io_buffer_load_factor,
         secret: [host().random(), host().random()],
     };
-    log.compact_expiring(expired_ms.min(task.now_ms), task, compaction_hooks(maintenance)).await
+    log.compact_expiring(expired_ms.min(task.now_ms), task, compaction_hooks(maintenance, share)).await
 }
 
-/// Returns the compaction's hooks: it computes on a low-priority helper thread and its I/O is throttled.
-fn compaction_hooks(maintenance: &Rc<Maintenance>) -> CompactionHooks {
+/// Returns the compaction's hooks: it computes on a helper thread and its I/O is throttled.
+fn compaction_hooks(maintenance: &Rc<Maintenance>, share: Share) -> CompactionHooks {
+    let priority = StepPriority::new(maintenance.log_cleaner.backlog_max.get());
     let (maintenance, limiter) = (maintenance.clone(), Rc::new(Cell::new(RateLimiter::new(host().now_ns()))));
     CompactionHooks {
-        offload: Rc::new(|job| Box::pin(offload_to(Pool::Worker, job))),
-        pause: Rc::new(move |bytes| Box::pin(throttle(maintenance.clone(), limiter.clone(), bytes))),
+        offload: Rc::new(move |job| Box::pin(offload_to(priority.next_pool(), job))),
+        pause: Rc::new(move |bytes| Box::pin(throttle(maintenance.clone(), limiter.clone(), share, bytes))),
     }
 }
 
 /// Yields to other tasks, then sleeps as long as `bytes` take at the cleaner's I/O rate.
-async fn throttle(maintenance: Rc<Maintenance>, limiter: Rc<Cell<RateLimiter>>, bytes: u64) {
+async fn throttle(maintenance: Rc<Maintenance>, limiter: Rc<Cell<RateLimiter>>, share: Share, bytes: u64) {
     host().yield_as(Class::Background).await;
     let bytes_per_second =
-        || maintenance.log_cleaner.settings.get().io_max_bytes_per_second / maintenance.context.cores as f64;
+        || maintenance.log_cleaner.settings.get().io_max_bytes_per_second / share.running_max as f64;
     let rate = bytes_per_second();
     let mut current = limiter.get();
     current.record(bytes, rate);

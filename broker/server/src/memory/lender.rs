@@ -22,6 +22,10 @@ impl Lender {
         Self { pool: Pool::new(limit_bytes), loans: BTreeMap::new(), requests: VecDeque::new() }
     }
 
+    pub(super) fn set_limit(&mut self, bytes: usize) {
+        self.pool.set_limit(bytes);
+    }
+
     pub(super) fn request(&mut self, id: LoanId, need: Need) {
         self.requests.push_back((id, need));
     }
@@ -38,7 +42,10 @@ impl Lender {
 
     pub(super) fn next_loan(&mut self) -> Option<(LoanId, usize)> {
         let &(id, need) = self.requests.front()?;
-        let bytes = self.pool.offer(need).or(self.loans.is_empty().then_some(need.bytes_min))?;
+        let bytes = self
+            .pool
+            .offer_among(need, self.requests.len())
+            .or(self.loans.is_empty().then_some(need.bytes_min))?;
         self.requests.pop_front();
         self.pool.resize(0, bytes);
         self.loans.extend((bytes > 0).then_some((id, bytes)));

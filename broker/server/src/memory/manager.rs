@@ -65,6 +65,7 @@ impl MemoryManager {
         for message in messages {
             match message {
                 LoanMessage::Request(usage, id, need) => lenders[usage as usize].request(id, need),
+                LoanMessage::Limit(usage, bytes) => lenders[usage as usize].set_limit(bytes),
                 LoanMessage::Reduce(usage, id, bytes) => lenders[usage as usize].reduce(id, bytes),
             }
         }

@@ -47,6 +47,7 @@ impl Use {
 pub(crate) struct Need {
     pub(super) bytes_min: usize,
     bytes_max: usize,
+    leaves_reserve: bool,
 }
 
 impl Need {
@@ -56,7 +57,12 @@ impl Need {
 
     /// The minimum wins if it is the larger.
     pub(crate) fn between(bytes_min: usize, bytes_max: usize) -> Self {
-        Self { bytes_min, bytes_max: bytes_max.max(bytes_min) }
+        Self { bytes_min, bytes_max: bytes_max.max(bytes_min), leaves_reserve: true }
+    }
+
+    /// For work that can wait, and costs more with less memory. It leaves nothing for needs that may come later.
+    pub(crate) fn without_reserve(self) -> Self {
+        Self { leaves_reserve: false, ..self }
     }
 }
 
@@ -77,14 +83,24 @@ impl Pool {
         self.limit_bytes
     }
 
+    pub(super) fn set_limit(&mut self, bytes: usize) {
+        self.limit_bytes = bytes;
+    }
+
     pub(super) fn used_bytes(&self) -> usize {
         self.used_bytes
     }
 
     /// `None` if not even the minimum is free.
     pub(super) fn offer(&self, need: Need) -> Option<usize> {
+        self.offer_among(need, 1)
+    }
+
+    /// Like [`Self::offer`], for the first of several needs that wait.
+    pub(super) fn offer_among(&self, need: Need, waiting: usize) -> Option<usize> {
+        let divisor = if need.leaves_reserve { OFFER_DIVISOR } else { waiting };
         let free = self.limit_bytes.saturating_sub(self.used_bytes);
-        (need.bytes_min <= free).then(|| (free / OFFER_DIVISOR).clamp(need.bytes_min, need.bytes_max))
+        (need.bytes_min <= free).then(|| (free / divisor).clamp(need.bytes_min, need.bytes_max))
     }
 
     pub(super) fn resize(&mut self, before: usize, after: usize) {

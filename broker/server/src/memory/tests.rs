@@ -23,7 +23,7 @@ fn poll(future: Pin<&mut impl Future<Output = Charge>>) -> Option<Charge> {
 fn reductions(memory: &Memory) -> Vec<(u64, usize)> {
     let reduction = |message| match message {
         LoanMessage::Reduce(_, id, bytes) => Some((id.number, bytes)),
-        LoanMessage::Request(..) => None,
+        LoanMessage::Request(..) | LoanMessage::Limit(..) => None,
     };
     memory.outbox.take().into_iter().filter_map(reduction).collect()
 }
@@ -85,6 +85,19 @@ fn a_request_beyond_the_pool_is_lent_alone_and_in_its_turn() {
         lender.reduce(id(core), 0);
     }
     assert_eq!((lender.lent_bytes(), lender.is_contended()), (0, false));
+}
+
+#[test]
+fn without_a_reserve_a_lone_need_gets_everything_and_waiting_ones_divide_it() {
+    let (mut lender, id) = (Lender::new(1000), |core| LoanId { core, number: 0 });
+    let need = Need::between(10, 500).without_reserve();
+    lender.set_limit(120);
+    lender.request(id(0), need);
+    assert_eq!(lender.next_loan(), Some((id(0), 120)));
+    (1..4).for_each(|core| lender.request(id(core), need));
+    assert_eq!(lender.next_loan(), None);
+    lender.reduce(id(0), 0);
+    assert_eq!(from_fn(|| lender.next_loan()).collect::<Vec<_>>(), [1, 2, 3].map(|core| (id(core), 40)));
 }
 
 #[test]
