@@ -27,7 +27,7 @@ use crate::share::sessions::ConnectionId;
 use reactor::log_limit::CauseLimit;
 use reactor::timeout::Timer;
 use security::sasl::auth_state::AuthState;
-use security::tls::conn::{Session, Tls};
+use security::tls::conn::{HandshakeQueue, Session, Tls};
 use security::tls::failure::HandshakeLog;
 
 pub(crate) mod balancer;
@@ -190,6 +190,8 @@ pub(crate) struct Connections {
     active: ActiveConnections,
     /// The number of throttled connections that are held open before being closed.
     throttled: Rc<Cell<usize>>,
+    /// By listener, so that a storm on one delays no other.
+    pub(crate) handshakes: Vec<HandshakeQueue>,
     pub(crate) handshake_log: HandshakeLog,
     /// Limits the lines about connections that are closed for protocol errors.
     pub(crate) close_log: CauseLimit,
@@ -211,6 +213,12 @@ impl Connections {
             open: RefCell::default(),
             active: ActiveConnections::default(),
             throttled: Rc::default(),
+            handshakes: context
+                .config
+                .listeners
+                .iter()
+                .map(|it| HandshakeQueue::new(it.is_controller))
+                .collect(),
             handshake_log: HandshakeLog::default(),
             close_log: CauseLimit::default(),
             close_pacer: Rc::default(),

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use client::Client;
 use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
-use rustix::process::{Pid, Resource, Signal, getrlimit, kill_process, setrlimit};
+use rustix::process::{Pid, Resource, Signal, WaitOptions, getrlimit, kill_process, setrlimit, waitpid};
 use test_support::isolation::run_shared;
 use test_support::polling::wait_until;
 use test_support::prerequisites::skip;
@@ -385,6 +385,16 @@ impl Server {
     /// The peak resident set size since the start or the last `reset_peak`.
     pub fn peak_bytes(&self) -> u64 {
         self.memory("VmHWM:")
+    }
+
+    /// Stops the process during `action`, so that it finds all that was sent at once.
+    pub fn while_frozen<T>(&self, action: impl FnOnce() -> T) -> T {
+        let pid = Pid::from_raw(self.pid().cast_signed()).expect("a process id");
+        kill_process(pid, Signal::STOP).expect("the broker runs");
+        waitpid(Some(pid), WaitOptions::UNTRACED).expect("the broker is a child");
+        let result = action();
+        kill_process(pid, Signal::CONT).expect("the broker runs");
+        result
     }
 
     pub fn reset_peak(&self) {

@@ -4,6 +4,7 @@
 //! clients do not delay established ones.
 
 use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -12,19 +13,22 @@ use std::time::Duration;
 use bytes::{Buf, Bytes, BytesMut};
 use reactor::offload::offload_to;
 use reactor::timeout::with_timeout;
-use reactor::{Conn, Pool, Socket, host};
+use reactor::{Conn, Socket, host};
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::Acceptor;
 use rustls::{ClientConfig, ContentType, ServerConfig};
 use storage::disk::{Class, LocalFuture};
 
 use self::handshake::{Handshake, MESSAGE_BYTES_MAX};
+pub use self::queue::HandshakeQueue;
+use self::queue::Place;
 use self::records::{RECORD_BYTES_MAX, RecordLayer};
 use super::configs::ServerConfigs;
 use super::failure::explain;
 
 pub(crate) mod content;
 mod handshake;
+mod queue;
 mod records;
 
 /// Most bytes read before they are decrypted.
@@ -33,6 +37,8 @@ const CHUNK_BYTES: usize = 256 << 10;
 const CHUNK_RECORDS: usize = 16;
 /// The timeout for sending the closing alert in the background.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How often a handshake that waits to begin checks whether its client has left.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub struct Tls {
     inner: Rc<dyn Conn>,
@@ -53,11 +59,11 @@ pub struct Session {
 
 impl Tls {
     /// Performs the server side of the handshake. Fails with `NotConnected` if the peer only checked that the
-    /// port is open. An urgent handshake overtakes others, so that reconnecting clients delay no election.
+    /// port is open.
     pub async fn accept(
         inner: Rc<dyn Conn>,
         configs: Arc<ServerConfigs>,
-        is_urgent: bool,
+        queue: &HandshakeQueue,
     ) -> io::Result<Rc<Self>> {
         let mut received = BytesMut::new();
         if inner.read(&mut received).await? == 0 {
@@ -70,31 +76,34 @@ impl Tls {
         }
         let config = choose_config(&*inner, &configs, &mut received).await?;
         let handshake = Handshake::server(config).map_err(io::Error::other)?;
-        Self::run_handshake(inner, Box::new(handshake), received, is_urgent).await
+        Self::run_handshake(inner, Box::new(handshake), received, queue).await
     }
 
     /// Performs the client side of the handshake with another node. `name` is the expected server name.
     pub async fn connect(inner: Rc<dyn Conn>, config: Arc<ClientConfig>, name: &str) -> io::Result<Rc<Self>> {
         let name = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;
         let handshake = Handshake::client(config, name).map_err(io::Error::other)?;
-        Self::run_handshake(inner, Box::new(handshake), BytesMut::new(), true).await
+        Self::run_handshake(inner, Box::new(handshake), BytesMut::new(), &HandshakeQueue::new(true)).await
     }
 
     async fn run_handshake(
         inner: Rc<dyn Conn>,
         mut handshake: Box<Handshake>,
         mut received: BytesMut,
-        is_urgent: bool,
+        queue: &HandshakeQueue,
     ) -> io::Result<Rc<Self>> {
+        let mut flights_sent = 0;
         loop {
+            let place = wait_for_turn(&*inner, queue, flights_sent).await?;
             let (output, outcome);
             let step = move || {
                 let mut output = Vec::new();
                 let outcome = handshake.process(&mut received, &mut output);
                 (handshake, received, output, outcome)
             };
-            let pool = if is_urgent { Pool::UrgentHandshake } else { Pool::Handshake };
-            (handshake, received, output, outcome) = offload_to(pool, step).await;
+            (handshake, received, output, outcome) = offload_to(queue.pool(), step).await;
+            drop(place);
+            flights_sent += usize::from(!output.is_empty());
             let written = inner.write(&[output.into()]).await;
             outcome.map_err(|error| io::Error::other(explain(&error))).and(written)?;
             if handshake.is_complete() {
@@ -177,6 +186,24 @@ async fn choose_config(
         }
     }
     Ok(configs.usual.clone())
+}
+
+/// Fails if the peer has left before our first flight. One that leaves later may have sent requests.
+async fn wait_for_turn<'a>(
+    inner: &dyn Conn,
+    queue: &'a HandshakeQueue,
+    flights_sent: usize,
+) -> io::Result<Place<'a>> {
+    let mut place = queue.join(flights_sent);
+    loop {
+        let turn = with_timeout(CHECK_INTERVAL, poll_fn(|context| place.poll_turn(context))).await;
+        if flights_sent == 0 && inner.peer_is_done() {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        if turn.is_some() {
+            return Ok(place);
+        }
+    }
 }
 
 async fn read_more(inner: &dyn Conn, received: &mut BytesMut) -> io::Result<()> {

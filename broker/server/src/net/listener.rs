@@ -232,7 +232,7 @@ async fn handshake_and_serve(
     mut client: ClientState,
 ) {
     let key = shard.auth.tls_keys.borrow().get(&index).cloned().expect("a TLS listener has a key");
-    let accepting = Tls::accept(conn.clone(), key.config, client.is_controller);
+    let accepting = Tls::accept(conn.clone(), key.config, &shard.connections.handshakes[index]);
     let handshake = with_timeout(HANDSHAKE_TIMEOUT, accepting).await;
     let handshake = handshake.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into())).and_then(|tls| {
         // On a SASL listener the principal comes from SASL, not from the certificate.

@@ -1,6 +1,7 @@
 //! Ten thousand clients with TLS. `-- --nocapture tls::many_connections` shows the figures.
 
-use std::io;
+use std::io::{self, Read};
+use std::net::Shutdown;
 use std::time::{Duration, Instant};
 
 use rustls::client::Resumption;
@@ -25,6 +26,21 @@ fn start_handshake(broker: &TlsBroker, client: &Client) -> Stream {
     let mut stream = Stream::new(session::new_connection(client), broker.socket());
     stream.conn.write_tls(&mut stream.sock).expect("the connection is open");
     stream
+}
+
+#[test]
+fn clients_that_have_left_cost_no_handshake_and_silent_ones_hold_no_place() {
+    let (broker, client) = start("tls-left");
+    let start_some = || -> Vec<Stream> { (0..40).map(|_| start_handshake(&broker, &client)).collect() };
+    let (left, silent) = broker.server.while_frozen(|| {
+        let left = start_some();
+        left.iter().for_each(|it| it.sock.shutdown(Shutdown::Write).expect("the connection is open"));
+        (left, start_some())
+    });
+    let answered =
+        |all: &[Stream]| all.iter().filter(|it| matches!((&it.sock).read(&mut [0]), Ok(1))).count();
+    assert_eq!((answered(&left), answered(&silent)), (0, 40));
+    assert!(broker.served(&client).is_some());
 }
 
 /// One test for both cases, so that only one set of connections holds file descriptors at a time.
