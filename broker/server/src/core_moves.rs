@@ -1,8 +1,8 @@
 //! Moves a partition to another core while it is in use. Core 0 coordinates one move at a time:
 //!
 //! 1. The old core writes out most of the log's tail, while requests continue.
-//! 2. Every core starts to hold its work for the partition, and sends the old core a barrier. Mailboxes are
-//!    FIFO, so the old core then has all the work that it will get.
+//! 2. Every core starts to hold its work for the partition, and sends the old core a barrier. That stays
+//!    behind the clients' work, so the old core then has all the work that it will get.
 //! 3. The old core completes that work and closes the log, which releases its lease on the commit log.
 //! 4. The new core takes over the replica's state and opens the log. The old core forgets the replica.
 //! 5. Every core updates its placement table and sends the held work to the owner, in order.
@@ -183,7 +183,7 @@ impl Mover {
     async fn transfer(&self, Move { id, core, reason, .. }: Move, from: usize) -> Result<(), MoveError> {
         let holding = self.context.mailbox.on_every_core(move |it: &Rc<Self>| {
             it.context.placement.pause(id);
-            it.context.mailbox.on(from, |_: &Rc<Self>| Box::pin(ready(())))
+            it.context.mailbox.on_for_client(from, |_: &Rc<Self>| Box::pin(ready(())))
         });
         holding.await;
         let departed = self.on(from, async move |it| it.depart(id).await).await;

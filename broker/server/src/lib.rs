@@ -6,6 +6,7 @@ mod api;
 mod auth;
 mod auto_creation;
 mod broker_connections;
+mod client_queue;
 mod connections;
 mod context;
 mod coordinator;

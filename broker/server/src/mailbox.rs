@@ -3,6 +3,9 @@
 //!
 //! The synchronous part of the work runs on the target core in the order sent, per pair of cores. Its future
 //! completes there, and the result comes back as another message.
+//!
+//! Work *for a client* passes through the target's [`ClientQueue`]. It stays in order, and behind all earlier
+//! messages, but on a saturated core other messages overtake it.
 
 use std::any::{Any, TypeId, type_name};
 use std::cell::{Cell, RefCell};
@@ -14,6 +17,7 @@ use reactor::stalls::{Work, name_work};
 use reactor::{Handle, Job, host};
 use storage::disk::{Class, LocalFuture};
 
+use crate::client_queue::ClientQueue;
 use crate::metrics::Metrics;
 use crate::placement::Placement;
 use crate::promise::{Promise, Promised, promise};
@@ -55,6 +59,11 @@ pub(crate) fn find_local<T: 'static>() -> Option<Rc<T>> {
     found.and_then(|it| it.downcast().ok())
 }
 
+/// Makes a message of work for a client.
+pub(crate) fn for_client(work: impl FnOnce() + Send + 'static) -> Job {
+    Box::new(move || local::<Mailbox>().clients.run(work))
+}
+
 /// Swaps the thread's components, for the simulator, which runs all cores on one thread.
 pub(crate) fn swap_components(other: &mut Components) {
     COMPONENTS.with_borrow_mut(|all| std::mem::swap(all, other));
@@ -66,6 +75,7 @@ pub(crate) struct Mailbox {
     cores: usize,
     metrics: Rc<Metrics>,
     placement: Rc<Placement>,
+    pub(crate) clients: Rc<ClientQueue>,
     next_id: Cell<u64>,
     /// The results that this core is waiting for, by the id sent with the work.
     waiting: RefCell<HashMap<u64, Promise<WorkResult>>>,
@@ -103,7 +113,20 @@ impl CoresUsed {
 impl Mailbox {
     pub(crate) fn new(core: usize, cores: usize, metrics: Rc<Metrics>, placement: Rc<Placement>) -> Self {
         let (next_id, waiting, cores_used, is_timed, spent_ns, held) = Default::default();
-        Self { core, cores, metrics, placement, next_id, waiting, cores_used, is_timed, spent_ns, held }
+        let clients = ClientQueue::new(|| local::<Self>().clients.clone());
+        Self {
+            core,
+            cores,
+            metrics,
+            placement,
+            clients,
+            next_id,
+            waiting,
+            cores_used,
+            is_timed,
+            spent_ns,
+            held,
+        }
     }
 
     /// Whether other cores measure the time that they spend on this core's work, for request quotas.
@@ -173,11 +196,30 @@ impl Mailbox {
             self.record_local_work();
             return work(&local());
         }
-        let (id, promised) = self.expect_result();
-        let sender =
-            Sender { core: self.core, id, is_timed: self.is_timed(), work: Work::Named(type_name::<F>()) };
+        let (sender, promised) = self.expect_reply(type_name::<F>());
         self.post(core, Box::new(move || sender.reply(sender.start(), work(&local()))));
         result_of(promised)
+    }
+
+    /// Like [`Self::on`], for work that must stay in order with clients' appends.
+    pub(crate) fn on_for_client<T, R, F>(&self, core: usize, work: F) -> LocalFuture<'static, R>
+    where
+        T: 'static,
+        R: Send + 'static,
+        F: FnOnce(&Rc<T>) -> LocalFuture<'static, R> + Send + 'static,
+    {
+        if core == self.core {
+            self.record_local_work();
+            return work(&local());
+        }
+        let (sender, promised) = self.expect_reply(type_name::<F>());
+        self.post(core, for_client(move || sender.reply(sender.start(), work(&local()))));
+        result_of(promised)
+    }
+
+    fn expect_reply(&self, work: &'static str) -> (Sender, Promised<WorkResult>) {
+        let (id, promised) = self.expect_result();
+        (Sender { core: self.core, id, is_timed: self.is_timed(), work: Work::Named(work) }, promised)
     }
 
     /// Like [`Self::on`], for work of many requests, whose time counts towards no client's quota.

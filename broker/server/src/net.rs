@@ -10,4 +10,5 @@ mod large_write;
 pub(crate) mod listener;
 mod recording;
 mod replies;
+mod standing;
 mod throttle;

@@ -103,7 +103,7 @@ impl ProduceService {
             return responders::serve(self, origin, entries, params);
         }
         let serve = move || responders::serve(&mailbox::local::<Self>(), origin, entries, params);
-        self.context.mailbox.post(core, Box::new(serve));
+        self.context.mailbox.post(core, mailbox::for_client(serve));
     }
 
     fn poll_remote(&self, batch_id: u64, context: &Context<'_>) -> Poll<(Finished, u64)> {

@@ -112,7 +112,11 @@ pub(crate) async fn shut_down(shard: &Rc<Shard>, was_open: bool) {
     }
     let closing = shard.context.mailbox.on_every_core(|shard: &Rc<Shard>| {
         let shard = shard.clone();
-        Box::pin(async move { shard.close_partitions().await })
+        Box::pin(async move {
+            // No connection has waited for appends with acks=0.
+            shard.context.mailbox.clients.finish_jobs().await;
+            shard.close_partitions().await
+        })
     });
     let closed = closing.await;
     shard.maintenance.close_commit_logs().await;

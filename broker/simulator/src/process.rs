@@ -285,6 +285,10 @@ impl Host for CoreHost {
         left.replace(left.get().saturating_sub(1)) == 0
     }
 
+    fn is_round_spent(&self) -> bool {
+        self.world.has_saturated_cores() && self.process().random.borrow_mut().one_in(4)
+    }
+
     fn send(&self, core: usize, job: Job) -> bool {
         let process = self.process();
         if process.is_dead.get() {

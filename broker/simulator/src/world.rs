@@ -34,6 +34,7 @@ struct State {
     is_verbose: bool,
     /// Whether packets and disk operations occasionally take far longer than usual.
     has_outliers: Cell<bool>,
+    has_saturated_cores: bool,
 }
 
 type Due = (u64, u64);
@@ -55,12 +56,18 @@ impl World {
             network: RefCell::default(),
             digest: Cell::new(seed),
             is_verbose,
+            has_saturated_cores: seed % 4 == 3,
             has_outliers: Cell::new(true),
         }))
     }
 
     pub(crate) fn now_ns(&self) -> u64 {
         self.0.now_ns.get()
+    }
+
+    /// Whether clients' work often has to wait, and so is overtaken by other work.
+    pub(crate) fn has_saturated_cores(&self) -> bool {
+        self.0.has_saturated_cores
     }
 
     /// The true time, from which the clock of a process may differ.

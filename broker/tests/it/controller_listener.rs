@@ -1,5 +1,6 @@
 //! The controller listener: which APIs it serves and to whom, and how a standby controller responds.
 
+mod priority;
 mod quorum;
 pub(crate) mod requests;
 

@@ -38,6 +38,7 @@ const LAYERS: &[&[&str]] = &[
     &["memory"],
     &["flight_recorder", "mailbox"],
     &[
+        "client_queue",
         "fair_work",
         "loggers",
         "metrics",

@@ -40,6 +40,8 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
         Err(error) => return Reply::Close(CloseReason::Undecodable(error)),
     };
     let admission = admit(shard, &parsed, header.version);
+    let is_from_broker = is_from_broker(shard, caller, parsed.replica_id);
+    caller.fetch_state.set_follower(is_from_broker);
     let (shard, caller) = (shard.clone(), caller.clone());
     // The connection runs the waiting parts in order, so each fetch sees the session as the previous one left
     // it.
@@ -50,8 +52,14 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
         };
         let parsed = FetchRequestView::parse(&body, header.version)
             .expect("the request was parsed successfully before");
-        let fetch =
-            Fetch { shard: &shard, caller: &caller, header: &header, client_id: &client_id, request: parsed };
+        let fetch = Fetch {
+            shard: &shard,
+            caller: &caller,
+            header: &header,
+            client_id: &client_id,
+            request: parsed,
+            is_from_broker,
+        };
         let leased = match admitted {
             Ok(()) => fetch.lease().await,
             Err(error) => Err(error),
@@ -61,6 +69,13 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
             Err(error) => response::empty(&shard, &header, error, 0, 0),
         }
     }))
+}
+
+/// Any client can send a replica id.
+fn is_from_broker(shard: &Shard, caller: &Caller, replica_id: i32) -> bool {
+    replica_id >= 0
+        && shard.context.image.borrow().brokers.contains_key(&replica_id)
+        && shard.auth.may_act_as_node(caller)
 }
 
 /// Checks an incremental request against its session.
@@ -94,6 +109,7 @@ struct Fetch<'a> {
     header: &'a Header,
     client_id: &'a [u8],
     request: FetchRequestView<'a>,
+    is_from_broker: bool,
 }
 
 impl Fetch<'_> {
@@ -168,7 +184,7 @@ impl Fetch<'_> {
     /// Waits for the response's memory. `None` if there is none in time.
     async fn grant(&self) -> Option<Grant> {
         let Self { shard, caller, request, .. } = self;
-        let usage = if self.is_from_broker() { Use::Replication } else { Use::Fetch };
+        let usage = if self.is_from_broker { Use::Replication } else { Use::Fetch };
         let size = |bytes: i32| usize::try_from(bytes.min(shard.context.config.fetch_max_bytes)).unwrap_or(0);
         let (memory, sizes) = (&shard.context.memory, (size(request.min_bytes), size(request.max_bytes)));
         match caller.fetch_state.allowance.try_grant(memory, usage, sizes) {
@@ -288,7 +304,7 @@ impl Fetch<'_> {
     async fn open_session(&self, partitions: &mut CachedPartitions) -> i32 {
         let opening = NewSession {
             uses_ids: self.header.version >= TOPIC_IDS_FROM,
-            is_follower: self.is_from_broker(),
+            is_follower: self.is_from_broker,
             partitions: partitions.len(),
         };
         let id = self.shard.fetch.open_session(self.choose_session_core(partitions), opening).await;
@@ -317,13 +333,6 @@ impl Fetch<'_> {
 
     fn is_follower(&self) -> bool {
         self.request.replica_id >= 0
-    }
-
-    /// Any client can send a replica id.
-    fn is_from_broker(&self) -> bool {
-        self.is_follower()
-            && self.shard.context.image.borrow().brokers.contains_key(&self.request.replica_id)
-            && self.permissions().allow(Operation::ClusterAction, Resource::CLUSTER)
     }
 
     fn permissions(&self) -> Permissions<'_> {

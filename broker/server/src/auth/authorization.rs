@@ -35,6 +35,14 @@ impl Auth {
         (caller.is_image_loaded() && !is_stale) || self.is_unrestricted(caller)
     }
 
+    /// Whether the caller has authenticated, and has the permission that nodes need. This decides only about
+    /// priority and reserves, so it is not audited.
+    pub(crate) fn may_act_as_node(&self, caller: &Caller) -> bool {
+        let permissions = self.permissions(caller, ApiKey::Fetch);
+        caller.identity.borrow().authentication.is_established()
+            && permissions.matching_rule(Operation::ClusterAction, Resource::CLUSTER).allows()
+    }
+
     fn is_unrestricted(&self, caller: &Caller) -> bool {
         let authorizer = self.context.config.authorizer.as_ref();
         authorizer.is_none_or(|it| it.super_users.contains(&caller.identity.borrow().principal))

@@ -46,11 +46,11 @@ impl ConnectionFetchState {
         self.cached.replace(Some((lease, host().now_ns())));
     }
 
-    pub(super) fn set_follower(&self, is_follower: bool) {
+    pub(crate) fn set_follower(&self, is_follower: bool) {
         self.is_follower.set(is_follower);
     }
 
-    /// Whether the last fetch was a follower's.
+    /// Whether the last fetch came from a registered broker that may replicate.
     pub(crate) fn is_follower(&self) -> bool {
         self.is_follower.get()
     }

@@ -87,7 +87,6 @@ impl Fetcher {
     ) -> u64 {
         let (inbox, is_new) = service.inbox(self.id);
         let is_follower = self.context.as_ref().is_some_and(|context| context.mode.follower.is_some());
-        connection.set_follower(is_follower);
         let started_ns = host().now_ns();
         let mut fetch =
             ActiveFetch { fetcher: self, service, inbox, limits, is_follower, started_ns, spent_ns: 0 };

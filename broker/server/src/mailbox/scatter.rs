@@ -40,13 +40,15 @@ impl Mailbox {
             works.push((position, id, work));
         }
         let parts = by_core.into_iter().enumerate().filter(|(_, works)| !works.is_empty());
-        let started =
-            parts.map(|(core, works)| self.on(core, move |component| run_all(component, works, run)));
+        let started = parts
+            .map(|(core, works)| self.on_for_client(core, move |component| run_all(component, works, run)));
         let mut started: Vec<Running<R>> = started.collect();
         if !held.is_empty() {
             let (sent, promised) = promise::<Running<R>>();
             self.hold(move |core| {
-                sent.fulfil(local::<Self>().on(core, move |component| run_all(component, held, run)));
+                sent.fulfil(
+                    local::<Self>().on_for_client(core, move |component| run_all(component, held, run)),
+                );
             });
             started.push(Box::pin(async move { promised.await.await }));
         }

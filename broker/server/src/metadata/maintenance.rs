@@ -25,7 +25,6 @@ use super::ControllerError;
 use super::reader::MetadataReader;
 use super::snapshot::{MetadataDirListing, SnapshotId, remove_unfinished};
 use crate::partition::maintenance_report;
-use crate::partition::records::STEP_NS;
 
 /// Tracks the log's growth since the last snapshot and when the next snapshot is due.
 pub(super) struct MetadataMaintenance {
@@ -333,6 +332,8 @@ impl SnapshotWriter {
 }
 
 const BATCH_FITS: &str = "batches are written long before they are full";
+/// Writing a snapshot yields to the core's other tasks after this long.
+const STEP_NS: u64 = 50_000;
 const BATCH_BYTES: usize = 64 << 10;
 const RETENTION_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 const RETRY_BACKOFF: Duration = Duration::from_secs(60);

@@ -6,17 +6,19 @@ use std::future::{Future, poll_fn};
 use std::io::{self, IoSlice};
 use std::pin::{Pin, pin};
 use std::rc::Rc;
-use std::task::Poll;
+use std::task::{Poll, ready};
 use std::time::Duration;
 
 use reactor::{Conn, Socket, budget, host};
 
 use bytes::{Buf, Bytes};
+use storage::disk::Class;
 
 use super::affinity::Affinity;
 use super::frames::{FrameError, FrameReader};
 use super::recording::{Completed, Departure, NextArrival};
 use super::replies::{Batch, ResponseQueue, WriteAction};
+use super::standing::Standing;
 use super::{admission, close_log, large_write, throttle};
 use crate::api;
 use crate::connections::Connection;
@@ -46,6 +48,7 @@ pub(crate) struct ConnectionTask {
     number: u64,
     replies: ResponseQueue,
     next_arrival: NextArrival,
+    standing: Cell<Standing>,
     /// True while a socket write is in progress.
     is_sending: Cell<bool>,
     /// True while the reader has requests left, but has yielded.
@@ -57,6 +60,7 @@ impl ConnectionTask {
         shard.auth.require_authentication(&connection.caller);
         let replies = ResponseQueue::new(shard.context.metrics.clone(), shard.context.memory.clone());
         Self {
+            standing: Cell::new(Standing::of_new(&shard, &connection.caller)),
             shard,
             connection,
             number,
@@ -84,7 +88,12 @@ impl ConnectionTask {
             let mut is_writing = true;
             let migration = {
                 let mut reading = pin!(self.read_until_end(affinity));
+                let mut turns = shard.context.mailbox.clients.turns();
                 poll_fn(|context| {
+                    if let Some(position) = self.standing.get().position() {
+                        ready!(turns.poll_next(position, context));
+                        self.standing.update(Standing::after_turn);
+                    }
                     let read = reading.as_mut().poll(context);
                     if read.is_ready() {
                         replies.end();
@@ -230,8 +239,14 @@ impl ConnectionTask {
     }
 
     async fn yield_if_spent(&self) {
+        if !budget::is_spent() {
+            return;
+        }
         self.is_yielding.set(true);
-        budget::yield_if_spent().await;
+        match self.standing.get() {
+            Standing::Node => host().yield_as(Class::Append).await,
+            _ => host().yield_as_client().await,
+        }
         self.is_yielding.set(false);
     }
 
@@ -295,6 +310,7 @@ impl ConnectionTask {
         shard.context.mailbox.take_cores_used();
         let dispatch = if shard.quotas.are_set() { throttle::dispatch } else { api::dispatch };
         let reply = dispatch(shard, &connection.caller, frame);
+        self.standing.update(|it| it.after_request(shard, &connection.caller, timing.api));
         let target_core = affinity.record_request(shard.context.mailbox.take_cores_used(), is_only_request);
         connection.in_flight.set(replies.len() + 1);
         if replies.push(reply, charge, timing, self.next_arrival.take()) {

@@ -7,16 +7,13 @@ use protocol::records::compression::Decompressor;
 use protocol::records::control::ControlRecord;
 use protocol::records::legacy::entries;
 use protocol::records::record::Record;
-use reactor::host;
+use reactor::budget;
 use storage::Error;
-use storage::disk::Class;
 use storage::log::{Log, ReadOutcome};
 
 const READ_BYTES: usize = 256 << 10;
 /// The most bytes that a batch may decompress to.
 pub(crate) const BATCH_BYTES_MAX: usize = 64 << 20;
-/// The reader yields to the core's other tasks after working this long.
-pub(crate) const STEP_NS: u64 = 50_000;
 
 /// Why an internal log cannot be read.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -65,7 +62,6 @@ pub(crate) async fn for_each_batch<E: From<ReadError>>(
     mut each: impl AsyncFnMut(&BatchView<'_>) -> Result<(), E>,
 ) -> Result<(), E> {
     let mut offset = from;
-    let mut started_ns = host().now_ns();
     while offset < log.durable_offset().min(to) {
         let read = match log.read(offset, READ_BYTES, log.durable_offset(), true) {
             ReadOutcome::Now(slices) => slices,
@@ -81,10 +77,7 @@ pub(crate) async fn for_each_batch<E: From<ReadError>>(
             }
             offset = batch.next_offset();
             each(&batch).await?;
-            if host().now_ns() - started_ns > STEP_NS {
-                host().yield_as(Class::Background).await;
-                started_ns = host().now_ns();
-            }
+            budget::yield_if_spent().await;
         }
         if offset == before {
             return Err(ReadError::Batch { offset, why: "the log ends early".to_owned() }.into());

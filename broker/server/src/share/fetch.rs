@@ -140,8 +140,9 @@ impl<'a> ShareFetch<'a> {
                 return;
             }
             let (visit, mailbox) = (self.visit.clone(), &self.service.context.mailbox);
-            let outcomes =
-                mailbox.on(core, |it: &Rc<Deliveries>| Box::pin(it.clone().visit(visit, ids))).await;
+            let outcomes = mailbox
+                .on_for_client(core, |it: &Rc<Deliveries>| Box::pin(it.clone().visit(visit, ids)))
+                .await;
             outcomes.into_iter().for_each(|(id, outcome)| self.record(id, outcome));
         }
     }
@@ -191,7 +192,11 @@ impl<'a> ShareFetch<'a> {
         for (core, ids) in self.by_core(self.waiting.keys().copied()) {
             let (fetch, group) = (*fetch, group.clone());
             let remove = move || mailbox::local::<Deliveries>().remove_waiters(&group, fetch, &ids);
-            if core == context.core { remove() } else { context.mailbox.post(core, Box::new(remove)) }
+            if core == context.core {
+                remove()
+            } else {
+                context.mailbox.post(core, mailbox::for_client(remove))
+            }
         }
         if self.inbox.interruption() != Some(Interruption::SessionClosed) {
             return self.results;

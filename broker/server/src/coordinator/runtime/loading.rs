@@ -10,6 +10,7 @@ use storage::log::{AppendError, Log};
 
 use super::ready::{Ready, WriteError};
 use super::{Coordinator, RETRY_BACKOFF, State};
+use crate::mailbox::{self, Mailbox};
 use crate::partition::records::{LogItem, ReadError, StoredRecord, for_each_record};
 
 /// Why a coordinator failed to load.
@@ -35,11 +36,11 @@ impl<D: std::error::Error> LoadError<D> {
 }
 
 impl<M: Machine + 'static> Coordinator<M> {
-    /// Loads the log in the background. Requests wait meanwhile.
+    /// Loads the log in a task. Requests wait meanwhile, so this is not background work.
     pub(super) fn load(self: &Rc<Self>) {
         let this = self.clone();
         host().spawn(
-            Class::Background,
+            Class::Append,
             Box::pin(async move {
                 let started_ns = host().now_ns();
                 match this.read().await {
@@ -72,6 +73,7 @@ impl<M: Machine + 'static> Coordinator<M> {
         let _ = log.durable(log.end_offset()).await;
         let mut machine = M::new(self.settings.clone());
         let high_watermark = self.partition.high_watermark(&log);
+        let _precedence = mailbox::local::<Mailbox>().clients.take_precedence();
         for_each_record(&log, |entry| match entry {
             LogItem::Record(placed) => replay_record(&mut machine, &placed, high_watermark),
             LogItem::Marker { offset, producer_id, is_commit } => {
