@@ -3,6 +3,7 @@
 
 mod conn;
 
+use std::cell::Cell;
 use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
@@ -72,7 +73,7 @@ pub(crate) fn run(
 
 fn set_up(ctx: &CoreContext) -> io::Result<Runtime> {
     affinity::bind(ctx.cpu.as_slice())?;
-    Builder::new_current_thread().enable_io().enable_time().build()
+    Builder::new_current_thread().enable_io().enable_time().on_thread_unpark(|| HAS_PARKED.set(true)).build()
 }
 
 /// Runs jobs from the mailbox until the runtime stops.
@@ -106,13 +107,18 @@ fn spawn_timed(ctx: Rc<CoreContext>, mut task: GuardedTask) {
 
 /// tokio does not report its rounds. One starts after a sleep, and when a task that has yielded resumes.
 fn start_slice(ctx: &CoreContext) {
-    let ended_ns = ctx.stalls.slice_started_ns();
-    if ctx.stalls.start_slice() - ended_ns >= SLEEP_NS_MIN {
+    let (ended_ns, has_parked) = (ctx.stalls.slice_started_ns(), HAS_PARKED.take());
+    if ctx.stalls.start_slice() - ended_ns >= SLEEP_NS_MIN && has_parked {
         ctx.start_round();
     }
 }
 
-/// A longer gap between two slices counts as a sleep.
+thread_local! {
+    /// Tells a sleep from a preemption.
+    static HAS_PARKED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// tokio may also park for a moment while tasks are runnable.
 const SLEEP_NS_MIN: u64 = 100_000;
 
 struct PortableHost {

@@ -164,16 +164,15 @@ impl ClientQueue {
     }
 }
 
-/// Gives long work that is not a client's up to twice the time that clients have used. A round within one
-/// budget shows that there is none.
+/// Gives long work that is not a client's up to twice the time that clients have used. Two short yields in
+/// a row show that there is none. One does not, because tokio reverses the order of the tasks that yield.
 async fn give_way(used_ns: u64) {
     let until_ns = host().now_ns() + (2 * used_ns).min(GIVEN_NS_MAX);
-    while host().now_ns() < until_ns {
+    let mut short_yields = 0;
+    while short_yields < 2 && host().now_ns() < until_ns {
         let yielded_ns = host().now_ns();
         host().yield_as(Class::Append).await;
-        if host().now_ns() - yielded_ns < BUDGET_NS {
-            return;
-        }
+        short_yields = if host().now_ns() - yielded_ns < BUDGET_NS { short_yields + 1 } else { 0 };
     }
 }
 
