@@ -35,7 +35,7 @@ pub(crate) struct ClientQueue {
     job_time: TimeSlice,
     is_running_jobs: Cell<bool>,
     is_running_rounds: Cell<bool>,
-    precedences: Cell<usize>,
+    precedences: Cell<u64>,
 }
 
 /// While this exists, clients give way after every round, and not only after a full one.
@@ -122,7 +122,7 @@ impl ClientQueue {
     }
 
     async fn run_rounds(self: Rc<Self>, used_ns: u64) {
-        give_way(used_ns).await;
+        self.give_way(used_ns).await;
         while !self.tasks.borrow().is_empty() || !self.jobs.borrow().is_empty() {
             let started_ns = host().now_ns();
             self.call_tasks();
@@ -132,10 +132,27 @@ impl ClientQueue {
             }
             host().yield_as(Class::Append).await;
             if self.task_time.is_spent.get() || self.job_time.is_spent.get() || self.precedences.get() > 0 {
-                give_way(host().now_ns() - started_ns).await;
+                self.give_way(host().now_ns() - started_ns).await;
             }
         }
         self.is_running_rounds.set(false);
+    }
+
+    /// Gives long work that is not a client's up to twice the time that clients have used. Two short yields
+    /// in a row show that there is none. One does not, because tokio reverses the order of tasks that yield.
+    async fn give_way(&self, used_ns: u64) {
+        let (mut owed_ns, mut short_yields) = ((2 * used_ns).min(GIVEN_NS_MAX), 0);
+        while owed_ns > 0 && short_yields < 2 {
+            let yielded_ns = host().now_ns();
+            host().yield_as(Class::Append).await;
+            let took_ns = host().now_ns() - yielded_ns;
+            short_yields = if took_ns < BUDGET_NS { short_yields + 1 } else { 0 };
+            owed_ns = owed_ns.saturating_sub(match self.precedences.get() {
+                0 => took_ns,
+                // The rest went to the clients' commits, or to another thread.
+                tasks => took_ns.min(tasks * BUDGET_NS),
+            });
+        }
     }
 
     /// Tasks are woken together, so that they share commits and sends. Those for which no time is left keep
@@ -161,18 +178,6 @@ impl ClientQueue {
             job();
         }
         self.schedule_job();
-    }
-}
-
-/// Gives long work that is not a client's up to twice the time that clients have used. Two short yields in
-/// a row show that there is none. One does not, because tokio reverses the order of the tasks that yield.
-async fn give_way(used_ns: u64) {
-    let until_ns = host().now_ns() + (2 * used_ns).min(GIVEN_NS_MAX);
-    let mut short_yields = 0;
-    while short_yields < 2 && host().now_ns() < until_ns {
-        let yielded_ns = host().now_ns();
-        host().yield_as(Class::Append).await;
-        short_yields = if host().now_ns() - yielded_ns < BUDGET_NS { short_yields + 1 } else { 0 };
     }
 }
 
