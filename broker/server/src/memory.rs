@@ -39,6 +39,7 @@ const CACHE_STEP_BYTES: usize = 256 << 10;
 
 pub(crate) struct Memory {
     core: usize,
+    plan: MemoryPlan,
     accounts: [RefCell<Account>; Use::ALL.len()],
     next_loan: Cell<u64>,
     /// For core 0. A task sends them, because a charge may be dropped when its core no longer runs.
@@ -94,6 +95,7 @@ impl Memory {
         };
         let memory = Rc::new(Self {
             core,
+            plan: *plan,
             accounts: Use::ALL.map(|usage| RefCell::new(account(usage))),
             next_loan: Cell::new(0),
             outbox: RefCell::default(),
@@ -137,8 +139,8 @@ impl Memory {
         Some(self.charge(usage, bytes))
     }
 
-    /// Waits for this core's account or a loan, whichever comes first. The caller must hold no other charge
-    /// of this use. Cancel safe.
+    /// Waits for this core's account or a loan, whichever comes first. The caller must hold nothing that it
+    /// releases only afterwards. Cancel safe.
     pub(crate) async fn acquire(self: &Rc<Self>, usage: Use, need: Need) -> Charge {
         if let Some(charge) = self.try_acquire(usage, need) {
             return charge;
@@ -160,6 +162,10 @@ impl Memory {
         self.account(usage).borrow().own.offer(need).unwrap_or(need.bytes_min)
     }
 
+    pub(crate) fn process_bytes(&self, usage: Use) -> usize {
+        usage.process_bytes(&self.plan)
+    }
+
     /// The size of this core's account, without loans.
     pub(crate) fn core_bytes(&self, usage: Use) -> usize {
         self.account(usage).borrow().own.limit_bytes()
@@ -169,6 +175,12 @@ impl Memory {
     pub(crate) fn is_scarce(&self, usage: Use) -> bool {
         let account = self.account(usage).borrow();
         account.own.used_bytes() > account.own.limit_bytes() / 2
+    }
+
+    /// Whether charges that did not wait have taken this core's account far beyond its limit.
+    pub(crate) fn is_overdrawn(&self, usage: Use) -> bool {
+        let account = self.account(usage).borrow();
+        account.own.used_bytes() > account.own.limit_bytes() / 2 * 3
     }
 
     /// Whether work was recently waiting on any core.

@@ -15,11 +15,10 @@ use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
 use protocol::fetch::FetchRequestView;
 use reactor::host;
-use reactor::timeout::with_timeout;
 
 use crate::auth::authorization::Permissions;
 use crate::connections::Caller;
-use crate::fetch::allowance::Grant;
+use crate::fetch::allowance::{Grant, WantedBytes};
 use crate::fetch::fetcher::{FetchLimits, Fetcher, RoutingContext};
 use crate::fetch::partitions::{CachedPartitions, FetchMode, PartitionKey, Rejection, Route, TopicRef};
 use crate::fetch::sessions::{FINAL_EPOCH, INITIAL_EPOCH, NewSession};
@@ -91,8 +90,6 @@ fn admit(shard: &Rc<Shard>, request: &FetchRequestView<'_>, version: i16) -> Adm
 const TOPIC_IDS_FROM: i16 = 13;
 /// Kafka: clients before this version cannot fetch from a follower.
 const FOLLOWER_READS_FROM: i16 = 11;
-/// Half of the time after which clients give up on a request by default.
-const MEMORY_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum FetchKind {
@@ -136,11 +133,7 @@ impl Fetch<'_> {
     async fn serve(&self, mut lease: FetcherLease, kind: FetchKind) -> Reply {
         let Self { shard, caller, header, .. } = *self;
         let mut session_id = if kind == FetchKind::Incremental { self.request.session_id } else { 0 };
-        let mut grant = self.grant().await;
-        let is_valid = match &mut grant {
-            Some(grant) => self.read(lease.fetcher(), grant).await,
-            None => true,
-        };
+        let (is_valid, grant) = self.read_within_memory(lease.fetcher()).await;
         let partitions = &mut lease.fetcher().partitions;
         let throttle_ms = if is_valid { self.throttle_time_ms(partitions) } else { 0 };
         let (is_withheld, is_limited) = (throttle_ms > 0 || grant.is_none(), partitions.is_limited());
@@ -181,23 +174,28 @@ impl Fetch<'_> {
         reply
     }
 
-    /// Waits for the response's memory. `None` if there is none in time.
-    async fn grant(&self) -> Option<Grant> {
+    /// Like [`Self::read`], and also returns the records' memory. Without any, nothing was read.
+    async fn read_within_memory(&self, fetcher: &mut Fetcher) -> (bool, Option<Grant>) {
         let Self { shard, caller, request, .. } = self;
         let usage = if self.is_from_broker { Use::Replication } else { Use::Fetch };
         let size = |bytes: i32| usize::try_from(bytes.min(shard.context.config.fetch_max_bytes)).unwrap_or(0);
-        let (memory, sizes) = (&shard.context.memory, (size(request.min_bytes), size(request.max_bytes)));
-        match caller.fetch_state.allowance.try_grant(memory, usage, sizes) {
-            Ok(grant) => Some(grant),
-            Err(need) => {
-                Box::pin(with_timeout(MEMORY_TIMEOUT, memory.acquire(usage, need))).await.map(Grant::reserved)
-            }
-        }
+        let wanted = WantedBytes { min: size(request.min_bytes), max: size(request.max_bytes) };
+        let memory = &shard.context.memory;
+        let mut grant = caller.fetch_state.allowance.grant(memory, usage, wanted).await;
+        let is_valid = self.read(fetcher, &mut grant, request.max_wait_ms).await;
+        let Some(bytes) = grant.shortfall(memory).filter(|_| is_valid) else {
+            return (is_valid, Some(grant));
+        };
+        // Order: hold nothing while waiting.
+        fetcher.partitions.end_fetch(false);
+        drop(grant);
+        let Some(mut grant) = Grant::queued(memory, bytes).await else { return (true, None) };
+        (self.read(fetcher, &mut grant, 0).await, Some(grant))
     }
 
-    /// Reads until `min_bytes` are available or `max_wait_ms` elapses. Returns false if the entire request is
+    /// Reads until `min_bytes` are available or `wait_ms` elapses. Returns false if the entire request is
     /// rejected.
-    async fn read(&self, fetcher: &mut Fetcher, grant: &mut Grant) -> bool {
+    async fn read(&self, fetcher: &mut Fetcher, grant: &mut Grant, wait_ms: i32) -> bool {
         let Self { shard, caller, request, .. } = self;
         let bytes_max =
             request.max_bytes.min(self.bytes_max()).min(grant.bytes_max.try_into().unwrap_or(i32::MAX));
@@ -205,7 +203,7 @@ impl Fetch<'_> {
         let metadata_version = shard.fetch.metadata_version();
         // Kafka: an unknown isolation level is rejected, unless no partition is readable anyway.
         let is_rejected = self.route(fetcher, bytes_max < 0, !isolation_is_known) && !isolation_is_known;
-        let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
+        let wait = Duration::from_millis(u64::try_from(wait_ms).unwrap_or(0));
         let limits = FetchLimits {
             bytes_min: usize::try_from(request.min_bytes.min(bytes_max)).unwrap_or(0),
             bytes_max: usize::try_from(bytes_max).unwrap_or(0),

@@ -14,7 +14,7 @@ use protocol::messages::share_fetch_request::FetchPartition;
 use reactor::host;
 
 use crate::connections::Caller;
-use crate::fetch::allowance::RESERVED_BYTES_MIN;
+use crate::fetch::allowance::{Grant, RESERVED_BYTES_MIN};
 use crate::fetch::sessions::{FINAL_EPOCH, INITIAL_EPOCH};
 use crate::memory::{Need, Use};
 use crate::placement::PartitionId;
@@ -80,12 +80,21 @@ async fn serve(
         service.sessions.close(&request.key).await;
         return Ok(responses);
     }
+    // Acquired records cannot be dropped, so the wait for memory comes first.
+    let (memory, mut grant) = (&request.shard.context.memory, None);
+    if memory.is_overdrawn(Use::Fetch) && !body.is_renew_ack {
+        let Some(queued) = Grant::queued(memory, RESERVED_BYTES_MIN).await else { return Ok(responses) };
+        grant = Some(queued);
+    }
     for (id, result) in fetch(request, client_id, inbox, &session, limits).await {
         let response = responses.entry(id).or_default();
         match result {
             Ok(records) => response.records = records,
             Err(error) => response.error = error,
         }
+    }
+    if let Some(grant) = grant {
+        request.caller.fetch_state.allowance.finish(grant, true);
     }
     Ok(responses)
 }

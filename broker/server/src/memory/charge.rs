@@ -31,6 +31,10 @@ impl Charge {
         self.own_bytes + self.borrowed_bytes
     }
 
+    pub(crate) fn own_bytes(&self) -> usize {
+        self.own_bytes
+    }
+
     pub(crate) fn usage(&self) -> Use {
         self.usage
     }

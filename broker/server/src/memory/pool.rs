@@ -16,7 +16,7 @@ impl Use {
     pub(crate) const ALL: [Self; 5] =
         [Self::Produce, Self::Requests, Self::Fetch, Self::Replication, Self::Compaction];
 
-    fn process_bytes(self, plan: &MemoryPlan) -> usize {
+    pub(super) fn process_bytes(self, plan: &MemoryPlan) -> usize {
         match self {
             Self::Produce => plan.produce_bytes,
             Self::Requests => plan.request_bytes,
@@ -47,7 +47,7 @@ impl Use {
 pub(crate) struct Need {
     pub(super) bytes_min: usize,
     bytes_max: usize,
-    leaves_reserve: bool,
+    pub(super) leaves_reserve: bool,
 }
 
 impl Need {

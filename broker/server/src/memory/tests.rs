@@ -74,15 +74,18 @@ fn a_loan_is_returned_as_its_charge_shrinks() {
 }
 
 #[test]
-fn a_request_beyond_the_pool_is_lent_alone_and_in_its_turn() {
+fn oversized_requests_are_lent_one_at_a_time_beside_the_others() {
     let (mut lender, id) = (Lender::new(10), |core| LoanId { core, number: 0 });
-    for (core, bytes) in [4, 100, 1, 2].into_iter().enumerate() {
+    for (core, bytes) in [4, 100, 1, 6, 4, 4, 1].into_iter().enumerate() {
         lender.request(id(core), Need::exactly(bytes));
     }
     lender.reduce(id(2), 0);
-    for (core, bytes) in [(0, 4), (1, 100), (3, 2)] {
-        assert_eq!(from_fn(|| lender.next_loan()).collect::<Vec<_>>(), [(id(core), bytes)]);
-        lender.reduce(id(core), 0);
+    for loans in [[(0, 4), (4, 4), (1, 100)], [(5, 4), (6, 1), (3, 6)]] {
+        assert_eq!(
+            from_fn(|| lender.next_loan()).collect::<Vec<_>>(),
+            loans.map(|(core, it)| (id(core), it))
+        );
+        loans.into_iter().for_each(|(core, _)| lender.reduce(id(core), 0));
     }
     assert_eq!((lender.lent_bytes(), lender.is_contended()), (0, false));
 }

@@ -224,7 +224,9 @@ impl ConnectionTask {
 
     async fn wait_for_memory(&self, usage: Use, need: Need) -> Option<Charge> {
         let mut acquiring = pin!(async {
-            self.replies.wait_until_drained().await;
+            if !self.replies.may_borrow(usage) {
+                self.replies.wait_until_drained().await;
+            }
             self.shard.context.memory.acquire(usage, need).await
         });
         while !self.replies.has_ended() && !self.is_closing() {

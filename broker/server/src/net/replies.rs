@@ -21,6 +21,8 @@ use crate::vec_pool::VecPool;
 
 /// Most requests in flight on one connection.
 const PIPELINE_MAX: usize = 128;
+/// The same with borrowed memory: as many as an idempotent producer sends.
+const BORROWED_PIPELINE_MAX: usize = 5;
 /// Most bytes per connection in pending requests and unwritten responses.
 const QUEUED_BYTES_MAX: usize = 64 << 20;
 /// The decoder refuses a request that needs more.
@@ -113,8 +115,16 @@ impl ResponseQueue {
             || (held_bytes >= FREE_BYTES && self.memory.is_scarce(usage()))
     }
 
+    /// Whether a loan may join the requests in flight. Behind a long poll it would be held for too long.
+    pub(crate) fn may_borrow(&self, usage: Use) -> bool {
+        let queue = self.queue.borrow();
+        queue.len() < BORROWED_PIPELINE_MAX
+            && queue.iter().all(|it| it.charge.usage() == Use::Produce)
+            && !self.memory.is_contended(usage)
+    }
+
     /// Whether every response is written.
-    pub(crate) fn is_drained(&self) -> bool {
+    fn is_drained(&self) -> bool {
         self.queue.borrow().is_empty() && self.held_bytes.get() == 0
     }
 

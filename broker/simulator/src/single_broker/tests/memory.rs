@@ -76,31 +76,47 @@ fn reading_stops_while_the_disk_is_slow_and_even_a_request_beyond_the_pool_passe
 
 #[test]
 fn slow_consumers_take_turns_within_the_limit() {
-    for cores in [1, 16] {
+    for cores in [1, 4] {
         let (run, served) = (tight_broker(cores), Rc::new(Cell::new(0)));
         fill(&run);
-        (0..20).for_each(|_| start_consumer(&run, Duration::from_secs(3), &served));
+        (0..30).for_each(|_| start_consumer(&run, Duration::from_secs(3), &served));
         run.world.run_for(Duration::from_secs(2));
-        // The accounts of 16 cores are too small for a response, which leaves the loans.
-        let (pool, held) = (if cores == 1 { 8 * MIB } else { 4 * MIB }, run.node.memory().record_bytes);
-        assert!((pool / 4 * 3..=pool).contains(&held), "{held} of {pool} bytes");
+        // The cores may overdraw their half of the pool by half.
+        let held = run.node.memory().record_bytes;
+        assert!((8 * MIB..=10 * MIB).contains(&held), "{held} bytes");
         assert!(run.clients.are_done_within(TIMEOUT));
-        assert_eq!(served.get(), 20);
+        assert_eq!(served.get(), 30);
         run.node.check_memory_is_returned();
     }
 }
 
 #[test]
 fn consumers_that_do_not_read_are_closed_only_if_another_waits() {
-    for (latecomers, expected) in [(0, (8, 0)), (1, (0, 1))] {
+    for (latecomers, expected) in [(0, (8, 0)), (12, (0, 12))] {
         let (run, [early, late]) = (tight_broker(1), <[Rc<Cell<usize>>; 2]>::default());
         fill(&run);
         (0..8).for_each(|_| start_consumer(&run, Duration::from_secs(40), &early));
         run.world.run_for(Duration::from_secs(20));
-        (0..latecomers).for_each(|_| start_consumer(&run, Duration::ZERO, &late));
+        (0..latecomers).for_each(|_| start_consumer(&run, Duration::from_secs(4), &late));
         assert!(run.clients.are_done_within(TIMEOUT));
         assert_eq!((early.get(), late.get()), expected);
     }
+}
+
+#[test]
+fn a_short_fetch_does_not_wait_behind_consumers_that_do_not_read() {
+    let run = tight_broker(1);
+    fill(&run);
+    start_producer(&run, (1, 100), ErrorCode::NONE, Rc::default());
+    (0..30).for_each(|_| start_consumer(&run, Duration::from_secs(8), &Rc::default()));
+    run.world.run_for(Duration::from_secs(2));
+    let address = run.node.address;
+    run.clients.wait_for("the short fetch", async move {
+        let mut client = Client::connect(address, "tail").await.unwrap();
+        client.send(12, &fetch_request((TOPIC, 0), 8, 500)).await.unwrap();
+        let response: FetchResponse = client.receive(Duration::from_millis(100)).await.unwrap();
+        assert!(has_records(&response.responses[0].partitions));
+    });
 }
 
 #[test]
