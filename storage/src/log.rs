@@ -17,7 +17,9 @@ mod append;
 mod commit;
 mod compact;
 mod deferred;
+mod deletions;
 mod demand;
+mod end_offsets;
 mod export;
 mod files;
 mod flush;
@@ -32,6 +34,7 @@ mod rejected;
 mod remove;
 mod replay;
 mod start;
+mod start_offsets;
 mod tiered;
 mod truncate;
 mod waiters;
@@ -49,14 +52,16 @@ use self::activity::{Activities, Activity};
 pub use self::append::{AppendError, Appended, Offsets, Stamp};
 use self::commit::CommitState;
 use self::deferred::{DeferredJob, Pauses};
+use self::deletions::Deletions;
 pub use self::demand::Demand;
+use self::end_offsets::EndOffsets;
 pub use self::export::ExportedSegment;
 pub use self::lookup::{TimestampAndOffset, TimestampQuery, max_timestamp_in, record_in};
 pub use self::read::{ReadOutcome, Slices};
 use self::read_ahead::ReadAhead;
 use self::rejected::RejectedProducers;
-use self::remove::{PendingDeletion, RenamedSegment, UnsyncedDeletion};
 pub use self::replay::{DiscardedRange, EarlierFiles};
+use self::start_offsets::StartOffsets;
 pub use self::truncate::RemotePrefix;
 pub use self::waiters::Durable;
 use self::waiters::Waiters;
@@ -104,26 +109,8 @@ struct State {
     segments: Vec<Segment>,
     /// No segment before this index is open.
     first_open: usize,
-    start_offset: i64,
-    /// Equals `start_offset`, except that a tiered log's may be higher.
-    local_start_offset: i64,
-    is_tiered: bool,
-    /// How often `is_tiered` has changed, or local retention was cancelled.
-    tiering_changes: u32,
-    /// The marker file may not match `is_tiered`, or the log start offset that it relies on is not saved.
-    is_tiered_marker_stale: bool,
-    /// When the local log start offset last changed.
-    start_moved_ms: i64,
-    /// The log start offset is at least this after any crash.
-    saved_start_offset: i64,
-    /// Maintenance has to save the log start offset.
-    needs_start_checkpoint: bool,
-    end_offset: i64,
-    durable_offset: i64,
-    /// Followers have fetched batches up to this offset.
-    replicated_offset: i64,
-    /// The end offset of the latest segment write.
-    last_write_offset: i64,
+    start: StartOffsets,
+    end: EndOffsets,
     producers: Producers,
     epochs: LeaderEpochs,
     /// The leader epoch checkpoint file is out of date.
@@ -137,17 +124,13 @@ struct State {
     /// See [`Log::is_stalled`].
     is_stalled: bool,
     activities: Activities,
-    /// Segments that were removed from the log and whose files are not yet renamed, oldest first.
-    pending_deletion: VecDeque<PendingDeletion>,
-    /// Removed segments that a power loss could still shorten. No later segment file may be created until
-    /// they are fsynced or deleted.
-    unsynced_deletions: Vec<UnsyncedDeletion>,
-    /// Segments renamed to `.deleted` that are waiting for their deletion delay, oldest first.
-    renamed: VecDeque<RenamedSegment>,
+    deletions: Deletions,
     pauses: Pauses,
     readers: files::Readers,
     /// Offset of the producer snapshot from the last clean close. It is obsolete once a newer one exists.
     stray_snapshot: Option<NonZero<i64>>,
+    /// `None` in a log that has never used write caching.
+    write_cache: Option<Box<CacheState>>,
     /// Boxed, because there are many logs and most never need it.
     rare: Option<Box<RareState>>,
 }
@@ -159,7 +142,6 @@ struct RareState {
     /// Maintenance jobs that failed and will be retried.
     deferred: Vec<DeferredJob>,
     rejected: RejectedProducers,
-    cache: CacheState,
 }
 
 struct Undo {
@@ -173,17 +155,17 @@ struct Undo {
 impl Log {
     /// The log start offset. Reads start at [`Self::local_start_offset`], which is higher in a tiered log.
     pub fn start_offset(&self) -> i64 {
-        self.state.borrow().start_offset
+        self.state.borrow().start.offset()
     }
 
     /// The offset the next batch gets: Kafka's log end offset.
     pub fn end_offset(&self) -> i64 {
-        self.state.borrow().end_offset
+        self.state.borrow().end.offset()
     }
 
     /// Everything below this offset is as durable as the log's [`Durability`] requires, and may be read.
     pub fn durable_offset(&self) -> i64 {
-        self.state.borrow().durable_offset
+        self.state.borrow().end.durable()
     }
 
     /// Everything below this offset is durable or in the write cache, and may be acknowledged and read.
@@ -220,7 +202,7 @@ impl Log {
     /// The segments, oldest first.
     pub fn segments(&self) -> Vec<SegmentInfo> {
         let state = self.state.borrow();
-        let ends = state.segments.iter().skip(1).map(|next| next.base_offset).chain([state.end_offset]);
+        let ends = state.segments.iter().skip(1).map(|next| next.base_offset).chain([state.end.offset()]);
         let last = state.segments.len() - 1;
         let info = |(at, (segment, next_offset)): (usize, (&Segment, i64))| SegmentInfo {
             base_offset: segment.base_offset,
@@ -275,7 +257,7 @@ impl Log {
         let first_unstable = state.producers.first_unstable_offset().unwrap_or(i64::MAX);
         // An open transaction may have started below the log start offset; its remaining records are still
         // undecided.
-        first_unstable.max(state.start_offset).min(high_watermark)
+        first_unstable.max(state.start.offset()).min(high_watermark)
     }
 
     /// Markers below the high watermark can no longer be lost; see [`Producers::replicated_up_to`].
@@ -297,7 +279,7 @@ impl Log {
     /// The largest leader epoch not above `epoch`, and its end offset. `None` if unknown.
     pub fn end_offset_for_epoch(&self, epoch: i32) -> Option<(i32, i64)> {
         let state = self.state.borrow();
-        state.epochs.end_offset_for(epoch, state.end_offset)
+        state.epochs.end_offset_for(epoch, state.end.offset())
     }
 
     /// The leader epoch of the batch at `offset`.
@@ -308,7 +290,7 @@ impl Log {
     /// Starts a new leader epoch at the log end offset, even if the leader never writes a batch.
     pub fn assign_epoch(&self, epoch: i32) {
         let mut state = self.state.borrow_mut();
-        let end_offset = state.end_offset;
+        let end_offset = state.end.offset();
         state.epochs_changed |= state.epochs.assign(epoch, end_offset);
     }
 
@@ -351,13 +333,13 @@ impl Log {
     /// are reused. If `next_offset` is beyond the log end offset, this waits for the log to grow.
     pub fn durable(self: &Rc<Self>, next_offset: i64) -> Durable {
         let state = self.state.borrow();
-        if next_offset <= state.durable_offset {
+        if next_offset <= state.end.durable() {
             return Durable::ready(Ok(()));
         }
         if let Some(fence) = &state.fence {
             return Durable::ready(Err(fence.clone()));
         }
-        let is_appended = next_offset <= state.end_offset;
+        let is_appended = next_offset <= state.end.offset();
         let id = self.waiters.register(next_offset, is_appended);
         Durable::new(Rc::clone(self), next_offset, id)
     }
@@ -404,11 +386,11 @@ impl Log {
 
 impl State {
     fn acknowledged_offset(&self) -> i64 {
-        CacheState::of(self).and_then(CacheState::end_offset).unwrap_or(self.durable_offset)
+        CacheState::of(self).and_then(CacheState::end_offset).unwrap_or(self.end.durable())
     }
 
     fn has_cached(&self) -> bool {
-        self.acknowledged_offset() > self.durable_offset
+        self.acknowledged_offset() > self.end.durable()
     }
 
     fn active(&self) -> &Segment {

@@ -95,10 +95,10 @@ impl Log {
                 if let Some(duplicate) = state.check(&info)? {
                     return Ok(duplicate);
                 }
-                info.stamp(state.end_offset, &stamp)?;
+                info.stamp(state.end.offset(), &stamp)?;
             }
-            Offsets::Keep if info.base_offset < state.end_offset => {
-                let (base_offset, end_offset) = (info.base_offset, state.end_offset);
+            Offsets::Keep if info.base_offset < state.end.offset() => {
+                let (base_offset, end_offset) = (info.base_offset, state.end.offset());
                 return Err(AppendError::NotNext { base_offset, end_offset });
             }
             Offsets::Keep => {}
@@ -115,7 +115,7 @@ impl Log {
             base_offset: info.base_offset,
             last_offset: info.last_offset,
             log_append_time: stamp.log_append_time.unwrap_or(batch::NO_TIMESTAMP),
-            log_start_offset: state.start_offset,
+            log_start_offset: state.start.offset(),
             duplicate: false,
         })
     }
@@ -195,7 +195,7 @@ impl State {
                     base_offset,
                     last_offset,
                     log_append_time: timestamp,
-                    log_start_offset: self.start_offset,
+                    log_start_offset: self.start.offset(),
                     duplicate: true,
                 })),
             },
@@ -203,7 +203,7 @@ impl State {
     }
 
     fn roll_for(&mut self, info: &BatchInfo, config: &LogConfig, now_ms: i64) {
-        let base_offset = if info.fits(self.end_offset) { self.end_offset } else { info.base_offset };
+        let base_offset = if info.fits(self.end.offset()) { self.end.offset() } else { info.base_offset };
         self.roll(base_offset, config, now_ms);
     }
 
@@ -221,7 +221,7 @@ impl State {
     }
 
     fn push_batch(&mut self, disk: &dyn Disk, batch: &[u8], info: &BatchInfo, stamp: &Stamp, now_ms: i64) {
-        assert!(info.base_offset >= self.end_offset, "an append must not reuse an offset");
+        assert!(info.base_offset >= self.end.offset(), "an append must not reuse an offset");
         if let Some(producer_id) = info.origin.producer_id() {
             let before = self.producers.get(producer_id).cloned();
             let sequence = match &info.origin {
@@ -250,10 +250,12 @@ impl State {
         }
         self.epochs_changed |= self.epochs.assign(info.leader_epoch, info.base_offset);
         segment.record_batch(info, end.position);
-        self.end_offset = info.last_offset + 1;
-        if let Some(rare) = self.rare.as_mut().filter(|_| info.origin.is_transactional()) {
+        self.end.advance(info.last_offset + 1);
+        if let Some(cache) = &mut self.write_cache
+            && info.origin.is_transactional()
+        {
             // A transaction would commit without the records that a crash has lost.
-            rare.cache.require_durable(self.end_offset);
+            cache.require_durable(self.end.offset());
         }
     }
 }

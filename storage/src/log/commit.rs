@@ -336,7 +336,7 @@ impl Member for Log {
 
     fn needs_commit_log(&self) -> bool {
         let state = self.state.borrow();
-        !state.unsynced_deletions.is_empty()
+        state.deletions.has_unsynced()
             || state.first_unwritten(i64::MAX).is_some()
             || state.first_unsynced(i64::MAX).is_some()
     }

@@ -37,7 +37,7 @@ impl Log {
         let (start_offset, stable_offset) = {
             let state = self.state.borrow();
             let first_unstable = state.producers.first_unstable_offset().unwrap_or(i64::MAX);
-            (state.local_start_offset, first_unstable.min(state.durable_offset).min(state.sealed_end()))
+            (state.start.local(), first_unstable.min(state.end.durable()).min(state.sealed_end()))
         };
         CompactionSummary { segments: self.segments(), start_offset, stable_offset }
     }
@@ -360,7 +360,7 @@ impl State {
     /// The base offset of the first unsealed segment.
     pub(super) fn sealed_end(&self) -> i64 {
         let open = self.segments.iter().find(|segment| segment.open.is_some());
-        open.map_or(self.end_offset, |open| open.base_offset)
+        open.map_or(self.end.offset(), |open| open.base_offset)
     }
 
     /// Sealed segments up to `end`.

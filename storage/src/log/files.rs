@@ -149,7 +149,7 @@ impl Log {
     async fn trim_before(&self, base_offset: i64) -> Result<(), Error> {
         let padded: Vec<PaddedFile> = {
             let state = self.state.borrow();
-            let deleted = state.pending_deletion.iter().filter_map(|deleted| deleted.padded.clone());
+            let deleted = state.deletions.padded_files();
             let earlier = state.open_segments().filter(|segment| segment.base_offset < base_offset);
             deleted.chain(earlier.filter_map(Segment::padded)).collect()
         };

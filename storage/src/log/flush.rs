@@ -104,14 +104,9 @@ impl Log {
             if let Some(segment) = state.segment_mut(base_offset) {
                 segment.set_durable(mark);
             }
-            let before = std::mem::replace(&mut state.durable_offset, mark.end.offset);
-            assert!(before < mark.end.offset, "the durable offset must increase");
-            debug_assert!(
-                mark.end.offset <= state.end_offset,
-                "the durable offset must not pass the log end"
-            );
+            let before = state.end.advance_durable(mark.end.offset);
             state.prune_undo(before);
-            state.rare.iter_mut().for_each(|rare| rare.cache.advance_durable(mark.end.offset));
+            state.write_cache.iter_mut().for_each(|cache| cache.advance_durable(mark.end.offset));
             state.pauses.resume();
         }
         self.waiters.advance(mark.end.offset);
@@ -129,14 +124,14 @@ impl Log {
             // Reusing offsets that a follower has fetched would make the replicas diverge within one leader
             // epoch.
             let is_replicated =
-                state.replicated_offset > state.durable_offset && !state.activities.has(Activity::Truncate);
+                state.end.is_pending_replicated() && !state.activities.has(Activity::Truncate);
             if is_replicated || state.has_cached() {
                 state.is_stalled = true;
                 return;
             }
             state.roll_back();
             state.has_rolled_back_data = true;
-            state.durable_offset
+            state.end.durable()
         };
         let error = if error.is_full() { Error::Full } else { error.clone() };
         self.waiters.fail(durable_offset, false, &error);
@@ -192,7 +187,7 @@ impl State {
 
     /// Rolls back to the durable offset, as if nothing had been appended since.
     fn roll_back(&mut self) {
-        let durable_offset = self.durable_offset;
+        let durable_offset = self.end.durable();
         while self.segments.len() > 1 && self.active().base_offset > durable_offset {
             self.segments.pop();
         }
@@ -211,9 +206,8 @@ impl State {
             // The leader has not changed, so its epoch stays.
             self.epochs_changed |= self.epochs.assign(epoch, durable_offset);
         }
-        self.end_offset = durable_offset;
-        self.replicated_offset = 0;
-        self.rare.iter_mut().for_each(|rare| rare.cache.rewind());
+        self.end.roll_back();
+        self.write_cache.iter_mut().for_each(|cache| cache.rewind());
     }
 
     /// Drops unneeded undo entries from `offset` on. Durable batches are undone only for a checkpoint, and
@@ -225,9 +219,9 @@ impl State {
         for at in from..self.undo.len() {
             let undo = &self.undo[at];
             let previous = undo.before.as_ref().and_then(|before| before.last_batch());
-            let is_covered = undo.last_offset < self.durable_offset
+            let is_covered = undo.last_offset < self.end.durable()
                 && undo.sequence.is_some()
-                && previous.is_some_and(|previous| previous.last_offset >= self.last_write_offset);
+                && previous.is_some_and(|previous| previous.last_offset >= self.end.last_write());
             if !is_covered {
                 self.undo.swap(kept, at);
                 kept += 1;

@@ -7,7 +7,6 @@ use std::rc::Rc;
 use protocol::ids::Uuid;
 
 use super::activity::Activity;
-use super::remove::{PendingDeletion, UnsyncedDeletion};
 use super::{Log, State};
 use crate::Error;
 use crate::catalogue::{self, Entry, RecoveryPoint};
@@ -26,7 +25,7 @@ impl Log {
     pub fn delete_before(&self, offset: i64, now_ms: i64) -> Result<i64, Error> {
         let config = self.config();
         let mut state = self.state.borrow_mut();
-        let (start, end) = (state.start_offset, state.durable_offset);
+        let (start, end) = (state.start.offset(), state.end.durable());
         if offset > end {
             return Err(Error::OutOfRange { offset, start, end });
         }
@@ -34,7 +33,7 @@ impl Log {
             return Ok(start);
         }
         state.advance_start(offset);
-        if offset == state.end_offset && state.active().bytes > 0 {
+        if offset == state.end.offset() && state.active().bytes > 0 {
             // Kafka: the active segment is deleted too, and an empty one preserves the log end offset.
             state.roll(offset, &config, now_ms);
         }
@@ -123,7 +122,7 @@ impl Log {
     async fn save_last_snapshot(&self) -> Result<(), Error> {
         let (end_offset, snapshot, stray) = {
             let state = self.state.borrow();
-            (state.end_offset, state.producers.to_snapshot(), state.stray_snapshot.map(NonZero::get))
+            (state.end.offset(), state.producers.to_snapshot(), state.stray_snapshot.map(NonZero::get))
         };
         self.write_snapshot(end_offset, snapshot).await?;
         let Some(stray) = stray.filter(|stray| *stray != end_offset) else { return Ok(()) };
@@ -182,16 +181,16 @@ impl Log {
             topic: self.dir.topic.clone(),
             partition: self.dir.partition,
             topic_id: self.dir.topic_id.0,
-            log_start_offset: state.start_offset,
+            log_start_offset: state.start.offset(),
             is_clean,
             ..Entry::default()
         };
         if !state.is_on_disk() {
-            if state.unsynced_deletions.is_empty() {
-                entry.recovery.offset = state.local_start_offset;
-            } else {
+            if state.deletions.has_unsynced() {
                 // None of the log's data is known to be durable.
                 entry.log_start_offset = 0;
+            } else {
+                entry.recovery.offset = state.start.local();
             }
             entry.set_epochs(state.epochs.entries());
             return entry;
@@ -199,7 +198,7 @@ impl Log {
         state.describe_segments(&mut entry);
         let offset = entry.recovery.offset;
         // The in-memory start offset may be beyond the data that survives a power loss.
-        entry.log_start_offset = state.start_offset.min(offset);
+        entry.log_start_offset = state.start.offset().min(offset);
         let epochs: Vec<EpochStart> =
             state.epochs.entries().iter().filter(|epoch| epoch.start_offset <= offset).copied().collect();
         entry.set_epochs(&epochs);
@@ -213,14 +212,12 @@ impl Log {
 
 impl State {
     pub(super) fn advance_start(&mut self, offset: i64) {
-        self.start_offset = offset;
+        self.start.advance(offset, self.end.durable());
         self.epochs_changed |= self.epochs.truncate_start(offset);
-        // A tiered log's segments do not imply its start.
-        self.needs_start_checkpoint |= self.is_tiered;
     }
 
     pub(super) fn advance_local_start(&mut self, offset: i64, now_ms: i64) {
-        (self.local_start_offset, self.start_moved_ms) = (offset.max(self.local_start_offset), now_ms);
+        self.start.advance_local(offset, self.end.durable(), now_ms);
         self.evict_segments_below_start(now_ms);
     }
 
@@ -231,35 +228,21 @@ impl State {
         if self.activities.has(Activity::Replace) {
             return;
         }
-        let start_offset = self.local_start_offset;
+        let start_offset = self.start.local();
         let is_removable = |pair: &&[Segment]| {
             pair[1].base_offset <= start_offset && pair[0].written_bytes() == pair[0].bytes
         };
         let count = self.segments.windows(2).take_while(is_removable).count();
         self.first_open = self.first_open.saturating_sub(count);
         for segment in self.segments.drain(..count) {
-            let has_file =
-                segment.open.as_ref().is_none_or(|open| !matches!(open.on_disk, OnDisk::NotCreated));
-            if has_file {
-                let padded = segment.padded();
-                self.pending_deletion.push_back(PendingDeletion {
-                    base_offset: segment.base_offset,
-                    since_ms: now_ms,
-                    padded,
-                });
-            }
-            let base_offset = segment.base_offset;
-            let unsynced = segment.open.filter(|open| open.synced != open.durable);
-            if let Some(file) = unsynced.and_then(|open| open.on_disk.file()) {
-                self.unsynced_deletions.push(UnsyncedDeletion { base_offset, file });
-            }
+            self.deletions.add(&segment, now_ms);
         }
     }
 
     /// Discards the unwritten and unsynced data of a log that is being deleted.
     fn discard_unsynced(&mut self) {
         self.has_rolled_back_data = false;
-        self.unsynced_deletions.clear();
+        self.deletions.discard_unsynced();
         for open in self.segments.iter_mut().filter_map(|segment| segment.open.as_mut()) {
             let written = open.tail.written();
             open.tail.truncate(written.end.position);

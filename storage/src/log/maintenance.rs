@@ -340,11 +340,10 @@ impl State {
     }
 
     fn next_removal(&self) -> Option<MaintenanceJob> {
-        if !self.pending_deletion.is_empty() {
+        if self.deletions.has_pending() {
             return Some(MaintenanceJob::RenameDeleted);
         }
-        let is_below_start =
-            self.segments.get(1).is_some_and(|next| next.base_offset <= self.local_start_offset);
+        let is_below_start = self.segments.get(1).is_some_and(|next| next.base_offset <= self.start.local());
         let has_tail = self.segments[0].open.as_ref().is_some_and(|open| open.unwritten_bytes() > 0);
         (is_below_start && has_tail).then_some(MaintenanceJob::WriteLastTail)
     }
@@ -361,9 +360,9 @@ impl State {
             |segment: &Segment| segment.base_offset != active.base_offset && segment.can_be_sealed();
         job(MaintenanceJob::Preallocate(active.base_offset), active.needs_preallocation(config))
             .or_else(|| {
-                job(MaintenanceJob::SaveTieredMarker, self.is_tiered_marker_stale && self.is_on_disk())
+                job(MaintenanceJob::SaveTieredMarker, self.start.is_marker_stale() && self.is_on_disk())
             })
-            .or_else(|| job(MaintenanceJob::SaveStart, self.needs_start_checkpoint))
+            .or_else(|| job(MaintenanceJob::SaveStart, self.start.needs_save()))
             .or_else(|| job(MaintenanceJob::Sync, self.unsynced_bytes() >= UNSYNCED_BYTES_MAX))
             .or_else(|| job(MaintenanceJob::SaveEpochs, self.epochs_changed && self.is_on_disk()))
             .or_else(|| {
@@ -392,7 +391,7 @@ impl State {
     /// and recovery uses an older one.
     fn needs_snapshot(&self, segment: &Segment) -> bool {
         segment.open.as_ref().is_some_and(|open| open.snapshot.is_some())
-            && segment.base_offset <= self.durable_offset
+            && segment.base_offset <= self.end.durable()
             && self.is_on_disk()
             && self
                 .open_segments()

@@ -8,7 +8,9 @@ use std::rc::Rc;
 use super::activity::Activities;
 use super::commit::CommitState;
 use super::deferred::Pauses;
-use super::remove::PendingDeletion;
+use super::deletions::Deletions;
+use super::end_offsets::EndOffsets;
+use super::start_offsets::StartOffsets;
 use super::waiters::Waiters;
 use super::{Log, LogConfig, LogIdentity, RareState, State, files};
 use crate::Error;
@@ -87,9 +89,10 @@ impl Log {
             if let Some(known) = known.as_ref().filter(|known| known.is_clean || !state.has_directory) {
                 state.restore_remote_range(&*disk, &dir, known, is_tiered).await?;
             }
-            state.set_tiered(is_tiered || state.is_tiered);
+            if is_tiered {
+                state.start.set_tiered(true);
+            }
             state.producers.reset_idle_times(now_ms);
-            state.mark_start_saved();
             let is_recovered = state.has_directory && known.is_none_or(|known| !known.is_clean);
             let log = Rc::new(Self {
                 disk,
@@ -123,18 +126,8 @@ impl State {
         Self {
             segments: vec![Segment::fresh(offset, config, now_ms)],
             first_open: 0,
-            start_offset: offset,
-            local_start_offset: offset,
-            is_tiered: false,
-            tiering_changes: 0,
-            is_tiered_marker_stale: false,
-            start_moved_ms: i64::MIN,
-            saved_start_offset: offset,
-            needs_start_checkpoint: false,
-            end_offset: offset,
-            durable_offset: offset,
-            replicated_offset: 0,
-            last_write_offset: offset,
+            start: StartOffsets::at(offset),
+            end: EndOffsets::at(offset),
             producers: Producers::default(),
             epochs: LeaderEpochs::default(),
             epochs_changed: false,
@@ -144,12 +137,11 @@ impl State {
             has_directory: false,
             is_stalled: false,
             activities: Activities::default(),
-            pending_deletion: VecDeque::new(),
-            unsynced_deletions: Vec::new(),
-            renamed: VecDeque::new(),
+            deletions: Deletions::default(),
             pauses: Pauses::default(),
             readers: files::Readers::default(),
             stray_snapshot: None,
+            write_cache: None,
             rare: None,
         }
     }
@@ -169,11 +161,8 @@ impl State {
         Self {
             first_open: segments.len() - 1,
             segments,
-            start_offset: known.log_start_offset,
-            local_start_offset: known.log_start_offset,
-            end_offset: active.next_offset,
-            durable_offset: active.next_offset,
-            last_write_offset: active.next_offset,
+            start: StartOffsets::at(known.log_start_offset.min(active.next_offset)),
+            end: EndOffsets::at(active.next_offset),
             producers: known.producers(),
             epochs: LeaderEpochs::new(known.epochs()),
             has_directory: true,
@@ -194,36 +183,31 @@ impl State {
         let first = self.segments[0].base_offset;
         if known.log_start_offset < first {
             let path = format!("{}/{TIERED}", dir.directory());
-            self.is_tiered = read_small_file(disk, &path, BLOCK_BYTES).await?.is_some();
-            if is_tiered || self.is_tiered {
-                (self.start_offset, self.local_start_offset) = (known.log_start_offset, first);
+            let has_marker = read_small_file(disk, &path, BLOCK_BYTES).await?.is_some();
+            if is_tiered || has_marker {
+                self.start =
+                    StartOffsets::stored(known.log_start_offset, first, self.end.offset(), has_marker);
             }
         }
         Ok(())
     }
 
     pub(super) fn from_recovered(recovered: Recovered) -> Self {
+        let Recovered { start_offset, end_offset, has_tiered_marker, .. } = recovered;
+        let first = recovered.segments[0].base_offset;
         let mut state = Self {
-            local_start_offset: recovered.start_offset.max(recovered.segments[0].base_offset),
-            is_tiered: recovered.has_tiered_marker,
             segments: recovered.segments,
-            start_offset: recovered.start_offset,
-            end_offset: recovered.end_offset,
-            durable_offset: recovered.end_offset,
-            last_write_offset: recovered.end_offset,
+            start: StartOffsets::stored(start_offset, first, end_offset, has_tiered_marker),
+            end: EndOffsets::at(end_offset),
             producers: recovered.producers,
             epochs: recovered.epochs,
             epochs_changed: true,
             has_directory: true,
             rare: (!recovered.truncations.is_empty())
                 .then(|| Box::new(RareState { truncations: recovered.truncations, ..RareState::default() })),
-            pending_deletion: recovered
-                .pending_deletion
-                .into_iter()
-                .map(PendingDeletion::from_earlier_run)
-                .collect(),
             ..Self::empty(0, &LogConfig::default(), 0)
         };
+        state.deletions.reload(recovered.pending_deletion);
         state.skip_sealed();
         state
     }

@@ -102,7 +102,7 @@ impl Log {
             && slices.bytes > 0
         {
             let mut state = self.state.borrow_mut();
-            state.replicated_offset = state.replicated_offset.max(slices.next_offset);
+            state.end.record_replicated(slices.next_offset);
         }
         outcome
     }
@@ -110,8 +110,8 @@ impl Log {
     /// Protects all appended batches from rollback, as if [`Self::read_for_follower`] had returned them,
     /// because other replicas have them from an earlier leader.
     pub fn keep_appended(&self) {
-        let mut state = self.state.borrow_mut();
-        state.replicated_offset = state.end_offset;
+        let end = &mut self.state.borrow_mut().end;
+        end.record_replicated(end.offset());
     }
 
     fn read_range(self: &Rc<Self>, request: ReadRequest) -> ReadOutcome {
@@ -334,7 +334,7 @@ impl Log {
     /// The segment that holds or would hold `offset`.
     pub(super) fn extent_of(&self, offset: i64) -> Result<Option<SegmentExtent>, Error> {
         let state = self.state.borrow();
-        let (start, end) = (state.local_start_offset, state.end_offset);
+        let (start, end) = (state.start.local(), state.end.offset());
         if offset < start {
             return Err(Error::OutOfRange { offset, start, end });
         }

@@ -8,41 +8,11 @@ use std::io;
 use std::rc::Rc;
 
 use super::activity::Activity;
-use super::{Log, SegmentInfo, State, has_timestamp};
+use super::{Log, SegmentInfo, has_timestamp};
 use crate::Error;
-use crate::disk::{File, LocalFuture};
+use crate::disk::LocalFuture;
 use crate::format::{DELETED, FileState, SegmentFile, parse_segment_file_name};
 use crate::retention::{DeletableSegments, Limits, deletable_segments};
-use crate::segment::PaddedFile;
-
-/// A segment that has left the log, but whose files are not renamed yet.
-#[derive(Clone)]
-pub(super) struct PendingDeletion {
-    pub(super) base_offset: i64,
-    pub(super) since_ms: i64,
-    /// Set if the segment was not sealed.
-    pub(super) padded: Option<PaddedFile>,
-}
-
-impl PendingDeletion {
-    /// A deletion left over from an earlier run, whose delay counts as elapsed.
-    pub(super) fn from_earlier_run(base_offset: i64) -> Self {
-        Self { base_offset, since_ms: i64::MIN, padded: None }
-    }
-}
-
-/// A segment pending deletion whose file is not fully fsynced.
-pub(super) struct UnsyncedDeletion {
-    pub(super) base_offset: i64,
-    pub(super) file: Rc<dyn File>,
-}
-
-/// A segment whose files were renamed to `.deleted`.
-pub(super) struct RenamedSegment {
-    pub(super) base_offset: i64,
-    /// When the files may be unlinked.
-    pub(super) due_ms: i64,
-}
 
 impl Log {
     /// Applies retention: deletes the segments beyond `limits` or below the log start offset. They leave the
@@ -126,7 +96,7 @@ impl Log {
 
     /// When [`Self::sweep`] next has work, or `None` if no renamed files are waiting.
     pub fn next_sweep_ms(&self) -> Option<i64> {
-        let due_ms = self.state.borrow().renamed.front()?.due_ms;
+        let due_ms = self.state.borrow().deletions.next_due_ms()?;
         Some(if self.is_disk_full() { i64::MIN } else { due_ms })
     }
 
@@ -141,7 +111,7 @@ impl Log {
         Box::pin(async move {
             loop {
                 let now_ms = if log.is_disk_full() { i64::MAX } else { now_ms };
-                let due = log.state.borrow_mut().pop_due_renamed(now_ms);
+                let due = log.state.borrow_mut().deletions.pop_due(now_ms);
                 let Some(base_offset) = due else { return Ok(()) };
                 log.remove_files(base_offset).await?;
             }
@@ -173,24 +143,18 @@ impl Log {
             // full disk needs the deletion more; after a crash, their producers then count as new.
             self.save_snapshot(first).await.or_else(|it| if it.is_full() { Ok(()) } else { Err(it) })?;
         }
-        let pending: Vec<PendingDeletion> =
-            self.state.borrow().pending_deletion.iter().take(SEGMENTS_PER_DIR_SYNC).cloned().collect();
+        let pending: Vec<i64> = self.state.borrow().deletions.pending().take(SEGMENTS_PER_DIR_SYNC).collect();
         let delay_ms = self.config().file_delete_delay_ms;
-        for segment in &pending {
+        for base_offset in &pending {
             // Order: changes to a directory become durable in order, so a crash leaves no hole in the log.
-            self.rename_to_deleted(segment.base_offset).await?;
+            self.rename_to_deleted(*base_offset).await?;
         }
         let directory = self.dir.directory();
         self.disk.sync_dir(&directory).await.map_err(|error| Error::io(&directory, error))?;
         let mut state = self.state.borrow_mut();
-        for segment in &pending {
-            let base_offset = segment.base_offset;
-            assert_eq!(state.pending_deletion.pop_front().map(|first| first.base_offset), Some(base_offset));
-            state.unsynced_deletions.retain(|pending| pending.base_offset != base_offset);
+        for base_offset in pending {
+            state.deletions.record_renamed(base_offset, delay_ms);
             state.readers.remove(base_offset);
-            state
-                .renamed
-                .push_back(RenamedSegment { base_offset, due_ms: segment.since_ms.saturating_add(delay_ms) });
         }
         Ok(())
     }
@@ -209,11 +173,11 @@ impl Log {
     /// Removes the files of all deleted segments without delay, because a clean catalogue entry does not list
     /// them.
     pub(super) async fn remove_all_deleted(&self) -> Result<(), Error> {
-        while !self.state.borrow().pending_deletion.is_empty() {
+        while self.state.borrow().deletions.has_pending() {
             self.rename_deleted_segments().await?;
         }
         loop {
-            let next = self.state.borrow_mut().pop_due_renamed(i64::MAX);
+            let next = self.state.borrow_mut().deletions.pop_due(i64::MAX);
             let Some(base_offset) = next else { return Ok(()) };
             self.remove_files(base_offset).await?;
         }
@@ -240,15 +204,6 @@ impl Log {
                 created => return created.map(drop),
             }
         }
-    }
-}
-
-impl State {
-    /// Dequeues the next renamed segment whose deletion delay has elapsed.
-    fn pop_due_renamed(&mut self, now_ms: i64) -> Option<i64> {
-        let first = self.renamed.front().filter(|first| first.due_ms <= now_ms)?.base_offset;
-        self.renamed.pop_front();
-        Some(first)
     }
 }
 

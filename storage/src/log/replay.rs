@@ -211,13 +211,14 @@ impl State {
     fn should_replay(&self, follows: i64, batch: &BatchView<'_>) -> Result<bool, DiscardReason> {
         let (base_offset, epoch) = (batch.base_offset(), batch.leader_epoch());
         let is_later = |other: Option<i32>| other.is_some_and(|other| other > epoch);
-        if base_offset < self.end_offset {
-            let is_replaced = base_offset >= self.start_offset && is_later(self.epochs.epoch_at(base_offset));
+        if base_offset < self.end.offset() {
+            let is_replaced =
+                base_offset >= self.start.offset() && is_later(self.epochs.epoch_at(base_offset));
             return if is_replaced { Err(DiscardReason::Superseded) } else { Ok(false) };
         }
         if is_later(self.epochs.latest()) {
             return Err(DiscardReason::Superseded);
         }
-        if follows > self.end_offset { Err(DiscardReason::Missing) } else { Ok(true) }
+        if follows > self.end.offset() { Err(DiscardReason::Missing) } else { Ok(true) }
     }
 }

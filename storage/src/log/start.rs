@@ -4,8 +4,8 @@
 use std::io;
 use std::rc::Rc;
 
+use super::Log;
 use super::activity::Activity;
-use super::{Log, State};
 use crate::Error;
 use crate::checkpoint::{parse_log_start, print_log_start, read_small_file, write_atomically};
 use crate::format::LOG_START;
@@ -16,20 +16,19 @@ const BYTES_MAX: usize = 4096;
 impl Log {
     /// The log start offset that survives a crash.
     pub fn saved_start_offset(&self) -> i64 {
-        self.state.borrow().saved_start_offset
+        self.state.borrow().start.saved()
     }
 
     /// Makes the next [`Self::maintain`] persist the log start offset.
     pub fn save_start_later(&self) {
-        let mut state = self.state.borrow_mut();
-        state.needs_start_checkpoint = state.saved_start_offset < state.start_offset;
+        self.state.borrow_mut().start.request_save();
     }
 
     /// Makes the log start offset durable. If that fails, as on a full disk, [`Self::saved_start_offset`]
     /// lags until later maintenance succeeds. Do not cancel the future, because that may fence the log.
     pub async fn save_start(self: &Rc<Self>) {
         self.save_start_later();
-        let is_saved = || !self.state.borrow().needs_start_checkpoint;
+        let is_saved = || !self.state.borrow().start.needs_save();
         self.waiters.wait_until(|| is_saved() || !self.is_running(Activity::Maintenance)).await;
         if !is_saved() {
             self.maintain().await;
@@ -46,9 +45,7 @@ impl Log {
             self.ensure_directory(&self.dir.directory()).await?;
         }
         write_atomically(&*self.disk, &self.start_path(), print_log_start(offset)).await?;
-        let mut state = self.state.borrow_mut();
-        state.saved_start_offset = offset;
-        state.needs_start_checkpoint = offset < state.start_offset;
+        self.state.borrow_mut().start.record_saved(offset);
         Ok(())
     }
 
@@ -60,7 +57,7 @@ impl Log {
         match parse_log_start(&bytes) {
             Ok(Some(offset)) if offset <= self.durable_offset() => {
                 self.delete_before(offset, now_ms)?;
-                self.state.borrow_mut().mark_start_saved();
+                self.state.borrow_mut().start.mark_saved();
                 Ok(())
             }
             // The file is invalid or from a longer log. It must not hide the records that get those offsets
@@ -72,7 +69,7 @@ impl Log {
     /// Removes the saved start offset before a truncation to `offset`, if that is below the log start offset.
     pub(super) async fn invalidate_saved_start(&self, offset: i64) -> Result<(), Error> {
         if offset < self.start_offset() {
-            self.state.borrow_mut().saved_start_offset = 0;
+            self.state.borrow_mut().start.forget_saved();
             self.remove_durably(LOG_START).await?;
         }
         Ok(())
@@ -91,13 +88,5 @@ impl Log {
 
     pub(super) fn start_path(&self) -> String {
         format!("{}/{LOG_START}", self.dir.directory())
-    }
-}
-
-impl State {
-    /// Records that the log's files already reflect the current start offset.
-    pub(super) fn mark_start_saved(&mut self) {
-        self.saved_start_offset = self.start_offset;
-        self.needs_start_checkpoint = false;
     }
 }

@@ -5,7 +5,7 @@
 //! raise that offset. The file [`TIERED`] marks such a log for those who open it without the topic's config.
 
 use super::activity::Activity;
-use super::{Log, State, has_timestamp};
+use super::{Log, has_timestamp};
 use crate::Error;
 use crate::checkpoint::write_atomically;
 use crate::format::{TIERED, TIERED_VERSION};
@@ -16,17 +16,17 @@ impl Log {
     /// The first offset that may be read from this log's own files. Unless the log is tiered, it equals
     /// [`Self::start_offset`].
     pub fn local_start_offset(&self) -> i64 {
-        self.state.borrow().local_start_offset
+        self.state.borrow().start.local()
     }
 
     /// Whether `offset` is in the log, but only in the object store.
     pub fn is_remote(&self, offset: i64) -> bool {
         let state = self.state.borrow();
-        (state.start_offset..state.local_start_offset).contains(&offset)
+        (state.start.offset()..state.start.local()).contains(&offset)
     }
 
     pub fn is_tiered(&self) -> bool {
-        self.state.borrow().is_tiered
+        self.state.borrow().start.is_tiered()
     }
 
     /// The leader epochs from the log start offset on.
@@ -39,11 +39,11 @@ impl Log {
     pub fn enable_tiering(&self) {
         let end_offset = self.end_offset();
         let mut state = self.state.borrow_mut();
-        state.set_tiered(true);
+        state.start.set_tiered(true);
         let known_from = state.epochs.entries().first().map_or(end_offset, |first| first.start_offset);
-        if state.start_offset == state.local_start_offset && state.start_offset < known_from {
+        if state.start.offset() == state.start.local() && state.start.offset() < known_from {
             let mut epochs = LeaderEpochs::default();
-            epochs.assign(0, state.start_offset);
+            epochs.assign(0, state.start.offset());
             epochs.extend_from(&state.epochs, 0, i64::MAX);
             (state.epochs, state.epochs_changed) = (epochs, true);
         }
@@ -52,23 +52,23 @@ impl Log {
     /// Gives up the records that are only in the object store: the log start offset becomes the local one.
     pub fn disable_tiering(&self) {
         let mut state = self.state.borrow_mut();
-        let offset = state.local_start_offset;
-        if offset > state.start_offset {
+        let offset = state.start.local();
+        if offset > state.start.offset() {
             state.advance_start(offset);
         }
-        state.set_tiered(false);
+        state.start.set_tiered(false);
     }
 
     /// Keeps a running [`Self::expire_local`] from deleting, because the copies that it relies on may go.
     pub fn cancel_local_retention(&self) {
-        self.state.borrow_mut().tiering_changes += 1;
+        self.state.borrow_mut().start.cancel_local_retention();
     }
 
     /// The offset below which the epochs of remote records are unknown, because their file was lost.
     pub fn lost_epochs_end(&self) -> Option<i64> {
         let state = self.state.borrow();
         let known_from = state.epochs.entries().first().map_or(i64::MAX, |first| first.start_offset);
-        Some(known_from.min(state.local_start_offset)).filter(|offset| *offset > state.start_offset)
+        Some(known_from.min(state.start.local())).filter(|offset| *offset > state.start.offset())
     }
 
     /// Takes the epochs below [`Self::lost_epochs_end`] from the history that a remote segment has.
@@ -78,7 +78,7 @@ impl Log {
         let mut epochs = LeaderEpochs::default();
         epochs.extend_from(history, 0, end_offset);
         epochs.extend_from(&state.epochs, 0, i64::MAX);
-        epochs.truncate_start(state.start_offset);
+        epochs.truncate_start(state.start.offset());
         (state.epochs, state.epochs_changed) = (epochs, true);
     }
 
@@ -92,7 +92,7 @@ impl Log {
         now_ms: i64,
     ) -> Result<DeletableSegments, Error> {
         // A truncation invalidates `copied_offset`, and so does disabling tiering, which deletes the copies.
-        let version = || (self.swap_count(), self.state.borrow().tiering_changes);
+        let version = || (self.swap_count(), self.state.borrow().start.tiering_changes());
         let first_version = version();
         let _running = self.start(Activity::Maintenance).await?;
         // Kafka: one record from the future must not keep all later segments on the disk.
@@ -153,7 +153,7 @@ impl Log {
         let end_offset = self.end_offset();
         {
             let mut state = self.state.borrow_mut();
-            if state.durable_offset < end_offset || state.has_rolled_back_data || state.active().bytes == 0 {
+            if state.end.durable() < end_offset || state.has_rolled_back_data || state.active().bytes == 0 {
                 return Ok(());
             }
             state.roll(end_offset, &self.config(), now_ms);
@@ -171,7 +171,7 @@ impl Log {
 
     /// Writes or removes [`TIERED`], if it is out of date.
     pub(super) async fn save_tiered_marker(&self) -> Result<(), Error> {
-        if !std::mem::take(&mut self.state.borrow_mut().is_tiered_marker_stale) {
+        if !self.state.borrow_mut().start.take_stale_marker() {
             return Ok(());
         }
         let saving = async {
@@ -182,19 +182,11 @@ impl Log {
             self.write_start().await?;
             self.write_tiered_marker().await
         };
-        saving.await.inspect_err(|_| self.state.borrow_mut().is_tiered_marker_stale = true)
+        saving.await.inspect_err(|_| self.state.borrow_mut().start.invalidate_marker())
     }
 
     pub(super) async fn write_tiered_marker(&self) -> Result<(), Error> {
         let path = format!("{}/{TIERED}", self.dir.directory());
         write_atomically(&*self.disk, &path, format!("{TIERED_VERSION}\n").into_bytes()).await
-    }
-}
-
-impl State {
-    pub(super) fn set_tiered(&mut self, is_tiered: bool) {
-        self.is_tiered_marker_stale |= self.is_tiered != is_tiered;
-        self.tiering_changes += u32::from(self.is_tiered != is_tiered);
-        self.is_tiered = is_tiered;
     }
 }

@@ -104,7 +104,7 @@ impl Log {
         self.change_files_and_reload(file_changes).await?;
         let mut state = self.state.borrow_mut();
         (state.epochs, state.epochs_changed) = (epochs, false);
-        (state.is_tiered, state.is_tiered_marker_stale) = (true, false);
+        state.start.record_marker_written();
         Ok(())
     }
 
@@ -116,8 +116,7 @@ impl Log {
         self.change_files_and_reload(self.replace_files(first, offset)).await?;
         {
             let mut state = self.state.borrow_mut();
-            state.start_offset = offset;
-            state.mark_start_saved();
+            state.start.restart();
             state.epochs.clear();
         }
         self.save_tiered_marker().await?;
@@ -268,7 +267,7 @@ impl Log {
     async fn reload(&self) -> Result<(), Error> {
         let (log_start_offset, created_ms) = {
             let state = self.state.borrow();
-            (state.start_offset, state.active().open.as_ref().map_or(0, |open| open.age.created_ms()))
+            (state.start.offset(), state.active().open.as_ref().map_or(0, |open| open.age.created_ms()))
         };
         let known = Entry { log_start_offset, ..Entry::default() };
         let recovered =
@@ -290,7 +289,7 @@ impl Log {
     async fn truncate_epochs(&self) -> Result<(), Error> {
         let needs_save = {
             let mut state = self.state.borrow_mut();
-            let end_offset = state.end_offset;
+            let end_offset = state.end.offset();
             state.epochs_changed |= state.epochs.truncate_end(end_offset);
             state.epochs_changed && state.is_on_disk()
         };
@@ -306,17 +305,12 @@ impl State {
         self.producers.inherit_from(&later);
         self.segments = read.segments;
         self.first_open = read.first_open;
-        self.start_offset = read.start_offset;
-        self.local_start_offset = read.local_start_offset;
-        self.is_tiered_marker_stale |= self.is_tiered || read.is_tiered;
-        self.end_offset = read.end_offset;
-        self.durable_offset = read.durable_offset;
-        self.replicated_offset = 0;
-        self.rare.iter_mut().for_each(|rare| rare.cache.rewind());
-        self.last_write_offset = read.last_write_offset;
+        self.end = read.end;
+        self.start.reload(&read.start, self.end.durable());
+        self.write_cache.iter_mut().for_each(|cache| cache.rewind());
         self.epochs_changed = true;
         self.undo.clear();
-        self.pending_deletion = read.pending_deletion;
+        self.deletions.reload(read.deletions.pending());
         self.readers = read.readers;
         self.stray_snapshot = None;
     }

@@ -109,7 +109,7 @@ impl Log {
             pending_batches: count(open.durable.end.offset) - count(end.offset),
             write,
         };
-        state.last_write_offset = end.offset;
+        state.end.record_write(end.offset);
         Some(prepared)
     }
 
@@ -161,19 +161,10 @@ impl Log {
     pub(super) async fn sync_below(&self, offset: i64) -> Result<(), Error> {
         self.write_below(offset).await?;
         loop {
-            let deleted = {
-                let state = self.state.borrow();
-                state
-                    .unsynced_deletions
-                    .first()
-                    .map(|deleted| (deleted.base_offset, Rc::clone(&deleted.file)))
-            };
+            let deleted = self.state.borrow().deletions.first_unsynced();
             if let Some((base_offset, file)) = deleted {
                 self.sync_segment(base_offset, &*file).await?;
-                self.state
-                    .borrow_mut()
-                    .unsynced_deletions
-                    .retain(|deleted| deleted.base_offset != base_offset);
+                self.state.borrow_mut().deletions.record_synced(base_offset);
                 continue;
             }
             let (next, swaps) = (self.state.borrow().first_unsynced(offset), self.swap_count());
@@ -223,7 +214,7 @@ impl State {
         if is_synced {
             self.set_synced(base_offset, write.mark);
         }
-        self.evict_segments_below_start(self.start_moved_ms);
+        self.evict_segments_below_start(self.start.moved_ms());
     }
 
     fn set_synced(&mut self, base_offset: i64, mark: Mark) {

@@ -36,15 +36,15 @@ impl WriteCache<'_> {
             && !state.is_stalled
             && !state.has_rolled_back_data
             && !state.activities.has_any(&[Activity::Truncate, Activity::Close]);
-        let pending = Pending { durable_offset: state.durable_offset, end_offset: state.end_offset, bytes };
-        can_flush && bytes > 0 && state.rare.get_or_insert_default().cache.admit(pending, limits, now_ns)
+        let pending = Pending { durable_offset: state.end.durable(), end_offset: state.end.offset(), bytes };
+        can_flush && bytes > 0 && state.write_cache.get_or_insert_default().admit(pending, limits, now_ns)
     }
 
     /// Whether all pending batches are cached, and none is due for a flush.
     pub fn defers_flush(self) -> bool {
         let state = self.0.state.borrow();
         CacheState::of(&state).is_some_and(|it| {
-            it.end_offset() == Some(state.end_offset) && it.due_offset <= state.durable_offset
+            it.end_offset() == Some(state.end.offset()) && it.due_offset <= state.end.durable()
         })
     }
 
@@ -86,7 +86,7 @@ impl WriteCache<'_> {
     /// Records that a listing of the directory has the marker file.
     pub(super) fn note_marker(self) {
         let mut state = self.0.state.borrow_mut();
-        let cache = &mut state.rare.get_or_insert_default().cache;
+        let cache = state.write_cache.get_or_insert_default();
         if cache.marker == Marker::Unseen {
             cache.marker = Marker::Inherited;
         }
@@ -108,7 +108,7 @@ impl WriteCache<'_> {
 
     /// Does nothing in a log that has never used its cache.
     fn update<T: Default>(self, change: impl FnOnce(&mut CacheState) -> T) -> T {
-        self.0.state.borrow_mut().rare.as_mut().map(|rare| change(&mut rare.cache)).unwrap_or_default()
+        self.0.state.borrow_mut().write_cache.as_deref_mut().map(change).unwrap_or_default()
     }
 }
 
@@ -153,7 +153,7 @@ struct Pending {
 
 impl CacheState {
     pub(super) fn of(state: &State) -> Option<&Self> {
-        state.rare.as_ref().map(|rare| &rare.cache)
+        state.write_cache.as_deref()
     }
 
     /// The end of the cached batches, if there are any.

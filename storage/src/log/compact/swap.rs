@@ -14,7 +14,6 @@ use crate::checkpoint::{
 use crate::compaction::SourceSegment;
 use crate::format::{CLEANED, COMPACTED, COMPACTED_BYTES_MAX, SWAP, SegmentFile};
 use crate::log::activity::Activity;
-use crate::log::remove::RenamedSegment;
 use crate::log::{Log, State};
 use crate::segment::{MaxTimestamp, Segment};
 
@@ -67,9 +66,7 @@ impl Log {
         let due_ms = now_ms.saturating_add(self.config().file_delete_delay_ms);
         let mut state = self.state.borrow_mut();
         state.replace(group, new);
-        state
-            .renamed
-            .extend(group[1..].iter().map(|old| RenamedSegment { base_offset: old.base_offset, due_ms }));
+        group[1..].iter().for_each(|old| state.deletions.add_renamed(old.base_offset, due_ms));
         let end = group[group.len() - 1].next_offset;
         self.cache.evict_before(&self.tails, &self.windows, end);
         self.clear_read_ahead();
@@ -143,7 +140,7 @@ impl State {
     /// Fails if one of these segments is no longer in the log.
     fn check_present(&self, group: &[SourceSegment]) -> Result<(), Error> {
         if let Some(gone) = group.iter().find(|source| self.segment(source.base_offset).is_none()) {
-            let (start, end) = (self.local_start_offset, self.end_offset);
+            let (start, end) = (self.start.local(), self.end.offset());
             return Err(Error::OutOfRange { offset: gone.base_offset, start, end });
         }
         Ok(())
