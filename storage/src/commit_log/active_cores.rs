@@ -1,6 +1,6 @@
 //! What the host of a shared commit log knows about the cores that use it.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
 /// Sharing between fewer active cores saves less than the wakeups cost.
@@ -10,7 +10,11 @@ const ACTIVE_TICKS: u8 = 3;
 
 /// The cores that have committed frames lately, including the host.
 #[derive(Default)]
-pub(super) struct ActiveCores(RefCell<BTreeMap<u32, ActiveCore>>);
+pub(super) struct ActiveCores {
+    cores: RefCell<BTreeMap<u32, ActiveCore>>,
+    /// The sum over `cores`.
+    logs: Cell<usize>,
+}
 
 struct ActiveCore {
     logs: usize,
@@ -20,21 +24,23 @@ struct ActiveCore {
 impl ActiveCores {
     /// Records that a core with this many logs is active.
     pub(super) fn record(&self, core: u32, logs: usize) {
-        self.0.borrow_mut().insert(core, ActiveCore { logs, ticks_left: ACTIVE_TICKS });
+        let before = self.cores.borrow_mut().insert(core, ActiveCore { logs, ticks_left: ACTIVE_TICKS });
+        self.logs.update(|sum| sum + logs - before.map_or(0, |it| it.logs));
     }
 
     pub(super) fn is_worth_sharing(&self) -> bool {
-        self.0.borrow().len() >= ACTIVE_CORES_MIN
+        self.cores.borrow().len() >= ACTIVE_CORES_MIN
     }
 
     pub(super) fn logs(&self) -> usize {
-        self.0.borrow().values().map(|core| core.logs).sum()
+        self.logs.get()
     }
 
     pub(super) fn tick(&self) {
-        self.0.borrow_mut().retain(|_, core| {
+        self.cores.borrow_mut().retain(|_, core| {
             core.ticks_left -= 1;
             core.ticks_left > 0
         });
+        self.logs.set(self.cores.borrow().values().map(|core| core.logs).sum());
     }
 }

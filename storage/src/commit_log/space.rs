@@ -197,7 +197,7 @@ impl CommitLog {
         let this = Rc::clone(self);
         Box::pin(async move {
             let forwarder = this.forwarder.as_ref().expect("only a forwarder has frames on another core");
-            sync_back(&this, &forwarder.participants(generation).await).await?;
+            sync_back(&this, &forwarder.participants(generation).await, forwarder.shared_logs()).await?;
             forwarder.forget_regions(generation);
             Ok(())
         })
@@ -348,7 +348,8 @@ impl CommitLog {
         let (generation, logs, forwarders) = self.regions.borrow().oldest();
         let peers = || &self.options.sharing.as_ref().expect("only a host has forwarders").peers;
         let of_forwarders = forwarders.iter().map(|core| peers().sync_forwarded(*core, generation));
-        let (own, of_forwarders) = join(sync_back(self, &logs), join_all(of_forwarders)).await;
+        let shared_logs = if forwarders.is_empty() { 0 } else { self.active_cores.logs() };
+        let (own, of_forwarders) = join(sync_back(self, &logs, shared_logs), join_all(of_forwarders)).await;
         of_forwarders.into_iter().fold(own, Result::and)?;
         let (file, (_, count)) = (self.space.borrow().file(), self.extent());
         let written = self.write_header(&*file, generation + 1, count).await;

@@ -10,7 +10,7 @@ use crate::disk::Disk;
 
 /// Concurrent fsyncs share the filesystem's journal commit and the device's cache flush.
 const SYNCS_IN_FLIGHT: usize = 32;
-/// A sync of the filesystem also waits for other programs' data, so a core with fewer logs does without.
+/// A sync of the filesystem also waits for other programs' data, so fewer logs do without.
 const FILE_SYSTEM_SYNC_LOGS_MIN: usize = 256;
 
 /// A log with batches in a region, and the end offset of its last batch there.
@@ -19,13 +19,19 @@ pub(super) type Participant = (Weak<dyn Member>, i64);
 /// Takes the outcome of an fsync of what a log had written when this was created.
 pub(crate) type SyncRecorder = Box<dyn FnOnce(&Result<(), Error>)>;
 
-/// Fails if a log of this core may still need its frames.
-pub(super) async fn sync_back(commit_log: &CommitLog, logs: &[Participant]) -> Result<(), Error> {
+/// Fails if a log of this core may still need its frames. If other cores have frames in the region too,
+/// `shared_logs` counts the logs of all, so that the number of fsyncs does not depend on that of the cores.
+pub(super) async fn sync_back(
+    commit_log: &CommitLog,
+    logs: &[Participant],
+    shared_logs: usize,
+) -> Result<(), Error> {
     let (disk, all) = (&*commit_log.disk, &commit_log.members);
     let write_back = |member, offset| commit_log.write_back(member, offset);
-    if all.len() >= FILE_SYSTEM_SYNC_LOGS_MIN {
+    let total_logs = shared_logs.max(all.len());
+    if total_logs >= FILE_SYSTEM_SYNC_LOGS_MIN {
         for_each(logs, commit_log.write_backs_max(), write_back).await?;
-        sync_together(disk, logs).await;
+        sync_together(disk, logs, SYNCS_IN_FLIGHT * all.len() / total_logs).await;
     }
     for batch in logs.chunks(SYNCS_IN_FLIGHT) {
         for_each(batch, commit_log.write_backs_max(), write_back).await?;
@@ -38,11 +44,11 @@ pub(super) async fn sync_back(commit_log: &CommitLog, logs: &[Participant]) -> R
 }
 
 /// A failure of the device fences the logs, because a later fsync may falsely succeed. After any other, each
-/// log fsyncs its own file.
-async fn sync_together(disk: &dyn Disk, logs: &[Participant]) {
+/// log fsyncs its own file. So it does if at most `files_max` need that.
+async fn sync_together(disk: &dyn Disk, logs: &[Participant], files_max: usize) {
     let recorders: Vec<_> =
         logs.iter().filter_map(|(log, offset)| log.upgrade()?.sync_recorder(*offset)).collect();
-    if recorders.len() <= SYNCS_IN_FLIGHT {
+    if recorders.len() <= files_max {
         return;
     }
     let outcome = disk.sync_file_system().await.map_err(|error| Error::io("syncfs", error));
