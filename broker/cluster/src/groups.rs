@@ -357,8 +357,27 @@ impl GroupCoordinator {
         self.state_changes.has_waiter()
     }
 
+    /// The groups that have committed offsets.
+    #[doc(hidden)]
+    pub fn activity(&self) -> impl Iterator<Item = GroupActivity<'_>> {
+        self.groups.iter().filter_map(|(group, it)| {
+            let last_commit_ms = it.offsets.iter().map(|(_, offset)| offset.commit_timestamp()).max()?;
+            Some(GroupActivity {
+                group,
+                has_members: it.member_count() > 0,
+                last_commit_ms,
+                offsets: it.offsets.len(),
+            })
+        })
+    }
+
     pub fn committed(&self) -> impl Iterator<Item = CommittedOffset<'_>> {
-        self.groups.iter().flat_map(|(group, it)| {
+        self.groups.keys().flat_map(|group| self.committed_by(group))
+    }
+
+    #[doc(hidden)]
+    pub fn committed_by(&self, id: &str) -> impl Iterator<Item = CommittedOffset<'_>> {
+        self.groups.get_key_value(id).into_iter().flat_map(|(group, it)| {
             it.offsets.iter().map(move |(topic, offset)| CommittedOffset {
                 group,
                 topic,
@@ -367,6 +386,15 @@ impl GroupCoordinator {
             })
         })
     }
+}
+
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct GroupActivity<'a> {
+    pub group: &'a str,
+    pub has_members: bool,
+    pub last_commit_ms: i64,
+    pub offsets: usize,
 }
 
 fn get_or_create<'a>(groups: &'a mut BTreeMap<Name, Group>, id: &str) -> &'a mut Group {

@@ -83,6 +83,7 @@ fn a_group_with_very_many_offsets_is_deleted_completely_and_durably() {
         assert!(response.topics[0].partitions.iter().all(|partition| partition.error_code == 0));
     }
     assert_eq!(broker.sum("millstream_group_offsets"), 27_000);
+    assert_eq!(broker.sum("millstream_group_offsets_omitted"), 17_000);
     let request = DeleteGroupsRequest { groups_names: vec!["g".to_owned()] };
     let response: DeleteGroupsResponse = wire.call(2, &request);
     assert_eq!(response.results[0].error_code, 0);

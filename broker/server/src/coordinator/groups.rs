@@ -16,7 +16,7 @@ use storage::disk::Class;
 use super::runtime::Coordinator;
 use super::{Coordinated, CoordinatorSet, Coordinators};
 use crate::metrics::coordinators::UnloadedTallies;
-use crate::metrics::groups::GroupMetrics;
+use crate::metrics::groups::{EXPORTED_MAX, ExportedGroups, GroupMetrics};
 use crate::placement::PartitionId;
 
 mod state_changes;
@@ -81,15 +81,24 @@ impl Coordinators {
         let unloaded = &self.context.metrics.coordinators.unloaded;
         let (rebalances, offsets_expired) = (unloaded.rebalances.get(), unloaded.offsets_expired.get());
         let mut metrics = GroupMetrics { rebalances, offsets_expired, ..GroupMetrics::default() };
-        for coordinator in self.groups.all() {
+        let (coordinators, mut exported) = (self.groups.all(), ExportedGroups::default());
+        for (at, coordinator) in coordinators.iter().enumerate() {
             budget::yield_if_spent().await;
             let stats = coordinator.stats();
             // The broker's own wait for state changes is not a client's request.
             let has_waiter = stats.machine.as_ref().is_some_and(|it| it.has_state_change_waiter());
             metrics.parked += stats.parked.saturating_sub(has_waiter.into());
             metrics.loading += usize::from(stats.is_loading);
-            stats.machine.iter().for_each(|groups| metrics.add(groups));
+            if let Some(groups) = &stats.machine {
+                metrics.add(groups);
+                groups.activity().for_each(|it| exported.offer(at, it));
+            }
         }
+        for (at, group) in exported.into_groups() {
+            budget::yield_if_spent().await;
+            coordinators[at].stats().machine.iter().for_each(|groups| metrics.export(groups, &group));
+        }
+        metrics.omitted = metrics.offsets.saturating_sub(EXPORTED_MAX);
         (unloaded.rebalances.get() == rebalances && unloaded.offsets_expired.get() == offsets_expired)
             .then_some(metrics)
     }

@@ -59,14 +59,16 @@ impl Coordinators {
         self.shares.all().iter().filter(|it| it.stats().is_loading).count() as u64
     }
 
-    /// The start offsets that this core stores, of the partitions in which their groups have started.
-    pub(crate) async fn share_start_offsets(&self) -> Vec<CommittedOffset> {
-        let mut offsets = Vec::new();
+    /// The start offsets that this core stores, of the partitions in which their groups have started. Also
+    /// returns how many more there are.
+    pub(crate) async fn share_start_offsets(&self) -> (Vec<CommittedOffset>, usize) {
+        let (mut offsets, mut omitted) = (Vec::new(), 0);
         for coordinator in self.shares.all() {
             budget::yield_if_spent().await;
             let stats = coordinator.stats();
             let summaries = stats.machine.iter().flat_map(|states| states.summaries());
-            let started = summaries.filter(|(_, it)| it.start_offset >= 0).filter_map(|(key, summary)| {
+            let mut started = summaries.filter(|(_, it)| it.start_offset >= 0);
+            let named = started.by_ref().filter_map(|(key, summary)| {
                 let topic = (*self.context.topic_name(key.topic)?).into();
                 Some(CommittedOffset {
                     group: (*key.group).into(),
@@ -74,9 +76,10 @@ impl Coordinators {
                     settled: summary.delivery_complete_count.try_into().unwrap_or(0),
                 })
             });
-            offsets.extend(started.take(EXPORTED_MAX - offsets.len()));
+            offsets.extend(named.take(EXPORTED_MAX - offsets.len()));
+            omitted += started.count();
         }
-        offsets
+        (offsets, omitted)
     }
 
     /// Handles a deleted topic by removing its share state, or by unloading all share coordinators if it is

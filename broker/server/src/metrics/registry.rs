@@ -346,6 +346,8 @@ const GROUPS: &[Metric] = &[
         "Partitions of `__consumer_offsets` that are being loaded. Their groups wait meanwhile."),
     gauge("group_offsets", Core(|it| it.state.groups.offsets as u64),
         "Committed offsets that the coordinators hold."),
+    gauge("group_offsets_omitted", Core(|it| it.state.groups.omitted as u64),
+        "Committed offsets and start offsets that are not exported, because a core has too many."),
     counter("group_offsets_expired", Core(|it| it.state.groups.offsets_expired),
         "Committed offsets that expired after their retention time."),
     gauge("group_committed_offset", Offset(|it, _| Some(Signed(it.position.offset))),

@@ -20,7 +20,9 @@ pub(crate) async fn collect_metrics(shard: Rc<Shard>) -> Snapshot {
     let sizes = are_sizes_known.then_some(&logs);
     let topics = shard.partitions.topic_usage(sizes).await;
     let mut groups = shard.coordinators.group_metrics().await;
-    groups.committed.extend(shard.coordinators.share_start_offsets().await);
+    let (start_offsets, omitted) = shard.coordinators.share_start_offsets().await;
+    groups.committed.extend(start_offsets);
+    groups.omitted += omitted;
     let offline_partitions = shard.context.offline_partitions().await;
     let replicas = shard.replication.count_replicas().await;
     let tier = match &shard.tier {

@@ -175,6 +175,7 @@ fn groups_are_counted_and_their_counters_outlive_the_coordinator() {
         ("group_members", 2),
         ("group_requests_parked", 0),
         ("group_offsets", 3),
+        ("group_offsets_omitted", 0),
     ]);
     cluster.run_seconds(70);
     let counters = [("group_rebalances_total", 1), ("group_offsets_expired_total", 3), ("group_offsets", 0)];
