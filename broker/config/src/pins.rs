@@ -1,7 +1,7 @@
 //! The partitions that the `[[core]]` tables pin to their cores. A pin names a topic and not its id, so it
 //! also applies to a topic that is created, or created again, later.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cluster::controller::{invalid_topic_name, is_internal_topic};
 
@@ -31,6 +31,11 @@ impl Pins {
 
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    /// The cores that have a pin.
+    pub fn cores(&self) -> BTreeSet<usize> {
+        self.0.values().flat_map(BTreeMap::values).copied().collect()
     }
 
     pub fn core_of(&self, topic: &str, partition: i32) -> Option<usize> {

@@ -15,7 +15,7 @@ use storage::Error;
 use storage::cache::TailCache;
 use storage::catalogue::{self, Entry, MergedCatalogue, RecoveryPoint};
 use storage::checkpoint::write_atomically;
-use storage::commit_log::{EarlierFile, Leftover, Loss, LossCause, Scan, ScanOptions, remove_marker};
+use storage::commit_log::{EarlierFile, Leftover, Limits, Loss, LossCause, Scan, ScanOptions, remove_marker};
 use storage::disk::{Disk, LocalFuture};
 use storage::format::UNSYNCED;
 use storage::log::{EarlierFiles, Log, LogIdentity};
@@ -23,6 +23,7 @@ use tokio::sync::OnceCell;
 
 use crate::ServerError;
 use crate::maintenance::catalogues::LastShutdown;
+use crate::maintenance::commit_logs::budget::ReplayBudget;
 use crate::maintenance::commit_logs::files::{self, LeftoverFiles};
 use crate::partition::recovery_report;
 use crate::placement::PartitionId;
@@ -34,10 +35,8 @@ mod log_starts;
 
 use layout::Layout;
 
-/// Most logs open at a time. Each spends most of its time in fsyncs, which the device can merge.
-const CONCURRENT_LOGS_MAX: usize = 64;
-/// How much of the commit logs stays in memory between their scan and the replay.
-const CACHE_BYTES: usize = 64 << 20;
+/// The memory limit of a recovery that has no configuration.
+pub const DEFAULT_MEMORY_BYTES: usize = 256 << 20;
 
 /// An offline recovery of one node's data directories. The caller holds their locks.
 pub struct Recovery {
@@ -47,6 +46,8 @@ pub struct Recovery {
     pub metadata: Option<NodeMetadata>,
     /// Gives up the records of commit logs that are corrupt, unreadable or missing, instead of keeping them.
     pub is_salvaging: bool,
+    /// The process's memory limit.
+    pub memory_bytes: usize,
 }
 
 #[derive(Debug, Default)]
@@ -110,7 +111,10 @@ impl Recovery {
             listed.push(LeftoverFiles::list(&**disk).await.map_err(self.failed(dir))?);
             layout.add(&**disk, self.dirs[dir].1).await.map_err(self.failed(dir))?;
         }
-        let (files, mut logs) = self.scan(disks, &listed).await?;
+        // Each core with a commit log had one budget for its tails in all directories.
+        let cores = listed.iter().map(|it| it.names().count()).max().unwrap_or(0);
+        let budget = ReplayBudget::new(self.memory_bytes, 1, cores * Limits::default().unwritten_bytes);
+        let (files, mut logs) = self.scan(disks, &listed, budget).await?;
         let mut report = Report { is_kept: vec![false; disks.len()], ..Report::default() };
         layout.lease_holders().for_each(|id| _ = logs.entry(id).or_default());
         if files.iter().any(EarlierFile::concerns_all_logs) {
@@ -127,7 +131,7 @@ impl Recovery {
             (self.dirs[replay.dir].0.join(replay.log.directory()), replay.sources(), replayed)
         });
         for (path, sources, replayed) in
-            replaying.buffer_unordered(CONCURRENT_LOGS_MAX).collect::<Vec<_>>().await
+            replaying.buffer_unordered(budget.logs_per_core).collect::<Vec<_>>().await
         {
             match replayed {
                 Ok(replayed) => report.add(&path, &replayed, if self.is_salvaging { &[] } else { &sources }),
@@ -155,9 +159,10 @@ impl Recovery {
         &self,
         disks: &[Rc<dyn Disk>],
         listed: &[LeftoverFiles],
+        budget: ReplayBudget,
     ) -> Result<(Vec<EarlierFile>, BTreeMap<PartitionId, Leftover>), ServerError> {
         let names = listed.iter().enumerate().flat_map(|(dir, it)| it.names().map(move |name| (dir, name)));
-        let cache_bytes = CACHE_BYTES / listed.iter().flat_map(LeftoverFiles::names).count().max(1);
+        let cache_bytes = budget.cache_bytes / listed.iter().flat_map(LeftoverFiles::names).count().max(1);
         let options = ScanOptions { cache_bytes, is_salvaging: true };
         let (mut files, mut all) = (Vec::new(), BTreeMap::<PartitionId, Leftover>::new());
         for (dir, name) in names {

@@ -46,7 +46,8 @@ impl Model {
     fn start(cores: usize, device: Device, workload: Workload) -> Self {
         let (disk, address) = (MemoryDisk::new(1).immediate(), SocketAddr::new(host_of(1), 9092));
         disk.set_capacity(1 << 40);
-        let settings = vec!["node.id=1".to_owned(), format!("listeners=PLAINTEXT://{address}")];
+        let memory = format!("memory_bytes={}", host::MEMORY_BYTES_PER_CORE * cores as u64);
+        let settings = vec![memory, "node.id=1".to_owned(), format!("listeners=PLAINTEXT://{address}")];
         let broker = Broker::new(settings, cores, &disk, &mut Random::new(1)).expect("valid settings");
         let (world, links) = (World::new(1, false), Rc::default());
         let machine = Machine::start(&world, broker, (cores, device), |machine, core| {

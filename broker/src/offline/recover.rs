@@ -10,7 +10,7 @@ use cli::output::Output;
 use cluster::metadata::Overrides;
 use config::CommandLine;
 use reactor::Kind;
-use server::recovery::{NodeMetadata, Recovery, Report};
+use server::recovery::{DEFAULT_MEMORY_BYTES, NodeMetadata, Recovery, Report};
 use storage::checkpoint::{MetaProperties, parse_meta_properties};
 use storage::data_dir::{PartitionDirState, parse_partition_dir_name};
 use storage::format::{CLEAN_SHUTDOWN, LOG_START, META_PROPERTIES, METADATA_LOG, WRITE_CACHING};
@@ -70,7 +70,7 @@ struct Directory {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     logging::start(arguments.flags.log_format);
-    let (paths, statics, reactor) = configured(arguments)?;
+    let (paths, statics, reactor, memory_bytes) = configured(arguments)?;
     // As at startup, a failed disk does not block the others.
     let (mut dirs, mut problems) = (Vec::new(), Vec::new());
     let mut seen = BTreeSet::new();
@@ -83,7 +83,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         }
     }
     check_one_node(&dirs)?;
-    let report = recover(&dirs, statics, reactor, arguments.salvage)?;
+    let report = recover(&dirs, statics, reactor, memory_bytes, arguments.salvage)?;
     let printed = print(&dirs, &report, arguments.salvage);
     problems.extend(report.failures.iter().map(|failure| format!("failed to replay {failure}")));
     if problems.is_empty() && !report.losses.is_empty() && !arguments.salvage {
@@ -102,17 +102,17 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         .hint("correct this and run the command again, or start Millstream and stop it"))
 }
 
-/// Returns the data directories, the broker's topic defaults and the reactor kind.
-fn configured(arguments: &Arguments) -> Result<(Vec<PathBuf>, Overrides, Kind), Failure> {
+/// Returns the data directories, the broker's topic defaults, the reactor kind and the memory limit.
+fn configured(arguments: &Arguments) -> Result<(Vec<PathBuf>, Overrides, Kind, usize), Failure> {
     let Arguments { data_dirs, config, dev, flags, .. } = arguments;
     if !data_dirs.is_empty() && config.is_none() && flags.settings.is_empty() && flags.defaults.is_empty() {
-        return Ok((data_dirs.clone(), Overrides::default(), Kind::Auto));
+        return Ok((data_dirs.clone(), Overrides::default(), Kind::Auto, DEFAULT_MEMORY_BYTES));
     }
     let command_line =
         CommandLine { dev: *dev, data_dir: data_dirs.first().cloned(), ..flags.command_line() };
     let config = command::load_config(config.as_deref(), &command_line).map_err(Failure::usage)?;
     let paths = config.log_dirs.iter().chain(data_dirs).chain(&config.metadata_log_dir);
-    Ok((paths.cloned().collect(), config.statics.clone(), config.reactor))
+    Ok((paths.cloned().collect(), config.statics.clone(), config.reactor, config.memory.limit_bytes))
 }
 
 impl Directory {
@@ -172,6 +172,7 @@ fn recover(
     dirs: &[Directory],
     statics: Overrides,
     reactor: Kind,
+    memory_bytes: usize,
     is_salvaging: bool,
 ) -> Result<Report, Failure> {
     let left: Vec<&Path> = dirs.iter().flat_map(Directory::left_files).collect();
@@ -189,7 +190,8 @@ fn recover(
     let _locks = locks.collect::<Result<Vec<_>, _>>()?;
     let with_id = |dir: &Directory| (dir.path.clone(), dir.identity.directory_id.unwrap_or_default());
     let metadata = metadata(dirs, statics);
-    let recovery = Recovery { dirs: dirs.iter().map(with_id).collect(), metadata, is_salvaging };
+    let recovery =
+        Recovery { dirs: dirs.iter().map(with_id).collect(), metadata, is_salvaging, memory_bytes };
     let paths = recovery.dirs.iter().map(|dir| dir.0.clone()).collect();
     let hint = "do not start Apache Kafka; correct this and run the command again";
     run_on_core(reactor, paths, async move |disks| recovery.run(disks).await)

@@ -23,17 +23,16 @@ use crate::partition::log_dir::LogDir;
 use crate::partition::recovery_report;
 use crate::placement::PartitionId;
 
+pub(crate) mod budget;
 pub(crate) mod files;
 mod sharing;
 
+use budget::ReplayBudget;
 use files::LeftoverFiles;
 use sharing::DirPeers;
 
-/// How many logs a core replays concurrently. A log that a client requests is opened at once, in addition.
-const CONCURRENT_REPLAYS_MAX: usize = 32;
-
-/// With default settings, the tails of all cores may take this fraction of the memory.
-const MEMORY_SHARE: u64 = 8;
+/// With default settings, the tails of all cores may take this fraction of the memory limit.
+const MEMORY_SHARE: usize = 8;
 /// With default settings, a commit log may grow to this size. It bounds what a core reads after a crash.
 const ELASTIC_FILE_BYTES_MAX: u64 = 1 << 30;
 
@@ -62,7 +61,7 @@ impl Maintenance {
             self.on(core, async move |it| it.scan_own_share(&listed).await)
         };
         let (mut files, mut by_owner) = (Vec::new(), vec![Vec::new(); self.context.cores]);
-        for scans in join_all((0..self.context.cores).map(scan)).await {
+        for scans in join_all((0..self.replay_budget().scanning_cores).map(scan)).await {
             for Scan { file, logs } in scans? {
                 recovery_report::report_commit_log(&self.partitions.log_dirs[file.dir].location.path, &file);
                 files.push(file);
@@ -85,19 +84,20 @@ impl Maintenance {
         Ok(())
     }
 
-    /// Reads this core's share of the files, one at a time. A crash leaves about as much unwritten as the
-    /// tails' memory holds, so that much stays in memory.
+    /// A log that a client requests is opened at once, in addition.
+    fn replay_budget(&self) -> ReplayBudget {
+        let config = &self.context.config;
+        let tails =
+            config.cores.iter().map(|it| it.commit_log.unwritten_bytes).fold(0, usize::saturating_add);
+        ReplayBudget::new(config.memory.limit_bytes, self.context.cores, tails)
+    }
+
+    /// Reads this core's share of the files, one at a time.
     async fn scan_own_share(&self, listed: &[LeftoverFiles]) -> Result<Vec<Scan>, UnreadableFile> {
         let files = listed.iter().enumerate().flat_map(|(dir, it)| it.names().map(move |name| (dir, name)));
-        let own: Vec<_> = files.clone().skip(self.context.core).step_by(self.context.cores).collect();
-        let tails: usize = self
-            .context
-            .config
-            .cores
-            .iter()
-            .map(|it| it.commit_log.unwritten_bytes)
-            .fold(0, usize::saturating_add);
-        let cache_bytes = tails / files.count().max(1);
+        let budget = self.replay_budget();
+        let own: Vec<_> = files.clone().skip(self.context.core).step_by(budget.scanning_cores).collect();
+        let cache_bytes = budget.cache_bytes / files.count().max(1);
         let (options, mut scans) = (ScanOptions { cache_bytes, is_salvaging: false }, Vec::new());
         for (dir, name) in own {
             let scan =
@@ -121,13 +121,14 @@ impl Maintenance {
         let mut options = Options { cores, ..Options::default() };
         if config.cores[core].is_commit_log_elastic {
             options.file_bytes_max = ELASTIC_FILE_BYTES_MAX;
-            options.unwritten_bytes_max = (hardware.memory_bytes / MEMORY_SHARE) as usize / cores / dirs;
+            options.unwritten_bytes_max = config.memory.limit_bytes / MEMORY_SHARE / cores / dirs;
         }
         let node =
             |core| config.commit_log_limits(core).map(|_| *hardware.numa_nodes.get(core).unwrap_or(&0));
         let nodes: Vec<_> = (0..cores).map(node).collect();
+        let pinned = config.pins.cores();
         for (dir, (log_dir, files)) in self.partitions.log_dirs.iter().zip(listed).enumerate() {
-            let sharing = sharing::host_of(core, dir, &nodes).map(|host| {
+            let sharing = sharing::host_of(core, dir, &nodes, &pinned).map(|host| {
                 let (host, mailbox) = (host as u32, mailbox.clone());
                 let file = file_name(host, files.next_number()).into();
                 Sharing { host, peers: Rc::new(DirPeers { mailbox, dir, file }) }
@@ -213,7 +214,7 @@ impl Maintenance {
     /// Returns the partitions for which it failed.
     async fn release_leases(&self, ids: Vec<PartitionId>) -> BTreeSet<PartitionId> {
         let releasing = stream::iter(ids).map(async |id| (!self.release_lease(id).await).then_some(id));
-        releasing.buffer_unordered(CONCURRENT_REPLAYS_MAX).filter_map(ready).collect().await
+        releasing.buffer_unordered(self.replay_budget().logs_per_core).filter_map(ready).collect().await
     }
 
     /// Returns whether the partition needs no commit log of an earlier run any more.

@@ -16,7 +16,7 @@ use super::link::Links;
 use super::machine::Machine;
 use crate::world::World;
 
-const MEMORY_BYTES_PER_CORE: u64 = 4 << 30;
+pub(super) const MEMORY_BYTES_PER_CORE: u64 = 4 << 30;
 
 pub(super) struct ModelHost {
     machine: Weak<Machine>,

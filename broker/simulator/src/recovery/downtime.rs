@@ -101,7 +101,12 @@ fn recovery_of(node: &Node, image: Option<Image>) -> Option<Recovery> {
         let epochs = Epochs::of_next_start(file.as_deref(), &image, node.id, 0).ok();
         NodeMetadata { node_id: node.id, image, epochs, statics: Overrides::default() }
     });
-    Some(Recovery { dirs, metadata, is_salvaging: false })
+    Some(Recovery {
+        dirs,
+        metadata,
+        is_salvaging: false,
+        memory_bytes: server::recovery::DEFAULT_MEMORY_BYTES,
+    })
 }
 
 /// Moves the directory of a partition to the other disk.

@@ -1,5 +1,6 @@
 //! Decides which cores share a commit log, and carries the calls between them.
 
+use std::collections::BTreeSet;
 use std::future::ready;
 use std::rc::Rc;
 
@@ -18,13 +19,20 @@ const GROUP_CORES_MAX: usize = 64;
 
 /// The core that hosts `core`'s shared commit log in a directory, if any. `nodes` has the NUMA node of each
 /// core, or `None` if it has no commit log. Hosts are counted from the last core, because core 0 has other
-/// duties.
-pub(super) fn host_of(core: usize, dir: usize, nodes: &[Option<usize>]) -> Option<usize> {
+/// duties. Cores with `pinned` partitions are hosts only if their group has no other.
+pub(super) fn host_of(
+    core: usize,
+    dir: usize,
+    nodes: &[Option<usize>],
+    pinned: &BTreeSet<usize>,
+) -> Option<usize> {
     let node = nodes[core]?;
     let neighbors: Vec<usize> = (0..nodes.len()).rev().filter(|it| nodes[*it] == Some(node)).collect();
     let size = neighbors.len().div_ceil(neighbors.len().div_ceil(GROUP_CORES_MAX));
     let group = neighbors.chunks(size).find(|group| group.contains(&core))?;
-    (group.len() >= GROUP_CORES_MIN).then(|| group[dir % (group.len() - 1)])
+    let unpinned: Vec<usize> = group.iter().copied().filter(|it| !pinned.contains(it)).collect();
+    let hosts = if unpinned.is_empty() { group } else { &unpinned[..] };
+    (group.len() >= GROUP_CORES_MIN).then(|| hosts[dir % (hosts.len() - 1).max(1)])
 }
 
 /// The other cores' commit logs in the log directory with the index `dir`.
@@ -96,7 +104,15 @@ mod tests {
     use super::*;
 
     fn hosts(dir: usize, nodes: &[Option<usize>]) -> Vec<Option<usize>> {
-        (0..nodes.len()).map(|core| host_of(core, dir, nodes)).collect()
+        (0..nodes.len()).map(|core| host_of(core, dir, nodes, &BTreeSet::new())).collect()
+    }
+
+    #[test]
+    fn a_core_with_pinned_partitions_is_the_last_choice() {
+        for (pinned, expected) in [(3..4, [2, 1, 2]), (1..4, [0, 0, 0]), (0..4, [3, 2, 1])] {
+            let pinned = pinned.collect();
+            assert_eq!([0, 1, 2].map(|dir| host_of(3, dir, &[Some(0); 4], &pinned)), expected.map(Some));
+        }
     }
 
     #[test]
