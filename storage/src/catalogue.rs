@@ -1,8 +1,8 @@
 //! The catalogue lists the logs of a data directory, so that opening 100,000 segments takes one file read per
 //! core.
 //!
-//! `millstream-catalogue-<core>` holds one frame per partition, with its segments, leader epochs, producer
-//! state and recovery point. The catalogue only saves time: a file that is missing, torn or from another
+//! `millstream-catalogue-<core>` holds one frame per partition, with its segments, leader epochs, recovery
+//! point and few producers. The catalogue only saves time: a file that is missing, torn or from another
 //! directory is rebuilt from the logs.
 //!
 //! Users of the catalogue follow these rules, so that an entry is never wrong:
@@ -17,21 +17,25 @@
 //! - If a partition moves to another core, that core's file is written first, with the higher sequence
 //!   number.
 
+mod amendment;
 mod entry;
 mod file;
 
+#[doc(hidden)]
+pub use self::amendment::Amendment;
 pub use self::entry::{Entry, Epoch, ProducerState, RecoveryPoint, SavedBatch, Segment};
 pub use self::file::{Decoded, Frame, Header, Seal, decode, encode, file_name, parse_file_name};
 
 use std::collections::BTreeMap;
+use std::io;
 
 use bytes::Bytes;
 use protocol::ids::Uuid;
 
 use crate::Error;
-use crate::checkpoint::read_small_file;
+use crate::checkpoint::{publish, read_small_file};
 pub use crate::compat::catalogue::*;
-use crate::disk::{Class, Disk, Mode, Sync};
+use crate::disk::{Class, Disk, File, Mode, Sync};
 use crate::format::{Corruption, TEMP_SUFFIX};
 
 /// The merged content of the catalogue files of all cores.
@@ -99,14 +103,24 @@ pub async fn read_all(disk: &dyn Disk, directory_id: Uuid, since: i32) -> Result
         if entry.is_dir || parse_file_name(&entry.name).is_none() {
             continue;
         }
-        let decoded = match read_small_file(disk, &entry.name, FILE_BYTES_MAX).await {
-            Ok(bytes) => decode(&bytes.unwrap_or_default(), directory_id),
-            Err(Error::Corrupt { position, found, .. }) => Err(Corruption { position, found }),
-            Err(error) => return Err(error),
-        };
+        let decoded = read(disk, &entry.name, directory_id).await?;
         files.push((entry.name, decoded));
     }
     Ok(MergedCatalogue::merge(files, since))
+}
+
+/// Reads one file for [`MergedCatalogue::merge`]. Fails only on an I/O error.
+#[doc(hidden)]
+pub async fn read(
+    disk: &dyn Disk,
+    name: &str,
+    directory_id: Uuid,
+) -> Result<Result<Decoded, Corruption>, Error> {
+    match read_small_file(disk, name, FILE_BYTES_MAX).await {
+        Ok(bytes) => Ok(decode(&bytes.unwrap_or_default(), directory_id)),
+        Err(Error::Corrupt { position, found, .. }) => Ok(Err(Corruption { position, found })),
+        Err(error) => Err(error),
+    }
 }
 
 /// Atomically replaces one core's catalogue file. Writes in pieces, so that other tasks can run in between.
@@ -116,25 +130,39 @@ pub async fn write(disk: &dyn Disk, header: &Header, frames: &[Frame]) -> Result
     let temp_path = format!("{path}{TEMP_SUFFIX}");
     let failed = |error| Error::io(&path, error);
     let file = disk.open(&temp_path, Mode::BufferedCreate).await.map_err(failed)?;
-    let mut position = 0;
-    let mut piece = encode(header, frames);
-    let mut frames = frames.iter();
-    loop {
-        let next = frames.next();
-        let is_full = piece.len() >= PIECE_BYTES;
-        if is_full || (next.is_none() && !piece.is_empty()) {
+    write_frames(&*file, 0, encode(header, frames), frames).await.map_err(failed)?;
+    publish(disk, &*file, &temp_path, &path).await
+}
+
+/// Durably appends amendments to an unsealed file of this run. After a failure, it must be replaced.
+#[doc(hidden)]
+pub async fn append(disk: &dyn Disk, core: u32, amendments: &[Frame]) -> Result<(), Error> {
+    let path = file_name(core);
+    let appending = async {
+        let file = disk.open(&path, Mode::Buffered).await?;
+        write_frames(&*file, file.len().await?, Vec::new(), amendments).await?;
+        file.sync().await
+    };
+    appending.await.map_err(|error| Error::io(&path, error))
+}
+
+/// Writes `piece` at `position`, and the frames after it.
+async fn write_frames(
+    file: &dyn File,
+    mut position: u64,
+    mut piece: Vec<u8>,
+    frames: &[Frame],
+) -> io::Result<()> {
+    for part in frames.iter().flat_map(|frame| frame.as_bytes().chunks(PIECE_BYTES)) {
+        if piece.len() >= PIECE_BYTES {
             let bytes = Bytes::from(std::mem::take(&mut piece));
             let written = bytes.len() as u64;
-            file.write_at(position, bytes, Sync::Later, Class::Background).await.map_err(failed)?;
+            file.write_at(position, bytes, Sync::Later, Class::Background).await?;
             position += written;
         }
-        let Some(frame) = next else { break };
-        piece.extend_from_slice(frame.as_bytes());
+        piece.extend_from_slice(part);
     }
-    // Order: fsync before the rename, or a crash could leave a partial file under the final name.
-    file.sync().await.map_err(failed)?;
-    disk.rename(&temp_path, &path).await.map_err(failed)?;
-    disk.sync_dir("").await.map_err(failed)
+    file.write_at(position, Bytes::from(piece), Sync::Later, Class::Background).await
 }
 
 /// Far more than 100,000 partitions need. A larger file is treated as corrupt.

@@ -10,7 +10,7 @@ use protocol::ids::Uuid;
 
 use crate::Error;
 pub use crate::compat::checkpoint::*;
-use crate::disk::{Class, Disk, Mode, Sync};
+use crate::disk::{Class, Disk, File, Mode, Sync};
 use crate::format::{
     CHECKPOINT_VERSION, CLEAN_SHUTDOWN_VERSION, Corruption, META_PROPERTIES_VERSION,
     PARTITION_METADATA_VERSION, TEMP_SUFFIX,
@@ -77,9 +77,20 @@ pub async fn write_atomically(disk: &dyn Disk, path: &str, bytes: Vec<u8>) -> Re
         .await
         .map_err(|error| Error::opening(&temp_path, error))?;
     file.write_at(0, Bytes::from(bytes), Sync::Later, Class::Background).await.map_err(failed)?;
+    publish(disk, &*file, &temp_path, path).await
+}
+
+/// Durably gives a completely written file its final name.
+pub(crate) async fn publish(
+    disk: &dyn Disk,
+    file: &dyn File,
+    temp_path: &str,
+    path: &str,
+) -> Result<(), Error> {
+    let failed = |error| Error::io(path, error);
     // Order: fsync before the rename, or a crash could leave an empty file under the final name.
     file.sync().await.map_err(failed)?;
-    disk.rename(&temp_path, path).await.map_err(failed)?;
+    disk.rename(temp_path, path).await.map_err(failed)?;
     disk.sync_dir(parent(path)).await.map_err(failed)
 }
 

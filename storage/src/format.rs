@@ -33,7 +33,7 @@ pub const CLEAN_SHUTDOWN_VERSION: u32 = 0;
 
 pub const CATALOGUE_MAGIC: [u8; 8] = *b"MSTRMCAT";
 /// Raise this whenever an archived type in `catalogue` changes. An older file is rebuilt, never converted.
-pub const CATALOGUE_VERSION: u32 = 1;
+pub const CATALOGUE_VERSION: u32 = 2;
 
 pub const COMMIT_LOG_MAGIC: [u8; 8] = *b"MSTRMCMT";
 pub const COMMIT_LOG_VERSION: u32 = 3;

@@ -27,6 +27,7 @@ pub mod producers;
 pub mod recovery;
 pub mod retention;
 pub mod segment;
+mod snapshot_file;
 
 pub use compat::root::*;
 pub use error::Error;

@@ -20,6 +20,7 @@ mod deferred;
 mod deletions;
 mod demand;
 mod end_offsets;
+mod entry;
 mod export;
 mod files;
 mod flush;
@@ -33,6 +34,7 @@ mod read_ahead;
 mod rejected;
 mod remove;
 mod replay;
+mod snapshots;
 mod start;
 mod start_offsets;
 mod tiered;
@@ -43,7 +45,6 @@ mod write_cache;
 
 use std::cell::{Cell, OnceCell, Ref, RefCell};
 use std::collections::VecDeque;
-use std::num::NonZero;
 use std::rc::Rc;
 
 use protocol::records::batch::NO_TIMESTAMP;
@@ -55,12 +56,15 @@ use self::deferred::{DeferredJob, Pauses};
 use self::deletions::Deletions;
 pub use self::demand::Demand;
 use self::end_offsets::EndOffsets;
+#[doc(hidden)]
+pub use self::entry::CheckpointMark;
 pub use self::export::ExportedSegment;
 pub use self::lookup::{TimestampAndOffset, TimestampQuery, max_timestamp_in, record_in};
 pub use self::read::{ReadOutcome, Slices};
 use self::read_ahead::ReadAhead;
 use self::rejected::RejectedProducers;
 pub use self::replay::{DiscardedRange, EarlierFiles};
+use self::snapshots::Snapshots;
 use self::start_offsets::StartOffsets;
 pub use self::truncate::RemotePrefix;
 pub use self::waiters::Durable;
@@ -127,8 +131,7 @@ struct State {
     deletions: Deletions,
     pauses: Pauses,
     readers: files::Readers,
-    /// Offset of the producer snapshot from the last clean close. It is obsolete once a newer one exists.
-    stray_snapshot: Option<NonZero<i64>>,
+    snapshots: Snapshots,
     /// `None` in a log that has never used write caching.
     write_cache: Option<Box<CacheState>>,
     /// Boxed, because there are many logs and most never need it.
@@ -269,6 +272,13 @@ impl Log {
     pub fn expire_producers(&self, now_ms: i64) {
         let expiry_ms = self.config().producer_expiry_ms;
         self.state.borrow_mut().producers.expire(now_ms, expiry_ms);
+    }
+
+    /// One short step of [`Self::expire_producers`]. Returns the producer id at which the next one starts.
+    #[doc(hidden)]
+    pub fn expire_producers_from(&self, from_id: i64, now_ms: i64) -> Option<i64> {
+        let expiry_ms = self.config().producer_expiry_ms;
+        self.state.borrow_mut().producers.expire_from(from_id, now_ms, expiry_ms)
     }
 
     /// The leader epoch of the last batch, or the one assigned since.

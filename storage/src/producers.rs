@@ -5,12 +5,15 @@
 //! the log alone, so replaying batches through [`Producers::apply`] rebuilds it.
 
 mod sequences;
-mod snapshot;
+pub(crate) mod snapshot;
+mod table;
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 pub use self::sequences::{Sequence, decrement, increment};
 pub use self::snapshot::{SnapshotEntry, decode_snapshot, encode_snapshot};
+use self::table::Table;
 pub use crate::compat::producers::*;
 
 /// The number of batches remembered per producer, which is as many as an idempotent client may have in
@@ -19,6 +22,10 @@ pub const WINDOW: usize = 5;
 /// The maximum number of producers per partition. Beyond it, those idle for longest are evicted as if they
 /// had expired.
 pub const PRODUCERS_MAX: usize = 100_000;
+
+/// How long a client may still retry a batch: five times the default `delivery.timeout.ms` of Kafka's.
+const RETRY_MS: i64 = 600_000;
+const EXPIRY_STEP_PRODUCERS: usize = 64;
 
 const NO_SEQUENCE: i32 = -1;
 const NO_EPOCH: i16 = -1;
@@ -120,11 +127,12 @@ struct Window {
     len: u8,
 }
 
-/// All producers of one partition. Allocates nothing when empty.
+/// All producers of one partition. Allocates nothing when empty, and a clone shares what stays unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Producers {
-    /// Ordered, so that iteration is deterministic. Boxed to keep the tree's nodes small.
-    entries: BTreeMap<i64, Box<Producer>>,
+    entries: Table,
+    /// When the log was opened, or 0. The times of earlier writes are not stored.
+    opened_ms: i64,
     /// Open transactions: first offset -> producer.
     open: BTreeMap<i64, i64>,
     /// Completed transactions whose marker is not yet below the high watermark: first offset -> marker
@@ -135,7 +143,7 @@ pub struct Producers {
 impl Producers {
     /// Checks whether a client's batch may be appended, without changing any state.
     pub fn check(&self, batch: &Batch) -> Check {
-        let Some(producer) = self.entries.get(&batch.producer_id) else { return Check::Append };
+        let Some(producer) = self.entries.get(batch.producer_id) else { return Check::Append };
         if !batch.has_sequence() {
             return if batch.epoch < producer.epoch { Check::InvalidEpoch } else { Check::Append };
         }
@@ -161,10 +169,10 @@ impl Producers {
     /// Records a batch stored at `base_offset`. Does not validate it, because on replay the log is
     /// authoritative.
     pub fn apply(&mut self, batch: &Batch, base_offset: i64, timestamp: i64) {
-        if self.entries.len() >= PRODUCERS_MAX && !self.entries.contains_key(&batch.producer_id) {
+        if self.entries.len() >= PRODUCERS_MAX && self.get(batch.producer_id).is_none() {
             self.evict_longest_idle();
         }
-        let producer = self.entries.entry(batch.producer_id).or_default();
+        let producer = self.entries.get_or_insert(batch.producer_id);
         producer.set_epoch(batch.epoch);
         producer.window.push(batch.at(base_offset, timestamp));
         producer.last_timestamp = timestamp;
@@ -177,7 +185,7 @@ impl Producers {
     /// Remembers a batch that precedes its producer's last one, so that a retry of it is detected. Call
     /// oldest first.
     pub(crate) fn add_earlier(&mut self, batch: &Batch, base_offset: i64, timestamp: i64) {
-        if let Some(producer) = self.entries.get_mut(&batch.producer_id)
+        if let Some(producer) = self.entries.get_mut(batch.producer_id)
             && producer.epoch == batch.epoch
             && let Some(last) = producer.last_batch().copied().filter(|last| base_offset < last.base_offset())
         {
@@ -188,7 +196,7 @@ impl Producers {
     }
 
     pub fn check_marker(&self, marker: &Marker) -> CheckMarker {
-        let Some(producer) = self.entries.get(&marker.producer_id) else { return CheckMarker::Append };
+        let Some(producer) = self.entries.get(marker.producer_id) else { return CheckMarker::Append };
         if marker.epoch < producer.epoch {
             CheckMarker::InvalidEpoch
         } else if marker.coordinator_epoch < producer.coordinator_epoch {
@@ -205,7 +213,7 @@ impl Producers {
         offset: i64,
         timestamp: i64,
     ) -> Option<CompletedTransaction> {
-        let producer = self.entries.entry(marker.producer_id).or_default();
+        let producer = self.entries.get_or_insert(marker.producer_id);
         producer.set_epoch(marker.epoch);
         producer.coordinator_epoch = marker.coordinator_epoch;
         producer.last_timestamp = timestamp;
@@ -240,20 +248,27 @@ impl Producers {
 
     /// Records that a producer wrote at `now_ms`.
     pub fn record_write(&mut self, producer_id: i64, now_ms: i64) {
-        if let Some(producer) = self.entries.get_mut(&producer_id) {
+        if let Some(producer) = self.entries.get_mut(producer_id) {
             producer.last_write_ms = now_ms;
         }
     }
 
-    /// Restarts the idle time of all producers, because the time of their last write is not persisted.
+    /// Restarts the idle time of all producers.
     pub fn reset_idle_times(&mut self, now_ms: i64) {
-        self.entries.values_mut().for_each(|producer| producer.last_write_ms = now_ms);
+        self.entries.iter_mut().for_each(|(_, producer)| producer.last_write_ms = now_ms);
+    }
+
+    /// Producers that have not written since `now_ms` age by their record timestamps, as in Kafka. Those may be
+    /// far older than the writes, so no producer expires before it has had time to retry.
+    pub(crate) fn record_opening(&mut self, now_ms: i64) {
+        self.opened_ms = now_ms;
     }
 
     /// After a truncation, copies from the `later` state what the log does not store: when each producer last
     /// wrote, and which markers are replicated.
     pub fn inherit_from(&mut self, later: &Self) {
-        for (id, producer) in &mut self.entries {
+        self.opened_ms = later.opened_ms;
+        for (id, producer) in self.entries.iter_mut() {
             producer.last_write_ms = later.entries.get(id).map_or(-1, |later| later.last_write_ms);
         }
         self.unreplicated.retain(|first_offset, _| later.unreplicated.contains_key(first_offset));
@@ -261,7 +276,69 @@ impl Producers {
 
     /// Removes producers that have been idle for `expiry_ms` and have no open transaction.
     pub fn expire(&mut self, now_ms: i64, expiry_ms: i64) {
-        self.entries.retain(|_, producer| !producer.is_expired(now_ms, expiry_ms));
+        let mut next = Some(i64::MIN);
+        while let Some(from_id) = next {
+            next = self.expire_from(from_id, now_ms, expiry_ms);
+        }
+    }
+
+    /// One step of [`Self::expire`]. Returns the producer id at which the next one starts.
+    pub(crate) fn expire_from(&mut self, from_id: i64, now_ms: i64, expiry_ms: i64) -> Option<i64> {
+        let (mut expired, mut next) = (Vec::new(), None);
+        for (visited, (id, producer)) in self.entries.iter_from(from_id).enumerate() {
+            if visited == EXPIRY_STEP_PRODUCERS {
+                next = Some(id);
+                break;
+            }
+            if self.is_expired(producer, now_ms, expiry_ms) {
+                expired.push(id);
+            }
+        }
+        expired.into_iter().for_each(|id| _ = self.entries.remove(id));
+        next
+    }
+
+    fn is_expired(&self, producer: &Producer, now_ms: i64, expiry_ms: i64) -> bool {
+        let is_restored = producer.last_write_ms < 0 && self.opened_ms > 0;
+        let may_retry = is_restored && now_ms.saturating_sub(self.opened_ms) < RETRY_MS.min(expiry_ms);
+        let idle_ms = now_ms.saturating_sub(self.last_activity_ms(producer));
+        producer.transaction_start.is_none() && !may_retry && idle_ms >= expiry_ms
+    }
+
+    fn last_activity_ms(&self, producer: &Producer) -> i64 {
+        if producer.last_write_ms >= 0 {
+            producer.last_write_ms
+        } else if self.opened_ms > 0 {
+            producer.last_timestamp.min(self.opened_ms)
+        } else {
+            producer.last_timestamp
+        }
+    }
+
+    /// The producers with an open transaction.
+    pub(crate) fn in_transaction(&self) -> impl Iterator<Item = (i64, &Producer)> {
+        self.open.values().filter_map(|id| Some((*id, self.get(*id)?)))
+    }
+
+    /// Of the producers that could retry a batch before their last, the `count_max` that wrote last.
+    pub(crate) fn retrying(&self, count_max: usize) -> Vec<(i64, &Producer)> {
+        let mut found: Vec<_> = self.iter().filter(|(_, it)| it.batches().len() > 1).collect();
+        if found.len() > count_max {
+            found.select_nth_unstable_by_key(count_max, |(_, it)| {
+                Reverse(it.last_batch().map(Sequence::base_offset))
+            });
+            found.truncate(count_max);
+        }
+        found
+    }
+
+    /// Takes over the `listed` producers of the same offset, which include all with an open transaction.
+    pub(crate) fn overlay(&mut self, listed: &Self) {
+        for id in std::mem::take(&mut self.open).into_values() {
+            self.entries.get_or_insert(id).transaction_start = None;
+        }
+        self.unreplicated.clear();
+        listed.iter().for_each(|(id, producer)| self.restore(id, producer.clone()));
     }
 
     /// Clears all state before a replay.
@@ -270,12 +347,12 @@ impl Producers {
     }
 
     pub fn get(&self, producer_id: i64) -> Option<&Producer> {
-        self.entries.get(&producer_id).map(Box::as_ref)
+        self.entries.get(producer_id)
     }
 
     /// Iterates in order of producer id.
     pub fn iter(&self) -> impl Iterator<Item = (i64, &Producer)> {
-        self.entries.iter().map(|(id, producer)| (*id, producer.as_ref()))
+        self.entries.iter_from(i64::MIN)
     }
 
     pub fn len(&self) -> usize {
@@ -283,7 +360,7 @@ impl Producers {
     }
 
     pub fn is_empty(&self) -> bool {
-        self.entries.is_empty()
+        self.len() == 0
     }
 
     /// Inserts a producer's saved state. Saved state is treated as being below the high watermark.
@@ -291,12 +368,12 @@ impl Producers {
         if let Some(first_offset) = producer.transaction_start {
             self.open.insert(first_offset, producer_id);
         }
-        self.entries.insert(producer_id, Box::new(producer));
+        *self.entries.get_or_insert(producer_id) = producer;
     }
 
     /// Undoes a producer's last append after a rollback. `before` is its state before that append.
     pub fn roll_back(&mut self, producer_id: i64, before: Option<Producer>) {
-        if let Some(now) = self.entries.remove(&producer_id)
+        if let Some(now) = self.entries.remove(producer_id)
             && let Some(first_offset) = now.transaction_start
         {
             self.open.remove(&first_offset);
@@ -314,7 +391,7 @@ impl Producers {
         let mut producers = Self::default();
         for entry in entries {
             let producer = Producer::from(entry);
-            if !producer.is_expired(now_ms, expiry_ms) {
+            if !producers.is_expired(&producer, now_ms, expiry_ms) {
                 producers.restore(entry.producer_id, producer);
             }
         }
@@ -333,11 +410,14 @@ impl Producers {
         let mut idle: Vec<(i64, i64)> = self
             .iter()
             .filter(|(_, producer)| producer.transaction_start.is_none())
-            .map(|(id, producer)| (producer.last_activity_ms(), id))
+            .map(|(id, producer)| (self.last_activity_ms(producer), id))
             .collect();
-        idle.sort_unstable();
-        for (_, id) in idle.into_iter().take(PRODUCERS_MAX / 16) {
-            self.entries.remove(&id);
+        let count = PRODUCERS_MAX / 16;
+        if idle.len() > count {
+            idle.select_nth_unstable(count);
+        }
+        for (_, id) in idle.into_iter().take(count) {
+            self.entries.remove(id);
         }
     }
 }
@@ -404,14 +484,6 @@ impl Producer {
             self.epoch = epoch;
             self.window = Window::default();
         }
-    }
-
-    fn is_expired(&self, now_ms: i64, expiry_ms: i64) -> bool {
-        self.transaction_start.is_none() && now_ms.saturating_sub(self.last_activity_ms()) >= expiry_ms
-    }
-
-    fn last_activity_ms(&self) -> i64 {
-        if self.last_write_ms < 0 { self.last_timestamp } else { self.last_write_ms }
     }
 }
 

@@ -41,12 +41,14 @@
 //!
 //! Producer state comes from the catalogue or the newest snapshot, plus the batches after it. It is used only
 //! if all those batches still exist. Indexes come from their files, as far as the batches confirm them. With
-//! a catalogue, nothing below the recovery point is read, and index entries missing there are rebuilt later.
+//! a catalogue, nothing below the recovery point is read except for the producers that the entry omits, and
+//! index entries missing there are rebuilt later.
 //! Without one (the directory was written by Apache Kafka, or the catalogue was lost), the last segment is
 //! read in full, as Kafka does, and of every other segment only the part that its index does not cover. An
 //! entry with a recovery offset but no segments represents Kafka's own recovery point checkpoint.
 
 mod listing;
+mod producers;
 mod report;
 mod retries;
 pub(crate) mod scan;
@@ -68,12 +70,10 @@ use crate::catalogue::{self, Entry};
 use crate::checkpoint::{parse_epochs, parse_partition_metadata, read_small_file};
 use crate::config::LogConfig;
 use crate::disk::Disk;
-use crate::format::{
-    Corruption, LEADER_EPOCHS, PARTITION_METADATA, SNAPSHOT_BYTES_MAX, SegmentFile, segment_file_name,
-};
+use crate::format::{Corruption, LEADER_EPOCHS, PARTITION_METADATA, SegmentFile, segment_file_name};
 use crate::leader_epochs::LeaderEpochs;
 use crate::log_identity::LogIdentity;
-use crate::producers::{Producers, decode_snapshot};
+use crate::producers::Producers;
 use crate::segment::Segment;
 use crate::segment::index_files::read_aborted;
 
@@ -85,6 +85,8 @@ pub(crate) struct Recovered {
     pub(crate) end_offset: i64,
     pub(crate) has_tiered_marker: bool,
     pub(crate) producers: Producers,
+    /// That of the newest producer snapshot, or 0.
+    pub(crate) snapshot_offset: i64,
     pub(crate) epochs: LeaderEpochs,
     /// Segments entirely below the log start offset, which are pending deletion.
     pub(crate) pending_deletion: VecDeque<i64>,
@@ -214,38 +216,6 @@ impl Recovery<'_> {
         Ok(LeaderEpochs::new(parse_epochs(&bytes).map_err(|corruption| corruption.at(&path))?))
     }
 
-    /// Loads the newest producer state not tried yet. Returns the snapshot's offset if it came from a
-    /// snapshot.
-    async fn load_producers(
-        &mut self,
-        snapshots: &mut BTreeSet<i64>,
-        listing: &Listing<'_>,
-    ) -> Result<Option<i64>, Error> {
-        if let Some(known) = self.known.filter(|_| self.trusts_catalogue) {
-            self.producers = known.producers();
-            self.replay_from = known.recovery.offset;
-            return Ok(None);
-        }
-        let first = listing.logs.keys().next().copied().unwrap_or(0);
-        // An older snapshot would miss the batches that were deleted after it.
-        while let Some(offset) = snapshots.pop_last().filter(|offset| *offset >= first) {
-            let path = self.path(offset, SegmentFile::Snapshot);
-            let bytes = match read_small_file(self.disk, &path, SNAPSHOT_BYTES_MAX).await {
-                Err(Error::Corrupt { .. }) => continue,
-                read => read?.unwrap_or_default(),
-            };
-            // Skip a corrupt snapshot. An older one only makes recovery take longer.
-            let Ok(entries) = decode_snapshot(&bytes) else { continue };
-            self.producers = Producers::from_snapshot(&entries, self.now_ms, i64::MAX);
-            self.load_recent_batches(offset, listing).await?;
-            self.replay_from = offset;
-            return Ok(Some(offset));
-        }
-        self.producers.clear();
-        self.replay_from = first;
-        Ok(None)
-    }
-
     async fn finish(mut self, listing: &Listing<'_>) -> Result<Recovered, Error> {
         let end_offset = self.end_offset();
         let first = self.segments.first().map_or(end_offset, |segment| segment.base_offset);
@@ -266,6 +236,7 @@ impl Recovery<'_> {
             end_offset,
             has_tiered_marker: listing.has_tiered_marker,
             producers: self.producers,
+            snapshot_offset: listing.snapshots.range(..=end_offset).next_back().copied().unwrap_or(0),
             epochs: self.epochs,
             pending_deletion: listing.pending_deletion.clone(),
             truncations: self.truncations,
@@ -291,7 +262,7 @@ impl Recovery<'_> {
     async fn remove_stray_snapshots(&self, snapshots: &BTreeSet<i64>, end_offset: i64) -> Result<(), Error> {
         let newest = snapshots.range(..=end_offset).next_back();
         for offset in snapshots {
-            let has_segment = self.segments.iter().any(|segment| segment.base_offset == *offset);
+            let has_segment = self.segments.binary_search_by_key(offset, |it| it.base_offset).is_ok();
             if has_segment || Some(offset) == newest {
                 continue;
             }

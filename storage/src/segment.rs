@@ -27,6 +27,7 @@ use crate::batch_info::BatchInfo;
 use crate::config::LogConfig;
 use crate::disk::{BLOCK_BYTES, File};
 use crate::format::{OFFSET_INDEX_ENTRY_BYTES, SEGMENT_BYTES_MAX, TIME_INDEX_ENTRY_BYTES, bytes_at};
+use crate::producers::Producers;
 
 pub(crate) struct Segment {
     pub(crate) base_offset: i64,
@@ -76,7 +77,7 @@ pub(crate) struct OpenSegment {
     pub(crate) on_disk: OnDisk,
     pub(crate) preallocation: Preallocation,
     /// The producer snapshot for the base offset, until it has been written to its file.
-    pub(crate) snapshot: Option<Vec<u8>>,
+    pub(crate) snapshot: Option<Box<Producers>>,
     /// The number of bytes covered by the index files on disk.
     pub(crate) indexed_bytes: u32,
     /// The number of aborted transactions saved in the `.txnindex` file.

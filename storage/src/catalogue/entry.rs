@@ -9,6 +9,9 @@ use crate::format::SEGMENT_BYTES_MAX;
 use crate::producers::{Producer, Producers, Sequence};
 use crate::segment::info::SegmentInfo;
 
+/// No producer has this id. [`Entry`] is released, so it cannot get a field for the purpose.
+const OMITTED_PRODUCERS_ID: i64 = -1;
+
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 pub struct Entry {
     pub topic: String,
@@ -23,7 +26,8 @@ pub struct Entry {
     /// Length of the active segment's file, including preallocated space.
     pub physical_bytes: u64,
     pub epochs: Vec<Epoch>,
-    /// Producer state at the recovery point, so that recovery need not read anything below it.
+    /// Producer state at the recovery point, so that recovery need not read anything below it. A log with
+    /// many producers omits most, and its list then starts with the producer id -1. Its snapshots have them.
     pub producers: Vec<ProducerState>,
 }
 
@@ -139,9 +143,23 @@ impl Entry {
         self.producers = producers.iter().map(|(id, producer)| ProducerState::of(id, producer)).collect();
     }
 
+    /// `listed` must include every producer with an open transaction.
+    pub(crate) fn omit_producers_except<'a>(
+        &mut self,
+        listed: impl IntoIterator<Item = (i64, &'a Producer)>,
+    ) {
+        self.producers = vec![ProducerState::of(OMITTED_PRODUCERS_ID, &Producer::default())];
+        self.producers.extend(listed.into_iter().map(|(id, producer)| ProducerState::of(id, producer)));
+    }
+
+    pub(crate) fn omits_producers(&self) -> bool {
+        self.producers.first().is_some_and(|first| first.producer_id == OMITTED_PRODUCERS_ID)
+    }
+
+    /// The producers that the entry lists.
     pub fn producers(&self) -> Producers {
         let mut producers = Producers::default();
-        for saved in &self.producers {
+        for saved in &self.producers[usize::from(self.omits_producers())..] {
             producers.restore(saved.producer_id, saved.producer());
         }
         producers

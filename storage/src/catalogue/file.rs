@@ -7,13 +7,17 @@
 //! frame    bytes 4 (of what follows, without padding), checksum 4 (of length and payload), 8 unused,
 //!          payload (rkyv), padding to 16
 //! ```
-//! All numbers are little-endian.
+//! All numbers are little-endian. In version 2, [`Amendment`]s may follow the frames that the header counts.
+//! They are frames whose unused bytes hold the log's first base offset, and are covered by the checksum.
+
+use std::collections::BTreeMap;
 
 use protocol::crc32c::crc32c;
 use protocol::ids::Uuid;
 use rkyv::rancor;
 use rkyv::util::AlignedVec;
 
+use super::amendment::Amendment;
 use super::entry::{ArchivedEntry, Entry};
 use crate::format::{CATALOGUE_MAGIC, CATALOGUE_VERSION, Corruption, bytes_at};
 
@@ -63,11 +67,21 @@ pub fn parse_file_name(name: &str) -> Option<u32> {
 
 impl Frame {
     pub fn new(entry: &Entry) -> Self {
+        Self::encode(entry, 0)
+    }
+
+    #[doc(hidden)]
+    pub fn amending(amendment: &Amendment) -> Self {
+        Self::encode(&amendment.entry, amendment.first_offset)
+    }
+
+    fn encode(entry: &Entry, first_offset: i64) -> Self {
         let payload = rkyv::to_bytes::<rancor::Panic>(entry).expect("serializing to memory cannot fail");
         let mut frame = Vec::with_capacity((FRAME_HEADER_BYTES + payload.len()).next_multiple_of(ALIGNMENT));
         let len = u32::try_from(payload.len()).expect("an entry's length fits in u32");
         frame.extend(len.to_le_bytes());
-        frame.extend([0; FRAME_HEADER_BYTES - 4]);
+        frame.extend([0; 4]);
+        frame.extend(first_offset.to_le_bytes());
         frame.extend_from_slice(&payload);
         let crc = frame_crc(&frame);
         frame[4..8].copy_from_slice(&crc.to_le_bytes());
@@ -115,7 +129,8 @@ pub fn decode(bytes: &[u8], directory_id: Uuid) -> Result<Decoded, Corruption> {
     }
     let mut decoded = Decoded { header, entries: Vec::new(), damage: None };
     let mut at = HEADER_BYTES;
-    while at < bytes.len() {
+    let may_be_amended = decoded.header.seal.is_none();
+    while at < bytes.len() && !(may_be_amended && decoded.entries.len() == count as usize) {
         match decode_frame(&bytes[at..]) {
             Ok((entry, length)) => {
                 decoded.entries.push(entry);
@@ -130,8 +145,29 @@ pub fn decode(bytes: &[u8], directory_id: Uuid) -> Result<Decoded, Corruption> {
     if decoded.entries.len() as u64 != u64::from(count) || (at - HEADER_BYTES) as u64 != frame_bytes {
         let found = format!("found {} partitions, but the header announced {count}", decoded.entries.len());
         decoded.damage = Some(Corruption::new(at, found));
+    } else if at < bytes.len() {
+        amend(&mut decoded.entries, &bytes[at..]);
+        decoded.entries.retain(|entry| entry.find_inconsistency().is_none());
     }
     Ok(decoded)
+}
+
+/// Stops at the first invalid amendment, because a crash may tear them. The entries are then merely older.
+fn amend(entries: &mut Vec<Entry>, mut bytes: &[u8]) {
+    let key = |entry: &Entry| (entry.topic.clone(), entry.partition);
+    let mut places: BTreeMap<_, _> = entries.iter().map(key).zip(0..).collect();
+    while let Ok((entry, length)) = decode_frame(bytes) {
+        let at = *places.entry(key(&entry)).or_insert(entries.len());
+        let (amendment, mut new) =
+            (Amendment::new(i64::from_le_bytes(bytes_at(bytes, 8)), entry), Entry::default());
+        if !amendment.apply(entries.get_mut(at).unwrap_or(&mut new)) {
+            return;
+        }
+        if at == entries.len() {
+            entries.push(new);
+        }
+        bytes = &bytes[length..];
+    }
 }
 
 fn decode_header(bytes: &[u8]) -> Result<(Header, u32, u64), Corruption> {
@@ -143,7 +179,7 @@ fn decode_header(bytes: &[u8]) -> Result<(Header, u32, u64), Corruption> {
     if bytes[..8] != CATALOGUE_MAGIC {
         return Err(Corruption::new(0, "not a catalogue file (wrong magic number)"));
     }
-    if int(8) != CATALOGUE_VERSION {
+    if !(1..=CATALOGUE_VERSION).contains(&int(8)) {
         return Err(Corruption::new(
             8,
             format!("unsupported catalogue version {}, expected {CATALOGUE_VERSION}", int(8)),
@@ -191,10 +227,10 @@ fn decode_frame(bytes: &[u8]) -> Result<(Entry, usize), String> {
     }
 }
 
-/// Checksum of the length and the payload. It skips the header bytes between them, which hold the checksum
-/// itself.
+/// Checksum of the length, the payload and the first base offset. An offset of 0 adds nothing, as in version 1.
 fn frame_crc(frame: &[u8]) -> u32 {
-    crc32c(&frame[FRAME_HEADER_BYTES..]) ^ crc32c(&frame[..4])
+    let of_offset = crc32c(&frame[8..FRAME_HEADER_BYTES]) ^ crc32c(&[0; 8]);
+    crc32c(&frame[FRAME_HEADER_BYTES..]) ^ crc32c(&frame[..4]) ^ of_offset
 }
 
 const NAME: &str = "millstream-catalogue-";

@@ -216,7 +216,8 @@ impl State {
         self.first_open = self.first_open.min(self.segments.len());
         let mut segment = Segment::fresh(base_offset, config, now_ms);
         // Take the producer snapshot for this base offset now, because the state keeps changing.
-        segment.open.as_mut().expect("a new segment is open").snapshot = Some(self.producers.to_snapshot());
+        segment.open.as_mut().expect("a new segment is open").snapshot =
+            Some(Box::new(self.producers.clone()));
         self.segments.push(segment);
     }
 

@@ -130,8 +130,8 @@ impl Log {
     /// The producer snapshot for a segment's base offset, unless it is missing or corrupt.
     pub(super) async fn stored_snapshot(&self, offset: i64) -> Result<Option<Vec<u8>>, Error> {
         let unsaved = self.state.borrow().segment(offset).and_then(|it| it.open.as_ref()?.snapshot.clone());
-        if unsaved.is_some() {
-            return Ok(unsaved);
+        if let Some(producers) = unsaved {
+            return Ok(Some(producers.to_snapshot()));
         }
         match read_small_file(&*self.disk, &self.path(offset, SegmentFile::Snapshot), SNAPSHOT_BYTES_MAX)
             .await

@@ -1,7 +1,5 @@
-//! Advancing the log start offset, checkpointing, closing and deleting a log.
+//! Advancing the log start offset, closing and deleting a log.
 
-use std::io;
-use std::num::NonZero;
 use std::rc::Rc;
 
 use protocol::ids::Uuid;
@@ -9,13 +7,12 @@ use protocol::ids::Uuid;
 use super::activity::Activity;
 use super::{Log, State};
 use crate::Error;
-use crate::catalogue::{self, Entry, RecoveryPoint};
-use crate::checkpoint::{EpochStart, print_epochs, write_atomically};
+use crate::catalogue::{self, Entry};
+use crate::checkpoint::{print_epochs, write_atomically};
 use crate::data_dir::{PartitionDirState, suffixed_dir_name};
 use crate::disk::LocalFuture;
 use crate::format::{LEADER_EPOCHS, SegmentFile};
 use crate::partition_dir::{self, Removal};
-use crate::producers::Producers;
 use crate::segment::{MaxTimestamp, OnDisk, Segment};
 
 impl Log {
@@ -41,16 +38,6 @@ impl Log {
         Ok(offset)
     }
 
-    /// Returns a catalogue entry for the data that is on stable storage now. The entry is not clean, since a
-    /// crash may follow. [`Self::maintain`] then saves the aborted transactions that the entry counts; a
-    /// crash before that only slows down the next open.
-    pub fn checkpoint(&self) -> Entry {
-        if let Some(open) = &mut self.state.borrow_mut().active_mut().open {
-            open.aborted_due = open.indexes.aborted.entries().len();
-        }
-        self.entry(false)
-    }
-
     /// Makes everything durable and leaves the files as Kafka would: truncated to their content, with
     /// indexes, leader epochs and a producer snapshot. The log accepts no more appends. Returns a clean
     /// catalogue entry.
@@ -64,7 +51,7 @@ impl Log {
             log.release_lease(|_| true).await.inspect_err(|error| log.fence(error))?;
             log.remove_all_deleted().await.inspect_err(|error| log.fence(error))?;
             log.write_files_on_close().await.inspect_err(|error| log.fence(error))?;
-            let entry = log.entry(true);
+            let entry = log.entry(true, i64::MIN);
             log.fence(&Error::Fenced("the log was closed".to_owned()));
             Ok(entry)
         })
@@ -118,24 +105,6 @@ impl Log {
         self.write_indexes(base_offset, i64::MAX).await
     }
 
-    /// Kafka: write a producer snapshot at the log end offset, so that the next startup replays nothing.
-    async fn save_last_snapshot(&self) -> Result<(), Error> {
-        let (end_offset, snapshot, stray) = {
-            let state = self.state.borrow();
-            (state.end.offset(), state.producers.to_snapshot(), state.stray_snapshot.map(NonZero::get))
-        };
-        self.write_snapshot(end_offset, snapshot).await?;
-        let Some(stray) = stray.filter(|stray| *stray != end_offset) else { return Ok(()) };
-        if self.state.borrow().segment(stray).is_some() {
-            return Ok(());
-        }
-        let path = self.path(stray, SegmentFile::Snapshot);
-        match self.disk.remove(&path).await {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Error::io(&path, error)),
-            _ => Ok(()),
-        }
-    }
-
     pub(super) fn is_untouched(&self, base_offset: i64) -> bool {
         let state = self.state.borrow();
         let open = state.segment(base_offset).and_then(|segment| segment.open.as_ref());
@@ -173,40 +142,6 @@ impl Log {
         self.cache.evict_log(&self.tails, &self.windows);
         self.clear_read_ahead();
         Ok(removal)
-    }
-
-    fn entry(&self, is_clean: bool) -> Entry {
-        let state = self.state.borrow();
-        let mut entry = Entry {
-            topic: self.dir.topic.clone(),
-            partition: self.dir.partition,
-            topic_id: self.dir.topic_id.0,
-            log_start_offset: state.start.offset(),
-            is_clean,
-            ..Entry::default()
-        };
-        if !state.is_on_disk() {
-            if state.deletions.has_unsynced() {
-                // None of the log's data is known to be durable.
-                entry.log_start_offset = 0;
-            } else {
-                entry.recovery.offset = state.start.local();
-            }
-            entry.set_epochs(state.epochs.entries());
-            return entry;
-        }
-        state.describe_segments(&mut entry);
-        let offset = entry.recovery.offset;
-        // The in-memory start offset may be beyond the data that survives a power loss.
-        entry.log_start_offset = state.start.offset().min(offset);
-        let epochs: Vec<EpochStart> =
-            state.epochs.entries().iter().filter(|epoch| epoch.start_offset <= offset).copied().collect();
-        entry.set_epochs(&epochs);
-        match state.producers_before(offset) {
-            Some(producers) => entry.set_producers(&producers),
-            None => entry.set_producers(&state.producers),
-        }
-        entry
     }
 }
 
@@ -249,48 +184,10 @@ impl State {
             (open.durable, open.synced) = (written, written);
         }
     }
-
-    /// Adds the segments to `entry`, up to and including the fsynced part of the first one that is not fully
-    /// fsynced.
-    fn describe_segments(&self, entry: &mut Entry) {
-        let unsynced = self.segments.iter().position(|segment| {
-            segment.open.as_ref().is_some_and(|open| open.synced.end.position < segment.bytes)
-        });
-        let last = unsynced.unwrap_or(self.segments.len() - 1);
-        // A segment without a file is omitted, unless it is the only record of where the log continues.
-        let has_file = |segment: &Segment| {
-            segment.open.as_ref().is_none_or(|open| !matches!(open.on_disk, OnDisk::NotCreated))
-        };
-        let last = (0..=last).rev().find(|at| has_file(&self.segments[*at])).unwrap_or(0);
-        for (at, segment) in self.segments[..=last].iter().enumerate() {
-            let next = self.segments.get(at + 1).map(|next| next.base_offset);
-            entry.segments.push(segment.describe(next));
-        }
-        let recovery = &self.segments[last];
-        let described = &entry.segments[last];
-        entry.recovery = RecoveryPoint {
-            offset: described.next_offset,
-            position: described.bytes,
-            max_timestamp: described.max_timestamp,
-        };
-        entry.physical_bytes =
-            recovery.open.as_ref().map_or(0, |open| open.preallocation.reserved).max(described.bytes.into());
-    }
-
-    /// The producer state without the batches from `offset` on, or `None` if no such batch affected it.
-    fn producers_before(&self, offset: i64) -> Option<Producers> {
-        let mut later = self.undo.iter().rev().take_while(|undo| undo.last_offset >= offset).peekable();
-        later.peek()?;
-        let mut producers = self.producers.clone();
-        for undo in later {
-            producers.roll_back(undo.producer_id, undo.before.clone());
-        }
-        Some(producers)
-    }
 }
 
 impl Segment {
-    fn describe(&self, next: Option<i64>) -> catalogue::Segment {
+    pub(super) fn describe(&self, next: Option<i64>) -> catalogue::Segment {
         let described = |bytes: u32, next_offset: i64, latest: MaxTimestamp| catalogue::Segment {
             base_offset: self.base_offset,
             bytes,

@@ -31,6 +31,7 @@ pub(super) enum MaintenanceJob {
     SaveTieredMarker,
     SaveEpochs,
     SaveSnapshot(i64),
+    SaveInterimSnapshot,
     FillIndexes(i64),
     SaveAborted(i64),
     Seal(i64),
@@ -58,6 +59,7 @@ impl MaintenanceJob {
             | Self::SaveStart
             | Self::SaveTieredMarker
             | Self::SaveEpochs
+            | Self::SaveInterimSnapshot
             | Self::RenameDeleted
             | Self::WriteLastTail
             | Self::Sync => None,
@@ -135,6 +137,7 @@ impl Log {
             MaintenanceJob::SaveStart => self.write_start().await,
             MaintenanceJob::SaveTieredMarker => self.save_tiered_marker().await,
             MaintenanceJob::SaveEpochs => self.save_epochs().await,
+            MaintenanceJob::SaveInterimSnapshot => self.save_interim_snapshot().await,
             MaintenanceJob::SaveSnapshot(base_offset) => self.save_snapshot(base_offset).await,
             MaintenanceJob::FillIndexes(base_offset) => self.fill_indexes(base_offset).await,
             MaintenanceJob::SaveAborted(base_offset) => self.save_aborted(base_offset).await,
@@ -209,21 +212,6 @@ impl Log {
         saved
     }
 
-    /// Writes the producer snapshot for a segment's base offset.
-    pub(super) async fn save_snapshot(&self, base_offset: i64) -> Result<(), Error> {
-        let snapshot = {
-            let state = self.state.borrow();
-            let open = state.segment(base_offset).and_then(|segment| segment.open.as_ref());
-            open.and_then(|open| open.snapshot.clone())
-        };
-        let Some(snapshot) = snapshot else { return Ok(()) };
-        self.write_snapshot(base_offset, snapshot).await?;
-        if let Some(open) = self.state.borrow_mut().open_mut(base_offset) {
-            open.snapshot = None;
-        }
-        Ok(())
-    }
-
     /// Builds the index entries for the range that recovery skipped. Corruption found here is left for a
     /// reader to report.
     pub(super) async fn fill_indexes(&self, base_offset: i64) -> Result<(), Error> {
@@ -255,7 +243,7 @@ impl Log {
 
     /// Writes the aborted transaction index. It cannot be rebuilt from the data after the recovery point, so
     /// it is saved whenever that point moves.
-    async fn save_aborted(&self, base_offset: i64) -> Result<(), Error> {
+    pub(super) async fn save_aborted(&self, base_offset: i64) -> Result<(), Error> {
         let saved = {
             let state = self.state.borrow();
             let open = state.segment(base_offset).and_then(|segment| segment.open.as_ref());
@@ -375,6 +363,9 @@ impl State {
                 })
             })
             .or_else(|| first(MaintenanceJob::Seal, &is_rolled))
+            .or_else(|| {
+                job(MaintenanceJob::SaveInterimSnapshot, self.snapshots.is_due() && self.is_on_disk())
+            })
             .or_else(|| job(MaintenanceJob::SaveIndexes(active.base_offset), active.needs_index_files()))
     }
 
@@ -446,7 +437,7 @@ impl Segment {
         self.open.as_ref().map(|open| open.synced.end)
     }
 
-    fn aborted_unsaved(&self) -> usize {
+    pub(super) fn aborted_unsaved(&self) -> usize {
         let Some(open) = self.open.as_ref().filter(|open| matches!(open.on_disk, OnDisk::Ready(_))) else {
             return 0;
         };

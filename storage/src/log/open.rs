@@ -2,7 +2,6 @@
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::VecDeque;
-use std::num::NonZero;
 use std::rc::Rc;
 
 use super::activity::Activities;
@@ -10,26 +9,29 @@ use super::commit::CommitState;
 use super::deferred::Pauses;
 use super::deletions::Deletions;
 use super::end_offsets::EndOffsets;
+use super::snapshots::Snapshots;
 use super::start_offsets::StartOffsets;
 use super::waiters::Waiters;
 use super::{Log, LogConfig, LogIdentity, RareState, State, files};
-use crate::Error;
 use crate::cache::{ChunkList, TailCache};
 use crate::catalogue::{self, Entry};
 use crate::checkpoint::read_small_file;
 use crate::disk::{BLOCK_BYTES, Disk, LocalFuture};
-use crate::format::TIERED;
+use crate::format::{SegmentFile, TIERED, segment_file_name};
 use crate::leader_epochs::LeaderEpochs;
 use crate::producers::Producers;
 use crate::recovery::{Recovered, recover, truncation};
 use crate::segment::tail::BatchBoundary;
 use crate::segment::{Mark, MaxTimestamp, OnDisk, Segment};
+use crate::{Error, snapshot_file};
 
 impl Log {
     /// Opens a log, or creates an empty one. `known` is its catalogue entry. A clean entry is trusted without
     /// disk access, so pass one only if nothing was appended since it was created. With any other entry,
     /// recovery skips the data below the recovery point. An entry without segments but with a recovery offset
     /// or log start offset represents Kafka's checkpoint files.
+    ///
+    /// A log with many producers reads their snapshot even if its entry is clean.
     ///
     /// A log that has never been appended to has no files and no directory, unless [`Self::create_directory`]
     /// is called.
@@ -69,7 +71,8 @@ impl Log {
         Box::pin(async move {
             // Ignore the entry of a deleted topic that had the same name.
             let is_same_topic = |known: &Entry| dir.topic_id.is_zero() || known.topic_id == dir.topic_id.0;
-            let known = known.filter(is_same_topic);
+            let mut known = known.filter(is_same_topic);
+            let snapshot = read_omitted_producers(&*disk, &dir, known.as_mut()).await?;
             let known = match known {
                 Some(known) if !known.is_clean => {
                     Some(truncation::trusted_entry(&*disk, &dir.directory(), known).await?)
@@ -77,7 +80,7 @@ impl Log {
                 known => known,
             };
             let mut state = match &known {
-                Some(known) if known.is_clean => State::from_clean(known, &config, now_ms),
+                Some(known) if known.is_clean => State::from_clean(known, snapshot, &config, now_ms),
                 known => {
                     let recovered = recover(&*disk, &dir, &config, known.as_ref(), is_tiered, now_ms).await?;
                     match recovered {
@@ -92,7 +95,7 @@ impl Log {
             if is_tiered {
                 state.start.set_tiered(true);
             }
-            state.producers.reset_idle_times(now_ms);
+            state.producers.record_opening(now_ms);
             let is_recovered = state.has_directory && known.is_none_or(|known| !known.is_clean);
             let log = Rc::new(Self {
                 disk,
@@ -114,6 +117,19 @@ impl Log {
             Ok(log)
         })
     }
+}
+
+/// Reads the snapshot that a clean entry relies on. If that is missing or corrupt, the log needs recovery.
+async fn read_omitted_producers(
+    disk: &dyn Disk,
+    dir: &LogIdentity,
+    known: Option<&mut Entry>,
+) -> Result<Option<Producers>, Error> {
+    let Some(known) = known.filter(|it| it.is_clean && it.omits_producers()) else { return Ok(None) };
+    let name = segment_file_name(known.recovery.offset, SegmentFile::Snapshot);
+    let snapshot = snapshot_file::read(disk, &format!("{}/{name}", dir.directory())).await?;
+    known.is_clean = snapshot.is_some();
+    Ok(snapshot)
 }
 
 fn first_offset(known: &Entry) -> i64 {
@@ -140,13 +156,13 @@ impl State {
             deletions: Deletions::default(),
             pauses: Pauses::default(),
             readers: files::Readers::default(),
-            stray_snapshot: None,
+            snapshots: Snapshots::default(),
             write_cache: None,
             rare: None,
         }
     }
 
-    fn from_clean(known: &Entry, config: &LogConfig, now_ms: i64) -> Self {
+    fn from_clean(known: &Entry, snapshot: Option<Producers>, config: &LogConfig, now_ms: i64) -> Self {
         let Some((active, sealed)) = known.segments.split_last() else {
             return Self {
                 epochs: LeaderEpochs::new(known.epochs()),
@@ -158,16 +174,22 @@ impl State {
             sealed.iter().map(|segment| Segment::sealed(segment.base_offset, segment.bytes, latest(segment))),
         );
         segments.push(unopened_active_segment(active, config, now_ms));
+        let (mut producers, mut snapshots) =
+            (known.producers(), Snapshots::at(active.next_offset, active.bytes));
+        if let Some(mut all) = snapshot {
+            snapshots.record_content(&all);
+            all.overlay(&producers);
+            producers = all;
+        }
         Self {
             first_open: segments.len() - 1,
             segments,
             start: StartOffsets::at(known.log_start_offset.min(active.next_offset)),
             end: EndOffsets::at(active.next_offset),
-            producers: known.producers(),
+            producers,
             epochs: LeaderEpochs::new(known.epochs()),
             has_directory: true,
-            stray_snapshot: NonZero::new(active.next_offset)
-                .filter(|offset| offset.get() != active.base_offset),
+            snapshots,
             ..Self::empty(0, config, now_ms)
         }
     }
@@ -200,6 +222,7 @@ impl State {
             start: StartOffsets::stored(start_offset, first, end_offset, has_tiered_marker),
             end: EndOffsets::at(end_offset),
             producers: recovered.producers,
+            snapshots: Snapshots::at(recovered.snapshot_offset, 0),
             epochs: recovered.epochs,
             epochs_changed: true,
             has_directory: true,

@@ -312,7 +312,7 @@ impl State {
         self.undo.clear();
         self.deletions.reload(read.deletions.pending());
         self.readers = read.readers;
-        self.stray_snapshot = None;
+        self.snapshots = read.snapshots;
     }
 }
 

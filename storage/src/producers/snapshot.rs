@@ -22,7 +22,7 @@ pub struct SnapshotEntry {
 }
 
 impl SnapshotEntry {
-    pub(super) fn of(producer_id: i64, producer: &Producer) -> Self {
+    pub(crate) fn of(producer_id: i64, producer: &Producer) -> Self {
         let none = Sequence { last_sequence: -1, offset_delta: 0, last_offset: -1, timestamp: -1 };
         let last = producer.last_batch().copied().unwrap_or(none);
         Self {
@@ -53,26 +53,39 @@ impl From<&SnapshotEntry> for Producer {
 
 pub fn encode_snapshot(entries: &[SnapshotEntry]) -> Vec<u8> {
     let mut out = Vec::with_capacity(SNAPSHOT_HEADER_BYTES + entries.len() * SNAPSHOT_ENTRY_BYTES);
-    out.extend(SNAPSHOT_VERSION.to_be_bytes());
-    out.extend([0; 4]);
-    let count = i32::try_from(entries.len()).expect("the producer count fits in i32");
-    out.extend(count.to_be_bytes());
-    for entry in entries {
-        out.extend(entry.producer_id.to_be_bytes());
-        out.extend(entry.epoch.to_be_bytes());
-        out.extend(entry.last_sequence.to_be_bytes());
-        out.extend(entry.last_offset.to_be_bytes());
-        out.extend(entry.offset_delta.to_be_bytes());
-        out.extend(entry.timestamp.to_be_bytes());
-        out.extend(entry.coordinator_epoch.to_be_bytes());
-        out.extend(entry.transaction_start.to_be_bytes());
-    }
-    let crc = crc32c(&out[CHECKED_FROM..]);
-    out[2..CHECKED_FROM].copy_from_slice(&crc.to_be_bytes());
+    out.resize(SNAPSHOT_HEADER_BYTES, 0);
+    entries.iter().for_each(|entry| encode_entry(entry, &mut out));
+    fill_header(&mut out);
     out
 }
 
+pub(crate) fn encode_entry(entry: &SnapshotEntry, out: &mut Vec<u8>) {
+    out.extend(entry.producer_id.to_be_bytes());
+    out.extend(entry.epoch.to_be_bytes());
+    out.extend(entry.last_sequence.to_be_bytes());
+    out.extend(entry.last_offset.to_be_bytes());
+    out.extend(entry.offset_delta.to_be_bytes());
+    out.extend(entry.timestamp.to_be_bytes());
+    out.extend(entry.coordinator_epoch.to_be_bytes());
+    out.extend(entry.transaction_start.to_be_bytes());
+}
+
+/// Fills in the header of a snapshot that has all its entries.
+pub(crate) fn fill_header(out: &mut [u8]) {
+    let count = (out.len() - SNAPSHOT_HEADER_BYTES) / SNAPSHOT_ENTRY_BYTES;
+    let count = i32::try_from(count).expect("the producer count fits in i32");
+    out[..2].copy_from_slice(&SNAPSHOT_VERSION.to_be_bytes());
+    out[CHECKED_FROM..SNAPSHOT_HEADER_BYTES].copy_from_slice(&count.to_be_bytes());
+    let crc = crc32c(&out[CHECKED_FROM..]);
+    out[2..CHECKED_FROM].copy_from_slice(&crc.to_be_bytes());
+}
+
 pub fn decode_snapshot(bytes: &[u8]) -> Result<Vec<SnapshotEntry>, Corruption> {
+    Ok(check_snapshot(bytes)?.chunks_exact(SNAPSHOT_ENTRY_BYTES).map(decode_entry).collect())
+}
+
+/// Returns the encoded entries of a valid snapshot.
+pub(crate) fn check_snapshot(bytes: &[u8]) -> Result<&[u8], Corruption> {
     if bytes.len() < SNAPSHOT_HEADER_BYTES {
         return Err(Corruption::new(bytes.len(), "producer snapshot is truncated"));
     }
@@ -100,10 +113,10 @@ pub fn decode_snapshot(bytes: &[u8]) -> Result<Vec<SnapshotEntry>, Corruption> {
             format!("{count} entries do not match a size of {} bytes", entries.len()),
         ));
     }
-    Ok(entries.chunks_exact(SNAPSHOT_ENTRY_BYTES).map(decode_entry).collect())
+    Ok(entries)
 }
 
-fn decode_entry(bytes: &[u8]) -> SnapshotEntry {
+pub(crate) fn decode_entry(bytes: &[u8]) -> SnapshotEntry {
     SnapshotEntry {
         producer_id: i64::from_be_bytes(bytes_at(bytes, 0)),
         epoch: i16::from_be_bytes(bytes_at(bytes, 8)),

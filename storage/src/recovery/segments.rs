@@ -66,7 +66,7 @@ impl Recovery<'_> {
         for ((base_offset, len), next) in listing.logs.iter().zip(nexts) {
             let listed = ListedSegment { base_offset: *base_offset, len: *len, next };
             let catalogued = self.catalogued_segments();
-            let at = catalogued.iter().position(|segment| segment.base_offset == *base_offset);
+            let at = catalogued.binary_search_by_key(base_offset, |segment| segment.base_offset).ok();
             match at.filter(|at| at + 1 < catalogued.len()) {
                 Some(at) => {
                     let is_indexed = listing.indexed.contains(base_offset);
@@ -116,7 +116,7 @@ impl Recovery<'_> {
         let file = self.open(&path).await?;
         // Snapshot the producer state before this segment's first batch, if it is known.
         let is_known = !self.segments.is_empty() && listed.base_offset >= self.replay_from;
-        let snapshot = is_known.then(|| self.producers.to_snapshot());
+        let snapshot = is_known.then(|| Box::new(self.producers.clone()));
         let (scanned, indexed) = self.scan(&file, &path, listed, len).await?;
         match listed.next {
             Some(next) => self.check_end(&*file, &path, &scanned, next).await?,

@@ -3,6 +3,7 @@
 
 mod append_read;
 mod arbitrary_bytes;
+mod checkpoints;
 mod commit_log;
 mod compaction;
 mod compat;

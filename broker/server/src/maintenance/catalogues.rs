@@ -1,5 +1,5 @@
 //! Catalogues: a summary of this core's logs in each log directory, so that startup reads one file per core
-//! instead of every partition directory. They are read at startup, rewritten periodically and sealed at a
+//! instead of every partition directory. They are read at startup, amended periodically and sealed at a
 //! clean shutdown.
 
 use std::collections::HashSet;
@@ -10,10 +10,10 @@ use cluster::metadata::topics::directory;
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use storage::Error;
-use storage::catalogue::{self, Frame, Header, Seal};
+use storage::catalogue::{self, Decoded, Entry, Frame, Header, MergedCatalogue, Seal};
 use storage::checkpoint::{parse_clean_shutdown, print_clean_shutdown, read_small_file, write_atomically};
 use storage::disk::Disk;
-use storage::format::{CLEAN_SHUTDOWN, RECOVERY_POINTS};
+use storage::format::{CLEAN_SHUTDOWN, Corruption, RECOVERY_POINTS};
 
 use super::checkpoint_files::{FILE_BYTES_MAX, Lines};
 use super::{Maintenance, retention, unsynced};
@@ -23,8 +23,6 @@ use crate::partition::log_dir::catalogue::LastRun;
 use crate::partition::{Partition, recovery_report};
 use crate::placement::PartitionId;
 
-/// A larger catalogue is unusable.
-const CATALOGUE_BYTES_MAX: usize = 1 << 30;
 /// Closing a log is mostly fsyncs, which the device can merge.
 const CONCURRENT_CLOSES_MAX: usize = 64;
 
@@ -34,6 +32,14 @@ pub(crate) struct ClosedLogs {
     lines: Lines,
     /// The logs that failed to close.
     failures: usize,
+}
+
+/// One core's part of the catalogues of a directory.
+#[derive(Default)]
+struct OwnEntries {
+    entries: Vec<Entry>,
+    /// The partitions that the core's own file lists.
+    listed: Vec<PartitionId>,
 }
 
 /// What the last shutdown left in one log directory.
@@ -110,14 +116,24 @@ impl Maintenance {
         Ok(())
     }
 
-    /// Loads the catalogue entries of this core's partitions. An unusable catalogue costs time but no data.
+    /// Core 0 only: gives each core its partitions' entries. An unusable catalogue costs time but no data.
     pub(crate) async fn load_catalogues(
         self: &Rc<Self>,
         shutdowns: Vec<LastShutdown>,
         epochs: Epochs,
     ) -> Result<(), Error> {
-        for (log_dir, shutdown) in self.partitions.log_dirs.iter().zip(shutdowns) {
-            let known = catalogue::read_all(&*log_dir.disk, log_dir.id(), epochs.millstream_since).await?;
+        for (dir, shutdown) in shutdowns.into_iter().enumerate() {
+            let files = self.read_catalogues(dir).await?;
+            let mut by_core: Vec<_> = (0..self.context.cores).map(|_| OwnEntries::default()).collect();
+            for (name, decoded) in &files {
+                if let Ok(decoded) = decoded
+                    && let Some(own) =
+                        catalogue::parse_file_name(name).and_then(|core| by_core.get_mut(core as usize))
+                {
+                    own.listed = decoded.entries.iter().map(PartitionId::of_entry).collect();
+                }
+            }
+            let known = MergedCatalogue::merge(files, epochs.millstream_since);
             for (file, corruption) in &known.unusable {
                 tracing::warn!(
                     file,
@@ -128,15 +144,23 @@ impl Maintenance {
             let is_clean = shutdown.seal.is_some() && known.seal == shutdown.seal;
             let closed = if is_clean { LastRun::Sealed } else { LastRun::Closed };
             let last_run = if shutdown.was_clean { closed } else { LastRun::Crashed };
-            log_dir.catalogue.start(last_run, epochs.current, known.next_sequence);
-            // The first catalogue also marks the directory as used; see `cluster::data_dirs`.
-            let is_first = known.cores.is_empty() && self.context.core == 0;
             for mut entry in known.entries.into_values() {
                 entry.is_clean &= is_clean;
-                self.load_entry(log_dir, entry);
+                by_core[self.context.owner(PartitionId::of_entry(&entry))].entries.push(entry);
             }
-            self.check_own_catalogue(log_dir).await;
-            if is_first {
+            let sequence = known.next_sequence;
+            let loading = by_core.into_iter().enumerate().map(|(core, own)| {
+                self.on(core, async move |it| {
+                    let log_dir = &it.partitions.log_dirs[dir];
+                    log_dir.catalogue.start(last_run, epochs.current, sequence);
+                    own.entries.into_iter().for_each(|entry| it.load_entry(log_dir, entry));
+                    it.check_own_catalogue(log_dir, &own.listed);
+                })
+            });
+            join_all(loading).await;
+            // The first catalogue also marks the directory as used; see `cluster::data_dirs`.
+            if known.cores.is_empty() {
+                let log_dir = &self.partitions.log_dirs[dir];
                 log_dir.catalogue.invalidate_file();
                 log_dir.catalogue.save(&*log_dir.disk, log_dir.id()).await?;
             }
@@ -144,7 +168,22 @@ impl Maintenance {
         Ok(())
     }
 
-    fn load_entry(&self, found_in: &Rc<LogDir>, entry: catalogue::Entry) {
+    /// Reads each catalogue of a directory once, on the core that it is named after.
+    async fn read_catalogues(&self, dir: usize) -> Result<Vec<(String, Result<Decoded, Corruption>)>, Error> {
+        let files =
+            self.partitions.log_dirs[dir].disk.list("").await.map_err(|error| Error::io("", error))?;
+        let reading = files.into_iter().filter(|file| !file.is_dir).filter_map(|file| {
+            let core = catalogue::parse_file_name(&file.name)? as usize % self.context.cores;
+            Some(self.on(core, async move |it| {
+                let log_dir = &it.partitions.log_dirs[dir];
+                let read = catalogue::read(&*log_dir.disk, &file.name, log_dir.id()).await;
+                read.map(|decoded| (file.name, decoded))
+            }))
+        });
+        join_all(reading).await.into_iter().collect()
+    }
+
+    fn load_entry(&self, found_in: &Rc<LogDir>, entry: Entry) {
         let id = PartitionId::of_entry(&entry);
         match self.log_dir_for_entry(found_in, &entry) {
             Some(stored_in) if Rc::ptr_eq(&stored_in, found_in) => return stored_in.load_entry(entry),
@@ -159,21 +198,14 @@ impl Maintenance {
 
     /// Has this core's catalogue rewritten if partitions were on other cores in the last run. An entry that
     /// stayed in a former owner's file would come back once the present owner drops its own.
-    async fn check_own_catalogue(&self, log_dir: &LogDir) {
+    fn check_own_catalogue(&self, log_dir: &LogDir, listed: &[PartitionId]) {
         if self.context.cores == 1 {
             return;
         }
-        let name = catalogue::file_name(self.context.core as u32);
-        let bytes = read_small_file(&*log_dir.disk, &name, CATALOGUE_BYTES_MAX).await.ok().flatten();
-        let decoded = bytes.and_then(|bytes| catalogue::decode(&bytes, log_dir.id()).ok());
-        let listed = decoded.map_or_else(Vec::new, |decoded| decoded.entries);
-        let is_foreign = |entry: &catalogue::Entry| {
-            let id = PartitionId::of_entry(entry);
-            self.context.owner(id) != self.context.core
-        };
-        let own: HashSet<_> = listed.iter().map(|entry| (entry.topic_id, entry.partition)).collect();
+        let is_foreign = |id: &PartitionId| self.context.owner(*id) != self.context.core;
+        let own: HashSet<_> = listed.iter().copied().collect();
         let has_gained =
-            log_dir.catalogue.entries().values().any(|it| !own.contains(&(it.topic_id, it.partition)));
+            log_dir.catalogue.entries().values().any(|it| !own.contains(&PartitionId::of_entry(it)));
         if has_gained || listed.iter().any(is_foreign) {
             log_dir.catalogue.invalidate_file();
         }
@@ -186,7 +218,7 @@ impl Maintenance {
     /// Returns the log directory to which a catalogue entry applies, if the partition is this core's and the
     /// entry was found in its assigned directory. The partition directory may have been moved since. Earlier
     /// versions also listed the metadata log, which is always opened without an entry.
-    fn log_dir_for_entry(&self, found_in: &LogDir, entry: &catalogue::Entry) -> Option<Rc<LogDir>> {
+    fn log_dir_for_entry(&self, found_in: &LogDir, entry: &Entry) -> Option<Rc<LogDir>> {
         let id = PartitionId::of_entry(entry);
         if self.context.owner(id) != self.context.core {
             return None;

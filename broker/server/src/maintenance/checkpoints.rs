@@ -84,7 +84,7 @@ impl Maintenance {
                 && !log_dir.catalogue.is_closing()
                 && let Some(log) = partition.log()
             {
-                log_dir.update_entry(log.checkpoint());
+                log_dir.checkpoint(&log);
                 partition.maintain(&log);
             }
         });

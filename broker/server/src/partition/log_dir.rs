@@ -12,7 +12,7 @@ use storage::Error;
 use storage::cache::TailCache;
 use storage::catalogue::Entry;
 use storage::disk::{Disk, LocalFuture};
-use storage::log::{Durability, LogIdentity};
+use storage::log::{Durability, Log, LogIdentity};
 
 use super::Partition;
 use super::remote::TierHooks;
@@ -196,6 +196,11 @@ impl LogDir {
     pub(crate) fn update_entry(&self, entry: Entry) {
         self.checkpoints.follow(&entry);
         self.catalogue.update(entry);
+    }
+
+    /// As [`Self::update_entry`], for an open log.
+    pub(crate) fn checkpoint(&self, log: &Log) {
+        self.checkpoints.follow(&self.catalogue.checkpoint(log));
     }
 
     /// Call when a log has left this directory or this core.

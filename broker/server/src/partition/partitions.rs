@@ -234,6 +234,15 @@ impl Partitions {
     /// Expires idempotent producers that have been idle for `producer.id.expiration.ms`.
     pub(crate) async fn expire_producers(&self) {
         let now_ms = host().wall_ms();
-        self.scan(&mut |it| it.log().iter().for_each(|log| log.expire_producers(now_ms))).await;
+        let mut unfinished = Vec::new();
+        let mut start = |it: &Rc<Partition>| {
+            unfinished
+                .extend(it.log().and_then(|log| Some((log.expire_producers_from(i64::MIN, now_ms)?, log))));
+        };
+        self.scan(&mut start).await;
+        while let Some((from_id, log)) = unfinished.pop() {
+            budget::yield_if_spent().await;
+            unfinished.extend(log.expire_producers_from(from_id, now_ms).map(|next_id| (next_id, log)));
+        }
     }
 }

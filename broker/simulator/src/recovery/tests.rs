@@ -242,3 +242,18 @@ fn a_disk_that_hangs_takes_no_records_and_deletions_do_not_block_each_other() {
     run.wait(2);
     assert_eq!(run.try_append(index, 10), Some(Ok(0)));
 }
+
+#[test]
+fn a_checkpoint_appends_only_the_changed_logs_to_the_catalogue() {
+    let mut run = Script::new(1, &["commit_log_bytes=0"]);
+    run.start(1);
+    run.create(20, &[]);
+    let mut checkpoint = |partitions| {
+        run.fill(partitions, 1, 10);
+        run.wait(6);
+        run.node.disk.contents("millstream-catalogue-0").unwrap()
+    };
+    let [all, none, one] = [20, 0, 1].map(&mut checkpoint);
+    assert!(all == none && one.starts_with(&all));
+    assert!((100..300).contains(&(one.len() - all.len())), "{} and {} bytes", all.len(), one.len());
+}

@@ -140,10 +140,16 @@ impl<'a> Workload<'a> {
         }
     }
 
+    /// In half of the runs, this also leaves more producers than a catalogue entry lists.
     fn warm_up(&mut self, at: usize) {
         for _ in 0..WARM_UP_APPENDS {
             let record = Record { value_bytes: Some(1), ..self.record(at) };
-            let batch = Batch::new(BatchHeader::default(), vec![record]);
+            let mut header = BatchHeader::default();
+            if self.focus >= 1 << 15 {
+                (header.producer_id, header.producer_epoch, header.base_sequence) =
+                    ((1 << 40) + self.random.below(1 << 40) as i64, 0, 0);
+            }
+            let batch = Batch::new(header, vec![record]);
             if self.model.partitions[at].append(self.session, &batch, None) != Some(Ok(())) {
                 return;
             }

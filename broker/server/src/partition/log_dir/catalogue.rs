@@ -1,5 +1,5 @@
 //! One core's catalogue of a log directory: an entry for each of its logs, and the file that they are saved
-//! in.
+//! in. Checkpoints append to that file, until it has doubled or an entry has to vanish from it.
 //!
 //! An entry is clean only while its log is closed, so a log that fails to close is recovered at the next
 //! start.
@@ -8,21 +8,32 @@ use std::cell::{Cell, Ref, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::ids::Uuid;
-use reactor::host;
+use reactor::{budget, host};
 use storage::Error;
-use storage::catalogue::{self, Entry, Frame, Header, Seal};
+use storage::catalogue::{self, Amendment, Entry, Frame, Header, Seal};
 use storage::data_dir::partition_dir_name;
 use storage::disk::Disk;
-use storage::log::LogIdentity;
+use storage::log::{CheckpointMark, Log, LogIdentity};
 use tokio::sync::Mutex;
 
 use crate::placement::PartitionId;
 use crate::workload::{Workload, scan_map};
 
+/// A small file may grow by this much before it is rewritten.
+const AMENDMENT_BYTES_MIN: usize = 64 << 10;
+/// An entry with more segments and producers is encoded in a step of its own.
+const SMALL_ENTRY_ITEMS_MAX: usize = 64;
+
 #[derive(Default)]
 pub(crate) struct Catalogue {
     /// By partition directory name.
     entries: RefCell<BTreeMap<String, Entry>>,
+    /// For the entries that come from a checkpoint of an open log.
+    marks: RefCell<BTreeMap<PartitionId, Option<CheckpointMark>>>,
+    /// The entries that checkpoints have changed since the last save, each with its first changed segment.
+    changed: RefCell<BTreeMap<String, i64>>,
+    /// How much may still be appended to the file. 0 until this run has written it.
+    spare_bytes: Cell<usize>,
     /// Replicas that were discarded and not opened since. Some core's file may still describe them.
     discarded: RefCell<BTreeSet<PartitionId>>,
     last_run: Cell<LastRun>,
@@ -30,7 +41,7 @@ pub(crate) struct Catalogue {
     epoch: Cell<i32>,
     /// The sequence number of the next file.
     sequence: Cell<u64>,
-    /// The entries have changes that are not in the file.
+    /// The file has to be rewritten.
     is_dirty: Cell<bool>,
     is_urgent: Cell<bool>,
     phase: Cell<Phase>,
@@ -98,6 +109,7 @@ impl Catalogue {
     pub(super) fn update(&self, entry: Entry) {
         let directory = partition_dir_name(&entry.topic, entry.partition);
         assert!(self.phase.get() != Phase::Sealed, "the entry of {directory} changes after the seal");
+        self.marks.borrow_mut().remove(&PartitionId::of_entry(&entry));
         let mut entries = self.entries.borrow_mut();
         if entries.get(&directory) != Some(&entry) {
             entries.insert(directory, entry);
@@ -105,8 +117,39 @@ impl Catalogue {
         }
     }
 
+    /// Brings an open log's entry up to date, and returns it.
+    pub(super) fn checkpoint(&self, log: &Log) -> Ref<'_, Entry> {
+        let (directory, id) = (log.dir().directory(), PartitionId::of(log.dir()));
+        assert!(self.phase.get() != Phase::Sealed, "the entry of {directory} changes after the seal");
+        let is_listed =
+            self.entries.borrow().get(&directory).is_some_and(|it| PartitionId::of_entry(it) == id);
+        let mut marks = self.marks.borrow_mut();
+        let mark = marks.entry(id).or_default();
+        if !is_listed {
+            *mark = None;
+        }
+        if let Some(amendment) = log.checkpoint_since(mark) {
+            self.amend(&directory, amendment);
+        }
+        Ref::map(self.entries.borrow(), |entries| &entries[&directory])
+    }
+
+    fn amend(&self, directory: &str, amendment: Amendment) {
+        let (mut entries, mut changed) = (self.entries.borrow_mut(), self.changed.borrow_mut());
+        let changed_from = changed.entry(directory.to_owned()).or_insert(i64::MAX);
+        *changed_from = amendment.changed_from().min(*changed_from);
+        let entry = entries.entry(directory.to_owned()).or_default();
+        let (start_offset, recovery_offset) = (entry.log_start_offset, entry.recovery.offset);
+        assert!(amendment.apply(entry), "the entry of {directory} is that of its last checkpoint");
+        // A corrupt amendment must not bring back the entry of a longer log.
+        if entry.log_start_offset < start_offset || entry.recovery.offset < recovery_offset {
+            self.invalidate_file();
+        }
+    }
+
     /// Call before the log's first append. Returns whether it replaces a discarded replica.
     pub(crate) fn record_opened(&self, log: &LogIdentity) -> bool {
+        self.marks.borrow_mut().remove(&PartitionId::of(log));
         if let Some(entry) = self.entries.borrow_mut().get_mut(&log.directory()) {
             entry.is_clean = false;
         }
@@ -115,6 +158,7 @@ impl Catalogue {
 
     /// Removes a log's entry, unless that is of another topic with the same name.
     pub(super) fn forget(&self, log: &LogIdentity) {
+        self.marks.borrow_mut().remove(&PartitionId::of(log));
         let (directory, mut entries) = (log.directory(), self.entries.borrow_mut());
         if entries.get(&directory).is_some_and(|entry| entry.topic_id == log.topic_id.0) {
             entries.remove(&directory);
@@ -166,7 +210,10 @@ impl Catalogue {
     /// Brings the file up to date. Do not cancel the future.
     pub(crate) async fn save(&self, disk: &dyn Disk, directory_id: Uuid) -> Result<(), Error> {
         let _guard = self.write_lock.lock().await;
-        if self.phase.get() == Phase::Sealed || !self.is_dirty.take() {
+        if self.phase.get() == Phase::Sealed || (!self.is_dirty.get() && self.changed.borrow().is_empty()) {
+            return Ok(());
+        }
+        if !self.is_dirty.take() && self.spare_bytes.get() > 0 && self.append(disk).await.is_ok() {
             return Ok(());
         }
         self.write(disk, directory_id, None).await.inspect_err(|_| self.is_dirty.set(true))
@@ -180,14 +227,54 @@ impl Catalogue {
         self.write(disk, directory_id, Some(seal)).await
     }
 
+    async fn append(&self, disk: &dyn Disk) -> Result<(), Error> {
+        let mut frames = Vec::new();
+        for (directory, from) in self.changed.take() {
+            // A checkpoint may have changed the entry again meanwhile.
+            let from = self.changed.borrow().get(&directory).map_or(from, |again| from.min(*again));
+            frames.extend(
+                self.entries.borrow().get(&directory).map(|it| Frame::amending(&Amendment::of(it, from))),
+            );
+            budget::yield_if_spent().await;
+        }
+        self.spare_bytes.update(|spare| spare.saturating_sub(total_bytes(&frames)));
+        let appended = catalogue::append(disk, host().core() as u32, &frames).await;
+        Workload::of(frames.len()).discard(frames);
+        appended
+    }
+
     async fn write(&self, disk: &dyn Disk, directory_id: Uuid, seal: Option<Seal>) -> Result<(), Error> {
         let (core, sequence) = (host().core() as u32, self.sequence.replace(self.sequence.get() + 1));
         let header = Header { core, sequence, directory_id, seal, epoch: self.epoch.get() };
-        // An entry that changes meanwhile makes the catalogue dirty again.
-        let mut frames = Vec::with_capacity(self.entries.borrow().len());
-        self.scan(&mut |entry| frames.push(Frame::new(entry))).await;
+        // An entry that changes meanwhile is saved again.
+        self.changed.take();
+        let frames = self.encode_entries().await;
+        self.spare_bytes.set(total_bytes(&frames).max(AMENDMENT_BYTES_MIN));
         let written = catalogue::write(disk, &header, &frames).await;
         Workload::of(frames.len()).discard(frames);
         written
     }
+
+    async fn encode_entries(&self) -> Vec<Frame> {
+        let items = |entry: &Entry| entry.segments.len() + entry.producers.len();
+        let (mut frames, mut large) = (Vec::with_capacity(self.entries.borrow().len()), Vec::new());
+        let mut encode_small = |directory: &String, entry: &Entry| {
+            if items(entry) > SMALL_ENTRY_ITEMS_MAX {
+                large.push(directory.clone());
+            } else {
+                frames.push(Frame::new(entry));
+            }
+        };
+        scan_map(&self.entries, &mut encode_small).await;
+        for directory in large {
+            budget::yield_if_spent().await;
+            let Some(entry) = self.entries.borrow().get(&directory).cloned() else { continue };
+            frames.push(Workload::of(items(&entry)).run(move || Frame::new(&entry)).await);
+        }
+        frames
+    }
+}
+
+fn total_bytes(frames: &[Frame]) -> usize {
+    frames.iter().map(|frame| frame.as_bytes().len()).sum()
 }

@@ -1,0 +1,107 @@
+//! Finds the producer state from which the scan of the segments continues.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use super::Recovery;
+use super::listing::Listing;
+use super::scan::{ScanStart, scan};
+use crate::catalogue::{self, Entry};
+use crate::format::{Corruption, SegmentFile};
+use crate::segment::index_files::read_indexes;
+use crate::{Error, snapshot_file};
+
+impl Recovery<'_> {
+    /// Loads the newest producer state not tried yet. Returns the snapshot's offset if the scan continues
+    /// from a snapshot.
+    pub(super) async fn load_producers(
+        &mut self,
+        snapshots: &mut BTreeSet<i64>,
+        listing: &Listing<'_>,
+    ) -> Result<Option<i64>, Error> {
+        if let Some(known) = self.known
+            && self.trusts_catalogue
+        {
+            if self.load_catalogued_producers(known, listing).await? {
+                self.replay_from = known.recovery.offset;
+                return Ok(None);
+            }
+            self.trusts_catalogue = false;
+            self.load_epochs().await?;
+        }
+        self.load_snapshot(snapshots, listing).await
+    }
+
+    /// Loads the state at the recovery point. Returns false if only a later snapshot has all producers.
+    async fn load_catalogued_producers(
+        &mut self,
+        known: &Entry,
+        listing: &Listing<'_>,
+    ) -> Result<bool, Error> {
+        if !known.omits_producers() {
+            self.producers = known.producers();
+            return Ok(true);
+        }
+        let (mut earlier, later): (BTreeSet<_>, _) =
+            listing.snapshots.iter().partition(|offset| **offset <= known.recovery.offset);
+        let snapshot = self.load_snapshot(&mut earlier, listing).await?;
+        if snapshot.is_none() && self.replay_from > 0 && !later.is_empty() {
+            return Ok(false);
+        }
+        for segment in &known.segments {
+            if segment.next_offset > self.replay_from && segment.bytes > 0 {
+                self.replay_producers(segment).await?;
+            }
+        }
+        self.producers.overlay(&known.producers());
+        Ok(true)
+    }
+
+    /// Loads the newest valid snapshot and returns its offset. Without one, all batches are replayed.
+    async fn load_snapshot(
+        &mut self,
+        snapshots: &mut BTreeSet<i64>,
+        listing: &Listing<'_>,
+    ) -> Result<Option<i64>, Error> {
+        let first = listing.logs.keys().next().copied().unwrap_or(0);
+        // An older snapshot would miss the batches that were deleted after it.
+        while let Some(offset) = snapshots.pop_last().filter(|offset| *offset >= first) {
+            let path = self.path(offset, SegmentFile::Snapshot);
+            // Skip a corrupt snapshot. An older one only makes recovery take longer.
+            let Some(producers) = snapshot_file::read(self.disk, &path).await? else { continue };
+            self.producers = producers;
+            self.load_recent_batches(offset, listing).await?;
+            self.replay_from = offset;
+            return Ok(Some(offset));
+        }
+        self.producers.clear();
+        self.replay_from = first;
+        Ok(None)
+    }
+
+    /// Applies the catalogued batches of a segment from `replay_from` on.
+    async fn replay_producers(&mut self, segment: &catalogue::Segment) -> Result<(), Error> {
+        let (base_offset, from) = (segment.base_offset, self.replay_from);
+        let path = self.path(base_offset, SegmentFile::Log);
+        let file = self.open(&path).await?;
+        let indexes = read_indexes(self.disk, &self.directory, base_offset, self.config).await?;
+        let mut position = indexes.map_or(0, |indexes| indexes.offsets.lookup(from));
+        loop {
+            let start = ScanStart { position, ..ScanStart::at_the_beginning(base_offset, self.config) };
+            let mut has_start = position == 0;
+            let scanning = scan(Rc::clone(&file), base_offset, start, segment.bytes, |batch, aborted| {
+                has_start |= batch.base_offset <= from;
+                if has_start && batch.base_offset >= from {
+                    batch.apply(&mut self.producers, aborted);
+                }
+            });
+            let scanned = scanning.await.map_err(|error| Error::io(&path, error))?;
+            if has_start {
+                let corrupt = |found| Corruption::new(scanned.end.position as usize, found).at(&path);
+                return scanned.stop.map(corrupt).map_or(Ok(()), Err);
+            }
+            // The index does not match the batches.
+            position = 0;
+        }
+    }
+}
