@@ -258,8 +258,8 @@ impl Producers {
         self.entries.iter_mut().for_each(|(_, producer)| producer.last_write_ms = now_ms);
     }
 
-    /// Producers that have not written since `now_ms` age by their record timestamps, as in Kafka. Those may be
-    /// far older than the writes, so no producer expires before it has had time to retry.
+    /// Producers that have not written since `now_ms` age by their record timestamps, as in Kafka. Those may
+    /// be far older than the writes, so no producer expires before it has had time to retry.
     pub(crate) fn record_opening(&mut self, now_ms: i64) {
         self.opened_ms = now_ms;
     }

@@ -227,7 +227,7 @@ fn decode_frame(bytes: &[u8]) -> Result<(Entry, usize), String> {
     }
 }
 
-/// Checksum of the length, the payload and the first base offset. An offset of 0 adds nothing, as in version 1.
+/// Checksum of the length, the payload and the first base offset. Version 1's zeros add nothing.
 fn frame_crc(frame: &[u8]) -> u32 {
     let of_offset = crc32c(&frame[8..FRAME_HEADER_BYTES]) ^ crc32c(&[0; 8]);
     crc32c(&frame[FRAME_HEADER_BYTES..]) ^ crc32c(&frame[..4]) ^ of_offset

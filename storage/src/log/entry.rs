@@ -45,7 +45,8 @@ impl Log {
     pub fn checkpoint_since(&self, mark: &mut Option<CheckpointMark>) -> Option<Amendment> {
         let now = self.state.borrow_mut().start_checkpoint();
         let from_offset = match mark.replace(now) {
-            Some(before) if before == now => return None,
+            // The mark does not cover a rolled segment that is still being sealed.
+            Some(before) if before == now && now.sealed_offset == now.last.base_offset => return None,
             Some(before) if before.swaps == now.swaps => before.sealed_offset,
             _ => i64::MIN,
         };
@@ -107,7 +108,7 @@ impl State {
             swaps: self.activities.swap_count(),
             start_offset: self.start.offset(),
             first_offset: self.segments[0].base_offset,
-            sealed_offset: self.sealed_end().min(last.base_offset),
+            sealed_offset: self.segments[self.first_open].base_offset.min(last.base_offset),
             last,
             is_on_disk: self.is_on_disk(),
             has_unsynced_deletions: self.deletions.has_unsynced(),

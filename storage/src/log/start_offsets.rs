@@ -126,7 +126,7 @@ impl StartOffsets {
         self.is_marker_stale
     }
 
-    /// Returns whether the caller has to save the marker. If that fails, it calls [`Self::invalidate_marker`].
+    /// Returns whether the caller has to save the marker. After a failure, call [`Self::invalidate_marker`].
     pub(super) fn take_stale_marker(&mut self) -> bool {
         std::mem::take(&mut self.is_marker_stale)
     }
