@@ -31,6 +31,7 @@ pub(super) enum MaintenanceJob {
     SaveTieredMarker,
     SaveEpochs,
     SaveSnapshot(i64),
+    SaveInterimSnapshot,
     FillIndexes(i64),
     SaveAborted(i64),
     Seal(i64),
@@ -58,6 +59,7 @@ impl MaintenanceJob {
             | Self::SaveStart
             | Self::SaveTieredMarker
             | Self::SaveEpochs
+            | Self::SaveInterimSnapshot
             | Self::RenameDeleted
             | Self::WriteLastTail
             | Self::Sync => None,
@@ -135,6 +137,7 @@ impl Log {
             MaintenanceJob::SaveStart => self.write_start().await,
             MaintenanceJob::SaveTieredMarker => self.save_tiered_marker().await,
             MaintenanceJob::SaveEpochs => self.save_epochs().await,
+            MaintenanceJob::SaveInterimSnapshot => self.save_interim_snapshot().await,
             MaintenanceJob::SaveSnapshot(base_offset) => self.save_snapshot(base_offset).await,
             MaintenanceJob::FillIndexes(base_offset) => self.fill_indexes(base_offset).await,
             MaintenanceJob::SaveAborted(base_offset) => self.save_aborted(base_offset).await,
@@ -209,21 +212,6 @@ impl Log {
         saved
     }
 
-    /// Writes the producer snapshot for a segment's base offset.
-    pub(super) async fn save_snapshot(&self, base_offset: i64) -> Result<(), Error> {
-        let snapshot = {
-            let state = self.state.borrow();
-            let open = state.segment(base_offset).and_then(|segment| segment.open.as_ref());
-            open.and_then(|open| open.snapshot.clone())
-        };
-        let Some(snapshot) = snapshot else { return Ok(()) };
-        self.write_snapshot(base_offset, snapshot).await?;
-        if let Some(open) = self.state.borrow_mut().open_mut(base_offset) {
-            open.snapshot = None;
-        }
-        Ok(())
-    }
-
     /// Builds the index entries for the range that recovery skipped. Corruption found here is left for a
     /// reader to report.
     pub(super) async fn fill_indexes(&self, base_offset: i64) -> Result<(), Error> {
@@ -255,7 +243,7 @@ impl Log {
 
     /// Writes the aborted transaction index. It cannot be rebuilt from the data after the recovery point, so
     /// it is saved whenever that point moves.
-    async fn save_aborted(&self, base_offset: i64) -> Result<(), Error> {
+    pub(super) async fn save_aborted(&self, base_offset: i64) -> Result<(), Error> {
         let saved = {
             let state = self.state.borrow();
             let open = state.segment(base_offset).and_then(|segment| segment.open.as_ref());
@@ -340,11 +328,10 @@ impl State {
     }
 
     fn next_removal(&self) -> Option<MaintenanceJob> {
-        if !self.pending_deletion.is_empty() {
+        if self.deletions.has_pending() {
             return Some(MaintenanceJob::RenameDeleted);
         }
-        let is_below_start =
-            self.segments.get(1).is_some_and(|next| next.base_offset <= self.local_start_offset);
+        let is_below_start = self.segments.get(1).is_some_and(|next| next.base_offset <= self.start.local());
         let has_tail = self.segments[0].open.as_ref().is_some_and(|open| open.unwritten_bytes() > 0);
         (is_below_start && has_tail).then_some(MaintenanceJob::WriteLastTail)
     }
@@ -361,9 +348,9 @@ impl State {
             |segment: &Segment| segment.base_offset != active.base_offset && segment.can_be_sealed();
         job(MaintenanceJob::Preallocate(active.base_offset), active.needs_preallocation(config))
             .or_else(|| {
-                job(MaintenanceJob::SaveTieredMarker, self.is_tiered_marker_stale && self.is_on_disk())
+                job(MaintenanceJob::SaveTieredMarker, self.start.is_marker_stale() && self.is_on_disk())
             })
-            .or_else(|| job(MaintenanceJob::SaveStart, self.needs_start_checkpoint))
+            .or_else(|| job(MaintenanceJob::SaveStart, self.start.needs_save()))
             .or_else(|| job(MaintenanceJob::Sync, self.unsynced_bytes() >= UNSYNCED_BYTES_MAX))
             .or_else(|| job(MaintenanceJob::SaveEpochs, self.epochs_changed && self.is_on_disk()))
             .or_else(|| {
@@ -376,6 +363,9 @@ impl State {
                 })
             })
             .or_else(|| first(MaintenanceJob::Seal, &is_rolled))
+            .or_else(|| {
+                job(MaintenanceJob::SaveInterimSnapshot, self.snapshots.is_due() && self.is_on_disk())
+            })
             .or_else(|| job(MaintenanceJob::SaveIndexes(active.base_offset), active.needs_index_files()))
     }
 
@@ -392,7 +382,7 @@ impl State {
     /// and recovery uses an older one.
     fn needs_snapshot(&self, segment: &Segment) -> bool {
         segment.open.as_ref().is_some_and(|open| open.snapshot.is_some())
-            && segment.base_offset <= self.durable_offset
+            && segment.base_offset <= self.end.durable()
             && self.is_on_disk()
             && self
                 .open_segments()
@@ -447,7 +437,7 @@ impl Segment {
         self.open.as_ref().map(|open| open.synced.end)
     }
 
-    fn aborted_unsaved(&self) -> usize {
+    pub(super) fn aborted_unsaved(&self) -> usize {
         let Some(open) = self.open.as_ref().filter(|open| matches!(open.on_disk, OnDisk::Ready(_))) else {
             return 0;
         };
