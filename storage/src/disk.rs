@@ -24,7 +24,7 @@ pub enum Mode {
     Direct,
     /// As `Direct`, but creates a missing file. The caller must fsync the directory.
     DirectCreate,
-    /// An existing file, read through the page cache at any position. Used for small files and sealed
+    /// An existing file, read and written through the page cache at any position. Used for small files and
     /// indexes.
     Buffered,
     /// A new or truncated file, written through the page cache at any position.

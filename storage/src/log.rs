@@ -21,20 +21,25 @@ mod demand;
 mod export;
 mod files;
 mod flush;
+mod indexes;
 mod lifecycle;
+mod load;
 mod lookup;
 mod maintenance;
 mod missing;
 mod open;
 mod read;
 mod read_ahead;
+mod readers;
 mod rejected;
 mod remove;
 mod replay;
+mod span;
 mod start;
 mod tiered;
 mod truncate;
 mod waiters;
+mod window_size;
 mod write;
 mod write_cache;
 
@@ -49,11 +54,11 @@ use self::activity::{Activities, Activity};
 pub use self::append::{AppendError, Appended, Offsets, Stamp};
 use self::commit::CommitState;
 use self::deferred::{DeferredJob, Pauses};
-pub use self::demand::Demand;
+pub use self::demand::{Demand, ReadEstimate};
 pub use self::export::ExportedSegment;
 pub use self::lookup::{TimestampAndOffset, TimestampQuery, max_timestamp_in, record_in};
 pub use self::read::{ReadOutcome, Slices};
-use self::read_ahead::ReadAhead;
+use self::readers::Readers;
 use self::rejected::RejectedProducers;
 use self::remove::{PendingDeletion, RenamedSegment, UnsyncedDeletion};
 pub use self::replay::{DiscardedRange, EarlierFiles};
@@ -63,7 +68,7 @@ use self::waiters::Waiters;
 use self::write_cache::CacheState;
 pub use self::write_cache::{CacheLimits, WriteCache};
 use crate::Error;
-use crate::cache::{ChunkList, TailCache};
+use crate::cache::LogCache;
 pub use crate::commit_log::DiscardReason;
 pub use crate::compat::log::*;
 pub use crate::config::{Durability, LogConfig};
@@ -81,11 +86,8 @@ use crate::segment::{OnDisk, OpenSegment, Segment};
 
 pub struct Log {
     disk: Rc<dyn Disk>,
-    cache: Rc<TailCache>,
-    tails: Rc<ChunkList>,
-    windows: Rc<ChunkList>,
-    /// Read-ahead state, created on the first read of old records.
-    ahead: OnceCell<Box<ReadAhead>>,
+    cache: LogCache,
+    readers: OnceCell<Box<Readers>>,
     dir: LogIdentity,
     config: RefCell<Rc<LogConfig>>,
     /// The disk-full flag, shared by all logs of a data directory.
@@ -145,7 +147,6 @@ struct State {
     /// Segments renamed to `.deleted` that are waiting for their deletion delay, oldest first.
     renamed: VecDeque<RenamedSegment>,
     pauses: Pauses,
-    readers: files::Readers,
     /// Offset of the producer snapshot from the last clean close. It is obsolete once a newer one exists.
     stray_snapshot: Option<NonZero<i64>>,
     /// Boxed, because there are many logs and most never need it.
@@ -250,6 +251,11 @@ impl Log {
     /// A counter that changes whenever compaction or truncation replaces segment files.
     pub(crate) fn swap_count(&self) -> u64 {
         self.state.borrow().activities.swap_count()
+    }
+
+    /// Whether no segment file was replaced since [`Self::swap_count`] returned `swaps`.
+    fn is_unswapped(&self, swaps: u64) -> bool {
+        self.swap_count() == swaps && !self.is_running(Activity::Swap)
     }
 
     pub fn is_compacting(&self) -> bool {
@@ -459,7 +465,6 @@ impl State {
 
 impl Drop for Log {
     fn drop(&mut self) {
-        self.cache.evict_log(&self.tails, &self.windows);
         self.leave_commit_log();
     }
 }

@@ -7,10 +7,11 @@
 pub mod aborted_index;
 mod age;
 pub(crate) mod index_files;
+pub(crate) mod index_search;
 pub(crate) mod info;
 pub mod offset_index;
 pub(crate) mod reader;
-mod sparse_index;
+pub(crate) mod sparse_index;
 pub(crate) mod tail;
 pub mod time_index;
 
@@ -21,12 +22,13 @@ use protocol::records::batch::NO_TIMESTAMP;
 use self::aborted_index::AbortedIndex;
 use self::age::SegmentAge;
 use self::offset_index::OffsetIndex;
+use self::sparse_index::UnsavedEntries;
 use self::tail::{BatchBoundary, Tail};
 use self::time_index::TimeIndex;
 use crate::batch_info::BatchInfo;
 use crate::config::LogConfig;
 use crate::disk::{BLOCK_BYTES, File};
-use crate::format::{OFFSET_INDEX_ENTRY_BYTES, SEGMENT_BYTES_MAX, TIME_INDEX_ENTRY_BYTES, bytes_at};
+use crate::format::SEGMENT_BYTES_MAX;
 
 pub(crate) struct Segment {
     pub(crate) base_offset: i64,
@@ -93,6 +95,14 @@ impl OpenSegment {
         (self.tail, self.durable, self.synced) = (Tail::new(base_offset, mark), mark, mark);
     }
 
+    /// Replaces the offset and time index entries below `offset`.
+    pub(crate) fn replace_indexes_before(&mut self, offset: i64, mut rebuilt: Indexes) {
+        let kept = offset..self.tail.end().end.offset;
+        rebuilt.offsets.0.extend(&self.indexes.offsets.0, kept.clone());
+        rebuilt.times.0.extend(&self.indexes.times.0, kept);
+        (self.indexes.offsets, self.indexes.times) = (rebuilt.offsets, rebuilt.times);
+    }
+
     /// Bytes that are durable in a commit log but not yet written to the file.
     pub(crate) fn unwritten_bytes(&self) -> usize {
         self.durable.end.position.saturating_sub(self.tail.written().end.position) as usize
@@ -109,7 +119,7 @@ pub(crate) enum OnDisk {
     NotCreated,
     /// The file exists, but has not been used since the log was opened.
     Unopened,
-    /// The file is open, and its last block and indexes are in memory.
+    /// The file is open, and its last block and the ends of its indexes are in memory.
     Ready(Rc<dyn File>),
 }
 
@@ -163,6 +173,12 @@ pub(crate) struct Indexes {
     pub(crate) unindexed: u32,
 }
 
+/// What is to be added to a segment's index files.
+pub(crate) struct UnsavedIndexes {
+    pub(crate) offsets: UnsavedEntries,
+    pub(crate) times: UnsavedEntries,
+}
+
 impl Indexes {
     pub(crate) fn new(base_offset: i64, config: &LogConfig) -> Self {
         let bytes = config.segment_index_bytes as usize;
@@ -186,39 +202,38 @@ impl Indexes {
     }
 
     /// Puts the entries loaded from disk before the entries added in memory meanwhile.
-    pub(crate) fn prepend(&mut self, mut loaded: Self, base_offset: i64, config: &LogConfig) {
-        let bytes = config.segment_index_bytes as usize;
-        let offsets = [loaded.offsets.encode(), self.offsets.encode()].concat();
-        let times = [loaded.times.encode(), self.times.encode()].concat();
-        // Entries that are out of order are dropped. Missing entries make reads slower, never wrong.
-        if let Ok(offsets) = OffsetIndex::decode(base_offset, bytes, &offsets) {
-            loaded.offsets = offsets;
-        }
-        if let Ok(times) = TimeIndex::decode(base_offset, bytes, &times) {
-            loaded.times = times;
-        }
+    pub(crate) fn prepend(&mut self, mut loaded: Self) {
+        loaded.release_saved();
+        loaded.offsets.0.extend(&self.offsets.0, 0..i64::MAX);
+        loaded.times.0.extend(&self.times.0, 0..i64::MAX);
         for transaction in self.aborted.entries() {
             loaded.aborted.append(*transaction);
         }
         *self = Self { unindexed: self.unindexed, ..loaded };
     }
 
-    /// A copy of the offset and time indexes without the entries before `place`.
-    pub(crate) fn suffix_from(&self, place: BatchBoundary, base_offset: i64, config: &LogConfig) -> Self {
-        let bytes = config.segment_index_bytes as usize;
-        let relative = place.offset - base_offset;
-        let field = |entry: &[u8], at| i64::from(u32::from_be_bytes(bytes_at(entry, at)));
-        let offsets = filter_entries(&self.offsets.encode(), OFFSET_INDEX_ENTRY_BYTES, |entry| {
-            field(entry, 4) >= i64::from(place.position)
-        });
-        let times =
-            filter_entries(&self.times.encode(), TIME_INDEX_ENTRY_BYTES, |entry| field(entry, 8) >= relative);
-        let mut rest = Self::new(base_offset, config);
-        // A suffix of a valid index is valid too.
-        rest.offsets = OffsetIndex::decode(base_offset, bytes, &offsets).unwrap_or(rest.offsets);
-        rest.times = TimeIndex::decode(base_offset, bytes, &times).unwrap_or(rest.times);
-        rest.unindexed = self.unindexed;
-        rest
+    pub(crate) fn has_saved(&self) -> bool {
+        self.offsets.0.saved() + self.times.0.saved() > 0
+    }
+
+    pub(crate) fn unsaved(&self, before: i64) -> UnsavedIndexes {
+        UnsavedIndexes { offsets: self.offsets.0.unsaved(before), times: self.times.0.unsaved(before) }
+    }
+
+    /// Returns false if the indexes were rebuilt since [`Self::unsaved`].
+    pub(crate) fn mark_saved(&mut self, written: &UnsavedIndexes) -> bool {
+        if (self.offsets.0.saved(), self.times.0.saved()) != (written.offsets.first, written.times.first) {
+            return false;
+        }
+        self.offsets.0.mark_saved(&written.offsets);
+        self.times.0.mark_saved(&written.times);
+        self.release_saved();
+        true
+    }
+
+    pub(crate) fn release_saved(&mut self) {
+        self.offsets.0.release_saved();
+        self.times.0.release_saved();
     }
 
     pub(crate) fn are_full(&self) -> bool {
@@ -322,10 +337,6 @@ impl Segment {
             && preallocation.reserved < preallocation_max(config)
             && u64::from(self.bytes) + step / 2 > preallocation.reserved
     }
-}
-
-fn filter_entries(encoded: &[u8], entry_bytes: usize, is_kept: impl Fn(&[u8]) -> bool) -> Vec<u8> {
-    encoded.chunks_exact(entry_bytes).filter(|entry| is_kept(entry)).flatten().copied().collect()
 }
 
 /// Preallocation stops at the size at which the segment rolls.

@@ -165,6 +165,12 @@ impl MemoryDisk {
         self.state.borrow().faults.counters.clone()
     }
 
+    /// The number of open handles.
+    #[doc(hidden)]
+    pub fn open_files(&self) -> usize {
+        self.state.borrow().handles.values().sum::<u32>() as usize
+    }
+
     pub fn reset_counters(&self) {
         self.state.borrow_mut().faults.counters = Counters::default();
     }

@@ -1,18 +1,9 @@
-//! Sizes the disk reads of a queue, which takes a few records at a time from many logs.
-//!
-//! A window of the usual size would be evicted before its reader came back. These windows hold what is
-//! wanted now, grow with what the reader has consumed as far as the cache can keep them, and end at a batch
-//! boundary, so that nearly every byte is read once.
+//! What a reader of many logs and each of them tell one another, so that nothing is loaded in vain.
 
-use crate::cache::TailCache;
-use crate::segment::offset_index::OffsetIndex;
+use std::ops::Range;
 
-/// The largest window of any reader.
-pub(super) const WINDOW_BYTES_MAX: usize = 1 << 20;
-/// Consecutive reads overlap in one block, which is at most a third of this.
-const WINDOW_BYTES_MIN: usize = 16 << 10;
-/// A window reaches beyond the wanted records by this fraction of what the reader has consumed.
-const GROWTH_DIVISOR: usize = 4;
+use super::Log;
+use super::window_size::WINDOW_BYTES_MAX;
 
 /// What a reader is going to use of a read.
 #[derive(Clone, Copy, Debug)]
@@ -25,28 +16,36 @@ pub struct Demand {
     pub readers: usize,
 }
 
-/// The inputs to the size of one window.
-#[derive(Clone, Copy)]
-pub(super) struct DemandWindow {
-    demand: Demand,
-    ahead_bytes: usize,
+/// What is known of a read without touching the disk.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct ReadEstimate {
+    /// A lower byte limit returns nothing. It is the size of the first batch, if that is known.
+    pub bytes_min: u32,
+    /// A higher byte limit loads no more, unless the first batch is larger.
+    pub bytes_max: u32,
 }
 
-impl DemandWindow {
-    /// `consumed_bytes` is the size of the consecutive windows before this one.
-    pub(super) fn new(demand: Demand, consumed_bytes: usize, cache: &TailCache) -> Self {
-        let ahead_bytes = (consumed_bytes / GROWTH_DIVISOR).min(cache.window_share(demand.readers) / 2);
-        Self { demand, ahead_bytes }
+impl Log {
+    #[doc(hidden)]
+    pub fn estimate_read(&self, offset: i64) -> ReadEstimate {
+        let (state, bookmark) = (self.state.borrow(), self.bookmark(offset));
+        let indexed =
+            || Some(state.segments[state.segment_of(offset)?].open.as_ref()?.indexes.offsets.lookup(offset));
+        let position = bookmark.map(|it| it.position).or_else(indexed).unwrap_or(0) as usize;
+        let bytes = match self.is_remote(offset) {
+            true => WINDOW_BYTES_MAX,
+            false => self.bytes_from(offset, position + WINDOW_BYTES_MAX).saturating_sub(position),
+        };
+        let bytes_min = bookmark.map_or(1, |it| it.batch.bytes);
+        ReadEstimate { bytes_min, bytes_max: bytes_min.max(bytes as u32) }
     }
 
-    /// The size of the read at `position`.
-    pub(super) fn bytes(&self, index: &OffsetIndex, position: u32) -> usize {
-        let distance = |end: Option<u32>| end.map_or(usize::MAX, |end| end.saturating_sub(position) as usize);
-        let wanted = distance(index.position_after(self.demand.end_offset - 1)).min(self.demand.bytes_max);
-        let bytes = wanted.max(self.ahead_bytes).clamp(WINDOW_BYTES_MIN, WINDOW_BYTES_MAX);
-        let whole = distance(Some(index.position_within(position.saturating_add(bytes as u32))));
-        // The first batch may be larger than the window, or the index may have no entry nearby.
-        let first = distance(index.position_beyond(position, 1));
-        [whole, first].into_iter().find(|it| (1..=WINDOW_BYTES_MAX).contains(it)).unwrap_or(bytes)
+    /// The offsets of the window that holds `offset`, if the cache could not keep one of its size for each of
+    /// `readers`. Its reader should finish it before it opens another.
+    pub fn oversized_window(&self, offset: i64, readers: usize) -> Option<Range<i64>> {
+        let window = self.cache.window(offset)?.chunk;
+        (window.memory_bytes > self.cache.window_share(readers))
+            .then_some(window.first_offset..window.next_offset)
     }
 }

@@ -70,7 +70,7 @@ impl Log {
     }
 
     fn check_unswapped(&self, swaps: u64) -> Result<(), Error> {
-        if self.swap_count() != swaps || self.is_running(Activity::Swap) {
+        if !self.is_unswapped(swaps) {
             return Err(Error::Fenced("the log was truncated or compacted during the export".to_owned()));
         }
         Ok(())
@@ -82,9 +82,12 @@ impl Log {
         swaps: u64,
     ) -> Result<ExportedSegment, Error> {
         let (path, file) = self.open_sealed(info.base_offset).await?;
-        let mut indexes = self.indexes(&file, &path, info.base_offset, info.bytes).await?;
+        let mut indexes = match self.index_files(info.base_offset).read_whole(&self.config()).await? {
+            Some(indexes) => indexes,
+            None => self.indexes_from_batches(&file, &path, info.base_offset, info.bytes).await?,
+        };
         if let Some(segment) = self.state.borrow().segment(info.base_offset) {
-            // A rebuilt time index lacks the entry that sealing adds.
+            // A rebuilt time index may lack the entry that sealing adds.
             indexes.times.append_last(segment.latest.timestamp, segment.latest.offset);
         }
         if !has_timestamp(info.max_timestamp) {

@@ -1,78 +1,19 @@
 //! Lazy access to a log's files: a segment file is created by its first flush and opened on first use.
 
-use std::collections::VecDeque;
 use std::io;
 use std::rc::Rc;
 
+use super::Log;
 use super::activity::Activity;
-use super::{Log, LogConfig};
 use crate::Error;
+use crate::cache::OpenFile;
 use crate::checkpoint::{print_partition_metadata, write_atomically};
 use crate::disk::{Class, File, Mode};
-use crate::format::{
-    Corruption, METADATA_LOG, OFFSET_INDEX_ENTRY_BYTES, PARTITION_METADATA, SegmentFile, bytes_at,
-    segment_file_name,
-};
+use crate::format::{Corruption, METADATA_LOG, PARTITION_METADATA, SegmentFile, segment_file_name};
 use crate::lease;
 use crate::recovery::scan::{first_timestamp, index_segment};
-use crate::segment::index_files::{read_aborted, read_indexes};
-use crate::segment::offset_index::OffsetIndex;
-use crate::segment::time_index::TimeIndex;
+use crate::segment::index_files::read_aborted;
 use crate::segment::{Indexes, OnDisk, PaddedFile, Segment};
-
-/// A sealed segment that is open for reading.
-pub(super) struct Reader {
-    pub(super) base_offset: i64,
-    pub(super) file: Rc<dyn File>,
-    /// A thinned-out offset index, because reads are large and there are many sealed segments.
-    pub(super) offsets: OffsetIndex,
-}
-
-impl Reader {
-    fn new(base_offset: i64, file: Rc<dyn File>, offsets: &OffsetIndex) -> Self {
-        let mut next = 0;
-        let mut is_far = |entry: &&[u8]| {
-            let position = u32::from_be_bytes(bytes_at(entry, 4));
-            let is_far = position >= next;
-            if is_far {
-                next = position.saturating_add(READER_INTERVAL_BYTES);
-            }
-            is_far
-        };
-        let encoded = offsets.encode();
-        let kept: Vec<&[u8]> =
-            encoded.chunks_exact(OFFSET_INDEX_ENTRY_BYTES).filter(|entry| is_far(entry)).collect();
-        let offsets = OffsetIndex::decode(base_offset, encoded.len(), &kept.concat());
-        Self { base_offset, file, offsets: offsets.unwrap_or_else(|_| OffsetIndex::new(base_offset, 0)) }
-    }
-}
-
-/// An LRU cache of readers, most recently used last.
-#[derive(Default)]
-pub(super) struct Readers {
-    slots: VecDeque<Rc<Reader>>,
-}
-
-impl Readers {
-    fn get(&mut self, base_offset: i64) -> Option<Rc<Reader>> {
-        let at = self.slots.iter().position(|reader| reader.base_offset == base_offset)?;
-        let reader = self.slots.remove(at)?;
-        self.slots.push_back(Rc::clone(&reader));
-        Some(reader)
-    }
-
-    fn put(&mut self, reader: Rc<Reader>) {
-        self.remove(reader.base_offset);
-        if self.slots.len() >= READERS_MAX {
-            self.slots.pop_front();
-        }
-        self.slots.push_back(reader);
-    }
-
-    pub(super) fn remove(&mut self, base_offset: i64) {
-        self.slots.retain(|reader| reader.base_offset != base_offset);
-    }
-}
 
 impl Log {
     /// Prepares a segment's file for writing: creates or opens it, and loads its last partial block.
@@ -204,16 +145,20 @@ impl Log {
             let found = format!("the file has {len} bytes, but had {bytes} at the last clean shutdown");
             return Err(Corruption::new(position, found).at(&path));
         }
-        let config = self.config();
-        let loaded = self.indexes(&file, &path, base_offset, bytes).await?;
+        let loaded = match self.index_files(base_offset).read_ends(i64::MAX, &self.config()).await? {
+            Some(ends) if ends.indexes.offsets.last().is_none_or(|(_, position)| position < bytes) => {
+                ends.indexes
+            }
+            _ => self.indexes_from_batches(&file, &path, base_offset, bytes).await?,
+        };
         let first_timestamp = first_timestamp(&*file, &path).await?;
         let mut state = self.state.borrow_mut();
         let segment = state.segment_mut(base_offset).ok_or_else(|| segment_not_found(base_offset))?;
-        Ok(segment.attach_file(file, loaded, first_timestamp, &config))
+        Ok(segment.attach_file(file, loaded, first_timestamp))
     }
 
-    /// Loads a segment's indexes from their files, or rebuilds them from its batches.
-    pub(super) async fn indexes(
+    /// Builds a segment's offset and time indexes from its batches, and loads its aborted transactions.
+    pub(super) async fn indexes_from_batches(
         &self,
         file: &Rc<dyn File>,
         path: &str,
@@ -221,88 +166,53 @@ impl Log {
         bytes: u32,
     ) -> Result<Indexes, Error> {
         let (config, directory) = (self.config(), self.dir.directory());
-        if let Some(indexes) = read_indexes(&*self.disk, &directory, base_offset, &config).await? {
-            return Ok(indexes);
-        }
         let aborted = read_aborted(&*self.disk, &directory, base_offset).await?;
         let rebuilt = index_segment(file, path, base_offset, bytes, &config).await?;
         Ok(Indexes { aborted, ..rebuilt })
     }
 
-    /// Rebuilds the offset index from the segment's batches, after a well-formed index file proved wrong.
-    pub(super) async fn rebuild_indexes(&self, base_offset: i64) -> Result<(), Error> {
-        let swaps = self.swap_count();
-        let (file, is_open) = match self.is_open(base_offset) {
-            true => (self.open_file(base_offset).await?, true),
-            false => (Rc::clone(&self.reader(base_offset).await?.file), false),
-        };
-        let Some(extent) = self.state.borrow().segment_extent(base_offset) else { return Ok(()) };
-        let path = self.path(base_offset, SegmentFile::Log);
-        let rebuilt = index_segment(&file, &path, base_offset, extent.bytes, &self.config()).await?;
-        let mut state = self.state.borrow_mut();
-        if state.activities.swap_count() != swaps {
-            return Ok(());
+    /// Returns the file of any segment, for reading.
+    pub(super) async fn segment_file(&self, base_offset: i64) -> Result<Rc<dyn File>, Error> {
+        if self.is_open(base_offset) {
+            return self.open_file(base_offset).await;
         }
-        if !is_open {
-            state.readers.put(Rc::new(Reader::new(base_offset, file, &rebuilt.offsets)));
-        } else if let Some(open) = state.open_mut(base_offset) {
-            // Batches appended meanwhile are not indexed, which is safe because an index may omit entries.
-            open.indexes.offsets = rebuilt.offsets;
-        }
-        Ok(())
+        Ok(Rc::clone(&self.cached_file(base_offset, SegmentFile::Log).await?.file))
     }
 
-    /// Loads a sealed segment's time index. It is rarely needed and so not cached.
-    pub(super) async fn times(&self, base_offset: i64) -> Result<TimeIndex, Error> {
-        let reader = self.reader(base_offset).await?;
-        let extent =
-            self.state.borrow().segment_extent(base_offset).ok_or_else(|| segment_not_found(base_offset))?;
-        let path = self.path(base_offset, SegmentFile::Log);
-        Ok(self.indexes(&reader.file, &path, base_offset, extent.bytes).await?.times)
-    }
-
-    /// Returns the file and offset index of a sealed segment.
-    pub(super) async fn reader(&self, base_offset: i64) -> Result<Rc<Reader>, Error> {
-        let (known, bytes, swaps) = {
-            let mut state = self.state.borrow_mut();
-            let bytes = state.segment(base_offset).map(|segment| segment.bytes);
-            (
-                state.readers.get(base_offset),
-                bytes.ok_or_else(|| segment_not_found(base_offset))?,
-                state.activities.swap_count(),
-            )
-        };
-        if let Some(reader) = known {
-            return Ok(reader);
+    /// Opens a sealed segment or an index through the core's cache.
+    pub(super) async fn cached_file(
+        &self,
+        base_offset: i64,
+        kind: SegmentFile,
+    ) -> Result<Rc<OpenFile>, Error> {
+        let is_in_log = || self.state.borrow().segment(base_offset).is_some();
+        if !is_in_log() {
+            return Err(segment_not_found(base_offset));
         }
-        let path = self.path(base_offset, SegmentFile::Log);
-        let file = self.disk.open(&path, Mode::Direct).await.map_err(|error| Error::opening(&path, error))?;
-        let indexes = self.indexes(&file, &path, base_offset, bytes).await?;
-        let reader = Rc::new(Reader::new(base_offset, file, &indexes.offsets));
-        let mut state = self.state.borrow_mut();
-        // Do not cache a file that was opened while segments were being swapped.
-        if state.segment(base_offset).is_some()
-            && state.activities.swap_count() == swaps
-            && !state.activities.has(Activity::Swap)
-        {
-            state.readers.put(Rc::clone(&reader));
+        let (id, swaps) = (self.cache.file_id(base_offset, kind), self.swap_count());
+        if let Some(file) = self.cache.file(id) {
+            return Ok(file);
         }
-        Ok(reader)
+        let path = self.path(base_offset, kind);
+        let mode = if kind == SegmentFile::Log { Mode::Direct } else { Mode::Buffered };
+        let opened = self.disk.open(&path, mode).await.map_err(|error| Error::opening(&path, error));
+        if opened.as_ref().is_err_and(Error::is_transient) {
+            self.cache.release_descriptors();
+        }
+        let file = Rc::new(OpenFile::new(id, opened?));
+        if is_in_log() && self.is_unswapped(swaps) {
+            self.cache.insert_file(Rc::clone(&file));
+        }
+        Ok(file)
     }
 }
 
 impl Segment {
     /// Attaches the opened file, and puts its loaded indexes before the entries added since the log was
     /// opened.
-    fn attach_file(
-        &mut self,
-        file: Rc<dyn File>,
-        loaded: Indexes,
-        first_timestamp: i64,
-        config: &LogConfig,
-    ) -> Rc<dyn File> {
+    fn attach_file(&mut self, file: Rc<dyn File>, loaded: Indexes, first_timestamp: i64) -> Rc<dyn File> {
         let Some(open) = self.open.as_mut() else { return file };
-        open.indexes.prepend(loaded, self.base_offset, config);
+        open.indexes.prepend(loaded);
         open.age.set_first_timestamp(first_timestamp);
         open.on_disk = OnDisk::Ready(Rc::clone(&file));
         file
@@ -312,8 +222,3 @@ impl Segment {
 fn segment_not_found(base_offset: i64) -> Error {
     Error::io(&segment_file_name(base_offset, SegmentFile::Log), io::ErrorKind::NotFound.into())
 }
-
-/// The distance between in-memory index entries of a sealed segment.
-const READER_INTERVAL_BYTES: u32 = 64 << 10;
-/// The number of sealed segments whose files and indexes one log keeps open.
-const READERS_MAX: usize = 4;

@@ -105,9 +105,8 @@ impl Log {
         let (file, bytes) = {
             let mut state = self.state.borrow_mut();
             let Some(segment) = state.segment_mut(base_offset) else { return Ok(()) };
-            let (latest, bytes) = (segment.latest, segment.bytes);
+            let bytes = segment.bytes;
             let Some(open) = &mut segment.open else { return Ok(()) };
-            open.indexes.times.append_last(latest.timestamp, latest.offset);
             (open.on_disk.file(), bytes)
         };
         let Some(file) = file else { return Ok(()) };
@@ -171,8 +170,8 @@ impl Log {
         let new_name = suffixed_dir_name(&self.dir.topic, self.dir.partition, PartitionDirState::Deleted, id);
         let removal = partition_dir::delete(&self.disk, &self.dir.directory(), new_name).await?;
         self.forget_lease();
-        self.cache.evict_log(&self.tails, &self.windows);
-        self.clear_read_ahead();
+        self.cache.evict_tails();
+        self.forget_reads();
         Ok(removal)
     }
 

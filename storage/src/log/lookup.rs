@@ -190,22 +190,6 @@ impl Log {
         Some((self.find_segment(from, |latest| latest == largest)?, largest))
     }
 
-    /// An offset in the segment below which all records are older than `timestamp`.
-    async fn offset_before(&self, extent: SegmentExtent, timestamp: i64) -> Result<i64, Error> {
-        if extent.bytes == 0 {
-            // A segment with only cached batches may have no file yet.
-            return Ok(extent.base_offset);
-        }
-        if self.is_open(extent.base_offset) {
-            self.open_file(extent.base_offset).await?;
-            let state = self.state.borrow();
-            if let Some(open) = state.segment(extent.base_offset).and_then(|segment| segment.open.as_ref()) {
-                return Ok(open.indexes.times.lookup(timestamp));
-            }
-        }
-        Ok(self.times(extent.base_offset).await?.lookup(timestamp))
-    }
-
     /// Searches a segment's records, starting at the batch that holds `from`.
     async fn search(
         &self,
@@ -268,7 +252,7 @@ impl Log {
             let needs_file = open.is_none_or(|open| from < open.tail.written().end.offset);
             (SegmentExtent { bytes, ..extent }, tail.collect(), needs_file)
         };
-        let file = if needs_file { Some(self.seek(extent, from, |_, _| SEARCH_BYTES).await?) } else { None };
+        let file = if needs_file { Some(self.seek(extent, from, SEARCH_BYTES).await?) } else { None };
         Ok(ReadableCursor { file, tail })
     }
 }

@@ -14,8 +14,7 @@ use crate::recovery::scan::complete_indexes;
 use crate::segment::aborted_index::AbortedIndex;
 use crate::segment::tail::BatchBoundary;
 use crate::segment::{
-    Indexes, OnDisk, OpenSegment, PREALLOCATION_BYTES_MAX, PREALLOCATION_BYTES_MIN, Segment,
-    preallocation_max,
+    OnDisk, OpenSegment, PREALLOCATION_BYTES_MAX, PREALLOCATION_BYTES_MIN, Segment, preallocation_max,
 };
 
 /// A unit of maintenance work.
@@ -35,6 +34,7 @@ pub(super) enum MaintenanceJob {
     SaveAborted(i64),
     Seal(i64),
     SaveIndexes(i64),
+    SaveRebuiltIndexes,
     /// Renames the files of segments pending deletion.
     RenameDeleted,
     /// Writes the tail of a segment below the log start offset, so that it can be deleted.
@@ -58,6 +58,7 @@ impl MaintenanceJob {
             | Self::SaveStart
             | Self::SaveTieredMarker
             | Self::SaveEpochs
+            | Self::SaveRebuiltIndexes
             | Self::RenameDeleted
             | Self::WriteLastTail
             | Self::Sync => None,
@@ -82,7 +83,11 @@ impl Log {
         let marker = (self.write_cache().is_marker_stale() && state.pauses.allows_writes())
             .then_some(MaintenanceJob::SaveCacheMarker);
         let mut urgent = trim.or(lease).into_iter().chain(marker);
-        urgent.find(|job| !state.is_deferred(*job)).or_else(|| state.next_job(&self.config()))
+        let repair = || {
+            let job = self.readers.get()?.first_rebuilt().map(|_| MaintenanceJob::SaveRebuiltIndexes);
+            job.filter(|job| state.pauses.allows_writes() && !state.is_deferred(*job))
+        };
+        urgent.find(|job| !state.is_deferred(*job)).or_else(|| state.next_job(&self.config())).or_else(repair)
     }
 
     /// Runs all due maintenance jobs. Returns immediately if maintenance is already running. Spawn it at
@@ -140,6 +145,7 @@ impl Log {
             MaintenanceJob::SaveAborted(base_offset) => self.save_aborted(base_offset).await,
             MaintenanceJob::Seal(base_offset) => self.seal(base_offset).await,
             MaintenanceJob::SaveIndexes(base_offset) => self.save_indexes(base_offset).await,
+            MaintenanceJob::SaveRebuiltIndexes => self.save_rebuilt_indexes().await,
             MaintenanceJob::RenameDeleted => self.rename_deleted_segments().await,
             MaintenanceJob::WriteLastTail => self.write_below(self.local_start_offset()).await,
             MaintenanceJob::Sync => self.sync_durable().await,
@@ -245,10 +251,10 @@ impl Log {
         let Some(open) = open else { return Ok(()) };
         open.gap = None;
         if let Some(rebuilt) = rebuilt {
-            let mut rest = open.indexes.suffix_from(gap, base_offset, &config);
-            let aborted = std::mem::take(&mut open.indexes.aborted);
-            rest.prepend(rebuilt, base_offset, &config);
-            open.indexes = Indexes { aborted, ..rest };
+            if open.indexes.has_saved() && !rebuilt.has_saved() {
+                self.cache.evict_reads();
+            }
+            open.replace_indexes_before(gap.offset, rebuilt);
         }
         Ok(())
     }
@@ -259,7 +265,7 @@ impl Log {
         let saved = {
             let state = self.state.borrow();
             let open = state.segment(base_offset).and_then(|segment| segment.open.as_ref());
-            open.map(|open| open.durable_aborted())
+            open.map(|open| open.aborted_before(open.durable.end.offset))
         };
         let Some(saved) = saved else { return Ok(()) };
         write_atomically(&*self.disk, &self.path(base_offset, SegmentFile::AbortedIndex), saved.encode())
@@ -280,15 +286,9 @@ impl Log {
         };
         let truncated = self.truncate_and_sync(&*file, bytes).await;
         truncated.map_err(|error| Error::io(&self.path(base_offset, SegmentFile::Log), error))?;
-        {
-            let mut state = self.state.borrow_mut();
-            let Some(segment) = state.segment_mut(base_offset) else { return Ok(()) };
-            let latest = segment.latest;
-            if let Some(open) = &mut segment.open {
-                open.indexes.times.append_last(latest.timestamp, latest.offset);
-                // The truncation's fsync covered the content too.
-                open.synced = open.durable;
-            }
+        if let Some(open) = self.state.borrow_mut().open_mut(base_offset) {
+            // The truncation's fsync covered the content too.
+            open.synced = open.durable;
         }
         self.write_indexes(base_offset, i64::MAX).await?;
         let mut state = self.state.borrow_mut();
@@ -299,7 +299,7 @@ impl Log {
         Ok(())
     }
 
-    /// Writes the index files of the active segment, so that recovery has less to read.
+    /// Extends the index files of the active segment, which frees memory and leaves recovery less to read.
     async fn save_indexes(&self, base_offset: i64) -> Result<(), Error> {
         let Some(end) = self.state.borrow().segment(base_offset).and_then(Segment::synced_end) else {
             return Ok(());
@@ -317,16 +317,15 @@ impl Log {
         let encoded = {
             let state = self.state.borrow();
             let open = state.segment(base_offset).and_then(|segment| segment.open.as_ref());
-            open.map(|open| (open.indexes.encode_before(before), open.aborted_saved))
+            open.map(|open| (open.aborted_before(before).encode(), open.aborted_saved))
         };
-        let Some(([aborted, times, offsets], saved)) = encoded else { return Ok(()) };
+        let Some((aborted, saved)) = encoded else { return Ok(()) };
         let path = |file| self.path(base_offset, file);
         // Never shorten this file, because a producer snapshot may rely on every saved entry.
         if aborted.len() > saved * ABORTED_INDEX_ENTRY_BYTES {
             write_atomically(&*self.disk, &path(SegmentFile::AbortedIndex), aborted).await?;
         }
-        write_atomically(&*self.disk, &path(SegmentFile::TimeIndex), times).await?;
-        write_atomically(&*self.disk, &path(SegmentFile::OffsetIndex), offsets).await
+        self.save_index_entries(base_offset, before).await
     }
 }
 
@@ -459,27 +458,18 @@ impl Segment {
     fn needs_index_files(&self) -> bool {
         let Some(open) = &self.open else { return false };
         let grown = open.synced.end.position.saturating_sub(open.indexed_bytes);
-        matches!(open.on_disk, OnDisk::Ready(_)) && grown >= (open.indexed_bytes / 8).max(UNINDEXED_BYTES_MAX)
+        let is_due = grown >= (open.indexed_bytes / 8).max(UNINDEXED_BYTES_MAX)
+            || open.indexes.offsets.0.has_many_unsaved(open.synced.end.offset);
+        // The entries of a gap could not be inserted later.
+        is_due && open.on_disk.is_ready() && open.gap.is_none()
     }
 }
 
 impl OpenSegment {
-    fn durable_aborted(&self) -> AbortedIndex {
+    fn aborted_before(&self, offset: i64) -> AbortedIndex {
         let mut aborted = self.indexes.aborted.clone();
-        aborted.truncate(self.durable.end.offset);
+        aborted.truncate(offset);
         aborted
-    }
-}
-
-impl Indexes {
-    /// Encodes the aborted transaction, time and offset index entries below `before`.
-    fn encode_before(&self, before: i64) -> [Vec<u8>; 3] {
-        let (mut aborted, mut times, mut offsets) =
-            (self.aborted.clone(), self.times.clone(), self.offsets.clone());
-        aborted.truncate(before);
-        times.truncate(before);
-        offsets.truncate(before);
-        [aborted.encode(), times.encode(), offsets.encode()]
     }
 }
 
@@ -487,6 +477,6 @@ impl Indexes {
 const SPARE_BYTES_PER_STEP: u64 = 64;
 /// With [`Durability::Written`](super::Durability), the number of written bytes that triggers an fsync.
 const UNSYNCED_BYTES_MAX: usize = 8 << 20;
-/// Index files are rewritten once the unindexed content, which recovery has to read, reaches both this size
+/// Index files are extended once the unindexed content, which recovery has to read, reaches both this size
 /// and an eighth of the indexed content.
 const UNINDEXED_BYTES_MAX: u32 = 4 << 20;

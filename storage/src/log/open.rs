@@ -10,9 +10,9 @@ use super::commit::CommitState;
 use super::deferred::Pauses;
 use super::remove::PendingDeletion;
 use super::waiters::Waiters;
-use super::{Log, LogConfig, LogIdentity, RareState, State, files};
+use super::{Log, LogConfig, LogIdentity, RareState, State};
 use crate::Error;
-use crate::cache::{ChunkList, TailCache};
+use crate::cache::{LogCache, TailCache};
 use crate::catalogue::{self, Entry};
 use crate::checkpoint::read_small_file;
 use crate::disk::{BLOCK_BYTES, Disk, LocalFuture};
@@ -93,10 +93,8 @@ impl Log {
             let is_recovered = state.has_directory && known.is_none_or(|known| !known.is_clean);
             let log = Rc::new(Self {
                 disk,
-                ahead: OnceCell::new(),
-                cache,
-                tails: Rc::new(ChunkList::default()),
-                windows: Rc::new(ChunkList::default()),
+                cache: LogCache::new(cache),
+                readers: OnceCell::new(),
                 dir,
                 config: RefCell::new(config),
                 is_full: RefCell::new(None),
@@ -148,7 +146,6 @@ impl State {
             unsynced_deletions: Vec::new(),
             renamed: VecDeque::new(),
             pauses: Pauses::default(),
-            readers: files::Readers::default(),
             stray_snapshot: None,
             rare: None,
         }

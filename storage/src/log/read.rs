@@ -3,18 +3,18 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-use protocol::records::batch::{BatchError, BatchView};
-use protocol::records::legacy::Entry;
 
-use super::demand::{Demand, DemandWindow, WINDOW_BYTES_MAX};
+use super::demand::Demand;
+use super::load::Loaded;
+use super::readers::{Bookmark, Readers};
+use super::span::{Span, batch_at};
 use super::{Log, State};
 use crate::Error;
 use crate::batch_info::BatchInfo;
-use crate::cache::Chunk;
-use crate::disk::{Class, File, LocalFuture};
-use crate::format::{Corruption, SegmentFile};
-use crate::segment::offset_index::OffsetIndex;
-use crate::segment::reader::{BatchCursor, Step};
+use crate::cache::{Chunk, Window};
+use crate::disk::LocalFuture;
+use crate::format::Corruption;
+use crate::segment::reader::Step;
 
 /// Consecutive batches, exactly as stored in the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -37,21 +37,28 @@ pub enum ReadOutcome {
 
 /// The parameters of a read.
 #[derive(Clone, Copy)]
-struct ReadRequest {
-    from: i64,
-    bytes_max: usize,
+pub(super) struct ReadRequest {
+    pub(super) from: i64,
+    pub(super) bytes_max: usize,
     /// Only batches entirely below this offset are returned.
-    before: i64,
-    at_least_one: bool,
-    demand: Option<Demand>,
+    pub(super) before: i64,
+    pub(super) at_least_one: bool,
+    pub(super) demand: Option<Demand>,
 }
 
-/// What determines the size of a window.
-#[derive(Clone, Copy)]
-pub(super) enum WindowSize {
-    /// The reader's byte limit.
-    Fetch(usize),
-    Demand(DemandWindow),
+impl ReadRequest {
+    pub(super) fn admits_first(&self, batch: Span) -> bool {
+        batch.last_offset < self.before && (self.at_least_one || batch.bytes as usize <= self.bytes_max)
+    }
+
+    /// The byte limit and the end offset of what the reader is going to use.
+    pub(super) fn wanted(&self) -> (usize, i64) {
+        self.demand.map_or((self.bytes_max, self.before), |it| (it.bytes_max, it.end_offset.min(self.before)))
+    }
+
+    fn no_batches(&self) -> Slices {
+        Slices { first_offset: self.from, next_offset: self.from, ..Slices::default() }
+    }
 }
 
 impl Log {
@@ -95,8 +102,7 @@ impl Log {
         let before = if is_fenced { self.acknowledged_offset() } else { self.end_offset() };
         // A disk read may continue into the tail later, when pending batches may already have been rolled
         // back.
-        let is_in_memory = !self.state.borrow().is_in_file(from) || self.tails.find(from).is_some();
-        let before = if is_in_memory { before } else { self.acknowledged_offset() };
+        let before = if self.is_recent(from) { before } else { self.acknowledged_offset() };
         let outcome = self.read_range(ReadRequest { from, bytes_max, before, at_least_one, demand: None });
         if let ReadOutcome::Now(Ok(slices)) = &outcome
             && slices.bytes > 0
@@ -114,21 +120,22 @@ impl Log {
         state.replicated_offset = state.end_offset;
     }
 
+    /// Whether a read from `offset` finds its records where their append left them in memory.
+    #[doc(hidden)]
+    pub fn is_recent(&self, offset: i64) -> bool {
+        !self.state.borrow().is_in_file(offset) || self.cache.has_tail(offset)
+    }
+
     fn read_range(self: &Rc<Self>, request: ReadRequest) -> ReadOutcome {
         let ReadRequest { from, bytes_max, before, at_least_one, .. } = request;
         let (start, end) = (self.local_start_offset(), self.end_offset());
         if from < start || from > end {
             return ReadOutcome::Now(Err(Error::OutOfRange { offset: from, start, end }));
         }
-        let mut slices = Slices { first_offset: from, next_offset: from, ..Slices::default() };
         if from >= before || (bytes_max == 0 && !at_least_one) {
-            return ReadOutcome::Now(Ok(slices));
+            return ReadOutcome::Now(Ok(request.no_batches()));
         }
-        if self.gather_recent(&request, &mut slices) {
-            return ReadOutcome::Now(Ok(slices));
-        }
-        if let Some(chunk) = self.find_window(from) {
-            self.gather_window(chunk, &request, &mut slices);
+        if let Some(slices) = self.read_memory(&request) {
             return ReadOutcome::Now(Ok(slices));
         }
         let log = Rc::clone(self);
@@ -137,24 +144,30 @@ impl Log {
         ))
     }
 
-    /// Finds a cached window that holds `offset`, from any earlier read or from read-ahead.
-    fn find_window(&self, offset: i64) -> Option<Chunk> {
-        self.windows.find_any(offset).or_else(|| {
-            let chunk = self.ahead().take(offset)?;
-            self.cache.insert_window(&self.windows, chunk.clone());
-            Some(chunk)
-        })
+    /// `None` if the disk has to be read.
+    fn read_memory(&self, request: &ReadRequest) -> Option<Slices> {
+        let mut slices = request.no_batches();
+        if self.gather_recent(request, &mut slices) {
+            return Some(slices);
+        }
+        match self.cache.window(request.from) {
+            Some(window) => Some(self.gather_window(window, request, true)),
+            None => self.bookmark(request.from).filter(|it| !request.admits_first(it.batch)).map(|_| slices),
+        }
     }
 
     /// As [`Self::gather`], for a lagging reader. Also plans read-ahead from the end of the window.
-    fn gather_window(&self, chunk: Chunk, request: &ReadRequest, slices: &mut Slices) {
-        if request.demand.is_some() {
-            return self.gather(chunk, request, slices);
+    fn gather_window(&self, window: Window, request: &ReadRequest, is_sequential: bool) -> Slices {
+        let mut slices = request.no_batches();
+        self.gather(window.chunk.clone(), request, &mut slices);
+        let Some(from_window) = slices.parts.first() else { return slices };
+        let miss_bytes = if window.is_unread { from_window.len() } else { 0 };
+        self.cache.count_read(slices.bytes - miss_bytes, miss_bytes);
+        self.cache.mark_read(&window.chunk, slices.next_offset);
+        if is_sequential && request.demand.is_none() && window.chunk.next_offset < request.before {
+            self.readers().set_expected(window.chunk.next_offset, request.bytes_max);
         }
-        let next = chunk.next_offset;
-        self.ahead().record_window_end(&chunk);
-        self.gather(chunk, request, slices);
-        self.expect_reader_at(next, window_bytes(request.bytes_max));
+        slices
     }
 
     /// Collects the requested batches from a chunk that holds `request.from`, and from the data that follows
@@ -166,7 +179,7 @@ impl Log {
             if !is_complete || slices.next_offset >= request.before {
                 return;
             }
-            match self.tails.find(slices.next_offset) {
+            match self.cache.tail(slices.next_offset) {
                 Some(next) => chunk = next,
                 None => return self.state.borrow().gather_unwritten(slices.next_offset, request, slices),
             }
@@ -177,9 +190,13 @@ impl Log {
     fn gather_recent(&self, request: &ReadRequest, slices: &mut Slices) -> bool {
         if !self.state.borrow().is_in_file(request.from) {
             self.state.borrow().gather_unwritten(request.from, request, slices);
-            return true;
+        } else if let Some(chunk) = self.cache.tail(request.from) {
+            self.gather(chunk, request, slices);
+        } else {
+            return false;
         }
-        self.tails.find(request.from).map(|chunk| self.gather(chunk, request, slices)).is_some()
+        self.cache.count_read(slices.bytes, 0);
+        true
     }
 
     /// A batch boundary in the chunk at or before the batch that holds `offset`.
@@ -191,140 +208,38 @@ impl Log {
     }
 
     async fn read_disk(&self, request: ReadRequest) -> Result<Slices, Error> {
-        let mut slices =
-            Slices { first_offset: request.from, next_offset: request.from, ..Slices::default() };
-        self.ahead().wait(request.from).await;
-        if let Some(chunk) = self.find_window(request.from) {
-            self.gather_window(chunk, &request, &mut slices);
+        let _loading = self.readers().start_loading(request.from).await;
+        if let Some(slices) = self.read_memory(&request) {
             return Ok(slices);
         }
-        let _reading = self.ahead().start_reading(request.from);
-        let run_bytes = self.ahead().window_end(request.from).map(|it| it.run_bytes);
-        let size = request.demand.map_or(WindowSize::Fetch(request.bytes_max), |demand| {
-            WindowSize::Demand(DemandWindow::new(demand, run_bytes.unwrap_or(0), &self.cache))
-        });
-        let mut from = request.from;
-        let swaps = self.swap_count();
-        while from < request.before {
-            if self.gather_recent(&ReadRequest { from, ..request }, &mut slices) {
-                break;
+        // The cache would give up the read-ahead of a reader that takes longer to return.
+        let is_sequential =
+            self.bookmark(request.from).and_then(|it| it.reached_at) == Some(self.cache.tick());
+        let mut slices = request.no_batches();
+        match self.load(&request, None).await.map_err(|error| self.out_of_range_or(error, request.from))? {
+            Loaded::Window(chunk) => {
+                slices = self.gather_window(Window { chunk, is_unread: true }, &request, is_sequential);
             }
-            let Some(extent) = self.extent_of(from)? else { break };
-            match self.read_segment(extent, from, size).await {
-                Ok(Some(chunk)) => {
-                    let next = chunk.next_offset;
-                    // Cache the window unless compaction has replaced its segment meanwhile.
-                    if self.swap_count() == swaps {
-                        self.ahead().record_window_end(&chunk);
-                        self.cache.insert_window(&self.windows, chunk.clone());
-                    }
-                    self.gather(chunk, &ReadRequest { from, ..request }, &mut slices);
-                    if run_bytes.is_some() && request.demand.is_none() {
-                        self.expect_reader_at(next, window_bytes(request.bytes_max));
-                    }
-                    break;
-                }
-                // Compaction removed the rest of this segment's batches.
-                Ok(None) => match extent.next {
-                    Some(next) => from = next,
-                    None => break,
-                },
-                Err(error) => return Err(self.out_of_range_or(error, from)),
-            }
+            Loaded::GapUntil(from) => _ = self.gather_recent(&ReadRequest { from, ..request }, &mut slices),
+            Loaded::Nothing => {}
         }
         Ok(slices)
     }
 
-    /// Reads a window of a segment, starting at the batch that holds `from` or else the next one.
-    pub(super) async fn read_segment(
-        &self,
-        extent: SegmentExtent,
-        from: i64,
-        size: WindowSize,
-    ) -> Result<Option<Chunk>, Error> {
-        let path = self.path(extent.base_offset, SegmentFile::Log);
-        let read_bytes = |index: &OffsetIndex, position| match size {
-            WindowSize::Fetch(bytes) => bytes_to_window_end(position, window_bytes(bytes)),
-            WindowSize::Demand(window) => window.bytes(index, position),
-        };
-        let mut cursor = self.seek(extent, from, read_bytes).await?;
-        let mut validator = BatchValidator { path: &path, expected: extent.base_offset, next: extent.next };
-        loop {
-            let step = cursor.next().await.map_err(|error| Error::io(&path, error))?;
-            let Some((position, batch)) = validator.batch(step)? else { return Ok(None) };
-            if batch.last_offset < from {
-                continue;
-            }
-            let (start, data) = cursor.window();
-            let mut end = position + batch.bytes;
-            let mut next_offset = batch.last_offset + 1;
-            while let Some(step) = cursor.next_buffered() {
-                // Return the valid batches first. The next read reports the corruption.
-                let Ok(Some((position, batch))) = validator.batch(step) else { break };
-                end = position + batch.bytes;
-                next_offset = batch.last_offset + 1;
-            }
-            return Ok(Some(Chunk {
-                segment: extent.base_offset,
-                start,
-                first_position: position,
-                first_offset: batch.base_offset,
-                next_offset,
-                memory_bytes: data.len(),
-                data: data.slice(..(end - start) as usize),
-            }));
-        }
+    pub(super) fn readers(&self) -> &Readers {
+        self.readers.get_or_init(Box::default)
     }
 
-    /// Returns a cursor at or before the batch that holds `offset`. Rebuilds the offset index if it points
-    /// anywhere else.
-    pub(super) async fn seek(
-        &self,
-        extent: SegmentExtent,
-        offset: i64,
-        read_bytes: impl Fn(&OffsetIndex, u32) -> usize,
-    ) -> Result<BatchCursor, Error> {
-        let base_offset = extent.base_offset;
-        let cursor_at = async |known: Option<u32>| {
-            self.with_index(base_offset, |file, index| {
-                let position = known.unwrap_or_else(|| index.lookup(offset));
-                let bytes = read_bytes(index, position);
-                (position, BatchCursor::new(file, position, extent.bytes, bytes, Class::Read))
-            })
-            .await
-        };
-        // A sequential reader continues where its last window ended; the index would point to an earlier
-        // batch.
-        let window_end = self.ahead().window_end(offset).filter(|it| it.segment == base_offset);
-        let (position, mut cursor) = cursor_at(window_end.map(|it| it.position)).await?;
-        if position == 0 || window_end.is_some() {
-            return Ok(cursor);
-        }
-        let failed = |error| Error::io(&self.path(base_offset, SegmentFile::Log), error);
-        if leads_to_batch_below(&cursor.next().await.map_err(failed)?, offset) {
-            cursor.rewind(position);
-            return Ok(cursor);
-        }
-        self.rebuild_indexes(base_offset).await?;
-        Ok(cursor_at(None).await?.1)
+    pub(super) fn bookmark(&self, offset: i64) -> Option<Bookmark> {
+        self.readers.get()?.bookmark(offset)
     }
 
-    /// Calls `access` with a segment's file and offset index.
-    async fn with_index<R>(
-        &self,
-        base_offset: i64,
-        access: impl FnOnce(Rc<dyn File>, &OffsetIndex) -> R,
-    ) -> Result<R, Error> {
-        if self.is_open(base_offset) {
-            let file = self.open_file(base_offset).await?;
-            let state = self.state.borrow();
-            let open = state.segment(base_offset).and_then(|segment| segment.open.as_ref());
-            if let Some(open) = open {
-                return Ok(access(file, &open.indexes.offsets));
-            }
+    /// Discards all that was read from the files, because some were replaced or deleted.
+    pub(super) fn forget_reads(&self) {
+        self.cache.evict_reads();
+        if let Some(readers) = self.readers.get() {
+            readers.clear();
         }
-        let reader = self.reader(base_offset).await?;
-        Ok(access(Rc::clone(&reader.file), &reader.offsets))
     }
 
     pub(super) fn is_open(&self, base_offset: i64) -> bool {
@@ -385,10 +300,13 @@ impl State {
     }
 
     fn extent_at(&self, at: usize) -> SegmentExtent {
+        let (segment, next) = (&self.segments[at], self.segments.get(at + 1).map(|next| next.base_offset));
+        let written = segment.open.as_ref().map(|open| open.tail.written().end.offset);
         SegmentExtent {
-            base_offset: self.segments[at].base_offset,
-            bytes: self.segments[at].written_bytes(),
-            next: self.segments.get(at + 1).map(|next| next.base_offset),
+            base_offset: segment.base_offset,
+            bytes: segment.written_bytes(),
+            next_offset: written.or(next).expect("the last segment is open"),
+            next,
         }
     }
 
@@ -403,6 +321,9 @@ pub(super) struct SegmentExtent {
     pub(super) base_offset: i64,
     /// Size of the batches in the segment's file.
     pub(super) bytes: u32,
+    /// The batches in the file are below this offset.
+    pub(super) next_offset: i64,
+    /// The base offset of the next segment.
     pub(super) next: Option<i64>,
 }
 
@@ -436,12 +357,6 @@ impl BatchValidator<'_> {
         self.expected = info.last_offset + 1;
         Ok(Some((position, info)))
     }
-}
-
-/// Whether an index entry is usable: it must point to a batch that ends at or before `offset`.
-fn leads_to_batch_below(step: &Step, offset: i64) -> bool {
-    let Step::Batch { bytes, .. } = step else { return false };
-    BatchInfo::read(bytes).is_ok_and(|batch| batch.last_offset <= offset)
 }
 
 /// Appends the chunk's batches to `slices`, starting with the one that holds `slices.next_offset`. `hint`
@@ -487,45 +402,4 @@ fn copy_batches(chunk: &Chunk, hint: u32, request: &ReadRequest, slices: &mut Sl
     end == chunk.end()
 }
 
-/// The offset range and size of a batch.
-struct Span {
-    base_offset: i64,
-    last_offset: i64,
-    bytes: u32,
-}
-
-fn batch_at(chunk: &Chunk, position: u32) -> Option<Span> {
-    let rest = chunk.data.get((position - chunk.start) as usize..)?;
-    let of = |batch: &BatchView<'_>, bytes: usize| Span {
-        base_offset: batch.base_offset(),
-        last_offset: batch.last_offset(),
-        bytes: u32::try_from(bytes).expect("lengths are 32-bit"),
-    };
-    match BatchView::parse(rest) {
-        Ok(batch) => Some(of(&batch, batch.batch_len())),
-        // A legacy message set has to be decompressed to find its first offset.
-        Err(BatchError::BadMagic(0 | 1)) => {
-            let entry = Entry::parse(rest).ok()?;
-            Some(of(&entry.batch(), entry.stored().len()))
-        }
-        Err(_) => None,
-    }
-}
-
-/// The window size: an eighth less than a power of two. Fetch sizes are usually powers of two, so a batch
-/// that crosses the window's end still fits.
-fn window_bytes(bytes_max: usize) -> usize {
-    let power = 1 << bytes_max.clamp(WINDOW_BYTES_MIN, WINDOW_BYTES_MAX).ilog2();
-    power - power / 8
-}
-
-/// Aligns window ends to fixed positions, so that successive readers can share the same windows.
-fn bytes_to_window_end(position: u32, window_bytes: usize) -> usize {
-    let left = window_bytes - position as usize % window_bytes;
-    if left < window_bytes / 4 { left + window_bytes } else { left }
-}
-
 const PARTS_RESERVED_MAX: usize = 64;
-/// The smallest window of a lagging reader. Reads are large because a device has high latency and high
-/// throughput.
-const WINDOW_BYTES_MIN: usize = 128 << 10;

@@ -183,11 +183,11 @@ impl Log {
         let directory = self.dir.directory();
         self.disk.sync_dir(&directory).await.map_err(|error| Error::io(&directory, error))?;
         let mut state = self.state.borrow_mut();
+        self.cache.evict_before(state.segments[0].base_offset);
         for segment in &pending {
             let base_offset = segment.base_offset;
             assert_eq!(state.pending_deletion.pop_front().map(|first| first.base_offset), Some(base_offset));
             state.unsynced_deletions.retain(|pending| pending.base_offset != base_offset);
-            state.readers.remove(base_offset);
             state
                 .renamed
                 .push_back(RenamedSegment { base_offset, due_ms: segment.since_ms.saturating_add(delay_ms) });

@@ -162,7 +162,7 @@ impl Log {
         let extent = self.extent_of(offset)?.expect("the offset is within the log");
         let segment = extent.base_offset;
         let path = self.path(segment, SegmentFile::Log);
-        let mut cursor = self.seek(extent, offset, |_, _| SEARCH_BYTES).await?;
+        let mut cursor = self.seek(extent, offset, SEARCH_BYTES).await?;
         let mut validator = BatchValidator { path: &path, expected: segment, next: extent.next };
         loop {
             let expected = validator.expected;
@@ -279,8 +279,8 @@ impl Log {
         let end_offset = recovered.end_offset;
         let start_offset = self.start_offset().min(end_offset);
         self.state.borrow_mut().reset_to(recovered);
-        self.cache.evict_log(&self.tails, &self.windows);
-        self.clear_read_ahead();
+        self.cache.evict_tails();
+        self.forget_reads();
         self.waiters.advance(end_offset);
         self.delete_before(start_offset, created_ms).map(drop)
     }
@@ -317,7 +317,6 @@ impl State {
         self.epochs_changed = true;
         self.undo.clear();
         self.pending_deletion = read.pending_deletion;
-        self.readers = read.readers;
         self.stray_snapshot = None;
     }
 }

@@ -82,7 +82,7 @@ impl Log {
         let (mark, bytes) = (write.mark, write.bytes() as u64);
         self.state.borrow_mut().complete_write(base_offset, &write, scope, is_synced);
         if self.config().keeps_tail {
-            write.chunks.into_iter().for_each(|chunk| self.cache.insert_tail(&self.tails, chunk));
+            write.chunks.into_iter().for_each(|chunk| self.cache.insert_tail(chunk));
         }
         if pending_batches > 0 {
             self.advance_durable(base_offset, mark);

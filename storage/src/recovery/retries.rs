@@ -8,8 +8,8 @@ use super::scan::{ScanStart, scan};
 use crate::Error;
 use crate::batch_info::BatchOrigin;
 use crate::format::SegmentFile;
-use crate::segment::index_files::read_indexes;
-use crate::segment::offset_index::OffsetIndex;
+use crate::segment::offset_index::Entry;
+use crate::segment::sparse_index::IndexEntry;
 
 /// How far back to scan: five batches of Kafka's default maximum size.
 const LOOKBACK_BYTES: u32 = 5 << 20;
@@ -26,12 +26,7 @@ impl Recovery<'_> {
         let Some((&base_offset, Ok(len))) = before.map(|(base, len)| (base, u32::try_from(*len))) else {
             return Ok(());
         };
-        let indexes = match read_indexes(self.disk, &self.directory, base_offset, self.config).await {
-            Err(Error::Corrupt { .. }) => return Ok(()),
-            read => read?,
-        };
-        let (position, stop) =
-            indexes.map_or((0, len), |indexes| lookback_range(&indexes.offsets, offset, len));
+        let (position, stop) = self.lookback_range(base_offset, offset, len).await?;
         let path = self.path(base_offset, SegmentFile::Log);
         let file = self.open(&path).await?;
         let start = ScanStart { position, ..ScanStart::at_the_beginning(base_offset, self.config) };
@@ -42,14 +37,13 @@ impl Recovery<'_> {
         });
         scanning.await.map(drop).map_err(|error| Error::io(&path, error))
     }
-}
 
-/// The byte range to scan before `offset`, in a segment of `len` bytes.
-fn lookback_range(index: &OffsetIndex, offset: i64, len: u32) -> (u32, u32) {
-    let stop = index.position_beyond(index.lookup(offset), 1).unwrap_or(len).min(len);
-    let positions = index.entries().map(|(_, position)| position);
-    (
-        positions.take_while(|position| *position <= stop.saturating_sub(LOOKBACK_BYTES)).last().unwrap_or(0),
-        stop,
-    )
+    /// The byte range to scan before `offset`, in a segment of `len` bytes.
+    async fn lookback_range(&self, base_offset: i64, offset: i64, len: u32) -> Result<(u32, u32), Error> {
+        let Some(index) = self.index_files(base_offset).open::<Entry>().await? else { return Ok((0, len)) };
+        let after = index.search(|it| it.offset(base_offset) <= offset).await?.after;
+        let stop = after.map_or(len, |it| it.position.min(len));
+        let before = index.search(|it| it.position <= stop.saturating_sub(LOOKBACK_BYTES)).await?.before;
+        Ok((before.map_or(0, |it| it.position), stop))
+    }
 }

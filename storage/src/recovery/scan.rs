@@ -58,10 +58,22 @@ impl ScanStart {
         let (last_offset, position) = indexes.offsets.last()?;
         indexes.times.truncate(last_offset + 1);
         let latest = indexes.times.last();
+        if latest.is_none() && !indexes.times.is_empty() {
+            // The entry is before the end that was read.
+            return None;
+        }
         let latest =
             latest.map_or(MaxTimestamp::NONE, |(timestamp, offset)| MaxTimestamp { timestamp, offset });
         indexes.unindexed = 0;
         Some(Self { position, expected: ExpectedOffset::Ending(last_offset), latest, indexes })
+    }
+}
+
+impl ScanResult {
+    /// Ends the time index with the largest timestamp, which the entries of later batches take for granted.
+    fn into_indexes(mut self) -> Indexes {
+        self.indexes.times.append(self.latest.timestamp, self.latest.offset);
+        self.indexes
     }
 }
 
@@ -151,7 +163,7 @@ pub(crate) async fn index_segment(
     let scanned = scan(Rc::clone(file), base_offset, start, bytes, |_, _| {}).await;
     let scanned = scanned.map_err(|error| Error::io(path, error))?;
     match scanned.stop {
-        None => Ok(scanned.indexes),
+        None => Ok(scanned.into_indexes()),
         Some(found) => Err(Corruption::new(scanned.end.position as usize, found).at(path)),
     }
 }
@@ -171,7 +183,7 @@ pub(crate) async fn complete_indexes(
         let scanned = scan(Rc::clone(file), base_offset, start, gap.position, |_, _| {}).await;
         let scanned = scanned.map_err(|error| Error::io(path, error))?;
         if scanned.stop.is_none() {
-            return Ok(scanned.indexes);
+            return Ok(scanned.into_indexes());
         }
     }
     index_segment(file, path, base_offset, gap.position, config).await

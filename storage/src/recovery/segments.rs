@@ -3,7 +3,7 @@
 use std::io;
 use std::rc::Rc;
 
-use protocol::records::batch::HEADER_BYTES;
+use protocol::records::batch::{HEADER_BYTES, NO_TIMESTAMP};
 
 use super::Recovery;
 use super::listing::Listing;
@@ -14,7 +14,7 @@ use crate::Error;
 use crate::catalogue;
 use crate::disk::{BLOCK_BYTES, Class, File, Mode, Sync};
 use crate::format::{Corruption, SEGMENT_BYTES_MAX, SegmentFile};
-use crate::segment::index_files::{read_aborted, read_indexes};
+use crate::segment::index_files::{IndexFiles, read_aborted};
 use crate::segment::reader::SCAN_BYTES;
 use crate::segment::tail::{BatchBoundary, WRITE_BYTES_MAX};
 use crate::segment::{Indexes, Mark, MaxTimestamp, OnDisk, Segment};
@@ -90,7 +90,9 @@ impl Recovery<'_> {
         check_length(listed, bytes, &path)?;
         let latest =
             MaxTimestamp { timestamp: segment.max_timestamp, offset: segment.offset_of_max_timestamp };
-        if is_indexed && listed.len == u64::from(bytes) {
+        // The catalogue has these fields only for an open segment, whose indexes may be incomplete or torn.
+        let was_open = segment.first_timestamp != 0 || segment.offset_index_entries > 0;
+        if is_indexed && !was_open && listed.len == u64::from(bytes) {
             self.segments.push(Segment::sealed(listed.base_offset, bytes, latest));
             return Ok(());
         }
@@ -117,7 +119,7 @@ impl Recovery<'_> {
         // Snapshot the producer state before this segment's first batch, if it is known.
         let is_known = !self.segments.is_empty() && listed.base_offset >= self.replay_from;
         let snapshot = is_known.then(|| self.producers.to_snapshot());
-        let (scanned, indexed) = self.scan(&file, &path, listed, len).await?;
+        let (scanned, is_indexed) = self.scan(&file, &path, listed, len).await?;
         match listed.next {
             Some(next) => self.check_end(&*file, &path, &scanned, next).await?,
             None => {
@@ -134,6 +136,8 @@ impl Recovery<'_> {
         let needs_truncation = scanned.end.position < len;
         if listed.next.is_none() {
             self.rewrite_unsynced(&*file, &path, scanned.end.position, listed).await?;
+            // Order: before new batches take the place of any that the files still describe.
+            self.index_files(listed.base_offset).cut_to(&scanned.indexes).await?;
         }
         if listed.next.is_none() && self.is_short_of_space() {
             self.erase_after(&*file, &path, scanned.end.position, len).await?;
@@ -142,9 +146,7 @@ impl Recovery<'_> {
         } else {
             file.sync().await.map_err(|error| Error::io(&path, error))?;
         }
-        let is_sealed =
-            listed.next.is_some() && !needs_truncation && indexed == Some(scanned.indexes.offsets.len());
-        if is_sealed {
+        if listed.next.is_some() && !needs_truncation && is_indexed {
             self.segments.push(Segment::sealed(listed.base_offset, scanned.end.position, scanned.latest));
             return Ok(());
         }
@@ -173,6 +175,7 @@ impl Recovery<'_> {
         let open = segment.open.as_mut().expect("a new segment is open");
         open.continue_at(listed.base_offset, Mark { end: scanned.end, latest: scanned.latest });
         open.indexes = scanned.indexes;
+        open.indexes.release_saved();
         open.age.set_first_timestamp(first_timestamp);
         open.on_disk = OnDisk::Ready(file);
         segment
@@ -183,10 +186,15 @@ impl Recovery<'_> {
         self.catalogued_segments().last().filter(|last| last.base_offset == listed.base_offset).copied()
     }
 
-    /// Loads the index files and keeps the entries below the offset `below`.
+    pub(super) fn index_files(&self, base_offset: i64) -> IndexFiles<'_> {
+        IndexFiles::new(self.disk, self.directory.clone(), base_offset)
+    }
+
+    /// Continues the index files after their last batch below the offset `below`.
     async fn known_indexes(&self, base_offset: i64, below: i64) -> Result<Indexes, Error> {
-        let mut indexes = match read_indexes(self.disk, &self.directory, base_offset, self.config).await? {
-            Some(indexes) => indexes,
+        let ends = self.index_files(base_offset).read_ends(below, self.config).await?;
+        let mut indexes = match ends.and_then(|ends| ScanStart::from_index(ends.indexes, below)) {
+            Some(start) => start.indexes,
             None => {
                 let aborted = read_aborted(self.disk, &self.directory, base_offset).await?;
                 Indexes { aborted, ..Indexes::new(base_offset, self.config) }
@@ -196,27 +204,29 @@ impl Recovery<'_> {
         Ok(indexes)
     }
 
-    /// Scans the part of a segment that is not known to be valid. Also returns the number of offset index
-    /// entries on disk, if they were used.
+    /// Scans the part of a segment that is not known to be valid. Also returns whether the index files are
+    /// those of a sealed segment.
     async fn scan(
         &mut self,
         file: &Rc<dyn File>,
         path: &str,
         listed: ListedSegment,
         len: u32,
-    ) -> Result<(ScanResult, Option<usize>), Error> {
+    ) -> Result<(ScanResult, bool), Error> {
         if let Some(last) = self.recovery_point_segment(listed) {
             check_length(listed, last.bytes, path)?;
             let latest = MaxTimestamp { timestamp: last.max_timestamp, offset: last.offset_of_max_timestamp };
             let indexes = self.known_indexes(listed.base_offset, last.next_offset).await?;
             let expected = ExpectedOffset::From(last.next_offset);
             let start = ScanStart { position: last.bytes, expected, latest, indexes };
-            return Ok((self.scan_from(file, path, listed, len, start).await?, None));
+            return Ok((self.scan_from(file, path, listed, len, start).await?, false));
         }
         let offset = self.trusted_offset(listed).min(self.replay_from);
-        let indexes = read_indexes(self.disk, &self.directory, listed.base_offset, self.config).await?;
-        let indexed = indexes.as_ref().map(|indexes| indexes.offsets.len());
-        let start = indexes.and_then(|indexes| ScanStart::from_index(indexes, offset));
+        let ends = self.index_files(listed.base_offset).read_ends(offset, self.config).await?;
+        let indexed = ends.as_ref().filter(|ends| ends.is_whole).map(|ends| {
+            (ends.indexes.offsets.len(), ends.indexes.times.last().map_or(NO_TIMESTAMP, |(it, _)| it))
+        });
+        let start = ends.and_then(|ends| ScanStart::from_index(ends.indexes, offset));
         if let Some(mut start) = start.filter(|start| start.position < len)
             && self.knows_epoch_at(&**file, path, start.position).await?
         {
@@ -224,14 +234,15 @@ impl Recovery<'_> {
             let start_position = start.position;
             let scanned = self.scan_from(file, path, listed, len, start).await?;
             if scanned.end.position > start_position {
-                return Ok((scanned, indexed));
+                let is_indexed = indexed == Some((scanned.indexes.offsets.len(), scanned.latest.timestamp));
+                return Ok((scanned, is_indexed));
             }
             // The index does not match the batches, so scan from the start.
         }
         let mut start = ScanStart::at_the_beginning(listed.base_offset, self.config);
         start.indexes.aborted = read_aborted(self.disk, &self.directory, listed.base_offset).await?;
         start.indexes.aborted.truncate(self.replay_from);
-        Ok((self.scan_from(file, path, listed, len, start).await?, None))
+        Ok((self.scan_from(file, path, listed, len, start).await?, false))
     }
 
     /// Whether the start of this batch's leader epoch is known. If not, it is in the range that starting from

@@ -3,17 +3,17 @@
 //! Missing entries make reads slower, never wrong. Stored as Kafka's `.index`, with 8-byte entries.
 
 use super::sparse_index::{IndexEntry, SparseIndex};
-use crate::format::{Corruption, OFFSET_INDEX_ENTRY_BYTES, bytes_at};
+use crate::format::{Corruption, OFFSET_INDEX_ENTRY_BYTES, SegmentFile, bytes_at};
 
 /// A batch's last offset, relative to the segment's base offset, and its start position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Entry {
+pub(crate) struct Entry {
     relative_offset: u32,
-    position: u32,
+    pub(crate) position: u32,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OffsetIndex(SparseIndex<Entry>);
+pub struct OffsetIndex(pub(crate) SparseIndex<Entry>);
 
 impl OffsetIndex {
     /// An empty index of at most `segment_index_bytes` on disk.
@@ -58,19 +58,6 @@ impl OffsetIndex {
         entries.get(at).map(|entry| entry.position)
     }
 
-    /// The last indexed position up to `limit`.
-    pub(crate) fn position_within(&self, limit: u32) -> u32 {
-        let entries = self.0.entries();
-        entries[..entries.partition_point(|entry| entry.position <= limit)].last().map_or(0, |it| it.position)
-    }
-
-    /// The first indexed position that is certain to be after the batch that holds `offset`.
-    pub(crate) fn position_after(&self, offset: i64) -> Option<u32> {
-        let (entries, target) = (self.0.entries(), offset.saturating_sub(self.0.base_offset));
-        let holder = entries.partition_point(|entry| i64::from(entry.relative_offset) < target);
-        entries.get(holder + 1).map(|entry| entry.position)
-    }
-
     /// Offset and position of each entry.
     pub fn entries(&self) -> impl ExactSizeIterator<Item = (i64, u32)> {
         self.0.entries().iter().map(|entry| (self.0.offset(*entry), entry.position))
@@ -87,11 +74,11 @@ impl OffsetIndex {
     }
 
     pub fn len(&self) -> usize {
-        self.0.entries().len()
+        self.0.len()
     }
 
     pub fn is_empty(&self) -> bool {
-        self.0.entries().is_empty()
+        self.len() == 0
     }
 
     /// Frees spare capacity when the segment is sealed.
@@ -101,6 +88,7 @@ impl OffsetIndex {
 }
 
 impl IndexEntry for Entry {
+    const FILE: SegmentFile = SegmentFile::OffsetIndex;
     const BYTES: usize = OFFSET_INDEX_ENTRY_BYTES;
 
     fn decode(bytes: &[u8]) -> Self {

@@ -6,17 +6,17 @@
 use protocol::records::batch::NO_TIMESTAMP;
 
 use super::sparse_index::{IndexEntry, SparseIndex};
-use crate::format::{Corruption, TIME_INDEX_ENTRY_BYTES, bytes_at};
+use crate::format::{Corruption, SegmentFile, TIME_INDEX_ENTRY_BYTES, bytes_at};
 
 /// The largest timestamp so far, and the last offset of the first batch that had it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Entry {
-    timestamp: i64,
+pub(crate) struct Entry {
+    pub(crate) timestamp: i64,
     relative_offset: u32,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TimeIndex(SparseIndex<Entry>);
+pub struct TimeIndex(pub(crate) SparseIndex<Entry>);
 
 impl TimeIndex {
     /// An empty index of at most `segment_index_bytes` on disk.
@@ -76,11 +76,11 @@ impl TimeIndex {
     }
 
     pub fn len(&self) -> usize {
-        self.0.entries().len()
+        self.0.len()
     }
 
     pub fn is_empty(&self) -> bool {
-        self.0.entries().is_empty()
+        self.len() == 0
     }
 
     /// Frees spare capacity when the segment is sealed.
@@ -90,6 +90,7 @@ impl TimeIndex {
 }
 
 impl IndexEntry for Entry {
+    const FILE: SegmentFile = SegmentFile::TimeIndex;
     const BYTES: usize = TIME_INDEX_ENTRY_BYTES;
 
     fn decode(bytes: &[u8]) -> Self {

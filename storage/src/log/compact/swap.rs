@@ -71,8 +71,8 @@ impl Log {
             .renamed
             .extend(group[1..].iter().map(|old| RenamedSegment { base_offset: old.base_offset, due_ms }));
         let end = group[group.len() - 1].next_offset;
-        self.cache.evict_before(&self.tails, &self.windows, end);
-        self.clear_read_ahead();
+        self.cache.evict_before(end);
+        self.forget_reads();
         Ok(())
     }
 
@@ -159,9 +159,6 @@ impl State {
                 .all(|(segment, old)| segment.base_offset == old.base_offset),
             "no segment may leave the log while it is being replaced"
         );
-        for old in group {
-            self.readers.remove(old.base_offset);
-        }
         self.segments.splice(from..to, [new]);
         self.first_open -= group.len() - 1;
     }

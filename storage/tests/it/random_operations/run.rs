@@ -140,7 +140,7 @@ impl Run {
             81..83 => self.move_start(),
             83..86 => self.take_checkpoint(),
             86 => self.settle(),
-            87 => self.world.cache.clear(),
+            87 => self.disturb_cache(),
             88 => self.close(),
             89..91 => self.inject_fault(),
             91..93 => self.fill_disk(),
@@ -341,6 +341,14 @@ impl Run {
                 read
             }
         }
+    }
+
+    fn disturb_cache(&mut self) {
+        let cache = &self.world.cache;
+        cache.clear();
+        cache.set_limit(self.random.below(3) as usize * 300_000);
+        cache.set_files_max(self.random.below(4) as usize);
+        cache.age();
     }
 
     fn read_somewhere(&mut self) {
