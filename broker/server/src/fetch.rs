@@ -3,7 +3,8 @@
 //! A [`Fetcher`] is the partition set of a fetch session, or of a connection that fetches without one
 //! (`partitions.rs`). It has a link to each core that owns some of its partitions (`links.rs`), and on that
 //! core a watch that is subscribed to them (`watch.rs`). A fetch sends its changes over the links, and the
-//! watches report the partitions that are ready.
+//! watches report the partitions that are ready. Old records are loaded once the fetcher has divided the
+//! response among them (`loads.rs`).
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -27,6 +28,7 @@ pub(crate) mod allowance;
 mod connection;
 pub(crate) mod fetcher;
 mod links;
+mod loads;
 mod messages;
 pub(crate) mod partitions;
 mod read_pass;
@@ -211,7 +213,7 @@ impl FetchService {
                 };
                 Some(watches.entry(id).or_insert_with(start).clone())
             }
-            Command::Arm { .. } => watches.get(&id).cloned(),
+            Command::Arm { .. } | Command::Load(_) => watches.get(&id).cloned(),
             Command::Close => watches.remove(&id),
         };
         if let Some(commands) = commands {

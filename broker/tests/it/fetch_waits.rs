@@ -231,6 +231,44 @@ fn old_records_of_many_partitions_come_with_one_fetch() {
 
 #[test]
 #[ignore = "slow"]
+fn the_cores_together_load_only_what_a_response_holds() {
+    const PARTITIONS: i32 = 8;
+    const BATCHES: i64 = 4;
+    let directory = TestDir::new("fetch-loads");
+    let settings = format!("tail_cache_bytes = '1 MiB'{TWO_CORES}");
+    let (broker, batch) = (Server::with_config(&directory, &settings), batch_of(Codec::None, &[7; 600_000]));
+    let mut wire = Wire::connect(broker.listening()[1]);
+    wire.create_topic(TOPIC, PARTITIONS);
+    for index in (0..BATCHES).flat_map(|_| 0..PARTITIONS) {
+        assert_eq!(wire.produce(TOPIC, index, &batch).error_code, 0);
+    }
+    let read_bytes = || {
+        let io = std::fs::read_to_string(format!("/proc/{}/io", broker.pid())).unwrap();
+        io.lines().find_map(|line| line.strip_prefix("read_bytes: ")?.parse::<usize>().ok()).unwrap()
+    };
+    for (max_bytes, partition_max_bytes) in [(64 << 10, 1 << 20), (1 << 20, 1 << 20), (50 << 20, 64 << 10)] {
+        let mut request = fetch_request(TOPIC, 0, 0, partition_max_bytes);
+        let first = request.topics[0].partitions[0].clone();
+        let others = (1..PARTITIONS).map(|partition| FetchPartition { partition, ..first.clone() });
+        request.topics[0].partitions.extend(others);
+        (request.min_bytes, request.max_bytes, request.max_wait_ms) = (i32::MAX, max_bytes, 100);
+        let (before, fetches) = (read_bytes(), PARTITIONS as usize * BATCHES as usize);
+        for _ in 0..fetches {
+            let response: FetchResponse = wire.call(VERSION, &request);
+            assert_eq!(
+                Vec::from_iter(response.responses[0].partitions.iter().map(count)),
+                [1, 0, 0, 0, 0, 0, 0, 0]
+            );
+            request.topics[0].partitions[0].fetch_offset += 1;
+            request.topics[0].partitions.rotate_left(1);
+        }
+        let (read, delivered) = (read_bytes() - before, fetches * batch.len());
+        assert!(read <= delivered / 4 * 5, "{read} bytes for {delivered} by {max_bytes}");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_fetch_of_one_ready_partition_visits_no_more_among_10_000_than_among_10() {
     let directory = TestDir::new("fetch-visits");
     let (broker, mut producer, mut consumer) = start(&directory);

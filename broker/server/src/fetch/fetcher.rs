@@ -10,7 +10,7 @@ use reactor::host;
 
 use cluster::access::Principal;
 
-use super::links::LinkState;
+use super::links::{LinkState, load_share, share};
 use super::messages::{Command, FetcherId, ReadCommand, Report, ReportKind};
 use super::partitions::{CachedPartitions, FetchMode, PartitionKey, Rejection, Route};
 use super::{ConnectionFetchState, FetchService, Inbox, send_command};
@@ -89,13 +89,22 @@ impl Fetcher {
         let is_follower = self.context.as_ref().is_some_and(|context| context.mode.follower.is_some());
         connection.set_follower(is_follower);
         let started_ns = host().now_ns();
-        let mut fetch =
-            ActiveFetch { fetcher: self, service, inbox, limits, is_follower, started_ns, spent_ns: 0 };
+        let mut fetch = ActiveFetch {
+            fetcher: self,
+            service,
+            inbox,
+            limits,
+            is_follower,
+            started_ns,
+            spent_ns: 0,
+            load_rounds: 0,
+            loading_cores: 0,
+        };
         fetch.start(is_new || limits.bytes_min == 0 || limits.deadline_ns <= started_ns);
         let mut is_over = false;
         loop {
             fetch.until_replied().await;
-            if fetch.follow_moves() {
+            if fetch.follow_moves() || fetch.load_deferred() {
                 continue;
             }
             let partitions = &mut fetch.fetcher.partitions;
@@ -120,17 +129,20 @@ struct ActiveFetch<'a> {
     is_follower: bool,
     started_ns: u64,
     spent_ns: u64,
+    /// The rounds of loads since the last wait.
+    load_rounds: usize,
+    loading_cores: usize,
 }
 
 impl ActiveFetch<'_> {
     fn start(&mut self, reads_all: bool) {
         let (mut cores_in_use, notice_ns) = (0, self.follower_notice_ns());
+        let all = self.fetcher.partitions.links.bytes_wanted();
         for core in 0..self.service.context.cores {
-            let links = &mut self.fetcher.partitions.links;
-            let is_in_use = links.0[core].partitions > 0;
+            let link = &mut self.fetcher.partitions.links.0[core];
+            let is_in_use = link.partitions > 0;
             let has_new_budget =
-                is_in_use && links.share(core, self.limits.bytes_max) != links.0[core].bytes_max;
-            let link = &mut links.0[core];
+                is_in_use && share(self.limits.bytes_max, link.bytes_wanted, all) != link.bytes_max;
             link.is_fresh = false;
             cores_in_use += usize::from(is_in_use);
             let is_local = core == self.service.context.core;
@@ -152,8 +164,9 @@ impl ActiveFetch<'_> {
 
     fn send_read(&mut self, core: usize) {
         let links = &mut self.fetcher.partitions.links;
-        let bytes_max = links.share(core, self.limits.bytes_max);
+        let all = links.bytes_wanted();
         let link = &mut links.0[core];
+        let bytes_max = share(self.limits.bytes_max, link.bytes_wanted, all);
         (link.sequence, link.bytes_max, link.state) = (link.sequence + 1, bytes_max, LinkState::Reading);
         link.sent_ns = self.started_ns;
         let command = ReadCommand {
@@ -161,6 +174,7 @@ impl ActiveFetch<'_> {
             reply_to: self.service.context.core,
             changes: std::mem::take(&mut link.changes),
             bytes_max,
+            load_bytes_max: load_share(self.limits.bytes_max, link.bytes_wanted, all),
             expires_ns: if self.is_follower { self.limits.deadline_ns } else { u64::MAX },
         };
         send_command(self.service, core, self.fetcher.id, Command::Read(command));
@@ -193,13 +207,33 @@ impl ActiveFetch<'_> {
         true
     }
 
+    /// Starts a round of loads. Returns false if the response needs none.
+    fn load_deferred(&mut self) -> bool {
+        if !self.fetcher.partitions.plan_loads(self.limits.bytes_max, self.load_rounds) {
+            return false;
+        }
+        self.load_rounds += 1;
+        for (core, link) in self.fetcher.partitions.links.0.iter_mut().enumerate() {
+            if !link.loads.is_empty() {
+                self.loading_cores += 1;
+                send_command(
+                    self.service,
+                    core,
+                    self.fetcher.id,
+                    Command::Load(std::mem::take(&mut link.loads)),
+                );
+            }
+        }
+        true
+    }
+
     async fn until_replied(&mut self) {
         poll_fn(|context| {
             while let Poll::Ready(report) = self.inbox.reports.poll_pop(context) {
                 self.receive(report);
             }
             let is_due = self.fetcher.partitions.links.0.iter().any(|link| link.state == LinkState::Reading);
-            if is_due { Poll::Pending } else { Poll::Ready(()) }
+            if is_due || self.loading_cores > 0 { Poll::Pending } else { Poll::Ready(()) }
         })
         .await;
     }
@@ -219,6 +253,7 @@ impl ActiveFetch<'_> {
         if now_ns >= deadline_ns {
             return false;
         }
+        self.load_rounds = 0;
         connection.record_wait(now_ns);
         for (core, link) in self.fetcher.partitions.links.0.iter_mut().enumerate() {
             if link.partitions > 0 && link.state == LinkState::Pending {
@@ -242,10 +277,12 @@ impl ActiveFetch<'_> {
     fn receive(&mut self, report: Report) {
         self.spent_ns += report.spent_ns;
         let link = &mut self.fetcher.partitions.links.0[report.core];
-        if report.sequence != link.sequence {
-            return;
-        }
         let (state, is_fresh) = match report.kind {
+            ReportKind::Loaded => {
+                self.loading_cores -= 1;
+                return self.fetcher.partitions.record(report.results.unwrap_or_default());
+            }
+            _ if report.sequence != link.sequence => return,
             ReportKind::Reply { is_idle: true } => (LinkState::Idle, true),
             ReportKind::Reply { is_idle: false } => (LinkState::Pending, true),
             // Data read before this fetch started may be older than what the client already knows.

@@ -1,6 +1,6 @@
 //! A fetcher's view of its watch on each core, and the changes that it has yet to send there.
 
-use super::messages::{Changes, PartitionRead, Slot};
+use super::messages::{Changes, Load, PartitionRead, Slot};
 
 /// One link per core, indexed by core.
 #[derive(Debug)]
@@ -9,6 +9,7 @@ pub(super) struct Links(pub(super) Vec<Link>);
 #[derive(Debug, Default)]
 pub(super) struct Link {
     pub(super) changes: Changes,
+    pub(super) loads: Vec<Load>,
     pub(super) partitions: usize,
     /// The sum of the byte limits of the link's partitions.
     pub(super) bytes_wanted: u64,
@@ -80,11 +81,9 @@ impl Links {
         self.0.iter_mut().for_each(|link| link.changes.orders.clear());
     }
 
-    /// Returns a core's share of a response of `bytes_max`. If every core read a full response, data that did
-    /// not fit would be read from disk repeatedly. Small budgets are not divided, so that responses are as
-    /// full as possible.
-    pub(super) fn share(&self, core: usize, bytes_max: usize) -> usize {
-        share(bytes_max, self.0[core].bytes_wanted, self.0.iter().map(|link| link.bytes_wanted).sum())
+    /// The sum of the byte limits of all partitions.
+    pub(super) fn bytes_wanted(&self) -> u64 {
+        self.0.iter().map(|link| link.bytes_wanted).sum()
     }
 
     fn link_for(&mut self, read: &PartitionRead) -> &mut Link {
@@ -92,15 +91,22 @@ impl Links {
     }
 }
 
-fn share(bytes_max: usize, wanted: u64, all: u64) -> usize {
+/// How much of a response of `bytes_max` a core takes from memory. Small budgets are not divided, so that
+/// responses are as full as possible.
+pub(super) fn share(bytes_max: usize, wanted: u64, all: u64) -> usize {
+    load_share(bytes_max, wanted, all).max(SHARE_MIN).min(bytes_max)
+}
+
+/// How much every core can load without any of it being left out of the response.
+pub(super) fn load_share(bytes_max: usize, wanted: u64, all: u64) -> usize {
     if all <= bytes_max as u64 {
         return bytes_max;
     }
     let share = bytes_max as u128 * u128::from(wanted) / u128::from(all);
-    usize::try_from(share).expect("a share is at most bytes_max").max(SHARE_MIN).min(bytes_max)
+    usize::try_from(share).expect("a share is at most bytes_max")
 }
 
-/// The smallest share: one large disk read.
+/// The default limit of a partition.
 const SHARE_MIN: usize = 1 << 20;
 
 #[cfg(test)]

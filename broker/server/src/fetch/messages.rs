@@ -38,9 +38,20 @@ pub(super) enum Command {
     Arm {
         sequence: u64,
     },
+    /// Repeats reads of the last report, from disk if necessary.
+    Load(Vec<Load>),
     Close,
 }
 
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Load {
+    pub(super) slot: Slot,
+    pub(super) bytes_max: usize,
+    /// The first batch is the response's first, and may exceed the limit.
+    pub(super) is_first: bool,
+}
+
+#[derive(Default)]
 pub(super) struct ReadCommand {
     /// Echoed in reports, so that reports for an earlier command can be ignored.
     pub(super) sequence: u64,
@@ -48,6 +59,8 @@ pub(super) struct ReadCommand {
     pub(super) changes: Changes,
     /// This core's share of the response size.
     pub(super) bytes_max: usize,
+    /// If its deferred reads need no more than this, the watch loads them without being asked.
+    pub(super) load_bytes_max: usize,
     /// Pushes after this time read nothing, because reading for a follower counts as a fetch by that
     /// follower.
     pub(super) expires_ns: u64,
@@ -76,6 +89,8 @@ pub(super) struct Report {
 pub(super) enum ReportKind {
     /// If no partition is pending, the watch is idle and has armed itself.
     Reply { is_idle: bool },
+    /// The reply to a [`Command::Load`], with only its partitions.
+    Loaded,
     Push {
         read_at_ns: u64,
         /// The watch has armed itself again.

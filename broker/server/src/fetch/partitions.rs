@@ -13,6 +13,7 @@ use protocol::ids::Uuid;
 use protocol::topic_key::TopicKey;
 
 use super::links::Links;
+use super::loads::LoadPlan;
 use super::messages::{PartitionRead, Slot};
 use crate::partition::read::{FetchedData, PartitionFetch, truncate_to_batches};
 use crate::placement::PartitionId;
@@ -320,6 +321,25 @@ impl CachedPartitions {
         is_any
     }
 
+    /// Queues a round of loads for the watches. Returns whether there are any.
+    pub(super) fn plan_loads(&mut self, bytes_max: usize, round: usize) -> bool {
+        if !self.changed().any(|it| it.result.deferred.is_some() || it.result.is_limited) {
+            return false;
+        }
+        self.sort_changed();
+        let (mut plan, mut is_any) =
+            (LoadPlan::new(bytes_max, round, self.changed().map(|it| &it.result)), false);
+        for &slot in &self.changed {
+            if let CachedPartition { read: Some(read), result, .. } = &self.entries[slot as usize]
+                && let Some(load) = plan.add(slot, result, read.bytes_max.unwrap_or(0))
+            {
+                self.links.0[read.core].loads.push(load);
+                is_any = true;
+            }
+        }
+        is_any
+    }
+
     /// Trims the results to the response's limit. Each core applied the limits separately, so together they
     /// may have read too much, and only one batch may exceed its partition's limit.
     pub(super) fn trim_to(&mut self, bytes_max: usize) {
@@ -332,6 +352,7 @@ impl CachedPartitions {
                 result.bytes = truncate_to_batches(&mut result.parts, limit);
                 result.is_limited = limit > 0 || remaining == 0;
             }
+            result.is_limited |= result.deferred.is_some() && requested.max_bytes > 0;
             has_records |= result.bytes > 0;
             remaining = remaining.saturating_sub(result.bytes);
         }
@@ -418,6 +439,7 @@ impl CachedPartitions {
         self.changed.retain(|slot| {
             let entry = &mut self.entries[*slot as usize];
             (entry.result.parts, entry.result.bytes, entry.result.is_limited) = (Vec::new(), 0, false);
+            entry.result.deferred = None;
             entry.is_changed = !were_sent || entry.read.is_none();
             entry.is_changed
         });
@@ -436,6 +458,7 @@ impl CachedPartition {
             last_fetched_epoch,
             follower: mode.follower.map(fetched),
             is_throttled: false,
+            may_defer: true,
             committed: mode.read_committed,
             nearer_replica: route.preferred_replica,
         };

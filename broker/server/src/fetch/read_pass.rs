@@ -6,12 +6,11 @@ use std::task::Poll;
 use protocol::error_code::ErrorCode;
 use storage::disk::LocalFuture;
 
-use super::messages::Slot;
+use super::messages::{Load, Slot};
 use crate::partition::read::{FetchedData, PartitionFetch, ReadResult};
 use crate::partition::subscribers::Subscription;
 
-/// The maximum number of concurrent disk reads of one fetch on one core. Each holds a buffer, however little
-/// was requested.
+/// The maximum number of concurrent reads of one fetch on one core, so that fetches take turns at the disk.
 pub(super) const CONCURRENT_READS_MAX: usize = 16;
 
 pub(super) struct ReadPass {
@@ -45,17 +44,21 @@ impl ReadPass {
     }
 
     /// Starts a read without waiting for it. The first partition with records returns its entire first batch,
-    /// even above the limit.
+    /// even above the limit. A `load` has its own limits.
     pub(super) async fn read(
         &mut self,
         slot: Slot,
         subscription: &Subscription,
         request: PartitionFetch,
         bytes_max: Option<usize>,
+        load: Option<&Load>,
     ) {
-        let (partition, limit) =
-            (subscription.partition(), bytes_max.map(|bytes| bytes.min(self.bytes_left)));
-        let outcome = partition.read(request, limit, self.is_first());
+        let (limit, is_first) = match load {
+            Some(load) => (Some(load.bytes_max), load.is_first),
+            None => (bytes_max.map(|bytes| bytes.min(self.bytes_left)), self.is_first()),
+        };
+        let partition = subscription.partition();
+        let outcome = partition.read(request, limit, is_first);
         // Order: arm after the read, which may advance the high watermark and reports that itself, and before
         // any await.
         subscription.arm();
@@ -66,7 +69,7 @@ impl ReadPass {
                     Poll::Ready(results) => results,
                     Poll::Pending => {
                         let reserved = partition.bytes_from(request.offset, limit.unwrap_or(0));
-                        self.bytes_left -= reserved;
+                        self.bytes_left = self.bytes_left.saturating_sub(reserved);
                         partition.count_read(reserved);
                         self.running.push(RunningRead { index: self.results.len(), reserved, reading });
                         FetchedData::from_error(ErrorCode::NONE)

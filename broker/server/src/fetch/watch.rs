@@ -2,7 +2,6 @@
 //! only the partitions that a command or a notification names and those that are still pending.
 //! If a partition has moved to another core, the watch reports that core and the fetcher reads it there.
 
-use std::cell::Cell;
 use std::collections::HashMap;
 use std::future::poll_fn;
 use std::pin::pin;
@@ -15,7 +14,7 @@ use foldhash::fast::FixedState;
 use protocol::error_code::ErrorCode;
 
 use super::messages::{
-    Changes, Command, FetcherId, PartitionRead, Queue, ReadCommand, Report, ReportKind, Slot,
+    Changes, Command, FetcherId, Load, PartitionRead, Queue, ReadCommand, Report, ReportKind, Slot,
 };
 use super::read_pass::{CONCURRENT_READS_MAX, ReadPass};
 use super::{FetchService, send_report};
@@ -47,9 +46,7 @@ struct WatchedPartition {
 
 /// Runs until [`Command::Close`]. The first command is a [`Command::Read`].
 pub(super) async fn run(service: Rc<FetchService>, id: FetcherId, commands: Rc<Queue<Command>>) {
-    let command =
-        ReadCommand { sequence: 0, reply_to: 0, changes: Changes::default(), bytes_max: 0, expires_ns: 0 };
-    let (watched, ready, pending, named) = Default::default();
+    let (watched, ready, pending, named, command) = Default::default();
     let mut watch = Watch { service, id, watched, ready, pending, named, command, is_armed: false };
     loop {
         let next = poll_fn(|context| match commands.poll_pop(context) {
@@ -59,6 +56,7 @@ pub(super) async fn run(service: Rc<FetchService>, id: FetcherId, commands: Rc<Q
         match next.await {
             Some(Command::Read(command)) => watch.reply(command).await,
             Some(Command::Arm { sequence }) => watch.is_armed |= sequence == watch.command.sequence,
+            Some(Command::Load(loads)) => watch.reply_with_loaded(&loads).await,
             Some(Command::Close) => return,
             None => watch.push().await,
         }
@@ -81,6 +79,11 @@ impl Watch {
         self.report(ReportKind::Reply { is_idle: self.is_armed }, Some(fetched), spent_ns);
     }
 
+    async fn reply_with_loaded(&mut self, loads: &[Load]) {
+        let (fetched, spent_ns) = timed(self.service.context.mailbox.is_timed(), self.load(loads)).await;
+        self.report(ReportKind::Loaded, Some(fetched), spent_ns);
+    }
+
     /// Pushes a report. Its partitions stay pending until the next reply, because a push is discarded if its
     /// fetch has ended.
     async fn push(&mut self) {
@@ -93,7 +96,7 @@ impl Watch {
         // A new high watermark alone does not end a follower's wait. Only its command expires, which bounds
         // the pushes that nobody receives.
         self.is_armed = self.command.expires_ns != u64::MAX
-            && fetched.iter().all(|(_, it)| it.bytes == 0 && !it.is_urgent());
+            && fetched.iter().all(|(_, it)| it.bytes == 0 && it.deferred.is_none() && !it.is_urgent());
         self.report(ReportKind::Push { read_at_ns, is_armed: self.is_armed }, Some(fetched), spent_ns);
     }
 
@@ -137,54 +140,73 @@ impl Watch {
         self.pending.sort_unstable();
         self.pending.dedup();
         self.service.context.metrics.fetch_partition_visits.add(self.pending.len() as u64);
-        let (is_timed, spent_ns) = (self.service.context.mailbox.is_timed(), Cell::new(0));
-        let now_ns = || if is_timed { host().now_ns() } else { 0 };
-        let mut reading = pin!(self.read_pending());
-        let timed = poll_fn(|context| {
-            let started_ns = now_ns();
-            let polled = reading.as_mut().poll(context);
-            spent_ns.set(spent_ns.get() + now_ns() - started_ns);
-            polled
-        });
-        (timed.await, spent_ns.get())
+        timed(self.service.context.mailbox.is_timed(), self.read_pending()).await
     }
 
     async fn read_pending(&mut self) -> Vec<(Slot, FetchedData)> {
-        let fetched = self.read(CONCURRENT_READS_MAX).await;
-        if fetched.iter().any(|(_, it)| it.bytes > 0) || !fetched.iter().any(|(_, it)| it.is_limited) {
-            return fetched;
-        }
-        // The partitions in front turned out to be empty, so read again serially to let an oversized batch
-        // behind them go first.
-        self.read(1).await
-    }
-
-    async fn read(&mut self, concurrency: usize) -> Vec<(Slot, FetchedData)> {
         let mut pass = ReadPass::new(self.command.bytes_max, self.pending.len());
-        for &(_, slot) in &self.pending {
-            pass.until_fewer_than(concurrency).await;
-            let watched = self.watched.get_mut(&slot).expect("pending partitions are watched");
-            let PartitionRead { id, request, bytes_max, .. } = watched.read;
-            let is_throttled = request.follower.is_some_and(|it| {
-                self.service.throttles.is_throttled(ThrottleSide::Leader, id, it.replica_id)
-            });
-            match watched.subscribe(&self.service, &self.ready, slot) {
-                Ok(subscription) => {
-                    pass.read(slot, subscription, PartitionFetch { is_throttled, ..request }, bytes_max).await
-                }
-                Err(error) => match self.service.context.owner(id) {
-                    owner
-                        if owner != self.service.context.core
-                            && error == ErrorCode::NOT_LEADER_OR_FOLLOWER =>
-                    {
-                        pass.redirect(slot, owner)
-                    }
-                    _ => pass.reject(slot, error),
-                },
+        for at in 0..self.pending.len() {
+            self.read(&mut pass, self.pending[at].1, None).await;
+        }
+        let mut fetched = pass.finish().await;
+        let whole = |(slot, it): &(Slot, FetchedData)| {
+            let bytes_max = (it.deferred?.bytes_max as usize).min(self.watched[slot].read.bytes_max?);
+            (bytes_max > 0).then_some(Load { slot: *slot, bytes_max, is_first: false })
+        };
+        let loads: Vec<Load> = fetched.iter().filter_map(whole).collect();
+        let bytes = || loads.iter().map(|it| it.bytes_max).chain(fetched.iter().map(|(_, it)| it.bytes));
+        if !loads.is_empty() && bytes().sum::<usize>() <= self.command.load_bytes_max {
+            let mut results = fetched.iter_mut();
+            for loaded in self.load(&loads).await {
+                let result =
+                    results.find(|it| it.0 == loaded.0).expect("loads are in the order of the results");
+                *result = loaded;
             }
         }
-        pass.finish().await
+        fetched
     }
+
+    async fn load(&mut self, loads: &[Load]) -> Vec<(Slot, FetchedData)> {
+        let mut pass = ReadPass::new(self.command.bytes_max, loads.len());
+        for load in loads {
+            self.read(&mut pass, load.slot, Some(load)).await;
+        }
+        let mut fetched = pass.finish().await;
+        fetched.iter_mut().for_each(|(_, it)| it.is_loaded = true);
+        fetched
+    }
+
+    async fn read(&mut self, pass: &mut ReadPass, slot: Slot, load: Option<&Load>) {
+        pass.until_fewer_than(CONCURRENT_READS_MAX).await;
+        let watched = self.watched.get_mut(&slot).expect("pending partitions are watched");
+        let PartitionRead { id, request, bytes_max, .. } = watched.read;
+        let is_throttled = request
+            .follower
+            .is_some_and(|it| self.service.throttles.is_throttled(ThrottleSide::Leader, id, it.replica_id));
+        let request = PartitionFetch { is_throttled, may_defer: load.is_none(), ..request };
+        match watched.subscribe(&self.service, &self.ready, slot) {
+            Ok(subscription) => pass.read(slot, subscription, request, bytes_max, load).await,
+            Err(error) => match self.service.context.owner(id) {
+                owner if owner != self.service.context.core && error == ErrorCode::NOT_LEADER_OR_FOLLOWER => {
+                    pass.redirect(slot, owner)
+                }
+                _ => pass.reject(slot, error),
+            },
+        }
+    }
+}
+
+/// Also returns the CPU time that `work` used, or 0 unless `is_timed`.
+async fn timed<T>(is_timed: bool, work: impl Future<Output = T>) -> (T, u64) {
+    let now_ns = || if is_timed { host().now_ns() } else { 0 };
+    let (mut work, mut spent_ns) = (pin!(work), 0);
+    poll_fn(|context| {
+        let started_ns = now_ns();
+        let polled = work.as_mut().poll(context);
+        spent_ns += now_ns() - started_ns;
+        polled.map(|result| (result, spent_ns))
+    })
+    .await
 }
 
 impl WatchedPartition {

@@ -11,7 +11,7 @@ use protocol::records::batch::{LENGTH_OVERHEAD_BYTES, declared_len};
 use reactor::host;
 use storage::Error;
 use storage::disk::{Class, LocalFuture};
-use storage::log::{Log, ReadOutcome, Slices};
+use storage::log::{Log, ReadEstimate, ReadOutcome, Slices};
 use storage::segment::aborted_index;
 
 use super::remote::Source;
@@ -29,6 +29,8 @@ pub(crate) struct PartitionFetch {
     pub(crate) follower: Option<FollowerFetch>,
     /// A throttled follower gets the partition's offsets but no records.
     pub(crate) is_throttled: bool,
+    /// Records that are not recent, or for which no bytes are left, yield only [`FetchedData::deferred`].
+    pub(crate) may_defer: bool,
     /// Whether the isolation level is `read_committed`.
     pub(crate) committed: bool,
     /// A broker whose replica is closer to the consumer; -1 for none.
@@ -69,6 +71,10 @@ pub(crate) struct FetchedData {
     pub(crate) bytes: usize,
     /// More records are available than the size limits allow, so waiting would add nothing.
     pub(crate) is_limited: bool,
+    /// There are records, which are read once the response is known to have room for them.
+    pub(crate) deferred: Option<ReadEstimate>,
+    /// This is the result of a read that had been deferred.
+    pub(crate) is_loaded: bool,
     /// The records are on their way from the object store. The subscribers are notified when they arrive.
     pub(crate) is_downloading: bool,
     /// The partition has left this core for that one, where the read has to be repeated.
@@ -106,6 +112,8 @@ impl FetchedData {
             parts: Vec::new(),
             bytes: 0,
             is_limited: false,
+            deferred: None,
+            is_loaded: false,
             is_downloading: false,
             moved_to: None,
         }
@@ -229,6 +237,13 @@ impl Partition {
         range: Range,
         fetched: FetchedData,
     ) -> ReadResult {
+        if fetch.may_defer
+            && (log.start_offset()..range.end).contains(&range.offset)
+            && range.bytes_max.is_some_and(|it| (it == 0 && !range.first) || !log.is_recent(range.offset))
+        {
+            let (deferred, aborted) = (Some(log.estimate_read(range.offset)), fetch.committed.then(Vec::new));
+            return ReadResult::Now(FetchedData { deferred, aborted, ..fetched });
+        }
         match read_log(&log, range, fetch.follower.is_some()) {
             Err(error) => ReadResult::Now(FetchedData::from_error(error)),
             Ok(ReadOutcome::Now(Ok(slices))) if !fetch.committed || slices.bytes == 0 => {
@@ -475,6 +490,7 @@ mod tests {
             last_fetched_epoch: 4,
             follower: None,
             is_throttled: false,
+            may_defer: false,
             committed: false,
             nearer_replica: -1,
         };

@@ -19,7 +19,7 @@ const ISR_SHRINK_INTERVAL: Duration = Duration::from_secs(1);
 const PRODUCER_EXPIRY_INTERVAL: Duration = Duration::from_secs(60);
 const MAINTENANCE_RETRY_INTERVAL: Duration = Duration::from_secs(60);
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Read-ahead data is kept for its reader at least this long, and at most twice as long.
+/// Read-ahead data and idle files are kept for their reader at least this long, and at most twice as long.
 const CACHE_AGING_INTERVAL: Duration = Duration::from_secs(5);
 const MEMORY_ROUND_INTERVAL: Duration = Duration::from_secs(1);
 const TELEMETRY_EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -75,7 +75,9 @@ pub(crate) fn start_without_broker(shard: &Rc<Shard>) {
     every(shard, watched_disk::TICK, check_deadlines);
     every(shard, IDLE_CHECK_INTERVAL, async |it| it.connections.close_expired());
     every(shard, STALL_CHECK_INTERVAL, async |it| it.connections.close_stalled());
+    limit_open_files(shard);
     every(shard, CACHE_AGING_INTERVAL, async |it| {
+        limit_open_files(it);
         it.partitions.log_dirs[0].cache.age();
         it.context.metadata_cache.clear();
     });
@@ -86,6 +88,14 @@ pub(crate) fn start_without_broker(shard: &Rc<Shard>) {
     if shard.context.core == 0 {
         start_on_core_zero(shard);
     }
+}
+
+/// The caches take at most an eighth of the descriptors that the logs leave. A file may count as two.
+fn limit_open_files(shard: &Shard) {
+    const FILES_MIN: usize = 2;
+    const FILES_MAX: usize = 4096;
+    let count = host().connections_max() / 16 / shard.context.cores;
+    shard.partitions.log_dirs[0].cache.set_files_max(count.clamp(FILES_MIN, FILES_MAX));
 }
 
 /// These tasks also run on a single node that may become a member, and do nothing until it does.

@@ -14,6 +14,7 @@ use storage::log::{Demand, Log, ReadOutcome, Slices};
 use storage::segment::aborted_index::AbortedTransaction;
 
 use crate::partition::remote::RemoteBatches;
+use crate::promise::spawn_task;
 
 pub(super) struct ReadLimits {
     /// The end of what the group may read.
@@ -66,6 +67,12 @@ impl Excerpt {
             let mut slices = complete(log.read_on_demand(next, bytes_left, end, false, demand)).await?;
             if slices.bytes == 0 {
                 // The next batch reaches beyond the wanted offsets or the byte limit.
+                if log.estimate_read(next).bytes_min as usize > bytes_left
+                    && !(is_first && limits.at_least_one)
+                {
+                    self.is_limited = true;
+                    break;
+                }
                 slices = complete(log.read_on_demand(next, 0, limits.end_offset, true, demand)).await?;
             }
             if slices.bytes == 0 && is_first {
@@ -174,7 +181,8 @@ impl Excerpt {
 async fn complete(reading: ReadOutcome) -> Result<Slices, Error> {
     match reading {
         ReadOutcome::Now(read) => read,
-        ReadOutcome::Later(read) => read.await,
+        // A connection that cannot write stops polling its requests, and other readers may wait for this one.
+        ReadOutcome::Later(read) => spawn_task(read).await,
     }
 }
 

@@ -68,6 +68,7 @@ impl LocalLog {
             last_fetched_epoch: position.last_epoch.unwrap_or(-1),
             follower: None,
             is_throttled: false,
+            may_defer: false,
             committed: false,
             nearer_replica: -1,
         };

@@ -161,7 +161,7 @@ fn a_corrupt_batch_withholds_nothing_before_it() {
 fn a_cold_backlog_is_read_about_once_at_any_fetch_size() {
     const PARTITIONS: i32 = 40;
     const RECORD_BYTES: usize = 1000;
-    // The cache keeps 128 KiB of windows for each core.
+    // The cache cannot keep a window for each partition.
     let settings = format!("tail_cache_bytes = '1 MiB'{SETTINGS}");
     let mut queue = Queue::with_settings("share-cold", &[0; PARTITIONS as usize], &settings);
     for partition in 0..PARTITIONS {

@@ -17,6 +17,7 @@ fn request(
     let partition = |&(partition, fetch_offset): &(i32, i64)| fetch_request::FetchPartition {
         partition,
         fetch_offset,
+        partition_max_bytes: 100,
         ..Default::default()
     };
     let topic = FetchTopic {
@@ -135,4 +136,14 @@ fn a_full_request_is_compared_with_the_last_one() {
     assert_eq!(request(&mut partitions, true, &[(2, 0), (0, 3), (2, 0), (0, 9)], &[]), Vec::<i32>::new());
     assert_eq!(sent(&mut partitions), [(1, None), (0, Some(9))], "the last of two entries counts");
     assert_eq!(partitions.response_keys().map(|key| key.partition).collect::<Vec<_>>(), [2, 0]);
+}
+
+#[test]
+fn records_that_find_the_response_full_make_it_limited() {
+    let mut partitions = session();
+    let deferred = Some(storage::log::ReadEstimate { bytes_min: 1, bytes_max: 50 });
+    partitions.record(vec![(0, found(1, 100)), (1, FetchedData { deferred, ..found(1, 0) })]);
+    assert!(!partitions.plan_loads(100, 0));
+    partitions.trim_to(100);
+    assert!(partitions.is_limited());
 }
