@@ -79,7 +79,7 @@ impl TailCache {
         self.files.borrow_mut().set_limit(count);
     }
 
-    /// Frees a little of what is obsolete or beyond the limits. Returns false if another call would free more.
+    /// Frees a little of what is obsolete or beyond the limits. Returns false if there may be more.
     #[doc(hidden)]
     pub fn trim(&self) -> bool {
         let are_files_trimmed = self.files.borrow_mut().trim();

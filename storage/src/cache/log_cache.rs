@@ -88,12 +88,12 @@ impl LogCache {
         }
     }
 
-    /// Fails if too much is unread already, because a window evicted before its reader arrives is a wasted read.
+    /// Fails if too much is unread already, because a window that is evicted unread is a wasted read.
     pub(crate) fn reserve_ahead(&self, bytes: usize) -> Option<Reservation> {
         self.reserve(bytes, self.limit_bytes() / 4)
     }
 
-    /// For extending a small read. That saves bytes and not only time, so read-ahead cannot take all the space.
+    /// For extending a small read. That saves bytes and not only time, so it gets more than read-ahead.
     pub(crate) fn reserve_extension(&self, bytes: usize) -> Option<Reservation> {
         self.reserve(bytes, self.limit_bytes() / 16 * 5)
     }

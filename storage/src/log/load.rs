@@ -24,7 +24,7 @@ pub(super) enum Loaded {
 }
 
 impl Log {
-    /// Loads and caches the window that starts with the batch that holds `request.from`, or else the next one.
+    /// Loads and caches a window from the batch that holds `request.from`, or else the next one.
     pub(super) async fn load(
         &self,
         request: &ReadRequest,

@@ -27,7 +27,7 @@ pub(super) fn limit(position: u32, bytes_max: usize, segment_bytes: u32) -> u32 
 /// `limit`.
 pub(super) fn end(first: Range<u32>, indexed: u32, limit: u32, interval_bytes: u32) -> u32 {
     let known = indexed.max(first.end);
-    // The batch that crosses the interval after an entry is the last before the next entry, and so ends beyond
+    // The batch that crosses the interval after an entry ends at the next entry, which is beyond
     // the limit. That does not hold where entries are missing.
     let interval_end = indexed.saturating_add(interval_bytes);
     let limit = if first.start > interval_end { limit } else { limit.min(interval_end) };
