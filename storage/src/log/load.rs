@@ -4,7 +4,7 @@
 //! read includes the next header, so a sequential reader needs one read per window.
 
 use super::Log;
-use super::read::{BatchValidator, ReadRequest, SegmentExtent};
+use super::read::{BatchValidator, Loaded, ReadRequest, SegmentExtent};
 use super::readers::Bookmark;
 use super::span::Span;
 use super::window_size::{self, EXTENDED_BYTES, SMALL_BYTES};
@@ -14,14 +14,6 @@ use crate::disk::{BLOCK_BYTES, Class};
 use crate::format::{Corruption, SegmentFile};
 use crate::segment::reader::BatchCursor;
 use crate::segment::sparse_index::IndexEntry;
-
-pub(super) enum Loaded {
-    Window(Chunk),
-    /// The first batch exceeds the request's limits.
-    Nothing,
-    /// No file has a requested batch. There are none below this offset.
-    GapUntil(i64),
-}
 
 impl Log {
     /// Loads and caches a window from the batch that holds `request.from`, or else the next one.

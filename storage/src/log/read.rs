@@ -5,7 +5,6 @@ use std::rc::Rc;
 use bytes::Bytes;
 
 use super::demand::Demand;
-use super::load::Loaded;
 use super::readers::{Bookmark, Readers};
 use super::span::{Span, batch_at};
 use super::{Log, State};
@@ -44,6 +43,15 @@ pub(super) struct ReadRequest {
     pub(super) before: i64,
     pub(super) at_least_one: bool,
     pub(super) demand: Option<Demand>,
+}
+
+/// What a request found on disk.
+pub(super) enum Loaded {
+    Window(Chunk),
+    /// The first batch exceeds the request's limits.
+    Nothing,
+    /// No file has a requested batch. There are none below this offset.
+    GapUntil(i64),
 }
 
 impl ReadRequest {
