@@ -24,22 +24,27 @@ mod entry;
 mod export;
 mod files;
 mod flush;
+mod indexes;
 mod lifecycle;
+mod load;
 mod lookup;
 mod maintenance;
 mod missing;
 mod open;
 mod read;
 mod read_ahead;
+mod readers;
 mod rejected;
 mod remove;
 mod replay;
 mod snapshots;
+mod span;
 mod start;
 mod start_offsets;
 mod tiered;
 mod truncate;
 mod waiters;
+mod window_size;
 mod write;
 mod write_cache;
 
@@ -54,14 +59,14 @@ pub use self::append::{AppendError, Appended, Offsets, Stamp};
 use self::commit::CommitState;
 use self::deferred::{DeferredJob, Pauses};
 use self::deletions::Deletions;
-pub use self::demand::Demand;
+pub use self::demand::{Demand, ReadEstimate};
 use self::end_offsets::EndOffsets;
 #[doc(hidden)]
 pub use self::entry::CheckpointMark;
 pub use self::export::ExportedSegment;
 pub use self::lookup::{TimestampAndOffset, TimestampQuery, max_timestamp_in, record_in};
 pub use self::read::{ReadOutcome, Slices};
-use self::read_ahead::ReadAhead;
+use self::readers::Readers;
 use self::rejected::RejectedProducers;
 pub use self::replay::{DiscardedRange, EarlierFiles};
 use self::snapshots::Snapshots;
@@ -72,7 +77,7 @@ use self::waiters::Waiters;
 use self::write_cache::CacheState;
 pub use self::write_cache::{CacheLimits, WriteCache};
 use crate::Error;
-use crate::cache::{ChunkList, TailCache};
+use crate::cache::LogCache;
 pub use crate::commit_log::DiscardReason;
 pub use crate::compat::log::*;
 pub use crate::config::{Durability, LogConfig};
@@ -90,11 +95,8 @@ use crate::segment::{OnDisk, OpenSegment, Segment};
 
 pub struct Log {
     disk: Rc<dyn Disk>,
-    cache: Rc<TailCache>,
-    tails: Rc<ChunkList>,
-    windows: Rc<ChunkList>,
-    /// Read-ahead state, created on the first read of old records.
-    ahead: OnceCell<Box<ReadAhead>>,
+    cache: LogCache,
+    readers: OnceCell<Box<Readers>>,
     dir: LogIdentity,
     config: RefCell<Rc<LogConfig>>,
     /// The disk-full flag, shared by all logs of a data directory.
@@ -130,7 +132,6 @@ struct State {
     activities: Activities,
     deletions: Deletions,
     pauses: Pauses,
-    readers: files::Readers,
     snapshots: Snapshots,
     /// `None` in a log that has never used write caching.
     write_cache: Option<Box<CacheState>>,
@@ -235,6 +236,11 @@ impl Log {
     /// A counter that changes whenever compaction or truncation replaces segment files.
     pub(crate) fn swap_count(&self) -> u64 {
         self.state.borrow().activities.swap_count()
+    }
+
+    /// Whether no segment file was replaced since [`Self::swap_count`] returned `swaps`.
+    fn is_unswapped(&self, swaps: u64) -> bool {
+        self.swap_count() == swaps && !self.is_running(Activity::Swap)
     }
 
     pub fn is_compacting(&self) -> bool {
@@ -451,7 +457,6 @@ impl State {
 
 impl Drop for Log {
     fn drop(&mut self) {
-        self.cache.evict_log(&self.tails, &self.windows);
         self.leave_commit_log();
     }
 }

@@ -12,8 +12,8 @@ use super::end_offsets::EndOffsets;
 use super::snapshots::Snapshots;
 use super::start_offsets::StartOffsets;
 use super::waiters::Waiters;
-use super::{Log, LogConfig, LogIdentity, RareState, State, files};
-use crate::cache::{ChunkList, TailCache};
+use super::{Log, LogConfig, LogIdentity, RareState, State};
+use crate::cache::{LogCache, TailCache};
 use crate::catalogue::{self, Entry};
 use crate::checkpoint::read_small_file;
 use crate::disk::{BLOCK_BYTES, Disk, LocalFuture};
@@ -99,10 +99,8 @@ impl Log {
             let is_recovered = state.has_directory && known.is_none_or(|known| !known.is_clean);
             let log = Rc::new(Self {
                 disk,
-                ahead: OnceCell::new(),
-                cache,
-                tails: Rc::new(ChunkList::default()),
-                windows: Rc::new(ChunkList::default()),
+                cache: LogCache::new(cache),
+                readers: OnceCell::new(),
                 dir,
                 config: RefCell::new(config),
                 is_full: RefCell::new(None),
@@ -155,7 +153,6 @@ impl State {
             activities: Activities::default(),
             deletions: Deletions::default(),
             pauses: Pauses::default(),
-            readers: files::Readers::default(),
             snapshots: Snapshots::default(),
             write_cache: None,
             rare: None,

@@ -152,9 +152,9 @@ impl Log {
         let directory = self.dir.directory();
         self.disk.sync_dir(&directory).await.map_err(|error| Error::io(&directory, error))?;
         let mut state = self.state.borrow_mut();
+        self.cache.evict_before(state.segments[0].base_offset);
         for base_offset in pending {
             state.deletions.record_renamed(base_offset, delay_ms);
-            state.readers.remove(base_offset);
         }
         Ok(())
     }

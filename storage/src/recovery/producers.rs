@@ -8,7 +8,7 @@ use super::listing::Listing;
 use super::scan::{ScanStart, scan};
 use crate::catalogue::{self, Entry};
 use crate::format::{Corruption, SegmentFile};
-use crate::segment::index_files::read_indexes;
+use crate::segment::index_files::IndexFiles;
 use crate::{Error, snapshot_file};
 
 impl Recovery<'_> {
@@ -84,8 +84,9 @@ impl Recovery<'_> {
         let (base_offset, from) = (segment.base_offset, self.replay_from);
         let path = self.path(base_offset, SegmentFile::Log);
         let file = self.open(&path).await?;
-        let indexes = read_indexes(self.disk, &self.directory, base_offset, self.config).await?;
-        let mut position = indexes.map_or(0, |indexes| indexes.offsets.lookup(from));
+        let index_files = IndexFiles::new(self.disk, self.directory.clone(), base_offset);
+        let ends = index_files.read_ends(from + 1, self.config).await?;
+        let mut position = ends.map_or(0, |ends| ends.indexes.offsets.lookup(from));
         loop {
             let start = ScanStart { position, ..ScanStart::at_the_beginning(base_offset, self.config) };
             let mut has_start = position == 0;
