@@ -32,7 +32,7 @@ pub enum Pool {
     Bulk,
     /// [`Pool::Bulk`] ahead of the jobs that wait.
     UrgentBulk,
-    /// [`Pool::Worker`] at the cores' priority, for work that a client waits for or that has fallen behind.
+    /// [`Pool::Worker`] at the cores' priority, for work that has fallen behind.
     #[doc(hidden)]
     PromptWorker,
     /// A step of a client's authentication that may block.

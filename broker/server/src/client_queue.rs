@@ -2,8 +2,8 @@
 //!
 //! Clients' work reaches a core as the *tasks* of their connections, and as *jobs* from other cores. Once a
 //! round has taken [`ROUND_NS`], both wait here in order of arrival, and each kind gets that long in every
-//! further round. Nothing else waits here, so a vote or a replica's fetch is never more than a round behind
-//! at any step, whichever tasks and cores it passes through.
+//! further round. Nothing else waits here, so a vote or a replica's fetch is about one round behind at each
+//! step. Reads and coordinator commands that an admitted request sends to other cores do not queue again.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};

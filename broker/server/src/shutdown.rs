@@ -113,7 +113,7 @@ pub(crate) async fn shut_down(shard: &Rc<Shard>, was_open: bool) {
     let closing = shard.context.mailbox.on_every_core(|shard: &Rc<Shard>| {
         let shard = shard.clone();
         Box::pin(async move {
-            // No connection has waited for appends with acks=0.
+            // Connections that have closed may have left appends.
             shard.context.mailbox.clients.finish_jobs().await;
             shard.close_partitions().await
         })

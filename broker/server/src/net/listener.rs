@@ -19,7 +19,6 @@ use super::connection::{ConnectionTask, Migration};
 use crate::connections::balancer::{Admission, NewConnection};
 use crate::connections::transfers::Transfers;
 use crate::connections::{Caller, ClientInfo, Connection, Identity};
-use crate::mailbox;
 use crate::shard::{Shard, current_shard};
 use reactor::timeout::with_timeout;
 use security::tls::conn::{Session, Tls};
@@ -327,9 +326,7 @@ fn migrate(shard: &Rc<Shard>, migration: Migration, caller: &Caller) {
         identity: caller.identity.borrow().clone(),
     };
     let encryption = session.map_or(Encryption::None, Encryption::Established);
-    let arrival = Arrival { socket, encryption, client };
-    // Order: behind the connection's appends with acks=0, which its next ones must not overtake.
-    host().send(core, mailbox::for_client(move || start(&current_shard(), arrival)));
+    hand_to(shard, core, Arrival { socket, encryption, client });
 }
 
 /// Reports a closed connection to core 0, which may then admit a waiting one.

@@ -11,6 +11,8 @@ use reactor::budget;
 use storage::Error;
 use storage::log::{Log, ReadOutcome};
 
+use crate::client_queue::ClientQueue;
+
 const READ_BYTES: usize = 256 << 10;
 /// The most bytes that a batch may decompress to.
 pub(crate) const BATCH_BYTES_MAX: usize = 64 << 20;
@@ -43,14 +45,16 @@ pub(crate) struct StoredRecord<'a> {
     pub(crate) transactional_producer: Option<i64>,
 }
 
-/// Passes every durable record and marker to `each`, in order, until it returns an error.
+/// Passes every durable record and marker to `each`, in order, until it returns an error. This goes before
+/// `clients`, except while it waits for the disk.
 pub(crate) async fn for_each_record<E: From<ReadError>>(
     log: &Rc<Log>,
+    clients: &Rc<ClientQueue>,
     mut each: impl FnMut(LogItem<'_>) -> Result<(), E>,
 ) -> Result<(), E> {
     let mut decompressor = Decompressor::new();
     let each = async |batch: &BatchView<'_>| for_each_in_batch(batch, &mut decompressor, &mut each);
-    for_each_batch(log, log.start_offset(), i64::MAX, each).await
+    scan(log, log.start_offset(), i64::MAX, Some(clients), each).await
 }
 
 /// Passes the durable batches between `from` and `to` to `each`, until it returns an error. The first batch
@@ -59,6 +63,16 @@ pub(crate) async fn for_each_batch<E: From<ReadError>>(
     log: &Rc<Log>,
     from: i64,
     to: i64,
+    each: impl AsyncFnMut(&BatchView<'_>) -> Result<(), E>,
+) -> Result<(), E> {
+    scan(log, from, to, None, each).await
+}
+
+async fn scan<E: From<ReadError>>(
+    log: &Rc<Log>,
+    from: i64,
+    to: i64,
+    goes_before: Option<&Rc<ClientQueue>>,
     mut each: impl AsyncFnMut(&BatchView<'_>) -> Result<(), E>,
 ) -> Result<(), E> {
     let mut offset = from;
@@ -67,6 +81,7 @@ pub(crate) async fn for_each_batch<E: From<ReadError>>(
             ReadOutcome::Now(slices) => slices,
             ReadOutcome::Later(slices) => slices.await,
         };
+        let _precedence = goes_before.map(ClientQueue::take_precedence);
         let bytes = read.map_err(ReadError::from)?.parts.concat();
         let before = offset;
         for entry in entries(&bytes) {

@@ -55,8 +55,8 @@ impl Tracer {
             followers.map(|it| (*it, progress.follower_time(*it, offset, appended_ns))).collect();
         // A batch that never waited was polled only after its connection's earlier responses.
         let reached_ns = |(_, time): &(i32, FollowerTime)| match time {
-            _ if self.has_waited => now_ns,
             FollowerTime::After(time_ns) => appended_ns + time_ns,
+            _ if self.has_waited => now_ns,
             FollowerTime::Earlier | FollowerTime::Never => 0,
         };
         let replicated_ns = followers.iter().map(reached_ns).max().unwrap_or(0);

@@ -73,8 +73,8 @@ impl<M: Machine + 'static> Coordinator<M> {
         let _ = log.durable(log.end_offset()).await;
         let mut machine = M::new(self.settings.clone());
         let high_watermark = self.partition.high_watermark(&log);
-        let _precedence = mailbox::local::<Mailbox>().clients.take_precedence();
-        for_each_record(&log, |entry| match entry {
+        let clients = mailbox::local::<Mailbox>().clients.clone();
+        for_each_record(&log, &clients, |entry| match entry {
             LogItem::Record(placed) => replay_record(&mut machine, &placed, high_watermark),
             LogItem::Marker { offset, producer_id, is_commit } => {
                 track_inherited_write(&mut machine, Change::Marker { producer_id }, offset, high_watermark);

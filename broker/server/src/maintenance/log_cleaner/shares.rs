@@ -35,8 +35,9 @@ impl Budget {
         }
     }
 
+    /// Beside the largest loan there is room for the smallest, so that one long pass holds up no small log.
     pub(super) fn bytes(self) -> usize {
-        self.key_bytes + BUFFER_BYTES
+        self.key_bytes + BUFFER_BYTES + if self.cores > 1 { KEY_BYTES_MIN + BUFFER_BYTES } else { 0 }
     }
 
     /// Rather than take less than a core's part of the budget, a compaction waits.
@@ -99,11 +100,9 @@ mod tests {
     fn a_lone_compaction_may_have_the_lower_of_both_limits() {
         for (memory_mib, key_mib, least_mib) in [(512, 128, 8), (36, 32, 5), (2, 1, 5)] {
             let budget = Budget::new(128 * MIB, memory_mib * MIB, 32);
-            assert_eq!(
-                budget.need(usize::MAX),
-                Need::between(least_mib * MIB, budget.bytes()).without_reserve()
-            );
-            assert_eq!(budget.share(budget.bytes()), Share { key_bytes: key_mib * MIB, running_max: 1 });
+            let loan = key_mib * MIB + BUFFER_BYTES;
+            assert_eq!(budget.need(usize::MAX), Need::between(least_mib * MIB, loan).without_reserve());
+            assert_eq!(budget.share(loan), Share { key_bytes: key_mib * MIB, running_max: 2 });
         }
         let budget = Budget::new(128 * MIB, 512 * MIB, 4);
         assert_eq!(budget.need(100), Need::exactly(5 * MIB).without_reserve());

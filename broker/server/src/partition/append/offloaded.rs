@@ -25,7 +25,7 @@ pub(super) async fn validate(records: &Bytes, version: i16, rules: Rules) -> Res
     let usual_bytes_max = records.len().saturating_mul(USUAL_EXPANSION_MAX).max(USUAL_BYTES_MIN);
     match offload_to(Pool::Validator, validation(usual_bytes_max.min(rules.unpacked_bytes_max))).await {
         Err(BatchRejection::Malformed(RecordError::Decompress(DecompressError::TooLarge { .. }))) => {
-            offload_to(Pool::PromptWorker, validation(rules.unpacked_bytes_max)).await
+            offload_to(Pool::Worker, validation(rules.unpacked_bytes_max)).await
         }
         validated => validated,
     }
