@@ -253,6 +253,6 @@ mod tests {
             salvage: false,
             flags: SettingFlags { settings: vec!["reactor=portable".to_owned()], ..SettingFlags::default() },
         };
-        assert!(matches!(configured(&arguments), Ok((_, _, Kind::Portable))));
+        assert!(matches!(configured(&arguments), Ok((_, _, Kind::Portable, _))));
     }
 }
