@@ -32,7 +32,8 @@ pub const META_PROPERTIES_VERSION: u32 = 1;
 pub const CLEAN_SHUTDOWN_VERSION: u32 = 0;
 
 pub const CATALOGUE_MAGIC: [u8; 8] = *b"MSTRMCAT";
-/// Raise this whenever an archived type in `catalogue` changes. An older file is rebuilt, never converted.
+/// Raise this whenever an archived type in `catalogue` changes. Version 1 has the same types, but
+/// neither amendments nor omitted producers. It is still read, and written at a clean shutdown if possible.
 pub const CATALOGUE_VERSION: u32 = 2;
 
 pub const COMMIT_LOG_MAGIC: [u8; 8] = *b"MSTRMCMT";

@@ -34,6 +34,7 @@ mod open;
 mod read;
 mod read_ahead;
 mod readers;
+mod recent_writers;
 mod rejected;
 mod remove;
 mod replay;
@@ -67,6 +68,7 @@ pub use self::export::ExportedSegment;
 pub use self::lookup::{TimestampAndOffset, TimestampQuery, max_timestamp_in, record_in};
 pub use self::read::{ReadOutcome, Slices};
 use self::readers::Readers;
+use self::recent_writers::RecentWriters;
 use self::rejected::RejectedProducers;
 pub use self::replay::{DiscardedRange, EarlierFiles};
 use self::snapshots::Snapshots;
@@ -146,6 +148,9 @@ struct RareState {
     /// Maintenance jobs that failed and will be retried.
     deferred: Vec<DeferredJob>,
     rejected: RejectedProducers,
+    /// Tracked from the first entry that omits producers.
+    recent_writers: Option<RecentWriters>,
+    producer_corruption: Option<Error>,
 }
 
 struct Undo {
@@ -330,6 +335,12 @@ impl Log {
             .as_mut()
             .map(|it| std::mem::take(&mut it.truncations))
             .unwrap_or_default()
+    }
+
+    /// Returns, once, the corruption that made recovery forget producers. The caller should report it.
+    #[doc(hidden)]
+    pub fn take_producer_corruption(&self) -> Option<Error> {
+        self.state.borrow_mut().rare.as_mut()?.producer_corruption.take()
     }
 
     /// The reason why the log is fenced, if it is.

@@ -8,7 +8,6 @@ mod sequences;
 pub(crate) mod snapshot;
 mod table;
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 pub use self::sequences::{Sequence, decrement, increment};
@@ -258,7 +257,7 @@ impl Producers {
         self.entries.iter_mut().for_each(|(_, producer)| producer.last_write_ms = now_ms);
     }
 
-    /// Producers that have not written since `now_ms` age by their record timestamps, as in Kafka. Those may
+    /// Producers without a known time of writing age by their record timestamps, as in Kafka. Those may
     /// be far older than the writes, so no producer expires before it has had time to retry.
     pub(crate) fn record_opening(&mut self, now_ms: i64) {
         self.opened_ms = now_ms;
@@ -318,18 +317,6 @@ impl Producers {
     /// The producers with an open transaction.
     pub(crate) fn in_transaction(&self) -> impl Iterator<Item = (i64, &Producer)> {
         self.open.values().filter_map(|id| Some((*id, self.get(*id)?)))
-    }
-
-    /// Of the producers that could retry a batch before their last, the `count_max` that wrote last.
-    pub(crate) fn retrying(&self, count_max: usize) -> Vec<(i64, &Producer)> {
-        let mut found: Vec<_> = self.iter().filter(|(_, it)| it.batches().len() > 1).collect();
-        if found.len() > count_max {
-            found.select_nth_unstable_by_key(count_max, |(_, it)| {
-                Reverse(it.last_batch().map(Sequence::base_offset))
-            });
-            found.truncate(count_max);
-        }
-        found
     }
 
     /// Takes over the `listed` producers of the same offset, which include all with an open transaction.

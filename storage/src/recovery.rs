@@ -85,6 +85,8 @@ pub(crate) struct Recovered {
     pub(crate) end_offset: i64,
     pub(crate) has_tiered_marker: bool,
     pub(crate) producers: Producers,
+    /// Why producers were forgotten, to be reported.
+    pub(crate) producer_corruption: Option<Error>,
     /// That of the newest producer snapshot, or 0.
     pub(crate) snapshot_offset: i64,
     pub(crate) epochs: LeaderEpochs,
@@ -114,6 +116,7 @@ pub(crate) async fn recover(
         known,
         now_ms,
         producers: Producers::default(),
+        producer_corruption: None,
         saved_epochs: LeaderEpochs::default(),
         epochs: LeaderEpochs::default(),
         scanned_offset: 0,
@@ -154,6 +157,7 @@ struct Recovery<'a> {
     known: Option<&'a Entry>,
     now_ms: i64,
     producers: Producers,
+    producer_corruption: Option<Error>,
     saved_epochs: LeaderEpochs,
     /// Leader epochs from the scanned batches, and from `saved_epochs` for the ranges that were skipped.
     epochs: LeaderEpochs,
@@ -236,6 +240,7 @@ impl Recovery<'_> {
             end_offset,
             has_tiered_marker: listing.has_tiered_marker,
             producers: self.producers,
+            producer_corruption: self.producer_corruption,
             snapshot_offset: listing.snapshots.range(..=end_offset).next_back().copied().unwrap_or(0),
             epochs: self.epochs,
             pending_deletion: listing.pending_deletion.clone(),

@@ -10,7 +10,7 @@ use crate::producers::{Producer, Producers, Sequence};
 use crate::segment::info::SegmentInfo;
 
 /// No producer has this id. [`Entry`] is released, so it cannot get a field for the purpose.
-const OMITTED_PRODUCERS_ID: i64 = -1;
+pub(super) const OMITTED_PRODUCERS_ID: i64 = -1;
 
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 pub struct Entry {
@@ -148,15 +148,24 @@ impl Entry {
         &mut self,
         listed: impl IntoIterator<Item = (i64, &'a Producer)>,
     ) {
-        self.producers = vec![ProducerState::of(OMITTED_PRODUCERS_ID, &Producer::default())];
+        self.producers = vec![ProducerState::blank(OMITTED_PRODUCERS_ID)];
         self.producers.extend(listed.into_iter().map(|(id, producer)| ProducerState::of(id, producer)));
     }
 
-    pub(crate) fn omits_producers(&self) -> bool {
+    #[doc(hidden)]
+    pub fn omits_producers(&self) -> bool {
         self.producers.first().is_some_and(|first| first.producer_id == OMITTED_PRODUCERS_ID)
     }
 
-    /// The producers that the entry lists.
+    /// The listed producers, with their full time to expire. They are few, so restarts cannot pile them up.
+    pub(crate) fn producers_active_at(&self, now_ms: i64) -> Producers {
+        let mut producers = self.producers();
+        producers.reset_idle_times(now_ms);
+        producers
+    }
+
+    /// The producers that the entry lists, without the id -1. If the log has more than 64, these may be only
+    /// the recent writers and those with an open transaction. Open the log to get all.
     pub fn producers(&self) -> Producers {
         let mut producers = Producers::default();
         for saved in &self.producers[usize::from(self.omits_producers())..] {
@@ -167,6 +176,10 @@ impl Entry {
 }
 
 impl ProducerState {
+    pub(super) fn blank(producer_id: i64) -> Self {
+        Self::of(producer_id, &Producer::default())
+    }
+
     fn of(producer_id: i64, producer: &Producer) -> Self {
         let saved = |batch: &Sequence| SavedBatch {
             last_sequence: batch.last_sequence,

@@ -96,10 +96,20 @@ impl Frame {
 
 /// Encodes the file header for `frames`, which follow it in the file.
 pub fn encode(header: &Header, frames: &[Frame]) -> Vec<u8> {
+    encode_as(CATALOGUE_VERSION, header, frames)
+}
+
+/// Whether this starts an unsealed file of version 1, which only 0.2.0 and earlier write.
+pub(super) fn is_legacy(bytes: &[u8]) -> bool {
+    decode_header(bytes).is_ok_and(|(header, ..)| header.seal.is_none())
+        && u32::from_le_bytes(bytes_at(bytes, 8)) == 1
+}
+
+pub(super) fn encode_as(version: u32, header: &Header, frames: &[Frame]) -> Vec<u8> {
     let bytes: usize = frames.iter().map(|frame| frame.0.len()).sum();
     let mut out = Vec::with_capacity(HEADER_BYTES);
     out.extend(CATALOGUE_MAGIC);
-    out.extend(CATALOGUE_VERSION.to_le_bytes());
+    out.extend(version.to_le_bytes());
     out.extend([0; 4]);
     out.extend(header.core.to_le_bytes());
     out.extend(u32::from(header.seal.is_some()).to_le_bytes());
@@ -147,7 +157,12 @@ pub fn decode(bytes: &[u8], directory_id: Uuid) -> Result<Decoded, Corruption> {
         decoded.damage = Some(Corruption::new(at, found));
     } else if at < bytes.len() {
         amend(&mut decoded.entries, &bytes[at..]);
-        decoded.entries.retain(|entry| entry.find_inconsistency().is_none());
+        decoded.entries.retain(|entry| {
+            let Some(found) = entry.find_inconsistency() else { return true };
+            decoded.damage =
+                Some(Corruption::new(at, format!("{}-{}: {found}", entry.topic, entry.partition)));
+            false
+        });
     }
     Ok(decoded)
 }
@@ -234,7 +249,7 @@ fn frame_crc(frame: &[u8]) -> u32 {
 }
 
 const NAME: &str = "millstream-catalogue-";
-const HEADER_BYTES: usize = 80;
+pub(super) const HEADER_BYTES: usize = 80;
 const HEADER_CHECKED_FROM: usize = 16;
 const FRAME_HEADER_BYTES: usize = 16;
 const ALIGNMENT: usize = 16;

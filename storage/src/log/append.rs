@@ -225,6 +225,11 @@ impl State {
         assert!(info.base_offset >= self.end.offset(), "an append must not reuse an offset");
         if let Some(producer_id) = info.origin.producer_id() {
             let before = self.producers.get(producer_id).cloned();
+            if let Some(recent) = self.rare.as_mut().and_then(|it| it.recent_writers.as_mut())
+                && let Some(before) = &before
+            {
+                recent.record(producer_id, before, &self.producers, info.base_offset);
+            }
             let sequence = match &info.origin {
                 BatchOrigin::Producer(batch) if batch.base_sequence >= 0 => {
                     Some((batch.epoch, batch.base_sequence))

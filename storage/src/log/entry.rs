@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::recent_writers::RecentWriters;
 use super::{Log, State};
 use crate::catalogue::{self, Amendment, Entry, RecoveryPoint};
 use crate::checkpoint::EpochStart;
@@ -10,8 +11,6 @@ use crate::segment::{OnDisk, Segment};
 
 /// An entry lists up to this many producers, which spares most logs a snapshot's I/O and a replay.
 const LISTED_PRODUCERS_MAX: usize = 64;
-/// A snapshot has only a producer's last batch. A clean entry adds the earlier ones of this many producers.
-const RETRYING_PRODUCERS_MAX: usize = 1024;
 
 /// What a checkpoint of one open log was derived from.
 #[doc(hidden)]
@@ -35,6 +34,8 @@ impl Log {
     /// Returns a catalogue entry for the data that is on stable storage now. The entry is not clean, since a
     /// crash may follow. [`Self::maintain`] then saves the aborted transactions that the entry counts, and
     /// perhaps a producer snapshot; a crash before that only slows down the next open.
+    ///
+    /// With many producers, the entry [lists only some](Entry::producers()). [`Self::producers`] has all.
     pub fn checkpoint(&self) -> Entry {
         self.state.borrow_mut().start_checkpoint();
         self.entry(false, i64::MIN)
@@ -55,7 +56,7 @@ impl Log {
 
     /// Leaves out the segments that start below `from_offset`, except for the last.
     pub(super) fn entry(&self, is_clean: bool, from_offset: i64) -> Entry {
-        let state = self.state.borrow();
+        let mut state = self.state.borrow_mut();
         let mut entry = Entry {
             topic: self.dir.topic.clone(),
             partition: self.dir.partition,
@@ -82,11 +83,7 @@ impl Log {
             state.epochs.entries().iter().filter(|epoch| epoch.start_offset <= offset).copied().collect();
         entry.set_epochs(&epochs);
         if state.omits_producers(offset) {
-            let mut listed = state.open_transactions_at(offset);
-            if is_clean {
-                listed.extend(state.producers.retrying(RETRYING_PRODUCERS_MAX));
-            }
-            entry.omit_producers_except(listed);
+            entry.omit_producers_except(state.listed_producers_at(offset));
         } else {
             entry.set_producers(&state.producers_at(offset));
         }
@@ -123,15 +120,23 @@ impl State {
         self.producers.len() > LISTED_PRODUCERS_MAX && self.snapshots.covers(first_kept(), offset)
     }
 
-    fn open_transactions_at(&self, offset: i64) -> BTreeMap<i64, &Producer> {
-        let mut open: BTreeMap<_, _> = self.producers.in_transaction().collect();
+    /// The recent writers and the producers with an open transaction, as they were at `offset`.
+    fn listed_producers_at(&mut self, offset: i64) -> BTreeMap<i64, &Producer> {
+        let (producers, end_offset) = (&self.producers, self.end.offset());
+        let recent = &mut self.rare.get_or_insert_default().recent_writers;
+        let recent = recent.get_or_insert_with(|| RecentWriters::of(producers, end_offset));
+        recent.trim(producers, end_offset);
+        let recent = recent.ids().iter().filter_map(|id| Some((*id, producers.get(*id)?)));
+        let mut listed: BTreeMap<_, _> = recent.chain(producers.in_transaction()).collect();
         for undo in self.undo.iter().rev().take_while(|undo| undo.last_offset >= offset) {
             match &undo.before {
-                Some(before) if before.transaction_start.is_some() => open.insert(undo.producer_id, before),
-                _ => open.remove(&undo.producer_id),
+                Some(before) if before.transaction_start.is_some() || before.batches().len() > 1 => {
+                    listed.insert(undo.producer_id, before)
+                }
+                _ => listed.remove(&undo.producer_id),
             };
         }
-        open
+        listed
     }
 
     /// The index of the segment with the recovery point: the first that is not fully fsynced, or the last.

@@ -40,7 +40,7 @@ impl Log {
 
     /// Makes everything durable and leaves the files as Kafka would: truncated to their content, with
     /// indexes, leader epochs and a producer snapshot. The log accepts no more appends. Returns a clean
-    /// catalogue entry.
+    /// catalogue entry, which [may omit producers](Entry::producers()).
     pub fn close(self: &Rc<Self>) -> LocalFuture<'static, Result<Entry, Error>> {
         let log = Rc::clone(self);
         Box::pin(async move {

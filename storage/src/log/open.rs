@@ -172,7 +172,7 @@ impl State {
         );
         segments.push(unopened_active_segment(active, config, now_ms));
         let (mut producers, mut snapshots) =
-            (known.producers(), Snapshots::at(active.next_offset, active.bytes));
+            (known.producers_active_at(now_ms), Snapshots::at(active.next_offset, active.bytes));
         if let Some(mut all) = snapshot {
             snapshots.record_content(&all);
             all.overlay(&producers);
@@ -212,7 +212,9 @@ impl State {
     }
 
     pub(super) fn from_recovered(recovered: Recovered) -> Self {
-        let Recovered { start_offset, end_offset, has_tiered_marker, .. } = recovered;
+        let Recovered {
+            start_offset, end_offset, has_tiered_marker, truncations, producer_corruption, ..
+        } = recovered;
         let first = recovered.segments[0].base_offset;
         let mut state = Self {
             segments: recovered.segments,
@@ -223,8 +225,8 @@ impl State {
             epochs: recovered.epochs,
             epochs_changed: true,
             has_directory: true,
-            rare: (!recovered.truncations.is_empty())
-                .then(|| Box::new(RareState { truncations: recovered.truncations, ..RareState::default() })),
+            rare: (!truncations.is_empty() || producer_corruption.is_some())
+                .then(|| Box::new(RareState { truncations, producer_corruption, ..RareState::default() })),
             ..Self::empty(0, &LogConfig::default(), 0)
         };
         state.deletions.reload(recovered.pending_deletion);

@@ -303,6 +303,9 @@ impl State {
         let read = Self::from_recovered(recovered);
         let later = std::mem::replace(&mut self.producers, read.producers);
         self.producers.inherit_from(&later);
+        if let Some(rare) = &mut self.rare {
+            rare.recent_writers = None;
+        }
         self.segments = read.segments;
         self.first_open = read.first_open;
         self.end = read.end;

@@ -39,7 +39,7 @@ impl Recovery<'_> {
         listing: &Listing<'_>,
     ) -> Result<bool, Error> {
         if !known.omits_producers() {
-            self.producers = known.producers();
+            self.producers = known.producers_active_at(self.now_ms);
             return Ok(true);
         }
         let (mut earlier, later): (BTreeSet<_>, _) =
@@ -53,7 +53,7 @@ impl Recovery<'_> {
                 self.replay_producers(segment).await?;
             }
         }
-        self.producers.overlay(&known.producers());
+        self.producers.overlay(&known.producers_active_at(self.now_ms));
         Ok(true)
     }
 
@@ -98,8 +98,14 @@ impl Recovery<'_> {
             });
             let scanned = scanning.await.map_err(|error| Error::io(&path, error))?;
             if has_start {
-                let corrupt = |found| Corruption::new(scanned.end.position as usize, found).at(&path);
-                return scanned.stop.map(corrupt).map_or(Ok(()), Err);
+                if let Some(found) = scanned.stop {
+                    // Any producer may have written in the rest, and a stale one's next batch would be
+                    // rejected. Open transactions are safe in the entry.
+                    self.producers.clear();
+                    self.producer_corruption =
+                        Some(Corruption::new(scanned.end.position as usize, found).at(&path));
+                }
+                return Ok(());
             }
             // The index does not match the batches.
             position = 0;

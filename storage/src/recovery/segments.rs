@@ -260,12 +260,18 @@ impl Recovery<'_> {
         len: u32,
         start: ScanStart,
     ) -> Result<ScanResult, Error> {
+        let (recovery_offset, now_ms) = (self.recovery_offset(), self.now_ms);
         let (producers, epochs, replay_from) = (&mut self.producers, &mut self.epochs, self.replay_from);
         let (saved_epochs, scanned_offset) = (&self.saved_epochs, self.scanned_offset);
         let mut is_first = true;
         let scanned = scan(Rc::clone(file), listed.base_offset, start, len, |batch, aborted| {
             if batch.base_offset >= replay_from {
                 batch.apply(producers, aborted);
+                if let Some(id) = batch.origin.producer_id()
+                    && batch.base_offset >= recovery_offset
+                {
+                    producers.record_write(id, now_ms);
+                }
             }
             if std::mem::take(&mut is_first) {
                 // Use saved epochs only up to the first scanned batch, since later ones may describe data

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use protocol::ids::Uuid;
 use protocol::records::batch::BatchHeader;
 use protocol::records::control;
-use storage::catalogue::{self, Entry, Frame, Header};
+use storage::catalogue::{self, Amendment, Entry, Frame, Header, Seal};
 use storage::disk::memory::{ENOSPC, Fault, Operation, Random};
 use storage::log::{Log, LogConfig};
 use storage::producers::{Producer, decode_snapshot};
@@ -34,7 +34,7 @@ fn many_producers_are_only_in_snapshots_and_are_written_once() {
     add_producers(&world, &log, 0..2500);
     let sent = |sequence| of_producer(header(7, sequence), 1, 1, NOW_MS);
     (1..5).for_each(|sequence| _ = world.append(&log, &sent(sequence)));
-    assert_eq!(log.checkpoint().producers().len(), 0);
+    assert_eq!(log.checkpoint().producers().len(), 1);
     assert!(!log.needs_maintenance());
     let expected = log.producers().to_snapshot();
     let entry = world.executor.block_on(log.close()).unwrap();
@@ -151,7 +151,9 @@ fn many_producers_survive_power_losses_deletions_and_truncations_with_any_entry(
             world.executor.spawn(log.flush());
             world.executor.spawn(log.maintain());
             world.executor.run_for(random.below(100));
-            assert!(log.checkpoint_since(&mut mark).is_none_or(|it| it.apply(&mut amended)));
+            if let Some(amendment) = log.checkpoint_since(&mut mark) {
+                amend(&mut amended, amendment);
+            }
             assert_eq!(amended, Entry { physical_bytes: amended.physical_bytes, ..log.checkpoint() });
             entries.push(Some(amended.clone()));
         }
@@ -182,4 +184,107 @@ fn amendments_have_only_changed_segments_and_may_be_torn() {
         assert_eq!((&torn.entries, torn.damage, &entries(&bytes).entries), (&before, None, &before));
         before = vec![log.checkpoint()];
     }
+}
+
+/// Applies a checkpoint as a reader of the file would, and returns the size of its frame.
+fn amend(entry: &mut Entry, checkpoint: Amendment) -> usize {
+    let (from, ids) = (checkpoint.changed_from(), checkpoint.changed_producers(entry));
+    let mut newer = entry.clone();
+    assert!(checkpoint.apply(&mut newer));
+    let saved = Amendment::of(&newer, from, &ids.into_iter().collect());
+    let bytes = Frame::amending(&saved).as_bytes().len();
+    assert!(saved.apply(entry));
+    assert_eq!(*entry, newer);
+    bytes
+}
+
+fn old_batch(id: i64, sequence: i32) -> Vec<u8> {
+    of_producer(header(id, sequence), 1, 1, 0)
+}
+
+#[test]
+fn recent_writers_are_saved_once_and_can_retry_deleted_batches_after_a_crash() {
+    let world = World::new(1);
+    let (log, mut mark, mut entry) = (world.open(None), None, Entry::default());
+    add_producers(&world, &log, 0..2200);
+    amend(&mut entry, log.checkpoint_since(&mut mark).unwrap());
+    (0..2200).for_each(|id| _ = log.append(&old_batch(id, 1), stamp(), NOW_MS).unwrap());
+    world.settle(&log);
+    amend(&mut entry, log.checkpoint_since(&mut mark).unwrap());
+    (2..5).for_each(|sequence| _ = world.append(&log, &old_batch(7, sequence)));
+    log.delete_before(log.end_offset(), NOW_MS).unwrap();
+    world.settle(&log);
+    assert!(amend(&mut entry, log.checkpoint_since(&mut mark).unwrap()) < 1000);
+    assert_eq!(entry.producers().len(), 1024);
+    let log = world.crashed(1).open(Some(entry));
+    assert!((0..5).all(|sequence| log.is_duplicate(&old_batch(7, sequence))));
+    assert!((1177..2200).all(|id| log.is_duplicate(&old_batch(id, 0))));
+}
+
+#[test]
+fn corruption_below_the_recovery_point_costs_only_the_omitted_producers() {
+    let world = World::new(1);
+    let log = world.open(None);
+    add_producers(&world, &log, 0..100);
+    world.append(&log, &old_batch(7, 1));
+    let (entry, world) = (log.checkpoint(), world.crashed(1));
+    world.disk.flip_bit("topic-3/00000000000000000000.log", 1000, 1);
+    let log = world.open(Some(entry));
+    assert!(log.take_producer_corruption().is_some() && log.is_duplicate(&old_batch(7, 0)));
+    assert_eq!((log.end_offset(), log.producers().len()), (101, 1));
+}
+
+#[test]
+fn listed_and_scanned_producers_keep_their_full_expiry() {
+    let world = World::with(1, LogConfig { producer_expiry_ms: 900_000, ..LogConfig::default() });
+    let log = world.open(None);
+    (0..100).for_each(|id| _ = world.append(&log, &old_batch(id, 0)));
+    world.append(&log, &old_batch(7, 1));
+    let entry = log.checkpoint();
+    world.append(&log, &old_batch(100, 0));
+    let world = world.crashed(1);
+    let mut log = world.open(Some(entry));
+    for _ in 0..2 {
+        log.expire_producers(NOW_MS + 899_999);
+        assert_eq!(Vec::from_iter(log.producers().iter().map(|(id, _)| id)), [7, 100]);
+        log = world.open(Some(world.executor.block_on(log.close()).unwrap()));
+    }
+    log.expire_producers(NOW_MS + 900_000);
+    assert!(log.producers().is_empty());
+}
+
+#[test]
+fn only_an_unsealed_file_of_version_1_outranks_higher_sequence_numbers() {
+    let (World { disk, executor, .. }, directory_id) = (World::new(1), Uuid([1; 16]));
+    let frames =
+        |log_start_offset| [Frame::new(&Entry { topic: "a".into(), log_start_offset, ..Entry::default() })];
+    let header = |core, sequence, seal| Header { core, sequence, directory_id, seal, epoch: 1 };
+    let read = || {
+        let merged = executor.block_on(catalogue::read_all(&disk, directory_id, 0)).unwrap();
+        let has_legacy = executor.block_on(catalogue::has_legacy_file(&disk, &merged.cores)).unwrap();
+        (merged.entries[&("a".into(), 0)].log_start_offset, has_legacy)
+    };
+    let seal = Some(Seal { broker_epoch: 1, recovery_points_crc: 1 });
+    executor.block_on(catalogue::write_version_1(&disk, &header(0, 8, seal), &frames(1))).unwrap();
+    assert_eq!(disk.contents(&catalogue::file_name(0)).unwrap()[8], 1);
+    executor.block_on(catalogue::write(&disk, &header(1, 9, None), &frames(2))).unwrap();
+    assert_eq!(read(), (2, false));
+    executor.block_on(catalogue::write(&disk, &header(0, 0, None), &frames(3))).unwrap();
+    // Turns version 2 into 1.
+    (0..2).for_each(|bit| disk.flip_bit(&catalogue::file_name(0), 8, bit));
+    assert_eq!(read(), (3, true));
+}
+
+#[test]
+fn an_entry_that_an_amendment_makes_inconsistent_is_reported() {
+    let segment =
+        |base_offset, next_offset| catalogue::Segment { base_offset, next_offset, ..Default::default() };
+    let mut entry = Entry { topic: "a".into(), segments: vec![segment(0, 9)], ..Entry::default() };
+    let header = Header { core: 0, sequence: 1, directory_id: Uuid([1; 16]), seal: None, epoch: 0 };
+    let frames = [Frame::new(&entry)];
+    (entry.segments, entry.recovery.offset) = (vec![segment(0, 5), segment(5, 6)], 6);
+    let amendment = Frame::amending(&Amendment::of(&entry, 5, &[].into()));
+    let bytes = [&catalogue::encode(&header, &frames), frames[0].as_bytes(), amendment.as_bytes()].concat();
+    let decoded = catalogue::decode(&bytes, header.directory_id).unwrap();
+    assert!(decoded.entries.is_empty() && decoded.damage.is_some());
 }

@@ -32,6 +32,7 @@ pub(crate) struct ClosedLogs {
     lines: Lines,
     /// The logs that failed to close.
     failures: usize,
+    fits_version_1: bool,
 }
 
 /// One core's part of the catalogues of a directory.
@@ -84,20 +85,30 @@ fn ignore_disk_full(written: Result<(), Error>) -> Result<(), Error> {
 impl Maintenance {
     /// Prepares for a changed number of cores, after which each core must replace a file that holds other
     /// cores' entries. Until all have done so, a file named after a nonexistent core holds all entries.
-    /// Returns the indexes of the affected log directories.
-    pub(crate) async fn gather_catalogues(&self, epochs: Epochs) -> Result<Vec<usize>, Error> {
+    /// Legacy files are replaced in the same way. Returns the indexes of the affected log directories.
+    pub(crate) async fn gather_catalogues(
+        &self,
+        shutdowns: &[LastShutdown],
+        epochs: Epochs,
+    ) -> Result<Vec<usize>, Error> {
         let mut gathered = Vec::new();
         for (dir_index, log_dir) in self.partitions.log_dirs.iter().enumerate() {
             let files = log_dir.disk.list("").await.map_err(|error| Error::io("", error))?;
-            let cores =
-                files.iter().filter(|it| !it.is_dir).filter_map(|it| catalogue::parse_file_name(&it.name));
+            let cores: Vec<_> = files
+                .iter()
+                .filter(|it| !it.is_dir)
+                .filter_map(|it| catalogue::parse_file_name(&it.name))
+                .collect();
             let core = self.context.cores as u32;
-            if cores.max().is_none_or(|last| last == core - 1) {
+            let has_legacy_file =
+                !shutdowns[dir_index].was_clean && catalogue::has_legacy_file(&*log_dir.disk, &cores).await?;
+            if !has_legacy_file && cores.iter().max().is_none_or(|last| *last == core - 1) {
                 continue;
             }
             let directory_id = log_dir.id();
             let known = catalogue::read_all(&*log_dir.disk, directory_id, epochs.millstream_since).await?;
-            let (sequence, seal, epoch) = (known.next_sequence, known.seal, epochs.current);
+            let seal = known.seal.filter(|_| known.unusable.is_empty());
+            let (sequence, epoch) = (known.next_sequence, epochs.current);
             let frames: Vec<_> = known.entries.values().map(Frame::new).collect();
             let header = Header { core, sequence, directory_id, seal, epoch };
             ignore_disk_full(catalogue::write(&*log_dir.disk, &header, &frames).await)?;
@@ -142,7 +153,8 @@ impl Maintenance {
                 );
             }
             let is_clean = shutdown.seal.is_some() && known.seal == shutdown.seal;
-            let closed = if is_clean { LastRun::Sealed } else { LastRun::Closed };
+            let closed =
+                if is_clean && known.unusable.is_empty() { LastRun::Sealed } else { LastRun::Closed };
             let last_run = if shutdown.was_clean { closed } else { LastRun::Crashed };
             for mut entry in known.entries.into_values() {
                 entry.is_clean &= is_clean;
@@ -248,14 +260,15 @@ impl Maintenance {
 
     /// Opens, and so recovers, the logs that a crash left and that were not used since. The clean shutdown
     /// marker covers them too, and Apache Kafka, which then trusts every file, does not start on a segment
-    /// with preallocated space after its content.
+    /// with preallocated space after its content. Also opens the logs without an entry, because a sealed
+    /// catalogue must list every log.
     async fn recover_unopened_logs(self: &Rc<Self>) {
-        for log_dir in self.partitions.log_dirs.iter().filter(|log_dir| log_dir.catalogue.follows_crash()) {
+        for log_dir in self.partitions.log_dirs.iter().filter(|log_dir| !log_dir.catalogue.is_complete()) {
             let unclean: Vec<_> = log_dir
                 .catalogue
                 .entries()
                 .values()
-                .filter(|it| !it.is_clean)
+                .filter(|it| !it.is_clean && log_dir.catalogue.follows_crash())
                 .map(PartitionId::of_entry)
                 .collect();
             let open = async |id| {
@@ -308,7 +321,7 @@ impl Maintenance {
         for line in lines.values_mut() {
             line.high_watermark = line.high_watermark.or(line.recovery_point);
         }
-        ClosedLogs { lines, failures }
+        ClosedLogs { lines, failures, fits_version_1: log_dir.catalogue.fits_version_1() }
     }
 
     /// Completes a clean shutdown on core 0, given what each core has closed. A directory in which a log
@@ -339,6 +352,7 @@ impl Maintenance {
     async fn seal_dir(&self, dir: usize, closed: Vec<ClosedLogs>, broker_epoch: i64) -> Result<(), Error> {
         let log_dir = &self.partitions.log_dirs[dir];
         let failures: usize = closed.iter().map(|it| it.failures).sum();
+        let is_version_1 = closed.iter().all(|it| it.fits_version_1);
         let lines = closed.into_iter().flat_map(|it| it.lines).collect();
         let writer = self.checkpoint_files[dir].writer(&*log_dir.disk).await;
         let recovery_points_crc = writer.expect("a directory is sealed once").seal(&lines).await?;
@@ -350,7 +364,7 @@ impl Maintenance {
         let sealing = (0..self.context.cores).map(|core| {
             self.on(core, async move |it| {
                 let log_dir = &it.partitions.log_dirs[dir];
-                log_dir.catalogue.seal(&*log_dir.disk, log_dir.id(), seal).await
+                log_dir.catalogue.seal(&*log_dir.disk, log_dir.id(), seal, is_version_1).await
             })
         });
         join_all(sealing).await.into_iter().collect()

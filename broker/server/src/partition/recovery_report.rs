@@ -45,6 +45,9 @@ pub(crate) fn report(log: &Log, losses: &[Loss]) -> bool {
         let certainty = if last_offset.is_some() { "are given up" } else { "may be lost" };
         tracing::error!(partition = %log.dir(), first_offset, last_offset, "acknowledged records {certainty}: {cause}");
     }
+    if let Some(error) = log.take_producer_corruption() {
+        tracing::error!(partition = %log.dir(), %error, "a batch is corrupt; retries of earlier writes may be stored twice");
+    }
     let mut may_have_lost_records = !losses.is_empty();
     for truncation in log.take_truncations() {
         let (partition, path, position, bytes) =

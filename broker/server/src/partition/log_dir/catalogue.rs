@@ -30,8 +30,8 @@ pub(crate) struct Catalogue {
     entries: RefCell<BTreeMap<String, Entry>>,
     /// For the entries that come from a checkpoint of an open log.
     marks: RefCell<BTreeMap<PartitionId, Option<CheckpointMark>>>,
-    /// The entries that checkpoints have changed since the last save, each with its first changed segment.
-    changed: RefCell<BTreeMap<String, i64>>,
+    /// The entries that checkpoints have changed since the last save.
+    changed: RefCell<BTreeMap<String, Changes>>,
     /// How much may still be appended to the file. 0 until this run has written it.
     spare_bytes: Cell<usize>,
     /// Replicas that were discarded and not opened since. Some core's file may still describe them.
@@ -47,6 +47,13 @@ pub(crate) struct Catalogue {
     phase: Cell<Phase>,
     /// Two writes would use the same temporary file.
     write_lock: Mutex<()>,
+}
+
+/// The parts of an entry that the file lacks.
+struct Changes {
+    /// The base offset of the first changed segment.
+    from_offset: i64,
+    producer_ids: BTreeSet<i64>,
 }
 
 /// How the previous broker left the directory.
@@ -136,9 +143,11 @@ impl Catalogue {
 
     fn amend(&self, directory: &str, amendment: Amendment) {
         let (mut entries, mut changed) = (self.entries.borrow_mut(), self.changed.borrow_mut());
-        let changed_from = changed.entry(directory.to_owned()).or_insert(i64::MAX);
-        *changed_from = amendment.changed_from().min(*changed_from);
         let entry = entries.entry(directory.to_owned()).or_default();
+        let none = Changes { from_offset: i64::MAX, producer_ids: BTreeSet::new() };
+        let changes = changed.entry(directory.to_owned()).or_insert(none);
+        changes.from_offset = amendment.changed_from().min(changes.from_offset);
+        changes.producer_ids.extend(amendment.changed_producers(entry));
         let (start_offset, recovery_offset) = (entry.log_start_offset, entry.recovery.offset);
         assert!(amendment.apply(entry), "the entry of {directory} is that of its last checkpoint");
         // A corrupt amendment must not bring back the entry of a longer log.
@@ -213,44 +222,74 @@ impl Catalogue {
         if self.phase.get() == Phase::Sealed || (!self.is_dirty.get() && self.changed.borrow().is_empty()) {
             return Ok(());
         }
-        if !self.is_dirty.take() && self.spare_bytes.get() > 0 && self.append(disk).await.is_ok() {
+        if self.spare_bytes.get() > 0 && self.try_append(disk).await {
             return Ok(());
         }
-        self.write(disk, directory_id, None).await.inspect_err(|_| self.is_dirty.set(true))
+        self.is_dirty.set(false);
+        self.write(disk, directory_id, None, false).await.inspect_err(|_| self.is_dirty.set(true))
     }
 
-    /// Writes the last file of this run, after all logs were closed.
-    pub(crate) async fn seal(&self, disk: &dyn Disk, directory_id: Uuid, seal: Seal) -> Result<(), Error> {
+    pub(crate) fn fits_version_1(&self) -> bool {
+        !self.entries.borrow().values().any(Entry::omits_producers)
+    }
+
+    /// Writes the last file of this run, after all logs were closed. All cores must use the same version.
+    pub(crate) async fn seal(
+        &self,
+        disk: &dyn Disk,
+        directory_id: Uuid,
+        seal: Seal,
+        is_version_1: bool,
+    ) -> Result<(), Error> {
         assert!(self.phase.get() == Phase::Closing, "the logs are closed before the seal");
         let _guard = self.write_lock.lock().await;
         self.phase.set(Phase::Sealed);
-        self.write(disk, directory_id, Some(seal)).await
+        self.write(disk, directory_id, Some(seal), is_version_1 && self.fits_version_1()).await
     }
 
-    async fn append(&self, disk: &dyn Disk) -> Result<(), Error> {
+    /// Returns false if the file has to be rewritten instead.
+    async fn try_append(&self, disk: &dyn Disk) -> bool {
         let mut frames = Vec::new();
-        for (directory, from) in self.changed.take() {
+        for (directory, Changes { mut from_offset, mut producer_ids }) in self.changed.take() {
+            if self.is_dirty.get() {
+                break;
+            }
             // A checkpoint may have changed the entry again meanwhile.
-            let from = self.changed.borrow().get(&directory).map_or(from, |again| from.min(*again));
-            frames.extend(
-                self.entries.borrow().get(&directory).map(|it| Frame::amending(&Amendment::of(it, from))),
-            );
+            if let Some(again) = self.changed.borrow().get(&directory) {
+                from_offset = from_offset.min(again.from_offset);
+                producer_ids.extend(&again.producer_ids);
+            }
+            if let Some(entry) = self.entries.borrow().get(&directory) {
+                frames.push(Frame::amending(&Amendment::of(entry, from_offset, &producer_ids)));
+            }
             budget::yield_if_spent().await;
         }
         self.spare_bytes.update(|spare| spare.saturating_sub(total_bytes(&frames)));
-        let appended = catalogue::append(disk, host().core() as u32, &frames).await;
+        // An entry that was replaced meanwhile, as by a move, may differ in any part.
+        let is_appended =
+            !self.is_dirty.get() && catalogue::append(disk, host().core() as u32, &frames).await.is_ok();
         Workload::of(frames.len()).discard(frames);
-        appended
+        is_appended
     }
 
-    async fn write(&self, disk: &dyn Disk, directory_id: Uuid, seal: Option<Seal>) -> Result<(), Error> {
+    async fn write(
+        &self,
+        disk: &dyn Disk,
+        directory_id: Uuid,
+        seal: Option<Seal>,
+        is_version_1: bool,
+    ) -> Result<(), Error> {
         let (core, sequence) = (host().core() as u32, self.sequence.replace(self.sequence.get() + 1));
         let header = Header { core, sequence, directory_id, seal, epoch: self.epoch.get() };
         // An entry that changes meanwhile is saved again.
         self.changed.take();
         let frames = self.encode_entries().await;
         self.spare_bytes.set(total_bytes(&frames).max(AMENDMENT_BYTES_MIN));
-        let written = catalogue::write(disk, &header, &frames).await;
+        let written = if is_version_1 {
+            catalogue::write_version_1(disk, &header, &frames).await
+        } else {
+            catalogue::write(disk, &header, &frames).await
+        };
         Workload::of(frames.len()).discard(frames);
         written
     }
