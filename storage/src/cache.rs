@@ -18,6 +18,7 @@ pub(crate) use self::log_cache::{LogCache, Reservation, Window};
 pub(crate) use self::open_files::OpenFile;
 use self::open_files::OpenFiles;
 use self::permits::Permits;
+pub(crate) use self::permits::Priority;
 use self::store::{Kind, Store};
 
 /// The cache shared by all logs of one core.
@@ -101,8 +102,8 @@ impl TailCache {
         }
     }
 
-    /// Advances the cache's clock. Files and read-ahead that have stayed unused since the previous call are
-    /// given up. Call this every few seconds.
+    /// Advances the cache's clock. Of what has stayed unused since the previous call, files are closed, and
+    /// read-ahead loses its reservation and is evicted like any other window. Call this every few seconds.
     pub fn age(&self) {
         self.store.borrow_mut().advance_clock();
         self.files.borrow_mut().advance_clock();

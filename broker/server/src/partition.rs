@@ -167,6 +167,13 @@ impl Partition {
         );
     }
 
+    /// Call this after a disk read or a timestamp lookup, either of which may have rebuilt an index.
+    pub(crate) fn save_rebuilt_indexes(self: &Rc<Self>, log: &Rc<Log>) {
+        if log.needs_maintenance() && !self.is_log_replaced(log) {
+            self.maintain(log);
+        }
+    }
+
     /// Deletes the segments that are past the retention limits.
     pub(crate) async fn enforce_retention(self: &Rc<Self>) {
         let _guard = self.stay();

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::TailCache;
 use super::chunk::Chunk;
 use super::open_files::{FileId, OpenFile};
-use super::permits::Permit;
+use super::permits::{Permit, Priority};
 use super::store::{Item, Key, Kind, Value};
 use crate::disk::{BLOCK_BYTES, Disk};
 use crate::format::SegmentFile;
@@ -143,8 +143,8 @@ impl LogCache {
     }
 
     /// Waits for a turn to read from `disk`. The caller must hold no other permit.
-    pub(crate) async fn permit(&self, disk: &Rc<dyn Disk>) -> Permit<'_> {
-        self.shared.permits.acquire(disk).await
+    pub(crate) async fn permit(&self, disk: &Rc<dyn Disk>, priority: Priority) -> Permit<'_> {
+        self.shared.permits.acquire(disk, priority).await
     }
 
     pub(crate) fn count_read(&self, hit_bytes: usize, miss_bytes: usize) {

@@ -33,6 +33,13 @@ impl Log {
         let file = self.segment_file(extent.base_offset).await?;
         let cursor_at =
             |position| BatchCursor::new(file.clone(), position, extent.bytes, read_bytes, Class::Read);
+        if self.is_index_damaged_after(extent, offset).await? {
+            match self.rebuild_indexes(extent.base_offset).await {
+                // The batches before a corrupt one can still be found by scanning.
+                Ok(()) | Err(Error::Corrupt { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
         for is_rebuilt in [false, true] {
             let position = self.indexed_position(extent.base_offset, offset).await?;
             if position == 0 {
@@ -187,6 +194,51 @@ impl Log {
     /// False if all entries come from the batches, and so cannot be wrong.
     fn relies_on_index_files(&self, base_offset: i64) -> bool {
         self.with_indexes(base_offset, Indexes::has_saved).unwrap_or(true)
+    }
+
+    /// Whether the entry after `offset` is garbled or zeroed. That misleads no reader, but makes it scan.
+    async fn is_index_damaged_after(&self, extent: SegmentExtent, offset: i64) -> Result<bool, Error> {
+        let base_offset = extent.base_offset;
+        if offset <= base_offset {
+            return Ok(false);
+        }
+        let found = self.search_offsets(base_offset, |it| it.offset(base_offset) <= offset).await?;
+        if !self.relies_on_index_files(base_offset) {
+            return Ok(false);
+        }
+        let position = found.before.map_or(0, |it| it.position);
+        if let Some(after) = found.after {
+            // Unlike the extent, an open segment's index includes unwritten batches.
+            let bytes = self.state.borrow().segment(base_offset).map_or(extent.bytes, |it| it.bytes);
+            let next_offset = extent.next.unwrap_or_else(|| self.end_offset());
+            return Ok(
+                !(position..bytes).contains(&after.position) || after.offset(base_offset) >= next_offset
+            );
+        }
+        // Zeros are valid after the last entry, in a file that Kafka has not trimmed.
+        Ok(found.count < self.offset_slots(base_offset).await? && self.is_entry_due(extent, position).await?)
+    }
+
+    /// The number of entries in the offset index file, including zeroed ones.
+    async fn offset_slots(&self, base_offset: i64) -> Result<usize, Error> {
+        if let Some(saved) = self.with_indexes(base_offset, |it| it.offsets.0.saved()) {
+            return Ok(saved);
+        }
+        let index = self.cached_file(base_offset, SegmentFile::OffsetIndex).await?;
+        let failed = |error| Error::io(&self.path(base_offset, SegmentFile::OffsetIndex), error);
+        Ok(index.file.len().await.map_err(failed)? as usize / offset_index::Entry::BYTES)
+    }
+
+    /// Whether a batch starts more than the index interval after the one at `position`.
+    async fn is_entry_due(&self, extent: SegmentExtent, position: u32) -> Result<bool, Error> {
+        let file = self.segment_file(extent.base_offset).await?;
+        let mut cursor = BatchCursor::new(file, position, extent.bytes, 4 * BLOCK_BYTES, Class::Read);
+        let mut next = position;
+        while next < extent.bytes && next - position <= self.config().index_interval_bytes {
+            let Some(batch) = self.next_valid(extent, &mut cursor).await? else { return Ok(false) };
+            next += batch.bytes;
+        }
+        Ok(next < extent.bytes)
     }
 
     async fn matches_batch(&self, extent: SegmentExtent, entry: time_index::Entry) -> Result<bool, Error> {

@@ -22,7 +22,7 @@ impl Log {
         request: &ReadRequest,
         reservation: Option<Reservation>,
     ) -> Result<Loaded, Error> {
-        let _permit = self.cache.permit(&self.disk).await;
+        let _permit = self.cache.permit(&self.disk, request.priority).await;
         let swaps = self.swap_count();
         let known = self.bookmark(request.from);
         let mut offset = known.map_or(request.from, |it| it.segment.max(request.from));

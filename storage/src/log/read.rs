@@ -10,7 +10,7 @@ use super::span::{Span, batch_at};
 use super::{Log, State};
 use crate::Error;
 use crate::batch_info::BatchInfo;
-use crate::cache::{Chunk, Window};
+use crate::cache::{Chunk, Priority, Window};
 use crate::disk::LocalFuture;
 use crate::format::Corruption;
 use crate::segment::reader::Step;
@@ -43,6 +43,7 @@ pub(super) struct ReadRequest {
     pub(super) before: i64,
     pub(super) at_least_one: bool,
     pub(super) demand: Option<Demand>,
+    pub(super) priority: Priority,
 }
 
 /// What a request found on disk.
@@ -80,8 +81,7 @@ impl Log {
         before: i64,
         at_least_one: bool,
     ) -> ReadOutcome {
-        let before = before.min(self.acknowledged_offset());
-        self.read_range(ReadRequest { from, bytes_max, before, at_least_one, demand: None })
+        self.read_range(self.request(from, bytes_max, before, at_least_one))
     }
 
     /// As [`Self::read`], but reads little more from disk than the reader's `demand`.
@@ -93,8 +93,8 @@ impl Log {
         at_least_one: bool,
         demand: Demand,
     ) -> ReadOutcome {
-        let before = before.min(self.acknowledged_offset());
-        self.read_range(ReadRequest { from, bytes_max, before, at_least_one, demand: Some(demand) })
+        let request = self.request(from, bytes_max, before, at_least_one);
+        self.read_range(ReadRequest { demand: Some(demand), ..request })
     }
 
     /// As [`Self::read`], but up to the log end offset, so that a follower's fsync overlaps with the
@@ -106,19 +106,51 @@ impl Log {
         bytes_max: usize,
         at_least_one: bool,
     ) -> ReadOutcome {
-        let is_fenced = self.state.borrow().fence.is_some();
-        let before = if is_fenced { self.acknowledged_offset() } else { self.end_offset() };
-        // A disk read may continue into the tail later, when pending batches may already have been rolled
-        // back.
-        let before = if self.is_recent(from) { before } else { self.acknowledged_offset() };
-        let outcome = self.read_range(ReadRequest { from, bytes_max, before, at_least_one, demand: None });
-        if let ReadOutcome::Now(Ok(slices)) = &outcome
-            && slices.bytes > 0
-        {
-            let mut state = self.state.borrow_mut();
-            state.end.record_replicated(slices.next_offset);
+        if let Some(slices) = self.read_recent_for_follower(from, bytes_max, at_least_one) {
+            return ReadOutcome::Now(Ok(slices));
         }
-        outcome
+        // A disk read may continue into the tail later, when pending batches may already have been rolled
+        // back. So it gets only acknowledged ones.
+        let request = self.request(from, bytes_max, i64::MAX, at_least_one);
+        self.read_range(ReadRequest { priority: Priority::Follower, ..request })
+    }
+
+    /// As [`Self::read`], for the broker's own state. It does not queue behind consumers or followers.
+    #[doc(hidden)]
+    pub fn read_internal(self: &Rc<Self>, from: i64, bytes_max: usize, before: i64) -> ReadOutcome {
+        let request = self.request(from, bytes_max, before, true);
+        self.read_range(ReadRequest { priority: Priority::Internal, ..request })
+    }
+
+    /// As [`Self::read`], if the records are where their append left them in memory.
+    #[doc(hidden)]
+    pub fn read_recent(
+        &self,
+        from: i64,
+        bytes_max: usize,
+        before: i64,
+        at_least_one: bool,
+    ) -> Option<Slices> {
+        self.read_tails(&self.request(from, bytes_max, before, at_least_one))
+    }
+
+    /// As [`Self::read_for_follower`], if the records are where their append left them in memory.
+    #[doc(hidden)]
+    pub fn read_recent_for_follower(
+        &self,
+        from: i64,
+        bytes_max: usize,
+        at_least_one: bool,
+    ) -> Option<Slices> {
+        let mut request = self.request(from, bytes_max, i64::MAX, at_least_one);
+        if self.state.borrow().fence.is_none() {
+            request.before = self.end_offset();
+        }
+        let slices = self.read_tails(&request)?;
+        if slices.bytes > 0 {
+            self.state.borrow_mut().end.record_replicated(slices.next_offset);
+        }
+        Some(slices)
     }
 
     /// Protects all appended batches from rollback, as if [`Self::read_for_follower`] had returned them,
@@ -129,9 +161,21 @@ impl Log {
     }
 
     /// Whether a read from `offset` finds its records where their append left them in memory.
-    #[doc(hidden)]
-    pub fn is_recent(&self, offset: i64) -> bool {
+    pub(super) fn is_recent(&self, offset: i64) -> bool {
         !self.state.borrow().is_in_file(offset) || self.cache.has_tail(offset)
+    }
+
+    /// A consumer's request for acknowledged batches.
+    fn request(&self, from: i64, bytes_max: usize, before: i64, at_least_one: bool) -> ReadRequest {
+        let before = before.min(self.acknowledged_offset());
+        ReadRequest { from, bytes_max, before, at_least_one, demand: None, priority: Priority::Consumer }
+    }
+
+    fn read_tails(&self, request: &ReadRequest) -> Option<Slices> {
+        let mut slices = request.no_batches();
+        let is_in_range = (self.local_start_offset()..=self.end_offset()).contains(&request.from);
+        (is_in_range && (request.from >= request.before || self.gather_recent(request, &mut slices)))
+            .then_some(slices)
     }
 
     fn read_range(self: &Rc<Self>, request: ReadRequest) -> ReadOutcome {
@@ -173,7 +217,7 @@ impl Log {
         self.cache.count_read(slices.bytes - miss_bytes, miss_bytes);
         self.cache.mark_read(&window.chunk, slices.next_offset);
         if is_sequential && request.demand.is_none() && window.chunk.next_offset < request.before {
-            self.readers().set_expected(window.chunk.next_offset, request.bytes_max);
+            self.readers().set_expected(window.chunk.next_offset, request.bytes_max, request.priority);
         }
         slices
     }
@@ -216,11 +260,11 @@ impl Log {
     }
 
     async fn read_disk(&self, request: ReadRequest) -> Result<Slices, Error> {
-        let _loading = self.readers().start_loading(request.from).await;
+        let _loading = self.readers().start_loading(request.from, request.priority).await;
         if let Some(slices) = self.read_memory(&request) {
             return Ok(slices);
         }
-        // The cache would give up the read-ahead of a reader that takes longer to return.
+        // Read-ahead would lose its reservation before a slower reader returns.
         let is_sequential =
             self.bookmark(request.from).and_then(|it| it.reached_at) == Some(self.cache.tick());
         let mut slices = request.no_batches();

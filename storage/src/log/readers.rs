@@ -7,6 +7,7 @@ use std::rc::Rc;
 use std::task::{Poll, Waker};
 
 use super::span::Span;
+use crate::cache::Priority;
 use crate::segment::Indexes;
 
 #[derive(Default)]
@@ -14,9 +15,9 @@ pub(super) struct Readers {
     /// Most recent first.
     bookmarks: RefCell<VecDeque<Bookmark>>,
     /// The first offsets of the windows being loaded, with the readers that wait for each.
-    loading: RefCell<BTreeMap<i64, Vec<Waker>>>,
-    /// The offset and byte limit that the latest sequential reader will request next.
-    expected: Cell<Option<(i64, usize)>>,
+    loading: RefCell<BTreeMap<(i64, Priority), Vec<Waker>>>,
+    /// The offset, byte limit and priority of the latest sequential reader's next request.
+    expected: Cell<Option<(i64, usize, Priority)>>,
     /// Indexes of sealed segments that maintenance has yet to write, by base offset and oldest first.
     rebuilt: RefCell<VecDeque<(i64, Rc<Indexes>)>>,
 }
@@ -35,7 +36,7 @@ pub(super) struct Bookmark {
 
 pub(super) struct LoadGuard<'a> {
     readers: &'a Readers,
-    from: i64,
+    key: (i64, Priority),
 }
 
 impl Readers {
@@ -51,12 +52,14 @@ impl Readers {
     }
 
     /// Waits until nobody else loads the window at `from`, so that concurrent readers share one disk read.
-    pub(super) async fn start_loading(&self, from: i64) -> LoadGuard<'_> {
+    /// A load of another priority is not shared, because it may be far back in its queue.
+    pub(super) async fn start_loading(&self, from: i64, priority: Priority) -> LoadGuard<'_> {
+        let key = (from, priority);
         poll_fn(|context| {
             let mut loading = self.loading.borrow_mut();
-            let Some(waiters) = loading.get_mut(&from) else {
-                loading.insert(from, Vec::new());
-                return Poll::Ready(LoadGuard { readers: self, from });
+            let Some(waiters) = loading.get_mut(&key) else {
+                loading.insert(key, Vec::new());
+                return Poll::Ready(LoadGuard { readers: self, key });
             };
             waiters.push(context.waker().clone());
             Poll::Pending
@@ -64,15 +67,15 @@ impl Readers {
         .await
     }
 
-    pub(super) fn is_loading(&self, from: i64) -> bool {
-        self.loading.borrow().contains_key(&from)
+    pub(super) fn is_loading(&self, from: i64, priority: Priority) -> bool {
+        self.loading.borrow().contains_key(&(from, priority))
     }
 
-    pub(super) fn set_expected(&self, from: i64, bytes_max: usize) {
-        self.expected.set(Some((from, bytes_max)));
+    pub(super) fn set_expected(&self, from: i64, bytes_max: usize, priority: Priority) {
+        self.expected.set(Some((from, bytes_max, priority)));
     }
 
-    pub(super) fn take_expected(&self) -> Option<(i64, usize)> {
+    pub(super) fn take_expected(&self) -> Option<(i64, usize, Priority)> {
         self.expected.take()
     }
 
@@ -105,7 +108,7 @@ impl Readers {
 
 impl Drop for LoadGuard<'_> {
     fn drop(&mut self) {
-        let waiters = self.readers.loading.borrow_mut().remove(&self.from);
+        let waiters = self.readers.loading.borrow_mut().remove(&self.key);
         waiters.into_iter().flatten().for_each(Waker::wake);
     }
 }

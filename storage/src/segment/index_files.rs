@@ -130,11 +130,15 @@ impl<'a> IndexFiles<'a> {
         let Some(index) = self.open::<E>().await?.filter(|it| it.bytes.is_multiple_of(E::BYTES)) else {
             return Ok(None);
         };
-        let count = index.search(|entry| entry.offset(self.base_offset) < before).await?.count;
-        let first = count.saturating_sub(APPEND_ENTRIES_MAX + 1);
-        let reading =
-            index.file.read_at((first * E::BYTES) as u64, (count - first) * E::BYTES, Class::Background);
-        let mut bytes = reading.await.map_err(|error| Error::io(&index.path, error))?;
+        let is_before = |entry: E| entry.offset(self.base_offset) < before;
+        let mut count = index.bytes / E::BYTES;
+        let (mut first, mut bytes) = index.read_before(count).await?;
+        // Usually the file ends with a wanted entry, and needs no search.
+        let last = bytes.chunks_exact(E::BYTES).next_back();
+        if last.is_some_and(|it| it.iter().all(|byte| *byte == 0) || !is_before(E::decode(it))) {
+            count = index.search(is_before).await?.count;
+            (first, bytes) = index.read_before(count).await?;
+        }
         let is_whole = index.bytes == count * E::BYTES;
         if !is_whole && bytes.iter().all(|byte| *byte == 0) {
             // Kafka preallocated this file, and wrote no entry.
@@ -170,6 +174,14 @@ impl<E: IndexEntry> IndexFile<E> {
         search(count, count.saturating_sub(1), load, is_before)
             .await
             .map_err(|error| Error::io(&self.path, error))
+    }
+
+    /// Reads enough of the first `count` entries to prove them all. Also returns how many it skipped.
+    async fn read_before(&self, count: usize) -> Result<(usize, Bytes), Error> {
+        let first = count.saturating_sub(APPEND_ENTRIES_MAX + 1);
+        let reading =
+            self.file.read_at((first * E::BYTES) as u64, (count - first) * E::BYTES, Class::Background);
+        Ok((first, reading.await.map_err(|error| Error::io(&self.path, error))?))
     }
 
     async fn append(&self, entries: &UnsavedEntries) -> Result<(), Error> {

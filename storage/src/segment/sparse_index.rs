@@ -83,8 +83,17 @@ impl<E: IndexEntry> SparseIndex<E> {
     /// Decodes the saved entries from the number `first` on. `None` if they are out of order.
     pub(super) fn decode_end(base_offset: i64, bytes_max: usize, first: usize, bytes: &[u8]) -> Option<Self> {
         let saved = first + bytes.len() / E::BYTES;
-        let mut index = Self { released: first, saved, ..Self::new(base_offset, bytes_max) };
-        bytes.chunks_exact(E::BYTES).all(|entry| index.push(E::decode(entry))).then_some(index)
+        let entries: Vec<E> = bytes.chunks_exact(E::BYTES).map(E::decode).collect();
+        let mut previous = None;
+        for &entry in &entries {
+            if !entry.may_follow(previous) {
+                return None;
+            }
+            previous = Some(entry);
+        }
+        let index = Self { released: first, saved, entries, ..Self::new(base_offset, bytes_max) };
+        // The last entry has the highest offset.
+        previous.is_none_or(|last| index.is_in_range(last)).then_some(index)
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
@@ -183,9 +192,12 @@ impl<E: IndexEntry> SparseIndex<E> {
     }
 
     fn may_append(&self, entry: E) -> bool {
+        self.is_in_range(entry) && entry.may_follow(self.entries.last().copied())
+    }
+
+    fn is_in_range(&self, entry: E) -> bool {
         entry.relative_offset() <= i32::MAX as u32
             && self.base_offset.checked_add(i64::from(entry.relative_offset())).is_some()
-            && entry.may_follow(self.entries.last().copied())
     }
 }
 
@@ -197,5 +209,6 @@ fn encode<E: IndexEntry>(entries: &[E]) -> Vec<u8> {
     out
 }
 
-/// About 24 KiB for both indexes, and at least 4 MiB of batches at the default interval.
-const UNSAVED_ENTRIES_MAX: usize = 1000;
+/// About 40 KiB for both indexes, and at least 7 MiB of batches at the default interval. One fsync covers
+/// 2,048 entries, which leaves room for the 1 MiB of batches that may cross this limit at once.
+const UNSAVED_ENTRIES_MAX: usize = 1790;

@@ -170,3 +170,36 @@ fn reads_in_flight_are_limited_and_cancelled_or_stuck_ones_pass_their_turn_on() 
         assert_eq!(world.disk.counters().of(Operation::Open), opened);
     }
 }
+
+#[test]
+fn internal_readers_and_followers_overtake_consumers() {
+    let (world, log) = many_segments();
+    let start = |reading| {
+        let ReadOutcome::Later(mut read) = reading else { panic!("not cached") };
+        assert!(world.executor.block_on(poll_once(&mut read)).is_none());
+        read
+    };
+    let consume = |at: i64| start(log.read(2 * at, 1, i64::MAX, true));
+    let mut running: Vec<_> = (0..16).map(consume).collect();
+    let _consumers: Vec<_> = (16..36).map(consume).collect();
+    let mut followers: Vec<_> = (16..36).map(|at| start(log.read_for_follower(2 * at, 1, true))).collect();
+    let internal = start(log.read_internal(70, 1, i64::MAX));
+    running.pop();
+    assert_eq!(world.executor.block_on(internal).unwrap().first_offset, 70);
+    assert_eq!(world.executor.block_on(followers.remove(0)).unwrap().first_offset, 32);
+}
+
+#[test]
+fn recent_reads_return_only_what_appends_left_in_memory() {
+    let (world, entry) = closed_log(LogConfig::default(), &[50_000], 100_000);
+    let log = world.open(Some(entry));
+    world.read(&log, 0, 1).unwrap();
+    let offset = world.append(&log, &batch(1, 10, 1)).base_offset;
+    log.append(&batch(1, 10, 1), stamp(), NOW_MS).unwrap();
+    let ends = |from| {
+        [log.read_recent(from, 1000, i64::MAX, true), log.read_recent_for_follower(from, 1000, true)]
+            .map(|read| read.map(|it| it.next_offset))
+    };
+    assert_eq!(ends(offset), [Some(offset + 1), Some(offset + 2)]);
+    assert_eq!([ends(0), ends(offset + 3)], [[None; 2]; 2]);
+}

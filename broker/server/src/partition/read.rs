@@ -237,14 +237,17 @@ impl Partition {
         range: Range,
         fetched: FetchedData,
     ) -> ReadResult {
-        if fetch.may_defer
-            && (log.start_offset()..range.end).contains(&range.offset)
-            && range.bytes_max.is_some_and(|it| (it == 0 && !range.first) || !log.is_recent(range.offset))
-        {
+        let is_follower = fetch.follower.is_some();
+        let may_defer = fetch.may_defer && (log.start_offset()..range.end).contains(&range.offset);
+        let reading = if !may_defer || range.bytes_max.is_none() {
+            read_log(&log, range, is_follower)
+        } else if let Some(slices) = read_recent(&log, range, is_follower) {
+            Ok(ReadOutcome::Now(Ok(slices)))
+        } else {
             let (deferred, aborted) = (Some(log.estimate_read(range.offset)), fetch.committed.then(Vec::new));
             return ReadResult::Now(FetchedData { deferred, aborted, ..fetched });
-        }
-        match read_log(&log, range, fetch.follower.is_some()) {
+        };
+        match reading {
             Err(error) => ReadResult::Now(FetchedData::from_error(error)),
             Ok(ReadOutcome::Now(Ok(slices))) if !fetch.committed || slices.bytes == 0 => {
                 ReadResult::Now(fetched.with_records(slices, fetch.committed.then(Vec::new), range))
@@ -312,7 +315,12 @@ impl Partition {
         let read = async {
             let slices = match reading {
                 ReadOutcome::Now(read) => read?,
-                ReadOutcome::Later(read) => read.await.inspect(|_| read_ahead(&log))?,
+                ReadOutcome::Later(read) => {
+                    let slices = read.await?;
+                    self.save_rebuilt_indexes(&log);
+                    read_ahead(&log);
+                    slices
+                }
             };
             let aborted =
                 if fetch.committed { Some(aborted_in(&log, range.offset, &slices).await?) } else { None };
@@ -367,6 +375,15 @@ impl Partition {
             tracing::error!(partition = %self.dir, %error, "records cannot be read");
         }
         error_code(error)
+    }
+}
+
+/// `None` if the records are not recent, or no bytes are left for them.
+fn read_recent(log: &Log, range: Range, is_follower: bool) -> Option<Slices> {
+    let bytes_max = range.bytes_max.filter(|it| *it > 0 || range.first)?;
+    match is_follower {
+        true => log.read_recent_for_follower(range.offset, bytes_max, range.first),
+        false => log.read_recent(range.offset, bytes_max, range.end, range.first),
     }
 }
 

@@ -131,6 +131,7 @@ impl Partition {
                 ReadOutcome::Now(read) => read,
                 ReadOutcome::Later(reading) => reading.await,
             };
+            self.save_rebuilt_indexes(log);
             if !log.is_remote(offset) {
                 return self.check_local(log, read).await;
             }
@@ -149,6 +150,7 @@ impl Partition {
                 return Ok(found);
             }
             let found = log.offset_for_timestamp(timestamp).await;
+            self.save_rebuilt_indexes(log);
             if !has_remote_records_from(log, local_start) {
                 return self.check_local(log, found).await;
             }
@@ -163,6 +165,7 @@ impl Partition {
         let local = loop {
             let local_start = log.local_start_offset();
             let found = log.max_timestamp().await;
+            self.save_rebuilt_indexes(log);
             if !has_remote_records_from(log, local_start) {
                 break self.check_local(log, found).await?;
             }

@@ -105,7 +105,7 @@ impl MetadataStore {
     }
 
     pub(super) async fn read_records(&self, offset: i64, bytes_max: usize) -> Result<Bytes, Error> {
-        let mut slices = match self.log.read(offset, bytes_max, i64::MAX, true) {
+        let mut slices = match self.log.read_internal(offset, bytes_max, i64::MAX) {
             ReadOutcome::Now(slices) => slices?,
             ReadOutcome::Later(slices) => slices.await?,
         };

@@ -150,7 +150,11 @@ impl Delivery {
             Source::Local(offset) if *offset > wanted.start => {
                 Ok(Excerpt::skipping(wanted.start..limits.end_offset.min(*offset)))
             }
-            Source::Local(_) => Excerpt::read(log, wanted, limits, readers).await,
+            Source::Local(_) => {
+                let excerpt = Excerpt::read(log, wanted, limits, readers).await;
+                self.partition.save_rebuilt_indexes(log);
+                excerpt
+            }
             Source::Remote(batches) => Ok(Excerpt::of_remote(batches, wanted, limits)),
         }
     }
