@@ -278,7 +278,6 @@ fn honoured_settings_change_what_the_broker_starts_with() {
             ("advertised.listeners", _) => "'PLAINTEXT://h:1'",
             ("segment_write_bytes", _) => "0",
             ("memory_bytes", _) => "123456789",
-            ("controller.quorum.auto.join.enable", _) => "true",
             ("open_controller_listener", _) => {
                 let both = "listeners = 'PLAINTEXT://:1,CONTROLLER://:2'";
                 assert_ne!(shown(&format!("{both}\n{name} = 'off'")), shown(both));
@@ -289,7 +288,7 @@ fn honoured_settings_change_what_the_broker_starts_with() {
                 assert_ne!(shown(with_map), before);
                 continue;
             }
-            ("balance_cores" | "schema_registry", _) => "true",
+            ("balance_cores" | "schema_registry" | "controller.quorum.auto.join.enable", _) => "true",
             ("balance_cores_load_percent", _) => {
                 assert_ne!(
                     shown(&format!("balance_cores = true\n{name} = 7")),

@@ -211,28 +211,21 @@ impl ResponseQueue {
             // Remove the entry while polling it, because a handler's future may access this queue.
             let Some(queued) = self.queue.borrow_mut().pop_front() else { break };
             let Queued { entry, held_bytes, charge, timing, arrival } = queued;
+            let put_back = |waiting: LocalFuture<'static, Reply>, held_bytes| {
+                let entry = Entry::Waiting(waiting);
+                self.queue.borrow_mut().push_front(Queued { entry, held_bytes, charge, timing, arrival });
+            };
             timing.name_work();
             let response = match entry {
                 Entry::Ready(response) => response,
                 Entry::Waiting(mut waiting) => match waiting.as_mut().poll(context) {
                     Poll::Pending => {
-                        let entry = Entry::Waiting(waiting);
-                        self.queue.borrow_mut().push_front(Queued {
-                            entry,
-                            held_bytes,
-                            charge,
-                            timing,
-                            arrival,
-                        });
+                        put_back(waiting, held_bytes);
                         break;
                     }
                     Poll::Ready(Reply::Now(response)) => response,
                     Poll::Ready(Reply::Last(response)) => {
-                        let close = Entry::Waiting(Box::pin(async {
-                            Reply::Close(CloseReason::AuthenticationFailed)
-                        }));
-                        let closing = Queued { entry: close, held_bytes: 0, charge, timing, arrival };
-                        self.queue.borrow_mut().push_front(closing);
+                        put_back(Box::pin(async { Reply::Close(CloseReason::AuthenticationFailed) }), 0);
                         response
                     }
                     Poll::Ready(Reply::Close(reason)) if batch.is_none() => {
@@ -243,14 +236,7 @@ impl ResponseQueue {
                         return Poll::Ready(WriteAction::Done(Some(reason)));
                     }
                     Poll::Ready(Reply::Close(reason)) => {
-                        let entry = Entry::Waiting(Box::pin(async move { Reply::Close(reason) }));
-                        self.queue.borrow_mut().push_front(Queued {
-                            entry,
-                            held_bytes,
-                            charge,
-                            timing,
-                            arrival,
-                        });
+                        put_back(Box::pin(async move { Reply::Close(reason) }), held_bytes);
                         break;
                     }
                     Poll::Ready(Reply::Nothing) => {
