@@ -157,7 +157,10 @@ fn a_stall_is_named_counted_and_distinguished_from_a_descheduled_thread() {
                 let request = slowest.iter().find(|it| it.core == core).expect("a request of each core");
                 check(request, kind, cause);
                 assert_near(request.duration_us as f64, DELAY_US);
-                assert_near(stage_us(request, ["queue", "other_core"][core as usize]), DELAY_US);
+                // The slowest may have been in flight already, and is then held in a later stage.
+                let stage = ["queue", "other_core"][core as usize];
+                let waits = slowest.iter().filter(|it| it.core == core).map(|it| stage_us(it, stage));
+                assert_near(waits.fold(0.0, f64::max), DELAY_US);
             }
         }
     });
