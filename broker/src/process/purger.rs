@@ -21,8 +21,9 @@ const DEFAULT_DELAY_MS: c_long = 1000;
 /// Other threads purge only if this one has not run for so long.
 const FALLBACK_DELAY_MS: c_long = 10_000;
 const INTERVAL: Duration = Duration::from_millis(DEFAULT_DELAY_MS as u64);
-/// How often the resident size is checked above half of the limit.
-const SHORT_INTERVAL: Duration = Duration::from_millis(100);
+/// The resident size is checked again before it can have reached the limit at this many bytes per second.
+const GROWTH_RATE: f64 = 2e9;
+const INTERVAL_MIN: Duration = Duration::from_millis(20);
 /// A shorter excess over the limit is not logged.
 const EXCESS_GRACE: Duration = Duration::from_secs(10);
 
@@ -79,7 +80,8 @@ impl Purger {
 
     /// The time until the next call of [`Self::check`].
     pub(super) fn interval(&self) -> Duration {
-        if self.pressure.is_high() { SHORT_INTERVAL } else { INTERVAL }
+        let free = self.pressure.limit_bytes.saturating_sub(resident_bytes().unwrap_or(0) as usize);
+        Duration::from_secs_f64(free as f64 / GROWTH_RATE).clamp(INTERVAL_MIN, INTERVAL)
     }
 
     pub(super) fn check(&mut self, cores: &Handle) {
