@@ -49,6 +49,7 @@ pub(crate) struct Memory {
     /// `tail_cache_bytes`, if it is set.
     cache_bytes_max: Option<usize>,
     allotment: Cell<Allotment>,
+    /// The footprint of all charges.
     charged_bytes: Cell<usize>,
     /// The value of `charged_bytes` that the cache's limit reflects.
     applied_bytes: Cell<usize>,
@@ -229,8 +230,8 @@ impl Memory {
         }
     }
 
-    fn record_resize(&self, before: usize, after: usize) {
-        self.charged_bytes.set(self.charged_bytes.get() + after - before);
+    fn record_resize(&self, usage: Use, before: usize, after: usize) {
+        self.charged_bytes.set(self.charged_bytes.get() + usage.footprint(after) - usage.footprint(before));
         if self.charged_bytes.get().abs_diff(self.applied_bytes.get()) >= CACHE_STEP_BYTES {
             self.limit_cache();
         }
@@ -253,7 +254,7 @@ impl Memory {
 
     fn usage(&self) -> CoreUsage {
         let charged_bytes = self.charged_bytes.get();
-        assert_eq!(Use::ALL.map(|it| self.used_bytes(it)).iter().sum::<usize>(), charged_bytes);
+        assert_eq!(Use::ALL.map(|it| it.footprint(self.used_bytes(it))).iter().sum::<usize>(), charged_bytes);
         CoreUsage {
             charged_bytes,
             cache_bytes: self.cache.held_bytes(),

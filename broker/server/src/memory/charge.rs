@@ -57,7 +57,7 @@ impl Charge {
         account.own.resize(self.own_bytes, own_bytes);
         account.borrowed_bytes = account.borrowed_bytes + borrowed_bytes - self.borrowed_bytes;
         drop(account);
-        self.memory.record_resize(self.bytes(), own_bytes + borrowed_bytes);
+        self.memory.record_resize(self.usage, self.bytes(), own_bytes + borrowed_bytes);
         (self.own_bytes, self.borrowed_bytes) = (own_bytes, borrowed_bytes);
     }
 }

@@ -26,6 +26,11 @@ impl Use {
         }
     }
 
+    /// The memory behind a charge. Produced records are in their request and in a tail.
+    pub(super) fn footprint(self, bytes: usize) -> usize {
+        if self == Self::Produce { 2 * bytes } else { bytes }
+    }
+
     /// The part that core 0 lends.
     pub(super) fn lent_bytes(self, plan: &MemoryPlan) -> usize {
         match self {
