@@ -121,6 +121,19 @@ leave_out_suites() {
   selected=("${kept[@]}")
 }
 
+# After a long build. The suites stay due, and the next run has that build.
+postpone_feature_suites() {
+  local name kept=()
+  for name in "${selected[@]}"; do
+    if contains "$name" "${feature_suites[@]}"; then
+      echo "left out $name: the build took too long; it is due in the next run" >> "$logs/omissions"
+    else
+      kept+=("$name")
+    fi
+  done
+  selected=("${kept[@]}")
+}
+
 # remember SUITE STAGE    Records that a feature suite has passed in STAGE, unless it skipped a check.
 remember() {
   local skips="^skip $1[:,]"
