@@ -189,6 +189,7 @@ impl Fetch<'_> {
         // Order: hold nothing while waiting.
         fetcher.partitions.end_fetch(false);
         drop(grant);
+        caller.fetch_state.allowance.record_shortfall(bytes);
         let Some(mut grant) = Grant::queued(memory, bytes).await else { return (true, None) };
         (self.read(fetcher, &mut grant, 0).await, Some(grant))
     }

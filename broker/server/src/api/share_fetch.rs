@@ -33,6 +33,8 @@ use response::PartitionResponses;
 const REJECTED_PARTITIONS_MAX: usize = 1024;
 /// Clients retry at once after they are refused a session, so the refusal is delayed.
 const REFUSAL_DELAY_MAX: Duration = Duration::from_millis(500);
+/// How long a fetch may wait for records while it holds memory: the clients' default wait.
+const GRANTED_WAIT_MAX: Duration = Duration::from_millis(500);
 /// Above 0, because the empty responses of other consumers also use the quota.
 const TOLERATED_THROTTLE_MS: i32 = 1000;
 
@@ -59,7 +61,7 @@ async fn serve(
     client_id: &[u8],
 ) -> Result<PartitionResponses, ErrorCode> {
     let (service, epoch) = (&request.shard.share, body.share_session_epoch);
-    let limits = limits(request, body, client_id)?;
+    let mut limits = limits(request, body, client_id)?;
     let acknowledges = partitions(body).any(|(_, it)| !it.acknowledgement_batches.is_empty());
     match epoch {
         INITIAL_EPOCH if acknowledges => return Err(ErrorCode::INVALID_REQUEST),
@@ -84,6 +86,8 @@ async fn serve(
     let (memory, mut grant) = (&request.shard.context.memory, None);
     if memory.is_overdrawn(Use::Fetch) && !body.is_renew_ack {
         let Some(queued) = Grant::queued(memory, RESERVED_BYTES_MIN).await else { return Ok(responses) };
+        limits.bytes_max = limits.bytes_max.min(queued.bytes_max);
+        limits.deadline_ns = limits.deadline_ns.min(host().now_ns() + GRANTED_WAIT_MAX.as_nanos() as u64);
         grant = Some(queued);
     }
     for (id, result) in fetch(request, client_id, inbox, &session, limits).await {

@@ -99,6 +99,11 @@ impl Allowance {
             .map_or(unreserved, |it| Grant::reserved(it, wanted))
     }
 
+    /// Makes the next fetch reserve enough for such a batch.
+    pub(crate) fn record_shortfall(&self, bytes: usize) {
+        self.oversized_bytes.update(|it| it.max(bytes));
+    }
+
     /// `charge` has the size of the records that were found.
     pub(crate) fn finish(&self, Grant { bytes_max, charge }: Grant, is_limited: bool) {
         let bytes = charge.bytes();

@@ -278,7 +278,9 @@ impl Maintenance {
                 }
             };
             stream::iter(unclean).for_each_concurrent(CONCURRENT_CLOSES_MAX, open).await;
-            retention::open_uncatalogued_logs(self, log_dir).await;
+            let stored = retention::stored_logs(self, log_dir).await;
+            let open = |log| retention::open_if_uncatalogued(self, log_dir, log);
+            stream::iter(stored).for_each_concurrent(CONCURRENT_CLOSES_MAX, open).await;
         }
     }
 

@@ -34,7 +34,9 @@ async fn run(maintenance: Rc<Maintenance>, log_dir: Rc<LogDir>) {
     let config = &maintenance.context.config;
     host().sleep(Duration::from_millis(config.log_initial_task_delay_ms)).await;
     if !log_dir.catalogue.is_complete() {
-        open_uncatalogued_logs(&maintenance, &log_dir).await;
+        for log in stored_logs(&maintenance, &log_dir).await {
+            open_if_uncatalogued(&maintenance, &log_dir, log).await;
+        }
     }
     while !maintenance.context.is_closing() {
         apply_retention(&maintenance, &log_dir).await;
@@ -123,31 +125,31 @@ fn is_overdue(maintenance: &Maintenance, id: PartitionId, entry: &Entry) -> bool
         > 0
 }
 
-/// Opens the logs that are in no catalogue, which can happen after an unclean shutdown. Opening adds them to
-/// the catalogue.
-pub(super) async fn open_uncatalogued_logs(maintenance: &Rc<Maintenance>, log_dir: &Rc<LogDir>) {
-    let directories = match list_partitions(&*log_dir.disk).await {
-        Ok(listing) => listing.partitions,
-        Err(error) => {
-            return tracing::warn!(%error, "failed to list the data directory; logs missing from its catalogue are not opened");
-        }
-    };
-    for (name, directory) in directories {
-        if log_dir.catalogue.entries().contains_key(&name) {
-            continue;
-        }
-        let Ok(id) = maintenance.context.partition_id(&directory.topic, directory.partition) else {
-            continue;
-        };
-        if maintenance.context.owner(id) != maintenance.context.core {
-            continue;
-        }
-        if let Ok(partition) = maintenance.partitions.get(id)
-            && partition.is_stored_in(log_dir)
-        {
-            // A failure to open has already been logged.
-            let _ = partition.opened().await;
-            host().yield_as(Class::Background).await;
-        }
+/// The directory names and ids of all cores' logs.
+pub(super) async fn stored_logs(maintenance: &Maintenance, log_dir: &LogDir) -> Vec<(String, PartitionId)> {
+    let listing = list_partitions(&*log_dir.disk).await.inspect_err(|error| {
+        tracing::warn!(%error, "failed to list the data directory; logs missing from its catalogue are not opened");
+    });
+    let (directories, context) = (listing.into_iter().flat_map(|it| it.partitions), &maintenance.context);
+    directories
+        .filter_map(|(name, it)| Some((name, context.partition_id(&it.topic, it.partition).ok()?)))
+        .collect()
+}
+
+/// A log can be in no catalogue after an unclean shutdown, or after Apache Kafka has run. Opening adds it.
+pub(super) async fn open_if_uncatalogued(
+    maintenance: &Maintenance,
+    log_dir: &Rc<LogDir>,
+    (name, id): (String, PartitionId),
+) {
+    let is_catalogued = log_dir.catalogue.entries().contains_key(&name);
+    if !is_catalogued
+        && maintenance.context.owner(id) == maintenance.context.core
+        && let Ok(partition) = maintenance.partitions.get(id)
+        && partition.is_stored_in(log_dir)
+    {
+        // A failure to open has already been logged.
+        let _ = partition.opened().await;
+        host().yield_as(Class::Background).await;
     }
 }
