@@ -126,8 +126,10 @@ fn writes_and_fsyncs_do_not_grow_with_the_number_of_partitions() {
         let counters = core.run_for_ms(duration_ms);
         assert_eq!(core.observer.batches.get() - before, 30 * duration_ms as u64);
         assert_eq!(counters.of(Operation::Read), 0);
-        // Only index files go through the page cache, and each is renamed into place.
-        assert_eq!(counters.page_cache_writes, counters.of(Operation::Rename));
+        // Only index files go through the page cache, and each is renamed into place. Only the few logs grow
+        // enough for an append to their offset index.
+        let appends = if logs == 4 { 4 } else { 0 };
+        assert_eq!(counters.page_cache_writes, counters.of(Operation::Rename) + appends);
         [counters.of(Operation::Write), fsyncs(&counters)].map(|count| count * 1000 / duration_ms as u64)
     });
     println!("writes and fsyncs a second: {few:?} with 4 logs, {many:?} with 500");
