@@ -18,19 +18,19 @@ use tokio::sync::Notify;
 use crate::mailbox;
 use crate::promise::{Promise, promise};
 
+mod arbiter;
 mod cache_shares;
 mod charge;
 mod lender;
-mod manager;
 mod pool;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use arbiter::MemoryArbiter;
 use cache_shares::CoreUsage;
 pub use cache_shares::MemorySample;
 pub(crate) use charge::Charge;
 use lender::LoanId;
-pub(crate) use manager::MemoryManager;
 use pool::Pool;
 pub(crate) use pool::{Need, Use};
 
@@ -116,7 +116,7 @@ impl Memory {
         loop {
             let messages = self.outbox.take();
             if !messages.is_empty() {
-                host().send(0, Box::new(|| mailbox::local::<MemoryManager>().receive(messages)));
+                host().send(0, Box::new(|| mailbox::local::<MemoryArbiter>().receive(messages)));
             }
             if self.cache.trim() {
                 self.has_work.notified().await;

@@ -12,7 +12,7 @@ use storage::disk::{Class, LocalFuture};
 
 use crate::auth::authorization::audit;
 use crate::mailbox;
-use crate::memory::MemoryManager;
+use crate::memory::MemoryArbiter;
 pub use crate::memory::MemorySample;
 use crate::metrics::Snapshot;
 use crate::metrics::groups::{Lag, Position};
@@ -34,7 +34,7 @@ pub fn collect_metrics() -> LocalFuture<'static, Snapshot> {
 
 /// Adapts the caches to the process's and the host's memory. Core 0 only.
 pub fn report_memory(sample: MemorySample) {
-    mailbox::local::<MemoryManager>().record_sample(sample);
+    mailbox::local::<MemoryArbiter>().record_sample(sample);
 }
 
 /// Measures the lag of those positions that this core is responsible for.

@@ -22,7 +22,7 @@ use crate::fetch::FetchService;
 use crate::mailbox;
 use crate::maintenance::Maintenance;
 use crate::maintenance::catalogues::ClosedLogs;
-use crate::memory::MemoryManager;
+use crate::memory::MemoryArbiter;
 use crate::metadata::ControllerClient;
 use crate::partition::log_dir::LogDir;
 use crate::partition::partitions::Partitions;
@@ -169,7 +169,7 @@ impl Shard {
         let mover = Mover::new(context, partitions, maintenance, replication, self.share.deliveries.clone());
         mailbox::register(&Rc::new(mover));
         if self.context.core == 0 {
-            mailbox::register(&Rc::new(MemoryManager::new(&self.context.config.memory, self.context.cores)));
+            mailbox::register(&Rc::new(MemoryArbiter::new(&self.context.config.memory, self.context.cores)));
             mailbox::register(&Rc::new(publisher::Publisher::new(self.context.clone())));
         }
     }

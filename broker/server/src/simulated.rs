@@ -22,7 +22,7 @@ use storage::format::{META_PROPERTIES, PARTITION_METADATA};
 use tiering::store::Store;
 
 use crate::mailbox::{self, Components};
-use crate::memory::{MemoryManager, Use};
+use crate::memory::{MemoryArbiter, Use};
 use crate::metadata::snapshot::BOOTSTRAP_SNAPSHOT;
 use crate::metrics::groups::Position;
 use crate::metrics::prometheus;
@@ -215,7 +215,7 @@ impl MemoryTotals {
         let shard = current_shard();
         let memory = &shard.context.memory;
         self.record_bytes += memory.used_bytes(Use::Produce) + memory.used_bytes(Use::Fetch);
-        self.lent_bytes += mailbox::find_local::<MemoryManager>().map_or(0, |it| it.lent_bytes());
+        self.lent_bytes += mailbox::find_local::<MemoryArbiter>().map_or(0, |it| it.lent_bytes());
         self.cache_bytes += shard.partitions.log_dirs[0].cache.held_bytes();
     }
 }

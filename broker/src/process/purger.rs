@@ -2,7 +2,7 @@
 //! thread allocates next, which stalls a core for milliseconds after a large response.
 //!
 //! It then tells core 0 how large the process is and what the host can spare, which sizes the caches.
-#![allow(clippy::disallowed_methods, reason = "this thread is not a core")]
+#![expect(clippy::disallowed_methods, reason = "this thread is not a core")]
 
 use std::ffi::{c_int, c_long};
 use std::hint::black_box;

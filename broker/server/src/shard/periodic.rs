@@ -10,7 +10,7 @@ use storage::disk::Class;
 use super::{Shard, core_balancer};
 use crate::context::CoreContext;
 use crate::mailbox;
-use crate::memory::MemoryManager;
+use crate::memory::MemoryArbiter;
 use crate::partition::log_dir::watched_disk;
 
 const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -116,7 +116,7 @@ fn start_for_member(shard: &Rc<Shard>) {
 fn start_on_core_zero(shard: &Rc<Shard>) {
     let config = &shard.context.config;
     every(shard, WAITING_CONNECTIONS_INTERVAL, async |it| it.connections.check_waiting_connections());
-    every(shard, MEMORY_ROUND_INTERVAL, async |_| mailbox::local::<MemoryManager>().start_round());
+    every(shard, MEMORY_ROUND_INTERVAL, async |_| mailbox::local::<MemoryArbiter>().start_round());
     every(shard, TLS_RELOAD_INTERVAL, async |it| it.auth.reload_tls_keys().await);
     if config.sasl.values().any(|sasl| sasl.oauthbearer.is_some()) {
         every(shard, JWKS_CHECK_INTERVAL, async |it| it.auth.refresh_jwks().await);

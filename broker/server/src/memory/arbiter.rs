@@ -11,7 +11,7 @@ use super::lender::Lender;
 use super::{Allotment, LoanMessage, Memory, Use};
 use crate::mailbox::local;
 
-pub(crate) struct MemoryManager {
+pub(crate) struct MemoryArbiter {
     lenders: RefCell<[Lender; Use::ALL.len()]>,
     shares: RefCell<CacheShares>,
     sample: Cell<Option<MemorySample>>,
@@ -22,7 +22,7 @@ pub(crate) struct MemoryManager {
     lent_at_last_round: Cell<usize>,
 }
 
-impl MemoryManager {
+impl MemoryArbiter {
     pub(crate) fn new(plan: &MemoryPlan, cores: usize) -> Self {
         Self {
             lenders: RefCell::new(Use::ALL.map(|usage| Lender::new(usage.lent_bytes(plan)))),
