@@ -8,6 +8,7 @@
 //! A helper thread faults a new chunk in, because the kernel may take milliseconds to find and clear a huge
 //! page. Until then, buffers come from the heap.
 
+mod heap;
 mod region;
 
 use std::io;
@@ -16,6 +17,7 @@ use std::sync::Arc;
 use storage::buffer::Buffer;
 use storage::disk::BLOCK_BYTES;
 
+use self::heap::Heap;
 use self::region::Region;
 use crate::host::Job;
 
@@ -33,6 +35,7 @@ pub(super) struct NewChunk {
 
 pub(super) struct Arena {
     region: Arc<Region>,
+    heap: Arc<Heap>,
     chunks: Vec<Chunk>,
     chunks_max: usize,
 }
@@ -64,7 +67,7 @@ impl Arena {
     pub(super) fn new(bytes_max: usize) -> io::Result<Self> {
         let chunks_max = bytes_max.div_ceil(CHUNK_BYTES).clamp(1, CHUNKS_MAX);
         let region = Arc::new(Region::reserve(chunks_max * CHUNK_BYTES)?);
-        Ok(Self { region, chunks: Vec::new(), chunks_max })
+        Ok(Self { region, heap: Arc::new(Heap), chunks: Vec::new(), chunks_max })
     }
 
     pub(super) fn chunks_max(&self) -> usize {
@@ -81,7 +84,7 @@ impl Arena {
         spawn: impl FnOnce(Job),
     ) -> Buffer {
         if bytes > CHUNK_BYTES {
-            return Buffer::heap(bytes);
+            return self.heap.buffer(bytes);
         }
         self.collect_returned();
         let blocks = bytes.div_ceil(BLOCK_BYTES).max(1);
@@ -89,7 +92,7 @@ impl Arena {
             self.grow(register, spawn);
             self.find(blocks)
         });
-        let Some(block) = found else { return Buffer::heap(bytes) };
+        let Some(block) = found else { return self.heap.buffer(bytes) };
         let start = self.region.address(block);
         // SAFETY: the blocks are aligned, initialized (fresh mappings read as zeros) and were just marked as
         // lent; they are lent again only after the region's `release` has been called for them.
