@@ -21,6 +21,11 @@ impl Clock {
     pub(crate) fn now_ns(&self) -> u64 {
         monotonic_ns() - self.start_ns
     }
+
+    /// Converts a reading of [`monotonic_ns`].
+    pub(crate) fn at(&self, monotonic_ns: u64) -> u64 {
+        monotonic_ns.saturating_sub(self.start_ns)
+    }
 }
 
 /// Milliseconds since the epoch; negative before 1970.

@@ -4,11 +4,12 @@
 //! only if the receiver has announced that it is about to sleep, so a burst of jobs costs one wakeup.
 
 use std::os::fd::RawFd;
-use std::sync::atomic::{AtomicBool, Ordering, fence};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
 
 use crossbeam_queue::SegQueue;
 
 use crate::host::Job;
+use crate::sys::monotonic_ns;
 
 /// Wakes the task that drains a core's mailbox. May be called from any thread.
 pub(crate) trait Wakeup: Send + Sync {
@@ -22,12 +23,14 @@ pub(crate) trait Wakeup: Send + Sync {
 pub(crate) struct Mailbox {
     jobs: SegQueue<Job>,
     waiting: AtomicBool,
+    /// When a sender last claimed the wakeup, by [`monotonic_ns`].
+    woken_ns: AtomicU64,
     wakeup: Box<dyn Wakeup>,
 }
 
 impl Mailbox {
     pub(crate) fn new(wakeup: Box<dyn Wakeup>) -> Self {
-        Self { jobs: SegQueue::new(), waiting: AtomicBool::new(false), wakeup }
+        Self { jobs: SegQueue::new(), waiting: AtomicBool::new(false), woken_ns: AtomicU64::new(0), wakeup }
     }
 
     /// Enqueues a job and wakes the receiver if needed. Returns true if it was woken.
@@ -52,7 +55,14 @@ impl Mailbox {
 
     /// If the receiver is still asleep, the caller must wake it, since no other sender will.
     pub(crate) fn claim_wakeup(&self) -> Option<&dyn Wakeup> {
-        self.waiting.swap(false, Ordering::AcqRel).then_some(&*self.wakeup)
+        self.waiting.swap(false, Ordering::AcqRel).then(|| {
+            self.woken_ns.store(monotonic_ns(), Ordering::Relaxed);
+            &*self.wakeup
+        })
+    }
+
+    pub(crate) fn woken_ns(&self) -> u64 {
+        self.woken_ns.load(Ordering::Relaxed)
     }
 
     /// Runs queued jobs, up to a limit. Returns true if more may be queued.

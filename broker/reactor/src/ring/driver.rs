@@ -357,6 +357,11 @@ impl Driver {
         }
     }
 
+    /// The number of completions that are ready to be reaped.
+    pub(super) fn posted(&self) -> usize {
+        self.ring.borrow_mut().completion().len()
+    }
+
     /// Whether the poll on the wakeup eventfd is still armed.
     pub(super) fn is_wakeup_armed(&self) -> bool {
         self.is_wakeup_armed.get()

@@ -116,7 +116,9 @@ pub(super) async fn pump(
             let timeout = deadline_ns.map(|at_ns| Duration::from_nanos(at_ns.saturating_sub(now_ns)));
             driver.wait(timeout).expect(RING_FAILED);
             mailbox.end_wait();
-            submitted_ns = ctx.stalls.end_sleep(deadline_ns);
+            // A second event may have come before the message.
+            let woken_ns = (driver.posted() == 1).then(|| ctx.shared.clock.at(mailbox.woken_ns()));
+            submitted_ns = ctx.stalls.end_sleep(deadline_ns, woken_ns);
             busy_clock.add_sleep(submitted_ns - now_ns);
         }
         // Every task, message and sleep ends with a clock read.

@@ -2,7 +2,7 @@
 //!
 //! A slice starts where the previous one ended, so it costs one clock read. The thread's CPU time and its
 //! wait for a CPU take system calls. They are read after a long slice or sleep, and otherwise just often
-//! enough to have a recent value to subtract.
+//! enough to have a recent value to subtract. A wakeup by another thread needs neither, since its time is known.
 
 use std::cell::{Cell, OnceCell};
 use std::fs::File;
@@ -78,18 +78,26 @@ impl StallDetector {
         }
     }
 
-    /// Starts a slice after a sleep that was to end by `deadline_ns`. Returns the time.
-    pub(crate) fn end_sleep(&self, deadline_ns: Option<u64>) -> u64 {
+    /// Starts a slice after a sleep that was to end by `deadline_ns`. If `woken_ns` lies within the sleep, a
+    /// message of that time has ended it. Returns the time.
+    pub(crate) fn end_sleep(&self, deadline_ns: Option<u64>, woken_ns: Option<u64>) -> u64 {
         let (asleep_ns, now_ns) = (self.slice_started_ns.get(), self.start_slice());
         let slept_ns = now_ns - asleep_ns;
         self.exclude_polling(slept_ns);
         if slept_ns < CHECKED_SLEEP_NS {
-            self.run_queue.count_unchecked_sleep();
+            self.run_queue.count_unchecked_sleep(0);
             return now_ns;
         }
         // A stopped process or a paused virtual machine is in no run queue, but misses its deadline.
         let overdue_ns = deadline_ns.map_or(0, |deadline_ns| now_ns.saturating_sub(deadline_ns));
-        let duration_ns = self.run_queue.take_wait_ns().max(overdue_ns).min(slept_ns);
+        let waited_ns = match woken_ns.filter(|it| (asleep_ns..=now_ns).contains(it)) {
+            Some(woken_ns) => {
+                self.run_queue.count_unchecked_sleep((now_ns - woken_ns).max(overdue_ns));
+                now_ns - woken_ns
+            }
+            None => self.run_queue.take_wait_ns(),
+        };
+        let duration_ns = waited_ns.max(overdue_ns).min(slept_ns);
         if duration_ns > STALL_NS {
             report(Stall { work: Work::WAKEUP, started_ns: now_ns - duration_ns, duration_ns, cpu_ns: 0 });
         }
@@ -117,8 +125,9 @@ struct RunQueueClock {
 }
 
 impl RunQueueClock {
-    /// Keeps the ordinary delays of many wakeups from adding up to a stall.
-    fn count_unchecked_sleep(&self) {
+    /// Keeps the ordinary delays of many wakeups from adding up to a stall, and a known one from counting twice.
+    fn count_unchecked_sleep(&self, known_wait_ns: u64) {
+        self.waited_ns.update(|waited_ns| waited_ns.map(|it| it + known_wait_ns));
         if self.unchecked_sleeps.replace(self.unchecked_sleeps.get() + 1) == UNCHECKED_SLEEPS_MAX {
             self.take_wait_ns();
         }
@@ -146,15 +155,32 @@ mod tests {
     use super::*;
     use crate::stalls::observe;
 
+    thread_local!(static LAST: Cell<Option<Stall>> = const { Cell::new(None) });
+
+    #[test]
+    fn a_wakeup_by_a_message_is_timed_without_a_system_call() {
+        observe(|stall| LAST.set(Some(stall)));
+        let detector = StallDetector::new(Clock::new());
+        let woken_ns = detector.slice_started_ns() + 1000;
+        let sleep = || {
+            std::thread::sleep(Duration::from_nanos(CHECKED_SLEEP_NS + STALL_NS));
+            detector.end_sleep(None, Some(woken_ns))
+        };
+        let (now_ns, stall) = (sleep(), LAST.get().unwrap());
+        assert_eq!((stall.started_ns, stall.duration_ns), (woken_ns, now_ns - woken_ns));
+        assert!(detector.run_queue.schedstat.get().is_none());
+        sleep();
+        assert!(detector.run_queue.schedstat.get().is_some(), "that message has not ended this sleep");
+    }
+
     #[test]
     fn polling_in_the_kernel_does_not_count_towards_the_next_stall() {
-        thread_local!(static LAST: Cell<Option<Stall>> = const { Cell::new(None) });
         observe(|stall| LAST.set(Some(stall)));
         let detector = StallDetector::new(Clock::new());
         detector.expect_kernel_polling();
         let until_ns = thread_cpu_ns() + 10_000_000;
         while thread_cpu_ns() < until_ns {}
-        detector.end_sleep(None);
+        detector.end_sleep(None, None);
         std::thread::sleep(Duration::from_millis(10));
         detector.end_slice(Work::MESSAGE);
         let stall = LAST.get().unwrap();
