@@ -26,9 +26,10 @@ impl Use {
         }
     }
 
-    /// The memory behind a charge. Produced records are in their request and in a tail.
+    /// The memory behind a charge. Produced records are in their request, in a tail and in the buffer of
+    /// a write.
     pub(super) fn footprint(self, bytes: usize) -> usize {
-        if self == Self::Produce { 2 * bytes } else { bytes }
+        if self == Self::Produce { 3 * bytes } else { bytes }
     }
 
     /// The part that core 0 lends.
