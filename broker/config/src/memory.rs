@@ -29,6 +29,8 @@ pub struct MemoryPlan {
     pub replication_bytes: usize,
     /// The key maps of running compactions.
     pub compaction_bytes: usize,
+    /// Produced batches while helper threads decompress and validate them.
+    pub validation_bytes: usize,
     /// What the logs' tails may grow to, unless `unwritten_bytes` is set.
     pub unwritten_bytes: usize,
     /// The unsent responses of each HTTP port, and as much again for the REST proxy's records.
@@ -57,6 +59,7 @@ impl MemoryPlan {
             fetch_bytes: limit_bytes / 4,
             replication_bytes: limit_bytes / 16,
             compaction_bytes: limit_bytes / 8,
+            validation_bytes: limit_bytes / 8,
             unwritten_bytes: limit_bytes / 8,
             http_response_bytes: limit_bytes / 8,
             schema_cache_bytes: limit_bytes / 16,

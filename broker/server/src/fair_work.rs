@@ -35,11 +35,11 @@ pub(crate) fn user_of(principal: &Principal) -> Option<Name> {
 /// Runs a job to its end, which may take several attempts. `start` offloads one, which returns `None` if the
 /// flag stopped it. `should_stop` gets the time that the attempt has run. Returns `None` if that is true, or
 /// at the deadline, and in any case the time of all attempts.
-pub(crate) async fn run<T>(
+pub(crate) async fn run<'a, T>(
     mut ticket: Ticket,
     deadline_ns: u64,
     should_stop: &dyn Fn(u64) -> bool,
-    start: &dyn Fn(StopFlag) -> LocalFuture<'static, Option<T>>,
+    start: &dyn Fn(StopFlag) -> LocalFuture<'a, Option<T>>,
 ) -> (Option<T>, u64) {
     let mut total_ns = 0;
     while with_deadline(deadline_ns, ticket.turn()).await.is_some() {

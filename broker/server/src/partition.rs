@@ -61,6 +61,7 @@ use settings::TopicSettings;
 use subscribers::Subscribers;
 use sweep::Sweep;
 use transactions::{BlockingTransaction, PendingMarkers};
+use validation::Expansion;
 
 enum State {
     Closed(Option<catalogue::Entry>),
@@ -87,6 +88,7 @@ pub(crate) struct Partition {
     core_move: CoreMoveState,
     queued_appends: AppendQueue,
     rejected_batches: RejectedBatches,
+    expansion: Expansion,
     pending_markers: PendingMarkers,
     blocking_transaction: BlockingTransaction,
     meter: PartitionMeter,
@@ -117,6 +119,7 @@ impl Partition {
             core_move: CoreMoveState::default(),
             queued_appends: AppendQueue::default(),
             rejected_batches: RejectedBatches::default(),
+            expansion: Expansion::default(),
             pending_markers: PendingMarkers::default(),
             subscribers: Subscribers::default(),
             sweep: Sweep::default(),

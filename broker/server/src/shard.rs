@@ -98,7 +98,8 @@ impl Shard {
             brokers.clone(),
         ));
         let cache_bytes = context.config.memory.schema_cache_bytes / context.cores;
-        let validator = Rc::new(SchemaValidator::new(Rc::<Schemas>::downgrade(&schemas), cache_bytes));
+        let hooks = Rc::<Schemas>::downgrade(&schemas);
+        let validator = Rc::new(SchemaValidator::new(hooks, cache_bytes, context.memory.clone()));
         partitions.log_dirs.iter().for_each(|log_dir| log_dir.set_validator(validator.clone()));
         let maintenance = Rc::new(Maintenance::new(context.clone(), partitions.clone(), controller.clone()));
         let replication = Replication::new(

@@ -194,6 +194,19 @@ pub async fn fetch_counts() -> (u64, usize) {
         .fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1))
 }
 
+/// The work that all cores have sent to other cores, including that of this call. Runs on a core.
+pub async fn hops() -> u64 {
+    let count = |shard: &Rc<Shard>| -> LocalFuture<'static, u64> {
+        Box::pin(std::future::ready(shard.context.metrics.hops.get()))
+    };
+    current_shard().context.mailbox.on_every_core(count).await.into_iter().sum()
+}
+
+/// The memory that this core has charged for validation. Runs on a core.
+pub fn validation_bytes() -> usize {
+    current_shard().context.memory.used_bytes(Use::Validation)
+}
+
 /// The batches and the bytes that producers have appended on this core. Runs on a core.
 pub fn produced() -> (u64, u64) {
     let metrics = &current_shard().context.metrics;

@@ -10,11 +10,12 @@ pub(crate) enum Use {
     Fetch,
     Replication,
     Compaction,
+    Validation,
 }
 
 impl Use {
-    pub(crate) const ALL: [Self; 5] =
-        [Self::Produce, Self::Requests, Self::Fetch, Self::Replication, Self::Compaction];
+    pub(crate) const ALL: [Self; 6] =
+        [Self::Produce, Self::Requests, Self::Fetch, Self::Replication, Self::Compaction, Self::Validation];
 
     pub(super) fn process_bytes(self, plan: &MemoryPlan) -> usize {
         match self {
@@ -23,6 +24,7 @@ impl Use {
             Self::Fetch => plan.fetch_bytes,
             Self::Replication => plan.replication_bytes,
             Self::Compaction => plan.compaction_bytes,
+            Self::Validation => plan.validation_bytes,
         }
     }
 

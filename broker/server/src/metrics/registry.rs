@@ -157,8 +157,8 @@ const MEMORY: &[Metric] = &[
         "The value of `memory_bytes` in effect. Core 0 reports it for the whole process."),
     gauge("memory_used_bytes", MemoryUse(|it| &it.state.memory.used_bytes),
         "Memory for `produce` and other `requests`, for `fetch` and `replication` responses, `compaction`, \
-         `unwritten` records, `cached_writes`, `cached_reads` and `cached_indexes`. A response can share its \
-         bytes with the cache."),
+         `validation`, `unwritten` records, `cached_writes`, `cached_reads` and `cached_indexes`. A response \
+         can share its bytes with the cache."),
     counter("memory_waits", MemoryUse(|it| &it.state.memory.waits),
         "Times that the core's own share was not enough, so that work borrowed memory or waited for it."),
     counter("cache_hit_bytes", Core(|it| it.state.memory.cache_hit_bytes),

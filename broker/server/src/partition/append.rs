@@ -13,9 +13,7 @@ use bytes::Bytes;
 use fairness::Name;
 use protocol::error_code::ErrorCode;
 use protocol::records::batch::BatchView;
-use protocol::records::compression::DecompressError;
-use protocol::records::produced::{BatchRejection, Rules, accept, only_batch};
-use protocol::records::record::RecordError;
+use protocol::records::produced::{Rules, accept, only_batch};
 use storage::Error;
 use storage::disk::{Class, LocalFuture};
 use storage::log::{AppendError, Appended, Durable, Log, Offsets, Stamp};
@@ -27,7 +25,6 @@ use super::waiters::Wait;
 use super::{Partition, error_code};
 
 mod codec_cost;
-mod offloaded;
 mod outcome;
 pub(super) mod queue;
 pub(crate) mod sequence_gaps;
@@ -248,7 +245,8 @@ impl Partition {
     }
 
     fn codec_cost(&self, produced: &ProducedRecords) -> Option<CodecCost> {
-        CodecCost::of(&BatchView::parse(&produced.records).ok()?, self.settings.borrow().rules.codec)
+        let batch = BatchView::parse(&produced.records).ok()?;
+        CodecCost::of(&batch, self.settings.borrow().rules.codec, &self.expansion)
     }
 
     async fn append_next_queued(
@@ -311,14 +309,17 @@ impl Partition {
         arrival: Arrival,
     ) -> Result<Bytes, Failure> {
         let (settings, log_dir) = (self.settings.borrow().clone(), self.log_dir());
-        let (records, rules) = (&produced.records, settings.rules);
+        let batch = DeferredBatch {
+            records: &produced.records,
+            rules: settings.rules,
+            user: produced.user,
+            queued_ns: arrival.queued_ns,
+            deadline_ns: produced.deadline_ns,
+            expansion: &self.expansion,
+        };
         match &settings.validation {
-            Some(topic) => {
-                let ProducedRecords { user, deadline_ns, .. } = *produced;
-                let batch = DeferredBatch { records, rules, user, queued_ns: arrival.queued_ns, deadline_ns };
-                log_dir.validator().accept_deferred(batch, topic).await
-            }
-            None => Ok(offloaded::validate(records, produced.version, rules).await?),
+            Some(topic) => log_dir.validator().accept_deferred(batch, topic).await,
+            None => log_dir.validator().helpers.accept(&batch).await,
         }
     }
 
@@ -344,19 +345,20 @@ impl Partition {
         let now_ms = host().wall_ms();
         match self.validate_inline(batch, now_ms) {
             Ok(batch) => Ok(self.append_validated(log, produced, &batch, now_ms)?),
-            Err(
-                Failure::Deferred
-                | Failure::Batch(BatchRejection::Malformed(RecordError::Decompress(
-                    DecompressError::TooLarge { .. },
-                ))),
-            ) => Err(NotAppended::NeedsOffload),
-            Err(failure) => Ok(self.reject(log, produced, failure)?),
+            Err(Failure::Deferred) => Err(NotAppended::NeedsOffload),
+            Err(failure) => match failure.exceeded_bytes() {
+                Some(limit_bytes) => {
+                    self.expansion.record_exceeded(&batch, limit_bytes);
+                    Err(NotAppended::NeedsOffload)
+                }
+                None => Ok(self.reject(log, produced, failure)?),
+            },
         }
     }
 
     fn validate_inline<'a>(&self, batch: BatchView<'a>, now_ms: i64) -> Result<Cow<'a, [u8]>, Failure> {
         let (settings, log_dir) = (self.settings.borrow(), self.log_dir.borrow());
-        let rules = match CodecCost::of(&batch, settings.rules.codec) {
+        let rules = match CodecCost::of(&batch, settings.rules.codec, &self.expansion) {
             None => settings.rules,
             Some(cost) if cost.may_fit_inline() => {
                 Rules { unpacked_bytes_max: cost.inline_bytes_max(), ..settings.rules }

@@ -87,7 +87,7 @@ pub(crate) struct LogDir {
     cluster: OnceCell<Weak<dyn ClusterHooks>>,
     tier: OnceCell<Weak<dyn TierHooks>>,
     validator: OnceCell<Rc<SchemaValidator>>,
-    pub(super) decompression: Decompression,
+    pub(super) decompression: Rc<Decompression>,
     pub(super) deletion_turns: DeletionTurns,
 }
 
@@ -100,6 +100,7 @@ impl LogDir {
     ) -> Vec<Rc<Self>> {
         // The core's `Memory` sets the limit.
         let cache = Rc::new(TailCache::new(0));
+        let decompression = Rc::new(Decompression::default());
         let watched = |disk: Rc<dyn Disk>| {
             let watch = DiskWatch::new();
             (Rc::new(WatchedDisk::new(disk, watch.clone())) as Rc<dyn Disk>, watch)
@@ -124,7 +125,7 @@ impl LogDir {
             cluster: OnceCell::new(),
             tier: OnceCell::new(),
             validator: OnceCell::new(),
-            decompression: Decompression::default(),
+            decompression: decompression.clone(),
             deletion_turns: DeletionTurns::new(),
         };
         disks.into_iter().zip(watches).zip(locations).map(|it| Rc::new(log_dir(it))).collect()

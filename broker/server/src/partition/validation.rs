@@ -25,15 +25,19 @@ use schema::Cancellation;
 use storage::disk::LocalFuture;
 
 use crate::fair_work::{self, StopFlag};
+use crate::memory::Memory;
 
 mod cache;
 mod checker;
+mod helpers;
 mod job;
 mod requirements;
 
 use cache::SchemaCache;
 pub(super) use checker::Failure;
 use checker::{Checker, Mode, Resolved};
+pub(super) use helpers::Expansion;
+use helpers::{Attempt, Helpers};
 use job::Job;
 use requirements::Requirement;
 
@@ -101,6 +105,13 @@ pub(super) struct DeferredBatch<'a> {
     pub(super) queued_ns: u64,
     /// When its request times out.
     pub(super) deadline_ns: u64,
+    pub(super) expansion: &'a Expansion,
+}
+
+impl DeferredBatch<'_> {
+    fn stale_ns(&self) -> u64 {
+        self.queued_ns + TIMEOUT.as_nanos() as u64
+    }
 }
 
 /// One core's state of schema validation.
@@ -115,16 +126,27 @@ pub(crate) struct SchemaValidator {
     message: RefCell<Vec<u32>>,
     inline_steps_left: Cell<usize>,
     threads: Scheduler,
+    pub(super) helpers: Helpers,
     outage_lines: LogLimit,
     timeout_lines: LogLimit,
 }
 
 impl SchemaValidator {
-    pub(crate) fn new(hooks: Weak<dyn RegistryHooks>, cache_bytes: usize) -> Self {
+    pub(crate) fn new(hooks: Weak<dyn RegistryHooks>, cache_bytes: usize, memory: Rc<Memory>) -> Self {
         let cache = RefCell::new(Arc::new(SchemaCache::new(cache_bytes)));
         let (caught_up_ns, message, outage_lines, timeout_lines) = Default::default();
         let (inline_steps_left, threads) = (Cell::new(INLINE_STEPS), Scheduler::preemptive(THREADS_PER_CORE));
-        Self { hooks, caught_up_ns, cache, message, inline_steps_left, threads, outage_lines, timeout_lines }
+        Self {
+            hooks,
+            caught_up_ns,
+            cache,
+            message,
+            inline_steps_left,
+            threads,
+            helpers: Helpers::new(memory),
+            outage_lines,
+            timeout_lines,
+        }
     }
 
     /// Runs Kafka's checks and the topic's on this core, and returns the bytes to append.
@@ -193,21 +215,22 @@ impl SchemaValidator {
         topic: &TopicValidation,
         is_current: bool,
     ) -> Result<Bytes, Failure> {
-        let start = |stop: StopFlag| -> LocalFuture<'static, _> {
+        let start = |stop: StopFlag| -> LocalFuture<'_, _> {
             let job = Job {
-                records: batch.records.clone(),
-                rules: batch.rules,
                 requirements: topic.requirements.clone(),
                 registry: self.hooks().registry(),
                 is_current,
                 cache: self.cache.borrow().clone(),
-                now_ms: host().wall_ms(),
+                stop: stop.clone(),
             };
-            Box::pin(offload_to(Pool::Validator, move || job.run(&stop)))
+            let check =
+                move |attempt: &Attempt, decompressor: &mut Decompressor| job.run(attempt, decompressor);
+            // Order: memory after the ticket, so that a slow topic's waiting batches hold none.
+            Box::pin(async move { self.helpers.run(batch, Pool::Validator, Some(&stop), check).await })
         };
         let ticket = self.threads.enqueue(Owner { user: batch.user, resource: topic.topic });
         let has_expired = |ran_ns| ran_ns >= GRACE_NS && host().now_ns() >= batch.deadline_ns;
-        let deadline_ns = batch.queued_ns + TIMEOUT.as_nanos() as u64;
+        let deadline_ns = batch.stale_ns();
         let (Some((accepted, work)), _) = fair_work::run(ticket, deadline_ns, &has_expired, &start).await
         else {
             if let Some(suppressed) = self.timeout_lines.admit(host().now_ns()) {

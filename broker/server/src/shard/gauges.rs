@@ -88,6 +88,7 @@ fn use_name(usage: Use) -> &'static str {
         Use::Fetch => "fetch",
         Use::Replication => "replication",
         Use::Compaction => "compaction",
+        Use::Validation => "validation",
     }
 }
 

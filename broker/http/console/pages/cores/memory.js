@@ -10,7 +10,7 @@ import { poll } from '../../lib/poll.js';
 
 const TITLE = 'Memory';
 const USES = [
-  ['Requests', ['produce', 'requests'], 'Requests that await their response'],
+  ['Requests', ['produce', 'requests', 'validation'], 'Requests that await their response'],
   ['Fetches', ['fetch', 'replication'], 'Records on their way to consumers and followers'],
   ['Compaction', ['compaction'], 'The keys of running compactions'],
   ['Unwritten', ['unwritten'], 'Records that are not yet in their segments'],

@@ -3,23 +3,28 @@
 use protocol::records::batch::BatchView;
 use protocol::records::compression::Codec;
 
+use crate::partition::validation::Expansion;
+
 /// The estimated cost of a produced batch's codecs.
 #[derive(Clone, Copy)]
 pub(super) struct CodecCost {
     /// Per KiB of uncompressed records.
     ns_per_kib: usize,
-    /// The records' uncompressed size, if they compress poorly.
+    /// The records' expected uncompressed size.
     unpacked_bytes: usize,
 }
 
 impl CodecCost {
     /// `None` if no codec is involved. `topic_codec` is the one that the topic enforces.
-    pub(super) fn of(batch: &BatchView<'_>, topic_codec: Option<Codec>) -> Option<Self> {
+    pub(super) fn of(
+        batch: &BatchView<'_>,
+        topic_codec: Option<Codec>,
+        expansion: &Expansion,
+    ) -> Option<Self> {
         let codec = batch.codec()?;
         let recompression = topic_codec.filter(|it| *it != codec).map_or(0, |it| ns_per_kib(it).1);
         let ns_per_kib = ns_per_kib(codec).0 + recompression;
-        let unpacked_bytes = batch.batch_len() * if codec == Codec::None { 1 } else { 2 };
-        (ns_per_kib > 0).then_some(Self { ns_per_kib, unpacked_bytes })
+        (ns_per_kib > 0).then(|| Self { ns_per_kib, unpacked_bytes: expansion.expected_bytes(batch) })
     }
 
     /// The core gives up on a batch that decompresses to more.

@@ -2,8 +2,9 @@
 
 use std::sync::{Arc, Weak};
 
+use protocol::records::compression::DecompressError;
 use protocol::records::produced::BatchRejection;
-use protocol::records::record::{Record, Records};
+use protocol::records::record::{Record, RecordError, Records};
 use registry::{Registered, Registry};
 use schema::framing::{Frame, Part, SchemaId};
 use schema::{Cancellation, Format, Schema};
@@ -33,6 +34,18 @@ pub(crate) enum Failure {
     Deferred,
     /// There is no decision, and the producer should retry.
     Transient(String),
+}
+
+impl Failure {
+    /// The limit on the decompressed size, if that is what the batch has exceeded.
+    pub(crate) fn exceeded_bytes(&self) -> Option<usize> {
+        match self {
+            Self::Batch(BatchRejection::Malformed(RecordError::Decompress(DecompressError::TooLarge {
+                cap_bytes,
+            }))) => Some(*cap_bytes),
+            _ => None,
+        }
+    }
 }
 
 impl From<BatchRejection> for Failure {

@@ -325,6 +325,61 @@ fn decompression_has_a_budget_per_request() {
     probe.finish();
 }
 
+/// Produces a batch of `bytes` dots to each of the first `partitions`.
+fn produce_compressed(probe: &Probe, codec: Codec, partitions: i32, bytes: usize) {
+    let mut batch = BatchBuilder::new(BatchHeader { codec, ..Default::default() });
+    batch.append(-1, None, Some(&vec![b'.'; bytes]), &[]).unwrap();
+    let mut request = produce_request((TOPIC, 0), batch.build().unwrap().into());
+    let data = &mut request.topic_data[0].partition_data;
+    *data = (0..partitions).map(|index| PartitionProduceData { index, ..data[0].clone() }).collect();
+    let (response, _): (ProduceResponse, _) = probe.measure(9, request);
+    response.for_each_error_code(9, |code| assert_eq!(code, 0));
+}
+
+/// Follows the charges for validation, as a list of their distinct consecutive sums above zero.
+fn watch_validation_memory(probe: &Probe) -> Rc<RefCell<Vec<usize>>> {
+    let sums = Rc::<RefCell<Vec<usize>>>::default();
+    let (found, mut last) = (sums.clone(), 0);
+    probe.run.node.spawn(async move {
+        loop {
+            let bytes = server::simulated::validation_bytes();
+            if std::mem::replace(&mut last, bytes) != bytes && bytes > 0 {
+                found.borrow_mut().push(bytes);
+            }
+            host().sleep(Duration::from_micros(20)).await;
+        }
+    });
+    sums
+}
+
+#[test]
+fn a_batch_is_decompressed_where_the_last_expansion_predicts() {
+    let mut probe = Probe::start(&["commit_log_bytes=0"]);
+    probe.create(&[TOPIC.to_owned()], 1);
+    let sums = watch_validation_memory(&probe);
+    let helper_attempts = |(codec, bytes)| {
+        produce_compressed(&probe, codec, 1, bytes);
+        sums.take().len()
+    };
+    // The third would fit on the core, so it reaches a helper only if the core makes no attempt.
+    let batches =
+        [(Codec::Gzip, 700_000), (Codec::Gzip, 700_000), (Codec::Snappy, 100_000), (Codec::Snappy, 100_000)];
+    assert_eq!(batches.map(helper_attempts), [2, 1, 1, 0]);
+}
+
+#[test]
+fn decompression_stays_within_its_pool_and_larger_batches_pass_one_at_a_time() {
+    let mut probe = Probe::start(&["commit_log_bytes=0", "memory_bytes=268435456"]);
+    probe.create(&[TOPIC.to_owned()], 32);
+    let sums = watch_validation_memory(&probe);
+    // The pool has 32 MiB, and each of the larger batches is charged 48.
+    for (partitions, bytes, peak_mib) in [(32, 1_000_000, 16..=32), (4, 5_000_000, 48..=80)] {
+        produce_compressed(&probe, Codec::Zstd, partitions, bytes);
+        let peak = sums.take().into_iter().max().unwrap();
+        assert!(peak_mib.contains(&(peak >> 20)), "{peak} bytes for batches of {bytes}");
+    }
+}
+
 /// The decision that ends the join phase cannot be divided, so its bound is per member.
 #[test]
 fn paced_responses_reach_all_members() {
