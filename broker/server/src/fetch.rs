@@ -193,13 +193,21 @@ impl FetchService {
         self.inboxes.borrow_mut().remove(&id);
     }
 
-    fn deliver_report(&self, id: FetcherId, mut report: Report) {
-        let Some(inbox) = self.inboxes.borrow().get(&id).cloned() else { return };
-        if inbox.cores_in_use.get().is_none() {
+    fn deliver_report(self: &Rc<Self>, id: FetcherId, mut report: Report) {
+        let inbox = self.inboxes.borrow().get(&id).cloned();
+        if inbox.as_ref().is_none_or(|it| it.cores_in_use.get().is_none()) {
             // No records are held between fetches, because they may be deleted before the next one.
             report.results = None;
+            // After a core's first such push, the next fetch usually comes soon enough.
+            if report.has_advanced
+                && inbox.as_ref().is_none_or(|it| it.reports.any(|it| it.core == report.core))
+            {
+                send_command(self, report.core, id, Command::Disarm { sequence: report.sequence });
+            }
         }
-        inbox.reports.push(report);
+        if let Some(inbox) = inbox {
+            inbox.reports.push(report);
+        }
     }
 
     fn deliver_command(self: &Rc<Self>, id: FetcherId, command: Command) {
@@ -213,7 +221,9 @@ impl FetchService {
                 };
                 Some(watches.entry(id).or_insert_with(start).clone())
             }
-            Command::Arm { .. } | Command::Load(_) => watches.get(&id).cloned(),
+            Command::Arm { .. } | Command::SetThreshold(_) | Command::Disarm { .. } | Command::Load(_) => {
+                watches.get(&id).cloned()
+            }
             Command::Close => watches.remove(&id),
         };
         if let Some(commands) = commands {
@@ -241,7 +251,7 @@ fn send_command(service: &Rc<FetchService>, core: usize, id: FetcherId, command:
     host().send(core, Box::new(deliver));
 }
 
-fn send_report(service: &FetchService, core: usize, id: FetcherId, report: Report) {
+fn send_report(service: &Rc<FetchService>, core: usize, id: FetcherId, report: Report) {
     if core == service.context.core {
         return service.deliver_report(id, report);
     }

@@ -8,7 +8,7 @@ use protocol::messages::FetchRequest;
 use protocol::records::batch::batches;
 
 use crate::client::Client;
-use crate::consumer::{fetch_partition, fetch_request, values};
+use crate::consumer::{fetch_partition, fetch_request, values, with_varied_minimum};
 use crate::history::History;
 use crate::ledger::{LEDGER, Ledger};
 
@@ -34,7 +34,7 @@ impl CommittedReader {
 
     /// Sends one fetch and returns the high watermark.
     pub(crate) async fn read(&mut self, client: &mut Client, wait_ms: i32) -> io::Result<i64> {
-        let request = fetch_request((LEDGER, self.partition), self.position, wait_ms);
+        let request = with_varied_minimum(fetch_request((LEDGER, self.partition), self.position, wait_ms));
         let request = FetchRequest { isolation_level: 1, ..request };
         let fetched = fetch_partition(client, &self.history, &request).await?;
         let last_stable_offset = fetched.last_stable_offset;

@@ -189,7 +189,8 @@ pub(crate) async fn fetch(
     wait_ms: i32,
 ) -> io::Result<Vec<Value>> {
     let known_end = history.end(partition);
-    let found = fetch_partition(client, history, &fetch_request((topic, partition), from, wait_ms)).await?;
+    let request = with_varied_minimum(fetch_request((topic, partition), from, wait_ms));
+    let found = fetch_partition(client, history, &request).await?;
     history.observe_end(partition, found.high_watermark, known_end);
     let mut read = Vec::new();
     for batch in batches(found.records.as_deref().unwrap_or_default()).map_while(Result::ok) {
@@ -200,6 +201,11 @@ pub(crate) async fn fetch(
         }
     }
     Ok(read)
+}
+
+/// Makes a quarter of the fetches with a random wait ask for several batches.
+pub(crate) fn with_varied_minimum(request: FetchRequest) -> FetchRequest {
+    FetchRequest { min_bytes: if request.max_wait_ms % 4 == 1 { request.max_wait_ms } else { 1 }, ..request }
 }
 
 pub(crate) fn fetch_request(

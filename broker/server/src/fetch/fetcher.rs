@@ -24,6 +24,8 @@ pub(crate) struct Fetcher {
     pub(crate) partitions: CachedPartitions,
     /// The context in which the partitions were last routed.
     context: Option<RoutingContext>,
+    /// The last fetch waited, so the next is likely to arrive before further records do.
+    has_waited: bool,
 }
 
 /// Everything that routes depend on. While it stays the same, no partition is authorized or looked up again.
@@ -49,7 +51,7 @@ pub(crate) struct FetchLimits {
 
 impl Fetcher {
     pub(super) fn new(id: FetcherId, cores: usize) -> Self {
-        Self { id, partitions: CachedPartitions::new(cores), context: None }
+        Self { id, partitions: CachedPartitions::new(cores), context: None, has_waited: false }
     }
 
     #[cfg(test)]
@@ -88,18 +90,23 @@ impl Fetcher {
         let (inbox, is_new) = service.inbox(self.id);
         let is_follower = self.context.as_ref().is_some_and(|context| context.mode.follower.is_some());
         let started_ns = host().now_ns();
+        let reads_all = is_new || limits.bytes_min == 0 || limits.deadline_ns <= started_ns;
+        let is_tailing = std::mem::take(&mut self.has_waited) && !reads_all;
         let mut fetch = ActiveFetch {
             fetcher: self,
             service,
             inbox,
             limits,
             is_follower,
+            // Each read for a follower also tells the leader where that follower is.
+            counts_bytes: !is_follower && limits.bytes_min > 1,
+            may_advance: !is_follower && limits.bytes_min == 1 && is_tailing,
             started_ns,
             spent_ns: 0,
             load_rounds: 0,
             loading_cores: 0,
         };
-        fetch.start(is_new || limits.bytes_min == 0 || limits.deadline_ns <= started_ns);
+        fetch.start(reads_all);
         let mut is_over = false;
         loop {
             fetch.until_replied().await;
@@ -109,10 +116,15 @@ impl Fetcher {
             let partitions = &mut fetch.fetcher.partitions;
             partitions.trim_to(limits.bytes_max);
             charge.resize(partitions.bytes());
-            let awaits_download = service.context.config.tiering.is_some() && partitions.awaits_download();
-            if !is_over && (awaits_download || !partitions.has_enough(limits.bytes_min)) {
+            let counted_bytes = partitions.links.counted_bytes();
+            let awaits_download = service.context.config.tiering.is_some()
+                && counted_bytes == 0
+                && partitions.awaits_download();
+            let bytes_min = limits.bytes_min.saturating_sub(counted_bytes);
+            let may_miss_records = partitions.bytes() == 0 && !is_follower;
+            if !is_over && (awaits_download || !partitions.has_enough(bytes_min)) {
                 is_over = !fetch.wait(fetch.deadline_ns(awaits_download), connection, timer).await;
-            } else if partitions.bytes() > 0 || is_follower || !fetch.read_skipped() {
+            } else if !fetch.read_outdated(may_miss_records) {
                 break;
             }
         }
@@ -126,6 +138,8 @@ struct ActiveFetch<'a> {
     inbox: Rc<Inbox>,
     limits: FetchLimits,
     is_follower: bool,
+    counts_bytes: bool,
+    may_advance: bool,
     started_ns: u64,
     spent_ns: u64,
     /// The rounds of loads since the last wait.
@@ -140,14 +154,14 @@ impl ActiveFetch<'_> {
         for core in 0..self.service.context.cores {
             let link = &mut self.fetcher.partitions.links.0[core];
             let is_in_use = link.partitions > 0;
-            let has_new_budget =
-                is_in_use && share(self.limits.bytes_max, link.bytes_wanted, all) != link.bytes_max;
+            let limits = (share(self.limits.bytes_max, link.bytes_wanted, all), self.counts_bytes);
+            let has_new_limits = is_in_use && limits != (link.bytes_max, link.counts_bytes);
             link.is_fresh = false;
             cores_in_use += usize::from(is_in_use);
             let is_local = core == self.service.context.core;
             let is_overdue = self.is_follower && (is_local || self.started_ns - link.sent_ns >= notice_ns);
             let is_due = is_in_use && (reads_all || is_overdue || link.state != LinkState::Idle);
-            if is_due || has_new_budget || !link.changes.reads.is_empty() {
+            if is_due || has_new_limits || !link.confirm_changes() {
                 self.send_read(core);
             }
         }
@@ -167,25 +181,29 @@ impl ActiveFetch<'_> {
         let link = &mut links.0[core];
         let bytes_max = share(self.limits.bytes_max, link.bytes_wanted, all);
         (link.sequence, link.bytes_max, link.state) = (link.sequence + 1, bytes_max, LinkState::Reading);
-        link.sent_ns = self.started_ns;
+        (link.sent_ns, link.counts_bytes) = (self.started_ns, self.counts_bytes);
         let command = ReadCommand {
             sequence: link.sequence,
             reply_to: self.service.context.core,
-            changes: std::mem::take(&mut link.changes),
+            changes: link.take_changes(),
             bytes_max,
             load_bytes_max: load_share(self.limits.bytes_max, link.bytes_wanted, all),
             expires_ns: if self.is_follower { self.limits.deadline_ns } else { u64::MAX },
+            counts_bytes: self.counts_bytes,
+            may_advance: self.may_advance,
         };
         send_command(self.service, core, self.fetcher.id, Command::Read(command));
     }
 
-    /// Reads from the cores that this fetch skipped, so that an empty response does not miss a push in
-    /// flight. Returns false if none was skipped. A follower gets such a push with its next fetch.
-    fn read_skipped(&mut self) -> bool {
+    /// Reads the records that were only counted. Returns false if no core has to be read. The cores that this
+    /// fetch skipped are included so that an empty response does not miss a push in flight. A follower gets
+    /// such a push with its next fetch.
+    fn read_outdated(&mut self, includes_skipped: bool) -> bool {
         let mut is_any = false;
         for core in 0..self.service.context.cores {
             let link = &self.fetcher.partitions.links.0[core];
-            if link.partitions > 0 && !link.is_fresh {
+            let is_skipped = link.partitions > 0 && !link.is_fresh;
+            if matches!(link.state, LinkState::Counting { .. }) || (includes_skipped && is_skipped) {
                 self.send_read(core);
                 is_any = true;
             }
@@ -253,13 +271,9 @@ impl ActiveFetch<'_> {
             return false;
         }
         self.load_rounds = 0;
+        self.fetcher.has_waited = true;
         connection.record_wait(now_ns);
-        for (core, link) in self.fetcher.partitions.links.0.iter_mut().enumerate() {
-            if link.partitions > 0 && link.state == LinkState::Pending {
-                link.state = LinkState::Armed;
-                send_command(self.service, core, self.fetcher.id, Command::Arm { sequence: link.sequence });
-            }
-        }
+        self.arm();
         poll_fn(|context| {
             if connection.poll_disconnected(context) || self.service.context.is_closing() {
                 return Poll::Ready(false);
@@ -273,6 +287,36 @@ impl ActiveFetch<'_> {
         .await
     }
 
+    fn arm(&mut self) {
+        let partitions = &mut self.fetcher.partitions;
+        let plan = self.counts_bytes.then(|| {
+            let bytes = partitions.bytes() + partitions.links.counted_bytes();
+            // Any record ends the longer wait for a download.
+            let bytes_min =
+                if bytes == 0 && partitions.awaits_download() { 1 } else { self.limits.bytes_min };
+            partitions.links.threshold(bytes_min - bytes)
+        });
+        for (core, link) in partitions.links.0.iter_mut().enumerate().filter(|(_, it)| it.partitions > 0) {
+            assert!(!link.is_ahead(), "a watch advances only past records that complete the fetch");
+            let command = match (link.state, plan) {
+                (LinkState::Pending, None) => {
+                    link.state = LinkState::Armed;
+                    Command::Arm { sequence: link.sequence, threshold: None }
+                }
+                (LinkState::Pending, Some((threshold, _))) => {
+                    link.state = LinkState::Counting { bytes: 0, step_bytes: threshold.step_bytes };
+                    Command::Arm { sequence: link.sequence, threshold: Some(threshold) }
+                }
+                (LinkState::Counting { bytes, .. }, Some((threshold, true))) => {
+                    link.state = LinkState::Counting { bytes, step_bytes: threshold.step_bytes };
+                    Command::SetThreshold(threshold)
+                }
+                _ => continue,
+            };
+            send_command(self.service, core, self.fetcher.id, command);
+        }
+    }
+
     fn receive(&mut self, report: Report) {
         self.spent_ns += report.spent_ns;
         let link = &mut self.fetcher.partitions.links.0[report.core];
@@ -282,6 +326,18 @@ impl ActiveFetch<'_> {
                 return self.fetcher.partitions.record(report.results.unwrap_or_default());
             }
             _ if report.sequence != link.sequence => return,
+            // These records would replace the ones before them. The next fetch reads them again.
+            _ if link.is_ahead() => {
+                link.state = LinkState::Pending;
+                return;
+            }
+            ReportKind::Counted { bytes: more } => {
+                let LinkState::Counting { bytes, .. } = &mut link.state else {
+                    unreachable!("a watch counts only from its threshold to its next results")
+                };
+                *bytes += more;
+                return;
+            }
             ReportKind::Reply { is_idle: true } => (LinkState::Idle, true),
             ReportKind::Reply { is_idle: false } => (LinkState::Pending, true),
             // Data read before this fetch started may be older than what the client already knows.
@@ -292,7 +348,11 @@ impl ActiveFetch<'_> {
         };
         match report.results.filter(|_| is_fresh) {
             Some(results) => {
-                (link.state, link.is_fresh) = (state, true);
+                (link.state, link.is_fresh) =
+                    (if report.has_advanced { LinkState::Idle } else { state }, true);
+                if report.has_advanced {
+                    self.fetcher.partitions.record_advance(report.core, &results);
+                }
                 self.fetcher.partitions.record(results);
             }
             None => self.send_read(report.core),

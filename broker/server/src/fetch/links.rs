@@ -1,6 +1,6 @@
 //! A fetcher's view of its watch on each core, and the changes that it has yet to send there.
 
-use super::messages::{Changes, Load, PartitionRead, Slot};
+use super::messages::{Changes, Load, PartitionRead, Slot, Threshold};
 
 /// One link per core, indexed by core.
 #[derive(Debug)]
@@ -22,6 +22,44 @@ pub(super) struct Link {
     pub(super) state: LinkState,
     /// The core has read its partitions since the current fetch started.
     pub(super) is_fresh: bool,
+    /// As in the last command.
+    pub(super) counts_bytes: bool,
+    /// The reads that the watch expects of the next fetch, because it has advanced.
+    assumed: Vec<(Slot, PartitionRead)>,
+    /// This many of the first reads in `changes` are as the watch assumed, and need no command.
+    confirmed: usize,
+}
+
+impl Link {
+    pub(super) fn assume(&mut self, reads: impl Iterator<Item = (Slot, PartitionRead)>) {
+        self.assumed.extend(reads);
+        self.assumed.sort_unstable_by_key(|(slot, _)| *slot);
+    }
+
+    /// Whether the watch's next push is about the fetch after the current one.
+    pub(super) fn is_ahead(&self) -> bool {
+        !self.assumed.is_empty()
+    }
+
+    /// Call when a fetch starts. Returns false if its changes, or their absence, need a command.
+    pub(super) fn confirm_changes(&mut self) -> bool {
+        let is_assumed = |(slot, change): &(Slot, Option<(PartitionRead, u64)>)| {
+            let found = self.assumed.binary_search_by_key(slot, |it| it.0);
+            found.is_ok_and(|at| change.is_some_and(|(read, _)| read == self.assumed[at].1))
+        };
+        let new = &self.changes.reads[self.confirmed..];
+        let is_confirmed = new.len() == self.assumed.len() && new.iter().all(is_assumed);
+        self.assumed.clear();
+        self.confirmed = self.changes.reads.len();
+        is_confirmed && self.confirmed <= self.partitions + HELD_CHANGES_MAX
+    }
+
+    /// For a read command.
+    pub(super) fn take_changes(&mut self) -> Changes {
+        self.assumed.clear();
+        self.confirmed = 0;
+        std::mem::take(&mut self.changes)
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -31,6 +69,8 @@ pub(super) enum LinkState {
     Pending,
     /// Like `Pending`, but the watch pushes the next change.
     Armed,
+    /// The watch has reported `bytes` beyond its last results, and may have up to one step more.
+    Counting { bytes: usize, step_bytes: usize },
     /// The watch has nothing pending and pushes the next change, so a fetch need not send it a command.
     Idle,
     /// The watch's reply to a read command is outstanding.
@@ -86,6 +126,34 @@ impl Links {
         self.0.iter().map(|link| link.bytes_wanted).sum()
     }
 
+    /// The bytes that are known to be readable, and have not been read.
+    pub(super) fn counted_bytes(&self) -> usize {
+        let counted = |link: &Link| match link.state {
+            LinkState::Counting { bytes, .. } => bytes,
+            _ => 0,
+        };
+        self.0.iter().map(counted).sum()
+    }
+
+    /// The threshold for the pending watches, and whether those that already count need it too, because the
+    /// missing bytes could otherwise arrive unreported. The steps add up to half of these, so they are renewed
+    /// only a logarithmic number of times. Idle watches report their first record anyway.
+    pub(super) fn threshold(&self, missing_bytes: usize) -> (Threshold, bool) {
+        let active = || self.0.iter().filter(|it| it.partitions > 0 && it.state != LinkState::Idle);
+        let step_bytes = match active().count() {
+            0 | 1 => missing_bytes,
+            watches => missing_bytes.div_ceil(2 * watches),
+        };
+        let unreported_max = |link: &Link| match link.state {
+            LinkState::Counting { step_bytes: current, .. } => current - 1,
+            _ => step_bytes - 1,
+        };
+        (
+            Threshold { step_bytes, missing_bytes },
+            active().map(unreported_max).sum::<usize>() >= missing_bytes,
+        )
+    }
+
     fn link_for(&mut self, read: &PartitionRead) -> &mut Link {
         &mut self.0[read.core]
     }
@@ -106,6 +174,8 @@ pub(super) fn load_share(bytes_max: usize, wanted: u64, all: u64) -> usize {
     usize::try_from(share).expect("a share is at most bytes_max")
 }
 
+/// Beyond one per partition. It limits the memory of confirmed changes.
+const HELD_CHANGES_MAX: usize = 32;
 /// The default limit of a partition.
 const SHARE_MIN: usize = 1 << 20;
 

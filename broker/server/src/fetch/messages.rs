@@ -3,6 +3,14 @@
 //! A watch replies to each [`Command::Read`] at once. While it is armed, it pushes one more report at the
 //! next change of any of its partitions. Every report includes all pending partitions: those that may have
 //! more for the client without a further change, such as unread records or an error.
+//!
+//! Consumers have two shortcuts:
+//!
+//! - A watch that has reported too little for `min_bytes` is armed with a [`Threshold`]. It then reports only
+//!   byte counts, until the fetcher reads again to complete the fetch.
+//! - A watch that has reported all records of a consumer at the end of its logs *advances*: it assumes that
+//!   the next fetch continues after them, and stays armed. If that comes true, the fetch needs no command.
+//!   Any [`Command::Read`] withdraws all assumptions.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -37,10 +45,25 @@ pub(super) enum Command {
     /// Requests a push at the next change, because the last report was not enough for the fetch.
     Arm {
         sequence: u64,
+        threshold: Option<Threshold>,
+    },
+    /// Does not arm a watch that has pushed meanwhile.
+    SetThreshold(Threshold),
+    /// Stops a watch that keeps advancing while no fetch receives its pushes.
+    Disarm {
+        sequence: u64,
     },
     /// Repeats reads of the last report, from disk if necessary.
     Load(Vec<Load>),
     Close,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Threshold {
+    /// The watch reports whenever it has counted this much more.
+    pub(super) step_bytes: usize,
+    /// What the whole fetch lacks. The watch pushes the records if one step has as much.
+    pub(super) missing_bytes: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -64,6 +87,9 @@ pub(super) struct ReadCommand {
     /// Pushes after this time read nothing, because reading for a follower counts as a fetch by that
     /// follower.
     pub(super) expires_ns: u64,
+    /// A [`Threshold`] may follow.
+    pub(super) counts_bytes: bool,
+    pub(super) may_advance: bool,
 }
 
 /// Changes to a watch's partitions, applied in field order.
@@ -81,6 +107,8 @@ pub(super) struct Report {
     pub(super) kind: ReportKind,
     /// `None` if something changed but has to be read with a new command.
     pub(super) results: Option<Vec<(Slot, FetchedData)>>,
+    /// The watch has advanced past these results, and is idle.
+    pub(super) has_advanced: bool,
     /// The CPU time for request quotas; 0 if no quotas are set.
     pub(super) spent_ns: u64,
 }
@@ -91,6 +119,8 @@ pub(super) enum ReportKind {
     Reply { is_idle: bool },
     /// The reply to a [`Command::Load`], with only its partitions.
     Loaded,
+    /// This many more bytes are readable. The watch stays armed.
+    Counted { bytes: usize },
     Push {
         read_at_ns: u64,
         /// The watch has armed itself again.
@@ -114,6 +144,10 @@ impl<T> Queue<T> {
     pub(super) fn push(&self, message: T) {
         self.messages.borrow_mut().push_back(message);
         self.wake();
+    }
+
+    pub(super) fn any(&self, predicate: impl Fn(&T) -> bool) -> bool {
+        self.messages.borrow().iter().any(predicate)
     }
 
     pub(super) fn poll_pop(&self, context: &Context<'_>) -> Poll<T> {

@@ -309,6 +309,16 @@ impl CachedPartitions {
         }
     }
 
+    /// Notes that the watch on `core` has advanced past `results`.
+    pub(super) fn record_advance(&mut self, core: usize, results: &[(Slot, FetchedData)]) {
+        let next_read = |(slot, result): &(Slot, FetchedData)| {
+            let mut read = self.entries[*slot as usize].read.expect("a watch reads only routed partitions");
+            read.request.offset = result.end_for(&read.request);
+            (*slot, read)
+        };
+        self.links.0[core].assume(results.iter().filter(|(_, it)| it.bytes > 0).map(next_read));
+    }
+
     /// Queues the reads of moved partitions for their new cores. Returns whether there were any.
     pub(super) fn reroute_moved(&mut self) -> bool {
         let is_any = !self.moved.is_empty();
@@ -440,6 +450,7 @@ impl CachedPartitions {
             let entry = &mut self.entries[*slot as usize];
             (entry.result.parts, entry.result.bytes, entry.result.is_limited) = (Vec::new(), 0, false);
             entry.result.deferred = None;
+            entry.result.aborted.iter_mut().for_each(Vec::clear);
             entry.is_changed = !were_sent || entry.read.is_none();
             entry.is_changed
         });

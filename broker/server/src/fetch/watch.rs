@@ -14,12 +14,12 @@ use foldhash::fast::FixedState;
 use protocol::error_code::ErrorCode;
 
 use super::messages::{
-    Changes, Command, FetcherId, Load, PartitionRead, Queue, ReadCommand, Report, ReportKind, Slot,
+    Changes, Command, FetcherId, Load, PartitionRead, Queue, ReadCommand, Report, ReportKind, Slot, Threshold,
 };
 use super::read_pass::{CONCURRENT_READS_MAX, ReadPass};
 use super::{FetchService, send_report};
 use crate::partition::read::{FetchedData, PartitionFetch};
-use crate::partition::subscribers::{ReadyList, Subscription};
+use crate::partition::subscribers::{ReadyList, Subscription, Tally};
 use crate::replication::throttles::ThrottleSide;
 use reactor::timeout::now_ms;
 
@@ -35,19 +35,25 @@ struct Watch {
     /// The last read command, without its changes.
     command: ReadCommand,
     is_armed: bool,
+    threshold: Option<Threshold>,
+    /// The slots that have an assumed offset.
+    advanced: Vec<Slot>,
 }
 
 struct WatchedPartition {
     read: PartitionRead,
     order: u64,
+    /// Replaces the offset of `read` until the next read command.
+    assumed_offset: Option<i64>,
     /// `None` before the first visit, and while the partition is not served here.
     subscription: Option<Subscription>,
 }
 
 /// Runs until [`Command::Close`]. The first command is a [`Command::Read`].
 pub(super) async fn run(service: Rc<FetchService>, id: FetcherId, commands: Rc<Queue<Command>>) {
-    let (watched, ready, pending, named, command) = Default::default();
-    let mut watch = Watch { service, id, watched, ready, pending, named, command, is_armed: false };
+    let (watched, ready, pending, named, command, threshold, advanced) = Default::default();
+    let mut watch =
+        Watch { service, id, watched, ready, pending, named, command, is_armed: false, threshold, advanced };
     loop {
         let next = poll_fn(|context| match commands.poll_pop(context) {
             Poll::Pending if watch.is_armed => watch.ready.poll_ready(context).map(|()| None),
@@ -55,10 +61,21 @@ pub(super) async fn run(service: Rc<FetchService>, id: FetcherId, commands: Rc<Q
         });
         match next.await {
             Some(Command::Read(command)) => watch.reply(command).await,
-            Some(Command::Arm { sequence }) => watch.is_armed |= sequence == watch.command.sequence,
+            Some(Command::Arm { sequence, threshold }) if sequence == watch.command.sequence => {
+                watch.is_armed = true;
+                watch.set_threshold(threshold);
+            }
+            Some(Command::Disarm { sequence }) if sequence == watch.command.sequence => {
+                watch.is_armed = false
+            }
+            Some(Command::Arm { .. } | Command::Disarm { .. }) => {}
+            Some(Command::SetThreshold(threshold)) => watch.set_threshold(Some(threshold)),
             Some(Command::Load(loads)) => watch.reply_with_loaded(&loads).await,
             Some(Command::Close) => return,
-            None => watch.push().await,
+            None => match watch.take_insufficient_count() {
+                Some(bytes) => watch.report(ReportKind::Counted { bytes }, None, 0),
+                None => watch.push().await,
+            },
         }
     }
 }
@@ -70,6 +87,9 @@ impl Watch {
         self.ready.fetched_ms.set(now_ms());
         self.command = command;
         let (fetched, spent_ns) = self.visit().await;
+        if self.can_advance(&fetched) {
+            return self.advance(ReportKind::Reply { is_idle: true }, fetched, spent_ns);
+        }
         let mut results = fetched.iter();
         self.pending.retain(|(_, slot)| {
             let (_, fetched) = results.next().expect("one result per pending partition");
@@ -84,6 +104,17 @@ impl Watch {
         self.report(ReportKind::Loaded, Some(fetched), spent_ns);
     }
 
+    fn set_threshold(&mut self, threshold: Option<Threshold>) {
+        self.threshold = threshold;
+        self.ready.set_threshold(threshold.map_or(0, |it| it.step_bytes));
+    }
+
+    /// `None` if the partitions have to be read.
+    fn take_insufficient_count(&self) -> Option<usize> {
+        let missing_bytes = self.threshold?.missing_bytes;
+        self.ready.take_count().filter(|bytes| *bytes < missing_bytes)
+    }
+
     /// Pushes a report. Its partitions stay pending until the next reply, because a push is discarded if its
     /// fetch has ended.
     async fn push(&mut self) {
@@ -93,6 +124,9 @@ impl Watch {
             return self.report(ReportKind::Push { read_at_ns, is_armed: false }, None, 0);
         }
         let (fetched, spent_ns) = self.visit().await;
+        if self.can_advance(&fetched) {
+            return self.advance(ReportKind::Push { read_at_ns, is_armed: true }, fetched, spent_ns);
+        }
         // A new high watermark alone does not end a follower's wait. Only its command expires, which bounds
         // the pushes that nobody receives.
         self.is_armed = self.command.expires_ns != u64::MAX
@@ -100,18 +134,44 @@ impl Watch {
         self.report(ReportKind::Push { read_at_ns, is_armed: self.is_armed }, Some(fetched), spent_ns);
     }
 
-    fn report(&self, kind: ReportKind, fetched: Option<Vec<(Slot, FetchedData)>>, spent_ns: u64) {
-        let report = Report {
-            core: self.service.context.core,
-            sequence: self.command.sequence,
-            kind,
-            results: fetched,
-            spent_ns,
-        };
+    fn can_advance(&self, fetched: &[(Slot, FetchedData)]) -> bool {
+        self.command.may_advance
+            && fetched.iter().any(|(_, it)| it.bytes > 0)
+            && fetched.iter().all(|(slot, it)| self.watched[slot].offset_after_all(it).is_some())
+    }
+
+    /// Reports `fetched`, and waits for what follows it.
+    fn advance(&mut self, kind: ReportKind, fetched: Vec<(Slot, FetchedData)>, spent_ns: u64) {
+        for (slot, result) in &fetched {
+            let watched = self.watched.get_mut(slot).expect("pending partitions are watched");
+            self.advanced.extend(watched.assumed_offset.is_none().then_some(*slot));
+            watched.assumed_offset = watched.offset_after_all(result);
+        }
+        self.pending.clear();
+        self.is_armed = true;
+        let report = Report { has_advanced: true, ..self.new_report(kind, Some(fetched), spent_ns) };
         send_report(&self.service, self.command.reply_to, self.id, report);
     }
 
+    fn report(&self, kind: ReportKind, fetched: Option<Vec<(Slot, FetchedData)>>, spent_ns: u64) {
+        send_report(&self.service, self.command.reply_to, self.id, self.new_report(kind, fetched, spent_ns));
+    }
+
+    fn new_report(
+        &self,
+        kind: ReportKind,
+        results: Option<Vec<(Slot, FetchedData)>>,
+        spent_ns: u64,
+    ) -> Report {
+        let (core, sequence) = (self.service.context.core, self.command.sequence);
+        Report { core, sequence, kind, results, has_advanced: false, spent_ns }
+    }
+
     fn apply(&mut self, changes: Changes) {
+        for slot in self.advanced.drain(..) {
+            self.watched.entry(slot).and_modify(|watched| watched.assumed_offset = None);
+            self.named.push(slot);
+        }
         for (slot, order) in changes.orders {
             self.watched.entry(slot).and_modify(|watched| watched.order = order);
         }
@@ -120,19 +180,21 @@ impl Watch {
                 self.watched.remove(&slot);
                 continue;
             };
-            let watched =
-                self.watched.entry(slot).or_insert(WatchedPartition { read, order, subscription: None });
+            let new = WatchedPartition { read, order, assumed_offset: None, subscription: None };
+            let watched = self.watched.entry(slot).or_insert(new);
             if watched.read.request.follower.is_some() != read.request.follower.is_some() {
                 watched.subscription = None;
             }
             watched.subscription.iter().for_each(Subscription::arm);
-            (watched.read, watched.order) = (read, order);
+            // Positions only grow, and a change that was held back may have an old one.
+            (watched.read, watched.order) = (read, order.max(watched.order));
             self.named.push(slot);
         }
     }
 
     /// Reads the pending and ready partitions. Also returns the CPU time used, if quotas need it.
     async fn visit(&mut self) -> (Vec<(Slot, FetchedData)>, u64) {
+        self.threshold = None;
         self.ready.drain_into(&mut self.named);
         self.named.extend(self.pending.drain(..).map(|(_, slot)| slot));
         let positioned = |slot| Some((self.watched.get(&slot)?.order, slot));
@@ -163,6 +225,9 @@ impl Watch {
                 *result = loaded;
             }
         }
+        if self.command.counts_bytes {
+            fetched.iter().for_each(|(slot, it)| self.watched[slot].count_after(it));
+        }
         fetched
     }
 
@@ -183,7 +248,8 @@ impl Watch {
         let is_throttled = request
             .follower
             .is_some_and(|it| self.service.throttles.is_throttled(ThrottleSide::Leader, id, it.replica_id));
-        let request = PartitionFetch { is_throttled, may_defer: load.is_none(), ..request };
+        let request =
+            PartitionFetch { offset: watched.offset(), is_throttled, may_defer: load.is_none(), ..request };
         match watched.subscribe(&self.service, &self.ready, slot) {
             Ok(subscription) => pass.read(slot, subscription, request, bytes_max, load).await,
             Err(error) => match self.service.context.owner(id) {
@@ -210,6 +276,25 @@ async fn timed<T>(is_timed: bool, work: impl Future<Output = T>) -> (T, u64) {
 }
 
 impl WatchedPartition {
+    fn offset(&self) -> i64 {
+        self.assumed_offset.unwrap_or(self.read.request.offset)
+    }
+
+    /// Where a consumer continues, if `fetched` is all that it can get until the next notification.
+    fn offset_after_all(&self, fetched: &FetchedData) -> Option<i64> {
+        let end = fetched.end_for(&self.read.request);
+        let is_all = if fetched.bytes > 0 { !fetched.is_limited } else { self.offset() >= end };
+        (is_all && !fetched.is_urgent() && self.read.request.nearer_replica < 0)
+            .then(|| end.max(self.offset()))
+    }
+
+    fn count_after(&self, fetched: &FetchedData) {
+        if let Some((subscription, offset)) = self.subscription.as_ref().zip(self.offset_after_all(fetched)) {
+            let bytes_left = self.read.bytes_max.unwrap_or(0).saturating_sub(fetched.bytes);
+            subscription.count_from(Tally { offset, committed: self.read.request.committed, bytes_left });
+        }
+    }
+
     /// Subscribes to the partition if necessary. It may have been removed or replaced since the last visit.
     fn subscribe(
         &mut self,

@@ -1,8 +1,10 @@
 //! The fetch sessions that are subscribed to a partition, and the only place where they are notified.
 //!
-//! A notification marks the partition ready in each session's list; a fetch visits only what is ready.
+//! A notification marks the partition ready in each session's list; a fetch visits only what is ready. For a
+//! fetch that waits for many bytes, new records are only counted, and wake nobody below a threshold.
 
 use std::cell::{Cell, RefCell};
+use std::ops::Range;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
@@ -11,37 +13,77 @@ use cluster::replication::FollowerFetch;
 use super::Partition;
 use super::read::Reader;
 
+/// A larger step of a partition's offsets is not counted, so that counting it cannot stall the core.
+const COUNTED_BYTES_MAX: usize = 1 << 20;
+
 /// One session's partitions on this core that changed since its last fetch.
 #[derive(Default)]
 pub(crate) struct ReadyList {
     slots: RefCell<Vec<u32>>,
     waker: RefCell<Option<Waker>>,
+    counted_bytes: Cell<usize>,
+    threshold_bytes: Cell<usize>,
+    /// Some change is not reflected in `counted_bytes`.
+    needs_visit: Cell<bool>,
     /// When the session last fetched. That fetch also counts for the partitions that it did not visit.
     pub(crate) fetched_ms: Cell<i64>,
 }
 
 impl ReadyList {
-    /// Moves the ready slots to the end of `slots`.
+    /// Moves the ready slots to the end of `slots`, and resets the count and the threshold.
     pub(crate) fn drain_into(&self, slots: &mut Vec<u32>) {
         slots.append(&mut self.slots.borrow_mut());
+        self.counted_bytes.set(0);
+        self.threshold_bytes.set(0);
+        self.needs_visit.set(false);
     }
 
-    /// Ready if any partition is; otherwise the task is woken by the next notification.
+    /// Changes that are counted make the list ready only once they amount to `bytes`.
+    pub(crate) fn set_threshold(&self, bytes: usize) {
+        self.threshold_bytes.set(bytes);
+    }
+
+    /// The bytes that have become readable since the last call or drain. `None` if only a visit can tell.
+    pub(crate) fn take_count(&self) -> Option<usize> {
+        (!self.needs_visit.get()).then(|| self.counted_bytes.take())
+    }
+
+    /// Ready if any partition is, subject to the threshold; otherwise the task is woken when that changes.
     pub(crate) fn poll_ready(&self, context: &Context<'_>) -> Poll<()> {
-        if !self.slots.borrow().is_empty() {
+        if self.is_ready() {
             return Poll::Ready(());
         }
         *self.waker.borrow_mut() = Some(context.waker().clone());
         Poll::Pending
     }
 
-    fn push(&self, slot: u32) {
-        self.slots.borrow_mut().push(slot);
-        let waker = self.waker.take();
-        if let Some(waker) = waker {
+    fn is_ready(&self) -> bool {
+        (self.needs_visit.get() || self.counted_bytes.get() >= self.threshold_bytes.get())
+            && !self.slots.borrow().is_empty()
+    }
+
+    fn record_change(&self, new_slot: Option<u32>, counted_bytes: Option<usize>) {
+        self.slots.borrow_mut().extend(new_slot);
+        match counted_bytes {
+            Some(bytes) => self.counted_bytes.update(|it| it + bytes),
+            None => self.needs_visit.set(true),
+        }
+        if self.is_ready()
+            && let Some(waker) = self.waker.take()
+        {
             waker.wake();
         }
     }
+}
+
+/// How far a consumer's records have been read or counted.
+#[derive(Clone, Copy)]
+pub(crate) struct Tally {
+    pub(crate) offset: i64,
+    /// Whether the isolation level is `read_committed`.
+    pub(crate) committed: bool,
+    /// What is left of the fetch's limit for the partition.
+    pub(crate) bytes_left: usize,
 }
 
 /// A session's subscription to one partition. Dropping it unsubscribes.
@@ -58,6 +100,7 @@ struct Subscriber {
     is_armed: Cell<bool>,
     /// The position of a follower that was caught up when the partition was last visited.
     caught_up: Cell<Option<FollowerFetch>>,
+    tally: Cell<Option<Tally>>,
     /// This subscriber's index in [`Subscribers::list`].
     position: Cell<usize>,
 }
@@ -71,6 +114,12 @@ impl Subscription {
     pub(crate) fn arm(&self) {
         self.partition.credit(&self.subscriber);
         self.subscriber.is_armed.set(true);
+        self.subscriber.tally.set(None);
+    }
+
+    /// Counts further records instead of asking for a visit, unless the partition has changed since its read.
+    pub(crate) fn count_from(&self, tally: Tally) {
+        self.subscriber.tally.set(self.subscriber.is_armed.get().then_some(tally));
     }
 
     /// Until the next notification, every fetch of the session proves that this follower is caught up.
@@ -127,6 +176,31 @@ struct Offsets {
     share_end: i64,
 }
 
+/// A change that has only made more records readable.
+struct Growth {
+    high_watermark: i64,
+    last_stable_offset: i64,
+    /// The size of the offsets that were last measured for each isolation level, which subscribers share.
+    measured: [(Range<i64>, Option<usize>); 2],
+}
+
+impl Growth {
+    /// Returns the new bytes and the tally after them. `None` if they exceed its limit or are not in memory.
+    fn count(&mut self, partition: &Partition, tally: Tally) -> Option<(usize, Tally)> {
+        let end = if tally.committed { self.last_stable_offset } else { self.high_watermark };
+        if end == tally.offset {
+            return Some((0, tally));
+        }
+        let measured = &mut self.measured[usize::from(tally.committed)];
+        if measured.0 != (tally.offset..end) {
+            let slices = partition.log()?.read_recent(tally.offset, COUNTED_BYTES_MAX, end, false);
+            *measured = (tally.offset..end, slices.filter(|it| it.next_offset == end).map(|it| it.bytes));
+        }
+        let bytes = measured.1?;
+        Some((bytes, Tally { offset: end, bytes_left: tally.bytes_left.checked_sub(bytes)?, ..tally }))
+    }
+}
+
 impl Partition {
     /// Lists `slot` in `ready` at the first change after each [`Subscription::arm`].
     pub(crate) fn subscribe(
@@ -145,6 +219,7 @@ impl Partition {
             is_follower,
             is_armed: Cell::new(false),
             caught_up: Cell::new(None),
+            tally: Cell::new(None),
             position: Cell::new(list.len()),
         });
         list.push(subscriber.clone());
@@ -165,7 +240,10 @@ impl Partition {
         let Some(now) = self.offsets() else { return };
         let before = self.subscribers.offsets.replace(now);
         if before != now {
-            self.notify(before.reported != now.reported || before.share_end != now.share_end);
+            let [start_offset, high_watermark, last_stable_offset] = now.reported;
+            let growth = Growth { high_watermark, last_stable_offset, measured: Default::default() };
+            let growth = (start_offset == before.reported[0]).then_some(growth);
+            self.notify(before.reported != now.reported || before.share_end != now.share_end, growth);
         }
     }
 
@@ -173,12 +251,12 @@ impl Partition {
     pub(crate) fn notify_all(&self) {
         self.subscribers.is_checked.set(false);
         self.subscribers.offsets.set(self.offsets().unwrap_or_default());
-        self.notify(true);
+        self.notify(true, None);
     }
 
     /// Call when a read of remote records has finished.
     pub(crate) fn notify_download(&self) {
-        self.notify(true);
+        self.notify(true, None);
     }
 
     fn offsets(&self) -> Option<Offsets> {
@@ -191,11 +269,16 @@ impl Partition {
         })
     }
 
-    fn notify(&self, includes_consumers: bool) {
-        for subscriber in self.subscribers.list.borrow().iter() {
-            if (includes_consumers || subscriber.is_follower) && subscriber.is_armed.replace(false) {
+    fn notify(&self, includes_consumers: bool, mut growth: Option<Growth>) {
+        for subscriber in
+            self.subscribers.list.borrow().iter().filter(|it| includes_consumers || it.is_follower)
+        {
+            let (was_armed, tally) = (subscriber.is_armed.replace(false), subscriber.tally.get());
+            if was_armed || tally.is_some() {
+                let (bytes, tally) = tally.and_then(|it| growth.as_mut()?.count(self, it)).unzip();
+                subscriber.tally.set(tally);
                 self.credit(subscriber);
-                subscriber.ready.push(subscriber.slot);
+                subscriber.ready.record_change(was_armed.then_some(subscriber.slot), bytes);
             }
         }
     }

@@ -15,6 +15,8 @@ use test_support::seeds::seeds;
 use super::*;
 use crate::clients::topic;
 
+mod waits;
+
 #[global_allocator]
 static ALLOCATOR: CountingAllocator = CountingAllocator;
 
@@ -105,6 +107,7 @@ struct Session {
     request: FetchRequest,
     /// The partitions that the next request lists.
     changed: Vec<TopicPartition>,
+    partition_max_bytes: i32,
     offsets: BTreeMap<TopicPartition, i64>,
     high_watermarks: BTreeMap<TopicPartition, i64>,
 }
@@ -121,7 +124,14 @@ impl Session {
         let session_epoch = if has_session { 0 } else { -1 };
         let request = FetchRequest { replica_id, session_epoch, min_bytes: 1, ..Default::default() };
         let changed = offsets.keys().copied().collect();
-        Self { connection: Connection::new(run), request, changed, offsets, high_watermarks: BTreeMap::new() }
+        Self {
+            connection: Connection::new(run),
+            request,
+            changed,
+            partition_max_bytes: 1 << 20,
+            offsets,
+            high_watermarks: BTreeMap::new(),
+        }
     }
 
     fn send(&mut self, run: &Run, max_wait_ms: i32) {
@@ -131,7 +141,7 @@ impl Session {
         let partition = |topic_partition: &TopicPartition| FetchPartition {
             partition: topic_partition.1,
             fetch_offset: self.offsets[topic_partition],
-            partition_max_bytes: 1 << 20,
+            partition_max_bytes: self.partition_max_bytes,
             ..Default::default()
         };
         let topic = |of: &[TopicPartition]| FetchTopic {
