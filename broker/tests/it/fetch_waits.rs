@@ -153,12 +153,11 @@ fn a_waiting_fetch_sends_no_messages_to_an_idle_core() {
         (0..ROUNDS).for_each(|_| round(index));
         broker.core_hops() - before
     };
-    // One partition is on the consumer's core and the other on the producer's. So each round costs one hop,
-    // either for producing or for fetching.
+    // One partition is on the consumer's core and the other on the producer's. A round of the former costs one
+    // hop for producing. One of the latter costs at most one for fetching, and none if the fetch comes first.
     let (first, second) = (hops(0, &mut round), hops(1, &mut round));
-    for hops in [first, second] {
-        assert!((ROUNDS..=ROUNDS + 4).contains(&hops), "{first} and {second} hops in {ROUNDS} rounds each");
-    }
+    let hops_max = first.max(second);
+    assert!((ROUNDS..=ROUNDS + 4).contains(&hops_max), "{first} and {second} hops in {ROUNDS} rounds each");
 }
 
 #[test]

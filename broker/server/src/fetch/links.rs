@@ -136,8 +136,8 @@ impl Links {
     }
 
     /// The threshold for the pending watches, and whether those that already count need it too, because the
-    /// missing bytes could otherwise arrive unreported. The steps add up to half of these, so they are renewed
-    /// only a logarithmic number of times. Idle watches report their first record anyway.
+    /// missing bytes could otherwise arrive unreported. The steps add up to half of these, so they are
+    /// renewed only a logarithmic number of times. Idle watches report their first record anyway.
     pub(super) fn threshold(&self, missing_bytes: usize) -> (Threshold, bool) {
         let active = || self.0.iter().filter(|it| it.partitions > 0 && it.state != LinkState::Idle);
         let step_bytes = match active().count() {

@@ -138,8 +138,8 @@ impl Helpers {
         }
     }
 
-    /// Runs `check` until its limit is high enough, in `unusual_pool` if that is unusually high. Returns `None`
-    /// if `check` does, or if a wait for memory ends by `stop` or by the batch's timeout.
+    /// Runs `check` until its limit is high enough, in `unusual_pool` if that is unusually high. Returns
+    /// `None` if `check` does, or if a wait for memory ends by `stop` or by the batch's timeout.
     pub(super) async fn run<T: Send + 'static, C>(
         &self,
         batch: &DeferredBatch<'_>,
