@@ -90,7 +90,9 @@ pub fn compress(codec: Codec, level: Option<i32>, input: &[u8], out: &mut Vec<u8
 pub fn decompress(codec: Codec, input: &[u8], cap_bytes: usize) -> Result<Vec<u8>, DecompressError> {
     let mut decompressor = Decompressor::new();
     decompressor.fill(codec, input, cap_bytes)?;
-    Ok(decompressor.out)
+    let Output { mut buffer, len } = decompressor.out;
+    buffer.truncate(len);
+    Ok(buffer)
 }
 
 /// Returns a streaming decompressor. Snappy is decompressed all at once, since its output is at most a small
@@ -108,14 +110,36 @@ pub(super) fn stream_decoder(codec: Codec, input: &[u8]) -> Result<Box<dyn Read 
 /// A decompressor that reuses its memory across inputs. One per core is enough.
 #[derive(Default)]
 pub struct Decompressor {
-    out: Vec<u8>,
+    out: Output,
     zstandard: Option<zstandard::Context>,
+}
+
+/// The buffer keeps its length across inputs, so that decoders which write to a slice need not zero it first.
+#[derive(Default)]
+struct Output {
+    buffer: Vec<u8>,
+    len: usize,
+}
+
+impl Output {
+    /// The next `bytes` after the output, with arbitrary content.
+    fn spare(&mut self, bytes: usize) -> &mut [u8] {
+        self.buffer.resize(self.buffer.len().max(self.len + bytes), 0);
+        &mut self.buffer[self.len..][..bytes]
+    }
+
+    fn extend(&mut self, bytes: &[u8]) {
+        self.spare(bytes.len()).copy_from_slice(bytes);
+        self.len += bytes.len();
+    }
 }
 
 /// A larger output buffer is shrunk to this size before the next input.
 const OUT_BYTES_KEPT: usize = 4 * 1024 * 1024;
 /// The initial estimate of gzip's expansion ratio.
 const GZIP_EXPANSION: usize = 4;
+/// Limits how much more memory is touched than the output needs.
+const GZIP_STEP_BYTES: usize = 256 * 1024;
 
 impl Decompressor {
     pub fn new() -> Self {
@@ -134,16 +158,17 @@ impl Decompressor {
             return Ok(input);
         }
         self.fill(codec, input, cap_bytes)?;
-        Ok(&self.out)
+        Ok(&self.out.buffer[..self.out.len])
     }
 
     fn fill(&mut self, codec: Codec, input: &[u8], cap_bytes: usize) -> Result<(), DecompressError> {
-        self.out.clear();
-        self.out.shrink_to(OUT_BYTES_KEPT);
+        self.out.len = 0;
+        self.out.buffer.truncate(OUT_BYTES_KEPT);
+        self.out.buffer.shrink_to(OUT_BYTES_KEPT);
         match codec {
             Codec::None if input.len() > cap_bytes => Err(DecompressError::TooLarge { cap_bytes }),
             Codec::None => {
-                self.out.extend_from_slice(input);
+                self.out.extend(input);
                 Ok(())
             }
             Codec::Gzip => gzip_decompress(input, cap_bytes, &mut self.out),
@@ -151,7 +176,9 @@ impl Decompressor {
             Codec::Lz4 => lz4::decompress(input, cap_bytes, &mut self.out),
             Codec::Zstd => {
                 let context = self.zstandard.get_or_insert_default();
-                zstandard::decompress(context, input, cap_bytes, &mut self.out)
+                zstandard::decompress(context, input, cap_bytes, &mut self.out.buffer)?;
+                self.out.len = self.out.buffer.len();
+                Ok(())
             }
         }
     }
@@ -159,7 +186,7 @@ impl Decompressor {
 
 impl fmt::Debug for Decompressor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Decompressor").field("capacity", &self.out.capacity()).finish_non_exhaustive()
+        f.debug_struct("Decompressor").field("capacity", &self.out.buffer.capacity()).finish_non_exhaustive()
     }
 }
 
@@ -172,20 +199,22 @@ fn gzip_compress(level: Option<i32>, input: &[u8], out: &mut Vec<u8>) {
     encoder.write_all(input).and_then(|()| encoder.try_finish()).expect("writing to a Vec cannot fail");
 }
 
-fn gzip_decompress(input: &[u8], cap_bytes: usize, out: &mut Vec<u8>) -> Result<(), DecompressError> {
+fn gzip_decompress(input: &[u8], cap_bytes: usize, out: &mut Output) -> Result<(), DecompressError> {
     let mut decoder = flate2::bufread::MultiGzDecoder::new(input);
     let expected = input.len().saturating_mul(GZIP_EXPANSION).max(1);
     loop {
         // Read up to one byte past the limit, to detect output that exceeds it.
-        let step = out.len().max(expected).min(cap_bytes.saturating_add(1) - out.len());
-        out.reserve_exact(step);
-        let read = decoder.by_ref().take(step as u64).read_to_end(out);
-        let read_bytes = read.map_err(|_| DecompressError::Corrupt(Codec::Gzip))?;
-        if out.len() > cap_bytes {
-            return Err(DecompressError::TooLarge { cap_bytes });
+        let bytes_left = cap_bytes.saturating_add(1) - out.len;
+        if out.len == out.buffer.capacity() {
+            out.buffer.reserve_exact(out.len.max(expected).min(bytes_left));
         }
-        if read_bytes < step {
-            return Ok(());
+        let step = (out.buffer.capacity() - out.len).min(bytes_left).min(GZIP_STEP_BYTES);
+        match decoder.read(out.spare(step)).map_err(|_| DecompressError::Corrupt(Codec::Gzip))? {
+            0 => return Ok(()),
+            bytes => out.len += bytes,
+        }
+        if out.len > cap_bytes {
+            return Err(DecompressError::TooLarge { cap_bytes });
         }
     }
 }

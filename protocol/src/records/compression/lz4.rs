@@ -6,7 +6,7 @@ use lz4_flex::block::{
 };
 use lz4_flex::frame::FrameDecoder;
 
-use super::{Codec, DecompressError};
+use super::{Codec, DecompressError, Output};
 
 const MAGIC: [u8; 4] = 0x184d_2204u32.to_le_bytes();
 const VERSION: u8 = 0x40;
@@ -50,7 +50,7 @@ pub(super) fn compress(input: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(&[0; 4]);
 }
 
-pub(super) fn decompress(input: &[u8], cap_bytes: usize, out: &mut Vec<u8>) -> Result<(), DecompressError> {
+pub(super) fn decompress(input: &[u8], cap_bytes: usize, out: &mut Output) -> Result<(), DecompressError> {
     let (header, mut rest) = header(input).ok_or(CORRUPT)?;
     loop {
         let size = take_u32(&mut rest).ok_or(CORRUPT)?;
@@ -69,10 +69,10 @@ pub(super) fn decompress(input: &[u8], cap_bytes: usize, out: &mut Vec<u8>) -> R
         }
         if size & NOT_COMPRESSED == 0 {
             decompress_block(block, header.block_bytes_max, cap_bytes, out)?;
-        } else if block.len() > cap_bytes - out.len() {
+        } else if block.len() > cap_bytes - out.len {
             return Err(DecompressError::TooLarge { cap_bytes });
         } else {
-            out.extend_from_slice(block);
+            out.extend(block);
         }
     }
 }
@@ -120,15 +120,13 @@ fn decompress_block(
     block: &[u8],
     block_bytes_max: usize,
     cap_bytes: usize,
-    out: &mut Vec<u8>,
+    out: &mut Output,
 ) -> Result<(), DecompressError> {
-    let at = out.len();
     let output_max = block_bytes_max.min(block.len() * EXPANSION_MAX + EXPANSION_BASE);
-    let capacity = output_max.min(cap_bytes - at);
-    out.resize(at + capacity, 0);
-    match decompress_into(block, &mut out[at..]) {
+    let capacity = output_max.min(cap_bytes - out.len);
+    match decompress_into(block, out.spare(capacity)) {
         Ok(len) => {
-            out.truncate(at + len);
+            out.len += len;
             Ok(())
         }
         Err(BlockError::OutputTooSmall { .. }) if capacity < output_max => {

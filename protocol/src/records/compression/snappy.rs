@@ -3,7 +3,7 @@
 
 use snap::raw::{Decoder, Encoder, decompress_len, max_compress_len};
 
-use super::{Codec, DecompressError};
+use super::{Codec, DecompressError, Output};
 
 /// Magic, version 1, minimum compatible version 1.
 const HEADER: [u8; 16] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0, 0, 0, 0, 1, 0, 0, 0, 1];
@@ -27,7 +27,7 @@ pub(super) fn compress(input: &[u8], out: &mut Vec<u8>) {
     }
 }
 
-pub(super) fn decompress(input: &[u8], cap_bytes: usize, out: &mut Vec<u8>) -> Result<(), DecompressError> {
+pub(super) fn decompress(input: &[u8], cap_bytes: usize, out: &mut Output) -> Result<(), DecompressError> {
     let Some(mut rest) = after_header(input) else { return block(input, cap_bytes, out) };
     while !rest.is_empty() {
         // The input may be several concatenated streams.
@@ -47,17 +47,16 @@ fn after_header(bytes: &[u8]) -> Option<&[u8]> {
     bytes.starts_with(&HEADER[..MAGIC_BYTES]).then(|| bytes.get(HEADER.len()..)).flatten()
 }
 
-fn block(bytes: &[u8], cap_bytes: usize, out: &mut Vec<u8>) -> Result<(), DecompressError> {
+fn block(bytes: &[u8], cap_bytes: usize, out: &mut Output) -> Result<(), DecompressError> {
     let len = decompress_len(bytes).map_err(|_| CORRUPT)?;
     if len > bytes.len().saturating_mul(EXPANSION_MAX) {
         return Err(CORRUPT);
     }
-    if len > cap_bytes - out.len() {
+    if len > cap_bytes - out.len {
         return Err(DecompressError::TooLarge { cap_bytes });
     }
-    let at = out.len();
-    out.resize(at + len, 0);
-    Decoder::new().decompress(bytes, &mut out[at..]).map(drop).map_err(|_| CORRUPT)
+    out.len += Decoder::new().decompress(bytes, out.spare(len)).map_err(|_| CORRUPT)?;
+    Ok(())
 }
 
 #[cfg(test)]
