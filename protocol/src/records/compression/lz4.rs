@@ -1,12 +1,12 @@
 //! LZ4 frames as Kafka accepts them: independent blocks, a correct header checksum and no dictionary.
 
-use lz4_flex::block::{
-    CompressTable, DecompressError as BlockError, compress_into_with_table, decompress_into,
-    get_maximum_output_size,
-};
+mod block;
+
+use lz4_flex::block::{CompressTable, compress_into_with_table, get_maximum_output_size};
 use lz4_flex::frame::FrameDecoder;
 
 use super::{Codec, DecompressError, Output};
+use block::BlockError;
 
 const MAGIC: [u8; 4] = 0x184d_2204u32.to_le_bytes();
 const VERSION: u8 = 0x40;
@@ -124,12 +124,12 @@ fn decompress_block(
 ) -> Result<(), DecompressError> {
     let output_max = block_bytes_max.min(block.len() * EXPANSION_MAX + EXPANSION_BASE);
     let capacity = output_max.min(cap_bytes - out.len);
-    match decompress_into(block, out.spare(capacity)) {
+    match block::decode(block, out.spare(capacity)) {
         Ok(len) => {
             out.len += len;
             Ok(())
         }
-        Err(BlockError::OutputTooSmall { .. }) if capacity < output_max => {
+        Err(BlockError::OutputTooSmall) if capacity < output_max => {
             Err(DecompressError::TooLarge { cap_bytes })
         }
         Err(_) => Err(CORRUPT),
