@@ -17,6 +17,7 @@ mod random_compaction;
 mod random_operations;
 mod read_costs;
 mod retention;
+mod stored_catalogue;
 mod support;
 mod tiering;
 mod torn_tail;
