@@ -131,6 +131,7 @@ impl Maintenance {
     pub(crate) async fn load_catalogues(
         self: &Rc<Self>,
         shutdowns: Vec<LastShutdown>,
+        gathered: &[usize],
         epochs: Epochs,
     ) -> Result<(), Error> {
         for (dir, shutdown) in shutdowns.into_iter().enumerate() {
@@ -144,7 +145,14 @@ impl Maintenance {
                     own.listed = decoded.entries.iter().map(PartitionId::of_entry).collect();
                 }
             }
-            let known = MergedCatalogue::merge(files, epochs.millstream_since);
+            let log_dir = &self.partitions.log_dirs[dir];
+            let known = if gathered.contains(&dir) && !shutdown.was_clean {
+                // A full disk may have had no room for the gathered file, and only this ranks legacy files.
+                drop(files);
+                catalogue::read_all(&*log_dir.disk, log_dir.id(), epochs.millstream_since).await?
+            } else {
+                MergedCatalogue::merge(files, epochs.millstream_since)
+            };
             for (file, corruption) in &known.unusable {
                 tracing::warn!(
                     file,
@@ -172,7 +180,6 @@ impl Maintenance {
             join_all(loading).await;
             // The first catalogue also marks the directory as used; see `cluster::data_dirs`.
             if known.cores.is_empty() {
-                let log_dir = &self.partitions.log_dirs[dir];
                 log_dir.catalogue.invalidate_file();
                 log_dir.catalogue.save(&*log_dir.disk, log_dir.id()).await?;
             }
