@@ -2,6 +2,7 @@
 //!
 //! - The file [`WRITE_CACHING`] is durable before the first batch is cached, and stays until the last one is
 //!   durable. A log that finds the file may therefore have lost acknowledged records.
+//! - A log that has been idle *rests*: it removes the file, and caches nothing until that is durable again.
 //! - A cached batch is readable, and is never rolled back.
 //! - Nothing is cached beyond the [`CacheLimits`], or while a transaction's batch or marker is pending.
 
@@ -12,6 +13,11 @@ use super::{Log, State};
 use crate::Error;
 use crate::checkpoint::write_atomically;
 use crate::format::WRITE_CACHING;
+
+/// How long a log is idle before its first rest.
+const IDLE_NS_MIN: u64 = 30_000_000_000;
+/// A log learns to keep its marker through pauses of up to an hour. Longer ones cause little work.
+const PAUSE_NS_MAX: u64 = 3_600_000_000_000;
 
 /// The most that a log may have acknowledged and not made durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,6 +68,33 @@ impl WriteCache<'_> {
     /// Lets maintenance remove the marker file once the cached batches are durable.
     pub fn disable(self) {
         self.update(|it| it.is_enabled = false);
+    }
+
+    /// Whether the log has a marker file that it has not needed for a while.
+    #[doc(hidden)]
+    pub fn is_idle(self, now_ns: u64) -> bool {
+        let state = self.0.state.borrow();
+        CacheState::of(&state).is_some_and(|it| it.is_idle(now_ns)) && state.fence.is_none()
+    }
+
+    /// Lets maintenance remove the marker file if the log is idle, so that a crash reports no loss.
+    #[doc(hidden)]
+    pub fn rest_if_idle(self, now_ns: u64) {
+        if self.is_idle(now_ns) {
+            self.update(|it| it.phase = Phase::Resting);
+        }
+    }
+
+    /// Call after an append. Returns true once per rest, and the caller must then call [`Self::wake`].
+    #[doc(hidden)]
+    pub fn start_waking(self, now_ns: u64) -> bool {
+        self.update(|it| it.start_waking(now_ns))
+    }
+
+    /// Lets maintenance write the marker file again.
+    #[doc(hidden)]
+    pub fn wake(self) {
+        self.update(|it| it.phase = Phase::Awake);
     }
 
     /// Whether an earlier run may have lost cached batches. Known after [`Log::replay_leftover`] or
@@ -123,6 +156,20 @@ pub(super) struct CacheState {
     /// Flushes continue until the log is durable up to this offset.
     due_offset: i64,
     has_timer: bool,
+    phase: Phase,
+    /// The time of the last append, other than during a rest.
+    used_ns: u64,
+    /// The last pause between appends for which the log rested in vain.
+    pause_ns: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Phase {
+    #[default]
+    Awake,
+    Resting,
+    /// The log is in use again, and waits for its turn to write the marker.
+    Waking,
 }
 
 /// What the log knows of the file [`WRITE_CACHING`].
@@ -182,9 +229,13 @@ impl CacheState {
             // Any earlier batch may belong to a transaction.
             self.barrier_offset = end_offset;
         }
+        if self.phase != Phase::Resting {
+            self.used_ns = now_ns;
+        }
         let records = end_offset - durable_offset;
         let age_ns = self.admissions.front().map_or(0, |oldest| now_ns.saturating_sub(oldest.at_ns));
         let is_admitted = self.marker == Marker::Durable
+            && self.phase == Phase::Awake
             && self.barrier_offset <= durable_offset
             && age_ns < limits.age_ns
             && bytes <= limits.bytes
@@ -200,8 +251,26 @@ impl CacheState {
         is_admitted
     }
 
+    fn is_idle(&self, now_ns: u64) -> bool {
+        (self.marker, self.phase) == (Marker::Durable, Phase::Awake)
+            && self.admissions.is_empty()
+            && now_ns.saturating_sub(self.used_ns) >= IDLE_NS_MIN.max(2 * self.pause_ns)
+    }
+
+    fn start_waking(&mut self, now_ns: u64) -> bool {
+        if self.phase != Phase::Resting {
+            return false;
+        }
+        let pause_ns = now_ns.saturating_sub(self.used_ns);
+        if pause_ns <= PAUSE_NS_MAX {
+            self.pause_ns = pause_ns;
+        }
+        (self.phase, self.used_ns) = (Phase::Waking, now_ns);
+        true
+    }
+
     fn next_marker(&self) -> Option<Marker> {
-        let is_needed = self.is_enabled || !self.admissions.is_empty();
+        let is_needed = (self.is_enabled && self.phase == Phase::Awake) || !self.admissions.is_empty();
         match (self.marker, is_needed) {
             (Marker::Unseen | Marker::Uncertain | Marker::Removed, true) => Some(Marker::Durable),
             (Marker::Uncertain | Marker::Durable, false) => Some(Marker::Removed),

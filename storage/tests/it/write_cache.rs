@@ -10,6 +10,7 @@ use storage::log::{CacheLimits, Log, LogConfig};
 use crate::support::world::{NOW_MS, World, batch, of_producer, stamp};
 
 const LIMITS: CacheLimits = CacheLimits { age_ns: 100, bytes: 200_000, records: 10 };
+const SECOND: u64 = 1_000_000_000;
 const MARKER: &str = "topic-3/millstream-write-caching";
 
 fn admit(log: &Log, batch: &[u8], now_ns: u64) -> bool {
@@ -107,4 +108,55 @@ fn nothing_is_cached_without_a_durable_marker() {
         assert!(!admit(&log, &batch(1, 10, 0), 0));
         world.settle(&log);
     }
+}
+
+/// Returns whether the log has given up its marker.
+fn rests(world: &World, log: &Rc<Log>, now_ns: u64) -> bool {
+    log.write_cache().rest_if_idle(now_ns);
+    world.settle(log);
+    world.disk.contents(MARKER).is_none()
+}
+
+#[test]
+fn an_idle_log_gives_up_its_marker_and_caches_nothing_until_it_is_back() {
+    let world = World::new(1);
+    let log = caching_log(&world);
+    assert!(admit(&log, &batch(1, 10, 0), 0));
+    assert!(!log.write_cache().is_idle(40 * SECOND), "a batch is not durable");
+    world.settle(&log);
+    assert_eq!([29, 30].map(|seconds| rests(&world, &log, seconds * SECOND)), [false, true]);
+    for is_first in [true, false] {
+        assert!(!admit(&log, &batch(1, 10, 0), 40 * SECOND));
+        assert_eq!(log.write_cache().start_waking(40 * SECOND), is_first);
+        assert!(rests(&world, &log, 40 * SECOND));
+    }
+    log.write_cache().wake();
+    assert!(!admit(&log, &batch(1, 10, 0), 40 * SECOND));
+    world.settle(&log);
+    assert!(world.disk.is_durable(MARKER) && admit(&log, &batch(1, 10, 0), 40 * SECOND));
+}
+
+#[test]
+fn a_log_with_regular_pauses_rests_once_unless_they_are_long() {
+    for (pause_seconds, expected) in [(20, 0), (60, 1), (3600, 1), (50_000, 5)] {
+        let world = World::new(1);
+        let (log, mut count) = (caching_log(&world), 0);
+        for now_ns in (1..=5).map(|round| round * pause_seconds * SECOND) {
+            count += usize::from(rests(&world, &log, now_ns));
+            if !admit(&log, &batch(1, 10, 0), now_ns) && log.write_cache().start_waking(now_ns) {
+                log.write_cache().wake();
+            }
+            world.settle(&log);
+        }
+        assert_eq!(count, expected, "pauses of {pause_seconds} s");
+    }
+}
+
+#[test]
+fn the_marker_of_a_crash_outlasts_any_idle_time() {
+    let world = World::new(1);
+    drop(caching_log(&world));
+    let log = world.open(None);
+    world.executor.block_on(log.check_files()).unwrap();
+    assert!(!rests(&world, &log, 1000 * SECOND) && log.write_cache().may_have_lost());
 }

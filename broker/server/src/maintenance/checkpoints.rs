@@ -31,6 +31,8 @@ const INTERVAL_PER_LOG: Duration = Duration::from_millis(1);
 const URGENT_INTERVAL: Duration = Duration::from_millis(200);
 /// How long the application of metadata waits for a disk. It then continues without it.
 pub(crate) const METADATA_WAIT_MAX: Duration = Duration::from_secs(5);
+/// How long idle write caches may delay the next checkpoint. The others have their turn after that.
+const RESTING_TIME_MAX: Duration = Duration::from_secs(1);
 const DELETION_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Maintenance {
@@ -52,14 +54,31 @@ impl Maintenance {
             if log_dir.catalogue.take_urgency() || is_due {
                 checkpointed_ns = host().now_ns();
                 // A follower has stale checkpoints rewritten before it fetches, but a leader does not fetch.
-                let mut is_any_stale = false;
-                self.partitions.scan(&mut |it| is_any_stale |= it.history.has_stale_checkpoints()).await;
+                let (mut is_any_stale, mut idle) = (false, Vec::new());
+                let mut visit = |partition: &Rc<Partition>| {
+                    is_any_stale |= partition.history.has_stale_checkpoints();
+                    if partition.is_stored_in(&log_dir) && partition.has_idle_write_cache(checkpointed_ns) {
+                        idle.push(partition.clone());
+                    }
+                };
+                self.partitions.scan(&mut visit).await;
                 if is_any_stale {
                     self.save_stale_checkpoints();
                 }
                 // A failure only makes the next startup slower, and has been logged.
                 let _ = self.checkpoint(&log_dir).await;
+                self.rest_write_caches(idle).await;
             }
+        }
+    }
+
+    /// One at a time, because all partitions of a topic tend to become idle together.
+    async fn rest_write_caches(&self, idle: Vec<Rc<Partition>>) {
+        let deadline_ns = host().now_ns() + RESTING_TIME_MAX.as_nanos() as u64;
+        for partition in
+            idle.iter().take_while(|_| host().now_ns() < deadline_ns && !self.context.is_closing())
+        {
+            partition.rest_write_cache().await;
         }
     }
 

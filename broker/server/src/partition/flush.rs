@@ -9,7 +9,7 @@ use storage::disk::Class;
 use storage::group_commit::FlushObserver;
 use storage::log::{Flushed, Log};
 
-use super::Partition;
+use super::{Partition, maintenance_report};
 
 impl Partition {
     /// Schedules everything appended to become durable. Followers replicate it meanwhile: their waiting
@@ -19,6 +19,9 @@ impl Partition {
         // A replica that catches up fetches old records, whose other copies a reassignment then deletes.
         let limits = limits.filter(|_| self.is_isr_member());
         let Some(limits) = limits.filter(|limits| cache.admit(*limits, host().now_ns())) else {
+            if limits.is_some() && cache.start_waking(host().now_ns()) {
+                host().spawn(Class::Background, Box::pin(self.clone().resume_caching(log.clone())));
+            }
             self.schedule_flush(log);
             return self.notify_offsets();
         };
@@ -53,6 +56,33 @@ impl Partition {
         }
         if cache.is_marker_stale() {
             self.maintain(log);
+        }
+    }
+
+    pub(crate) fn has_idle_write_cache(&self, now_ns: u64) -> bool {
+        self.log().is_some_and(|log| log.write_cache().is_idle(now_ns))
+    }
+
+    /// Removes the marker of an idle write cache. No other replica relies on it: each marker stands for its
+    /// own replica's acknowledgements, and all of this one's are durable.
+    pub(crate) async fn rest_write_cache(&self) {
+        let Some(log) = self.log() else { return };
+        log.write_cache().rest_if_idle(host().now_ns());
+        self.save_cache_marker(&log).await;
+    }
+
+    /// Appends do not wait for this, but for their fsync.
+    async fn resume_caching(self: Rc<Self>, log: Rc<Log>) {
+        let log_dir = self.log_dir();
+        let _turn = log_dir.cache_marker_turn.acquire().await;
+        log.write_cache().wake();
+        self.save_cache_marker(&log).await;
+    }
+
+    async fn save_cache_marker(&self, log: &Rc<Log>) {
+        if !self.is_log_replaced(log) {
+            log.maintain().await;
+            maintenance_report::report(log);
         }
     }
 

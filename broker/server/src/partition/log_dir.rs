@@ -13,6 +13,7 @@ use storage::cache::TailCache;
 use storage::catalogue::Entry;
 use storage::disk::{Disk, LocalFuture};
 use storage::log::{Durability, Log, LogIdentity};
+use tokio::sync::Semaphore;
 
 use super::Partition;
 use super::remote::TierHooks;
@@ -80,6 +81,8 @@ pub(crate) struct LogDir {
     pub(crate) checkpoints: Checkpoints,
     pub(crate) health: DiskHealth,
     pub(crate) commit_logs: CommitLogs,
+    /// Logs that resume write caching write their markers one at a time.
+    pub(super) cache_marker_turn: Semaphore,
     producer_expiry_ms: Cell<i64>,
     pub(crate) durability: Durability,
     pub(crate) metrics: Rc<Metrics>,
@@ -116,6 +119,7 @@ impl LogDir {
             checkpoints: Checkpoints::default(),
             health: DiskHealth::new(watch),
             commit_logs: CommitLogs::new(leftovers.clone()),
+            cache_marker_turn: Semaphore::new(1),
             producer_expiry_ms: Cell::new(config.dynamic.producer_id_expiration_ms),
             durability: match config.durability {
                 config::Durability::Synced => Durability::Synced,

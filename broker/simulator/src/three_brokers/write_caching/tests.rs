@@ -77,6 +77,23 @@ fn crashed_replicas_count_as_incomplete_until_they_are_in_sync_again() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn idle_replicas_are_intact_after_a_crash() {
+    let mut run = warm_cluster(3);
+    let markers_after = |run: &Run, seconds| {
+        run.world.run_for(Duration::from_secs(seconds));
+        markers(run)
+    };
+    assert_eq!([20, 20].map(|seconds| markers_after(&run, seconds)), [3, 0]);
+    assert_eq!(produce(&run, CACHED, 1), 1);
+    assert_eq!([1, 60, 30].map(|seconds| markers_after(&run, seconds)), [3, 3, 0]);
+    run.nodes.iter_mut().for_each(|node| node.crash(Crash::PowerLoss));
+    (0..2).for_each(|at| run.start(at));
+    assert_eq!(markers_after(&run, 20), 0);
+    assert_ne!(run.metadata().first_partition(CACHED).unwrap().leader, NO_LEADER);
+}
+
+#[test]
 fn a_replica_starts_caching_only_in_the_isr() {
     let mut run = start_cluster(World::new(1, false), 3);
     create(&run, CACHED, 1, &[CACHING]);
