@@ -3,6 +3,7 @@
 use std::io;
 use std::rc::Rc;
 
+use bytes::Bytes;
 use protocol::records::batch::{HEADER_BYTES, NO_TIMESTAMP};
 
 use crate::Error;
@@ -40,6 +41,30 @@ pub(crate) struct ScanResult {
     pub(crate) indexes: Indexes,
     /// Why the scan stopped, unless it reached the end of the range.
     pub(crate) stop: Option<String>,
+    pub(super) last_read: LastRead,
+}
+
+/// What a scan read last. That is the end of the batches, which recovery looks at several times.
+#[derive(Default)]
+pub(super) struct LastRead {
+    start: u32,
+    bytes: Bytes,
+}
+
+impl LastRead {
+    /// What it has from `position` on, up to `bytes_max`.
+    pub(super) fn part(&self, position: u32, bytes_max: usize) -> &[u8] {
+        let rest = position.checked_sub(self.start).and_then(|at| self.bytes.get(at as usize..));
+        rest.map_or(&[], |rest| &rest[..rest.len().min(bytes_max)])
+    }
+
+    /// Reads from `file` unless it has all the bytes.
+    pub(super) async fn read(&self, file: &dyn File, position: u32, bytes: usize) -> io::Result<Bytes> {
+        match self.part(position, bytes) {
+            part if part.len() == bytes => Ok(self.bytes.slice_ref(part)),
+            _ => file.read_at(position.into(), bytes, Class::Background).await,
+        }
+    }
 }
 
 impl ScanStart {
@@ -110,30 +135,26 @@ pub(crate) async fn scan(
 ) -> io::Result<ScanResult> {
     let ScanStart { position, mut expected, latest, indexes } = start;
     let end = BatchBoundary { position, offset: expected.offset(base_offset) };
-    let mut scanned = ScanResult { end, latest, indexes, stop: None };
+    let mut scanned = ScanResult { end, latest, indexes, stop: None, last_read: LastRead::default() };
     let mut cursor = BatchCursor::scan(file, position, stop);
-    loop {
+    scanned.stop = loop {
         let (position, bytes) = match cursor.next().await? {
             Step::Batch { position, bytes } => (position, bytes),
-            Step::End => return Ok(scanned),
-            Step::Invalid { found, .. } => {
-                scanned.stop = Some(found);
-                return Ok(scanned);
-            }
+            Step::End => break None,
+            Step::Invalid { found, .. } => break Some(found),
         };
         let batch = match validate_batch(&bytes, base_offset, expected) {
             Ok(batch) => batch,
-            Err(stop) => {
-                scanned.stop = Some(stop);
-                return Ok(scanned);
-            }
+            Err(found) => break Some(found),
         };
         scanned.latest.record_batch(&batch);
         scanned.indexes.record_batch(&batch, position, scanned.latest);
         scanned.end = BatchBoundary { position: position + batch.bytes, offset: batch.last_offset + 1 };
         expected = ExpectedOffset::From(scanned.end.offset);
         each(&batch, &mut scanned.indexes.aborted);
-    }
+    };
+    let (start, bytes) = cursor.window();
+    Ok(ScanResult { last_read: LastRead { start, bytes }, ..scanned })
 }
 
 /// Checks that `bytes` is a valid batch with the expected offsets.
@@ -203,16 +224,21 @@ pub(crate) async fn leader_epoch(file: &dyn File, path: &str, position: u32) -> 
 pub(crate) async fn first_timestamp(file: &dyn File, path: &str) -> Result<i64, Error> {
     let bytes =
         file.read_at(0, HEADER_BYTES, Class::Background).await.map_err(|error| Error::io(path, error))?;
+    Ok(max_timestamp(&bytes))
+}
+
+/// That of the batch whose header is `bytes`, or -1.
+pub(super) fn max_timestamp(bytes: &[u8]) -> i64 {
     // This only decides when to roll, so it is not validated. A reader of the batch detects a corrupt header.
     let at = match bytes.get(MAGIC_AT) {
-        Some(0) => return Ok(NO_TIMESTAMP),
+        Some(0) => return NO_TIMESTAMP,
         Some(1) => 18,
         _ => 35,
     };
     let field = bytes.get(at..at + 8);
-    Ok(field.map_or(NO_TIMESTAMP, |field| {
+    field.map_or(NO_TIMESTAMP, |field| {
         i64::from_be_bytes(field.try_into().expect("the slice has eight bytes"))
-    }))
+    })
 }
 
 const MAGIC_AT: usize = 16;

@@ -8,7 +8,9 @@ use protocol::records::batch::{HEADER_BYTES, NO_TIMESTAMP};
 use super::Recovery;
 use super::listing::Listing;
 use super::report::{TruncatedRange, TruncationReason};
-use super::scan::{ExpectedOffset, ScanResult, ScanStart, first_timestamp, leader_epoch, scan};
+use super::scan::{
+    ExpectedOffset, LastRead, ScanResult, ScanStart, first_timestamp, leader_epoch, max_timestamp, scan,
+};
 use super::tail::{TailVerdict, after_stale_sector, classify_tail, is_incomplete};
 use crate::Error;
 use crate::catalogue;
@@ -101,7 +103,7 @@ impl Recovery<'_> {
         truncate_and_sync(&*file, &path, bytes).await?;
         let indexes = self.known_indexes(listed.base_offset, segment.next_offset).await?;
         let end = BatchBoundary { position: bytes, offset: segment.next_offset };
-        let scanned = ScanResult { end, latest, indexes, stop: None };
+        let scanned = ScanResult { end, latest, indexes, stop: None, last_read: LastRead::default() };
         let mut segment = self.opened(listed, scanned, segment.first_timestamp, file);
         segment.open.as_mut().expect("a recovered segment is open").gap = Some(end);
         self.segments.push(segment);
@@ -119,7 +121,7 @@ impl Recovery<'_> {
         // Snapshot the producer state before this segment's first batch, if it is known.
         let is_known = !self.segments.is_empty() && listed.base_offset >= self.replay_from;
         let snapshot = is_known.then(|| Box::new(self.producers.clone()));
-        let (scanned, is_indexed) = self.scan(&file, &path, listed, len).await?;
+        let (mut scanned, is_indexed) = self.scan(&file, &path, listed, len).await?;
         match listed.next {
             Some(next) => self.check_end(&*file, &path, &scanned, next).await?,
             None => {
@@ -134,8 +136,11 @@ impl Recovery<'_> {
             }
         }
         let needs_truncation = scanned.end.position < len;
+        let header = scanned.last_read.part(0, HEADER_BYTES.min(scanned.end.position as usize));
+        let scanned_timestamp = (header.len() == HEADER_BYTES).then(|| max_timestamp(header));
         if listed.next.is_none() {
-            self.rewrite_unsynced(&*file, &path, scanned.end.position, listed).await?;
+            let last_read = std::mem::take(&mut scanned.last_read);
+            self.rewrite_unsynced(&*file, &path, last_read, scanned.end.position, listed).await?;
             // Order: before new batches take the place of any that the files still describe.
             self.index_files(listed.base_offset).cut_to(&scanned.indexes).await?;
         }
@@ -150,7 +155,10 @@ impl Recovery<'_> {
             self.segments.push(Segment::sealed(listed.base_offset, scanned.end.position, scanned.latest));
             return Ok(());
         }
-        let first_timestamp = first_timestamp(&*file, &path).await?;
+        let first_timestamp = match scanned_timestamp {
+            Some(timestamp) => timestamp,
+            None => first_timestamp(&*file, &path).await?,
+        };
         let gap = self
             .recovery_point_segment(listed)
             .map(|last| BatchBoundary { position: last.bytes, offset: last.next_offset });
@@ -334,7 +342,7 @@ impl Recovery<'_> {
     ) -> Result<Option<TruncatedRange>, Error> {
         let (end, expected) = (scanned.end, self.recovery_offset());
         let failed = |error| Error::io(path, error);
-        if end.offset >= expected && seems_blank(&**file, end.position, len).await.map_err(failed)? {
+        if end.offset >= expected && seems_blank(&**file, scanned, len).await.map_err(failed)? {
             return Ok(None);
         }
         let content = content_end(&**file, path, end.position).await?;
@@ -369,6 +377,7 @@ impl Recovery<'_> {
         &self,
         file: &dyn File,
         path: &str,
+        last_read: LastRead,
         end: u32,
         listed: ListedSegment,
     ) -> Result<(), Error> {
@@ -378,7 +387,7 @@ impl Recovery<'_> {
         from -= from % BLOCK_BYTES as u32;
         while from < end {
             let bytes = ((end - from) as usize).min(SCAN_BYTES);
-            let read = file.read_at(u64::from(from), bytes, Class::Background).await.map_err(failed)?;
+            let read = last_read.read(file, from, bytes).await.map_err(failed)?;
             let mut buffer = self.disk.buffer(bytes);
             buffer.extend(&read);
             buffer.pad_to_block();
@@ -434,11 +443,12 @@ async fn is_blank(file: &dyn File, path: &str, position: u32) -> Result<bool, Er
 
 /// As [`is_blank`], but by sampling. The preallocated space may be large, and only the next write can have
 /// touched it.
-async fn seems_blank(file: &dyn File, position: u32, len: u32) -> io::Result<bool> {
-    let (mut from, mut bytes) = (position, SAMPLE_FIRST_BYTES);
+async fn seems_blank(file: &dyn File, scanned: &ScanResult, len: u32) -> io::Result<bool> {
+    let (mut from, mut bytes) = (scanned.end.position, SAMPLE_FIRST_BYTES);
     while from < len {
-        let sample = file.read_at(u64::from(from), bytes, Class::Background).await?;
-        if sample.iter().any(|byte| *byte != 0) {
+        let known = scanned.last_read.part(from, bytes);
+        let rest = scanned.last_read.read(file, from + known.len() as u32, bytes - known.len()).await?;
+        if [known, &rest].iter().any(|part| part.iter().any(|byte| *byte != 0)) {
             return Ok(false);
         }
         from = (from - from % SAMPLE_EVERY_BYTES).saturating_add(SAMPLE_EVERY_BYTES);
