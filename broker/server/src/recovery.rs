@@ -15,7 +15,9 @@ use storage::Error;
 use storage::cache::TailCache;
 use storage::catalogue::{self, Entry, MergedCatalogue, RecoveryPoint};
 use storage::checkpoint::write_atomically;
-use storage::commit_log::{EarlierFile, Leftover, Limits, Loss, LossCause, Scan, ScanOptions, remove_marker};
+use storage::commit_log::{
+    EarlierFile, FrameLoader, Leftover, Limits, LogKey, Loss, LossCause, Scan, ScanOptions, remove_marker,
+};
 use storage::disk::{Disk, LocalFuture};
 use storage::format::UNSYNCED;
 use storage::log::{EarlierFiles, Log, LogIdentity};
@@ -75,6 +77,10 @@ struct Replay {
 }
 
 impl Replay {
+    fn key(&self) -> LogKey {
+        (self.log.topic_id, self.log.partition)
+    }
+
     /// The data directories whose commit logs the log may need.
     fn sources(&self) -> Vec<usize> {
         self.leftover.dirs().chain([self.dir]).collect()
@@ -125,9 +131,13 @@ impl Recovery {
         for dir in (0..disks.len()).filter(|dir| replays.iter().any(|replay| replay.dir == *dir)) {
             dirs.insert(dir, self.open_dir(dir, &disks[dir]).await.map_err(self.failed(dir))?);
         }
+        let loader = FrameLoader::default();
+        loader.set_limit(budget.load_bytes);
+        replays.iter().for_each(|replay| loader.announce(replay.key(), &replay.leftover));
         let replaying = stream::iter(replays).map(async |replay| {
             let earlier = EarlierFiles { files: &files, disks, dir: replay.dir };
-            let replayed = dirs[&replay.dir].replay(&replay, &layout, earlier).await;
+            let replayed = dirs[&replay.dir].replay(&replay, &layout, &loader, earlier).await;
+            loader.forget(replay.key());
             (self.dirs[replay.dir].0.join(replay.log.directory()), replay.sources(), replayed)
         });
         for (path, sources, replayed) in
@@ -162,11 +172,11 @@ impl Recovery {
         budget: ReplayBudget,
     ) -> Result<(Vec<EarlierFile>, BTreeMap<PartitionId, Leftover>), ServerError> {
         let names = listed.iter().enumerate().flat_map(|(dir, it)| it.names().map(move |name| (dir, name)));
-        let cache_bytes = budget.cache_bytes / listed.iter().flat_map(LeftoverFiles::names).count().max(1);
-        let options = ScanOptions { cache_bytes, is_salvaging: true };
         let (mut files, mut all) = (Vec::new(), BTreeMap::<PartitionId, Leftover>::new());
         for (dir, name) in names {
-            let scan = Scan::read(&*disks[dir], (dir, name), options, &mut |_| {}).await;
+            let (cache_bytes, cache_bytes_max) = budget.cache_of(listed, (dir, name));
+            let options = ScanOptions { cache_bytes, is_salvaging: true };
+            let scan = Scan::read_elastic(&*disks[dir], (dir, name), options, cache_bytes_max).await;
             let Scan { file, logs } = scan.map_err(self.failed(dir))?;
             recovery_report::report_commit_log(&self.dirs[dir].0, &file);
             files.push(file);
@@ -238,13 +248,14 @@ impl OpenDir {
         &self,
         replay: &Replay,
         layout: &Layout<'_>,
+        loader: &FrameLoader,
         earlier: EarlierFiles<'_>,
     ) -> Result<Replayed, Error> {
         let (dir, entry, now_ms) = (&replay.log, self.entry(replay, layout), host().wall_ms());
         let cache = Rc::new(TailCache::new(0));
         let log = Log::open(self.disk.clone(), dir.clone(), layout.config(dir), entry, cache, now_ms).await?;
         let end_offset = log.end_offset();
-        let losses = log.replay_leftover(&replay.leftover, earlier, now_ms).await?;
+        let losses = log.replay_with(loader, &replay.leftover, earlier, now_ms).await?;
         let is_corruption = |loss: &&Loss| !matches!(loss.cause, LossCause::Discarded(_));
         let (corruption, records): (Vec<_>, _) =
             (losses.iter().filter(is_corruption).cloned().collect(), log.end_offset() - end_offset);

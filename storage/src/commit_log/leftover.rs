@@ -2,19 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::rc::Rc;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use protocol::ids::Uuid;
 
 use super::earlier_file::EarlierFile;
 use super::format::{FrameHeader, file_name};
 use super::legacy::{Frame, LegacyFrames};
 use super::region_scan::{FoundFrame, WriteOrder};
-use super::sectors;
+use super::source::{Place, Source};
 use crate::Error;
-use crate::disk::{Class, Disk, File, Mode};
 use crate::lease::{CommitLogId, Lease, LeaseFiles, LeaseId};
 
 /// A topic id and a partition index.
@@ -38,16 +35,6 @@ pub(crate) struct Run {
     /// That of the last frame.
     order: WriteOrder,
 }
-
-/// Where a frame's batches are. There may be millions of these.
-#[derive(Clone, Copy)]
-pub(crate) struct Place {
-    pub(crate) end_offset: i64,
-    /// The file position, followed by [`SIZE_BITS`] of the size.
-    position_and_size: u64,
-}
-
-const SIZE_BITS: u32 = 20;
 
 /// Acknowledged records that a log lacks after its replay.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -136,6 +123,10 @@ impl Leftover {
     /// The data directories that have frames of the log.
     pub fn dirs(&self) -> impl Iterator<Item = usize> {
         self.runs.iter().map(|(source, _)| source.dir).chain(self.legacy.iter().map(LegacyFrames::dir))
+    }
+
+    pub(super) fn runs(&self) -> impl Iterator<Item = &(Arc<Source>, Arc<Run>)> {
+        self.runs.iter()
     }
 
     /// The frames of versions 1 and 2 to replay into a log in the data directory `dir`, in write order, and
@@ -246,9 +237,12 @@ impl Runs {
             runs.push(Run { leader_epoch, ..Run::corrupt(&header) });
         }
         let run = runs.last_mut().expect("there is a run");
-        let position_and_size = position << SIZE_BITS | header.bytes as u64;
-        run.places.push(Place { end_offset: header.end_offset, position_and_size });
+        run.places.push(Place::new(header.end_offset, position, header.bytes));
         (run.end_offset, run.order) = (header.end_offset, order.max(run.order));
+    }
+
+    pub(super) fn logs(&self) -> usize {
+        self.0.len()
     }
 
     /// Call after all intact frames were added.
@@ -278,50 +272,5 @@ impl Run {
             places: Vec::new(),
             order: WriteOrder::default(),
         }
-    }
-}
-
-/// The file that runs are in, with its newest regions.
-pub(crate) struct Source {
-    pub(crate) dir: usize,
-    id: CommitLogId,
-    /// With their positions.
-    cached: Vec<(u64, Bytes)>,
-}
-
-impl Source {
-    pub(super) fn new(dir: usize, id: CommitLogId, cached: Vec<(u64, Bytes)>) -> Self {
-        Self { dir, id, cached }
-    }
-
-    /// Returns a frame's batches. `file` keeps the commit log open between calls.
-    pub(crate) async fn read(
-        &self,
-        disk: &dyn Disk,
-        file: &mut Option<Rc<dyn File>>,
-        place: Place,
-    ) -> Result<Vec<u8>, Error> {
-        let position = place.position_and_size >> SIZE_BITS;
-        let bytes = (place.position_and_size % (1 << SIZE_BITS)) as usize;
-        let (stored_bytes, mut batches) = (sectors::stored_bytes(position, bytes), Vec::with_capacity(bytes));
-        let in_memory = |(start, region): &'_ (u64, Bytes)| {
-            let from = usize::try_from(position.checked_sub(*start)?).ok()?;
-            (from + stored_bytes <= region.len()).then(|| region.slice(from..from + stored_bytes))
-        };
-        let stored = match self.cached.iter().find_map(in_memory) {
-            Some(stored) => stored,
-            None => {
-                let name = file_name(self.id.core, self.id.number);
-                if file.is_none() {
-                    let opened = disk.open(&name, Mode::Direct).await;
-                    *file = Some(opened.map_err(|error| Error::opening(&name, error))?);
-                }
-                let file = file.as_ref().expect("the file is open");
-                let read = file.read_at(position, stored_bytes, Class::Read).await;
-                read.map_err(|error| Error::io(&name, error))?
-            }
-        };
-        sectors::read(position, &stored, &mut batches);
-        Ok(batches)
     }
 }

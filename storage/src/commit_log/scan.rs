@@ -11,10 +11,11 @@ use futures_util::stream::{self, StreamExt};
 
 use super::earlier_file::EarlierFile;
 use super::format::{FileHeader, GROUP_BYTES_MAX, GroupHeader, parse_file_name, stated_version};
-use super::leftover::{Leftover, LogKey, Runs, Source};
+use super::leftover::{Leftover, LogKey, Runs};
 use super::legacy;
 use super::region_scan::{FoundFrame, FoundGroup, Hole, scan_region, validate};
 use super::regions::region_position;
+use super::source::Source;
 use crate::Error;
 use crate::disk::{BLOCK_BYTES, Class, Disk, File, Mode};
 use crate::format::{COMMIT_LOG_VERSION, Corruption};
@@ -26,6 +27,8 @@ const MOVE_MARKER_CORE: u32 = u32::MAX;
 const CONCURRENT_REGION_READS: usize = 2;
 /// Larger than any region that is written. It bounds the memory that a file can claim.
 const READ_REGION_BYTES_MAX: u64 = 64 << 20;
+/// The tails' memory grows with the number of logs. This is one log's share, with frame headers and padding.
+const CACHE_BYTES_PER_LOG: usize = 64 << 10;
 
 /// How a commit log is read.
 #[derive(Clone, Copy, Debug, Default)]
@@ -52,13 +55,34 @@ impl Scan {
         options: ScanOptions,
         visit: &mut dyn FnMut(&FoundFrame<'_>),
     ) -> Result<Self, Error> {
+        Self::read_within(disk, (dir, name), options, options.cache_bytes, visit).await
+    }
+
+    /// As [`Self::read`], but keeps up to `cache_bytes_max` in memory if the file has frames of many logs.
+    #[doc(hidden)]
+    pub async fn read_elastic(
+        disk: &dyn Disk,
+        file: (usize, &str),
+        options: ScanOptions,
+        cache_bytes_max: usize,
+    ) -> Result<Self, Error> {
+        Self::read_within(disk, file, options, cache_bytes_max, &mut |_| {}).await
+    }
+
+    async fn read_within(
+        disk: &dyn Disk,
+        (dir, name): (usize, &str),
+        options: ScanOptions,
+        cache_bytes_max: usize,
+        visit: &mut dyn FnMut(&FoundFrame<'_>),
+    ) -> Result<Self, Error> {
         let mut scan = Self { file: EarlierFile::new(dir, name), logs: BTreeMap::new() };
         if parse_file_name(name).is_some_and(|(core, _)| core == MOVE_MARKER_CORE) {
             scan.file.is_legacy = true;
             return Ok(scan);
         }
         let read = async {
-            let reader = Reader::open(disk, name, options).await?;
+            let reader = Reader::open(disk, name, options, cache_bytes_max).await?;
             scan.read_any_version(&reader, visit).await?;
             Ok(reader.first_skipped.get())
         };
@@ -129,21 +153,22 @@ impl Scan {
         let (core, number) = parse_file_name(reader.name).unwrap_or_default();
         let id = *self.file.id.insert(CommitLogId::new(core, number, header.salt));
         let (mut runs, mut groups) = (Runs::default(), Vec::<FoundGroup>::new());
-        let mut cached = VecDeque::<(u64, Bytes)>::new();
+        let (mut cached, mut uncached) = (VecDeque::<(u64, Bytes)>::new(), Vec::new());
         let read = async |position| (position, reader.read(position, header.region_bytes).await);
         let positions = reader.live_regions(&header).await?;
         let mut regions = stream::iter(positions).map(read).buffered(CONCURRENT_REGION_READS);
         while let Some((position, region)) = regions.next().await {
-            let region = region?;
+            let (region, mut has_frames) = (region?, false);
             let found = scan_region(&header, position, &region, &mut |frame| {
                 visit(&frame);
                 runs.add(&frame);
+                has_frames = true;
             });
-            if !found.is_empty() {
+            if has_frames {
                 cached.push_back((position, region));
             }
-            while cached.len() as u64 * header.region_bytes > reader.options.cache_bytes as u64 {
-                cached.pop_front();
+            while cached.len() as u64 * header.region_bytes > reader.cache_bytes(runs.logs()) as u64 {
+                uncached.extend(cached.pop_front().map(|(position, _)| position));
             }
             groups.extend(found);
         }
@@ -158,7 +183,7 @@ impl Scan {
         self.file.corruption.extend(verdict.holes.iter().map(missing));
         self.file.torn = verdict.torn;
         self.file.holes.extend(verdict.holes);
-        self.logs = runs.finish(&Arc::new(Source::new(self.file.dir, id, cached.into())));
+        self.logs = runs.finish(&Arc::new(Source::new(self.file.dir, id, uncached, cached.into())));
         Ok(())
     }
 }
@@ -170,15 +195,25 @@ struct Reader<'a> {
     name: &'a str,
     bytes: u64,
     options: ScanOptions,
+    cache_bytes_max: usize,
     /// The position of the first block that could not be read.
     first_skipped: Cell<Option<u64>>,
 }
 
 impl<'a> Reader<'a> {
-    async fn open(disk: &dyn Disk, name: &'a str, options: ScanOptions) -> Result<Self, Error> {
+    async fn open(
+        disk: &dyn Disk,
+        name: &'a str,
+        options: ScanOptions,
+        cache_bytes_max: usize,
+    ) -> Result<Self, Error> {
         let file = disk.open(name, Mode::Direct).await.map_err(|error| Error::opening(name, error))?;
         let bytes = file.len().await.map_err(|error| Error::io(name, error))?;
-        Ok(Self { file, name, bytes, options, first_skipped: Cell::new(None) })
+        Ok(Self { file, name, bytes, options, cache_bytes_max, first_skipped: Cell::new(None) })
+    }
+
+    fn cache_bytes(&self, logs: usize) -> usize {
+        (logs * CACHE_BYTES_PER_LOG).max(self.options.cache_bytes).min(self.cache_bytes_max)
     }
 
     async fn read(&self, position: u64, bytes: u64) -> Result<Bytes, Error> {

@@ -33,7 +33,7 @@ impl LeftoverCommitLog {
             for (source, run) in leftover.live_runs(leases.get(&(topic_id, partition)).copied()) {
                 let mut follows = run.follows;
                 for place in &run.places {
-                    let bytes = source.read(disk, &mut None, *place).await?.into();
+                    let bytes = source.read(disk, *place).await?.into();
                     frames.push(Frame { topic_id, partition, follows, bytes });
                     follows = place.end_offset;
                 }

@@ -8,7 +8,9 @@ use protocol::records::legacy::entries;
 use super::commit::LeaseState;
 use super::{AppendError, Log, Offsets, Stamp, State};
 use crate::Error;
-use crate::commit_log::{DiscardReason, EarlierFile, Frame, Leftover, Loss, LossCause, without_revoked};
+use crate::commit_log::{
+    DiscardReason, EarlierFile, Frame, FrameLoader, FrameReader, Leftover, Loss, LossCause, without_revoked,
+};
 use crate::disk::Disk;
 use crate::format::Corruption;
 use crate::lease::{self, Lease, LeaseFiles};
@@ -44,6 +46,19 @@ impl Log {
         earlier: EarlierFiles<'_>,
         now_ms: i64,
     ) -> Result<Vec<Loss>, Error> {
+        self.replay_with(&FrameLoader::default(), leftover, earlier, now_ms).await
+    }
+
+    /// As [`Self::replay_leftover`], but shares its reads with the other logs of `loader`.
+    #[doc(hidden)]
+    pub async fn replay_with(
+        self: &Rc<Self>,
+        loader: &FrameLoader,
+        leftover: &Leftover,
+        earlier: EarlierFiles<'_>,
+        now_ms: i64,
+    ) -> Result<Vec<Loss>, Error> {
+        let reader = FrameReader::new(loader, earlier.disks, (self.dir.topic_id, self.dir.partition));
         let (directory, mut discarded) = (self.dir.directory(), Vec::new());
         let files = LeaseFiles::read(&*self.disk, &directory).await?;
         if files.has_cache_marker() {
@@ -59,7 +74,7 @@ impl Log {
         let mut loss = None;
         if !is_of_this_run {
             loss = leftover.loss(files.lease(), earlier.files, self.end_offset())?;
-            self.replay_runs(leftover, files.lease(), earlier, &mut discarded, now_ms).await?;
+            self.replay_runs(leftover, files.lease(), reader, &mut discarded, now_ms).await?;
         }
         self.sync_replayed().await?;
         let as_loss = |DiscardedRange { first_offset, last_offset, why }| Loss {
@@ -121,11 +136,12 @@ impl Log {
         &self,
         leftover: &Leftover,
         lease: Option<Lease>,
-        earlier: EarlierFiles<'_>,
+        mut reader: FrameReader<'_>,
         discarded: &mut Vec<DiscardedRange>,
         now_ms: i64,
     ) -> Result<(), Error> {
-        for (source, run) in leftover.live_runs(lease) {
+        let runs = leftover.live_runs(lease);
+        for (run_at, (_, run)) in runs.iter().enumerate() {
             let last_common = run.end_offset.min(self.end_offset()) - 1;
             let is_later = |epoch: Option<i32>| epoch.is_some_and(|epoch| epoch > run.leader_epoch);
             let is_replaced = is_later(self.epoch_at(last_common));
@@ -133,10 +149,10 @@ impl Log {
                 // The gap is reported as a loss.
                 break;
             }
-            let (mut file, mut follows) = (None, run.follows);
-            for place in &run.places {
+            let mut follows = run.follows;
+            for (at, place) in run.places.iter().enumerate() {
                 if is_replaced || place.end_offset > self.end_offset() {
-                    let batches = source.read(&*earlier.disks[source.dir], &mut file, *place).await?;
+                    let batches = reader.read(&runs[run_at..], at).await?;
                     self.replay_batches(follows, &batches, discarded, now_ms).await?;
                 }
                 follows = place.end_offset;

@@ -3,6 +3,7 @@
 mod corruption;
 mod costs;
 mod faults;
+mod replay_reads;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -94,12 +94,13 @@ impl Maintenance {
     async fn scan_own_share(&self, listed: &[LeftoverFiles]) -> Result<Vec<Scan>, UnreadableFile> {
         let files = listed.iter().enumerate().flat_map(|(dir, it)| it.names().map(move |name| (dir, name)));
         let budget = self.replay_budget();
-        let own: Vec<_> = files.clone().skip(self.context.core).step_by(budget.scanning_cores).collect();
-        let cache_bytes = budget.cache_bytes / files.count().max(1);
-        let (options, mut scans) = (ScanOptions { cache_bytes, is_salvaging: false }, Vec::new());
+        let own: Vec<_> = files.skip(self.context.core).step_by(budget.scanning_cores).collect();
+        let mut scans = Vec::new();
         for (dir, name) in own {
-            let scan =
-                Scan::read(&*self.partitions.log_dirs[dir].disk, (dir, name), options, &mut |_| {}).await;
+            let (cache_bytes, cache_bytes_max) = budget.cache_of(listed, (dir, name));
+            let options = ScanOptions { cache_bytes, is_salvaging: false };
+            let disk = &*self.partitions.log_dirs[dir].disk;
+            let scan = Scan::read_elastic(disk, (dir, name), options, cache_bytes_max).await;
             scans.push(scan.map_err(|error| (dir, error))?);
         }
         Ok(scans)
@@ -107,7 +108,8 @@ impl Maintenance {
 
     fn load_leftovers(&self, files: Arc<[EarlierFile]>, logs: Vec<(PartitionId, Leftover)>) {
         let (log_dirs, leftovers) = (&self.partitions.log_dirs, self.partitions.leftovers());
-        leftovers.load(files, log_dirs.iter().any(|it| it.catalogue.follows_crash()));
+        let follows_crash = log_dirs.iter().any(|it| it.catalogue.follows_crash());
+        leftovers.load(files, follows_crash, self.replay_budget().load_bytes);
         logs.into_iter().for_each(|(id, leftover)| leftovers.add(id, leftover));
     }
 

@@ -48,6 +48,7 @@ impl Partition {
             State::Offline(error) => Err(error.clone()),
             State::Opening(opening) => return opening.push(Box::new(then)),
             state @ State::Closed(_) => {
+                self.log_dir().commit_logs.leftovers.start_loading(self.id());
                 let opening =
                     State::Opening(Opening { callbacks: vec![Box::new(then)], ..Opening::default() });
                 let State::Closed(known) = std::mem::replace(state, opening) else {
@@ -155,6 +156,7 @@ impl Partition {
     /// Leaves the `Opening` state and runs the callbacks that waited for the log.
     pub(super) fn finish_opening(&self, state: State, opened: &Result<Rc<Log>, Error>) {
         self.move_state.set_paused(false);
+        self.log_dir().commit_logs.leftovers.stop_loading(self.id());
         let State::Opening(opening) = self.state.replace(state) else {
             unreachable!("the log was being opened")
         };

@@ -1,5 +1,6 @@
 //! The commit log files that earlier runs left in one log directory.
 
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 
 use storage::Error;
@@ -10,6 +11,7 @@ use storage::disk::Disk;
 pub(crate) struct LeftoverFiles {
     /// The files' numbers and names, oldest first.
     files: Vec<(u64, String)>,
+    sizes: BTreeMap<String, u64>,
     next_number: u64,
 }
 
@@ -18,9 +20,11 @@ impl LeftoverFiles {
         let entries = disk.list("").await.map_err(|error| Error::io("", error))?;
         // A partition directory created by Apache Kafka may have such a name.
         let next_number = Self::of(entries.iter().map(|entry| entry.name.as_str())).next_number;
+        let files = entries.iter().filter(|it| !it.is_dir && parse_file_name(&it.name).is_some());
         Ok(Self {
             next_number,
-            ..Self::of(entries.iter().filter(|it| !it.is_dir).map(|it| it.name.as_str()))
+            sizes: files.clone().map(|it| (it.name.clone(), it.bytes)).collect(),
+            ..Self::of(files.map(|it| it.name.as_str()))
         })
     }
 
@@ -29,11 +33,20 @@ impl LeftoverFiles {
         let mut files: Vec<_> =
             names.filter_map(|it| Some((parse_file_name(it)?.1, it.to_owned()))).collect();
         files.sort();
-        Self { next_number: files.last().map_or(0, |(number, _)| number.saturating_add(1)), files }
+        let next_number = files.last().map_or(0, |(number, _)| number.saturating_add(1));
+        Self { files, sizes: BTreeMap::new(), next_number }
     }
 
     pub(crate) fn names(&self) -> impl Iterator<Item = &str> + Clone {
         self.files.iter().map(|(_, name)| name.as_str())
+    }
+
+    pub(super) fn bytes_of(&self, name: &str) -> u64 {
+        self.sizes[name]
+    }
+
+    pub(super) fn total_bytes(&self) -> u64 {
+        self.sizes.values().sum()
     }
 
     /// A number higher than that of every file.

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use reactor::host;
 use reactor::log_limit::LogLimit;
 use storage::Error;
-use storage::commit_log::{CommitLog, EarlierFile, Leftover, Loss, Turns};
+use storage::commit_log::{CommitLog, EarlierFile, FrameLoader, Leftover, Loss, Turns};
 use storage::disk::{Class, Disk};
 use storage::group_commit::GroupCommit;
 use storage::log::{EarlierFiles, Log};
@@ -100,15 +100,23 @@ pub(crate) struct Leftovers {
     /// Logs that were not opened yet may hold leases of earlier runs.
     has_unknown_leases: Cell<bool>,
     disks: Vec<Rc<dyn Disk>>,
+    loader: FrameLoader,
 }
 
 impl Leftovers {
     pub(super) fn new(disks: Vec<Rc<dyn Disk>>) -> Self {
-        Self { files: OnceCell::new(), logs: RefCell::default(), has_unknown_leases: Cell::new(false), disks }
+        Self {
+            files: OnceCell::new(),
+            logs: RefCell::default(),
+            has_unknown_leases: Cell::new(false),
+            disks,
+            loader: FrameLoader::default(),
+        }
     }
 
     /// Call once, before any log is opened.
-    pub(crate) fn load(&self, files: Arc<[EarlierFile]>, follows_crash: bool) {
+    pub(crate) fn load(&self, files: Arc<[EarlierFile]>, follows_crash: bool, load_bytes: usize) {
+        self.loader.set_limit(load_bytes);
         self.has_unknown_leases.set(follows_crash || !files.is_empty());
         assert!(self.files.set(files).is_ok(), "the commit logs are read once");
     }
@@ -119,6 +127,7 @@ impl Leftovers {
 
     pub(crate) fn add(&self, id: PartitionId, leftover: Leftover) {
         if !leftover.is_empty() {
+            self.loader.announce((id.topic, id.index), &leftover);
             self.logs.borrow_mut().entry(id).or_default().merge(leftover);
         }
     }
@@ -148,6 +157,16 @@ impl Leftovers {
         self.has_unknown_leases.set(false);
     }
 
+    /// Call as soon as a log is asked for, so that frames are loaded in the order in which logs are opened.
+    pub(crate) fn start_loading(&self, id: PartitionId) {
+        self.loader.hasten((id.topic, id.index));
+    }
+
+    /// Frees what was loaded for a log that is not replayed for now.
+    pub(crate) fn stop_loading(&self, id: PartitionId) {
+        self.loader.forget((id.topic, id.index));
+    }
+
     /// Replays a partition's frames into its newly opened log, in the directory with the index `dir`.
     pub(crate) async fn replay(&self, log: &Rc<Log>, dir: usize) -> Result<Vec<Loss>, Error> {
         if !self.is_loaded() {
@@ -155,11 +174,12 @@ impl Leftovers {
         }
         let (leftover, files) = (self.of(PartitionId::of(log.dir())), self.files());
         let earlier = EarlierFiles { files: &files, disks: &self.disks, dir };
-        log.replay_leftover(&leftover, earlier, host().wall_ms()).await
+        log.replay_with(&self.loader, &leftover, earlier, host().wall_ms()).await
     }
 
     /// Drops a partition's frames, which are replayed or belong to a replica that no longer exists.
     pub(crate) fn drop_frames(&self, id: PartitionId) {
+        self.stop_loading(id);
         let removed = self.logs.borrow_mut().remove(&id);
         if let Some(mut leftover) = removed {
             leftover.clear();
