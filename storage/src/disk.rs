@@ -10,6 +10,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 
 pub use crate::buffer::BLOCK_BYTES;
 use crate::buffer::Buffer;
@@ -54,6 +55,15 @@ pub enum Sync {
     Kernel,
 }
 
+/// A path for [`Disk::sync_all`].
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SyncTarget {
+    Directory(String),
+    /// Keep the file open from its write until its sync, or the kernel may forget a failed write-back.
+    File(String),
+}
+
 /// A directory entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
@@ -91,6 +101,17 @@ pub trait Disk {
     /// filesystem is not known to guarantee that.
     fn sync_file_system(&self) -> LocalFuture<'_, io::Result<()>> {
         Box::pin(std::future::ready(Err(io::ErrorKind::Unsupported.into())))
+    }
+    /// Has the effect of an fsync of each target, in any order, and returns their results. It yields to other
+    /// work, and costs about one fsync where the filesystem allows.
+    #[doc(hidden)]
+    fn sync_all(&self, targets: Vec<SyncTarget>) -> LocalFuture<'_, Vec<io::Result<()>>> {
+        Box::pin(join_all(targets.into_iter().map(move |target| async move {
+            match target {
+                SyncTarget::Directory(path) => self.sync_dir(&path).await,
+                SyncTarget::File(path) => self.open(&path, Mode::Buffered).await?.sync().await,
+            }
+        })))
     }
     fn space(&self) -> io::Result<Space>;
     /// As [`Self::space`], without blocking the caller's thread if the filesystem does not respond.
