@@ -94,12 +94,23 @@ fn a_virtual_machine() {
     let facts = facts(&Fixture::virtual_machine(), setup("/var/lib/millstream"));
     assert_eq!(
         (names(&facts, Warning), names(&facts, Note)),
-        ("locked-memory".into(), "kernel write-cache".into())
+        ("locked-memory".into(), "kernel mount-options write-cache".into())
     );
     check(&facts, "governor", Unknown, &["hypervisor"]);
     check(&facts, "scheduler", FINE, &["none on vda"]);
     check(&facts, "clock-source", FINE, &["kvm-clock"]);
     check(&facts, "file-system", FINE, &["ext4 on /dev/vda1, mounted at /"]);
+}
+
+#[test]
+fn ext4_without_a_journal_is_noted_and_needs_no_lazytime() {
+    let fixture = Fixture::virtual_machine();
+    for (task, file_system, options) in [("<none>", Note, FINE), ("212", FINE, Note)] {
+        fixture.write("/sys/fs/ext4/vda1/journal_task", task);
+        let facts = facts(&fixture, setup("/"));
+        check(&facts, "file-system", file_system, &["ext4"]);
+        check(&facts, "mount-options", options, &[]);
+    }
 }
 
 #[test]
@@ -279,6 +290,8 @@ fn coalescing_and_mount_options_are_checked() {
     for (mount, severity, text) in [
         ("xfs /dev/vda1 rw,inode64", Note, "remount,lazytime /"),
         ("xfs /dev/vda1 rw,lazytime,inode64", FINE, "none"),
+        ("ext4 /dev/vda1 rw", Note, "remount,lazytime /"),
+        ("ext4 /dev/vda1 rw,lazytime", FINE, "none"),
         ("ext4 /dev/vda1 rw,sync", Note, "remount,async /"),
     ] {
         fixture.mounts(&[&format!("252:1 / / rw - {mount}")]);

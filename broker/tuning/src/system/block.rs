@@ -17,6 +17,8 @@ pub struct Mount {
     pub device_number: String,
     /// Those options of the mount and of its file system that affect durability or speed.
     pub options: Vec<String>,
+    /// Known only for ext4.
+    pub has_journal: Option<bool>,
 }
 
 /// A whole disk, below any partitions, LVM, encryption and software RAID.
@@ -49,7 +51,14 @@ impl System {
         let table = self.read("/proc/self/mountinfo")?;
         let mounts = table.lines().filter_map(parse_mount).filter(|mount| path.starts_with(&mount.point));
         // Of several mounts on one directory, the last hides the others.
-        mounts.max_by_key(|mount| mount.point.len())
+        let mount = mounts.max_by_key(|mount| mount.point.len())?;
+        Some(Mount { has_journal: self.has_journal(&mount), ..mount })
+    }
+
+    fn has_journal(&self, mount: &Mount) -> Option<bool> {
+        let device = self.resolve(format!("/sys/dev/block/{}", mount.device_number))?;
+        let task = self.read(Path::new("/sys/fs/ext4").join(device.file_name()?).join("journal_task"))?;
+        Some(task != "<none>")
     }
 
     /// Returns the disks that store a mount. Empty if it has none, or if they are not visible.
@@ -121,6 +130,7 @@ fn parse_mount(line: &str) -> Option<Mount> {
         device: source.starts_with("/dev/").then(|| (*source).to_owned()),
         device_number: (*number).to_owned(),
         options: OPTIONS.split(' ').filter(has).map(str::to_owned).collect(),
+        has_journal: None,
     })
 }
 

@@ -29,6 +29,13 @@ pub(super) fn file_system(facts: &Facts, dir: &DataDir) -> Verdict {
         let fact = format!("{fact} without barriers; a power loss can lose acknowledged records");
         return Problem.because(fact, remedy.command(format!("sudo mount -o remount,barrier {point}")));
     }
+    if mount.has_journal == Some(false) {
+        let fact = format!(
+            "{fact}; without a journal, syncing many logs writes other programs' files too, or takes an fsync each"
+        );
+        return Note
+            .because(fact, Remedy::new("Use XFS, or ext4 with a journal, or keep other files off it."));
+    }
     let (severity, consequence) = match kind {
         "xfs" | "ext4" => return Verdict::ok(fact),
         "tmpfs" | "ramfs" => (Problem, "it is in memory, so a reboot loses all records"),
@@ -51,6 +58,8 @@ pub(super) fn mount_options(facts: &Facts, dir: &DataDir) -> Verdict {
         ("sync; every background write also flushes the disk", "async")
     } else if mount.file_system == "xfs" && !has("lazytime") {
         ("xfs without lazytime; many commit log writes wait for a kernel worker thread", "lazytime")
+    } else if mount.file_system == "ext4" && mount.has_journal != Some(false) && !has("lazytime") {
+        ("ext4 without lazytime; every commit log write waits for a kernel worker thread", "lazytime")
     } else {
         return Verdict::ok("none is known to delay writes");
     };
