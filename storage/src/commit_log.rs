@@ -131,8 +131,8 @@ pub(crate) trait Member {
     fn complete_commit(&self, outcome: &Result<(), Error>) -> i64;
     /// Called instead if the batches were not written. They are pending again.
     fn abandon_commit(&self);
-    /// `None` unless written batches below `offset` await an fsync.
-    fn sync_recorder(self: Rc<Self>, offset: i64) -> Option<SyncRecorder>;
+    /// `None` unless written batches below `offset` await an fsync. Comes with the path of their segment.
+    fn sync_recorder(self: Rc<Self>, offset: i64) -> Option<(String, SyncRecorder)>;
     /// Whether [`Self::write_back`] has anything to write.
     fn has_unwritten(&self, offset: i64) -> bool;
     /// Writes the log's durable batches to their segments, unless all those below `offset` are already there.

@@ -8,6 +8,7 @@ use std::future::Future;
 use std::io;
 use std::pin::Pin;
 use std::rc::Rc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -64,6 +65,10 @@ pub enum SyncTarget {
     File(String),
 }
 
+/// A shared sync costs two fsyncs, so fewer targets than this are fsynced singly.
+#[doc(hidden)]
+pub const SHARED_SYNC_TARGETS_MIN: usize = 3;
+
 /// A directory entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
@@ -102,6 +107,12 @@ pub trait Disk {
     fn sync_file_system(&self) -> LocalFuture<'_, io::Result<()>> {
         Box::pin(std::future::ready(Err(io::ErrorKind::Unsupported.into())))
     }
+    /// Makes the completed writes to these open files durable with one shared sync, and returns a result for
+    /// each. A file needs an fsync of its own after any error but that of a failed device.
+    #[doc(hidden)]
+    fn sync_together(&self, paths: Vec<String>) -> LocalFuture<'_, Vec<io::Result<()>>> {
+        Box::pin(async move { paths.iter().map(|_| Err(io::ErrorKind::Unsupported.into())).collect() })
+    }
     /// Has the effect of an fsync of each target, in any order, and returns their results. It yields to other
     /// work, and costs about one fsync where the filesystem allows.
     #[doc(hidden)]
@@ -122,6 +133,12 @@ pub trait Disk {
     /// without using up the free space that the broker reserves.
     fn spare_bytes(&self) -> u64 {
         u64::MAX
+    }
+    /// For how long the kernel has had the oldest operation that this core's may be queued behind, or zero if
+    /// it has none. `None` if this disk has no queue.
+    #[doc(hidden)]
+    fn longest_in_flight(&self) -> Option<Duration> {
+        None
     }
     /// The name of the device, for messages.
     fn device(&self) -> Option<String> {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use storage::buffer::Buffer;
 use storage::disk::memory::MemoryDisk;
-use storage::disk::{Class, Disk, Entry, File, LocalFuture, Mode, Space, Sync};
+use storage::disk::{Class, Disk, Entry, File, LocalFuture, Mode, Space, Sync, SyncTarget};
 
 use crate::world::World;
 
@@ -103,10 +103,7 @@ impl Latency {
         self.delay(Duration::from_micros(us), operation)
     }
 
-    fn apply_to_sync<'a>(
-        &self,
-        operation: LocalFuture<'a, io::Result<()>>,
-    ) -> LocalFuture<'a, io::Result<()>> {
+    fn apply_to_sync<'a, T: 'a>(&self, operation: LocalFuture<'a, T>) -> LocalFuture<'a, T> {
         self.apply_to_write(self.sync_delay.get(), operation)
     }
 
@@ -164,8 +161,12 @@ impl Disk for SlowDisk {
         self.latency.apply(Access::Write, self.disk.sync_dir(path))
     }
 
-    fn sync_file_system(&self) -> LocalFuture<'_, io::Result<()>> {
-        self.latency.apply(Access::Write, self.disk.sync_file_system())
+    fn sync_together(&self, paths: Vec<String>) -> LocalFuture<'_, Vec<io::Result<()>>> {
+        self.latency.apply_to_sync(self.disk.sync_together(paths))
+    }
+
+    fn sync_all(&self, targets: Vec<SyncTarget>) -> LocalFuture<'_, Vec<io::Result<()>>> {
+        self.latency.apply_to_sync(self.disk.sync_all(targets))
     }
 
     fn space(&self) -> io::Result<Space> {

@@ -62,8 +62,6 @@ pub struct Receipt {
     /// The generation of the region that has the frames. `None` if the host wrote nothing.
     pub(super) outcome: Option<Result<u64, Error>>,
     pub(super) is_worth_sharing: bool,
-    /// How many logs the cores have that use the host.
-    pub(super) logs: usize,
 }
 
 pub(super) struct Forwarder {
@@ -74,8 +72,6 @@ pub(super) struct Forwarder {
     /// Flushes that bypassed the shared commit log since its file was last requested.
     missed_flushes: Cell<u32>,
     preference: Cell<Preference>,
-    /// From the receipt of the last durable round.
-    shared_logs: Cell<usize>,
     rounds: RefCell<Rounds>,
     /// By generation, oldest first.
     regions: RefCell<VecDeque<Participants>>,
@@ -104,16 +100,12 @@ struct Rounds {
 
 impl Forwarder {
     pub(super) fn new(core: u32, sharing: Sharing) -> Self {
-        let (file, missed_flushes, preference, shared_logs, rounds, regions, waiters) = Default::default();
-        Self { core, sharing, file, missed_flushes, preference, shared_logs, rounds, regions, waiters }
+        let (file, missed_flushes, preference, rounds, regions, waiters) = Default::default();
+        Self { core, sharing, file, missed_flushes, preference, rounds, regions, waiters }
     }
 
     pub(super) fn file(&self) -> Option<CommitLogId> {
         self.file.get()
-    }
-
-    pub(super) fn shared_logs(&self) -> usize {
-        self.shared_logs.get()
     }
 
     /// Whether frames should go to the host instead of this core's own file.
@@ -234,12 +226,9 @@ impl Drop for RoundInFlight<'_> {
     fn drop(&mut self) {
         let forwarder = self.forwarder;
         let cancelled = || Some(Err(Error::Fenced("a group commit was cancelled".to_owned())));
-        let Receipt { outcome, is_worth_sharing, logs } =
+        let Receipt { outcome, is_worth_sharing } =
             self.receipt.take().unwrap_or_else(|| Receipt { outcome: cancelled(), ..Receipt::default() });
         let is_durable = matches!(outcome, Some(Ok(_)));
-        if is_durable {
-            forwarder.shared_logs.set(logs);
-        }
         forwarder.preference.update(|it| Preference {
             is_paused: !is_durable,
             is_alone: !is_worth_sharing,

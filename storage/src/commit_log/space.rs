@@ -1,6 +1,7 @@
 //! Provides space for groups by creating the commit log file, growing it and reclaiming its oldest region.
 //! The file shrinks while its disk is short of space.
 
+use std::cell::Cell;
 use std::io;
 use std::rc::Rc;
 
@@ -11,6 +12,7 @@ use super::format::{FileHeader, GroupNumber};
 use super::regions::{COUNT_MIN, Step};
 use super::sync_back::sync_back;
 use super::turns::Turn;
+use super::waiters::Waiters;
 use super::{CommitLog, MARKER, TurnKind, WRITES_IN_FLIGHT};
 use crate::Error;
 use crate::config::Durability;
@@ -39,6 +41,8 @@ pub(super) struct Space {
     /// The last completed group according to the header.
     marked: GroupNumber,
     is_mark_due: bool,
+    /// The step that waits for a mark to become due.
+    mark_waiters: Rc<Waiters>,
     /// Other steps go first then, because a slow mark is always due.
     has_just_marked: bool,
     /// With [`Durability::Written`], the last group that is known to be on stable storage.
@@ -64,6 +68,7 @@ impl Space {
 
     pub(super) fn tick(&mut self, last_written: GroupNumber) {
         self.is_mark_due = last_written != self.marked;
+        self.mark_waiters.wake_all();
         self.awaited_turn = self.awaited_turn.map(|_| true);
         self.is_growth_paused = false;
         self.is_reclaim_paused = false;
@@ -197,7 +202,7 @@ impl CommitLog {
         let this = Rc::clone(self);
         Box::pin(async move {
             let forwarder = this.forwarder.as_ref().expect("only a forwarder has frames on another core");
-            sync_back(&this, &forwarder.participants(generation).await, forwarder.shared_logs()).await?;
+            sync_back(&this, &forwarder.participants(generation).await).await?;
             forwarder.forget_regions(generation);
             Ok(())
         })
@@ -257,7 +262,7 @@ impl CommitLog {
 
     async fn grow(&self) -> Result<(), Error> {
         let (file, failed) = (self.space.borrow().file(), |error| Error::io(&self.name, error));
-        self.write_zeros(&*file).await.map_err(failed)?;
+        self.while_marking(self.write_zeros(&*file)).await?.map_err(failed)?;
         let (first_generation, count) = self.extent();
         // Order: the header counts a region before it is used, so that a shortened file is noticed.
         self.write_header(&*file, first_generation, count + 1).await.map_err(failed)?;
@@ -286,6 +291,28 @@ impl CommitLog {
         }
         let _ = self.write_header_with(&*file, first_generation, count, Sync::Later).await;
         Ok(())
+    }
+
+    /// Runs `work`, which must not write the header, and meanwhile writes the marks that become due.
+    async fn while_marking<T>(&self, work: impl Future<Output = T>) -> Result<T, Error> {
+        let (is_done, waiters) = (Cell::new(false), Rc::clone(&self.space.borrow().mark_waiters));
+        let working = async {
+            let output = work.await;
+            is_done.set(true);
+            waiters.wake_all();
+            output
+        };
+        let marking = async {
+            loop {
+                waiters.until(|| is_done.get() || self.space.borrow().is_mark_due).await;
+                if is_done.get() || self.failure().is_some() {
+                    return Ok(());
+                }
+                self.mark().await?;
+            }
+        };
+        let (output, marked) = join(working, marking).await;
+        marked.map(|()| output)
     }
 
     /// The first live generation and the number of regions.
@@ -348,8 +375,8 @@ impl CommitLog {
         let (generation, logs, forwarders) = self.regions.borrow().oldest();
         let peers = || &self.options.sharing.as_ref().expect("only a host has forwarders").peers;
         let of_forwarders = forwarders.iter().map(|core| peers().sync_forwarded(*core, generation));
-        let shared_logs = if forwarders.is_empty() { 0 } else { self.active_cores.logs() };
-        let (own, of_forwarders) = join(sync_back(self, &logs, shared_logs), join_all(of_forwarders)).await;
+        let syncing = join(sync_back(self, &logs), join_all(of_forwarders));
+        let (own, of_forwarders) = self.while_marking(syncing).await?;
         of_forwarders.into_iter().fold(own, Result::and)?;
         let (file, (_, count)) = (self.space.borrow().file(), self.extent());
         let written = self.write_header(&*file, generation + 1, count).await;

@@ -1,59 +1,44 @@
 //! Makes logs independent of a commit log's region, by writing and fsyncing their batches in their segments.
 
+use std::io;
 use std::rc::{Rc, Weak};
 
 use futures_util::stream::{self, StreamExt};
 
 use super::{CommitLog, Member};
 use crate::Error;
-use crate::disk::Disk;
+use crate::disk::{Disk, SHARED_SYNC_TARGETS_MIN};
 
 /// Concurrent fsyncs share the filesystem's journal commit and the device's cache flush.
 const SYNCS_IN_FLIGHT: usize = 32;
-/// A sync of the filesystem also waits for other programs' data, so fewer logs do without.
-const FILE_SYSTEM_SYNC_LOGS_MIN: usize = 256;
 
 /// A log with batches in a region, and the end offset of its last batch there.
 pub(super) type Participant = (Weak<dyn Member>, i64);
 
-/// Takes the outcome of an fsync of what a log had written when this was created.
-pub(crate) type SyncRecorder = Box<dyn FnOnce(&Result<(), Error>)>;
+/// Takes the outcome of a shared sync of what a log had written when this was created.
+pub(crate) type SyncRecorder = Box<dyn FnOnce(io::Result<()>)>;
 
-/// Fails if a log of this core may still need its frames. If other cores have frames in the region too,
-/// `shared_logs` counts the logs of all, so that the number of fsyncs does not depend on that of the cores.
-pub(super) async fn sync_back(
-    commit_log: &CommitLog,
-    logs: &[Participant],
-    shared_logs: usize,
-) -> Result<(), Error> {
-    let (disk, all) = (&*commit_log.disk, &commit_log.members);
+/// Fails if a log of this core may still need its frames.
+pub(super) async fn sync_back(commit_log: &CommitLog, logs: &[Participant]) -> Result<(), Error> {
     let write_back = |member, offset| commit_log.write_back(member, offset);
-    let total_logs = shared_logs.max(all.len());
-    if total_logs >= FILE_SYSTEM_SYNC_LOGS_MIN {
-        for_each(logs, commit_log.write_backs_max(), write_back).await?;
-        sync_together(disk, logs, SYNCS_IN_FLIGHT * all.len() / total_logs).await;
-    }
-    for batch in logs.chunks(SYNCS_IN_FLIGHT) {
-        for_each(batch, commit_log.write_backs_max(), write_back).await?;
-        for_each(batch, SYNCS_IN_FLIGHT, Member::sync_back).await?;
-    }
-    if all.has_orphaned_frames() {
+    for_each(logs, commit_log.write_backs_max(), write_back).await?;
+    sync_together(&*commit_log.disk, logs).await;
+    // Only what the shared sync did not cover is left.
+    for_each(logs, SYNCS_IN_FLIGHT, Member::sync_back).await?;
+    if commit_log.members.has_orphaned_frames() {
         return Err(Error::Fenced("a log was closed with records that only the commit log has".to_owned()));
     }
     Ok(())
 }
 
-/// A failure of the device fences the logs, because a later fsync may falsely succeed. After any other, each
-/// log fsyncs its own file. So it does if at most `files_max` need that.
-async fn sync_together(disk: &dyn Disk, logs: &[Participant], files_max: usize) {
-    let recorders: Vec<_> =
-        logs.iter().filter_map(|(log, offset)| log.upgrade()?.sync_recorder(*offset)).collect();
-    if recorders.len() <= files_max {
+async fn sync_together(disk: &dyn Disk, logs: &[Participant]) {
+    let (paths, recorders): (Vec<_>, Vec<_>) =
+        logs.iter().filter_map(|(log, offset)| log.upgrade()?.sync_recorder(*offset)).unzip();
+    if paths.len() < SHARED_SYNC_TARGETS_MIN {
         return;
     }
-    let outcome = disk.sync_file_system().await.map_err(|error| Error::io("syncfs", error));
-    if outcome.as_ref().err().is_none_or(Error::is_media_error) {
-        recorders.into_iter().for_each(|record| record(&outcome));
+    for (outcome, record) in disk.sync_together(paths).await.into_iter().zip(recorders) {
+        record(outcome);
     }
 }
 

@@ -14,7 +14,10 @@ impl Waiters {
             if condition() {
                 return Poll::Ready(());
             }
-            self.0.borrow_mut().push(context.waker().clone());
+            let mut wakers = self.0.borrow_mut();
+            if wakers.last().is_none_or(|last| !last.will_wake(context.waker())) {
+                wakers.push(context.waker().clone());
+            }
             Poll::Pending
         })
         .await;

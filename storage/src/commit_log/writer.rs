@@ -175,11 +175,7 @@ impl CommitLog {
             // Other forwarders' frames that have arrived join the group.
             futures_lite::future::yield_now().await;
             let outcome = Some(this.commit_group(group).await.map(|()| generation));
-            Receipt {
-                outcome,
-                is_worth_sharing: this.active_cores.is_worth_sharing(),
-                logs: this.active_cores.logs(),
-            }
+            Receipt { outcome, is_worth_sharing: this.active_cores.is_worth_sharing() }
         })
     }
 

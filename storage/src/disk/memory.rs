@@ -224,6 +224,16 @@ impl MemoryDisk {
         self.state.borrow().tree.paths().into_iter().map(|(path, _)| path).collect()
     }
 
+    /// Syncs many files in one operation.
+    fn sync_marks(&self, marks: Vec<(Node, u64)>) -> LocalFuture<'static, io::Result<()>> {
+        self.run_operation(Operation::Sync, "", move |state| {
+            for (node, mark) in marks {
+                state.files.get_mut(&node).into_iter().for_each(|file| file.sync(mark));
+            }
+            Ok(())
+        })
+    }
+
     /// Runs one operation: yields, injects a fault or applies `work`, yields again and returns the result.
     fn run_operation<T: 'static>(
         &self,
@@ -405,11 +415,17 @@ impl Disk for MemoryDisk {
     fn sync_file_system(&self) -> LocalFuture<'_, io::Result<()>> {
         let marks: Vec<_> =
             self.state.borrow_mut().files.iter_mut().map(|(node, file)| (*node, file.sync_mark())).collect();
-        self.run_operation(Operation::Sync, "", move |state| {
-            for (node, mark) in marks {
-                state.files.get_mut(&node).into_iter().for_each(|file| file.sync(mark));
-            }
-            Ok(())
+        self.sync_marks(marks)
+    }
+
+    fn sync_together(&self, paths: Vec<String>) -> LocalFuture<'_, Vec<io::Result<()>>> {
+        let mut state = self.state.borrow_mut();
+        let nodes: Vec<_> = paths.iter().map(|path| state.tree.find(path)).collect();
+        let marks: Vec<_> = nodes.iter().flatten().map(|it| (*it, state.content(*it).sync_mark())).collect();
+        let syncing = self.sync_marks(marks);
+        Box::pin(async move {
+            let errno = syncing.await.map_err(|error| error.raw_os_error().unwrap_or(EIO));
+            nodes.into_iter().map(|node| node.and(errno.map_err(io::Error::from_raw_os_error))).collect()
         })
     }
 

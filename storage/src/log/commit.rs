@@ -11,6 +11,7 @@ use crate::commit_log::{
     CommitLog, FrameHeader, LogKey, Member, Membership, Staging, SyncRecorder, TailSize,
 };
 use crate::disk::{BLOCK_BYTES, LocalFuture};
+use crate::format::SegmentFile;
 use crate::lease::{Lease, LeaseFiles, LeaseId};
 use crate::segment::{Mark, OpenSegment};
 
@@ -304,17 +305,25 @@ impl Member for Log {
         self.finish_activity(Activity::Flush);
     }
 
-    fn sync_recorder(self: Rc<Self>, offset: i64) -> Option<SyncRecorder> {
+    fn sync_recorder(self: Rc<Self>, offset: i64) -> Option<(String, SyncRecorder)> {
         if self.fenced().is_some() {
             return None;
         }
         let ((base_offset, _, mark), swaps) =
             (self.state.borrow().first_unsynced(offset)?, self.swap_count());
-        Some(Box::new(move |outcome| match outcome {
-            Ok(()) if self.fenced().is_none() => self.record_sync(base_offset, mark, swaps),
-            Ok(()) => {}
-            Err(error) => self.fence(error),
-        }))
+        let path = self.path(base_offset, SegmentFile::Log);
+        let record: SyncRecorder = Box::new(move |outcome| {
+            match outcome.map_err(|error| Error::io(&self.dir.directory(), error)) {
+                // A running fsync may have taken the file's error, which the shared sync then missed.
+                Ok(()) if self.fenced().is_none() && !self.is_running(Activity::Sync) => {
+                    self.record_sync(base_offset, mark, swaps);
+                }
+                // After a failure of the device, a later fsync may falsely succeed.
+                Err(error) if error.is_media_error() => self.fence(&error),
+                _ => {}
+            }
+        });
+        Some((path, record))
     }
 
     fn has_unwritten(&self, offset: i64) -> bool {

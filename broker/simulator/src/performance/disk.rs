@@ -12,7 +12,7 @@ use bytes::Bytes;
 use storage::buffer::Buffer;
 use storage::commit_log::parse_file_name;
 use storage::disk::memory::MemoryDisk;
-use storage::disk::{BLOCK_BYTES, Class, Disk, Entry, File, LocalFuture, Mode, Space, Sync};
+use storage::disk::{BLOCK_BYTES, Class, Disk, Entry, File, LocalFuture, Mode, Space, Sync, SyncTarget};
 use storage::format::METADATA_LOG;
 
 use super::costs::Work;
@@ -143,8 +143,12 @@ impl Disk for ModelDisk {
         self.transfers.commit_journal(self.files.sync_dir(path))
     }
 
-    fn sync_file_system(&self) -> LocalFuture<'_, io::Result<()>> {
-        self.transfers.commit_journal(Box::pin(ready(Ok(()))))
+    fn sync_together(&self, paths: Vec<String>) -> LocalFuture<'_, Vec<io::Result<()>>> {
+        self.transfers.commit_journal(self.files.sync_together(paths))
+    }
+
+    fn sync_all(&self, targets: Vec<SyncTarget>) -> LocalFuture<'_, Vec<io::Result<()>>> {
+        self.transfers.commit_journal(self.files.sync_all(targets))
     }
 
     fn space(&self) -> io::Result<Space> {

@@ -284,3 +284,43 @@ fn after_an_inconclusive_sync_of_the_filesystem_each_log_finds_its_own_error() {
     }
     assert_eq!(Vec::from_iter((0..300).filter(|at| core.logs[*at].fenced().is_some())), [7]);
 }
+
+/// Appends to all logs, and lets `maintain` run the commit log's maintenance, until that has synced segments.
+fn until_reclaim(core: &Core, maintain: impl Fn()) {
+    while core.disk.counters().of(Operation::Sync) == 0 {
+        for log in &core.logs {
+            log.append(&batch(1, 100, NOW_MS), stamp(), NOW_MS).unwrap();
+            core.group_commit.schedule(log, core.observer.clone());
+        }
+        core.executor.run();
+        core.disk.reset_counters();
+        maintain();
+    }
+}
+
+#[test]
+fn reclaiming_takes_one_sync_however_many_logs_there_are() {
+    for logs in [1, 3, 40] {
+        let core = Core::new(logs, Limits { file_bytes: 256 << 10, ..Limits::default() });
+        until_reclaim(&core, || core.maintenance());
+        assert_eq!(core.disk.counters().of(Operation::Sync), 1, "{logs} logs");
+    }
+}
+
+#[test]
+fn the_header_is_marked_during_a_reclaim() {
+    let writes_before_sync = [false, true].map(|ticks| {
+        let core = Core::on(MemoryDisk::new(1), 40, Limits { file_bytes: 256 << 10, ..Limits::default() });
+        until_reclaim(&core, || {
+            let (maintenance, tail_bytes) = (core.commit_log.maintain(), core.commit_log.unwritten_bytes());
+            core.executor.spawn(async { maintenance.await.unwrap() });
+            while core.commit_log.unwritten_bytes() == tail_bytes && core.executor.step() {}
+            if ticks && core.commit_log.unwritten_bytes() < tail_bytes {
+                core.commit_log.tick();
+            }
+            while core.disk.counters().of(Operation::Sync) == 0 && core.executor.step() {}
+        });
+        core.disk.counters().of(Operation::Write)
+    });
+    assert_eq!(writes_before_sync, [40, 41]);
+}
