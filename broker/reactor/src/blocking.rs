@@ -5,20 +5,24 @@ use std::fs;
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use storage::buffer::Buffer;
-use storage::disk::{Class, Disk, Entry, File, LocalFuture, Mode, Space, Sync};
+use storage::disk::{
+    Class, Disk, Entry, File, LocalFuture, Mode, SHARED_SYNC_TARGETS_MIN, Space, Sync, SyncTarget,
+};
 
 use crate::core_context::CoreContext;
 use crate::dir_ops::{self, DirOps};
+use crate::file_system_sync::{Request, Syncer, declined, is_declined, path_of, sync_everything};
+use crate::fsyncs;
+use crate::mailbox::Mailbox;
 use crate::pool::Priority;
-use crate::{file_system_sync, fsyncs};
 
 /// A core's access to the helper threads for files, at one priority.
 #[derive(Clone)]
-struct FileThreads {
+pub(crate) struct FileThreads {
     ctx: Rc<CoreContext>,
     /// The index of the data directory.
     dir: usize,
@@ -26,7 +30,15 @@ struct FileThreads {
 }
 
 impl FileThreads {
-    fn run<T, W>(&self, work: W) -> impl Future<Output = T> + use<T, W>
+    pub(crate) fn mailbox(&self) -> &Arc<Mailbox> {
+        self.ctx.mailbox()
+    }
+
+    pub(crate) fn syncer(&self) -> &Arc<Syncer> {
+        &self.ctx.shared.syncs[self.dir]
+    }
+
+    pub(crate) fn run<T, W>(&self, work: W) -> impl Future<Output = T> + use<T, W>
     where
         T: Send + 'static,
         W: FnOnce() -> T + Send + 'static,
@@ -68,6 +80,48 @@ impl BlockingDisk {
         let ops = self.ops.clone();
         Box::pin(self.threads.run(move || work(&ops)))
     }
+
+    /// Like [`Self::on_dir`], for work that removes or replaces `path`.
+    fn unlink_with(
+        &self,
+        path: &str,
+        work: impl FnOnce(&DirOps, &str) -> io::Result<()> + Send + 'static,
+    ) -> LocalFuture<'_, io::Result<()>> {
+        let (path, discards) = (path.to_owned(), self.threads.ctx.shared.discards[self.dir()].clone());
+        self.on_dir(move |ops| match discards {
+            Some(discards) => discards.defer(&ops.path(&path)?, || work(ops, &path)),
+            None => work(ops, &path),
+        })
+    }
+
+    async fn sync_targets(&self, targets: Arc<[SyncTarget]>) -> Vec<io::Result<()>> {
+        // Urgent work neither yields, nor waits for the thread of shared syncs.
+        let is_urgent = self.threads.priority == Priority::Urgent;
+        let priority = if is_urgent { Priority::Urgent } else { Priority::Low };
+        let threads = FileThreads { priority, ..self.threads.clone() };
+        let request = Request::new(&threads, &self.ops, targets.clone());
+        let mut results = if is_urgent || targets.len() < SHARED_SYNC_TARGETS_MIN {
+            targets.iter().map(|_| Err(declined())).collect()
+        } else {
+            request.sync(true).await
+        };
+        let start_fsync = |index: usize| {
+            let (ops, targets) = (self.ops.clone(), targets.clone());
+            let fsync = move || {
+                let started = Instant::now();
+                (ops.sync(path_of(&targets[index])), started.elapsed())
+            };
+            (index, threads.run(fsync))
+        };
+        let running: Vec<_> =
+            (0..targets.len()).filter(|it| is_declined(&results[*it])).map(start_fsync).collect();
+        for (index, syncing) in running {
+            let (result, duration) = syncing.await;
+            fsyncs::record(duration);
+            results[index] = result;
+        }
+        results
+    }
 }
 
 impl Disk for BlockingDisk {
@@ -96,28 +150,40 @@ impl Disk for BlockingDisk {
     }
 
     fn rename(&self, from: &str, to: &str) -> LocalFuture<'_, io::Result<()>> {
-        let (from, to) = (from.to_owned(), to.to_owned());
-        self.on_dir(move |ops| ops.rename(&from, &to))
+        let from = from.to_owned();
+        self.unlink_with(to, move |ops, to| ops.rename(&from, to))
     }
 
     fn remove(&self, path: &str) -> LocalFuture<'_, io::Result<()>> {
-        let path = path.to_owned();
-        self.on_dir(move |ops| ops.remove(&path))
+        self.unlink_with(path, DirOps::remove)
     }
 
     fn sync_dir(&self, path: &str) -> LocalFuture<'_, io::Result<()>> {
         let (ops, path) = (self.ops.clone(), path.to_owned());
-        Box::pin(fsyncs::timed(self.threads.run(move || ops.sync_dir(&path))))
+        Box::pin(fsyncs::timed(self.threads.run(move || ops.sync(&path))))
     }
 
     fn sync_file_system(&self) -> LocalFuture<'_, io::Result<()>> {
-        if !self.direct {
+        if !self.direct || self.threads.ctx.shared.dirs[self.dir()].file_system.shared_sync.is_none() {
             return Box::pin(std::future::ready(Err(io::ErrorKind::Unsupported.into())));
         }
-        let (ctx, ops, requested) = (&self.threads.ctx, self.ops.clone(), Instant::now());
-        let syncing =
-            ctx.shared.syncs[self.dir()].run(ctx.mailbox(), move || file_system_sync::sync(&ops, requested));
-        Box::pin(fsyncs::timed(syncing))
+        let (thread, ops) = (self.threads.syncer().thread(), self.ops.clone());
+        Box::pin(fsyncs::timed(thread.run(self.threads.mailbox(), move || sync_everything(&ops))))
+    }
+
+    fn sync_together(&self, paths: Vec<String>) -> LocalFuture<'_, Vec<io::Result<()>>> {
+        let request =
+            Request::new(&self.threads, &self.ops, paths.into_iter().map(SyncTarget::File).collect());
+        Box::pin(async move { request.sync(!self.direct).await })
+    }
+
+    fn sync_all(&self, targets: Vec<SyncTarget>) -> LocalFuture<'_, Vec<io::Result<()>>> {
+        Box::pin(self.sync_targets(targets.into()))
+    }
+
+    fn longest_in_flight(&self) -> Option<Duration> {
+        let files = &self.threads.ctx.shared.files[self.dir()];
+        Some(files.longest_running().max(self.threads.syncer().longest_running()))
     }
 
     fn space(&self) -> io::Result<Space> {
@@ -143,7 +209,8 @@ impl Disk for BlockingDisk {
 /// A file whose operations run as blocking calls on helper threads.
 struct BlockingFile {
     threads: FileThreads,
-    file: Arc<fs::File>,
+    /// `None` only during `drop`.
+    file: Option<Arc<fs::File>>,
     direct: bool,
     _open_token: Arc<()>,
 }
@@ -151,14 +218,18 @@ struct BlockingFile {
 impl BlockingFile {
     fn new(threads: FileThreads, file: fs::File, direct: bool) -> Self {
         let open_token = threads.ctx.shared.files_open.clone();
-        Self { threads, file: Arc::new(file), direct, _open_token: open_token }
+        Self { threads, file: Some(Arc::new(file)), direct, _open_token: open_token }
+    }
+
+    fn file(&self) -> &Arc<fs::File> {
+        self.file.as_ref().expect("the file is only taken in drop")
     }
 
     fn on_file<T: Send + 'static>(
         &self,
         work: impl FnOnce(&fs::File) -> io::Result<T> + Send + 'static,
     ) -> LocalFuture<'_, io::Result<T>> {
-        let file = self.file.clone();
+        let file = self.file().clone();
         Box::pin(self.threads.run(move || work(&file)))
     }
 
@@ -167,8 +238,17 @@ impl BlockingFile {
         &self,
         work: impl FnOnce(&fs::File) -> io::Result<()> + Send + 'static,
     ) -> LocalFuture<'_, io::Result<()>> {
-        let file = self.file.clone();
+        let file = self.file().clone();
         Box::pin(fsyncs::timed(self.threads.run(move || work(&file))))
+    }
+}
+
+impl Drop for BlockingFile {
+    /// Closing may free blocks or start a write-back, and so wait for the journal. It is urgent, so that
+    /// descriptors do not pile up behind a queue of opens.
+    fn drop(&mut self) {
+        let (file, FileThreads { ctx, dir, .. }) = (self.file.take(), &self.threads);
+        ctx.shared.files[*dir].enqueue(Priority::Urgent, Box::new(move || drop(file)));
     }
 }
 
@@ -203,7 +283,7 @@ impl File for BlockingFile {
 
     fn len(&self) -> LocalFuture<'_, io::Result<u64>> {
         // `fstat` is served from memory, so it does not need a helper thread.
-        let len = self.file.metadata().map(|metadata| metadata.len());
+        let len = self.file().metadata().map(|metadata| metadata.len());
         Box::pin(std::future::ready(len))
     }
 }

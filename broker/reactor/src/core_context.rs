@@ -19,6 +19,8 @@ use crate::budget::ROUND_NS;
 use crate::busy::thread_cpu_ns;
 use crate::bytes_pool::BytesPool;
 use crate::clock::{Clock, Random};
+use crate::discards::Discards;
+use crate::file_system_sync::Syncer;
 use crate::host::{Job, Pool};
 use crate::limits;
 use crate::mailbox::Mailbox;
@@ -38,8 +40,10 @@ pub(crate) struct Shared {
     /// Threads for blocking file operations. Each data directory has its own, so that a disk that hangs
     /// delays no other.
     pub(crate) files: Vec<ThreadPool>,
-    /// One thread per data directory for `syncfs`, which may take long and is requested by all cores at once.
-    pub(crate) syncs: Vec<ThreadPool>,
+    /// By data directory.
+    pub(crate) syncs: Vec<Arc<Syncer>>,
+    /// Likewise, for those whose filesystems need it.
+    pub(crate) discards: Vec<Option<Arc<Discards>>>,
     /// Threads for long computations.
     pub(crate) workers: ThreadPool,
     /// The same at the cores' priority. They are separate because a thread needs a privilege to raise its own.
@@ -86,7 +90,14 @@ impl Shared {
                 .iter()
                 .map(|_| ThreadPool::new("files", FILE_THREADS_MAX, file_cpus.clone()))
                 .collect(),
-            syncs: dirs.iter().map(|_| ThreadPool::new("syncfs", 1, helper_cpus.clone())).collect(),
+            syncs: dirs
+                .iter()
+                .map(|it| Syncer::new(it.file_system.shared_sync, helper_cpus.clone()))
+                .collect(),
+            discards: dirs
+                .iter()
+                .map(|it| it.file_system.discards_at_once.then(|| Discards::new(helper_cpus.clone())))
+                .collect(),
             handshakes: ThreadPool::new(
                 "handshake",
                 cores.div_ceil(CORES_PER_HANDSHAKE_THREAD),

@@ -51,10 +51,13 @@ impl DirOps {
                 options.create(true).truncate(true);
             }
         }
-        if direct && is_direct(mode) {
-            options.custom_flags(libc::O_DIRECT);
-        }
-        let file = options.open(self.path(relative)?)?;
+        let (path, flags) =
+            (self.path(relative)?, if direct && is_direct(mode) { libc::O_DIRECT } else { 0 });
+        // A read that updates the access time may wait for the journal. Only a file's owner can prevent that.
+        let file = match options.custom_flags(flags | libc::O_NOATIME).open(&path) {
+            Err(error) if error.raw_os_error() == Some(libc::EPERM) => options.custom_flags(flags).open(path),
+            opened => opened,
+        }?;
         if is_direct(mode) {
             self.check_device(&file)?;
         }
@@ -97,18 +100,19 @@ impl DirOps {
         if fs::symlink_metadata(&path)?.is_dir() { fs::remove_dir(path) } else { fs::remove_file(path) }
     }
 
-    pub(crate) fn sync_dir(&self, relative: &str) -> io::Result<()> {
+    /// Fsyncs a file or a directory.
+    pub(crate) fn sync(&self, relative: &str) -> io::Result<()> {
         File::open(self.path(relative)?)?.sync_all()
     }
 
-    /// A file through which the filesystem can be synced. That works only for files with direct I/O, whose
-    /// writes report their own errors, and is known to work on ext4 and XFS.
-    pub(crate) fn file_for_sync(&self) -> Option<File> {
-        const MAGIC_NUMBERS: [rustix::fs::FsWord; 2] = [0xef53, 0x5846_5342];
-        let file = File::open(self.root.join(storage::format::META_PROPERTIES)).ok()?;
-        self.check_device(&file).ok()?;
-        let is_supported = MAGIC_NUMBERS.contains(&rustix::fs::fstatfs(&file).ok()?.f_type);
-        (is_supported && !self.spans_devices.load(Ordering::Relaxed)).then_some(file)
+    /// Opens a file or a directory, only to sync it. `None` if that fails, or it is on another filesystem.
+    pub(crate) fn open_on_device(&self, relative: &str) -> Option<File> {
+        let file = File::open(self.path(relative).ok()?).ok()?;
+        (file.metadata().ok()?.dev() == self.device?).then_some(file)
+    }
+
+    pub(crate) fn spans_devices(&self) -> bool {
+        self.spans_devices.load(Ordering::Relaxed)
     }
 
     fn check_device(&self, file: &File) -> io::Result<()> {

@@ -1,7 +1,7 @@
 //! Measures how long a core's fsyncs and synchronous writes take.
 
 use std::cell::RefCell;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 type Observer = Box<dyn Fn(u64)>;
 
@@ -18,7 +18,11 @@ pub fn observe(observer: impl Fn(u64) + 'static) {
 pub(crate) async fn timed<T>(syncing: impl Future<Output = T>) -> T {
     let started = Instant::now();
     let synced = syncing.await;
-    let duration_ns = u64::try_from(started.elapsed().as_nanos()).unwrap_or(u64::MAX);
-    OBSERVER.with_borrow(|observer| observer.iter().for_each(|observe| observe(duration_ns)));
+    record(started.elapsed());
     synced
+}
+
+pub(crate) fn record(duration: Duration) {
+    let duration_ns = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
+    OBSERVER.with_borrow(|observer| observer.iter().for_each(|observe| observe(duration_ns)));
 }

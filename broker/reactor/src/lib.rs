@@ -15,6 +15,8 @@ mod clock;
 mod compat;
 mod core_context;
 mod dir_ops;
+mod discards;
+mod file_system;
 mod file_system_sync;
 pub mod fsyncs;
 pub mod host;

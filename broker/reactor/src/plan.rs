@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::affinity::Affinity;
+use crate::file_system::FileSystem;
 
 /// The configuration of a runtime.
 #[derive(Clone, Debug)]
@@ -114,6 +115,7 @@ impl Default for Shares {
 pub(crate) struct DataDir {
     pub(crate) path: PathBuf,
     pub(crate) direct: bool,
+    pub(crate) file_system: FileSystem,
 }
 
 /// The facts about the machine by which the cores divide their work. The default knows nothing.

@@ -3,7 +3,8 @@
 //! One permanent thread guarantees progress. More are started when jobs would have to wait, and exit when
 //! idle. Results return through the calling core's mailbox, so a core has a single wakeup mechanism.
 
-use std::collections::VecDeque;
+mod queue;
+
 use std::future::poll_fn;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -13,7 +14,10 @@ use std::thread;
 use std::time::Duration;
 
 use rustix::process::setpriority_process;
+use slab::Slab;
 
+pub(crate) use self::queue::Priority;
+use self::queue::Queue;
 use crate::host::Job;
 use crate::mailbox::Mailbox;
 use crate::{affinity, sys};
@@ -25,14 +29,6 @@ pub(crate) const STACK_BYTES: usize = 8 << 20;
 #[derive(Clone)]
 pub(crate) struct ThreadPool {
     shared: Arc<Shared>,
-}
-
-/// Where a job joins the queue.
-#[derive(Clone, Copy)]
-pub(crate) enum Priority {
-    Normal,
-    /// Ahead of all waiting jobs.
-    Urgent,
 }
 
 struct Shared {
@@ -48,18 +44,19 @@ struct Shared {
 
 #[derive(Default)]
 struct State {
-    queue: VecDeque<Job>,
+    queue: Queue,
     threads: usize,
     idle: usize,
-    /// The threads that have a job. One that is still starting is neither idle nor running.
-    running: usize,
+    /// When each running job started. A thread that is still starting is neither idle nor running.
+    running: Slab<u64>,
     /// The last attempt to start a thread failed.
     spawn_failed: bool,
 }
 
 impl ThreadPool {
     pub(crate) fn new(name: &'static str, threads_max: usize, cpus: Vec<usize>) -> Self {
-        let (state, work) = (Mutex::default(), Condvar::new());
+        let (state, work) =
+            (Mutex::new(State { queue: Queue::new(threads_max), ..State::default() }), Condvar::new());
         Self { shared: Arc::new(Shared { name, threads_max, cpus, is_nice: false, state, work }) }
     }
 
@@ -133,7 +130,13 @@ impl ThreadPool {
     /// Returns the number of running and of queued jobs.
     pub(crate) fn load(&self) -> (usize, usize) {
         let state = lock(&self.shared.state);
-        (state.running, state.queue.len())
+        (state.running.len(), state.queue.len())
+    }
+
+    /// The age of the oldest running job, without its time in the queue.
+    pub(crate) fn longest_running(&self) -> Duration {
+        let started_ns = lock(&self.shared.state).running.iter().map(|(_, it)| *it).min();
+        Duration::from_nanos(started_ns.map_or(0, |it| sys::monotonic_ns() - it))
     }
 
     /// Runs `job`, which must not panic, on a helper thread.
@@ -141,13 +144,11 @@ impl ThreadPool {
         self.enqueue(Priority::Normal, job);
     }
 
-    fn enqueue(&self, priority: Priority, job: Job) {
+    /// Like [`Self::spawn`], with a priority.
+    pub(crate) fn enqueue(&self, priority: Priority, job: Job) {
         let mut state = lock(&self.shared.state);
-        match priority {
-            Priority::Normal => state.queue.push_back(job),
-            Priority::Urgent => state.queue.push_front(job),
-        }
-        if state.idle >= state.queue.len() {
+        state.queue.push(priority, job);
+        if state.idle >= state.queue.startable() {
             self.shared.work.notify_one();
         } else if state.threads < self.shared.threads_max {
             let started = self.start_thread();
@@ -187,12 +188,13 @@ impl Shared {
     fn serve(self: &Arc<Self>) {
         let mut state = lock(&self.state);
         loop {
-            if let Some(job) = state.queue.pop_front() {
-                state.running += 1;
+            if let Some((priority, job)) = state.queue.start() {
+                let key = state.running.insert(sys::monotonic_ns());
                 drop(state);
                 job();
                 state = lock(&self.state);
-                state.running -= 1;
+                state.running.remove(key);
+                state.queue.finish(priority);
                 continue;
             }
             state.idle += 1;
@@ -201,7 +203,7 @@ impl Shared {
             state = guard;
             state.idle -= 1;
             let is_spare = state.threads > 1 || Arc::strong_count(self) == state.threads;
-            if wait.timed_out() && state.queue.is_empty() && is_spare {
+            if wait.timed_out() && state.queue.startable() == 0 && is_spare {
                 state.threads -= 1;
                 return;
             }
@@ -248,5 +250,18 @@ mod tests {
         pool.enqueue(Priority::Urgent, job("urgent"));
         release.send(()).unwrap();
         assert_eq!(reports.iter().take(3).collect::<Vec<_>>(), ["urgent", "first", "second"]);
+    }
+
+    #[test]
+    fn a_job_ages_only_once_it_runs() {
+        let (pool, (report, reports)) = (ThreadPool::new("test", 1, Vec::new()), mpsc::channel());
+        let ((release, released), same_pool) = (mpsc::channel(), pool.clone());
+        pool.spawn(Box::new(move || released.recv().unwrap()));
+        pool.spawn(Box::new(move || report.send(same_pool.longest_running()).unwrap()));
+        let has_aged = || pool.longest_running() > Duration::from_millis(20);
+        test_support::polling::wait_until(Duration::from_secs(60), "the stuck job ages", has_aged);
+        let released_at = std::time::Instant::now();
+        release.send(()).unwrap();
+        assert!(reports.recv().unwrap() <= released_at.elapsed());
     }
 }

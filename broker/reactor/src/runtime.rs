@@ -22,6 +22,7 @@ pub use self::memory::Memory;
 pub use self::memory::{resident_bytes, spare_bytes, usable_bytes};
 use crate::affinity::{self, Affinity};
 use crate::core_context::{CoreContext, Shared};
+use crate::file_system::FileSystem;
 use crate::host::Job;
 use crate::limits;
 use crate::mailbox::Mailbox;
@@ -140,7 +141,10 @@ fn start_on(plan: &Plan, environment: Environment, options: Options, main: Main)
         }),
     }?;
     // Order: start the helper pools before the cores, which depend on them.
-    for pool in shared.files.iter().chain(&shared.syncs).chain([&shared.workers, &shared.handshakes]) {
+    let syncs = shared.syncs.iter().map(|it| it.thread());
+    let discards = shared.discards.iter().flatten().map(|it| it.thread());
+    for pool in shared.files.iter().chain(syncs).chain(discards).chain([&shared.workers, &shared.handshakes])
+    {
         pool.start().map_err(thread_spawn_error)?;
     }
     let threads = launch(&shared, bodies)?;
@@ -234,7 +238,11 @@ fn assemble<B: Send + 'static>(
 ) -> io::Result<(Arc<Shared>, Vec<CoreThread>)> {
     let (mailboxes, wakeups): (Vec<_>, Vec<B>) =
         mailboxes.collect::<io::Result<Vec<_>>>()?.into_iter().unzip();
-    let dir = |info: &DirInfo| DataDir { path: info.path.clone(), direct: info.direct.is_used() };
+    let dir = |info: &DirInfo| DataDir {
+        path: info.path.clone(),
+        direct: info.direct.is_used(),
+        file_system: FileSystem::of(&info.path),
+    };
     let dirs = environment.dirs.iter().map(dir).collect();
     let mut shared = Shared::new(mailboxes, dirs, affinity, environment.kind);
     let memory_bytes = environment.memory.limit_bytes.unwrap_or(environment.memory.total_bytes);

@@ -2,6 +2,7 @@
 //! `unsafe` code.
 #![allow(unsafe_code)]
 
+use std::fs::File;
 use std::io::{self, IoSlice};
 use std::net::TcpStream;
 use std::os::fd::{AsFd, AsRawFd};
@@ -18,6 +19,36 @@ pub(crate) fn monotonic_ns() -> u64 {
     // SAFETY: `time` is writable. The call cannot fail for this clock.
     unsafe { libc::clock_gettime(libc::CLOCK_MONOTONIC, &raw mut time) };
     time.tv_sec as u64 * 1_000_000_000 + time.tv_nsec as u64
+}
+
+/// Starts to write a file's dirty pages to the device.
+pub(crate) fn start_write_back(file: &File) -> io::Result<()> {
+    sync_file_range(file, libc::SYNC_FILE_RANGE_WRITE)
+}
+
+/// Writes a file's dirty pages and waits for them. Unlike an fsync, it neither writes metadata nor flushes
+/// the device.
+pub(crate) fn write_back(file: &File) -> io::Result<()> {
+    let waits = libc::SYNC_FILE_RANGE_WAIT_BEFORE | libc::SYNC_FILE_RANGE_WAIT_AFTER;
+    sync_file_range(file, libc::SYNC_FILE_RANGE_WRITE | waits)
+}
+
+fn sync_file_range(file: &File, flags: libc::c_uint) -> io::Result<()> {
+    // SAFETY: the call takes only integers.
+    let result = unsafe { libc::sync_file_range(file.as_raw_fd(), 0, 0, flags) };
+    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+}
+
+/// Whether the file is certainly open nowhere else, in any process. Only then does the kernel grant a write
+/// lease.
+pub(crate) fn is_only_opener(file: &File) -> bool {
+    const F_SETSIG: libc::c_int = 10;
+    // SAFETY: these commands take an integer.
+    let set = |command, value: libc::c_int| unsafe { libc::fcntl(file.as_raw_fd(), command, value) } == 0;
+    // An open during the lease raises a signal. SIGURG is ignored, whereas the default would end the process.
+    set(F_SETSIG, libc::SIGURG)
+        && set(libc::F_SETLEASE, libc::F_WRLCK)
+        && set(libc::F_SETLEASE, libc::F_UNLCK)
 }
 
 pub(crate) fn cpu_set(cpus: &[usize]) -> libc::cpu_set_t {

@@ -261,6 +261,15 @@ impl Driver {
         self.state.borrow().lanes.load()
     }
 
+    /// The age of a data directory's oldest transfer, without its time in a lane.
+    pub(super) fn longest_in_flight(&self, dir: usize) -> Duration {
+        let age = |(_, op): (usize, &Op)| match &op.body {
+            OpState::Transfer(transfer) if transfer.lane().dir == dir => transfer.time_in_flight(),
+            _ => Duration::ZERO,
+        };
+        self.state.borrow().ops.iter().map(age).max().unwrap_or_default()
+    }
+
     fn insert(&self, body: OpState) -> usize {
         self.state.borrow_mut().ops.insert(Op { body, waker: None, dropped: false })
     }

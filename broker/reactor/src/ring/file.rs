@@ -1,15 +1,16 @@
 //! `Disk` and `File` on the core's ring. Operations other than direct I/O run on the helper threads.
 
-use std::cell::OnceCell;
+use std::cell::{Cell, OnceCell};
 use std::fs;
 use std::io;
 use std::os::fd::{AsRawFd, RawFd};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use storage::buffer::Buffer;
-use storage::disk::{BLOCK_BYTES, Class, Disk, Entry, File, LocalFuture, Mode, Space, Sync};
+use storage::disk::{BLOCK_BYTES, Class, Disk, Entry, File, LocalFuture, Mode, Space, Sync, SyncTarget};
 
 use super::driver::{Driver, Outcome, Pending};
 use super::slots::Released;
@@ -17,6 +18,7 @@ use super::transfer::Transfer;
 use crate::blocking::BlockingDisk;
 use crate::core_context::CoreContext;
 use crate::dir_ops::{self, Span};
+use crate::file_system::Inline;
 use crate::fsyncs;
 
 pub(super) struct RingDisk {
@@ -40,6 +42,8 @@ impl RingDisk {
             file: Some(file),
             dir: self.blocking.dir(),
             slot,
+            inline: self.ctx.shared.dirs[self.blocking.dir()].file_system.inline,
+            written_end: Cell::new(0),
             driver: self.driver.clone(),
             cached: OnceCell::new(),
             _open_tokens: [open_token.clone(), open_token],
@@ -85,6 +89,18 @@ impl Disk for RingDisk {
         self.blocking.sync_file_system()
     }
 
+    fn sync_together(&self, paths: Vec<String>) -> LocalFuture<'_, Vec<io::Result<()>>> {
+        self.blocking.sync_together(paths)
+    }
+
+    fn sync_all(&self, targets: Vec<SyncTarget>) -> LocalFuture<'_, Vec<io::Result<()>>> {
+        self.blocking.sync_all(targets)
+    }
+
+    fn longest_in_flight(&self) -> Option<Duration> {
+        self.blocking.longest_in_flight().max(Some(self.driver.longest_in_flight(self.blocking.dir())))
+    }
+
     fn space(&self) -> io::Result<Space> {
         self.blocking.space()
     }
@@ -110,6 +126,9 @@ pub(super) struct OpenFile {
     /// The index of its data directory.
     dir: usize,
     slot: Option<u32>,
+    inline: Inline,
+    /// The end of the furthest completed write. Files are filled in order, so a write below it overwrites.
+    written_end: Cell<u64>,
     driver: Rc<Driver>,
     /// A second descriptor for the file, without `O_DIRECT`, opened on first use.
     cached: OnceCell<Arc<fs::File>>,
@@ -124,6 +143,19 @@ impl OpenFile {
 
     pub(super) fn slot(&self) -> Option<u32> {
         self.slot
+    }
+
+    /// Whether starting a read, or a write up to `write_end`, could put the core to sleep.
+    pub(super) fn needs_worker(&self, write_end: Option<u64>) -> bool {
+        match self.inline {
+            Inline::All => false,
+            Inline::Overwrites => write_end.is_none_or(|end| end > self.written_end.get()),
+            Inline::None => true,
+        }
+    }
+
+    pub(super) fn record_write(&self, end: u64) {
+        self.written_end.update(|it| it.max(end));
     }
 
     pub(super) fn fd(&self) -> RawFd {
@@ -265,6 +297,7 @@ impl File for RingFile {
     }
 
     fn truncate(&self, bytes: u64) -> LocalFuture<'_, io::Result<()>> {
+        self.open.written_end.update(|it| it.min(bytes));
         self.on_file(move |file| file.set_len(bytes))
     }
 
@@ -299,4 +332,37 @@ fn misaligned(position: u64, data: &[u8]) -> Option<io::Error> {
         && (data.is_empty() || data.as_ptr().addr().is_multiple_of(BLOCK_BYTES));
     let message = "the position, length and buffer address of a direct write must be block-aligned";
     (!aligned).then(|| io::Error::new(io::ErrorKind::InvalidInput, message))
+}
+
+#[cfg(test)]
+mod tests {
+    use io_uring::squeue::Flags;
+    use test_support::prerequisites::skip;
+
+    use super::super::pump::Eventfd;
+    use super::*;
+
+    #[test]
+    fn only_transfers_that_could_sleep_go_to_a_worker() {
+        let Ok(driver) = Driver::new(Eventfd::new().unwrap().try_clone().unwrap(), 0, 1, 1) else {
+            return skip("io_uring is not available");
+        };
+        let is_async = |mut transfer: Transfer| {
+            let entry = transfer.entry(|_| None);
+            transfer.completed(4096);
+            // An entry shows its flags only in this way.
+            format!("{entry:?}") == format!("{:?}", entry.flags(Flags::ASYNC))
+        };
+        let found = [Inline::All, Inline::Overwrites, Inline::None].map(|inline| {
+            let (file, driver) = (Some(Arc::new(fs::File::open("/dev/null").unwrap())), driver.clone());
+            let (dir, slot, written_end, cached, _open_tokens) = Default::default();
+            let open =
+                Rc::new(OpenFile { file, dir, slot, inline, written_end, driver, cached, _open_tokens });
+            let write =
+                |at| Transfer::write(open.clone(), at, vec![0; 4096].into(), Sync::Later, Class::Append);
+            let read = Transfer::read(open.clone(), 0, Buffer::heap(4096), 4096, Class::Read);
+            [write(0), write(0), write(4096), read].map(is_async)
+        });
+        assert_eq!(found, [[false; 4], [true, false, true, true], [true; 4]]);
+    }
 }

@@ -4,6 +4,7 @@
 use std::io;
 use std::os::fd::AsRawFd;
 use std::rc::Rc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use io_uring::squeue::{Entry, Flags};
@@ -13,6 +14,7 @@ use storage::disk::{BLOCK_BYTES, Class, Sync};
 
 use super::file::OpenFile;
 use super::lanes::{Kind, Lane};
+use crate::sys;
 
 pub(super) struct Transfer {
     /// Keeps the file open.
@@ -22,6 +24,8 @@ pub(super) struct Transfer {
     done: usize,
     total: usize,
     retries: u32,
+    /// When the current operation was submitted. `None` while the transfer waits in its lane.
+    started_ns: Option<u64>,
     sync: Sync,
     class: Class,
 }
@@ -71,7 +75,7 @@ impl Transfer {
         sync: Sync,
         class: Class,
     ) -> Self {
-        Self { file, memory, position, done: 0, total, retries: 0, sync, class }
+        Self { file, memory, position, done: 0, total, retries: 0, started_ns: None, sync, class }
     }
 
     pub(super) fn lane(&self) -> Lane {
@@ -82,6 +86,11 @@ impl Transfer {
             (_, Class::Background) => Kind::Background,
         };
         Lane { dir: self.file.dir(), kind }
+    }
+
+    /// For how long the kernel has had the current operation.
+    pub(super) fn time_in_flight(&self) -> Duration {
+        Duration::from_nanos(self.started_ns.map_or(0, |it| sys::monotonic_ns() - it))
     }
 
     /// The total size of the transfer.
@@ -134,7 +143,12 @@ impl Transfer {
                 }
             }
         };
-        if slot.is_some() { entry.flags(Flags::FIXED_FILE) } else { entry }
+        self.started_ns = Some(sys::monotonic_ns());
+        let write_end = matches!(self.memory, Memory::Write(_)).then_some(self.position + to as u64);
+        let mut flags = Flags::empty();
+        flags.set(Flags::FIXED_FILE, slot.is_some());
+        flags.set(Flags::ASYNC, self.file.needs_worker(write_end));
+        entry.flags(flags)
     }
 
     /// Handles the kernel's result for the last operation.
@@ -169,6 +183,7 @@ impl Transfer {
 
     fn on_write(&mut self, n: usize) -> Progress {
         self.done += n;
+        self.file.record_write(self.position + self.done as u64);
         match self.done {
             done if done == self.total => Progress::Done,
             done if n > 0 && done.is_multiple_of(BLOCK_BYTES) => Progress::Again,

@@ -6,10 +6,12 @@ use std::io;
 use std::os::unix::fs::{FileExt, FileTypeExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{AtFlags, CWD, StatxFlags, major, minor, statx};
+use rustix::fs::{major, minor};
 use rustix::io::{ReadWriteFlags, pwritev2};
 use storage::buffer::Buffer;
 use storage::disk::BLOCK_BYTES;
+
+use crate::file_system::Mount;
 
 /// The result of probing one data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,9 +79,7 @@ pub(super) fn inspect(path: &Path) -> io::Result<DirInfo> {
     if !metadata.is_dir() {
         return Err(with_path(io::ErrorKind::NotADirectory.into()));
     }
-    let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-    let mount = mount_id(path).and_then(|id| mount_of(&mounts, id));
-    let (filesystem, device) = mount.unzip();
+    let (filesystem, device) = Mount::of(path).map(|it| (it.kind, it.source)).unzip();
     // On a filesystem with several devices or with subvolumes, `st_dev` identifies no real device, so prefer
     // the mount source.
     let source = device.as_ref().and_then(|device| fs::metadata(device).ok()).filter(is_device);
@@ -96,20 +96,6 @@ pub(super) fn inspect(path: &Path) -> io::Result<DirInfo> {
 
 fn is_device(metadata: &fs::Metadata) -> bool {
     metadata.file_type().is_block_device()
-}
-
-/// Returns the id of the mount that contains `path` (needs Linux 5.8).
-fn mount_id(path: &Path) -> Option<u64> {
-    let metadata = statx(CWD, path, AtFlags::empty(), StatxFlags::MNT_ID).ok()?;
-    (metadata.stx_mask & StatxFlags::MNT_ID.bits() != 0).then_some(metadata.stx_mnt_id)
-}
-
-/// Returns the filesystem type and source of a mount.
-fn mount_of(mounts: &str, id: u64) -> Option<(String, String)> {
-    let id = id.to_string();
-    let line = mounts.lines().find(|line| line.split(' ').next() == Some(&id))?;
-    let mut after = line.split_once(" - ")?.1.split(' ');
-    Some((after.next()?.to_owned(), after.next()?.to_owned()))
 }
 
 /// Reads the write cache mode. `block` is the device's sysfs directory; a disk partition's `queue` is in the
@@ -184,12 +170,13 @@ fn probe(path: &Path) -> io::Result<DirectIo> {
 
 const NO_DIRECT: &str = "the filesystem does not support O_DIRECT";
 
+/// Uses a single block, which a device with larger sectors rejects.
 fn write_and_read_back(file: &File) -> io::Result<()> {
-    let mut written = Buffer::heap(2 * BLOCK_BYTES);
+    let mut written = Buffer::heap(BLOCK_BYTES);
     written.as_mut_capacity().fill(0xa5);
     let slices = [io::IoSlice::new(written.as_mut_capacity())];
     let n = pwritev2(file, &slices, 0, ReadWriteFlags::DSYNC)?;
-    let mut read = Buffer::heap(2 * BLOCK_BYTES);
+    let mut read = Buffer::heap(BLOCK_BYTES);
     file.read_exact_at(read.as_mut_capacity(), 0)?;
     if n != written.capacity() || read.as_mut_capacity() != written.as_mut_capacity() {
         return Err(io::Error::other("the probe file did not read back as written"));
@@ -204,18 +191,6 @@ fn is_unsupported(error: &io::Error) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn mount_is_found_by_id() {
-        let mounts = "22 1 254:0 / / rw,relatime shared:1 - ext4 /dev/vda rw\n\
-                      40 22 0:35 /x /data rw - tmpfs data rw,size=1g\n";
-        assert_eq!(mount_of(mounts, 22), Some(("ext4".into(), "/dev/vda".into())));
-        assert_eq!(mount_of(mounts, 40), Some(("tmpfs".into(), "data".into())));
-        assert_eq!(mount_of(mounts, 2), None);
-        let here = mount_id(&std::env::temp_dir()).expect("statx reports the mount id");
-        let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap();
-        assert!(mount_of(&mounts, here).is_some(), "no mount {here} in {mounts}");
-    }
 
     #[test]
     fn disk_partition_uses_the_parent_device_queue() {

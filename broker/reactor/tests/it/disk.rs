@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_lite::future::poll_once;
 use reactor::{Kind, Load, host};
 use storage::buffer::Buffer;
-use storage::disk::{BLOCK_BYTES, Class, File, Mode, Sync};
+use storage::disk::{BLOCK_BYTES, Class, File, Mode, Sync, SyncTarget};
 use test_support::prerequisites::has_direct_io;
 
 use super::{check, disk, kinds, run, sleep_ms};
@@ -298,5 +298,23 @@ fn space_is_that_of_the_filesystem() {
     check(1, || async {
         let space = disk().space().unwrap();
         assert!(space.free_bytes > 0 && space.free_bytes <= space.total_bytes);
+    });
+}
+
+#[test]
+fn syncing_many_targets_reports_the_result_of_each() {
+    check(1, || async {
+        let _file = create("meta.properties").await;
+        for count in [0, 1, 2, 70] {
+            let target = |at: usize| match at {
+                0 => SyncTarget::Directory(String::new()),
+                1 | 66 => SyncTarget::File("missing".into()),
+                _ => SyncTarget::File("meta.properties".into()),
+            };
+            let results = disk().sync_all((0..count).map(target).collect()).await;
+            let errors: Vec<_> = results.into_iter().map(|it| it.err().map(|error| error.kind())).collect();
+            let expected = (0..count).map(|at| matches!(at, 1 | 66).then_some(ErrorKind::NotFound));
+            assert_eq!(errors, Vec::from_iter(expected));
+        }
     });
 }
