@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::Maintenance;
 use crate::partition::log_dir::LogDir;
-use crate::partition::log_dir::watched_disk::Stall;
+use crate::partition::log_dir::watched_disk::{Stall, discount_queueing};
 
 impl Maintenance {
     /// Protects the free space reserve. Below it, Produce is rejected with a retriable error while everything
@@ -43,7 +43,8 @@ impl Maintenance {
     pub(crate) async fn check_deadlines(&self, metadata_timeout: Duration) -> Duration {
         let (timeout, mut metadata_stall) = (self.context.config.disk_timeout(), Duration::ZERO);
         for log_dir in &self.partitions.log_dirs {
-            let stalls = log_dir.health.tick();
+            let mut stalls = log_dir.health.tick();
+            discount_queueing(&mut stalls, || log_dir.disk.longest_in_flight());
             let of_metadata = stalls.iter().filter(|it| it.operation.is_urgent).map(|it| it.duration);
             metadata_stall = of_metadata.fold(metadata_stall, Duration::max);
             let is_overdue = |it: &&Stall| {

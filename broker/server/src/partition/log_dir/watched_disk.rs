@@ -15,7 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use slab::Slab;
 use storage::buffer::Buffer;
-use storage::disk::{Class, Disk, Entry, File, LocalFuture, Mode, Space, Sync};
+use storage::disk::{Class, Disk, Entry, File, LocalFuture, Mode, Space, Sync, SyncTarget};
 
 /// How often [`DiskWatch::tick`] is called.
 pub(crate) const TICK: Duration = Duration::from_millis(500);
@@ -50,6 +50,16 @@ pub(crate) struct Operation {
 pub(crate) struct Stall {
     pub(crate) operation: Operation,
     pub(crate) duration: Duration,
+}
+
+/// Takes the time in queues out of `stalls`: nothing has stalled for longer than the device has had its oldest
+/// operation. What waits behind a stuck operation still counts, because no task may be waiting for that one.
+pub(crate) fn discount_queueing(stalls: &mut [Stall], longest_in_flight: impl FnOnce() -> Option<Duration>) {
+    if !stalls.is_empty()
+        && let Some(longest) = longest_in_flight()
+    {
+        stalls.iter_mut().for_each(|it| it.duration = it.duration.min(longest));
+    }
 }
 
 impl DiskWatch {
@@ -188,9 +198,16 @@ impl Disk for WatchedDisk {
         self.run("fsync", path, self.disk.sync_dir(path))
     }
 
-    /// Not watched, because other programs' data can make it slow on a healthy disk.
-    fn sync_file_system(&self) -> LocalFuture<'_, io::Result<()>> {
-        self.disk.sync_file_system()
+    fn sync_together(&self, paths: Vec<String>) -> LocalFuture<'_, Vec<io::Result<()>>> {
+        self.run("fsync", "", self.disk.sync_together(paths))
+    }
+
+    fn sync_all(&self, targets: Vec<SyncTarget>) -> LocalFuture<'_, Vec<io::Result<()>>> {
+        self.run("fsync", "", self.disk.sync_all(targets))
+    }
+
+    fn longest_in_flight(&self) -> Option<Duration> {
+        self.disk.longest_in_flight()
     }
 
     /// The result of the last measurement, once there is one.
@@ -300,5 +317,16 @@ mod tests {
         assert_eq!(longest(&watch), Some(Duration::ZERO));
         drop(future);
         assert_eq!(longest(&watch), None);
+    }
+
+    #[test]
+    fn only_time_at_the_device_counts() {
+        let ticks = |in_flight: Option<u32>| {
+            let operation = Operation { name: "fsync", path: "a".into(), is_urgent: false };
+            let mut stalls = [Stall { operation, duration: 60 * TICK }];
+            discount_queueing(&mut stalls, || in_flight.map(|it| it * TICK));
+            stalls[0].duration
+        };
+        assert_eq!([Some(1), Some(90), None].map(ticks), [TICK, 60 * TICK, 60 * TICK]);
     }
 }
