@@ -17,12 +17,11 @@ use crate::core_context::CoreContext;
 use crate::dir_ops::{self, DirOps};
 use crate::file_system_sync::{Request, Syncer, declined, is_declined, path_of, sync_everything};
 use crate::fsyncs;
-use crate::mailbox::Mailbox;
 use crate::pool::Priority;
 
 /// A core's access to the helper threads for files, at one priority.
 #[derive(Clone)]
-pub(crate) struct FileThreads {
+struct FileThreads {
     ctx: Rc<CoreContext>,
     /// The index of the data directory.
     dir: usize,
@@ -30,15 +29,16 @@ pub(crate) struct FileThreads {
 }
 
 impl FileThreads {
-    pub(crate) fn mailbox(&self) -> &Arc<Mailbox> {
-        self.ctx.mailbox()
+    fn request<'a>(&'a self, ops: &'a DirOps, targets: Arc<[SyncTarget]>) -> Request<'a> {
+        let files = &self.ctx.shared.files[self.dir];
+        Request::new(self.syncer(), files, self.priority, self.ctx.mailbox(), ops, targets)
     }
 
-    pub(crate) fn syncer(&self) -> &Arc<Syncer> {
+    fn syncer(&self) -> &Arc<Syncer> {
         &self.ctx.shared.syncs[self.dir]
     }
 
-    pub(crate) fn run<T, W>(&self, work: W) -> impl Future<Output = T> + use<T, W>
+    fn run<T, W>(&self, work: W) -> impl Future<Output = T> + use<T, W>
     where
         T: Send + 'static,
         W: FnOnce() -> T + Send + 'static,
@@ -99,7 +99,7 @@ impl BlockingDisk {
         let is_urgent = self.threads.priority == Priority::Urgent;
         let priority = if is_urgent { Priority::Urgent } else { Priority::Low };
         let threads = FileThreads { priority, ..self.threads.clone() };
-        let request = Request::new(&threads, &self.ops, targets.clone());
+        let request = threads.request(&self.ops, targets.clone());
         let mut results = if is_urgent || targets.len() < SHARED_SYNC_TARGETS_MIN {
             targets.iter().map(|_| Err(declined())).collect()
         } else {
@@ -168,12 +168,11 @@ impl Disk for BlockingDisk {
             return Box::pin(std::future::ready(Err(io::ErrorKind::Unsupported.into())));
         }
         let (thread, ops) = (self.threads.syncer().thread(), self.ops.clone());
-        Box::pin(fsyncs::timed(thread.run(self.threads.mailbox(), move || sync_everything(&ops))))
+        Box::pin(fsyncs::timed(thread.run(self.threads.ctx.mailbox(), move || sync_everything(&ops))))
     }
 
     fn sync_together(&self, paths: Vec<String>) -> LocalFuture<'_, Vec<io::Result<()>>> {
-        let request =
-            Request::new(&self.threads, &self.ops, paths.into_iter().map(SyncTarget::File).collect());
+        let request = self.threads.request(&self.ops, paths.into_iter().map(SyncTarget::File).collect());
         Box::pin(async move { request.sync(!self.direct).await })
     }
 

@@ -15,10 +15,10 @@ use rustix::fs::{Timespec, Timestamps, UTIME_NOW, futimens, syncfs};
 use storage::disk::SyncTarget;
 use storage::format::META_PROPERTIES;
 
-use crate::blocking::FileThreads;
 use crate::dir_ops::DirOps;
 use crate::file_system::SharedSync;
-use crate::pool::ThreadPool;
+use crate::mailbox::Mailbox;
+use crate::pool::{Priority, ThreadPool};
 use crate::{fsyncs, sys};
 
 /// Keeps a job short enough to let others run, and not to count as a hang on a slow disk.
@@ -80,15 +80,26 @@ impl Syncer {
 
 /// One core's request. Until it is dropped, its targets count towards what a `syncfs` saves.
 pub(crate) struct Request<'a> {
-    threads: &'a FileThreads,
+    syncer: &'a Arc<Syncer>,
+    /// The directory's threads, which write the files back.
+    files: &'a ThreadPool,
+    priority: Priority,
+    mailbox: &'a Arc<Mailbox>,
     ops: &'a DirOps,
     targets: Arc<[SyncTarget]>,
 }
 
 impl<'a> Request<'a> {
-    pub(crate) fn new(threads: &'a FileThreads, ops: &'a DirOps, targets: Arc<[SyncTarget]>) -> Self {
-        threads.syncer().targets.fetch_add(targets.len(), Ordering::Relaxed);
-        Self { threads, ops, targets }
+    pub(crate) fn new(
+        syncer: &'a Arc<Syncer>,
+        files: &'a ThreadPool,
+        priority: Priority,
+        mailbox: &'a Arc<Mailbox>,
+        ops: &'a DirOps,
+        targets: Arc<[SyncTarget]>,
+    ) -> Self {
+        syncer.targets.fetch_add(targets.len(), Ordering::Relaxed);
+        Self { syncer, files, priority, mailbox, ops, targets }
     }
 
     /// Returns a result for each target, which is [`declined`] if it needs an fsync of its own. `is_buffered`
@@ -99,33 +110,40 @@ impl<'a> Request<'a> {
         };
         let mut results = Vec::with_capacity(self.targets.len());
         while results.len() < self.targets.len() {
-            let (syncer, ops, targets) =
-                (self.threads.syncer().clone(), self.ops.clone(), self.targets.clone());
+            let (syncer, ops, targets) = (self.syncer.clone(), self.ops.clone(), self.targets.clone());
             let range = results.len()..targets.len().min(results.len() + TARGETS_PER_JOB);
             results.extend(
-                self.threads.run(move || syncer.write_back(&ops, &targets[range], is_buffered)).await,
+                self.files
+                    .run_with(self.priority, self.mailbox, move || {
+                        syncer.write_back(&ops, &targets[range], is_buffered)
+                    })
+                    .await,
             );
         }
         let outcome = match self.commit(method).await {
-            Ok(()) if self.threads.syncer().has_taken_error.load(Ordering::SeqCst) => Err(libc::EOPNOTSUPP),
+            Ok(()) if self.syncer.has_taken_error.load(Ordering::SeqCst) => Err(libc::EOPNOTSUPP),
             outcome => outcome.map_err(|error| error.raw_os_error().unwrap_or(libc::EIO)),
         };
         results.into_iter().map(|it| it.and(outcome.map_err(io::Error::from_raw_os_error))).collect()
     }
 
     async fn method(&self) -> Option<SharedSync> {
-        let syncer = self.threads.syncer();
+        let syncer = self.syncer;
         if syncer.method != Some(SharedSync::SyncfsIfCheap) {
             return syncer.method;
         }
-        let meminfo = self.threads.run(|| fs::read_to_string("/proc/meminfo")).await.ok()?;
+        let meminfo = self
+            .files
+            .run_with(self.priority, self.mailbox, || fs::read_to_string("/proc/meminfo"))
+            .await
+            .ok()?;
         syncer.method.filter(|_| is_syncfs_cheap(&meminfo, syncer.targets.load(Ordering::Relaxed)))
     }
 
     /// Makes everything durable that has reached the device.
     async fn commit(&self, method: SharedSync) -> io::Result<()> {
         let (ops, requested) = (self.ops.clone(), Instant::now());
-        let committing = self.threads.syncer().thread.run(self.threads.mailbox(), move || {
+        let committing = self.syncer.thread.run(self.mailbox, move || {
             let mut durations = Vec::new();
             (commit(&ops, method, requested, &mut durations), durations)
         });
@@ -137,7 +155,7 @@ impl<'a> Request<'a> {
 
 impl Drop for Request<'_> {
     fn drop(&mut self) {
-        self.threads.syncer().targets.fetch_sub(self.targets.len(), Ordering::Relaxed);
+        self.syncer.targets.fetch_sub(self.targets.len(), Ordering::Relaxed);
     }
 }
 
