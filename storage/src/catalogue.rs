@@ -35,10 +35,11 @@ use bytes::Bytes;
 use protocol::ids::Uuid;
 
 use crate::Error;
-use crate::checkpoint::{publish, read_small_file};
+use crate::checkpoint::read_small_file;
 pub use crate::compat::catalogue::*;
 use crate::disk::{Class, Disk, File, Mode, Sync};
 use crate::format::{CATALOGUE_VERSION, Corruption, TEMP_SUFFIX};
+use crate::syncer::Syncer;
 
 /// The merged content of the catalogue files of all cores.
 #[derive(Debug, Default)]
@@ -169,7 +170,7 @@ async fn write_as(version: u32, disk: &dyn Disk, header: &Header, frames: &[Fram
     let failed = |error| Error::io(&path, error);
     let file = disk.open(&temp_path, Mode::BufferedCreate).await.map_err(failed)?;
     write_frames(&*file, 0, file::encode_as(version, header, frames), frames).await.map_err(failed)?;
-    publish(disk, &*file, &temp_path, &path).await
+    Syncer::alone(disk).publish(&*file, &temp_path, &path).await
 }
 
 /// Durably appends amendments to an unsealed file of this run. After a failure, it must be replaced.

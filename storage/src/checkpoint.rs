@@ -10,11 +10,12 @@ use protocol::ids::Uuid;
 
 use crate::Error;
 pub use crate::compat::checkpoint::*;
-use crate::disk::{Class, Disk, File, Mode, Sync};
+use crate::disk::{Class, Disk, Mode};
 use crate::format::{
     CHECKPOINT_VERSION, CLEAN_SHUTDOWN_VERSION, Corruption, META_PROPERTIES_VERSION,
-    PARTITION_METADATA_VERSION, TEMP_SUFFIX,
+    PARTITION_METADATA_VERSION,
 };
+use crate::syncer::Syncer;
 
 /// A line of `recovery-point-`, `log-start-`, `replication-` and `cleaner-offset-checkpoint`:
 /// `<topic> <partition> <offset>`. The offset is the recovery point, the log start offset, the high watermark
@@ -70,28 +71,7 @@ pub struct MetaProperties {
 /// Replaces a file atomically: after a crash it has either the old or the new content. Its directory must
 /// exist.
 pub async fn write_atomically(disk: &dyn Disk, path: &str, bytes: Vec<u8>) -> Result<(), Error> {
-    let temp_path = format!("{path}{TEMP_SUFFIX}");
-    let failed = |error| Error::io(path, error);
-    let file = disk
-        .open(&temp_path, Mode::BufferedCreate)
-        .await
-        .map_err(|error| Error::opening(&temp_path, error))?;
-    file.write_at(0, Bytes::from(bytes), Sync::Later, Class::Background).await.map_err(failed)?;
-    publish(disk, &*file, &temp_path, path).await
-}
-
-/// Durably gives a completely written file its final name.
-pub(crate) async fn publish(
-    disk: &dyn Disk,
-    file: &dyn File,
-    temp_path: &str,
-    path: &str,
-) -> Result<(), Error> {
-    let failed = |error| Error::io(path, error);
-    // Order: fsync before the rename, or a crash could leave an empty file under the final name.
-    file.sync().await.map_err(failed)?;
-    disk.rename(temp_path, path).await.map_err(failed)?;
-    disk.sync_dir(parent(path)).await.map_err(failed)
+    Syncer::alone(disk).write_atomically(path, bytes).await
 }
 
 /// Reads an entire file, or returns `None` if it does not exist. A file larger than `bytes_max` is reported
@@ -301,10 +281,6 @@ fn words<const N: usize>(line: &str) -> Option<[&str; N]> {
         *slot = words.next()?;
     }
     words.next().is_none().then_some(found)
-}
-
-fn parent(path: &str) -> &str {
-    path.rsplit_once('/').map_or("", |(directory, _)| directory)
 }
 
 /// A line iterator that tracks its position for error messages.

@@ -21,6 +21,7 @@
 mod active_cores;
 mod backlog;
 mod earlier_file;
+mod first_use;
 mod format;
 mod forwarder;
 mod group;

@@ -79,7 +79,7 @@ fn is_out_of_space(error: &io::Error) -> bool {
 }
 
 /// Whether file descriptors ran out. Only `open` returns these errors, whichever operation it was part of.
-fn is_out_of_descriptors(error: &io::Error) -> bool {
+pub(crate) fn is_out_of_descriptors(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(ENFILE | EMFILE))
 }
 

@@ -12,7 +12,7 @@ use std::ops::RangeInclusive;
 use std::rc::Rc;
 use std::task::{Poll, Waker};
 
-use futures_util::future::{OptionFuture, join};
+use futures_util::future::{Either, OptionFuture, join};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use crate::commit_log::{CommitLog, Destination, Round, Staging};
@@ -107,7 +107,7 @@ impl GroupCommit {
         let task = Task(Rc::clone(self));
         Box::pin(async move {
             let (this, direct) = (&*task.0, RefCell::new(FuturesUnordered::new()));
-            let groups = this.commit_groups(|scheduled| direct.borrow().push(this.flush_directly(scheduled)));
+            let groups = this.commit_groups(|scheduled| direct.borrow().push(this.flush_alone(scheduled)));
             // Polled after `groups`, which is the only future that adds writes.
             let direct_writes = poll_fn(|context| {
                 while let Poll::Ready(Some(())) = direct.borrow_mut().poll_next_unpin(context) {}
@@ -185,6 +185,18 @@ impl GroupCommit {
         let load_bytes = (3 * self.load_bytes.get() + queued + self.direct_bytes.get()) / 4;
         self.load_bytes.set(load_bytes);
         load_bytes
+    }
+
+    /// A cold log is prepared and queued again. It may wait behind thousands, so it counts neither as load
+    /// nor as a direct write.
+    fn flush_alone(&self, scheduled: Scheduled) -> impl Future<Output = ()> {
+        if !scheduled.log.is_cold() {
+            return Either::Left(self.flush_directly(scheduled));
+        }
+        Either::Right(Box::pin(async move {
+            scheduled.log.warm_up().await;
+            self.finish(scheduled, Flushed::default());
+        }))
     }
 
     fn flush_directly(&self, scheduled: Scheduled) -> impl Future<Output = ()> {

@@ -1,9 +1,9 @@
 //! A log's *lease* determines which frames of the commit logs belong to it, and which commit logs must exist.
 //!
 //! A log takes a lease before its first frame, and releases it once its segments have all its records: before
-//! it reuses an offset, and when it is closed. So the frames of one lease never contradict each other, their
-//! offsets order them, and it does not matter which files hold them. The lease is the name of an empty file
-//! in the log's directory. It moves with the directory, and changing it needs no free space.
+//! it reuses an offset, and when it is idle or closed. So the frames of one lease never contradict each
+//! other, their offsets order them, and it does not matter which files hold them. The lease is the name of an
+//! empty file in the log's directory. It moves with the directory, and changing it needs no free space.
 
 use std::fmt;
 use std::io;
@@ -11,6 +11,7 @@ use std::io;
 use crate::Error;
 use crate::disk::{Disk, Mode};
 use crate::format::WRITE_CACHING;
+use crate::syncer::Syncer;
 
 const PREFIX: &str = "millstream-lease-";
 const REPLAYED_PREFIX: &str = "millstream-replayed-";
@@ -165,7 +166,13 @@ impl LeaseFiles {
     }
 
     /// Durably makes `next` the directory's lease.
-    pub(crate) async fn replace(&self, disk: &dyn Disk, directory: &str, next: Lease) -> Result<(), Error> {
+    pub(crate) async fn replace(
+        &self,
+        syncer: &Syncer<'_>,
+        directory: &str,
+        next: Lease,
+    ) -> Result<(), Error> {
+        let disk = syncer.disk();
         let path = |lease: &Lease| format!("{directory}/{lease}");
         let failed = |error| Error::opening(&path(&next), error);
         match self.leases.split_last() {
@@ -179,7 +186,7 @@ impl LeaseFiles {
                 }
             }
         }
-        disk.sync_dir(directory).await.map_err(|error| Error::io(directory, error))
+        syncer.sync_dir(directory).await
     }
 }
 

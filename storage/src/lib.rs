@@ -4,6 +4,8 @@
 
 mod batch_info;
 pub mod buffer;
+#[doc(hidden)]
+pub mod bulk;
 pub mod cache;
 pub mod catalogue;
 pub mod checkpoint;
@@ -28,6 +30,7 @@ pub mod recovery;
 pub mod retention;
 pub mod segment;
 mod snapshot_file;
+mod syncer;
 
 pub use compat::root::*;
 pub use error::Error;

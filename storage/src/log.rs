@@ -24,6 +24,7 @@ mod entry;
 mod export;
 mod files;
 mod flush;
+mod idle_lease;
 mod indexes;
 mod lifecycle;
 mod load;
@@ -45,6 +46,7 @@ mod start_offsets;
 mod tiered;
 mod truncate;
 mod waiters;
+mod warm_up;
 mod window_size;
 mod write;
 mod write_cache;
@@ -79,6 +81,7 @@ use self::waiters::Waiters;
 use self::write_cache::CacheState;
 pub use self::write_cache::{CacheLimits, WriteCache};
 use crate::Error;
+use crate::bulk::BulkQueue;
 use crate::cache::LogCache;
 pub use crate::commit_log::DiscardReason;
 pub use crate::compat::log::*;
@@ -97,6 +100,8 @@ use crate::segment::{OnDisk, OpenSegment, Segment};
 
 pub struct Log {
     disk: Rc<dyn Disk>,
+    /// `None` if the log shares no fsyncs with others.
+    bulk: Option<Rc<BulkQueue>>,
     cache: LogCache,
     readers: OnceCell<Box<Readers>>,
     dir: LogIdentity,
@@ -123,12 +128,16 @@ struct State {
     epochs: LeaderEpochs,
     /// The leader epoch checkpoint file is out of date.
     epochs_changed: bool,
+    /// The log was created in bulk, and has not written that file since.
+    lacks_epoch_file: bool,
     /// The producer state before each batch that is not yet fsynced in its segment, oldest first.
     undo: VecDeque<Undo>,
     fence: Option<Error>,
     /// Part of a flush that was rolled back may still be on disk.
     has_rolled_back_data: bool,
     has_directory: bool,
+    /// [`Log::warm_up`] has succeeded.
+    is_warm: bool,
     /// See [`Log::is_stalled`].
     is_stalled: bool,
     activities: Activities,

@@ -63,9 +63,11 @@ pub use crate::compat::recovery::*;
 pub use crate::segment::tail::BatchBoundary;
 
 use std::collections::{BTreeSet, VecDeque};
+use std::rc::Rc;
 
 use self::listing::Listing;
 use crate::Error;
+use crate::bulk::{BulkQueue, Rank};
 use crate::catalogue::{self, Entry};
 use crate::checkpoint::{parse_epochs, parse_partition_metadata, read_small_file};
 use crate::config::LogConfig;
@@ -76,6 +78,7 @@ use crate::log_identity::LogIdentity;
 use crate::producers::Producers;
 use crate::segment::Segment;
 use crate::segment::index_files::read_aborted;
+use crate::syncer::Syncer;
 
 /// The state of a recovered log.
 pub(crate) struct Recovered {
@@ -99,6 +102,7 @@ pub(crate) struct Recovered {
 /// Recovers the log in the partition's directory. Returns `None` if there is no log.
 pub(crate) async fn recover(
     disk: &dyn Disk,
+    bulk: Option<&Rc<BulkQueue>>,
     dir: &LogIdentity,
     config: &LogConfig,
     known: Option<&Entry>,
@@ -111,6 +115,7 @@ pub(crate) async fn recover(
     let known = listing.known.as_deref();
     let mut recovery = Recovery {
         disk,
+        bulk,
         directory,
         config,
         known,
@@ -152,6 +157,7 @@ async fn check_identity(disk: &dyn Disk, dir: &LogIdentity, directory: &str) -> 
 
 struct Recovery<'a> {
     disk: &'a dyn Disk,
+    bulk: Option<&'a Rc<BulkQueue>>,
     directory: String,
     config: &'a LogConfig,
     known: Option<&'a Entry>,
@@ -231,9 +237,7 @@ impl Recovery<'_> {
         self.remove_stray_snapshots(&listing.snapshots, end_offset).await?;
         // Order: fsync directory entries that a killed process left unsynced, before anything depends on
         // them.
-        for directory in [self.directory.as_str(), ""] {
-            self.disk.sync_dir(directory).await.map_err(|error| Error::io(directory, error))?;
-        }
+        self.sync_directories().await?;
         Ok(Recovered {
             segments: self.segments,
             start_offset,
@@ -246,6 +250,17 @@ impl Recovery<'_> {
             pending_deletion: listing.pending_deletion.clone(),
             truncations: self.truncations,
         })
+    }
+
+    async fn sync_directories(&self) -> Result<(), Error> {
+        let syncer = self.syncer().await;
+        syncer.add_dir("");
+        syncer.sync_dir(&self.directory).await
+    }
+
+    /// A slot is held only for an fsync, because a scan can take long.
+    async fn syncer(&self) -> Syncer<'_> {
+        Syncer::in_bulk(self.disk, self.bulk, Rank::Last).await
     }
 
     /// The log start offset, given the first segment's base offset.

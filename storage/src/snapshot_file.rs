@@ -5,22 +5,22 @@ use std::io;
 use bytes::Bytes;
 
 use crate::Error;
-use crate::checkpoint::{publish, write_atomically};
 use crate::disk::{Class, Disk, Mode, Sync};
 use crate::format::{SNAPSHOT_BYTES_MAX, SNAPSHOT_ENTRY_BYTES, SNAPSHOT_HEADER_BYTES, TEMP_SUFFIX};
 use crate::producers::snapshot::{check_snapshot, decode_entry, encode_entry, fill_header};
 use crate::producers::{Producer, Producers, SnapshotEntry};
+use crate::syncer::Syncer;
 
 const PIECE_ENTRIES: usize = 1024;
 const PIECE_BYTES: usize = PIECE_ENTRIES * SNAPSHOT_ENTRY_BYTES;
 
 /// Replaces the file atomically.
-pub(crate) async fn write(disk: &dyn Disk, path: &str, producers: &Producers) -> Result<(), Error> {
+pub(crate) async fn write(syncer: &Syncer<'_>, path: &str, producers: &Producers) -> Result<(), Error> {
     if producers.len() <= PIECE_ENTRIES {
-        return write_atomically(disk, path, producers.to_snapshot()).await;
+        return syncer.write_atomically(path, producers.to_snapshot()).await;
     }
     let (temp_path, failed) = (format!("{path}{TEMP_SUFFIX}"), |error| Error::io(path, error));
-    let opened = disk.open(&temp_path, Mode::BufferedCreate).await;
+    let opened = syncer.disk().open(&temp_path, Mode::BufferedCreate).await;
     let file = opened.map_err(|error| Error::opening(&temp_path, error))?;
     let write_at = |position: usize, piece: &[u8]| {
         file.write_at(position as u64, Bytes::copy_from_slice(piece), Sync::Later, Class::Background)
@@ -37,7 +37,7 @@ pub(crate) async fn write(disk: &dyn Disk, path: &str, producers: &Producers) ->
     }
     fill_header(&mut bytes);
     write_at(0, &bytes[..SNAPSHOT_HEADER_BYTES]).await.map_err(failed)?;
-    publish(disk, &*file, &temp_path, path).await
+    syncer.publish(&*file, &temp_path, path).await
 }
 
 /// `None` if the file is missing or corrupt.

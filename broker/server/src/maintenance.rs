@@ -19,6 +19,7 @@ mod checkpoint_files;
 mod checkpoints;
 pub(crate) mod commit_logs;
 mod disk_space;
+mod idle_leases;
 mod log_cleaner;
 mod log_sizes;
 mod retention;
@@ -75,7 +76,7 @@ impl Maintenance {
             .log_dirs
             .iter()
             .filter(|log_dir| !log_dir.health.is_offline())
-            .for_each(|log_dir| log_dir.commit_logs.tick(&log_dir.location.path));
+            .for_each(|log_dir| log_dir.tick_writes());
     }
 
     fn on<R: Send + 'static>(

@@ -164,7 +164,7 @@ impl Leftover {
         mut end_offset: i64,
     ) -> Result<Option<Loss>, Error> {
         let Some(lease) = self.live_lease(found).filter(Lease::is_held) else {
-            // A log's first batch never goes to a commit log. After a rollback, it keeps its released lease.
+            // A log has a lease file before its first frame. After a rollback, it keeps its released lease.
             let is_concerned = |file: &&EarlierFile| {
                 file.concerns_all_logs() && end_offset > 0 && (found.is_none() || file.is_legacy)
             };
@@ -173,7 +173,7 @@ impl Leftover {
             let cause = LossCause::Corrupt(file.name.clone());
             return Ok(Some(Loss { first_offset: end_offset, last_offset: None, cause }));
         };
-        let runs = self.live_runs(found);
+        let (runs, has_lost_directory) = (self.live_runs(found), found.is_none() && end_offset == 0);
         for (_, run) in runs.iter().filter(|(_, run)| !run.places.is_empty()) {
             if run.follows <= end_offset {
                 end_offset = end_offset.max(run.end_offset);
@@ -191,7 +191,9 @@ impl Leftover {
         let cause = corrupt.map_or(LossCause::Discarded(DiscardReason::Missing), |file| {
             LossCause::Corrupt(file.name.clone())
         });
-        Ok(acknowledged.and_then(|acknowledged| loss(Some(acknowledged - 1), cause)))
+        // Frames from offset 0 on do not show what was written directly after them.
+        let is_complete = acknowledged.is_none() && !has_lost_directory;
+        Ok(if is_complete { None } else { loss(acknowledged.map(|it| it - 1), cause) })
     }
 }
 

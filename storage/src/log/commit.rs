@@ -5,8 +5,10 @@ use std::cell::{Cell, OnceCell};
 use std::rc::{Rc, Weak};
 
 use super::activity::Activity;
+use super::idle_lease::Idleness;
 use super::{Log, State};
 use crate::Error;
+use crate::bulk::Rank;
 use crate::commit_log::{
     CommitLog, FrameHeader, LogKey, Member, Membership, Staging, SyncRecorder, TailSize,
 };
@@ -14,6 +16,7 @@ use crate::disk::{BLOCK_BYTES, LocalFuture};
 use crate::format::SegmentFile;
 use crate::lease::{Lease, LeaseFiles, LeaseId};
 use crate::segment::{Mark, OpenSegment};
+use crate::syncer::Syncer;
 
 struct Committer {
     commit_log: Rc<CommitLog>,
@@ -24,6 +27,7 @@ struct Committer {
     committed_offset: Cell<i64>,
     /// A flush was small enough for a frame, but the log had no lease on the preferred commit log.
     wants_lease: Cell<bool>,
+    idleness: Cell<Idleness>,
 }
 
 /// What the log knows of the [lease](crate::lease) in its directory.
@@ -68,6 +72,16 @@ impl CommitState {
         state
     }
 
+    pub(super) fn idleness(&self) -> Idleness {
+        self.committer.get().map(|it| it.idleness.get()).unwrap_or_default()
+    }
+
+    pub(super) fn update_idleness(&self, change: impl FnOnce(Idleness) -> Idleness) {
+        if let Some(committer) = self.committer.get() {
+            committer.idleness.update(change);
+        }
+    }
+
     pub(super) fn set_lease(&self, state: LeaseState) {
         self.lease.set(state.lease().map(|_| Box::new(state)));
     }
@@ -85,6 +99,7 @@ impl Log {
                 staged: Cell::new(None),
                 committed_offset: Cell::new(0),
                 wants_lease: Cell::new(false),
+                idleness: Cell::default(),
             }));
         }
     }
@@ -148,13 +163,13 @@ impl Log {
     }
 
     /// Takes a new lease on the commit logs that exist, which ends any earlier one, or extends the held one.
-    pub(super) async fn take_lease(&self) -> Result<(), Error> {
+    pub(super) async fn take_lease(&self, syncer: &Syncer<'_>) -> Result<(), Error> {
         let committer = self.commit.committer.get().expect("only a log with a commit log wants a lease");
         let (commit_log, directory) = (&committer.commit_log, self.dir.directory());
         let _running = self.start(Activity::Lease).await?;
         committer.wants_lease.set(false);
         let known = match self.commit.lease() {
-            LeaseState::Held(held) => return self.extend_lease(held, commit_log).await,
+            LeaseState::Held(held) => return self.extend_lease(held, commit_log, syncer).await,
             state => state.lease(),
         };
         self.sync_durable().await?;
@@ -171,16 +186,21 @@ impl Log {
         }
         commit_log.members().add_lease(self.key());
         self.commit.set_lease(LeaseState::Stale(lease));
-        files.replace(&*self.disk, &directory, lease).await?;
+        files.replace(syncer, &directory, lease).await?;
         self.commit.set_lease(LeaseState::Held(lease));
         committer.wants_lease.set(false);
         Ok(())
     }
 
     /// Frames continue meanwhile, because the lease keeps its id.
-    async fn extend_lease(&self, held: Lease, commit_log: &CommitLog) -> Result<(), Error> {
+    async fn extend_lease(
+        &self,
+        held: Lease,
+        commit_log: &CommitLog,
+        syncer: &Syncer<'_>,
+    ) -> Result<(), Error> {
         let (extended, directory) = (held.with(commit_log.usable_files()), self.dir.directory());
-        LeaseFiles::read(&*self.disk, &directory).await?.replace(&*self.disk, &directory, extended).await?;
+        LeaseFiles::read(&*self.disk, &directory).await?.replace(syncer, &directory, extended).await?;
         if self.commit.lease() == LeaseState::Held(held) {
             self.commit.set_lease(LeaseState::Held(extended));
         }
@@ -195,24 +215,32 @@ impl Log {
         if is_unaffected {
             Ok(())
         } else {
-            self.release_lease(|it| !matches!(it, LeaseState::Replaying(_))).await
+            self.release_lease(|it| !matches!(it, LeaseState::Replaying(_)), &self.syncer()).await
         }
     }
 
     /// Releases the lease of an earlier run, if the log has not taken a new one yet. The commit log that it
     /// names must exist until then.
     pub async fn release_earlier_lease(&self) -> Result<(), Error> {
-        self.release_lease(|state| matches!(state, LeaseState::Stale(_))).await
+        let is_stale = |state| matches!(state, LeaseState::Stale(_));
+        if !is_stale(self.commit.lease()) {
+            return Ok(());
+        }
+        self.release_lease(is_stale, &self.bulk_syncer(Rank::Last).await).await
     }
 
     /// Makes the frames of a closed log obsolete. Closing does so too, unless it fails.
     pub async fn revoke_committed(&self) -> Result<(), Error> {
         assert!(self.is_running(Activity::Close), "the log must be closed before its batches are revoked");
-        if self.needs_commit_log() { Ok(()) } else { self.release_lease(|_| true).await }
+        if self.needs_commit_log() { Ok(()) } else { self.release_lease(|_| true, &self.syncer()).await }
     }
 
     /// Fsyncs the durable batches in their segments, and then durably releases the lease if it `is_due`.
-    pub(super) async fn release_lease(&self, is_due: fn(LeaseState) -> bool) -> Result<(), Error> {
+    pub(super) async fn release_lease(
+        &self,
+        is_due: fn(LeaseState) -> bool,
+        syncer: &Syncer<'_>,
+    ) -> Result<(), Error> {
         let _running = self.start(Activity::Lease).await?;
         let Some(lease) = self.commit.lease().lease().filter(|_| is_due(self.commit.lease())) else {
             return Ok(());
@@ -223,10 +251,11 @@ impl Log {
             "no frame is in flight"
         );
         self.sync_durable().await?;
-        if self.state.borrow().has_directory {
-            let directory = self.dir.directory();
-            let files = LeaseFiles::read(&*self.disk, &directory).await?;
-            files.replace(&*self.disk, &directory, Lease::released(lease.id)).await?;
+        let directory = self.dir.directory();
+        let files = LeaseFiles::read(&*self.disk, &directory).await?;
+        // A creation that has failed may have left a lease too.
+        if self.state.borrow().has_directory || files.lease().is_some() {
+            files.replace(syncer, &directory, Lease::released(lease.id)).await?;
         }
         self.forget_lease();
         Ok(())

@@ -7,22 +7,19 @@ use super::Log;
 use super::activity::Activity;
 use crate::Error;
 use crate::cache::OpenFile;
-use crate::checkpoint::{print_partition_metadata, write_atomically};
+use crate::checkpoint::print_partition_metadata;
 use crate::disk::{Class, File, Mode};
 use crate::format::{Corruption, METADATA_LOG, PARTITION_METADATA, SegmentFile, segment_file_name};
 use crate::lease;
 use crate::recovery::scan::{first_timestamp, index_segment};
 use crate::segment::index_files::read_aborted;
 use crate::segment::{Indexes, OnDisk, PaddedFile, Segment};
+use crate::syncer::Syncer;
 
 impl Log {
     /// Prepares a segment's file for writing: creates or opens it, and loads its last partial block.
     pub(super) async fn prepare_file(&self, base_offset: i64) -> Result<(), Error> {
-        let is_new = {
-            let state = self.state.borrow();
-            let open = state.segment(base_offset).and_then(|segment| segment.open.as_ref());
-            open.is_some_and(|open| matches!(open.on_disk, OnDisk::NotCreated))
-        };
+        let is_new = self.lacks_file(base_offset);
         let file = if is_new { self.create(base_offset).await? } else { self.open_file(base_offset).await? };
         let missing = {
             let state = self.state.borrow();
@@ -51,10 +48,12 @@ impl Log {
     pub(super) async fn create(&self, base_offset: i64) -> Result<Rc<dyn File>, Error> {
         // Two tasks creating the same file concurrently would truncate each other's writes.
         let _running = self.start(Activity::Open).await?;
-        match self.ready_file(base_offset)? {
-            Some(file) => Ok(file),
-            None => self.create_exclusively(base_offset).await,
+        if let Some(file) = self.ready_file(base_offset)? {
+            return Ok(file);
         }
+        let syncer = self.syncer().deferring_dirs();
+        let file = self.create_unsynced(base_offset, &syncer).await?;
+        self.finish_creation(base_offset, &file, &syncer).await.map(|()| file)
     }
 
     fn ready_file(&self, base_offset: i64) -> Result<Option<Rc<dyn File>>, Error> {
@@ -63,12 +62,17 @@ impl Log {
         Ok(segment.open.as_ref().and_then(|open| open.on_disk.file()))
     }
 
-    async fn create_exclusively(&self, base_offset: i64) -> Result<Rc<dyn File>, Error> {
+    /// The first half of [`Self::create`]. Other changes to the directory can share the second half's fsync.
+    pub(super) async fn create_unsynced(
+        &self,
+        base_offset: i64,
+        syncer: &Syncer<'_>,
+    ) -> Result<Rc<dyn File>, Error> {
+        assert!(self.is_running(Activity::Open), "one task creates a log's files at a time");
         // Order: the existence of a segment file implies that all earlier data is on stable storage.
         self.sync_durable().await?;
         self.trim_before(base_offset).await?;
-        let directory = self.dir.directory();
-        self.ensure_directory(&directory).await?;
+        self.create_directory_unsynced(syncer).await?;
         let path = self.path(base_offset, SegmentFile::Log);
         let failed = |error| Error::io(&path, error);
         let file =
@@ -77,12 +81,27 @@ impl Log {
             // The log was opened from an outdated catalogue entry. Recovery finds these records.
             return Err(Corruption::new(0, "a new segment's file exists already, and is not empty").at(&path));
         }
-        self.disk.sync_dir(&directory).await.map_err(failed)?;
-        let mut state = self.state.borrow_mut();
-        if let Some(open) = state.open_mut(base_offset) {
-            open.on_disk = OnDisk::Ready(Rc::clone(&file));
-        }
+        syncer.add_dir(&self.dir.directory());
         Ok(file)
+    }
+
+    pub(super) async fn finish_creation(
+        &self,
+        base_offset: i64,
+        file: &Rc<dyn File>,
+        syncer: &Syncer<'_>,
+    ) -> Result<(), Error> {
+        // Order: only a file that survives a power loss takes batches, or appears in the catalogue.
+        syncer
+            .sync_dirs()
+            .await
+            .map_err(|error| Error::io(&self.path(base_offset, SegmentFile::Log), error))?;
+        let mut state = self.state.borrow_mut();
+        state.has_directory = true;
+        if let Some(open) = state.open_mut(base_offset) {
+            open.on_disk = OnDisk::Ready(Rc::clone(file));
+        }
+        Ok(())
     }
 
     /// Truncates earlier segments to their content. After a crash, Apache Kafka treats zeros after a
@@ -102,13 +121,20 @@ impl Log {
         Ok(())
     }
 
-    pub(super) async fn ensure_directory(&self, directory: &str) -> Result<(), Error> {
+    pub(super) async fn ensure_directory(&self, syncer: &Syncer<'_>) -> Result<(), Error> {
+        self.create_directory_unsynced(syncer).await?;
+        syncer.sync_dirs().await.map_err(|error| Error::io(&self.dir.directory(), error))?;
+        self.state.borrow_mut().has_directory = true;
+        Ok(())
+    }
+
+    async fn create_directory_unsynced(&self, syncer: &Syncer<'_>) -> Result<(), Error> {
         if self.state.borrow().has_directory {
             return Ok(());
         }
-        let failed = |error| Error::io(directory, error);
+        let directory = &self.dir.directory();
         self.disk.create_dir(directory).await.map_err(|error| Error::opening(directory, error))?;
-        self.disk.sync_dir("").await.map_err(failed)?;
+        syncer.add_dir("");
         if !self.dir.topic_id.is_zero() {
             if directory != METADATA_LOG {
                 // Order: before the topic id, so that the frames of an earlier replica never count for this
@@ -116,9 +142,8 @@ impl Log {
                 lease::create(&*self.disk, directory, self.first_lease()).await?;
             }
             let path = format!("{directory}/{PARTITION_METADATA}");
-            write_atomically(&*self.disk, &path, print_partition_metadata(self.dir.topic_id)).await?;
+            syncer.write_atomically(&path, print_partition_metadata(self.dir.topic_id)).await?;
         }
-        self.state.borrow_mut().has_directory = true;
         Ok(())
     }
 
@@ -151,7 +176,11 @@ impl Log {
             }
             _ => self.indexes_from_batches(&file, &path, base_offset, bytes).await?,
         };
-        let first_timestamp = first_timestamp(&*file, &path).await?;
+        let known = self.state.borrow_mut().open_mut(base_offset).map(|open| open.age.first_timestamp());
+        let first_timestamp = match known {
+            Some(known @ 1..) => known,
+            _ => first_timestamp(&*file, &path).await?,
+        };
         let mut state = self.state.borrow_mut();
         let segment = state.segment_mut(base_offset).ok_or_else(|| segment_not_found(base_offset))?;
         Ok(segment.attach_file(file, loaded, first_timestamp))

@@ -17,6 +17,7 @@ use crate::segment::index_search::{Page, search};
 use crate::segment::reader::{BatchCursor, Step};
 use crate::segment::sparse_index::{IndexEntry, Neighbors, SparseIndex};
 use crate::segment::{Indexes, offset_index, time_index};
+use crate::syncer::Syncer;
 
 impl Log {
     pub(super) fn index_files(&self, base_offset: i64) -> IndexFiles<'_> {
@@ -99,7 +100,12 @@ impl Log {
 
     /// Writes an open segment's entries below `before` to its index files, and frees their memory. With
     /// `i64::MAX`, the time index ends with the largest timestamp, as Kafka expects of a closed segment.
-    pub(super) async fn save_index_entries(&self, base_offset: i64, before: i64) -> Result<(), Error> {
+    pub(super) async fn save_index_entries(
+        &self,
+        base_offset: i64,
+        before: i64,
+        syncer: &Syncer<'_>,
+    ) -> Result<(), Error> {
         // A rebuilt index replaces its files, so this repeats at most once.
         loop {
             let unsaved = {
@@ -110,7 +116,7 @@ impl Log {
                 }
                 open.indexes.unsaved(before)
             };
-            if !self.index_files(base_offset).save(&unsaved).await? {
+            if !self.index_files(base_offset).save(&unsaved, syncer).await? {
                 self.rebuild_indexes(base_offset).await?;
             } else if self
                 .state
@@ -127,7 +133,7 @@ impl Log {
     pub(super) async fn save_rebuilt_indexes(&self) -> Result<(), Error> {
         let Some((base_offset, indexes)) = self.readers().first_rebuilt() else { return Ok(()) };
         if self.state.borrow().segment(base_offset).is_some() {
-            self.index_files(base_offset).save(&indexes.unsaved(i64::MAX)).await?;
+            self.index_files(base_offset).save(&indexes.unsaved(i64::MAX), &self.syncer()).await?;
             self.cache.evict_reads();
         }
         self.readers().remove_rebuilt(base_offset);

@@ -7,13 +7,15 @@ use protocol::ids::Uuid;
 use super::activity::Activity;
 use super::{Log, State};
 use crate::Error;
+use crate::bulk::Rank;
 use crate::catalogue::{self, Entry};
-use crate::checkpoint::{print_epochs, write_atomically};
 use crate::data_dir::{PartitionDirState, suffixed_dir_name};
 use crate::disk::LocalFuture;
-use crate::format::{LEADER_EPOCHS, SegmentFile};
+use crate::format::SegmentFile;
 use crate::partition_dir::{self, Removal};
+use crate::producers::Producers;
 use crate::segment::{MaxTimestamp, OnDisk, Segment};
+use crate::syncer::Syncer;
 
 impl Log {
     /// Advances the log start offset to `offset`, which must be durable, for DeleteRecords and retention.
@@ -48,18 +50,32 @@ impl Log {
             log.flush_to_segments().await.inspect_err(|error| log.fence(error))?;
             log.write_cache().disable();
             log.write_cache().save_marker().await.inspect_err(|error| log.fence(error))?;
-            log.release_lease(|_| true).await.inspect_err(|error| log.fence(error))?;
-            log.remove_all_deleted().await.inspect_err(|error| log.fence(error))?;
-            log.write_files_on_close().await.inspect_err(|error| log.fence(error))?;
+            log.close_files().await.inspect_err(|error| log.fence(error))?;
             let entry = log.entry(true, i64::MIN);
             log.fence(&Error::Fenced("the log was closed".to_owned()));
             Ok(entry)
         })
     }
 
-    async fn write_files_on_close(&self) -> Result<(), Error> {
+    /// All changes to the directory share one fsync.
+    async fn close_files(&self) -> Result<(), Error> {
+        // Clients wait for a log that is closed for a move.
+        let syncer = self.bulk_syncer(Rank::First).await.deferring_dirs();
+        let written = self.write_files_on_close(&syncer).await;
+        // This needs no space, so even a full disk can do without its commit log.
+        let released = self.release_lease(|_| true, &syncer).await;
+        let snapshot = written?;
+        released?;
+        syncer.sync_dirs().await.map_err(|error| Error::io(&self.dir.directory(), error))?;
+        self.record_last_snapshot(snapshot).await;
+        Ok(())
+    }
+
+    /// Returns the result of [`Self::write_last_snapshot`].
+    async fn write_files_on_close(&self, syncer: &Syncer<'_>) -> Result<Option<Producers>, Error> {
+        self.remove_all_deleted().await?;
         if !self.state.borrow().is_on_disk() {
-            return Ok(());
+            return Ok(None);
         }
         let open: Vec<i64> = {
             let state = self.state.borrow();
@@ -71,22 +87,20 @@ impl Log {
             if base_offset != active {
                 self.seal(base_offset).await?;
             } else if !self.is_untouched(active) {
-                self.close_active_segment(active).await?;
+                self.close_active_segment(active, syncer).await?;
             }
         }
-        self.save_last_snapshot().await?;
+        let snapshot = self.write_last_snapshot(syncer).await?;
         self.save_tiered_marker().await?;
         if self.state.borrow().epochs_changed {
-            let epochs = print_epochs(self.state.borrow().epochs.entries());
-            write_atomically(&*self.disk, &format!("{}/{LEADER_EPOCHS}", self.dir.directory()), epochs)
-                .await?;
+            self.save_epochs(syncer).await?;
         }
-        Ok(())
+        Ok(snapshot)
     }
 
     /// Trims the active segment and writes its indexes, as sealing does, but the segment stays active when
     /// the log is reopened.
-    async fn close_active_segment(&self, base_offset: i64) -> Result<(), Error> {
+    async fn close_active_segment(&self, base_offset: i64, syncer: &Syncer<'_>) -> Result<(), Error> {
         self.fill_indexes(base_offset).await?;
         let (file, bytes) = {
             let mut state = self.state.borrow_mut();
@@ -96,12 +110,14 @@ impl Log {
             (open.on_disk.file(), bytes)
         };
         let Some(file) = file else { return Ok(()) };
-        let truncated = self.truncate_and_sync(&*file, bytes).await;
-        truncated.map_err(|error| Error::io(&self.path(base_offset, SegmentFile::Log), error))?;
+        let path = self.path(base_offset, SegmentFile::Log);
+        let failed = |error| Error::io(&path, error);
+        file.truncate(bytes.into()).await.map_err(failed)?;
+        self.run_fsync(syncer.sync_file(&*file, &path)).await.map_err(failed)?;
         if let Some(open) = self.state.borrow_mut().open_mut(base_offset) {
             open.synced = open.durable;
         }
-        self.write_indexes(base_offset, i64::MAX).await
+        self.write_indexes(base_offset, i64::MAX, syncer).await
     }
 
     pub(super) fn is_untouched(&self, base_offset: i64) -> bool {

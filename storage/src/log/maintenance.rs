@@ -7,6 +7,7 @@ use std::rc::Rc;
 use super::activity::Activity;
 use super::{Log, LogConfig, State};
 use crate::Error;
+use crate::bulk::Rank;
 use crate::checkpoint::{print_epochs, write_atomically};
 use crate::disk::{BLOCK_BYTES, LocalFuture};
 use crate::format::{ABORTED_INDEX_ENTRY_BYTES, LEADER_EPOCHS, SegmentFile};
@@ -16,6 +17,7 @@ use crate::segment::tail::BatchBoundary;
 use crate::segment::{
     OnDisk, OpenSegment, PREALLOCATION_BYTES_MAX, PREALLOCATION_BYTES_MIN, Segment, preallocation_max,
 };
+use crate::syncer::Syncer;
 
 /// A unit of maintenance work.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -107,11 +109,12 @@ impl Log {
     /// does so. This counts as maintenance, so closing, truncating and deleting wait for it.
     pub async fn create_directory(&self) -> Result<(), Error> {
         let Ok(_maintenance) = self.start(Activity::Maintenance).await else { return Ok(()) };
-        if self.fenced().is_some() {
+        if self.fenced().is_some() || self.state.borrow().has_directory {
             return Ok(());
         }
+        let syncer = self.bulk_syncer(Rank::Last).await;
         let _files = self.start(Activity::Open).await?;
-        self.ensure_directory(&self.dir.directory()).await
+        self.ensure_directory(&syncer).await
     }
 
     async fn run_all_jobs(&self) {
@@ -137,11 +140,11 @@ impl Log {
         match job {
             MaintenanceJob::Preallocate(base_offset) => self.preallocate(base_offset).await,
             MaintenanceJob::Trim(base_offset) => self.trim(base_offset).await,
-            MaintenanceJob::TakeLease => self.take_lease().await,
+            MaintenanceJob::TakeLease => self.take_lease(&self.bulk_syncer(Rank::Last).await).await,
             MaintenanceJob::SaveCacheMarker => self.write_cache().save_marker().await,
             MaintenanceJob::SaveStart => self.write_start().await,
             MaintenanceJob::SaveTieredMarker => self.save_tiered_marker().await,
-            MaintenanceJob::SaveEpochs => self.save_epochs().await,
+            MaintenanceJob::SaveEpochs => self.save_epochs(&self.bulk_syncer(Rank::Last).await).await,
             MaintenanceJob::SaveInterimSnapshot => self.save_interim_snapshot().await,
             MaintenanceJob::SaveSnapshot(base_offset) => self.save_snapshot(base_offset).await,
             MaintenanceJob::FillIndexes(base_offset) => self.fill_indexes(base_offset).await,
@@ -156,7 +159,7 @@ impl Log {
     }
 
     /// Preallocates space, so that later appends succeed even if the disk has filled up.
-    async fn preallocate(&self, base_offset: i64) -> Result<(), Error> {
+    pub(super) async fn preallocate(&self, base_offset: i64) -> Result<(), Error> {
         let file = self.open_file(base_offset).await?;
         // Order: this must not run after the creation of the next segment has trimmed this one.
         let _opening = self.start(Activity::Open).await?;
@@ -206,14 +209,14 @@ impl Log {
         }
     }
 
-    pub(super) async fn save_epochs(&self) -> Result<(), Error> {
+    pub(super) async fn save_epochs(&self, syncer: &Syncer<'_>) -> Result<(), Error> {
         let entries = {
             let mut state = self.state.borrow_mut();
-            state.epochs_changed = false;
+            (state.epochs_changed, state.lacks_epoch_file) = (false, false);
             print_epochs(state.epochs.entries())
         };
         let path = format!("{}/{LEADER_EPOCHS}", self.dir.directory());
-        let saved = write_atomically(&*self.disk, &path, entries).await;
+        let saved = syncer.write_atomically(&path, entries).await;
         self.state.borrow_mut().epochs_changed |= saved.is_err();
         saved
     }
@@ -278,7 +281,7 @@ impl Log {
             // The truncation's fsync covered the content too.
             open.synced = open.durable;
         }
-        self.write_indexes(base_offset, i64::MAX).await?;
+        self.write_indexes(base_offset, i64::MAX, &self.syncer()).await?;
         let mut state = self.state.borrow_mut();
         if let Some(segment) = state.segment_mut(base_offset) {
             segment.open = None;
@@ -292,7 +295,7 @@ impl Log {
         let Some(end) = self.state.borrow().segment(base_offset).and_then(Segment::synced_end) else {
             return Ok(());
         };
-        self.write_indexes(base_offset, end.offset).await?;
+        self.write_indexes(base_offset, end.offset, &self.syncer()).await?;
         if let Some(open) = self.state.borrow_mut().open_mut(base_offset) {
             open.indexed_bytes = end.position;
         }
@@ -301,7 +304,12 @@ impl Log {
 
     /// Writes the index entries below `before`. The offset index comes last, because its presence marks the
     /// others as valid.
-    pub(super) async fn write_indexes(&self, base_offset: i64, before: i64) -> Result<(), Error> {
+    pub(super) async fn write_indexes(
+        &self,
+        base_offset: i64,
+        before: i64,
+        syncer: &Syncer<'_>,
+    ) -> Result<(), Error> {
         let encoded = {
             let state = self.state.borrow();
             let open = state.segment(base_offset).and_then(|segment| segment.open.as_ref());
@@ -311,9 +319,9 @@ impl Log {
         let path = |file| self.path(base_offset, file);
         // Never shorten this file, because a producer snapshot may rely on every saved entry.
         if aborted.len() > saved * ABORTED_INDEX_ENTRY_BYTES {
-            write_atomically(&*self.disk, &path(SegmentFile::AbortedIndex), aborted).await?;
+            syncer.write_atomically(&path(SegmentFile::AbortedIndex), aborted).await?;
         }
-        self.save_index_entries(base_offset, before).await
+        self.save_index_entries(base_offset, before, syncer).await
     }
 }
 
@@ -351,7 +359,7 @@ impl State {
             })
             .or_else(|| job(MaintenanceJob::SaveStart, self.start.needs_save()))
             .or_else(|| job(MaintenanceJob::Sync, self.unsynced_bytes() >= UNSYNCED_BYTES_MAX))
-            .or_else(|| job(MaintenanceJob::SaveEpochs, self.epochs_changed && self.is_on_disk()))
+            .or_else(|| job(MaintenanceJob::SaveEpochs, self.needs_epochs_saved()))
             .or_else(|| {
                 first(MaintenanceJob::SaveAborted, &|segment| self.needs_aborted_index_saved(segment))
             })
@@ -366,6 +374,18 @@ impl State {
                 job(MaintenanceJob::SaveInterimSnapshot, self.snapshots.is_due() && self.is_on_disk())
             })
             .or_else(|| job(MaintenanceJob::SaveIndexes(active.base_offset), active.needs_index_files()))
+    }
+
+    /// A new log's first epoch needs no file until it has an index or a second segment. Until then, recovery
+    /// reads all its batches, as does that of Apache Kafka.
+    fn needs_epochs_saved(&self) -> bool {
+        let is_implied = || {
+            self.lacks_epoch_file
+                && matches!(self.epochs.entries(), [only] if only.start_offset == 0)
+                && self.active().base_offset == 0
+                && self.active().open.as_ref().is_some_and(|open| open.indexed_bytes == 0)
+        };
+        self.epochs_changed && !is_implied() && self.is_on_disk()
     }
 
     /// The file is rewritten in full, so it is saved only for the first aborted transaction, for a

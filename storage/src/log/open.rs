@@ -13,6 +13,7 @@ use super::snapshots::Snapshots;
 use super::start_offsets::StartOffsets;
 use super::waiters::Waiters;
 use super::{Log, LogConfig, LogIdentity, RareState, State};
+use crate::bulk::BulkQueue;
 use crate::cache::{LogCache, TailCache};
 use crate::catalogue::{self, Entry};
 use crate::checkpoint::read_small_file;
@@ -43,7 +44,7 @@ impl Log {
         cache: Rc<TailCache>,
         now_ms: i64,
     ) -> LocalFuture<'static, Result<Rc<Self>, Error>> {
-        Self::open_as(false, disk, dir, config.into(), known, cache, now_ms)
+        Self::open_as(false, (disk, None), dir, config.into(), known, cache, now_ms)
     }
 
     /// As [`Self::open`], for a tiered topic: the log may start before its first segment. A log that has been
@@ -56,12 +57,27 @@ impl Log {
         cache: Rc<TailCache>,
         now_ms: i64,
     ) -> LocalFuture<'static, Result<Rc<Self>, Error>> {
-        Self::open_as(true, disk, dir, config.into(), known, cache, now_ms)
+        Self::open_as(true, (disk, None), dir, config.into(), known, cache, now_ms)
+    }
+
+    /// As [`Self::open`] or [`Self::open_tiered`], for a log that is recovered, created and closed together
+    /// with the others of `queue`.
+    #[doc(hidden)]
+    pub fn open_in_bulk(
+        queue: Rc<BulkQueue>,
+        is_tiered: bool,
+        dir: LogIdentity,
+        config: impl Into<Rc<LogConfig>>,
+        known: Option<Entry>,
+        cache: Rc<TailCache>,
+        now_ms: i64,
+    ) -> LocalFuture<'static, Result<Rc<Self>, Error>> {
+        Self::open_as(is_tiered, (queue.disk(), Some(queue)), dir, config.into(), known, cache, now_ms)
     }
 
     fn open_as(
         is_tiered: bool,
-        disk: Rc<dyn Disk>,
+        (disk, bulk): (Rc<dyn Disk>, Option<Rc<BulkQueue>>),
         dir: LogIdentity,
         config: Rc<LogConfig>,
         known: Option<Entry>,
@@ -82,7 +98,9 @@ impl Log {
             let mut state = match &known {
                 Some(known) if known.is_clean => State::from_clean(known, snapshot, &config, now_ms),
                 known => {
-                    let recovered = recover(&*disk, &dir, &config, known.as_ref(), is_tiered, now_ms).await?;
+                    let recovered =
+                        recover(&*disk, bulk.as_ref(), &dir, &config, known.as_ref(), is_tiered, now_ms)
+                            .await?;
                     match recovered {
                         Some(recovered) => State::from_recovered(recovered),
                         None => State::empty(known.as_ref().map_or(0, first_offset), &config, now_ms),
@@ -99,6 +117,7 @@ impl Log {
             let is_recovered = state.has_directory && known.is_none_or(|known| !known.is_clean);
             let log = Rc::new(Self {
                 disk,
+                bulk,
                 cache: LogCache::new(cache),
                 readers: OnceCell::new(),
                 dir,
@@ -145,10 +164,12 @@ impl State {
             producers: Producers::default(),
             epochs: LeaderEpochs::default(),
             epochs_changed: false,
+            lacks_epoch_file: false,
             undo: VecDeque::new(),
             fence: None,
             has_rolled_back_data: false,
             has_directory: false,
+            is_warm: false,
             is_stalled: false,
             activities: Activities::default(),
             deletions: Deletions::default(),

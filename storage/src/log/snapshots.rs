@@ -5,6 +5,7 @@ use super::{Log, State};
 use crate::catalogue;
 use crate::format::{SNAPSHOT_ENTRY_BYTES, SegmentFile};
 use crate::producers::Producers;
+use crate::syncer::Syncer;
 use crate::{Error, snapshot_file};
 
 /// The least data between two snapshots in one segment.
@@ -99,24 +100,37 @@ impl Log {
     }
 
     /// Kafka: write a producer snapshot at the log end offset, so that the next startup replays nothing.
-    pub(super) async fn save_last_snapshot(&self) -> Result<(), Error> {
+    /// Returns the producers, unless they were saved already.
+    pub(super) async fn write_last_snapshot(&self, syncer: &Syncer<'_>) -> Result<Option<Producers>, Error> {
         let (end_offset, producers) = (self.end_offset(), self.producers().clone());
-        if !self.state.borrow().snapshots.has(end_offset, &producers) {
+        if self.state.borrow().snapshots.has(end_offset, &producers) {
+            return Ok(None);
+        }
+        snapshot_file::write(syncer, &self.path(end_offset, SegmentFile::Snapshot), &producers).await?;
+        Ok(Some(producers))
+    }
+
+    /// Call with the result of [`Self::write_last_snapshot`], once the file is durable.
+    pub(super) async fn record_last_snapshot(&self, written: Option<Producers>) {
+        if let Some(producers) = written {
             let position = self.state.borrow().active().bytes;
-            self.write_producers(end_offset, position, &producers).await?;
+            self.record_snapshot(self.end_offset(), position, &producers).await;
         }
         let older = std::mem::take(&mut self.state.borrow_mut().snapshots.older);
         self.remove_stray_snapshot(older).await;
-        Ok(())
     }
 
     async fn write_producers(&self, offset: i64, position: u32, producers: &Producers) -> Result<(), Error> {
-        snapshot_file::write(&*self.disk, &self.path(offset, SegmentFile::Snapshot), producers).await?;
+        snapshot_file::write(&self.syncer(), &self.path(offset, SegmentFile::Snapshot), producers).await?;
+        self.record_snapshot(offset, position, producers).await;
+        Ok(())
+    }
+
+    async fn record_snapshot(&self, offset: i64, position: u32, producers: &Producers) {
         let superseded = self.state.borrow_mut().snapshots.record(offset, position, producers);
         if let Some(offset) = superseded {
             self.remove_stray_snapshot(offset).await;
         }
-        Ok(())
     }
 
     /// A segment's own snapshot stays as long as the segment.

@@ -42,7 +42,7 @@ impl Log {
         if !self.state.borrow().has_directory {
             // A tiered log has a start offset even if it has lost all its files.
             let _files = self.start(Activity::Open).await?;
-            self.ensure_directory(&self.dir.directory()).await?;
+            self.ensure_directory(&self.syncer()).await?;
         }
         write_atomically(&*self.disk, &self.start_path(), print_log_start(offset)).await?;
         self.state.borrow_mut().start.record_saved(offset);

@@ -126,7 +126,7 @@ impl Log {
     async fn save_state_below(&self, offset: i64) -> Result<(), Error> {
         self.save_tiered_marker().await?;
         if self.state.borrow().epochs_changed {
-            self.save_epochs().await?;
+            self.save_epochs(&self.syncer()).await?;
         }
         self.save_snapshot(offset).await?;
         if self.stored_snapshot(offset).await?.is_none() {

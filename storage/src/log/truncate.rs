@@ -194,8 +194,7 @@ impl Log {
 
     /// The base offset of the oldest segment with a file. If there is none, creates one at `offset`.
     async fn first_file(&self, offset: i64) -> Result<i64, Error> {
-        let directory = self.dir.directory();
-        self.ensure_directory(&directory).await?;
+        self.ensure_directory(&self.syncer()).await?;
         let files = self.files().await?;
         if let Some((first, _)) = files.iter().rfind(|(_, file)| *file == SegmentFile::Log) {
             return Ok(*first);
@@ -271,7 +270,7 @@ impl Log {
         };
         let known = Entry { log_start_offset, ..Entry::default() };
         let recovered =
-            recover(&*self.disk, &self.dir, &self.config(), Some(&known), self.is_tiered(), created_ms)
+            recover(&*self.disk, None, &self.dir, &self.config(), Some(&known), self.is_tiered(), created_ms)
                 .await?;
         let recovered =
             recovered.ok_or_else(|| Corruption::new(0, "no segment is left").at(&self.dir.directory()))?;
@@ -294,7 +293,7 @@ impl Log {
             state.epochs_changed && state.is_on_disk()
         };
         // Order: save now, because recovery trusts the file over the batches that are appended next.
-        if needs_save { self.save_epochs().await } else { Ok(()) }
+        if needs_save { self.save_epochs(&self.syncer()).await } else { Ok(()) }
     }
 }
 

@@ -21,6 +21,7 @@ use crate::disk::{BLOCK_BYTES, Class, File, LocalFuture, Sync};
 use crate::format::SegmentFile;
 use crate::segment::tail::{SegmentWrite, WRITE_BYTES_MAX};
 use crate::segment::{Mark, OpenSegment};
+use crate::syncer::Syncer;
 
 /// How much of a tail a write covers.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -194,11 +195,27 @@ impl Log {
         self.sync_file(file).await
     }
 
-    /// Fsyncs a file. Any error fences the log, because a later fsync would not report the lost data.
+    /// Fsyncs the first segment with written but unsynced batches. There is rarely a second.
+    pub(super) async fn sync_written(&self, syncer: &Syncer<'_>) -> Result<(), Error> {
+        let (first, swaps) = (self.state.borrow().first_unsynced(i64::MAX), self.swap_count());
+        let Some((base_offset, file, mark)) = first else { return Ok(()) };
+        let path = self.path(base_offset, SegmentFile::Log);
+        self.run_fsync(syncer.sync_file(&*file, &path)).await.map_err(|error| Error::io(&path, error))?;
+        self.fenced().map_or(Ok(()), Err)?;
+        self.record_sync(base_offset, mark, swaps);
+        Ok(())
+    }
+
     async fn sync_file(&self, file: &dyn File) -> io::Result<()> {
+        self.run_fsync(async { file.sync().await }).await
+    }
+
+    /// Runs the fsync of a segment, which must not start before it is polled. Any error fences the log,
+    /// because a later fsync would not report the lost data.
+    pub(super) async fn run_fsync(&self, fsync: impl Future<Output = io::Result<()>>) -> io::Result<()> {
         let _running = self.start(Activity::Sync).await.map_err(io::Error::other)?;
         self.fenced().map_or(Ok(()), |fence| Err(io::Error::other(fence)))?;
-        file.sync().await.map_err(|error| {
+        fsync.await.map_err(|error| {
             let error = io::Error::other(format!("fsync failed: {error}"));
             // Order: fence the log before the next fsync can start.
             self.fence(&Error::io(&self.dir.directory(), io::Error::other(error.to_string())));

@@ -100,7 +100,7 @@ impl Recovery<'_> {
         }
         // The segment was not yet sealed when the catalogue was written.
         let file = self.open(&path).await?;
-        truncate_and_sync(&*file, &path, bytes).await?;
+        self.truncate_and_sync(&*file, &path, bytes).await?;
         let indexes = self.known_indexes(listed.base_offset, segment.next_offset).await?;
         let end = BatchBoundary { position: bytes, offset: segment.next_offset };
         let scanned = ScanResult { end, latest, indexes, stop: None, last_read: LastRead::default() };
@@ -147,7 +147,7 @@ impl Recovery<'_> {
         if listed.next.is_none() && self.is_short_of_space() {
             self.erase_after(&*file, &path, scanned.end.position, len).await?;
         } else if listed.next.is_none() || needs_truncation {
-            truncate_and_sync(&*file, &path, scanned.end.position).await?;
+            self.truncate_and_sync(&*file, &path, scanned.end.position).await?;
         } else {
             file.sync().await.map_err(|error| Error::io(&path, error))?;
         }
@@ -402,13 +402,13 @@ impl Recovery<'_> {
         self.disk.space().is_ok_and(|it| it.total_bytes > 0 && it.free_bytes < AMPLE_FREE_BYTES)
     }
 
-    /// As [`truncate_and_sync`], but keeps the preallocated space, which the replay may need. It is slower,
+    /// As [`Self::truncate_and_sync`], but keeps the preallocated space, which the replay may need. It is slower,
     /// because all that space is read. The block at `end` has been rewritten already.
     async fn erase_after(&self, file: &dyn File, path: &str, end: u32, len: u32) -> Result<(), Error> {
         let (from, failed) = (end.next_multiple_of(BLOCK_BYTES as u32), |error| Error::io(path, error));
         let bytes = (content_end(file, path, from).await? - from) as usize;
         if bytes > WRITE_BYTES_MAX {
-            return truncate_and_sync(file, path, end).await;
+            return self.truncate_and_sync(file, path, end).await;
         }
         if bytes > 0 {
             let mut zeros = self.disk.buffer(bytes);
@@ -419,7 +419,15 @@ impl Recovery<'_> {
                 .map_err(failed)?;
         }
         // The length is set again, because it may come from a change whose fsync failed.
-        truncate_and_sync(file, path, len).await
+        self.truncate_and_sync(file, path, len).await
+    }
+
+    /// Truncates the file to its content and fsyncs it, so that the removed data cannot reappear when the
+    /// file grows.
+    async fn truncate_and_sync(&self, file: &dyn File, path: &str, bytes: u32) -> Result<(), Error> {
+        let (syncer, failed) = (self.syncer().await, |error| Error::io(path, error));
+        file.truncate(u64::from(bytes)).await.map_err(failed)?;
+        syncer.sync_file(file, path).await.map_err(failed)
     }
 
     pub(super) async fn open(&self, path: &str) -> Result<Rc<dyn File>, Error> {
@@ -487,12 +495,4 @@ async fn ends_in_zeros(file: &dyn File, path: &str, bytes: u32) -> Result<bool, 
     let in_last_block = (bytes - 1) % BLOCK_BYTES as u32 + 1;
     let in_last_block = last.len().saturating_sub(in_last_block as usize);
     Ok(last[in_last_block..].iter().all(|byte| *byte == 0))
-}
-
-/// Truncates the file to its content and fsyncs it, so that the removed data cannot reappear when the file
-/// grows.
-async fn truncate_and_sync(file: &dyn File, path: &str, bytes: u32) -> Result<(), Error> {
-    let failed = |error| Error::io(path, error);
-    file.truncate(u64::from(bytes)).await.map_err(failed)?;
-    file.sync().await.map_err(failed)
 }

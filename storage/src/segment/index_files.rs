@@ -20,10 +20,11 @@ use super::sparse_index::{IndexEntry, Neighbors, SparseIndex, UnsavedEntries};
 use super::time_index::{self, TimeIndex};
 use super::{Indexes, UnsavedIndexes};
 use crate::Error;
-use crate::checkpoint::{read_small_file, write_atomically};
+use crate::checkpoint::read_small_file;
 use crate::config::LogConfig;
 use crate::disk::{Class, Disk, File, Mode, Sync};
 use crate::format::{SegmentFile, segment_file_name};
+use crate::syncer::Syncer;
 
 pub(crate) struct IndexFiles<'a> {
     disk: &'a dyn Disk,
@@ -88,19 +89,19 @@ impl<'a> IndexFiles<'a> {
     pub(crate) async fn save(
         &self,
         UnsavedIndexes { offsets, times }: &UnsavedIndexes,
+        syncer: &Syncer<'_>,
     ) -> Result<bool, Error> {
         if offsets.first + times.first == 0 {
-            write_atomically(self.disk, &self.path(SegmentFile::TimeIndex), times.encoded.clone()).await?;
-            write_atomically(self.disk, &self.path(SegmentFile::OffsetIndex), offsets.encoded.clone())
-                .await?;
+            syncer.write_atomically(&self.path(SegmentFile::TimeIndex), times.encoded.clone()).await?;
+            syncer.write_atomically(&self.path(SegmentFile::OffsetIndex), offsets.encoded.clone()).await?;
             return Ok(true);
         }
         let Some(offset_file) = self.cut::<offset_index::Entry>(offsets.first).await? else {
             return Ok(false);
         };
         let Some(time_file) = self.cut::<time_index::Entry>(times.first).await? else { return Ok(false) };
-        time_file.append(times).await?;
-        offset_file.append(offsets).await?;
+        time_file.append(times, syncer).await?;
+        offset_file.append(offsets, syncer).await?;
         Ok(true)
     }
 
@@ -184,18 +185,18 @@ impl<E: IndexEntry> IndexFile<E> {
         Ok((first, reading.await.map_err(|error| Error::io(&self.path, error))?))
     }
 
-    async fn append(&self, entries: &UnsavedEntries) -> Result<(), Error> {
+    async fn append(&self, entries: &UnsavedEntries, syncer: &Syncer<'_>) -> Result<(), Error> {
         let failed = |error| Error::io(&self.path, error);
         let mut position = (entries.first * E::BYTES) as u64;
         for step in entries.encoded.chunks(APPEND_ENTRIES_MAX * E::BYTES) {
             let data = Bytes::copy_from_slice(step);
             self.file.write_at(position, data, Sync::Later, Class::Background).await.map_err(failed)?;
-            self.file.sync().await.map_err(failed)?;
+            syncer.sync_file(&*self.file, &self.path).await.map_err(failed)?;
             position += step.len() as u64;
         }
         if entries.encoded.is_empty() {
             // A killed process may have left the last entries unsynced.
-            self.file.sync().await.map_err(failed)?;
+            syncer.sync_file(&*self.file, &self.path).await.map_err(failed)?;
         }
         Ok(())
     }

@@ -1,5 +1,6 @@
 //! Several logs sharing one commit log: a group commit is as safe as each log writing its own segment.
 
+mod bulk;
 mod corruption;
 mod costs;
 mod faults;
@@ -12,6 +13,7 @@ use std::task::{Context, Waker};
 
 use protocol::ids::Uuid;
 use storage::Error;
+use storage::bulk::BulkQueue;
 use storage::cache::TailCache;
 use storage::commit_log::{CommitLog, LeftoverCommitLog, Limits, MARKER, parse_file_name, remove_marker};
 use storage::disk::Disk;
@@ -43,6 +45,8 @@ struct Core {
     runs: u64,
     has_fault: bool,
     may_run_full: bool,
+    /// From the next start on, logs share their fsyncs and release idle leases.
+    is_bulk: bool,
 }
 
 impl Core {
@@ -58,7 +62,12 @@ impl Core {
             unwritten_bytes: pick(&[4000, 30_000, 1 << 20]),
             segment_write_bytes: pick(&[0, 1000, 8000, 8000, 1 << 20, 1 << 20]),
         };
-        Self::with(seed, limits, pick(&[0, 1, 1]) == 1)
+        let mut core = Self::with(seed, limits, pick(&[0, 1, 1]) == 1);
+        if pick(&[0, 1]) == 1 {
+            core.is_bulk = true;
+            core.crash(false);
+        }
+        core
     }
 
     fn with(seed: u64, limits: Limits, has_scheduler: bool) -> Self {
@@ -83,6 +92,7 @@ impl Core {
             runs: 0,
             has_fault: false,
             may_run_full: false,
+            is_bulk: false,
         };
         core.open().unwrap();
         core
@@ -93,12 +103,19 @@ impl Core {
         self.runs += 1;
         let disk: Rc<dyn Disk> = Rc::new(self.disk.clone());
         let (leftover, config, shared) = (self.leftover_frames()?, self.config.clone(), Rc::clone(&disk));
+        // There are fewer slots than logs.
+        let queue = self.is_bulk.then(|| BulkQueue::new(Rc::clone(&disk), 64));
+        queue.iter().for_each(|queue| self.executor.spawn(queue.run()));
         let logs = self.executor.block_on(async move {
             let cache = Rc::new(TailCache::new(8000));
             let (mut logs, mut discarded) = (Vec::new(), Vec::new());
             for at in 0..LOGS {
                 let (disk, config, cache) = (Rc::clone(&shared), config.clone(), Rc::clone(&cache));
-                let log = Log::open(disk, dir(at), config, None, cache, NOW_MS).await?;
+                let log = match queue.clone() {
+                    Some(queue) => Log::open_in_bulk(queue, false, dir(at), config, None, cache, NOW_MS),
+                    None => Log::open(disk, dir(at), config, None, cache, NOW_MS),
+                };
+                let log = log.await?;
                 let mut frames = leftover.frames.clone();
                 frames.retain(|frame| frame.topic_id == log.dir().topic_id);
                 discarded.push(log.replay(frames, NOW_MS).await?);
@@ -208,6 +225,12 @@ impl Core {
                 1 => self.run_all(),
                 2 => self.read(at),
                 3 => self.commit_log.tick(),
+                4 if self.is_bulk => {
+                    let log = Rc::clone(&self.logs[at]);
+                    if (0..=u8::MAX).any(|_| log.check_idle_lease()) {
+                        self.executor.spawn(async move { drop(log.release_idle_lease().await) });
+                    }
+                }
                 4..9 => {
                     let steps = self.random.below(30);
                     self.executor.run_for(steps);

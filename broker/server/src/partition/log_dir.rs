@@ -9,9 +9,10 @@ use config::{self, Config};
 use protocol::ids::Uuid;
 use reactor::host;
 use storage::Error;
+use storage::bulk::BulkQueue;
 use storage::cache::TailCache;
 use storage::catalogue::Entry;
-use storage::disk::{Disk, LocalFuture};
+use storage::disk::{Class, Disk, LocalFuture};
 use storage::log::{Durability, Log, LogIdentity};
 use tokio::sync::Semaphore;
 
@@ -83,6 +84,7 @@ pub(crate) struct LogDir {
     pub(crate) commit_logs: CommitLogs,
     /// Logs that resume write caching write their markers one at a time.
     pub(super) cache_marker_turn: Semaphore,
+    bulk_queue: OnceCell<Rc<BulkQueue>>,
     producer_expiry_ms: Cell<i64>,
     pub(crate) durability: Durability,
     pub(crate) metrics: Rc<Metrics>,
@@ -120,6 +122,7 @@ impl LogDir {
             health: DiskHealth::new(watch),
             commit_logs: CommitLogs::new(leftovers.clone()),
             cache_marker_turn: Semaphore::new(1),
+            bulk_queue: OnceCell::new(),
             producer_expiry_ms: Cell::new(config.dynamic.producer_id_expiration_ms),
             durability: match config.durability {
                 config::Durability::Synced => Durability::Synced,
@@ -156,6 +159,21 @@ impl LogDir {
     /// vote or an acknowledgement until the quorum times out.
     pub(crate) fn urgent_disk(&self) -> Rc<dyn Disk> {
         self.disk.urgent().unwrap_or_else(|| self.disk.clone())
+    }
+
+    /// Its task is started by the first use.
+    pub(crate) fn bulk_queue(&self) -> &Rc<BulkQueue> {
+        self.bulk_queue.get_or_init(|| {
+            let queue = BulkQueue::new(self.disk.clone(), host().cores());
+            host().spawn(Class::Append, queue.run());
+            queue
+        })
+    }
+
+    /// Called twice a second.
+    pub(crate) fn tick_writes(&self) {
+        self.bulk_queue.get().inspect(|queue| queue.tick());
+        self.commit_logs.tick(&self.location.path);
     }
 
     /// Installs the hooks. Called once, before any partition is created.

@@ -1,5 +1,6 @@
 //! Opens a partition's log on first use, and recovers it. Requests that arrive meanwhile are served in order.
 
+use std::io::ErrorKind;
 use std::rc::Rc;
 
 use reactor::host;
@@ -191,9 +192,7 @@ impl Partition {
         known.iter_mut().for_each(|known| known.is_clean &= !has_frames);
         let is_trusted = known.as_ref().is_some_and(|known| known.is_clean);
         let start_max = known.as_ref().and_then(|known| self.start_after_retention(known));
-        let open = if self.is_tiered() { Log::open_tiered } else { Log::open };
-        let (disk, cache) = (log_dir.disk.clone(), log_dir.cache.clone());
-        let log = open(disk, self.dir.clone(), self.log_config(), known, cache, host().wall_ms()).await?;
+        let log = self.open_files(&log_dir, known).await?;
         if is_trusted && !self.is_sole_replica() {
             // A replica that is never read never touches its files, and would claim records whose files are
             // gone.
@@ -214,6 +213,16 @@ impl Partition {
             log_dir.catalogue.hasten();
         }
         Ok((log, has_lost_records))
+    }
+
+    async fn open_files(&self, log_dir: &LogDir, known: Option<Entry>) -> Result<Rc<Log>, Error> {
+        let (dir, config, cache) = (self.dir.clone(), self.log_config(), log_dir.cache.clone());
+        // The broker's own topics must not wait behind thousands of others.
+        if self.settings.borrow().is_brokers_own() {
+            return Log::open(log_dir.disk.clone(), dir, config, known, cache, host().wall_ms()).await;
+        }
+        let queue = log_dir.bulk_queue().clone();
+        Log::open_in_bulk(queue, self.is_tiered(), dir, config, known, cache, host().wall_ms()).await
     }
 
     /// Replays the commit logs of earlier runs. Returns whether acknowledged records may be lost.
@@ -247,6 +256,14 @@ impl Partition {
         if !has_checkpoint {
             // Order: before the directory is read, which may be that of a log whose deletion is pending.
             self.claim_name(log_dir).await?;
+            if log_dir
+                .disk
+                .list(&self.dir.directory())
+                .await
+                .is_err_and(|it| it.kind() == ErrorKind::NotFound)
+            {
+                return Ok((None, false));
+            }
         }
         let has_lost_owner = leftovers::has_lost_owner(&*log_dir.disk, &self.dir).await?;
         if has_lost_owner {

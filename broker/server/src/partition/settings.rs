@@ -83,6 +83,11 @@ impl TopicSettings {
         }
     }
 
+    /// Whether the topic holds the state of coordinators or of the tier. Such a topic is never tiered.
+    pub(super) fn is_brokers_own(&self) -> bool {
+        self.is_internal || self.is_tier_metadata
+    }
+
     /// Whether consumers or followers are expected to read the log's tail. Caching the tails of other logs
     /// would only evict theirs.
     pub(crate) fn has_tail_readers(&self, is_leader: bool, is_sole_replica: bool) -> bool {

@@ -1,6 +1,6 @@
 //! Creates the directories of new replicas. Kafka: a replica has a directory as soon as it is assigned, and
 //! operators look for it. So a cluster member creates it without waiting for the first append, in the
-//! background and one at a time per core. If that fails, the first append creates it.
+//! background and a few at a time. If that fails, the first append creates it.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -8,16 +8,16 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cluster::metadata::MetadataRecord;
+use futures_util::future::join_all;
 use reactor::host;
 use storage::disk::Class;
 
 use super::Replication;
 use crate::placement::PartitionId;
 
-/// Each directory costs several fsyncs, which delay those of appends. So a longer backlog than this is worked
-/// off with pauses.
+/// The fsyncs of directories delay those of appends. So a longer backlog than this is worked off with pauses.
 const UNPACED_MAX: usize = 500;
-/// A pause, as a multiple of the time that the last directory took.
+/// A pause, as a multiple of the time that the last directories took.
 const PAUSE_FACTOR: u32 = 9;
 
 /// This core's replicas whose directory is yet to be created.
@@ -49,32 +49,37 @@ impl NewReplicas {
         }
     }
 
-    fn next(&self) -> Option<PartitionId> {
-        self.pending.borrow_mut().pop_first()
+    fn take(&self, count: usize) -> Vec<PartitionId> {
+        std::iter::from_fn(|| self.pending.borrow_mut().pop_first()).take(count).collect()
     }
 }
 
 async fn create_directories(replication: Rc<Replication>) {
-    while let Some(id) = replication.new_replicas.next().filter(|_| !replication.context.is_closing()) {
-        // The partition may have been deleted, reassigned or moved meanwhile.
-        let Ok(partition) = replication.partitions.get(id) else { continue };
-        if partition.log_dir().health.is_full() {
-            continue;
-        }
-        let guard = partition.stay();
-        let Ok(log) = partition.opened().await else { continue };
-        let started_ns = host().now_ns();
-        if let Err(error) = log.create_directory().await {
-            tracing::debug!(partition = %partition.dir(), %error, "failed to create a new replica's directory");
-        }
-        // An append may have left maintenance work while the log was busy.
-        partition.maintain(&log);
-        drop(guard);
+    // It is the same for all directories.
+    let count = replication.partitions.log_dirs[0].bulk_queue().background_logs_max();
+    while !replication.new_replicas.pending.borrow().is_empty() && !replication.context.is_closing() {
+        let ids = replication.new_replicas.take(count);
+        let durations = join_all(ids.into_iter().map(|id| create_directory(&replication, id))).await;
         if replication.new_replicas.pending.borrow().len() > UNPACED_MAX {
-            host().sleep(Duration::from_nanos(host().now_ns() - started_ns) * PAUSE_FACTOR).await;
+            host().sleep(durations.into_iter().flatten().max().unwrap_or_default() * PAUSE_FACTOR).await;
         } else {
             host().yield_as(Class::Background).await;
         }
     }
     replication.new_replicas.is_creating.set(false);
+}
+
+/// Returns how long it took, without opening the log.
+async fn create_directory(replication: &Replication, id: PartitionId) -> Option<Duration> {
+    // The partition may have been deleted, reassigned or moved meanwhile.
+    let partition = replication.partitions.get(id).ok().filter(|it| !it.log_dir().health.is_full())?;
+    let _guard = partition.stay();
+    let log = partition.opened().await.ok()?;
+    let started_ns = host().now_ns();
+    if let Err(error) = log.create_directory().await {
+        tracing::debug!(partition = %partition.dir(), %error, "failed to create a new replica's directory");
+    }
+    // An append may have left maintenance work while the log was busy.
+    partition.maintain(&log);
+    Some(Duration::from_nanos(host().now_ns() - started_ns))
 }

@@ -18,6 +18,7 @@ const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const ISR_SHRINK_INTERVAL: Duration = Duration::from_secs(1);
 const PRODUCER_EXPIRY_INTERVAL: Duration = Duration::from_secs(60);
 const MAINTENANCE_RETRY_INTERVAL: Duration = Duration::from_secs(60);
+const IDLE_LEASE_INTERVAL: Duration = Duration::from_secs(10);
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Read-ahead data and idle files are kept for their reader at least this long, and at most twice as long.
 pub(super) const CACHE_AGING_INTERVAL: Duration = Duration::from_secs(5);
@@ -38,6 +39,10 @@ pub(crate) async fn start(shard: &Rc<Shard>) {
         shard.maintenance.check_free_space(log_dir).await;
         let log_dir = log_dir.clone();
         every(shard, DISK_CHECK_INTERVAL, async move |it| it.maintenance.check_free_space(&log_dir).await);
+    }
+    for log_dir in &shard.partitions.log_dirs {
+        let log_dir = log_dir.clone();
+        every(shard, IDLE_LEASE_INTERVAL, async move |it| it.maintenance.release_idle_leases(&log_dir).await);
     }
     every(shard, DISK_CHECK_INTERVAL, async |it| it.replication.report_log_dir_failures().await);
     every(shard, DISK_CHECK_INTERVAL, async |it| it.maintenance.tick_writes());

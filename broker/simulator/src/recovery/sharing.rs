@@ -118,6 +118,10 @@ impl Run {
     /// Returns whether a fault was injected. The last request may still be in progress.
     fn work(&mut self, random: &mut Random) -> bool {
         let (steps, mut has_faults) = (15 + random.below(40), false);
+        if random.one_in(4) {
+            // The other logs find a commit log at their first append.
+            (0..80).for_each(|_| self.produce(0..1, 10));
+        }
         for _ in 0..steps {
             match random.below(40) {
                 0 => {
@@ -135,6 +139,8 @@ impl Run {
                 // One core has so much to write, or is alone for so long, that it prefers its own commit log.
                 4 => (0..70).for_each(|_| self.produce(0..1, 10)),
                 5 => (0..3).for_each(|_| self.produce(0..2, 120_000)),
+                // The logs release their leases.
+                6 if random.one_in(8) => self.world.run_for(Duration::from_secs(41)),
                 _ => self.produce(0..PARTITIONS, random.below(2000) as usize),
             }
             self.node.reap();

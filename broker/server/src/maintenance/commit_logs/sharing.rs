@@ -1,7 +1,6 @@
 //! Decides which cores share a commit log, and carries the calls between them.
 
 use std::collections::BTreeSet;
-use std::future::ready;
 use std::rc::Rc;
 
 use storage::Error;
@@ -69,8 +68,18 @@ impl Peers for DirPeers {
         host: u32,
         flushes: u32,
     ) -> LocalFuture<'static, Result<Option<CommitLogId>, Error>> {
-        let calling = self.call(host, move |it| Box::pin(ready(it.admit_forwarder(flushes))));
-        Box::pin(async move { calling.await.unwrap_or(Ok(None)) })
+        let dir = self.dir;
+        self.mailbox.on_unmetered(host as usize, move |partitions: &Rc<Partitions>| {
+            let log_dir = partitions.log_dirs[dir].clone();
+            Box::pin(async move {
+                let Some(commit_log) = log_dir.commit_logs.current() else { return Ok(None) };
+                commit_log.admit_forwarder(flushes)?;
+                log_dir.commit_logs.maintain(&log_dir.location.path);
+                // The forwarder's new logs may be waiting for the file.
+                commit_log.create_if_due().await;
+                commit_log.admit_forwarder(0)
+            })
+        })
     }
 
     fn commit_frames(&self, host: u32, frames: Frames) -> LocalFuture<'static, Receipt> {

@@ -8,6 +8,8 @@ use storage::disk::Disk;
 use test_support::metrics_page::MetricsPage;
 
 use super::super::downtime::complete;
+use storage::lease::Lease;
+
 use super::*;
 
 impl Run {
@@ -117,4 +119,24 @@ fn without_fsync_a_request_takes_no_more_writes_and_none_is_durable() {
     };
     let ((synced, _), (written, durable)) = (count("durability=synced"), count("durability=written"));
     assert!((20.0..=synced + 2.0).contains(&written) && durable < 10, "{synced} {written} {durable}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn new_logs_take_their_leases_at_once_and_release_them_when_idle() {
+    let mut run = Run::new(World::new(1, false), &["commit_log_bytes=4194304".to_owned()]);
+    let held = |run: &Run| {
+        let paths = run.node.disk.paths();
+        paths.iter().filter_map(|it| Lease::parse(it.rsplit('/').next()?)).filter(Lease::is_held).count()
+    };
+    run.start(3);
+    run.create(200);
+    run.produce(0..200, 10);
+    // The first few may be ready before the commit log is due.
+    assert!(held(&run) >= 180, "{} leases", held(&run));
+    run.world.run_for(Duration::from_secs(45));
+    assert_eq!((run.acknowledged.len(), held(&run)), (200, 0));
+    run.node.crash(Crash::PowerLoss);
+    run.start(3);
+    run.verify(200);
 }
