@@ -245,6 +245,8 @@ impl Log {
         let Some(lease) = self.commit.lease().lease().filter(|_| is_due(self.commit.lease())) else {
             return Ok(());
         };
+        // Only a later flush is a reason for another lease.
+        self.commit.committer.get().inspect(|it| it.wants_lease.set(false));
         self.commit.set_lease(LeaseState::Stale(lease));
         assert!(
             self.commit.committer.get().is_none_or(|it| it.staged.get().is_none()),

@@ -1,5 +1,5 @@
-//! Prepares a log for its first flush, [in bulk](crate::bulk): its directory and segment file, and for a small
-//! flush also a lease and preallocated space. The flush then goes to the commit log like any other.
+//! Prepares a log for its first flush, [in bulk](crate::bulk): its directory and segment file, and for a
+//! small flush also a lease and preallocated space. The flush then goes to the commit log like any other.
 //!
 //! A new log needs two rounds of fsyncs: one for the content of `partition.metadata`, and one for its
 //! directory and the parent. An existing log needs one, for its lease.
@@ -65,8 +65,8 @@ impl Log {
         if self.holds_lease() {
             self.preallocate(base_offset).await?;
             if let Some(open) = self.state.borrow_mut().open_mut(base_offset) {
-                // A doubled step would be due at once, although the log may never grow.
-                open.preallocation.step = PREALLOCATION_BYTES_MIN;
+                // The doubled step would be due at once, although the log may never grow.
+                open.preallocation.step = PREALLOCATION_BYTES_MIN * 3 / 2;
             }
         }
         Ok(())
