@@ -25,6 +25,7 @@ mod export;
 mod files;
 mod flush;
 mod idle_lease;
+mod idleness;
 mod indexes;
 mod lifecycle;
 mod load;

@@ -5,7 +5,7 @@ use std::cell::{Cell, OnceCell};
 use std::rc::{Rc, Weak};
 
 use super::activity::Activity;
-use super::idle_lease::Idleness;
+use super::idleness::Idleness;
 use super::{Log, State};
 use crate::Error;
 use crate::bulk::Rank;

@@ -4,38 +4,9 @@
 use super::Log;
 use super::activity::Activity;
 use super::commit::LeaseState;
+use super::idleness::Idleness;
 use crate::Error;
 use crate::bulk::Rank;
-
-/// A first lease is released after this many checks without an append.
-const IDLE_CHECKS_MIN: u8 = 3;
-/// Each release multiplies that number, so that a log with rare but regular appends keeps its lease.
-const BACKOFF_FACTOR: u8 = 8;
-
-#[derive(Clone, Copy)]
-pub(super) struct Idleness {
-    /// That of the last check.
-    end_offset: i64,
-    checks: u8,
-    checks_min: u8,
-}
-
-impl Default for Idleness {
-    fn default() -> Self {
-        Self { end_offset: -1, checks: 0, checks_min: IDLE_CHECKS_MIN }
-    }
-}
-
-impl Idleness {
-    fn after_check(self, end_offset: i64) -> Self {
-        let checks = if end_offset == self.end_offset { self.checks.saturating_add(1) } else { 0 };
-        Self { end_offset, checks, ..self }
-    }
-
-    fn after_release(self) -> Self {
-        Self { checks: 0, checks_min: self.checks_min.saturating_mul(BACKOFF_FACTOR), ..self }
-    }
-}
 
 impl Log {
     /// Returns whether [`Self::release_idle_lease`] is due. Call this about every ten seconds.
@@ -70,8 +41,7 @@ impl Log {
     fn has_idle_lease(&self) -> bool {
         let (state, idleness) = (self.state.borrow(), self.commit.idleness());
         matches!(self.commit.lease(), LeaseState::Held(_) | LeaseState::Stale(_))
-            && idleness.checks >= idleness.checks_min
-            && idleness.end_offset == state.end.offset()
+            && idleness.is_release_due(state.end.offset())
             && state.fence.is_none()
             && state.first_pending().is_none()
             && state.first_unwritten(i64::MAX).is_none()

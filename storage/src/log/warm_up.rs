@@ -66,7 +66,7 @@ impl Log {
             self.preallocate(base_offset).await?;
             if let Some(open) = self.state.borrow_mut().open_mut(base_offset) {
                 // The doubled step would be due at once, although the log may never grow.
-                open.preallocation.step = PREALLOCATION_BYTES_MIN * 3 / 2;
+                open.preallocation.step = PREALLOCATION_BYTES_MIN;
             }
         }
         Ok(())
