@@ -50,8 +50,7 @@ pub(crate) struct Arguments {
     /// Other programs use these CPUs: leave some to them [default if FILE has pinning = "off"]
     #[arg(long, conflicts_with = "action")]
     shared: bool,
-    /// The expected number of partition replicas on this broker, which sizes the write path [default: as many
-    /// as the data directories hold]
+    /// Has no effect, because the broker sizes its write path for the partitions in use
     #[arg(long, value_name = "N", conflicts_with = "action")]
     partitions: Option<u32>,
     /// How long to measure, in total: 0.1 to 600 seconds
@@ -97,7 +96,6 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let stated = [(arguments.dedicated, Tenancy::Dedicated), (arguments.shared, Tenancy::Shared)];
     let request = settings::Request {
         tenancy: stated.into_iter().find_map(|(is_given, tenancy)| is_given.then_some(tenancy)),
-        partitions: arguments.partitions,
         time: arguments.seconds,
         output: arguments.output.as_deref(),
         consent: &arguments.consent,

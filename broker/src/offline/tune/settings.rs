@@ -15,7 +15,6 @@ use config::Config;
 use config::values::Origin;
 use reactor::{Kind, Pin};
 use serde::Serialize;
-use storage::data_dir::parse_partition_dir_name;
 use tuning::measure::{Budget, format_duration};
 use tuning::system::{System, format_cpu_list};
 use tuning::tune::machine::Machine;
@@ -28,7 +27,6 @@ use super::source::{self, Source, failure};
 pub(super) struct Request<'a> {
     /// `None` leaves it to the configuration's `pinning`.
     pub(super) tenancy: Option<Tenancy>,
-    pub(super) partitions: Option<u32>,
     pub(super) time: Duration,
     pub(super) output: Option<&'a Path>,
     pub(super) consent: &'a Consent,
@@ -67,6 +65,7 @@ pub(super) fn tune(system: &System, source: &Source, request: &Request<'_>) -> R
     let tuned = validate(&text, source)?;
     recommendation.notes.extend(overridden(&tuned, &recommendation));
     recommendation.notes.extend(cache_note(&source.config, &tuned));
+    recommendation.notes.extend(commit_log_note(&source.config, &tuned));
     if let Some(destination) = &destination {
         destination.write(&text, source)?;
     }
@@ -155,13 +154,7 @@ fn current(config: &Config, request: &Request<'_>) -> Current {
         cores: cores.collect(),
         helper_cpus: config.helper_cpus.clone(),
         has_napi: config.cores.iter().all(|core| core.napi_busy_poll_us > 0),
-        partitions: request.partitions.map_or_else(|| count_partitions(&config.log_dirs), u64::from),
     }
-}
-
-fn count_partitions(log_dirs: &[PathBuf]) -> u64 {
-    let entries = log_dirs.iter().flat_map(fs::read_dir).flatten().flatten();
-    entries.filter_map(|entry| parse_partition_dir_name(entry.file_name().to_str()?)).count() as u64
 }
 
 /// Loads the result as a broker would, so that a file that it would reject is never written.
@@ -190,6 +183,13 @@ fn cache_note(before: &Config, tuned: &Config) -> Option<String> {
         false => "`tail_cache_bytes` is removed, so that the cache takes what is left of `memory_bytes`",
     };
     has_cap(before).then(|| note.to_owned())
+}
+
+fn commit_log_note(before: &Config, tuned: &Config) -> Option<String> {
+    let is_elastic = |config: &Config| config.cores.iter().all(|core| core.is_commit_log_elastic);
+    let note =
+        "`commit_log_bytes` and `unwritten_bytes` are now unset, so that they follow the partitions in use";
+    (!is_elastic(before) && is_elastic(tuned)).then(|| note.to_owned())
 }
 
 fn print_summary(

@@ -29,8 +29,6 @@ pub struct Current {
     pub helper_cpus: Vec<usize>,
     /// Whether every core has `napi_busy_poll_us`.
     pub has_napi: bool,
-    /// The expected number of partition replicas on the broker.
-    pub partitions: u64,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -76,11 +74,6 @@ impl Recommendation {
         let buffer_bytes_max = round_down(memory.bytes / cores / 8);
 
         let (registered, registered_reason) = capped(registered_buffers(disks, cores), buffer_bytes_max);
-        let sharing = sharing_cores(machine, &layout.cores);
-        let (capacity_note, commit_log_settings) = match current.keeps_commit_log {
-            true => (None, Vec::new()),
-            false => commit_log_settings(disks, (cores, sharing), current.partitions, buffer_bytes_max),
-        };
         let spin = spin(&measurements.wakeup, &layout, current.has_napi);
         let mut settings = vec![
             Setting::new("cores", Value::Number(cores), layout.count_reason),
@@ -89,15 +82,18 @@ impl Recommendation {
             Setting::new("memory_bytes", Value::Bytes(memory.bytes), memory.reason),
             Setting::new("registered_buffer_bytes", Value::Bytes(registered), registered_reason),
         ];
-        settings.extend(commit_log_settings);
+        if !current.keeps_commit_log {
+            let (bytes, reason) = segment_write(disks);
+            settings.push(Setting::new("segment_write_bytes", Value::Bytes(bytes), reason));
+        }
         if !layout.helper_cpus.is_empty() {
             let cpus = Value::Word(format_cpu_list(&layout.helper_cpus));
             settings.push(Setting::new("helper_cpus", cpus, "the CPUs that are not isolated".to_owned()));
         }
         let mut notes = notes(machine, disks, current);
         notes.extend(isolation_note(machine, &layout.cores));
-        notes.extend(capacity_note);
-        Self { settings, cores: layout.cores, notes, removed: REMOVED.into() }
+        let removed = REMOVED.into_iter().filter(|name| is_tuned(name, current)).collect();
+        Self { settings, cores: layout.cores, notes, removed }
     }
 
     /// Whether this decides the setting, so that a value in a `[[core]]` table is replaced or removed.
@@ -209,96 +205,11 @@ fn registered_buffers(disks: &[DiskMeasurement], cores: u64) -> (u64, String) {
     )
 }
 
-/// The most cores that write to one commit log. Pinned cores share it within their NUMA node.
-fn sharing_cores(machine: &Machine, cores: &[Core]) -> u64 {
-    let node =
-        |core: &Core| machine.cpus.iter().chain(&machine.outside).find(|it| Some(it.id) == core.cpu)?.node;
-    let mut nodes: Vec<_> = cores.iter().map(node).collect();
-    nodes.sort_unstable();
-    let largest = nodes.chunk_by(PartialEq::eq).map(|it| it.len() as u64).max();
-    largest.filter(|it| *it >= SHARING_CORES_MIN).map_or(1, |it| it.min(SHARING_CORES_MAX))
-}
-
-/// Returns a note on how many partitions they suit, and the three settings.
-fn commit_log_settings(
-    disks: &[DiskMeasurement],
-    (cores, sharing): (u64, u64),
-    partitions: u64,
-    buffer_bytes_max: u64,
-) -> (Option<String>, Vec<Setting>) {
-    // A core has a commit log in each directory, and divides `unwritten_bytes` among them.
-    let dirs = disks.iter().map(|disk| disk.dirs.len() as u64).sum::<u64>();
-    let logs = partitions.div_ceil(cores * dirs);
-    let (commit_log, commit_log_reason) = commit_log(disks, (cores, sharing), logs);
-    let by_rate = unwritten(disks, commit_log);
-    let by_partitions = unwritten_for_partitions(logs, dirs, commit_log);
-    let larger = if by_partitions.0 > by_rate.0 { by_partitions } else { by_rate };
-    let (unwritten, unwritten_reason) = capped(larger, buffer_bytes_max);
-    let (segment_write, segment_write_reason) = segment_write(disks);
-    let settings = vec![
-        Setting::new("commit_log_bytes", Value::Bytes(commit_log), commit_log_reason),
-        Setting::new("segment_write_bytes", Value::Bytes(segment_write), segment_write_reason),
-        Setting::new("unwritten_bytes", Value::Bytes(unwritten), unwritten_reason),
-    ];
-    let per_core =
-        (unwritten / UNWRITTEN_BYTES_PER_LOG).min(dirs * commit_log / SHARED_BYTES_PER_LOG / sharing);
-    (partition_note(cores * per_core, partitions), settings)
-}
-
-/// Reclaiming a commit log fsyncs segments, so a slow fsync, many cores or many logs call for a large one.
-fn commit_log(disks: &[DiskMeasurement], (cores, sharing): (u64, u64), logs: u64) -> (u64, String) {
-    let slowest = disks.iter().map(|disk| disk.fsync).max_by_key(|it| it.median).expect("there is a disk");
-    let wanted = if slowest.median < FSYNC_FAST && sharing == 1 { 32 * MIB } else { 128 * MIB };
-    let (logs, each) =
-        (logs * sharing, if sharing > 1 { SHARED_BYTES_PER_LOG } else { COMMIT_LOG_BYTES_PER_LOG });
-    let (wanted, reason) = match (logs * each).next_multiple_of(MIB) {
-        bytes if bytes > wanted => {
-            let each = format_bytes(each);
-            // A start after a crash reads all of it.
-            (bytes.min(GIB), format!("{each} for each of its {logs} partitions, up to 1 GiB"))
-        }
-        _ if sharing > 1 => (wanted, format!("{sharing} cores share it; fsync: {slowest}")),
-        _ => (wanted, format!("fsync: {slowest}")),
-    };
-    let files = cores.div_ceil(sharing);
-    let share = |disk: &DiskMeasurement| Some(disk.capacity_bytes? / 20 / files / disk.dirs.len() as u64);
-    match disks.iter().filter_map(share).min().filter(|share| *share < wanted) {
-        Some(share) => (round_down(share).max(16 * MIB), format!("{reason}; limited by the disk's size")),
-        None => (wanted, reason),
-    }
-}
-
-/// Enough for about a hundred partitions to collect an efficient write each. The records must also fit in
-/// the commit log. A size must be slow in every round to count as slow, so noise leaves the default.
-fn unwritten(disks: &[DiskMeasurement], commit_log_bytes: u64) -> (u64, String) {
-    let efficient = |disk: &DiskMeasurement| {
-        let best = best_rate(disk);
-        let write = disk.throughput.iter().find(|it| it.peak_bytes_per_second >= best / 5 * 4)?;
-        Some((write.write_bytes, best))
-    };
-    let (write_bytes, best) = disks.iter().filter_map(efficient).max().expect("the best size is efficient");
-    let (size, rate) = (format_bytes(write_bytes), format_bytes(best));
-    let reason = format!("writes need {size} to reach 80% of the best rate ({rate}/s)");
-    match ((write_bytes * 96).max(24 * MIB), round_down(commit_log_bytes / 4 * 3)) {
-        (wanted, limit) if wanted > limit => (limit, format!("{reason}; limited by the commit log")),
-        (wanted, _) => (wanted, reason),
-    }
-}
-
-/// With less memory for each log, its tail is written while it is still small.
-fn unwritten_for_partitions(logs: u64, dirs: u64, commit_log_bytes: u64) -> (u64, String) {
-    let (partitions, each) = (logs * dirs, format_bytes(UNWRITTEN_BYTES_PER_LOG));
-    let reason = format!("{each} for each of a core's {partitions} partitions");
-    let wanted = (partitions * UNWRITTEN_BYTES_PER_LOG).next_multiple_of(MIB);
-    let limit = round_down(dirs * commit_log_bytes / 4 * 3);
-    if wanted > limit { (limit, format!("{reason}; limited by the commit log")) } else { (wanted, reason) }
-}
-
 /// Never below the default: smaller writes cost CPU time, which these measurements do not show.
 fn segment_write(disks: &[DiskMeasurement]) -> (u64, String) {
     let of_size =
         |disk: &DiskMeasurement, bytes| disk.throughput.iter().copied().find(|it| it.write_bytes == bytes);
-    // As for `unwritten_bytes`, the default has to be slower in every round.
+    // The default has to be slower in every round, so that noise leaves it.
     let rates = disks.iter().filter_map(|disk| {
         Some((of_size(disk, MIB)?.peak_bytes_per_second, of_size(disk, 2 * MIB)?.bytes_per_second))
     });
@@ -363,35 +274,15 @@ fn isolation_note(machine: &Machine, cores: &[Core]) -> Option<String> {
     Some(format!("isolated CPUs: {}; {advice}", list(&isolated)))
 }
 
-/// Configured sizes do not rise with the partitions, unlike the defaults, so the user must know their limit.
-fn partition_note(capacity: u64, expected: u64) -> Option<String> {
-    let suits = format!("the write path suits up to {capacity} partitions in use");
-    match expected {
-        0 => Some(format!("{suits}; for more, pass --partitions")),
-        _ if expected > capacity => Some(format!("{suits}; with {expected}, segment writes are smaller")),
-        _ => None,
-    }
-}
-
 const MIB: u64 = 1 << 20;
 const GIB: u64 = 1 << 30;
-/// What the broker's default grows by.
-const UNWRITTEN_BYTES_PER_LOG: u64 = 48 << 10;
-/// With that memory, a tail is written at about 72 KiB. The live regions of the commit log must hold it
-/// until then, with the frames' headers and padding.
-const COMMIT_LOG_BYTES_PER_LOG: u64 = 128 << 10;
-/// What the broker's default for a commit log grows by.
-const SHARED_BYTES_PER_LOG: u64 = 80 << 10;
-const SHARING_CORES_MIN: u64 = 3;
-const SHARING_CORES_MAX: u64 = 64;
 /// The broker's default limit is no smaller if the machine allows.
 const SMALL_MEMORY_BYTES: u64 = 512 * MIB;
-/// A cap would keep the cache from using what is left of `memory_bytes`.
-const REMOVED: [&str; 1] = ["tail_cache_bytes"];
+/// Unless they are set, the broker sizes these as it runs: the cache from what is left of `memory_bytes`, and
+/// the others from the number of logs in use.
+const REMOVED: [&str; 3] = ["tail_cache_bytes", "commit_log_bytes", "unwritten_bytes"];
 /// The least memory with which another core is worthwhile.
 const CORE_BYTES_MIN: u64 = 32 * MIB;
-/// Only a disk with power-loss protection completes an fsync faster.
-const FSYNC_FAST: Duration = Duration::from_micros(100);
 const WAKEUP_FAST: Duration = Duration::from_micros(5);
 const SPIN_US_MAX: u128 = 100;
 const SAMPLES_MIN: usize = 20;

@@ -38,7 +38,6 @@ fn current(tenancy: Tenancy) -> Current {
         cores: Vec::new(),
         helper_cpus: Vec::new(),
         has_napi: false,
-        partitions: 0,
     }
 }
 
@@ -97,9 +96,7 @@ fn a_dedicated_server_has_a_reason_for_every_value() {
         "spin_us 50 a wakeup takes 22 µs; poll for twice that, up to 100 µs",
         "memory_bytes \"96 GiB\" three quarters of the 128 GiB of memory",
         "registered_buffer_bytes \"128 MiB\" direct writes reach 2.9 GiB/s, 500 MiB/s per core",
-        "commit_log_bytes \"128 MiB\" 3 cores share it; fsync: median 30 µs, p99 90 µs, 500 samples",
         "segment_write_bytes \"1 MiB\" up to 2.9 GiB/s in writes of 1 MiB, 2.9 GiB/s in 2 MiB",
-        "unwritten_bytes \"24 MiB\" writes need 256 KiB to reach 80% of the best rate (2.9 GiB/s)",
     ];
     assert_eq!(lines, expected);
     assert_eq!(it.cores.iter().map(|core| core.cpu.unwrap()).collect::<Vec<_>>(), [1, 2, 3, 5, 6, 7]);
@@ -169,23 +166,11 @@ fn helper_threads_get_efficiency_cores_or_the_configured_cpus() {
 }
 
 #[test]
-fn the_write_path_grows_with_the_partitions() {
-    let check = |cores, partitions, dirs, memory, expected: &str| {
-        let mut measurements = nvme();
-        measurements.disks[0].dirs = vec!["/disk".into(); dirs];
-        let current = Current { partitions, ..current(Tenancy::Unknown) };
-        let found = summary(&machine(cores, 1, 1, memory), &measurements, &current);
-        assert!(found.ends_with(&format!(" {expected} []")), "{found}");
-    };
-    check(2, 500, 1, 64 * GIB, "32MiB 1MiB 24MiB");
-    check(2, 8192, 1, 64 * GIB, "512MiB 1MiB 192MiB");
-    check(2, 8192, 2, 64 * GIB, "256MiB 1MiB 192MiB");
-    check(2, 8192, 1, 4 * GIB, "512MiB 1MiB 64MiB");
-    check(2, u32::MAX.into(), 1, 64 * GIB, "1GiB 1MiB 768MiB");
-    // These cores share a commit log.
-    check(16, 1000, 1, 64 * GIB, "128MiB 1MiB 24MiB");
-    check(16, 4096, 1, 64 * GIB, "320MiB 1MiB 24MiB");
-    check(16, 4096, 2, 64 * GIB, "160MiB 1MiB 24MiB");
+fn the_broker_sizes_the_commit_log_itself() {
+    let it = Recommendation::of(&machine(16, 1, 1, 64 * GIB), &nvme(), &current(Tenancy::Dedicated));
+    for name in ["commit_log_bytes", "unwritten_bytes"] {
+        assert!(it.removed.contains(&name) && it.settings.iter().all(|it| it.name != name), "{name}");
+    }
 }
 
 #[test]
@@ -213,13 +198,12 @@ fn the_slowest_disk_decides() {
         assert_eq!(found, format!("3 on 100 {expected} [1-3]"));
     };
     let (fast, network) = (disk(30, [1500, 2600, 3000, 3000]), disk(900, [60, 125, 125, 125]));
-    check(vec![fast.clone()], "12GiB 256MiB 128MiB 1MiB 24MiB");
-    check(vec![network.clone()], "12GiB 64MiB 128MiB 1MiB 24MiB");
+    check(vec![fast.clone()], "12GiB 256MiB 1MiB");
+    check(vec![network], "12GiB 64MiB 1MiB");
     let mut busy = disk(900, [60, 70, 90, 125]);
     busy.throughput[1..3].iter_mut().for_each(|it| it.peak_bytes_per_second = 120 * MIB);
-    check(vec![busy], "12GiB 64MiB 128MiB 1MiB 24MiB");
-    check(vec![fast, disk(8000, [8, 30, 80, 110])], "12GiB 256MiB 128MiB 2MiB 96MiB");
-    check(vec![DiskMeasurement { capacity_bytes: Some(GIB), ..network }], "12GiB 64MiB 50MiB 1MiB 24MiB");
+    check(vec![busy], "12GiB 64MiB 1MiB");
+    check(vec![fast, disk(8000, [8, 30, 80, 110])], "12GiB 256MiB 2MiB");
 }
 
 #[test]
@@ -250,7 +234,7 @@ fn every_machine_gets_distinct_cpus_and_at_most_three_quarters_of_its_memory() {
                 assert!(bytes >= MIB && bytes.is_multiple_of(MIB), "{it:?}");
                 if setting.name == "memory_bytes" {
                     limit = bytes;
-                } else if !["commit_log_bytes", "segment_write_bytes"].contains(&setting.name) {
+                } else if setting.name != "segment_write_bytes" {
                     core_bytes += bytes;
                 }
             }
