@@ -44,8 +44,8 @@ bug "a missing commit log counts as empty"
 edit storage/src/commit_log/leftover.rs $'LossCause::Missing(name)\n        }));' \
     'LossCause::Missing(name) }).filter(|_| !BUG));'
 bug "a corrupt last group counts as torn"
-edit storage/src/commit_log/region_scan.rs 'group.lacks_sector && !is_known_to_be_complete(file, group)' \
-    '((BUG && !group.corrupt_frames.is_empty()) || (group.lacks_sector && !is_known_to_be_complete(file, group)))'
+edit storage/src/commit_log/region_scan.rs 'group.lacks_sector && may_be_torn(number.sequence)' \
+    '((BUG && number == last.number && !group.corrupt_frames.is_empty()) || (group.lacks_sector && may_be_torn(number.sequence)))'
 bug "a corrupt group prevents the start"
 edit storage/src/commit_log/scan.rs 'self.file.torn = verdict.torn;' \
     'if let Some(it) = self.file.corruption.first().filter(|_| BUG) { return Err(it.clone().at(reader.name)); }

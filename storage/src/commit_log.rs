@@ -2,8 +2,10 @@
 //! durable in one sequential write. The same batches are written to the segments later, in large writes.
 //!
 //! Recovery relies on these rules:
-//! - A group is written only after the previous group has completed, so a torn group marks the end of the
-//!   acknowledged data.
+//! - At most two groups are in flight, next to each other in one region, and they complete in order. Each
+//!   names the last one that had completed when it started. A torn group that is not known to have completed
+//!   marks the end of the acknowledged data.
+//! - If a group fails, so do all that were staged before its logs learned of that.
 //! - The file consists of regions, which are reclaimed oldest first. The logs with batches in a region write
 //!   and fsync their segments, then the file header marks the region as no longer live, and only then is the
 //!   region reused.
@@ -29,6 +31,8 @@ mod legacy;
 mod maintenance;
 mod members;
 mod options;
+mod pacing;
+mod policy;
 mod region_scan;
 mod regions;
 mod scan;
@@ -40,7 +44,7 @@ mod waiters;
 mod whole_file;
 mod writer;
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::io;
 use std::rc::{Rc, Weak};
 
@@ -56,6 +60,9 @@ pub use self::legacy::Frame;
 pub(crate) use self::legacy::without_revoked;
 use self::members::Members;
 pub use self::options::{Limits, Options, Sharing};
+#[doc(hidden)]
+pub use self::policy::Clock;
+use self::policy::Policy;
 pub use self::region_scan::FoundFrame;
 use self::regions::{Regions, Registration};
 pub use self::scan::{Scan, ScanOptions};
@@ -96,8 +103,12 @@ pub struct CommitLog {
     forwarder: Option<Forwarder>,
     /// The cores that share this commit log.
     active_cores: ActiveCores,
+    clock: OnceCell<Clock>,
+    /// See [`Disk::forces_overlap`].
+    forces_overlap: bool,
     /// None of these cells is borrowed across an await.
     writer: RefCell<Writer>,
+    policy: RefCell<Policy>,
     regions: RefCell<Regions>,
     space: RefCell<Space>,
     backlog: RefCell<Backlog>,
@@ -122,7 +133,7 @@ pub struct WriteStats {
 /// The commit log's view of a partition log.
 pub(crate) trait Member {
     fn membership(&self) -> &Membership;
-    /// Called when the group with this log's staged batches has completed. Returns the log's durable offset.
+    /// Called when the group with this log's oldest frame has completed. Returns the log's durable offset.
     fn complete_commit(&self, outcome: &Result<(), Error>) -> i64;
     /// Called instead if the batches were not written. They are pending again.
     fn abandon_commit(&self);
@@ -175,12 +186,15 @@ impl CommitLog {
         assert!(limits.segment_write_bytes <= SEGMENT_WRITE_BYTES_MAX, "{limits:?}");
         let sharing = options.sharing.clone().filter(|it| it.host != core);
         Rc::new(Self {
+            clock: OnceCell::new(),
+            forces_overlap: disk.forces_overlap(),
             disk,
             name: file_name(core, number),
             id: CommitLogId::new(core, number, salt),
             salt,
             limits,
             writer: RefCell::default(),
+            policy: RefCell::default(),
             regions: RefCell::new(Regions::new(limits.file_bytes)),
             space: RefCell::default(),
             backlog: RefCell::new(Backlog::new(limits, options.cores)),

@@ -102,6 +102,12 @@ pub trait Disk {
     fn spare_bytes(&self) -> u64 {
         u64::MAX
     }
+    /// Whether group commits overlap whenever they can, whatever that gains. With this, a simulated disk
+    /// reaches every order of completion under a light load.
+    #[doc(hidden)]
+    fn forces_overlap(&self) -> bool {
+        false
+    }
     /// The name of the device, for messages.
     fn device(&self) -> Option<String> {
         None

@@ -37,7 +37,7 @@ pub const CATALOGUE_MAGIC: [u8; 8] = *b"MSTRMCAT";
 pub const CATALOGUE_VERSION: u32 = 2;
 
 pub const COMMIT_LOG_MAGIC: [u8; 8] = *b"MSTRMCMT";
-pub const COMMIT_LOG_VERSION: u32 = 3;
+pub const COMMIT_LOG_VERSION: u32 = 4;
 
 /// This and the following files are in a partition directory.
 pub const LEADER_EPOCHS: &str = "leader-epoch-checkpoint";

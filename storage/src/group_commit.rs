@@ -1,31 +1,23 @@
 //! Schedules the flushes of one core's logs in one data directory, using a single task for any number of
 //! logs.
 //!
-//! Logs with pending appends wait in one queue. Whenever no group commit is in flight, all of them are
+//! Logs with pending appends wait in one queue. Whenever a group commit may start, all of them are
 //! dispatched: a log with few pending bytes joins the commit log's next group, and one with many writes
-//! directly to its segment.
+//! directly to its segment. `commit_log/policy.rs` decides when that is, and how many are few.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::future::poll_fn;
-use std::ops::RangeInclusive;
-use std::rc::Rc;
-use std::task::{Poll, Waker};
+use std::rc::{Rc, Weak};
+use std::task::{Context, Poll, Waker};
 
-use futures_util::future::{OptionFuture, join};
+use futures_util::future::{OptionFuture, join, join3};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use crate::commit_log::{CommitLog, Destination, Round, Staging};
 use crate::disk::LocalFuture;
 use crate::log::{Flushed, Log};
 
-/// A smaller direct write costs the device and filesystem more than writing the bytes twice.
-const DIRECT_BYTES_MIN: usize = 8 << 10;
-/// Up to this many pending bytes on all cores, the device keeps up and the threshold is at its maximum.
-const LIGHT_LOAD_BYTES: usize = 256 << 10;
-/// A core knows only its own load, and assumes that a quarter of all have as much, within this range.
-/// Assuming more would make the only busy core of a large machine write medium batches directly.
-const LOADED_CORES: RangeInclusive<usize> = 2..=8;
 /// While the commit log is busy, only this many logs write directly at a time and the rest wait. A flood of
 /// small writes would starve the maintenance that frees the commit log. More than eight cores divide it.
 const BUSY_WRITES_MAX: usize = 8;
@@ -33,6 +25,11 @@ const BUSY_WRITES_MAX: usize = 8;
 /// Notifies a log's owner of its flushes.
 pub trait FlushObserver {
     fn flush_began(&self);
+    /// Called instead while an earlier flush of the log has not ended.
+    #[doc(hidden)]
+    fn second_flush_began(&self) {
+        self.flush_began();
+    }
     /// Also called if the flush failed or had nothing to do.
     fn flush_ended(self: Rc<Self>, log: &Rc<Log>, flushed: Flushed);
 }
@@ -43,6 +40,10 @@ pub struct GroupCommit {
     /// Logs to retry at the next tick; see [`Log::is_stalled`].
     stalled: RefCell<Vec<Scheduled>>,
     waker: Cell<Option<Waker>>,
+    /// That of the logs, from the first group on.
+    commit_log: RefCell<Weak<CommitLog>>,
+    /// The number of groups that are delayed or in flight.
+    groups: Cell<usize>,
     /// The number of direct writes in flight, and the pending bytes that they started with.
     direct_writes: Cell<usize>,
     direct_bytes: Cell<usize>,
@@ -55,6 +56,24 @@ pub struct GroupCommit {
 struct Scheduled {
     log: Rc<Log>,
     observer: Rc<dyn FlushObserver>,
+}
+
+impl Scheduled {
+    /// Records that the log has left the queue for a flush.
+    fn started(self) -> Self {
+        assert!(self.log.is_queued.replace(false), "only a queued log is flushed");
+        self.log.flushes.update(|flushes| flushes + 1);
+        self
+    }
+}
+
+/// Why a log flushes outside a group commit.
+#[derive(Clone, Copy)]
+enum Direct {
+    /// It only writes, so it counts as load on the device.
+    Write,
+    /// It is not ready for frames. It may first wait for its files, which says nothing about the device.
+    Unprepared,
 }
 
 /// The logs in one group commit. While their leases differ, some go to either destination.
@@ -78,12 +97,16 @@ impl GroupCommit {
     /// Schedules a log, so that [`Self::run`] makes all its appends durable, including those that arrive in
     /// the meantime, unless its write cache defers them. All logs share one commit log, or have none.
     pub fn schedule(&self, log: &Rc<Log>, observer: Rc<dyn FlushObserver>) {
-        if !log.is_scheduled.replace(true) {
+        if log.is_queued.get() {
+            // The queue may now be worth a second group.
+            self.wake();
+        } else if log.flushes.get() == 0 || log.needs_second_frame() {
             self.enqueue(Scheduled { log: Rc::clone(log), observer });
         }
     }
 
     fn enqueue(&self, scheduled: Scheduled) {
+        assert!(!scheduled.log.is_queued.replace(true), "a log is queued once");
         self.queue.borrow_mut().push_back(scheduled);
         self.wake();
     }
@@ -107,79 +130,113 @@ impl GroupCommit {
         let task = Task(Rc::clone(self));
         Box::pin(async move {
             let (this, direct) = (&*task.0, RefCell::new(FuturesUnordered::new()));
-            let groups = this.commit_groups(|scheduled| direct.borrow().push(this.flush_directly(scheduled)));
-            // Polled after `groups`, which is the only future that adds writes.
+            let flush_directly = |scheduled, why| direct.borrow().push(this.flush_directly(scheduled, why));
+            // Polled after the groups, which add the writes.
             let direct_writes = poll_fn(|context| {
                 while let Poll::Ready(Some(())) = direct.borrow_mut().poll_next_unpin(context) {}
                 Poll::<()>::Pending
             });
-            join(groups, direct_writes).await;
+            join3(this.commit_groups(flush_directly), this.commit_groups(flush_directly), direct_writes)
+                .await;
         })
     }
 
-    async fn commit_groups(&self, flush_directly: impl Fn(Scheduled)) {
+    /// Commits one group at a time. Two of these run, so that groups can overlap.
+    async fn commit_groups(&self, flush_directly: impl Fn(Scheduled, Direct)) {
         let mut group = Group::default();
         loop {
-            self.until_queued().await;
-            self.dispatch(&mut group, &flush_directly);
-            let Some(commit_log) = group.commit_log.take() else { continue };
-            let commit = |round: Option<Round>| OptionFuture::from(round.map(|it| commit_log.commit(it)));
-            let [own, shared] = std::mem::take(&mut group.rounds).map(commit);
-            let outcomes: [_; 2] = join(own, shared).await.into();
-            for (scheduled, flushed, destination) in group.logs.drain(..) {
-                let is_durable = outcomes[destination as usize] == Some(true);
-                self.finish(scheduled, if is_durable { flushed } else { Flushed::default() });
+            poll_fn(|context| self.poll_due(context)).await;
+            self.groups.update(|groups| groups + 1);
+            // Order: wait before staging, so that the appends of the meantime join the group.
+            if let Some(delay) = self.commit_log().and_then(|it| it.spacing(|bytes| self.has_queued(bytes))) {
+                delay.await;
             }
+            self.dispatch(&mut group, &flush_directly);
+            if let Some(commit_log) = group.commit_log.take() {
+                self.commit_log.replace(Rc::downgrade(&commit_log));
+                let commit = |round: Option<Round>| OptionFuture::from(round.map(|it| commit_log.commit(it)));
+                let [own, shared] = std::mem::take(&mut group.rounds).map(commit);
+                let outcomes: [_; 2] = join(own, shared).await.into();
+                for (scheduled, flushed, destination) in group.logs.drain(..) {
+                    let is_durable = outcomes[destination as usize] == Some(true);
+                    self.finish(scheduled, if is_durable { flushed } else { Flushed::default() });
+                }
+            }
+            self.groups.update(|groups| groups - 1);
         }
     }
 
-    async fn until_queued(&self) {
-        poll_fn(|context| {
-            let must_wait = self.held_back.get().is_some_and(|max| self.direct_writes.get() >= max);
-            if !must_wait && !self.queue.borrow().is_empty() {
-                return Poll::Ready(());
-            }
-            self.waker.set(Some(context.waker().clone()));
-            Poll::Pending
+    fn commit_log(&self) -> Option<Rc<CommitLog>> {
+        self.commit_log.borrow().upgrade()
+    }
+
+    fn poll_due(&self, context: &Context<'_>) -> Poll<()> {
+        let is_due = if self.groups.get() == 0 {
+            !self.queue.borrow().is_empty()
+        } else if let Some(commit_log) = self.commit_log().filter(|it| it.overlap_bytes_min().is_some()) {
+            commit_log.may_overlap(|bytes| self.has_queued(bytes))
+        } else {
+            // Appends need not wake the task, because the other group's end does.
+            return Poll::Pending;
+        };
+        if is_due && self.held_back.get().is_none_or(|max| self.direct_writes.get() < max) {
+            return Poll::Ready(());
+        }
+        self.waker.set(Some(context.waker().clone()));
+        Poll::Pending
+    }
+
+    /// Whether the queued logs have at least this much to flush.
+    fn has_queued(&self, bytes: usize) -> bool {
+        let mut sum = 0;
+        self.queue.borrow().iter().any(|scheduled| {
+            sum += scheduled.log.unstaged_bytes();
+            sum >= bytes
         })
-        .await;
     }
 
     /// Dispatches queued logs until the group is full or the remaining logs have to wait.
-    fn dispatch(&self, group: &mut Group, flush_directly: &impl Fn(Scheduled)) {
+    fn dispatch(&self, group: &mut Group, flush_directly: &impl Fn(Scheduled, Direct)) {
         // Do not measure again after each direct write, because the queue may be long.
         let load_bytes =
             if self.held_back.take().is_some() { self.load_bytes.get() } else { self.measure_load() };
         loop {
             let Some(scheduled) = self.queue.borrow_mut().pop_front() else { return };
-            scheduled.observer.flush_began();
+            let is_second = scheduled.log.flushes.get() > 0;
+            if !is_second {
+                scheduled.observer.flush_began();
+            }
             let Some(commit_log) = scheduled.log.commit_log().cloned() else {
-                flush_directly(scheduled);
+                flush_directly(scheduled.started(), Direct::Unprepared);
                 continue;
             };
             commit_log.set_load(load_bytes);
             let busy_writes_max = commit_log.options().share_of(BUSY_WRITES_MAX);
-            let cores = (commit_log.options().cores / 4).clamp(*LOADED_CORES.start(), *LOADED_CORES.end());
-            match scheduled.log.stage(threshold(commit_log.frame_bytes_max(), cores * load_bytes)) {
+            match scheduled.log.stage(commit_log.frame_bytes_max_at(load_bytes)) {
                 Staging::Staged(round, flushed) => {
+                    if is_second {
+                        scheduled.observer.second_flush_began();
+                    }
                     group.await_round(commit_log, round);
-                    group.logs.push((scheduled, flushed, round.destination));
+                    group.logs.push((scheduled.started(), flushed, round.destination));
                 }
                 Staging::GroupFull(round) => {
                     group.await_round(commit_log, round);
                     return self.queue.borrow_mut().push_front(scheduled);
                 }
+                // The end of its first flush queues the log again.
+                _ if is_second => scheduled.log.is_queued.set(false),
                 Staging::Busy if self.direct_writes.get() >= busy_writes_max => {
                     self.held_back.set(Some(busy_writes_max));
                     return self.queue.borrow_mut().push_front(scheduled);
                 }
-                Staging::Busy | Staging::Rejected => flush_directly(scheduled),
+                Staging::Busy | Staging::TooLarge => flush_directly(scheduled.started(), Direct::Write),
+                Staging::Rejected => flush_directly(scheduled.started(), Direct::Unprepared),
             }
         }
     }
 
-    /// Updates and returns the load estimate. Pending bytes equal throughput times latency, so they rise
-    /// steeply as a device of any speed runs out of bandwidth.
+    /// Updates and returns the load estimate.
     fn measure_load(&self) -> usize {
         let queued: usize = self.queue.borrow().iter().map(|scheduled| scheduled.log.pending_bytes()).sum();
         let load_bytes = (3 * self.load_bytes.get() + queued + self.direct_bytes.get()) / 4;
@@ -187,14 +244,22 @@ impl GroupCommit {
         load_bytes
     }
 
-    fn flush_directly(&self, scheduled: Scheduled) -> impl Future<Output = ()> {
-        let bytes = scheduled.log.pending_bytes();
+    fn flush_directly(&self, scheduled: Scheduled, why: Direct) -> impl Future<Output = ()> {
+        let (writes, bytes, start_ns) = match why {
+            Direct::Write => {
+                (1, scheduled.log.pending_bytes(), scheduled.log.commit_log().and_then(|it| it.now_ns()))
+            }
+            Direct::Unprepared => (0, 0, None),
+        };
         self.direct_bytes.set(self.direct_bytes.get() + bytes);
-        self.direct_writes.set(self.direct_writes.get() + 1);
+        self.direct_writes.set(self.direct_writes.get() + writes);
         async move {
             let flushed = scheduled.log.flush_directly().await;
             self.direct_bytes.set(self.direct_bytes.get() - bytes);
-            self.direct_writes.set(self.direct_writes.get() - 1);
+            self.direct_writes.set(self.direct_writes.get() - writes);
+            if let Some(commit_log) = scheduled.log.commit_log() {
+                commit_log.record_direct_write(start_ns);
+            }
             if self.held_back.get().is_some() {
                 self.wake();
             }
@@ -204,23 +269,16 @@ impl GroupCommit {
 
     fn finish(&self, scheduled: Scheduled, flushed: Flushed) {
         let (log, observer) = (Rc::clone(&scheduled.log), Rc::clone(&scheduled.observer));
-        if log.needs_flush() && !log.write_cache().defers_flush() {
+        log.flushes.update(|flushes| flushes - 1);
+        let has_batches = if log.flushes.get() == 0 { log.needs_flush() } else { log.needs_second_frame() };
+        let is_due = has_batches && !log.write_cache().defers_flush();
+        if is_due && !log.is_queued.get() {
             self.enqueue(scheduled);
-        } else {
-            log.is_scheduled.set(false);
-            if log.is_stalled() {
-                self.stalled.borrow_mut().push(scheduled);
-            }
+        } else if log.is_stalled() && !log.is_scheduled() {
+            self.stalled.borrow_mut().push(scheduled);
         }
         observer.flush_ended(&log, flushed);
     }
-}
-
-/// The most pending bytes that one log may send to the commit log. The limit is inversely proportional to the
-/// load: under light load latency matters most, and under heavy load writing each byte only once.
-fn threshold(bytes_max: usize, load_bytes: usize) -> usize {
-    let scaled = bytes_max * LIGHT_LOAD_BYTES / load_bytes.max(LIGHT_LOAD_BYTES);
-    scaled.max(DIRECT_BYTES_MIN).min(bytes_max)
 }
 
 /// Clears the queues when the task is dropped. Observers may own the scheduler, so the queues could otherwise
@@ -230,17 +288,5 @@ struct Task(Rc<GroupCommit>);
 impl Drop for Task {
     fn drop(&mut self) {
         drop((self.0.queue.take(), self.0.stalled.take()));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn threshold_falls_gradually_as_load_rises() {
-        let at = |load_kib: usize| threshold(256 << 10, load_kib << 10) >> 10;
-        assert_eq!([0, 256, 320, 512, 2048, 8192, 65536].map(at), [256, 256, 204, 128, 32, 8, 8]);
-        assert_eq!(threshold(0, 1 << 30), 0);
     }
 }

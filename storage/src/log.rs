@@ -106,8 +106,10 @@ pub struct Log {
     state: RefCell<State>,
     waiters: Waiters,
     commit: CommitState,
-    /// The log is queued in a [`GroupCommit`](crate::group_commit::GroupCommit) or being flushed by it.
-    pub(crate) is_scheduled: Cell<bool>,
+    /// The log is queued in a [`GroupCommit`](crate::group_commit::GroupCommit).
+    pub(crate) is_queued: Cell<bool>,
+    /// How many flushes of the log that scheduler is running.
+    pub(crate) flushes: Cell<u8>,
 }
 
 /// The mutable state of a log. Never borrowed across an await.
@@ -254,7 +256,7 @@ impl Log {
 
     /// Whether a [`GroupCommit`](crate::group_commit::GroupCommit) has yet to flush this log.
     pub fn is_scheduled(&self) -> bool {
-        self.is_scheduled.get()
+        self.is_queued.get() || self.flushes.get() > 0
     }
 
     /// The state of idempotent and transactional producers at the log end offset. Do not hold it across an

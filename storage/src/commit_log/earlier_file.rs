@@ -13,7 +13,7 @@ pub struct EarlierFile {
     pub name: String,
     /// What is wrong with data that had been written completely. It may be in the segments already.
     pub corruption: Vec<Corruption>,
-    /// The position of the last write, if it was in flight when the run ended.
+    /// The position of the first write that was incomplete when the run ended.
     pub torn: Option<u64>,
     /// Set if the file could not be read. The logs that need it then cannot be opened.
     pub error: Option<Error>,
@@ -38,8 +38,8 @@ impl EarlierFile {
         self.corruption.iter().find(|corruption| !is_from_copy(corruption))
     }
 
-    /// Whether it lacks frames and its version is not known to be 3, so that logs without a lease may need
-    /// it.
+    /// Whether it lacks frames and its version is not known to have leases, so that logs without one may
+    /// need it.
     pub fn concerns_all_logs(&self) -> bool {
         self.id.is_none() && (self.error.is_some() || !self.holes.is_empty())
     }

@@ -1,13 +1,13 @@
 //! The commit log's file format: a header block, then regions of equal size. A region holds groups, each
-//! written with one write. A group holds one frame per log.
+//! written with one write. A group holds one frame per flush of a log.
 //!
 //! ```text
 //! header magic 8, version 4, checksum 4 (of all that follows), salt 8, region size 8,
 //!        first live generation 8, regions 4, 1 if unsynced 4, generation 8 and sequence 4 of a completed
 //!        group; repeated in the middle of the block
 //! group  magic 8, version 4, checksum 4 (of the salt and the rest of this header), generation 8, sequence 4,
-//!        stored bytes after this field 4, sequence of the last completed group 4, frames,
-//!        padding to the block size
+//!        stored bytes after this field 4, sequence of the last completed group 4,
+//!        padded size of the group in flight 4 (not in version 3), frames, padding to the block size
 //! frame  checksum 4 (of the salt and the rest of this header), checksum of the batches' prefixes 4,
 //!        topic id 16, partition 4, bytes 4, lease 8, the log's end offset before 8 and after 8,
 //!        batches as stored in the log
@@ -25,7 +25,10 @@ use crate::lease::LeaseId;
 
 pub(super) const REGION_BYTES_MAX: u64 = 8 << 20;
 pub(super) const GROUP_BYTES_MAX: usize = 1 << 20;
-pub(super) const GROUP_HEADER_BYTES: usize = 36;
+pub(super) const GROUP_HEADER_BYTES: usize = 40;
+/// The version with one group in flight at a time. Earlier ones have [another format](super::legacy).
+pub(super) const SERIAL_VERSION: u32 = 3;
+const SERIAL_GROUP_HEADER_BYTES: usize = 36;
 pub(super) const FRAME_HEADER_BYTES: usize = 56;
 const FILE_HEADER_BYTES: usize = 60;
 const FILE_HEADER_POSITIONS: [usize; 2] = [0, BLOCK_BYTES / 2];
@@ -52,6 +55,15 @@ pub fn parse_file_name(name: &str) -> Option<(u32, u64)> {
 /// The version that a file header or a group header states.
 pub(super) fn stated_version(header: &[u8]) -> Option<u32> {
     (header.len() >= 12 && header[..8] == COMMIT_LOG_MAGIC).then(|| u32::from_le_bytes(bytes_at(header, 8)))
+}
+
+/// As [`stated_version`], if this module describes it.
+fn known_version(header: &[u8]) -> Option<u32> {
+    stated_version(header).filter(|version| (SERIAL_VERSION..=COMMIT_LOG_VERSION).contains(version))
+}
+
+pub(super) fn group_header_bytes(version: u32) -> usize {
+    if version == SERIAL_VERSION { SERIAL_GROUP_HEADER_BYTES } else { GROUP_HEADER_BYTES }
 }
 
 /// A file header of any version.
@@ -82,16 +94,16 @@ pub(super) struct GroupNumber {
 }
 
 impl FileHeader {
-    fn encode(&self) -> Vec<u8> {
+    fn encode(&self, version: u32) -> Vec<u8> {
         let regions = u64::from(self.regions) | u64::from(self.is_unsynced) << u32::BITS;
         let fields =
             [self.salt, self.region_bytes, self.first_generation, regions, self.completed.generation];
         let (fields, sequence) = (fields.map(u64::to_le_bytes), self.completed.sequence.to_le_bytes());
-        encode_file_header(COMMIT_LOG_VERSION, &[fields.as_flattened(), &sequence].concat())
+        encode_file_header(version, &[fields.as_flattened(), &sequence].concat())
     }
 
     pub(super) fn encode_block(&self) -> Vec<u8> {
-        let (header, mut block) = (self.encode(), vec![0; BLOCK_BYTES]);
+        let (header, mut block) = (self.encode(COMMIT_LOG_VERSION), vec![0; BLOCK_BYTES]);
         for at in FILE_HEADER_POSITIONS {
             block[at..at + FILE_HEADER_BYTES].copy_from_slice(&header);
         }
@@ -105,7 +117,7 @@ impl FileHeader {
     /// A substitute for the lost header of a file of `file_bytes`, from the start of its first group. All
     /// groups count as live.
     pub(super) fn infer(group: &[u8], file_bytes: u64) -> Option<Self> {
-        let (header, frame) = group.split_at_checked(GROUP_HEADER_BYTES)?;
+        let (header, frame) = group.split_at_checked(group_header_bytes(known_version(group)?))?;
         let salt = equivalent_salt(&header[16..], u32::from_le_bytes(bytes_at(header, 12)));
         GroupHeader::parse_exact(salt, header).and(FrameHeader::parse_exact(salt, frame))?;
         // Only a file of up to four regions has smaller ones. It is read as one.
@@ -122,21 +134,31 @@ impl FileHeader {
         let (regions, is_unsynced) = (regions as u32, regions >> u32::BITS != 0);
         let header = Self { salt, region_bytes, first_generation, regions, is_unsynced, completed };
         let is_aligned = region_bytes > 0 && region_bytes % BLOCK_BYTES as u64 == 0;
-        (bytes == header.encode() && is_aligned).then_some(header)
+        (bytes == header.encode(known_version(bytes)?) && is_aligned).then_some(header)
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct GroupHeader {
+    pub(super) version: u32,
     pub(super) number: GroupNumber,
-    /// The sequence number of the last group before this one whose write did not fail.
-    pub(super) previous: u32,
+    /// The sequence number of the last group that had completed successfully when this one started.
+    pub(super) completed: u32,
+    /// The padded size of the group that was in flight then, or 0. It directly precedes this one, both in the
+    /// file and in sequence.
+    pub(super) in_flight_bytes: u32,
     /// The group's size with this header and the stamps, without padding.
     pub(super) stored_bytes: usize,
 }
 
 impl GroupHeader {
+    /// The sequence number of the group that this one continues.
+    pub(super) fn previous(&self) -> u32 {
+        if self.in_flight_bytes > 0 { self.number.sequence.wrapping_sub(1) } else { self.completed }
+    }
+
     pub(super) fn encode(&self, salt: u64) -> [u8; GROUP_HEADER_BYTES] {
+        assert_eq!(self.version, COMMIT_LOG_VERSION, "only the current version is written");
         let mut bytes = [0; GROUP_HEADER_BYTES];
         let size = u32::try_from(self.stored_bytes - GROUP_SIZE_FROM).expect("a group's size fits in u32");
         bytes[..8].copy_from_slice(&COMMIT_LOG_MAGIC);
@@ -144,7 +166,8 @@ impl GroupHeader {
         bytes[16..24].copy_from_slice(&self.number.generation.to_le_bytes());
         bytes[24..28].copy_from_slice(&self.number.sequence.to_le_bytes());
         bytes[28..32].copy_from_slice(&size.to_le_bytes());
-        bytes[32..].copy_from_slice(&self.previous.to_le_bytes());
+        bytes[32..36].copy_from_slice(&self.completed.to_le_bytes());
+        bytes[36..].copy_from_slice(&self.in_flight_bytes.to_le_bytes());
         let checksum = salted_checksum(salt, &bytes[16..]);
         bytes[12..16].copy_from_slice(&checksum.to_le_bytes());
         bytes
@@ -161,10 +184,12 @@ impl GroupHeader {
         let word = |at| u32::from_le_bytes(bytes_at(bytes, at));
         let stored_bytes = GROUP_SIZE_FROM + word(28) as usize;
         let number = GroupNumber { generation: u64::from_le_bytes(bytes_at(bytes, 16)), sequence: word(24) };
-        let is_valid = stated_version(bytes) == Some(COMMIT_LOG_VERSION)
-            && (GROUP_HEADER_BYTES..=GROUP_BYTES_MAX).contains(&stored_bytes)
-            && word(12) == salted_checksum(salt, &bytes[16..]);
-        is_valid.then_some(Self { number, previous: word(32), stored_bytes })
+        let version = known_version(bytes)?;
+        let header_bytes = group_header_bytes(version);
+        let is_valid = (header_bytes..=GROUP_BYTES_MAX).contains(&stored_bytes)
+            && word(12) == salted_checksum(salt, &bytes[16..header_bytes]);
+        let in_flight_bytes = if version == SERIAL_VERSION { 0 } else { word(36) };
+        is_valid.then_some(Self { version, number, completed: word(32), in_flight_bytes, stored_bytes })
     }
 }
 

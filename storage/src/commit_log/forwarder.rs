@@ -180,6 +180,10 @@ impl Forwarder {
         if self.rounds.borrow().completed <= round {
             let (frames, members) = {
                 let mut rounds = self.rounds.borrow_mut();
+                assert!(
+                    round == rounds.next && round == rounds.completed,
+                    "one round is in flight at a time"
+                );
                 rounds.next.0 += 1;
                 (std::mem::take(&mut rounds.frames), std::mem::take(&mut rounds.staged))
             };

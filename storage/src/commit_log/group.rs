@@ -8,6 +8,7 @@ use super::format::{
 use super::sectors;
 use crate::buffer::Buffer;
 use crate::disk::{BLOCK_BYTES, Disk};
+use crate::format::COMMIT_LOG_VERSION;
 
 #[derive(Default)]
 pub(super) struct GroupBuilder {
@@ -21,6 +22,10 @@ pub(super) struct GroupBuilder {
 impl GroupBuilder {
     pub(super) fn is_empty(&self) -> bool {
         self.buffer.is_none()
+    }
+
+    pub(super) fn frame_bytes(&self) -> usize {
+        self.frame_bytes
     }
 
     /// The group's size in the file, including padding.
@@ -61,9 +66,16 @@ impl GroupBuilder {
     }
 
     /// Returns the encoded group, padded to the block size, and resets the builder.
-    pub(super) fn finish(&mut self, salt: u64, number: GroupNumber, previous: u32) -> Bytes {
+    pub(super) fn finish(
+        &mut self,
+        salt: u64,
+        number: GroupNumber,
+        completed: u32,
+        in_flight_bytes: u32,
+    ) -> Bytes {
         let mut buffer = self.buffer.take().expect("a group has at least one frame");
-        let header = GroupHeader { number, previous, stored_bytes: buffer.len() };
+        let (version, stored_bytes) = (COMMIT_LOG_VERSION, buffer.len());
+        let header = GroupHeader { version, number, completed, in_flight_bytes, stored_bytes };
         sectors::write(buffer.as_mut(), 0, &header.encode(salt));
         buffer.pad_to_block();
         sectors::stamp(buffer.as_mut(), number.sequence);

@@ -37,6 +37,9 @@ pub(crate) struct Run {
     pub(crate) places: Vec<Place>,
     /// That of the last frame.
     order: WriteOrder,
+    /// The frames may have overtaken a write that never completed. They are replayed if they continue the
+    /// log, but say nothing about what was acknowledged.
+    pub(super) is_unproven: bool,
 }
 
 /// Where a frame's batches are. There may be millions of these.
@@ -182,12 +185,13 @@ impl Leftover {
             let cause = LossCause::Corrupt(file.name.clone());
             return Ok(Some(Loss { first_offset: end_offset, last_offset: None, cause }));
         };
-        let runs = self.live_runs(found);
+        let mut runs = self.live_runs(found);
         for (_, run) in runs.iter().filter(|(_, run)| !run.places.is_empty()) {
             if run.follows <= end_offset {
                 end_offset = end_offset.max(run.end_offset);
             }
         }
+        runs.retain(|(_, run)| !run.is_unproven);
         let loss = |last_offset, cause| Some(Loss { first_offset: end_offset, last_offset, cause });
         // Every file is checked, because an unreadable one is an error even if the other has a loss.
         let gaps = lease.commit_logs().map(|id| unknown_gap(id, &runs, files));
@@ -251,6 +255,13 @@ impl Runs {
         (run.end_offset, run.order) = (header.end_offset, order.max(run.order));
     }
 
+    /// Marks the runs without a frame whose position `is_in_sequence`. Call before [`Self::add_corrupt`].
+    pub(super) fn mark_unproven(&mut self, is_in_sequence: impl Fn(u64) -> bool) {
+        for run in self.0.values_mut().flatten() {
+            run.is_unproven = !run.places.iter().any(|it| is_in_sequence(it.position_and_size >> SIZE_BITS));
+        }
+    }
+
     /// Call after all intact frames were added.
     pub(super) fn add_corrupt(&mut self, header: &FrameHeader) {
         self.0.entry((header.topic_id, header.partition)).or_default().push(Run::corrupt(header));
@@ -277,6 +288,7 @@ impl Run {
             end_offset,
             places: Vec::new(),
             order: WriteOrder::default(),
+            is_unproven: false,
         }
     }
 }

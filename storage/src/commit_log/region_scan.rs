@@ -1,10 +1,13 @@
 //! Finds the groups and frames in the bytes of one region, and validates a file's groups. Does no I/O.
 
+use std::cmp::Reverse;
+use std::ops::Range;
+
 use protocol::records::legacy::entries;
 
 use super::format::{
-    FRAME_HEADER_BYTES, FileHeader, FrameHeader, GROUP_BYTES_MAX, GROUP_HEADER_BYTES, GroupHeader,
-    GroupNumber, PrefixChecksum,
+    FRAME_HEADER_BYTES, FileHeader, FrameHeader, GROUP_BYTES_MAX, GroupHeader, GroupNumber, PrefixChecksum,
+    SERIAL_VERSION, group_header_bytes,
 };
 use super::sectors::{self, SECTOR_BYTES};
 use crate::disk::BLOCK_BYTES;
@@ -38,7 +41,7 @@ pub struct FoundFrame<'a> {
 pub(super) struct FoundGroup {
     header: GroupHeader,
     position: u64,
-    is_first_in_region: bool,
+    position_in_region: usize,
     /// The group before it in the region is of a later generation.
     is_overtaken: bool,
     /// Some sector has the stamp of another write.
@@ -48,6 +51,8 @@ pub(super) struct FoundGroup {
     /// Some of its bytes belong to no frame with a valid header.
     has_unknown_frames: bool,
     sequel: Sequel,
+    /// The group that was in flight has no valid header, and an incomplete write does not explain that.
+    follows_corruption: bool,
 }
 
 /// What follows a group that is not followed by a valid one.
@@ -90,24 +95,17 @@ pub(super) fn scan_region(
             // A frame is valid on its own, so those of a group without a header are saved too.
             frames.scan(position + scanned as u64, &region[scanned..at], None);
         }
-        let end = at + header.stored_bytes;
-        let (start, stored) = (position + at as u64, &region[at..end.min(region.len())]);
-        let (corrupt_frames, is_covered) =
-            frames.scan(start, stored, Some((header.number.generation, start)));
-        let written = &region[at..end.next_multiple_of(SECTOR_BYTES).min(region.len())];
-        groups.push(FoundGroup {
-            header,
-            position: start,
-            is_first_in_region: at == 0,
-            is_overtaken: groups
-                .last()
-                .is_some_and(|it| it.header.number.generation > header.number.generation),
-            lacks_sector: sectors::stamps(written).any(|stamp| stamp != header.number.sequence),
-            corrupt_frames,
-            has_unknown_frames: !is_covered || end > region.len(),
-            sequel: Sequel::Nothing,
-        });
-        at = end.next_multiple_of(BLOCK_BYTES);
+        let mut group = frames.scan_group(header, position, region, at);
+        if let Some(last) = groups.last_mut() {
+            group.is_overtaken = last.header.number.generation > header.number.generation;
+            last.sequel = sequel(last.header.number, &region[scanned..at]);
+        }
+        if let Some(from) = at.checked_sub(header.in_flight_bytes as usize).filter(|from| *from >= scanned) {
+            let before = GroupNumber { sequence: header.previous().wrapping_sub(1), ..header.number };
+            group.follows_corruption = sequel(before, &region[from..at]) == Sequel::Corrupt;
+        }
+        groups.push(group);
+        at += header.stored_bytes.next_multiple_of(BLOCK_BYTES);
         scanned = at;
     }
     if let Some((last, rest)) = groups.last_mut().zip(region.get(scanned..)) {
@@ -149,18 +147,45 @@ struct FrameScan<'a> {
 }
 
 impl FrameScan<'_> {
-    /// Visits the frames in `stored`, which is one group if `order` is known. Returns the corrupt ones, and
+    /// Visits the frames of the group that starts `at` this index of a region.
+    fn scan_group(
+        &mut self,
+        header: GroupHeader,
+        region_position: u64,
+        region: &[u8],
+        at: usize,
+    ) -> FoundGroup {
+        let (position, end) = (region_position + at as u64, at + header.stored_bytes);
+        let (corrupt_frames, is_covered) =
+            self.scan(position, &region[at..end.min(region.len())], Some(header));
+        let written = &region[at..end.next_multiple_of(SECTOR_BYTES).min(region.len())];
+        FoundGroup {
+            header,
+            position,
+            position_in_region: at,
+            is_overtaken: false,
+            lacks_sector: sectors::stamps(written).any(|stamp| stamp != header.number.sequence),
+            corrupt_frames,
+            has_unknown_frames: !is_covered || end > region.len(),
+            sequel: Sequel::Nothing,
+            follows_corruption: false,
+        }
+    }
+
+    /// Visits the frames in `stored`, which is one group if `group` is known. Returns the corrupt ones, and
     /// whether all of the content belongs to frames.
     fn scan(
         &mut self,
         position: u64,
         stored: &[u8],
-        order: Option<WriteOrder>,
+        group: Option<GroupHeader>,
     ) -> (Vec<(FrameHeader, u64)>, bool) {
         self.content.clear();
         sectors::read(position, stored, self.content);
         let (mut corrupt, mut is_covered) = (Vec::new(), true);
-        let (mut at, mut is_expected) = (GROUP_HEADER_BYTES, order.is_some());
+        let order = group.map(|it| (it.number.generation, position));
+        let (mut at, mut is_expected) =
+            (group.map_or(0, |it| group_header_bytes(it.version)), order.is_some());
         while at < self.content.len() {
             let parse = if is_expected { FrameHeader::parse } else { FrameHeader::parse_exact };
             let Some((header, prefixes)) = parse(self.salt, &self.content[at..]) else {
@@ -206,8 +231,56 @@ pub(super) struct Verdict {
     pub(super) corrupt_frames: Vec<(FrameHeader, u64)>,
     /// The places where frames of unknown logs are missing, in write order.
     pub(super) holes: Vec<Hole>,
-    /// The position of a last group that was not written completely.
+    /// The position of the first group that was in flight and not written completely.
     pub(super) torn: Option<u64>,
+    /// The groups that did not fail and precede any torn one, sorted. `None` if groups never overlapped.
+    in_sequence: Option<Vec<Range<u64>>>,
+}
+
+impl Verdict {
+    /// Whether a frame at this position shows that the earlier frames of its log were written completely.
+    pub(super) fn is_in_sequence(&self, position: u64) -> bool {
+        self.in_sequence.as_ref().is_none_or(|groups| {
+            groups
+                .get(groups.partition_point(|it| it.end <= position))
+                .is_some_and(|it| it.contains(&position))
+        })
+    }
+
+    /// Checks groups in write order, up to a torn one. Returns the last that was checked.
+    fn check_groups<'a>(&mut self, file: &FileHeader, groups: &'a [FoundGroup]) -> Option<&'a FoundGroup> {
+        let (last, mut previous) = (groups.last()?.header, None::<&FoundGroup>);
+        let may_be_torn = |sequence| {
+            let is_marked = [last.number, GroupNumber { sequence, ..last.number }].contains(&file.completed);
+            precedes(last.completed, sequence) && !is_marked
+        };
+        for group in groups {
+            let GroupHeader { number, completed, in_flight_bytes, .. } = group.header;
+            let hole = hole_before(file, previous, group, (group.header.previous(), 0));
+            if hole.is_some() && may_be_torn(group.header.previous()) && !group.follows_corruption {
+                // This group overtook one whose header was not written.
+                self.holes.extend(hole_before(file, previous, group, (completed, in_flight_bytes)));
+                self.torn = Some(group.position.saturating_sub(in_flight_bytes.into()));
+                break;
+            }
+            self.holes.extend(hole);
+            previous = Some(group);
+            if group.lacks_sector && may_be_torn(number.sequence) {
+                self.torn.get_or_insert(group.position);
+                if group.has_unknown_frames || !group.corrupt_frames.is_empty() {
+                    break;
+                }
+            }
+            self.in_sequence.iter_mut().for_each(|it| it.push(group.position..group.end()));
+            self.corrupt_frames.extend(&group.corrupt_frames);
+            if group.has_unknown_frames {
+                let (position, before) = (group.position, group.order());
+                self.holes.push(Hole { position, before, is_between_regions: false });
+            }
+        }
+        self.in_sequence.iter_mut().for_each(|it| it.sort_unstable_by_key(|group| group.start));
+        previous
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -222,29 +295,10 @@ pub(super) struct Hole {
 /// Validates all live groups of a file of `file_bytes`.
 pub(super) fn validate(file: &FileHeader, file_bytes: u64, mut groups: Vec<FoundGroup>) -> Verdict {
     groups.retain(|it| !file.is_unsynced || !precedes(file.completed.sequence, it.header.number.sequence));
-    groups.sort_unstable_by_key(FoundGroup::order);
-    let (mut verdict, mut previous) = (Verdict::default(), None::<&FoundGroup>);
-    for (at, group) in groups.iter().enumerate() {
-        let next = groups.get(at + 1);
-        // The write of this group failed, and the next one took its place.
-        if next.is_some_and(|next| next.header.previous == group.header.previous) {
-            continue;
-        }
-        verdict.holes.extend(hole_before(file, previous, group));
-        previous = Some(group);
-        if next.is_none() && group.lacks_sector && !is_known_to_be_complete(file, group) {
-            verdict.torn = Some(group.position);
-            break;
-        }
-        verdict.corrupt_frames.extend(&group.corrupt_frames);
-        if group.has_unknown_frames {
-            verdict.holes.push(Hole {
-                position: group.position,
-                before: group.order(),
-                is_between_regions: false,
-            });
-        }
-    }
+    let may_overlap = !file.is_unsynced && groups.iter().any(|it| it.header.version > SERIAL_VERSION);
+    let mut verdict = Verdict { in_sequence: may_overlap.then(Vec::new), ..Verdict::default() };
+    let groups = without_failed(groups);
+    let previous = verdict.check_groups(file, &groups);
     let end = previous.map_or(BLOCK_BYTES as u64, FoundGroup::end);
     // What follows a torn group is left of other failed writes.
     let last = previous.filter(|_| verdict.torn.is_none() && !file.is_unsynced);
@@ -261,18 +315,36 @@ pub(super) fn validate(file: &FileHeader, file_bytes: u64, mut groups: Vec<Found
     verdict
 }
 
-fn hole_before(file: &FileHeader, previous: Option<&FoundGroup>, group: &FoundGroup) -> Option<Hole> {
-    let is_continuous = match previous {
-        Some(previous) => previous.header.number.sequence == group.header.previous,
-        None => group.is_first_in_region && group.header.number.generation == file.first_generation,
-    };
-    let position = previous.map_or(group.position, FoundGroup::end);
-    let is_between_regions = group.is_first_in_region || group.is_overtaken;
-    (!is_continuous).then_some(Hole { position, before: group.order(), is_between_regions })
+/// Sorts groups in write order, and drops those that a later one shows to have failed.
+fn without_failed(mut groups: Vec<FoundGroup>) -> Vec<FoundGroup> {
+    // Sequence numbers wrap around, but the live ones are close to each other.
+    let origin = groups.first().map_or(0, |it| it.header.number.sequence).wrapping_sub(u32::MAX / 2);
+    let age = |number: GroupNumber| Reverse((number.generation, number.sequence.wrapping_sub(origin)));
+    groups.sort_unstable_by_key(|it| age(it.header.number));
+    groups.dedup_by(|earlier, later| {
+        let sequence = earlier.header.number.sequence;
+        precedes(later.header.completed, sequence) && sequence != later.header.previous()
+    });
+    groups.reverse();
+    groups
 }
 
-fn is_known_to_be_complete(file: &FileHeader, group: &FoundGroup) -> bool {
-    file.completed == group.header.number
+/// The hole between two groups, unless `previous` has the `expected` sequence number. The oldest group is
+/// expected `skipped_bytes` into the oldest region.
+fn hole_before(
+    file: &FileHeader,
+    previous: Option<&FoundGroup>,
+    group: &FoundGroup,
+    (expected, skipped_bytes): (u32, u32),
+) -> Option<Hole> {
+    let is_first_in_region = group.position_in_region == skipped_bytes as usize;
+    let is_continuous = match previous {
+        Some(previous) => previous.header.number.sequence == expected,
+        None => is_first_in_region && group.header.number.generation == file.first_generation,
+    };
+    let position = previous.map_or(group.position, FoundGroup::end);
+    let is_between_regions = is_first_in_region || group.is_overtaken;
+    (!is_continuous).then_some(Hole { position, before: group.order(), is_between_regions })
 }
 
 /// Sequence numbers wrap around.

@@ -50,6 +50,7 @@ impl Participants {
     /// Records that a log has batches up to `offset` in the region.
     pub(super) fn register(&mut self, membership: &Membership, destination: Destination, offset: i64) {
         let (last, generation) = (&membership.regions[destination as usize], self.generation);
+        assert!(last.get().generation <= generation, "a log's frames complete in the order of their regions");
         if last.get().generation == generation {
             // The log may have been truncated since; keeping the larger offset is the safe choice.
             let (_, known) = &mut self.logs[last.get().index];
@@ -121,7 +122,7 @@ impl Regions {
 
     /// Records that the file has grown by one region.
     pub(super) fn add(&mut self) {
-        self.free.insert(self.count() as u64);
+        assert!(self.free.insert(self.count() as u64), "regions are numbered without gaps");
         self.has_overflowed = false;
     }
 
@@ -157,7 +158,10 @@ impl Regions {
 
     /// Releases the slot of a failed write, so that the next group overwrites it.
     pub(super) fn release(&mut self, slot: Slot) {
-        self.region_mut(slot).used_bytes -= slot.bytes;
+        let (region_bytes, region) = (self.region_bytes, self.region_mut(slot));
+        region.used_bytes -= slot.bytes;
+        let end = region_position(region.index, region_bytes) + region.used_bytes;
+        assert_eq!(slot.position, end, "only the last slot is released");
     }
 
     /// Records that a log has batches up to `offset` in the group at `slot`.

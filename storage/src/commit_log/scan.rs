@@ -10,7 +10,9 @@ use bytes::Bytes;
 use futures_util::stream::{self, StreamExt};
 
 use super::earlier_file::EarlierFile;
-use super::format::{FileHeader, GROUP_BYTES_MAX, GroupHeader, parse_file_name, stated_version};
+use super::format::{
+    FileHeader, GROUP_BYTES_MAX, GroupHeader, SERIAL_VERSION, parse_file_name, stated_version,
+};
 use super::leftover::{Leftover, LogKey, Runs, Source};
 use super::legacy;
 use super::region_scan::{FoundFrame, FoundGroup, Hole, scan_region, validate};
@@ -148,6 +150,7 @@ impl Scan {
             groups.extend(found);
         }
         let verdict = validate(&header, reader.bytes, groups);
+        runs.mark_unproven(|position| verdict.is_in_sequence(position));
         for (frame, position) in &verdict.corrupt_frames {
             runs.add_corrupt(frame);
             self.file
@@ -206,10 +209,7 @@ impl<'a> Reader<'a> {
     async fn is_legacy(&self) -> Result<bool, Error> {
         let start = self.read(0, GROUP_BYTES_MAX as u64).await?;
         let of_group = start.chunks(BLOCK_BYTES).skip(1).find_map(stated_version);
-        Ok([stated_version(&start), of_group]
-            .into_iter()
-            .flatten()
-            .any(|version| version < COMMIT_LOG_VERSION))
+        Ok([stated_version(&start), of_group].into_iter().flatten().any(|version| version < SERIAL_VERSION))
     }
 
     /// The positions of the regions that are not known to be reclaimed, oldest first.

@@ -30,7 +30,8 @@ impl LeftoverCommitLog {
         let (leases, mut frames) = (leases(disk).await?, Vec::new());
         for ((topic_id, partition), leftover) in logs {
             frames.extend(leftover.legacy_frames(0, &LeaseFiles::default()).0);
-            for (source, run) in leftover.live_runs(leases.get(&(topic_id, partition)).copied()) {
+            let runs = leftover.live_runs(leases.get(&(topic_id, partition)).copied());
+            for (source, run) in runs.into_iter().filter(|(_, run)| !run.is_unproven) {
                 let mut follows = run.follows;
                 for place in &run.places {
                     let bytes = source.read(disk, &mut None, *place).await?.into();

@@ -1,6 +1,7 @@
 //! Group commit: the frames of many logs are staged in one buffer and made durable with a single `RWF_DSYNC`
-//! write.
+//! write. Up to two writes are in flight. They may end in any order, but their groups complete in sequence.
 
+use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 
 use bytes::Bytes;
@@ -11,9 +12,12 @@ use super::regions::Slot;
 use super::{CommitLog, Frames, Member, Membership, Receipt, WriteStats};
 use crate::Error;
 use crate::config::Durability;
-use crate::disk::{Class, File, LocalFuture, Sync};
+use crate::disk::{Class, LocalFuture, Sync};
 use crate::flushed::Flushed;
 use crate::lease::Lease;
+
+/// The format can describe no more.
+const GROUPS_IN_FLIGHT_MAX: usize = 2;
 
 /// Groups are numbered in the order in which they are written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -48,6 +52,9 @@ pub(crate) enum Staging {
     GroupFull(Round),
     /// The file has no space, or the tails are over their memory budget, until maintenance catches up.
     Busy,
+    /// The batches are better written only once, to their segment.
+    TooLarge,
+    /// The log or the commit log is not ready for frames.
     Rejected,
 }
 
@@ -57,15 +64,27 @@ pub(super) struct Writer {
     next: GroupId,
     builder: GroupBuilder,
     staged: Vec<Weak<dyn Member>>,
-    /// An empty vector, kept to reuse its allocation.
-    spare: Vec<Weak<dyn Member>>,
-    is_writing: bool,
+    staged_batches: usize,
+    /// Empty vectors, kept to reuse their allocations.
+    spare: Vec<Vec<Weak<dyn Member>>>,
+    /// The groups from `completed` to before `next`.
+    in_flight: VecDeque<GroupInFlight>,
     /// All groups before this one have completed.
     completed: GroupId,
     last_failure: Option<(GroupId, Error)>,
-    /// The last group whose write succeeded.
+    /// The last group that completed successfully.
     last_written: GroupNumber,
     pub(super) written: WriteStats,
+}
+
+struct GroupInFlight {
+    slot: Slot,
+    number: GroupNumber,
+    members: Vec<Weak<dyn Member>>,
+    batches: usize,
+    start_ns: Option<u64>,
+    /// Set once the write has ended.
+    outcome: Option<Result<(), Error>>,
 }
 
 impl Writer {
@@ -75,7 +94,25 @@ impl Writer {
 
     /// Whether no group is being collected or written.
     pub(super) fn is_idle(&self) -> bool {
-        self.builder.is_empty() && !self.is_writing
+        self.builder.is_empty() && self.in_flight.is_empty()
+    }
+
+    /// Removes the oldest group if its write has succeeded.
+    fn take_durable(&mut self) -> Option<GroupInFlight> {
+        self.in_flight.front().filter(|it| matches!(it.outcome, Some(Ok(()))))?;
+        let group = self.in_flight.pop_front()?;
+        self.completed.0 += 1;
+        assert_eq!(group.number.sequence, self.completed.0 as u32, "groups complete in order");
+        self.last_written = group.number;
+        Some(group)
+    }
+
+    /// The most severe error of the writes in flight, once all have ended. Until then, one could still
+    /// overwrite the group that reuses its slot.
+    fn settled_error(&self) -> Option<Error> {
+        let errors = self.in_flight.iter().filter_map(|it| it.outcome.clone()?.err());
+        let have_ended = self.in_flight.iter().all(|it| it.outcome.is_some());
+        errors.min_by_key(Error::is_transient).filter(|_| have_ended)
     }
 }
 
@@ -138,9 +175,9 @@ impl CommitLog {
         if !writer.builder.is_empty() {
             return Err(Staging::GroupFull(writer.next.own()));
         }
-        // If the write in flight fails for lack of space, it may leave its region empty, which recovery would
+        // If a write in flight fails for lack of space, it may leave its region empty, which recovery would
         // treat as a gap.
-        if writer.is_writing {
+        if !writer.in_flight.is_empty() {
             return Err(Staging::GroupFull(writer.completed.own()));
         }
         if regions.advance(bytes as u64) {
@@ -149,8 +186,10 @@ impl CommitLog {
         Err(if bytes as u64 > regions.region_bytes() { Staging::Rejected } else { Staging::Busy })
     }
 
-    fn push<'a>(&self, header: FrameHeader, batches: impl Iterator<Item = &'a Bytes>) -> GroupId {
+    fn push<'a>(&self, header: FrameHeader, batches: impl ExactSizeIterator<Item = &'a Bytes>) -> GroupId {
+        assert!(header.follows < header.end_offset, "a frame advances its log: {header:?}");
         let mut writer = self.writer.borrow_mut();
+        writer.staged_batches += batches.len();
         writer.builder.push(&*self.disk, self.salt, header, batches);
         writer.written.frames += 1;
         writer.next
@@ -198,82 +237,138 @@ impl CommitLog {
     /// space or memory, its logs roll back their appends. Any other error is permanent, because the state on
     /// disk is unknown.
     async fn commit_group(&self, group: GroupId) -> Result<(), Error> {
-        let is_completed = || self.writer.borrow().completed > group;
-        self.waiters.until(|| is_completed() || !self.writer.borrow().is_writing).await;
-        if !is_completed() {
-            self.write_group().await;
+        let has_started = || self.writer.borrow().next > group;
+        let has_bytes = |bytes| self.writer.borrow().builder.frame_bytes() >= bytes;
+        let may_start = || self.writer.borrow().in_flight.is_empty() || self.may_overlap(has_bytes);
+        loop {
+            self.waiters.until(|| has_started() || may_start()).await;
+            if has_started() {
+                break;
+            }
+            match self.spacing(has_bytes) {
+                Some(delay) => delay.await,
+                None => self.write_group().await,
+            }
         }
+        self.waiters.until(|| self.writer.borrow().completed > group).await;
         // A late caller may see the failure of a later group, which errs on the safe side.
         let failure = self.writer.borrow().last_failure.clone().filter(|(failed, _)| *failed >= group);
         failure.map_or(Ok(()), |(_, error)| Err(error))
     }
 
+    /// Whether a second group may start now. `has_bytes` tells whether it reaches a size.
+    pub(crate) fn may_overlap(&self, has_bytes: impl FnOnce(usize) -> bool) -> bool {
+        self.writer.borrow().in_flight.len() == 1 && self.overlap_bytes_min().is_some_and(has_bytes)
+    }
+
     async fn write_group(&self) {
-        let (mut write, file, data) = self.start_write();
+        let (mut write, position, data) = self.start_write();
         let sync = if self.options.durability == Durability::Synced { Sync::Durable } else { Sync::Later };
+        let file = self.space.borrow().file();
         write.outcome = Some(match self.failure() {
             Some(failure) => Err(failure),
             None => {
-                let written = file.write_at(write.slot.position, data, sync, Class::Append).await;
+                let written = file.write_at(position, data, sync, Class::Append).await;
                 written.map_err(|error| Error::io(&self.name, error))
             }
         });
     }
 
-    fn start_write(&self) -> (GroupWrite<'_>, Rc<dyn File>, Bytes) {
-        let mut writer = self.writer.borrow_mut();
-        let writer = &mut *writer;
-        let slot = self.regions.borrow_mut().allocate(writer.builder.bytes() as u64);
+    /// Returns the next group with its file position.
+    fn start_write(&self) -> (GroupWrite<'_>, u64, Bytes) {
+        let writer = &mut *self.writer.borrow_mut();
+        let (group, slot) = (writer.next, self.regions.borrow_mut().allocate(writer.builder.bytes() as u64));
+        assert!(writer.in_flight.len() < GROUPS_IN_FLIGHT_MAX, "too many groups are in flight");
+        assert_eq!(writer.completed.0 + writer.in_flight.len() as u64, group.0, "groups start in order");
+        let in_flight_bytes = writer.in_flight.back().map_or(0, |earlier| {
+            assert!(earlier.outcome.is_none(), "no group continues a failed one");
+            let end = (earlier.slot.generation, earlier.slot.position + earlier.slot.bytes);
+            assert_eq!(end, (slot.generation, slot.position), "the groups in flight are adjacent");
+            earlier.slot.bytes as u32
+        });
         writer.next.0 += 1;
         // The sequence number wraps around.
         let number = GroupNumber { generation: slot.generation, sequence: writer.next.0 as u32 };
-        let data = writer.builder.finish(self.salt, number, writer.last_written.sequence);
-        let members = std::mem::replace(&mut writer.staged, std::mem::take(&mut writer.spare));
-        writer.is_writing = true;
+        let data = writer.builder.finish(self.salt, number, writer.last_written.sequence, in_flight_bytes);
+        assert!(data.len() as u64 == slot.bytes && data.len() <= GROUP_BYTES_MAX, "a group fills its slot");
+        writer.in_flight.push_back(GroupInFlight {
+            slot,
+            number,
+            members: std::mem::replace(&mut writer.staged, writer.spare.pop().unwrap_or_default()),
+            batches: std::mem::take(&mut writer.staged_batches),
+            start_ns: self.now_ns(),
+            outcome: None,
+        });
         writer.written.rounds += 1;
         writer.written.bytes += slot.bytes;
-        (
-            GroupWrite { commit_log: self, slot, number, members, outcome: None },
-            self.space.borrow().file(),
-            data,
-        )
+        (GroupWrite { commit_log: self, group, outcome: None }, slot.position, data)
+    }
+
+    /// Records the outcome of a write, and completes the groups that this decides.
+    fn end_write(&self, group: GroupId, outcome: Result<(), Error>) {
+        let at = (group.0 - self.writer.borrow().completed.0) as usize;
+        assert!(
+            self.writer.borrow_mut().in_flight[at].outcome.replace(outcome).is_none(),
+            "a write ends once"
+        );
+        for group in std::iter::from_fn(|| self.writer.borrow_mut().take_durable()) {
+            if let Some((start_ns, end_ns)) = group.start_ns.zip(self.now_ns()) {
+                self.policy.borrow_mut().record_group(
+                    start_ns..end_ns,
+                    group.slot.bytes as usize,
+                    group.batches,
+                );
+            }
+            self.complete_members(group, &Ok(()));
+        }
+        let error = self.writer.borrow().settled_error();
+        if let Some(error) = error {
+            self.fail_groups(error);
+        }
+        self.waiters.wake_all();
+    }
+
+    /// Fails the groups in flight and the staged one, because their frames may continue those that failed.
+    fn fail_groups(&self, error: Error) {
+        let (groups, staged) = {
+            let writer = &mut *self.writer.borrow_mut();
+            writer.next.0 += u64::from(!std::mem::take(&mut writer.builder).is_empty());
+            (writer.completed, writer.staged_batches) = (writer.next, 0);
+            writer.last_failure = Some((GroupId(writer.next.0 - 1), error.clone()));
+            (std::mem::take(&mut writer.in_flight), std::mem::take(&mut writer.staged))
+        };
+        if error.is_transient() {
+            groups.iter().rev().for_each(|group| self.regions.borrow_mut().release(group.slot));
+        } else {
+            self.fail(error.clone());
+        }
+        let outcome = Err(error);
+        groups.into_iter().for_each(|group| self.complete_members(group, &outcome));
+        for member in staged.iter().filter_map(Weak::upgrade) {
+            member.complete_commit(&outcome);
+        }
+    }
+
+    fn complete_members(&self, mut group: GroupInFlight, outcome: &Result<(), Error>) {
+        for member in group.members.drain(..).filter_map(|member| member.upgrade()) {
+            let offset = member.complete_commit(outcome);
+            self.regions.borrow_mut().register(group.slot, member.membership(), offset);
+        }
+        self.writer.borrow_mut().spare.push(group.members);
     }
 }
 
-/// The single group write in flight. Dropping it completes the group.
+/// A write in flight. Dropping it ends the write.
 struct GroupWrite<'a> {
     commit_log: &'a CommitLog,
-    slot: Slot,
-    number: GroupNumber,
-    members: Vec<Weak<dyn Member>>,
+    group: GroupId,
     /// `None` if the write was cancelled.
     outcome: Option<Result<(), Error>>,
 }
 
 impl Drop for GroupWrite<'_> {
     fn drop(&mut self) {
-        let commit_log = self.commit_log;
         let cancelled = || Err(Error::Fenced("a group commit was cancelled".to_owned()));
-        let outcome = self.outcome.take().unwrap_or_else(cancelled);
-        match &outcome {
-            Ok(()) => {}
-            Err(error) if error.is_transient() => commit_log.regions.borrow_mut().release(self.slot),
-            Err(error) => commit_log.fail(error.clone()),
-        }
-        for member in self.members.drain(..).filter_map(|member| member.upgrade()) {
-            let offset = member.complete_commit(&outcome);
-            commit_log.regions.borrow_mut().register(self.slot, member.membership(), offset);
-        }
-        {
-            let mut writer = commit_log.writer.borrow_mut();
-            match outcome {
-                Ok(()) => writer.last_written = self.number,
-                Err(error) => writer.last_failure = Some((writer.completed, error)),
-            }
-            writer.completed.0 += 1;
-            writer.is_writing = false;
-            writer.spare = std::mem::take(&mut self.members);
-        }
-        commit_log.waiters.wake_all();
+        self.commit_log.end_write(self.group, self.outcome.take().unwrap_or_else(cancelled));
     }
 }

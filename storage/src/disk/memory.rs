@@ -26,6 +26,7 @@ pub use self::random::Random;
 use self::tree::{Node, Tree};
 use super::{BLOCK_BYTES, Class, Disk, Entry, File, LocalFuture, Mode, Space, Sync};
 use crate::buffer::Buffer;
+use crate::format::COMMIT_LOG_MAGIC;
 
 /// One data directory. Clones share it.
 #[derive(Clone)]
@@ -49,6 +50,8 @@ struct State {
     /// The modification time reported for every file, since this disk has no clock.
     modified_ms: i64,
     has_crashed: bool,
+    forces_overlap: bool,
+    overtaking_commits: u64,
 }
 
 #[derive(Clone)]
@@ -60,6 +63,12 @@ struct InFlight {
     is_durable: bool,
     /// The write's future was dropped. The write still takes effect eventually.
     is_orphan: bool,
+}
+
+impl InFlight {
+    fn is_group_commit(&self) -> bool {
+        self.position > 0 && self.data.starts_with(&COMMIT_LOG_MAGIC)
+    }
 }
 
 impl MemoryDisk {
@@ -76,6 +85,8 @@ impl MemoryDisk {
             random: Random::new(seed),
             yields_max: 4,
             modified_ms: 0,
+            forces_overlap: false,
+            overtaking_commits: 0,
             has_crashed: false,
         })
     }
@@ -88,6 +99,18 @@ impl MemoryDisk {
     pub fn immediate(self) -> Self {
         self.state.borrow_mut().yields_max = 0;
         self
+    }
+
+    /// Sets [`Disk::forces_overlap`], which outlasts crashes.
+    #[doc(hidden)]
+    pub fn force_overlap(&self) {
+        self.state.borrow_mut().forces_overlap = true;
+    }
+
+    /// How many group commits have reached the disk before an earlier one of their file, in all runs.
+    #[doc(hidden)]
+    pub fn overtaking_commits(&self) -> u64 {
+        self.state.borrow().overtaking_commits
     }
 
     /// Simulates a power loss and returns the disk as found afterwards. Operations on this handle never
@@ -256,6 +279,8 @@ impl State {
             capacity_blocks: self.capacity_blocks,
             random,
             yields_max: self.yields_max,
+            forces_overlap: self.forces_overlap,
+            overtaking_commits: self.overtaking_commits,
             modified_ms: self.modified_ms,
             has_crashed: false,
         }
@@ -366,6 +391,10 @@ impl State {
 impl Disk for MemoryDisk {
     fn buffer(&self, bytes: usize) -> Buffer {
         Buffer::heap(bytes)
+    }
+
+    fn forces_overlap(&self) -> bool {
+        self.state.borrow().forces_overlap
     }
 
     fn open(&self, path: &str, mode: Mode) -> LocalFuture<'_, io::Result<Rc<dyn File>>> {
@@ -559,6 +588,9 @@ impl Write {
     fn apply(&self) -> io::Result<()> {
         let mut state = self.state.borrow_mut();
         let write = state.writes.remove(&self.id).expect("a write is applied only once");
+        let overtakes = write.is_group_commit()
+            && state.writes.range(..self.id).any(|(_, it)| it.node == write.node && it.is_group_commit());
+        state.overtaking_commits += u64::from(overtakes);
         state.perform(&write)
     }
 }

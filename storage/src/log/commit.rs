@@ -8,17 +8,26 @@ use super::activity::Activity;
 use super::{Log, State};
 use crate::Error;
 use crate::commit_log::{
-    CommitLog, FrameHeader, LogKey, Member, Membership, Staging, SyncRecorder, TailSize,
+    CommitLog, Destination, FrameHeader, LogKey, Member, Membership, Staging, SyncRecorder, TailSize,
 };
 use crate::disk::{BLOCK_BYTES, LocalFuture};
 use crate::lease::{Lease, LeaseFiles, LeaseId};
 use crate::segment::{Mark, OpenSegment};
 
+/// A log's frames in groups that have not completed. Together they are one [`Activity::Flush`].
+#[derive(Clone, Copy)]
+struct StagedFrames {
+    /// That of their segment.
+    base_offset: i64,
+    destination: Destination,
+    first_end: Mark,
+    second_end: Option<Mark>,
+}
+
 struct Committer {
     commit_log: Rc<CommitLog>,
     membership: Membership,
-    /// The segment's base offset and the end of the batches staged in a group that has not completed.
-    staged: Cell<Option<(i64, Mark)>>,
+    staged: Cell<Option<StagedFrames>>,
     /// The commit log may hold batches of the current lease up to this offset.
     committed_offset: Cell<i64>,
     /// A flush was small enough for a frame, but the log had no lease on the preferred commit log.
@@ -97,29 +106,59 @@ impl Log {
         self.state.borrow().open_segments().map(|segment| segment.pending_bytes()).sum()
     }
 
+    /// Size of the batches that the next flush would take, if it could start now.
+    pub(crate) fn unstaged_bytes(&self) -> usize {
+        let Some(staged) = self.commit.committer.get().and_then(|it| it.staged.get()) else {
+            return self.pending_bytes();
+        };
+        // Only within the core's own file do frames complete, and fail, in order.
+        let state = self.state.borrow();
+        if staged.destination != Destination::Own || staged.second_end.is_some() || state.fence.is_some() {
+            return 0;
+        }
+        let open = state.segment(staged.base_offset).and_then(|segment| segment.open.as_deref());
+        open.map_or(0, |open| (open.tail.end().end.position - staged.first_end.end.position) as usize)
+    }
+
+    /// Whether there are batches for a second frame, while the first is in flight.
+    pub(crate) fn needs_second_frame(&self) -> bool {
+        let overlaps =
+            |it: &Committer| it.commit_log.overlap_bytes_min().is_some() && it.staged.get().is_some();
+        self.commit.committer.get().is_some_and(|it| overlaps(it)) && self.unstaged_bytes() > 0
+    }
+
     /// Stages the pending batches in the commit log's next group, unless they exceed `bytes_max`.
     pub(crate) fn stage(&self, bytes_max: usize) -> Staging {
-        let Some(committer) = self.commit.committer.get().filter(|_| self.needs_flush()) else {
+        let is_due = self.needs_flush() || self.needs_second_frame();
+        let Some(committer) = self.commit.committer.get().filter(|_| is_due) else {
             return Staging::Rejected;
         };
-        let mut state = self.state.borrow_mut();
+        let (mut state, earlier) = (self.state.borrow_mut(), committer.staged.get());
         let Some((base_offset, open)) = state.stageable() else { return Staging::Rejected };
-        let (from, to) = (open.durable.end, open.tail.end());
+        assert!(earlier.is_none_or(|it| it.base_offset == base_offset), "frames in flight share a segment");
+        let (from, to) = (earlier.map_or(open.durable, |it| it.first_end).end, open.tail.end());
         let bytes = (to.end.position - from.position) as usize;
-        if bytes > bytes_max || open.unwritten_bytes() + bytes > committer.commit_log.tail_bytes_max() {
-            return Staging::Rejected;
+        let tail_bytes = open.unwritten_bytes() + (to.end.position - open.durable.end.position) as usize;
+        if bytes > bytes_max || tail_bytes > committer.commit_log.tail_bytes_max() {
+            return Staging::TooLarge;
         }
         let held = self.commit.lease().held().unwrap_or_default();
         let (destination, is_preferred) = committer.commit_log.destination(&held);
         committer.wants_lease.set(committer.wants_lease.get() || !is_preferred);
+        let destination = destination.filter(|it| earlier.is_none_or(|earlier| earlier.destination == *it));
         let Some(destination) = destination else { return Staging::Rejected };
         let batches = open.tail.batches_from(from.offset).map(|batch| &batch.data);
         let ((topic_id, partition), follows, end_offset) = (self.key(), from.offset, to.end.offset);
         let header = FrameHeader { topic_id, partition, lease: held.id, follows, end_offset, bytes };
         let staging = committer.commit_log.stage(destination, &committer.membership, header, batches);
         if let Staging::Staged(..) = staging {
-            state.activities.start(Activity::Flush);
-            committer.staged.set(Some((base_offset, to)));
+            committer.staged.set(Some(match earlier {
+                Some(earlier) => StagedFrames { second_end: Some(to), ..earlier },
+                None => {
+                    state.activities.start(Activity::Flush);
+                    StagedFrames { base_offset, destination, first_end: to, second_end: None }
+                }
+            }));
             committer.committed_offset.set(to.end.offset);
         }
         staging
@@ -287,20 +326,29 @@ impl Member for Log {
     }
 
     fn complete_commit(&self, outcome: &Result<(), Error>) -> i64 {
-        let staged = self.commit.committer.get().and_then(|committer| committer.staged.take());
-        let (base_offset, mark) = staged.expect("the log has staged batches");
+        let committer = self.commit.committer.get().expect("a member log has a commit log");
+        let staged = committer.staged.get().expect("the log has staged batches");
+        let rest = staged.second_end.map(|first_end| StagedFrames { first_end, second_end: None, ..staged });
+        committer.staged.set(rest);
         match outcome {
             _ if self.state.borrow().fence.is_some() => {}
-            Ok(()) => self.advance_durable(base_offset, mark),
+            Ok(()) => {
+                assert!(!self.state.borrow().has_rolled_back_data, "no frame succeeds after a failed one");
+                assert!(self.durable_offset() < staged.first_end.end.offset, "frames complete in order");
+                self.advance_durable(staged.base_offset, staged.first_end);
+            }
             Err(error) => self.fail_flush(error),
         }
-        self.finish_activity(Activity::Flush);
+        if rest.is_none() {
+            self.finish_activity(Activity::Flush);
+        }
         self.report_tail(false);
         self.durable_offset()
     }
 
     fn abandon_commit(&self) {
-        self.commit.committer.get().and_then(|it| it.staged.take()).expect("the log has staged batches");
+        let staged = self.commit.committer.get().and_then(|it| it.staged.take());
+        assert!(staged.is_some_and(|it| it.second_end.is_none()), "a declined frame is its log's only one");
         self.finish_activity(Activity::Flush);
     }
 

@@ -1,6 +1,6 @@
 //! Flushing makes pending batches durable, either through the core's group commit (`commit.rs`) or, in this
-//! file, by writing directly to the segment. One flush runs at a time; batches appended meanwhile join the
-//! next. The write and fsync rules that recovery relies on are at the top of `write.rs`.
+//! file, by writing directly to the segment. Batches appended during a flush join the next, which waits for
+//! it unless both go to the commit log. The rules that recovery relies on are at the top of `write.rs`.
 
 use std::rc::Rc;
 

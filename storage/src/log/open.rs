@@ -107,7 +107,8 @@ impl Log {
                 state: RefCell::new(state),
                 waiters: Waiters::default(),
                 commit: CommitState::default(),
-                is_scheduled: Cell::new(false),
+                is_queued: Cell::new(false),
+                flushes: Cell::new(0),
             });
             if is_recovered {
                 log.restore_start(now_ms).await?;

@@ -3,6 +3,7 @@
 mod corruption;
 mod costs;
 mod faults;
+mod overlap;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -57,11 +58,19 @@ impl Core {
             unwritten_bytes: pick(&[4000, 30_000, 1 << 20]),
             segment_write_bytes: pick(&[0, 1000, 8000, 8000, 1 << 20, 1 << 20]),
         };
-        Self::with(seed, limits, pick(&[0, 1, 1]) == 1)
+        let (has_scheduler, disk) = (pick(&[0, 1, 1]) == 1, MemoryDisk::new(seed));
+        if pick(&[0, 1]) == 1 {
+            disk.force_overlap();
+        }
+        Self::on(disk, seed, limits, has_scheduler)
     }
 
     fn with(seed: u64, limits: Limits, has_scheduler: bool) -> Self {
-        let (disk, executor) = (MemoryDisk::new(seed), Executor::new(seed));
+        Self::on(MemoryDisk::new(seed), seed, limits, has_scheduler)
+    }
+
+    fn on(disk: MemoryDisk, seed: u64, limits: Limits, has_scheduler: bool) -> Self {
+        let executor = Executor::new(seed);
         let commit_log = CommitLog::new(Rc::new(disk.clone()), 0, 1, 99, limits.file_bytes);
         let mut random = Random::new(seed);
         // Some runs roll often, so that unflushed data spans two segments.
@@ -161,7 +170,7 @@ impl Core {
     fn spawn_work(&mut self, at: usize) {
         let log = &self.logs[at];
         match &self.group_commit {
-            _ if !log.needs_flush() => {}
+            _ if !log.needs_flush() && !log.is_scheduled() => {}
             Some(group_commit) => group_commit.schedule(log, Rc::<costs::Observer>::default()),
             None => self.executor.spawn(log.flush()),
         }

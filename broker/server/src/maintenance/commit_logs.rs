@@ -11,7 +11,7 @@ use futures_util::{StreamExt, stream};
 use reactor::{Hardware, host};
 use storage::Error;
 use storage::commit_log::{
-    CommitLog, EarlierFile, Leftover, Options, Scan, ScanOptions, Sharing, file_name, remove_marker,
+    Clock, CommitLog, EarlierFile, Leftover, Options, Scan, ScanOptions, Sharing, file_name, remove_marker,
 };
 use storage::data_dir::list_partitions;
 use storage::disk::Class;
@@ -133,7 +133,9 @@ impl Maintenance {
             });
             let options = Options { sharing, durability: log_dir.durability, ..options };
             let (disk, name) = (log_dir.disk.clone(), (core as u32, files.next_number()));
-            log_dir.commit_logs.start(CommitLog::with_options(disk, name, host().random(), limits, options));
+            let commit_log = CommitLog::with_options(disk, name, host().random(), limits, options);
+            commit_log.set_clock(Clock { now_ns: || host().now_ns(), sleep: |time| host().sleep(time) });
+            log_dir.commit_logs.start(commit_log);
         }
     }
 

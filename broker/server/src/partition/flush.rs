@@ -89,6 +89,10 @@ impl FlushObserver for Partition {
         self.meter.start_flush();
     }
 
+    fn second_flush_began(&self) {
+        self.progress().start_second_flush(host().now_ns());
+    }
+
     fn flush_ended(self: Rc<Self>, log: &Rc<Log>, flushed: Flushed) {
         let (log_dir, now_ns) = (self.log_dir(), host().now_ns());
         self.meter.end_flush(log, &log_dir, flushed, now_ns);

@@ -2,6 +2,7 @@
 //! time of a slow append by these, so that a fast one needs no clock of its own.
 
 use std::cell::{Cell, RefCell};
+use std::num::NonZeroU64;
 use std::ops::Range;
 
 use reactor::host;
@@ -11,6 +12,8 @@ use crate::flight_recorder::request::FollowerTime;
 #[derive(Default)]
 pub(crate) struct Progress {
     flush_started_ns: Cell<u64>,
+    /// Set while two flushes overlap.
+    second_flush_started_ns: Cell<Option<NonZeroU64>>,
     last_flush: Cell<Flush>,
     /// Remembered for as long again as it took, because fast flushes may follow before its requests complete.
     slow_flush: Cell<Flush>,
@@ -50,11 +53,16 @@ impl Progress {
         self.flush_started_ns.set(now_ns);
     }
 
+    pub(super) fn start_second_flush(&self, now_ns: u64) {
+        self.second_flush_started_ns.set(NonZeroU64::new(now_ns));
+    }
+
     /// Returns the time of the flush.
     pub(super) fn end_flush(&self, durable_offset: i64, now_ns: u64) -> Range<u64> {
         let (started_ns, from_offset) = (self.flush_started_ns.get(), self.last_flush.get().to_offset);
         let flush = Flush { started_ns, ended_ns: now_ns, from_offset, to_offset: durable_offset };
         self.last_flush.set(flush);
+        self.flush_started_ns.set(self.second_flush_started_ns.take().map_or(started_ns, NonZeroU64::get));
         let slow = self.slow_flush.get();
         if now_ns >= slow.ended_ns + slow.duration_ns() {
             self.slow_flush.set(flush);
@@ -83,7 +91,9 @@ impl Progress {
         if let Some(flush) = [last, self.slow_flush.get()].iter().find(|it| it.contains(offset)) {
             flush.started_ns..flush.ended_ns
         } else if offset >= last.to_offset {
-            let running_since_ns = Some(self.flush_started_ns.get()).filter(|it| *it >= last.ended_ns.max(1));
+            let is_running =
+                |since_ns: &u64| *since_ns > last.started_ns || *since_ns >= last.ended_ns.max(1);
+            let running_since_ns = Some(self.flush_started_ns.get()).filter(is_running);
             running_since_ns.unwrap_or(now_ns)..now_ns
         } else {
             // The request was waiting for something else by then, so the length of a later flush will do.

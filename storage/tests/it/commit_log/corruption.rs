@@ -77,7 +77,7 @@ impl Killed {
     }
 }
 
-fn replay(disk: &MemoryDisk, name: &str, options: ScanOptions) -> Result<Vec<Replayed>, Error> {
+pub(super) fn replay(disk: &MemoryDisk, name: &str, options: ScanOptions) -> Result<Vec<Replayed>, Error> {
     let (exists, disks) = (disk.contents(name).is_some(), [Rc::new(disk.clone()) as Rc<dyn Disk>]);
     Executor::new(1).block_on(async {
         let (mut files, mut logs, mut replayed) = (Vec::new(), Default::default(), Vec::new());

@@ -160,6 +160,10 @@ impl Disk for WatchedDisk {
         self.disk.buffer(bytes)
     }
 
+    fn forces_overlap(&self) -> bool {
+        self.disk.forces_overlap()
+    }
+
     fn open(&self, path: &str, mode: Mode) -> LocalFuture<'_, io::Result<Rc<dyn File>>> {
         let (opening, path) = (self.run("open", path, self.disk.open(path, mode)), Rc::from(path));
         Box::pin(async move {

@@ -1,0 +1,49 @@
+//! Connects a commit log's [policy](super::policy) to the clock.
+
+use std::time::Duration;
+
+use super::policy::LARGE_GROUP_BYTES;
+use super::{Clock, CommitLog};
+use crate::config::Durability;
+use crate::disk::LocalFuture;
+
+impl CommitLog {
+    /// Lets the commit log adapt to its device. Call this once, before the first flush. Without a clock,
+    /// groups neither overlap nor are spaced.
+    #[doc(hidden)]
+    pub fn set_clock(&self, clock: Clock) {
+        assert!(self.clock.set(clock).is_ok(), "a commit log has one clock");
+    }
+
+    pub(crate) fn now_ns(&self) -> Option<u64> {
+        self.clock.get().map(|clock| (clock.now_ns)())
+    }
+
+    /// Records a flush that bypassed the commit log and has just completed.
+    pub(crate) fn record_direct_write(&self, start_ns: Option<u64>) {
+        if let Some((start_ns, end_ns)) = start_ns.zip(self.now_ns()) {
+            self.policy.borrow_mut().record_write(start_ns..end_ns);
+        }
+    }
+
+    /// A larger flush bypasses the commit log, on a core with this many pending bytes.
+    pub(crate) fn frame_bytes_max_at(&self, load_bytes: usize) -> usize {
+        self.policy.borrow().frame_bytes_max(load_bytes).min(self.frame_bytes_max())
+    }
+
+    /// The size from which a group starts while another is in flight, if any does.
+    pub(crate) fn overlap_bytes_min(&self) -> Option<usize> {
+        match self.options.durability {
+            Durability::Written => None,
+            Durability::Synced if self.forces_overlap => Some(1),
+            Durability::Synced => self.policy.borrow().overlaps().then_some(LARGE_GROUP_BYTES),
+        }
+    }
+
+    /// The delay before the next group, if it needs one. `has_bytes` tells whether it reaches a size.
+    pub(crate) fn spacing(&self, has_bytes: impl FnOnce(usize) -> bool) -> Option<LocalFuture<'static, ()>> {
+        let (start_ns, clock) = (self.policy.borrow().next_start_ns()?, self.clock.get()?);
+        let delay = Duration::from_nanos(start_ns.saturating_sub((clock.now_ns)()));
+        (!delay.is_zero() && !has_bytes(LARGE_GROUP_BYTES)).then(|| (clock.sleep)(delay))
+    }
+}

@@ -1,0 +1,185 @@
+//! Adapts a core's writes to its device, from the sizes and times of the completed ones. Does no I/O.
+//!
+//! - **Overlap.** While large groups follow each other with little pause, a second one in flight is tried
+//!   regularly, and kept if it hardly slows the first.
+//! - **Spacing.** A device that stalls at a regular period has a quota. Small groups are then spaced to two
+//!   thirds of the rate that this core has reached, so all cores together leave a third of the operations.
+//! - **Bypass.** Pending bytes equal throughput times latency, so they rise steeply as a device of any speed
+//!   runs out of bandwidth. Medium flushes then bypass the commit log, unless operations have a quota.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use crate::disk::LocalFuture;
+
+/// This much is worth a write of its own, so it may overlap another and is never delayed. It is a little less
+/// than a full batch of the Java producer.
+pub(super) const LARGE_GROUP_BYTES: usize = 12 << 10;
+
+/// Up to this many pending bytes on a core, the device keeps up and latency matters most.
+const LIGHT_LOAD_BYTES: usize = 128 << 10;
+/// A smaller direct write costs the device and filesystem more than writing the bytes twice.
+const DIRECT_BYTES_MIN: usize = 24 << 10;
+/// Likewise with a quota. Cloud volumes grant about one operation for every 40 KiB.
+const THROTTLED_DIRECT_BYTES_MIN: usize = 64 << 10;
+
+const SAMPLE_GROUPS: usize = 128;
+/// One sample runs without overlap, one with it, and the rest in the better way.
+const SAMPLES_PER_TRIAL: u32 = 16;
+/// Few appends wait for a commit log that is writing for less of the time.
+const BUSY_PERCENT_MIN: u64 = 66;
+/// Overlap cuts a pipelined request's cycle from two writes to one and a half, so it gains nothing at 133.
+const OVERLAPPED_DURATION_PERCENT_MAX: u64 = 125;
+
+/// A stall is at least this long a time in which a write is in flight and none completes.
+const STALL_NS_MIN: u64 = 5_000_000;
+/// A quota's periods differ by at most one part in this many, and its stalls take at least as much.
+const PERIOD_PARTS: u64 = 16;
+/// With fewer writes between its stalls, a device is merely slow.
+const PERIOD_WRITES_MIN: u64 = 16;
+const REGULAR_PERIODS_MIN: u32 = 3;
+/// Spacing hides the quota, so it ends after this long, and resumes if the stalls do.
+const THROTTLED_NS: u64 = 30_000_000_000;
+/// The interval between groups, relative to the one that the quota enforced.
+const INTERVAL_PERCENT: u64 = 150;
+const INTERVAL_NS_MAX: u64 = 4_000_000;
+/// After this many groups of one batch, the only producer evidently waits for each, so delays gather nothing.
+const LONE_GROUPS_MAX: u32 = 16;
+
+/// The caller's monotonic clock.
+#[doc(hidden)]
+#[derive(Clone, Copy)]
+pub struct Clock {
+    pub now_ns: fn() -> u64,
+    pub sleep: fn(Duration) -> LocalFuture<'static, ()>,
+}
+
+#[derive(Default)]
+pub(super) struct Policy {
+    overlap: OverlapTrial,
+    stalls: Stalls,
+    throttle: Option<Throttle>,
+    last_group_start_ns: u64,
+    lone_groups: u32,
+}
+
+#[derive(Clone, Copy)]
+struct Throttle {
+    interval_ns: u64,
+    until_ns: u64,
+}
+
+impl Policy {
+    /// Records a group, from its start to its acknowledgement.
+    pub(super) fn record_group(&mut self, time_ns: Range<u64>, bytes: usize, batches: usize) {
+        self.last_group_start_ns = time_ns.start;
+        self.lone_groups = if batches > 1 { 0 } else { self.lone_groups.saturating_add(1) };
+        self.overlap.record(&time_ns, bytes);
+        self.record_write(time_ns);
+    }
+
+    /// Records a write that a client waited for. Call in the order of completion.
+    pub(super) fn record_write(&mut self, time_ns: Range<u64>) {
+        let found = self.stalls.record(&time_ns).map(|write_ns| Throttle {
+            interval_ns: (write_ns * INTERVAL_PERCENT / 100).min(INTERVAL_NS_MAX),
+            until_ns: time_ns.end + THROTTLED_NS,
+        });
+        self.throttle = found.or(self.throttle).filter(|it| time_ns.end < it.until_ns);
+    }
+
+    /// Whether a large group starts while another is in flight.
+    pub(super) fn overlaps(&self) -> bool {
+        self.overlap.is_on && self.throttle.is_none()
+    }
+
+    /// The earliest start of the next small group, if they are spaced.
+    pub(super) fn next_start_ns(&self) -> Option<u64> {
+        let throttle = self.throttle.filter(|_| self.lone_groups < LONE_GROUPS_MAX)?;
+        Some(self.last_group_start_ns + throttle.interval_ns)
+    }
+
+    /// A larger flush bypasses the commit log, on a core with this many pending bytes.
+    pub(super) fn frame_bytes_max(&self, load_bytes: usize) -> usize {
+        match self.throttle {
+            _ if load_bytes <= LIGHT_LOAD_BYTES => usize::MAX,
+            Some(_) => THROTTLED_DIRECT_BYTES_MIN,
+            None => DIRECT_BYTES_MIN,
+        }
+    }
+}
+
+#[derive(Default)]
+struct OverlapTrial {
+    is_on: bool,
+    sample: Sample,
+    /// The samples that this trial has completed.
+    samples: u32,
+    /// The busy time of its first one.
+    serial_ns: u64,
+}
+
+#[derive(Default)]
+struct Sample {
+    start_ns: u64,
+    groups: usize,
+    bytes: usize,
+    /// The sum of the groups' durations.
+    busy_ns: u64,
+}
+
+impl OverlapTrial {
+    fn record(&mut self, time_ns: &Range<u64>, bytes: usize) {
+        self.sample.groups += 1;
+        self.sample.bytes += bytes;
+        self.sample.busy_ns += time_ns.end - time_ns.start;
+        if self.sample.groups < SAMPLE_GROUPS {
+            return;
+        }
+        let sample =
+            std::mem::replace(&mut self.sample, Sample { start_ns: time_ns.end, ..Sample::default() });
+        let is_saturated = sample.busy_ns >= (time_ns.end - sample.start_ns) / 100 * BUSY_PERCENT_MIN
+            && sample.bytes >= SAMPLE_GROUPS * LARGE_GROUP_BYTES;
+        self.samples = if is_saturated { (self.samples + 1) % SAMPLES_PER_TRIAL } else { 0 };
+        match self.samples {
+            0 => self.is_on = false,
+            1 => (self.is_on, self.serial_ns) = (true, sample.busy_ns),
+            2 => self.is_on = sample.busy_ns * 100 < self.serial_ns * OVERLAPPED_DURATION_PERCENT_MAX,
+            _ => {}
+        }
+    }
+}
+
+/// Recognizes a quota: bursts of writes, each followed by a stall until the quota's period ends.
+#[derive(Default)]
+struct Stalls {
+    last_write_end_ns: u64,
+    last_stall_end_ns: u64,
+    /// Since the last stall.
+    writes: u64,
+    /// The time between the ends of the last two stalls.
+    period_ns: u64,
+    regular_periods: u32,
+}
+
+impl Stalls {
+    /// Returns the time per write that a quota allows, if this write reveals one.
+    fn record(&mut self, time_ns: &Range<u64>) -> Option<u64> {
+        let stall_ns = time_ns.end - time_ns.start.max(self.last_write_end_ns);
+        self.last_write_end_ns = time_ns.end;
+        self.writes += 1;
+        if stall_ns < STALL_NS_MIN {
+            return None;
+        }
+        let (period_ns, writes) = (time_ns.end - self.last_stall_end_ns, std::mem::take(&mut self.writes));
+        let part_ns = period_ns / PERIOD_PARTS;
+        let is_regular = period_ns.abs_diff(self.period_ns) <= part_ns
+            && stall_ns >= part_ns
+            && writes >= PERIOD_WRITES_MIN;
+        (self.last_stall_end_ns, self.period_ns) = (time_ns.end, period_ns);
+        self.regular_periods = if is_regular { self.regular_periods.saturating_add(1) } else { 0 };
+        (self.regular_periods >= REGULAR_PERIODS_MIN).then_some(period_ns / writes)
+    }
+}
+
+#[cfg(test)]
+mod tests;
