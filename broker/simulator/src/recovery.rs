@@ -1,7 +1,7 @@
 //! Simulates one broker that is stopped and restarted, with failing disks and corrupted files. Nothing may be
 //! lost, unless files were corrupted and the loss is reported with its offsets.
 //!
-//! One client sends one request at a time and keeps a model of the partitions, so a run is cheap.
+//! One client keeps a model of the partitions and pipelines only some appends, so a run is cheap.
 //! Partitions are emptied just before a crash, moved between cores and disks, and created again. In half of
 //! the runs, files of the stopped broker are removed or have a bit flipped, except for the metadata log,
 //! `meta.properties` and the directories of internal topics. After each restart:
@@ -36,7 +36,7 @@ use std::time::Duration;
 
 use cluster::metadata::Image;
 use server::simulated::with_committed;
-use storage::disk::memory::Random;
+use storage::disk::memory::{MemoryDisk, Random};
 
 use self::error_log::ErrorLog;
 use self::model::Model;
@@ -53,6 +53,8 @@ pub struct Summary {
     /// The stops after which some acknowledged records were only in a commit log.
     pub replays: u32,
     pub corrupted_files: u32,
+    /// The group commits that reached the disk before an earlier one.
+    pub overtaking_commits: u64,
 }
 
 struct Run {
@@ -93,7 +95,8 @@ pub fn explore(seed: u64, is_verbose: bool) -> Summary {
         }
         drop(run.start_and_verify(true));
         run.node.crash(Crash::Killed);
-        Summary { digest: run.world.digest(), ..run.summary }
+        let overtaking_commits = run.node.disks().iter().map(MemoryDisk::overtaking_commits).sum();
+        Summary { digest: run.world.digest(), overtaking_commits, ..run.summary }
     })
 }
 
@@ -109,6 +112,9 @@ impl Run {
             node.add_disk();
         }
         let is_corrupting = random.one_in(2);
+        if !random.one_in(4) {
+            node.disks().iter().for_each(MemoryDisk::force_overlap);
+        }
         Self {
             world,
             random,

@@ -133,6 +133,13 @@ fn recovery_seeds_are_deterministic_and_reach_replay_and_corruption() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn recovery_and_sharing_seeds_reach_commits_that_complete_out_of_order() {
+    assert!((0..RECOVERY_SEEDS).any(|seed| recovery::explore(seed, false).overtaking_commits > 0));
+    assert!((0..SHARING_SEEDS).any(|seed| recovery::sharing::explore(seed, false).overtaking_commits > 0));
+}
+
+#[test]
 fn shared_commit_logs_keep_what_was_acknowledged() {
     (0..2).for_each(|half| run_seeds(recovery::sharing::run, SHARING_SEEDS, half));
 }

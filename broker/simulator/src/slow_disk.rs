@@ -135,6 +135,10 @@ impl Disk for SlowDisk {
         self.disk.buffer(bytes)
     }
 
+    fn forces_overlap(&self) -> bool {
+        self.disk.forces_overlap()
+    }
+
     fn open(&self, path: &str, mode: Mode) -> LocalFuture<'_, io::Result<Rc<dyn File>>> {
         let access = if matches!(mode, Mode::Direct | Mode::Buffered) { Access::Read } else { Access::Write };
         let opening = self.latency.apply(access, self.disk.open(path, mode));

@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use protocol::error_code::ErrorCode;
+use protocol::messages::{ProduceRequest, ProduceResponse};
 use protocol::records::batch::BatchHeader;
 use protocol::records::builder::BatchBuilder;
 use protocol::records::record::Header;
 
 use super::corruption::Corruption;
 use super::exceptions::{Claim, Past};
-use super::session::Session;
+use super::session::{Session, TIMEOUT_MS};
+use crate::producer::produce_request;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cleanup {
@@ -122,6 +124,30 @@ impl Partition {
     ) -> Option<Result<(), ErrorCode>> {
         self.unconfirmed.extend(batch.records.iter().map(|record| (record.number, *record)));
         let outcome = session.produce((self.topic, self.index), batch.bytes.clone(), transactional_id);
+        self.record_append(session, batch, outcome)
+    }
+
+    /// Sends new batches once, each without waiting for the one before.
+    pub(super) fn append_pipelined(&mut self, session: &mut Session, batches: &[Batch]) {
+        self.unconfirmed.extend(batches.iter().flat_map(|it| &it.records).map(|it| (it.number, *it)));
+        let request = |batch: &Batch| ProduceRequest {
+            timeout_ms: TIMEOUT_MS,
+            ..produce_request((self.topic, self.index), batch.bytes.clone())
+        };
+        let responses: Vec<ProduceResponse> = session.pipeline(12, batches.iter().map(request).collect());
+        for (batch, response) in batches.iter().zip(responses) {
+            let response = &response.responses[0].partition_responses[0];
+            let outcome = session.outcome(response.error_code).map(|it| it.map(|()| response.base_offset));
+            self.record_append(session, batch, outcome);
+        }
+    }
+
+    fn record_append(
+        &mut self,
+        session: &Session,
+        batch: &Batch,
+        outcome: Option<Result<i64, ErrorCode>>,
+    ) -> Option<Result<(), ErrorCode>> {
         session.trace(format_args!("{}: append of {}: {outcome:?}", self.name(), batch.records.len()));
         if let Some(Ok(offset)) = outcome
             && offset < self.end

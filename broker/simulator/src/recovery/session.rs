@@ -1,6 +1,6 @@
 //! A client's connection to one run of the broker. Each call runs the simulation until the response arrives.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::rc::Rc;
@@ -9,8 +9,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use protocol::error_code::ErrorCode;
 use protocol::messages::{Message, ProduceRequest, ProduceResponse};
+use reactor::host;
 
-use crate::client::Client;
+use crate::client::{Client, REQUEST_TIMEOUT};
 use crate::network::Teardown;
 use crate::process::Process;
 use crate::producer::produce_request;
@@ -29,6 +30,8 @@ pub(super) struct Session {
 
 /// The timeout in requests, which is shorter than the client's own.
 pub(super) const TIMEOUT_MS: i32 = 2000;
+/// Shorter than most writes take.
+const PIPELINE_PAUSE_US_MAX: u64 = 150;
 const ATTEMPTS_MAX: u32 = 11;
 
 impl Session {
@@ -43,24 +46,44 @@ impl Session {
         version: i16,
         request: Q,
     ) -> Option<A> {
+        self.pipeline(version, vec![request]).pop()
+    }
+
+    /// Sends requests without waiting for their responses, and returns those that arrive. The outcome of the
+    /// remaining requests is unknown.
+    pub(super) fn pipeline<Q: Message + 'static, A: Message + 'static>(
+        &mut self,
+        version: i16,
+        requests: Vec<Q>,
+    ) -> Vec<A> {
         if self.is_broken {
-            return None;
+            return Vec::new();
         }
-        let (client, broker) = (self.client.take(), self.broker);
+        let responses = Rc::new(RefCell::new(Vec::new()));
+        let (client, broker, received) = (self.client.take(), self.broker, responses.clone());
         let exchange = async move {
             let mut client = match client {
                 Some(client) => client,
                 None => Client::connect(broker, "model").await.ok()?,
             };
-            let response = client.call::<Q, A>(version, &request).await.ok()?;
-            Some((client, response))
+            for (at, request) in requests.iter().enumerate() {
+                if at > 0 {
+                    host().sleep(Duration::from_micros(host().random() % PIPELINE_PAUSE_US_MAX)).await;
+                }
+                client.send(version, request).await.ok()?;
+            }
+            for _ in &requests {
+                let response = client.receive(REQUEST_TIMEOUT).await.ok()?;
+                received.borrow_mut().push(response);
+            }
+            Some(client)
         };
-        let (client, response) = self.wait_for(exchange).flatten().unzip();
-        (self.client, self.is_broken) = (client, response.is_none());
+        self.client = self.wait_for(exchange).flatten();
+        self.is_broken = self.client.is_none();
         if self.is_broken {
             self.trace(format_args!("{} gets no response", Q::NAME));
         }
-        response
+        responses.take()
     }
 
     /// Returns the base offset. `None` if the outcome is unknown.

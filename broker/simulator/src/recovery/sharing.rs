@@ -6,11 +6,13 @@
 mod tests;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use protocol::messages::produce_request::PartitionProduceData;
 use protocol::messages::{
-    CreateTopicsRequest, CreateTopicsResponse, FetchResponse, MovePartitionToCoreResponse, ProduceResponse,
+    CreateTopicsRequest, CreateTopicsResponse, FetchResponse, MovePartitionToCoreResponse, ProduceRequest,
+    ProduceResponse,
 };
 use protocol::records::batch::{BatchHeader, batches};
 use protocol::records::builder::BatchBuilder;
@@ -19,7 +21,7 @@ use storage::disk::memory::Random;
 use super::error_log::{ErrorLine, ErrorLog};
 use super::exceptions::is_doubt_justified;
 use super::session::{Session, TIMEOUT_MS};
-use super::{DISK_US_MAX, START_TIMEOUT, STOP_TIMEOUT, faults};
+use super::{DISK_US_MAX, START_TIMEOUT, STOP_TIMEOUT, Summary, faults};
 use crate::clients::topic;
 use crate::consumer::fetch_request;
 use crate::core_moves;
@@ -45,12 +47,20 @@ struct Run {
 /// # Panics
 /// If an invariant is violated.
 pub fn run(seed: u64, is_verbose: bool) -> u64 {
+    explore(seed, is_verbose).digest
+}
+
+/// Like [`run`], and returns what the run reached.
+pub fn explore(seed: u64, is_verbose: bool) -> Summary {
     let errors = ErrorLog::default();
     errors.clone().capture(is_verbose, || {
         let world = World::new(seed, is_verbose);
         let mut random = world.fork_random();
         let is_synced = !random.one_in(4);
         let mut run = Run::new(world, &settings(is_synced, &mut random));
+        if !random.one_in(4) {
+            run.node.disk.force_overlap();
+        }
         run.start(3 + random.below(4) as usize);
         run.create(PARTITIONS);
         let mut expects_errors = false;
@@ -70,7 +80,8 @@ pub fn run(seed: u64, is_verbose: bool) -> u64 {
             assert!(expects_errors || errors.last_text().is_none(), "{:?}", errors.last_text());
         }
         run.node.crash(Crash::Killed);
-        run.world.digest()
+        let overtaking_commits = run.node.disk.overtaking_commits();
+        Summary { digest: run.world.digest(), overtaking_commits, ..Summary::default() }
     })
 }
 
@@ -90,6 +101,16 @@ fn settings(is_synced: bool, random: &mut Random) -> Vec<String> {
         format!("unwritten_bytes={}", pick([64 << 10, 1 << 20, 1 << 20])),
         format!("durability={}", if is_synced { "synced" } else { "written" }),
     ]
+}
+
+fn request(number: i64, partitions: Range<i32>, bytes: usize) -> ProduceRequest {
+    let mut batch = BatchBuilder::new(BatchHeader::default());
+    batch.append(number, None, Some(&vec![b'.'; bytes]), &[]).expect("the record is valid");
+    let batch = bytes::Bytes::from(batch.build().expect("the batch is valid"));
+    let mut request = produce_request((TOPIC, 0), batch.clone());
+    request.topic_data[0].partition_data =
+        partitions.map(|index| PartitionProduceData { index, records: Some(batch.clone()) }).collect();
+    request
 }
 
 impl Run {
@@ -115,7 +136,7 @@ impl Run {
         assert_eq!(response.topics[0].error_code, 0);
     }
 
-    /// Returns whether a fault was injected. The last request may still be in progress.
+    /// Returns whether a fault was injected. The last requests may still be in progress.
     fn work(&mut self, random: &mut Random) -> bool {
         let (steps, mut has_faults) = (15 + random.below(40), false);
         for _ in 0..steps {
@@ -135,6 +156,7 @@ impl Run {
                 // One core has so much to write, or is alone for so long, that it prefers its own commit log.
                 4 => (0..70).for_each(|_| self.produce(0..1, 10)),
                 5 => (0..3).for_each(|_| self.produce(0..2, 120_000)),
+                6..10 => self.pipeline(3, 0..PARTITIONS, random.below(2000) as usize),
                 _ => self.produce(0..PARTITIONS, random.below(2000) as usize),
             }
             self.node.reap();
@@ -143,23 +165,25 @@ impl Run {
             }
         }
         self.session.steps_left = random.below(300);
-        self.produce(0..PARTITIONS, 100);
+        self.pipeline(3, 0..PARTITIONS, 600);
         has_faults
     }
 
     /// Sends one request with a batch for each partition.
-    fn produce(&mut self, partitions: impl Iterator<Item = i32>, bytes: usize) {
-        self.sent += 1;
-        let mut batch = BatchBuilder::new(BatchHeader::default());
-        batch.append(self.sent, None, Some(&vec![b'.'; bytes]), &[]).expect("the record is valid");
-        let batch = bytes::Bytes::from(batch.build().expect("the batch is valid"));
-        let mut request = produce_request((TOPIC, 0), batch.clone());
-        request.topic_data[0].partition_data =
-            partitions.map(|index| PartitionProduceData { index, records: Some(batch.clone()) }).collect();
-        let Some(response) = self.session.call::<_, ProduceResponse>(12, request) else { return };
-        for it in response.responses[0].partition_responses.iter().filter(|it| it.error_code == 0) {
-            let earlier = self.acknowledged.insert((it.index, it.base_offset), self.sent);
-            assert_eq!(earlier, None, "partition {} reuses offset {}", it.index, it.base_offset);
+    fn produce(&mut self, partitions: Range<i32>, bytes: usize) {
+        self.pipeline(1, partitions, bytes);
+    }
+
+    /// Sends such requests without waiting for their responses in between.
+    fn pipeline(&mut self, requests: i64, partitions: Range<i32>, bytes: usize) {
+        let numbers = self.sent + 1..=self.sent + requests;
+        self.sent += requests;
+        let requests = numbers.clone().map(|number| request(number, partitions.clone(), bytes)).collect();
+        for (number, response) in numbers.zip(self.session.pipeline::<_, ProduceResponse>(12, requests)) {
+            for it in response.responses[0].partition_responses.iter().filter(|it| it.error_code == 0) {
+                let earlier = self.acknowledged.insert((it.index, it.base_offset), number);
+                assert_eq!(earlier, None, "partition {} reuses offset {}", it.index, it.base_offset);
+            }
         }
     }
 

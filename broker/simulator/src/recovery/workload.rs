@@ -77,6 +77,10 @@ impl<'a> Workload<'a> {
     /// Goes on for a number of simulation steps, so that a request is in progress afterwards.
     pub(super) fn interrupt(&mut self, steps: u64) {
         self.session.steps_left = steps;
+        if !self.session.is_broken && self.random.one_in(2) {
+            let at = self.choose();
+            (0..3).for_each(|_| self.append_pipelined(at));
+        }
         self.perform(20);
     }
 
@@ -109,7 +113,8 @@ impl<'a> Workload<'a> {
     fn perform_one(&mut self) {
         let at = self.choose();
         match self.random.below(64) {
-            0..28 => self.append(at),
+            0..22 => self.append(at),
+            22..28 => self.append_pipelined(at),
             28..32 => (0..8).for_each(|_| self.append(at)),
             32..38 => self.model.transactions.end(self.session, !self.random.one_in(3)),
             38..44 => {
@@ -182,6 +187,14 @@ impl<'a> Workload<'a> {
                 Some(Err(error)) if !error.is_retriable() => partition.fail(&format!("Produce: {error}")),
                 _ => {}
             },
+        }
+    }
+
+    /// Gives a log frames in both groups that are in flight.
+    fn append_pipelined(&mut self, at: usize) {
+        if !self.session.is_broken {
+            let batches = [(); 5].map(|()| Batch::new(BatchHeader::default(), vec![self.record(at)]));
+            self.model.partitions[at].append_pipelined(self.session, &batches);
         }
     }
 
