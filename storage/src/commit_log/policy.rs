@@ -5,7 +5,8 @@
 //! - **Spacing.** A device that stalls at a regular period has a quota. Small groups are then spaced to two
 //!   thirds of the rate that this core has reached, so all cores together leave a third of the operations.
 //! - **Bypass.** Pending bytes equal throughput times latency, so they rise steeply as a device of any speed
-//!   runs out of bandwidth. Medium flushes then bypass the commit log, unless operations have a quota.
+//!   runs out of bandwidth. Medium flushes then bypass the commit log, and small ones too if the device
+//!   has operations to spare. With a quota, only larger ones do.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -22,6 +23,11 @@ const LIGHT_LOAD_BYTES: usize = 128 << 10;
 const DIRECT_BYTES_MIN: usize = 24 << 10;
 /// Likewise with a quota. Cloud volumes grant about one operation for every 40 KiB.
 const THROTTLED_DIRECT_BYTES_MIN: usize = 64 << 10;
+/// Likewise on a fast device with more than [`HEAVY_LOAD_BYTES`] pending, where only bandwidth counts.
+const FAST_DIRECT_BYTES_MIN: usize = 8 << 10;
+const HEAVY_LOAD_BYTES: usize = 1 << 20;
+/// No network volume or hard disk ever commits a group this fast.
+const FAST_GROUP_NS_MAX: u64 = 200_000;
 
 const SAMPLE_GROUPS: usize = 128;
 /// One sample runs without overlap, one with it, and the rest in the better way.
@@ -61,6 +67,8 @@ pub(super) struct Policy {
     throttle: Option<Throttle>,
     last_group_start_ns: u64,
     lone_groups: u32,
+    /// Whether every group took longer than [`FAST_GROUP_NS_MAX`]. `None` before the first.
+    is_slow: Option<bool>,
 }
 
 #[derive(Clone, Copy)]
@@ -74,6 +82,7 @@ impl Policy {
     pub(super) fn record_group(&mut self, time_ns: Range<u64>, bytes: usize, batches: usize) {
         self.last_group_start_ns = time_ns.start;
         self.lone_groups = if batches > 1 { 0 } else { self.lone_groups.saturating_add(1) };
+        self.is_slow = Some(self.is_slow.unwrap_or(true) && time_ns.end - time_ns.start > FAST_GROUP_NS_MAX);
         self.overlap.record(&time_ns, bytes);
         self.record_write(time_ns);
     }
@@ -103,6 +112,7 @@ impl Policy {
         match self.throttle {
             _ if load_bytes <= LIGHT_LOAD_BYTES => usize::MAX,
             Some(_) => THROTTLED_DIRECT_BYTES_MIN,
+            None if load_bytes > HEAVY_LOAD_BYTES && self.is_slow != Some(true) => FAST_DIRECT_BYTES_MIN,
             None => DIRECT_BYTES_MIN,
         }
     }

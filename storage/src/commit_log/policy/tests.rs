@@ -61,6 +61,18 @@ fn spacing_and_the_later_bypass_end_with_the_quota() {
 }
 
 #[test]
+fn small_flushes_bypass_the_commit_log_only_on_a_fast_device_without_a_quota() {
+    let limit_kib = |device: &mut dyn FnMut(u64) -> u64| {
+        let mut cores = [Core::default()];
+        run(&mut cores, SECOND, 3, device);
+        cores[0].policy.frame_bytes_max(4 << 20) >> 10
+    };
+    assert_eq!(limit_kib(&mut |now_ns| now_ns + 50 * US), 8);
+    assert_eq!(limit_kib(&mut |now_ns| now_ns + 700 * US), 24);
+    assert_eq!(limit_kib(&mut quota()), 64);
+}
+
+#[test]
 fn hiccups_slow_devices_and_synchronous_producers_cause_no_spacing() {
     let delays = |batches, device: &mut dyn FnMut(u64) -> u64| {
         let mut cores = [Core::default()];
