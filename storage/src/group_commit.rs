@@ -61,8 +61,7 @@ struct Scheduled {
 impl Scheduled {
     /// Records that the log has left the queue for a flush.
     fn started(self) -> Self {
-        assert!(self.log.is_queued.replace(false), "only a queued log is flushed");
-        self.log.flushes.update(|flushes| flushes + 1);
+        self.log.scheduling.start_flush();
         self
     }
 }
@@ -97,16 +96,16 @@ impl GroupCommit {
     /// Schedules a log, so that [`Self::run`] makes all its appends durable, including those that arrive in
     /// the meantime, unless its write cache defers them. All logs share one commit log, or have none.
     pub fn schedule(&self, log: &Rc<Log>, observer: Rc<dyn FlushObserver>) {
-        if log.is_queued.get() {
+        if log.scheduling.is_queued() {
             // The queue may now be worth a second group.
             self.wake();
-        } else if log.flushes.get() == 0 || log.needs_second_frame() {
+        } else if !log.scheduling.is_flushing() || log.needs_second_frame() {
             self.enqueue(Scheduled { log: Rc::clone(log), observer });
         }
     }
 
     fn enqueue(&self, scheduled: Scheduled) {
-        assert!(!scheduled.log.is_queued.replace(true), "a log is queued once");
+        scheduled.log.scheduling.enter_queue();
         self.queue.borrow_mut().push_back(scheduled);
         self.wake();
     }
@@ -202,7 +201,7 @@ impl GroupCommit {
             if self.held_back.take().is_some() { self.load_bytes.get() } else { self.measure_load() };
         loop {
             let Some(scheduled) = self.queue.borrow_mut().pop_front() else { return };
-            let is_second = scheduled.log.flushes.get() > 0;
+            let is_second = scheduled.log.scheduling.is_flushing();
             if !is_second {
                 scheduled.observer.flush_began();
             }
@@ -225,7 +224,7 @@ impl GroupCommit {
                     return self.queue.borrow_mut().push_front(scheduled);
                 }
                 // The end of its first flush queues the log again.
-                _ if is_second => scheduled.log.is_queued.set(false),
+                _ if is_second => scheduled.log.scheduling.leave_queue(),
                 Staging::Busy if self.direct_writes.get() >= busy_writes_max => {
                     self.held_back.set(Some(busy_writes_max));
                     return self.queue.borrow_mut().push_front(scheduled);
@@ -269,10 +268,11 @@ impl GroupCommit {
 
     fn finish(&self, scheduled: Scheduled, flushed: Flushed) {
         let (log, observer) = (Rc::clone(&scheduled.log), Rc::clone(&scheduled.observer));
-        log.flushes.update(|flushes| flushes - 1);
-        let has_batches = if log.flushes.get() == 0 { log.needs_flush() } else { log.needs_second_frame() };
+        log.scheduling.end_flush();
+        let has_batches =
+            if log.scheduling.is_flushing() { log.needs_second_frame() } else { log.needs_flush() };
         let is_due = has_batches && !log.write_cache().defers_flush();
-        if is_due && !log.is_queued.get() {
+        if is_due && !log.scheduling.is_queued() {
             self.enqueue(scheduled);
         } else if log.is_stalled() && !log.is_scheduled() {
             self.stalled.borrow_mut().push(scheduled);

@@ -38,6 +38,7 @@ mod recent_writers;
 mod rejected;
 mod remove;
 mod replay;
+mod scheduling;
 mod snapshots;
 mod span;
 mod start;
@@ -71,6 +72,7 @@ use self::readers::Readers;
 use self::recent_writers::RecentWriters;
 use self::rejected::RejectedProducers;
 pub use self::replay::{DiscardedRange, EarlierFiles};
+use self::scheduling::Scheduling;
 use self::snapshots::Snapshots;
 use self::start_offsets::StartOffsets;
 pub use self::truncate::RemotePrefix;
@@ -106,10 +108,7 @@ pub struct Log {
     state: RefCell<State>,
     waiters: Waiters,
     commit: CommitState,
-    /// The log is queued in a [`GroupCommit`](crate::group_commit::GroupCommit).
-    pub(crate) is_queued: Cell<bool>,
-    /// How many flushes of the log that scheduler is running.
-    pub(crate) flushes: Cell<u8>,
+    pub(crate) scheduling: Scheduling,
 }
 
 /// The mutable state of a log. Never borrowed across an await.
@@ -256,7 +255,7 @@ impl Log {
 
     /// Whether a [`GroupCommit`](crate::group_commit::GroupCommit) has yet to flush this log.
     pub fn is_scheduled(&self) -> bool {
-        self.is_queued.get() || self.flushes.get() > 0
+        self.scheduling.is_queued() || self.scheduling.is_flushing()
     }
 
     /// The state of idempotent and transactional producers at the log end offset. Do not hold it across an

@@ -208,7 +208,6 @@ const WRITABLE_CELLS: &[(&str, &str, usize)] = &[
     ("server", "ReplicationMetrics", 1),
     ("server", "SchemaMetrics", 1),
     ("server", "TierMetrics", 1),
-    ("storage", "Log", 1),
 ];
 
 /// Registry hosts that the product downloads from for its users: file, word.

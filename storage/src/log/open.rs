@@ -1,6 +1,6 @@
 //! Opens a log: directly from a clean catalogue entry, or else through `recovery.rs`.
 
-use std::cell::{Cell, OnceCell, RefCell};
+use std::cell::{OnceCell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
 
@@ -107,8 +107,7 @@ impl Log {
                 state: RefCell::new(state),
                 waiters: Waiters::default(),
                 commit: CommitState::default(),
-                is_queued: Cell::new(false),
-                flushes: Cell::new(0),
+                scheduling: Default::default(),
             });
             if is_recovered {
                 log.restore_start(now_ms).await?;
