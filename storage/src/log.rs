@@ -40,6 +40,7 @@ mod recent_writers;
 mod rejected;
 mod remove;
 mod replay;
+mod scheduling;
 mod snapshots;
 mod span;
 mod start;
@@ -74,6 +75,7 @@ use self::readers::Readers;
 use self::recent_writers::RecentWriters;
 use self::rejected::RejectedProducers;
 pub use self::replay::{DiscardedRange, EarlierFiles};
+use self::scheduling::Scheduling;
 use self::snapshots::Snapshots;
 use self::start_offsets::StartOffsets;
 pub use self::truncate::RemotePrefix;
@@ -112,8 +114,7 @@ pub struct Log {
     state: RefCell<State>,
     waiters: Waiters,
     commit: CommitState,
-    /// The log is queued in a [`GroupCommit`](crate::group_commit::GroupCommit) or being flushed by it.
-    pub(crate) is_scheduled: Cell<bool>,
+    pub(crate) scheduling: Scheduling,
 }
 
 /// The mutable state of a log. Never borrowed across an await.
@@ -264,7 +265,7 @@ impl Log {
 
     /// Whether a [`GroupCommit`](crate::group_commit::GroupCommit) has yet to flush this log.
     pub fn is_scheduled(&self) -> bool {
-        self.is_scheduled.get()
+        self.scheduling.is_queued() || self.scheduling.is_flushing()
     }
 
     /// The state of idempotent and transactional producers at the log end offset. Do not hold it across an

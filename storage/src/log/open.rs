@@ -1,6 +1,6 @@
 //! Opens a log: directly from a clean catalogue entry, or else through `recovery.rs`.
 
-use std::cell::{Cell, OnceCell, RefCell};
+use std::cell::{OnceCell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
 
@@ -126,7 +126,7 @@ impl Log {
                 state: RefCell::new(state),
                 waiters: Waiters::default(),
                 commit: CommitState::default(),
-                is_scheduled: Cell::new(false),
+                scheduling: Default::default(),
             });
             if is_recovered {
                 log.restore_start(now_ms).await?;
