@@ -77,6 +77,12 @@ impl Log {
             self.replay_runs(leftover, files.lease(), reader, &mut discarded, now_ms).await?;
         }
         self.sync_replayed().await?;
+        // After a loss, the caller releases the lease.
+        let has_stranded_frames =
+            leftover.live_runs(files.lease()).iter().any(|(_, run)| run.end_offset > self.end_offset());
+        if has_stranded_frames && loss.is_none() && discarded.is_empty() {
+            self.revoke_stranded_frames().await?;
+        }
         let as_loss = |DiscardedRange { first_offset, last_offset, why }| Loss {
             first_offset,
             last_offset: Some(last_offset),
@@ -121,6 +127,19 @@ impl Log {
     pub async fn revoke_discarded(&self) -> Result<(), Error> {
         self.create_directory().await?;
         self.release_earlier_lease().await
+    }
+
+    /// Revokes frames that overtook a torn or failed write. Once appends have filled the gap before them,
+    /// another replay would append them.
+    async fn revoke_stranded_frames(&self) -> Result<(), Error> {
+        match self.revoke(self.end_offset()).await {
+            // The log stays readable on a full disk, and the next flush retries before it writes.
+            Err(error) if error.is_transient() => {
+                self.state.borrow_mut().has_rolled_back_data = true;
+                Ok(())
+            }
+            revoked => revoked,
+        }
     }
 
     fn adopt_lease(&self, lease: Option<Lease>) {

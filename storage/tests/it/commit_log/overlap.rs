@@ -1,13 +1,17 @@
 //! Two groups in flight: they reach the disk in any order, and are acknowledged in sequence.
 
 use std::ops::Range;
+use std::rc::Rc;
 
+use storage::cache::TailCache;
 use storage::commit_log::{Limits, ScanOptions};
-use storage::disk::memory::{ENOSPC, Fault, MemoryDisk, Operation};
+use storage::disk::memory::{ENOSPC, Executor, Fault, MemoryDisk, Operation};
+use storage::log::{Log, Stamp};
 use test_support::seeds::seeds;
 
-use super::Core;
 use super::corruption::replay;
+use super::{Core, dir};
+use crate::support::world::{NOW_MS, batch, stamp};
 
 const BLOCK: usize = 4096;
 
@@ -76,6 +80,23 @@ fn a_power_cut_that_keeps_the_later_group_and_tears_the_earlier_is_no_loss() {
     outcomes.sort_unstable();
     outcomes.dedup();
     assert_eq!(outcomes, [(end, false), (end + 2, false)]);
+}
+
+#[test]
+fn a_frame_after_a_torn_group_stays_out_once_its_gap_is_filled() {
+    let (core, end) = Core::overtaken();
+    let outcomes = [0, 1].map(|elections| {
+        let disk = (0..20).map(|seed| core.disk.crash(seed)).find(|it| core.replayed(it).0 == end).unwrap();
+        Executor::new(1).block_on(async {
+            let (disk, cache) = (Rc::new(disk.clone()), Rc::new(TailCache::new(0)));
+            let log = Log::open(disk, dir(0), core.config.clone(), None, cache, NOW_MS).await.unwrap();
+            let stamp = Stamp { leader_epoch: stamp().leader_epoch + elections, ..stamp() };
+            log.append(&batch(1, 10, NOW_MS), stamp, NOW_MS).unwrap();
+            log.flush().await;
+        });
+        core.replayed(&disk.crash(1))
+    });
+    assert_eq!(outcomes, [(end + 1, false); 2]);
 }
 
 #[test]
