@@ -49,6 +49,9 @@ const THROTTLED_NS: u64 = 30_000_000_000;
 /// The interval between groups, relative to the one that the quota enforced.
 const INTERVAL_PERCENT: u64 = 150;
 const INTERVAL_NS_MAX: u64 = 4_000_000;
+/// Stalls that continue may have another cause, such as a CPU quota. Each would then widen the interval
+/// again, so it grows only to this multiple of the first.
+const INTERVAL_GROWTH_MAX: u64 = 2;
 /// After this many groups of one batch, the only producer evidently waits for each, so delays gather nothing.
 const LONE_GROUPS_MAX: u32 = 16;
 
@@ -74,6 +77,7 @@ pub(super) struct Policy {
 #[derive(Clone, Copy)]
 struct Throttle {
     interval_ns: u64,
+    interval_ns_max: u64,
     until_ns: u64,
 }
 
@@ -89,9 +93,14 @@ impl Policy {
 
     /// Records a write that a client waited for. Call in the order of completion.
     pub(super) fn record_write(&mut self, time_ns: Range<u64>) {
-        let found = self.stalls.record(&time_ns).map(|write_ns| Throttle {
-            interval_ns: (write_ns * INTERVAL_PERCENT / 100).min(INTERVAL_NS_MAX),
-            until_ns: time_ns.end + THROTTLED_NS,
+        let found = self.stalls.record(&time_ns).map(|write_ns| {
+            let wanted_ns = write_ns * INTERVAL_PERCENT / 100;
+            let interval_ns_max = match self.throttle {
+                Some(earlier) => earlier.interval_ns_max,
+                None => (wanted_ns * INTERVAL_GROWTH_MAX).min(INTERVAL_NS_MAX),
+            };
+            let until_ns = time_ns.end + THROTTLED_NS;
+            Throttle { interval_ns: wanted_ns.min(interval_ns_max), interval_ns_max, until_ns }
         });
         self.throttle = found.or(self.throttle).filter(|it| time_ns.end < it.until_ns);
     }

@@ -89,6 +89,16 @@ fn hiccups_slow_devices_and_synchronous_producers_cause_no_spacing() {
 }
 
 #[test]
+fn stalls_that_spacing_does_not_cure_widen_it_only_twofold() {
+    // Pauses for 15 of every 100 ms, and otherwise allows 4,250 writes per second.
+    let pausing = |now_ns: u64| now_ns.max(now_ns - now_ns % (100 * MS) + 15 * MS) + 200 * US;
+    let mut cores = [Core::default()];
+    run(&mut cores, 5 * SECOND, 3, pausing);
+    let rate = run(&mut cores, 6 * SECOND, 3, pausing);
+    assert!(rate > 1100, "{rate} writes per second");
+}
+
+#[test]
 fn groups_overlap_only_if_they_are_large_and_frequent_and_the_device_is_parallel() {
     // A write takes 300 µs alone.
     let overlapping_samples = |bytes, pause_us: u64, overlapped_us: u64| {
