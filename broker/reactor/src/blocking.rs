@@ -5,7 +5,7 @@ use std::fs;
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use storage::buffer::Buffer;
@@ -15,7 +15,7 @@ use storage::disk::{
 
 use crate::core_context::CoreContext;
 use crate::dir_ops::{self, DirOps};
-use crate::file_system_sync::{Request, Syncer, declined, is_declined, path_of, sync_everything};
+use crate::file_system_sync::{Request, Syncer, declined, is_declined, sync_everything};
 use crate::fsyncs;
 use crate::pool::Priority;
 
@@ -106,18 +106,18 @@ impl BlockingDisk {
             request.sync(true).await
         };
         let start_fsync = |index: usize| {
-            let (ops, targets) = (self.ops.clone(), targets.clone());
+            let (syncer, ops, targets) = (threads.syncer().clone(), self.ops.clone(), targets.clone());
             let fsync = move || {
-                let started = Instant::now();
-                (ops.sync(path_of(&targets[index])), started.elapsed())
+                let mut durations = Vec::new();
+                (syncer.sync_singly(&ops, &targets[index], &mut durations), durations)
             };
             (index, threads.run(fsync))
         };
         let running: Vec<_> =
             (0..targets.len()).filter(|it| is_declined(&results[*it])).map(start_fsync).collect();
         for (index, syncing) in running {
-            let (result, duration) = syncing.await;
-            fsyncs::record(duration);
+            let (result, durations) = syncing.await;
+            durations.into_iter().for_each(fsyncs::record);
             results[index] = result;
         }
         results

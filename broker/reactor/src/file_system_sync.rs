@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use rustix::fs::{Timespec, Timestamps, UTIME_NOW, futimens, syncfs};
 use storage::disk::SyncTarget;
 use storage::format::META_PROPERTIES;
+use storage::lease::Lease;
 
 use crate::dir_ops::DirOps;
 use crate::file_system::SharedSync;
@@ -48,6 +49,36 @@ impl Syncer {
     /// An unconditional `syncfs` does not count: after a restore, it may have gigabytes to write.
     pub(crate) fn longest_running(&self) -> Duration {
         if self.method == Some(SharedSync::Syncfs) { Duration::ZERO } else { self.thread.longest_running() }
+    }
+
+    /// Fsyncs a target that no shared sync has covered. It adds the duration of each fsync to `durations`.
+    pub(crate) fn sync_singly(
+        &self,
+        ops: &DirOps,
+        target: &SyncTarget,
+        durations: &mut Vec<Duration>,
+    ) -> io::Result<()> {
+        let mut sync = |path: &str| {
+            let (start, outcome) = (Instant::now(), ops.sync(path));
+            durations.push(start.elapsed());
+            outcome
+        };
+        // Without a journal, a directory's fsync does not write its files' inodes, and `fsck` removes a name
+        // that has none. A new segment and a lease are empty, so nothing else has fsynced them.
+        if let SyncTarget::Directory(dir) = target
+            && !dir.is_empty()
+            && matches!(self.method, Some(SharedSync::Syncfs | SharedSync::SyncfsIfCheap))
+        {
+            let is_needed = |name: &str| name.ends_with(".log") || Lease::parse(name).is_some();
+            for entry in ops.list(dir)?.iter().filter(|it| it.bytes == 0 && is_needed(&it.name)) {
+                match sync(&format!("{dir}/{}", entry.name)) {
+                    // Another task has renamed or removed it.
+                    Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                    synced => synced?,
+                }
+            }
+        }
+        sync(path_of(target))
     }
 
     /// Writes the targets' data to the device. Even a direct write can end up in the page cache: on XFS, if it
@@ -167,7 +198,7 @@ pub(crate) fn is_declined(result: &io::Result<()>) -> bool {
     result.as_ref().is_err_and(|error| error.raw_os_error() == Some(libc::EOPNOTSUPP))
 }
 
-pub(crate) fn path_of(target: &SyncTarget) -> &str {
+fn path_of(target: &SyncTarget) -> &str {
     let (SyncTarget::Directory(path) | SyncTarget::File(path)) = target;
     path
 }
@@ -311,6 +342,24 @@ mod tests {
         let results =
             Syncer::new(None, Vec::new()).write_back(&DirOps::new(dir.path().into()), &targets, true);
         assert!(results[0].is_ok() && results[1..].iter().all(is_declined), "{results:?}");
+    }
+
+    #[test]
+    fn without_a_journal_a_new_segment_and_the_lease_are_fsynced_with_their_directory() {
+        let dir = TestDir::new("inodes");
+        fs::create_dir(dir.path().join("a-0")).unwrap();
+        for (name, content) in
+            [("0.log", "a"), ("0.index", ""), ("1.log", ""), ("millstream-lease-0badcafe-1", "")]
+        {
+            fs::write(dir.path().join("a-0").join(name), content).unwrap();
+        }
+        let (ops, target) = (DirOps::new(dir.path().into()), SyncTarget::Directory("a-0".into()));
+        let fsyncs = [SharedSync::Journal, SharedSync::Syncfs, SharedSync::SyncfsIfCheap].map(|method| {
+            let mut durations = Vec::new();
+            Syncer::new(Some(method), Vec::new()).sync_singly(&ops, &target, &mut durations).unwrap();
+            durations.len()
+        });
+        assert_eq!(fsyncs, [1, 3, 3]);
     }
 
     #[test]
