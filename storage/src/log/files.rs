@@ -70,8 +70,10 @@ impl Log {
     ) -> Result<Rc<dyn File>, Error> {
         assert!(self.is_running(Activity::Open), "one task creates a log's files at a time");
         // Order: the existence of a segment file implies that all earlier data is on stable storage.
-        self.sync_durable().await?;
+        // Trimming fsyncs too, and usually leaves nothing for the last step.
+        self.write_durable().await?;
         self.trim_before(base_offset).await?;
+        self.sync_durable().await?;
         self.create_directory_unsynced(syncer).await?;
         let path = self.path(base_offset, SegmentFile::Log);
         let failed = |error| Error::io(&path, error);
@@ -107,6 +109,7 @@ impl Log {
     /// Truncates earlier segments to their content. After a crash, Apache Kafka treats zeros after a
     /// segment's last batch as corruption and deletes all later segments.
     async fn trim_before(&self, base_offset: i64) -> Result<(), Error> {
+        let (unsynced, swaps) = (self.state.borrow().first_unsynced(base_offset), self.swap_count());
         let padded: Vec<PaddedFile> = {
             let state = self.state.borrow();
             let deleted = state.deletions.padded_files();
@@ -117,6 +120,10 @@ impl Log {
             self.truncate_and_sync(&*file, bytes)
                 .await
                 .map_err(|error| Error::io(&self.dir.directory(), error))?;
+        }
+        if let Some((trimmed, _, mark)) = unsynced {
+            self.fenced().map_or(Ok(()), Err)?;
+            self.record_sync(trimmed, mark, swaps);
         }
         Ok(())
     }

@@ -275,8 +275,10 @@ impl Log {
         let Some(bytes) = self.state.borrow().segment(base_offset).map(|segment| segment.bytes) else {
             return Ok(());
         };
-        let truncated = self.truncate_and_sync(&*file, bytes).await;
-        truncated.map_err(|error| Error::io(&self.path(base_offset, SegmentFile::Log), error))?;
+        if !self.state.borrow().is_trimmed(base_offset) {
+            let truncated = self.truncate_and_sync(&*file, bytes).await;
+            truncated.map_err(|error| Error::io(&self.path(base_offset, SegmentFile::Log), error))?;
+        }
         if let Some(open) = self.state.borrow_mut().open_mut(base_offset) {
             // The truncation's fsync covered the content too.
             open.synced = open.durable;
@@ -332,6 +334,12 @@ impl State {
         writing_job.or_else(|| {
             self.next_removal().filter(|job| self.pauses.allows_removal() && !self.is_deferred(*job))
         })
+    }
+
+    /// Creating a segment's file has truncated and fsynced the earlier ones, and so has recovery.
+    fn is_trimmed(&self, base_offset: i64) -> bool {
+        let next = self.open_segments().find(|segment| segment.base_offset > base_offset);
+        next.and_then(|segment| segment.open.as_ref()).is_some_and(|open| open.on_disk.is_ready())
     }
 
     fn next_removal(&self) -> Option<MaintenanceJob> {

@@ -250,6 +250,31 @@ fn a_roll_does_not_wait_for_new_logs() {
     assert!(begun <= 2 * 64, "{begun} directories");
 }
 
+#[test]
+fn a_roll_fsyncs_the_old_segment_once() {
+    for (working_fsyncs, is_fenced) in [(0, true), (1, false)] {
+        let core = Core::new(1, 1);
+        core.produce();
+        core.logs[0].set_config(LogConfig { segment_bytes: 200, ..LogConfig::default() });
+        core.disk.fail(Fault::on(Operation::Sync).path(&path(0)).after(working_fsyncs));
+        core.produce();
+        assert_eq!(core.logs[0].fenced().is_some(), is_fenced);
+        assert_eq!(core.disk.is_durable(&path(0).replace(".log", ".index")), !is_fenced);
+        core.disk.heal();
+        core.assert_survives(1);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_crash_during_a_roll_loses_nothing() {
+    crash_at_every_step(|core| {
+        core.produce();
+        core.logs[0].set_config(LogConfig { segment_bytes: 200, ..LogConfig::default() });
+        core.append(&core.logs[..1]);
+    });
+}
+
 /// Crashes after each step of the work that `start` spawns.
 fn crash_at_every_step(start: impl Fn(&Core)) {
     for first_seed in [0, 1000, 2000] {
