@@ -100,11 +100,12 @@ impl Attempt {
     }
 
     fn accept(&self, decompressor: &mut Decompressor) -> Result<Accepted, BatchRejection> {
-        let limit_bytes = self.rules.unpacked_bytes_max;
-        if limit_bytes <= buffer_limit(&self.rules) {
+        let (batch, limit_bytes) = (BatchView::parse(&self.records)?, self.rules.unpacked_bytes_max);
+        // Anything larger is streamed: with a high `max.message.bytes`, a small batch could take gigabytes.
+        if limit_bytes <= usual_limit(batch.batch_len()).max(BUFFER_LIMIT_MIN) {
             return Ok(self.accept_with_records(decompressor)?.0);
         }
-        let bytes = accept(BatchView::parse(&self.records)?, &self.rules, self.now_ms, decompressor)?;
+        let bytes = accept(batch, &self.rules, self.now_ms, decompressor)?;
         Ok(self.accepted(bytes, limit_bytes))
     }
 
@@ -210,7 +211,33 @@ fn buffer_limit(rules: &Rules) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use protocol::records::batch::BatchHeader;
+    use protocol::records::builder::BatchBuilder;
+
     use super::*;
+
+    #[test]
+    fn a_small_batch_gets_no_huge_buffer_whatever_its_topic_allows() {
+        let mut batch = BatchBuilder::new(BatchHeader { codec: Codec::Zstd, ..Default::default() });
+        batch.append(-1, None, Some(&vec![0; 2 << 20]), &[]).unwrap();
+        let records = Bytes::from(batch.build().unwrap());
+        let reported_mib = |limit_mib: usize| {
+            let rules = Rules {
+                log_append_time: true,
+                compacted: false,
+                message_bytes_max: 20 << 20,
+                timestamp_before_max_ms: 0,
+                timestamp_after_max_ms: 0,
+                codec: None,
+                level: None,
+                record_bytes_max: usize::MAX,
+                unpacked_bytes_max: limit_mib << 20,
+            };
+            let attempt = Attempt { records: records.clone(), rules, now_ms: 0 };
+            attempt.accept(&mut Decompressor::new()).unwrap().unpacked_bytes >> 20
+        };
+        assert_eq!([64, 256].map(reported_mib), [2, 256], "only a buffered batch is measured");
+    }
 
     #[test]
     fn limits_start_near_the_expected_size_and_end_without_one() {
