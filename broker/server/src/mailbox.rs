@@ -96,7 +96,9 @@ pub(crate) enum CoresUsed {
     Unused,
     /// Exactly one other core, which was asleep.
     Woken(usize),
-    /// This core, a core that was awake, or several cores.
+    /// Exactly one other core, which was awake.
+    Awake(usize),
+    /// This core, or several cores.
     Mixed,
 }
 
@@ -104,7 +106,8 @@ impl CoresUsed {
     fn and(self, core: usize, woken: bool) -> Self {
         match self {
             Self::Unused if woken => Self::Woken(core),
-            Self::Woken(before) if before == core => self,
+            Self::Unused => Self::Awake(core),
+            Self::Woken(before) | Self::Awake(before) if before == core => self,
             _ => Self::Mixed,
         }
     }
@@ -343,7 +346,7 @@ mod tests {
             "more work for a core that was just woken"
         );
         assert_eq!(CoresUsed::Woken(1).and(2, true), CoresUsed::Mixed);
-        assert_eq!(CoresUsed::Unused.and(1, false), CoresUsed::Mixed, "the core was already awake");
+        assert_eq!(CoresUsed::Unused.and(1, false), CoresUsed::Awake(1));
         assert_eq!(CoresUsed::Mixed.and(1, true), CoresUsed::Mixed);
     }
 }

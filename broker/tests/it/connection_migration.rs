@@ -60,6 +60,27 @@ fn a_synchronous_producer_migrates_to_the_core_of_its_partition() {
     wait_until(TIMEOUT, "the close of a migrated connection is noticed", || broker.connections() == [0, 0]);
 }
 
+#[test]
+#[ignore = "slow"]
+fn a_pipelining_producer_migrates_to_the_core_of_its_partition() {
+    let directory = TestDir::new("migration-pipelined");
+    let (broker, mut producer) = start(&directory, 0);
+    for index in [0, 1] {
+        let request = produce_request(TOPIC, index, Some(&batch_of(Codec::None, b"x")), -1);
+        let (pair, mut offsets) = (frame(VERSION, 1, &request).repeat(2), 0..);
+        wait_until(TIMEOUT, &format!("requests to partition {index} stay on one core"), || {
+            let before = broker.core_hops();
+            for _ in 0..64 {
+                producer.send(&pair).expect("sent");
+                offsets.by_ref().take(2).for_each(|it| assert_eq!(receive_base_offset(&mut producer), it));
+                // Let the cores go to sleep.
+                std::thread::sleep(Duration::from_millis(2));
+            }
+            broker.core_hops() == before
+        });
+    }
+}
+
 /// The first version that identifies topics by id, as followers do.
 const FETCH_VERSION: i16 = 13;
 

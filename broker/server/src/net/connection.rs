@@ -14,7 +14,7 @@ use reactor::{Conn, Socket, budget, host};
 use bytes::{Buf, Bytes};
 use storage::disk::Class;
 
-use super::affinity::Affinity;
+use super::affinity::{Affinity, HandledRequest, SMALL_PRODUCE_BYTES_MAX};
 use super::frames::{FrameError, FrameReader};
 use super::recording::{Completed, Departure, NextArrival};
 use super::replies::{Batch, ResponseQueue, WriteAction};
@@ -172,9 +172,8 @@ impl ConnectionTask {
                 if let Some(turn) = pace_request(&shard.coordinators, &frame) {
                     turn.await;
                 }
-                let target_core = self.handle(frame, charge.take(), &mut affinity)?;
+                let target_core = affinity.record_request(self.handle(frame, charge.take(), &frames)?);
                 if let Some(core) = target_core
-                    && frames.held_bytes() == 0
                     && let Some((socket, session)) = Box::pin(self.release()).await
                 {
                     return Ok(Some(Migration {
@@ -296,27 +295,28 @@ impl ConnectionTask {
         }
     }
 
-    /// Dispatches one request. Returns the core to which the connection should migrate, if any.
+    /// Dispatches one request. `frames` has those that follow it.
     fn handle(
         &self,
         frame: Bytes,
         charge: Option<Charge>,
-        affinity: &mut Affinity,
-    ) -> Result<Option<usize>, ReadError> {
+        frames: &FrameReader,
+    ) -> Result<HandledRequest, ReadError> {
         let Self { shard, connection, replies, .. } = self;
         let timing = shard.context.metrics.request_started(&frame, host().now_ns());
         timing.name_work();
         let charge = admission::request_charge(&shard.context.memory, timing.api, frame.len(), charge);
         shard.connections.count_request(self.number, &connection.caller, &frame);
-        let is_only_request = replies.len() == 0;
+        let is_alone = replies.len() == 0;
+        let is_small_produce = charge.usage() == Use::Produce && frame.len() <= SMALL_PRODUCE_BYTES_MAX;
         shard.context.mailbox.take_cores_used();
         let dispatch = if shard.quotas.are_set() { throttle::dispatch } else { api::dispatch };
         let reply = dispatch(shard, &connection.caller, frame);
         self.standing.update(|it| it.after_request(shard, &connection.caller, timing.api));
-        let target_core = affinity.record_request(shard.context.mailbox.take_cores_used(), is_only_request);
+        let cores = shard.context.mailbox.take_cores_used();
         connection.in_flight.set(replies.len() + 1);
         if replies.push(reply, charge, timing, self.next_arrival.take()) {
-            Ok(target_core)
+            Ok(HandledRequest { cores, is_alone, is_small_produce, is_last: frames.held_bytes() == 0 })
         } else {
             Err(ReadError::Rejected)
         }
