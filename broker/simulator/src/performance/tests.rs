@@ -18,7 +18,12 @@ fn a_saturated_core_delivers_what_its_costs_allow() {
 #[test]
 #[ignore = "slow"]
 fn cores_run_in_parallel() {
-    let [one, four] = [1, 4].map(|cores| Model::start(cores, NVME, STICKY).measure(PEAK).0.mb_per_s);
+    let [one, four] = [1, 4].map(|cores| {
+        let model = Model::start(cores, NVME, STICKY);
+        // Four cores need a tenth of a second to adapt from the light load before.
+        model.measure(PEAK);
+        model.measure(PEAK).0.mb_per_s
+    });
     assert!(four > 2.8 * one, "{one} {four}");
 }
 
