@@ -14,9 +14,12 @@ const SMALL_SEGMENTS: (&str, &str) = ("segment.bytes", "1048576");
 fn flushes_are_counted_and_timed() {
     let (mut cluster, records) = (Cluster::new(&[]), batch(100, &[-1]));
     cluster.create(TOPIC, &[&[1]], &[]);
-    // A core creates its commit log only after many flushes.
-    (0..70).for_each(|_| cluster.produce(1, TOPIC, &records, -1));
-    cluster.run_seconds(70);
+    // A core creates its commit log only after many flushes, and a log keeps its lease only through its
+    // second pause.
+    for flushes in [70, 4] {
+        (0..flushes).for_each(|_| cluster.produce(1, TOPIC, &records, -1));
+        cluster.run_seconds(70);
+    }
     let before = cluster.scrape(1);
     before.assert_values(&[("unwritten_bytes", 0)]);
     cluster.node(1).sync_delay.set(Duration::from_micros(9500));
