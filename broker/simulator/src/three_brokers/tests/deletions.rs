@@ -77,9 +77,15 @@ fn a_broker_is_fenced_only_if_a_long_update_stops_advancing() {
 #[test]
 #[ignore = "slow"]
 fn a_topic_inherits_nothing_from_a_namesake_whose_deletion_is_pending() {
-    let endings: [fn(&mut Node); 3] =
-        [|_| {}, |node| node.crash(Crash::PowerLoss), |node| assert!(node.stop(TIMEOUT))];
-    for (seed, end) in (0..).zip(endings) {
+    let endings: [fn(&mut Node); 4] = [
+        |_| {},
+        |node| node.crash(Crash::Killed),
+        |node| assert!(node.stop(TIMEOUT)),
+        |node| node.crash(Crash::PowerLoss),
+    ];
+    // A power loss may take the deletion from the unsynced metadata log, which leaves a stray directory.
+    let may_leave_stray = [false, false, false, true];
+    for ((seed, end), may_leave_stray) in (0..).zip(endings).zip(may_leave_stray) {
         let mut run = cluster(seed, 1, &FREQUENT_SNAPSHOTS[..1]);
         run.clients.send_unacknowledged(run.nodes[0].address, TOPIC, OLD_RECORD.to_vec());
         run.world.run_for(Duration::from_secs(6));
@@ -98,6 +104,7 @@ fn a_topic_inherits_nothing_from_a_namesake_whose_deletion_is_pending() {
         run.elect(1);
         assert_eq!(run.fetch(0), Ok(0), "ending {seed}");
         assert_eq!(run.produce(10, -1), ErrorCode::NONE, "ending {seed}");
-        assert_eq!(paths(&run, "orders-0."), [""; 0], "ending {seed}");
+        let left = paths(&run, "orders-0.");
+        assert!(left.iter().all(|it| may_leave_stray && it.contains("-stray")), "ending {seed}: {left:?}");
     }
 }
