@@ -67,6 +67,10 @@ fn excuses(corruption: &Corruption, is_compacted: bool, claim: Claim) -> bool {
                 offset < segment.offsets.end && (segment.is_oldest || offset >= segment.offsets.start);
             is_affected && is_absence_plausible(segment, is_compacted)
         }
+        // A segment that vanishes unnoticed takes the producers that no snapshot has yet.
+        (Claim::ProducerState, Place::Segment(segment)) => {
+            !is_flip && is_absence_plausible(segment, is_compacted)
+        }
         // These text files have no checksum, so another start offset looks like another DeleteRecords.
         (Claim::Offset(_) | Claim::LogStart, _) if is_flip && (is_in(LOG_START) || is_in(LOG_STARTS)) => true,
         // No checksum: with another valid topic id, the directory looks like that of a deleted topic.

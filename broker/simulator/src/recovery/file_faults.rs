@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use protocol::records::batch::batches;
 use storage::catalogue;
+use storage::disk::Disk;
 use storage::disk::memory::{MemoryDisk, Random};
 use storage::format::META_PROPERTIES;
 
@@ -21,6 +22,12 @@ pub(super) fn inflict(world: &World, node: &Node, model: &mut Model, random: &mu
     let mut bytes = disk.contents(&path).unwrap_or_default();
     let flipped = (!bytes.is_empty() && random.one_in(2)).then(|| choose_position(&bytes, random));
     let owner = path.split_once('/').map(|(directory, _)| partition_of(directory));
+    if owner.is_none() {
+        // The oracle demands all that the segments hold now, so a later power loss must not take any of it.
+        node.disks()
+            .iter()
+            .for_each(|disk| complete(disk.sync_file_system()).expect("the faults have ended"));
+    }
     for partition in &mut model.partitions {
         let place = match owner {
             None => Place::Shared { stored_end: stored_end(node, &partition.name()) },
