@@ -29,15 +29,15 @@ use crate::memory::Memory;
 
 mod cache;
 mod checker;
-mod helpers;
+mod helper_threads;
 mod job;
 mod requirements;
 
 use cache::SchemaCache;
 pub(super) use checker::Failure;
 use checker::{Checker, Mode, Resolved};
-pub(super) use helpers::Expansion;
-use helpers::{Attempt, Helpers};
+pub(super) use helper_threads::Expansion;
+use helper_threads::{Attempt, HelperThreads};
 use job::Job;
 use requirements::Requirement;
 
@@ -126,7 +126,7 @@ pub(crate) struct SchemaValidator {
     message: RefCell<Vec<u32>>,
     inline_steps_left: Cell<usize>,
     threads: Scheduler,
-    pub(super) helpers: Helpers,
+    pub(super) helpers: HelperThreads,
     outage_lines: LogLimit,
     timeout_lines: LogLimit,
 }
@@ -143,7 +143,7 @@ impl SchemaValidator {
             message,
             inline_steps_left,
             threads,
-            helpers: Helpers::new(memory),
+            helpers: HelperThreads::new(memory),
             outage_lines,
             timeout_lines,
         }

@@ -8,7 +8,7 @@ use schema::Cancellation;
 
 use super::cache::SchemaCache;
 use super::checker::{Checker, Failure, Mode, SlowWork};
-use super::helpers::{Accepted, Attempt};
+use super::helper_threads::{Accepted, Attempt};
 use super::requirements::Requirement;
 use crate::fair_work::StopFlag;
 

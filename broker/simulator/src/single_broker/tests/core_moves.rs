@@ -395,7 +395,7 @@ fn pins_may_change_after_a_crash_that_follows_a_move() {
     }
 }
 
-/// Version 0.2.0 cannot read files of version 2, and starts its sequence numbers anew.
+/// Version 0.2.0 cannot read files of version 2, and restarts its sequence numbers.
 #[test]
 fn a_catalogue_from_before_a_rollback_is_outranked_even_on_a_full_disk() {
     let mut run = Run::for_moves(&[], &[]);

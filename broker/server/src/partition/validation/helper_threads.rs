@@ -119,11 +119,11 @@ impl Attempt {
 }
 
 /// One core's access to the helper threads.
-pub(in crate::partition) struct Helpers {
+pub(in crate::partition) struct HelperThreads {
     memory: Rc<Memory>,
 }
 
-impl Helpers {
+impl HelperThreads {
     pub(super) fn new(memory: Rc<Memory>) -> Self {
         Self { memory }
     }
