@@ -15,7 +15,7 @@ import subprocess
 import threading
 import time
 
-from confluent_kafka import Consumer, Producer, TopicPartition as CommittedOffset
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition as CommittedOffset
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
 from kafka import KafkaConsumer, TopicPartition
 
@@ -350,6 +350,15 @@ def is_ready_once_in_sync(operator):
         assert_equal(operator.gauges(2, "out_of_sync_replicas"), [0], "the follower's gauge")
 
 
+def commit_error(consumer, offsets):
+    """librdkafka gives up quickly on a coordinator that has not yet learned of its partition, or is loading it."""
+    try:
+        consumer.commit(offsets=offsets, asynchronous=False)
+    except KafkaException as error:
+        return error.args[0].name()
+    return None
+
+
 def exports_lag(operator):
     """Whichever broker coordinates the group, it has no replica of two of the partitions."""
     def lags():
@@ -359,9 +368,7 @@ def exports_lag(operator):
     with operator.topic("lagging", [[1], [2], [3]], records=3) as topic:
         with contextlib.closing(Consumer({"bootstrap.servers": operator.cluster.address, "group.id": "lagging"}, logger=QUIET)) as consumer:
             offsets = [CommittedOffset(topic, index, index) for index in range(3)]
-            # This waits until the coordinator has loaded, which a commit does not.
-            consumer.committed(offsets, timeout=30)
-            consumer.commit(offsets=offsets, asynchronous=False)
+            eventually(lambda: commit_error(consumer, offsets), None, "the commit's error")
         eventually(lags, [("0", "3"), ("1", "2"), ("2", "1")], "the lag of each partition")
 
 
