@@ -62,6 +62,11 @@ pub(super) fn check(session: &mut Session, model: &mut Model, errors: &ErrorLog,
         // Markers that the model has never seen may be among the reported offsets.
         partition.has_lost_markers |=
             !partition.corruption.is_empty() && lines.iter().any(|it| it.lost.is_some());
+        // Recovery forgets the producers behind a corrupt batch, and says so.
+        if !partition.corruption.is_empty() && lines.iter().any(|it| it.text.contains("may be stored twice"))
+        {
+            partition.replace_producer();
+        }
         partition.corruption.iter_mut().for_each(|corruption| corruption.is_checked = true);
         logged.insert(partition.name(), lines);
     }
