@@ -223,6 +223,7 @@ impl Partition {
         dir_move.check()?;
         let Some(log) = self.log() else { return Err(Error::Fenced("the log is not open".to_owned())) };
         self.pause_and_sync(&log).await?;
+        save_start_offset(&log).await.inspect_err(|_| self.end_pause(&log))?;
         let entry = self.close_paused(&log).await?;
         Ok((log, entry))
     }
@@ -338,4 +339,16 @@ fn pause(dir_move: &Rc<Move>) -> CopyThrottle {
             dir_move.check()
         })
     })
+}
+
+/// A reopened log takes its start offset as saved, and would acknowledge DeleteRecords up to there. Retention
+/// leaves the start at the first segment, which needs no file, so such a log can still leave a full disk.
+async fn save_start_offset(log: &Rc<Log>) -> Result<(), Error> {
+    let is_implied = || log.segments().first().is_some_and(|it| it.base_offset == log.start_offset());
+    let is_saved = || log.saved_start_offset() >= log.start_offset() || is_implied();
+    if !is_saved() {
+        log.retry_maintenance();
+        log.save_start().await;
+    }
+    if is_saved() { Ok(()) } else { Err(Error::Fenced("the log start offset cannot be saved".to_owned())) }
 }

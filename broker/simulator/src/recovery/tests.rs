@@ -3,10 +3,11 @@
 use protocol::error_code::ErrorCode;
 use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, MovePartitionToCoreResponse};
 use protocol::records::batch::BatchHeader;
+use server::simulated::data_dir_path;
 use storage::commit_log::parse_file_name;
 use storage::disk::Disk;
 use storage::disk::memory::{ENOSPC, Fault, Operation};
-use storage::format::{CLEAN_SHUTDOWN, CLEANER_OFFSETS};
+use storage::format::{CLEAN_SHUTDOWN, CLEANER_OFFSETS, LOG_START};
 use test_support::seeds::seeds;
 
 use super::model::Topic;
@@ -256,4 +257,27 @@ fn a_checkpoint_appends_only_the_changed_logs_to_the_catalogue() {
     let [all, none, one] = [20, 0, 1].map(&mut checkpoint);
     assert!(all == none && one.starts_with(&all));
     assert!((100..300).contains(&(one.len() - all.len())), "{} and {} bytes", all.len(), one.len());
+}
+
+#[test]
+fn a_log_moves_to_another_disk_only_with_its_start_offset_saved() {
+    let mut run = Script::new(1, &[]);
+    run.node.add_disk();
+    run.start(1);
+    run.create(1, &[]);
+    run.fill(1, 5, 10);
+    let disks = run.node.disks();
+    let has_log = |disk: usize| disks[disk].paths().contains(&"alpha-0".to_owned());
+    let from = usize::from(has_log(1));
+    let move_and_delete = |run: &mut Script| {
+        workload::move_to_disk(&mut run.session, (TOPIC, 0), data_dir_path(1 - from, 2));
+        run.wait(2);
+        (has_log(1 - from), workload::delete_records(&mut run.session, (TOPIC, 0), 2))
+    };
+    disks[from].fail(Fault::on(Operation::Write).path(LOG_START).errno(ENOSPC).sticky());
+    let refused = Some(Err(ErrorCode::KAFKA_STORAGE_ERROR));
+    assert_eq!(workload::delete_records(&mut run.session, (TOPIC, 0), 3), refused);
+    assert_eq!(move_and_delete(&mut run), (false, refused));
+    disks[from].heal();
+    assert_eq!(move_and_delete(&mut run), (true, Some(Ok(3))));
 }

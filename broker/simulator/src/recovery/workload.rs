@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use protocol::error_code::ErrorCode;
 use protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use protocol::messages::delete_topics_request::DeleteTopicState;
@@ -220,13 +221,7 @@ impl<'a> Workload<'a> {
         }
         // -1 stands for the high watermark, which includes the markers that the model does not know.
         let offset = if is_all { -1 } else { self.random.below(partition.end as u64 + 1) as i64 };
-        let partitions = vec![DeleteRecordsPartition { partition_index: partition.index, offset }];
-        let topics = vec![DeleteRecordsTopic { name: partition.topic.to_owned(), partitions }];
-        let response = self.session.call(2, DeleteRecordsRequest { topics, timeout_ms: TIMEOUT_MS });
-        let outcome = response.and_then(|response: DeleteRecordsResponse| {
-            let result = &response.topics[0].partitions[0];
-            Some(self.session.outcome(result.error_code)?.map(|()| result.low_watermark))
-        });
+        let outcome = delete_records(self.session, (partition.topic, partition.index), offset);
         self.session.trace(format_args!("{}: DeleteRecords below {offset}: {outcome:?}", partition.name()));
         partition.start_max = partition.start_max.max(if is_all { partition.end } else { offset });
         if let Some(Ok(start)) = outcome {
@@ -298,10 +293,7 @@ impl<'a> Workload<'a> {
         }
         let path = data_dir_path(self.random.below(disks as u64) as usize, disks);
         self.session.trace(format_args!("{}: moves to {path}", partition.name()));
-        let topic =
-            AlterReplicaLogDirTopic { name: partition.topic.to_owned(), partitions: vec![partition.index] };
-        let dirs = vec![AlterReplicaLogDir { path, topics: vec![topic] }];
-        self.session.call::<_, AlterReplicaLogDirsResponse>(2, AlterReplicaLogDirsRequest { dirs });
+        move_to_disk(self.session, (partition.topic, partition.index), path);
         if self.random.one_in(2) {
             self.wait(100);
         }
@@ -328,3 +320,23 @@ pub(super) const COMPACTION: [(&str, &str); 4] = [
     ("delete.retention.ms", "100"),
     ("min.cleanable.dirty.ratio", "0.01"),
 ];
+
+/// Returns the new log start offset.
+pub(super) fn delete_records(
+    session: &mut Session,
+    (topic, partition_index): (&str, i32),
+    offset: i64,
+) -> Option<Result<i64, ErrorCode>> {
+    let partitions = vec![DeleteRecordsPartition { partition_index, offset }];
+    let topics = vec![DeleteRecordsTopic { name: topic.to_owned(), partitions }];
+    let response: DeleteRecordsResponse =
+        session.call(2, DeleteRecordsRequest { topics, timeout_ms: TIMEOUT_MS })?;
+    let result = &response.topics[0].partitions[0];
+    Some(session.outcome(result.error_code)?.map(|()| result.low_watermark))
+}
+
+pub(super) fn move_to_disk(session: &mut Session, (topic, index): (&str, i32), path: String) {
+    let topic = AlterReplicaLogDirTopic { name: topic.to_owned(), partitions: vec![index] };
+    let dirs = vec![AlterReplicaLogDir { path, topics: vec![topic] }];
+    session.call::<_, AlterReplicaLogDirsResponse>(2, AlterReplicaLogDirsRequest { dirs });
+}
