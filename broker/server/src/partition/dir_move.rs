@@ -286,7 +286,7 @@ impl Partition {
 
     /// Takes the partition offline, because it is unclear which directory is authoritative. The next start
     /// resolves that.
-    pub(crate) fn take_offline(&self, error: &Error) {
+    pub(crate) fn take_offline(self: &Rc<Self>, error: &Error) {
         self.finish_opening(State::Offline(error.clone()), &Err(error.clone()));
     }
 
