@@ -10,6 +10,11 @@ use protocol::error_code::ErrorCode;
 pub use crate::compat::replication::*;
 use crate::metadata::Partition;
 
+#[doc(hidden)]
+pub mod history;
+#[doc(hidden)]
+pub mod timing;
+
 /// A leader's replication state for one partition in one leader epoch.
 #[derive(Clone, Debug)]
 pub struct Leadership {
@@ -37,8 +42,12 @@ struct Follower {
     /// When the follower was last fully caught up. All times are monotonic.
     caught_up_ms: i64,
     fetched_ms: i64,
-    /// The leader's end offset at the time of the last fetch, unless the follower has been away since.
+    /// The leader's end offset at the time of the last fetch, unless the follower has been away since. With
+    /// pipelining it stays while the records below it are on their way.
     leader_end: Option<i64>,
+    leader_end_ms: i64,
+    /// The offset up to which the follower had been sent records at its last fetch.
+    sent_offset: i64,
     /// Until when the high watermark waits for the follower although it is outside the ISR. Under continuous
     /// load it would otherwise always be one fetch short of joining.
     awaited_until_ms: i64,
@@ -164,6 +173,8 @@ impl Leadership {
                     caught_up_ms: if self.isr.contains(&id) { now_ms } else { NEVER },
                     fetched_ms: NEVER,
                     leader_end: None,
+                    leader_end_ms: NEVER,
+                    sent_offset: -1,
                     awaited_until_ms: NEVER,
                 });
             }
@@ -221,6 +232,20 @@ impl Leadership {
 
     /// Records a follower's fetch. Returns false if the broker is not a follower of this partition.
     pub fn fetched(&mut self, fetched: FollowerFetch, leader_end: i64, now_ms: i64) -> bool {
+        self.fetched_ahead(fetched, fetched.offset, leader_end, now_ms)
+    }
+
+    /// Like [`Self::fetched`], for a follower that has been sent the records below `sent_offset`. All that
+    /// is in flight counts as one fetch: under load, it would otherwise never count as caught up.
+    #[doc(hidden)]
+    pub fn fetched_ahead(
+        &mut self,
+        fetched: FollowerFetch,
+        sent_offset: i64,
+        leader_end: i64,
+        now_ms: i64,
+    ) -> bool {
+        assert!(fetched.offset <= sent_offset, "{fetched:?} is read from {sent_offset}");
         let Some(follower) = self.followers.iter_mut().find(|it| it.id == fetched.replica_id) else {
             return false;
         };
@@ -233,19 +258,23 @@ impl Leadership {
             follower.record_absence();
         }
         follower.start_offset = fetched.log_start_offset;
+        let is_in_flight = follower.leader_end.is_some_and(|end| fetched.offset < end && end <= sent_offset);
         if fetched.offset >= leader_end {
             follower.caught_up_ms = follower.caught_up_ms.max(now_ms);
             follower.awaited_until_ms = now_ms + JOIN_WAIT_MS_MIN;
         } else if follower.leader_end.is_some_and(|end| fetched.offset >= end) {
             // The follower has reached the leader's end offset as of its previous fetch.
-            follower.caught_up_ms = follower.caught_up_ms.max(follower.fetched_ms);
-            follower.awaited_until_ms = now_ms + JOIN_WAIT_MS_MIN.max(2 * (now_ms - follower.fetched_ms));
-        } else if fetched.offset != follower.end_offset {
+            follower.caught_up_ms = follower.caught_up_ms.max(follower.leader_end_ms);
+            follower.awaited_until_ms = now_ms + JOIN_WAIT_MS_MIN.max(2 * (now_ms - follower.leader_end_ms));
+        } else if sent_offset != follower.sent_offset && !is_in_flight {
             // One fetch was not enough. An unchanged offset may only be the same fetch, read again.
             follower.awaited_until_ms = NEVER;
         }
         (follower.broker_epoch, follower.end_offset) = (fetched.broker_epoch, fetched.offset);
-        (follower.fetched_ms, follower.leader_end) = (now_ms, Some(leader_end));
+        (follower.fetched_ms, follower.sent_offset) = (now_ms, sent_offset);
+        if !is_in_flight {
+            (follower.leader_end, follower.leader_end_ms) = (Some(leader_end), now_ms);
+        }
         true
     }
 
@@ -258,6 +287,7 @@ impl Leadership {
         if let Some(follower) = follower {
             follower.caught_up_ms = follower.caught_up_ms.max(fetched_ms);
             follower.fetched_ms = follower.fetched_ms.max(fetched_ms);
+            follower.leader_end_ms = follower.leader_end_ms.max(fetched_ms);
         }
     }
 
@@ -287,7 +317,7 @@ impl Leadership {
             return high_watermark;
         }
         // Invariant: every replica that may be elected has all records below a new high watermark.
-        debug_assert!(
+        assert!(
             self.isr
                 .iter()
                 .chain(self.proposed.iter().flatten())
@@ -344,13 +374,16 @@ impl Leadership {
     }
 
     fn propose(&mut self, isr: Vec<i32>) -> IsrProposal {
-        // Invariant: one proposal is in flight, and it keeps the leader in the ISR. The committed ISR and its
-        // epochs come from the controller, so nothing is asserted about them.
+        // Invariant: one proposal is in flight. It adds only followers that have reached this leader epoch,
+        // and none if the leader gives up. The committed ISR and its epochs come from the controller, so
+        // nothing is asserted about them.
         assert!(self.proposed.is_none(), "an ISR proposal is already in flight: {self:?}");
-        assert!(
-            isr.contains(&self.node_id) || !self.isr.contains(&self.node_id),
-            "the proposed ISR {isr:?} drops the leader: {self:?}"
-        );
+        let keeps_leader = isr.contains(&self.node_id) || !self.isr.contains(&self.node_id);
+        assert!(keeps_leader || isr.len() >= 2, "{isr:?} cannot replace the leader: {self:?}");
+        for id in isr.iter().filter(|id| !self.isr.contains(id)) {
+            let has_epoch = self.follower(*id).is_some_and(|it| it.end_offset >= self.epoch_start);
+            assert!(keeps_leader && has_epoch, "{id} must not join the ISR as in {isr:?}: {self:?}");
+        }
         let epoch = |id: i32| self.follower(id).map_or(-1, |follower| follower.broker_epoch);
         let proposal = IsrProposal {
             leader_epoch: self.leader_epoch,
@@ -373,6 +406,9 @@ impl Leadership {
                 self.partition_epoch = partition_epoch;
             }
             ProposalOutcome::Refused => {}
+            // Kafka: an ISR without the leader is an invalid request, and no metadata follows. Such a proposal
+            // adds no member, so it is safe to forget whatever became of it.
+            ProposalOutcome::Overtaken if proposal.isr.iter().all(|(id, _)| *id != self.node_id) => {}
             ProposalOutcome::Overtaken => return,
         }
         self.proposed = None;

@@ -19,6 +19,7 @@ use crate::metadata::ControllerClient;
 use crate::partition::Partition;
 use crate::partition::log_dir::ClusterHooks;
 use crate::partition::partitions::Partitions;
+use crate::partition::replica::timing::ReplicaTiming;
 use crate::tier::{Tier, await_current_image};
 
 mod assignments;
@@ -31,6 +32,7 @@ mod log_dir_moves;
 pub(crate) mod log_reports;
 mod new_replicas;
 pub(crate) mod readiness;
+mod release;
 mod repair;
 mod replica_counts;
 mod replica_fetcher;
@@ -60,6 +62,7 @@ pub(crate) struct Replication {
     replica_fetchers: ReplicaFetchers,
     assignments: DirectoryAssignments,
     moves: LogMoves,
+    timing: ReplicaTiming,
     new_replicas: NewReplicas,
 }
 
@@ -81,6 +84,7 @@ impl Replication {
             replica_fetchers: ReplicaFetchers::default(),
             assignments: DirectoryAssignments::default(),
             moves: LogMoves::default(),
+            timing: ReplicaTiming::new(context.clone()),
             new_replicas: NewReplicas::default(),
             context,
             partitions,
@@ -98,6 +102,7 @@ impl Replication {
 
     /// Updates the replicas that a record affects. Call after the record is applied to the image.
     pub(crate) fn on_metadata_record(self: &Rc<Self>, record: &MetadataRecord) {
+        self.update_timing_for_record(record);
         self.update_replica_for_record(record);
         self.new_replicas.on_record(self, record);
     }
@@ -117,6 +122,14 @@ impl ClusterHooks for Replication {
 
     fn propose_isr(&self, partition: Rc<Partition>, proposal: IsrProposal) {
         self.send_isr_proposal(partition, proposal);
+    }
+
+    fn replica_timing(&self) -> &ReplicaTiming {
+        &self.timing
+    }
+
+    fn start_judging_replicas(self: Rc<Self>) {
+        host().spawn(Class::Append, Box::pin(self.judge_replicas()));
     }
 
     fn repair(self: Rc<Self>, partition: Rc<Partition>) {

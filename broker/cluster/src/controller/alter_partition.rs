@@ -1,5 +1,5 @@
 //! AlterPartition: a leader changes its partition's ISR, or reports that it has recovered. This is also how
-//! a reassignment usually completes.
+//! a reassignment usually completes, and how a leader that is slower than its followers hands over.
 
 use protocol::error_code::ErrorCode;
 use protocol::messages::alter_partition_request::{self as request, BrokerState};
@@ -10,6 +10,7 @@ use super::Controller;
 use super::election::Elector;
 use super::proposal::{Election, PendingChanges, Proposal};
 use crate::machine::Decision;
+use crate::metadata::features::FAST_FAILOVER;
 use crate::metadata::topics::LeaderRecovery;
 use crate::metadata::{MetadataRecord, Partition, Topic};
 
@@ -56,6 +57,9 @@ impl Controller {
         let partition = pending.partition(topic, index).ok_or(unknown)?;
         check_epochs(sender, partition, wanted)?;
         let proposal = proposal(partition, wanted)?;
+        if !proposal.isr.contains(&sender) && !self.may_hand_over(elector, &proposal) {
+            return Err(ErrorCode::INVALID_REQUEST);
+        }
         if !members(wanted).all(|member| self.may_join_isr(&member)) {
             return Err(ErrorCode::INELIGIBLE_REPLICA);
         }
@@ -63,7 +67,7 @@ impl Controller {
             pending.push(topic, change);
         }
         let partition = pending.partition(topic, index).ok_or(unknown)?;
-        // The change was made, and completed a reassignment that removed the sender.
+        // The change was made, and the sender handed over or was removed by a completed reassignment.
         if partition.leader != sender {
             return Err(ErrorCode::NEW_LEADER_ELECTED);
         }
@@ -76,6 +80,15 @@ impl Controller {
             leader_recovery_state: partition.recovery.code(),
             partition_epoch: partition.partition_epoch,
         })
+    }
+
+    /// Whether the leader may leave the ISR, which Kafka never permits. Enough members must remain, and each
+    /// must be able to succeed it.
+    fn may_hand_over(&self, elector: &Elector<'_>, next: &Proposal<'_>) -> bool {
+        let leader = self.image.brokers.get(&next.partition.leader);
+        leader.is_some_and(|it| it.features.contains_key(FAST_FAILOVER.name))
+            && next.isr.len() >= elector.min_isr(next).max(2)
+            && next.isr.iter().all(|id| next.partition.isr.contains(id) && elector.may_lead(next, *id))
     }
 
     /// A broker that has registered again since it fetched may have lost what it fetched (KIP-903).
@@ -130,8 +143,5 @@ fn proposal<'a>(
         code if code == partition.recovery.code() && isr.len() == 1 => LeaderRecovery::Recovering,
         _ => return Err(ErrorCode::INVALID_REQUEST),
     };
-    if !isr.contains(&partition.leader) {
-        return Err(ErrorCode::INVALID_REQUEST);
-    }
     Ok(Proposal { isr, recovery, ..Proposal::new(partition, Election::AsConfigured) })
 }

@@ -3,9 +3,9 @@ use protocol::messages::PartitionRecord;
 
 use super::*;
 
-const LIMITS: Limits = Limits { isr_min: 2, lag_max_ms: 30_000 };
+pub(super) const LIMITS: Limits = Limits { isr_min: 2, lag_max_ms: 30_000 };
 
-fn partition(isr: &[i32], partition_epoch: i32) -> Partition {
+pub(super) fn partition(isr: &[i32], partition_epoch: i32) -> Partition {
     Partition::from_record(&PartitionRecord {
         replicas: vec![1, 2, 3],
         isr: isr.to_vec(),
@@ -17,11 +17,11 @@ fn partition(isr: &[i32], partition_epoch: i32) -> Partition {
     })
 }
 
-fn always_eligible(_: i32, _: i64) -> bool {
+pub(super) fn always_eligible(_: i32, _: i64) -> bool {
     true
 }
 
-fn fetch(leadership: &mut Leadership, replica_id: i32, offset: i64, leader_end: i64, now_ms: i64) {
+pub(super) fn fetch(leadership: &mut Leadership, replica_id: i32, offset: i64, leader_end: i64, now_ms: i64) {
     let fetched =
         FollowerFetch { replica_id, broker_epoch: 70 + i64::from(replica_id), offset, log_start_offset: 0 };
     assert!(leadership.fetched(fetched, leader_end, now_ms));

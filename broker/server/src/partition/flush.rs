@@ -23,6 +23,7 @@ impl Partition {
                 host().spawn(Class::Background, Box::pin(self.clone().resume_caching(log.clone())));
             }
             self.schedule_flush(log);
+            self.time_replicas(log);
             return self.notify_offsets();
         };
         if !cache.defers_flush() {
@@ -44,15 +45,11 @@ impl Partition {
         has_records
     }
 
-    /// Passes the topic's setting and the ISR on to the log's write cache.
+    /// Passes the topic's setting on to the log's write cache.
     pub(super) fn update_write_cache(self: &Rc<Self>, log: &Rc<Log>) {
         let cache = log.write_cache();
         if self.settings.borrow().write_cache.is_none() {
             cache.disable();
-        }
-        // A crashed replica returns to the ISR by catching up, or as the leader of a new epoch.
-        if self.is_isr_member() {
-            cache.forget_loss();
         }
         if cache.is_marker_stale() {
             self.maintain(log);
@@ -91,7 +88,7 @@ impl Partition {
         self.is_sole_replica() || self.follower.is_in_isr()
     }
 
-    fn schedule_flush(self: &Rc<Self>, log: &Rc<Log>) {
+    pub(super) fn schedule_flush(self: &Rc<Self>, log: &Rc<Log>) {
         self.log_dir.borrow().commit_logs.group_commit().schedule(log, self.clone());
     }
 

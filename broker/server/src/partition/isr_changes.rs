@@ -1,12 +1,20 @@
 //! Logs and counts each ISR change of a partition that this broker leads.
 
+use cluster::health::Cause;
 use reactor::host;
 
 use super::Partition;
 
 impl Partition {
-    /// `proposed` is the ISR that this leader had proposed to the controller, if any.
-    pub(super) fn report_isr_change(&self, before: &[i32], isr: &[i32], proposed: Option<&[i32]>) {
+    /// `proposed` is the ISR that this leader had proposed to the controller, if any, and `cause` is set if it
+    /// did so early.
+    pub(super) fn report_isr_change(
+        &self,
+        before: &[i32],
+        isr: &[i32],
+        proposed: Option<&[i32]>,
+        cause: Option<Cause>,
+    ) {
         let (removed, added) = (difference(before, isr), difference(isr, before));
         let (partition, metrics) = (&self.dir, self.log_dir().metrics.clone());
         let metrics = &metrics.replication;
@@ -22,10 +30,27 @@ impl Partition {
         metrics.isr_shrinks.add(1);
         let Some(suppressed) = metrics.isr_lines.admit(host().now_ns()) else { return };
         if proposed.is_some_and(|proposed| removed.iter().all(|id| !proposed.contains(id))) {
-            tracing::warn!(%partition, ?removed, ?isr, suppressed, "ISR shrank: the replica has not caught up within replica.lag.time.max.ms; see the log of its broker");
+            let reason = cause.map_or("has not caught up within replica.lag.time.max.ms", describe);
+            tracing::warn!(%partition, ?removed, ?isr, suppressed, "ISR shrank: the replica {reason}; see the log of its broker");
         } else {
-            tracing::info!(%partition, ?removed, ?isr, suppressed, "ISR shrank: the controller removed the replica, which is offline or was reassigned");
+            tracing::info!(%partition, ?removed, ?isr, suppressed, "ISR shrank: the controller removed the replica, which is offline, is unhealthy or was reassigned");
         }
+    }
+
+    pub(super) fn report_handover(&self, cause: Cause) {
+        let (partition, log_dir, reason) = (&self.dir, self.log_dir(), describe(cause));
+        if let Some(suppressed) = log_dir.metrics.replication.isr_lines.admit(host().now_ns()) {
+            let directory = log_dir.location.path.display();
+            tracing::warn!(%partition, %directory, suppressed, "asking the controller for another leader: this replica {reason}; check its disk");
+        }
+    }
+}
+
+fn describe(cause: Cause) -> &'static str {
+    if cause == Cause::SlowReplica {
+        "is much slower than the others"
+    } else {
+        "has stalled while the others have not"
     }
 }
 

@@ -18,6 +18,7 @@ use tokio::sync::Semaphore;
 
 use super::Partition;
 use super::remote::TierHooks;
+use super::replica::timing::ReplicaTiming;
 use super::validation::SchemaValidator;
 use crate::metrics::Metrics;
 use crate::placement::PartitionId;
@@ -53,6 +54,11 @@ pub(crate) trait ClusterHooks {
 
     /// Proposes a new ISR to the controller, and passes the result to the partition.
     fn propose_isr(&self, partition: Rc<Partition>, proposal: IsrProposal);
+
+    fn replica_timing(&self) -> &ReplicaTiming;
+
+    /// Starts the ticks of [`ReplicaTiming`].
+    fn start_judging_replicas(self: Rc<Self>);
 
     /// Discards a corrupt log and replicates it again, once another broker can supply the records.
     fn repair(self: Rc<Self>, partition: Rc<Partition>);

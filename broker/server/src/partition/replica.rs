@@ -17,7 +17,10 @@ use crate::context::CurrentImage;
 
 mod followers;
 pub(super) mod snapshot;
+pub(crate) mod timing;
 mod waits;
+
+use timing::PartitionTiming;
 
 /// The state of a partition that has, or may get, other replicas.
 pub(crate) struct ReplicationState {
@@ -31,6 +34,7 @@ pub(crate) struct ReplicationState {
     lag_max_ms: i64,
     /// See [`Partition::check_abandoned`].
     is_abandoned: Cell<bool>,
+    timing: PartitionTiming,
 }
 
 #[derive(Clone)]
@@ -88,6 +92,7 @@ impl Partition {
     ) {
         let (is_leader, was_leader) = (metadata.leader == node_id, self.is_leader());
         let is_new_epoch = self.leader_epoch.set(metadata.leader_epoch, is_leader && was_leader);
+        self.settle_lost_cache_for(metadata, node_id);
         self.follower.apply_metadata(metadata, node_id);
         let replica = self.replica.borrow().clone();
         let proposed = replica.as_ref().and_then(|replica| replica.proposed_isr());
@@ -142,7 +147,7 @@ impl Partition {
         };
         let before = replica.isr.replace(isr);
         if self.is_leader() {
-            self.report_isr_change(&before, &replica.isr.borrow(), proposed);
+            self.report_isr_change(&before, &replica.isr.borrow(), proposed, replica.timing.cause());
         }
     }
 
@@ -164,6 +169,7 @@ impl Partition {
             image: image.clone(),
             lag_max_ms,
             is_abandoned: Cell::new(false),
+            timing: PartitionTiming::default(),
         }));
     }
 
@@ -336,7 +342,11 @@ impl Partition {
             Role::Leader(Some(leadership)) => {
                 let (limits, now_ms) = (self.limits_of(&replica), now_ms());
                 let may_join = replica.may_join();
-                let is_awaited = |id, epoch| may_join(id, epoch) && !self.is_suspended_on(&replica, id);
+                let is_awaited = |id, epoch| {
+                    may_join(id, epoch)
+                        && !self.is_suspended_on(&replica, id)
+                        && !self.is_held_out(&replica, leadership, id)
+                };
                 leadership.high_watermark(before, end, limits, now_ms, is_awaited)
             }
             Role::Leader(None) => before,
@@ -355,6 +365,7 @@ impl Partition {
             replica.waiters.advance(now);
             self.advance_timed_appends(&log, Some(now));
         }
+        self.time_replicas(&log);
         self.advance_log_start(&log);
         self.notify_offsets();
     }

@@ -1,13 +1,18 @@
 //! Proposes ISR changes for the partitions that this broker leads.
 
 use std::rc::Rc;
+use std::time::Duration;
 
+use cluster::metadata::MetadataRecord;
 use cluster::replication::IsrProposal;
-use reactor::host;
+use cluster::replication::history::TICK_US;
+use reactor::{budget, host};
 use storage::disk::Class;
 
 use super::Replication;
 use crate::partition::Partition;
+use crate::placement::PartitionId;
+use crate::workload::ENTRIES_PER_CHECK;
 
 impl Replication {
     /// Sends an ISR change to the controller and passes the outcome to the partition.
@@ -23,9 +28,47 @@ impl Replication {
         host().spawn(Class::Append, Box::pin(concluding));
     }
 
+    /// Proposes to remove replicas that hold writes up, for as long as any partition awaits a replica.
+    pub(super) async fn judge_replicas(self: Rc<Self>) {
+        while !self.context.is_closing() {
+            host().sleep(Duration::from_micros(TICK_US.unsigned_abs())).await;
+            let Some((now_us, awaited)) = self.timing.tick() else { return };
+            for ids in awaited.chunks(ENTRIES_PER_CHECK) {
+                budget::yield_if_spent().await;
+                for partition in ids.iter().filter_map(|id| self.partitions.existing(*id)) {
+                    if let Some(proposal) = partition.judge_replicas(&self.timing, now_us) {
+                        self.send_isr_proposal(partition, proposal);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Call before the record's partition is updated.
+    pub(super) fn update_timing_for_record(&self, record: &MetadataRecord) {
+        match record {
+            _ if !self.is_started.get() => {}
+            MetadataRecord::Partition(_) | MetadataRecord::RemoveTopic(_) => self.timing.allow_for_setup(),
+            MetadataRecord::PartitionChange(it) if it.replicas.is_some() => self.timing.allow_for_setup(),
+            MetadataRecord::PartitionChange(it) if it.leader >= 0 => {
+                self.timing.allow_for_setup();
+                // A leader whose disk is full or has failed leaves by a change of its directory.
+                if it.leader == self.context.config.node_id
+                    && let (Some(isr), None) = (&it.isr, &it.directories)
+                    && let Some(partition) =
+                        self.partitions.existing(PartitionId { topic: it.topic_id, index: it.partition_id })
+                {
+                    partition.suspect_former_leader(&self.timing, isr);
+                }
+            }
+            _ => {}
+        }
+    }
+
     /// Proposes to remove followers from the ISR that have lagged for too long. Idle partitions are
     /// skipped, because a core may have tens of thousands.
     pub(crate) async fn shrink_isrs(&self) {
+        self.timing.refresh();
         let mut awaiting_repair = 0;
         let mut check = |partition: &Rc<Partition>| {
             awaiting_repair += usize::from(partition.history.is_awaiting_repair());

@@ -1,7 +1,7 @@
 //! A controller that takes commands as lines of text.
 //!
 //! ```text
-//! broker ID [rack=R] [fenced] [epoch=E] [cluster=C] [live] [dir=N,N..] [without=FEATURE]
+//! broker ID [rack=R] [fenced] [epoch=E] [cluster=C] [live] [dir=N,N..] [without=FEATURE] [fast-failover]
 //! unfence ID [new-epochs]      offline ID DIR[,DIR]      unregister[-controller] NODE      ids BROKER EPOCH
 //! create[?] TOPIC | TOPIC ...
 //!     TOPIC: NAME [p=N] [r=N] [a=0:1,2;1:2] [SETTING=VALUE ...]; `_` stands for a space, `~` for null
@@ -31,7 +31,9 @@ use cluster::controller::{
     UnfenceBroker,
 };
 use cluster::metadata::configs::DescribedSynonym;
-use cluster::metadata::features::{FEATURES, METADATA_VERSION, SCHEMA_VALIDATION, level_record, supported};
+use cluster::metadata::features::{
+    FAST_FAILOVER, FEATURES, METADATA_VERSION, SCHEMA_VALIDATION, level_record, supported,
+};
 use cluster::metadata::topics::{NO_LEADER_CHANGE, directory};
 use cluster::metadata::{MetadataRecord, Overrides, ResourceKind, Source, bootstrap};
 use cluster::quota::Mutations;
@@ -224,6 +226,7 @@ impl ClusterUnderTest {
             max_supported_version: it.max,
         };
         let features = supported().chain(words.contains(&"validates").then_some(&SCHEMA_VALIDATION));
+        let features = features.chain(words.contains(&"fast-failover").then_some(&FAST_FAILOVER));
         let request = BrokerRegistrationRequest {
             broker_id,
             cluster_id: option("cluster").unwrap_or(CLUSTER).to_owned(),

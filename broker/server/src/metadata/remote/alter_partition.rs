@@ -66,7 +66,7 @@ impl IsrProposals {
     }
 
     fn report_rejections(&self, context: &CoreContext, response: &AlterPartitionResponse) {
-        // NEW_LEADER_ELECTED means that the change was applied, and completed a reassignment.
+        // NEW_LEADER_ELECTED means that the change was applied, and ended this leadership.
         let applied = [ErrorCode::NONE.0, ErrorCode::NEW_LEADER_ELECTED.0];
         for topic in &response.topics {
             for rejected in topic.partitions.iter().filter(|it| !applied.contains(&it.error_code)) {

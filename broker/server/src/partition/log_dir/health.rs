@@ -140,6 +140,11 @@ impl DiskHealth {
         stalls
     }
 
+    /// Whether an operation of this core had stalled at the last tick.
+    pub(crate) fn stalls(&self) -> bool {
+        self.stalled_bytes.get().is_some()
+    }
+
     /// Whether to take produced records. Retries would pile up in memory while the disk writes nothing.
     pub(crate) fn admit(&self, bytes: usize) -> bool {
         let before = self.stalled_bytes.get();

@@ -15,6 +15,7 @@ impl Partition {
         &self,
         log: &Log,
         fetched: FollowerFetch,
+        sent_offset: i64,
     ) -> Result<Option<IsrProposal>, ErrorCode> {
         let Some(replica) = self.replica.borrow().clone() else {
             return Err(ErrorCode::UNKNOWN_LEADER_EPOCH);
@@ -30,7 +31,7 @@ impl Partition {
                 return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
             };
             // Kafka: a broker that is not a replica gets UNKNOWN_LEADER_EPOCH.
-            if !leadership.fetched(fetched, log.acknowledged_offset(), now_ms()) {
+            if !leadership.fetched_ahead(fetched, sent_offset, log.acknowledged_offset(), now_ms()) {
                 return Err(ErrorCode::UNKNOWN_LEADER_EPOCH);
             }
             // A follower whose disk is full joins only if it has nothing left to write.
@@ -38,8 +39,9 @@ impl Partition {
             // A follower that missed a DeleteRecords must not join: as leader it would serve the deleted
             // records.
             let has_start = !(0..log.saved_start_offset()).contains(&fetched.log_start_offset);
+            let is_welcome = has_start && !self.is_held_out(&replica, leadership, fetched.replica_id);
             let may_join = |id, epoch| {
-                has_start && may_join(id, epoch) && (has_all || !self.is_suspended_on(&replica, id))
+                is_welcome && may_join(id, epoch) && (has_all || !self.is_suspended_on(&replica, id))
             };
             leadership.expand(fetched.replica_id, replica.high_watermark.get(), may_join)
         };
@@ -86,7 +88,9 @@ impl Partition {
         self.notify_offsets();
         let mut role = replica.role.borrow_mut();
         let Role::Leader(Some(leadership)) = &mut *role else { return None };
-        leadership.shrink(log.acknowledged_offset(), self.limits_of(&replica), now_ms())
+        let proposal = leadership.shrink(log.acknowledged_offset(), self.limits_of(&replica), now_ms())?;
+        replica.timing.clear_cause();
+        Some(proposal)
     }
 
     /// Whether time alone changes nothing: no ISR member can start to lag, the high watermark waits for

@@ -5,11 +5,12 @@ use std::rc::Rc;
 
 use protocol::error_code::ErrorCode;
 
+use super::timing::PartitionTiming;
 use super::{ReplicationState, Role};
 use crate::context::CurrentImage;
 use crate::partition::Partition;
 
-/// Everything but the waits for the high watermark, which belong to tasks of the old core.
+/// Everything but the waits for the high watermark, which belong to tasks of the old core, and the timing.
 pub(in crate::partition) struct ReplicationSnapshot {
     role: Role,
     high_watermark: i64,
@@ -40,6 +41,7 @@ impl Partition {
             image: image.clone(),
             lag_max_ms: snapshot.lag_max_ms,
             is_abandoned: Cell::new(false),
+            timing: PartitionTiming::default(),
         }));
     }
 
