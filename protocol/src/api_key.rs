@@ -228,6 +228,7 @@ api_keys! {
     DescribeTiering = 32004, 0 - 0, Some(0), Broker;
     ReportLogs = 32005, 0 - 0, Some(0), Controller;
     DescribeSlowRequests = 32006, 0 - 0, Some(0), Broker;
+    PeerHealth = 32007, 0 - 0, Some(0), Both;
 }
 
 #[cfg(test)]

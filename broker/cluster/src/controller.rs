@@ -17,6 +17,7 @@ mod create_partitions;
 mod create_topics;
 mod delete_acls;
 mod delete_topics;
+mod demote_broker;
 mod dir_placement;
 mod elect_leaders;
 mod election;

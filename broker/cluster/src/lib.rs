@@ -28,6 +28,8 @@ pub mod controller;
 pub mod data_dirs;
 pub mod group_settings;
 pub mod groups;
+#[doc(hidden)]
+pub mod health;
 pub mod machine;
 pub mod metadata;
 pub mod quorum;

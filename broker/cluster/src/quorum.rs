@@ -158,10 +158,22 @@ impl Quorum {
         self.poll();
         self.publish_state();
         self.effects.extend(self.write.as_ref().map(Write::effect));
-        // Invariant: the log holds all that is committed, and nothing from a future epoch.
-        assert!((self.log.start_offset()..=self.log.end_offset()).contains(&self.high_watermark));
-        assert!(self.log.last_epoch() <= self.election.epoch);
+        self.assert_invariants();
         std::mem::take(&mut self.effects)
+    }
+
+    /// Gives up on the leader of `epoch` before any timeout. If that is this node, it resigns. A follower asks
+    /// for pre-votes, which the voters that still hear from the leader reject. Call it between steps, and
+    /// give [`Input::Tick`] next.
+    #[doc(hidden)]
+    pub fn give_up_leader(&mut self, now: Now, epoch: i32) {
+        assert!(self.write.is_none(), "the result of a write is the next input");
+        self.now = now;
+        match self.state {
+            _ if epoch != self.election.epoch || self.is_sole_voter() => {}
+            State::Leader(_) => self.resign(),
+            _ => self.lose_leader(self.rank() * settings::STAGGER_MS),
+        }
     }
 
     /// When to give [`Input::Tick`], in monotonic time. Any step can change it. An idle sole voter has none.
@@ -242,6 +254,25 @@ impl Quorum {
     /// Whether, after [`Input::Shutdown`], no election needs this node any longer.
     pub fn has_handed_over(&self) -> bool {
         !self.awaits_successor || matches!(self.state, State::Follower(_))
+    }
+
+    fn assert_invariants(&self) {
+        // Invariant: the log holds all that is committed, and nothing from a future epoch.
+        assert!((self.log.start_offset()..=self.log.end_offset()).contains(&self.high_watermark));
+        assert!(self.log.last_epoch() <= self.election.epoch);
+        // Invariant: the role agrees with the durable election.
+        let Election { epoch, leader_id, voted } = self.persisted;
+        let is_elected = leader_id == Some(self.local.voter_id);
+        match &self.state {
+            State::Leader(leader) => {
+                assert!(is_elected && !self.is_incomplete());
+                assert_eq!(leader.first_batch_end.is_some(), self.log.last_epoch() == epoch);
+            }
+            State::Resigned(_) => assert!(is_elected),
+            State::Follower(_) => assert!(leader_id.is_some() && !is_elected),
+            State::Candidate(_) => assert_eq!((leader_id, voted), (None, Some(self.settings.local))),
+            State::Starting | State::Unattached { .. } | State::Prospective(_) => {}
+        }
     }
 
     fn handle(&mut self, input: Input) {
@@ -392,7 +423,13 @@ impl Quorum {
 
     fn publish_state(&mut self) {
         if self.persisted != self.election {
-            self.persisted = self.election;
+            let (before, after) = (std::mem::replace(&mut self.persisted, self.election), self.election);
+            // Invariant: epochs only grow, and each has one leader and one vote (rule 1).
+            assert!(before.epoch <= after.epoch);
+            if before.epoch == after.epoch {
+                assert!(before.leader_id.is_none_or(|id| after.leader_id == Some(id)));
+                assert!(before.voted.zip(after.voted).is_none_or(|(first, second)| first.names(second)));
+            }
             let kraft_version = self.kraft_version();
             self.effects.push(Effect::PersistElection { election: self.election, kraft_version });
         }

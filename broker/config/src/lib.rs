@@ -15,6 +15,7 @@ pub mod definition;
 pub mod describe;
 pub mod disclosure;
 mod dynamic;
+mod failover;
 mod file;
 mod gateways;
 pub mod groups;
@@ -66,6 +67,7 @@ use settings::own_settings;
 pub use settings::{broker_settings, keys};
 
 pub use dynamic::{DynamicSettings, LogCleaner};
+pub use failover::Failover;
 pub use gateways::{Gateway, GatewayKind, GatewayLimits};
 pub use keys::PlainSettings;
 use keys::*;
@@ -98,6 +100,7 @@ pub struct Config {
     pub other_controllers: roles::OtherControllers,
     pub quorum: quorum::QuorumConfig,
     pub replication: replication::Replication,
+    pub failover: Failover,
     pub quotas: quotas::Windows,
     pub http: Option<HttpListener>,
     pub gateways: Vec<Gateway>,
@@ -346,6 +349,7 @@ fn build(layers: Layers, parts: Parts, sources: &Sources<'_>) -> Config {
         other_controllers: roles::other_controllers(&values, sources.host_name),
         quorum: quorum::read(&values, &mut Vec::new()),
         replication: replication::Replication::of(&values),
+        failover: Failover::of(&values),
         quotas: quotas::Windows::of(&values),
         http: parts.http,
         gateways: parts.gateways,

@@ -55,6 +55,25 @@ fn empty_file_yields_kafkas_defaults_for_a_single_node() {
 }
 
 #[test]
+fn a_timeout_that_is_set_turns_off_its_part_of_fast_failover() {
+    for (setting, expected) in [
+        ("replica_latency_tolerance_ms=50", [true; 4]),
+        ("fast_failover=false", [false; 4]),
+        ("replica.lag.time.max.ms=30000", [false, true, true, true]),
+        ("broker.session.timeout.ms=9000", [true, false, true, true]),
+        ("controller.quorum.fetch.timeout.ms=2000", [true, true, false, true]),
+        ("disk_timeout_ms=30000", [true, true, true, false]),
+    ] {
+        let it = load_all("", &[], &set(&[setting])).unwrap().failover;
+        assert_eq!(
+            [it.removes_replicas, it.judges_nodes, it.elects_early, it.leaves_stalled_disk],
+            expected,
+            "{setting}"
+        );
+    }
+}
+
+#[test]
 fn shell_syntax_in_a_directory_name_causes_a_warning() {
     for (dir, warnings) in [("~/data", 1), ("$HOME/data", 1), ("/data # mine", 1), ("/data/~a", 0)] {
         let flags = CommandLine { data_dir: Some(dir.into()), ..CommandLine::default() };

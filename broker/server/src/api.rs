@@ -86,6 +86,7 @@ mod offset_commit;
 mod offset_delete;
 mod offset_fetch;
 mod offset_for_leader_epoch;
+mod peer_health;
 mod produce;
 mod push_telemetry;
 mod read_share_group_state;
@@ -318,6 +319,7 @@ const BROKER_APIS: &[Api] = &[
         handle: |s, c, r| decoded(s, c, r, move_partition_to_core::handle),
     },
     Api { key: ApiKey::SchemaRegistry, handle: |s, c, r| decoded(s, c, r, schema_registry::handle) },
+    Api { key: ApiKey::PeerHealth, handle: |s, c, r| decoded(s, c, r, peer_health::handle) },
 ];
 
 /// The APIs of a controller listener. It also serves those of [`BROKER_APIS`] that Kafka's controllers serve.
@@ -344,6 +346,7 @@ const CONTROLLER_APIS: &[Api] = &[
         handle: |s, c, r| decoded(s, c, r, assign_replicas_to_dirs::handle),
     },
     Api { key: ApiKey::ReportLogs, handle: |s, c, r| decoded(s, c, r, report_logs::handle) },
+    Api { key: ApiKey::PeerHealth, handle: |s, c, r| decoded(s, c, r, peer_health::handle) },
     Api { key: ApiKey::Envelope, handle: |s, c, r| decoded(s, c, r, envelope::handle) },
 ];
 
@@ -508,6 +511,7 @@ mod tests {
                 ApiKey::ReportLogs,
                 "Lets the controller [compare the replicas](../concepts/replication.md#elections-after-a-crash)",
             ),
+            (ApiKey::PeerHealth, "Lets nodes [check each other](../operate/controllers.md#failover), outside all quotas"),
         ] {
             let (min, max) = key.versions();
             text.push_str(&format!("| {} | {} | {min}-{max} | {purpose} |\n", key.name(), key as i16));

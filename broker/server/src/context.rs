@@ -19,11 +19,15 @@ use crate::placement::Placement;
 use crate::promise::{Promise, promise};
 
 pub(crate) mod core_nodes;
+pub(crate) mod health;
 mod lookups;
 pub(crate) mod metadata_cache;
 mod pins;
+pub(crate) mod successors;
 
+use health::Health;
 use metadata_cache::MetadataResponseCache;
+use successors::CurrentSuccessors;
 
 /// A core's handle to the latest metadata image.
 pub(crate) type CurrentImage = Rc<RefCell<Arc<Image>>>;
@@ -37,6 +41,7 @@ pub(crate) struct CoreContext {
     pub(crate) live: Cell<DynamicSettings>,
     /// The metadata image, which all cores share. `shard/publisher.rs` replaces it.
     pub(crate) image: CurrentImage,
+    pub(crate) successors: Rc<CurrentSuccessors>,
     pub(crate) metadata_cache: MetadataResponseCache,
     /// Held while a large response is built.
     pub(crate) large_response_lock: Mutex<()>,
@@ -45,6 +50,7 @@ pub(crate) struct CoreContext {
     /// The level of the `kraft.version` feature; 0 with a static quorum.
     pub(crate) kraft_version: Cell<i16>,
     is_single_node: Cell<bool>,
+    pub(crate) health: Rc<Health>,
     pub(crate) metrics: Rc<Metrics>,
     pub(crate) recorder: FlightRecorder,
     pub(crate) placement: Rc<Placement>,
@@ -72,11 +78,13 @@ impl CoreContext {
             cores,
             live: Cell::new(config.dynamic),
             image: Rc::new(RefCell::new(Arc::new(Image::new(cluster_id)))),
+            successors: Rc::default(),
             metadata_cache: MetadataResponseCache::default(),
             large_response_lock: Mutex::default(),
             metadata_lock: Mutex::default(),
             kraft_version: Cell::new(0),
             is_single_node: Cell::new(config.may_be_single_node()),
+            health: Rc::new(Health::new(config.node_id)),
             mailbox: Rc::new(Mailbox::new(core, cores, metrics.clone(), placement.clone())),
             memory: Memory::new(&config.memory, (core, cores), cache, config.tail_cache_bytes(core)),
             placement,

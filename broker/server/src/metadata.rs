@@ -6,6 +6,7 @@
 //! - [`ControllerClient`] sends commands from any core to the active controller, local or remote.
 //! - [`BrokerLifecycle`] registers a cluster member and sends its heartbeats.
 //! - [`start_controller`] starts the controller's side of that, and its periodic duties.
+//! - [`HealthChecker`] finds a sick node long before its session expires.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -24,6 +25,7 @@ pub(crate) mod command;
 pub(crate) mod cost;
 mod duties;
 pub(crate) mod feed;
+mod health;
 mod last_committed;
 mod lifecycle;
 mod local;
@@ -45,6 +47,7 @@ pub(crate) use self::client::ControllerClient;
 pub(crate) use cluster::quorum::Status as QuorumStatus;
 pub(crate) use duties::start_controller;
 pub(crate) use feed::MetadataFeed;
+pub(crate) use health::{HealthChecker, Succession};
 pub(crate) use lifecycle::BrokerLifecycle;
 pub(crate) use node::Node;
 pub use quorum_state::{Epochs, RECOVERY_EPOCH_GAP_MIN, recovered_quorum_state};

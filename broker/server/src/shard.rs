@@ -23,7 +23,7 @@ use crate::mailbox;
 use crate::maintenance::Maintenance;
 use crate::maintenance::catalogues::ClosedLogs;
 use crate::memory::MemoryArbiter;
-use crate::metadata::ControllerClient;
+use crate::metadata::{ControllerClient, HealthChecker, Succession};
 use crate::partition::log_dir::LogDir;
 use crate::partition::partitions::Partitions;
 use crate::partition::validation::SchemaValidator;
@@ -80,7 +80,7 @@ impl Shard {
     ) -> Rc<Self> {
         let partitions = Rc::new(Partitions::new(context.clone(), log_dirs));
         let controller = Rc::new(ControllerClient::new(context.clone()));
-        let brokers = Rc::new(BrokerConnections::new(context.clone(), credentials));
+        let brokers = Rc::new(BrokerConnections::new(context.clone(), credentials.clone()));
         let auto_creation = Rc::new(AutoCreation::new(context.clone(), controller.clone()));
         let coordinators = Rc::new(Coordinators::new(
             context.clone(),
@@ -140,12 +140,12 @@ impl Shard {
             maintenance,
             replication,
         });
-        shard.register_components();
+        shard.register_components(credentials);
         shard
     }
 
     /// The most frequent recipients come first, because they are looked up in this order.
-    fn register_components(self: &Rc<Self>) {
+    fn register_components(self: &Rc<Self>, credentials: Credentials) {
         mailbox::register(&self.produce);
         mailbox::register(&self.fetch);
         mailbox::register(&self.context.mailbox);
@@ -162,6 +162,8 @@ impl Shard {
         mailbox::register(&self.auth);
         mailbox::register(&self.monitoring.telemetry);
         mailbox::register(&self.partitions);
+        mailbox::register(&self.context.health);
+        mailbox::register(&self.context.successors);
         self.tier.iter().for_each(Tier::register_components);
         self.schemas.register_components();
         self.share.register_components();
@@ -172,6 +174,11 @@ impl Shard {
         if self.context.core == 0 {
             mailbox::register(&Rc::new(MemoryArbiter::new(&self.context.config.memory, self.context.cores)));
             mailbox::register(&Rc::new(publisher::Publisher::new(self.context.clone())));
+            let succession = Succession::new(self.context.clone(), Replication::publish_successors);
+            mailbox::register(&succession);
+            let checker =
+                HealthChecker::new(self.context.clone(), self.controller.clone(), credentials, succession);
+            mailbox::register(&Rc::new(checker));
         }
     }
 

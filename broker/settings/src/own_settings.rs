@@ -77,8 +77,14 @@ table! {
         "Whether a single node opens its controller listener, through which other nodes join it. `auto` \
          opens it unless it would admit connections that no client listener admits.") => OPEN_CONTROLLER_LISTENER: String;
     node("fast_failover", Boolean, Text("true"), Any, Medium, Honoured,
-        "Whether a controller treats a node that refuses connections as down at once. If false, it waits \
-         for `broker.session.timeout.ms` or `controller.quorum.fetch.timeout.ms`, as Apache Kafka does.") => FAST_FAILOVER: bool;
+        "Whether a node that is dead, silent or much slower than its peers is left behind at once. If false, \
+         only the timeouts apply, as in Apache Kafka.") => FAST_FAILOVER: bool;
+    node("replica_latency_tolerance_ms", Int, Text("10"), AtLeast(0), Medium, Honoured,
+        "Added latency of another node that never counts as slowness. It also extends the time after which \
+         `fast_failover` treats a node as stalled.") => REPLICA_LATENCY_TOLERANCE_MS: u64;
+    node("pipelined_replication", Boolean, Text("true"), Any, Low, Honoured,
+        "Whether followers may have several fetches in flight. If false on the leader or the follower, each \
+         fetch waits for the previous one, as in Apache Kafka.") => PIPELINED_REPLICATION: bool, pipelined_replication;
     node("http_listen", String, Null, Any, Medium, Honoured,
         "Address of the HTTP metrics and health endpoints, as host:port; disabled if not set.") => HTTP_LISTEN: Option<String>;
     node("topic_metrics_max", Int, Text("1000"), AtLeast(0), Low, Honoured,

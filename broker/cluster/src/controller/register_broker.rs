@@ -14,7 +14,7 @@ use protocol::messages::register_broker_record::{BrokerEndpoint, BrokerFeature};
 use super::proposal::Proposal;
 use super::{ApiError, Controller, RECORDS_MAX, STRING_BYTES_MAX, reject};
 use crate::machine::Decision;
-use crate::metadata::features::{KRAFT_VERSION, LOG_REPORTS, METADATA_VERSION};
+use crate::metadata::features::{Feature, KRAFT_VERSION, LOG_REPORTS, METADATA_VERSION};
 use crate::metadata::topics::directory;
 use crate::metadata::{Broker, MetadataRecord, SecurityProtocol};
 
@@ -79,6 +79,16 @@ impl Controller {
         // Order: the registration is last, so that the broker repeats its request if only a prefix commits.
         decision.records.splice(0..0, removals);
         decision
+    }
+
+    /// Returns the record that adds features to a running broker's registration, and changes nothing else.
+    #[doc(hidden)]
+    pub fn add_broker_features(&self, broker_id: i32, features: &[Feature]) -> Option<MetadataRecord> {
+        let mut broker = self.image.brokers.get(&broker_id)?.clone();
+        broker.features.extend(features.iter().map(|it| (it.name.to_owned(), (it.min, it.max))));
+        let mut record = MetadataRecord::RegisterBroker(broker.to_record());
+        record.lower_to(self.image.metadata_version());
+        Some(record)
     }
 
     fn same_incarnation(&self, request: &BrokerRegistrationRequest) -> Option<&Broker> {

@@ -46,6 +46,14 @@ pub const SCHEMA_VALIDATION: Feature =
 /// Likewise for a broker that reports its logs after a crash, so that an election can compare them.
 pub const LOG_REPORTS: Feature = Feature { name: "millstream.log.reports", min: 0, max: 1, initial: 0 };
 
+/// Likewise for a broker with `fast_failover`, whose replicas may leave an ISR early.
+#[doc(hidden)]
+pub const FAST_FAILOVER: Feature = Feature { name: "millstream.fast.failover", min: 0, max: 1, initial: 0 };
+
+/// Likewise for a broker that checks its peers, and may be demoted or fenced before its session expires.
+#[doc(hidden)]
+pub const PEER_HEALTH: Feature = Feature { name: "millstream.peer.health", min: 0, max: 1, initial: 0 };
+
 /// All of Kafka's features with their supported ranges.
 pub fn supported() -> impl Iterator<Item = &'static Feature> {
     std::iter::once(&KRAFT_VERSION).chain(FEATURES)

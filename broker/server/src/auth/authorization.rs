@@ -36,7 +36,7 @@ impl Auth {
     }
 
     /// Whether the caller has authenticated, and has the permission that nodes need. This decides only about
-    /// priority and reserves, so it is not audited.
+    /// priority, reserves and health checks, so it is not audited.
     pub(crate) fn may_act_as_node(&self, caller: &Caller) -> bool {
         let permissions = self.permissions(caller, ApiKey::Fetch);
         caller.identity.borrow().authentication.is_established()

@@ -28,6 +28,9 @@ pub(crate) struct ActiveController {
     last_logged: RefCell<Option<Leader>>,
     epoch: Cell<i32>,
     changes: Notifier,
+    /// The epoch whose leader has stopped answering health checks.
+    silent_epoch: Cell<Option<i32>>,
+    silences: Notifier,
     pub(super) credentials: Credentials,
 }
 
@@ -47,6 +50,8 @@ impl ActiveController {
             last_logged: RefCell::default(),
             epoch: Cell::new(epoch),
             changes: Notifier::default(),
+            silent_epoch: Cell::new(None),
+            silences: Notifier::default(),
             credentials,
         })
     }
@@ -80,10 +85,21 @@ impl ActiveController {
         self.bootstrap[next_bootstrap].clone()
     }
 
-    /// The configured controllers other than the one at `address`; none if the leader is known.
-    pub(super) fn alternatives_to(&self, address: &Address) -> Vec<Address> {
-        let is_unknown = self.leader.borrow().is_none();
-        self.bootstrap.iter().filter(|it| is_unknown && *it != address).cloned().collect()
+    /// Waits until the leader is unknown or silent. Returns the configured controllers other than the one at
+    /// `address`.
+    pub(super) async fn alternatives_to(&self, address: &Address) -> Vec<Address> {
+        let is_in_doubt = || self.leader.borrow().is_none() || self.silent_epoch.get() == Some(self.epoch());
+        self.silences.until(|| is_in_doubt().then_some(())).await;
+        self.bootstrap.iter().filter(|it| *it != address).cloned().collect()
+    }
+
+    /// Returns whether that is a change.
+    pub(super) fn set_silent_epoch(&self, epoch: Option<i32>) -> bool {
+        let is_change = self.silent_epoch.replace(epoch) != epoch;
+        if is_change {
+            self.silences.notify_all();
+        }
+        is_change
     }
 
     /// Records the leader and epoch that a controller reported. Reports from older epochs are ignored.

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use cluster::controller::{RegisterBroker, Settings, UnfenceBroker};
 use cluster::metadata::control::{Quorum, Voter};
-use cluster::metadata::features::{FEATURES, KRAFT_VERSION, LOG_REPORTS, SCHEMA_VALIDATION};
+use cluster::metadata::features::{
+    self, FAST_FAILOVER, FEATURES, KRAFT_VERSION, LOG_REPORTS, PEER_HEALTH, SCHEMA_VALIDATION,
+};
 use cluster::metadata::{Endpoint, Image};
 use config::Config;
 use config::metadata_log::MetadataLog;
@@ -29,6 +31,8 @@ pub(crate) struct Node {
     /// static voters, or waits to be added to a quorum.
     pub(crate) is_founder: bool,
     rack: Option<String>,
+    /// The features that show in which parts of fast failover this broker takes part.
+    pub(crate) failover_features: Vec<features::Feature>,
     /// The id of the directory that holds the metadata log.
     pub(crate) metadata_dir: Uuid,
     /// The ids of the log directories that hold partitions.
@@ -48,6 +52,8 @@ impl Node {
             let bound = config.listeners.iter().zip(ports);
             bound.filter(|(listener, _)| listener.is_controller == is_controller).map(endpoint).collect()
         };
+        let failover =
+            [(config.quorum.fast_failover, FAST_FAILOVER), (config.failover.judges_nodes, PEER_HEALTH)];
         Self {
             cluster_id: cluster_id.to_owned(),
             settings: config.controller_settings(),
@@ -57,6 +63,7 @@ impl Node {
             controller_endpoints: endpoints(true),
             is_founder: false,
             rack: config.rack.clone(),
+            failover_features: failover.into_iter().filter_map(|(is_on, it)| is_on.then_some(it)).collect(),
             metadata_dir,
             directory_ids: Vec::new(),
         }
@@ -111,6 +118,7 @@ impl Node {
     ) -> BrokerRegistrationRequest {
         let RegisterBroker { mut request, .. } = self.registration(incarnation_id, -1);
         request.features.extend([&KRAFT_VERSION, &SCHEMA_VALIDATION, &LOG_REPORTS].map(supported_range));
+        request.features.extend(self.failover_features.iter().map(supported_range));
         request.log_dirs.sort_unstable();
         request.previous_broker_epoch = previous_epoch;
         request
@@ -123,7 +131,7 @@ impl Node {
     }
 }
 
-fn supported_range(feature: &cluster::metadata::features::Feature) -> Feature {
+fn supported_range(feature: &features::Feature) -> Feature {
     Feature {
         name: feature.name.to_owned(),
         min_supported_version: feature.min,

@@ -260,6 +260,16 @@ impl Voter {
         self.driver.request(listener, request).await
     }
 
+    /// See [`Quorum::give_up_leader`].
+    pub(super) fn give_up_leader(&self, epoch: i32) {
+        self.driver.give_up_leader(epoch);
+    }
+
+    /// For how long the quorum has been waiting for one disk operation. It handles no message meanwhile.
+    pub(super) fn stalled_for(&self) -> Duration {
+        self.driver.stalled_for()
+    }
+
     /// At shutdown: gives up the leadership, and waits a short time for a successor.
     pub(crate) async fn resign(&self) {
         self.driver.submit(Input::Shutdown);

@@ -120,7 +120,10 @@ impl Completed {
     fn record_slow(self, recorder: &FlightRecorder, caller: &Caller, departure: Departure, throttle_ns: u64) {
         let is_client =
             caller.controller.is_none() && caller.identity.borrow().authentication.is_established();
-        let Some(api) = ApiKey::from_i16(self.timing.api).filter(|_| is_client) else { return };
+        let Some(api) = ApiKey::from_i16(self.timing.api).filter(|it| is_client && *it != ApiKey::PeerHealth)
+        else {
+            return;
+        };
         let mut timeline = self.timeline(departure);
         timeline.extend(Stage::Throttle, departure.sent_ns + throttle_ns);
         let request = SlowRequest {

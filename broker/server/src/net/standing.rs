@@ -66,6 +66,9 @@ impl Standing {
     pub(super) fn after_request(self, shard: &Shard, caller: &Caller, api: i16) -> Self {
         match caller.controller {
             Some(_) => self.with_proof(shard.auth.may_act_as_node(caller)),
+            None if api == ApiKey::PeerHealth.as_i16() && self != Self::Client => {
+                self.with_proof(shard.auth.may_act_as_node(caller))
+            }
             None => self.after_broker_request(api, caller.fetch_state.is_follower()),
         }
     }

@@ -62,7 +62,8 @@ impl MeteredRequest {
         // On a controller listener, only the mutation quota applies. The rest is the nodes' own traffic.
         let is_mutation =
             matches!(head.key, ApiKey::CreateTopics | ApiKey::DeleteTopics | ApiKey::CreatePartitions);
-        if caller.controller.is_some() && !is_mutation {
+        let is_health_check = head.key == ApiKey::PeerHealth && shard.auth.may_act_as_node(caller);
+        if caller.controller.is_some() && !is_mutation || is_health_check {
             return None;
         }
         let client_id = match head.client_id {

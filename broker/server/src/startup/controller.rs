@@ -12,11 +12,11 @@ use storage::disk::{Class, LocalFuture};
 use super::{
     EXIT_FAILURE, Launch, Progress, Source, Startup, exit_on_failure, growth, logs, membership, placement,
 };
-use crate::ServerError;
 use crate::metadata::service::Role;
-use crate::metadata::{MetadataService, Node, ReplayedMetadata, Voter, start_controller};
+use crate::metadata::{HealthChecker, MetadataService, Node, ReplayedMetadata, Voter, start_controller};
 use crate::net::controller_listener;
 use crate::shard::{Shard, periodic, publisher};
+use crate::{ServerError, mailbox};
 
 /// How long a new controller waits for a leader before it logs what to check.
 const HINT_DELAY: Duration = Duration::from_secs(5);
@@ -55,6 +55,7 @@ pub(super) async fn start(
 pub(super) fn serve(shard: &Rc<Shard>, voter: &Rc<Voter>, node: &Node) {
     shard.controller.connect_voter(voter.clone());
     start_controller(&shard.controller, voter, node);
+    mailbox::local::<HealthChecker>().start(voter.feed());
     controller_listener::accept(shard, voter);
 }
 

@@ -4,7 +4,9 @@
 use std::future::ready;
 use std::rc::Rc;
 
+use cluster::machine::Decision;
 use cluster::metadata::Image;
+use cluster::metadata::features::{KRAFT_VERSION, SCHEMA_VALIDATION};
 use reactor::host;
 use storage::disk::{Class, LocalFuture};
 
@@ -38,8 +40,24 @@ pub(super) fn watch(shard: &Rc<Shard>, voter: Rc<Voter>, node: Node) {
             grow_if_due(&shard);
         }
         warn_if_founder(&node);
+        join_fast_failover(&voter, &node).await;
     };
     host().spawn(Class::Append, Box::pin(watching));
+}
+
+/// A single node's registration lists only Kafka's features, which implies the two that are added as well.
+async fn join_fast_failover(voter: &Rc<Voter>, node: &Node) {
+    if node.failover_features.is_empty() {
+        return;
+    }
+    let features = [&node.failover_features[..], &[KRAFT_VERSION, SCHEMA_VALIDATION]].concat();
+    let amending = voter.decide_with(|controller, _| {
+        let records = Vec::from_iter(controller.add_broker_features(node.settings.node_id, &features));
+        Decision { records, reply: () }
+    });
+    if let Err(error) = amending.await {
+        tracing::warn!(%error, "failed to update this broker's registration; it fails over slowly until a restart");
+    }
 }
 
 /// Warns of a configuration that is only safe while the node keeps its disk.

@@ -18,7 +18,6 @@ use storage::disk::LocalFuture;
 
 use super::strays::{self, Obsolete};
 use super::{Controller, History, Source, Startup, exit_on_failure, logs, placement};
-use crate::ServerError;
 use crate::context::CoreContext;
 use crate::maintenance::catalogues::LastShutdown;
 use crate::maintenance::unsynced;
@@ -26,11 +25,12 @@ use crate::metadata::feed::CatchUpError;
 use crate::metadata::observer::Observer;
 use crate::metadata::service::{self, Role};
 use crate::metadata::{
-    BrokerLifecycle, CommittedRecords, Epochs, MetadataFeed, MetadataService, removed_topics,
+    BrokerLifecycle, CommittedRecords, Epochs, HealthChecker, MetadataFeed, MetadataService, removed_topics,
 };
 use crate::replication::integrity;
 use crate::replication::log_reports::LogReporter;
 use crate::shard::{Shard, publisher};
+use crate::{ServerError, mailbox};
 
 const WAITING_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -53,6 +53,7 @@ pub(super) async fn observe(startup: &Startup<'_>) -> Result<Source, ServerError
         match try_catch_up(&shard.context, observer.feed(), 0).await {
             Ok(replayed) => {
                 exit_on_failure(observer.failed());
+                mailbox::local::<HealthChecker>().start(observer.feed());
                 return Ok(Source::Quorum(Role::Observer(observer), replayed));
             }
             Err(CatchUpError::Diverged(why)) if !std::mem::replace(&mut is_replaced, true) => {

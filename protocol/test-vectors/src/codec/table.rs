@@ -190,6 +190,8 @@ pub const MESSAGES: &[Codec] = &[
     codec::<OffsetForLeaderEpochResponse>(),
     codec::<PartitionChangeRecord>(),
     codec::<PartitionRecord>(),
+    codec::<PeerHealthRequest>(),
+    codec::<PeerHealthResponse>(),
     codec::<ProduceRequest>(),
     codec::<ProduceResponse>(),
     codec::<ProducerIdsRecord>(),

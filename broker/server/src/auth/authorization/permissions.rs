@@ -67,6 +67,7 @@ pub(crate) const REQUIRED_PERMISSIONS: &[(ApiKey, Operation, ResourceType)] = &[
     (ApiKey::WriteShareGroupState, ClusterAction, Cluster),
     (ApiKey::DeleteShareGroupState, ClusterAction, Cluster),
     (ApiKey::ReadShareGroupStateSummary, ClusterAction, Cluster),
+    (ApiKey::PeerHealth, ClusterAction, Cluster),
     (ApiKey::TxnOffsetCommit, Write, TransactionalId),
     (ApiKey::TxnOffsetCommit, Read, Group),
     (ApiKey::TxnOffsetCommit, Read, Topic),

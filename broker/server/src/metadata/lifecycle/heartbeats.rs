@@ -131,8 +131,8 @@ impl HeartbeatHealth {
             self.has_logged_fence.set(true);
             tracing::warn!(
                 suppressed,
-                "the controller has fenced this broker: it missed heartbeats for broker.session.timeout.ms, or could \
-                 not follow the metadata. Other brokers lead its partitions"
+                "the controller has fenced this broker: it missed heartbeats for broker.session.timeout.ms, did \
+                 not answer other nodes, or could not follow the metadata. Other brokers lead its partitions"
             );
         }
         true

@@ -1,4 +1,4 @@
-//! Finds a controller that responds while the leader is unknown.
+//! Finds a controller that responds while the leader is unknown or silent.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -21,11 +21,16 @@ pub(super) type Fetched = (Peer, Result<FetchResponse, PeerError>);
 /// Fetches from `first`, and also from `others` if it is slow. Waiting for unreachable controllers one at a
 /// time could outlast this broker's session on the new leader. Only an error of `first` ends the attempt;
 /// each of the others is first in a later attempt, and its error is reported then.
-pub(super) async fn fetch_from_any(request: &FetchRequest, first: Peer, others: Vec<Peer>) -> Fetched {
+pub(super) async fn fetch_from_any(
+    request: &FetchRequest,
+    first: Peer,
+    others: impl Future<Output = Vec<Peer>>,
+) -> Fetched {
     let mut first = pin!(fetch_from(request, first));
-    if others.is_empty() {
-        return first.await;
-    }
+    let others = match select(&mut first, pin!(others)).await {
+        Either::Left((fetched, _)) => return fetched,
+        Either::Right((others, _)) => others,
+    };
     if let Some(fetched) = with_timeout(HEAD_START, &mut first).await {
         return fetched;
     }

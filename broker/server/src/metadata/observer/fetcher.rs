@@ -218,8 +218,9 @@ impl Fetcher {
         let client_id = || format!("raft-client-{}", self.observer.node_id);
         let peer_at = |address| Peer::new(address, client_id(), &active.credentials);
         let address = active.fetch_address();
-        let others = active.alternatives_to(&address).into_iter().map(peer_at).collect();
-        let first = cached_peer.filter(|peer| *peer.address() == address).unwrap_or_else(|| peer_at(address));
+        let others = async { active.alternatives_to(&address).await.into_iter().map(peer_at).collect() };
+        let first =
+            cached_peer.filter(|peer| *peer.address() == address).unwrap_or_else(|| peer_at(address.clone()));
         fetch_from_any(request, first, others).await
     }
 

@@ -40,6 +40,10 @@ pub(super) struct QuorumDriver {
     changes: Rc<Notifier>,
     report: QuorumReport,
     inputs: RefCell<Vec<Input>>,
+    /// The epoch whose leader to give up on after these inputs.
+    abandoned_epoch: Cell<Option<i32>>,
+    /// When the effect that is being executed began.
+    busy_since_ns: Cell<Option<u64>>,
     /// Wakes the task.
     wakeups: Notifier,
     responses: Tokens<Response>,
@@ -81,6 +85,8 @@ impl QuorumDriver {
             changes,
             report: QuorumReport::default(),
             inputs: RefCell::new(vec![Input::Tick]),
+            abandoned_epoch: Cell::new(None),
+            busy_since_ns: Cell::new(None),
             wakeups: Notifier::default(),
             responses: Tokens::new(),
             proposals: Tokens::new(),
@@ -120,6 +126,15 @@ impl QuorumDriver {
             self.inputs.borrow_mut().push(input);
             self.wakeups.notify_all();
         }
+    }
+
+    pub(super) fn give_up_leader(&self, epoch: i32) {
+        self.abandoned_epoch.set(Some(epoch));
+        self.submit(Input::Tick);
+    }
+
+    pub(super) fn stalled_for(&self) -> Duration {
+        Duration::from_nanos(self.busy_since_ns.get().map_or(0, |since_ns| host().now_ns() - since_ns))
     }
 
     pub(super) async fn request(
@@ -190,6 +205,10 @@ impl QuorumDriver {
         for input in self.inputs.take() {
             self.step(input).await?;
         }
+        if let Some(epoch) = self.abandoned_epoch.take() {
+            self.quorum.borrow_mut().give_up_leader(now(), epoch);
+            self.step(Input::Tick).await?;
+        }
         // Order: a timeout counts only after the messages that arrived before it, but a steady stream of
         // messages does not postpone it.
         let deadline_ms = self.quorum().deadline_ms();
@@ -227,7 +246,9 @@ impl QuorumDriver {
             let effects = self.quorum.borrow_mut().step(now(), input);
             for effect in effects {
                 assert!(next.is_none(), "a write that has a result is the last effect of its step");
+                self.busy_since_ns.set(Some(host().now_ns()));
                 next = self.execute(effect).await?;
+                self.busy_since_ns.set(None);
             }
         }
         self.update_feed();

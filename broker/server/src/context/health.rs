@@ -1,0 +1,59 @@
+//! What a core knows about sick nodes and broken links.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use cluster::health::{Cause, Finding};
+
+pub(crate) struct Health {
+    node_id: i32,
+    verdicts: RefCell<Verdicts>,
+    /// The brokers that this core's leaders keep out of their ISRs.
+    excluded: RefCell<BTreeMap<i32, Cause>>,
+}
+
+/// What core 0 has learned from the active controller.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Verdicts {
+    pub(crate) controller_takes_part: bool,
+    pub(crate) findings: Vec<Finding>,
+}
+
+impl Health {
+    pub(super) fn new(node_id: i32) -> Self {
+        Self { node_id, verdicts: RefCell::default(), excluded: RefCell::default() }
+    }
+
+    /// Whether the controller has demoted or fenced the broker early, and its backoff has not ended.
+    pub(crate) fn is_sick(&self, broker_id: i32) -> bool {
+        self.verdicts.borrow().findings.iter().any(|it| it.node == broker_id && it.witness.is_none())
+    }
+
+    /// Whether the controller that answered last may demote or fence this broker early.
+    pub(crate) fn controller_takes_part(&self) -> bool {
+        self.verdicts.borrow().controller_takes_part
+    }
+
+    /// The controller's findings, which all cores have, and the exclusions of this core.
+    pub(crate) fn findings(&self) -> Vec<Finding> {
+        let (mut findings, witness) = (self.verdicts.borrow().findings.clone(), Some(self.node_id));
+        findings.extend(self.excluded.borrow().iter().map(|(&node, &cause)| Finding {
+            node,
+            witness,
+            cause,
+        }));
+        findings
+    }
+
+    /// Records why this core's leaders exclude a broker, or that they no longer do.
+    pub(crate) fn set_excluded(&self, broker_id: i32, cause: Option<Cause>) {
+        match cause {
+            Some(cause) => self.excluded.borrow_mut().insert(broker_id, cause),
+            None => self.excluded.borrow_mut().remove(&broker_id),
+        };
+    }
+
+    pub(crate) fn set_verdicts(&self, verdicts: Verdicts) {
+        self.verdicts.replace(verdicts);
+    }
+}
