@@ -9,6 +9,8 @@
 //! 12 flexible, diverging epochs; 13 topic ids (KIP-516); 15 replica state (KIP-903); 16 leader endpoints
 //! (KIP-951); 17 directory ids; 18 the follower's high watermark (KIP-1166).
 
+#[doc(hidden)]
+pub mod pipelining;
 mod request;
 mod response;
 mod response_view;

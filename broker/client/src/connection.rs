@@ -160,7 +160,11 @@ impl Connection {
     /// Whether the SASL session is about to expire. The driver then authenticates again or reconnects. This
     /// is false while requests are in flight, because their responses would arrive within the SASL exchange.
     pub fn needs_reauthentication(&self, now_ns: impl FnOnce() -> u64) -> bool {
-        self.in_flight == 0 && self.reauthenticate_at_ns.is_some_and(|at_ns| now_ns() >= at_ns)
+        self.in_flight == 0 && self.is_expiring(now_ns)
+    }
+
+    pub(crate) fn is_expiring(&self, now_ns: impl FnOnce() -> u64) -> bool {
+        self.reauthenticate_at_ns.is_some_and(|at_ns| now_ns() >= at_ns)
     }
 }
 

@@ -1,6 +1,7 @@
-//! Drives a [`Connection`] to another node on a core's reactor, with one request in flight at a time. As in
+//! Drives a [`Connection`] to another node on a core's reactor, usually with one request in flight. As in
 //! Kafka, each purpose has its own connection, so that a slow request does not block unrelated ones.
 
+use std::collections::VecDeque;
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::rc::Rc;
@@ -20,6 +21,7 @@ use security::tls::conn::Tls;
 use crate::connection::{Connection, Pending, ProtocolError, Received, Response, Step, api_of};
 
 mod client_key;
+mod pipeline;
 
 pub use crate::connection::api_versions_request;
 pub use client_key::ClientKey;
@@ -67,6 +69,20 @@ pub struct Peer {
 struct OpenConnection {
     socket: Rc<dyn Conn>,
     connection: Connection,
+    /// The requests of [`Peer::start`] that await their responses.
+    started: VecDeque<Pending>,
+}
+
+impl OpenConnection {
+    /// Cancel safe.
+    async fn read(&mut self, missing: usize) -> io::Result<()> {
+        let buffer = self.connection.read_buffer();
+        prepare_read(buffer, missing);
+        match self.socket.read(buffer).await? {
+            0 => Err(io::Error::other("the node has closed the connection")),
+            _ => Ok(()),
+        }
+    }
 }
 
 impl Drop for OpenConnection {
@@ -99,6 +115,11 @@ impl Peer {
         self.open.is_some()
     }
 
+    /// Whether the next request replaces the connection, because its SASL session is about to expire.
+    pub fn needs_reauthentication(&self) -> bool {
+        self.open.as_ref().is_some_and(|open| open.connection.needs_reauthentication(|| host().now_ns()))
+    }
+
     /// Sends a request in the highest version that both sides support, and waits for the response.
     pub async fn send<Q: Message, A: Message>(
         &mut self,
@@ -124,6 +145,7 @@ impl Peer {
         // Take the connection out until the response arrives, so that a cancelled request closes it instead
         // of leaving it half-used.
         let open = self.open.take();
+        assert!(open.as_ref().is_none_or(|it| it.started.is_empty()), "no other response is outstanding");
         let sending = async {
             // A connection whose SASL session is about to expire is replaced, not re-authenticated.
             let open = open.filter(|open| !open.connection.needs_reauthentication(|| host().now_ns()));
@@ -214,7 +236,7 @@ impl Peer {
         })?;
         let socket = self.wrap_in_tls(socket).await.map_err(unreachable)?;
         let connection = Connection::new(self.client_id.clone(), RESPONSE_BYTES_MAX);
-        let mut open = OpenConnection { socket, connection };
+        let mut open = OpenConnection { socket, connection, started: VecDeque::new() };
         let step = open.connection.negotiate();
         self.run_handshake(&mut open, step).await?;
         Ok(open)
@@ -260,13 +282,7 @@ impl Peer {
                 Received::Complete(response) => return Ok(response),
                 Received::Missing(bytes) => bytes,
             };
-            let buffer = open.connection.read_buffer();
-            prepare_read(buffer, missing);
-            match open.socket.read(buffer).await {
-                Ok(0) => return Err(self.unreachable("the node has closed the connection".to_owned())),
-                Ok(_) => {}
-                Err(error) => return Err(self.unreachable(error.to_string())),
-            }
+            open.read(missing).await.map_err(|error| self.unreachable(error.to_string()))?;
         }
     }
 

@@ -31,6 +31,7 @@ mod links;
 mod loads;
 mod messages;
 pub(crate) mod partitions;
+mod pipeline;
 mod read_pass;
 pub(crate) mod sessions;
 mod watch;

@@ -7,6 +7,7 @@ use std::sync::{Arc, mpsc};
 
 use cluster::controller::Controller;
 use cluster::data_dirs::{DataDir, MetadataLog, Owner};
+use cluster::health::Finding;
 use cluster::machine::Decision;
 use cluster::metadata::{Image, MetadataRecord};
 use config::roles::OtherControllers;
@@ -63,10 +64,12 @@ impl Broker {
         disks: &[MemoryDisk],
         random: &mut Random,
     ) -> Result<Self, String> {
-        let config = load_config(settings, cores, disks.len())?;
+        let mut config = load_config(settings, cores, disks.len())?;
+        // A single broker needs no credentials, so its tests give it none.
+        let keys = AllKeys::read(&mut config, &mut Vec::new()).unwrap_or_default();
         let dirs = prepare_disks(disks, &config, random)?;
         let is_tiered = config.tiering.is_some();
-        let (launch, reports) = Launch::new(Arc::new(config), dirs, AllKeys::default(), |_| {});
+        let (launch, reports) = Launch::new(Arc::new(config), dirs, keys, |_| {});
         Ok(Self { launch, is_tiered, reports })
     }
 
@@ -139,6 +142,11 @@ pub fn with_committed<T>(read: impl FnOnce(&Image) -> T) -> Option<T> {
 /// The epoch in which this node is the active controller, as far as it knows. Runs on core 0.
 pub fn active_epoch() -> Option<i32> {
     current_shard().controller.voter().ok()?.active_epoch()
+}
+
+/// The slow nodes and broken links that this core knows of. Runs on a core.
+pub fn findings() -> Vec<Finding> {
+    current_shard().context.health.findings()
 }
 
 /// Has the active controller commit records that no request would cause. `craft` gets the committed state and

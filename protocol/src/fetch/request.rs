@@ -1,5 +1,6 @@
 //! A zero-copy view of a Fetch request.
 
+use super::pipelining::{self, Pacing};
 use super::{
     DIRECTORY_IDS_FROM, FLEXIBLE_FROM, HIGH_WATERMARK_FROM, LEADER_EPOCH_FROM, LOG_START_OFFSET_FROM,
     RACKS_FROM, REPLICA_STATE_FROM, SESSIONS_FROM, TOPIC_IDS_FROM, VERSIONS,
@@ -38,6 +39,8 @@ pub struct FetchRequestView<'a> {
     /// The number of partitions in all topics; a partition listed twice counts twice.
     pub partition_count: usize,
     pub forgotten_partition_count: usize,
+    #[doc(hidden)]
+    pub pacing: Option<Pacing>,
     topics: FetchTopics<'a>,
     forgotten: ForgottenTopics<'a>,
 }
@@ -63,6 +66,7 @@ impl<'a> FetchRequestView<'a> {
             rack_id: &[],
             partition_count: 0,
             forgotten_partition_count: 0,
+            pacing: None,
             topics: FetchTopics { r: r.clone(), remaining: 0, layout },
             forgotten: ForgottenTopics { r: r.clone(), remaining: 0, layout },
         };
@@ -116,6 +120,8 @@ impl<'a> FetchRequestView<'a> {
                     self.replica_epoch = r.i64()?;
                     r.skip_tags()?;
                 }
+                // Another implementation may use the tag for something else.
+                (pipelining::TAG, bytes) => self.pacing = Pacing::read(r.take(bytes)?).ok(),
                 (_, bytes) => r.skip(bytes)?,
             }
         }

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use super::pipelining::PipelineStatus;
 use super::{
     FLEXIBLE_FROM, LOG_START_OFFSET_FROM, NODE_ENDPOINTS_FROM, RACKS_FROM, SESSIONS_FROM, TOPIC_IDS_FROM,
     VERSIONS,
@@ -223,16 +224,32 @@ impl FetchResponseWriter {
         node_endpoints: &[NodeEndpoint<'_>],
         out: &mut Vec<Bytes>,
     ) -> Result<(), EncodeError> {
-        assert!(
-            self.topics_left == 0 && self.partitions_left == 0,
-            "topics and partitions must match the declared counts"
-        );
-        let frame = self.frame.take().expect("begin must be called before finish");
         if self.version >= NODE_ENDPOINTS_FROM {
             write_node_endpoints(&mut self.w, node_endpoints)?;
         } else if self.is_flexible() {
             self.w.no_tags();
         }
+        self.finish_frame(out)
+    }
+
+    /// Like [`Self::finish`], for a follower that has asked for pipelining.
+    #[doc(hidden)]
+    pub fn finish_pipelined(
+        &mut self,
+        status: &PipelineStatus,
+        out: &mut Vec<Bytes>,
+    ) -> Result<(), EncodeError> {
+        assert!(self.is_flexible(), "only a flexible request can ask for pipelining");
+        status.write_tags(&mut self.w)?;
+        self.finish_frame(out)
+    }
+
+    fn finish_frame(&mut self, out: &mut Vec<Bytes>) -> Result<(), EncodeError> {
+        assert!(
+            self.topics_left == 0 && self.partitions_left == 0,
+            "topics and partitions must match the declared counts"
+        );
+        let frame = self.frame.take().expect("begin must be called before finish");
         end_frame(&mut self.w, frame, self.records_bytes)?;
         self.bytes_expected = self.w.len();
         let mut rest = std::mem::take(&mut self.w).into_bytes();

@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
+use super::pipelining::{self, PipelineStatus};
 use super::response::{AbortedTransaction, EpochEndOffset, SnapshotId};
 use super::{
     FLEXIBLE_FROM, LOG_START_OFFSET_FROM, NODE_ENDPOINTS_FROM, RACKS_FROM, SESSIONS_FROM, TOPIC_IDS_FROM,
@@ -35,6 +36,8 @@ pub struct FetchResponseView<'a> {
     pub records_bytes: usize,
     /// Endpoints of the current leaders of partitions that the responding broker does not lead.
     pub node_endpoints: Vec<NodeEndpoint>,
+    #[doc(hidden)]
+    pub pipeline: Option<PipelineStatus>,
     topics: FetchedTopics<'a>,
 }
 
@@ -55,6 +58,7 @@ impl<'a> FetchResponseView<'a> {
             partition_count: 0,
             records_bytes: 0,
             node_endpoints: Vec::new(),
+            pipeline: None,
             topics: FetchedTopics { r: r.clone(), remaining, layout },
         };
         for _ in 0..remaining {
@@ -76,6 +80,10 @@ impl<'a> FetchResponseView<'a> {
             match r.tag()? {
                 (0, _) if version >= NODE_ENDPOINTS_FROM => {
                     self.node_endpoints = r.array(true, NODE_BYTES_MIN, node_endpoint)?;
+                }
+                (pipelining::TAG, bytes) => {
+                    let status = PipelineStatus::read(r.take(bytes)?).ok();
+                    self.pipeline = status.filter(|it| it.read_offsets.len() == self.partition_count);
                 }
                 (_, bytes) => r.skip(bytes)?,
             }

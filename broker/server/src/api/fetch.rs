@@ -3,10 +3,9 @@
 //! Reads records for consumers and followers. v7: fetch sessions (KIP-227, `fetch/sessions.rs`). v9: leader
 //! epoch checks (KIP-320). v12: flexible encoding, diverging epochs (KIP-595). v13: topics by id (KIP-516).
 //! v16: node endpoints (KIP-951). v18: the follower's high watermark. A consumer that sends its rack may be
-//! redirected to a replica in that rack (KIP-392).
+//! redirected to a replica in that rack (KIP-392). Followers may pipeline (`fetch/pipeline.rs`).
 
 use std::rc::Rc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use client::list_offsets::DEBUGGING_REPLICA_ID;
@@ -30,6 +29,7 @@ use crate::request::{CloseReason, Header, Reply, Request};
 use crate::shard::Shard;
 
 pub(crate) mod metadata_log;
+mod pipelined;
 mod response;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>) -> Reply {
@@ -41,10 +41,23 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
     let admission = admit(shard, &parsed, header.version);
     let is_from_broker = is_from_broker(shard, caller, parsed.replica_id);
     caller.fetch_state.set_follower(is_from_broker);
+    if is_from_broker {
+        shard.context.successors.record_follower_fetch();
+    }
+    let is_pipelined =
+        parsed.pacing.is_some() && parsed.replica_id >= 0 && shard.context.config.pipelined_replication;
+    let queued_ns = (!caller.fetch_state.pipeline.is_empty()).then(|| host().now_ns());
+    if is_pipelined {
+        caller.fetch_state.pipeline.push(&parsed, body.clone(), header.version, host().now_ns());
+    }
     let (shard, caller) = (shard.clone(), caller.clone());
     // The connection runs the waiting parts in order, so each fetch sees the session as the previous one left
     // it.
     Reply::Later(Box::pin(async move {
+        // Behind other fetches, this one has been waiting for records too.
+        if let Some(since_ns) = queued_ns {
+            caller.fetch_state.record_wait(since_ns);
+        }
         let admitted = match admission {
             Admission::Local(admitted) => admitted,
             Admission::Remote(admitted) => admitted.await,
@@ -58,15 +71,20 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
             client_id: &client_id,
             request: parsed,
             is_from_broker,
+            is_pipelined,
         };
         let leased = match admitted {
             Ok(()) => fetch.lease().await,
             Err(error) => Err(error),
         };
-        match leased {
+        let reply = match leased {
             Ok((lease, kind)) => fetch.serve(lease, kind).await,
             Err(error) => response::empty(&shard, &header, error, 0, 0),
+        };
+        if is_pipelined {
+            caller.fetch_state.pipeline.pop();
         }
+        reply
     }))
 }
 
@@ -107,6 +125,7 @@ struct Fetch<'a> {
     client_id: &'a [u8],
     request: FetchRequestView<'a>,
     is_from_broker: bool,
+    is_pipelined: bool,
 }
 
 impl Fetch<'_> {
@@ -115,7 +134,10 @@ impl Fetch<'_> {
         let (shard, id, epoch) = (self.shard, self.request.session_id, self.request.session_epoch);
         if !matches!(epoch, FINAL_EPOCH | INITIAL_EPOCH) {
             let mut lease = FetcherLease::take(&shard.fetch, id).await?;
-            lease.fetcher().partitions.update(&self.request);
+            match self.is_pipelined {
+                true => self.caller.fetch_state.pipeline.apply_changes(id, &mut lease.fetcher().partitions),
+                false => lease.fetcher().partitions.update(&self.request),
+            }
             if !lease.fetcher().partitions.is_empty() {
                 return Ok((lease, FetchKind::Incremental));
             }
@@ -133,7 +155,7 @@ impl Fetch<'_> {
     async fn serve(&self, mut lease: FetcherLease, kind: FetchKind) -> Reply {
         let Self { shard, caller, header, .. } = *self;
         let mut session_id = if kind == FetchKind::Incremental { self.request.session_id } else { 0 };
-        let (is_valid, grant) = self.read_within_memory(lease.fetcher()).await;
+        let (is_valid, grant) = self.read_within_memory(lease.fetcher(), kind).await;
         let partitions = &mut lease.fetcher().partitions;
         let throttle_ms = if is_valid { self.throttle_time_ms(partitions) } else { 0 };
         let (is_withheld, is_limited) = (throttle_ms > 0 || grant.is_none(), partitions.is_limited());
@@ -150,14 +172,13 @@ impl Fetch<'_> {
                 FetchKind::Opening => session_id = self.open_session(partitions).await,
                 FetchKind::Incremental => partitions.select_incremental(),
             }
-            if !self.is_follower() && self.request.replica_id != DEBUGGING_REPLICA_ID {
-                response::count_traffic(shard, partitions);
-            }
+            self.count_traffic(partitions);
+            let status = self.advance_pipeline(session_id, partitions);
             // Omit leader endpoints for followers, and for clients that see cores as nodes; those must send
             // Metadata.
             let caller = Some(caller)
                 .filter(|it| !self.is_follower() && shard.context.core_nodes(&it.listener).is_none());
-            response::partitions(shard, caller, header, session_id, partitions)
+            response::partitions(shard, caller, header, session_id, partitions, status.as_ref())
         };
         partitions.end_fetch(is_valid && !is_withheld);
         let is_oversized = partitions.is_oversized();
@@ -174,15 +195,31 @@ impl Fetch<'_> {
         reply
     }
 
+    fn count_traffic(&self, partitions: &CachedPartitions) {
+        let (throttles, replica_id) = (&self.shard.replication.throttles, self.request.replica_id);
+        if self.is_follower() {
+            for (id, bytes) in partitions.bytes_by_partition() {
+                throttles.count_throttled(ThrottleSide::Leader, id, replica_id, bytes);
+            }
+        } else if replica_id != DEBUGGING_REPLICA_ID {
+            response::count_traffic(self.shard, partitions);
+        }
+    }
+
     /// Like [`Self::read`], and also returns the records' memory. Without any, nothing was read.
-    async fn read_within_memory(&self, fetcher: &mut Fetcher) -> (bool, Option<Grant>) {
+    async fn read_within_memory(&self, fetcher: &mut Fetcher, kind: FetchKind) -> (bool, Option<Grant>) {
         let Self { shard, caller, request, .. } = self;
         let usage = if self.is_from_broker { Use::Replication } else { Use::Fetch };
         let size = |bytes: i32| usize::try_from(bytes.min(shard.context.config.fetch_max_bytes)).unwrap_or(0);
         let wanted = WantedBytes { min: size(request.min_bytes), max: size(request.max_bytes) };
         let memory = &shard.context.memory;
         let mut grant = caller.fetch_state.allowance.grant(memory, usage, wanted).await;
-        let is_valid = self.read(fetcher, &mut grant, request.max_wait_ms).await;
+        let is_valid = if self.is_pipelined && kind == FetchKind::Incremental {
+            self.read_pipelined(fetcher, &mut grant).await
+        } else {
+            let wait_ns = u64::try_from(request.max_wait_ms).unwrap_or(0) * 1_000_000;
+            self.read(fetcher, &mut grant, host().now_ns() + wait_ns).await
+        };
         let Some(bytes) = grant.shortfall(memory).filter(|_| is_valid) else {
             return (is_valid, Some(grant));
         };
@@ -194,9 +231,9 @@ impl Fetch<'_> {
         (self.read(fetcher, &mut grant, 0).await, Some(grant))
     }
 
-    /// Reads until `min_bytes` are available or `wait_ms` elapses. Returns false if the entire request is
-    /// rejected.
-    async fn read(&self, fetcher: &mut Fetcher, grant: &mut Grant, wait_ms: i32) -> bool {
+    /// Reads until `min_bytes` are available or the deadline passes. Returns false if the entire request
+    /// is rejected.
+    async fn read(&self, fetcher: &mut Fetcher, grant: &mut Grant, deadline_ns: u64) -> bool {
         let Self { shard, caller, request, .. } = self;
         let bytes_max =
             request.max_bytes.min(self.bytes_max()).min(grant.bytes_max.try_into().unwrap_or(i32::MAX));
@@ -204,27 +241,16 @@ impl Fetch<'_> {
         let metadata_version = shard.fetch.metadata_version();
         // Kafka: an unknown isolation level is rejected, unless no partition is readable anyway.
         let is_rejected = self.route(fetcher, bytes_max < 0, !isolation_is_known) && !isolation_is_known;
-        let wait = Duration::from_millis(u64::try_from(wait_ms).unwrap_or(0));
         let limits = FetchLimits {
             bytes_min: usize::try_from(request.min_bytes.min(bytes_max)).unwrap_or(0),
             bytes_max: usize::try_from(bytes_max).unwrap_or(0),
-            deadline_ns: if is_rejected { 0 } else { host().now_ns() + wait.as_nanos() as u64 },
+            deadline_ns: if is_rejected { 0 } else { deadline_ns },
         };
         let reading =
             fetcher.read(&shard.fetch, limits, &mut grant.charge, &caller.fetch_state, &caller.timer);
         caller.quota_state.add_cpu_time(reading.await);
         if shard.fetch.metadata_version() != metadata_version {
             fetcher.partitions.withhold_revoked(may_read(self.permissions(), self.is_follower()));
-        }
-        if self.is_follower() {
-            for (id, bytes) in fetcher.partitions.bytes_by_partition() {
-                shard.replication.throttles.count_throttled(
-                    ThrottleSide::Leader,
-                    id,
-                    request.replica_id,
-                    bytes,
-                );
-            }
         }
         !is_rejected
     }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use reactor::host;
 
 use super::allowance::Allowance;
+use super::pipeline::Pipeline;
 use super::{FetchService, FetcherLease};
 
 /// A client that is still consuming fetches again within this time.
@@ -19,6 +20,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Default)]
 pub(crate) struct ConnectionFetchState {
     pub(crate) allowance: Allowance,
+    pub(crate) pipeline: Pipeline,
     /// The fetcher of the last fetch outside a session, and when that fetch ended.
     cached: RefCell<Option<(FetcherLease, u64)>>,
     is_disconnected: Cell<bool>,
@@ -55,7 +57,7 @@ impl ConnectionFetchState {
         self.is_follower.get()
     }
 
-    pub(super) fn record_wait(&self, now_ns: u64) {
+    pub(crate) fn record_wait(&self, now_ns: u64) {
         self.wait_start_ns.set(self.wait_start_ns.get().or(Some(now_ns)));
     }
 

@@ -282,6 +282,9 @@ impl ActiveFetch<'_> {
                 self.receive(report);
                 return Poll::Ready(true);
             }
+            if connection.pipeline.interrupts() {
+                return Poll::Ready(false);
+            }
             timer.poll_until(deadline_ns, context).map(|()| false)
         })
         .await

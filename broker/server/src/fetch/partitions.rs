@@ -15,6 +15,7 @@ use protocol::topic_key::TopicKey;
 use super::links::Links;
 use super::loads::LoadPlan;
 use super::messages::{PartitionRead, Slot};
+use crate::partition::batch_headers::next_offset;
 use crate::partition::read::{FetchedData, PartitionFetch, truncate_to_batches};
 use crate::placement::PartitionId;
 
@@ -86,6 +87,8 @@ const SPARE_SLOTS_MAX: usize = 1024;
 struct CachedPartition {
     key: PartitionKey,
     requested: FetchPartition,
+    /// In a pipelined session, the offset after the records that were sent in the requested leader epoch.
+    sent_offset: Option<i64>,
     /// The partition's position in the serving order.
     order: u64,
     /// What the partition's watch reads. `None` if the partition is new or rejected; it is then on the
@@ -174,6 +177,17 @@ impl CachedPartitions {
 
     /// Applies an incremental fetch request.
     pub(crate) fn update(&mut self, request: &FetchRequestView<'_>) {
+        self.upsert_named(request);
+        self.remove_forgotten(request);
+    }
+
+    /// Like [`Self::update`], but a partition that is both forgotten and named starts afresh.
+    pub(super) fn update_pipelined(&mut self, request: &FetchRequestView<'_>) {
+        self.remove_forgotten(request);
+        self.upsert_named(request);
+    }
+
+    fn upsert_named(&mut self, request: &FetchRequestView<'_>) {
         for topic in request.topics() {
             let mut key = PartitionKey { topic: TopicRef::of(topic.key), partition: 0 };
             for requested in topic.partitions {
@@ -181,6 +195,9 @@ impl CachedPartitions {
                 self.upsert(&key, requested);
             }
         }
+    }
+
+    fn remove_forgotten(&mut self, request: &FetchRequestView<'_>) {
         let mut forgotten = Vec::new();
         for topic in request.forgotten_topics() {
             let mut key = PartitionKey { topic: TopicRef::of(topic.key), partition: 0 };
@@ -194,8 +211,12 @@ impl CachedPartitions {
 
     fn upsert(&mut self, key: &PartitionKey, requested: FetchPartition) -> Slot {
         if let Some(&slot) = self.slots.get(key) {
-            if self.entries[slot as usize].requested != requested {
-                self.entries[slot as usize].requested = requested;
+            let entry = &mut self.entries[slot as usize];
+            if entry.requested != requested {
+                entry
+                    .sent_offset
+                    .take_if(|_| entry.requested.current_leader_epoch != requested.current_leader_epoch);
+                entry.requested = requested;
                 self.mark_changed(slot);
             }
             return slot;
@@ -207,6 +228,7 @@ impl CachedPartitions {
         let entry = CachedPartition {
             key,
             requested,
+            sent_offset: None,
             order,
             read: None,
             result,
@@ -360,6 +382,7 @@ impl CachedPartitions {
             let limit = remaining.min(usize::try_from(requested.max_bytes).unwrap_or(0));
             if result.bytes > limit && has_records {
                 result.bytes = truncate_to_batches(&mut result.parts, limit);
+                result.next_offset = next_offset(&result.parts);
                 result.is_limited = limit > 0 || remaining == 0;
             }
             result.is_limited |= result.deferred.is_some() && requested.max_bytes > 0;
@@ -370,10 +393,13 @@ impl CachedPartitions {
 
     /// Whether the fetch can complete. Kafka: a client that reads old records does not wait, whatever its
     /// `min_bytes`.
-    pub(super) fn has_enough(&self, bytes_min: usize) -> bool {
-        self.is_empty()
-            || self.bytes() >= bytes_min
-            || self.changed().any(|it| it.result.is_limited || it.result.is_urgent())
+    pub(crate) fn has_enough(&self, bytes_min: usize) -> bool {
+        self.bytes() >= bytes_min || self.is_complete()
+    }
+
+    /// Whether the fetch responds however few records it has.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.is_empty() || self.changed().any(|it| it.result.is_limited || it.result.is_urgent())
     }
 
     /// Whether the fetch has nothing to return but remote records that have not arrived yet.
@@ -437,6 +463,21 @@ impl CachedPartitions {
         self.response.iter().map(|slot| &self.entries[*slot as usize].key)
     }
 
+    /// The offset from which each partition of the response was read.
+    pub(super) fn read_offsets(&self) -> impl Iterator<Item = i64> {
+        self.response.iter().map(|slot| self.entries[*slot as usize].read_offset())
+    }
+
+    /// Has the next fetch of a pipelined session continue after the records of the response.
+    pub(crate) fn advance_past_response(&mut self) {
+        for &slot in &self.response {
+            let entry = &mut self.entries[slot as usize];
+            if entry.result.bytes > 0 {
+                entry.sent_offset = entry.result.next_offset;
+            }
+        }
+    }
+
     /// Returns one partition of the response with its result, whose records the caller may take.
     pub(crate) fn response_at(&mut self, index: usize) -> (&PartitionKey, &mut FetchedData) {
         let entry = &mut self.entries[self.response[index] as usize];
@@ -451,20 +492,25 @@ impl CachedPartitions {
             (entry.result.parts, entry.result.bytes, entry.result.is_limited) = (Vec::new(), 0, false);
             entry.result.deferred = None;
             entry.result.aborted.iter_mut().for_each(Vec::clear);
-            entry.is_changed = !were_sent || entry.read.is_none();
+            entry.is_changed =
+                !were_sent || entry.read.is_none_or(|it| it.request.offset != entry.read_offset());
             entry.is_changed
         });
     }
 }
 
 impl CachedPartition {
+    fn read_offset(&self) -> i64 {
+        self.sent_offset.unwrap_or(i64::MIN).max(self.requested.fetch_offset)
+    }
+
     fn to_read(&self, route: Route, mode: FetchMode, is_rejected: bool) -> PartitionRead {
         let FetchPartition { fetch_offset: offset, last_fetched_epoch, log_start_offset, .. } =
             self.requested;
         let fetched =
             |(replica_id, broker_epoch)| FollowerFetch { replica_id, broker_epoch, offset, log_start_offset };
         let request = PartitionFetch {
-            offset,
+            offset: self.read_offset(),
             leader_epoch: self.requested.current_leader_epoch.max(-1),
             last_fetched_epoch,
             follower: mode.follower.map(fetched),

@@ -306,6 +306,9 @@ impl WatchedPartition {
         let partition = service.partitions.get(self.read.id)?;
         let current = current.filter(|it| Rc::ptr_eq(it.partition(), &partition));
         let is_follower = self.read.request.follower.is_some();
+        if !is_follower && service.context.successor(self.read.id).is_some() {
+            return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        }
         Ok(self.subscription.insert(current.unwrap_or_else(|| partition.subscribe(ready, slot, is_follower))))
     }
 
@@ -323,7 +326,8 @@ impl WatchedPartition {
         let Some(follower_fetch) = request.follower else { return true };
         // Each fetch of a follower outside the ISR is an attempt to join it.
         let is_in_isr = subscription.partition().is_settled_in_isr(follower_fetch.replica_id);
-        if is_in_isr {
+        // A pipelining follower may have been sent more than it has stored.
+        if is_in_isr && follower_fetch.offset == request.offset {
             subscription.set_caught_up(follower_fetch);
         }
         is_in_isr

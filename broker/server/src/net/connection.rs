@@ -224,6 +224,7 @@ impl ConnectionTask {
     async fn wait_for_memory(&self, usage: Use, need: Need) -> Option<Charge> {
         let mut acquiring = pin!(async {
             if !self.replies.may_borrow(usage) {
+                self.connection.caller.fetch_state.pipeline.flush();
                 self.replies.wait_until_drained().await;
             }
             self.shard.context.memory.acquire(usage, need).await
@@ -287,6 +288,7 @@ impl ConnectionTask {
     /// Waits for space in the response queue. The socket is not read meanwhile, so disconnection is detected
     /// by polling.
     async fn wait_for_capacity(&self) {
+        self.connection.caller.fetch_state.pipeline.flush();
         let mut capacity = pin!(self.replies.wait_for_capacity());
         while with_timeout(CHECK_INTERVAL, capacity.as_mut()).await.is_none() {
             if self.connection.conn.peer_is_done() {
@@ -307,7 +309,8 @@ impl ConnectionTask {
         timing.name_work();
         let charge = admission::request_charge(&shard.context.memory, timing.api, frame.len(), charge);
         shard.connections.count_request(self.number, &connection.caller, &frame);
-        let is_alone = replies.len() == 0;
+        // Pipelined fetches do not hold up a migration, because they can be flushed.
+        let is_alone = replies.len() == 0 || !connection.caller.fetch_state.pipeline.is_empty();
         let is_small_produce = charge.usage() == Use::Produce && frame.len() <= SMALL_PRODUCE_BYTES_MAX;
         shard.context.mailbox.take_cores_used();
         let dispatch = if shard.quotas.are_set() { throttle::dispatch } else { api::dispatch };
@@ -324,6 +327,7 @@ impl ConnectionTask {
 
     /// Releases the socket for migration once all responses are written. `None` if the connection must stay.
     async fn release(&self) -> Option<(Socket, Option<Session>)> {
+        self.connection.caller.fetch_state.pipeline.flush();
         // Bound the wait: the socket is not read meanwhile, so a disconnect would go unnoticed.
         with_timeout(CHECK_INTERVAL, self.replies.wait_until_drained()).await?;
         // A throttled connection stays on this core.

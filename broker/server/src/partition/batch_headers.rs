@@ -1,4 +1,4 @@
-//! Counts the records of a fetch result from the headers of its batches.
+//! Reads the headers of the batches in a fetch result.
 
 use bytes::Bytes;
 use protocol::records::batch::{HEADER_BYTES, MAGIC, declared_len};
@@ -6,24 +6,41 @@ use protocol::records::batch::{HEADER_BYTES, MAGIC, declared_len};
 const MAGIC_AT: usize = 16;
 /// The low byte of the attributes.
 const FLAGS_AT: usize = 22;
+const LAST_OFFSET_DELTA_AT: usize = 23;
 const CONTROL_FLAG: u8 = 0x20;
 
 /// The number of records in consecutive batches, without control records. A part may end anywhere, even
 /// inside a header. A message in a format before version 2 counts as one record.
 pub(crate) fn count_records(parts: &[Bytes]) -> u64 {
+    let mut records = 0;
+    for_each_header(parts, |header| records += records_of(header));
+    records
+}
+
+/// The offset after the last of consecutive batches.
+pub(crate) fn next_offset(parts: &[Bytes]) -> Option<i64> {
+    let mut last = None;
+    for_each_header(parts, |header| last = Some(*header));
+    let header = last?;
+    // A message in an old format has the offset of its last record.
+    let is_old = header[MAGIC_AT].cast_signed() < MAGIC;
+    let delta = if is_old { 0 } else { i32::from_be_bytes(*header[LAST_OFFSET_DELTA_AT..].first_chunk()?) };
+    i64::from_be_bytes(*header.first_chunk()?).checked_add(i64::from(delta) + 1)
+}
+
+fn for_each_header(parts: &[Bytes], mut visit: impl FnMut(&[u8; HEADER_BYTES])) {
     // The next batch starts `at` bytes after the start of the current part.
-    let (mut records, mut at) = (0, 0);
+    let mut at = 0;
     for (index, part) in parts.iter().enumerate() {
         while at < part.len() {
             let header = part[at..].first_chunk().copied();
             let header = header.unwrap_or_else(|| split_header(&parts[index..], at));
-            let Some(bytes) = declared_len(&header) else { return records };
-            records += records_of(&header);
+            let Some(bytes) = declared_len(&header) else { return };
+            visit(&header);
             at += bytes;
         }
         at -= part.len();
     }
-    records
 }
 
 fn split_header(parts: &[Bytes], at: usize) -> [u8; HEADER_BYTES] {
@@ -46,7 +63,7 @@ fn records_of(header: &[u8; HEADER_BYTES]) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use protocol::records::batch::BatchHeader;
+    use protocol::records::batch::{BatchHeader, stamp};
     use protocol::records::builder::BatchBuilder;
     use protocol::records::control;
 
@@ -67,6 +84,10 @@ mod tests {
         for step in [1, 10, 60, 61, 62, 200, all.len()] {
             let parts: Vec<_> = all.chunks(step).map(Bytes::copy_from_slice).collect();
             assert_eq!(count_records(&parts), 304, "parts of {step} bytes");
+            let mut last = batch(3);
+            stamp(&mut last, 305, 0, None);
+            let parts: Vec<_> = [&all[..], &last].concat().chunks(step).map(Bytes::copy_from_slice).collect();
+            assert_eq!(next_offset(&parts), Some(308), "parts of {step} bytes");
         }
     }
 }

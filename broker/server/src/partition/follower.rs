@@ -82,32 +82,58 @@ impl FollowerState {
 }
 
 impl Partition {
-    /// The position for the next fetch. `None` unless the entire log is durable or in the write cache,
-    /// because the fetch offset acknowledges it.
+    /// The position at which fetching can start. `None` unless the entire log is durable or in the write
+    /// cache, because the fetch offset acknowledges it.
     pub(crate) fn next_fetch_position(&self) -> Option<FetchPosition> {
-        self.position().filter(|_| !self.history.has_stale_checkpoints() && !self.has_doubtful_start())
+        self.position().filter(|_| self.may_fetch())
+    }
+
+    /// The position to report while the leader continues after `received`. `None` if the log no longer ends
+    /// there, as after a rollback.
+    pub(crate) fn continued_position(&self, received: FetchPosition) -> Option<FetchPosition> {
+        self.stored_position(&*self.log_if_ends_at(received)?).filter(|_| self.may_fetch())
+    }
+
+    fn may_fetch(&self) -> bool {
+        !self.history.has_stale_checkpoints() && !self.has_doubtful_start()
     }
 
     /// Like [`Self::next_fetch_position`], but also while stale checkpoints or a doubtful log start delay the
     /// next fetch.
     pub(crate) fn position(&self) -> Option<FetchPosition> {
-        let log = self.log().filter(|log| log.acknowledged_offset() == log.end_offset())?;
+        self.stored_position(&*self.log().filter(|log| log.acknowledged_offset() == log.end_offset())?)
+    }
+
+    /// The end of what is durable or in the write cache.
+    fn stored_position(&self, log: &Log) -> Option<FetchPosition> {
+        let offset = log.acknowledged_offset();
+        let last_epoch =
+            if offset == log.end_offset() { log.latest_epoch() } else { log.epoch_at(offset - 1) };
+        self.is_following().then(|| FetchPosition {
+            leader_epoch: self.leader_epoch.get(),
+            offset,
+            last_epoch: last_epoch.unwrap_or(-1),
+            log_start_offset: self.reported_start_offset(log),
+        })
+    }
+
+    fn is_following(&self) -> bool {
         let is_following =
             !self.is_leader() && !self.history.is_truncating() && !self.history.is_awaiting_repair();
         // A follower that kept fetching would return to the ISR while its disk hangs.
-        (is_following && !self.log_dir.borrow().health.hangs()).then(|| FetchPosition {
-            leader_epoch: self.leader_epoch.get(),
-            offset: log.end_offset(),
-            last_epoch: log.latest_epoch().unwrap_or(-1),
-            log_start_offset: self.reported_start_offset(&log),
-        })
+        is_following && !self.log_dir.borrow().health.hangs()
     }
 
     /// Returns the log if it is still at the position that was requested. While the fetch was in flight, the
     /// leader may have changed, or the log may have been truncated or recreated.
     pub(crate) fn log_if_at(&self, requested: FetchPosition) -> Option<Rc<Log>> {
-        let now = self.position()?;
-        self.log().filter(|_| (now.leader_epoch, now.offset) == (requested.leader_epoch, requested.offset))
+        self.log_if_ends_at(requested).filter(|log| log.acknowledged_offset() == requested.offset)
+    }
+
+    /// Like [`Self::log_if_at`], but the last records may still be on their way to the disk.
+    pub(crate) fn log_if_ends_at(&self, received: FetchPosition) -> Option<Rc<Log>> {
+        let is_current = self.is_following() && self.leader_epoch.get() == received.leader_epoch;
+        self.log().filter(|log| is_current && log.end_offset() == received.offset)
     }
 
     /// Returns the position for a fetch that is about to be sent. From then on the leader may rely on it.
@@ -139,6 +165,10 @@ impl Partition {
 
     pub(crate) fn finish_gap_check(&self) {
         self.follower.needs_gap_check.set(false);
+    }
+
+    pub(crate) fn is_in_isr(&self) -> bool {
+        self.follower.is_in_isr()
     }
 
     pub(crate) fn is_electable(&self) -> bool {

@@ -14,12 +14,14 @@ use storage::disk::{Class, LocalFuture};
 use storage::log::{Log, ReadEstimate, ReadOutcome, Slices};
 use storage::segment::aborted_index;
 
+use super::lost_cache::has_only_gaps;
 use super::remote::Source;
 use super::{Partition, error_code};
 
 /// The parameters of a fetch for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PartitionFetch {
+    /// Where to read. For a pipelining follower it may be beyond the offset that it reports.
     pub(crate) offset: i64,
     /// The caller's current leader epoch; -1 skips the check.
     pub(crate) leader_epoch: i32,
@@ -69,6 +71,8 @@ pub(crate) struct FetchedData {
     pub(crate) aborted: Option<Vec<AbortedTransaction>>,
     pub(crate) parts: Vec<Bytes>,
     pub(crate) bytes: usize,
+    /// The offset after the records.
+    pub(crate) next_offset: Option<i64>,
     /// More records are available than the size limits allow, so waiting would add nothing.
     pub(crate) is_limited: bool,
     /// There are records, which are read once the response is known to have room for them.
@@ -111,6 +115,7 @@ impl FetchedData {
             aborted: None,
             parts: Vec::new(),
             bytes: 0,
+            next_offset: None,
             is_limited: false,
             deferred: None,
             is_loaded: false,
@@ -143,7 +148,14 @@ impl FetchedData {
         // An empty result counts as limited only if other partitions left too small a share for one batch.
         let had_share = slices.bytes > 0 || (!range.first && range.bytes_max > Some(0));
         let is_limited = slices.next_offset < range.end && range.offset < range.end && had_share;
-        Self { is_limited, parts: slices.parts, bytes: slices.bytes, aborted, ..self }
+        Self {
+            is_limited,
+            parts: slices.parts,
+            bytes: slices.bytes,
+            next_offset: Some(slices.next_offset),
+            aborted,
+            ..self
+        }
     }
 
     /// The offset up to which this fetch may read.
@@ -224,6 +236,9 @@ impl Partition {
             }
             Poll::Ready(Ok(Source::Remote(batches))) => {
                 let slices = batches.read(range.offset, bytes_max, range.end, range.first);
+                if let Some(later) = behind_gaps(fetch, &slices, range) {
+                    return self.read(later, range.bytes_max, range.first);
+                }
                 let aborted = batches.aborted_in(range.offset..slices.next_offset).map(for_consumer);
                 fetched.with_records(slices, fetch.committed.then(|| aborted.collect()), range)
             }
@@ -247,6 +262,11 @@ impl Partition {
             let (deferred, aborted) = (Some(log.estimate_read(range.offset)), fetch.committed.then(Vec::new));
             return ReadResult::Now(FetchedData { deferred, aborted, ..fetched });
         };
+        if let Ok(ReadOutcome::Now(Ok(slices))) = &reading
+            && let Some(later) = behind_gaps(fetch, slices, range)
+        {
+            return self.read(later, range.bytes_max, range.first);
+        }
         match reading {
             Err(error) => ReadResult::Now(FetchedData::from_error(error)),
             Ok(ReadOutcome::Now(Ok(slices))) if !fetch.committed || slices.bytes == 0 => {
@@ -278,6 +298,9 @@ impl Partition {
     /// Validates the fetch and builds its result without the records.
     fn check_read(self: &Rc<Self>, log: &Log, fetch: PartitionFetch) -> Result<FetchedData, ErrorCode> {
         self.check_leader_epoch(fetch.leader_epoch)?;
+        if self.may_lack_gap_at(log, fetch.offset) {
+            return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        }
         if fetch.last_fetched_epoch >= 0
             && let diverging @ Some(_) = diverging(log, fetch)?
         {
@@ -285,7 +308,7 @@ impl Partition {
         }
         // Order: check divergence first, because a diverged follower's offset proves nothing.
         if let Some(fetched) = fetch.follower
-            && let Err(error) = self.record_follower_fetch(log, fetched)
+            && let Err(error) = self.record_follower_fetch(log, fetched, fetch.offset)
         {
             // Kafka: a broker that is not a replica may have newer metadata than the leader, unless it sent
             // no epoch.
@@ -331,7 +354,10 @@ impl Partition {
             _ if log.is_remote(range.offset) => {
                 return self.open_and_read(fetch, range.bytes_max, range.first).await;
             }
-            Ok((slices, aborted)) => fetched.with_records(slices, aborted, range),
+            Ok((slices, aborted)) => match behind_gaps(fetch, &slices, range) {
+                Some(later) => self.clone().open_and_read(later, range.bytes_max, range.first).await,
+                None => fetched.with_records(slices, aborted, range),
+            },
             Err(error) => FetchedData::from_error(self.handle_read_error(&log, &error).await),
         };
         // Even a successful read is repeated: the log's next instance may have changed the files under it.
@@ -342,14 +368,19 @@ impl Partition {
     }
 
     /// Records a follower's fetch position, and proposes adding it to the ISR if it has caught up.
-    fn record_follower_fetch(self: &Rc<Self>, log: &Log, fetched: FollowerFetch) -> Result<(), ErrorCode> {
+    fn record_follower_fetch(
+        self: &Rc<Self>,
+        log: &Log,
+        fetched: FollowerFetch,
+        sent_offset: i64,
+    ) -> Result<(), ErrorCode> {
         self.check_leader()?;
         // A follower beyond the log end offset has different records, so it is not caught up.
         if fetched.offset > log.end_offset() && !self.is_sole_replica() {
             return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
         }
         let was_further = self.has_follower_at(fetched.replica_id, fetched.offset.saturating_add(1));
-        if let Some(proposal) = self.update_follower_progress(log, fetched)? {
+        if let Some(proposal) = self.update_follower_progress(log, fetched, sent_offset)? {
             self.log_dir().cluster().propose_isr(self.clone(), proposal);
         }
         if was_further {
@@ -376,6 +407,13 @@ impl Partition {
         }
         error_code(error)
     }
+}
+
+/// The fetch to serve instead, if a consumer would get only gaps although records follow. KafkaJS does not
+/// advance past an empty batch.
+fn behind_gaps(fetch: PartitionFetch, slices: &Slices, range: Range) -> Option<PartitionFetch> {
+    let later = PartitionFetch { offset: slices.next_offset, last_fetched_epoch: -1, ..fetch };
+    (fetch.follower.is_none() && later.offset < range.end && has_only_gaps(slices)).then_some(later)
 }
 
 /// `None` if the records are not recent, or no bytes are left for them.
@@ -469,10 +507,11 @@ fn diverging(log: &Log, fetch: PartitionFetch) -> Result<Option<DivergingEpoch>,
     let Some((epoch, end_offset)) = log.end_offset_for_epoch(fetch.last_fetched_epoch) else {
         return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
     };
-    if fetch.offset < log.start_offset() {
+    let offset = fetch.follower.map_or(fetch.offset, |it| it.offset);
+    if offset < log.start_offset() {
         return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
     }
-    let has_diverged = epoch < fetch.last_fetched_epoch || end_offset < fetch.offset;
+    let has_diverged = epoch < fetch.last_fetched_epoch || end_offset < offset;
     Ok(has_diverged.then_some(DivergingEpoch { epoch, end_offset }))
 }
 

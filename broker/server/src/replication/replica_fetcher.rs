@@ -1,8 +1,9 @@
 //! The replica fetcher, which replicates the partitions that other brokers lead. Each core fetches its own
-//! partitions, with one fetch session per leader.
+//! partitions, with one fetch session per leader and [`Lane`].
 //!
 //! The leader treats the fetch offset as proof that this replica has everything below it. So a fetch is sent
-//! only after the previously fetched records are durable here.
+//! only after the previously fetched records are durable here, unless the leader pipelines the session. It
+//! then sends further records while the fetch offset follows the fsyncs.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,13 +12,9 @@ use std::time::Duration;
 
 use reactor::{budget, host};
 
-use protocol::error_code::ErrorCode;
-use protocol::fetch::{FetchResponseView, FetchedPartition};
-use protocol::topic_key::TopicKey;
 use storage::disk::Class;
 
 use super::Replication;
-use super::throttles::ThrottleSide;
 use crate::partition::Partition;
 use crate::partition::follower::FetchPosition;
 use crate::placement::PartitionId;
@@ -27,22 +24,28 @@ use reactor::log_limit::FailureStreak;
 
 mod failures;
 mod handover;
+mod link;
 mod next_fetch;
 mod out_of_range;
 mod remote_start;
+mod response;
 mod session;
 mod tiered;
+mod window;
 
 use failures::{FailureReporter, FetchError, FollowerHealth};
 use handover::Handover;
+use link::{Event, Link};
 use remote_start::RemoteStarts;
 use session::Session;
 use tiered::TieredTopics;
 
-/// One core's replica fetchers, by leader.
+/// One core's replica fetchers, by leader and lane.
 #[derive(Default)]
 pub(crate) struct ReplicaFetchers {
-    fetchers: RefCell<BTreeMap<i32, Rc<ReplicaFetcher>>>,
+    fetchers: RefCell<BTreeMap<(i32, Lane), Rc<ReplicaFetcher>>>,
+    /// The ids of the sessions that the leaders still keep for closed connections.
+    ended_sessions: RefCell<BTreeMap<(i32, Lane), i32>>,
     /// The number of fetch responses that are being processed.
     responses_in_progress: Cell<usize>,
     reporter: FailureReporter,
@@ -50,10 +53,20 @@ pub(crate) struct ReplicaFetchers {
     tiered: TieredTopics,
 }
 
+/// Each lane has its own connection, so that no write waits behind a backlog.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum Lane {
+    #[default]
+    InSync,
+    /// For replicas that are outside the ISR and below the high watermark.
+    Backlog,
+}
+
 /// The replica fetcher for one leader, with the partitions that this core fetches from it.
 #[derive(Default)]
 struct ReplicaFetcher {
     leader_id: i32,
+    lane: Lane,
     partitions: RefCell<BTreeMap<PartitionId, Rc<FollowerState>>>,
     /// The partitions whose position may differ from the session's. A fetch visits only these.
     changed: RefCell<BTreeSet<PartitionId>>,
@@ -65,20 +78,36 @@ struct ReplicaFetcher {
 struct FollowerState {
     partition: Rc<Partition>,
     /// The partition's leader epoch as of the last metadata change.
-    leader_epoch: Cell<Option<i32>>,
+    leader_epoch: Cell<i32>,
     /// After an error, the partition is not fetched until this time.
     backoff_until_ns: Cell<u64>,
     /// Opening or syncing the log is slow, so the other partitions no longer wait for it.
     is_slow: Cell<bool>,
+    /// The last response left the log below the high watermark, or the first one is expected to.
+    is_behind: Cell<bool>,
+    /// Until then, a replica that has left the backlog's lane does not return to it.
+    on_trial_until_ns: Cell<u64>,
     health: RefCell<FollowerHealth>,
     /// The position last passed to the session.
     reported: Cell<Option<FetchPosition>>,
 }
 
+impl FollowerState {
+    fn lane(&self, now_ns: u64) -> Lane {
+        let has_backlog = self.is_behind.get() && !self.partition.is_in_isr();
+        if has_backlog && now_ns >= self.on_trial_until_ns.get() { Lane::Backlog } else { Lane::InSync }
+    }
+}
+
 impl ReplicaFetcher {
-    fn remove(&self, leader_id: PartitionId) -> Option<Rc<FollowerState>> {
-        let follower = self.partitions.borrow_mut().remove(&leader_id)?;
-        self.changed.borrow_mut().insert(leader_id);
+    fn remove(&self, id: PartitionId) -> Option<Rc<FollowerState>> {
+        let follower = self.partitions.borrow_mut().remove(&id)?;
+        self.changed.borrow_mut().insert(id);
+        // A leader that loses all partitions may have died without closing its connections.
+        match self.partitions.borrow().is_empty() {
+            true => self.handover.hurry(),
+            false => self.handover.record_change(),
+        }
         Some(follower)
     }
 
@@ -103,42 +132,68 @@ impl Replication {
         partition: &Rc<Partition>,
         leader: Option<i32>,
     ) {
-        let mut fetchers = self.replica_fetchers.fetchers.borrow_mut();
-        let mut health = FollowerHealth::default();
-        for fetcher in fetchers.values().filter(|fetcher| Some(fetcher.leader_id) != leader) {
-            if let Some(follower) = fetcher.remove(id) {
+        let (mut health, mut known) = (FollowerHealth::default(), None);
+        for fetcher in self.replica_fetchers.fetchers.borrow().values() {
+            if Some(fetcher.leader_id) == leader {
+                known =
+                    known.or(fetcher.partitions.borrow().get(&id).map(|it| (fetcher.clone(), it.clone())));
+            } else if let Some(follower) = fetcher.remove(id) {
                 // Keep the failure state: it ends only when a fetch succeeds, from whichever leader.
                 health = follower.health.take();
             }
         }
         let Some(leader) = leader else { return };
         assert_ne!(leader, self.context.config.node_id, "a leader does not fetch from itself");
-        let is_new = !fetchers.contains_key(&leader);
-        let fetcher = fetchers
-            .entry(leader)
-            .or_insert_with(|| Rc::new(ReplicaFetcher { leader_id: leader, ..ReplicaFetcher::default() }))
-            .clone();
-        drop(fetchers);
-        let new_follower = || {
-            Rc::new(FollowerState {
+        let (leader_epoch, now_ns) = (partition.leader_epoch.get(), host().now_ns());
+        let Some((fetcher, follower)) = known else {
+            let follower = FollowerState {
                 partition: partition.clone(),
-                leader_epoch: Cell::new(None),
+                leader_epoch: Cell::new(leader_epoch),
                 backoff_until_ns: Cell::new(0),
                 is_slow: Cell::new(false),
+                is_behind: Cell::new(!partition.is_in_isr()),
+                on_trial_until_ns: Cell::new(0),
                 health: RefCell::new(health),
                 reported: Cell::new(None),
-            })
+            };
+            return self.add_follower(leader, follower.lane(now_ns), Rc::new(follower));
         };
-        let follower = fetcher.partitions.borrow_mut().entry(id).or_insert_with(new_follower).clone();
-        let leader_epoch = Some(partition.leader_epoch.get());
+        fetcher.changed.borrow_mut().insert(id);
         if follower.leader_epoch.replace(leader_epoch) != leader_epoch {
             follower.backoff_until_ns.set(0);
             fetcher.handover.start();
+        } else if follower.lane(now_ns) != fetcher.lane {
+            fetcher.handover.record_change();
         }
+    }
+
+    fn add_follower(self: &Rc<Self>, leader_id: i32, lane: Lane, follower: Rc<FollowerState>) {
+        let mut fetchers = self.replica_fetchers.fetchers.borrow_mut();
+        let is_new = !fetchers.contains_key(&(leader_id, lane));
+        let new_fetcher = || Rc::new(ReplicaFetcher { leader_id, lane, ..ReplicaFetcher::default() });
+        let fetcher = fetchers.entry((leader_id, lane)).or_insert_with(new_fetcher).clone();
+        drop(fetchers);
+        let id = follower.partition.id();
+        assert!(
+            fetcher.partitions.borrow_mut().insert(id, follower).is_none(),
+            "a partition has one fetcher"
+        );
         fetcher.changed.borrow_mut().insert(id);
+        fetcher.handover.start();
         if is_new {
             host().spawn(Class::Append, Box::pin(self.clone().run_replica_fetcher(fetcher)));
         }
+    }
+
+    /// Only the task of `from` may call this. It could otherwise be about to truncate records that the other
+    /// fetcher has acknowledged in the same leader epoch.
+    fn change_lane(self: &Rc<Self>, from: &ReplicaFetcher, follower: Rc<FollowerState>, now_ns: u64) {
+        let lane = follower.lane(now_ns);
+        if lane == Lane::InSync {
+            follower.on_trial_until_ns.set(now_ns + LANE_TRIAL.as_nanos() as u64);
+        }
+        from.partitions.borrow_mut().remove(&follower.partition.id());
+        self.add_follower(from.leader_id, lane, follower);
     }
 
     /// Has a partition's fetcher abandon its wait, so that the next request includes the partition.
@@ -157,18 +212,18 @@ impl Replication {
 
     /// Runs the replica fetcher for one leader, as long as it has partitions.
     async fn run_replica_fetcher(self: Rc<Self>, fetcher: Rc<ReplicaFetcher>) {
-        let mut connection: Option<(Peer, Session)> = None;
+        let mut connection: Option<Link> = None;
         while !self.context.is_closing() && !fetcher.partitions.borrow().is_empty() {
             let started_ns = host().now_ns();
             let Err(error) = self.connect_and_fetch(&fetcher, &mut connection).await else { continue };
-            if let Some((_, session)) = &mut connection
+            if let Some(Link { session, .. }) = &mut connection
                 && error.is_lost_session()
                 && session.is_incremental()
             {
                 session.reset();
                 continue;
             }
-            connection = None;
+            self.close_link(&fetcher, connection.take());
             self.context.metrics.replication.fetch_failures.add(1);
             failures::fetch_failed(&fetcher.failures, fetcher.leader_id, started_ns, &error);
             let backoff = match error {
@@ -184,21 +239,39 @@ impl Replication {
                  replicates"
             );
         }
+        self.close_link(&fetcher, connection);
         // Order: no await since the loop's last check, so no partition can have been added.
-        self.replica_fetchers.fetchers.borrow_mut().remove(&fetcher.leader_id);
+        self.replica_fetchers.fetchers.borrow_mut().remove(&(fetcher.leader_id, fetcher.lane));
     }
 
     async fn connect_and_fetch(
         self: &Rc<Self>,
         fetcher: &ReplicaFetcher,
-        connection: &mut Option<(Peer, Session)>,
+        connection: &mut Option<Link>,
     ) -> Result<(), FetchError> {
         let address = self.context.broker_address(fetcher.leader_id).ok_or(FetchError::NoEndpoint)?;
-        connection.take_if(|(peer, _)| *peer.address() != address);
-        let (peer, session) = connection.get_or_insert_with(|| {
-            (self.brokers.new_peer(address, self.fetcher_client_id()), Session::default())
+        connection.take_if(|link| *link.peer.address() != address);
+        let link = connection.get_or_insert_with(|| {
+            let ended =
+                self.replica_fetchers.ended_sessions.borrow_mut().remove(&(fetcher.leader_id, fetcher.lane));
+            Link::new(
+                self.brokers.new_peer(address, self.fetcher_client_id()),
+                Session::replacing(ended.unwrap_or(0)),
+            )
         });
-        self.fetch_once(fetcher, session, peer).await
+        match link.session.is_pipelined() {
+            true => self.advance_pipeline(fetcher, link).await,
+            false => self.fetch_once(fetcher, link).await,
+        }
+    }
+
+    fn close_link(&self, fetcher: &ReplicaFetcher, link: Option<Link>) {
+        let ended = link.map(|link| ((fetcher.leader_id, fetcher.lane), link.session.id()));
+        self.replica_fetchers.ended_sessions.borrow_mut().extend(ended);
+    }
+
+    fn idle_peer<'a>(&self, link: &'a mut Link) -> &'a mut Peer {
+        link.idle_peer(|busy| self.brokers.new_peer(busy.address().clone(), self.fetcher_client_id()))
     }
 
     fn fetcher_client_id(&self) -> String {
@@ -242,127 +315,74 @@ impl Replication {
         }
     }
 
+    /// Sends one fetch, once all earlier records are stored, and processes its response.
     async fn fetch_once(
         self: &Rc<Self>,
         fetcher: &ReplicaFetcher,
-        session: &mut Session,
-        peer: &mut Peer,
+        link: &mut Link,
     ) -> Result<(), FetchError> {
         let replication = &self.context.config.replication;
-        let failing = self.update_session(fetcher, session, peer).await?;
-        if session.is_empty() {
-            session.reset();
+        link.clear();
+        self.update_session(fetcher, link).await?;
+        if link.session.is_empty() {
+            link.session.reset();
             fetcher.handover.interrupt(host().sleep(fetcher.pace(IDLE_POLL_INTERVAL)), 0).await;
             return Ok(());
         }
-        let mut request =
-            session.request(self.context.config.node_id, self.context.broker_epoch(), replication);
-        request.max_wait_ms =
-            i32::try_from(fetcher.pace(replication.fetch_wait_max).as_millis()).unwrap_or(i32::MAX);
-        let sending = peer.send_raw(&request, replication.fetch_wait_max + replication.socket_timeout);
+        let request = self.next_request(fetcher, link);
+        let sending = link.peer.send_raw(&request, replication.fetch_wait_max + replication.socket_timeout);
         let partitions = fetcher.partitions.borrow().len();
         let Some(sent) = fetcher.handover.interrupt(sending, partitions).await else {
             // The connection is closed, and it is unknown what the leader's session has sent.
-            session.reset();
+            link.session.reset();
             return Ok(());
         };
         let (version, body) = sent?;
-        let response = FetchResponseView::parse(&body, version)
-            .map_err(|error| FetchError::Malformed(error.to_string()))?;
-        if response.error_code.is_err() {
-            return Err(FetchError::Rejected(response.error_code));
-        }
-        session.handle_response(response.session_id);
-        let received_ns = host().now_ns();
-        self.replica_fetchers
-            .responses_in_progress
-            .set(self.replica_fetchers.responses_in_progress.get() + 1);
-        let result = self.process_fetch_response(fetcher, &response, session, peer).await;
-        self.replica_fetchers
-            .responses_in_progress
-            .set(self.replica_fetchers.responses_in_progress.get() - 1);
-        result?;
-        failures::fetch_succeeded(&fetcher.failures, fetcher.leader_id);
-        for (follower, position) in failing.iter().filter(|(it, _)| it.backoff_until_ns.get() < received_ns) {
-            self.replica_fetchers.reporter.report_success(
-                &follower.health.borrow(),
-                &follower.partition,
-                fetcher.leader_id,
-                *position,
-            );
-        }
-        Ok(())
+        // The response shows that the connection has survived any leader change.
+        fetcher.handover.take_start();
+        self.process_response(fetcher, link, (version, &body), None).await
     }
 
-    async fn process_fetch_response(
+    /// Fills the window of a pipelined session, and handles the next event.
+    async fn advance_pipeline(
         self: &Rc<Self>,
         fetcher: &ReplicaFetcher,
-        response: &FetchResponseView<'_>,
-        session: &mut Session,
-        peer: &mut Peer,
+        link: &mut Link,
     ) -> Result<(), FetchError> {
-        for topic in response.topics() {
-            let TopicKey::Id(topic_id) = topic.key else { continue };
-            for fetched in topic.partitions {
-                // A full fetch lists every partition. A run of appends is not split, so it shares a commit.
-                if fetched.records_at.is_empty() {
+        let replication = &self.context.config.replication;
+        if link.should_send() {
+            self.update_session(fetcher, link).await?;
+            if link.session.is_empty() || !link.peer.can_pipeline() {
+                link.session.reset();
+                return Ok(());
+            }
+        }
+        while link.should_send() {
+            let request = self.next_request(fetcher, link);
+            link.send(&request, replication.socket_timeout).await?;
+        }
+        match link.next_event(&fetcher.handover, replication).await? {
+            Event::Response { version, body, sent_ns } => {
+                self.process_response(fetcher, link, (version, &body), Some(sent_ns)).await?;
+                // Further responses may have arrived already.
+                if link.in_flight() > 0 {
                     budget::yield_if_spent().await;
                 }
-                let id = PartitionId { topic: topic_id, index: fetched.index };
-                let Some(position) = session.position(id) else { continue };
-                fetcher.changed.borrow_mut().insert(id);
-                self.throttles.count_throttled(
-                    ThrottleSide::Follower,
-                    id,
-                    self.context.config.node_id,
-                    fetched.records_at.len(),
-                );
-                self.context.metrics.replicated_bytes.add(fetched.records_at.len() as u64);
-                if !fetched.records_at.is_empty() {
-                    session.mark_served(id);
-                }
-                let follower = fetcher.partitions.borrow().get(&id).cloned();
-                let Some(follower) = follower.filter(|it| it.partition.log_if_at(position).is_some()) else {
-                    // This partition's response is dropped. Force a full fetch, because the leader would not
-                    // repeat its high watermark.
-                    session.reset();
-                    continue;
-                };
-                let result =
-                    self.process_fetched_partition(fetcher, &follower, position, &fetched, peer).await;
-                self.resume_leading(&follower.partition);
-                self.back_off_after(result, fetcher, &follower)?;
             }
+            Event::News => {}
+            Event::Unwritten(followers) => {
+                for (follower, error) in followers {
+                    link.session.set_received(follower.partition.id(), None);
+                    fetcher.changed.borrow_mut().insert(follower.partition.id());
+                    match error {
+                        Some(error) => self.back_off(fetcher, &follower, &FetchError::Storage(error)),
+                        None => follower.is_slow.set(true),
+                    }
+                }
+            }
+            Event::Silence => link.session.reset(),
         }
         Ok(())
-    }
-
-    /// Processes the fetch response for one partition.
-    async fn process_fetched_partition(
-        self: &Rc<Self>,
-        fetcher: &ReplicaFetcher,
-        follower: &Rc<FollowerState>,
-        position: FetchPosition,
-        fetched: &FetchedPartition<'_>,
-        peer: &mut Peer,
-    ) -> Result<(), FetchError> {
-        let partition = &follower.partition;
-        let Some(log) = partition.log_if_at(position).filter(|_| !self.context.is_closing()) else {
-            return Ok(());
-        };
-        match fetched.error_code {
-            ErrorCode::NONE => Ok(partition.apply_fetched(log, position, fetched).await?),
-            ErrorCode::OFFSET_OUT_OF_RANGE => {
-                self.handle_offset_out_of_range(partition, position, peer).await?;
-                if self.skips_tiered_records(partition) {
-                    self.start_from_tier(fetcher, follower)
-                } else {
-                    Ok(())
-                }
-            }
-            ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE => self.start_from_tier(fetcher, follower),
-            error => Err(FetchError::of_partition(error)),
-        }
     }
 
     /// Loads the partition's coordinator if this broker became the leader while the log was being truncated.
@@ -406,6 +426,10 @@ impl Replication {
     }
 }
 
+/// How long a fetch waits for logs to open or sync before it proceeds without them.
+const WRITE_WAIT_MAX: Duration = Duration::from_secs(1);
+/// A change of lanes drops the records in flight, which under load puts the replica behind again.
+const LANE_TRIAL: Duration = Duration::from_secs(1);
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// How often to check again for a leader's address, or for a partition that is ready to fetch.
 const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -75,6 +75,11 @@ impl Throttles {
             .is_some_and(|rate| self.sides[side as usize].take(0, rate) <= 0.0)
     }
 
+    /// Whether a rate limits the replica on broker `follower`.
+    pub(super) fn applies(&self, side: ThrottleSide, id: PartitionId, follower: i32) -> bool {
+        self.throttle_rate(side, id, follower).is_some()
+    }
+
     /// Counts replicated bytes against the throttle, on every core.
     pub(crate) fn count_throttled(&self, side: ThrottleSide, id: PartitionId, follower: i32, bytes: usize) {
         let Some(rate) = (bytes > 0).then(|| self.throttle_rate(side, id, follower)).flatten() else {

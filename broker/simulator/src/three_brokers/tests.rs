@@ -16,6 +16,7 @@ mod last_replica;
 mod metrics;
 mod outdated_nodes;
 mod overlap;
+mod pipelining;
 mod power_loss;
 mod rejoining;
 mod schema_validation;
@@ -23,6 +24,7 @@ mod schemas;
 mod sequence_gaps;
 mod share;
 mod streams;
+mod succession;
 mod tiering;
 
 use std::cell::RefCell;

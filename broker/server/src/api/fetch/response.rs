@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use protocol::error_code::ErrorCode;
+use protocol::fetch::pipelining::PipelineStatus;
 use protocol::fetch::{EpochEndOffset, FetchPartitionResponse, FetchRequestView};
 use protocol::primitives::EncodeError;
 
@@ -65,9 +66,10 @@ pub(super) fn partitions(
     header: &Header,
     session_id: i32,
     members: &mut CachedPartitions,
+    pipeline: Option<&PipelineStatus>,
 ) -> Reply {
     shard.context.metrics.fetched_bytes.add(members.bytes() as u64);
-    match write(shard, caller, header, session_id, members) {
+    match write(shard, caller, header, session_id, members, pipeline) {
         Ok(parts) => Reply::Now(Response { parts: coalesce(parts) }),
         Err(error) => header.encoding_failed(&error),
     }
@@ -84,6 +86,7 @@ fn write(
     header: &Header,
     session_id: i32,
     members: &mut CachedPartitions,
+    pipeline: Option<&PipelineStatus>,
 ) -> Result<Vec<Bytes>, EncodeError> {
     let (mut writer, image) = (shard.fetch.writer.borrow_mut(), shard.context.image.borrow());
     let topics = topic_runs(members);
@@ -113,7 +116,10 @@ fn write(
     }
     let nodes: Vec<_> = nodes.into_values().collect();
     let mut parts = Vec::new();
-    writer.finish(&nodes, &mut parts)?;
+    match pipeline {
+        Some(status) => writer.finish_pipelined(status, &mut parts)?,
+        None => writer.finish(&nodes, &mut parts)?,
+    }
     Ok(parts)
 }
 

@@ -2,12 +2,13 @@
 //!
 //! The new leader acknowledges nothing until its followers fetch in the new epoch. But the fetcher may be in
 //! a long poll without that partition, or may fetch a moment before the leader knows and then back off. So
-//! for a short time after the change all its waits are short, and a long one in progress is abandoned.
+//! for a short time after the change all its waits are short, and a long one in progress is abandoned. A
+//! pipelining fetcher sends the change behind that request instead.
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::pin::pin;
-use std::task::{Poll, Waker};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use reactor::host;
@@ -16,6 +17,8 @@ use reactor::host;
 pub(super) struct Handover {
     until_ns: Cell<u64>,
     hurry_count: Cell<u64>,
+    has_started: Cell<bool>,
+    has_changes: Cell<bool>,
     waker: RefCell<Option<Waker>>,
 }
 
@@ -27,7 +30,14 @@ const PAUSE_PER_PARTITION: Duration = Duration::from_micros(5);
 impl Handover {
     /// Call when the fetcher gets a partition, or one of its partitions a new leader epoch.
     pub(super) fn start(&self) {
+        self.has_started.update(|it| it || !self.is_in_progress());
         self.until_ns.set(host().now_ns() + DURATION.as_nanos() as u64);
+        self.record_change();
+    }
+
+    /// Call when the session needs an update that does not justify abandoning a request.
+    pub(super) fn record_change(&self) {
+        self.has_changes.set(true);
         if let Some(waker) = self.waker.take() {
             waker.wake();
         }
@@ -38,6 +48,20 @@ impl Handover {
     pub(super) fn hurry(&self) {
         self.hurry_count.set(self.hurry_count.get() + 1);
         self.start();
+    }
+
+    /// Whether a handover has started since the last call. One that was only extended does not count.
+    pub(super) fn take_start(&self) -> bool {
+        self.has_started.take()
+    }
+
+    pub(super) fn take_changes(&self) -> bool {
+        self.has_changes.take()
+    }
+
+    pub(super) fn poll_changes(&self, context: &Context<'_>) -> Poll<()> {
+        self.waker.replace(Some(context.waker().clone()));
+        if self.take_changes() { Poll::Ready(()) } else { Poll::Pending }
     }
 
     fn is_in_progress(&self) -> bool {

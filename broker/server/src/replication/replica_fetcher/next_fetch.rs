@@ -1,80 +1,121 @@
 //! Builds a follower's next fetch. Only partitions in [`ReplicaFetcher::changed`] are visited.
 //!
 //! A partition enters that set when a response or a metadata change names it. It stays as long as its
-//! position can change without either: while it is left out of the session, failing or not settled.
+//! position can change without either: while it is left out of the session, failing, writing or not
+//! settled.
 
 use std::rc::Rc;
-use std::time::Duration;
 
+use protocol::fetch::pipelining::ReplicaFetchRequest;
+use protocol::messages::fetch_request::ReplicaState;
 use reactor::host;
 
 use super::failures::FetchError;
+use super::link::Link;
 use super::session::Session;
-use super::{FollowerState, ReplicaFetcher};
+use super::{FollowerState, Lane, ReplicaFetcher, WRITE_WAIT_MAX};
 use crate::partition::follower::FetchPosition;
 use crate::replication::Replication;
 use crate::replication::throttles::ThrottleSide;
-use client::peer::Peer;
 use reactor::timeout::with_deadline;
 
 impl FollowerState {
     fn is_due(&self, now_ns: u64) -> bool {
         self.backoff_until_ns.get() <= now_ns
     }
+
+    fn continued_position(&self, session: &Session) -> Option<FetchPosition> {
+        self.partition.continued_position(session.continuation(self.partition.id())?)
+    }
 }
 
 impl Replication {
-    /// Waits until the last response's records are durable, then passes the new positions to the session.
-    /// Returns the partitions that are being retried after a failure.
+    /// Passes the new positions to the session. A partition that does not continue a stream first gets time
+    /// to store its whole log.
     pub(super) async fn update_session(
         self: &Rc<Self>,
         fetcher: &ReplicaFetcher,
-        session: &mut Session,
-        peer: &mut Peer,
-    ) -> Result<Vec<(Rc<FollowerState>, FetchPosition)>, FetchError> {
-        if !session.is_incremental() {
-            session.clear();
+        link: &mut Link,
+    ) -> Result<(), FetchError> {
+        if !link.session.is_incremental() {
+            link.session.clear();
             fetcher.changed.borrow_mut().extend(fetcher.partitions.borrow().keys());
         }
         let now_ns = host().now_ns();
-        self.prepare_changed(fetcher, peer, now_ns).await?;
+        fetcher.handover.take_changes();
+        self.prepare_changed(fetcher, link, now_ns).await?;
         // Order: after the last await, so that each partition is fetched from the leader of the epoch that
         // the request names.
         let (partitions, mut changed) = (fetcher.partitions.borrow(), fetcher.changed.borrow_mut());
         tracing::trace!(leader = fetcher.leader_id, visited = changed.len(), "building a replica fetch");
-        let mut failing = Vec::new();
+        let mut leaving = Vec::new();
+        link.retried.clear();
         changed.retain(|&id| {
-            let Some(follower) = partitions.get(&id) else {
-                session.update(id, None);
-                return false;
-            };
-            let partition = &follower.partition;
-            follower.is_slow.set(follower.is_slow.get() && partition.is_opening_or_writing());
-            let is_due = follower.is_due(now_ns)
-                && !self.throttles.is_throttled(ThrottleSide::Follower, id, self.context.config.node_id);
-            let position = is_due.then(|| partition.start_fetch()).flatten();
-            // Invariant: the leader takes the fetch offset as proof that all below it is durable or cached.
-            let is_stored =
-                |it: FetchPosition| partition.log().is_some_and(|log| it.offset <= log.acknowledged_offset());
-            assert!(
-                position.is_none_or(is_stored),
-                "the fetch offset of {} is neither durable nor cached",
-                partition.dir()
-            );
-            session.update(id, position);
-            follower.reported.set(position);
-            let is_failing = follower.health.borrow().is_failing();
-            failing.extend(position.filter(|_| is_failing).map(|position| (follower.clone(), position)));
-            position.is_none() || is_failing || !partition.is_settled_follower()
+            match partitions.get(&id) {
+                Some(it) if it.is_due(now_ns) && it.lane(now_ns) != fetcher.lane => leaving.push(it.clone()),
+                Some(follower) => return !self.update_position(follower, link, now_ns),
+                None => {}
+            }
+            link.session.update(id, None);
+            false
         });
-        Ok(failing)
+        drop((partitions, changed));
+        leaving.into_iter().for_each(|follower| self.change_lane(fetcher, follower, now_ns));
+        Ok(())
+    }
+
+    /// Returns whether only a response or a metadata change can alter the position.
+    fn update_position(&self, follower: &Rc<FollowerState>, link: &mut Link, now_ns: u64) -> bool {
+        let (partition, id) = (&follower.partition, follower.partition.id());
+        follower.is_slow.set(follower.is_slow.get() && partition.is_opening_or_writing());
+        let is_due = follower.is_due(now_ns)
+            && !self.throttles.is_throttled(ThrottleSide::Follower, id, self.context.config.node_id);
+        let (position, is_all_stored) = match follower.continued_position(&link.session).filter(|_| is_due) {
+            Some(position) => (Some(position), link.session.report(id, position)),
+            None => {
+                let position = is_due.then(|| partition.start_fetch()).flatten();
+                link.session.update(id, position);
+                (position, position.is_some())
+            }
+        };
+        // Invariant: the leader takes the fetch offset as proof that all below it is durable or cached.
+        let is_stored =
+            |it: FetchPosition| partition.log().is_some_and(|log| it.offset <= log.acknowledged_offset());
+        assert!(
+            position.is_none_or(is_stored),
+            "the fetch offset of {} is neither durable nor cached",
+            partition.dir()
+        );
+        follower.reported.set(position);
+        let is_failing = follower.health.borrow().is_failing();
+        link.retried.extend(position.filter(|_| is_failing).map(|position| (follower.clone(), position)));
+        is_all_stored && !is_failing && partition.is_settled_follower()
+    }
+
+    pub(super) fn next_request(&self, fetcher: &ReplicaFetcher, link: &mut Link) -> ReplicaFetchRequest {
+        let (config, pacing) = (&self.context.config, link.window.pacing());
+        let is_small = fetcher.lane == Lane::Backlog && (pacing.window > 1 || !link.session.is_incremental());
+        let mut untagged = link.session.request(&config.replication);
+        let wait = fetcher.pace(config.replication.fetch_wait_max);
+        untagged.max_wait_ms = i32::try_from(wait.as_millis()).unwrap_or(i32::MAX);
+        if is_small {
+            untagged.max_bytes =
+                untagged.max_bytes.min(BACKLOG_RESPONSE_BYTES.max(config.replication.fetch_max_bytes));
+        }
+        let replica_state =
+            ReplicaState { replica_id: config.node_id, replica_epoch: self.context.broker_epoch() };
+        ReplicaFetchRequest {
+            untagged,
+            replica_state,
+            pacing: config.pipelined_replication.then_some(pacing),
+        }
     }
 
     /// Prepares the changed partitions for their next fetch, with one deadline for all.
     async fn prepare_changed(
         self: &Rc<Self>,
         fetcher: &ReplicaFetcher,
-        peer: &mut Peer,
+        link: &mut Link,
         now_ns: u64,
     ) -> Result<(), FetchError> {
         let busy: Vec<Rc<FollowerState>> = {
@@ -82,6 +123,9 @@ impl Replication {
             let changed = changed.iter().filter_map(|id| partitions.get(id));
             changed
                 .filter(|it| it.is_due(now_ns) && it.partition.next_fetch_position().is_none())
+                .filter(|it| it.continued_position(&link.session).is_none())
+                // The others do not wait for the end of a backlog to be written.
+                .filter(|it| now_ns >= it.on_trial_until_ns.get() || !it.partition.is_opening_or_writing())
                 .cloned()
                 .collect()
         };
@@ -103,7 +147,7 @@ impl Replication {
                     &FetchError::StaleCheckpoints,
                 );
             } else if partition.has_doubtful_start() && host().now_ns() < deadline_ns {
-                let checked = self.verify_log_start(partition, peer).await;
+                let checked = self.verify_log_start(partition, self.idle_peer(link)).await;
                 self.back_off_after(checked, fetcher, follower)?;
             }
         }
@@ -123,6 +167,7 @@ impl Replication {
             }
             let partition = &follower.partition;
             if partition.history.is_awaiting_repair() {
+                follower.is_behind.set(true);
                 self.back_off(fetcher, follower, &FetchError::Corrupt);
             } else if follower.is_slow.get() {
                 let health = follower.health.borrow();
@@ -141,5 +186,5 @@ impl Replication {
 
 /// Opening a log takes several round trips to the file threads, so a broker with many opens them in groups.
 const CONCURRENT_OPENS: usize = 16;
-/// How long a fetch waits for logs to open or sync before it proceeds without them.
-const WRITE_WAIT_MAX: Duration = Duration::from_secs(1);
+/// A replica that has caught up waits for no more than this before it leaves the backlog's lane.
+const BACKLOG_RESPONSE_BYTES: i32 = 2 << 20;

@@ -47,7 +47,7 @@ impl Replication {
         // announce that offset as the log start offset, and the others would delete everything below it.
         let tier = self.tier.clone().ok_or(FetchError::Tiered)?;
         let Some(position) = follower.partition.position() else { return Ok(()) };
-        let fetcher = self.replica_fetchers.fetchers.borrow()[&fetcher.leader_id].clone();
+        let fetcher = self.replica_fetchers.fetchers.borrow()[&(fetcher.leader_id, fetcher.lane)].clone();
         let (this, follower) = (self.clone(), follower.clone());
         follower.backoff_until_ns.set(u64::MAX);
         let restarting = async move {

@@ -1,11 +1,15 @@
 //! The follower's side of an incremental fetch session (KIP-227), in which a request names only the changes.
+//!
+//! In a pipelined session the leader sends each partition's records as a *stream*, which starts at a position
+//! that it has checked. Whatever is not a plain append breaks the stream: the responses in flight are then
+//! ignored for that partition, and a new stream starts once its whole log is stored.
 
 use std::collections::BTreeMap;
 
 use config::replication::Replication;
 use protocol::ids::Uuid;
 use protocol::messages::FetchRequest;
-use protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic, ReplicaState};
+use protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 
 use crate::partition::follower::FetchPosition;
 use crate::placement::PartitionId;
@@ -14,9 +18,13 @@ use crate::placement::PartitionId;
 #[derive(Default)]
 pub(super) struct Session {
     id: i32,
+    /// That of the next request.
     epoch: i32,
-    /// The positions that the leader will know after the next request. A failed request ends the session.
-    positions: BTreeMap<PartitionId, FetchPosition>,
+    is_pipelined: bool,
+    /// The number of the last request.
+    requests: u64,
+    /// What the leader will know after the next request. A failed request ends the session.
+    streams: BTreeMap<PartitionId, Stream>,
     /// The partitions that the next request adds, changes or, with `None`, removes.
     updates: Vec<(PartitionId, Option<FetchPosition>)>,
     /// When each partition last got records, as a sequence number. The leader fills its response in request
@@ -25,32 +33,98 @@ pub(super) struct Session {
     serve_count: u64,
 }
 
+struct Stream {
+    reported: FetchPosition,
+    /// The offset after the appended records. `None` once the stream is broken.
+    received_offset: Option<i64>,
+    /// The numbers of the requests with its first and its latest position.
+    started_in: u64,
+    reported_in: u64,
+}
+
+impl Stream {
+    fn received(&self) -> Option<FetchPosition> {
+        Some(FetchPosition { offset: self.received_offset?, ..self.reported })
+    }
+}
+
 impl Session {
-    /// Sets a partition's fetch position, at most once per request. `None` removes the partition.
+    /// The first request closes the session `id`, which would otherwise keep its slot on the leader.
+    pub(super) fn replacing(id: i32) -> Self {
+        Self { id, ..Self::default() }
+    }
+
+    pub(super) fn id(&self) -> i32 {
+        self.id
+    }
+
+    /// Has the leader read a partition from `position`. `None` removes the partition. Call this or
+    /// [`Self::report`] at most once per request.
     pub(super) fn update(&mut self, id: PartitionId, position: Option<FetchPosition>) {
+        let number = self.requests + 1;
         let before = match position {
-            Some(position) => self.positions.insert(id, position),
+            Some(reported) => {
+                let received_offset = Some(reported.offset);
+                self.streams
+                    .insert(id, Stream { reported, received_offset, started_in: number, reported_in: number })
+            }
             None => {
                 self.last_served.remove(&id);
-                self.positions.remove(&id)
+                self.streams.remove(&id)
             }
         };
-        if before != position {
+        if self.is_pipelined && before.is_some() && position.is_some() {
+            self.updates.extend([(id, None), (id, position)]);
+        } else if before.map(|it| it.reported) != position {
             self.updates.push((id, position));
         }
     }
 
-    /// The position from which the leader reads a partition.
-    pub(super) fn position(&self, id: PartitionId) -> Option<FetchPosition> {
-        self.positions.get(&id).copied()
+    /// Reports how much of a stream is stored. Returns whether that is all of it.
+    pub(super) fn report(&mut self, id: PartitionId, position: FetchPosition) -> bool {
+        let stream = self.streams.get_mut(&id).expect("the partition has a stream");
+        // Invariant: only records of the stream are acknowledged, and only to the leader that sent them.
+        assert!(
+            position.leader_epoch == stream.reported.leader_epoch
+                && Some(position.offset) <= stream.received_offset,
+            "{position:?} is not within the stream that ends at {:?}",
+            stream.received()
+        );
+        if std::mem::replace(&mut stream.reported, position) != position {
+            stream.reported_in = self.requests + 1;
+            self.updates.push((id, Some(position)));
+        }
+        Some(position.offset) == stream.received_offset
+    }
+
+    /// Where the leader of a pipelined session continues without a new position.
+    pub(super) fn continuation(&self, id: PartitionId) -> Option<FetchPosition> {
+        self.streams.get(&id).filter(|_| self.is_pipelined)?.received()
+    }
+
+    /// Where the log must end for a response that does not reflect the last `unseen` requests. `None` if it
+    /// belongs to a stream that has ended.
+    pub(super) fn expected(&self, id: PartitionId, unseen: u64) -> Option<FetchPosition> {
+        self.streams.get(&id).filter(|it| it.started_in + unseen <= self.requests)?.received()
+    }
+
+    /// Whether the leader knew the log's present end when it made such a response.
+    pub(super) fn is_end_known(&self, id: PartitionId, unseen: u64) -> bool {
+        let stream = self.streams.get(&id).filter(|it| it.reported_in + unseen <= self.requests);
+        stream.is_some_and(|it| it.received_offset == Some(it.reported.offset))
+    }
+
+    /// Records the log's end after a response. `None` breaks the stream.
+    pub(super) fn set_received(&mut self, id: PartitionId, offset: Option<i64>) {
+        self.streams.entry(id).and_modify(|stream| stream.received_offset = offset);
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.positions.is_empty()
+        self.streams.is_empty()
     }
 
-    /// Builds a request with the updates since the last response.
-    pub(super) fn request(&self, node_id: i32, broker_epoch: i64, replication: &Replication) -> FetchRequest {
+    /// Builds the next request, with the updates since the last one.
+    pub(super) fn request(&mut self, replication: &Replication) -> FetchRequest {
         let mut changed: Vec<_> = self.updates.iter().filter_map(|(id, it)| Some((*id, (*it)?))).collect();
         if !self.is_incremental() {
             changed.sort_by_key(|(id, _)| self.last_served.get(id));
@@ -75,13 +149,17 @@ impl Session {
         }
         let forget =
             |(topic_id, partitions)| ForgottenTopic { topic_id, partitions, ..ForgottenTopic::default() };
+        let session_epoch = self.epoch;
+        if self.is_incremental() {
+            self.epoch = session_epoch.checked_add(1).unwrap_or(1);
+        }
+        self.requests += 1;
+        self.updates.clear();
         FetchRequest {
-            replica_state: ReplicaState { replica_id: node_id, replica_epoch: broker_epoch },
-            max_wait_ms: i32::try_from(replication.fetch_wait_max.as_millis()).unwrap_or(i32::MAX),
             min_bytes: replication.fetch_min_bytes,
             max_bytes: replication.fetch_response_max_bytes,
             session_id: self.id,
-            session_epoch: self.epoch,
+            session_epoch,
             topics: topics.collect(),
             forgotten_topics_data: forgotten.into_iter().map(forget).collect(),
             ..FetchRequest::default()
@@ -90,17 +168,21 @@ impl Session {
 
     /// Makes the next request a full fetch, which closes this session and opens another.
     pub(super) fn reset(&mut self) {
-        self.epoch = 0;
+        (self.epoch, self.is_pipelined) = (0, false);
     }
 
     /// Forgets all positions. Call before the updates of a full fetch.
     pub(super) fn clear(&mut self) {
-        self.positions.clear();
+        self.streams.clear();
         self.updates.clear();
     }
 
     pub(super) fn is_incremental(&self) -> bool {
         self.epoch != 0
+    }
+
+    pub(super) fn is_pipelined(&self) -> bool {
+        self.is_pipelined
     }
 
     /// Records that the response had records for this partition.
@@ -109,19 +191,16 @@ impl Session {
         self.last_served.insert(id, self.serve_count);
     }
 
-    /// Advances the session after a response. `id` is 0 if the leader keeps no session.
-    pub(super) fn handle_response(&mut self, id: i32) {
-        self.updates.clear();
+    /// Opens or ends the session after a response. `id` is 0 if the leader keeps no session.
+    pub(super) fn handle_response(&mut self, id: i32, is_pipelined: bool) {
         if !self.is_incremental() {
-            self.last_served.retain(|id, _| self.positions.contains_key(id));
+            self.last_served.retain(|id, _| self.streams.contains_key(id));
+            (self.id, self.epoch, self.is_pipelined) = (id, 1, is_pipelined);
         }
-        if id == 0 {
-            self.id = 0;
+        if id == 0 || id != self.id {
+            self.id = id;
             self.reset();
-            return;
         }
-        self.epoch = if id == self.id { self.epoch.checked_add(1).unwrap_or(1) } else { 1 };
-        self.id = id;
     }
 }
 
@@ -170,8 +249,8 @@ mod tests {
             session.clear();
         }
         updates.iter().for_each(|(index, offset)| session.update(id(*index), offset.map(position)));
-        let request = session.request(2, 77, &replication());
-        session.handle_response(session_id);
+        let request = session.request(&replication());
+        session.handle_response(session_id, false);
         summarize(&request)
     }
 
@@ -188,12 +267,33 @@ mod tests {
     }
 
     #[test]
+    fn responses_in_flight_count_only_for_the_position_that_the_leader_had() {
+        let (mut session, id) = (Session::default(), id(0));
+        let send = |session: &mut Session| summarize(&session.request(&replication()));
+        session.update(id, Some(position(5)));
+        send(&mut session);
+        session.handle_response(9, true);
+        session.set_received(id, Some(8));
+        assert!(!session.report(id, position(6)));
+        assert_eq!(send(&mut session), (1, vec![0], vec![]));
+        assert_eq!((session.expected(id, 1), session.is_end_known(id, 0)), (Some(position(8)), false));
+        assert!(session.report(id, position(8)));
+        send(&mut session);
+        assert_eq!([1, 0].map(|unseen| session.is_end_known(id, unseen)), [false, true]);
+        session.set_received(id, None);
+        assert_eq!([session.expected(id, 0), session.continuation(id)], [None; 2]);
+        session.update(id, Some(position(8)));
+        assert_eq!(send(&mut session), (3, vec![0], vec![0]), "a stream restarts even at the same offset");
+        assert_eq!([1, 0].map(|unseen| session.expected(id, unseen)), [None, Some(position(8))]);
+    }
+
+    #[test]
     fn incremental_request_names_only_changes() {
         let session = &mut Session::default();
         assert_eq!(next(session, &[(0, Some(5)), (1, Some(6))], 9), (0, vec![0, 1], vec![]));
         assert_eq!(next(session, &[(0, Some(5)), (1, Some(8))], 9), (1, vec![1], vec![]));
         assert_eq!(next(session, &[(0, None), (2, None)], 9), (2, vec![], vec![0]));
-        assert_eq!(session.position(id(1)), Some(position(8)));
+        assert_eq!(session.expected(id(1), 0), Some(position(8)));
         assert_eq!(next(session, &[(0, Some(5))], 0), (3, vec![0], vec![]));
         assert_eq!(next(session, &[(0, Some(5)), (1, Some(8))], 0), (0, vec![0, 1], vec![]));
     }

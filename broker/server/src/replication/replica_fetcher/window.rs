@@ -1,0 +1,98 @@
+//! Decides how many fetches a follower keeps in flight. Nothing here does I/O.
+//!
+//! On a fast network one is enough, and more would only make the responses smaller. On a slow one, records
+//! should find a fetch waiting, so the window grows while fetches get records and shrinks while they expire.
+
+use protocol::fetch::pipelining::Pacing;
+
+const FETCHES_MAX: u8 = 32;
+/// With full responses, so many keep the network and the disk busy at the same time.
+const FETCHES_WHILE_FULL: u8 = 4;
+const FAST_ROUND_TRIP_NS: u64 = 600_000;
+/// Records wait for their response for up to this fraction of a round trip.
+const RESPONSES_PER_ROUND_TRIP: u64 = 10;
+const SPACING_NS_MIN: u64 = 250_000;
+const PERIOD_NS: u64 = 250_000_000;
+
+#[derive(Default)]
+pub(super) struct Window {
+    /// The shortest round trips of the previous and the current period. Longer ones show load, not distance.
+    round_trips_ns: [u64; 2],
+    period_end_ns: u64,
+    /// The fetches beyond the first that the load can use.
+    spare_fetches: u8,
+    was_full: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Content {
+    Empty,
+    Records,
+    Full,
+    /// Records that are subject to the follower's throttle, which further responses would overshoot.
+    Throttled,
+}
+
+impl Window {
+    pub(super) fn record_round_trip(&mut self, round_trip_ns: u64, now_ns: u64) {
+        let [previous, current] = &mut self.round_trips_ns;
+        if now_ns >= self.period_end_ns {
+            (*previous, *current, self.period_end_ns) = (*current, u64::MAX, now_ns + PERIOD_NS);
+        }
+        *current = round_trip_ns.min(*current);
+    }
+
+    pub(super) fn record_response(&mut self, content: Content) {
+        let spare_fetches = match content {
+            Content::Empty => self.spare_fetches.saturating_sub(1),
+            Content::Records => self.spare_fetches + 1,
+            Content::Full => self.spare_fetches + FETCHES_WHILE_FULL,
+            Content::Throttled => 0,
+        };
+        (self.spare_fetches, self.was_full) = (spare_fetches.min(FETCHES_MAX - 1), content == Content::Full);
+    }
+
+    pub(super) fn round_trip_ns(&self) -> u64 {
+        self.round_trips_ns[0].min(self.round_trips_ns[1])
+    }
+
+    pub(super) fn pacing(&self) -> Pacing {
+        if self.round_trip_ns() <= FAST_ROUND_TRIP_NS {
+            return Pacing { window: if self.was_full { FETCHES_WHILE_FULL } else { 1 }, spacing_us: 0 };
+        }
+        let spacing_ns = (self.round_trip_ns() / RESPONSES_PER_ROUND_TRIP).max(SPACING_NS_MIN);
+        Pacing {
+            window: 1 + self.spare_fetches,
+            spacing_us: u32::try_from(spacing_ns / 1000).unwrap_or(u32::MAX),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Content::{Empty, Full, Records, Throttled};
+    use super::*;
+
+    #[test]
+    fn the_window_follows_distance_and_load() {
+        let (mut window, mut now_ns) = (Window::default(), 0);
+        // Each row has responses every 10 ms.
+        for (case, responses, round_trip_us, content, expected) in [
+            ("a fast network", 100, 200, Records, (1, 0)),
+            ("a short overload", 20, 5000, Records, (1, 0)),
+            ("full responses", 1, 200, Full, (4, 0)),
+            ("a distant leader", 51, 20_000, Records, (32, 2000)),
+            ("another zone", 1, 1000, Records, (32, 250)),
+            ("the load has ended", 32, 1000, Empty, (1, 250)),
+            ("a few records", 2, 1000, Records, (3, 250)),
+            ("a throttle", 1, 1000, Throttled, (1, 250)),
+        ] {
+            for _ in 0..responses {
+                now_ns += 10_000_000;
+                window.record_round_trip(round_trip_us * 1000, now_ns);
+                window.record_response(content);
+            }
+            assert_eq!((window.pacing().window, window.pacing().spacing_us), expected, "{case}");
+        }
+    }
+}
