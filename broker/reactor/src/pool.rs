@@ -36,7 +36,7 @@ struct Shared {
     threads_max: usize,
     /// The threads' CPU affinity; if empty, it is inherited from the spawning thread.
     cpus: Vec<usize>,
-    /// Whether the threads run at a low priority.
+    /// Whether the jobs run at a low priority.
     is_nice: bool,
     state: Mutex<State>,
     work: Condvar,
@@ -60,7 +60,7 @@ impl ThreadPool {
         Self { shared: Arc::new(Shared { name, threads_max, cpus, is_nice: false, state, work }) }
     }
 
-    /// Makes the pool's threads run at a low priority. Must be called before the pool is used.
+    /// Makes the pool's jobs run at a low priority. Must be called before the pool is used.
     pub(crate) fn with_low_priority(self) -> Self {
         let mut shared = Arc::into_inner(self.shared).expect("the pool is not shared yet");
         shared.is_nice = true;
@@ -169,10 +169,6 @@ impl ThreadPool {
         let started = thread.spawn(move || {
             // If setting the affinity fails, for example in a sandbox, only performance suffers.
             let _ = affinity::bind(&shared.cpus);
-            if shared.is_nice {
-                // On Linux the nice value applies to this thread only.
-                let _ = setpriority_process(None, NICE);
-            }
             shared.serve();
         })?;
         // A thread that a core starts is queued on that core's CPU, and would need a time slice to leave it.
@@ -188,26 +184,54 @@ impl Shared {
     fn serve(self: &Arc<Self>) {
         let mut state = lock(&self.state);
         loop {
-            if let Some((priority, job)) = state.queue.start() {
-                let key = state.running.insert(sys::monotonic_ns());
-                drop(state);
-                job();
-                state = lock(&self.state);
-                state.running.remove(key);
-                state.queue.finish(priority);
-                continue;
-            }
-            state.idle += 1;
-            let (guard, wait) =
-                self.work.wait_timeout(state, IDLE_TIMEOUT).expect("the pool lock is never poisoned");
-            state = guard;
-            state.idle -= 1;
-            let is_spare = state.threads > 1 || Arc::strong_count(self) == state.threads;
-            if wait.timed_out() && state.queue.startable() == 0 && is_spare {
+            state = self.await_job(state, IDLE_TIMEOUT);
+            if state.queue.startable() > 0 {
+                state = if self.is_nice { self.run_nicely(state) } else { self.run_next(state) };
+            } else if state.threads > 1 || Arc::strong_count(self) == state.threads {
                 state.threads -= 1;
                 return;
             }
         }
+    }
+
+    fn await_job<'a>(&self, mut state: MutexGuard<'a, State>, timeout: Duration) -> MutexGuard<'a, State> {
+        if state.queue.startable() == 0 {
+            state.idle += 1;
+            let waited = self.work.wait_timeout_while(state, timeout, |it| it.queue.startable() == 0);
+            state = waited.expect("the pool lock is never poisoned").0;
+            state.idle -= 1;
+        }
+        state
+    }
+
+    fn run_next<'a>(&'a self, mut state: MutexGuard<'a, State>) -> MutexGuard<'a, State> {
+        let Some((priority, job)) = state.queue.start() else { return state };
+        let key = state.running.insert(sys::monotonic_ns());
+        drop(state);
+        job();
+        let mut state = lock(&self.state);
+        state.running.remove(key);
+        state.queue.finish(priority);
+        state
+    }
+
+    /// Has a low-priority thread take this one's place while jobs keep coming. None may stay idle: a killed
+    /// process closes its sockets only after its last thread has freed its memory, which at a low priority
+    /// delays the failover by seconds on a busy CPU. Without privileges, a thread cannot regain its priority.
+    fn run_nicely<'a>(&'a self, state: MutexGuard<'a, State>) -> MutexGuard<'a, State> {
+        drop(state);
+        let run = || {
+            // On Linux the nice value applies to this thread only.
+            let _ = setpriority_process(None, NICE);
+            let mut state = lock(&self.state);
+            while state.queue.startable() > 0 {
+                state = self.await_job(self.run_next(state), NICE_IDLE_TIMEOUT);
+            }
+        };
+        let thread = thread::Builder::new().name(self.name.into()).stack_size(STACK_BYTES);
+        let has_run = thread::scope(|scope| thread.spawn_scoped(scope, run).is_ok());
+        let state = lock(&self.state);
+        if has_run { state } else { self.run_next(state) }
     }
 }
 
@@ -224,6 +248,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 const NICE: i32 = 10;
 /// How long an idle helper thread waits before it exits.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+const NICE_IDLE_TIMEOUT: Duration = Duration::from_millis(100);
 
 #[cfg(test)]
 mod tests {
@@ -250,6 +275,18 @@ mod tests {
         pool.enqueue(Priority::Urgent, job("urgent"));
         release.send(()).unwrap();
         assert_eq!(reports.iter().take(3).collect::<Vec<_>>(), ["urgent", "first", "second"]);
+    }
+
+    #[test]
+    fn a_low_priority_thread_ends_with_its_jobs() {
+        let pool = ThreadPool::new("test", 1, Vec::new()).with_low_priority();
+        pool.start().unwrap();
+        for _ in 0..2 {
+            let (report, reports) = mpsc::channel();
+            pool.spawn(Box::new(move || report.send(std::fs::canonicalize("/proc/thread-self")).unwrap()));
+            let thread = reports.recv().unwrap().unwrap();
+            test_support::polling::wait_until(Duration::from_secs(60), "it ends", || !thread.exists());
+        }
     }
 
     #[test]
