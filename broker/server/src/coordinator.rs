@@ -235,7 +235,7 @@ impl Coordinators {
         if let Some(coordinator) = coordinators.get(id) {
             return Some(coordinator);
         }
-        if self.context.is_closing() {
+        if self.context.is_closing() || self.context.successor(id).is_some() {
             return None;
         }
         let partition = self.partitions.get(id).ok().filter(|partition| partition.check_leader().is_ok())?;

@@ -106,7 +106,7 @@ fn coordinator<M: Coordinated>(shard: &Shard, caller: &Caller, key: &str) -> Coo
     let partition = shard
         .coordinators
         .coordinator_partition::<M>(key)
-        .filter(|id| shard.partitions.log_dir(*id).is_some());
+        .filter(|id| shard.partitions.log_dir(*id).is_some() && shard.context.successor(*id).is_none());
     let leader =
         shard.coordinators.coordinator_partition::<M>(key).and_then(|id| shard.context.remote_leader(id));
     let found = match (shard.context.core_nodes(&caller.listener), partition) {

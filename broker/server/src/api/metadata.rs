@@ -22,6 +22,7 @@ use config::transactions::TRANSACTIONS_TOPIC;
 use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
+use protocol::leader_hint::CurrentLeader;
 use protocol::messages::metadata_request::MetadataRequestTopic;
 use protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
@@ -33,6 +34,7 @@ use crate::auto_creation::{Creator, default_topic};
 use crate::connections::Caller;
 use crate::context::core_nodes::CoreNodes;
 use crate::context::metadata_cache::MetadataCacheKey;
+use crate::context::successors::Successors;
 use crate::coordinator::Coordinated;
 use crate::placement::PartitionId;
 use crate::request::{Header, Reply, Request, large};
@@ -77,6 +79,7 @@ fn cache_key(shard: &Shard, caller: &Caller, request: &Request<MetadataRequest>)
         includes_topic_operations: operations.of_topics,
         includes_cluster_operations: operations.of_cluster,
         placement_version: shard.context.placement.version(),
+        successors_version: shard.context.successors.get().version,
     })
 }
 
@@ -106,12 +109,26 @@ async fn respond(
     let (offset, key, version) = (image.offset, cache_key(&shard, &caller, &request), header.version);
     let permissions = shard.auth.permissions(&caller, header.key);
     let (cores, operations) = (shard.context.core_nodes(&caller.listener), operations(header, &request.body));
-    let view = View { image: &image, caller: &caller, permissions, cores, operations, version, workload };
+    let (successors, node_id) = (shard.context.successors.get().clone(), shard.context.config.node_id);
+    let view = View {
+        image: &image,
+        successors,
+        node_id,
+        caller: &caller,
+        permissions,
+        cores,
+        operations,
+        version,
+        workload,
+    };
     let (mut response, mut missing) = (view.without_topics(&shard), Vec::new());
     response.topics = match named_topics(&request) {
         Some(named) => view.named_topics(named, &mut missing).await,
         None => view.all_topics().await,
     };
+    if view.successors.is_isolated && named_topics(&request).is_some() {
+        omit_isolated_broker(&mut response, node_id);
+    }
     // The cores may have switched to another image meanwhile.
     Arc::into_inner(image).into_iter().for_each(|last| workload.discard(last));
     if shard.context.config.auto_create_topics_enable && request.body.allow_auto_topic_creation {
@@ -121,6 +138,15 @@ async fn respond(
     let Some(key) = key else { return header.reply_sized(workload, move || response).await };
     let encoded = large::run(workload, move || large::encode(&response, version)).await;
     header.reply_encoded(encoded.inspect(|it| shard.context.metadata_cache.insert(offset, key, it.clone())))
+}
+
+/// Clients keep asking the broker to which they are connected, unless it is no longer listed. It stays listed
+/// for those that it still serves.
+fn omit_isolated_broker(response: &mut MetadataResponse, node_id: i32) {
+    let has_leader = |id| response.topics.iter().flat_map(|it| &it.partitions).any(|it| it.leader_id == id);
+    if response.brokers.len() > 1 && has_leader(NO_LEADER) && !has_leader(node_id) {
+        response.brokers.retain(|broker| broker.node_id != node_id);
+    }
 }
 
 /// Which authorized operations the request wants included.
@@ -140,6 +166,8 @@ fn operations(header: &Header, request: &MetadataRequest) -> IncludedOperations 
 /// One image, as one request sees it.
 struct View<'a> {
     image: &'a Image,
+    successors: Successors,
+    node_id: i32,
     caller: &'a Caller,
     permissions: Permissions<'a>,
     cores: Option<CoreNodes<'a>>,
@@ -230,7 +258,8 @@ impl View<'_> {
     }
 
     fn partition(&self, topic: Uuid, partition: &Partition) -> MetadataResponsePartition {
-        let mut described = describe_partition(self.image, self.caller, partition);
+        let successor = self.successors.of(topic, partition, self.node_id);
+        let mut described = describe_partition(self.image, self.caller, partition, successor);
         if self.version == 0 {
             self.omit_unlisted_replicas(&mut described);
         }
@@ -365,8 +394,15 @@ fn creatable(
     absent
 }
 
-fn describe_partition(image: &Image, caller: &Caller, partition: &Partition) -> MetadataResponsePartition {
-    let leader = image.brokers.get(&partition.leader).filter(|broker| !broker.is_fenced);
+fn describe_partition(
+    image: &Image,
+    caller: &Caller,
+    partition: &Partition,
+    successor: Option<CurrentLeader>,
+) -> MetadataResponsePartition {
+    let (leader_id, leader_epoch) =
+        successor.map_or((partition.leader, partition.leader_epoch), |it| (it.leader_id, it.leader_epoch));
+    let leader = image.brokers.get(&leader_id).filter(|broker| !broker.is_fenced);
     let error = match leader {
         None => ErrorCode::LEADER_NOT_AVAILABLE,
         Some(leader) if leader.endpoint(&caller.listener).is_none() => ErrorCode::LISTENER_NOT_FOUND,
@@ -376,8 +412,8 @@ fn describe_partition(image: &Image, caller: &Caller, partition: &Partition) -> 
     MetadataResponsePartition {
         error_code: error.0,
         partition_index: partition.index,
-        leader_id: if error.is_none() { partition.leader } else { NO_LEADER },
-        leader_epoch: partition.leader_epoch,
+        leader_id: if error.is_none() { leader_id } else { NO_LEADER },
+        leader_epoch,
         replica_nodes: partition.replicas.to_vec(),
         isr_nodes: partition.isr.to_vec(),
         offline_replicas: partition.replicas.iter().copied().filter(|&id| !is_online(id)).collect(),

@@ -79,7 +79,8 @@ impl CoreContext {
         let id = self.find_partition(topic, index).ok()?;
         let image = self.image.borrow();
         let partition = image.topics.by_id(id.topic)?.partition(id.index)?;
-        Some(CurrentLeader { leader_id: partition.leader, leader_epoch: partition.leader_epoch })
+        self.successor(id)
+            .or(Some(CurrentLeader { leader_id: partition.leader, leader_epoch: partition.leader_epoch }))
     }
 
     /// Counts this core's partitions that have no leader.
@@ -195,6 +196,7 @@ impl CoreContext {
         }
         let image = self.image.borrow();
         let leader = image.topics.by_id(id.topic)?.partition(id.index)?.leader;
+        let leader = self.successor(id).map_or(leader, |it| it.leader_id);
         (leader != self.config.node_id && leader != NO_LEADER).then_some(leader)
     }
 

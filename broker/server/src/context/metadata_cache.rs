@@ -17,6 +17,7 @@ pub(crate) struct MetadataCacheKey {
     pub(crate) includes_cluster_operations: bool,
     /// With `core_nodes`, the response names the core of each partition.
     pub(crate) placement_version: u64,
+    pub(crate) successors_version: u64,
 }
 
 /// An encoded response, with the errors to count each time that it is sent.
@@ -75,6 +76,7 @@ mod tests {
             includes_topic_operations: false,
             includes_cluster_operations: false,
             placement_version: 0,
+            successors_version: 0,
         };
         let get = |offset, version, text: &'static str| {
             let response = EncodedBody { body: Bytes::from_static(text.as_bytes()), errors: Arc::default() };

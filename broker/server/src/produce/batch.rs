@@ -25,6 +25,10 @@ use crate::partition::append::{AppendFuture, ProduceOutcome, ProducedRecords};
 use crate::partition::meter::Transit;
 use crate::placement::PartitionId;
 
+/// How often a waiting batch checks that this broker still leads its partitions. Nothing else ends an append
+/// that waits for a hung disk.
+const LEADER_CHECK_INTERVAL_NS: u64 = 125_000_000;
+
 /// The parameters that apply to all partitions of a request.
 #[derive(Clone)]
 pub(crate) struct ProduceParams {
@@ -68,6 +72,7 @@ pub(super) struct Batch {
     /// The index of the first entry without an outcome.
     next: usize,
     deadline_ns: u64,
+    leader_check_ns: u64,
     tracer: Tracer,
 }
 
@@ -87,14 +92,20 @@ impl Batch {
         waits.extend(entries.iter_mut().map(|entry| append(service, entry, params)));
         let tracer =
             Tracer::new(params.started_ns + params.transit.hop_ns, params.slow_from_ns, params.acks_all);
-        let mut batch = Self { entries, waits, next: 0, deadline_ns: params.deadline_ns, tracer };
+        let checks_leader =
+            service.context.is_cluster_member() && service.context.config.quorum.fast_failover;
+        let leader_check_ns = if checks_leader { leader_check_after(params.started_ns) } else { u64::MAX };
+        let mut batch =
+            Self { entries, waits, next: 0, deadline_ns: params.deadline_ns, leader_check_ns, tracer };
         batch.trace_next();
         batch
     }
 
     /// Waits for all outcomes, or until the deadline. Must be called only once.
     pub(super) async fn finish(&mut self, service: &ProduceService, timer: &Timer) -> Finished {
-        poll_fn(|context| self.poll(timer, context)).await;
+        let is_replaced =
+            |id| service.context.remote_leader(id).is_some() || service.context.successor(id).is_some();
+        poll_fn(|context| self.poll(timer, &is_replaced, context)).await;
         let now = Duration::from_nanos(host().now_ns());
         for entry in &self.entries {
             if let Some(attempt) = entry.attempt {
@@ -111,13 +122,27 @@ impl Batch {
     }
 
     /// Only the first unfinished append is polled: the others make progress without it.
-    fn poll(&mut self, timer: &Timer, context: &mut Context<'_>) -> Poll<()> {
-        let mut is_expired = false;
+    fn poll(
+        &mut self,
+        timer: &Timer,
+        is_replaced: &dyn Fn(PartitionId) -> bool,
+        context: &mut Context<'_>,
+    ) -> Poll<()> {
+        let mut checked_ns = 0;
         while let Some(wait) = self.waits.get_mut(self.next) {
             match Pin::new(wait).poll(context) {
                 Poll::Ready(outcome) => self.entries[self.next].outcome = outcome,
-                Poll::Pending if is_expired || timer.poll_until(self.deadline_ns, context).is_ready() => {
-                    is_expired = true;
+                Poll::Pending if checked_ns >= self.deadline_ns => {}
+                Poll::Pending if checked_ns > 0 && is_replaced(self.entries[self.next].id) => {
+                    self.entries[self.next].outcome =
+                        ProduceOutcome::rejected(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+                }
+                Poll::Pending
+                    if timer.poll_until(self.deadline_ns.min(self.leader_check_ns), context).is_ready() =>
+                {
+                    checked_ns = host().now_ns();
+                    self.leader_check_ns = leader_check_after(checked_ns);
+                    continue;
                 }
                 Poll::Pending => {
                     self.trace_next();
@@ -130,8 +155,16 @@ impl Batch {
     }
 }
 
+/// All batches use the same instants, so that their timers share a wakeup.
+fn leader_check_after(now_ns: u64) -> u64 {
+    (now_ns + LEADER_CHECK_INTERVAL_NS).next_multiple_of(LEADER_CHECK_INTERVAL_NS)
+}
+
 fn append(service: &Rc<ProduceService>, entry: &mut Entry, params: &ProduceParams) -> AppendFuture {
     let (id, records) = (entry.id, std::mem::take(&mut entry.records));
+    if service.context.successor(id).is_some() {
+        return AppendFuture::rejected(ProduceOutcome::rejected(ErrorCode::NOT_LEADER_OR_FOLLOWER));
+    }
     let partition = match service.partitions.get(id) {
         Ok(partition) => partition,
         Err(error) => return AppendFuture::rejected(ProduceOutcome::rejected(error)),
@@ -202,8 +235,9 @@ mod tests {
         let id = PartitionId { topic: Uuid([1; 16]), index: 0 };
         let entries = (0..waits.len()).map(|position| Entry::new(position, id, Bytes::new())).collect();
         let deadline_ns = host().now_ns() + timeout_ms * 1_000_000;
-        let mut batch = Batch { entries, waits, next: 0, deadline_ns, tracer: Tracer::default() };
-        let finished = poll_fn(|context| batch.poll(timer, context));
+        let mut batch =
+            Batch { entries, waits, next: 0, deadline_ns, leader_check_ns: 0, tracer: Tracer::default() };
+        let finished = poll_fn(|context| batch.poll(timer, &|_| false, context));
         with_timeout(Duration::from_secs(60), finished).await.unwrap();
         batch.entries.iter().map(|entry| entry.outcome.error).collect()
     }

@@ -10,6 +10,8 @@ use storage::disk::{Class, LocalFuture};
 use super::Shard;
 use super::images::Update;
 use crate::dynamic_config::broker_changes::log_ignored;
+use crate::mailbox;
+use crate::metadata::Succession;
 use crate::partition::Partition;
 use crate::workload::ENTRIES_PER_CHECK;
 
@@ -23,6 +25,9 @@ impl Shard {
         // Order: detach the partitions while the image still has them.
         let detached: Vec<_> = update.records().iter().flat_map(|(_, record)| self.detach(record)).collect();
         let changed = self.switch_image(update);
+        if self.context.core == 0 && self.context.is_cluster_member() {
+            mailbox::local::<Succession>().record_applied(update.records());
+        }
         let mut new_partitions = Vec::new();
         for (at, (_, record)) in update.range.clone().zip(update.records()) {
             match record {

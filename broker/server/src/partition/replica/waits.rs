@@ -71,8 +71,10 @@ impl Partition {
         }
         let replicated = self.wait_replicated(log, next_offset);
         Box::pin(async move {
-            durable.await?;
-            replicated.await.map_err(|error| Error::Fenced(error.name().to_owned()))
+            // The loss of the leadership also ends a wait for a hung disk.
+            let replicated =
+                async { replicated.await.map_err(|error| Error::Fenced(error.name().to_owned())) };
+            tokio::try_join!(durable, replicated).map(drop)
         })
     }
 }
