@@ -12,7 +12,8 @@ use protocol::backoff::Backoff;
 use protocol::messages::Message;
 
 use crate::Client;
-use crate::blocking::BlockingConnection;
+use crate::blocking::roster::Silence;
+use crate::blocking::{BlockingConnection, new_roster};
 use crate::connection::Pending;
 use crate::error::ClientError;
 use crate::settings::ClientSettings;
@@ -20,12 +21,14 @@ use crate::settings::ClientSettings;
 pub use configs::{Alteration, Operation, Resource, ResourceKind, Setting};
 pub use topics::{IfMissing, Isolation, Offsets, Partition, Topic, TopicOperations};
 
+pub use crate::blocking::address_of;
 pub use crate::list_offsets::{EARLIEST, EARLIEST_LOCAL, LATEST};
 
 pub mod acls;
 pub mod activity;
 pub mod cluster;
 mod configs;
+pub mod degradations;
 pub mod features;
 pub mod groups;
 pub mod hanging;
@@ -82,9 +85,10 @@ impl Client {
         timeout: Duration,
         settings: ClientSettings,
     ) -> Result<Self, ClientError> {
-        let bootstrap = bootstrap.iter().map(|address| with_port(address)).collect();
+        let bootstrap: Vec<String> = bootstrap.iter().map(|address| with_port(address)).collect();
         let (brokers, connections, reached) = Default::default();
-        let mut client = Self { bootstrap, timeout, settings, brokers, connections, reached };
+        let roster = new_roster(&bootstrap, settings.clone());
+        let mut client = Self { bootstrap, timeout, settings, brokers, roster, connections, reached };
         client.ensure_connected(Target::Any)?;
         Ok(client)
     }
@@ -100,12 +104,14 @@ impl Client {
         let (bootstrap, settings) = (self.bootstrap.clone(), self.settings.clone());
         let brokers = nodes.iter().map(|node| (node.id, node.address.clone())).collect();
         let (connections, reached) = Default::default();
-        Self { bootstrap, timeout, settings, brokers, connections, reached }
+        let roster = new_roster(&bootstrap, settings.clone());
+        Self { bootstrap, timeout, settings, brokers, roster, connections, reached }
     }
 
     /// Takes over the broker addresses that another client of the same cluster has found.
     pub fn learn_brokers(&mut self, other: &Self) {
         self.brokers.clone_from(&other.brokers);
+        self.roster.set_listed(self.brokers.values().cloned().collect());
     }
 
     pub fn timeout(&self) -> Duration {
@@ -179,12 +185,21 @@ impl Client {
         is_cancelled: &dyn Fn() -> bool,
     ) -> Result<A, ClientError> {
         let address = self.brokers.get(&node).cloned().unwrap_or_default();
-        while self.connections.get(&address).is_some_and(|connection| !connection.becomes_readable()) {
-            if is_cancelled() {
+        let mut silence = Silence::start();
+        while let Some(connection) = self.connections.get(&address).filter(|it| !it.becomes_readable()) {
+            if is_cancelled() || connection.is_fenced(&mut silence) {
                 self.connections.remove(&address);
             }
         }
         self.receive(node, pending)
+    }
+
+    /// A broker that is cut off from the cluster names no leader for partitions that have several in-sync
+    /// replicas. If `topic` shows that, another broker is asked next.
+    pub(crate) fn avoid_isolated_broker(&self, topic: &Topic) {
+        if topic.partitions.iter().any(|it| it.leader.is_none() && it.isr.len() > 1) {
+            self.roster.prefer_next();
+        }
     }
 
     /// Closes all connections. The next request opens a new one.
@@ -212,8 +227,13 @@ impl Client {
             Target::Node(node) => self.brokers.get(&node).cloned().into_iter().collect(),
             Target::Any => {
                 // A broker's own client bootstraps from that broker. Another may be frozen, but not that one.
-                let open = self.connections.keys().next().filter(|_| self.settings.local_broker.is_none());
-                open.into_iter().chain(&self.bootstrap).chain(self.brokers.values()).cloned().collect()
+                let preferred = self.roster.preferred();
+                let open = preferred.iter().chain(self.connections.keys().next());
+                open.filter(|_| self.settings.local_broker.is_none())
+                    .chain(&self.bootstrap)
+                    .chain(self.brokers.values())
+                    .cloned()
+                    .collect()
             }
         };
         let mut errors = Vec::new();
@@ -251,7 +271,7 @@ impl Client {
         let connect_timeout =
             if is_bootstrap { self.timeout } else { self.timeout.min(ADVERTISED_CONNECT_TIMEOUT) };
         let timeout = self.timeout.max(RESPONSE_TIMEOUT_MIN);
-        BlockingConnection::open(address, connect_timeout, timeout, &self.settings)
+        BlockingConnection::open(address, connect_timeout, timeout, &self.settings, Some(&self.roster))
     }
 
     /// Attributes a failure to the advertised address, unless that address has worked before. A broker that
@@ -321,11 +341,6 @@ fn with_port(address: &str) -> String {
     } else {
         format!("{address}:{KAFKA_PORT}")
     }
-}
-
-/// Formats an advertised host and port as an address.
-pub fn address_of(host: &str, port: i32) -> String {
-    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
 #[cfg(test)]

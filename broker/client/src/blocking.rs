@@ -3,13 +3,16 @@
 
 use std::io::{self, BufReader, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
-use protocol::messages::{Message, SaslHandshakeRequest, SaslHandshakeResponse};
+use protocol::messages::{
+    Message, MetadataRequest, MetadataResponse, SaslHandshakeRequest, SaslHandshakeResponse,
+};
 use rustix::rand::{GetRandomFlags, getrandom};
 use rustls::AlertDescription;
 use security::tls::configs;
@@ -20,12 +23,18 @@ use crate::connection::{Connection, Pending, ProtocolError, Received, Response, 
 use crate::error::{ClientError, Mismatch};
 use crate::settings::ClientSettings;
 
+pub(crate) mod roster;
+mod socket;
 mod stream;
 
+use roster::{Remote, Roster, Silence};
+use socket::{Fenced, Socket};
 use stream::Stream;
 
 /// The timeout of the second connection that finds out why a server closed the first.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The timeout of the connection that asks one broker about another.
+const WITNESS_TIMEOUT: Duration = Duration::from_secs(1);
 /// The maximum accepted response size. Fetch requests are limited to far less.
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
 /// The most buffer space reserved for a response ahead of its arrival.
@@ -47,13 +56,14 @@ pub struct BlockingConnection {
 
 impl BlockingConnection {
     /// Connects, negotiates API versions and authenticates.
-    pub fn open(
+    pub(crate) fn open(
         address: &str,
         connect_timeout: Duration,
         timeout: Duration,
         settings: &ClientSettings,
+        roster: Option<&Roster>,
     ) -> Result<Self, ClientError> {
-        let mut open = Self::connect(address, connect_timeout, timeout, settings)?;
+        let mut open = Self::connect(address, connect_timeout, timeout, settings, roster)?;
         open.negotiate().map_err(|error| open.explain_failed_negotiation(error))?;
         open.authenticate()?;
         Ok(open)
@@ -64,9 +74,13 @@ impl BlockingConnection {
         connect_timeout: Duration,
         timeout: Duration,
         settings: &ClientSettings,
+        roster: Option<&Roster>,
     ) -> Result<Self, ClientError> {
         let (destination, tls) = settings.route(address);
-        let stream = Stream::connect(destination, connect_timeout, timeout, tls)
+        let remote =
+            roster.cloned().map(|roster| Remote { roster, address: address.to_owned(), is_opening: true });
+        let stream = Socket::connect(destination, connect_timeout, timeout, remote)
+            .and_then(|socket| Stream::new(socket, destination, tls))
             .map_err(|source| ClientError::Unreachable { address: address.to_owned(), source })?;
         Ok(Self {
             address: address.to_owned(),
@@ -139,7 +153,7 @@ impl BlockingConnection {
     /// Queries the listener's SASL mechanisms on a new connection, without authenticating.
     fn offered_mechanisms(&self) -> Result<Vec<String>, ClientError> {
         let timeout = self.timeout.min(PROBE_TIMEOUT);
-        let mut probe = Self::connect(&self.address, timeout, timeout, &self.settings)?;
+        let mut probe = Self::connect(&self.address, timeout, timeout, &self.settings, None)?;
         probe.negotiate()?;
         let pending = probe.send(&SaslHandshakeRequest { mechanism: "PLAIN".to_owned() }, i16::MAX)?;
         let response: SaslHandshakeResponse =
@@ -156,9 +170,9 @@ impl BlockingConnection {
 
     /// Waits for the first bytes of the only response in flight. A cancellation counts as a timeout.
     pub(crate) fn await_response(&self, is_cancelled: &dyn Fn() -> bool) -> Result<(), ClientError> {
-        let started = Instant::now();
+        let mut silence = Silence::start();
         while !self.becomes_readable() {
-            if is_cancelled() || started.elapsed() >= self.timeout {
+            if is_cancelled() || silence.elapsed() >= self.timeout || self.is_fenced(&mut silence) {
                 return Err(self.lost(io::ErrorKind::TimedOut.into()));
             }
         }
@@ -166,10 +180,12 @@ impl BlockingConnection {
     }
 
     pub(crate) fn socket(&self) -> BorrowedFd<'_> {
-        match self.stream.get_ref() {
-            Stream::Plain(socket) => socket.as_fd(),
-            Stream::Encrypted(stream) => stream.sock.as_fd(),
-        }
+        self.stream.get_ref().socket().as_fd()
+    }
+
+    /// For a caller that waits by itself: whether the cluster has given up on this broker.
+    pub(crate) fn is_fenced(&self, silence: &mut Silence) -> bool {
+        self.stream.get_ref().socket().is_fenced(silence)
     }
 
     /// Authenticates with SASL. Does nothing if no credentials are configured.
@@ -274,7 +290,8 @@ impl BlockingConnection {
         }
         match source.kind() {
             io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => {
-                ClientError::TimedOut { address, timeout: self.timeout }
+                let fenced = source.get_ref().and_then(|inner| inner.downcast_ref::<Fenced>());
+                ClientError::TimedOut { address, timeout: fenced.map_or(self.timeout, |it| it.0) }
             }
             io::ErrorKind::UnexpectedEof => {
                 let source = io::Error::new(source.kind(), "the server closed it");
@@ -289,10 +306,29 @@ impl BlockingConnection {
     }
 }
 
+/// Returns a roster that asks brokers on connections of its own, because the client's may be in use.
+pub(crate) fn new_roster(bootstrap: &[String], settings: ClientSettings) -> Roster {
+    let list_brokers = move |address: &str| -> Option<Vec<String>> {
+        let mut witness =
+            BlockingConnection::open(address, WITNESS_TIMEOUT, WITNESS_TIMEOUT, &settings, None).ok()?;
+        let request = MetadataRequest { topics: Some(Vec::new()), ..MetadataRequest::default() };
+        let pending = witness.send(&request, i16::MAX).ok()?;
+        let brokers = witness.receive::<MetadataResponse>(&pending).ok()?.brokers;
+        (!brokers.is_empty()).then(|| brokers.iter().map(|it| address_of(&it.host, it.port)).collect())
+    };
+    Roster::new(bootstrap, Arc::new(list_brokers))
+}
+
+/// Formats an advertised host and port as an address.
+pub fn address_of(host: &str, port: i32) -> String {
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+}
+
 /// Whether the server replies to a ClientHello with a TLS record. The handshake is not completed.
 fn responds_to_tls(address: &str, timeout: Duration) -> bool {
     let Ok(config) = configs::unverified_client(&SslSettings::default()) else { return false };
-    let reply = Stream::connect(address, timeout, timeout, Some(&config)).and_then(|mut it| it.start_tls());
+    let reply = Socket::connect(address, timeout, timeout, None)
+        .and_then(|socket| Stream::new(socket, address, Some(&config))?.start_tls());
     reply.is_ok_and(|start| Mismatch::of_reply(&start.unwrap_or_default()) == Mismatch::TlsRequired)
 }
 

@@ -105,7 +105,7 @@ impl Client {
         let settings = FetchSettings { wait_ms, bytes_max: 1, partition_bytes_max: 1, isolation };
         let leader = position.topic.leader(position.partition)?;
         let request =
-            requests(&[position], settings, &mut Vec::new()).remove(&leader).expect("it has a leader");
+            requests(&[position], settings, false, &mut Vec::new()).remove(&leader).expect("it has a leader");
         Ok(Watch {
             leader,
             pending: self.send(leader, &request, position.topic.version_max(FETCH_IDS_FROM))?,
@@ -119,9 +119,20 @@ impl Client {
 
     /// Fetches once from every leader. Earlier positions get the bytes first.
     pub fn fetch(&mut self, positions: &[FetchPosition<'_>], settings: FetchSettings) -> Round {
+        self.fetch_round(positions, settings, false)
+    }
+
+    /// With `checks_epochs`, a replaced leader rejects the fetch instead of serving it as a follower, which
+    /// may be slow or stalled. The caller must then refresh its metadata.
+    pub(crate) fn fetch_round(
+        &mut self,
+        positions: &[FetchPosition<'_>],
+        settings: FetchSettings,
+        checks_epochs: bool,
+    ) -> Round {
         let (mut round, mut in_flight, mut responses) = (Round::default(), Vec::new(), BTreeMap::new());
         let version_max = positions.iter().map(|it| it.topic.version_max(FETCH_IDS_FROM)).min();
-        for (leader, request) in requests(positions, settings, &mut round.errors) {
+        for (leader, request) in requests(positions, settings, checks_epochs, &mut round.errors) {
             match self.send(leader, &request, version_max.unwrap_or(i16::MAX)) {
                 Ok(pending) => in_flight.push((leader, pending)),
                 Err(error) => round.errors.push(error),
@@ -266,6 +277,7 @@ impl Fetched {
 fn requests(
     positions: &[FetchPosition<'_>],
     settings: FetchSettings,
+    checks_epochs: bool,
     errors: &mut Vec<ClientError>,
 ) -> BTreeMap<i32, FetchRequest> {
     let mut requests = BTreeMap::new();
@@ -279,8 +291,10 @@ fn requests(
             session_epoch: NO_SESSION_EPOCH,
             ..Default::default()
         });
+        let replicated = topic.partition(partition).filter(|it| checks_epochs && it.replicas.len() > 1);
         let partition = FetchPartition {
             partition,
+            current_leader_epoch: replicated.map_or(-1, |it| it.leader_epoch),
             fetch_offset: offset,
             partition_max_bytes: settings.partition_bytes_max,
             ..Default::default()

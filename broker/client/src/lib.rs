@@ -17,6 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use blocking::BlockingConnection;
+use blocking::roster::Roster;
 use settings::ClientSettings;
 
 mod activity_field;
@@ -29,6 +30,7 @@ pub mod error;
 pub mod expression;
 pub mod fetch;
 pub mod group;
+pub mod health_activity;
 pub mod lag;
 pub mod list_offsets;
 pub mod memory_activity;
@@ -50,6 +52,7 @@ pub struct Client {
     settings: ClientSettings,
     /// Broker addresses by node ID, from the latest Metadata response.
     brokers: BTreeMap<i32, String>,
+    roster: Roster,
     /// Keyed by address, so that the bootstrap connection is reused once its broker's node ID is known.
     connections: BTreeMap<String, BlockingConnection>,
     /// The addresses to which a connection has been opened at some time.

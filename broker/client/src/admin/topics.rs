@@ -257,6 +257,7 @@ impl Client {
         let brokers = response.brokers.iter();
         self.brokers =
             brokers.map(|broker| (broker.node_id, address_of(&broker.host, broker.port))).collect();
+        self.roster.set_listed(self.brokers.values().cloned().collect());
         Ok(response)
     }
 

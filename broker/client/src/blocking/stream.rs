@@ -1,36 +1,34 @@
 //! A blocking socket, with or without TLS.
 
 use std::io::{self, Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
 use std::sync::Arc;
-use std::time::Duration;
 
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 
+use super::socket::Socket;
+
 pub(super) enum Stream {
-    Plain(TcpStream),
-    Encrypted(Box<StreamOwned<ClientConnection, TcpStream>>),
+    Plain(Socket),
+    Encrypted(Box<StreamOwned<ClientConnection, Socket>>),
 }
 
 impl Stream {
-    /// Connects. With TLS, the broker's certificate must match the host in `address`.
-    pub(super) fn connect(
-        address: &str,
-        connect_timeout: Duration,
-        timeout: Duration,
-        tls: Option<&Arc<ClientConfig>>,
-    ) -> io::Result<Self> {
-        let socket = connect_to_any(address, connect_timeout)?;
-        socket.set_nodelay(true)?;
-        socket.set_read_timeout(Some(timeout))?;
-        socket.set_write_timeout(Some(timeout))?;
+    /// With TLS, the broker's certificate must match the host in `address`.
+    pub(super) fn new(socket: Socket, address: &str, tls: Option<&Arc<ClientConfig>>) -> io::Result<Self> {
         let Some(config) = tls else { return Ok(Self::Plain(socket)) };
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
         let host = host.trim_start_matches('[').trim_end_matches(']');
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         let session = ClientConnection::new(config.clone(), name).map_err(io::Error::other)?;
         Ok(Self::Encrypted(Box::new(StreamOwned::new(session, socket))))
+    }
+
+    pub(super) fn socket(&self) -> &Socket {
+        match self {
+            Self::Plain(socket) => socket,
+            Self::Encrypted(stream) => &stream.sock,
+        }
     }
 
     /// Sends the ClientHello and peeks at the reply, which is empty if the server closes the connection.
@@ -50,17 +48,6 @@ impl Stream {
             };
         }
     }
-}
-
-fn connect_to_any(address: &str, timeout: Duration) -> io::Result<TcpStream> {
-    let mut failed = io::Error::other("the host name resolves to no address");
-    for candidate in address.to_socket_addrs()? {
-        match TcpStream::connect_timeout(&candidate, timeout) {
-            Ok(socket) => return Ok(socket),
-            Err(error) => failed = error,
-        }
-    }
-    Err(failed)
 }
 
 impl Read for Stream {

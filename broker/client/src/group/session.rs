@@ -194,7 +194,12 @@ impl GroupSession {
     fn coordinator(&mut self, client: &mut Client) -> Result<i32, ClientError> {
         match self.coordinator {
             Some(node) => Ok(node),
-            None => Ok(*self.coordinator.insert(client.coordinator(self.member.group())?)),
+            None => {
+                // A broker that is cut off from the cluster knows no coordinator.
+                let found =
+                    client.coordinator(self.member.group()).inspect_err(|_| client.roster.prefer_next());
+                Ok(*self.coordinator.insert(found?))
+            }
         }
     }
 
