@@ -296,6 +296,12 @@ impl Log {
         self.state.borrow_mut().producers.expire(now_ms, expiry_ms);
     }
 
+    /// Lets a producer continue at any sequence number, as if it had expired, unless it is in a transaction.
+    #[doc(hidden)]
+    pub fn forget_producer(&self, producer_id: i64) {
+        self.state.borrow_mut().producers.forget(producer_id);
+    }
+
     /// One short step of [`Self::expire_producers`]. Returns the producer id at which the next one starts.
     #[doc(hidden)]
     pub fn expire_producers_from(&self, from_id: i64, now_ms: i64) -> Option<i64> {

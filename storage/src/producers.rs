@@ -297,6 +297,12 @@ impl Producers {
         next
     }
 
+    pub(crate) fn forget(&mut self, producer_id: i64) {
+        if self.get(producer_id).is_some_and(|it| it.transaction_start.is_none()) {
+            self.entries.remove(producer_id);
+        }
+    }
+
     fn is_expired(&self, producer: &Producer, now_ms: i64, expiry_ms: i64) -> bool {
         let is_restored = producer.last_write_ms < 0 && self.opened_ms > 0;
         let may_retry = is_restored && now_ms.saturating_sub(self.opened_ms) < RETRY_MS.min(expiry_ms);

@@ -8,6 +8,10 @@ use crate::topic_settings::WRITE_CACHING;
 /// Redpanda's defaults. `flush.ms` and `flush.messages` can only tighten them.
 pub const AGE_MS_MAX: i64 = 100;
 pub const BYTES_MAX: usize = 256 << 10;
+/// More than [`BYTES_MAX`] holds without compression. A log skips this many offsets after a loss, so no later
+/// version may lower it.
+#[doc(hidden)]
+pub const RECORDS_MAX: i32 = 1 << 15;
 
 /// Brokers act on the records of these topics in ways that cannot be undone.
 const ALWAYS_SYNCED: [&str; 5] =

@@ -25,6 +25,7 @@ mod isr_changes;
 mod leader_epoch;
 pub(crate) mod leftovers;
 pub(crate) mod log_dir;
+mod lost_cache;
 pub(crate) mod maintenance_report;
 pub(crate) mod meter;
 pub(crate) mod open;

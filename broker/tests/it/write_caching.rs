@@ -14,6 +14,7 @@ use test_support::wire::{Wire, batch_of};
 
 const TOPICS: [&str; 2] = ["synced", "cached"];
 const RECORDS: i64 = 50;
+const GAP: i64 = 32_768;
 const LOSS: &str = "the replica used write.caching";
 
 fn produce(server: &Server) {
@@ -58,14 +59,22 @@ fn only_a_kill_loses_cached_records_and_starts_a_leader_epoch() {
     }
     server.kill();
     server.start_again();
-    let [synced, (end, leader_epoch)] = positions(&server);
+    let mut wire = Wire::connect(server.address());
+    assert_eq!(wire.fetch("cached", 0, acknowledged, 1 << 20).error_code, 0, "every position stays valid");
+    let end = wire.produce("cached", 0, &batch_of(Codec::None, b"new")).base_offset - GAP;
+    assert_eq!(server.stdout_of(&["consume", "cached", "-e", "-o", &acknowledged.to_string()], ""), "new\n");
+    let first_batch = |wire: &mut Wire| wire.fetch("cached", 0, end, 1).records.unwrap();
+    assert!(first_batch(&mut wire).ends_with(b"new\0"), "the gap is not served alone");
+    let [synced, (_, leader_epoch)] = positions(&server);
     assert_eq!((synced, leader_epoch), ((acknowledged, 0), 1));
     assert!((0..20).contains(&(acknowledged - end)), "{end} of {acknowledged} records are left");
     let output = server.output();
     let lines: Vec<_> = output.lines().filter(|line| line.contains(LOSS)).collect();
     assert!(matches!(lines[..], [line] if line.contains(&format!("first_offset={end}"))), "{output}");
     assert!(server.stop().success());
-    assert!(!marker.exists(), "the new leader epoch settles the loss");
+    assert!(!marker.exists(), "the gap settles the loss");
+    server.start_again();
+    assert!(first_batch(&mut Wire::connect(server.address())).ends_with(b"new\0"), "nor is it from disk");
 }
 
 #[test]

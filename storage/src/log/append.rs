@@ -1,7 +1,8 @@
 //! Appending: checks the producer's sequence number, assigns offsets and copies the batch into the tail, all
 //! synchronously.
 
-use protocol::records::batch::{self, BatchError};
+use protocol::records::batch::{self, BatchError, BatchHeader};
+use protocol::records::builder::BatchBuilder;
 use protocol::records::legacy::Entry;
 
 use super::activity::{Activity, closing_error};
@@ -118,6 +119,25 @@ impl Log {
             log_start_offset: state.start.offset(),
             duplicate: false,
         })
+    }
+
+    /// Uses up `count` offsets with an empty batch, such as compaction leaves. A full disk neither refuses
+    /// it nor rolls it back.
+    pub(super) fn append_gap(&self, count: i32, leader_epoch: i32, now_ms: i64) -> Result<(), AppendError> {
+        self.check_writable().or_else(|error| if error.is_full() { Ok(()) } else { Err(error) })?;
+        let header = BatchHeader { last_offset_delta: count - 1, ..BatchHeader::default() };
+        let batch = BatchBuilder::new(header).build().expect("the batch is empty");
+        let stamp = Stamp { leader_epoch, log_append_time: None, offsets: Offsets::Assign };
+        let mut info = BatchInfo::of_single_batch(&batch, stamp.offsets)?;
+        info.stamp(self.end_offset(), &stamp)?;
+        let (config, mut state) = (self.config(), self.state.borrow_mut());
+        if self.must_roll(state.active(), &info, &config, now_ms) {
+            state.roll_for(&info, &config, now_ms);
+        }
+        state.push_batch(&*self.disk, &batch, &info, &stamp, now_ms);
+        drop(state);
+        self.keep_appended();
+        Ok(())
     }
 
     /// Notes that a batch was rejected with a retriable error, so that its producer's later batches cannot

@@ -9,7 +9,7 @@
 use std::collections::VecDeque;
 
 use super::activity::Activity;
-use super::{Log, State};
+use super::{AppendError, Log, State};
 use crate::Error;
 use crate::checkpoint::write_atomically;
 use crate::format::WRITE_CACHING;
@@ -98,16 +98,38 @@ impl WriteCache<'_> {
     }
 
     /// Whether an earlier run may have lost cached batches. Known after [`Log::replay_leftover`] or
-    /// [`Log::check_files`]. It lasts, also across restarts, until [`Self::forget_loss`].
+    /// [`Log::check_files`]. It lasts, also across restarts, until [`Self::forget_loss`], or until a
+    /// gap over the lost offsets is durable.
     pub fn may_have_lost(self) -> bool {
         CacheState::of(&self.0.state.borrow()).is_some_and(|it| it.marker == Marker::Inherited)
     }
 
     /// Call once the log has the lost records again, or a new leader epoch has given them up.
     pub fn forget_loss(self) {
-        if self.may_have_lost() {
+        if self.needs_gap() {
             self.update(|it| it.marker = Marker::Uncertain);
         }
+    }
+
+    /// Whether the next append could get the offset of a lost record.
+    #[doc(hidden)]
+    pub fn needs_gap(self) -> bool {
+        self.may_have_lost() && CacheState::of(&self.0.state.borrow()).is_some_and(|it| it.gap_end.is_none())
+    }
+
+    /// Appends a gap over the `count` offsets that a lost cache could have held. The caller flushes it.
+    #[doc(hidden)]
+    pub fn skip_offsets(self, count: i32, leader_epoch: i32, now_ms: i64) -> Result<(), AppendError> {
+        self.0.append_gap(count, leader_epoch, now_ms)?;
+        let gap_end = self.may_have_lost().then(|| self.0.end_offset());
+        self.update(|it| it.gap_end = gap_end);
+        Ok(())
+    }
+
+    /// Whether the log has found a marker file, or has been asked to cache, since it was opened.
+    #[doc(hidden)]
+    pub fn was_used(self) -> bool {
+        self.0.state.borrow().write_cache.is_some()
     }
 
     /// Whether maintenance has to write or remove the marker file.
@@ -149,6 +171,8 @@ impl WriteCache<'_> {
 pub(super) struct CacheState {
     is_enabled: bool,
     marker: Marker,
+    /// The end of a pending gap. An inherited marker stays until that is durable.
+    gap_end: Option<i64>,
     /// Those that are not durable yet, oldest first.
     admissions: VecDeque<Admission>,
     /// Nothing is cached until the log is durable up to this offset.
@@ -215,12 +239,15 @@ impl CacheState {
 
     pub(super) fn advance_durable(&mut self, offset: i64) {
         self.admissions.drain(..self.admissions.partition_point(|it| it.end_offset <= offset));
+        if self.gap_end.take_if(|end| *end <= offset).is_some() {
+            self.marker = Marker::Uncertain;
+        }
     }
 
     /// Call when the log end offset has fallen, and nothing is pending.
     pub(super) fn rewind(&mut self) {
         assert!(self.admissions.is_empty(), "cached batches are durable before the log is shortened");
-        (self.barrier_offset, self.due_offset) = (0, 0);
+        (self.barrier_offset, self.due_offset, self.gap_end) = (0, 0, None);
     }
 
     fn admit(&mut self, pending: Pending, limits: CacheLimits, now_ns: u64) -> bool {

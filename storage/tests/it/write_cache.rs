@@ -160,3 +160,24 @@ fn the_marker_of_a_crash_outlasts_any_idle_time() {
     world.executor.block_on(log.check_files()).unwrap();
     assert!(!rests(&world, &log, 1000 * SECOND) && log.write_cache().may_have_lost());
 }
+
+#[test]
+fn the_marker_of_a_crash_stays_until_the_gap_is_durable_even_on_a_full_disk() {
+    let world = World::new(1);
+    drop(caching_log(&world));
+    let log = world.open(None);
+    world.executor.block_on(log.check_files()).unwrap();
+    log.set_disk_full_flag(Rc::new(true.into()));
+    world.disk.set_capacity(0);
+    log.write_cache().skip_offsets(10, stamp().leader_epoch + 1, NOW_MS).unwrap();
+    log.write_cache().forget_loss();
+    assert!(log.write_cache().may_have_lost() && !log.write_cache().needs_gap());
+    world.settle(&log);
+    assert_eq!(log.end_offset(), 11);
+    world.disk.set_capacity(1 << 30);
+    log.resume();
+    world.settle(&log);
+    assert_eq!((world.read(&log, 5, 1 << 20).unwrap().next_offset, world.disk.contents(MARKER)), (11, None));
+    drop(log);
+    assert_eq!(world.open(None).end_offset(), 11);
+}

@@ -416,6 +416,9 @@ impl Partition {
             let message = "an earlier batch of this producer has not arrived yet".to_owned();
             return Err(ProduceOutcome::retriable(message).with_log_start(log));
         }
+        if !produced.retried_for.is_zero() {
+            self.excuse_lost_batches(log, batch);
+        }
         let stamp = Stamp {
             leader_epoch: self.leader_epoch.get(),
             log_append_time: self.settings.borrow().rules.log_append_time.then_some(now_ms),

@@ -128,7 +128,7 @@ impl Partition {
     }
 
     /// Fails whatever waits for the log here, and wakes the fetch sessions so that they follow.
-    pub(super) fn retire(&self, core: usize) {
+    pub(super) fn retire(self: &Rc<Self>, core: usize) {
         self.core_move.moved_to.set(Some(core));
         self.take_offline(&Error::Fenced(format!("the partition has moved to core {core}")));
     }

@@ -155,13 +155,14 @@ impl Partition {
     }
 
     /// Leaves the `Opening` state and runs the callbacks that waited for the log.
-    pub(super) fn finish_opening(&self, state: State, opened: &Result<Rc<Log>, Error>) {
+    pub(super) fn finish_opening(self: &Rc<Self>, state: State, opened: &Result<Rc<Log>, Error>) {
         self.move_state.set_paused(false);
         self.log_dir().commit_logs.leftovers.stop_loading(self.id());
         let State::Opening(opening) = self.state.replace(state) else {
             unreachable!("the log was being opened")
         };
         if let Ok(log) = opened {
+            self.settle_lost_cache(log);
             self.start_replication(log);
         }
         self.notify_all();
@@ -234,10 +235,15 @@ impl Partition {
     ) -> Result<bool, Error> {
         let (leftovers, dir) = (&log_dir.commit_logs.leftovers, log_dir.location.index);
         let losses = leftovers.replay(log, dir).await?;
-        let has_lost_cache = recovery_report::report_write_cache(log);
-        let has_lost_records = recovery_report::report(log, &losses) || has_lost_cache || lacks_files;
+        let has_lost_durable = recovery_report::report(log, &losses) || lacks_files;
+        log_dir.metrics.log_losses.add(has_lost_durable.into());
+        let has_lost_cache = log.write_cache().may_have_lost();
+        if has_lost_cache && !self.is_leader() {
+            // It counts as a loss only if this replica comes to lead without the records.
+            tracing::warn!(partition = %self.dir, first_offset = log.end_offset(), "the write cache did not survive; fetching what the other replicas have of it");
+        }
+        let has_lost_records = has_lost_durable || has_lost_cache;
         if has_lost_records {
-            log_dir.metrics.log_losses.add(1);
             // Order: raise the epoch before the lost offsets are reused, and before the lease and the
             // catalogue forget that they were used.
             log_dir.cluster().start_leader_epoch(self.clone()).await?;

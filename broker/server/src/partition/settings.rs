@@ -146,7 +146,7 @@ impl TopicSettings {
 fn cache_limits(config: &TopicConfig) -> Option<CacheLimits> {
     let age_ns = config.flush_ms.clamp(0, write_caching::AGE_MS_MAX).unsigned_abs() * 1_000_000;
     // Kafka: the record that reaches `flush.messages` waits for the fsync.
-    let records = config.flush_messages - 1;
+    let records = (config.flush_messages - 1).min(write_caching::RECORDS_MAX.into());
     (age_ns > 0 && records > 0).then_some(CacheLimits { age_ns, bytes: write_caching::BYTES_MAX, records })
 }
 

@@ -40,6 +40,7 @@ impl Partition {
         self.apply_tiering(log);
         // Have the catalogue and the log start offset checkpoint rewritten promptly.
         self.log_dir().catalogue.hasten();
+        self.settle_lost_cache(log);
         if self.is_leader() {
             self.start_leadership(log);
         }
@@ -71,6 +72,9 @@ impl Partition {
             if self.leader_epoch.get() != leader_epoch || self.is_log_replaced(log) {
                 return Ok(());
             }
+        }
+        if offset < high_watermark {
+            self.log_dir().metrics.log_losses.add(1);
         }
         let may_be_compacted = offset < self.cleaner_checkpoint()
             || (offset < high_watermark && self.settings.borrow().config.cleanup_compact);

@@ -2,6 +2,7 @@
 //!
 //! The usual clients must lose nothing, although their transactions go to a caching topic. Another caching
 //! topic may lose records only if all brokers crash: a suffix within the limits, and with a new leader epoch.
+//! Their offsets are never used again.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -220,6 +221,8 @@ impl Scenario {
         let kept = acknowledged.iter().take_while(|it| is_kept(it)).count();
         let lost = acknowledged.split_off(kept);
         assert!(!lost.iter().any(is_kept), "{:?} is lost, but later records are not", lost[0]);
+        let reused = lost.iter().find(|it| keys.contains_key(&it.offset));
+        assert!(reused.is_none(), "a consumer of {reused:?} skips the record that has its offset");
         lost
     }
 }
@@ -230,7 +233,7 @@ async fn read_keys(brokers: &Rc<[SocketAddr]>) -> io::Result<BTreeMap<i64, Vec<u
     let end_offset = appended.ok_or(io::ErrorKind::TimedOut)?;
     let mut client = Client::connect_to_leader(brokers, (CACHED, 0), &mut 0, "reader").await?;
     let (mut keys, mut offset) = (BTreeMap::new(), 0);
-    while offset < end_offset {
+    while offset <= end_offset {
         let fetched = fetch_once(&mut client, &fetch_request((CACHED, 0), offset, 100)).await?;
         check_error_code(fetched.error_code)?;
         for batch in batches(&fetched.records.unwrap_or_default()).map_while(Result::ok) {

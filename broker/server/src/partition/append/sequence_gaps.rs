@@ -70,6 +70,12 @@ impl BatchId {
         }
     }
 
+    /// The last offset of this batch's producer, if the batch leaves a gap behind it.
+    pub(crate) fn offset_before_gap(self, producers: &Producers) -> Option<i64> {
+        self.awaited(producers, Duration::ZERO)?;
+        Some(producers.get(self.producer_id)?.last_batch()?.last_offset)
+    }
+
     /// Whether a client would send this batch first. A new epoch starts its sequence again.
     fn goes_before(self, other: Self) -> bool {
         if self.epoch == other.epoch {

@@ -7,7 +7,7 @@ use super::*;
 
 impl Run {
     /// Runs `work` on a node's first core.
-    pub(super) fn on<T: 'static>(&self, node: &Node, work: impl Future<Output = T> + 'static) -> T {
+    pub(crate) fn on<T: 'static>(&self, node: &Node, work: impl Future<Output = T> + 'static) -> T {
         let result = Rc::new(RefCell::new(None));
         let slot = result.clone();
         node.spawn(async move { drop(slot.replace(Some(work.await))) });

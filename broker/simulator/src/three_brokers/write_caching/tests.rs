@@ -1,11 +1,17 @@
 //! What write caching saves, and how it changes elections.
 
 use cluster::metadata::NO_LEADER;
+use protocol::error_code::ErrorCode;
 use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
-use protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
+use protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse, ProduceResponse};
+use protocol::records::batch::BatchHeader;
+use protocol::records::builder::BatchBuilder;
 use storage::disk::memory::{Fault, Operation};
+use test_support::metrics_page::MetricsPage;
 
 use super::*;
+use crate::node::Node;
+use crate::producer::produce_request;
 use crate::recovery::error_log::ErrorLog;
 
 /// Both kinds of topic, each with some durable records.
@@ -91,6 +97,68 @@ fn idle_replicas_are_intact_after_a_crash() {
     (0..2).for_each(|at| run.start(at));
     assert_eq!(markers_after(&run, 20), 0);
     assert_ne!(run.metadata().first_partition(CACHED).unwrap().leader, NO_LEADER);
+}
+
+/// Sends one record of an idempotent producer, and retries it as a client would. Returns its offset.
+fn produce_in_sequence(run: &Run, base_sequence: i32) -> Result<i64, ErrorCode> {
+    let header = BatchHeader { producer_id: 7, producer_epoch: 0, base_sequence, ..BatchHeader::default() };
+    let mut batch = BatchBuilder::new(header);
+    batch.append(-1, None, None, &[]).unwrap();
+    let request = produce_request((CACHED, 0), batch.build().unwrap().into());
+    let brokers = run.clients.brokers.clone();
+    let sending = retry_until_ok(async move || {
+        let mut client = Client::connect_to_leader(&brokers, (CACHED, 0), &mut 0, "producer").await?;
+        let response: ProduceResponse = client.call(9, &request).await?;
+        let outcome = &response.responses[0].partition_responses[0];
+        match ErrorCode(outcome.error_code) {
+            ErrorCode::NONE => Ok(Ok(outcome.base_offset)),
+            error if error.is_retriable() => Err(io::Error::other(error.name())),
+            error => Ok(Err(error)),
+        }
+    });
+    complete(run, sending)
+}
+
+/// Starts the nodes that are down, and returns how many losses the cluster then reports.
+fn losses_after_restart(run: &mut Run) -> f64 {
+    run.wait_for_all();
+    run.eventually(|run| run.metadata().replica_out_of_sync());
+    let brokers = run.clients.brokers.clone();
+    complete(run, retry_until_ok(async move || read_keys(&brokers).await));
+    let page = |node: &Node| MetricsPage::parse(&run.on(node, server::simulated::metrics()));
+    run.nodes.iter().map(|node| page(node).get("log_losses_total")).sum()
+}
+
+#[test]
+fn a_lost_cache_is_reported_once_and_any_later_leader_lets_its_producer_continue() {
+    for brokers in [1, 3] {
+        let mut run = warm_cluster(brokers);
+        assert_eq!(produce_in_sequence(&run, 0), Ok(5));
+        assert_eq!(produce_in_sequence(&run, 2), Err(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER));
+        run.nodes.iter().for_each(|node| node.hang_disk(0, Hang::All));
+        assert_eq!(produce_in_sequence(&run, 1), Ok(6));
+        run.nodes.iter_mut().for_each(|node| node.crash(Crash::Killed));
+        run.nodes.iter().for_each(Node::release_disks);
+        assert_eq!(losses_after_restart(&mut run), 1.0);
+
+        let leader = run.metadata().leader_of(CACHED);
+        assert!(run.nodes[leader as usize - 1].stop(TIMEOUT));
+        assert_eq!(losses_after_restart(&mut run), 0.0);
+        assert_eq!(produce_in_sequence(&run, 0), Ok(5), "a duplicate is still recognized");
+        assert!(produce_in_sequence(&run, 2).unwrap() > 32_768);
+        assert_eq!(produce_in_sequence(&run, 4), Err(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER));
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn replicas_that_crash_one_at_a_time_report_no_loss() {
+    let mut run = warm_cluster(3);
+    for at in 0..3 {
+        run.nodes[at].crash(Crash::Killed);
+        assert_eq!(losses_after_restart(&mut run), 0.0);
+    }
+    assert!(produce_in_sequence(&run, 0).unwrap() < 100, "there is no gap");
 }
 
 #[test]
