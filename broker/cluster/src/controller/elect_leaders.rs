@@ -96,7 +96,9 @@ impl Controller {
             let (elector, has_waited) = (defaults.for_topic(topic), reports.add(sender, log, now_ms));
             let mut proposal = Proposal::new(partition, Election::AsConfigured);
             let present = self.present_replicas(&elector, topic, &proposal, reports);
-            proposal.choice = choose(partition, &present, elector.min_isr(&proposal), has_waited);
+            let has_outlasted = |candidate, other| reports.has_outlasted(candidate, other);
+            proposal.choice =
+                choose(partition, &present, elector.min_isr(&proposal), has_waited, has_outlasted);
             if let Some(change) = proposal.choice.and_then(|_| elector.decide(topic, proposal)) {
                 pending.push(topic, change);
             }

@@ -2,13 +2,17 @@
 //!
 //! A broker that fsyncs before it acknowledges loses nothing in a crash, but its disk may have been restored
 //! from a backup. So it is only a *candidate*, kept in the last known ELR, until it has reported its log.
+//! A replica that was not eligible is a *witness* for a lone candidate if both failed together.
 
 use std::collections::BTreeMap;
 
 use protocol::ids::Uuid;
 use protocol::messages::report_logs_request::ReportedLog;
 
-use crate::metadata::Partition;
+use crate::metadata::{Image, Partition};
+
+/// Brokers that fail within this time count as failing together.
+const OUTAGE_MS: i64 = 60_000;
 
 /// What a broker knows of a replica's log after a crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,6 +34,16 @@ pub struct LogReports {
     wait_ms: i64,
     partitions: BTreeMap<(Uuid, i32), Reports>,
     pruned_ms: i64,
+    departures: BTreeMap<i32, Departure>,
+}
+
+/// How a broker last went out of service.
+#[derive(Debug)]
+struct Departure {
+    /// When this controller first saw the broker, if it has not seen it depart.
+    at_ms: i64,
+    was_clean: bool,
+    has_returned: bool,
 }
 
 /// Those of one partition in one leader epoch.
@@ -54,7 +68,36 @@ pub(super) struct Choice {
 
 impl LogReports {
     pub fn new(wait_ms: i64) -> Self {
-        Self { wait_ms, partitions: BTreeMap::new(), pruned_ms: 0 }
+        Self { wait_ms, partitions: BTreeMap::new(), pruned_ms: 0, departures: BTreeMap::new() }
+    }
+
+    /// Call whenever the metadata has changed, also on a standby controller.
+    #[doc(hidden)]
+    pub fn record_departures(&mut self, image: &Image, now_ms: i64) {
+        self.departures.retain(|id, _| image.brokers.contains_key(id));
+        image.brokers.values().for_each(|it| self.record_state(it.id, it.is_active(), now_ms));
+    }
+
+    fn record_state(&mut self, broker: i32, is_active: bool, now_ms: i64) {
+        let new = || Departure { at_ms: now_ms, was_clean: false, has_returned: false };
+        let departure = self.departures.entry(broker).or_insert_with(new);
+        if departure.has_returned && !is_active {
+            *departure = new();
+        }
+        departure.has_returned = is_active;
+    }
+
+    /// Call when a broker has registered after a clean shutdown.
+    #[doc(hidden)]
+    pub fn record_clean_shutdown(&mut self, broker: i32) {
+        self.departures.entry(broker).and_modify(|it| it.was_clean = true);
+    }
+
+    /// Whether the candidate is known to have carried on without the other broker.
+    pub(super) fn has_outlasted(&self, candidate: i32, other: i32) -> bool {
+        let departures = self.departures.get(&candidate).zip(self.departures.get(&other));
+        departures
+            .is_some_and(|(candidate, other)| other.was_clean || candidate.at_ms - other.at_ms > OUTAGE_MS)
     }
 
     /// Returns whether the wait for the partition's other replicas is over.
@@ -90,6 +133,7 @@ pub(super) fn choose(
     present: &[Replica<'_>],
     min_isr: usize,
     has_waited: bool,
+    has_outlasted: impl Fn(i32, i32) -> bool,
 ) -> Option<Choice> {
     let logs = || present.iter().filter_map(|(id, log)| Some((*id, (*log)?)));
     let candidates = |integrity: Integrity| {
@@ -100,11 +144,17 @@ pub(super) fn choose(
     };
     let mut eligible = partition.elr().iter().chain(partition.last_known_elr());
     let are_eligible_present = eligible.all(|id| present.iter().any(|(other, _)| other == id));
+    let intact = most_recent(candidates(Integrity::Intact));
+    // A replica that left the ISR earlier would agree with a snapshot of that time too.
+    let witnesses = logs().filter(|(id, log)| {
+        let is_outdated = |(candidate, best)| has_outlasted(candidate, *id) || has_more_committed(best, log);
+        partition.last_known_elr().contains(id) || !intact.is_some_and(is_outdated)
+    });
     let may_elect = match candidates(Integrity::Intact).count() {
         2.. => true,
         1 if present.len() == partition.replicas.len() => true,
         // With fewer replicas nothing could be acknowledged, so there is little to gain from the risk.
-        1 => has_waited && (are_eligible_present || logs().count() >= min_isr),
+        1 => has_waited && (are_eligible_present || witnesses.count() >= min_isr),
         0 if logs().count() == partition.replicas.len() => true,
         0 => {
             let has_last_leader = logs().any(|(id, _)| partition.last_known_elr().first() == Some(&id));
@@ -113,7 +163,6 @@ pub(super) fn choose(
             has_waited && are_eligible_present && has_last_leader && has_unsynced
         }
     };
-    let intact = most_recent(candidates(Integrity::Intact));
     let trusted = intact.or_else(|| most_recent(candidates(Integrity::Cached)));
     let (id, best) = trusted.or_else(|| most_recent(logs())).filter(|_| may_elect)?;
     // A later epoch is not enough: its records may have displaced some that were committed afterwards. A log
@@ -161,6 +210,14 @@ mod tests {
     /// The choices before and after the wait, as leaders that are negative if unclean. Brokers 2 and 3 were
     /// eligible, and the candidates among them have crashed.
     fn choices(candidates: &[i32], logs: &[(i32, &ReportedLog)]) -> [Option<i32>; 2] {
+        choices_with(&LogReports::new(0), candidates, logs)
+    }
+
+    fn choices_with(
+        reports: &LogReports,
+        candidates: &[i32],
+        logs: &[(i32, &ReportedLog)],
+    ) -> [Option<i32>; 2] {
         let partition = Partition::from_record(&PartitionRecord {
             replicas: vec![1, 2, 3],
             eligible_leader_replicas: Some(
@@ -171,7 +228,30 @@ mod tests {
         });
         let present: Vec<_> = logs.iter().map(|(id, log)| (*id, Some(*log))).collect();
         let signed = |it: Choice| if it.is_clean { it.leader } else { -it.leader };
-        [false, true].map(|has_waited| choose(&partition, &present, 2, has_waited).map(signed))
+        let has_outlasted = |candidate, other| reports.has_outlasted(candidate, other);
+        [false, true].map(|has_waited| choose(&partition, &present, 2, has_waited, has_outlasted).map(signed))
+    }
+
+    #[test]
+    fn a_replica_that_left_the_isr_earlier_is_no_witness() {
+        let candidate = log((1, 9), (1, 5), Integrity::Intact);
+        for (was_clean, earlier_ms, end_offset, leader) in
+            [(false, 9000, 5, Some(3)), (true, 0, 5, None), (false, 61_000, 5, None), (false, 0, 4, None)]
+        {
+            let mut reports = LogReports::new(0);
+            for (broker, departed_ms) in [(1, 100_000 - earlier_ms), (3, 100_000)] {
+                for (is_active, now_ms) in
+                    [(true, 0), (false, departed_ms), (false, 200_000), (true, 300_000)]
+                {
+                    reports.record_state(broker, is_active, now_ms);
+                }
+            }
+            if was_clean {
+                reports.record_clean_shutdown(1);
+            }
+            let witness = log((1, end_offset), (1, 2), Integrity::Intact);
+            assert_eq!(choices_with(&reports, &[3], &[(1, &witness), (3, &candidate)]), [None, leader]);
+        }
     }
 
     #[test]
@@ -199,7 +279,7 @@ mod tests {
             PartitionRecord { replicas: vec![1, 2], last_known_elr: Some(vec![1, 2]), ..Default::default() };
         let leader = |integrity| {
             let (partition, log) = (Partition::from_record(&record), log((1, 9), (1, 5), integrity));
-            choose(&partition, &[(1, Some(&log)), (2, None)], 2, false).map(|it| it.leader)
+            choose(&partition, &[(1, Some(&log)), (2, None)], 2, false, |_, _| false).map(|it| it.leader)
         };
         assert_eq!([leader(Integrity::Intact), leader(Integrity::Restored)], [Some(1), None]);
     }

@@ -80,7 +80,7 @@ impl BrokerMonitor {
         request: BrokerRegistrationRequest,
     ) -> impl Future<Output = Result<i64, ErrorCode>> {
         spawn_task(async move {
-            let broker = request.broker_id;
+            let (broker, was_clean) = (request.broker_id, request.previous_broker_epoch >= 0);
             let deciding = self.voter.decide_with(|controller, epoch| {
                 let image = controller.image();
                 let (awaited, session_is_valid) = self.with_sessions(controller, |it| {
@@ -97,6 +97,9 @@ impl BrokerMonitor {
                 unreachable!("a reply has the name of its command")
             };
             let broker_epoch = result.map_err(|rejection| self.log_rejection(broker, &rejection))?;
+            if was_clean {
+                self.log_reports.borrow_mut().record_clean_shutdown(broker);
+            }
             tracing::info!(broker, broker_epoch, "registered a broker");
             Ok(broker_epoch)
         })
@@ -205,6 +208,7 @@ impl BrokerMonitor {
             let (probes, has_failed, deadline) = {
                 let state = self.voter.state();
                 let image = state.image();
+                self.log_reports.borrow_mut().record_departures(image, now_ms());
                 self.with_sessions(&state, |it| {
                     (it.take_probes(image), it.failed_broker(image).is_some(), it.deadline())
                 })

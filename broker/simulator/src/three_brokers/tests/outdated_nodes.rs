@@ -61,12 +61,17 @@ fn records_that_an_unclean_election_drops_are_kept_for_the_grace_period() {
 /// The third broker is outdated, and the first two have crashed with a record that it lacks. Returns a backup
 /// of the second from before that record.
 fn crashed_with_backup(is_clean: bool) -> (Run, Backup) {
+    crashed_after(|run| run.nodes[2].crash(Crash::Killed), is_clean)
+}
+
+fn crashed_after(remove_third: fn(&mut Run), is_clean: bool) -> (Run, Backup) {
     let mut run = Run::with_topology(World::new(1, false), Topology { has_elr: true, ..ONE_CONTROLLER }, &[]);
     run.wait_for_all();
     run.clients.create_topics(CONTROLLER, 3, &[("min.insync.replicas", "2"), ("retention.ms", "-1")]);
     run.elect(1);
     assert_eq!(run.produce(100, -1), ErrorCode::NONE);
-    assert!(run.nodes[2].stop(TIMEOUT) && (!is_clean || run.nodes[1].stop(TIMEOUT)));
+    remove_third(&mut run);
+    assert!(!is_clean || run.nodes[1].stop(TIMEOUT));
     let backup = run.nodes[1].back_up();
     if is_clean {
         run.start(1);
@@ -106,6 +111,25 @@ fn the_last_leader_does_not_wait_for_replaced_disks() {
     run.wait_for_all();
     run.wait_for_full_isr();
     assert!(run.fetch(0).unwrap() > 200);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_replica_that_left_earlier_does_not_vouch_for_a_snapshot() {
+    let fail_long_before: fn(&mut Run) = |run| {
+        run.nodes[2].crash(Crash::Killed);
+        run.world.run_for(4 * SETTLE);
+    };
+    for remove_third in [fail_long_before, |run| assert!(run.nodes[2].stop(TIMEOUT))] {
+        let (mut run, backup) = crashed_after(remove_third, false);
+        run.nodes[1].restore(&backup);
+        (1..3).for_each(|at| run.start(at));
+        run.world.run_for(SETTLE);
+        assert_eq!(run.metadata().leader_of(TOPIC), -1);
+        run.wait_for_all();
+        run.wait_for_full_isr();
+        assert_eq!(set_aside(&run), [0; 0]);
+    }
 }
 
 #[test]
