@@ -91,6 +91,15 @@ groups:
           summary: "{{ $labels.instance }}: brokers keep failing"
           runbook: docs/operate/alerts.md#millstreamfailoversfrequent
 
+      # All nodes export the controller's findings. The range bridges the gaps in which a node is tried again.
+      - alert: MillstreamNodeDegraded
+        expr: max without (instance) (max_over_time(millstream_health_findings[2m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "node {{ $labels.node_id }}{{ with $labels.witness }}, as seen from node {{ . }},{{ end }} is degraded: {{ $labels.cause }}"
+          runbook: docs/operate/alerts.md#millstreamnodedegraded
+
       - alert: MillstreamUncleanElection
         expr: max by (instance) (increase(millstream_controller_unclean_elections_total[30m])) > 0
         labels: {severity: critical}

@@ -71,6 +71,11 @@ tests:
       - {series: 'millstream_log_dir_offline{instance="b", dir="/lost"}', values: 0x59 1x420}
       - {series: 'millstream_log_dir_hung{instance="a", dir="/d"}', values: 0x480}
       - {series: 'millstream_log_dir_hung{instance="b", dir="/lost"}', values: 0x59 1x420}
+      - {series: 'millstream_health_findings{instance="a", node_id="1", cause="silent"}', values: _x60 1 stale}
+      - {series: 'millstream_health_findings{instance="a", node_id="2", cause="slow"}', values: _x60 1x420}
+      - {series: 'millstream_health_findings{instance="b"}', values: 0x59 stale}
+      - {series: 'millstream_health_findings{instance="b", node_id="2", cause="slow"}', values: _x60 1x420}
+      - {series: 'millstream_health_findings{instance="b", node_id="4", witness="3", cause="unreachable"}', values: _x60 1 1 stale 1x417}
       - {series: 'millstream_log_losses_total{instance="a", core="0"}', values: 0x480}
       - {series: 'millstream_log_losses_total{instance="b", core="0"}', values: 0x59 1x420}
       - {series: 'millstream_offline_replicas{instance="a", core="0"}', values: 0x480}
@@ -244,6 +249,18 @@ tests:
             exp_annotations:
               summary: "b: brokers keep failing"
               runbook: docs/operate/alerts.md#millstreamfailoversfrequent
+      - {alertname: MillstreamNodeDegraded, eval_time: 64m, exp_alerts: []}
+      - alertname: MillstreamNodeDegraded
+        eval_time: 65m
+        exp_alerts:
+          - exp_labels: {node_id: "2", cause: slow, severity: warning}
+            exp_annotations:
+              summary: "node 2 is degraded: slow"
+              runbook: docs/operate/alerts.md#millstreamnodedegraded
+          - exp_labels: {node_id: "4", witness: "3", cause: unreachable, severity: warning}
+            exp_annotations:
+              summary: "node 4, as seen from node 3, is degraded: unreachable"
+              runbook: docs/operate/alerts.md#millstreamnodedegraded
       - {alertname: MillstreamUncleanElection, eval_time: 55m, exp_alerts: []}
       - alertname: MillstreamUncleanElection
         eval_time: 62m

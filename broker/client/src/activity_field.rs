@@ -8,6 +8,7 @@ use protocol::primitives::{DecodeError, EncodeError, Reader, Writer};
 pub(crate) enum Tag {
     ShareGroups = 0,
     Memory = 1,
+    Health = 2,
 }
 
 /// Skips the untagged fields of an `M`. Returns true if the reader is then at the value of the tagged one.

@@ -114,6 +114,12 @@ impl QuorumObservation {
         others(&self.running) > others(&self.voters) / 2
     }
 
+    /// The voters that have not fetched since the observation began.
+    #[doc(hidden)]
+    pub fn silent_voters(&self) -> Vec<i32> {
+        self.voters.iter().copied().filter(|id| !self.running.contains(id)).collect()
+    }
+
     /// Whether further samples cannot improve the verdict.
     pub fn is_complete(&self) -> bool {
         self.caught_up == self.voters

@@ -13,6 +13,7 @@ use test_broker::server::Server;
 use test_support::polling::wait_until;
 use test_support::test_dir::TestDir;
 
+mod degraded;
 mod metadata_log;
 mod recovery;
 

@@ -63,6 +63,9 @@ fn a_full_disk_is_a_problem_of_the_cluster() {
         outcome.out.contains("\tin trouble\t") && !outcome.out.contains("Nothing is wrong"),
         "{outcome:?}"
     );
+    let waited = broker.run(&["cluster", "status", "--wait", "300ms"], b"");
+    fails(&waited, 1, "is full");
+    assert_eq!(waited.out.matches("\tin trouble\t").count(), 1, "{waited:?}");
 }
 
 #[test]

@@ -1,40 +1,53 @@
 //! `millstream cluster status`.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use client::Client;
+use client::admin::Retries;
 use client::admin::cluster::{Quorum, QuorumReplica};
-use client::admin::health::{ProblemCounts, rank, unchecked_min_isr};
+use client::admin::degradations::Degradation;
+use client::admin::health::{ProblemCounts, not_fetching, rank, unchecked_min_isr};
 use client::admin::move_progress::{self, Progress};
 use client::admin::survey::{Broker, Survey};
 use client::error::ClientError;
 use client::omissions::OmissionReason;
 use serde::Serialize;
 
-use super::{format_size, ids};
+use super::{format_size, ids, note, voters};
 use crate::brokers::Brokers;
 use crate::completeness::Completeness;
 use crate::failure::Failure;
 use crate::output::{JSON_VERSION, Output, Table};
+use crate::time::duration_within;
 use findings::{Finding, MoveStatus};
 
 mod disks;
 mod findings;
 
+/// A healthy voter fetches twice in this time.
+const DOUBTFUL_FETCH_AGE_MS: i64 = 1000;
+
 #[derive(clap::Args)]
 #[command(
     after_help = "Exits with 1 if there is a problem: a partition that has no leader, is under-replicated or is \
          under its min.insync.replicas; an offline replica; a full disk; an unresponsive broker or \
-         controller; or a stalled reassignment. Reassignments are observed for up to six seconds. \
+         controller; a slow node or a broken link between nodes; or a stalled reassignment. \
+         Reassignments are observed for up to six seconds. \
          One that makes progress, or waits for a throttle or for other reassignments, is not a \
          problem.\n\nExamples:\n  \
-         millstream cluster status\n  millstream cluster status --bootstrap broker-1,broker-2 || echo \
+         millstream cluster status\n  millstream cluster status --wait 5m\n  \
+         millstream cluster status --bootstrap broker-1,broker-2 || echo \
          'the cluster needs attention'\n  millstream cluster status --json | jq '.partitions[] | \
          select(.is_without_leader)'"
 )]
 pub(crate) struct Arguments {
     #[command(flatten)]
     brokers: Brokers,
+    /// Repeat the check until the cluster is reachable and healthy, for at most this long [default: 10m]
+    #[arg(long, value_name = "DURATION", value_parser = duration_within("0", "24 hours"))]
+    #[arg(num_args = 0..=1, default_missing_value = "10m")]
+    wait: Option<Duration>,
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -52,6 +65,9 @@ pub(crate) struct Listing {
     /// Only the partitions with a problem, worst first.
     partitions: Vec<Finding>,
     moving: Vec<MoveStatus>,
+    /// The nodes that `wrong` names as slow or cut off.
+    #[serde(skip)]
+    degraded: Vec<i32>,
     #[serde(flatten)]
     completeness: Completeness,
 }
@@ -89,7 +105,7 @@ struct Controller {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let listing = describe(&mut arguments.brokers.connect()?)?;
+    let listing = wait_until_healthy(arguments)?;
     let mut output = Output::report();
     if arguments.json {
         output.json(&listing)?
@@ -106,6 +122,33 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
     wrong.report();
     listing.completeness.check()
+}
+
+/// Returns the last result. Without `--wait`, that is the first.
+fn wait_until_healthy(arguments: &Arguments) -> Result<Listing, ClientError> {
+    let (mut retries, mut noted) = (Retries::new(arguments.wait.unwrap_or_default()), String::new());
+    let mut client = None;
+    loop {
+        let connected = client.take().map_or_else(|| arguments.brokers.connect(), Ok);
+        let described = connected.and_then(|it| describe(client.insert(it)));
+        let reason = match &described {
+            Ok(listing) => listing.reason_to_wait().cloned(),
+            Err(error) => error.is_retriable().then(|| error.to_string()),
+        };
+        let Some(reason) = reason.filter(|_| retries.wait()) else { return described };
+        if reason != noted {
+            note(format_args!("waiting: {reason}"));
+            noted = reason;
+        }
+    }
+}
+
+impl Listing {
+    fn reason_to_wait(&self) -> Option<&String> {
+        let unchecked =
+            self.completeness.omissions.iter().find(|it| it.reason == OmissionReason::Unavailable);
+        self.wrong.first().or(unchecked.map(|it| &it.message))
+    }
 }
 
 pub(crate) fn describe(client: &mut Client) -> Result<Listing, ClientError> {
@@ -127,6 +170,7 @@ pub(crate) fn describe(client: &mut Client) -> Result<Listing, ClientError> {
         completeness.omissions.add(OmissionReason::of(error), "cannot check the reassignments");
     }
     let partitions = findings::describe(client, &survey, unhealthy);
+    let degradations = degradations(client, &survey, &mut completeness);
     let mut listing = Listing {
         version: JSON_VERSION,
         wrong: Vec::new(),
@@ -138,20 +182,40 @@ pub(crate) fn describe(client: &mut Client) -> Result<Listing, ClientError> {
         controllers: quorum.as_ref().ok().map(controllers),
         partitions,
         moving: findings::moving(&survey, &progress),
+        degraded: degradations.iter().filter_map(|it| it.node).collect(),
         cluster_id: survey.cluster_id,
         completeness,
     };
     let mut problems = counts.describe();
-    match &quorum {
-        Ok(quorum) => problems.extend(quorum.problems().into_iter().map(|it| ("controller_down", it))),
+    match quorum.and_then(|it| voter_problems(client, &it)) {
+        Ok(found) => problems.extend(found.into_iter().map(|it| ("controller_down", it))),
         Err(error) => {
             problems.push(("quorum_unavailable", format!("the controller quorum is unavailable: {error}")))
         }
     }
     problems.extend(broker_problems(&listing));
+    problems.extend(degradations.into_iter().map(|it| (it.code(), it.message)));
     problems.sort_by_key(|(code, _)| rank(code));
     listing.wrong = problems.into_iter().map(|(_, description)| description).collect();
     Ok(listing)
+}
+
+/// A voter that may just have stopped is observed, as `restart-check` does.
+fn voter_problems(client: &mut Client, quorum: &Quorum) -> Result<Vec<String>, ClientError> {
+    let problems = quorum.problems();
+    let is_doubtful = quorum.voters.iter().any(|it| it.since_last_fetch_ms > Some(DOUBTFUL_FETCH_AGE_MS));
+    if !problems.is_empty() || !is_doubtful {
+        return Ok(problems);
+    }
+    let silent = voters::observe(client, |it| it.silent_voters().is_empty())?.silent_voters();
+    Ok(silent.into_iter().map(not_fetching).collect())
+}
+
+fn degradations(client: &mut Client, survey: &Survey, completeness: &mut Completeness) -> Vec<Degradation> {
+    // A broker that did not report its free space to the survey would not respond now either.
+    let responsive = survey.brokers.iter().filter(|it| it.free_bytes.is_some());
+    let findings = responsive.flat_map(|it| client.findings_of(it.node.id, &mut completeness.omissions));
+    Degradation::of(&findings.collect())
 }
 
 fn row(client: &mut Client, survey: &Survey, broker: &Broker, completeness: &mut Completeness) -> Row {
@@ -217,6 +281,7 @@ fn print(output: &mut Output<'_>, listing: &Listing) -> Result<(), Failure> {
         let state = match (broker.is_fenced, &broker.trouble) {
             (true, _) => "fenced",
             (_, Some(_)) => "in trouble",
+            _ if listing.degraded.contains(&broker.id) => "degraded",
             _ if broker.is_cordoned => "cordoned",
             _ => "up",
         };

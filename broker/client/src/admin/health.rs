@@ -14,7 +14,7 @@ use crate::omissions::{OmissionReason, Omissions};
 pub const FETCH_AGE_MAX_MS: i64 = 10_000;
 
 /// The codes of all problems. Those that stop clients come before those that only endanger them.
-const WORST_FIRST: [&str; 12] = [
+const WORST_FIRST: [&str; 14] = [
     "without_leader",
     "quorum_unavailable",
     "disk_failed",
@@ -24,6 +24,8 @@ const WORST_FIRST: [&str; 12] = [
     "broker_unresponsive",
     "offline_replica",
     "controller_down",
+    "node_degraded",
+    "link_degraded",
     "under_replicated",
     "disk_nearly_full",
     "stalled_move",
@@ -153,6 +155,10 @@ impl ProblemCounts {
     }
 }
 
+pub fn not_fetching(voter: i32) -> String {
+    format!("controller {voter} is not fetching from the quorum leader")
+}
+
 impl Quorum {
     /// Describes each voter that does not follow the leader, or could not vote.
     pub fn problems(&self) -> Vec<String> {
@@ -161,19 +167,48 @@ impl Quorum {
         let problem = |voter: &QuorumReplica| match [voter.since_last_fetch_ms, voter.since_caught_up_ms]
             .map(is_recent)
         {
-            [false, _] => Some(format!("controller {} is not fetching from the quorum leader", voter.id)),
+            [false, _] => Some(not_fetching(voter.id)),
             [true, false] => {
                 Some(format!("controller {} is behind, or unreachable at its recorded address", voter.id))
             }
-            [true, true] => None,
+            [true, true] => self.has_lost_vote(voter).then(|| {
+                format!("controller {} runs as an observer; its vote belongs to another disk", voter.id)
+            }),
         };
         others.filter_map(problem).collect()
+    }
+
+    /// The later fetch decides, because a node's former disk stays listed as an observer for a while.
+    fn has_lost_vote(&self, voter: &QuorumReplica) -> bool {
+        let twins =
+            self.observers.iter().filter(|it| it.id == voter.id && it.directory_id != voter.directory_id);
+        twins.filter_map(|it| it.since_last_fetch_ms).any(|age_ms| Some(age_ms) < voter.since_last_fetch_ms)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use protocol::ids::Uuid;
+
     use super::*;
+
+    #[test]
+    fn a_voter_whose_node_fetches_with_another_disk_has_lost_its_vote() {
+        let replica = |disk, age_ms| QuorumReplica {
+            id: 2,
+            directory_id: Uuid([disk; 16]),
+            log_end_offset: None,
+            endpoints: Vec::new(),
+            lag: 0,
+            since_last_fetch_ms: Some(age_ms),
+            since_caught_up_ms: Some(age_ms),
+        };
+        let problems = |(disk, age_ms)| {
+            let (voters, observers) = (vec![replica(1, 400)], vec![replica(disk, age_ms)]);
+            Quorum { leader: 1, epoch: 1, high_watermark: 0, voters, observers }.problems().len()
+        };
+        assert_eq!([(2, 100), (2, 900), (1, 100)].map(problems), [1, 0, 0]);
+    }
 
     #[test]
     fn partition_problems_are_classified() {

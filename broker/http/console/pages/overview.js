@@ -31,7 +31,7 @@ function content(cluster, history) {
 }
 
 function totals({ brokers, counts }, latest) {
-  const up = brokers.filter(({ state }) => state === 'up' || state === 'cordoned').length;
+  const up = brokers.filter(({ state }) => ['up', 'cordoned', 'degraded'].includes(state)).length;
   const isUnavailable = counts.without_leader + counts.under_min_isr > 0;
   return figures(
     {

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use axum::http::StatusCode;
 use client::Client;
 use client::admin::cluster::{Node, Quorum, QuorumReplica};
+use client::admin::degradations::Degradation;
 use client::admin::health::rank;
 use client::admin::survey::is_cordoned;
 use client::admin::{Resource, ResourceKind};
@@ -66,7 +67,7 @@ struct Broker {
     id: i32,
     address: String,
     rack: Option<String>,
-    /// `up`, `down`, `unresponsive` or `cordoned`.
+    /// `up`, `down`, `unresponsive`, `degraded` or `cordoned`.
     state: &'static str,
     /// How many partitions it leads.
     leaders: usize,
@@ -98,8 +99,11 @@ fn cluster(caller: &mut Caller<'_>, _: Empty) -> Result<Cluster, ApiError> {
     let is_complete = !quorum.as_ref().is_err_and(|error| error.status == StatusCode::FORBIDDEN);
     let disks = disks::query(caller, if is_complete { &nodes } else { &[] });
     let summary = partition_summary(caller, &nodes, quorum.is_ok())?;
-    let brokers: Vec<Broker> = nodes.into_iter().map(|node| Broker::of(node, &summary, &disks)).collect();
-    let mut problems = Vec::new();
+    let findings = disks.results.iter().flat_map(|(_, report)| &report.findings);
+    let degradations = Degradation::of(&findings.copied().collect());
+    let brokers: Vec<Broker> =
+        nodes.into_iter().map(|node| Broker::of(node, &summary, &disks, &degradations)).collect();
+    let mut problems = Vec::from_iter(degradations.into_iter().map(problems::of_degradation));
     for it in &brokers {
         let missing = disks.missing.iter().find(|missing| missing.broker == it.id);
         problems.extend(problems::of_broker(it.id, it.state == "down", it.replicas, missing, &it.disks));
@@ -160,11 +164,12 @@ fn partition_summary(
 }
 
 impl Broker {
-    fn of(node: Node, summary: &PartitionSummary, disks: &BrokerDisks) -> Self {
+    fn of(node: Node, summary: &PartitionSummary, disks: &BrokerDisks, degradations: &[Degradation]) -> Self {
         let Node { id, address, rack, is_fenced } = node;
         let report = disks.results.iter().find(|(broker, _)| *broker == id).map(|(_, report)| report);
         let state = match report {
             _ if is_fenced => "down",
+            Some(_) if degradations.iter().any(|it| it.node == Some(id)) => "degraded",
             Some(report) if is_cordoned(&report.dirs) => "cordoned",
             None if disks.missing.iter().any(|it| it.broker == id) => "unresponsive",
             _ => "up",

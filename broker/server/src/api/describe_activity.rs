@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use client::health_activity::HealthActivityRequest;
 use client::memory_activity::MemoryActivityRequest;
 use client::share_activity::ShareActivityRequest;
 use cluster::access::{Operation, Resource};
@@ -34,6 +35,7 @@ use crate::request::{Reply, Request};
 use crate::shard::Shard;
 use crate::version::VERSION;
 
+mod health;
 mod memory;
 mod reports;
 mod share_groups;
@@ -51,6 +53,8 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
         share_groups::respond(shard, caller, request.header, body)
     } else if MemoryActivityRequest::decode(&mut reader.clone(), version).is_ok() {
         memory::respond(shard, caller, request.header)
+    } else if HealthActivityRequest::decode(&mut reader.clone(), version).is_ok() {
+        health::respond(shard, caller, request.header)
     } else {
         super::decoded(shard, caller, request, respond)
     }

@@ -94,6 +94,8 @@ pub(crate) enum Source {
     ControllerHistogram(&'static Buckets, fn(&ControllerState) -> &Histogram),
     QuorumRole,
     VoterLag,
+    /// One series for each slow node or broken link that any core knows of.
+    Findings,
     /// One series for each gateway that the node serves.
     Gateway(fn(&GatewayMetrics) -> Option<u64>),
     /// Whether all cores respond and are ready.
@@ -120,6 +122,7 @@ impl Source {
             Self::TierErrors => &["core", "operation"],
             Self::QuorumRole => &["role"],
             Self::VoterLag => &["voter"],
+            Self::Findings => &["node_id", "witness", "cause"],
             Self::Controller(_) | Self::ControllerHistogram(..) | Self::Readiness | Self::Process(_) => &[],
         }
     }

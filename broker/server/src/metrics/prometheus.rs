@@ -1,7 +1,7 @@
 //! Encodes the cores' metrics in the OpenMetrics 1.0 text format. There is one series per core, so that
 //! uneven load is visible; the scraper computes sums.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
 use protocol::api_key::ApiKey;
@@ -102,8 +102,22 @@ impl FamilyWriter<'_> {
                     scrape.responsive_cores().filter_map(|(_, it)| it.state.controller.as_ref());
                 controllers.for_each(|controller| self.write_controller(controller));
             }
+            Source::Findings => self.write_findings(scrape),
             Source::Process(read) => self.write_sample(&[], read(&scrape.process)),
             _ => scrape.responsive_cores().for_each(|(core, it)| self.write_core(&core.to_string(), it)),
+        }
+    }
+
+    fn write_findings(&mut self, scrape: &Scrape) {
+        let findings: BTreeSet<_> =
+            scrape.responsive_cores().flat_map(|(_, it)| &it.state.findings).collect();
+        if findings.is_empty() && scrape.cores.iter().all(Option::is_some) {
+            self.write_sample(&[""; 3], Some(Integer(0)));
+        }
+        for it in findings {
+            let (node, witness) =
+                (it.node.to_string(), it.witness.map(|id| id.to_string()).unwrap_or_default());
+            self.write_sample(&[&node, &witness, it.cause.name()], Some(Integer(1)));
         }
     }
 

@@ -7,8 +7,8 @@ use super::histogram::{BATCHES, BYTES, LATENCY};
 use super::metric::Number::{Float, Integer, Signed};
 use super::metric::Source::{
     self, Api, ApiErrors, ApiHistogram, Controller, ControllerHistogram, Core, CoreHistogram, CoreIfKnown,
-    Gateway, GroupState, LogDir, MemoryUse, Offset, Process, QuorumRole, Quota, Readiness, ShareGroup, Tier,
-    TierErrors, TierGauge, TierPartition, TierSum, Topic, VoterLag,
+    Findings, Gateway, GroupState, LogDir, MemoryUse, Offset, Process, QuorumRole, Quota, Readiness,
+    ShareGroup, Tier, TierErrors, TierGauge, TierPartition, TierSum, Topic, VoterLag,
 };
 use super::metric::{Kind, Metric, PREFIX};
 
@@ -227,7 +227,8 @@ const CLEANUP: &[Metric] = &[
     counter("deleted_bytes", Core(|it| it.metrics.deleted_bytes.get()),
         "Bytes of segments deleted by retention."),
     counter("log_losses", Core(|it| it.metrics.log_losses.get()),
-        "Logs that were found to lack acknowledged records, or possibly so, when they were recovered."),
+        "Logs that were found to lack acknowledged records, or possibly so, at a recovery or after an \
+         election."),
     counter("cleaner_runs", Core(|it| it.metrics.cleaner_runs.get()),
         "Log compaction runs."),
     counter("cleaner_read_bytes", Core(|it| it.metrics.cleaner_read_bytes.get()),
@@ -289,6 +290,9 @@ const MEMBERSHIP: &[Metric] = &[
         "1 while `/readyz` responds with 200."),
     gauge("broker_fenced", Core(|it| it.metrics.membership.is_fenced.get().into()),
         "1 while the controller has fenced this broker."),
+    gauge("health_findings", Findings,
+        "1 for each slow node or broken link that this node knows of. `witness` has observed it, and is \
+         empty for the controller's verdict. Without a finding, one series with empty labels is 0."),
     counter("broker_fencings", Core(|it| it.metrics.membership.fencings.get()),
         "Times that the controller fenced this broker."),
     counter("broker_heartbeat_failures", Core(|it| it.metrics.membership.heartbeat_failures.get()),
@@ -344,7 +348,7 @@ const CONTROLLER: &[Metric] = &[
         "Registered brokers that are fenced: stopped, failed or still starting (Apache Kafka's \
          `FencedBrokerCount`)."),
     counter("controller_fast_failovers", Controller(|it| Some(Integer(it.fast_failovers))),
-        "Brokers that this controller fenced at once, because their process was gone."),
+        "Brokers that this controller fenced early, because their process was gone or silent."),
     counter("controller_session_expirations", Controller(|it| Some(Integer(it.session_expirations))),
         "Brokers that this controller fenced after `broker.session.timeout.ms` without a heartbeat."),
     counter("controller_unclean_elections", Controller(|it| Some(Integer(it.unclean_elections))),

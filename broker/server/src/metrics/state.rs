@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use client::memory_activity::CoreMemory;
+use cluster::health::Finding;
 use cluster::share_partition::Tally;
 use cluster::transactions;
 use reactor::Load;
@@ -34,6 +35,7 @@ pub(crate) struct CoreState {
     pub(crate) is_ready: bool,
     pub(crate) transaction_open_ns_max: u64,
     pub(crate) replicas: ReplicaCounts,
+    pub(crate) findings: Vec<Finding>,
     pub(crate) commit_logs: CommitLogMetrics,
     pub(crate) memory: CoreMemory,
     /// `None` except on core 0.

@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use client::memory_activity::CoreMemory;
+use cluster::health::Finding;
 use cluster::quorum::{Leadership, ReplicaStatus, Role};
 use reactor::host;
 use storage::commit_log::CommitLog;
@@ -46,6 +47,7 @@ pub(crate) async fn collect_metrics(shard: Rc<Shard>) -> Snapshot {
         is_ready: shard.replication.readiness.check().is_ok(),
         transaction_open_ns_max: logs.transaction_open_ns_max,
         replicas,
+        findings: health_findings(&shard),
         commit_logs: commit_log_metrics(&shard.partitions.log_dirs),
         memory: core_memory(&shard),
         memory_limit_bytes: (shard.context.core == 0)
@@ -60,6 +62,13 @@ pub(crate) async fn collect_metrics(shard: Rc<Shard>) -> Snapshot {
         tier,
         controller: shard.controller.voter().ok().map(|voter| controller_state(voter)),
     })
+}
+
+/// Leaves out the brokers that are fenced or unregistered, since they may have been stopped on purpose.
+pub(crate) fn health_findings(shard: &Shard) -> Vec<Finding> {
+    let (image, mut findings) = (shard.context.image.borrow(), shard.context.health.findings());
+    findings.retain(|finding| image.brokers.get(&finding.node).is_some_and(|it| !it.is_fenced));
+    findings
 }
 
 pub(crate) fn core_memory(shard: &Shard) -> CoreMemory {

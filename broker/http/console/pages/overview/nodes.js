@@ -8,7 +8,13 @@ import { UNKNOWN, bytes, count, duration, words } from '../../lib/format.js';
 import { href } from '../../lib/router.js';
 import { name, printable } from '../../lib/text.js';
 
-const STATE_TONES = { up: 'good', cordoned: 'warning', down: 'bad', unresponsive: 'bad' };
+const STATE_TONES = {
+  up: 'good',
+  cordoned: 'warning',
+  degraded: 'warning',
+  down: 'bad',
+  unresponsive: 'bad',
+};
 const DISK_TONES = { nearly_full: 'warning', full: 'bad' };
 
 export function brokersCard(rows) {

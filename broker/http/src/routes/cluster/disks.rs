@@ -1,10 +1,12 @@
-//! The size and the free space of every broker's log directories.
+//! The size and the free space of every broker's log directories, and its findings about its peers.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use client::Client;
 use client::admin::cluster::Node;
+use client::admin::degradations::Finding;
 use client::admin::{Resource, ResourceKind};
 use client::omissions::{OmissionReason, Omissions};
 use protocol::error_code::ErrorCode;
@@ -24,6 +26,7 @@ pub(super) type BrokerDisks = BrokerResults<Report>;
 pub(super) struct Report {
     pub(super) dirs: Vec<DescribeLogDirsResult>,
     reserve_bytes: Option<u64>,
+    pub(super) findings: BTreeSet<Finding>,
     pub(super) omissions: Omissions,
 }
 
@@ -56,8 +59,9 @@ pub(super) fn query(caller: &mut Caller<'_>, nodes: &[Node]) -> BrokerDisks {
     let cache = caller.cache;
     caller.each_of(nodes, |client, node| {
         let dirs = client.log_dirs_of(node, Some(&[]))?;
-        let (reserve_bytes, omissions) = reserve(client, cache, node);
-        Ok(Report { dirs, reserve_bytes, omissions })
+        let (reserve_bytes, mut omissions) = reserve(client, cache, node);
+        let findings = client.findings_of(node, &mut omissions);
+        Ok(Report { dirs, reserve_bytes, findings, omissions })
     })
 }
 

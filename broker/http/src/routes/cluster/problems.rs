@@ -1,6 +1,7 @@
 //! What is wrong with the cluster now: what `millstream cluster status` reports, and nearly full disks.
 
 use client::admin::cluster::Quorum;
+use client::admin::degradations::Degradation;
 use client::admin::health::ProblemCounts;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -14,7 +15,7 @@ pub(super) struct Problem {
     pub(super) severity: Severity,
     /// `broker_down`, `broker_unresponsive`, `disk_failed`, `disk_full`, `disk_nearly_full`,
     /// `quorum_unavailable`, `controller_down`, `without_leader`, `under_replicated`, `under_min_isr`,
-    /// `offline_replica` or `stalled_move`.
+    /// `offline_replica`, `node_degraded`, `link_degraded` or `stalled_move`.
     pub(super) code: &'static str,
     message: String,
     broker: Option<i32>,
@@ -66,6 +67,10 @@ fn of_disk(disk: &Disk) -> Option<(Severity, &'static str, String)> {
             Some((Severity::Error, "disk_failed", format!("{path}: {}", disk.error.unwrap_or_default())))
         }
     }
+}
+
+pub(super) fn of_degradation(it: Degradation) -> Problem {
+    Problem { severity: Severity::Warning, code: it.code(), broker: it.node, message: it.message }
 }
 
 pub(super) fn of_quorum(quorum: &Result<Quorum, ApiError>) -> Vec<Problem> {

@@ -1,6 +1,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use client::memory_activity::CoreMemory;
+use cluster::health::{Cause, Finding};
 use cluster::quota::{Holder, QuotaType};
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
@@ -210,6 +211,7 @@ fn complete_scrape() -> Scrape {
         ..Default::default()
     };
     with_groups.state.controller = Some(controller);
+    with_groups.state.findings = vec![Finding { node: 3, witness: Some(1), cause: Cause::Slow }; 2];
     let scrape = scrape_of(vec![Some(busy_snapshot()), None, Some(with_groups)]);
     assert!(scrape.topics.is_empty(), "a sum without one of the cores is not exported");
     let process = crate::metrics::procfs::read();
@@ -251,6 +253,8 @@ fn output_conforms_to_open_metrics() {
     assert_eq!(of("millstream_group_lag", "", &partition_labels), 3.0);
     assert_eq!(of("millstream_group_committed_offset", "", &partition_labels), 7.0);
     assert_eq!(families["millstream_group_lag"].samples.len(), 1, "no lag without an end offset");
+    let link = [("node_id", "3"), ("witness", "1"), ("cause", "slow")];
+    assert_eq!(of("millstream_health_findings", "", &link), 1.0);
     assert_eq!(of("millstream_quorum_voter_lag", "", &[("voter", "2")]), 7.0);
     assert_eq!(of("millstream_quorum_commit_seconds", "_bucket", &[("le", "+Inf")]), 0.0);
     let mut samples = families.values().flat_map(|family| &family.samples);

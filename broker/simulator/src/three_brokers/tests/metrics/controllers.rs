@@ -1,6 +1,7 @@
 //! The metrics of the quorum and the controller, and the duties whose effects they show.
 
 use super::*;
+use crate::three_brokers::gray_faults::{BROKER_PORT, GrayFault, links};
 use crate::three_brokers::tests::followers::{count, logged};
 
 impl Cluster {
@@ -131,6 +132,20 @@ fn failovers_and_unclean_elections_are_counted_by_cause() {
     });
     check(&cluster, [1, 1, 1, 1], Some(first));
     assert_eq!(count(&lines, &["WARN", "not known to have all", "orders-0"]), 1, "{lines}");
+}
+
+#[test]
+fn a_broken_link_is_named_until_it_is_repaired() {
+    let mut cluster = Cluster::combined(&[]);
+    let [active, from, to] = cluster.by_role();
+    let fault = GrayFault::Cut(links(&[from as i32], &[to as i32], BROKER_PORT));
+    cluster.0.inject(&fault);
+    cluster.run_seconds(4);
+    let link = format!("health_findings node_id={to} witness={from} cause=unreachable");
+    cluster.scrape(active).assert_values(&[(&link, 1), ("health_findings", 1)]);
+    cluster.0.repair(&fault);
+    cluster.run_seconds(10);
+    cluster.scrape(active).assert_values(&[("health_findings", 0)]);
 }
 
 #[test]
