@@ -62,12 +62,14 @@ pub(crate) async fn connect(
     to: SocketAddr,
 ) -> io::Result<Rc<dyn Conn>> {
     for attempt in 0..ATTEMPTS_MAX {
-        world.sleep(random_latency(&world)).await;
+        let delay = world.network().links.delay((from, to));
+        world.sleep(delay + random_latency(&world)).await;
         let is_dropped = |from, to| world.network().drops_packets(from, to);
-        if !is_dropped(from, to.ip()) && !is_dropped(to.ip(), from) {
+        let is_cut = world.network().links.is_cut((from, to));
+        if !is_cut && !is_dropped(from, to.ip()) && !is_dropped(to.ip(), from) {
             let end = world.network().connect(process, from, to)?;
             let connected = SimulatedConn::open(&world, end);
-            world.sleep(random_latency(&world)).await;
+            world.sleep(delay + random_latency(&world)).await;
             return Ok(connected);
         }
         world.sleep(RETRANSMIT_TIMEOUT * (1 << attempt)).await;

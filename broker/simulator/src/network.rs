@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use reactor::{Socket, Stream};
 
+use crate::links::{Link, Links, WINDOW_BYTES_MIN};
 use crate::world::World;
 
 #[derive(Default)]
@@ -22,6 +23,7 @@ pub(crate) struct Network {
     partitions: BTreeSet<(IpAddr, IpAddr)>,
     /// Hosts without power. Unlike a host whose process was killed, they do not even refuse connections.
     powered_off: BTreeSet<IpAddr>,
+    pub(crate) links: Links,
 }
 
 #[derive(Default)]
@@ -39,13 +41,15 @@ pub(crate) struct End {
     process: u64,
     local: SocketAddr,
     peer: SocketAddr,
-    /// Packets in flight to this end, in order.
-    in_flight: VecDeque<Packet>,
+    link: Link,
+    /// Packets in flight to this end, in order, each with the earliest time of its arrival.
+    in_flight: VecDeque<(u64, Packet)>,
     /// How often the first packet in flight has been retransmitted.
     retransmissions: u32,
     pub(crate) arrived: VecDeque<Bytes>,
     /// The bytes in flight plus those that have arrived and are unread.
     bytes: usize,
+    window_bytes: usize,
     pub(crate) state: State,
     pub(crate) reader: Option<Waker>,
     /// Wakes the peer's writer when the window has space again.
@@ -81,15 +85,17 @@ pub(crate) enum Teardown {
 }
 
 impl End {
-    fn new(process: u64, local: SocketAddr, peer: SocketAddr) -> Self {
+    fn new(process: u64, local: SocketAddr, peer: SocketAddr, link: Link) -> Self {
         Self {
             process,
             local,
             peer,
+            link,
             in_flight: VecDeque::new(),
             retransmissions: 0,
             arrived: VecDeque::new(),
             bytes: 0,
+            window_bytes: WINDOW_BYTES_MIN,
             state: State::Open,
             reader: None,
             writer: None,
@@ -110,7 +116,7 @@ impl End {
     }
 
     pub(crate) fn is_full(&self) -> bool {
-        self.bytes >= WINDOW_BYTES && self.state != State::Closed
+        self.bytes >= self.window_bytes && self.state != State::Closed
     }
 }
 
@@ -160,8 +166,8 @@ impl Network {
         listening.arrived.push_back(Socket { stream: Stream::Simulated(number + 1), peer: local, local: to });
         listening.waker.take().into_iter().for_each(Waker::wake);
         self.connections += 1;
-        self.ends.insert(number + 1, End::new(listening.process, to, local));
-        self.ends.insert(number, End::new(process, local, to));
+        self.ends.insert(number + 1, End::new(listening.process, to, local, (from, to)));
+        self.ends.insert(number, End::new(process, local, to, (from, to)));
         Ok(number)
     }
 
@@ -229,19 +235,21 @@ impl Network {
         let Some(end) = self.ends.get_mut(&to).filter(|end| end.retransmissions <= ATTEMPTS_MAX) else {
             return;
         };
-        if let Packet::Data(bytes) = &packet {
-            end.bytes += bytes.len();
-        }
-        end.in_flight.push_back(packet);
+        let bytes = if let Packet::Data(bytes) = &packet { bytes.len() } else { 0 };
+        end.bytes += bytes;
+        end.window_bytes = self.links.window_bytes(end.link, end.local.ip());
+        let due_ns = self.links.enqueue(end.link, end.local.ip(), bytes, world.now_ns());
+        end.in_flight.push_back((due_ns, packet));
         if end.in_flight.len() == 1 {
-            deliver_after(world, to, random_latency(world));
+            deliver_after(world, to, time_until(world, due_ns) + random_latency(world));
         }
     }
 
     /// Delivers the first packet in flight, or retransmits it if it is dropped.
     fn deliver(&mut self, world: &World, to: u64) {
-        let is_dropped =
-            self.ends.get(&to).is_some_and(|end| self.drops_packets(end.peer.ip(), end.local.ip()));
+        let is_dropped = self.ends.get(&to).is_some_and(|end| {
+            self.links.is_cut(end.link) || self.drops_packets(end.peer.ip(), end.local.ip())
+        });
         let Some(end) = self.ends.get_mut(&to) else { return };
         if is_dropped {
             end.retransmissions += 1;
@@ -256,9 +264,13 @@ impl Network {
             return;
         }
         end.retransmissions = 0;
-        let Some(packet) = end.in_flight.pop_front() else { return };
-        if !end.in_flight.is_empty() {
-            deliver_after(world, to, Duration::from_micros(1 + world.below(100)));
+        let Some((_, packet)) = end.in_flight.pop_front() else { return };
+        if let Some((due_ns, _)) = end.in_flight.front() {
+            deliver_after(
+                world,
+                to,
+                time_until(world, *due_ns) + Duration::from_micros(1 + world.below(100)),
+            );
         }
         self.arrive(world, to, packet);
     }
@@ -289,7 +301,12 @@ impl World {
         self.network().partitions.insert((from, to));
     }
 
+    pub(crate) fn end_partition(&self, from: IpAddr, to: IpAddr) {
+        self.network().partitions.remove(&(from, to));
+    }
+
     pub(crate) fn heal_network(&self) {
+        self.network().links = Links::default();
         self.network().partitions.clear();
     }
 
@@ -311,6 +328,10 @@ impl World {
     }
 }
 
+fn time_until(world: &World, due_ns: u64) -> Duration {
+    Duration::from_nanos(due_ns.saturating_sub(world.now_ns()))
+}
+
 fn deliver_after(world: &World, to: u64, delay: Duration) {
     let this = world.clone();
     world.after(delay, move || this.network().deliver(&this, to));
@@ -322,8 +343,6 @@ pub(crate) fn random_latency(world: &World) -> Duration {
     Duration::from_micros(us)
 }
 
-/// The maximum of bytes that may be in flight or unread.
-const WINDOW_BYTES: usize = 128 << 10;
 /// A sender gives up after this many attempts, with exponential backoff between them.
 pub(crate) const ATTEMPTS_MAX: u32 = 8;
 pub(crate) const RETRANSMIT_TIMEOUT: Duration = Duration::from_millis(50);

@@ -6,8 +6,9 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::rc::Rc;
 use std::time::Duration;
 
+use cluster::health::Finding;
 use protocol::ids::Uuid;
-use server::simulated::{Broker, MemoryTotals, begin_closing};
+use server::simulated::{Broker, MemoryTotals, begin_closing, findings};
 use storage::checkpoint::parse_meta_properties;
 use storage::disk::Disk;
 use storage::disk::memory::{MemoryDisk, Random};
@@ -139,6 +140,11 @@ impl Node {
         }
     }
 
+    /// Makes writes stop for this long, again and again. Zero ends it.
+    pub(crate) fn set_disk_stalls(&self, stall: Duration) {
+        self.gates.iter().for_each(|gate| gate.set_stall(stall));
+    }
+
     /// Starts the broker. The number of cores may differ between starts.
     pub(crate) fn start(&mut self, cores: usize) {
         self.start_with(cores, Vec::new());
@@ -173,6 +179,12 @@ impl Node {
         (broker.has_shards() && !process.has_exited() && !process.has_returned()).then(|| process.on(0, read))
     }
 
+    /// The slow nodes and broken links that any core reports.
+    pub(crate) fn findings(&self) -> Vec<Finding> {
+        let Some((process, _)) = self.running.as_ref().filter(|_| self.is_open()) else { return Vec::new() };
+        (0..process.cores()).flat_map(|core| process.on(core, findings)).collect()
+    }
+
     pub(crate) fn memory(&self) -> MemoryTotals {
         let mut totals = MemoryTotals::default();
         if let Some((process, _)) = self.running.as_ref().filter(|(_, broker)| broker.has_shards()) {
@@ -195,6 +207,13 @@ impl Node {
             && process.is_frozen.replace(is_frozen) != is_frozen
         {
             self.world.trace(format_args!("node {}: frozen: {is_frozen}", self.id));
+        }
+    }
+
+    /// Makes each core keep losing its CPU for up to this long, until the process ends. Zero ends it.
+    pub(crate) fn set_preemption(&self, time_max: Duration) {
+        if let Some((process, _)) = &self.running {
+            process.set_preemption(time_max);
         }
     }
 

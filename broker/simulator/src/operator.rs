@@ -29,14 +29,21 @@ impl Operator {
         Q: Message + Debug + 'static,
         A: Message + Debug + 'static,
     {
-        let (is_done, response) = (Rc::new(Cell::new(false)), Rc::new(Cell::new(None)));
-        let (done, slot) = (is_done.clone(), response.clone());
+        let response = Rc::new(Cell::new(None));
+        let slot = response.clone();
+        self.wait_for(async move { slot.set(request(to, version, message).await) });
+        response.take()
+    }
+
+    /// Runs the simulation until `work` is complete.
+    pub(crate) fn wait_for(&self, work: impl Future<Output = ()> + 'static) {
+        let is_done = Rc::new(Cell::new(false));
+        let done = is_done.clone();
         self.process.spawn(0, async move {
-            slot.set(request(to, version, message).await);
+            work.await;
             done.set(true);
         });
         assert!(self.world.run_until(4 * REQUEST_TIMEOUT, || is_done.get()), "every step has a timeout");
-        response.take()
     }
 }
 

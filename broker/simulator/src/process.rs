@@ -34,6 +34,8 @@ pub(crate) struct Process {
     is_dead: Cell<bool>,
     /// As after SIGSTOP: no core runs, but the kernel still accepts connections and data.
     pub(crate) is_frozen: Cell<bool>,
+    /// The longest time for which a core loses its CPU to other processes.
+    preemption_ns_max: Cell<u64>,
     /// The number of cores whose main task has returned.
     returned: Cell<usize>,
     /// Whether the process called `exit`.
@@ -94,6 +96,7 @@ impl Process {
             clock_offset_ms: Cell::new(0),
             is_dead: Cell::new(false),
             is_frozen: Cell::new(false),
+            preemption_ns_max: Cell::new(0),
             returned: Cell::new(0),
             has_exited: Cell::new(false),
             tasks_and_timers: Cell::new(0),
@@ -150,7 +153,6 @@ impl Process {
         !is_stopped && (has_jobs || !core.executor.is_idle())
     }
 
-    #[cfg(test)]
     pub(crate) fn set_stuck(&self, core: usize, is_stuck: bool) {
         self.cores[core].is_stuck.set(is_stuck);
     }
@@ -181,6 +183,16 @@ impl Process {
             self.has_exited.set(true);
             self.is_dead.set(true);
         }
+        if self.preemption_ns_max.get() > 0 && self.world.below(TIME_SLICE_STEPS) == 0 {
+            let time = Duration::from_nanos(self.world.below(self.preemption_ns_max.get()));
+            let this = self.clone();
+            self.set_stuck(core, true);
+            self.world.after(time, move || this.set_stuck(core, false));
+        }
+    }
+
+    pub(crate) fn set_preemption(&self, time_max: Duration) {
+        self.preemption_ns_max.set(time_max.as_nanos() as u64);
     }
 
     pub(crate) fn add_busy_time(&self, core: usize, time_ns: u64) {
@@ -367,6 +379,8 @@ impl Host for CoreHost {
 }
 
 const BUDGET_CHECKS: [u32; 4] = [1, 4, 32, 1000];
+/// On a busy CPU, a core runs this many steps at a time on average.
+const TIME_SLICE_STEPS: u64 = 50;
 const CONNECTIONS_MAX: usize = 1000;
 /// How long a helper thread may take for its work.
 const OFFLOADED_NS_MAX: u64 = 3_000_000;

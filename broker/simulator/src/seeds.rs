@@ -19,6 +19,7 @@ const SINGLE_BROKER_QUEUE_SEEDS: u64 = 20;
 const THREE_BROKERS_QUEUE_SEEDS: u64 = 6;
 const SINGLE_BROKER_TIER_SEEDS: u64 = 12;
 const THREE_BROKERS_TIER_SEEDS: u64 = 4;
+const GRAY_SEEDS: u64 = 40;
 const MISTAKES_SEEDS: u64 = 32;
 const TIER_MISTAKES_SEEDS: u64 = 60;
 const RECOVERY_SEEDS: u64 = 150;
@@ -73,6 +74,11 @@ fn three_broker_invariants_hold_for_even_seeds() {
 #[ignore = "slow"]
 fn three_broker_invariants_hold_for_odd_seeds() {
     run_seeds(three_brokers::run, THREE_BROKERS_SEEDS, 1);
+}
+
+#[test]
+fn gray_failures_lose_nothing_and_leave_nothing_behind() {
+    (0..2).for_each(|half| run_seeds(three_brokers::gray::run, GRAY_SEEDS, half));
 }
 
 #[test]
@@ -187,6 +193,8 @@ fn runs_are_deterministic() {
         assert_eq!(quorum::run(seed, false), quorum::run(seed, false), "seed {seed}");
         assert_eq!(single_broker::run(seed, false), single_broker::run(seed, false), "seed {seed}");
         assert_eq!(three_brokers::run(seed, false), three_brokers::run(seed, false), "seed {seed}");
+        let gray = || three_brokers::gray::run(seed, false);
+        assert_eq!(gray(), gray(), "seed {seed}");
         let with_queue = || three_brokers::run_with_queue(seed, false);
         assert_eq!(with_queue(), with_queue(), "seed {seed}");
     }

@@ -41,10 +41,12 @@ pub(crate) enum Hang {
     Writes,
 }
 
-/// Holds back the operations of a hung disk.
+/// Holds back the operations of a hung or stalling disk.
 #[derive(Default)]
 pub(crate) struct Gate {
     hang: Cell<Option<Hang>>,
+    /// Writes stop for this long after every [`BETWEEN_STALLS`], on all such disks at the same time.
+    stall: Cell<Duration>,
     waiting: RefCell<Vec<Waker>>,
 }
 
@@ -63,6 +65,15 @@ impl Gate {
     pub(crate) fn open(&self) -> bool {
         self.waiting.take().into_iter().for_each(Waker::wake);
         self.hang.take().is_some()
+    }
+
+    pub(crate) fn set_stall(&self, stall: Duration) {
+        self.stall.set(stall);
+    }
+
+    fn rest_of_stall(&self, now_ns: u64) -> Duration {
+        let period_ns = (self.stall.get() + BETWEEN_STALLS).as_nanos() as u64;
+        self.stall.get().saturating_sub(Duration::from_nanos(now_ns % period_ns))
     }
 
     fn holds(&self, access: Access) -> bool {
@@ -88,13 +99,18 @@ impl Gate {
     }
 }
 
+const BETWEEN_STALLS: Duration = Duration::from_millis(10);
 const HANGS_ONE_IN: u64 = 2000;
 const HANG_US_MAX: u64 = 3_000_000;
 
 impl Latency {
     /// Delays the completion of an operation that has already been submitted.
     fn apply<'a, T: 'a>(&self, access: Access, operation: LocalFuture<'a, T>) -> LocalFuture<'a, T> {
-        let operation = self.gate.pass(access, operation);
+        let mut operation = self.gate.pass(access, operation);
+        let stall = self.gate.rest_of_stall(self.world.now_ns());
+        if access == Access::Write && !stall.is_zero() {
+            operation = self.delay(stall, operation);
+        }
         if self.us_max == 0 {
             return operation;
         }

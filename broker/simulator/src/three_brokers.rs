@@ -5,10 +5,13 @@
 //! retention and compaction. The seed chooses the controllers (`topology.rs`). They are killed, frozen and
 //! partitioned, and their disks fill up or are replaced, while an operator changes topics and voters. All
 //! nodes must commit the same metadata, and no acknowledged topic change may be lost. `liveness.rs` has what
-//! must hold once the faults stop.
+//! must hold once the faults stop. [`run`] adds `gray_faults.rs`, and has the default timeouts in half of its
+//! seeds.
 
 mod controller_faults;
 mod faults;
+pub mod gray;
+mod gray_faults;
 mod liveness;
 pub mod mistakes;
 mod operations;
@@ -21,6 +24,7 @@ use std::rc::Rc;
 
 use storage::disk::memory::Random;
 
+use self::gray_faults::GrayFault;
 use crate::clients::Clients;
 use crate::core_moves;
 use crate::history::History;
@@ -53,6 +57,8 @@ struct Run {
     unclean_epochs: BTreeMap<&'static str, i32>,
     /// How often a leader provably lost a record that a follower had stored.
     lost_tails: u32,
+    /// The random gray faults that await their repair, if the scenario has any.
+    gray_faults: Option<Vec<GrayFault>>,
 }
 
 const SHORT_SESSIONS: [&str; 2] = ["broker.heartbeat.interval.ms=1000", "broker.session.timeout.ms=3000"];
@@ -100,6 +106,10 @@ fn run_once(seed: u64, is_verbose: bool) -> Run {
     let settings = random_settings(&mut random, topology);
     world.trace(format_args!("{topology:?} {settings:?}"));
     let mut run = Run::of(world, topology, &settings);
+    run.gray_faults = Some(Vec::new());
+    if random.one_in(2) {
+        run.use_default_timeouts();
+    }
     run.start_workload();
     run.inject_faults_and_check();
     run
@@ -119,6 +129,8 @@ fn random_settings(random: &mut Random, topology: Topology) -> Vec<&'static str>
     for (one_in, setting) in [
         (2, "controller.quorum.fetch.max.bytes=1000"),
         (2, "controller.quorum.fetch.snapshot.max.bytes=1000"),
+        (4, "pipelined_replication=false"),
+        (4, "replica.fetch.max.bytes=2000"),
         (4, "leader.imbalance.check.interval.seconds=3"),
         (if topology.is_kafka_3 { 1 } else { 5 }, "fast_failover=false"),
     ] {
@@ -156,6 +168,17 @@ impl Run {
             topic_changes: Rc::default(),
             unclean_epochs: BTreeMap::new(),
             lost_tails: 0,
+            gray_faults: None,
+        }
+    }
+
+    /// Unsets the timeouts for the next start. Setting one, even to its default, disables early failover.
+    fn use_default_timeouts(&mut self) {
+        const NAMES: [&str; 3] =
+            ["replica.lag.time.max.ms", "broker.session.timeout.ms", "broker.heartbeat.interval.ms"];
+        self.world.trace(format_args!("the timeouts have their defaults"));
+        for node in self.all_nodes_mut() {
+            node.settings.retain(|setting| !NAMES.iter().any(|name| setting.starts_with(name)));
         }
     }
 
@@ -197,7 +220,11 @@ impl Run {
     }
 
     fn inject_faults_and_check(&mut self) {
+        // Distant followers keep many fetches in flight.
+        let links = gray_faults::links(&self.node_ids(), &self.node_ids(), gray_faults::BROKER_PORT);
+        let distance = self.random.one_in(3).then(|| GrayFault::Delay(links, 1 + self.random.below(20)));
         for _ in 0..3 + self.random.below(10) {
+            distance.iter().for_each(|it| self.inject(it));
             self.tier.iter_mut().for_each(|tier| tier.inject_random_fault(&self.clients));
             self.inject_random_fault();
             self.tier.iter().for_each(|tier| tier.check_objects(&self.clients, &self.nodes));

@@ -23,6 +23,12 @@ impl Run {
         if self.random.one_in(3) {
             self.start_core_moves();
         }
+        if self.gray_faults.is_some() && self.random.one_in(4) {
+            let fault = self.random_gray_fault();
+            self.inject(&fault);
+            self.gray_faults.get_or_insert_default().push(fault);
+            self.world.run_for(Duration::from_millis(self.random.below(2000)));
+        }
         match self.random.below(40) {
             0..3 => self.elect_random_leaders(),
             3..7 => self.nodes[at].crash(crash),
@@ -225,6 +231,9 @@ impl Run {
 
     /// Ends every fault, except that brokers which are down stay down.
     pub(super) fn heal(&mut self) {
+        while let Some(fault) = self.gray_faults.as_mut().and_then(Vec::pop) {
+            self.repair(&fault);
+        }
         self.world.heal_network();
         for node in self.all_nodes() {
             node.disk.set_capacity(DISK_BYTES);

@@ -30,14 +30,20 @@ struct Writes {
 impl Run {
     /// A cluster that is not running yet, with disks that never hang.
     fn with_defaults(seed: u64, topology: Topology) -> Self {
-        let mut run = Self::of(World::new(seed, false), topology, &["replica.lag.time.max.ms=30000"]);
+        let mut run = Self::of(World::new(seed, false), topology, &[]);
+        run.use_default_timeouts();
         run.all_nodes_mut().for_each(|node| node.disk_us_max = 0);
         run
     }
 
     /// A running cluster in which every broker leads one partition.
     fn probed(seed: u64, topology: Topology) -> Self {
+        Self::probed_with(seed, topology, &[])
+    }
+
+    fn probed_with(seed: u64, topology: Topology, settings: &[&str]) -> Self {
         let mut run = Self::with_defaults(seed, topology);
+        run.all_nodes_mut().for_each(|node| node.settings.extend(settings.iter().map(ToString::to_string)));
         run.wait_for_all();
         let topic = topic(PROBED, 3, 3, &[("min.insync.replicas", "2")]);
         run.clients.wait_for(PROBED, create_topic(run.nodes[0].address, topic));
@@ -147,10 +153,10 @@ fn dropped_connections_cause_no_failover() {
 
 #[test]
 #[ignore = "slow"]
-fn a_frozen_or_powerless_broker_fails_over_when_its_session_expires() {
+fn without_fast_failover_a_silent_broker_leads_until_its_session_expires() {
     for seed in seeds(4) {
         let [is_frozen, is_active] = [1, 2].map(|bit| seed & bit != 0);
-        let mut run = Run::probed(seed, COMBINED);
+        let mut run = Run::probed_with(seed, COMBINED, &["fast_failover=false"]);
         let at = run.broker_index(is_active);
         let pause_ms = run.pause_ms(at, |run| match is_frozen {
             true => run.nodes[at].set_frozen(true),
