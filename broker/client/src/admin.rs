@@ -195,9 +195,10 @@ impl Client {
     }
 
     /// A broker that is cut off from the cluster names no leader for partitions that have several in-sync
-    /// replicas. If `topic` shows that, another broker is asked next.
-    pub(crate) fn avoid_isolated_broker(&self, topic: &Topic) {
-        if topic.partitions.iter().any(|it| it.leader.is_none() && it.isr.len() > 1) {
+    /// replicas. If `topics` show that, another broker is asked next.
+    pub(crate) fn avoid_isolated_broker<'a>(&self, topics: impl IntoIterator<Item = &'a Topic>) {
+        let mut partitions = topics.into_iter().flat_map(|topic| &topic.partitions);
+        if partitions.any(|it| it.leader.is_none() && it.isr.len() > 1) {
             self.roster.prefer_next();
         }
     }

@@ -164,6 +164,9 @@ impl Consumer {
             thread::sleep(wait);
         }
         let round = client.fetch_round(&positions, settings, true);
+        if !round.errors.is_empty() {
+            client.avoid_isolated_broker(self.topics.values());
+        }
         errors.extend(round.errors);
         round.out_of_range.iter().for_each(|partition| self.positions.invalidate(partition));
         self.throttle = round.throttle;
@@ -239,7 +242,6 @@ impl Consumer {
         if !self.is_metadata_stale {
             return Ok(());
         }
-        self.topics.values().for_each(|topic| client.avoid_isolated_broker(topic));
         let names: BTreeSet<&str> = self.positions.partitions().map(|(topic, _)| topic.as_str()).collect();
         let mut outcome = Ok(());
         let found = client.topics_named(names)?.into_iter();

@@ -327,7 +327,7 @@ impl Producer {
     }
 
     fn refresh_topic(&mut self, client: &mut Client) {
-        client.avoid_isolated_broker(&self.topic);
+        client.avoid_isolated_broker([&self.topic]);
         match client.topic(&self.topic.name, IfMissing::Fail) {
             Ok(topic) => self.topic = topic,
             Err(error) if error.is_retriable() => {}
