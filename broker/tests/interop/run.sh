@@ -21,7 +21,7 @@ set -u
 here=$(cd "$(dirname "$0")" && pwd)
 
 # These run alone: they need both CPUs to meet short timeouts, and disk-replacement listens on fixed ports.
-exclusive_suites=(cluster quorum schemas tiering disk-replacement)
+exclusive_suites=(cluster quorum failover schemas tiering disk-replacement)
 # The next two lists run side by side, each in order, and the first one's slot then helps with the second.
 # Suites that share one broker:
 shared_suites=(kcat confluent kafka-python aiokafka kafkajs platformatic java franz-go tools
@@ -162,6 +162,7 @@ needs() {
     shares) has_class Shares && has_go_tests && has_python ;;
     transactions) has_class Transactions ;;
     exactly-once | disk-replacement) has_class ExactlyOnce ;;
+    failover) has_class Failover && has_go && has_python ;;
     transform) has_class Transform && has_go && has_python ;;
     connect) KAFKA_VERSION=$connect_version has_java && has_python ;;
     telemetry) has_java && has_python ;;
@@ -449,6 +450,12 @@ secure() {
   return $status
 }
 
+failover() {
+  [ -n "${MILLSTREAM_BIN:-}" ] || { echo "skip failover: it tests Millstream's own timing"; return; }
+  MILLSTREAM_ARGS="${MILLSTREAM_ARGS:-} --set cores=2 --set commit_log_bytes=8388608" \
+    limited "$cache/python/bin/python" "$here/failover.py" "$scratch/failover" "$here/kafka.sh" "$here/broker.sh" "$cache/franz-go"
+}
+
 # run_client CLIENT PORT
 run_client() { if [ "$1" = java ]; then jvm Interop "127.0.0.1:$2"; else BOOTSTRAP=127.0.0.1:$2 run "$1"; fi; }
 
@@ -498,6 +505,7 @@ run() {
     tiering) tiering ;;
     cluster) cluster ;;
     quorum) quorum ;;
+    failover) failover ;;
     upgrade) upgrade ;;
     released) released ;;
     mirror) mirror ;;

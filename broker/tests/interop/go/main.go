@@ -47,6 +47,10 @@ func main() {
 		member(options)
 		return
 	}
+	if os.Args[1] == "failover" {
+		failover(os.Args[2], os.Args[3], os.Args[4])
+		return
+	}
 	if os.Args[1] == "transform" {
 		transform(os.Args[2], os.Args[3], os.Args[4])
 		return
