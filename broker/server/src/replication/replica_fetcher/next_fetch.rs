@@ -24,6 +24,12 @@ impl FollowerState {
         self.backoff_until_ns.get() <= now_ns
     }
 
+    /// Whether it is still writing what the backlog's lane has fetched. The others do not wait for that.
+    fn is_writing_backlog(&self, now_ns: u64) -> bool {
+        let is_new_in_lane = now_ns < self.on_trial_until_ns.get() && self.reported.get().is_none();
+        is_new_in_lane && self.partition.is_opening_or_writing()
+    }
+
     fn continued_position(&self, session: &Session) -> Option<FetchPosition> {
         self.partition.continued_position(session.continuation(self.partition.id())?)
     }
@@ -124,8 +130,7 @@ impl Replication {
             changed
                 .filter(|it| it.is_due(now_ns) && it.partition.next_fetch_position().is_none())
                 .filter(|it| it.continued_position(&link.session).is_none())
-                // The others do not wait for the end of a backlog to be written.
-                .filter(|it| now_ns >= it.on_trial_until_ns.get() || !it.partition.is_opening_or_writing())
+                .filter(|it| !it.is_writing_backlog(now_ns))
                 .cloned()
                 .collect()
         };

@@ -2,6 +2,7 @@
 //!
 //! On a fast network one is enough, and more would only make the responses smaller. On a slow one, records
 //! should find a fetch waiting, so the window grows while fetches get records and shrinks while they expire.
+//! Overloaded nodes also have long round trips, but uneven ones. They need the larger responses of one fetch.
 
 use protocol::fetch::pipelining::Pacing;
 
@@ -16,12 +17,20 @@ const PERIOD_NS: u64 = 250_000_000;
 
 #[derive(Default)]
 pub(super) struct Window {
-    /// The shortest round trips of the previous and the current period. Longer ones show load, not distance.
-    round_trips_ns: [u64; 2],
+    previous: Period,
+    current: Period,
     period_end_ns: u64,
     /// The fetches beyond the first that the load can use.
     spare_fetches: u8,
     was_full: bool,
+}
+
+#[derive(Default)]
+struct Period {
+    shortest_ns: u64,
+    round_trips: u32,
+    /// Those that took more than twice the shortest, and so were mostly spent in queues.
+    queued: u32,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -35,11 +44,13 @@ pub(super) enum Content {
 
 impl Window {
     pub(super) fn record_round_trip(&mut self, round_trip_ns: u64, now_ns: u64) {
-        let [previous, current] = &mut self.round_trips_ns;
         if now_ns >= self.period_end_ns {
-            (*previous, *current, self.period_end_ns) = (*current, u64::MAX, now_ns + PERIOD_NS);
+            self.previous = std::mem::take(&mut self.current);
+            (self.current.shortest_ns, self.period_end_ns) = (u64::MAX, now_ns + PERIOD_NS);
         }
-        *current = round_trip_ns.min(*current);
+        self.current.shortest_ns = self.current.shortest_ns.min(round_trip_ns);
+        self.current.round_trips += 1;
+        self.current.queued += u32::from(round_trip_ns > 2 * self.round_trip_ns());
     }
 
     pub(super) fn record_response(&mut self, content: Content) {
@@ -53,11 +64,14 @@ impl Window {
     }
 
     pub(super) fn round_trip_ns(&self) -> u64 {
-        self.round_trips_ns[0].min(self.round_trips_ns[1])
+        self.previous.shortest_ns.min(self.current.shortest_ns)
     }
 
     pub(super) fn pacing(&self) -> Pacing {
-        if self.round_trip_ns() <= FAST_ROUND_TRIP_NS {
+        let Self { previous, current, .. } = self;
+        let is_overloaded =
+            2 * (previous.queued + current.queued) > previous.round_trips + current.round_trips;
+        if self.round_trip_ns() <= FAST_ROUND_TRIP_NS || (is_overloaded && !self.was_full) {
             return Pacing { window: if self.was_full { FETCHES_WHILE_FULL } else { 1 }, spacing_us: 0 };
         }
         let spacing_ns = (self.round_trip_ns() / RESPONSES_PER_ROUND_TRIP).max(SPACING_NS_MIN);
@@ -81,9 +95,10 @@ mod tests {
             ("a fast network", 100, 200, Records, (1, 0)),
             ("a short overload", 20, 5000, Records, (1, 0)),
             ("full responses", 1, 200, Full, (4, 0)),
-            ("a distant leader", 51, 20_000, Records, (32, 2000)),
+            ("a distant leader", 79, 20_000, Records, (32, 2000)),
             ("another zone", 1, 1000, Records, (32, 250)),
-            ("the load has ended", 32, 1000, Empty, (1, 250)),
+            ("overloaded nodes", 40, 5000, Records, (1, 0)),
+            ("the load has ended", 50, 1000, Empty, (1, 250)),
             ("a few records", 2, 1000, Records, (3, 250)),
             ("a throttle", 1, 1000, Throttled, (1, 250)),
         ] {
