@@ -192,6 +192,7 @@ impl Replication {
         if lane == Lane::InSync {
             follower.on_trial_until_ns.set(now_ns + LANE_TRIAL.as_nanos() as u64);
         }
+        follower.reported.set(None);
         from.partitions.borrow_mut().remove(&follower.partition.id());
         self.add_follower(from.leader_id, lane, follower);
     }
