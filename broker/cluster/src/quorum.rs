@@ -172,7 +172,7 @@ impl Quorum {
         match self.state {
             _ if epoch != self.election.epoch || self.is_sole_voter() => {}
             State::Leader(_) => self.resign(),
-            _ => self.lose_leader(self.rank() * settings::STAGGER_MS),
+            _ => self.lose_leader(self.rank() * STAGGER_MS),
         }
     }
 

@@ -5,11 +5,12 @@ use super::proposal::{Election, Proposal, except};
 use super::{BrokerEpoch, Controller};
 use crate::health::{Cause, Sanction};
 use crate::metadata::features::PEER_HEALTH;
-use crate::metadata::{MetadataRecord, Partition, Topic};
+use crate::metadata::{MetadataRecord, NO_LEADER, Partition, Topic};
 
 impl Controller {
-    /// Fences a silent broker, and demotes any other: it leaves the partitions that can do without it. Those
-    /// that it only follows are included if `removes_followers`. Returns whether it is fenced.
+    /// Fences a silent broker that no ISR needs, and demotes any other: it leaves the partitions that can do
+    /// without it. Those that it only follows are included if it is silent, or if `removes_followers`. Returns
+    /// whether it is fenced.
     #[doc(hidden)]
     pub fn sanction_into(
         &self,
@@ -21,15 +22,15 @@ impl Controller {
         if !self.image.brokers.get(&broker_id).is_some_and(|it| it.epoch == broker_epoch && it.is_active()) {
             return false;
         }
-        if cause == Cause::Silent && !self.risks_unclean_election(broker_id) {
+        if cause == Cause::Silent && !self.is_needed_in_isr(broker_id) {
             return self.fence_broker_into(&BrokerEpoch { broker_id, broker_epoch }, emit).is_ok();
         }
         // Any other leader would readmit the follower at once.
         let knows_verdicts =
             |id| self.image.brokers.get(&id).is_some_and(|it| it.features.contains_key(PEER_HEALTH.name));
         let is_affected = |it: &&Partition| {
-            it.leader == broker_id
-                || removes_followers && it.isr.contains(&broker_id) && knows_verdicts(it.leader)
+            let stays_out = || cause == Cause::Silent || removes_followers && knows_verdicts(it.leader);
+            it.leader == broker_id || it.isr.contains(&broker_id) && stays_out()
         };
         let defaults = self.elector();
         for topic in self.image.topics.iter() {
@@ -43,13 +44,19 @@ impl Controller {
         false
     }
 
-    /// A pause of a second must not cost acknowledged records.
-    fn risks_unclean_election(&self, broker_id: i32) -> bool {
-        let is_last = |it: &Partition| it.isr[..] == [broker_id] && it.replicas.len() > 1;
+    /// A pause of a second must neither cause an unclean election, nor take a follower from a minimal ISR.
+    fn is_needed_in_isr(&self, broker_id: i32) -> bool {
         let defaults = self.elector();
-        let is_at_risk =
-            |it: &Topic| it.partitions().iter().any(is_last) && defaults.for_topic(it).allows_unclean();
-        self.image.topics.iter().any(is_at_risk)
+        self.image.topics.iter().any(|topic: &Topic| {
+            let elector = defaults.for_topic(topic);
+            topic.partitions().iter().filter(|it| it.isr.contains(&broker_id)).any(|it| {
+                if [broker_id, NO_LEADER].contains(&it.leader) {
+                    it.isr.len() == 1 && it.replicas.len() > 1 && elector.allows_unclean()
+                } else {
+                    it.isr.len() <= elector.min_isr(&Proposal::new(it, Election::Clean)).max(2)
+                }
+            })
+        })
     }
 }
 
@@ -63,9 +70,11 @@ fn demotion<'a>(
     let others = except(&partition.isr, &[id]);
     let healthy =
         others.iter().filter(|it| !sanction.sick.contains(it) && elector.may_lead(&handover, **it)).count();
-    if healthy >= elector.min_isr(&handover).max(2) {
+    let has_successor = partition.leader == id && healthy > 0 && healthy == others.len();
+    // A silent leader is replaced as if it were fenced.
+    if healthy >= elector.min_isr(&handover).max(2) || sanction.cause == Cause::Silent && has_successor {
         return Some(Proposal { isr: others, ..handover });
     }
     // The ISR needs it. A broker that accepts no connections cannot lead, but can still follow.
-    (sanction.cause == Cause::Unreachable && healthy > 0 && healthy == others.len()).then_some(handover)
+    (sanction.cause == Cause::Unreachable && has_successor).then_some(handover)
 }

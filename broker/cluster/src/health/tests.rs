@@ -189,16 +189,22 @@ fn a_broken_link_is_reported_and_a_verdict_is_held_longer_each_time() {
 
 /// Sanctions broker 1, while broker 4 is sick too. The ISR's first member leads, before and in the result.
 fn sanctioned(cause: Cause, isr: &[i32], configs: &[(&str, &str)]) -> (Vec<i32>, bool) {
+    let (mut isrs, is_fenced) = all_sanctioned(cause, &[isr], configs);
+    (isrs.remove(0), is_fenced)
+}
+
+fn all_sanctioned(cause: Cause, isrs: &[&[i32]], configs: &[(&str, &str)]) -> (Vec<Vec<i32>>, bool) {
     let (mut controller, topic_id) = (cluster(4), Uuid::from_u64_pair(7, 7));
-    let partition = PartitionRecord {
+    let partition = |(partition_id, isr): (i32, &&[i32])| PartitionRecord {
         topic_id,
+        partition_id,
         replicas: (0..5).collect(),
         isr: isr.to_vec(),
         leader: isr[0],
         ..Default::default()
     };
-    let topic = TopicRecord { name: "orders".to_owned(), topic_id };
-    apply(&mut controller, [MetadataRecord::Topic(topic), MetadataRecord::Partition(partition)]);
+    apply(&mut controller, [MetadataRecord::Topic(TopicRecord { name: "orders".to_owned(), topic_id })]);
+    apply(&mut controller, (0..).zip(isrs).map(partition).map(MetadataRecord::Partition));
     let config = |&(name, value): &(&str, &str)| ConfigRecord {
         resource_type: ResourceKind::Topic.code(),
         resource_name: "orders".to_owned(),
@@ -210,10 +216,25 @@ fn sanctioned(cause: Cause, isr: &[i32], configs: &[(&str, &str)]) -> (Vec<i32>,
         (Sanction { broker_id: 1, broker_epoch: EPOCH, cause, sick: vec![1, 4] }, Vec::new());
     controller.sanction_into(&sanction, true, &mut |record| records.push(record));
     apply(&mut controller, records);
-    let partition = &controller.image().topics.by_id(topic_id).unwrap().partitions()[0];
-    let mut isr = partition.isr.to_vec();
-    isr.sort_by_key(|id| *id != partition.leader);
-    (isr, controller.image().brokers[&1].is_fenced)
+    let isrs = controller.image().topics.by_id(topic_id).unwrap().partitions().iter().map(|partition| {
+        let mut isr = partition.isr.to_vec();
+        isr.sort_by_key(|id| *id != partition.leader);
+        isr
+    });
+    (isrs.collect(), controller.image().brokers[&1].is_fenced)
+}
+
+#[test]
+fn a_silent_follower_of_a_minimal_isr_is_only_demoted() {
+    assert_eq!(sanctioned(Cause::Silent, &[2, 1, 3], &[]), (vec![2, 3], true));
+    assert_eq!(
+        sanctioned(Cause::Silent, &[2, 1, 3], &[("min.insync.replicas", "3")]),
+        (vec![2, 1, 3], false)
+    );
+    assert_eq!(
+        all_sanctioned(Cause::Silent, &[&[2, 1], &[1, 2], &[1, 2, 3], &[0, 1, 2]], &[]),
+        (vec![vec![2, 1], vec![2], vec![2, 3], vec![0, 2]], false)
+    );
 }
 
 #[test]

@@ -20,6 +20,8 @@ pub struct Histories {
     running_since_us: i64,
     /// Until when the brokers may be occupied with new partitions, each in its own order.
     busy_until_us: i64,
+    /// Until when to wait for the followers to start on another new partition.
+    starting_until_us: i64,
 }
 
 /// One incarnation of a broker.
@@ -59,6 +61,7 @@ impl Histories {
             ticked_us: NEVER,
             running_since_us: NEVER,
             busy_until_us: NEVER,
+            starting_until_us: NEVER,
         }
     }
 
@@ -81,6 +84,12 @@ impl Histories {
     /// Allows for the work that one new partition, leader or log causes. It adds up to a grace only in bulk.
     pub fn allow_for_setup(&mut self, now_us: i64) {
         self.busy_until_us = (self.busy_until_us.max(now_us) + SETUP_US).min(now_us + BUSY_US_MAX);
+    }
+
+    /// Call when the number of new partitions that an ISR member has yet to fetch changes. The grace thus lasts
+    /// for as long as bulk work advances, however slow the machine.
+    pub fn set_starting(&mut self, partitions: usize, now_us: i64) {
+        self.starting_until_us = now_us + (partitions as i64 * START_US).min(START_US_MAX);
     }
 
     /// Call every [`TICK_US`] while any replica is awaited. After a late tick all waits count from zero,
@@ -121,7 +130,7 @@ impl Histories {
     }
 
     pub(super) fn is_busy(&self, now_us: i64) -> bool {
-        now_us < self.busy_until_us
+        now_us < self.busy_until_us.max(self.starting_until_us)
     }
 
     /// Returns whether the sample is slow. It stands for the time since the broker's previous one, because a
@@ -243,6 +252,9 @@ const LATE_TICK_US: i64 = 150_000;
 
 const SETUP_US: i64 = 1000;
 const BUSY_US_MAX: i64 = 30_000_000;
+/// How long followers may start on no new partition: for each that is outstanding, and at most.
+const START_US: i64 = 20_000;
+const START_US_MAX: i64 = 10_000_000;
 
 const SLOW_FACTOR: i64 = 3;
 /// A broker is slow once its slow samples outweigh the others by this much.

@@ -87,11 +87,10 @@ impl HealthChecker {
 
     /// Answers a neighbor.
     pub(crate) fn answer_peer(&self, request: &PeerHealthRequest) -> PeerHealthResponse {
-        self.succession.receive(
-            request.node_id,
-            request.leaders_offset,
-            request.leaders.iter().map(Into::into),
-        );
+        // A node that runs on a copy of this cluster's data has the same ids and addresses, but other leaders.
+        let epoch = self.context.image.borrow().brokers.get(&request.node_id).map(|it| it.epoch);
+        let changes = request.leaders.iter().filter(|_| epoch == Some(request.broker_epoch));
+        self.succession.receive(request.node_id, request.leaders_offset, changes.map(Into::into));
         let (leaders_offset, leaders) = self.succession.news_for(request.node_id);
         let is_stalled =
             self.client.voter().is_ok_and(|it| it.stalled_for() >= VOTER_STALL + self.tolerance());

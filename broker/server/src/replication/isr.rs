@@ -48,15 +48,18 @@ impl Replication {
     pub(super) fn update_timing_for_record(&self, record: &MetadataRecord) {
         match record {
             _ if !self.is_started.get() => {}
-            MetadataRecord::Partition(_) | MetadataRecord::RemoveTopic(_) => self.timing.allow_for_setup(),
+            MetadataRecord::Partition(it) => {
+                self.timing.await_start(PartitionId { topic: it.topic_id, index: it.partition_id });
+            }
+            MetadataRecord::RemoveTopic(_) => self.timing.allow_for_setup(),
             MetadataRecord::PartitionChange(it) if it.replicas.is_some() => self.timing.allow_for_setup(),
             MetadataRecord::PartitionChange(it) if it.leader >= 0 => {
-                self.timing.allow_for_setup();
+                let id = PartitionId { topic: it.topic_id, index: it.partition_id };
+                self.timing.await_start(id);
                 // A leader whose disk is full or has failed leaves by a change of its directory.
                 if it.leader == self.context.config.node_id
                     && let (Some(isr), None) = (&it.isr, &it.directories)
-                    && let Some(partition) =
-                        self.partitions.existing(PartitionId { topic: it.topic_id, index: it.partition_id })
+                    && let Some(partition) = self.partitions.existing(id)
                 {
                     partition.suspect_former_leader(&self.timing, isr);
                 }
@@ -77,6 +80,9 @@ impl Replication {
             }
         };
         self.partitions.scan(&mut check).await;
+        self.timing
+            .check_starts(|id| self.partitions.existing(id).is_some_and(|it| it.has_isr_fetched()))
+            .await;
         self.check_follower_health(awaiting_repair).await;
     }
 

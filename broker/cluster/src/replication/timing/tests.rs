@@ -211,6 +211,21 @@ fn a_replica_returns_when_it_has_recovered_or_is_needed() {
 }
 
 #[test]
+fn the_grace_for_new_partitions_lasts_while_followers_start_on_them() {
+    // Each report is a time in seconds, and the partitions that are outstanding.
+    let run = |reports: &[(i64, usize)]| Run {
+        end_ms: 20_000,
+        ..Run::with(|it| reports.iter().for_each(|&(at, count)| it.set_starting(count, at * 1_000_000)))
+    };
+    check(vec![
+        ("a small topic", run(&[(2, 3)]), FROZEN, "2.3 stalled 3"),
+        ("finished", run(&[(0, 3000), (1, 0)]), FROZEN, "2.3 stalled 3"),
+        ("no progress", run(&[(0, 3000)]), FROZEN, "10.0 stalled 3"),
+        ("slow progress", run(&[(0, 3000), (8, 2000), (16, 100)]), FROZEN, "18.0 stalled 3"),
+    ]);
+}
+
+#[test]
 fn a_restart_ends_an_exclusion() {
     let mut histories = Run::default().histories;
     histories.get_mut(3).unwrap().record_stall(0);

@@ -2,9 +2,10 @@
 
 use protocol::messages::metadata_request::MetadataRequestTopic;
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use protocol::messages::peer_health_request::NewLeader;
 use protocol::messages::{
     FindCoordinatorRequest, FindCoordinatorResponse, MetadataRequest, MetadataResponse, OffsetCommitRequest,
-    OffsetCommitResponse,
+    OffsetCommitResponse, PeerHealthRequest, PeerHealthResponse,
 };
 
 use super::*;
@@ -87,6 +88,27 @@ fn an_isolated_leader_sends_its_clients_away_until_a_peer_is_back() {
     run.world.run_for(Duration::from_secs(5));
     assert_eq!(described(&run), (1, true));
     assert_eq!((run.produce(100, -1), commit(&run)), (ErrorCode::NONE, ErrorCode::NONE));
+}
+
+#[test]
+fn a_node_that_is_not_registered_names_no_successor() {
+    let run = start_cluster();
+    let all: MetadataResponse = run.call(0, 12, MetadataRequest { topics: None, ..Default::default() });
+    let leaders = all.topics.iter().zip(1_000_000..).map(|(it, offset)| NewLeader {
+        offset,
+        topic_id: it.topic_id,
+        partition_index: 0,
+        leader_id: 2,
+        leader_epoch: 100,
+    });
+    let request = PeerHealthRequest {
+        node_id: 2,
+        broker_epoch: 999_999,
+        leaders: leaders.collect(),
+        ..Default::default()
+    };
+    assert_eq!(run.call::<_, PeerHealthResponse>(0, 0, request).error_code, 0);
+    assert_eq!((described(&run), run.produce(100, -1)), ((1, true), ErrorCode::NONE));
 }
 
 #[test]
