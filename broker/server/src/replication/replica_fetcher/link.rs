@@ -131,9 +131,11 @@ impl Link {
         self.writes.queue.push_back(write);
     }
 
+    /// News waits if a response is due at once, or if writes fill the window. That lets the window shrink.
     pub(super) fn should_send(&self) -> bool {
-        self.in_flight() + self.writes.queue.len() < usize::from(self.window.pacing().window)
-            || (self.has_news && self.in_flight() <= self.announced_window)
+        let places = usize::from(self.window.pacing().window).saturating_sub(self.writes.queue.len());
+        let may_report = places > 0 && self.in_flight() <= self.announced_window;
+        self.in_flight() < places || (self.has_news && may_report)
     }
 
     pub(super) async fn send(

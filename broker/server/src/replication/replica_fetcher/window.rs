@@ -9,7 +9,7 @@ use protocol::fetch::pipelining::Pacing;
 const FETCHES_MAX: u8 = 32;
 /// With full responses, so many keep the network and the disk busy at the same time.
 const FETCHES_WHILE_FULL: u8 = 4;
-const FAST_ROUND_TRIP_NS: u64 = 600_000;
+const FAST_ROUND_TRIP_NS: u64 = 800_000;
 /// Records wait for their response for up to this fraction of a round trip.
 const RESPONSES_PER_ROUND_TRIP: u64 = 10;
 const SPACING_NS_MIN: u64 = 250_000;
@@ -45,8 +45,11 @@ pub(super) enum Content {
 impl Window {
     pub(super) fn record_round_trip(&mut self, round_trip_ns: u64, now_ns: u64) {
         if now_ns >= self.period_end_ns {
-            self.previous = std::mem::take(&mut self.current);
-            (self.current.shortest_ns, self.period_end_ns) = (u64::MAX, now_ns + PERIOD_NS);
+            // An open window must not take the queue that it causes for distance.
+            let is_open = self.is_distant() && self.spare_fetches > 0;
+            let shortest_ns = if is_open { self.round_trip_ns() } else { u64::MAX };
+            self.previous = std::mem::replace(&mut self.current, Period { shortest_ns, ..Period::default() });
+            self.period_end_ns = now_ns + PERIOD_NS;
         }
         self.current.shortest_ns = self.current.shortest_ns.min(round_trip_ns);
         self.current.round_trips += 1;
@@ -60,18 +63,25 @@ impl Window {
             Content::Full => self.spare_fetches + FETCHES_WHILE_FULL,
             Content::Throttled => 0,
         };
-        (self.spare_fetches, self.was_full) = (spare_fetches.min(FETCHES_MAX - 1), content == Content::Full);
+        self.was_full = content == Content::Full;
+        // A window opens gradually, so that opening it by mistake costs little.
+        let fetches_max = if self.is_distant() { FETCHES_MAX } else { FETCHES_WHILE_FULL };
+        self.spare_fetches = spare_fetches.min(fetches_max - 1);
     }
 
     pub(super) fn round_trip_ns(&self) -> u64 {
         self.previous.shortest_ns.min(self.current.shortest_ns)
     }
 
-    pub(super) fn pacing(&self) -> Pacing {
+    fn is_distant(&self) -> bool {
         let Self { previous, current, .. } = self;
         let is_overloaded =
             2 * (previous.queued + current.queued) > previous.round_trips + current.round_trips;
-        if self.round_trip_ns() <= FAST_ROUND_TRIP_NS || (is_overloaded && !self.was_full) {
+        self.round_trip_ns() > FAST_ROUND_TRIP_NS && (self.was_full || !is_overloaded)
+    }
+
+    pub(super) fn pacing(&self) -> Pacing {
+        if !self.is_distant() {
             return Pacing { window: if self.was_full { FETCHES_WHILE_FULL } else { 1 }, spacing_us: 0 };
         }
         let spacing_ns = (self.round_trip_ns() / RESPONSES_PER_ROUND_TRIP).max(SPACING_NS_MIN);
@@ -95,9 +105,9 @@ mod tests {
             ("a fast network", 100, 200, Records, (1, 0)),
             ("a short overload", 20, 5000, Records, (1, 0)),
             ("full responses", 1, 200, Full, (4, 0)),
-            ("a distant leader", 79, 20_000, Records, (32, 2000)),
+            ("a distant leader", 104, 20_000, Records, (32, 2000)),
             ("another zone", 1, 1000, Records, (32, 250)),
-            ("overloaded nodes", 40, 5000, Records, (1, 0)),
+            ("a standing queue", 70, 5000, Records, (1, 0)),
             ("the load has ended", 50, 1000, Empty, (1, 250)),
             ("a few records", 2, 1000, Records, (3, 250)),
             ("a throttle", 1, 1000, Throttled, (1, 250)),

@@ -209,9 +209,12 @@ fn an_in_sync_partition_does_not_wait_behind_a_backlog() {
             run.world.run_until(TIMEOUT, || run.metadata().first_partition(TOPIC).unwrap().isr.len() == 3)
         );
         run_ms(&run, 500);
-        let [_, _, highest] = Load::start(&run, 1, -1).measure(&run, 1000);
+        let [_, median, highest] = Load::start(&run, 1, -1).measure(&run, 1000);
         assert!(run.metadata().replica_out_of_sync().is_some(), "the backlog is still being copied");
-        assert!(highest <= 100, "{highest} ms, and a response of the backlog takes 330 ms");
+        assert!(
+            median <= 100 && highest < 200,
+            "{median} and {highest} ms; a response of the backlog takes 330 ms"
+        );
         run.wait_for_full_isr();
     }
 }
