@@ -61,6 +61,7 @@ pub(super) const LOGGER_NAMES: &[(&str, &str)] = &[
     ("millstream::metadata::duties", "millstream::controller::duties"),
     ("millstream::metadata::duties::registration", "millstream::controller::duties::registration"),
     ("millstream::metadata::health", "millstream::controller::health"),
+    ("millstream::metadata::health::succession", "millstream::controller::health::succession"),
     ("millstream::metadata::health::supervisor", "millstream::controller::health::supervisor"),
     ("millstream::metadata::last_committed", "millstream::controller::last_committed"),
     ("millstream::metadata::lifecycle", "millstream::shard::member"),
