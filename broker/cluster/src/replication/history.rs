@@ -101,6 +101,13 @@ impl Histories {
         self.ticked_us = now_us;
     }
 
+    /// Records a wait for a broker that no stopwatch sees. It is no witness against a similar wait.
+    pub fn record_wait(&mut self, id: i32, wait_us: i64, now_us: i64) {
+        if let Some(history) = self.brokers.get_mut(&id) {
+            history.record_wait(wait_us, now_us);
+        }
+    }
+
     /// Whether the broker's replicas may join an ISR that does not need them.
     pub fn admits(&self, id: i32, now_us: i64) -> bool {
         self.get(id).is_none_or(|it| it.exclusion.is_none() || it.has_recovered(now_us))

@@ -113,7 +113,9 @@ fn flush_delay(age_ns: u64, now_ns: u64, random: u64) -> Duration {
 
 impl FlushObserver for Partition {
     fn flush_began(&self) {
-        self.meter.start_flush();
+        let now_ns = host().now_ns();
+        self.progress().start_flush(now_ns);
+        self.log_dir.borrow().health.record_flush_start(now_ns);
     }
 
     fn second_flush_began(&self) {

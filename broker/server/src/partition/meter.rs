@@ -49,10 +49,6 @@ impl PartitionMeter {
         Self { topic, progress: Progress::default(), slot: Cell::default(), timed: RefCell::default() }
     }
 
-    pub(super) fn start_flush(&self) {
-        self.progress.start_flush(host().now_ns());
-    }
-
     pub(super) fn end_flush(&self, log: &Log, log_dir: &LogDir, flushed: Flushed, now_ns: u64) {
         let time = self.progress.end_flush(log.durable_offset(), now_ns);
         log_dir.metrics.flushed(flushed, time.end - time.start);

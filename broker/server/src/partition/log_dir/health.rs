@@ -33,6 +33,8 @@ pub(crate) struct DiskHealth {
     is_overdue: Cell<bool>,
     /// While an operation stalls: the bytes that were appended since the last flush ended.
     stalled_bytes: Cell<Option<usize>>,
+    /// The start of the first flush since one last ended.
+    flushing_since_ns: Cell<Option<u64>>,
     /// How many cores have an overdue operation.
     overdue_cores: Cell<usize>,
     /// Free space is below the reserve. Appends are rejected; everything else continues.
@@ -66,6 +68,7 @@ impl DiskHealth {
             condition: Cell::new(Condition::Working),
             is_overdue: Cell::new(false),
             stalled_bytes: Cell::new(None),
+            flushing_since_ns: Cell::new(None),
             overdue_cores: Cell::new(0),
             is_full: Rc::default(),
             is_exhausted: Cell::new(false),
@@ -152,7 +155,17 @@ impl DiskHealth {
         !self.hangs() && before.is_none_or(|it| it < STALLED_BYTES_MAX)
     }
 
+    /// Since when this core has been flushing without completing a flush.
+    pub(crate) fn flushing_since_ns(&self) -> Option<u64> {
+        self.flushing_since_ns.get()
+    }
+
+    pub(crate) fn record_flush_start(&self, now_ns: u64) {
+        self.flushing_since_ns.update(|it| it.or(Some(now_ns)));
+    }
+
     pub(crate) fn record_flush(&self) {
+        self.flushing_since_ns.set(None);
         self.stalled_bytes.set(self.stalled_bytes.get().map(|_| 0));
     }
 

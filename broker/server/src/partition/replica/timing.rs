@@ -170,6 +170,12 @@ impl Partition {
         let config = &timing.context.config;
         let disk_stalls = config.failover.leaves_stalled_disk && self.log_dir.borrow().health.stalls();
         let (limits, mut histories) = (self.limits_of(&replica), timing.histories.borrow_mut());
+        // A shared stall may have begun just after this replica stored the partition's last records.
+        if let Some(since_ns) = self.log_dir.borrow().health.flushing_since_ns()
+            && self.settings.borrow().write_cache.is_none()
+        {
+            histories.record_wait(config.node_id, now_us - (since_ns / 1000) as i64, now_us);
+        }
         let removal = stopwatch.judge(leadership, limits, &mut histories, disk_stalls, now_us)?;
         replica.timing.cause.set(Some(removal.cause));
         if removal.broker_id == config.node_id {
