@@ -70,11 +70,11 @@ fn demotion<'a>(
     let others = except(&partition.isr, &[id]);
     let healthy =
         others.iter().filter(|it| !sanction.sick.contains(it) && elector.may_lead(&handover, **it)).count();
-    let has_successor = partition.leader == id && healthy > 0 && healthy == others.len();
+    let has_successor = partition.leader == id && healthy > 0;
     // A silent leader is replaced as if it were fenced.
     if healthy >= elector.min_isr(&handover).max(2) || sanction.cause == Cause::Silent && has_successor {
         return Some(Proposal { isr: others, ..handover });
     }
     // The ISR needs it. A broker that accepts no connections cannot lead, but can still follow.
-    (sanction.cause == Cause::Unreachable && has_successor).then_some(handover)
+    (sanction.cause == Cause::Unreachable && has_successor && healthy == others.len()).then_some(handover)
 }

@@ -235,6 +235,11 @@ fn a_silent_follower_of_a_minimal_isr_is_only_demoted() {
         all_sanctioned(Cause::Silent, &[&[2, 1], &[1, 2], &[1, 2, 3], &[0, 1, 2]], &[]),
         (vec![vec![2, 1], vec![2], vec![2, 3], vec![0, 2]], false)
     );
+    assert_eq!(
+        all_sanctioned(Cause::Silent, &[&[2, 1], &[1, 2, 4]], &[]),
+        (vec![vec![2, 1], vec![2, 4]], false),
+        "one healthy successor is enough"
+    );
 }
 
 #[test]
