@@ -115,6 +115,11 @@ impl Metadata {
         self.0.brokers.get(&broker).is_some_and(|it| it.is_active())
     }
 
+    #[cfg(test)]
+    pub(crate) fn broker_epoch(&self, broker: i32) -> i64 {
+        self.0.brokers[&broker].epoch
+    }
+
     /// The replicas in the ISR that can be elected, the preferred leader first.
     pub(crate) fn candidates(&self, partition: &Partition) -> Vec<i32> {
         let may_lead = |id: &i32| self.is_active(*id) && self.0.brokers[id].has_replica(partition);

@@ -22,9 +22,11 @@ use crate::context::CoreContext;
 use crate::context::health::{Health, Verdicts};
 
 mod leader_news;
+mod stall_check;
 mod succession;
 mod supervisor;
 
+use stall_check::{CONTROLLER_STALL, StallCheck};
 pub(crate) use succession::Succession;
 use supervisor::Supervisor;
 
@@ -37,6 +39,7 @@ pub(crate) struct HealthChecker {
     /// Only on a controller.
     supervisor: OnceCell<Rc<Supervisor>>,
     witness: RefCell<Witness>,
+    stall_check: Rc<StallCheck>,
     succession: Rc<Succession>,
     /// The last known active controller. It is checked until there is another.
     controller: RefCell<Option<(Target, Address)>>,
@@ -47,7 +50,7 @@ pub(crate) struct HealthChecker {
 
 /// After this long, a new connection is tried.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
-/// Shorter than the fetch timeout after which the other voters replace a stalled controller.
+/// A broker tells its neighbors when its voter has waited this long for the disk.
 const VOTER_STALL: Duration = Duration::from_millis(1200);
 
 impl HealthChecker {
@@ -67,6 +70,7 @@ impl HealthChecker {
             active,
             supervisor,
             witness,
+            stall_check: Rc::default(),
             succession,
             controller,
             idle,
@@ -87,29 +91,34 @@ impl HealthChecker {
 
     /// Answers a neighbor.
     pub(crate) fn answer_peer(&self, request: &PeerHealthRequest) -> PeerHealthResponse {
-        // A node that runs on a copy of this cluster's data has the same ids and addresses, but other leaders.
+        // A node of another cluster, or of a copy of this one, may have a peer's id and address. It neither
+        // names leaders nor is told any.
         let epoch = self.context.image.borrow().brokers.get(&request.node_id).map(|it| it.epoch);
-        let changes = request.leaders.iter().filter(|_| epoch == Some(request.broker_epoch));
+        let is_registered = epoch == Some(request.broker_epoch);
+        let changes = request.leaders.iter().filter(|_| is_registered);
         self.succession.receive(request.node_id, request.leaders_offset, changes.map(Into::into));
         let (leaders_offset, leaders) = self.succession.news_for(request.node_id);
-        let is_stalled =
-            self.client.voter().is_ok_and(|it| it.stalled_for() >= VOTER_STALL + self.tolerance());
         PeerHealthResponse {
             has_lost_controller: self.witness.borrow().has_lost_controller(),
-            is_voter_stalled: is_stalled && self.context.config.failover.leaves_stalled_disk,
+            is_voter_stalled: self.has_voter_stalled_for(VOTER_STALL),
             leaders_offset,
-            leaders,
+            leaders: if is_registered { leaders } else { Vec::new() },
             ..PeerHealthResponse::default()
         }
     }
 
     /// Answers a node that takes this one for the active controller.
     pub(crate) fn answer_report(&self, request: &PeerHealthRequest) -> PeerHealthResponse {
-        let response = self.supervisor.get().and_then(|it| it.answer(request));
-        response.unwrap_or_else(|| PeerHealthResponse {
-            error_code: ErrorCode::NOT_CONTROLLER.0,
-            ..Default::default()
-        })
+        let Some(response) = self.supervisor.get().and_then(|it| it.answer(request)) else {
+            return PeerHealthResponse { error_code: ErrorCode::NOT_CONTROLLER.0, ..Default::default() };
+        };
+        let is_voter_stalled = self.elects_early() && self.has_voter_stalled_for(CONTROLLER_STALL);
+        PeerHealthResponse { is_voter_stalled, ..response }
+    }
+
+    fn has_voter_stalled_for(&self, duration: Duration) -> bool {
+        self.context.config.failover.leaves_stalled_disk
+            && self.client.voter().is_ok_and(|it| it.stalled_for() >= duration + self.tolerance())
     }
 
     async fn run(self: Rc<Self>) {
@@ -163,11 +172,15 @@ impl HealthChecker {
 
     async fn exchange(self: Rc<Self>, target: Target, address: Address) {
         let (request, started_ns) = (self.request_for(target), host().now_ns());
+        let is_overtaken = self.stall_check.take_overtaken(target);
         let result = match target.id() == self.context.config.node_id {
             true => Ok(self.answer_report(&request)),
             false => self.call(target, address, &request).await,
         };
         self.update_succession(target, &result);
+        if result.as_ref().is_ok_and(|it| it.is_voter_stalled) {
+            self.check_stall(target, is_overtaken);
+        }
         let outcome = self.outcome_of(target, &result, elapsed_ms(started_ns));
         self.witness.borrow_mut().record(target, outcome);
         match outcome {
@@ -268,6 +281,20 @@ impl HealthChecker {
                 (self.context.config.node_id, self.context.health.controller_takes_part());
             let findings = vec![Finding { node, witness: Some(node), cause: Cause::NoController }];
             self.publish(Verdicts { controller_takes_part, findings });
+        }
+    }
+
+    /// A voter also stands against a controller whose disk hangs while its own works.
+    fn check_stall(&self, target: Target, is_overtaken: bool) {
+        if let (Target::Controller { id, epoch }, Ok(voter)) = (target, self.client.voter())
+            && id != self.context.config.node_id
+            && self.elects_early()
+        {
+            if is_overtaken {
+                voter.give_up_leader(epoch);
+            } else {
+                self.stall_check.start_write(voter, target);
+            }
         }
     }
 

@@ -270,6 +270,11 @@ impl Voter {
         self.driver.stalled_for()
     }
 
+    /// Returns whether a durable write to the metadata log's disk succeeds. The quorum does not wait for it.
+    pub(super) async fn probe_disk(&self) -> bool {
+        self.store.probe().await
+    }
+
     /// At shutdown: gives up the leadership, and waits a short time for a successor.
     pub(crate) async fn resign(&self) {
         self.driver.submit(Input::Shutdown);

@@ -11,6 +11,7 @@ use cluster::quorum::BatchId;
 use protocol::records::batch::batches;
 use reactor::host;
 use storage::Error;
+use storage::checkpoint::write_atomically;
 use storage::disk::{Class, Disk, File, Mode, Sync};
 use storage::format::{BALLAST, METADATA_LOG};
 use storage::log::{AppendError, Log, Offsets, ReadOutcome, Stamp};
@@ -21,6 +22,8 @@ use crate::metadata::quorum_state::{Ballot, QuorumState};
 use crate::metadata::reader::MetadataReader;
 use crate::metadata::snapshot::SnapshotId;
 use crate::metadata::{ControllerError, Epochs, Node};
+
+const PROBE_FILE: &str = ".millstream_trial-quorum";
 
 pub(super) struct MetadataStore {
     disk: Rc<dyn Disk>,
@@ -66,6 +69,11 @@ impl MetadataStore {
     pub(super) async fn persist(&self, ballot: &Ballot) -> Result<(), Error> {
         self.quorum_state.set(self.quorum_state.get().write_ballot(&*self.disk, ballot).await?);
         Ok(())
+    }
+
+    pub(super) async fn probe(&self) -> bool {
+        write_atomically(&*self.disk, PROBE_FILE, Vec::new()).await.is_ok()
+            && self.disk.remove(PROBE_FILE).await.is_ok()
     }
 
     pub(super) async fn record_committed(&self, batch: Option<BatchId>) {

@@ -73,13 +73,7 @@ const STOPPED_NODES: &[Case] = &[
         it.suffers(&BusyCpu(it.all.clone(), 8));
         it.pauses_at_most(&Down(vec![it.victim], Crash::Killed), 500, 500);
     }),
-    // No ISR can shrink until the fetch timeout has replaced the controller whose log hangs.
-    case("hung-disk", &[Active], |it| {
-        it.pauses_at_most(&HungDisk(vec![it.victim], Hang::Writes), 3000, 3000)
-    }),
-    case("hung-disk", &[Three, Dedicated, Five], |it| {
-        it.pauses_at_most(&HungDisk(vec![it.victim], Hang::Writes), 3000, 500)
-    }),
+    case("hung-disk", ALL, |it| it.pauses_at_most(&HungDisk(vec![it.victim], Hang::Writes), 3000, 500)),
     case("dead-disk", &[Three], |it| it.pauses_at_most(&HungDisk(vec![it.victim], Hang::All), 3000, 500)),
     case("freeze-controller", &[Dedicated], |it| it.elects_after(..=1500)),
 ];
@@ -121,6 +115,10 @@ const FALSE_ALARMS: &[Case] = &[
     case("all-slow-disks", &[Three], |it| it.moves_no_leader(&StallingDisk(it.all.clone(), 700), 10_000, 1)),
     case("all-hung-disks", &[Three, Dedicated], |it| {
         it.changes_nothing(&HungDisk(it.all.clone(), Hang::Writes), 4000, 1)
+    }),
+    // Long enough for the controller to report its stall, and too short for the fetch timeout.
+    case("all-paused-disks", &[Three, Dedicated], |it| {
+        it.keeps_the_controller(&HungDisk(it.all.clone(), Hang::Writes), 1400, 3)
     }),
     case("all-slow-links", &[Three, Five], |it| {
         it.changes_nothing(&Delay(links(&it.all, &it.all, ALL_PORTS), 200), 8000, 1)

@@ -160,6 +160,15 @@ impl Trial {
         self.expect("leader changes", self.epochs().leaders - before.leaders, ..=0);
     }
 
+    /// Neither a leader nor the active controller changes.
+    pub(super) fn keeps_the_controller(&mut self, fault: &GrayFault, length_ms: u64, times: u32) {
+        let before = self.run.active_controller();
+        for _ in 0..times {
+            self.moves_no_leader(fault, length_ms, 1);
+            self.expect("controller changes", u64::from(self.run.active_controller() != before), ..=0);
+        }
+    }
+
     /// Neither a leader nor an ISR has changed since the topic was created.
     pub(super) fn changes_nothing(&mut self, fault: &GrayFault, length_ms: u64, times: u32) {
         self.moves_no_leader(fault, length_ms, times);

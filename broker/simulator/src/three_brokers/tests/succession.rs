@@ -112,6 +112,17 @@ fn a_node_that_is_not_registered_names_no_successor() {
 }
 
 #[test]
+fn a_node_that_is_not_registered_learns_of_no_successor() {
+    let run = start_cluster();
+    run.elect(2);
+    let is_told = |broker_epoch| {
+        let request = PeerHealthRequest { node_id: 3, broker_epoch, ..Default::default() };
+        !run.call::<_, PeerHealthResponse>(0, 0, request).leaders.is_empty()
+    };
+    assert_eq!([run.metadata().broker_epoch(3), 999_999].map(is_told), [true, false]);
+}
+
+#[test]
 fn the_survivor_of_dead_nodes_keeps_serving_reads() {
     let mut run = start_cluster();
     run.inject(&GrayFault::Down(OTHERS.to_vec(), Crash::Killed));
