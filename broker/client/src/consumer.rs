@@ -164,10 +164,10 @@ impl Consumer {
             thread::sleep(wait);
         }
         let round = client.fetch_round(&positions, settings, true);
-        if !round.errors.is_empty() {
+        errors.extend(round.errors);
+        if !errors.is_empty() {
             client.avoid_isolated_broker(self.topics.values());
         }
-        errors.extend(round.errors);
         round.out_of_range.iter().for_each(|partition| self.positions.invalidate(partition));
         self.throttle = round.throttle;
         let error = self.tolerate(errors, &round.fetched, client.timeout());
