@@ -162,6 +162,7 @@ impl Flushing {
 enum NotAppended {
     Rejected(ProduceOutcome),
     /// The batch cannot be validated on the core, because of its decompressed size or its schemas.
+    /// Or the log has to be read first, because the batches before it may have been in a lost write cache.
     NeedsOffload,
 }
 
@@ -265,12 +266,20 @@ impl Partition {
             Ok(appended) => appended,
             Err(NotAppended::Rejected(outcome)) => return Err(outcome),
             Err(NotAppended::NeedsOffload) => {
+                let excused = self.producer_of_lost_batches(&log, produced).await?;
                 let validated = self.validate_offloaded(produced, arrival).await;
                 // The log may have moved to another directory meanwhile.
                 log = self.opened().await.map_err(|error| ProduceOutcome::rejected(error_code(&error)))?;
                 self.check_can_append(&log, produced.acks_all)?;
                 match self.check_same_leader(produced, arrival).and(validated) {
-                    Ok(batch) => self.append_validated(&log, produced, &batch, host().wall_ms())?,
+                    Ok(batch) => {
+                        let unchanged =
+                            self.interrupted_producer(&log, produced).filter(|it| Some(*it) == excused);
+                        if let Some((producer_id, _)) = unchanged {
+                            log.forget_producer(producer_id);
+                        }
+                        self.append_validated(&log, produced, &batch, host().wall_ms())?
+                    }
                     Err(failure) => self.reject(&log, produced, failure)?,
                 }
             }
@@ -342,6 +351,9 @@ impl Partition {
     ) -> Result<Appended, NotAppended> {
         self.check_can_append(log, produced.acks_all)?;
         let batch = only_batch(&produced.records, produced.version).map_err(ProduceOutcome::from)?;
+        if self.interrupted_producer(log, produced).is_some() {
+            return Err(NotAppended::NeedsOffload);
+        }
         let now_ms = host().wall_ms();
         match self.validate_inline(batch, now_ms) {
             Ok(batch) => Ok(self.append_validated(log, produced, &batch, now_ms)?),
@@ -415,9 +427,6 @@ impl Partition {
         if awaited.is_some_and(|it| !self.rejected_batches.contains(it)) {
             let message = "an earlier batch of this producer has not arrived yet".to_owned();
             return Err(ProduceOutcome::retriable(message).with_log_start(log));
-        }
-        if !produced.retried_for.is_zero() {
-            self.excuse_lost_batches(log, batch);
         }
         let stamp = Stamp {
             leader_epoch: self.leader_epoch.get(),

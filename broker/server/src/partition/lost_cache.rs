@@ -12,9 +12,11 @@ use cluster::metadata::topics::LeaderRecovery;
 use cluster::write_caching::RECORDS_MAX;
 use protocol::records::batch::{BatchView, HEADER_BYTES, batches};
 use reactor::host;
-use storage::log::{Log, Slices};
+use storage::Error;
+use storage::log::{Log, ReadOutcome, Slices};
 
 use super::append::sequence_gaps::BatchId;
+use super::append::{ProduceOutcome, ProducedRecords};
 use super::{Partition, recovery_report};
 
 impl Partition {
@@ -62,19 +64,56 @@ impl Partition {
         offset > log.end_offset() && !self.is_leader() && log.write_cache().may_have_lost()
     }
 
-    /// Lets a producer continue behind batches that a write cache may have lost. Any error for that would be
-    /// fatal in librdkafka. Only the log is consulted, so later leaders and runs do the same.
-    pub(super) fn excuse_lost_batches(&self, log: &Log, batch: &[u8]) {
-        if self.settings.borrow().write_cache.is_none() && !log.write_cache().was_used() {
-            return;
+    /// The id and last offset of a producer whose missing batches are overdue, if a write cache may have lost
+    /// them.
+    pub(super) fn interrupted_producer(&self, log: &Log, produced: &ProducedRecords) -> Option<(i64, i64)> {
+        if produced.retried_for.is_zero()
+            || (self.settings.borrow().write_cache.is_none() && !log.write_cache().was_used())
+        {
+            return None;
         }
-        let Some(view) = BatchView::parse(batch).ok().filter(|it| !it.is_transactional()) else { return };
-        let last_offset = BatchId::of(batch).and_then(|it| it.offset_before_gap(&log.producers()));
-        // Every loss starts a leader epoch.
-        if last_offset.is_some_and(|it| log.epoch_at(it) < Some(self.leader_epoch.get())) {
-            log.forget_producer(view.producer_id());
+        let view = BatchView::parse(&produced.records).ok().filter(|it| !it.is_transactional())?;
+        let last_offset =
+            BatchId::of(&produced.records)?.offset_before_gap(&log.producers(), produced.retried_for)?;
+        (log.epoch_at(last_offset) < log.latest_epoch()).then_some((view.producer_id(), last_offset))
+    }
+
+    /// Likewise, if the log confirms a loss. That producer may continue, because any error would be fatal in
+    /// librdkafka. After any other leader change, its missing batches may still arrive.
+    pub(super) async fn producer_of_lost_batches(
+        &self,
+        log: &Rc<Log>,
+        produced: &ProducedRecords,
+    ) -> Result<Option<(i64, i64)>, ProduceOutcome> {
+        let Some(producer @ (_, last_offset)) = self.interrupted_producer(log, produced) else {
+            return Ok(None);
+        };
+        match has_gap_after(log, last_offset).await {
+            Ok(has_gap) => Ok(has_gap.then_some(producer)),
+            Err(_) => Err(ProduceOutcome::retriable("the log cannot be read".to_owned())),
         }
     }
+}
+
+/// Whether a cache was lost after `offset`. Only the log is consulted, so later leaders and runs agree.
+async fn has_gap_after(log: &Rc<Log>, offset: i64) -> Result<bool, Error> {
+    // A gap is the first batch of its leader epoch.
+    for epoch in log.leader_epochs().entries().iter().filter(|it| it.start_offset > offset) {
+        let (start, end) = (epoch.start_offset, epoch.start_offset + i64::from(RECORDS_MAX));
+        let has_room = log.end_offset_for_epoch(epoch.epoch).is_some_and(|(_, it)| it >= end);
+        if !has_room || start < log.local_start_offset() {
+            continue;
+        }
+        log.acknowledged(end).await?;
+        let first = match log.read_internal(start, HEADER_BYTES, end) {
+            ReadOutcome::Now(read) => read?,
+            ReadOutcome::Later(read) => read.await?,
+        };
+        if has_only_gaps(&first) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 pub(super) fn has_only_gaps(slices: &Slices) -> bool {

@@ -30,7 +30,7 @@ impl ProduceOutcome {
     }
 
     /// Kafka: clients retry NOT_ENOUGH_REPLICAS, and know that nothing was stored.
-    pub(super) fn retriable(message: String) -> Self {
+    pub(crate) fn retriable(message: String) -> Self {
         Self { message: Some(message), ..Self::rejected(ErrorCode::NOT_ENOUGH_REPLICAS) }
     }
 

@@ -70,9 +70,9 @@ impl BatchId {
         }
     }
 
-    /// The last offset of this batch's producer, if the batch leaves a gap behind it.
-    pub(crate) fn offset_before_gap(self, producers: &Producers) -> Option<i64> {
-        self.awaited(producers, Duration::ZERO)?;
+    /// The last offset of this batch's producer, if the batch leaves a gap that is no longer awaited.
+    pub(crate) fn offset_before_gap(self, producers: &Producers, retried_for: Duration) -> Option<i64> {
+        self.awaited(producers, Duration::ZERO).filter(|_| retried_for >= KNOWN_PRODUCER_GRACE)?;
         Some(producers.get(self.producer_id)?.last_batch()?.last_offset)
     }
 

@@ -152,6 +152,24 @@ fn a_lost_cache_is_reported_once_and_any_later_leader_lets_its_producer_continue
 
 #[test]
 #[ignore = "slow"]
+fn an_ordinary_leader_change_lets_no_batch_overtake_another() {
+    let mut run = warm_cluster(3);
+    assert_eq!(produce_in_sequence(&run, 0), Ok(5));
+    let leader = run.metadata().leader_of(CACHED);
+    assert!(run.nodes[leader as usize - 1].stop(TIMEOUT));
+    run.wait_for_all();
+    assert_eq!(produce_in_sequence(&run, 2), Err(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER));
+
+    // The new leader epoch starts with a batch of as many offsets as a gap.
+    let mut client = LeaderClient::new(run.clients.brokers.clone(), CACHED);
+    let records = vec![(None, None); 32_768];
+    assert!(complete(&run, async move { client.produce(&records, ACKS_ALL).await }).is_some());
+    assert_eq!(produce_in_sequence(&run, 2), Err(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER));
+    assert_eq!([1, 2].map(|it| produce_in_sequence(&run, it)), [Ok(32_774), Ok(32_775)]);
+}
+
+#[test]
+#[ignore = "slow"]
 fn replicas_that_crash_one_at_a_time_report_no_loss() {
     let mut run = warm_cluster(3);
     for at in 0..3 {
