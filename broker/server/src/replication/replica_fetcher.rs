@@ -7,9 +7,11 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
+use std::future::poll_fn;
 use std::rc::Rc;
 use std::time::Duration;
 
+use reactor::timeout::with_timeout;
 use reactor::{budget, host};
 
 use storage::disk::Class;
@@ -26,6 +28,7 @@ mod failures;
 mod handover;
 mod link;
 mod next_fetch;
+mod opener;
 mod out_of_range;
 mod remote_start;
 mod response;
@@ -36,6 +39,7 @@ mod window;
 use failures::{FailureReporter, FetchError, FollowerHealth};
 use handover::Handover;
 use link::{Event, Link};
+use opener::Opener;
 use remote_start::RemoteStarts;
 use session::Session;
 use tiered::TieredTopics;
@@ -73,6 +77,7 @@ struct ReplicaFetcher {
     /// Failures of entire fetch requests.
     failures: FailureStreak,
     handover: Handover,
+    opener: Opener,
 }
 
 struct FollowerState {
@@ -83,6 +88,7 @@ struct FollowerState {
     backoff_until_ns: Cell<u64>,
     /// Opening or syncing the log is slow, so the other partitions no longer wait for it.
     is_slow: Cell<bool>,
+    awaits_opener: Cell<bool>,
     /// The last response left the log below the high watermark, or the first one is expected to.
     is_behind: Cell<bool>,
     /// Until then, a replica that has left the backlog's lane does not return to it.
@@ -151,6 +157,7 @@ impl Replication {
                 leader_epoch: Cell::new(leader_epoch),
                 backoff_until_ns: Cell::new(0),
                 is_slow: Cell::new(false),
+                awaits_opener: Cell::new(false),
                 is_behind: Cell::new(!partition.is_in_isr()),
                 on_trial_until_ns: Cell::new(0),
                 health: RefCell::new(health),
@@ -327,7 +334,8 @@ impl Replication {
         self.update_session(fetcher, link).await?;
         if link.session.is_empty() {
             link.session.reset();
-            fetcher.handover.interrupt(host().sleep(fetcher.pace(IDLE_POLL_INTERVAL)), 0).await;
+            let changes = poll_fn(|context| fetcher.handover.poll_changes(context));
+            with_timeout(fetcher.pace(IDLE_POLL_INTERVAL), changes).await;
             return Ok(());
         }
         let request = self.next_request(fetcher, link);
@@ -427,7 +435,7 @@ impl Replication {
     }
 }
 
-/// How long a fetch waits for logs to open or sync before it proceeds without them.
+/// How long a log may take to open or sync before the others proceed without it.
 const WRITE_WAIT_MAX: Duration = Duration::from_secs(1);
 /// A change of lanes drops the records in flight, which under load puts the replica behind again.
 const LANE_TRIAL: Duration = Duration::from_secs(1);

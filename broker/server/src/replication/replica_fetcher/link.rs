@@ -131,11 +131,10 @@ impl Link {
         self.writes.queue.push_back(write);
     }
 
-    /// News waits if a response is due at once, or if writes fill the window. That lets the window shrink.
     pub(super) fn should_send(&self) -> bool {
-        let places = usize::from(self.window.pacing().window).saturating_sub(self.writes.queue.len());
-        let may_report = places > 0 && self.in_flight() <= self.announced_window;
-        self.in_flight() < places || (self.has_news && may_report)
+        let (window, writes) = (usize::from(self.window.pacing().window), self.writes.queue.len());
+        self.in_flight() + writes < window
+            || (self.has_news && may_report(window, self.announced_window, self.in_flight(), writes))
     }
 
     pub(super) async fn send(
@@ -216,6 +215,12 @@ impl Link {
     }
 }
 
+/// News waits if a response is due at once, or if writes fill the window. That lets the window shrink. But the
+/// leader has to learn of surplus fetches, whose records would otherwise fill it again and again.
+fn may_report(window: usize, announced_window: usize, in_flight: usize, writes: usize) -> bool {
+    in_flight <= announced_window && (writes < window || in_flight > window)
+}
+
 impl Writes {
     fn bytes(&self) -> usize {
         self.queue.iter().map(|write| write.bytes).sum()
@@ -248,5 +253,18 @@ impl Writes {
             true if self.queue.len() < before => Poll::Ready(Event::News),
             true => Poll::Pending,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::may_report;
+
+    #[test]
+    fn a_shrinking_window_does_not_withhold_stored_offsets() {
+        assert!(may_report(1, 32, 30, 2), "the leader still holds 30 fetches");
+        assert!(!may_report(1, 1, 31, 1), "it is about to respond to them");
+        assert!(!may_report(1, 1, 1, 1), "the write takes the only place");
+        assert!(may_report(1, 1, 1, 0));
     }
 }

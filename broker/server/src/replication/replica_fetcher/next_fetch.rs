@@ -2,7 +2,7 @@
 //!
 //! A partition enters that set when a response or a metadata change names it. It stays as long as its
 //! position can change without either: while it is left out of the session, failing, writing or not
-//! settled.
+//! settled. One whose log is closed leaves it until the opener puts it back.
 
 use std::rc::Rc;
 
@@ -28,6 +28,10 @@ impl FollowerState {
     fn is_writing_backlog(&self, now_ns: u64) -> bool {
         let is_new_in_lane = now_ns < self.on_trial_until_ns.get() && self.reported.get().is_none();
         is_new_in_lane && self.partition.is_opening_or_writing()
+    }
+
+    fn needs_opener(&self) -> bool {
+        self.partition.log().is_none() && !self.is_slow.get() && !self.partition.history.is_awaiting_repair()
     }
 
     fn continued_position(&self, session: &Session) -> Option<FetchPosition> {
@@ -57,7 +61,7 @@ impl Replication {
         let mut leaving = Vec::new();
         link.retried.clear();
         changed.retain(|&id| {
-            match partitions.get(&id) {
+            match partitions.get(&id).filter(|it| !it.awaits_opener.get()) {
                 Some(it) if it.is_due(now_ns) && it.lane(now_ns) != fetcher.lane => leaving.push(it.clone()),
                 Some(follower) => return !self.update_position(follower, link, now_ns),
                 None => {}
@@ -124,16 +128,18 @@ impl Replication {
         link: &mut Link,
         now_ns: u64,
     ) -> Result<(), FetchError> {
-        let busy: Vec<Rc<FollowerState>> = {
+        let (closed, busy): (Vec<_>, Vec<_>) = {
             let (partitions, changed) = (fetcher.partitions.borrow(), fetcher.changed.borrow());
-            let changed = changed.iter().filter_map(|id| partitions.get(id));
+            let changed =
+                changed.iter().filter_map(|id| partitions.get(id)).filter(|it| !it.awaits_opener.get());
             changed
                 .filter(|it| it.is_due(now_ns) && it.partition.next_fetch_position().is_none())
                 .filter(|it| it.continued_position(&link.session).is_none())
                 .filter(|it| !it.is_writing_backlog(now_ns))
                 .cloned()
-                .collect()
+                .partition(|it| it.needs_opener())
         };
+        closed.into_iter().rev().for_each(|follower| self.open_later(fetcher, follower));
         let deadline_ns = now_ns + WRITE_WAIT_MAX.as_nanos() as u64;
         if with_deadline(deadline_ns, self.until_written(fetcher, &busy)).await.is_none() {
             busy.iter().for_each(|it| it.is_slow.set(it.partition.is_opening_or_writing()));
@@ -165,11 +171,7 @@ impl Replication {
     /// Waits for the partitions' writes. One group commit makes all of them durable, so the loop effectively
     /// waits once.
     async fn until_written(&self, fetcher: &ReplicaFetcher, busy: &[Rc<FollowerState>]) {
-        for (index, follower) in busy.iter().enumerate().take_while(|_| !self.context.is_closing()) {
-            if index.is_multiple_of(CONCURRENT_OPENS) {
-                let next = busy[index..].iter().take(CONCURRENT_OPENS).map(|it| &it.partition);
-                next.filter(|it| !it.history.is_awaiting_repair()).for_each(|it| it.when_open(|_| ()));
-            }
+        for follower in busy.iter().take_while(|_| !self.context.is_closing()) {
             let partition = &follower.partition;
             if partition.history.is_awaiting_repair() {
                 follower.is_behind.set(true);
@@ -189,7 +191,5 @@ impl Replication {
     }
 }
 
-/// Opening a log takes several round trips to the file threads, so a broker with many opens them in groups.
-const CONCURRENT_OPENS: usize = 16;
 /// A replica that has caught up waits for no more than this before it leaves the backlog's lane.
 const BACKLOG_RESPONSE_BYTES: i32 = 2 << 20;

@@ -209,13 +209,28 @@ fn an_in_sync_partition_does_not_wait_behind_a_backlog() {
             run.world.run_until(TIMEOUT, || run.metadata().first_partition(TOPIC).unwrap().isr.len() == 3)
         );
         run_ms(&run, 500);
-        let [_, median, highest] = Load::start(&run, 1, -1).measure(&run, 1000);
+        let [_, _, highest] = Load::start(&run, 1, -1).measure(&run, 1000);
         assert!(run.metadata().replica_out_of_sync().is_some(), "the backlog is still being copied");
-        assert!(
-            median <= 100 && highest < 200,
-            "{median} and {highest} ms; a response of the backlog takes 330 ms"
-        );
+        assert!(highest <= 100, "{highest} ms, and a response of the backlog takes 330 ms");
         run.wait_for_full_isr();
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_in_sync_partition_does_not_wait_for_new_logs() {
+    for plain in [&[][..], &[1]] {
+        let mut run = cluster(1, 1, plain, &["fast_failover=false"]);
+        assert!(run.nodes[2].stop(TIMEOUT));
+        run.nodes[2].disk_us_max = 20_000;
+        run.nodes[2].start(1);
+        run.wait_for_all();
+        run.wait_for_full_isr();
+        let load = Load::start(&run, 2, -1);
+        run_ms(&run, 1000);
+        run.clients.wait_for("new", create_topic(CONTROLLER, topic("new", 600, 3, &[])));
+        let [_, _, highest] = load.measure(&run, 2000);
+        assert!(highest <= 100, "{highest} ms");
     }
 }
 
