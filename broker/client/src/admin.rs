@@ -104,7 +104,8 @@ impl Client {
         let (bootstrap, settings) = (self.bootstrap.clone(), self.settings.clone());
         let brokers = nodes.iter().map(|node| (node.id, node.address.clone())).collect();
         let (connections, reached) = Default::default();
-        let roster = new_roster(&bootstrap, settings.clone());
+        // No bootstrap broker can stand in for one of `nodes`.
+        let roster = new_roster(if nodes.is_empty() { &bootstrap } else { &[] }, settings.clone());
         Self { bootstrap, timeout, settings, brokers, roster, connections, reached }
     }
 
@@ -187,7 +188,7 @@ impl Client {
         let address = self.brokers.get(&node).cloned().unwrap_or_default();
         let mut silence = Silence::start();
         while let Some(connection) = self.connections.get(&address).filter(|it| !it.becomes_readable()) {
-            if is_cancelled() || connection.is_fenced(&mut silence) {
+            if is_cancelled() || connection.is_given_up(&mut silence) {
                 self.connections.remove(&address);
             }
         }
@@ -260,7 +261,8 @@ impl Client {
 
     fn open(&mut self, address: &str) -> Result<(), ClientError> {
         if !self.connections.contains_key(address) {
-            let connection = self.new_connection(address)?;
+            let connection =
+                self.new_connection(address).inspect_err(|_| self.roster.record_unreachable(address))?;
             self.connections.insert(address.to_owned(), connection);
             self.reached.insert(address.to_owned());
         }

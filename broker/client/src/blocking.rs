@@ -3,16 +3,13 @@
 
 use std::io::{self, BufReader, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd};
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
-use protocol::messages::{
-    Message, MetadataRequest, MetadataResponse, SaslHandshakeRequest, SaslHandshakeResponse,
-};
+use protocol::messages::{Message, SaslHandshakeRequest, SaslHandshakeResponse};
 use rustix::rand::{GetRandomFlags, getrandom};
 use rustls::AlertDescription;
 use security::tls::configs;
@@ -26,15 +23,17 @@ use crate::settings::ClientSettings;
 pub(crate) mod roster;
 mod socket;
 mod stream;
+#[cfg(test)]
+mod tests;
+mod witnesses;
 
 use roster::{Remote, Roster, Silence};
-use socket::{Fenced, Socket};
+use socket::{GivenUp, Socket};
 use stream::Stream;
+use witnesses::Witnesses;
 
 /// The timeout of the second connection that finds out why a server closed the first.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
-/// The timeout of the connection that asks one broker about another.
-const WITNESS_TIMEOUT: Duration = Duration::from_secs(1);
 /// The maximum accepted response size. Fetch requests are limited to far less.
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
 /// The most buffer space reserved for a response ahead of its arrival.
@@ -172,7 +171,7 @@ impl BlockingConnection {
     pub(crate) fn await_response(&self, is_cancelled: &dyn Fn() -> bool) -> Result<(), ClientError> {
         let mut silence = Silence::start();
         while !self.becomes_readable() {
-            if is_cancelled() || silence.elapsed() >= self.timeout || self.is_fenced(&mut silence) {
+            if is_cancelled() || silence.elapsed() >= self.timeout || self.is_given_up(&mut silence) {
                 return Err(self.lost(io::ErrorKind::TimedOut.into()));
             }
         }
@@ -184,8 +183,8 @@ impl BlockingConnection {
     }
 
     /// For a caller that waits by itself: whether the cluster has given up on this broker.
-    pub(crate) fn is_fenced(&self, silence: &mut Silence) -> bool {
-        self.stream.get_ref().socket().is_fenced(silence)
+    pub(crate) fn is_given_up(&self, silence: &mut Silence) -> bool {
+        self.stream.get_ref().socket().is_given_up(silence)
     }
 
     /// Authenticates with SASL. Does nothing if no credentials are configured.
@@ -290,7 +289,7 @@ impl BlockingConnection {
         }
         match source.kind() {
             io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => {
-                let fenced = source.get_ref().and_then(|inner| inner.downcast_ref::<Fenced>());
+                let fenced = source.get_ref().and_then(|inner| inner.downcast_ref::<GivenUp>());
                 ClientError::TimedOut { address, timeout: fenced.map_or(self.timeout, |it| it.0) }
             }
             io::ErrorKind::UnexpectedEof => {
@@ -306,17 +305,9 @@ impl BlockingConnection {
     }
 }
 
-/// Returns a roster that asks brokers on connections of its own, because the client's may be in use.
 pub(crate) fn new_roster(bootstrap: &[String], settings: ClientSettings) -> Roster {
-    let list_brokers = move |address: &str| -> Option<Vec<String>> {
-        let mut witness =
-            BlockingConnection::open(address, WITNESS_TIMEOUT, WITNESS_TIMEOUT, &settings, None).ok()?;
-        let request = MetadataRequest { topics: Some(Vec::new()), ..MetadataRequest::default() };
-        let pending = witness.send(&request, i16::MAX).ok()?;
-        let brokers = witness.receive::<MetadataResponse>(&pending).ok()?.brokers;
-        (!brokers.is_empty()).then(|| brokers.iter().map(|it| address_of(&it.host, it.port)).collect())
-    };
-    Roster::new(bootstrap, Arc::new(list_brokers))
+    let mut witnesses = Witnesses::new(settings);
+    Roster::new(bootstrap, move |witness, question| witnesses.ask(witness, question))
 }
 
 /// Formats an advertised host and port as an address.

@@ -85,7 +85,7 @@ pub(crate) const LEAVE_EPOCH: i32 = -1;
 const GROUP_KEY_TYPE: i8 = 0;
 
 /// The highest API versions that address a single group and identify topics by name.
-const FIND_ONE_MAX: i16 = 3;
+pub(crate) const FIND_ONE_MAX: i16 = 3;
 pub const FETCH_ONE_MAX: i16 = 7;
 const FETCH_BY_NAME_MAX: i16 = 9;
 pub const COMMIT_BY_NAME_MAX: i16 = 9;
@@ -118,7 +118,9 @@ impl Client {
         let found: FindCoordinatorResponse = self.request(Target::Any, &request, FIND_ONE_MAX)?;
         let what = || format!("cannot find the coordinator of {name}");
         ClientError::check(found.error_code, found.error_message.as_deref(), what)?;
-        self.brokers.insert(found.node_id, super::address_of(&found.host, found.port));
+        let address = super::address_of(&found.host, found.port);
+        self.brokers.insert(found.node_id, address.clone());
+        self.roster.set_coordinator(address, request);
         Ok(found.node_id)
     }
 

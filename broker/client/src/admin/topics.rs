@@ -258,6 +258,7 @@ impl Client {
         self.brokers =
             brokers.map(|broker| (broker.node_id, address_of(&broker.host, broker.port))).collect();
         self.roster.set_listed(self.brokers.values().cloned().collect());
+        self.roster.set_leaders(&response, &self.brokers);
         Ok(response)
     }
 

@@ -1,4 +1,4 @@
-//! A TCP socket whose waits end at a timeout, or when the cluster has fenced the broker at its other end.
+//! A TCP socket whose waits end at a timeout, or when the cluster has given up on the broker at its other end.
 
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
@@ -44,8 +44,8 @@ impl Socket {
         self.wait_for(|tcp| tcp.peek(into))
     }
 
-    pub(super) fn is_fenced(&self, silence: &mut Silence) -> bool {
-        self.remote.as_ref().is_some_and(|remote| silence.is_fenced(remote, self.resolved))
+    pub(super) fn is_given_up(&self, silence: &mut Silence) -> bool {
+        self.remote.as_ref().is_some_and(|remote| silence.is_given_up(remote, self.resolved))
     }
 
     fn wait_for(&self, mut attempt: impl FnMut(&TcpStream) -> io::Result<usize>) -> io::Result<usize> {
@@ -53,8 +53,8 @@ impl Socket {
         loop {
             match attempt(&self.tcp) {
                 Err(error) if error.kind() == ErrorKind::WouldBlock && silence.elapsed() < self.timeout => {
-                    if self.is_fenced(&mut silence) {
-                        return Err(fenced(&silence));
+                    if self.is_given_up(&mut silence) {
+                        return Err(given_up(&silence));
                     }
                 }
                 result => return result,
@@ -72,19 +72,19 @@ fn connect(resolved: SocketAddr, timeout: Duration, remote: Option<&Remote>) -> 
         if left.is_zero() || !result.as_ref().is_err_and(|error| error.kind() == ErrorKind::TimedOut) {
             return result;
         }
-        if remote.is_some_and(|remote| silence.is_fenced(remote, resolved)) {
-            return Err(fenced(&silence));
+        if remote.is_some_and(|remote| silence.is_given_up(remote, resolved)) {
+            return Err(given_up(&silence));
         }
     }
 }
 
 /// The cause of a timeout that came early, with the length of the wait.
 #[derive(Debug, thiserror::Error)]
-#[error("it does not respond, and the cluster has fenced it")]
-pub(super) struct Fenced(pub(super) Duration);
+#[error("it does not respond, although other brokers do")]
+pub(super) struct GivenUp(pub(super) Duration);
 
-fn fenced(silence: &Silence) -> io::Error {
-    io::Error::new(ErrorKind::TimedOut, Fenced(Duration::from_millis(silence.elapsed().as_millis() as u64)))
+fn given_up(silence: &Silence) -> io::Error {
+    io::Error::new(ErrorKind::TimedOut, GivenUp(Duration::from_millis(silence.elapsed().as_millis() as u64)))
 }
 
 impl AsFd for Socket {
