@@ -15,11 +15,11 @@ func failover(addresses, topic, mode string) {
 	settings := []kgo.Opt{kgo.SeedBrokers(strings.Split(addresses, ",")...), kgo.ConsumerGroup(topic), kgo.ConsumeTopics(topic), kgo.RecordPartitioner(kgo.ManualPartitioner())}
 	if mode == "tuned" {
 		settings = append(settings,
-			kgo.RequestTimeoutOverhead(500*time.Millisecond),
-			kgo.ProduceRequestTimeout(1500*time.Millisecond),
-			kgo.DialTimeout(time.Second),
+			kgo.RequestTimeoutOverhead(200*time.Millisecond),
+			kgo.ProduceRequestTimeout(2*time.Second),
+			kgo.DialTimeout(500*time.Millisecond),
 			kgo.MetadataMinAge(100*time.Millisecond),
-			kgo.MetadataMaxAge(500*time.Millisecond),
+			kgo.MetadataMaxAge(250*time.Millisecond),
 			kgo.RetryBackoffFn(func(int) time.Duration { return 100 * time.Millisecond }))
 	}
 	client, err := kgo.NewClient(settings...)
