@@ -1,4 +1,4 @@
-//! A TCP socket whose waits end at a timeout, or when the cluster has given up on the broker at its other end.
+//! A TCP socket whose waits end at a timeout, or when the cluster has given up on its broker.
 
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};

@@ -24,7 +24,7 @@ use crate::admin::{IfMissing, Target};
 const HOST: &str = "127.0.0.1";
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Both brokers stay listed. A heartbeat stands for a slow request, and lasts for three questions to broker 1.
+/// Both brokers stay listed. A heartbeat is a slow request, which lasts for three questions to broker 1.
 #[derive(Default)]
 struct Cluster {
     ports: [i32; 2],

@@ -215,7 +215,7 @@ impl Link {
     }
 }
 
-/// News waits if a response is due at once, or if writes fill the window. That lets the window shrink. But the
+/// News waits if a response is due at once, or if writes fill the window. That lets it shrink. But the
 /// leader has to learn of surplus fetches, whose records would otherwise fill it again and again.
 fn may_report(window: usize, announced_window: usize, in_flight: usize, writes: usize) -> bool {
     in_flight <= announced_window && (writes < window || in_flight > window)
