@@ -511,7 +511,10 @@ mod tests {
                 ApiKey::ReportLogs,
                 "Lets the controller [compare the replicas](../concepts/replication.md#elections-after-a-crash)",
             ),
-            (ApiKey::PeerHealth, "Lets nodes [check each other](../operate/controllers.md#failover), outside all quotas"),
+            (
+                ApiKey::PeerHealth,
+                "Lets nodes [check each other](../operate/controllers.md#failover), outside all quotas",
+            ),
         ] {
             let (min, max) = key.versions();
             text.push_str(&format!("| {} | {} | {min}-{max} | {purpose} |\n", key.name(), key as i16));
