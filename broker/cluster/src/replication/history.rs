@@ -22,6 +22,8 @@ pub struct Histories {
     busy_until_us: i64,
     /// Until when to wait for the followers to start on another new partition.
     starting_until_us: i64,
+    /// How long the fastest ISR members have recently taken, and when that was last sampled.
+    common: (i64, i64),
 }
 
 /// One incarnation of a broker.
@@ -62,6 +64,7 @@ impl Histories {
             running_since_us: NEVER,
             busy_until_us: NEVER,
             starting_until_us: NEVER,
+            common: (0, NEVER),
         }
     }
 
@@ -140,9 +143,26 @@ impl Histories {
         now_us < self.busy_until_us.max(self.starting_until_us)
     }
 
+    /// The delay that the replicas have recently had in common, which grows with the load.
+    pub(super) fn common_delay_us(&self, now_us: i64) -> i64 {
+        let (delay_us, sampled_us) = self.common;
+        if now_us - sampled_us < EVIDENCE_US { delay_us } else { 0 }
+    }
+
+    fn record_common_delay(&mut self, sample_us: i64, now_us: i64) {
+        let (delay_us, weight_us) =
+            (self.common_delay_us(now_us), (now_us - self.common.1).min(WEIGHT_US_MAX));
+        let change_us = (sample_us.min(COMMON_US_MAX) - delay_us) * weight_us / COMMON_PERIOD_US;
+        self.common = (delay_us + change_us, now_us);
+    }
+
     /// Returns whether the sample is slow. It stands for the time since the broker's previous one, because a
     /// replica yields far more samples while it is fast.
     pub(super) fn record_sample(&mut self, id: i32, sample: Sample, now_us: i64) -> bool {
+        // Smaller steps would be lost to rounding.
+        if sample.is_member && now_us - self.common.1 >= TICK_US {
+            self.record_common_delay(sample.others_us, now_us);
+        }
         let is_busy = self.is_busy(now_us);
         let Some(it) = self.brokers.get_mut(&id) else { return false };
         it.expire(now_us);
@@ -276,6 +296,9 @@ const PEAK_US: i64 = 2_000_000;
 /// The time constants of the usual delay. It rises slowly, so that a gradual decline does not become usual.
 const USUAL_FALL_US: i64 = 1_000_000;
 const USUAL_RISE_US: i64 = 600_000_000;
+/// The time constant and the limit of the common delay.
+const COMMON_PERIOD_US: i64 = 2_000_000;
+const COMMON_US_MAX: i64 = 500_000;
 
 const READMISSION: Backoff = Backoff::from_millis(1000, 60_000);
 /// With this many the backoff has reached its limit.

@@ -226,7 +226,7 @@ impl Stopwatch {
         let wait_us = replica.wait_us(now_us).min(now_us - histories.running_since_us());
         let (wait_us, stall_us) = if history.is_stalled(now_us) {
             (wait_us, KNOWN_STALL_US)
-        } else if histories.is_busy(now_us) {
+        } else if histories.is_busy(now_us) || wait_us < SCATTER_FACTOR * histories.common_delay_us(now_us) {
             return false;
         } else if replica.is_warm && history.usual_us().is_some() {
             (wait_us, stall_us)
@@ -277,6 +277,8 @@ const COLD_STALL_US: i64 = 2_000_000;
 /// For a broker that has stalled on another partition, and has stored nothing since.
 const KNOWN_STALL_US: i64 = 2 * TICK_US;
 const STALL_FACTOR: i64 = 4;
+/// Under overload, single waits scatter this far beyond the delay that all replicas share.
+const SCATTER_FACTOR: i64 = 16;
 /// The pause after a refusal. Apache Kafka's controller always refuses to remove the leader.
 const RETRY_US: i64 = 5_000_000;
 

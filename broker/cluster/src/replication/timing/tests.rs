@@ -162,6 +162,12 @@ fn no_replica_is_removed_without_enough_healthy_witnesses() {
         ("within the tolerance", run(), |id, at| fault(id == 3, at, 20), ""),
         ("overload", run(), |id, at| fault(true, at, 300 * i64::from(id)), ""),
         (
+            "overload that scatters",
+            run(),
+            |id, at| fault(true, at, if id == 3 && at == 8000 { 1500 } else { 150 }),
+            "",
+        ),
+        (
             "a shared stall that ends unevenly",
             run(),
             |id, at| fault(true, at, 3000 + 800 * i64::from(id) - at),
