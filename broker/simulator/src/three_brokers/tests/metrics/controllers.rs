@@ -100,7 +100,9 @@ fn quorum_metrics_follow_commits_and_an_election() {
 #[test]
 #[ignore = "slow"]
 fn failovers_and_unclean_elections_are_counted_by_cause() {
-    let mut cluster = Cluster::combined(&["leader.imbalance.check.interval.seconds=5"]);
+    // With an explicit session timeout, a frozen broker is not fenced early.
+    let settings = ["leader.imbalance.check.interval.seconds=5", "broker.session.timeout.ms=9000"];
+    let mut cluster = Cluster::combined(&settings);
     let [active, first, second] = cluster.by_role();
     cluster.create_on(&[first, second], &[("unclean.leader.election.enable", "true")]);
     let check = |cluster: &Cluster, [fenced, fast, expired, unclean]: [usize; 4], leader: Option<usize>| {
