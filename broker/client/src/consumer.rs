@@ -163,8 +163,11 @@ impl Consumer {
         if positions.is_empty() {
             thread::sleep(wait);
         }
-        let round = client.fetch(&positions, settings);
+        let round = client.fetch_round(&positions, settings, true);
         errors.extend(round.errors);
+        if !errors.is_empty() {
+            client.avoid_isolated_broker(self.topics.values());
+        }
         round.out_of_range.iter().for_each(|partition| self.positions.invalidate(partition));
         self.throttle = round.throttle;
         let error = self.tolerate(errors, &round.fetched, client.timeout());

@@ -10,6 +10,11 @@ use protocol::error_code::ErrorCode;
 pub use crate::compat::replication::*;
 use crate::metadata::Partition;
 
+#[doc(hidden)]
+pub mod history;
+#[doc(hidden)]
+pub mod timing;
+
 /// A leader's replication state for one partition in one leader epoch.
 #[derive(Clone, Debug)]
 pub struct Leadership {
@@ -37,8 +42,12 @@ struct Follower {
     /// When the follower was last fully caught up. All times are monotonic.
     caught_up_ms: i64,
     fetched_ms: i64,
-    /// The leader's end offset at the time of the last fetch, unless the follower has been away since.
+    /// The leader's end offset at the time of the last fetch, unless the follower has been away since. With
+    /// pipelining it stays while the records below it are on their way.
     leader_end: Option<i64>,
+    leader_end_ms: i64,
+    /// The offset up to which the follower had been sent records at its last fetch.
+    sent_offset: i64,
     /// Until when the high watermark waits for the follower although it is outside the ISR. Under continuous
     /// load it would otherwise always be one fetch short of joining.
     awaited_until_ms: i64,
@@ -164,6 +173,8 @@ impl Leadership {
                     caught_up_ms: if self.isr.contains(&id) { now_ms } else { NEVER },
                     fetched_ms: NEVER,
                     leader_end: None,
+                    leader_end_ms: NEVER,
+                    sent_offset: -1,
                     awaited_until_ms: NEVER,
                 });
             }
@@ -221,6 +232,20 @@ impl Leadership {
 
     /// Records a follower's fetch. Returns false if the broker is not a follower of this partition.
     pub fn fetched(&mut self, fetched: FollowerFetch, leader_end: i64, now_ms: i64) -> bool {
+        self.fetched_ahead(fetched, fetched.offset, leader_end, now_ms)
+    }
+
+    /// Like [`Self::fetched`], for a follower that has been sent the records below `sent_offset`. All that
+    /// is in flight counts as one fetch: under load, it would otherwise never count as caught up.
+    #[doc(hidden)]
+    pub fn fetched_ahead(
+        &mut self,
+        fetched: FollowerFetch,
+        sent_offset: i64,
+        leader_end: i64,
+        now_ms: i64,
+    ) -> bool {
+        assert!(fetched.offset <= sent_offset, "{fetched:?} is read from {sent_offset}");
         let Some(follower) = self.followers.iter_mut().find(|it| it.id == fetched.replica_id) else {
             return false;
         };
@@ -233,19 +258,23 @@ impl Leadership {
             follower.record_absence();
         }
         follower.start_offset = fetched.log_start_offset;
+        let is_in_flight = follower.leader_end.is_some_and(|end| fetched.offset < end && end <= sent_offset);
         if fetched.offset >= leader_end {
             follower.caught_up_ms = follower.caught_up_ms.max(now_ms);
             follower.awaited_until_ms = now_ms + JOIN_WAIT_MS_MIN;
         } else if follower.leader_end.is_some_and(|end| fetched.offset >= end) {
             // The follower has reached the leader's end offset as of its previous fetch.
-            follower.caught_up_ms = follower.caught_up_ms.max(follower.fetched_ms);
-            follower.awaited_until_ms = now_ms + JOIN_WAIT_MS_MIN.max(2 * (now_ms - follower.fetched_ms));
-        } else if fetched.offset != follower.end_offset {
+            follower.caught_up_ms = follower.caught_up_ms.max(follower.leader_end_ms);
+            follower.awaited_until_ms = now_ms + JOIN_WAIT_MS_MIN.max(2 * (now_ms - follower.leader_end_ms));
+        } else if sent_offset != follower.sent_offset && !is_in_flight {
             // One fetch was not enough. An unchanged offset may only be the same fetch, read again.
             follower.awaited_until_ms = NEVER;
         }
         (follower.broker_epoch, follower.end_offset) = (fetched.broker_epoch, fetched.offset);
-        (follower.fetched_ms, follower.leader_end) = (now_ms, Some(leader_end));
+        (follower.fetched_ms, follower.sent_offset) = (now_ms, sent_offset);
+        if !is_in_flight {
+            (follower.leader_end, follower.leader_end_ms) = (Some(leader_end), now_ms);
+        }
         true
     }
 
@@ -258,6 +287,7 @@ impl Leadership {
         if let Some(follower) = follower {
             follower.caught_up_ms = follower.caught_up_ms.max(fetched_ms);
             follower.fetched_ms = follower.fetched_ms.max(fetched_ms);
+            follower.leader_end_ms = follower.leader_end_ms.max(fetched_ms);
         }
     }
 
@@ -287,7 +317,7 @@ impl Leadership {
             return high_watermark;
         }
         // Invariant: every replica that may be elected has all records below a new high watermark.
-        debug_assert!(
+        assert!(
             self.isr
                 .iter()
                 .chain(self.proposed.iter().flatten())
@@ -344,13 +374,16 @@ impl Leadership {
     }
 
     fn propose(&mut self, isr: Vec<i32>) -> IsrProposal {
-        // Invariant: one proposal is in flight, and it keeps the leader in the ISR. The committed ISR and its
-        // epochs come from the controller, so nothing is asserted about them.
+        // Invariant: one proposal is in flight. It adds only followers that have reached this leader epoch,
+        // and none if the leader gives up. The committed ISR and its epochs come from the controller, so
+        // nothing is asserted about them.
         assert!(self.proposed.is_none(), "an ISR proposal is already in flight: {self:?}");
-        assert!(
-            isr.contains(&self.node_id) || !self.isr.contains(&self.node_id),
-            "the proposed ISR {isr:?} drops the leader: {self:?}"
-        );
+        let keeps_leader = isr.contains(&self.node_id) || !self.isr.contains(&self.node_id);
+        assert!(keeps_leader || isr.len() >= 2, "{isr:?} cannot replace the leader: {self:?}");
+        for id in isr.iter().filter(|id| !self.isr.contains(id)) {
+            let has_epoch = self.follower(*id).is_some_and(|it| it.end_offset >= self.epoch_start);
+            assert!(keeps_leader && has_epoch, "{id} must not join the ISR as in {isr:?}: {self:?}");
+        }
         let epoch = |id: i32| self.follower(id).map_or(-1, |follower| follower.broker_epoch);
         let proposal = IsrProposal {
             leader_epoch: self.leader_epoch,
@@ -373,6 +406,9 @@ impl Leadership {
                 self.partition_epoch = partition_epoch;
             }
             ProposalOutcome::Refused => {}
+            // Kafka: an ISR without the leader is an invalid request, and no metadata follows. Such a proposal
+            // adds no member, so it is safe to forget whatever became of it.
+            ProposalOutcome::Overtaken if proposal.isr.iter().all(|(id, _)| *id != self.node_id) => {}
             ProposalOutcome::Overtaken => return,
         }
         self.proposed = None;
@@ -380,207 +416,4 @@ impl Leadership {
 }
 
 #[cfg(test)]
-mod tests {
-    use protocol::ids::Uuid;
-    use protocol::messages::PartitionRecord;
-
-    use super::*;
-
-    const LIMITS: Limits = Limits { isr_min: 2, lag_max_ms: 30_000 };
-
-    fn partition(isr: &[i32], partition_epoch: i32) -> Partition {
-        Partition::from_record(&PartitionRecord {
-            replicas: vec![1, 2, 3],
-            isr: isr.to_vec(),
-            leader: 1,
-            leader_epoch: 4,
-            partition_epoch,
-            directories: vec![Uuid([9; 16]); 3],
-            ..PartitionRecord::default()
-        })
-    }
-
-    fn always_eligible(_: i32, _: i64) -> bool {
-        true
-    }
-
-    fn fetch(leadership: &mut Leadership, replica_id: i32, offset: i64, leader_end: i64, now_ms: i64) {
-        let fetched = FollowerFetch {
-            replica_id,
-            broker_epoch: 70 + i64::from(replica_id),
-            offset,
-            log_start_offset: 0,
-        };
-        assert!(leadership.fetched(fetched, leader_end, now_ms));
-    }
-
-    #[test]
-    fn high_watermark_is_the_minimum_over_the_isr() {
-        let mut leadership = Leadership::new(&partition(&[1, 2, 3], 0), 1, 10, 1000);
-        let watermark = |leadership: &Leadership, before| {
-            leadership.high_watermark(before, 50, LIMITS, 2000, always_eligible)
-        };
-        assert_eq!(watermark(&leadership, 5), 5, "no follower has fetched yet");
-        fetch(&mut leadership, 2, 40, 50, 1500);
-        assert_eq!(watermark(&leadership, 5), 5);
-        fetch(&mut leadership, 3, 30, 50, 1500);
-        assert_eq!(watermark(&leadership, 5), 30);
-        assert_eq!(watermark(&leadership, 35), 35, "the high watermark never falls");
-        assert!(!leadership.fetched(
-            FollowerFetch { replica_id: 7, broker_epoch: 1, offset: 0, log_start_offset: 0 },
-            50,
-            1500
-        ));
-    }
-
-    #[test]
-    fn high_watermark_stalls_below_min_isr() {
-        let mut leadership = Leadership::new(&partition(&[1], 0), 1, 10, 1000);
-        assert!(!leadership.has_min_isr(LIMITS));
-        assert_eq!(leadership.high_watermark(5, 50, LIMITS, 2000, |_, _| false), 5);
-        let one = Limits { isr_min: 1, ..LIMITS };
-        assert_eq!(leadership.high_watermark(5, 50, one, 2000, |_, _| false), 50);
-        // A follower that is about to join already counts; otherwise it could join without all committed
-        // records.
-        fetch(&mut leadership, 2, 20, 50, 2000);
-        fetch(&mut leadership, 2, 50, 60, 2100);
-        assert_eq!(leadership.high_watermark(5, 60, one, 2200, always_eligible), 50);
-        assert_eq!(leadership.high_watermark(5, 60, one, 2200, |_, _| false), 60);
-    }
-
-    #[test]
-    fn a_follower_joins_when_it_has_the_leaders_epoch_and_the_high_watermark() {
-        let mut leadership = Leadership::new(&partition(&[1, 2], 3), 1, 10, 1000);
-        fetch(&mut leadership, 3, 9, 50, 1500);
-        assert_eq!(
-            leadership.expand(3, 5, always_eligible),
-            None,
-            "the follower has not reached the start of the epoch"
-        );
-        fetch(&mut leadership, 3, 20, 50, 1500);
-        assert_eq!(leadership.expand(3, 21, always_eligible), None);
-        assert_eq!(
-            leadership.expand(3, 20, |_, epoch| epoch != 73),
-            None,
-            "the broker has restarted since its fetch"
-        );
-        let proposal = leadership.expand(3, 20, always_eligible).unwrap();
-        assert_eq!(proposal.isr, [(1, -1), (2, -1), (3, 73)]);
-        assert_eq!((proposal.leader_epoch, proposal.partition_epoch), (4, 3));
-        assert_eq!(leadership.expand(3, 20, always_eligible), None, "only one proposal may be in flight");
-        leadership
-            .complete_proposal(&proposal, ProposalOutcome::Taken { isr: vec![1, 2, 3], partition_epoch: 4 });
-        leadership.apply_metadata(&partition(&[1, 2], 3), 1600);
-        assert_eq!(leadership.isr(), [1, 2, 3], "older metadata is ignored");
-    }
-
-    #[test]
-    fn high_watermark_waits_for_a_proposed_member() {
-        let watermark =
-            |leadership: &Leadership| leadership.high_watermark(0, 50, LIMITS, 900_000, always_eligible);
-        let mut leadership = Leadership::new(&partition(&[1, 2], 3), 1, 10, 1000);
-        fetch(&mut leadership, 2, 50, 50, 1500);
-        fetch(&mut leadership, 3, 20, 50, 1500);
-        let first = leadership.expand(3, 20, always_eligible).unwrap();
-        leadership.complete_proposal(
-            &first,
-            ProposalOutcome::from_error(ErrorCode::INVALID_UPDATE_VERSION).unwrap(),
-        );
-        assert_eq!(watermark(&leadership), 20, "a retry of a committed proposal also gets this error");
-        leadership.apply_metadata(&partition(&[1, 2], 4), 1600);
-        assert_eq!(watermark(&leadership), 50);
-        leadership.expand(3, 20, always_eligible).unwrap();
-        leadership.complete_proposal(&first, ProposalOutcome::Refused);
-        assert_eq!(watermark(&leadership), 20, "a late response does not affect the next proposal");
-    }
-
-    #[test]
-    fn fetch_with_a_stale_broker_epoch_is_ignored() {
-        let mut leadership = Leadership::new(&partition(&[1, 2], 3), 1, 10, 1000);
-        fetch(&mut leadership, 2, 20, 50, 1500);
-        leadership.fetched(
-            FollowerFetch { replica_id: 2, broker_epoch: 1, offset: 50, log_start_offset: 0 },
-            50,
-            1600,
-        );
-        assert_eq!(leadership.high_watermark(0, 50, LIMITS, 1700, always_eligible), 20);
-    }
-
-    #[test]
-    fn a_follower_ahead_of_the_leaders_fsync_is_in_sync_but_commits_nothing() {
-        let mut leadership = Leadership::new(&partition(&[1, 2], 0), 1, 10, 1000);
-        fetch(&mut leadership, 2, 60, 50, 1500);
-        fetch(&mut leadership, 3, 60, 50, 1500);
-        assert_eq!(leadership.high_watermark(10, 50, LIMITS, 1500, always_eligible), 50);
-        assert_eq!(leadership.shrink(50, LIMITS, 900_000), None);
-        assert!(leadership.expand(3, 50, always_eligible).is_some());
-        assert_eq!(leadership.high_watermark(50, 70, LIMITS, 1600, always_eligible), 60);
-    }
-
-    #[test]
-    fn lagging_follower_leaves_the_isr() {
-        let mut leadership = Leadership::new(&partition(&[1, 2, 3], 0), 1, 10, 1000);
-        assert_eq!(
-            leadership.shrink(50, LIMITS, 31_000),
-            None,
-            "every follower starts with the full lag allowance"
-        );
-        fetch(&mut leadership, 2, 50, 50, 20_000);
-        fetch(&mut leadership, 3, 20, 50, 20_000);
-        // The follower has reached the leader's end offset of 10 s ago.
-        fetch(&mut leadership, 2, 50, 90, 30_000);
-        let shrunk = leadership.shrink(90, LIMITS, 31_001).unwrap();
-        assert_eq!(shrunk.isr, [(1, -1), (2, 72)]);
-        assert_eq!(
-            leadership.high_watermark(0, 90, LIMITS, 31_001, |_, _| false),
-            20,
-            "the follower may still be in the ISR"
-        );
-        leadership.complete_proposal(&shrunk, ProposalOutcome::Refused);
-        assert!(leadership.shrink(90, LIMITS, 31_001).is_some());
-        leadership.complete_proposal(&shrunk, ProposalOutcome::Taken { isr: vec![1, 2], partition_epoch: 1 });
-        assert_eq!(leadership.high_watermark(20, 90, LIMITS, 31_001, |_, _| false), 50);
-        // A fully caught-up follower of an idle partition never leaves the ISR.
-        fetch(&mut leadership, 2, 90, 90, 32_000);
-        assert_eq!(leadership.shrink(90, LIMITS, 900_000), None);
-    }
-
-    #[test]
-    fn high_watermark_does_not_wait_for_a_follower_that_returns_far_behind() {
-        // A restart, a pause, and a restart outside the ISR.
-        for (isr, broker_epoch) in [(&[1, 2, 3][..], 80), (&[1, 2, 3], 73), (&[1, 2], 80)] {
-            let mut leadership = Leadership::new(&partition(isr, 0), 1, 10, 1000);
-            fetch(&mut leadership, 3, 50, 50, 1000);
-            leadership.apply_metadata(&partition(&[1, 2], 1), 2000);
-            fetch(&mut leadership, 2, 900, 900, 9000);
-            for offset in [50, 100] {
-                let fetched = FollowerFetch { replica_id: 3, broker_epoch, offset, log_start_offset: 0 };
-                leadership.fetched(fetched, 900, 9000);
-                let watermark = leadership.high_watermark(800, 900, LIMITS, 9000, always_eligible);
-                assert_eq!(watermark, 900, "{isr:?}, {fetched:?}");
-            }
-        }
-    }
-
-    #[test]
-    fn high_watermark_waits_for_a_joining_follower_only_while_it_keeps_up() {
-        // The follower's next fetch, and the high watermark after it.
-        for (case, offset, now_ms, expected) in [
-            ("the same fetch is read again", 50, 4010, 60),
-            ("it needs as long as before", 60, 7000, 60),
-            ("it falls behind", 55, 4010, 70),
-            ("it is throttled", 50, 11_000, 70),
-        ] {
-            let mut leadership = Leadership::new(&partition(&[1, 2], 0), 1, 10, 1000);
-            fetch(&mut leadership, 3, 20, 50, 1000);
-            fetch(&mut leadership, 3, 50, 60, 4000);
-            fetch(&mut leadership, 2, 70, 70, now_ms);
-            fetch(&mut leadership, 3, offset, 70, now_ms);
-            assert_eq!(
-                leadership.high_watermark(60, 70, LIMITS, now_ms, always_eligible),
-                expected,
-                "{case}"
-            );
-        }
-    }
-}
+mod tests;

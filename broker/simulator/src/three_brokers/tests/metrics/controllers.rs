@@ -1,6 +1,7 @@
 //! The metrics of the quorum and the controller, and the duties whose effects they show.
 
 use super::*;
+use crate::three_brokers::gray_faults::{BROKER_PORT, GrayFault, links};
 use crate::three_brokers::tests::followers::{count, logged};
 
 impl Cluster {
@@ -99,7 +100,9 @@ fn quorum_metrics_follow_commits_and_an_election() {
 #[test]
 #[ignore = "slow"]
 fn failovers_and_unclean_elections_are_counted_by_cause() {
-    let mut cluster = Cluster::combined(&["leader.imbalance.check.interval.seconds=5"]);
+    // With an explicit session timeout, a frozen broker is not fenced early.
+    let settings = ["leader.imbalance.check.interval.seconds=5", "broker.session.timeout.ms=9000"];
+    let mut cluster = Cluster::combined(&settings);
     let [active, first, second] = cluster.by_role();
     cluster.create_on(&[first, second], &[("unclean.leader.election.enable", "true")]);
     let check = |cluster: &Cluster, [fenced, fast, expired, unclean]: [usize; 4], leader: Option<usize>| {
@@ -131,6 +134,20 @@ fn failovers_and_unclean_elections_are_counted_by_cause() {
     });
     check(&cluster, [1, 1, 1, 1], Some(first));
     assert_eq!(count(&lines, &["WARN", "not known to have all", "orders-0"]), 1, "{lines}");
+}
+
+#[test]
+fn a_broken_link_is_named_until_it_is_repaired() {
+    let mut cluster = Cluster::combined(&[]);
+    let [active, from, to] = cluster.by_role();
+    let fault = GrayFault::Cut(links(&[from as i32], &[to as i32], BROKER_PORT));
+    cluster.0.inject(&fault);
+    cluster.run_seconds(4);
+    let link = format!("health_findings node_id={to} witness={from} cause=unreachable");
+    cluster.scrape(active).assert_values(&[(&link, 1), ("health_findings", 1)]);
+    cluster.0.repair(&fault);
+    cluster.run_seconds(10);
+    cluster.scrape(active).assert_values(&[("health_findings", 0)]);
 }
 
 #[test]
