@@ -5,11 +5,13 @@
 pub(crate) mod check;
 pub(crate) mod file;
 pub(crate) mod list;
+mod overrides;
 
 use serde::{Deserialize, Serialize};
 
 use crate::client::group::Protocol;
 pub(crate) use file::load;
+pub(crate) use overrides::Overrides;
 
 /// One workload.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -32,6 +34,7 @@ pub(crate) struct Workload {
     pub(crate) topics: Topics,
     #[serde(default)]
     pub(crate) records: Records,
+    #[serde(default = "Produce::none")]
     pub(crate) produce: Produce,
     #[serde(default)]
     pub(crate) consume: Consume,
@@ -42,7 +45,11 @@ pub(crate) struct Workload {
 pub(crate) struct Topics {
     pub(crate) count: u32,
     pub(crate) partitions: u32,
+    /// -1 is the cluster's default. A result has the actual number.
     pub(crate) replication_factor: i16,
+    /// Topics to use instead of new ones. They are never created, altered or deleted.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) existing: Vec<String>,
     /// Topic settings by Kafka's names.
     pub(crate) config: std::collections::BTreeMap<String, String>,
     /// Writes one record to every partition before the load starts, so that the cost of a partition's first
@@ -70,7 +77,7 @@ pub(crate) const KEYS_MAX: u64 = 1_000_000_000_000;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case", deny_unknown_fields)]
 pub(crate) enum Keys {
-    /// No keys; partitions are chosen round-robin.
+    /// No keys; the [`Partitioner`] chooses the partitions.
     None,
     /// Uniformly distributed keys, partitioned as by the Java client.
     Uniform { count: u64 },
@@ -81,7 +88,15 @@ pub(crate) enum Keys {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Produce {
+    /// 0 for consumers alone.
     pub(crate) producers: u32,
+    /// A result without this key was measured before there was a choice. For workload files, see
+    /// [`Workload::complete`].
+    #[serde(default = "round_robin")]
+    pub(crate) partitioner: Partitioner,
+    /// Producer `i` writes only to topic `i` modulo their number, instead of to each in turn.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) per_topic: bool,
     pub(crate) arrivals: Arrivals,
     /// Records per second over all producers; `None` if `arrivals` has no rate.
     pub(crate) rate: Option<f64>,
@@ -93,14 +108,26 @@ pub(crate) struct Produce {
     pub(crate) codec: String,
     #[serde(deserialize_with = "units::millis")]
     pub(crate) linger_ms: f64,
-    /// When the linger of a producer's oldest batch ends, all its batches are sent, as by the Java producer.
-    /// Otherwise each waits for its own linger, and a request rarely has more than a few.
+    /// Only for [`Partitioner::RoundRobin`]: when the linger of a producer's oldest batch ends, all its batches
+    /// are sent. Otherwise each waits for its own linger, and a request rarely has more than a few.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) shared_linger: bool,
     #[serde(deserialize_with = "units::bytes")]
     pub(crate) batch_bytes: u32,
     /// The maximum number of requests in flight per connection.
     pub(crate) in_flight: u32,
+}
+
+/// How a producer spreads records without keys, and when it sends its batches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Partitioner {
+    /// As Java's producer: stays on a partition for a batch's worth of bytes. Once a batch is full or has
+    /// lingered, its broker gets one batch of every partition that has any.
+    Sticky,
+    /// Each record goes to the next partition, and each batch lingers on its own. At the maximum rate, each
+    /// full batch goes to the next partition, and nothing lingers.
+    RoundRobin,
 }
 
 /// Bursty arrivals: the records of each period of `every_s` seconds are sent in its first `lasts_s` seconds.
@@ -140,6 +167,9 @@ pub(crate) struct Consume {
     pub(crate) group: Option<Protocol>,
     /// The number of groups, which consumers join round-robin. Each group reads all records.
     pub(crate) groups: u32,
+    /// Consumer `i`, or group `i`, reads only topic `i` modulo their number.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) per_topic: bool,
     #[serde(deserialize_with = "units::millis")]
     pub(crate) commit_interval_ms: f64,
     pub(crate) from: StartPosition,
@@ -165,6 +195,16 @@ pub(crate) enum StartPosition {
 }
 
 impl Workload {
+    /// Fills in the defaults that apply to what a user wrote, but not to a stored result.
+    fn complete(&mut self, names_partitioner: bool) {
+        if !names_partitioner {
+            self.produce.partitioner = Partitioner::Sticky;
+        }
+        if self.produce.producers == 0 {
+            self.produce = Produce::none();
+        }
+    }
+
     /// Returns this workload in an open loop at `rate`, or without one at maximum throughput.
     pub(crate) fn at_rate(&self, rate: Option<f64>) -> Self {
         let mut workload = self.clone();
@@ -181,7 +221,14 @@ impl Workload {
 
 impl Default for Topics {
     fn default() -> Self {
-        Self { count: 1, partitions: 1, replication_factor: 1, config: Default::default(), prime: false }
+        Self {
+            count: 1,
+            partitions: 1,
+            replication_factor: -1,
+            existing: Vec::new(),
+            config: Default::default(),
+            prime: false,
+        }
     }
 }
 
@@ -191,10 +238,18 @@ impl Default for Records {
     }
 }
 
+impl Produce {
+    fn none() -> Self {
+        Self { producers: 0, arrivals: Arrivals::Max, ..Self::default() }
+    }
+}
+
 impl Default for Produce {
     fn default() -> Self {
         Self {
             producers: 1,
+            partitioner: Partitioner::Sticky,
+            per_topic: false,
             arrivals: Arrivals::Fixed,
             rate: None,
             burst: None,
@@ -215,6 +270,7 @@ impl Default for Consume {
             consumers: 1,
             group: None,
             groups: 1,
+            per_topic: false,
             commit_interval_ms: 5_000.0,
             from: StartPosition::End,
             backlog_records: 0,
@@ -223,6 +279,10 @@ impl Default for Consume {
             max_wait_ms: 500,
         }
     }
+}
+
+fn round_robin() -> Partitioner {
+    Partitioner::RoundRobin
 }
 
 fn seconds_30() -> f64 {

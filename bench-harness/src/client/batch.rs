@@ -18,6 +18,7 @@ pub(crate) struct Batch {
     compressed: Vec<u8>,
     /// The scheduled send time of each record.
     intended_ns: Vec<i64>,
+    epoch_ns: i64,
     base_timestamp: i64,
     max_timestamp: i64,
     /// The sequence number in the first record's payload.
@@ -46,11 +47,12 @@ impl ProducerIdentity {
 }
 
 impl Batch {
-    fn new() -> Self {
+    fn new(epoch_ns: i64) -> Self {
         Self {
             records: Writer::new(),
             compressed: Vec::new(),
             intended_ns: Vec::new(),
+            epoch_ns,
             base_timestamp: 0,
             max_timestamp: 0,
             first_sequence: 0,
@@ -109,7 +111,7 @@ impl Batch {
         w.varint(key.map_or(-1, |key| key.len() as i32));
         w.raw(key.unwrap_or_default());
         w.varint(value_bytes as i32);
-        w.raw(&stamp.head(body));
+        w.raw(&Stamp { intended_ns: stamp.intended_ns - self.epoch_ns, ..*stamp }.head(body));
         w.raw(body.bytes);
         w.varint(0);
         self.payload_bytes += (value_bytes + key.map_or(0, <[u8]>::len)) as u64;
@@ -158,6 +160,7 @@ fn varint_bytes(value: i64) -> usize {
 pub(crate) struct BatchPool {
     idle: Vec<Batch>,
     idle_bytes: usize,
+    epoch_ns: i64,
     /// Bytes of records in all batches that are in use.
     pub(crate) used_bytes: usize,
 }
@@ -165,8 +168,13 @@ pub(crate) struct BatchPool {
 const IDLE_BYTES_MAX: usize = 64 << 20;
 
 impl BatchPool {
+    /// The times in these batches' payloads count from `epoch_ns`, so that other generators can read them.
+    pub(crate) fn with_epoch(epoch_ns: i64) -> Self {
+        Self { epoch_ns, ..Self::default() }
+    }
+
     pub(crate) fn open(&mut self, first_sequence: u64, now_ns: i64, timestamp_ms: i64) -> Batch {
-        let mut batch = self.idle.pop().unwrap_or_else(Batch::new);
+        let mut batch = self.idle.pop().unwrap_or_else(|| Batch::new(self.epoch_ns));
         self.idle_bytes = self.idle_bytes.saturating_sub(batch.bytes_used());
         batch.records.clear();
         batch.records.raw(&[0; HEADER_BYTES]);

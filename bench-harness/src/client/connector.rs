@@ -1,24 +1,32 @@
-//! A background thread that looks up leaders and opens connections for threads that must not block, so that
-//! an unresponsive broker does not delay the send schedule.
+//! Background threads that look up leaders and open connections for threads that must not block, so that an
+//! unresponsive broker does not delay the send schedule.
+//!
+//! Lookups have a thread of their own: they matter most while attempts to connect are hanging.
 
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
+use std::io;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use super::admin::{Admin, Bound, TopicSet};
-use super::connection::{self, SupportedVersions};
+use super::admin::{Admin, Bound, TopicSet, with_port};
+use super::connection::{self, Connection, SupportedVersions};
 use super::error::ClientError;
 use super::security::Security;
 use super::stream::Stream;
 
 /// The timeout of a lookup or a connection attempt, after which the caller retries.
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout of a lookup while there are other brokers to ask. It adds to the measured length of a failover.
+const SHORT_TIMEOUT: Duration = Duration::from_secs(1);
+/// A broker that is cut off from its cluster keeps naming the old leaders, so none is asked for long.
+const LOOKUPS_PER_BROKER: u32 = 8;
+/// After a slow failure, further attempts to reach the node fail at once for this long, instead of each holding
+/// up the connections to other nodes.
+const SHUN_TIME: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) enum ConnectorTask {
-    Leaders,
     /// Opens a connection to a node. The result carries the same ticket.
     Connect {
         ticket: u64,
@@ -58,10 +66,11 @@ pub(crate) struct OpenConnection {
     pub(crate) versions: SupportedVersions,
 }
 
-/// The handle for submitting tasks to the connector thread and polling their results.
+/// The handle for submitting tasks to the connector threads and polling their results.
 #[derive(Debug)]
 pub(crate) struct Connector {
-    tasks: Sender<ConnectorTask>,
+    lookups: Sender<()>,
+    tasks: Sender<DialerInput>,
     results: Receiver<ConnectorResult>,
     /// The number of tasks whose result has not been polled yet.
     pub(crate) pending: usize,
@@ -71,14 +80,24 @@ impl Connector {
     pub(crate) fn spawn(bootstrap: &str, security: &Security, topics: TopicSet) -> Self {
         let (tasks, inbox) = channel();
         let (outbox, results) = channel();
-        let admin = Admin::new(bootstrap, security, TIMEOUT);
-        // The thread exits when the task sender is dropped.
-        thread::spawn(move || run(admin, &topics, &inbox, &outbox));
-        Self { tasks, results, pending: 0 }
+        let (lookups, requests) = channel();
+        let finder = LeaderFinder::new(bootstrap, security, topics.clone());
+        let (dialer_inbox, finder_outbox) = (tasks.clone(), outbox.clone());
+        let dialer =
+            Dialer { admin: Admin::new(bootstrap, security, TIMEOUT), topics, nodes: BTreeMap::new() };
+        // Both threads exit when this handle is dropped.
+        thread::spawn(move || finder.run(&requests, &dialer_inbox, &finder_outbox));
+        thread::spawn(move || dialer.run(&inbox, &outbox));
+        Self { lookups, tasks, results, pending: 0 }
+    }
+
+    pub(crate) fn look_up_leaders(&mut self) {
+        self.lookups.send(()).expect("the thread runs until this handle is dropped");
+        self.pending += 1;
     }
 
     pub(crate) fn submit(&mut self, task: ConnectorTask) {
-        self.tasks.send(task).expect("the connector thread runs until its task sender is dropped");
+        self.tasks.send(DialerInput::Task(task)).expect("the thread runs until this handle is dropped");
         self.pending += 1;
     }
 
@@ -92,63 +111,158 @@ impl Connector {
     }
 }
 
-fn run(
-    mut admin: Admin,
-    topics: &TopicSet,
-    inbox: &Receiver<ConnectorTask>,
-    outbox: &Sender<ConnectorResult>,
-) {
-    // Cache each node's API versions, instead of requesting them on each of thousands of connections.
-    let mut nodes: BTreeMap<i32, (String, SupportedVersions)> = BTreeMap::new();
-    for task in inbox {
-        let result = match task {
-            ConnectorTask::Leaders => match admin.leaders(topics) {
-                Ok(leaders) => {
-                    nodes.clear();
-                    ConnectorResult::Leaders(leaders)
-                }
-                Err(error) => ConnectorResult::LeaderLookupFailed(error),
-            },
-            ConnectorTask::Connect { ticket, node } => ConnectorResult::Connected {
-                ticket,
-                connection: connect_to_node(&mut admin, &mut nodes, node),
-            },
-            ConnectorTask::ConnectToCoordinator { ticket, group } => {
-                let node = admin.coordinators(&[group]).map(|nodes| nodes[0]);
-                ConnectorResult::Connected {
-                    ticket,
-                    connection: node.and_then(|node| connect_to_node(&mut admin, &mut nodes, node)),
-                }
+/// Looks up leaders at whichever broker responds.
+struct LeaderFinder {
+    topics: TopicSet,
+    /// The bootstrap addresses and all that were learned since. `admin` uses the first.
+    addresses: Vec<String>,
+    admin: Admin,
+    timeout: Duration,
+    lookups: u32,
+}
+
+impl LeaderFinder {
+    fn new(bootstrap: &str, security: &Security, topics: TopicSet) -> Self {
+        let addresses: Vec<String> = bootstrap.split(',').map(with_port).collect();
+        let admin = Admin::new(&addresses[0], security, SHORT_TIMEOUT);
+        Self { topics, addresses, admin, timeout: SHORT_TIMEOUT, lookups: 0 }
+    }
+
+    fn run(
+        mut self,
+        requests: &Receiver<()>,
+        dialer: &Sender<DialerInput>,
+        outbox: &Sender<ConnectorResult>,
+    ) {
+        for () in requests {
+            let result =
+                self.find().map_or_else(ConnectorResult::LeaderLookupFailed, ConnectorResult::Leaders);
+            // The dialer must know a leader's address before anyone asks for a connection to it.
+            if dialer.send(DialerInput::Addresses(self.admin.nodes().clone())).is_err()
+                || outbox.send(result).is_err()
+            {
+                return;
             }
-            ConnectorTask::Bounds { ticket } => {
-                let earliest = admin.offsets(topics, Bound::Earliest);
-                let bounds = earliest.and_then(|earliest| {
-                    admin.offsets(topics, Bound::Latest).map(|latest| (earliest, latest))
-                });
-                ConnectorResult::Bounds { ticket, bounds }
-            }
-        };
-        if outbox.send(result).is_err() {
-            return;
         }
+    }
+
+    fn find(&mut self) -> Result<Vec<Option<i32>>, ClientError> {
+        if self.lookups >= LOOKUPS_PER_BROKER && self.addresses.len() > 1 {
+            self.move_on();
+        }
+        let mut errors = Vec::new();
+        while errors.len() < self.addresses.len() {
+            match self.admin.leaders(&self.topics) {
+                Ok(leaders) => {
+                    self.lookups += 1;
+                    self.learn_addresses();
+                    return Ok(leaders);
+                }
+                Err(error) => errors.push(error),
+            }
+            if errors.len() == self.addresses.len() {
+                // The brokers may just be slow.
+                self.timeout = TIMEOUT;
+            }
+            self.move_on();
+        }
+        // One broker's permanent error must not end a run while another may come back.
+        Err(errors.into_iter().max_by_key(ClientError::is_retriable).expect("there is a bootstrap address"))
+    }
+
+    fn learn_addresses(&mut self) {
+        for address in self.admin.nodes().values() {
+            if !self.addresses.contains(address) {
+                self.addresses.push(address.clone());
+            }
+        }
+    }
+
+    fn move_on(&mut self) {
+        self.addresses.rotate_left(1);
+        self.admin = Admin::new(&self.addresses[0], self.admin.security(), self.timeout);
+        self.lookups = 0;
     }
 }
 
-fn connect_to_node(
-    admin: &mut Admin,
-    nodes: &mut BTreeMap<i32, (String, SupportedVersions)>,
-    node: i32,
-) -> Result<OpenConnection, ClientError> {
-    let (address, versions) = match nodes.entry(node) {
-        Entry::Occupied(known) => known.get().clone(),
-        Entry::Vacant(place) => place.insert(admin.node(node)?).clone(),
-    };
-    match connection::connect(&address, admin.security(), TIMEOUT) {
-        Ok(stream) => Ok(OpenConnection { stream, versions }),
-        Err(error) => {
-            admin.disconnect(&address);
-            nodes.remove(&node);
-            Err(error)
+#[derive(Debug)]
+enum DialerInput {
+    Addresses(BTreeMap<i32, String>),
+    Task(ConnectorTask),
+}
+
+/// Runs the [`ConnectorTask`]s.
+struct Dialer {
+    admin: Admin,
+    topics: TopicSet,
+    nodes: BTreeMap<i32, Node>,
+}
+
+#[derive(Default)]
+struct Node {
+    /// Cached, instead of requested on each of thousands of connections.
+    versions: Option<SupportedVersions>,
+    shunned_until: Option<Instant>,
+}
+
+impl Dialer {
+    fn run(mut self, inbox: &Receiver<DialerInput>, outbox: &Sender<ConnectorResult>) {
+        for input in inbox {
+            match input {
+                DialerInput::Addresses(addresses) => {
+                    self.admin.add_nodes(addresses);
+                    // A lookup follows each lost connection, after which a broker may run another version.
+                    self.nodes.values_mut().for_each(|node| node.versions = None);
+                }
+                DialerInput::Task(task) => {
+                    let Ok(()) = outbox.send(self.perform(task)) else { return };
+                }
+            }
         }
+    }
+
+    fn perform(&mut self, task: ConnectorTask) -> ConnectorResult {
+        match task {
+            ConnectorTask::Connect { ticket, node } => {
+                ConnectorResult::Connected { ticket, connection: self.connect(node) }
+            }
+            ConnectorTask::ConnectToCoordinator { ticket, group } => {
+                let connection = self.admin.coordinators(&[group]).and_then(|nodes| self.connect(nodes[0]));
+                ConnectorResult::Connected { ticket, connection }
+            }
+            ConnectorTask::Bounds { ticket } => {
+                let earliest = self.admin.offsets(&self.topics, Bound::Earliest);
+                let bounds = earliest.and_then(|earliest| {
+                    self.admin.offsets(&self.topics, Bound::Latest).map(|latest| (earliest, latest))
+                });
+                ConnectorResult::Bounds { ticket, bounds }
+            }
+        }
+    }
+
+    fn connect(&mut self, id: i32) -> Result<OpenConnection, ClientError> {
+        let unreachable = |why: &str| ClientError::Unreachable {
+            address: format!("node {id}"),
+            source: io::Error::other(why),
+        };
+        let address =
+            self.admin.nodes().get(&id).ok_or_else(|| unreachable("it is not in the cluster metadata"))?;
+        let (node, began) = (self.nodes.entry(id).or_default(), Instant::now());
+        if node.shunned_until.is_some_and(|until| began < until) {
+            return Err(unreachable("the previous attempt has just failed"));
+        }
+        let security = self.admin.security();
+        let opened = match node.versions.take() {
+            Some(versions) => {
+                connection::connect(address, security, TIMEOUT).map(|stream| (stream, versions))
+            }
+            None => Connection::open(address, security, TIMEOUT).map(Connection::into_stream),
+        };
+        if opened.is_err() && began.elapsed() >= SHORT_TIMEOUT {
+            node.shunned_until = Some(Instant::now() + SHUN_TIME);
+        }
+        let (stream, versions) = opened?;
+        node.versions = Some(versions.clone());
+        Ok(OpenConnection { stream, versions })
     }
 }

@@ -118,12 +118,12 @@ pub(crate) fn decode_correlation_id(r: &mut Reader<'_>, version: i16) -> Result<
     frame::decode_response_head(r, ApiKey::Produce, version)
 }
 
-/// Calls `each` for every partition in a response, without copying.
+/// Calls `each` for every partition in a response, without copying. Returns the throttle time in milliseconds.
 pub(crate) fn for_each_result<'a>(
     r: &mut Reader<'a>,
     version: i16,
     mut each: impl FnMut(PartitionResult<'a>),
-) -> Result<(), DecodeError> {
+) -> Result<i32, DecodeError> {
     let flexible = ApiKey::Produce.is_flexible(version);
     let topics = r.array_len(flexible, 3)?.ok_or(DecodeError::Null)?;
     for _ in 0..topics {
@@ -155,7 +155,7 @@ pub(crate) fn for_each_result<'a>(
             r.skip_tags()?;
         }
     }
-    Ok(())
+    r.i32()
 }
 
 #[cfg(test)]
@@ -239,9 +239,11 @@ mod tests {
             response
                 .partition(&ProducePartitionResponse::error(1, ErrorCode::NOT_LEADER_OR_FOLLOWER))
                 .unwrap();
-            response.finish(0, &[]).unwrap();
+            response.finish(250, &[]).unwrap();
             let mut found = Vec::new();
-            for_each_result(&mut Reader::new(w.written()), version, |result| found.push(result)).unwrap();
+            let throttle_ms =
+                for_each_result(&mut Reader::new(w.written()), version, |result| found.push(result)).unwrap();
+            assert_eq!(throttle_ms, 250);
             let expected = [
                 (&b"one"[..], 0, ErrorCode::NONE),
                 (b"one", 2, ErrorCode::INVALID_RECORD),

@@ -28,6 +28,8 @@ pub(super) struct ClusterView {
     pub(super) leaders: Vec<Option<i32>>,
     is_refreshing: bool,
     refresh_at_ns: i64,
+    /// No lookup starts before this time, however many connections ask for one.
+    backoff_until_ns: i64,
     /// When the current outage started; `None` if all connections are up.
     down_since_ns: Option<i64>,
 }
@@ -56,13 +58,18 @@ impl ClusterView {
             leaders: vec![None; plan.topics.slots() as usize],
             is_refreshing: false,
             refresh_at_ns: 0,
+            backoff_until_ns: 0,
             down_since_ns: None,
         }
     }
 
     /// When to poll for events next.
     pub(super) fn next_poll_ns(&self, now_ns: i64) -> i64 {
-        if self.connector.pending > 0 { now_ns + CONNECTOR_POLL_NS } else { i64::MAX }
+        if self.connector.pending > 0 { now_ns + CONNECTOR_POLL_NS } else { self.next_refresh_ns() }
+    }
+
+    fn next_refresh_ns(&self) -> i64 {
+        self.refresh_at_ns.max(self.backoff_until_ns)
     }
 
     pub(super) fn knows_all_leaders(&self) -> bool {
@@ -81,10 +88,11 @@ impl ClusterView {
     }
 
     pub(super) fn refresh_leaders_if_due(&mut self, now_ns: i64) {
-        if now_ns >= self.refresh_at_ns && !self.is_refreshing {
+        if now_ns >= self.next_refresh_ns() && !self.is_refreshing {
             self.refresh_at_ns = i64::MAX;
+            self.backoff_until_ns = now_ns + RETRY_BACKOFF_NS;
             self.is_refreshing = true;
-            self.connector.submit(ConnectorTask::Leaders);
+            self.connector.look_up_leaders();
         }
     }
 
@@ -110,6 +118,10 @@ impl ClusterView {
                     }
                 }
                 ConnectorResult::Connected { ticket, connection } => {
+                    // The cluster names a dead broker as a leader until it has noticed the failure.
+                    if connection.is_err() {
+                        self.invalidate_leaders(now_ns);
+                    }
                     return Some(ClusterEvent::Connected { ticket, connection });
                 }
                 ConnectorResult::Bounds { ticket, bounds } => {

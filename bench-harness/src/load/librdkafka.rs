@@ -1,6 +1,6 @@
 //! Generates the load with librdkafka instead of the built-in client, to check that results do not depend on
-//! the client. Schedule, payloads and accounting are the same. The cargo feature is off by default because it
-//! needs a C compiler.
+//! the client. Schedule, payloads and accounting are the same, but librdkafka partitions and lingers by its
+//! own rules. The cargo feature is off by default because it needs a C compiler.
 //!
 //! librdkafka runs its own threads, so it uses more CPU and adds queueing delay. Latencies end when its
 //! callback runs, and the reading lag is unknown.
@@ -18,6 +18,8 @@ const QUEUE_MESSAGES: usize = 10_000_000;
 const BATCH_MESSAGES_MAX: usize = 1_000_000;
 /// The size of a request in addition to its records.
 const OVERHEAD_BYTES: usize = 64 << 10;
+/// Batches are counted from statistics, so the edges of their window are only this precise.
+const STATISTICS_INTERVAL_MS: u32 = 500;
 
 /// The client name recorded in the result.
 pub(super) fn name() -> String {
@@ -33,6 +35,9 @@ fn producer_config(plan: &Plan) -> ClientConfig {
         .set("enable.idempotence", produce.idempotent.to_string())
         .set("compression.codec", &produce.codec)
         .set("linger.ms", produce.linger_ms.to_string())
+        // Java's hash of keys, so that a consumer can check the partition.
+        .set("partitioner", "murmur2_random")
+        .set("statistics.interval.ms", STATISTICS_INTERVAL_MS.to_string())
         .set("batch.size", plan.batch_bytes().to_string())
         .set("batch.num.messages", BATCH_MESSAGES_MAX.to_string())
         .set("message.max.bytes", (plan.batch_bytes().max(plan.record_bytes()) + OVERHEAD_BYTES).to_string())

@@ -1,15 +1,19 @@
 //! A sender thread: runs several producers on one event loop that never blocks on a broker.
 //!
-//! `flow` puts due records into batches. `connections` sends the batches and handles the responses.
+//! `flow` puts due records into batches, and `peak` makes records when there is no schedule. `drain` forms
+//! requests, and `connections` sends them and handles the responses.
 
-use std::collections::VecDeque;
+use std::cmp::Reverse;
+use std::collections::{BinaryHeap, VecDeque};
 use std::sync::Arc;
 use std::sync::mpsc;
 
 use protocol::primitives::Writer;
+use protocol::records::compression::Codec;
 use rustix::process::{getpriority_process, setpriority_process};
 use rustix::thread::gettid;
 
+use self::batch_limit::BatchLimit;
 use self::producer::Producer;
 use super::cluster_view::ClusterView;
 use super::plan::Plan;
@@ -17,20 +21,29 @@ use super::signals::Signals;
 use super::socket::split_token;
 use super::source::Source;
 use super::tally::{Counts, Side, Tally, Tick, WindowCounts};
+use super::traffic::TrafficMeter;
 use crate::accounts::{SequenceSet, Stream};
-use crate::client::batch::{BatchPool, ProducerIdentity};
+use crate::client::batch::BatchPool;
 use crate::client::poller::{Poller, Readiness};
-use crate::clock::{self, NS_PER_MS, NS_PER_S};
+use crate::clock::{self, NS_PER_MS};
+use crate::result::Traffic;
+use crate::workload::{Arrivals, Partitioner};
 
+mod batch_limit;
 mod connections;
+mod drain;
 mod flow;
-pub(crate) mod producer;
+pub(super) mod partitioner;
+mod peak;
+mod producer;
 
 /// Records due within this interval share one wakeup, because a wakeup per record would cost more than
 /// sending it.
 const COALESCE_NS: i64 = 40_000;
 /// The longest time that the thread sleeps.
 const POLL_INTERVAL_NS: i64 = 100 * NS_PER_MS;
+/// How often to look for connections that do not respond.
+const SILENCE_CHECK_NS: i64 = 250 * NS_PER_MS;
 /// The memory limit for a thread's batches. Beyond it, only the due times of records are queued.
 const BUFFER_BYTES_MAX: usize = 256 << 20;
 
@@ -61,10 +74,17 @@ pub(crate) struct Sender {
     /// The producer that gets the next record.
     next_producer: usize,
     cluster: ClusterView,
+    /// Whether any leader has changed since the load started.
+    have_leaders_moved: bool,
     poller: Poller,
     scratch: Writer,
     pool: BatchPool,
-    /// Open batches, as (linger deadline, producer, slot).
+    batch_limit: BatchLimit,
+    /// At the maximum rate: whether the producers may have room for more records.
+    can_fill: bool,
+    /// Connections that linger or are throttled, as (deadline, producer, connection).
+    wakeups: BinaryHeap<Reverse<(i64, u32, u32)>>,
+    /// Open batches of round-robin producers, as (linger deadline, producer, slot).
     lingering: VecDeque<(i64, u32, u32)>,
     /// Queues that are backing off after an error, as (resume time, producer, slot).
     paused: VecDeque<(i64, u32, u32)>,
@@ -77,11 +97,14 @@ pub(crate) struct Sender {
     /// Records that were submitted and have neither been acknowledged nor failed.
     outstanding: u64,
     rejected: u64,
+    /// Records that were still queued at the end of a peak run. They do not count as sent.
+    withdrawn: u64,
     /// Records that were retried.
     retried: u64,
     /// The time spent waiting in the measurement window.
     idle_ns: i64,
     tally: Tally,
+    meter: TrafficMeter,
     now_ns: i64,
     wall_ms: i64,
 }
@@ -92,6 +115,7 @@ pub(crate) struct SenderReport {
     pub(crate) acknowledged: Vec<(Stream, SequenceSet)>,
     pub(crate) totals: Counts,
     pub(crate) measured: WindowCounts,
+    pub(crate) traffic: Traffic,
     /// Records that failed with a non-retriable error.
     pub(crate) rejected: u64,
     /// Records that were due but that the load generator did not submit in time.
@@ -124,19 +148,16 @@ impl Sender {
         index: u32,
         ticks: mpsc::Sender<Tick>,
     ) -> std::io::Result<Self> {
-        let slots = plan.topics.slots();
-        let identity = |id: u32| plan.identities.get(id as usize).copied().unwrap_or(ProducerIdentity::NONE);
-        let producers: Vec<Producer> = (0..plan.workload.produce.producers)
-            .filter(|id| id % plan.sender_threads == index)
-            .map(|id| Producer::new(id, identity(id), slots))
-            .collect();
+        let producers: Vec<Producer> =
+            plan.producers_of(index).into_iter().map(|id| Producer::new(id, &plan)).collect();
+        let is_sticky = plan.workload.produce.partitioner == Partitioner::Sticky;
         let left = plan.backlog_of(index);
         let source = Source::new(&plan, index, producers.len());
         if source.schedule.is_some() {
             raise_priority();
         }
         Ok(Self {
-            phase: match plan.workload.topics.prime && index == 0 {
+            phase: match plan.workload.topics.prime && plan.lane_of(index).0 == 0 {
                 true => Phase::Priming { next_slot: 0, backlog: left },
                 false => Phase::Backlog { left },
             },
@@ -144,9 +165,13 @@ impl Sender {
             producers,
             next_producer: 0,
             cluster: ClusterView::new(&plan, &signals),
+            have_leaders_moved: false,
             poller: if plan.spin { Poller::spinning()? } else { Poller::new()? },
             scratch: Writer::new(),
-            pool: BatchPool::default(),
+            pool: BatchPool::with_epoch(plan.epoch_ns),
+            batch_limit: BatchLimit::new(plan.batch_bytes(), is_sticky && plan.codec != Codec::None),
+            can_fill: false,
+            wakeups: BinaryHeap::new(),
             lingering: VecDeque::new(),
             paused: VecDeque::new(),
             dirty: Vec::new(),
@@ -154,9 +179,11 @@ impl Sender {
             timeout_check_at_ns: 0,
             outstanding: 0,
             rejected: 0,
+            withdrawn: 0,
             retried: 0,
             idle_ns: 0,
             tally: Tally::new(index as usize, Side::Sender, Arc::clone(&signals), Some(ticks)),
+            meter: TrafficMeter::new(plan.topics.slots()),
             now_ns: clock::now_ns(),
             wall_ms: clock::wall_ms(),
             plan,
@@ -185,9 +212,14 @@ impl Sender {
         self.report()
     }
 
+    fn is_sticky(&self) -> bool {
+        self.plan.workload.produce.partitioner == Partitioner::Sticky
+    }
+
     fn update_clock(&mut self) {
         self.now_ns = clock::now_ns();
         self.tally.advance_to(self.now_ns);
+        self.meter.advance_to(self.now_ns, self.tally.window());
     }
 
     fn add_idle_time(&mut self, from_ns: i64) {
@@ -210,6 +242,7 @@ impl Sender {
 
     /// Does the work of the current phase, and advances to the next phase when it is done.
     fn advance_phase(&mut self) {
+        self.can_fill = false;
         match self.phase {
             Phase::Priming { next_slot, backlog } => {
                 self.phase = match self.prime(next_slot) {
@@ -236,6 +269,9 @@ impl Sender {
                 self.admit();
                 if self.now_ns >= self.signals.until_ns() {
                     self.source.abandon_schedule(self.signals.until_ns(), self.now_ns, &mut self.tally);
+                    if self.is_sticky() && self.plan.workload.produce.arrivals == Arrivals::Max {
+                        self.withdraw_unsent();
+                    }
                     self.phase = Phase::Draining;
                     self.ready_everything();
                 }
@@ -253,7 +289,7 @@ impl Sender {
     }
 
     fn next_wake_ns(&mut self) -> i64 {
-        if !self.dirty.is_empty() {
+        if !self.dirty.is_empty() || self.can_fill {
             return self.now_ns;
         }
         let poll_ns = (self.now_ns + POLL_INTERVAL_NS).min(self.cluster.next_poll_ns(self.now_ns));
@@ -276,7 +312,7 @@ impl Sender {
         }
         let queues = [&self.lingering, &self.paused, &self.reconnects];
         let firsts = queues.into_iter().filter_map(|queue| queue.front()).map(|first| first.0);
-        firsts.fold(wake_ns, i64::min)
+        firsts.chain(self.wakeups.peek().map(|Reverse(first)| first.0)).fold(wake_ns, i64::min)
     }
 
     fn maintain_connections(&mut self) {
@@ -285,8 +321,8 @@ impl Sender {
             self.handle_event(event);
         }
         if self.now_ns >= self.timeout_check_at_ns {
-            self.timeout_check_at_ns = self.now_ns + NS_PER_S;
-            self.expire_requests();
+            self.timeout_check_at_ns = self.now_ns + SILENCE_CHECK_NS;
+            self.check_silent_connections();
             let is_connected = self.is_connected();
             self.cluster.check_outage_timeout(is_connected, self.now_ns);
         }
@@ -301,9 +337,11 @@ impl Sender {
 
     fn report(mut self) -> SenderReport {
         self.tally.finish();
+        self.tally.totals.sent -= self.withdrawn;
         let unacknowledged = self.outstanding + self.source.held.len() as u64;
         let mut acknowledged = Vec::new();
         for producer in self.producers {
+            producer.batches().for_each(|(slot, batch)| self.meter.waited(slot, batch.intended_ns()[0]));
             for (slot, queue) in producer.queues.into_iter().enumerate() {
                 if let Some(queue) = queue.filter(|queue| !queue.acked.is_empty()) {
                     let stream = Stream { slot: slot as u32, producer: producer.id };
@@ -315,6 +353,7 @@ impl Sender {
             acknowledged,
             totals: self.tally.totals,
             measured: self.tally.measured,
+            traffic: self.meter.traffic(),
             rejected: self.rejected,
             unsent: self.source.unsent,
             retried: self.retried,

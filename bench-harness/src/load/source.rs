@@ -13,12 +13,15 @@ use crate::schedule::{Schedule, Share};
 
 const STREAM_KEYS: u64 = 1 << 40;
 const STREAM_BODIES: u64 = 2 << 40;
+const STREAM_PARTITIONS: u64 = 3 << 40;
 
 pub(super) struct Source {
     /// `None` if the broker sets the pace (closed loop or maximum rate).
     pub(super) schedule: Option<Schedule>,
     pub(super) keys: Keyspace,
     pub(super) bodies: Bodies,
+    /// For the choice of sticky partitions.
+    pub(super) random: Random,
     /// The due times of records that are waiting for buffer memory.
     pub(super) held: VecDeque<i64>,
     /// Records that were due before the end of the run and never submitted.
@@ -26,16 +29,14 @@ pub(super) struct Source {
 }
 
 impl Source {
-    /// Creates the source of sender thread `index`, which runs `producers` producers.
-    pub(super) fn new(plan: &Plan, index: u32, producers: usize) -> Self {
+    /// Creates the source of sender thread `thread`, which runs `producers` producers.
+    pub(super) fn new(plan: &Plan, thread: u32, producers: usize) -> Self {
         let workload = &plan.workload;
         let produce = &workload.produce;
         let share = producers as f64 / f64::from(produce.producers);
-        let part = Share {
-            rate: produce.rate.unwrap_or(0.0) * share,
-            index: index.into(),
-            parts: plan.sender_threads.into(),
-        };
+        let (index, parts) = plan.lane_of(thread);
+        let part =
+            Share { rate: produce.rate.unwrap_or(0.0) * share, index: index.into(), parts: parts.into() };
         let random = |stream: u64| Random::stream(workload.seed, stream + u64::from(index));
         let is_fresh = plan.codec != Codec::None;
         let randomness = workload.records.randomness;
@@ -43,6 +44,7 @@ impl Source {
             schedule: Schedule::new(produce.arrivals, part, produce.burst, workload.seed),
             keys: Keyspace::new(&workload.records.keys, random(STREAM_KEYS)),
             bodies: Bodies::new(plan.value_bytes(), randomness, is_fresh, random(STREAM_BODIES)),
+            random: random(STREAM_PARTITIONS),
             held: VecDeque::new(),
             unsent: 0,
         }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::mem;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
 
@@ -109,6 +110,11 @@ impl Tally {
             self.send_tick(second);
             self.second = second;
         }
+    }
+
+    /// The measurement window, which is empty until the run starts.
+    pub(crate) fn window(&self) -> Range<i64> {
+        self.measure_ns..self.until_ns
     }
 
     /// When the next second starts.

@@ -1,5 +1,7 @@
 //! Validates that a workload can be run and gives meaningful results.
 
+use std::collections::BTreeSet;
+
 use super::{Arrivals, Burst, KEYS_MAX, Keys, Workload};
 use crate::payload::HEAD_BYTES;
 
@@ -18,7 +20,7 @@ const CODECS: &[&str] = &["none", "gzip", "snappy", "lz4", "zstd"];
 /// 30 days, a sanity limit.
 const DURATION_S_MAX: f64 = 30.0 * 24.0 * 3600.0;
 const PARTITIONS_MAX: u64 = 1_000_000;
-const CLIENTS_MAX: u32 = 100_000;
+pub(crate) const CLIENTS_MAX: u32 = 100_000;
 /// Brokers keep the sequence numbers of only this many batches per producer.
 const IDEMPOTENT_IN_FLIGHT_MAX: u32 = 5;
 
@@ -29,8 +31,12 @@ impl Workload {
         self.check_times(&mut violations);
         self.check_topics(&mut violations);
         self.check_records(&mut violations);
-        self.check_arrivals(&mut violations);
-        self.check_produce(&mut violations);
+        if self.produce.producers == 0 {
+            self.check_consumers_alone(&mut violations);
+        } else {
+            self.check_arrivals(&mut violations);
+            self.check_produce(&mut violations);
+        }
         self.check_consume(&mut violations);
         violations.0
     }
@@ -57,6 +63,13 @@ impl Workload {
         let all = u64::from(topics.count) * u64::from(topics.partitions);
         violations.require(all <= PARTITIONS_MAX, &["topics", "partitions"], || {
             format!("{all} partitions over all topics; the maximum is {PARTITIONS_MAX}")
+        });
+        let names: BTreeSet<&String> = topics.existing.iter().filter(|name| !name.is_empty()).collect();
+        violations.require(names.len() == topics.existing.len(), &["topics", "existing"], || {
+            "a topic name is empty or repeated".into()
+        });
+        violations.require(names.is_empty() || topics.config.is_empty(), &["topics", "config"], || {
+            "existing topics are never altered; remove `config`".into()
         });
         let is_factor = topics.replication_factor >= 1 || topics.replication_factor == -1;
         violations.require(is_factor, &["topics", "replication_factor"], || {
@@ -92,6 +105,21 @@ impl Workload {
             violations.require(is_exponent, &["records", "keys", "exponent"], || {
                 format!("exponent {exponent}: must be greater than 0 and at most 10; 1 is typical")
             });
+        }
+    }
+
+    fn check_consumers_alone(&self, violations: &mut Violations) {
+        let reads = self.consume.consumers > 0 && !self.topics.existing.is_empty();
+        violations.require(reads, &["produce", "producers"], || {
+            "nothing to measure: add producers in [produce], or consumers of `topics.existing`".into()
+        });
+        let writes: [(bool, &'static [&'static str]); 3] = [
+            (self.produce.rate.is_some(), &["produce", "rate"]),
+            (self.topics.prime, &["topics", "prime"]),
+            (self.consume.backlog_records > 0, &["consume", "backlog_records"]),
+        ];
+        for (is_set, keys) in writes {
+            violations.require(!is_set, keys, || "this requires at least one producer".into());
         }
     }
 
@@ -133,9 +161,8 @@ impl Workload {
 
     fn check_produce(&self, violations: &mut Violations) {
         let produce = &self.produce;
-        let is_count = (1..=CLIENTS_MAX).contains(&produce.producers);
-        violations.require(is_count, &["produce", "producers"], || {
-            format!("{} producers: must be 1 to {CLIENTS_MAX}", produce.producers)
+        violations.require(produce.producers <= CLIENTS_MAX, &["produce", "producers"], || {
+            format!("{} producers: the maximum is {CLIENTS_MAX}", produce.producers)
         });
         violations.require(matches!(produce.acks, -1 | 1), &["produce", "acks"], || match produce.acks {
             0 => "acks = 0 is not supported: without acknowledgements there is nothing to measure".into(),

@@ -67,8 +67,9 @@ pub(crate) fn load(name_or_path: &str) -> Result<Workload, WorkloadError> {
 
 /// Parses and validates the text of a workload file.
 pub(crate) fn parse(path: &str, text: &str) -> Result<Workload, WorkloadError> {
-    let workload: Workload =
+    let mut workload: Workload =
         toml_file::parse(path, text).map_err(|problem| WorkloadError::Invalid(vec![problem]))?;
+    workload.complete(names_partitioner(text));
     let mut violations = workload.check();
     violations.extend(keys_beside_none(&workload, text));
     if violations.is_empty() {
@@ -76,6 +77,11 @@ pub(crate) fn parse(path: &str, text: &str) -> Result<Workload, WorkloadError> {
     }
     let locate = |violation: Violation| toml_file::problem_of(path, text, violation.keys, violation.message);
     Err(WorkloadError::Invalid(violations.into_iter().map(locate).collect()))
+}
+
+fn names_partitioner(text: &str) -> bool {
+    let file: toml::Table = text.parse().unwrap_or_default();
+    file.get("produce").is_some_and(|produce| produce.get("partitioner").is_some())
 }
 
 /// Rejects extra settings next to `kind = "none"`, which serde accepts for a variant without fields.

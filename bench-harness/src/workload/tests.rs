@@ -71,7 +71,7 @@ fn unknown_keys_are_rejected_with_their_location() {
     let text = MINIMAL.replace("[topics]", "[topics]\npartitons = 3");
     assert!(error_of(&text).ends_with("; did you mean `partitions`?"), "{}", error_of(&text));
     check("name = 'x'\n[topics\n", "w.toml:2:");
-    check("name = 'x'", "w.toml:1:1: missing field `produce`");
+    check("name = 'x'", "w.toml:1:1: nothing to measure: add producers in [produce]");
     check(&MINIMAL.replace("10.0", "'fast'"), "w.toml:5:8: invalid type");
 }
 
@@ -134,6 +134,34 @@ fn workloads_round_trip_through_toml() {
         let text = toml::to_string(&workload).unwrap();
         assert_eq!(parse("again.toml", &text).unwrap(), workload, "{text}");
     }
+}
+
+#[test]
+fn the_partitioner_is_sticky_in_files_and_round_robin_in_results_that_name_none() {
+    let workload = parse("w.toml", MINIMAL).unwrap();
+    assert_eq!(workload.produce.partitioner, Partitioner::Sticky);
+    let mut stored = serde_json::to_value(&workload).unwrap();
+    assert_eq!(stored["produce"].as_object_mut().unwrap().remove("partitioner").unwrap(), "sticky");
+    let named = parse("w.toml", &format!("{MINIMAL}partitioner = 'round_robin'")).unwrap();
+    assert_eq!(named.produce.partitioner, Partitioner::RoundRobin);
+    assert_eq!(serde_json::from_value::<Workload>(stored).unwrap(), named);
+}
+
+/// Without keys, a producer writes to one partition at a time, however many there are.
+#[test]
+fn workloads_about_partitions_have_keys() {
+    for name in ["partitions-1k", "many-partitions", "many-partitions-10k"] {
+        assert_ne!(load(name).unwrap().records.keys, Keys::None, "{name}");
+    }
+}
+
+#[test]
+fn consumers_alone_read_existing_topics_and_write_nothing() {
+    let alone = "name = 'x'\n[topics]\nexisting = ['a']\n";
+    assert_eq!(parse("w.toml", alone).unwrap().produce.producers, 0);
+    assert_eq!(error_of(&format!("{alone}prime = true")), "w.toml:4:9: this requires at least one producer");
+    assert!(error_of(&format!("{alone}[consume]\nconsumers = 0")).contains("nothing to measure"));
+    assert!(error_of(&alone.replace("'a'", "'a', 'a'")).contains("repeated"));
 }
 
 #[test]

@@ -27,6 +27,8 @@ use protocol::records::batch::{self, BatchView, LENGTH_OVERHEAD_BYTES};
 use protocol::records::record::records;
 use rustix::time::{ClockId, clock_gettime};
 
+use super::failover::{Failover, Failure};
+
 /// The delays and faults to inject.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Behavior {
@@ -52,6 +54,10 @@ pub(crate) struct Behavior {
     pub(crate) keeps: Option<usize>,
     /// Records each record's scheduled send time, read from its payload, and its response time.
     pub(crate) records_latency: bool,
+    /// The throttle time in each Produce response.
+    pub(crate) throttle_ms: i32,
+    /// Adds a second node with the same logs, which takes over when the first fails in this way.
+    pub(crate) failure: Option<Failure>,
 }
 
 /// The number of records affected by each kind of injected fault.
@@ -71,6 +77,8 @@ pub(crate) struct FakeBroker {
 struct State {
     address: SocketAddr,
     behavior: Behavior,
+    failover: Option<Failover>,
+    producer_ids: AtomicUsize,
     topics: Mutex<BTreeMap<String, Vec<Partition>>>,
     changed: Condvar,
     producers: AtomicUsize,
@@ -80,8 +88,17 @@ struct State {
     injected: Mutex<InjectedFaults>,
     /// Each record's scheduled send time and response time, in `CLOCK_MONOTONIC`.
     response_times: Mutex<Vec<(i64, i64)>>,
-    /// The number of batches in each Produce request.
-    request_batches: Mutex<Vec<usize>>,
+    /// The batches of each Produce request.
+    requests: Mutex<Vec<Vec<ReceivedBatch>>>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct ReceivedBatch {
+    pub(crate) topic: String,
+    pub(crate) partition: i32,
+    pub(crate) producer_id: i64,
+    pub(crate) records: u64,
+    pub(crate) bytes: usize,
 }
 
 /// A response that is waiting to be sent.
@@ -100,14 +117,19 @@ struct Partition {
     next_offset: i64,
     batches: u64,
     held: Option<Vec<u8>>,
+    /// The next sequence number of each idempotent producer.
+    sequences: BTreeMap<i64, i32>,
 }
 
 impl FakeBroker {
     pub(crate) fn start(behavior: Behavior) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
+        let standby = behavior.failure.map(|failure| (failure, TcpListener::bind("127.0.0.1:0").unwrap()));
         let state = Arc::new(State {
             address,
+            failover: standby.as_ref().map(|(failure, it)| Failover::new(*failure, it.local_addr().unwrap())),
+            producer_ids: AtomicUsize::new(1_000),
             behavior,
             topics: Mutex::default(),
             changed: Condvar::new(),
@@ -117,19 +139,12 @@ impl FakeBroker {
             is_dead: AtomicBool::new(false),
             injected: Mutex::default(),
             response_times: Mutex::default(),
-            request_batches: Mutex::default(),
+            requests: Mutex::default(),
         });
-        let accepting = Arc::clone(&state);
-        thread::spawn(move || {
-            for stream in listener.incoming() {
-                let (Ok(stream), state) = (stream, Arc::clone(&accepting)) else { return };
-                if state.is_dead.load(Ordering::Relaxed) {
-                    // Dropping the listener refuses further connections.
-                    return;
-                }
-                thread::spawn(move || serve(&state, stream));
-            }
-        });
+        for listener in standby.map(|(_, it)| it).into_iter().chain([listener]) {
+            let state = Arc::clone(&state);
+            thread::spawn(move || accept(&state, &listener));
+        }
         Self { address, state }
     }
 
@@ -138,9 +153,13 @@ impl FakeBroker {
         self.state.topics.lock().unwrap().values().flatten().map(|partition| partition.next_offset).collect()
     }
 
+    pub(crate) fn requests(&self) -> Vec<Vec<ReceivedBatch>> {
+        self.state.requests.lock().unwrap().clone()
+    }
+
     /// The median number of batches in a Produce request.
     pub(crate) fn batches_per_request(&self) -> usize {
-        let mut counts = self.state.request_batches.lock().unwrap().clone();
+        let mut counts: Vec<usize> = self.requests().iter().map(Vec::len).collect();
         counts.sort_unstable();
         counts[counts.len() / 2]
     }
@@ -169,6 +188,17 @@ impl FakeBroker {
     }
 }
 
+fn accept(state: &Arc<State>, listener: &TcpListener) {
+    for stream in listener.incoming() {
+        let (Ok(stream), state) = (stream, Arc::clone(state)) else { return };
+        if state.is_dead.load(Ordering::Relaxed) || state.failure_of(&stream) == Some(Failure::Kill) {
+            // Dropping the listener refuses further connections.
+            return;
+        }
+        thread::spawn(move || serve(&state, stream));
+    }
+}
+
 fn serve(state: &Arc<State>, mut stream: TcpStream) {
     stream.set_nodelay(true).unwrap();
     state.connections.lock().unwrap().push(stream.try_clone().unwrap());
@@ -191,12 +221,22 @@ fn serve(state: &Arc<State>, mut stream: TcpStream) {
         let head = RequestHead::decode(&mut r).unwrap();
         let (mut due, mut intended_ns) = (arrived, Vec::new());
         if head.key == ApiKey::Produce {
+            if let Some(failover) = &state.failover {
+                failover.count_request(stream.local_addr().unwrap());
+            }
             due = state.due(arrived, &mut delay);
             if state.behavior.records_latency {
                 intended_ns = intended(&frame);
             }
         }
         let Some(frame) = state.handle(&head, &mut r) else { continue };
+        // A failed node has stored its last request, which the producer cannot know.
+        if let Some(failure) = state.failure_of(&stream) {
+            if failure == Failure::Kill {
+                let _ = stream.shutdown(Shutdown::Both);
+            }
+            return;
+        }
         if responses.send(PendingResponse { due, frame: frame.to_vec(), intended_ns }).is_err() {
             return;
         }
@@ -237,6 +277,10 @@ fn write_responses(mut out: TcpStream, responses: &Receiver<PendingResponse>, st
 }
 
 impl State {
+    fn failure_of(&self, stream: &TcpStream) -> Option<Failure> {
+        self.failover.as_ref()?.failure_of(stream.local_addr().unwrap())
+    }
+
     /// Returns when to respond to a Produce request.
     fn due(self: &Arc<Self>, arrived: Instant, delay: &mut Option<Duration>) -> Instant {
         let delays = &self.behavior.delays;
@@ -300,7 +344,7 @@ impl State {
                 DeleteTopicsResponse { responses, ..Default::default() }
             }),
             ApiKey::InitProducerId => reply!(InitProducerIdRequest, |_: &Self, _| InitProducerIdResponse {
-                producer_id: 1_000,
+                producer_id: self.producer_ids.fetch_add(1, Ordering::Relaxed) as i64,
                 ..Default::default()
             }),
             ApiKey::ListOffsets => reply!(ListOffsetsRequest, Self::list_offsets),
@@ -311,11 +355,18 @@ impl State {
     }
 
     fn metadata(&self, request: MetadataRequest) -> MetadataResponse {
-        let (host, port) = (self.address.ip().to_string(), i32::from(self.address.port()));
+        let addresses = [self.address].into_iter().chain(self.failover.as_ref().map(|it| it.standby));
+        let brokers = addresses.zip(1..).map(|(address, node_id)| MetadataResponseBroker {
+            node_id,
+            host: address.ip().to_string(),
+            port: address.port().into(),
+            rack: None,
+        });
+        let leader_id = self.failover.as_ref().map_or(1, Failover::look_up_leader);
         let topics = self.topics.lock().unwrap();
         let partition = |index: usize| MetadataResponsePartition {
             partition_index: index as i32,
-            leader_id: 1,
+            leader_id,
             replica_nodes: vec![1],
             isr_nodes: vec![1],
             ..Default::default()
@@ -332,8 +383,8 @@ impl State {
             }
         });
         MetadataResponse {
-            brokers: vec![MetadataResponseBroker { node_id: 1, host, port, rack: None }],
-            controller_id: 1,
+            brokers: brokers.collect(),
+            controller_id: leader_id,
             topics: found.collect(),
             ..Default::default()
         }
@@ -379,14 +430,21 @@ impl State {
     }
 
     fn produce(&self, request: ProduceRequest) -> ProduceResponse {
-        let batches = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum();
-        self.request_batches.lock().unwrap().push(batches);
+        let mut received = Vec::new();
         let mut topics = self.topics.lock().unwrap();
         let mut responses = Vec::new();
         for topic in request.topic_data {
             let log = topics.get_mut(&topic.name).unwrap();
             let mut partition_responses = Vec::new();
             for partition in topic.partition_data {
+                let batch = BatchView::parse(partition.records.as_deref().unwrap()).unwrap();
+                received.push(ReceivedBatch {
+                    topic: topic.name.clone(),
+                    partition: partition.index,
+                    producer_id: batch.producer_id(),
+                    records: batch.count() as u64,
+                    bytes: batch.batch_len(),
+                });
                 let base_offset = log[partition.index as usize].next_offset;
                 let error = self.append(&mut log[partition.index as usize], &partition.records.unwrap());
                 let (index, error_code) = (partition.index, error.0);
@@ -401,7 +459,8 @@ impl State {
             });
         }
         self.changed.notify_all();
-        ProduceResponse { responses, ..Default::default() }
+        self.requests.lock().unwrap().push(received);
+        ProduceResponse { responses, throttle_time_ms: self.behavior.throttle_ms, ..Default::default() }
     }
 
     fn append(&self, partition: &mut Partition, batch: &[u8]) -> ErrorCode {
@@ -414,6 +473,14 @@ impl State {
         let mut batch = batch.to_vec();
         if behavior.rejects.contains(&number) {
             return ErrorCode::NOT_LEADER_OR_FOLLOWER;
+        }
+        if view.producer_id() != batch::NO_PRODUCER_ID {
+            let next = partition.sequences.entry(view.producer_id()).or_default();
+            if view.base_sequence() != *next {
+                let is_duplicate = view.base_sequence() < *next;
+                return if is_duplicate { ErrorCode::NONE } else { ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER };
+            }
+            *next += view.count();
         }
         if behavior.loses.contains(&number) {
             injected.lost += records;

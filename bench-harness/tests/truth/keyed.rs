@@ -1,4 +1,4 @@
-//! Tests of the requests that keyed workloads send.
+//! Tests of the requests that keyed workloads send with the round-robin partitioner.
 
 use std::time::Duration;
 
@@ -6,7 +6,8 @@ use super::broker::{Behavior, FakeBroker};
 use super::{ensure, run, run_exclusively};
 
 const KEYED: &str = "duration_s = 1\nwarm_up_s = 0.5\n[topics]\npartitions = 512\n[consume]\nconsumers = 0\n\
-                     [records]\nkeys = { kind = 'uniform', count = 1000000 }\n[produce]\nproducers = 2\n";
+                     [records]\nkeys = { kind = 'uniform', count = 1000000 }\n[produce]\nproducers = 2\n\
+                     partitioner = 'round_robin'\n";
 
 /// Each producer gets 20 records in a linger, nearly all for different partitions.
 #[test]

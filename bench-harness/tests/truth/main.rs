@@ -17,7 +17,9 @@ use serde_json::Value;
 use broker::{Behavior, FakeBroker};
 
 mod broker;
+mod failover;
 mod keyed;
+mod sticky;
 
 /// Timing-sensitive tests take the write lock to run alone; all others take the read lock.
 static MACHINE: RwLock<()> = RwLock::new(());
@@ -219,7 +221,7 @@ fn check_injected_faults(verify: &[&str]) -> Result<(), String> {
         ..Default::default()
     });
     let workload = "duration_s = 2\nwarm_up_s = 0\n[topics]\npartitions = 2\n[records]\nbytes = 64\n\
-                    [produce]\nrate = 200\n[consume]\nconsumers = 1\n";
+                    [produce]\npartitioner = 'round_robin'\nrate = 200\n[consume]\nconsumers = 1\n";
     let run = run("planted", &broker.address.to_string(), workload, verify);
     let injected = broker.injected();
     // A lagging load generator sends fewer, larger batches, so fewer faults are injected.
@@ -309,7 +311,7 @@ fn check_lost_records_are_reported(consumers: u64) -> Result<(), String> {
     let broker = FakeBroker::start(Behavior { disconnects_after, forgets: 60, ..Default::default() });
     let workload = format!(
         "duration_s = 2\nwarm_up_s = 0.2\n[topics]\npartitions = 2\n[records]\nbytes = 100\n\
-         [produce]\nrate = 200\n[consume]\nconsumers = {consumers}\n"
+         [produce]\npartitioner = 'round_robin'\nrate = 200\n[consume]\nconsumers = {consumers}\n"
     );
     let run = run("forgets", &broker.address.to_string(), &workload, &["--verify"]);
     let forgotten = broker.injected().lost;

@@ -5,25 +5,25 @@ use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, channel};
 use std::time::Duration;
 
-use rdkafka::ClientContext;
 use rdkafka::config::FromClientConfigAndContext;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::DeliveryResult;
 use rdkafka::producer::{BaseRecord, ProducerContext, ThreadedProducer};
+use rdkafka::{ClientContext, Message, Statistics};
 
 use super::producer_config;
 use crate::accounts::{SequenceSet, Stream};
-use crate::client::batch::ProducerIdentity;
 use crate::clock::{self, NS_PER_MS};
 use crate::load::plan::Plan;
 use crate::load::sender::SenderReport;
-use crate::load::sender::producer::Producer;
+use crate::load::sender::partitioner::Rotation;
 use crate::load::signals::Signals;
 use crate::load::source::Source;
 use crate::load::tally::{Side, Tally, Tick};
-use crate::payload::Stamp;
+use crate::load::traffic::TrafficMeter;
+use crate::payload::{ANY_SLOT, Stamp};
 use crate::schedule::Schedule;
-use crate::workload::{Arrivals, KEY_BYTES};
+use crate::workload::{Arrivals, KEY_BYTES, Partitioner};
 
 /// The longest time that the thread sleeps.
 const POLL_INTERVAL_NS: i64 = NS_PER_MS;
@@ -41,18 +41,20 @@ pub(in crate::load) struct Sender {
     next_producer: usize,
     value: Vec<u8>,
     delivery: Receiver<DeliveryReport>,
+    statistics: Receiver<Activity>,
     outstanding: u64,
     rejected: u64,
     tally: Tally,
+    meter: TrafficMeter,
     now_ns: i64,
 }
 
 /// One librdkafka producer and its accounting.
 struct ProducerState {
-    /// Chooses partitions in the same way as the built-in client.
-    picker: Producer,
+    id: u32,
+    rotation: Rotation,
     producer: ThreadedProducer<DeliveryForwarder>,
-    /// Indexed by slot.
+    /// Indexed by slot. Records whose partition is not known in advance use the first slot of their topic.
     next_sequences: Vec<u64>,
     acked: Vec<SequenceSet>,
     in_flight: u64,
@@ -60,7 +62,7 @@ struct ProducerState {
 
 /// A record in flight.
 struct InFlightRecord {
-    slot: u32,
+    topic: u32,
     sequence: u64,
     intended_ns: i64,
 }
@@ -70,27 +72,46 @@ struct DeliveryReport {
     producer_index: usize,
     sent: InFlightRecord,
     at_ns: i64,
-    error: Option<KafkaError>,
+    partition: Result<i32, KafkaError>,
 }
 
-/// Forwards delivery reports from librdkafka's thread to the sender thread.
+/// What a producer did since its previous statistics.
+struct Activity {
+    batches: i64,
+    records: i64,
+    throttled_ms: i64,
+}
+
+/// Forwards delivery reports and statistics from librdkafka's thread to the sender thread.
 struct DeliveryForwarder {
     producer_index: usize,
     out: mpsc::Sender<DeliveryReport>,
+    activity: mpsc::Sender<Activity>,
 }
 
-impl ClientContext for DeliveryForwarder {}
+impl ClientContext for DeliveryForwarder {
+    fn stats(&self, statistics: Statistics) {
+        let sizes = || statistics.topics.values().map(|topic| &topic.batchcnt);
+        let throttles = statistics.brokers.values().filter_map(|broker| broker.throttle.as_ref());
+        // The receiver is only dropped when the run is over.
+        let _ = self.activity.send(Activity {
+            batches: sizes().map(|window| window.cnt).sum(),
+            records: sizes().map(|window| window.sum).sum(),
+            throttled_ms: throttles.map(|window| window.sum).sum(),
+        });
+    }
+}
 
 impl ProducerContext for DeliveryForwarder {
     type DeliveryOpaque = Box<InFlightRecord>;
 
     fn delivery(&self, result: &DeliveryResult<'_>, sent: Box<InFlightRecord>) {
-        let error = result.as_ref().err().map(|(error, _)| error.clone());
+        let partition = result.as_ref().map(Message::partition).map_err(|(error, _)| error.clone());
         let delivery = DeliveryReport {
             producer_index: self.producer_index,
             sent: *sent,
             at_ns: clock::now_ns(),
-            error,
+            partition,
         };
         // The receiver is only dropped when the run is over.
         let _ = self.out.send(delivery);
@@ -106,14 +127,17 @@ impl Sender {
     ) -> std::io::Result<Self> {
         rustix::thread::set_current_timer_slack(NonZeroU64::new(1))?;
         let (out, deliveries) = channel();
+        let (activity, statistics) = channel();
         let config = producer_config(&plan);
         let slots = plan.topics.slots();
-        let ids = (0..plan.workload.produce.producers).filter(|id| id % plan.sender_threads == index);
+        let ids = plan.producers_of(index).into_iter();
         let producers = ids.enumerate().map(|(producer_index, id)| {
-            let forwarder = DeliveryForwarder { producer_index, out: out.clone() };
+            let forwarder =
+                DeliveryForwarder { producer_index, out: out.clone(), activity: activity.clone() };
             let producer = ThreadedProducer::from_config_and_context(&config, forwarder);
             Ok(ProducerState {
-                picker: Producer::new(id, ProducerIdentity::NONE, slots),
+                id,
+                rotation: Rotation::new(id, &plan.topics, plan.workload.produce.per_topic),
                 producer: producer.map_err(std::io::Error::other)?,
                 next_sequences: vec![0; slots as usize],
                 acked: vec![SequenceSet::default(); slots as usize],
@@ -127,6 +151,8 @@ impl Sender {
             next_producer: 0,
             value: Vec::new(),
             delivery: deliveries,
+            statistics,
+            meter: TrafficMeter::new(slots),
             outstanding: 0,
             rejected: 0,
             tally: Tally::new(index as usize, Side::Sender, Arc::clone(&signals), Some(ticks)),
@@ -163,6 +189,7 @@ impl Sender {
     fn write_backlog(&mut self, mut left: u64) {
         while (left > 0 || self.outstanding > 0) && !self.is_over() {
             while left > 0 && self.has_capacity() {
+                self.tally.sent(self.now_ns, self.now_ns);
                 self.submit_round_robin(self.now_ns);
                 left -= 1;
             }
@@ -193,6 +220,12 @@ impl Sender {
         }
         self.now_ns = clock::now_ns();
         self.tally.advance_to(self.now_ns);
+        self.meter.advance_to(self.now_ns, self.tally.window());
+        for Activity { batches, records, throttled_ms } in self.statistics.try_iter() {
+            // librdkafka sends each batch in a request of its own.
+            self.meter.sent(batches as u64, batches as u64, records as u64);
+            self.meter.throttled(throttled_ms);
+        }
         while let Some(it) = deliveries {
             self.complete(&it);
             deliveries = self.delivery.try_recv().ok();
@@ -260,18 +293,29 @@ impl Sender {
     fn submit(&mut self, at: usize, intended_ns: i64) {
         let key: Option<[u8; KEY_BYTES]> = self.source.keys.next();
         let state = &mut self.producers[at];
-        let slot = state.picker.pick(&self.plan.topics, key.as_ref());
+        let topics = &self.plan.topics;
+        let is_dictated = self.plan.workload.produce.partitioner == Partitioner::RoundRobin;
+        let expected = (is_dictated || key.is_some())
+            .then(|| state.rotation.next_slot(key.as_ref().map(|key| &key[..])));
+        let slot = expected.unwrap_or_else(|| state.rotation.next_topic() * topics.partitions);
         let sequence = state.next_sequences[slot as usize];
-        let stamp = Stamp { run: self.plan.run, producer: state.picker.id, slot, sequence, intended_ns };
+        let stamp = Stamp {
+            run: self.plan.run,
+            producer: state.id,
+            slot: expected.unwrap_or(ANY_SLOT),
+            sequence,
+            intended_ns: intended_ns - self.plan.epoch_ns,
+        };
         let body = self.source.bodies.next();
         self.value.clear();
         self.value.extend_from_slice(&stamp.head(body));
         self.value.extend_from_slice(body.bytes);
-        let sent = Box::new(InFlightRecord { slot, sequence, intended_ns });
+        let sent = Box::new(InFlightRecord { topic: slot / topics.partitions, sequence, intended_ns });
         let mut record: BaseRecord<'_, [u8], [u8], Box<InFlightRecord>> =
-            BaseRecord::with_opaque_to(self.plan.topics.name(slot), sent)
-                .partition(self.plan.topics.partition(slot))
-                .payload(&self.value);
+            BaseRecord::with_opaque_to(topics.name(slot), sent).payload(&self.value);
+        if is_dictated {
+            record = record.partition(topics.partition(slot));
+        }
         if let Some(key) = &key {
             record = record.key(key);
         }
@@ -289,16 +333,20 @@ impl Sender {
     }
 
     fn complete(&mut self, deliveries: &DeliveryReport) {
-        let DeliveryReport { producer_index: state, sent, at_ns, error } = deliveries;
+        let DeliveryReport { producer_index: state, sent, at_ns, partition } = deliveries;
         let state = &mut self.producers[*state];
         state.in_flight -= 1;
         self.outstanding -= 1;
-        match error {
-            None => {
-                state.acked[sent.slot as usize].insert(sent.sequence);
+        match partition {
+            Ok(partition) => {
+                let Some(slot) = self.plan.topics.slot(sent.topic as usize, *partition) else {
+                    return self.signals.fail(|| "partitions were added during the run".to_owned());
+                };
+                state.acked[slot].insert(sent.sequence);
+                self.meter.acked(slot as u32, sent.intended_ns);
                 self.tally.acked(&[sent.intended_ns], self.plan.record_bytes() as u64, *at_ns);
             }
-            Some(error) => {
+            Err(error) => {
                 if error.rdkafka_error_code() == Some(RDKafkaErrorCode::MessageTimedOut) {
                     let (bootstrap, limit) = (&self.plan.bootstrap, self.plan.outage_timeout.as_secs());
                     self.signals.fail(|| format!("no response from {bootstrap} for {limit} s"));
@@ -313,7 +361,7 @@ impl Sender {
         self.tally.finish();
         let unacknowledged = self.outstanding + self.source.held.len() as u64;
         let acked_streams = |state: ProducerState| {
-            let producer = state.picker.id;
+            let producer = state.id;
             let acked = state.acked.into_iter().enumerate().filter(|(_, numbers)| !numbers.is_empty());
             acked.map(move |(slot, numbers)| (Stream { slot: slot as u32, producer }, numbers))
         };
@@ -321,6 +369,7 @@ impl Sender {
             acknowledged: self.producers.into_iter().flat_map(acked_streams).collect(),
             totals: self.tally.totals,
             measured: self.tally.measured,
+            traffic: self.meter.traffic(),
             rejected: self.rejected,
             unsent: self.source.unsent,
             // librdkafka does not report its retries.

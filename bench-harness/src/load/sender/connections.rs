@@ -1,5 +1,6 @@
 //! Sends batches as Produce requests and handles responses, retries and connection failures.
 
+use std::cmp::Reverse;
 use std::mem;
 
 use protocol::api_key::ApiKey;
@@ -12,66 +13,47 @@ use crate::client::batch::Batch;
 use crate::client::connector::OpenConnection;
 use crate::client::error::ClientError;
 use crate::client::produce::{self, PartitionBatch, ProduceParams};
-use crate::clock::NS_PER_S;
+use crate::clock::{NS_PER_MS, NS_PER_S};
 use crate::load::cluster_view::{ClusterEvent, RETRY_BACKOFF_NS};
 use crate::load::socket::{split_token, token};
 
-/// A completed request, and the error code for each of its batches.
-type CompletedRequest = (Request, Vec<Option<ErrorCode>>);
-
-/// The size limit of a request. Its first batch may exceed it.
-const REQUEST_BYTES_MAX: usize = 1 << 20;
-const REQUEST_BATCHES_MAX: usize = 500;
 const REQUEST_TIMEOUT_MS: i32 = 30_000;
+/// A broker that owes a response for this long may be frozen or cut off, and have lost its partitions.
+const SILENCE_NS: i64 = NS_PER_S;
+
+struct Response {
+    request: Request,
+    /// One for each of the request's batches.
+    error_codes: Vec<Option<ErrorCode>>,
+    throttle_ms: i32,
+}
 
 impl Sender {
-    /// Returns the index of the producer's connection to the slot's leader.
-    pub(super) fn connection_for(&self, at: usize, slot: u32) -> Option<usize> {
-        self.producers[at].connection_to(self.cluster.leaders[slot as usize]?)
-    }
-
-    /// Adds the slot to its connection's ready list if its queue has something to send.
-    pub(super) fn make_ready(&mut self, at: usize, slot: u32) {
-        let Some(conn) = self.connection_for(at, slot) else { return };
-        let now_ns = self.now_ns;
-        let producer = &mut self.producers[at];
-        let Some(queue) = &mut producer.queues[slot as usize] else { return };
-        if !queue.is_ready && !queue.is_empty() && queue.resumes_ns <= now_ns {
-            queue.is_ready = true;
-            producer.connections[conn].ready.push_back(slot);
-        }
-        self.make_dirty(at, conn);
-    }
-
-    fn make_dirty(&mut self, at: usize, conn: usize) {
-        let conn_state = &mut self.producers[at].connections[conn];
-        if !conn_state.is_dirty && !conn_state.ready.is_empty() {
-            conn_state.is_dirty = true;
-            self.dirty.push((at as u32, conn as u32));
-        }
-    }
-
     pub(super) fn send_dirty(&mut self) {
         let mut dirty = mem::take(&mut self.dirty);
         for (at, conn) in dirty.drain(..) {
             let (at, conn) = (at as usize, conn as usize);
-            self.producers[at].connections[conn].is_dirty = false;
             self.send(at, conn);
+            self.producers[at].connections[conn].is_dirty = false;
         }
         // Reuse the vector's memory, and keep the connections that became dirty meanwhile.
         dirty.append(&mut self.dirty);
         self.dirty = dirty;
     }
 
-    /// Sends requests until the connection's in-flight limit is reached or nothing is ready.
+    /// Sends requests until the connection's in-flight limit is reached or nothing is due.
     fn send(&mut self, at: usize, conn: usize) {
         let in_flight = self.plan.workload.produce.in_flight as usize;
         let acks = self.plan.workload.produce.acks;
-        while self.producers[at].connections[conn].accepts_request(in_flight) {
+        let now_ns = self.now_ns;
+        let can_send = |it: &ProduceConnection| it.is_due(now_ns) && it.accepts_request(in_flight);
+        while can_send(&self.producers[at].connections[conn]) {
             let batches = self.collect(at, conn);
             if batches.is_empty() {
-                return;
+                continue;
             }
+            let records = batches.iter().map(|entry| entry.batch.count() as u64).sum();
+            self.meter.sent(1, batches.len() as u64, records);
             let it = &mut self.producers[at].connections[conn];
             it.correlation_id = it.correlation_id.wrapping_add(1);
             let params = ProduceParams { version: it.socket.version, acks, timeout_ms: REQUEST_TIMEOUT_MS };
@@ -79,61 +61,12 @@ impl Sender {
             let link = it.socket.link().expect("a connection that accepts requests is up");
             let sent =
                 produce::send(link, &mut self.scratch, params, correlation_id, &self.plan.topics, &batches);
-            let request = Request { correlation_id, sent_ns: self.now_ns, batches };
-            let expects_response = acks != 0;
-            if sent.is_err() || expects_response {
-                it.in_flight.push_back(request);
-            } else {
-                // With acks=0 there is no response, so a sent batch counts as acknowledged.
-                request.batches.into_iter().for_each(|entry| self.acknowledge(at, entry));
-            }
+            it.in_flight.push_back(Request { correlation_id, sent_ns: now_ns, batches });
             match sent {
                 Ok(()) => self.watch_writes(at, conn),
                 Err(_) => return self.on_disconnect(at, conn),
             }
         }
-    }
-
-    /// Collects the batches of the next request: one per ready queue, up to the request limits.
-    fn collect(&mut self, at: usize, conn: usize) -> Vec<PartitionBatch> {
-        let (now_ns, linger_ns, is_ending) =
-            (self.now_ns, self.plan.linger_ns, self.phase == Phase::Draining);
-        let producer = &mut self.producers[at];
-        let ready = &mut producer.connections[conn].ready;
-        let mut batches = Vec::with_capacity(ready.len().min(REQUEST_BATCHES_MAX));
-        let mut bytes = 0;
-        for _ in 0..ready.len().min(REQUEST_BATCHES_MAX) {
-            let Some(slot) = ready.pop_front() else { break };
-            let queue = producer.queues[slot as usize].as_mut().expect("a ready slot has a queue");
-            let is_due = |open: &mut Batch| is_ending || now_ns >= open.opened_ns + linger_ns;
-            let paused = queue.resumes_ns > now_ns;
-            let batch = if paused {
-                None
-            } else {
-                queue.sealed.pop_front().or_else(|| {
-                    let mut open = queue.open.take_if(is_due)?;
-                    open.seal(self.plan.codec, queue.claim(producer.identity, open.count()));
-                    Some(open)
-                })
-            };
-            let Some(batch) = batch else {
-                queue.is_ready = false;
-                continue;
-            };
-            if !batches.is_empty() && bytes + batch.encoded().len() > REQUEST_BYTES_MAX {
-                queue.sealed.push_front(batch);
-                ready.push_front(slot);
-                break;
-            }
-            bytes += batch.encoded().len();
-            batches.push(PartitionBatch { slot, batch });
-            queue.is_ready = !queue.sealed.is_empty() || queue.open.as_mut().is_some_and(is_due);
-            if queue.is_ready {
-                ready.push_back(slot);
-            }
-        }
-        batches.sort_unstable_by_key(|entry| entry.slot);
-        batches
     }
 
     fn watch_writes(&mut self, at: usize, conn: usize) {
@@ -158,7 +91,7 @@ impl Sender {
         }
         loop {
             match self.next_response(at, conn) {
-                Ok(Some((request, error_codes))) => self.complete(at, request, &error_codes),
+                Ok(Some(response)) => self.complete(at, conn, response),
                 Ok(None) => break,
                 Err(why) => {
                     self.signals.record_error(|| format!("malformed Produce response: {why}"));
@@ -169,8 +102,8 @@ impl Sender {
         self.make_dirty(at, conn);
     }
 
-    /// Decodes the next complete response. Returns its request and the error code for each batch.
-    fn next_response(&mut self, at: usize, conn: usize) -> Result<Option<CompletedRequest>, String> {
+    /// Decodes the next complete response.
+    fn next_response(&mut self, at: usize, conn: usize) -> Result<Option<Response>, String> {
         let ProduceConnection { socket, in_flight, .. } = &mut self.producers[at].connections[conn];
         let version = socket.version;
         let Some(link) = socket.link() else { return Ok(None) };
@@ -185,7 +118,7 @@ impl Sender {
         let mut error_codes = vec![None; batches.len()];
         let mut next = 0;
         let topics = &self.plan.topics;
-        produce::for_each_result(&mut r, version, |result| {
+        let throttle_ms = produce::for_each_result(&mut r, version, |result| {
             let is_it = |entry: &PartitionBatch| {
                 topics.partition(entry.slot) == result.partition
                     && topics.name(entry.slot).as_bytes() == result.topic
@@ -201,11 +134,12 @@ impl Sender {
         })
         .map_err(|error| error.to_string())?;
         let request = in_flight.pop_front().expect("checked above");
-        Ok(Some((request, error_codes)))
+        Ok(Some(Response { request, error_codes, throttle_ms }))
     }
 
-    fn complete(&mut self, at: usize, request: Request, error_codes: &[Option<ErrorCode>]) {
-        for (entry, error_code) in request.batches.into_iter().zip(error_codes) {
+    fn complete(&mut self, at: usize, conn: usize, response: Response) {
+        self.throttle(at, conn, response.throttle_ms.max(0).into());
+        for (entry, error_code) in response.request.batches.into_iter().zip(&response.error_codes) {
             match error_code {
                 Some(ErrorCode::NONE | ErrorCode::DUPLICATE_SEQUENCE_NUMBER) => self.acknowledge(at, entry),
                 Some(error) if self.may_retry(at, &entry, *error) => self.retry(at, entry, true),
@@ -213,6 +147,18 @@ impl Sender {
                 None => self.retry(at, entry, true),
                 Some(error) => self.reject(at, entry, *error),
             }
+        }
+    }
+
+    /// Counts a response's throttle time. Java's producer also waits for that long (KIP-219).
+    fn throttle(&mut self, at: usize, conn: usize, ms: i64) {
+        self.meter.throttled(ms);
+        let (until_ns, waits) = (self.now_ns + ms * NS_PER_MS, ms > 0 && self.is_sticky());
+        let it = &mut self.producers[at].connections[conn];
+        it.heard_ns = until_ns;
+        if waits {
+            it.throttled_until_ns = it.throttled_until_ns.max(until_ns);
+            self.wakeups.push(Reverse((until_ns, at as u32, conn as u32)));
         }
     }
 
@@ -231,6 +177,19 @@ impl Sender {
         self.tally.acked(batch.intended_ns(), batch.payload_bytes, self.now_ns);
         let queue = self.producers[at].queue(slot);
         queue.acked.insert_range(batch.first_sequence, batch.end_sequence());
+        self.meter.acked(slot, batch.intended_ns()[0]);
+        self.settle(at, slot, batch);
+    }
+
+    /// Ends a batch's flight for good, and resumes the batches that had to wait for that.
+    fn settle(&mut self, at: usize, slot: u32, batch: Batch) {
+        let conn = self.connection_for(at, slot);
+        let queue = self.producers[at].queue(slot);
+        let was_held = conn.is_some_and(|conn| !queue.may_send(conn, self.now_ns));
+        queue.settle();
+        if was_held {
+            self.make_ready(at, slot);
+        }
         self.release(at, batch);
     }
 
@@ -239,7 +198,7 @@ impl Sender {
         let (topic, partition) = (self.plan.topics.name(slot), self.plan.topics.partition(slot));
         self.signals.record_error(|| format!("{topic} [{partition}] rejected records: {error}"));
         self.rejected += batch.count() as u64;
-        self.release(at, batch);
+        self.settle(at, slot, batch);
         if self.plan.workload.produce.idempotent && !self.producers[at].is_broken {
             self.producers[at].is_broken = true;
             self.drop_all(at);
@@ -248,6 +207,7 @@ impl Sender {
 
     /// Fails all queued batches of a broken producer.
     fn drop_all(&mut self, at: usize) {
+        self.producers[at].queued = 0;
         for slot in 0..self.producers[at].queues.len() {
             let Some(queue) = &mut self.producers[at].queues[slot] else { continue };
             let batches: Vec<Batch> = queue.sealed.drain(..).chain(queue.open.take()).collect();
@@ -271,16 +231,19 @@ impl Sender {
         let PartitionBatch { slot, batch } = entry;
         if self.producers[at].is_broken {
             self.rejected += batch.count() as u64;
-            return self.release(at, batch);
+            return self.settle(at, slot, batch);
         }
         let resumes_ns = self.now_ns + RETRY_BACKOFF_NS;
         self.retried += batch.count() as u64;
+        self.producers[at].queued += batch.count() as u64;
         let queue = self.producers[at].queue(slot);
         queue.requeue(batch);
         if pauses {
             queue.resumes_ns = resumes_ns;
             self.paused.push_back((resumes_ns, at as u32, slot));
             self.cluster.invalidate_leaders(self.now_ns);
+        } else {
+            self.make_ready(at, slot);
         }
     }
 
@@ -288,11 +251,7 @@ impl Sender {
     pub(super) fn on_disconnect(&mut self, at: usize, conn: usize) {
         let it = &mut self.producers[at].connections[conn];
         it.socket.disconnect();
-        let slots = mem::take(&mut it.ready);
         let in_flight = mem::take(&mut it.in_flight);
-        for slot in slots {
-            self.producers[at].queue(slot).is_ready = false;
-        }
         for entry in in_flight.into_iter().flat_map(|request| request.batches) {
             self.retry(at, entry, false);
         }
@@ -318,6 +277,7 @@ impl Sender {
 
     /// Updates every producer's connections after a leader change.
     fn on_leader_change(&mut self) {
+        self.have_leaders_moved |= self.phase == Phase::Running;
         let mut nodes: Vec<i32> = self.cluster.leaders.iter().copied().flatten().collect();
         nodes.sort_unstable();
         nodes.dedup();
@@ -325,6 +285,7 @@ impl Sender {
             let producer = &mut self.producers[at];
             for (index, conn) in producer.connections.iter_mut().enumerate() {
                 conn.ready.clear();
+                conn.due_ns = i64::MAX;
                 let is_needed = nodes.binary_search(&conn.node).is_ok();
                 if is_needed && !conn.is_needed && conn.socket.is_down() {
                     self.reconnects.push_back((self.now_ns, at as u32, index as u32));
@@ -343,6 +304,7 @@ impl Sender {
             }
         }
         self.reconnects.make_contiguous().sort_unstable();
+        self.check_silent_connections();
         self.ready_everything();
         self.fire_timers();
     }
@@ -355,22 +317,25 @@ impl Sender {
             self.reconnects.push_back((self.now_ns + RETRY_BACKOFF_NS, at as u32, conn as u32));
             return;
         }
-        let node = it.node;
-        for slot in 0..self.plan.topics.slots() {
-            if self.cluster.leaders[slot as usize] == Some(node) {
-                self.make_ready(at, slot);
-            }
-        }
+        self.make_dirty(at, conn);
     }
 
-    /// Closes connections whose oldest request has timed out.
-    pub(super) fn expire_requests(&mut self) {
-        let oldest_ns = self.now_ns - i64::from(REQUEST_TIMEOUT_MS) / 1_000 * NS_PER_S;
+    /// Looks for new leaders while a broker is silent. Closes the connection to it once a partition in flight has
+    /// one, or the oldest request has timed out.
+    pub(super) fn check_silent_connections(&mut self) {
         for at in 0..self.producers.len() {
             for conn in 0..self.producers[at].connections.len() {
-                let first = self.producers[at].connections[conn].in_flight.front();
-                if first.is_some_and(|request| request.sent_ns < oldest_ns) {
+                let it = &self.producers[at].connections[conn];
+                let Some(oldest) = it.in_flight.front() else { continue };
+                let is_expired = self.now_ns - oldest.sent_ns > i64::from(REQUEST_TIMEOUT_MS) * NS_PER_MS;
+                let is_silent = self.now_ns - oldest.sent_ns.max(it.heard_ns) > SILENCE_NS;
+                let has_moved = |entry: &PartitionBatch| {
+                    self.cluster.leaders[entry.slot as usize].is_some_and(|leader| leader != it.node)
+                };
+                if is_expired || (is_silent && it.batches().any(has_moved)) {
                     self.on_disconnect(at, conn);
+                } else if is_silent {
+                    self.cluster.invalidate_leaders(self.now_ns);
                 }
             }
         }

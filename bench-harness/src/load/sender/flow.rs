@@ -1,10 +1,13 @@
 //! Puts records into batches: decides which records are due, which producer sends them, and when a batch is
 //! ready.
 
+use std::cmp::Reverse;
 use std::collections::VecDeque;
 
 use super::Sender;
+use super::partitioner::Sticky;
 use super::producer::Queue;
+use crate::client::batch::Batch;
 use crate::clock;
 use crate::payload::Stamp;
 use crate::workload::Arrivals;
@@ -13,8 +16,6 @@ use crate::workload::Arrivals;
 const RECORDS_PER_CLOCK_READ: u32 = 8;
 /// The maximum bytes submitted per clock read, which limits large records.
 const BYTES_PER_CLOCK_READ: usize = 16 << 10;
-/// With keys, records spread over many partitions; one fill creates at most this many batches' worth.
-const KEYED_BATCHES: usize = 4;
 
 impl Sender {
     /// Submits the records that are due.
@@ -63,7 +64,7 @@ impl Sender {
         }
     }
 
-    fn has_memory(&self) -> bool {
+    pub(super) fn has_memory(&self) -> bool {
         self.pool.used_bytes < super::BUFFER_BYTES_MAX
     }
 
@@ -76,9 +77,14 @@ impl Sender {
     }
 
     fn submit_round_robin(&mut self, intended_ns: i64) {
+        let at = self.next_in_turn();
+        self.submit(at, intended_ns);
+    }
+
+    pub(super) fn next_in_turn(&mut self) -> usize {
         let at = self.next_producer;
         self.next_producer = if at + 1 < self.producers.len() { at + 1 } else { 0 };
-        self.submit(at, intended_ns);
+        at
     }
 
     /// Closed loop: submits one record for each producer that has none in flight.
@@ -87,10 +93,9 @@ impl Sender {
             return;
         }
         for at in 0..self.producers.len() {
-            let idle = |queue: &Option<Box<Queue>>| queue.as_ref().is_none_or(|queue| queue.is_empty());
             let producer = &self.producers[at];
             let connections_idle = producer.connections.iter().all(|conn| conn.in_flight.is_empty());
-            if connections_idle && !producer.is_broken && producer.queues.iter().all(idle) {
+            if connections_idle && !producer.is_broken && producer.queued == 0 {
                 self.submit_closed_loop(at);
             }
         }
@@ -109,44 +114,65 @@ impl Sender {
 
     pub(super) fn submit(&mut self, at: usize, intended_ns: i64) {
         let key = self.source.keys.next();
-        let slot = self.producers[at].pick(&self.plan.topics, key.as_ref());
-        self.append(at, slot, key.as_ref().map(|key| &key[..]), intended_ns);
+        if key.is_none() && self.is_sticky() {
+            let topic = self.producers[at].rotation.next_topic();
+            let mut sticky = self.sticky_partition(at, topic);
+            sticky.bytes += self.append(at, sticky.slot, None, intended_ns);
+            self.producers[at].sticky[topic as usize] = Some(sticky);
+        } else {
+            let key = key.as_ref().map(|key| &key[..]);
+            let slot = self.producers[at].rotation.next_slot(key);
+            self.append(at, slot, key, intended_ns);
+        }
     }
 
-    /// Appends a record to a producer's open batch for `slot`.
-    fn append(&mut self, at: usize, slot: u32, key: Option<&[u8]>, intended_ns: i64) {
-        let producer = &mut self.producers[at];
-        if producer.is_broken {
+    /// Returns where a producer's next record for `topic` goes.
+    fn sticky_partition(&mut self, at: usize, topic: u32) -> Sticky {
+        if let Some(sticky) = self.producers[at].sticky[topic as usize] {
+            self.seal_if_full(at, sticky.slot);
+            let is_between_batches = self.producers[at].queue(sticky.slot).open.is_none();
+            if !sticky.is_spent(self.batch_limit.bytes(), is_between_batches) {
+                return sticky;
+            }
+        }
+        let (queues, partitions) = (&self.producers[at].queues, self.plan.topics.partitions);
+        Sticky::choose(topic * partitions..(topic + 1) * partitions, &mut self.source.random, |slot| {
+            self.cluster.leaders[slot as usize]
+                .map(|_| queues[slot as usize].as_deref().map_or(0, Queue::len))
+        })
+    }
+
+    /// Appends a record to a producer's open batch for `slot`. Returns by how many bytes the queue grew.
+    pub(super) fn append(&mut self, at: usize, slot: u32, key: Option<&[u8]>, intended_ns: i64) -> usize {
+        if self.producers[at].is_broken {
             self.rejected += 1;
-            return;
+            return 0;
         }
-        let (id, identity) = (producer.id, producer.identity);
+        self.seal_if_full(at, slot);
+        let producer = &mut self.producers[at];
+        producer.queued += 1;
+        let id = producer.id;
         let queue = producer.queue(slot);
-        let record_bytes = self.plan.record_bytes();
-        let batch_bytes = self.plan.batch_bytes();
-        let mut filled = false;
-        if let Some(mut full) = queue.open.take_if(|open| !open.has_capacity(record_bytes, batch_bytes)) {
-            full.seal(self.plan.codec, queue.claim(identity, full.count()));
-            queue.sealed.push_back(full);
-            filled = true;
-        }
-        let is_new = queue.open.is_none();
+        let bytes_before = queue.open.as_ref().map(Batch::bytes_used);
         let (sequence, now_ns, wall_ms) = (queue.next_sequence, self.now_ns, self.wall_ms);
         let open = queue.open.get_or_insert_with(|| self.pool.open(sequence, now_ns, wall_ms));
         let stamp = Stamp { run: self.plan.run, producer: id, slot, sequence, intended_ns };
         open.push(&stamp, key, self.source.bodies.next(), self.wall_ms);
+        let bytes = open.bytes_used() - bytes_before.unwrap_or(0);
         queue.next_sequence += 1;
         self.outstanding += 1;
-        self.pool.used_bytes += record_bytes;
-        let lingers = self.plan.linger_ns > 0;
-        if is_new && lingers {
-            self.start_linger(at, slot);
+        self.pool.used_bytes += self.plan.record_bytes();
+        if bytes_before.is_none() {
+            if self.is_sticky() || self.plan.linger_ns == 0 {
+                self.make_ready(at, slot);
+            } else {
+                self.start_linger(at, slot);
+            }
         }
-        if filled || (is_new && !lingers) {
-            self.make_ready(at, slot);
-        }
+        bytes
     }
 
+    /// Starts the linger of a round-robin producer's batch.
     fn start_linger(&mut self, at: usize, slot: u32) {
         let shared = &mut self.producers[at].lingering;
         if shared.is_empty() {
@@ -188,82 +214,19 @@ impl Sender {
         None
     }
 
-    /// Submits as many records as the producers can send now, up to `quota`. Returns their number.
-    pub(super) fn fill(&mut self, quota: u64) -> u64 {
-        let mut left = quota;
-        for at in 0..self.producers.len() {
-            // Try one batch for each free in-flight position on the producer's connections.
-            let tries = self.plan.topics.slots().min(64) * self.plan.workload.produce.in_flight.min(64);
-            for _ in 0..tries {
-                if left == 0 || !self.has_memory() || !self.has_free_connection(at) {
-                    break;
-                }
-                left -= if self.plan.workload.records.keys == crate::workload::Keys::None {
-                    self.fill_one(at, left)
-                } else {
-                    self.fill_keyed(at, left)
-                };
-                self.send_dirty();
-            }
-        }
-        quota - left
-    }
-
-    fn has_free_connection(&self, at: usize) -> bool {
-        let in_flight = self.plan.workload.produce.in_flight as usize;
-        let producer = &self.producers[at];
-        !producer.is_broken
-            && self.cluster.knows_all_leaders()
-            && producer.connections.iter().any(|conn| conn.accepts_request(in_flight))
-    }
-
-    /// Fills one batch for the next partition in round-robin order, so that batches are full at any partition
-    /// count.
-    fn fill_one(&mut self, at: usize, quota: u64) -> u64 {
-        let slot = self.producers[at].round_robin;
-        self.producers[at].advance(&self.plan.topics);
-        let in_flight = self.plan.workload.produce.in_flight as usize;
-        let conn = self.connection_for(at, slot);
-        if !conn.is_some_and(|conn| self.producers[at].connections[conn].accepts_request(in_flight)) {
-            return 0;
-        }
-        let (record_bytes, batch_bytes) = (self.plan.record_bytes(), self.plan.batch_bytes());
-        let mut count = 0;
-        while count < quota {
-            let open = self.producers[at].queue(slot).open.as_ref();
-            if open.is_some_and(|open| !open.has_capacity(record_bytes, batch_bytes)) {
-                break;
-            }
-            self.tally.sent(self.now_ns, self.now_ns);
-            self.append(at, slot, None, self.now_ns);
-            count += 1;
-        }
-        self.seal_open(at, slot);
-        count
-    }
-
-    fn fill_keyed(&mut self, at: usize, quota: u64) -> u64 {
-        let batch_records = (self.plan.batch_bytes() / self.plan.record_bytes()).max(1);
-        let slots = self.plan.topics.slots() as usize;
-        let count = ((batch_records * slots.min(KEYED_BATCHES)) as u64).min(quota);
-        for _ in 0..count {
-            self.tally.sent(self.now_ns, self.now_ns);
-            self.submit(at, self.now_ns);
-        }
-        for slot in 0..slots as u32 {
+    #[inline]
+    fn seal_if_full(&mut self, at: usize, slot: u32) {
+        let open = self.producers[at].queue(slot).open.as_ref();
+        if open.is_some_and(|open| !open.has_capacity(self.plan.record_bytes(), self.batch_limit.bytes())) {
             self.seal_open(at, slot);
         }
-        count
     }
 
     /// Seals the slot's open batch, even if it is not full.
-    fn seal_open(&mut self, at: usize, slot: u32) {
+    pub(super) fn seal_open(&mut self, at: usize, slot: u32) {
         let producer = &mut self.producers[at];
-        let identity = producer.identity;
         let Some(queue) = &mut producer.queues[slot as usize] else { return };
-        if let Some(mut open) = queue.open.take() {
-            open.seal(self.plan.codec, queue.claim(identity, open.count()));
-            queue.sealed.push_back(open);
+        if queue.seal(self.plan.codec, producer.identity) {
             self.make_ready(at, slot);
         }
     }
@@ -271,6 +234,12 @@ impl Sender {
     /// Fires the expired timers: linger deadlines, backoffs and reconnects.
     pub(super) fn fire_timers(&mut self) {
         let now_ns = self.now_ns;
+        while let Some(&Reverse((due_ns, at, conn))) = self.wakeups.peek()
+            && due_ns <= now_ns
+        {
+            self.wakeups.pop();
+            self.make_dirty(at as usize, conn as usize);
+        }
         while let Some((at, slot)) = take_due(&mut self.lingering, now_ns) {
             self.end_shared_linger(at);
             self.make_ready(at, slot);
@@ -280,14 +249,6 @@ impl Sender {
         }
         while let Some((at, conn)) = take_due(&mut self.reconnects, now_ns) {
             self.start_connecting(at, conn as usize);
-        }
-    }
-
-    pub(super) fn ready_everything(&mut self) {
-        for at in 0..self.producers.len() {
-            for slot in 0..self.plan.topics.slots() {
-                self.make_ready(at, slot);
-            }
         }
     }
 }
