@@ -1,8 +1,12 @@
 //! The `doctor` command: finds host settings that distort benchmarks, and suggests fixes.
+//!
+//! Unlike `millstream doctor`, it judges whether figures are repeatable, and also from the facts in a result.
 
 use std::path::PathBuf;
 use std::thread;
 use std::time::Duration;
+
+use tuning::system::{FAST_CLOCKS, parse_cpu_list};
 
 use crate::failure::Failure;
 use crate::machine::{CpuTimes, CpuUtilization, Disk, HostFacts, Interrupt, Root};
@@ -54,14 +58,12 @@ const OPEN_FILES_MIN: u64 = 20_000;
 const SWAPPINESS_MAX: u32 = 10;
 /// The broker and the load generator need separate CPUs.
 const CPUS_MIN: usize = 4;
-/// Clock sources that can be read without a system call.
-const FAST_CLOCKS: &[&str] = &["tsc", "arch_sys_counter", "kvm-clock", "hyperv_clocksource_tsc_page"];
 const MEMORY_FILESYSTEMS: &[&str] = &["tmpfs", "ramfs", "devtmpfs"];
 const NETWORK_FILESYSTEMS: &[&str] =
     &["nfs", "nfs4", "cifs", "smb3", "9p", "virtiofs", "ceph", "fuse.sshfs", "fuse"];
 
 pub(crate) fn main(args: Args) -> Result<(), Failure> {
-    let root = Root(args.root);
+    let root = Root::new(args.root);
     let before = CpuTimes::read(&root);
     thread::sleep(SAMPLE);
     let busy = before.and_then(|before| CpuTimes::read(&root)?.since(&before));
@@ -274,15 +276,9 @@ fn interrupts(all: &[Interrupt], cores: &[usize]) -> Option<Finding> {
 
 /// Parses a CPU list in the format of the kernel and taskset, such as `0-3,8`.
 fn cpu_list(text: &str) -> Result<CpuList, String> {
-    const CPU_MAX: usize = 65_536;
     let mut cpus = Vec::new();
-    for part in text.split(',').map(str::trim).filter(|it| !it.is_empty()) {
-        let (first, last) = part.split_once('-').unwrap_or((part, part));
-        let number = |it: &str| it.parse::<usize>().ok().filter(|it| *it < CPU_MAX);
-        match (number(first), number(last)) {
-            (Some(first), Some(last)) if first <= last => cpus.extend(first..=last),
-            _ => return Err(format!("`{part}` is not a CPU number or range")),
-        }
+    for part in text.split(',').map(str::trim) {
+        cpus.extend(parse_cpu_list(part).ok_or_else(|| format!("`{part}` is not a CPU number or range"))?);
     }
     Ok(CpuList(cpus))
 }

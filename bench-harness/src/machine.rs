@@ -1,10 +1,8 @@
 //! Facts about the host, which are stored with every result.
 //!
-//! All files are read relative to a root directory, which is `/` outside tests. A fact that cannot be read is
+//! These types are the format of result files, and `tuning` reads the machine. A fact that cannot be read is
 //! omitted, never guessed.
 
-mod disk;
-mod interrupts;
 mod system;
 
 use std::collections::BTreeMap;
@@ -12,6 +10,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
+pub(crate) use tuning::system::System as Root;
+use tuning::system::parse_cpu_list;
 
 use crate::failure::Failure;
 
@@ -131,10 +131,6 @@ pub(crate) struct PhysicalCore {
     first_cpu: usize,
 }
 
-/// The directory that contains `proc` and `sys`.
-#[derive(Clone, Debug)]
-pub(crate) struct Root(pub(crate) PathBuf);
-
 pub(crate) fn main(args: Args) -> Result<(), Failure> {
     let facts = HostFacts::read(&Root::of_this_machine(), Some(&args.data_dir));
     let text = serde_json::to_string_pretty(&facts)
@@ -149,37 +145,21 @@ pub(crate) fn facts(data_dir: Option<&Path>) -> serde_json::Value {
     serde_json::to_value(HostFacts::read(&Root::of_this_machine(), data_dir)).unwrap_or_default()
 }
 
-impl Root {
-    pub(crate) fn of_this_machine() -> Self {
-        Self(PathBuf::from("/"))
-    }
-
-    /// Reads a file and trims it. Returns `None` if it is unreadable or empty.
-    fn text(&self, path: &str) -> Option<String> {
-        let text = fs::read_to_string(self.0.join(path)).ok()?;
-        let text = text.trim();
-        (!text.is_empty()).then(|| text.to_owned())
-    }
-
-    fn number(&self, path: &str) -> Option<u64> {
-        self.text(path)?.parse().ok()
-    }
-}
-
 impl HostFacts {
     pub(crate) fn read(root: &Root, data_dir: Option<&Path>) -> Self {
+        let kernel = root.kernel();
         Self {
             id: system::id(root),
-            kernel: root.text("proc/sys/kernel/osrelease"),
+            kernel: kernel.release,
             mitigations: system::mitigations(root),
             cpu: system::cpu(root),
             memory: system::memory(root),
-            clocksource: root.text("sys/devices/system/clocksource/clocksource0/current_clocksource"),
+            clocksource: kernel.clock_source.map(|it| it.current),
             virtualisation: system::virtualisation(root),
             limits: system::limits(root),
             load_1_min: system::load(root),
-            disk: data_dir.and_then(|directory| disk::containing(root, directory)),
-            interrupts: interrupts::busiest(root),
+            disk: data_dir.and_then(|directory| system::disk(root, directory)),
+            interrupts: system::busiest_interrupts(root),
         }
     }
 
@@ -258,17 +238,17 @@ impl PhysicalCore {
     /// Returns the core of a CPU. One whose topology is unknown counts as a core of its own.
     pub(crate) fn of(root: &Root, cpu: usize) -> Self {
         let topology = format!("sys/devices/system/cpu/cpu{cpu}/topology");
-        let siblings = root.text(&format!("{topology}/thread_siblings_list"));
+        let siblings = root.read(format!("{topology}/thread_siblings_list"));
         Self {
-            socket: root.number(&format!("{topology}/physical_package_id")).unwrap_or(0),
-            first_cpu: siblings.and_then(|list| list.split([',', '-']).next()?.parse().ok()).unwrap_or(cpu),
+            socket: root.value(format!("{topology}/physical_package_id")).unwrap_or(0),
+            first_cpu: siblings.and_then(|list| parse_cpu_list(&list)?.first().copied()).unwrap_or(cpu),
         }
     }
 }
 
 impl CpuTimes {
     pub(crate) fn read(root: &Root) -> Option<Self> {
-        system::cpu_times(&root.text("proc/stat")?)
+        system::cpu_times(&root.read("proc/stat")?)
     }
 
     pub(crate) fn since(&self, before: &Self) -> Option<CpuUtilization> {

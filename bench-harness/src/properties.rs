@@ -1,5 +1,7 @@
 //! Java properties, the format of a Kafka client's settings.
 
+use security::properties::encoding::{self, Decoded};
+
 /// Has no `Debug`, because the value may be a secret.
 pub(crate) struct Property {
     pub(crate) key: String,
@@ -15,58 +17,23 @@ impl Property {
     }
 }
 
-/// Decodes UTF-8, the UTF-16 that PowerShell writes, or else Latin-1, which is Java's own encoding.
 pub(crate) fn decode(bytes: &[u8]) -> String {
-    let utf16 = |read: fn([u8; 2]) -> u16| {
-        String::from_utf16_lossy(&Vec::from_iter(bytes.as_chunks().0.iter().copied().map(read)))
-    };
-    match (bytes, str::from_utf8(bytes)) {
-        (_, Ok(text)) => text.to_owned(),
-        ([0xff, 0xfe, ..], _) => utf16(u16::from_le_bytes),
-        ([0xfe, 0xff, ..], _) => utf16(u16::from_be_bytes),
-        _ => bytes.iter().copied().map(char::from).collect(),
-    }
+    let (Decoded::Unicode(text) | Decoded::Latin1(text)) = encoding::decode(bytes);
+    text
 }
 
+/// More lenient than Java, because librdkafka's files are read too: spaces at the end of a line are dropped,
+/// and a `\u` without digits is text.
 pub(crate) fn parse(text: &str) -> Vec<Property> {
-    let mut properties = Vec::new();
-    let mut lines = (1..).zip(text.trim_start_matches('\u{feff}').lines().map(str::trim));
-    while let Some((line, first)) = lines.next() {
-        if first.is_empty() || first.starts_with(['#', '!']) {
-            continue;
+    let lines = text.lines().flat_map(|line| line.split('\r'));
+    let mut lines: Vec<Vec<char>> = lines.map(|line| line.trim().chars().collect()).collect();
+    let entries = loop {
+        match security::properties::read(&String::from_iter(lines.join(&'\n'))) {
+            Ok(entries) => break entries,
+            Err(escapes) => escapes.iter().for_each(|at| lines[at.line - 1].insert(at.column - 1, '\\')),
         }
-        let mut joined = first.to_owned();
-        while (joined.len() - joined.trim_end_matches('\\').len()) % 2 == 1 {
-            joined.pop();
-            joined.extend(lines.next().map(|(_, next)| next));
-        }
-        let (key, rest) = joined.split_at(joined.find(['=', ':', ' ', '\t']).unwrap_or(joined.len()));
-        let rest = rest.trim_start();
-        let value = rest.strip_prefix(['=', ':']).unwrap_or(rest).trim_start();
-        properties.push(Property { key: key.to_owned(), value: unescape(value), line });
-    }
-    properties
-}
-
-fn unescape(text: &str) -> String {
-    let (mut units, mut chars) = (Vec::new(), text.chars());
-    while let Some(c) = chars.next() {
-        let escaped = if c == '\\' { chars.next() } else { None };
-        let c = match escaped {
-            Some('n') => '\n',
-            Some('r') => '\r',
-            Some('t') => '\t',
-            Some('f') => '\u{c}',
-            Some('u') => {
-                let digits: String = chars.by_ref().take(4).collect();
-                units.push(u16::from_str_radix(&digits, 16).unwrap_or(0xfffd));
-                continue;
-            }
-            other => other.unwrap_or(c),
-        };
-        units.extend_from_slice(c.encode_utf16(&mut [0; 2]));
-    }
-    String::from_utf16_lossy(&units)
+    };
+    entries.into_iter().map(|it| Property { key: it.name, value: it.text, line: it.name_at.line }).collect()
 }
 
 #[cfg(test)]
@@ -80,6 +47,12 @@ mod tests {
             let found = parse(&decode(bytes)).remove(0);
             assert_eq!([found.key, found.value], ["a", "ö"], "{bytes:?}");
         }
+    }
+
+    #[test]
+    fn trailing_spaces_and_stray_backslashes_are_accepted() {
+        let found = parse("a=1 \t\r b=x \\ \r\n ö:\\users\\u\n");
+        assert_eq!(Vec::from_iter(found.iter().map(|it| it.value.as_str())), ["1", "x ö:\\users\\u"]);
     }
 
     #[test]

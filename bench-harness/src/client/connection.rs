@@ -15,6 +15,7 @@ use protocol::messages::{
     SaslHandshakeRequest, SaslHandshakeResponse,
 };
 use protocol::primitives::Reader;
+use security::tls::failure::explain_io;
 
 use super::CLIENT_ID;
 use super::error::ClientError;
@@ -99,7 +100,7 @@ impl Connection {
         })
     }
 
-    fn sasl_exchange(&mut self, message: String) -> Result<String, ClientError> {
+    fn sasl_exchange(&mut self, message: Vec<u8>) -> Result<Vec<u8>, ClientError> {
         let (api, request) =
             (ApiKey::SaslAuthenticate, SaslAuthenticateRequest { auth_bytes: message.into() });
         let response = self.exchange(api, SASL_VERSION, &request)?;
@@ -111,7 +112,7 @@ impl Connection {
         if response.session_lifetime_ms > 0 {
             warn_of_session_lifetime(response.session_lifetime_ms);
         }
-        Ok(String::from_utf8_lossy(&response.auth_bytes).into_owned())
+        Ok(response.auth_bytes.to_vec())
     }
 
     fn negotiate(&mut self, software_name: &str) -> Result<(), ClientError> {
@@ -198,7 +199,7 @@ impl Connection {
             io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => {
                 ClientError::TimedOut { address, timeout: self.timeout }
             }
-            io::ErrorKind::InvalidData => ClientError::Tls { address, source },
+            io::ErrorKind::InvalidData => ClientError::Tls { address, source: explain_io(source) },
             // A listener that requires SASL still responds to the first request, ApiVersions.
             io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset if self.correlation_id <= 2 => {
                 let why = "the broker closed it at once; check that security.protocol matches the listener";

@@ -1,6 +1,7 @@
 //! How connections are encrypted and authenticated, as set by a Kafka client's properties file.
 //!
-//! No message quotes a value from that file, and no type that holds one derives `Debug` or `Serialize`.
+//! The `security` crate reads the stores and implements the mechanisms. No message quotes a value from the
+//! file, except the path of a store that exists.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,9 +14,7 @@ use crate::properties;
 use sasl::Sasl;
 use settings::Settings;
 
-mod jaas;
 mod sasl;
-mod scram;
 mod settings;
 mod tls;
 
@@ -93,9 +92,10 @@ mod tests {
     fn unusable_settings_are_rejected_without_their_values() {
         for (settings, expected) in [
             ("s3cret", "set security.protocol"),
-            ("SSL\nssl.keystore.key=s3cret", "ssl.keystore.key is not supported"),
+            ("SSL\nssl.crl.location=s3cret", "ssl.crl.location is not supported"),
+            ("SSL\nssl.truststore.certificates=s3cret", "no certificate"),
             ("SSL\nssl.truststore.location=/s3cret", "cannot read the trust store"),
-            ("SSL\nssl.truststore.location=/dev/null", "convert a JKS or PKCS12 store"),
+            ("SSL\nssl.truststore.location=/dev/null", "neither PEM nor PKCS12 nor JKS"),
             ("SSL\nssl.enabled.protocols=s3cret", "TLSv1.2"),
             ("SASL_PLAINTEXT\nsasl.mechanism=s3cret", "set sasl.mechanism"),
             ("SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.password=s3cret", "sasl.username"),
@@ -108,6 +108,29 @@ mod tests {
             let mut settings = Settings::parse(&format!("security.protocol={settings}"));
             let why = Security::from_settings(&mut settings).unwrap_err();
             assert!(why.contains(expected) && !why.contains("s3cret"), "{expected}: {why}");
+        }
+    }
+
+    #[test]
+    fn stores_are_read_in_every_format() {
+        let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/../broker/tests/fixtures/tls");
+        for stores in [
+            "ssl.keystore.location=@/server.jks\nssl.truststore.location=@/server.jks",
+            "ssl.keystore.location=@/server.p12",
+            // The type and the passwords are left over from a conversion.
+            "ssl.keystore.location=@/server.pem\nssl.keystore.type=JKS\nssl.key.password=x",
+            "ssl.certificate.location=@/server.pem\nssl.key.location=@/server.pem",
+        ] {
+            let text = format!(
+                "security.protocol=SSL\nssl.ca.location=@/ca.pem\nssl.keystore.password=changeit\n\
+                 ssl.truststore.password=changeit\n{stores}"
+            );
+            let mut settings = Settings::parse(&text.replace('@', directory));
+            let config = Security::from_settings(&mut settings).unwrap().tls.unwrap();
+            assert!(
+                config.client_auth_cert_resolver.has_certs() && settings.remaining().is_empty(),
+                "{stores}"
+            );
         }
     }
 

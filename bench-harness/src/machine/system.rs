@@ -1,16 +1,27 @@
-//! Reads facts about the CPU, memory, kernel, hypervisor and cgroup limits.
+//! Converts what `tuning` reads into host facts, and adds those that only a benchmark needs.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
-use super::{Cpu, CpuTimes, Limits, Memory, Root};
+use tuning::system::{UNLIMITED, format_cpu_list};
+
+use super::{Cpu, CpuTimes, Disk, Interrupt, Limits, Memory, Root};
 
 const CPUS: &str = "sys/devices/system/cpu";
-/// The maximum number of CPUs whose governor is read.
-const CPUS_MAX: usize = 4096;
+const SECTOR_BYTES: u64 = 512;
+const INTERRUPTS_SHOWN: usize = 8;
+/// Interrupts with a lower count since boot are ignored.
+const INTERRUPT_COUNT_MIN: u64 = 1000;
+
+/// Reads a name, for which an empty file is the same as none.
+fn label(root: &Root, path: impl AsRef<Path>) -> Option<String> {
+    root.value(path).filter(|it: &String| !it.is_empty())
+}
 
 /// Returns an application-specific hash of /etc/machine-id, which is confidential itself.
 pub(super) fn id(root: &Root) -> Option<String> {
-    let id = root.text("etc/machine-id")?;
+    let id = label(root, "etc/machine-id")?;
     let hash =
         b"millstream-bench:".iter().chain(id.as_bytes()).fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
             (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)
@@ -19,12 +30,12 @@ pub(super) fn id(root: &Root) -> Option<String> {
 }
 
 pub(super) fn mitigations(root: &Root) -> Option<String> {
-    let arguments = root.text("proc/cmdline")?;
+    let arguments = root.read("proc/cmdline")?;
     arguments.split_whitespace().find_map(|it| it.strip_prefix("mitigations=")).map(str::to_owned)
 }
 
 pub(super) fn cpu(root: &Root) -> Cpu {
-    let info = root.text("proc/cpuinfo").unwrap_or_default();
+    let info = root.read("proc/cpuinfo").unwrap_or_default();
     let values = |wanted: &'static str| {
         let lines = info.lines().filter_map(|line| line.split_once(':'));
         lines.filter(move |(name, _)| name.trim() == wanted).map(|(_, value)| value.trim())
@@ -32,60 +43,45 @@ pub(super) fn cpu(root: &Root) -> Cpu {
     let logical = values("processor").count();
     let cores: BTreeSet<(&str, &str)> = values("physical id").zip(values("core id")).collect();
     let mut governors = BTreeMap::new();
-    for cpu in 0..logical.min(CPUS_MAX) {
-        if let Some(governor) = root.text(&format!("{CPUS}/cpu{cpu}/cpufreq/scaling_governor")) {
-            *governors.entry(governor).or_insert(0) += 1;
-        }
+    for governor in (0..logical).filter_map(|cpu| root.governor(cpu)) {
+        *governors.entry(governor.current).or_insert(0) += 1;
     }
     Cpu {
         model: values("model name").next().map(str::to_owned),
         logical,
         cores: if cores.is_empty() { logical } else { cores.len() },
         governors,
-        frequency_driver: root.text(&format!("{CPUS}/cpu0/cpufreq/scaling_driver")),
+        frequency_driver: root.read(format!("{CPUS}/cpu0/cpufreq/scaling_driver")),
         turbo: turbo(root),
     }
 }
 
 fn turbo(root: &Root) -> Option<bool> {
-    let is_off = root.number(&format!("{CPUS}/intel_pstate/no_turbo")).map(|it| it == 1);
-    is_off.map(|it| !it).or_else(|| root.number(&format!("{CPUS}/cpufreq/boost")).map(|it| it == 1))
+    let flag = |name| root.value::<u8>(format!("{CPUS}/{name}")).map(|it| it == 1);
+    flag("intel_pstate/no_turbo").map(|is_off| !is_off).or_else(|| flag("cpufreq/boost"))
 }
 
 pub(super) fn memory(root: &Root) -> Memory {
-    let info = root.text("proc/meminfo").unwrap_or_default();
-    let bytes = |name: &str| -> u64 {
-        let line = info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-        let kib = line.and_then(|it| it.split_whitespace().next()?.parse::<u64>().ok());
-        kib.unwrap_or(0).saturating_mul(1024)
-    };
-    let swap_total_bytes = bytes("SwapTotal");
+    let memory = root.memory();
+    let swap_total_bytes = memory.swap_bytes.unwrap_or(0);
     Memory {
-        total_bytes: bytes("MemTotal"),
+        total_bytes: memory.total_bytes.unwrap_or(0),
         swap_total_bytes,
-        swap_used_bytes: swap_total_bytes.saturating_sub(bytes("SwapFree")),
-        swappiness: root.number("proc/sys/vm/swappiness").and_then(|it| u32::try_from(it).ok()),
-        transparent_huge_pages: root
-            .text("sys/kernel/mm/transparent_hugepage/enabled")
-            .and_then(|it| active_option(&it)),
+        swap_used_bytes: swap_total_bytes.saturating_sub(memory.free_swap_bytes.unwrap_or(0)),
+        swappiness: memory.swappiness,
+        transparent_huge_pages: memory.transparent_huge_pages.map(|it| it.current),
     }
 }
 
-/// Returns the active option of a sysfs list, which the kernel puts in brackets.
-pub(super) fn active_option(text: &str) -> Option<String> {
-    let (_, rest) = text.split_once('[')?;
-    rest.split_once(']').map(|(active_option, _)| active_option.to_owned())
-}
-
 pub(super) fn virtualisation(root: &Root) -> Option<String> {
-    let info = root.text("proc/cpuinfo").unwrap_or_default();
+    let info = root.read("proc/cpuinfo").unwrap_or_default();
     let has_flag = info
         .lines()
         .filter_map(|line| line.split_once(':'))
         .any(|(name, value)| name.trim() == "flags" && value.split_whitespace().any(|it| it == "hypervisor"));
-    let product = ["sys_vendor", "product_name"].map(|it| root.text(&format!("sys/class/dmi/id/{it}")));
+    let product = ["sys_vendor", "product_name"].map(|it| label(root, format!("sys/class/dmi/id/{it}")));
     let product = product.into_iter().flatten().collect::<Vec<_>>().join(" ");
-    match root.text("sys/hypervisor/type") {
+    match label(root, "sys/hypervisor/type") {
         Some(name) => Some(name),
         None if has_flag && !product.is_empty() => Some(product),
         None => has_flag.then(|| "unknown hypervisor".to_owned()),
@@ -93,41 +89,63 @@ pub(super) fn virtualisation(root: &Root) -> Option<String> {
 }
 
 pub(super) fn load(root: &Root) -> Option<f64> {
-    root.text("proc/loadavg")?.split_whitespace().next()?.parse().ok()
+    root.read("proc/loadavg")?.split_whitespace().next()?.parse().ok()
 }
 
-/// Returns the tightest limits of this process's cgroup and its ancestors.
 pub(super) fn limits(root: &Root) -> Limits {
-    let groups = root.text("proc/self/cgroup").unwrap_or_default();
-    let path = groups.lines().find_map(|line| line.strip_prefix("0::")).unwrap_or_default().to_owned();
-    let mut limits = Limits { open_files: open_files(root), ..Limits::default() };
-    let mut path = path.as_str();
-    loop {
-        let directory = format!("sys/fs/cgroup/{}", path.trim_start_matches('/'));
-        if let Some(cpus) = root.text(&format!("{directory}/cpu.max")).and_then(|it| cpus_of(&it)) {
-            limits.cpus = Some(limits.cpus.map_or(cpus, |before: f64| before.min(cpus)));
-        }
-        if let Some(bytes) = root.number(&format!("{directory}/memory.max")) {
-            limits.memory_bytes = Some(limits.memory_bytes.map_or(bytes, |before| before.min(bytes)));
-        }
-        match path.rsplit_once('/') {
-            Some((parent, last)) if !last.is_empty() => path = parent,
-            _ => break limits,
-        }
+    let process = root.process(None);
+    let is_set = |limit: &u64| *limit != UNLIMITED;
+    Limits {
+        cpus: process.cgroup.cpu_millis.filter(is_set).map(|millis| millis as f64 / 1000.0),
+        memory_bytes: process.cgroup.memory_bytes.filter(is_set),
+        open_files: process.open_files.map(|it| it.soft).filter(is_set),
     }
 }
 
-/// Parses `cpu.max`: `QUOTA PERIOD`, or `max PERIOD` for no limit.
-fn cpus_of(text: &str) -> Option<f64> {
-    let (quota, period) = text.split_once(' ')?;
-    let (quota, period): (f64, f64) = (quota.parse().ok()?, period.parse().ok()?);
-    (period > 0.0).then_some(quota / period)
+/// Describes the mount and the device that hold a directory, which need not exist yet.
+pub(super) fn disk(root: &Root, directory: &Path) -> Option<Disk> {
+    let mount = root.mount_of(directory)?;
+    let device = root.block_device(&mount).map(|dir| device(root, &dir));
+    let space = root.locate(directory).ancestors().find_map(|dir| rustix::fs::statvfs(dir).ok());
+    Some(Disk {
+        mount: mount.point,
+        filesystem: mount.file_system,
+        options: mount.all_options.join(","),
+        free_bytes: space.filter(|_| root.is_live()).map(|it| it.f_bavail.saturating_mul(it.f_frsize)),
+        ..device.unwrap_or_default()
+    })
 }
 
-fn open_files(root: &Root) -> Option<u64> {
-    let limits = root.text("proc/self/limits")?;
-    let line = limits.lines().find_map(|line| line.strip_prefix("Max open files"))?;
-    line.split_whitespace().next()?.parse().ok()
+fn device(root: &Root, dir: &Path) -> Disk {
+    let (disk, lower) = (root.disk(dir), dir.join("slaves"));
+    let model = |dir: &Path| label(root, dir.join("device/model"));
+    Disk {
+        // LVM, dm-crypt and md have the model of their first disk.
+        model: model(dir)
+            .or_else(|| disk.name.starts_with("vd").then(|| "virtio".to_owned()))
+            .or_else(|| model(&lower.join(root.list(&lower).first()?))),
+        device: Some(disk.name),
+        is_rotational: disk.is_rotational,
+        cache: disk.has_volatile_cache.map(|it| if it { "write back" } else { "write through" }.to_owned()),
+        scheduler: disk.scheduler.map(|it| it.current),
+        size_bytes: root.value(dir.join("size")).map(|sectors: u64| sectors.saturating_mul(SECTOR_BYTES)),
+        physical_block_bytes: root.value(dir.join("queue/physical_block_size")),
+        ..Disk::default()
+    }
+}
+
+/// A CPU that handles a disk's interrupts has less time for the broker.
+pub(super) fn busiest_interrupts(root: &Root) -> Vec<Interrupt> {
+    let all = root.irqs().unwrap_or_default().into_iter().map(|irq| Interrupt {
+        number: irq.number,
+        count: irq.counts.values().sum(),
+        cpus: format_cpu_list(irq.cpus().unwrap_or_default()),
+        name: irq.name,
+    });
+    let mut busiest: Vec<Interrupt> = all.filter(|it| it.count >= INTERRUPT_COUNT_MIN).collect();
+    busiest.sort_by_key(|it| (Reverse(it.count), it.number));
+    busiest.truncate(INTERRUPTS_SHOWN);
+    busiest
 }
 
 /// Parses the first line of /proc/stat: user, nice, system, idle, iowait, irq, softirq, steal.

@@ -12,13 +12,13 @@ impl Fixture {
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, text).unwrap();
         }
-        Self(Root(directory))
+        Self(Root::new(directory))
     }
 }
 
 impl Drop for Fixture {
     fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0.0);
+        let _ = fs::remove_dir_all(self.0.path(""));
     }
 }
 
@@ -49,6 +49,8 @@ pub(crate) const SERVER: &[(&str, &str)] = &[
     ("sys/devices/system/clocksource/clocksource0/current_clocksource", "hpet\n"),
     ("proc/loadavg", "1.25 0.5 0.1 1/200 4242\n"),
     ("proc/self/cgroup", "0::/user.slice/bench\n"),
+    ("sys/fs/cgroup/user.slice/cgroup.procs", ""),
+    ("sys/fs/cgroup/user.slice/bench/cgroup.procs", "4242\n"),
     ("sys/fs/cgroup/user.slice/cpu.max", "150000 100000\n"),
     ("sys/fs/cgroup/user.slice/bench/cpu.max", "max 100000\n"),
     ("sys/fs/cgroup/user.slice/bench/memory.max", "1073741824\n"),

@@ -114,7 +114,9 @@ def check_all():
     check("transactions --producers 1 --partitions 1 --consume --warm-up 0s --duration 0.2s", sasl("PLAIN"))
     check("queue --target TARGET --workers 1 --partitions 1 --records 5000 --max-records 10 --batch 10", sasl("OAUTHBEARER"))
     check(LOOKUP, MUTUAL + "ssl.protocol=TLSv1.2\nssl.endpoint.identification.algorithm=", host="localhost")
-    check(LOOKUP, MUTUAL, "not valid for name", host="localhost")
+    check(LOOKUP, SSL + f"ssl.keystore.location=client.p12\nssl.keystore.password={SECRET}")
+    check(LOOKUP, SSL + "ssl.certificate.location=client.crt\nssl.key.location=client.key")
+    check(LOOKUP, MUTUAL, "not valid for host", host="localhost")
     check(LOOKUP, MUTUAL + "ssl.truststore.location=ca.crt", "invalid peer certificate")
     check(LOOKUP, sasl("PLAIN") + "ssl.truststore.location=broker.crt", "invalid peer certificate")
     check(LOOKUP, SSL, "CertificateRequired")
@@ -130,6 +132,7 @@ for name in "ca", "broker":
     certificate(name)
 for name in "client", "signed":
     certificate(name, "-CA ca.crt -CAkey ca.key -addext basicConstraints=CA:FALSE")
+openssl(f"pkcs12 -export -in client.pem -passout pass:{SECRET} -out client.p12")
 issue_token()
 Path("workload.toml").write_text(WORKLOAD)
 with ExitStack() as held:

@@ -98,7 +98,8 @@ const CRATES: &[(&str, &str, &[&str])] = &[
     ("broker/conformance", "conformance", &[]),
     ("broker/test-broker", "test-broker", &["protocol", "storage", "client", "test-support"]),
     ("broker/test-support", "test-support", &["protocol"]),
-    ("bench-harness", "bench-harness", &["protocol"]),
+    // Not `client`: the load must not depend on the client that is developed with the broker.
+    ("bench-harness", "bench-harness", &["protocol", "security", "tuning"]),
 ];
 
 /// Words that code (excluding comments and strings) may contain only under the listed paths. An empty list

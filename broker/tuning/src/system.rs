@@ -15,7 +15,7 @@ mod tests;
 pub use block::{Disk, Mount};
 pub use cpus::{IdleState, Processors};
 pub use devices::{Coalescing, NetworkCard};
-pub use kernel::{Kernel, Memory, Platform};
+pub use kernel::{FAST_CLOCKS, Kernel, Memory, Platform};
 pub use process::{Cgroup, Limit, Process, UNLIMITED};
 pub use reactor::topology::{Cpu, Irq, Topology, format_cpu_list, name_cpus, parse_cpu_list};
 pub use root::{Choice, System};

@@ -1,86 +1,102 @@
-//! The SASL mechanisms: their settings, and the order of their messages.
+//! The SASL settings, and the exchange that authenticates a connection.
 
 use std::fs;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use rustix::rand::{GetRandomFlags, getrandom};
+use security::Secret;
+use security::jaas::JaasEntry;
+use security::sasl::Mechanism;
+use security::sasl::client::Client;
+use security::sasl::credentials::ClientCredentials;
 
-use super::jaas;
-use super::scram::{self, Scram};
 use super::settings::Settings;
 use crate::client::error::ClientError;
 
-pub(crate) struct Sasl {
-    mechanism: String,
-    credentials: Credentials,
-}
-
-enum Credentials {
-    Plain((String, String)),
-    Scram(Scram),
+pub(crate) enum Sasl {
+    Password(ClientCredentials),
     /// Read for each connection, because a comparison may outlast a token.
     TokenFile(String),
 }
 
 impl Sasl {
     pub(super) fn from_settings(settings: &mut Settings) -> Result<Self, String> {
-        let mechanism = settings.take(&["sasl.mechanism", "sasl.mechanisms"]).unwrap_or_default();
-        let credentials = match mechanism.as_str() {
-            "PLAIN" => Credentials::Plain(user_and_password(settings)?),
-            "SCRAM-SHA-256" => Credentials::Scram(Scram::new(scram::SHA_256, user_and_password(settings)?)),
-            "SCRAM-SHA-512" => Credentials::Scram(Scram::new(scram::SHA_512, user_and_password(settings)?)),
-            "OAUTHBEARER" => Credentials::TokenFile(token_file(settings)?),
-            _ => {
-                return Err("set sasl.mechanism to PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER".into());
+        let name = settings.take(&["sasl.mechanism", "sasl.mechanisms"]).unwrap_or_default();
+        match Mechanism::from_name(&name) {
+            None | Some(Mechanism::Gssapi) => {
+                Err("set sasl.mechanism to PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER".into())
             }
-        };
-        Ok(Self { mechanism, credentials })
+            Some(Mechanism::OauthBearer) => token_file(settings).map(Self::TokenFile),
+            Some(mechanism) => Ok(Self::Password(credentials(mechanism, settings)?)),
+        }
     }
 
-    pub(crate) fn mechanism(&self) -> &str {
-        &self.mechanism
+    pub(crate) fn mechanism(&self) -> &'static str {
+        match self {
+            Self::Password(credentials) => credentials.mechanism.name(),
+            Self::TokenFile(_) => Mechanism::OauthBearer.name(),
+        }
     }
 
     /// `exchange` sends one message to the broker at `address` and returns its reply.
     pub(crate) fn authenticate(
         &self,
         address: &str,
-        mut exchange: impl FnMut(String) -> Result<String, ClientError>,
+        mut exchange: impl FnMut(Vec<u8>) -> Result<Vec<u8>, ClientError>,
     ) -> Result<(), ClientError> {
-        let failed = |why: &str| ClientError::Authentication { address: address.into(), why: why.into() };
-        match &self.credentials {
-            Credentials::Plain((username, password)) => drop(exchange(format!("\0{username}\0{password}"))?),
-            Credentials::TokenFile(path) => {
-                let token = read_token(path).map_err(|why| failed(&why))?;
-                // RFC 7628: a server rejects a token with a challenge, not with an error.
-                if !exchange(format!("n,,\x01auth=Bearer {token}\x01\x01"))?.is_empty() {
-                    return Err(failed("the broker rejected the token"));
+        let failed = |why: String| ClientError::Authentication { address: address.into(), why };
+        let credentials = match self {
+            Self::Password(credentials) => credentials,
+            Self::TokenFile(path) => &ClientCredentials::bearer(read_token(path).map_err(failed)?),
+        };
+        let mut nonce = [0_u8; 24];
+        getrandom(&mut nonce, GetRandomFlags::empty())
+            .map_err(|error| failed(format!("cannot generate a nonce: {error}")))?;
+        let (mut client, mut message) = Client::new(credentials, STANDARD.encode(nonce));
+        loop {
+            message = match (client.step(&exchange(message)?), credentials.mechanism) {
+                (Ok(Some(next)), _) => next,
+                // PLAIN fails with an error code, so the content of its reply means nothing.
+                (Ok(None), _) | (Err(_), Mechanism::Plain) => return Ok(()),
+                // The broker's reason is left out, because it may quote the token.
+                (Err(_), Mechanism::OauthBearer) => {
+                    return Err(failed("the broker rejected the token".into()));
                 }
-            }
-            Credentials::Scram(scram) => {
-                let mut random = [0; 24];
-                aws_lc_rs::rand::fill(&mut random).map_err(|_| failed("cannot generate a nonce"))?;
-                let nonce = STANDARD.encode(random);
-                let challenge = exchange(scram.first_message(&nonce))?;
-                let messages = scram.final_messages(&nonce, &challenge);
-                let (proof, verifier) =
-                    messages.ok_or_else(|| failed("the broker's challenge is invalid"))?;
-                if exchange(proof)?.split(',').next() != Some(&verifier) {
-                    return Err(failed("the broker's signature is wrong"));
-                }
-            }
+                (Err(why), _) => return Err(failed(why)),
+            };
         }
-        Ok(())
     }
 }
 
-fn user_and_password(settings: &mut Settings) -> Result<(String, String), &'static str> {
+fn credentials(mechanism: Mechanism, settings: &mut Settings) -> Result<ClientCredentials, &'static str> {
     if let Some(text) = settings.take(&["sasl.jaas.config"]) {
-        return jaas::credentials(&text)
+        return jaas_credentials(mechanism, &text)
             .ok_or("sasl.jaas.config must have the form MODULE required username=\"...\" password=\"...\";");
     }
     let both = settings.take(&["sasl.username"]).zip(settings.take(&["sasl.password"]));
-    both.ok_or("set sasl.jaas.config, or sasl.username and sasl.password")
+    let (user, password) = both.ok_or("set sasl.jaas.config, or sasl.username and sasl.password")?;
+    Ok(ClientCredentials { mechanism, user, password: Secret(Some(password)), is_delegation_token: false })
+}
+
+/// Unlike Java, accepts any module and flag, and punctuation in a value without quotes.
+fn jaas_credentials(mechanism: Mechanism, text: &str) -> Option<ClientCredentials> {
+    let mut entry = JaasEntry::parse(text).ok().or_else(|| JaasEntry::parse(&normalized(text)?).ok())?;
+    entry.module = mechanism.module().to_owned();
+    ClientCredentials::from_entry(mechanism, Some(entry)).ok()
+}
+
+/// Rewrites an entry with a valid module and flag, and with its credentials in quotes.
+fn normalized(entry: &str) -> Option<String> {
+    let (_module, rest) = entry.strip_suffix(';')?.split_once(char::is_whitespace)?;
+    let (_flag, options) = rest.trim_start().split_once(char::is_whitespace)?;
+    let quoted = options.split(' ').map(|word| match word.split_once('=') {
+        Some((name @ ("username" | "password"), value)) if value.starts_with(|c| c != '"' && c != '\'') => {
+            format!("{name}={value:?}")
+        }
+        _ => word.to_owned(),
+    });
+    Some(format!("Module required {};", Vec::from_iter(quoted).join(" ")))
 }
 
 fn token_file(settings: &mut Settings) -> Result<String, String> {
@@ -102,13 +118,31 @@ mod tests {
     use super::*;
 
     #[test]
+    fn jaas_values_may_be_quoted_escaped_or_bare() {
+        for (rest, password) in [
+            (r#"required username="u" password="a \" username=b;";"#, Some("a \" username=b;")),
+            ("required password = 'p'  username=u ;", Some("p")),
+            ("required username='u' password=a//b;c==;", Some("a//b;c==")),
+            ("needed username=u password='a  b';", Some("a  b")),
+            ("required username=u;", None),
+        ] {
+            let found = jaas_credentials(Mechanism::Plain, &format!("a.Module {rest}"));
+            let expected = password.map(|it| ("u".to_owned(), Some(it.to_owned())));
+            assert_eq!(found.map(|it| (it.user, it.password.0)), expected, "{rest}");
+        }
+        let token =
+            jaas_credentials(Mechanism::ScramSha256, "M required username=u password=p tokenauth=true;");
+        assert!(token.unwrap().is_delegation_token);
+    }
+
+    #[test]
     fn scram_rejects_a_broker_that_does_not_know_the_password() {
         let mut settings = Settings::parse("sasl.mechanism=SCRAM-SHA-256\nsasl.username=u\nsasl.password=p");
-        let broker = |message: String| match message.strip_prefix("n,,n=u,") {
-            Some(nonce) => Ok(format!("{nonce}x,s=AAAA,i=4096")),
-            None => Ok("v=AAAA".to_owned()),
+        let broker = |message: Vec<u8>| match str::from_utf8(&message).unwrap().strip_prefix("n,,n=u,") {
+            Some(nonce) => Ok(format!("{nonce}x,s=AAAA,i=4096").into_bytes()),
+            None => Ok(b"v=AAAA".to_vec()),
         };
         let error = Sasl::from_settings(&mut settings).unwrap().authenticate("b:1", broker).unwrap_err();
-        assert!(error.to_string().ends_with("signature is wrong"), "{error}");
+        assert!(error.to_string().ends_with("signature is invalid"), "{error}");
     }
 }

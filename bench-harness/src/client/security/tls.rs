@@ -1,139 +1,92 @@
-//! The TLS settings: trusted certificates, the client's own, and protocol versions.
+//! The TLS settings, under the names of Java's client and of librdkafka.
 
 use std::fs;
+use std::path::PathBuf;
 use std::sync::Arc;
 
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{self, WebPkiSupportedAlgorithms};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use rustls::server::ParsedCertificate;
-use rustls::version::{TLS12, TLS13};
-use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
-    SupportedProtocolVersion,
-};
+use rustls::ClientConfig;
+use rustls::client::Resumption;
+use security::Secret;
+use security::tls::configs;
+use security::tls::settings::{SslSettings, Store};
 
 use super::settings::Settings;
 
 pub(super) fn config(settings: &mut Settings) -> Result<ClientConfig, String> {
-    let trust_store = settings.take(&["ssl.truststore.location", "ssl.ca.location"]);
-    let trusted = trust_store.map(|path| certificates(&path, "the trust store")).transpose()?;
-    let key_store = settings.take(&["ssl.keystore.location", "ssl.certificate.location"]);
-    let identity = key_store.map(|path| identity(&path, settings.take(&["ssl.key.location"]))).transpose()?;
     let identification = settings.take(&["ssl.endpoint.identification.algorithm"]);
-    let checks_name = !matches!(identification.as_deref(), Some("" | "none"));
-    let versions = versions(settings);
-    // The stores have proved to be unencrypted PEM, so these are left over from their conversion.
-    settings.take(&["ssl.truststore.type", "ssl.keystore.type"]);
-    settings.take(&["ssl.truststore.password", "ssl.keystore.password", "ssl.key.password"]);
-    settings.reject("ssl.")?;
-
-    let provider = Arc::new(crypto::aws_lc_rs::default_provider());
-    let algorithms = provider.signature_verification_algorithms;
-    let builder = ClientConfig::builder_with_provider(provider)
-        .with_protocol_versions(&versions)
-        .map_err(|_| "ssl.enabled.protocols and ssl.protocol allow neither TLSv1.2 nor TLSv1.3")?;
-    let trusted = trusted.unwrap_or_else(|| rustls_native_certs::load_native_certs().certs);
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(trusted.iter().cloned());
-    let verifier = Arc::new(Verifier { trusted, roots, algorithms, checks_name });
-    let builder = builder.dangerous().with_custom_certificate_verifier(verifier);
-    let mut config = match identity {
-        None => builder.with_no_client_auth(),
-        Some((chain, key)) => builder
-            .with_client_auth_cert(chain, key)
-            .map_err(|error| format!("cannot use the client certificate: {error}"))?,
+    let suites = settings.take(&["ssl.cipher.suites"]).unwrap_or_default();
+    let ssl = SslSettings {
+        trust_store: trust_store(settings)?,
+        key_store: key_store(settings)?,
+        key_password: secret(settings, "ssl.key.password"),
+        protocols: protocols(settings)?,
+        cipher_suites: suites.split_terminator(',').map(|suite| suite.trim().to_owned()).collect(),
+        checks_host_name: !matches!(identification.as_deref(), Some("" | "none")),
+        ..SslSettings::default()
     };
+    // A store's format is detected from its content.
+    settings.take(&["ssl.truststore.type", "ssl.keystore.type"]);
+    settings.reject("ssl.")?;
+    let mut config = Arc::unwrap_or_clone(configs::client(&ssl).map_err(|error| error.to_string())?);
     // Each connection stands for a separate client, which would have no session to resume.
     config.resumption = Resumption::disabled();
     Ok(config)
 }
 
-type Certificates = Vec<CertificateDer<'static>>;
-
-fn certificates(path: &str, store: &str) -> Result<Certificates, String> {
-    let bytes = fs::read(path).map_err(|error| format!("cannot read {store}: {error}"))?;
-    // The parser's errors quote the file, which may contain a key.
-    let found = CertificateDer::pem_slice_iter(&bytes).collect::<Result<Certificates, _>>().ok();
-    let found = found.filter(|it| !it.is_empty());
-    found.ok_or_else(|| format!("{store} has no PEM certificate; convert a JKS or PKCS12 store to PEM"))
+fn trust_store(settings: &mut Settings) -> Result<Store, String> {
+    let path = settings.take(&["ssl.truststore.location", "ssl.ca.location"]);
+    Ok(Store {
+        location: path.map(|path| existing(path, "the trust store")).transpose()?,
+        password: secret(settings, "ssl.truststore.password"),
+        certificates: secret(settings, "ssl.truststore.certificates"),
+        key: Secret::default(),
+    })
 }
 
-fn identity(path: &str, key_path: Option<String>) -> Result<(Certificates, PrivateKeyDer<'static>), String> {
-    let chain = certificates(path, "the key store")?;
-    let bytes = fs::read(key_path.as_deref().unwrap_or(path))
-        .map_err(|error| format!("cannot read the client's key: {error}"))?;
-    let key = PrivateKeyDer::from_pem_slice(&bytes)
-        .map_err(|_| "found no unencrypted PEM key in ssl.keystore.location or ssl.key.location")?;
-    Ok((chain, key))
+fn key_store(settings: &mut Settings) -> Result<Store, String> {
+    let path = settings.take(&["ssl.keystore.location", "ssl.certificate.location"]);
+    let password = secret(settings, "ssl.keystore.password");
+    if let Some(path) = &path
+        && let Some(key_path) = settings.take(&["ssl.key.location"])
+    {
+        let (certificates, key) =
+            (read_pem(path, "the key store")?, read_pem(&key_path, "the client's key")?);
+        return Ok(Store { location: None, password, key, certificates });
+    }
+    Ok(Store {
+        location: path.map(|path| existing(path, "the key store")).transpose()?,
+        password,
+        key: secret(settings, "ssl.keystore.key"),
+        certificates: secret(settings, "ssl.keystore.certificate.chain"),
+    })
 }
 
-fn versions(settings: &mut Settings) -> Vec<&'static SupportedProtocolVersion> {
-    let mut versions = vec![("TLSv1.2", &TLS12), ("TLSv1.3", &TLS13)];
+fn secret(settings: &mut Settings, name: &str) -> Secret {
+    Secret(settings.take(&[name]).filter(|value| !value.is_empty()))
+}
+
+/// Later errors quote the path, and a value that names no file may be a misplaced secret.
+fn existing(path: String, what: &str) -> Result<PathBuf, String> {
+    fs::metadata(&path).map_err(|error| format!("cannot read {what}: {error}"))?;
+    Ok(path.into())
+}
+
+fn read_pem(path: &str, what: &str) -> Result<Secret, String> {
+    let bytes = fs::read(path).map_err(|error| format!("cannot read {what}: {error}"))?;
+    Ok(Secret(Some(String::from_utf8_lossy(&bytes).into_owned())))
+}
+
+fn protocols(settings: &mut Settings) -> Result<Vec<String>, &'static str> {
+    let mut protocols = vec!["TLSv1.2".to_owned(), "TLSv1.3".to_owned()];
     // Kafka: `ssl.protocol` is the highest version.
     if settings.take(&["ssl.protocol"]).as_deref() == Some("TLSv1.2") {
-        versions.pop();
+        protocols.pop();
     }
     if let Some(enabled) = settings.take(&["ssl.enabled.protocols"]) {
-        versions.retain(|(name, _)| enabled.contains(name));
+        protocols.retain(|name| enabled.contains(name));
     }
-    versions.into_iter().map(|(_, version)| version).collect()
-}
-
-/// Follows Kafka's clients in two ways that rustls does not: the trust store may hold the broker's own
-/// certificate, and the host name check can be disabled.
-#[derive(Debug)]
-struct Verifier {
-    trusted: Certificates,
-    roots: RootCertStore,
-    algorithms: WebPkiSupportedAlgorithms,
-    checks_name: bool,
-}
-
-impl ServerCertVerifier for Verifier {
-    fn verify_server_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        chain: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        _ocsp_response: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        let parsed = ParsedCertificate::try_from(certificate)?;
-        match verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, chain, now, self.algorithms.all)
-        {
-            // `openssl req -x509` marks a certificate as a CA, which is `Other`. Expiry is checked before.
-            Err(Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::Other(_)))
-                if self.trusted.contains(certificate) => {}
-            verified => verified?,
-        }
-        if self.checks_name {
-            verify_server_name(&parsed, name)?;
-        }
-        Ok(ServerCertVerified::assertion())
+    if protocols.is_empty() {
+        return Err("ssl.enabled.protocols and ssl.protocol allow neither TLSv1.2 nor TLSv1.3");
     }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        crypto::verify_tls12_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        crypto::verify_tls13_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
+    Ok(protocols)
 }

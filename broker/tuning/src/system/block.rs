@@ -1,6 +1,6 @@
 //! Mounts, and the disks below them.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
@@ -17,6 +17,9 @@ pub struct Mount {
     pub device_number: String,
     /// Those options of the mount and of its file system that affect durability or speed.
     pub options: Vec<String>,
+    /// Every option, once. They may name users and servers, so the support bundle omits them.
+    #[serde(skip)]
+    pub all_options: Vec<String>,
     /// Known only for ext4.
     pub has_journal: Option<bool>,
 }
@@ -61,12 +64,22 @@ impl System {
         Some(task != "<none>")
     }
 
-    /// Returns the disks that store a mount. Empty if it has none, or if they are not visible.
-    pub fn disks_of(&self, mount: &Mount) -> Vec<Disk> {
+    /// Returns the sysfs directory of a mount's device, or of the whole disk if that is a partition.
+    pub fn block_device(&self, mount: &Mount) -> Option<PathBuf> {
         // The device number of btrfs names no real device.
         let by_name = || self.resolve(format!("{BLOCK}/{}", self.kernel_name(mount.device.as_deref()?)?));
+        let dir = self.resolve(format!("/sys/dev/block/{}", mount.device_number)).or_else(by_name)?;
+        Some(self.whole_device(&dir).to_owned())
+    }
+
+    fn whole_device<'a>(&self, dir: &'a Path) -> &'a Path {
+        dir.parent().filter(|_| self.exists(dir.join("partition"))).unwrap_or(dir)
+    }
+
+    /// Returns the disks that store a mount. Empty if it has none, or if they are not visible.
+    pub fn disks_of(&self, mount: &Mount) -> Vec<Disk> {
         let mut disks = Vec::new();
-        if let Some(top) = self.resolve(format!("/sys/dev/block/{}", mount.device_number)).or_else(by_name) {
+        if let Some(top) = self.block_device(mount) {
             self.collect_disks(&top, STACK_DEPTH_MAX, &mut disks);
         }
         disks.sort_by(|a, b| a.name.cmp(&b.name));
@@ -83,18 +96,18 @@ impl System {
     }
 
     fn collect_disks(&self, dir: &Path, depth: usize, disks: &mut Vec<Disk>) {
-        let dir = dir.parent().filter(|_| self.exists(dir.join("partition"))).unwrap_or(dir);
         let lower = self.list(dir.join("slaves"));
         if lower.is_empty() {
             disks.push(self.disk(dir));
         } else if depth > 0 {
             for lower in lower.iter().filter_map(|name| self.resolve(format!("{BLOCK}/{name}"))) {
-                self.collect_disks(&lower, depth - 1, disks);
+                self.collect_disks(self.whole_device(&lower), depth - 1, disks);
             }
         }
     }
 
-    fn disk(&self, dir: &Path) -> Disk {
+    /// Describes the block device with this sysfs directory.
+    pub fn disk(&self, dir: &Path) -> Disk {
         let flag = |name| self.value::<u8>(dir.join(name)).map(|value| value != 0);
         // With NVMe multipath, the disk belongs to a virtual subsystem, which links to its controllers.
         let controller = self.numbered::<u32>(dir.join("device"), "nvme").into_iter().next();
@@ -122,7 +135,10 @@ fn parse_mount(line: &str) -> Option<Mount> {
     else {
         return None;
     };
-    let has = |option: &&str| options.split(',').chain(more.split(',')).any(|it| it == *option);
+    let own: Vec<&str> = options.split(',').collect();
+    let more = more.split_terminator(',').filter(|it| !own.contains(it));
+    let all_options: Vec<String> = own.iter().copied().chain(more).map(str::to_owned).collect();
+    let has = |option: &&str| all_options.iter().any(|it| it == option);
     let point = point.replace("\\040", " ").replace("\\011", "\t").replace("\\012", "\n");
     Some(Mount {
         point: point.replace("\\134", "\\"),
@@ -130,6 +146,7 @@ fn parse_mount(line: &str) -> Option<Mount> {
         device: source.starts_with("/dev/").then(|| (*source).to_owned()),
         device_number: (*number).to_owned(),
         options: OPTIONS.split(' ').filter(has).map(str::to_owned).collect(),
+        all_options,
         has_journal: None,
     })
 }

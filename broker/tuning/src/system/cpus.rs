@@ -40,7 +40,7 @@ impl System {
         }
     }
 
-    fn governor(&self, cpu: usize) -> Option<Choice> {
+    pub fn governor(&self, cpu: usize) -> Option<Choice> {
         let read = |name| self.read(format!("{CPUS}/cpu{cpu}/cpufreq/{name}"));
         let available = read("scaling_available_governors").unwrap_or_default();
         let available = available.split_whitespace().map(str::to_owned).collect();

@@ -4,6 +4,9 @@ use serde::Serialize;
 
 use super::root::{Choice, System, field, kilobytes};
 
+/// The clock sources that a process reads without entering the kernel, best first.
+pub const FAST_CLOCKS: [&str; 4] = ["tsc", "arch_sys_counter", "kvm-clock", "hyperv_clocksource_tsc_page"];
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Kernel {
     pub release: Option<String>,
@@ -21,6 +24,7 @@ pub struct Memory {
     pub total_bytes: Option<u64>,
     pub available_bytes: Option<u64>,
     pub swap_bytes: Option<u64>,
+    pub free_swap_bytes: Option<u64>,
     /// `vm.swappiness`.
     pub swappiness: Option<u32>,
     pub transparent_huge_pages: Option<Choice>,
@@ -67,6 +71,7 @@ impl System {
             total_bytes: bytes("MemTotal:"),
             available_bytes: bytes("MemAvailable:"),
             swap_bytes: bytes("SwapTotal:"),
+            free_swap_bytes: bytes("SwapFree:"),
             swappiness: self.value("/proc/sys/vm/swappiness"),
             transparent_huge_pages: self.choice("/sys/kernel/mm/transparent_hugepage/enabled"),
             free_huge_page_bytes: free_pages.and_then(|pages| pages.checked_mul(bytes("Hugepagesize:")?)),

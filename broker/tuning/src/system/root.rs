@@ -26,6 +26,10 @@ impl System {
         Self { root: fs::canonicalize(&root).unwrap_or(root) }
     }
 
+    pub fn of_this_machine() -> Self {
+        Self { root: PathBuf::from("/") }
+    }
+
     /// Whether this is the running machine, which can also be measured, rather than a copy.
     pub fn is_live(&self) -> bool {
         self.root == Path::new("/")

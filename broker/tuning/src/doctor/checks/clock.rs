@@ -5,14 +5,15 @@ use crate::cores::Cores;
 use crate::doctor::facts::Facts;
 use crate::doctor::finding::Severity::{Unknown, Warning};
 use crate::doctor::finding::{Remedy, Verdict};
+use crate::system::FAST_CLOCKS;
 
 pub(super) fn source(facts: &Facts, _: &Cores) -> Verdict {
     let Some(source) = &facts.kernel.clock_source else { return unread(facts, "the clock source") };
     let current = source.current.as_str();
-    if FAST_SOURCES.contains(&current) {
+    if FAST_CLOCKS.contains(&current) {
         return Verdict::ok(current);
     }
-    let remedy = match FAST_SOURCES.iter().find(|fast| source.available.iter().any(|it| it == *fast)) {
+    let remedy = match FAST_CLOCKS.iter().find(|fast| source.available.iter().any(|it| it == *fast)) {
         Some(fast) => Remedy::new(format!("Select {fast}, until the next boot:"))
             .write("/sys/devices/system/clocksource/clocksource0/current_clocksource", fast),
         None => Remedy::new("Find out why the kernel offers no faster one:")
@@ -49,7 +50,5 @@ pub(super) fn synchronization(facts: &Facts, _: &Cores) -> Verdict {
     }
 }
 
-/// Those that a process reads without entering the kernel, best first.
-const FAST_SOURCES: [&str; 4] = ["tsc", "arch_sys_counter", "kvm-clock", "hyperv_clocksource_tsc_page"];
 const SLOW_SOURCES: [&str; 6] =
     ["hpet", "acpi_pm", "xen", "jiffies", "refined-jiffies", "hyperv_clocksource_msr"];
