@@ -1,13 +1,12 @@
-//! Compares sequential durable 4 KiB appends through a core's log with a bare io_uring loop, in alternating
-//! rounds.
+//! Measures sequential durable 4 KiB appends through a core's log.
 //!
-//! Run `cargo bench -p reactor --bench durable_append -- [DIRECTORY [ROUNDS]]`. The last line is the median
-//! ratio.
+//! Run `cargo bench -p reactor --bench durable_append -- [DIRECTORY [ROUNDS]]`. `millstream-bench raw disk`
+//! measures the disk alone.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "benchmark code")]
 
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
@@ -16,54 +15,34 @@ use protocol::records::batch::BatchHeader;
 use protocol::records::builder::BatchBuilder;
 use reactor::runtime::Main;
 use reactor::{Kind, Plan, host, start};
+use rustix::time::{ClockId, clock_gettime};
 use storage::cache::TailCache;
 use storage::commit_log::CommitLog;
 use storage::disk::Class;
 use storage::log::{Log, LogConfig, LogIdentity, Offsets, Stamp};
 
-#[path = "raw/disk.rs"]
-mod disk;
-
-use disk::Measurement;
-
 fn main() {
     let mut arguments = std::env::args().skip(1).filter(|argument| argument != "--bench");
     let dir = PathBuf::from(arguments.next().unwrap_or_else(|| env!("CARGO_TARGET_TMPDIR").into()));
     let rounds: usize = arguments.next().map_or(7, |rounds| rounds.parse().unwrap());
-    println!("{}", disk::TITLE);
-    let path = dir.join("durable_append.probe");
-    let file = disk::create_prewritten(&path);
-    let mut ratios = Vec::new();
+    println!("   p50 us    p99 us     ops/s  CPU us/op");
     for _round in 0..rounds {
-        let raw = disk::run(&file, BATCH_BYTES, 1, true, TIME);
-        raw.print("raw 4 KiB, depth 1, durable");
-        let log = measure_log(&dir);
-        log.print("log 4 KiB, one at a time, durable");
-        ratios.push(log.per_second() / raw.per_second());
+        measure_log(&dir);
     }
-    std::fs::remove_file(path).unwrap();
-    ratios.sort_by(f64::total_cmp);
-    println!("log / raw, appends per second: median {:.2} of {ratios:.2?}", ratios[ratios.len() / 2]);
 }
 
 /// Measures appends to a new log on a dedicated core.
-fn measure_log(dir: &Path) -> Measurement {
+fn measure_log(dir: &Path) {
     let dir = dir.join("durable_append.log");
     let _ = std::fs::remove_dir_all(&dir);
     std::fs::create_dir_all(&dir).unwrap();
-    let measurement = Arc::new(Mutex::new(None));
-    let result = measurement.clone();
-    let main: Main = Arc::new(move || {
-        let result = result.clone();
-        Box::pin(async move { *result.lock().unwrap() = Some(append_for(TIME).await) })
-    });
+    let main: Main = Arc::new(|| Box::pin(append_for(TIME)));
     let plan = Plan { kind: Kind::Ring, ..Plan::new(1, vec![dir.clone()]) };
     start(plan, main).unwrap().join().unwrap();
     std::fs::remove_dir_all(dir).unwrap();
-    measurement.lock().unwrap().take().unwrap()
 }
 
-async fn append_for(time: Duration) -> Measurement {
+async fn append_for(time: Duration) {
     let disk = host().disks().remove(0);
     let dir = LogIdentity { topic: "probe".to_owned(), partition: 0, topic_id: Uuid([1; 16]) };
     let cache = Rc::new(TailCache::new(16 << 20));
@@ -72,18 +51,26 @@ async fn append_for(time: Duration) -> Measurement {
     let log = Log::open(disk, dir, LogConfig::default(), None, cache, host().wall_ms()).await.unwrap();
     log.commit_with(commit_log.clone());
     let batch = batch();
-    // Warm up first: the raw loop also writes to an existing file whose blocks have already been written.
+    // Warm up first: `raw disk` also writes to an existing file whose blocks have already been written.
     for _ in 0..WARM_APPENDS {
         append(&log, &commit_log, &batch).await;
     }
-    let mut times = Histogram::new(3).unwrap();
-    let (start, cpu) = (Instant::now(), disk::cpu_us());
+    let mut times = Histogram::<u64>::new(3).unwrap();
+    let (start, cpu) = (Instant::now(), cpu_us());
     while start.elapsed() < time {
         let started = Instant::now();
         append(&log, &commit_log, &batch).await;
         times.record(started.elapsed().as_nanos() as u64).unwrap();
     }
-    Measurement { times, elapsed: start.elapsed(), cpu_us: disk::cpu_us() - cpu }
+    let [p50, p99] = [0.5, 0.99].map(|quantile| times.value_at_quantile(quantile) as f64 / 1e3);
+    let appends = times.len() as f64;
+    let rate = appends / start.elapsed().as_secs_f64();
+    println!("{p50:>9.1} {p99:>9.1} {rate:>9.0} {:>10.1}", (cpu_us() - cpu) / appends);
+}
+
+fn cpu_us() -> f64 {
+    let time = clock_gettime(ClockId::ProcessCPUTime);
+    time.tv_sec as f64 * 1e6 + time.tv_nsec as f64 / 1e3
 }
 
 async fn append(log: &Rc<Log>, commit_log: &Rc<CommitLog>, batch: &[u8]) {
