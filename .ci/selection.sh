@@ -5,7 +5,7 @@
 
 # Each line is the turn of one run. They take about equally long.
 turns=(
-  'swap telemetry dump-log'
+  'swap telemetry dump-log cluster-times'
   'tiering console kerberos machine'
   'package container shares mirror streams-groups'
   'schemas secure connect disk-replacement truth bench'
@@ -44,6 +44,7 @@ inputs() {
       ;;
     kerberos) echo "$interop/kerberos.sh broker/security/src/sasl* broker/cluster/src/*kerberos* $server/auth*" ;;
     telemetry) echo "$interop/telemetry.sh $server/*telemetry*" ;;
+    cluster-times) echo "$interop/cluster_times.py $interop/write_probe.py" ;;
     mirror) echo "$interop/mirror.py" ;;
     connect) echo "$interop/python/connect.py" ;;
     console) echo "broker/tests/console broker/http" ;;
@@ -53,7 +54,8 @@ inputs() {
       echo "broker/reactor/src $server/startup*"
       echo "broker/src/main.rs broker/src/process* broker/src/commands* broker/src/offline*"
       ;;
-    truth | bench) echo "bench-harness protocol/src" ;;
+    truth) echo "bench-harness protocol/src broker/tuning/src/system*" ;;
+    bench) echo "bench-harness protocol/src broker/tuning/src/system* broker/security/src $interop/kafka.*" ;;
   esac
 }
 

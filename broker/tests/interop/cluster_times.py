@@ -11,6 +11,7 @@
 KIND is `ours` or `kafka`; for `scale` also BROKERS/CONTROLLER, such as ours/kafka. MILLSTREAM_BIN is the
 broker. run.sh installs a Python with the clients in target/interop/python.
 """
+import json
 import os
 import pathlib
 import re
@@ -106,7 +107,7 @@ def catch_up(cluster, admin, gib):
     refused = []
     producer = Producer({"bootstrap.servers": cluster.address, "linger.ms": 5, "batch.size": 1 << 20, "queue.buffering.max.kbytes": 200_000,
                          "delivery.report.only.error": True, "on_delivery": lambda error, _: refused.append(error)}, logger=QUIET)
-    for number in range((gib << 30) // len(VALUE)):
+    for number in range(int(gib * 2**30) // len(VALUE)):
         while True:
             try:
                 producer.produce("missed", VALUE, partition=number % 12)
@@ -126,20 +127,21 @@ def scale(cluster, admin, count):
     """Each step ends when the metadata shows it for all partitions, and three partitions of each topic accept
     a write.
     """
-    topics = [f"wide-{number}" for number in range(count // PARTITIONS_PER_TOPIC)]
+    per_topic = min(count, PARTITIONS_PER_TOPIC)
+    topics = [f"wide-{number}" for number in range(count // per_topic)]
 
     def timed(step, nodes):
         started_at = time.monotonic()
         step()
         for topic in topics:
             until_in_sync(admin, topic, nodes)
-            for partition in range(PARTITIONS_PER_TOPIC - 3, PARTITIONS_PER_TOPIC):
+            for partition in range(per_topic - 3, per_topic):
                 eventually(probe(cluster, topic, partition).is_writable, True, f"{topic}-{partition} accepts writes", TIMEOUT_S)
         return time.monotonic() - started_at
 
     def create_all():
         for topic in topics:
-            admin.create_topics([NewTopic(topic, PARTITIONS_PER_TOPIC, 3)], request_timeout=TIMEOUT_S, operation_timeout=60)[topic].result()
+            admin.create_topics([NewTopic(topic, per_topic, 3)], request_timeout=TIMEOUT_S, operation_timeout=60)[topic].result()
 
     def peak_mib(node):
         return int(re.search(r"VmHWM:\s+(\d+)", pathlib.Path(f"/proc/{cluster.nodes[node].pid}/status").read_text())[1]) >> 10
@@ -153,7 +155,7 @@ def scale(cluster, admin, count):
 def steady(cluster, _, seconds):
     """Kafka's own tool counts the fencings in the metadata log. Each run deletes its topic, which frees the disk."""
     workload = cluster.directory / "full-load.toml"
-    workload.write_text('name = "full-load"\nabout = "1 KiB records"\nduration_s = 20.0\nwarm_up_s = 0.0\n[topics]\ncount = 1\npartitions = 48\nreplication_factor = 3\n[records]\nbytes = 1024\n'
+    workload.write_text(f'name = "full-load"\nabout = "1 KiB records"\nduration_s = {min(seconds, 20)}\nwarm_up_s = 0.0\n[topics]\ncount = 1\npartitions = 48\nreplication_factor = 3\n[records]\nbytes = 1024\n'
                         '[produce]\nproducers = 4\narrivals = "max"\n[consume]\nconsumers = 1\n')
     epoch, deadline, rounds = cluster.quorum()["epoch"], time.monotonic() + seconds, 0
     while time.monotonic() < deadline:
@@ -171,7 +173,7 @@ def steady(cluster, _, seconds):
 
 
 def main():
-    directory, kafka, ours, name, size, kinds = pathlib.Path(sys.argv[1]), sys.argv[2], sys.argv[3], sys.argv[4], int(sys.argv[5]), sys.argv[6:]
+    directory, kafka, ours, name, size, kinds = pathlib.Path(sys.argv[1]), sys.argv[2], sys.argv[3], sys.argv[4], json.loads(sys.argv[5]), sys.argv[6:]
     measure = {"failover": failover, "catch-up": catch_up, "scale": scale, "steady": steady}[name]
     os.environ.setdefault("JVM_OPTIONS", JVM_OPTIONS)
     for kind in kinds:

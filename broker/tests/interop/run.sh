@@ -10,6 +10,7 @@
 # ROUNDS         how often kill-nine, exactly-once, transform, chaos and schemas kill brokers; cluster's faults
 # SEED           the seed of their random choices
 # RELEASED_BIN   a binary of the last release, for upgrade and released
+# BENCH_BIN      a millstream-bench, for cluster-times
 # WEED_BIN       a SeaweedFS binary for tiering; otherwise micromamba installs one, or its S3 part is skipped
 # REQUIRE=1      a suite whose client cannot be installed fails instead of being skipped
 # SERIAL=1       run one suite at a time
@@ -21,7 +22,7 @@ set -u
 here=$(cd "$(dirname "$0")" && pwd)
 
 # These run alone: they need both CPUs to meet short timeouts, and disk-replacement listens on fixed ports.
-exclusive_suites=(cluster quorum failover schemas tiering disk-replacement)
+exclusive_suites=(cluster quorum failover schemas tiering disk-replacement cluster-times)
 # The next two lists run side by side, each in order, and the first one's slot then helps with the second.
 # Suites that share one broker:
 shared_suites=(kcat confluent kafka-python aiokafka kafkajs platformatic java franz-go tools
@@ -170,7 +171,7 @@ needs() {
     schemas) has_python && has_node && has_go ;;
     machine | released) has_python ;;
     tiering) has_python && has_aiven && { has_seaweedfs > "$scratch/seaweedfs" || true; } ;;
-    swap | cluster | quorum | upgrade) has_python && has_java ;;
+    swap | cluster | cluster-times | quorum | upgrade) has_python && has_java ;;
     mirror) KAFKA_VERSION=$connect_version has_java && has_python ;;
     secure) has_kcat && has_python && has_node && has_go && has_class Interop ;;
   esac
@@ -456,6 +457,17 @@ failover() {
     limited "$cache/python/bin/python" "$here/failover.py" "$scratch/failover" "$here/kafka.sh" "$here/broker.sh" "$cache/franz-go"
 }
 
+# The published measurements at their smallest, so that they stay repeatable. No time is checked.
+cluster_times() {
+  local measurement
+  [ -n "${MILLSTREAM_BIN:-}" ] && [ -n "${BENCH_BIN:-}" ] || { echo "skip cluster-times: it needs MILLSTREAM_BIN and BENCH_BIN"; return; }
+  for measurement in 'failover 1' 'catch-up 0.01' 'scale 30' 'steady 1'; do
+    MILLSTREAM_ARGS="${MILLSTREAM_ARGS:-} --set cores=1 --set commit_log_bytes=8388608" JVM_OPTIONS= \
+      limited "$cache/python/bin/python" "$here/cluster_times.py" "$scratch/cluster-times" "$here/kafka.sh" "$here/broker.sh" $measurement ours || return
+    echo "ok cluster-times: $measurement"
+  done
+}
+
 # run_client CLIENT PORT
 run_client() { if [ "$1" = java ]; then jvm Interop "127.0.0.1:$2"; else BOOTSTRAP=127.0.0.1:$2 run "$1"; fi; }
 
@@ -504,6 +516,7 @@ run() {
     swap) swap ;;
     tiering) tiering ;;
     cluster) cluster ;;
+    cluster-times) cluster_times ;;
     quorum) quorum ;;
     failover) failover ;;
     upgrade) upgrade ;;
