@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Prints the third-party code in the binary, and each distinct license text with the code that uses it."""
+"""Prints the third-party code in the binaries, and each distinct license text with the code that uses it."""
 import collections
 import json
 import pathlib
@@ -23,9 +23,9 @@ def texts(directory):
 
 def main():
     crates = {f"{it['name']} v{it['version']}": it for it in json.loads(cargo("metadata", "--format-version=1"))["packages"]}
-    linked = cargo("tree", "--package=broker", "--edges=normal", "--prefix=none", "--format={p}")
+    linked = cargo("tree", "--package=broker", "--package=bench-harness", "--edges=normal", "--prefix=none", "--format={p}")
     users = collections.defaultdict(list)
-    for name in sorted({" ".join(line.split()[:2]) for line in linked.splitlines()}):
+    for name in sorted({" ".join(line.split()[:2]) for line in linked.splitlines() if line}):
         crate = crates[name]
         if crate["source"]:
             print(f"{name}: {crate['license']}")

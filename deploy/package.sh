@@ -7,8 +7,11 @@
 # Builds two binaries with the `dist` profile, a static one for the tarball and the image, and a dynamic one
 # for the package. With MILLSTREAM_BIN, that binary is used for all. Needs Rust, a C compiler, tar and gzip.
 #
-# The builds are guided by a profile of train.sh's load, which is saved as DIR/millstream.profdata. PGO_PROFILE
-# names such a file to use instead, which makes the output reproducible, or is `none`.
+# All include millstream-bench, a `release` build or BENCH_BIN. With only MILLSTREAM_BIN, nothing is compiled:
+# they include the millstream-bench beside it, if there is one.
+#
+# The broker's builds are guided by a profile of train.sh's load, which is saved as DIR/millstream.profdata.
+# PGO_PROFILE names such a file to use instead, which makes the output reproducible, or is `none`.
 set -euo pipefail
 umask 022
 here=$(cd "$(dirname "$0")" && pwd)
@@ -55,11 +58,28 @@ build() {
     cargo rustc --profile dist --locked -p broker --bin millstream -- "${@:2}"
 }
 
+# Sets `bench` to the path of the harness, or to nothing if there will be none.
+find_bench() {
+  bench=$target/release/millstream-bench
+  [ -z "${MILLSTREAM_BIN:-}" ] || bench=$(dirname "$MILLSTREAM_BIN")/millstream-bench
+  [ -z "${BENCH_BIN:-}" ] || bench=$(type -P "$BENCH_BIN" || echo "$BENCH_BIN")
+  if [ -n "${MILLSTREAM_BIN:-}${BENCH_BIN:-}" ] && [ ! -x "$bench" ]; then
+    skip "millstream-bench: there is none at $bench; set BENCH_BIN"
+    bench=
+  fi
+}
+
+# build_bench [FLAG ...]    Without the broker's profile, in which a client's code counts as cold.
+build_bench() {
+  [ -n "${MILLSTREAM_BIN:-}${BENCH_BIN:-}" ] ||
+    cargo rustc --release --locked -p bench-harness --bin millstream-bench -- "$@"
+}
+
 # train PROFDATA PROFILE
 train() {
-  local raw=$target/dist/training bench=${BENCH_BIN:-$target/release/millstream-bench}
+  local raw=$target/dist/training
   rm -rf "$raw"
-  [ -n "${BENCH_BIN:-}" ] || cargo build --release --locked -p bench-harness || return
+  [ -n "$bench" ] && build_bench || return
   # Build scripts are instrumented too. The last and slowest optimization does not change the counts.
   LLVM_PROFILE_FILE=/dev/null build -Cprofile-generate -C opt-level=0 -C debuginfo=0 &&
     LLVM_PROFILE_FILE=/dev/null "$here/train.sh" "$binary" "$bench" "$raw" &&
@@ -80,8 +100,8 @@ find_profile() {
 write_licenses() {
   if has python3 && has cargo && python3 "$here/licenses.py"; then return; fi
   skip "the texts of third-party licenses, which redistribution requires: they need python3 and cargo"
-  cargo tree --locked --package=broker --edges=normal --prefix=none --no-dedupe --format='{p}: {l}' \
-    2> /dev/null | sed '/ (\//d' | sort -u || echo 'Cargo.lock in the source lists the third-party crates.'
+  cargo tree --locked --package={broker,bench-harness} --edges=normal --prefix=none --no-dedupe --format='{p}: {l}' \
+    2> /dev/null | sed '/ (\//d; /^$/d' | sort -u || echo 'Cargo.lock in the source lists the third-party crates.'
 }
 
 # copy_manual DIR    Copies the manual, and the files that it links to, with their paths in the checkout.
@@ -102,6 +122,7 @@ lay_out() {
   rm -rf "$2"
   mkdir -p "$share"/{doc/millstream,bash-completion/completions,fish/vendor_completions.d,zsh/site-functions}
   install -D "${strip[@]}" "$1" "$2/bin/millstream"
+  [ -z "$bench" ] || install "${strip[@]}" "$bench" "$2/bin/millstream-bench"
   install -Dm644 "$here/millstream.service" "$2/lib/systemd/system/millstream.service"
   install -Dm644 "$here/sysusers.conf" "$2/lib/sysusers.d/millstream.conf"
   "$1" man-pages "$share/man/man1"
@@ -161,13 +182,16 @@ write_licenses > "$licenses"
 
 target=$(readlink -m "${CARGO_TARGET_DIR:-target}")
 built=() binary=${MILLSTREAM_BIN:-$target/dist/millstream} guidance=
+find_bench
 [ -n "${MILLSTREAM_BIN:-}" ] || find_profile
-# Order: both builds write the same file. The static one uses glibc, because the reactor does not build for
+# Order: both builds write the same files. The static one uses glibc, because the reactor does not build for
 # musl.
 [ -n "${MILLSTREAM_BIN:-}" ] || build "$guidance" ${builds_static:+-C target-feature=+crt-static}
+build_bench ${builds_static:+-C target-feature=+crt-static}
 tarball_and_image "$binary"
 if [ -n "$builds_deb" ]; then
   [ -n "${MILLSTREAM_BIN:-}" ] || build "$guidance"
+  build_bench
   debian_package "$binary"
 fi
 printf '%s\n' "${built[@]}" "${skipped[@]}"

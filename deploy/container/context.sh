@@ -91,7 +91,7 @@ shell() {
     paths+=("$path")
   done
   ln -s bash shell/usr/bin/sh
-  copy_libraries bin/millstream "${paths[@]}"
+  copy_libraries bin/* "${paths[@]}"
   echo 'hosts: files dns' > shell/etc/nsswitch.conf
   # Compose files name Apache Kafka's user.
   printf '%s:x:%s:%s::/tmp:/bin/bash\n' root 0 0 appuser 1000 1000 millstream 65532 65532 > shell/etc/passwd

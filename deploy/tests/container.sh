@@ -73,6 +73,7 @@ has_licenses() {
 check "the image is built, and does not run as root" builds
 why=$(podman run --rm --network=host "${limits[@]}" millstream --version 2>&1) || { echo "skip $client: no container runs here: $(tail -1 <<< "$why")"; exit $((failed > 0)); }
 check "it serves records on io_uring, with the shipped seccomp profile" with_io_uring
+check "it has the benchmark harness" podman run --rm --network=none "${limits[@]}" millstream millstream-bench workloads
 check "it has the certificates of public CAs" has_ca_certificates
 check "it has the licenses of its shell, and names the sources" has_licenses
 check "it serves records where io_uring is forbidden" without_io_uring

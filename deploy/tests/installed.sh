@@ -104,6 +104,7 @@ check "killed and not restarted, it leaves all records in its segments" is_recov
 check "the watchdog restarts it when it hangs" is_watched
 check "a configuration error is reported, and causes no restart loop" refuses_mistakes
 check "manual, completions and licences are there" has_manual
+check "the benchmark harness is there" millstream-bench workloads
 check "the migration guide's drop-in runs it as Kafka's user" runs_as_kafka
 check "an update restarts it with its records" updates
 check "removed, it leaves the records" is_removed

@@ -3,25 +3,28 @@
 # SCRATCH/package is the result with all tools.
 set -u
 . "$(dirname "$0")/common.sh"
-client=packaging scratch=$1
+client=packaging scratch=$1 bench=${BENCH_BIN:-$(dirname "$MILLSTREAM_BIN")/millstream-bench}
 
-# A Linux with only basic tools. Its cargo records its calls, and builds by copying the binary under test.
+# A Linux with only basic tools. Its cargo records its calls, and builds by copying the binaries under test.
 bare=$scratch/bare
-mkdir -p "$bare/bin" "$bare/target/dist"
+mkdir -p "$bare/bin" "$bare"/target/{dist,release}
 tools=(bash cc chmod cp date dirname env gzip install ldd ln mkdir mktemp mv readlink realpath rm sed sort tar uname)
 for name in "${tools[@]}"; do ln -s "$(type -P "$name")" "$bare/bin/"; done
 cat > "$bare/bin/cargo" << CARGO
 #!/bin/bash
 [ "\$1" != tree ] || { echo 'bytes v1.0.0: MIT'; exit; }
 echo "\$CARGO_ENCODED_RUSTFLAGS \$*" >> $bare/builds
-cp $MILLSTREAM_BIN $bare/target/dist/millstream
+case \$* in
+  *bench-harness*) cp $bench $bare/target/release/millstream-bench ;;
+  *) cp $MILLSTREAM_BIN $bare/target/dist/millstream ;;
+esac
 CARGO
 chmod +x "$bare/bin/cargo"
 
 # package [PREFIX ...]
 package() {
   : > "$bare/builds"
-  "$@" env -i "PATH=$bare/bin" "CARGO_TARGET_DIR=$bare/target" "PGO_PROFILE=${profile:-}" \
+  "$@" env -i "PATH=$bare/bin" "CARGO_TARGET_DIR=$bare/target" "PGO_PROFILE=${profile:-}" "MILLSTREAM_BIN=${given:-}" \
     "$root/deploy/package.sh" "$bare/out" > "$bare/report" 2>&1
   local status=$?
   cat "$bare/report"
@@ -33,7 +36,7 @@ reports() { local part; for part in "$@"; do grep -q "^skipped $part" "$bare/rep
 builds_what_it_can() {
   package && reports 'the Debian package' 'the texts of third-party licenses' stripping profile-guided &&
     reports "in the image's shell.* grep" "licenses of the image's shell" &&
-    [ "$(wc -l < "$bare/builds")" = 1 ] &&
+    [ "$(wc -l < "$bare/builds")" = 2 ] && [ "$(grep -c bench-harness "$bare/builds")" = 1 ] &&
     grep -q MIT "$bare/out/image/share/doc/millstream/third-party-licenses"
 }
 
@@ -49,6 +52,9 @@ deb_runs_tutorial() {
   dpkg -x "$scratch"/package/millstream_*.deb "$scratch/deb" &&
     runs_tutorial "$scratch/deb/usr/bin/millstream" "$scratch/deb/usr/share/doc/millstream/docs/start.md"
 }
+
+# has_harness PREFIX
+has_harness() { (cd "$scratch" && "$1/bin/millstream-bench" workloads paced-1k | grep '^name = '); }
 
 # has_manual PREFIX    Every page is installed, and every link of the pages leads to an installed file.
 has_manual() {
@@ -81,15 +87,25 @@ uses_the_given_profile() {
     grep -q "^-Cprofile-use=$profile rustc " "$bare/builds"
 }
 
+# Only the layout matters here, and small programs compress quickly.
+packages_given_binaries() {
+  local given=$bare/given/millstream
+  install -D "$(type -P true)" "$given" && package && reports millstream-bench && [ ! -s "$bare/builds" ] &&
+    cp "$given" "$given-bench" && package && [ ! -s "$bare/builds" ] &&
+    cmp "$given-bench" "$bare/out/image/bin/millstream-bench"
+}
+
 fails_before_building() {
   rm "$bare/bin/tar" && ! package && grep -q 'install tar' "$bare/report" && [ ! -s "$bare/builds" ]
 }
 
-check "without git, python3, debhelper and strip, it builds once and lists the rest" builds_what_it_can
+check "without git, python3, debhelper and strip, it builds each binary once and lists the rest" builds_what_it_can
 check "that tarball serves records outside the checkout" tarball_serves
 check "it has the manual" has_manual "$scratch/local"
+check "it has the benchmark harness" has_harness "$scratch/local"
 check "the Debian package's binary runs its tutorial outside the checkout" deb_runs_tutorial
 check "it has the manual, too" has_manual "$scratch/deb/usr"
+check "it has the benchmark harness, too" has_harness "$scratch/deb/usr"
 if without_mozilla true 2> /dev/null; then
   check "without Debian's CA directory, the machine's bundle is used" uses_the_bundle
 else
@@ -97,5 +113,6 @@ else
 fi
 check "without a static C library, the binary is linked dynamically" links_dynamically
 check "a saved profile guides the build, and a missing one is an error" uses_the_given_profile
+check "a given broker needs no build, with or without a harness beside it" packages_given_binaries
 check "a missing required tool is reported before the first build" fails_before_building
 exit $((failed > 0))

@@ -5,6 +5,7 @@
 #   run.sh --install [NAME ...]    only installs their tools
 #
 #  MILLSTREAM_BIN  the binary to install (target/release/millstream)
+#  BENCH_BIN       the millstream-bench to install (the one beside MILLSTREAM_BIN)
 #  REQUIRE=1       a check whose tools cannot be installed fails instead of being skipped. Checks that the
 #                  host does not allow are always skipped.
 #  DEPLOY_CACHE    where tools, and what the examples download and build, are kept between runs (target/deploy)
