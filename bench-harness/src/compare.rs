@@ -16,6 +16,8 @@ use table::Table;
 
 mod table;
 
+pub(crate) const KIND: &str = "comparison";
+
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "A target is NAME-OR-FILE[,fsync=every-ack|os][,label=NAME][,run-in=TIME][,topic.KEY=VALUE]; a broker that
@@ -50,11 +52,10 @@ pub(crate) fn main(args: &Args) -> Result<(), Failure> {
         ));
     }
     let limits = same_limits(&targets, &args.options.grounds.site.limits)?;
-    let mut workload = args.options.workload()?;
-    workload.produce.rate = args.rate.or(workload.produce.rate);
+    let workload = args.options.workload(args.rate)?;
     targets.iter().try_for_each(Target::check_installed)?;
     let session = args.options.grounds.session("compare")?;
-    let mut load = generator(&args.options);
+    let mut load = generator(&args.options.generator);
     let comparison = run(&session, &targets, &limits, &workload, args.rounds, &mut load)?;
     let markdown = comparison.markdown();
     let written = fs::write(session.output.join("comparison.md"), &markdown);
@@ -90,6 +91,9 @@ struct Run {
     file: Option<String>,
     /// Why the run is excluded from the medians.
     trouble: Option<String>,
+    /// An explanation of each of the run's caveats.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    marks: Vec<String>,
 }
 
 /// Runs the targets interleaved (A B A B ...). `comparison.json` is rewritten after each run, so an
@@ -125,7 +129,7 @@ impl Comparison {
         let targets: Vec<TargetFacts> = targets.iter().map(Target::facts).collect();
         let labels: Vec<String> = targets.iter().map(|target| target.name.clone()).collect();
         Self {
-            heading: FileHeader::of("comparison", session.machine().clone()),
+            heading: FileHeader::of(KIND, session.machine().clone()),
             complete: false,
             rounds,
             workload: workload.clone(),
@@ -143,6 +147,7 @@ impl Comparison {
             target: target.label.clone(),
             file: name.map(|name| name.to_string_lossy().into_owned()),
             trouble: trial.trouble,
+            marks: trial.result.iter().flat_map(RunResult::explained_caveats).collect(),
         });
         if let Some(result) = trial.result {
             // Use the facts of the started broker, which include the limits that were applied.
@@ -171,6 +176,10 @@ impl Comparison {
         }
         if !self.complete {
             text += "\nIncomplete: not all rounds were run.\n";
+        }
+        text += &self.table.details_markdown();
+        for run in self.runs.iter().filter(|run| run.trouble.is_none() && !run.marks.is_empty()) {
+            text += &format!("\nNo ratio: round {} of {}: {}\n", run.round, run.target, run.marks.join("; "));
         }
         text
     }

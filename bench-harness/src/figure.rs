@@ -4,11 +4,16 @@ use std::fmt::Write as _;
 
 use serde::{Deserialize, Serialize};
 
+use crate::caveat::{self, Caveat};
 use crate::cost::CPU_SCOPE;
 use crate::number;
+use crate::result::RunResult;
 
 /// The minimum number of runs needed to estimate noise.
 pub(crate) const ROUNDS_MIN: usize = 3;
+
+/// Stands in for the ratio of figures with a caveat.
+pub(crate) const NO_RATIO: &str = "no ratio";
 
 /// The values of one metric over several runs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -17,13 +22,16 @@ pub(crate) struct Figure {
     pub(crate) min: f64,
     pub(crate) max: f64,
     pub(crate) values: Vec<f64>,
+    /// The caveats of the runs behind the values.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) caveats: Vec<Caveat>,
 }
 
 /// The ratio of a target's median to the baseline's.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub(crate) struct Ratio {
     /// `None` if the baseline's median is 0.
-    ratio: Option<f64>,
+    pub(crate) ratio: Option<f64>,
     verdict: Verdict,
 }
 
@@ -59,7 +67,21 @@ impl Figure {
         let (min, max) = (*sorted.first()?, *sorted.last()?);
         let (half, is_odd) = (sorted.len() / 2, sorted.len() % 2 == 1);
         let median = if is_odd { sorted[half] } else { f64::midpoint(sorted[half - 1], sorted[half]) };
-        Some(Self { median, min, max, values })
+        Some(Self { median, min, max, values, caveats: Vec::new() })
+    }
+
+    /// One metric of these runs, with their caveats.
+    pub(crate) fn of_runs<'r>(
+        runs: impl IntoIterator<Item = &'r RunResult>,
+        metric: impl Fn(&RunResult) -> Option<f64>,
+    ) -> Option<Self> {
+        let (values, runs): (Vec<f64>, Vec<&RunResult>) =
+            runs.into_iter().filter_map(|run| Some((metric(run)?, run))).unzip();
+        Some(Self::of(values)?.with_caveats(caveat::of_runs(runs)))
+    }
+
+    pub(crate) fn with_caveats(self, caveats: impl IntoIterator<Item = Caveat>) -> Self {
+        Self { caveats: caveat::distinct(self.caveats.into_iter().chain(caveats)), ..self }
     }
 
     pub(crate) fn format(&self) -> String {
@@ -74,7 +96,11 @@ impl Figure {
         }
     }
 
-    pub(crate) fn ratio_to(&self, baseline: &Self) -> Ratio {
+    /// The only way to compare two figures. Returns `None` if either has a caveat.
+    pub(crate) fn ratio_to(&self, baseline: &Self) -> Option<Ratio> {
+        if !self.caveats.is_empty() || !baseline.caveats.is_empty() {
+            return None;
+        }
         let verdict = if self.values.len().min(baseline.values.len()) < ROUNDS_MIN {
             Verdict::Unknown
         } else if self.min > baseline.max {
@@ -84,7 +110,7 @@ impl Figure {
         } else {
             Verdict::Noise
         };
-        Ratio { ratio: (baseline.median != 0.0).then(|| self.median / baseline.median), verdict }
+        Some(Ratio { ratio: (baseline.median != 0.0).then(|| self.median / baseline.median), verdict })
     }
 }
 
@@ -106,7 +132,7 @@ impl Row {
         lower_is_better: Option<bool>,
         figures: Vec<Option<Figure>>,
     ) -> Self {
-        let ratio = |other: &Option<Figure>| Some(other.as_ref()?.ratio_to(figures[0].as_ref()?));
+        let ratio = |other: &Option<Figure>| other.as_ref()?.ratio_to(figures[0].as_ref()?);
         let ratios = figures.iter().skip(1).map(ratio).collect();
         Self { name, unit, lower_is_better, figures, ratios }
     }
@@ -133,8 +159,9 @@ pub(crate) fn markdown(labels: &[String], rows: &[Row]) -> String {
             let shown = figure.as_ref().map_or_else(|| "-".to_owned(), Figure::format);
             let _ = write!(text, " {shown} |");
         }
-        for ratio in &row.ratios {
-            let shown = ratio.as_ref().map_or_else(|| "-".to_owned(), Ratio::format);
+        for (ratio, figure) in row.ratios.iter().zip(&row.figures[1..]) {
+            let absent = if figure.is_some() && row.figures[0].is_some() { NO_RATIO } else { "-" };
+            let shown = ratio.as_ref().map_or_else(|| absent.to_owned(), Ratio::format);
             let _ = write!(text, " {shown} |");
         }
     }
@@ -169,13 +196,15 @@ mod tests {
 
     #[test]
     fn overlapping_ranges_are_noise() {
-        let verdict = |other: &[f64], baseline: &[f64]| figure(other).ratio_to(&figure(baseline)).verdict;
+        let verdict =
+            |other: &[f64], baseline: &[f64]| figure(other).ratio_to(&figure(baseline)).unwrap().verdict;
         assert_eq!(verdict(&[4.0, 5.0, 6.0], &[1.0, 2.0, 3.0]), Verdict::Higher);
         assert_eq!(verdict(&[1.0, 2.0, 3.0], &[4.0, 5.0, 6.0]), Verdict::Lower);
         assert_eq!(verdict(&[3.0, 5.0, 6.0], &[1.0, 2.0, 3.0]), Verdict::Noise);
         assert_eq!(verdict(&[2.0, 2.0, 2.0], &[1.0, 2.0, 3.0]), Verdict::Noise);
         assert_eq!(verdict(&[5.0, 6.0], &[1.0, 2.0, 3.0]), Verdict::Unknown);
-        let formatted = |other: &[f64], baseline: &[f64]| figure(other).ratio_to(&figure(baseline)).format();
+        let formatted =
+            |other: &[f64], baseline: &[f64]| figure(other).ratio_to(&figure(baseline)).unwrap().format();
         assert_eq!(formatted(&[5.0; 3], &[2.0; 3]), "2.50×");
         assert_eq!(formatted(&[5.0; 2], &[2.0; 2]), "2.50× ?");
         assert_eq!(formatted(&[2.0, 2.0, 3.0], &[2.0; 3]), "noise (1.00×)");

@@ -1,6 +1,6 @@
-//! The metrics by which runs are compared. All tables use this one list.
+//! The metrics by which runs are compared. All tables use these lists.
 
-use crate::result::{Percentiles, RunResult};
+use crate::result::{BrokerCost, CostSource, Percentiles, RunResult};
 
 /// One metric of a run.
 pub(crate) struct Quantity {
@@ -27,7 +27,7 @@ const LOWER_IS_BETTER: Option<bool> = Some(true);
 const HIGHER_IS_BETTER: Option<bool> = Some(false);
 const MIB: f64 = 1_048_576.0;
 
-/// All metrics, in table order.
+/// The main metrics, in table order.
 pub(crate) const QUANTITIES: &[Quantity] = &[
     quantity("acknowledged", "records/s", "acked_per_s", HIGHER_IS_BETTER, |r| Some(r.records.acked_per_s)),
     quantity("acknowledged", "MiB/s", "acked_mib_per_s", HIGHER_IS_BETTER, |r| {
@@ -62,26 +62,24 @@ pub(crate) const QUANTITIES: &[Quantity] = &[
         end_to_end(r).map(|it| it.max_us)
     }),
     quantity("broker CPU", "µs/record", "cpu_us_per_record", LOWER_IS_BETTER, |r| {
-        r.broker.as_ref().map(|it| it.cpu_us_per_record)
+        r.broker.as_ref().map(|it| it.cpu_us_per_record).filter(|_| r.workload.produce.producers > 0)
     }),
     quantity("broker CPU", "s/GiB", "cpu_s_per_gib", LOWER_IS_BETTER, |r| {
-        r.broker.as_ref().map(|it| it.cpu_s_per_gib)
+        r.broker.as_ref().map(|it| it.cpu_s_per_gib).filter(|_| r.workload.produce.producers > 0)
     }),
-    quantity("broker CPU, user", "s", "cpu_user_s", LOWER_IS_BETTER, |r| {
-        r.broker.as_ref().map(|it| it.user_s)
-    }),
+    quantity("broker CPU, user", "s", "cpu_user_s", LOWER_IS_BETTER, |r| local_cost(r).map(|it| it.user_s)),
     quantity("broker CPU, system", "s", "cpu_system_s", LOWER_IS_BETTER, |r| {
-        r.broker.as_ref().map(|it| it.system_s)
+        local_cost(r).map(|it| it.system_s)
     }),
     quantity("context switches", "per record", "context_switches_per_record", LOWER_IS_BETTER, |r| {
         let acked = r.records.measured_acked as f64;
-        r.broker.as_ref().filter(|_| acked > 0.0).map(|it| it.context_switches as f64 / acked)
+        local_cost(r).filter(|_| acked > 0.0).map(|it| it.context_switches as f64 / acked)
     }),
     quantity("memory", "MiB", "resident_mib", LOWER_IS_BETTER, |r| {
         r.broker.as_ref().map(|it| it.resident_bytes as f64 / MIB)
     }),
     quantity("peak memory", "MiB", "peak_resident_mib", LOWER_IS_BETTER, |r| {
-        r.broker.as_ref().map(|it| it.peak_resident_bytes as f64 / MIB)
+        local_cost(r).map(|it| it.peak_resident_bytes as f64 / MIB)
     }),
     quantity("written by process", "bytes/byte acked", "write_amplification", LOWER_IS_BETTER, |r| {
         r.broker.as_ref().and_then(|it| it.write_amplification)
@@ -100,6 +98,47 @@ pub(crate) const QUANTITIES: &[Quantity] = &[
         r.all_cpus.map(|it| it.steal * 100.0)
     }),
 ];
+
+/// Further metrics. In output that scripts read, they follow everything else, so add new ones at the end.
+pub(crate) const DETAILS: &[Quantity] = &[
+    quantity("batch size", "records", "records_per_batch", None, RunResult::records_per_batch),
+    quantity("Produce", "requests/s", "requests_per_s", None, |r| {
+        r.traffic.filter(|it| it.requests > 0).map(|it| it.requests as f64 / r.workload.duration_s)
+    }),
+    quantity("longest pause", "ms", "longest_pause_ms", LOWER_IS_BETTER, |r| {
+        r.traffic.map(|it| it.longest_pause_ms).filter(|ms| *ms > 0.0)
+    }),
+    quantity("end to end clock error", "µs", "clock_error_us", None, |r| r.clock_error_us),
+    quantity("memory with page cache", "MiB", "memory_with_page_cache_mib", LOWER_IS_BETTER, |r| {
+        r.broker.as_ref().and_then(|it| Some((it.resident_bytes + it.page_cache_bytes?) as f64 / MIB))
+    }),
+    quantity("read from disk", "bytes/byte acked", "disk_read_amplification", LOWER_IS_BETTER, |r| {
+        r.disk_per_byte(|it| it.disk_read_bytes)
+    }),
+    quantity("write operations", "per MiB acked", "disk_writes_per_mib", LOWER_IS_BETTER, |r| {
+        r.disk_per_byte(|it| it.disk_writes).map(|it| it * MIB)
+    }),
+    quantity("read operations", "per MiB acked", "disk_reads_per_mib", LOWER_IS_BETTER, |r| {
+        r.disk_per_byte(|it| it.disk_reads).map(|it| it * MIB)
+    }),
+    quantity("metrics from", "brokers", "scraped_brokers", None, |r| {
+        r.broker.as_ref()?.scraped_brokers.map(f64::from)
+    }),
+    quantity("metrics from", "cores", "scraped_cores", None, |r| r.broker.as_ref()?.cores.map(f64::from)),
+];
+
+pub(crate) fn all() -> impl Iterator<Item = &'static Quantity> {
+    QUANTITIES.iter().chain(DETAILS)
+}
+
+pub(crate) fn by_column(column: &str) -> Option<&'static Quantity> {
+    all().find(|it| it.column == column)
+}
+
+/// The cost, if it has the figures that only `/proc` provides.
+fn local_cost(result: &RunResult) -> Option<&BrokerCost> {
+    result.broker.as_ref().filter(|it| it.source == CostSource::Proc)
+}
 
 fn ack(result: &RunResult) -> Option<&Percentiles> {
     result.latency.as_ref().map(|latency| &latency.ack).filter(|it| it.count > 0)

@@ -1,21 +1,21 @@
 //! The `report` command: renders result files as a self-contained HTML page, Markdown, CSV or an SVG plot.
 //!
-//! Invalid runs are listed and marked, but excluded from medians and plots. Runs from different hosts or
+//! Invalid runs are listed and marked, but excluded from medians. Runs from different hosts or
 //! workloads never share a plot.
 
 mod chapter;
+mod closing;
 mod comparison;
-mod cores;
 mod csv;
 mod description;
 mod groups;
 mod histogram;
 mod html;
 mod loads;
+mod manifest;
 mod markdown;
 mod origins;
 mod overview;
-mod partitions;
 mod plot;
 mod plots;
 mod probe;
@@ -24,22 +24,30 @@ mod recovery;
 mod run;
 mod section;
 mod sentences;
+pub(crate) mod suite;
 mod summary;
+mod sweep;
 mod table;
+mod timeline;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::failure::Failure;
-use cores::CoreSweep;
+use crate::result::RunResult;
+use crate::suite::findings::{Findings as Suite, KIND as SUITE};
+use crate::sweep::findings::{CORES, PARTITIONS};
+use crate::{compare, merge};
+pub(crate) use closing::closing_lines;
 use groups::GroupsRun;
+use manifest::Manifest;
 use origins::Origins;
-use partitions::PartitionSweep;
 use probe::Probe;
 use queue::QueueComparison;
 use recovery::Recovery;
 use run::Run;
 use section::Machine;
+use sweep::SweepChapter;
 
 /// Render result files as HTML, Markdown, CSV or an SVG plot.
 #[derive(Clone, Debug, clap::Args)]
@@ -47,7 +55,7 @@ use section::Machine;
 from the same machine. Each queue.json is a comparison of its own, with a plot of the
 fetch latency. Results of the same name but another origin are numbered, as in `kafka #2`.")]
 pub(crate) struct Args {
-    /// Result files of `run`, `compare`, `sweep`, `partitions`, `cores`, `recovery`, `groups`, `queue` and
+    /// Result files of `run`, `suite`, `compare`, `sweep`, `partitions`, `cores`, `recovery`, `groups`, `queue` and
     /// `raw`; for a directory, all .json files in it.
     #[arg(required = true)]
     files: Vec<PathBuf>,
@@ -68,22 +76,21 @@ struct Report {
 
 /// One parsed result file.
 enum Document {
-    Run(Box<Run>),
+    Run(Box<RunResult>),
     Probe(Box<Probe>),
     Recovery(Box<Recovery>),
     Groups(Box<GroupsRun>),
-    Partitions(Box<PartitionSweep>),
-    Cores(Box<CoreSweep>),
+    Sweep(Box<SweepChapter>),
     Queue(Box<QueueComparison>),
-    /// A summary written by `compare` or `sweep`. It is ignored, because its runs have their own files.
+    Suite(Box<Suite>),
+    Comparison(Manifest),
+    /// A summary written by `sweep`. It is ignored, because its runs have their own files.
     Summary,
 }
 
-const SUMMARIES: &[&str] = &["comparison", "sweep"];
-
 impl Document {
     fn read(path: &str, text: &str) -> Result<Self, String> {
-        let name = path.rsplit('/').next().unwrap_or(path);
+        let name = file_name(path);
         let value: serde_json::Value =
             serde_json::from_str(text).map_err(|error| format!("not JSON: {error}"))?;
         if probe::is_probe(&value) {
@@ -92,19 +99,16 @@ impl Document {
         match value.get("kind").and_then(serde_json::Value::as_str) {
             Some(recovery::KIND) => return Recovery::read(name, value).map(Box::new).map(Self::Recovery),
             Some(groups::KIND) => return GroupsRun::read(name, value).map(Box::new).map(Self::Groups),
-            Some(crate::partitions::findings::KIND) => {
-                return PartitionSweep::read(value).map(Box::new).map(Self::Partitions);
-            }
-            Some(crate::cores::findings::KIND) => {
-                return CoreSweep::read(value).map(Box::new).map(Self::Cores);
-            }
+            Some(PARTITIONS | CORES) => return SweepChapter::read(value).map(Box::new).map(Self::Sweep),
             Some(crate::queue::findings::KIND) => {
                 return QueueComparison::read(path, value).map(Box::new).map(Self::Queue);
             }
-            Some(kind) if SUMMARIES.contains(&kind) => return Ok(Self::Summary),
+            Some(SUITE) => return Suite::parse(text).map(Box::new).map(Self::Suite),
+            Some(compare::KIND) => return Manifest::read(path, value).map(Self::Comparison),
+            Some("sweep") => return Ok(Self::Summary),
             _ => {}
         }
-        Run::read(name, value).map(Box::new).map(Self::Run)
+        Run::parse(value).map(Box::new).map(Self::Run)
     }
 }
 
@@ -151,27 +155,30 @@ impl Report {
     fn of(texts: &[(String, String)]) -> Self {
         let (mut runs, mut loads, mut probes, mut recoveries) =
             (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-        let (mut sweeps, mut core_sweeps, mut skipped) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut sweeps, mut skipped) = (Vec::new(), Vec::new());
         let (mut queues, mut origins) = (Vec::new(), Origins::default());
+        let (mut manifests, mut suites) = (Vec::new(), Vec::new());
         for (path, text) in texts {
             match Document::read(path, text) {
-                Ok(Document::Run(run)) => runs.push(origins.separate_run(path, *run)),
+                Ok(Document::Run(run)) => runs.push((path.clone(), *run)),
+                Ok(Document::Comparison(manifest)) => manifests.push(manifest),
                 Ok(Document::Probe(probe)) => probes.push(*probe),
                 Ok(Document::Recovery(recovery)) => recoveries.push(*recovery),
                 Ok(Document::Groups(groups)) => loads.push(origins.separate_groups(path, *groups)),
-                Ok(Document::Partitions(sweep)) => sweeps.push(*sweep),
-                Ok(Document::Cores(sweep)) => core_sweeps.push(*sweep),
+                Ok(Document::Sweep(sweep)) => sweeps.push(*sweep),
                 Ok(Document::Queue(queue)) => queues.push(*queue),
+                Ok(Document::Suite(suite)) => suites.push(*suite),
                 Ok(Document::Summary) => {}
                 Err(why) => skipped.push(format!("{path}: {why}")),
             }
         }
-        let mut machines = section::group(runs);
+        let mut machines = section::group(select_runs(runs, &manifests, &mut origins, &mut skipped));
+        sweeps.sort_by_key(|sweep| sweep.findings.dimension);
         for sweep in sweeps {
-            section::host(&sweep.machine, &mut machines).partition_sweeps.push(sweep);
+            section::host(&sweep.machine, &mut machines).sweeps.push(sweep);
         }
-        for sweep in core_sweeps {
-            section::host(&sweep.machine, &mut machines).core_sweeps.push(sweep);
+        for suite in suites {
+            section::host(&suite.machine, &mut machines).suites.push(suite);
         }
         for queue in queues {
             section::host(&queue.machine, &mut machines).queues.push(queue);
@@ -207,6 +214,33 @@ impl Report {
     fn runs(&self) -> impl Iterator<Item = &Run> {
         self.machines.iter().flat_map(|machine| &machine.sections).flat_map(|section| &section.runs)
     }
+}
+
+/// Drops the runs that a later comparison superseded, and merges those of simultaneous generators.
+fn select_runs(
+    results: Vec<(String, RunResult)>,
+    manifests: &[Manifest],
+    origins: &mut Origins,
+    skipped: &mut Vec<String>,
+) -> Vec<Run> {
+    let (stale, current): (Vec<_>, Vec<_>) = results
+        .into_iter()
+        .partition(|(path, result)| manifests.iter().any(|it| it.supersedes(path, result)));
+    skipped.extend(
+        stale.iter().map(|(path, _)| format!("{path}: left by an earlier comparison in that directory")),
+    );
+    let (results, unmerged) = merge::combine(current);
+    skipped.extend(unmerged);
+    let baselines: Vec<bool> =
+        results.iter().map(|it| manifest::is_baseline(it, &results, manifests)).collect();
+    let run = |((path, result), is_baseline): ((String, RunResult), bool)| {
+        origins.separate_run(&path, Run { is_baseline, ..Run::of(file_name(&path), result) })
+    };
+    results.into_iter().zip(baselines).map(run).collect()
+}
+
+fn file_name(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or(path)
 }
 
 fn expand_directories(paths: &[PathBuf]) -> Result<Vec<PathBuf>, Failure> {

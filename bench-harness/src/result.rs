@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::client::build_profile;
 use crate::machine::CpuUtilization;
+use crate::share::Share;
 use crate::workload::Workload;
 
 /// The version of a run's JSON file, whose field names include their units. `report` rejects any other.
@@ -38,6 +39,36 @@ pub(crate) struct RunResult {
     pub(crate) all_cpus: Option<CpuUtilization>,
     /// `None` if the broker's process is on another host or unknown.
     pub(crate) broker: Option<BrokerCost>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) traffic: Option<Traffic>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) cluster: Option<ClusterFacts>,
+    /// This generator's part of a workload that several ran together.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) share: Option<Share>,
+    /// The bound on the error of end-to-end latency, if it was measured with the clocks of several hosts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) clock_error_us: Option<f64>,
+}
+
+/// The Produce requests of the measurement window.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Traffic {
+    pub(crate) requests: u64,
+    pub(crate) batches: u64,
+    pub(crate) records: u64,
+    /// The sum of the throttle times in the responses.
+    pub(crate) throttled_ms: u64,
+    /// The longest time for which any partition had records waiting and no acknowledgement.
+    pub(crate) longest_pause_ms: f64,
+}
+
+/// The cluster at the start of the run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ClusterFacts {
+    pub(crate) brokers: u32,
+    /// The replication factor of the run's topics.
+    pub(crate) replicas: u32,
 }
 
 /// Whether the run is valid.
@@ -188,6 +219,18 @@ pub(crate) struct RecordCounts {
 }
 
 impl RunResult {
+    pub(crate) fn records_per_batch(&self) -> Option<f64> {
+        self.traffic.filter(|it| it.batches > 0).map(|it| it.records as f64 / it.batches as f64)
+    }
+
+    /// One of the disk's counters per acknowledged byte. Both cover the entire run.
+    pub(crate) fn disk_per_byte(&self, counter: fn(&BrokerCost) -> Option<u64>) -> Option<f64> {
+        let records = &self.records;
+        let count = counter(self.broker.as_ref()?).filter(|_| records.measured_acked_bytes > 0)?;
+        let record_bytes = records.measured_acked_bytes as f64 / records.measured_acked as f64;
+        Some(count as f64 / (records.acked as f64 * record_bytes))
+    }
+
     /// The delivery rate until the consumers had caught up with the backlog; `None` without a backlog.
     pub(crate) fn caught_up_per_s(&self) -> Option<f64> {
         let consume = &self.workload.consume;
@@ -297,9 +340,15 @@ pub(crate) struct Generator {
     /// The fraction of the measurement window in which the busiest sender thread was not waiting.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) sender_busy: Option<f64>,
+    /// The number of CPUs that the generator could use.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) cpus: Option<u32>,
+    /// The number of generators whose results were merged into this one; `None` for a single one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) count: Option<u32>,
 }
 
-/// The resource usage of the broker's process in the measurement window, from /proc.
+/// The resource usage of the broker's process in the measurement window.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct BrokerCost {
     pub(crate) user_s: f64,
@@ -320,4 +369,38 @@ pub(crate) struct BrokerCost {
     /// `disk_written_bytes` per byte acknowledged in that time.
     #[serde(default)]
     pub(crate) disk_write_amplification: Option<f64>,
+    /// Bytes read from that disk in the same time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) disk_read_bytes: Option<u64>,
+    /// Read operations of that disk in the same time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) disk_reads: Option<u64>,
+    /// Write operations of that disk in the same time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) disk_writes: Option<u64>,
+    /// The page cache that the broker's files occupy, in addition to `resident_bytes`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) page_cache_bytes: Option<u64>,
+    #[serde(default)]
+    pub(crate) source: CostSource,
+    /// The number of brokers whose metrics were added up.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) scraped_brokers: Option<u32>,
+    /// Their total number of cores, if the metrics of all have it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) cores: Option<u32>,
 }
+
+/// Where a [`BrokerCost`] was read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum CostSource {
+    /// The `/proc` of the generator's host.
+    #[default]
+    Proc,
+    /// The brokers' metrics. They have only resident memory and the total CPU time, which is in `user_s`.
+    Metrics,
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

@@ -48,8 +48,7 @@ fn published_overview_needs_no_scrolling() {
     let Some(browser) = browser_or_skip() else { return };
     let directory = TempDir::new("overview");
     let results = Path::new(env!("CARGO_MANIFEST_DIR")).join("results");
-    let page =
-        report(&["small", "durable", "partitions", "recovery"].map(|it| results.join(it)), &directory.0);
+    let page = report(&["durable", "replicated-single", "recovery"].map(|it| results.join(it)), &directory.0);
     let found = probe(&browser, &with_probe(&page), "light", WIDTH, &directory.0);
     assert_eq!(found["overview"]["is_clipped"], false);
     assert!(found["overview"]["bottom"].as_f64().unwrap() < SCREEN_HEIGHT, "{}", found["overview"]);
@@ -117,8 +116,10 @@ fn write_result(directory: &Path, spec: &RunSpec, step_ns: u64, outcome: Value) 
             second
         })
         .collect();
+    // Runs that overlap in time would be merged.
+    let began_ms = fs::read_dir(directory).unwrap().count() * 60_000;
     let result = json!({
-        "format": 1, "harness": "0", "command": ["millstream-bench", "run", "x"], "began_ms": 1_700_000_000_000_i64,
+        "format": 1, "harness": "0", "command": ["millstream-bench", "run", "x"], "began_ms": began_ms,
         "outcome": outcome, "target": {"name": spec.target, "bootstrap": "h:1", "version": "1", "fsync": "every-ack"},
         "workload": {
             "name": spec.workload, "about": "For this test.", "duration_s": SECONDS as f64, "topics": {}, "records": {},

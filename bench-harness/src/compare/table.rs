@@ -4,9 +4,11 @@ use std::fmt::Write as _;
 
 use serde::Serialize;
 
+use crate::caveat::{self, Caveat};
+use crate::conditions::Conditions;
 use crate::figure::{self, Figure, Row};
 use crate::number;
-use crate::quantity::{QUANTITIES, Quantity};
+use crate::quantity::{DETAILS, QUANTITIES, Quantity};
 use crate::result::{Outcome, RunResult};
 
 /// The metrics of all targets. The first target is the baseline for ratios.
@@ -16,9 +18,10 @@ pub(crate) struct Table {
     /// One entry per target.
     runs: Vec<RunCounts>,
     rows: Vec<Row>,
+    details: Vec<Row>,
 }
 
-/// A target's run counts and record faults.
+/// A target's run counts, record faults and conditions.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 struct RunCounts {
     all: usize,
@@ -28,23 +31,50 @@ struct RunCounts {
     duplicated: u64,
     reordered: u64,
     corrupted: u64,
+    conditions: Option<Conditions>,
+    /// The caveats of the counted runs, or of all if none is counted.
+    caveats: Vec<Caveat>,
+    /// Valid runs that are not counted, because the cluster differed from that of the first.
+    on_another_cluster: usize,
 }
 
 impl Table {
     /// Builds the table. Each result comes with its target's index in `labels`.
     pub(crate) fn of(labels: &[String], results: &[(usize, &RunResult)]) -> Self {
-        let runs = (0..labels.len()).map(|target| RunCounts::of(target, results)).collect();
-        let counted: Vec<(usize, &RunResult)> =
-            results.iter().filter(|(_, result)| is_counted(result)).copied().collect();
-        let rows = QUANTITIES.iter().map(|quantity| row(quantity, labels.len(), &counted));
-        let rows = rows.filter(Row::has_figures).collect();
-        Self { labels: labels.to_vec(), runs, rows }
+        let of_target = |target| results.iter().filter(|it| it.0 == target).map(|it| it.1).collect();
+        let all: Vec<Vec<&RunResult>> = (0..labels.len()).map(of_target).collect();
+        let counted: Vec<Vec<&RunResult>> = all.iter().map(|runs| counted(runs)).collect();
+        let runs = all.iter().zip(&counted).map(|(all, counted)| RunCounts::of(all, counted)).collect();
+        let rows = |of: &[Quantity]| of.iter().map(|it| row(it, &counted)).filter(Row::has_figures).collect();
+        Self { labels: labels.to_vec(), runs, rows: rows(QUANTITIES), details: rows(DETAILS) }
     }
 
     pub(crate) fn markdown(&self) -> String {
         let mut text = figure::markdown(&self.labels, &self.rows);
         self.write_record_counts(&mut text);
         let _ = writeln!(text, "\n\n{}", figure::legend());
+        text
+    }
+
+    /// The further metrics, and each target's conditions and caveats.
+    pub(crate) fn details_markdown(&self) -> String {
+        let mut text = "\n".to_owned();
+        if !self.details.is_empty() {
+            let _ = writeln!(text, "{}\n", figure::markdown(&self.labels, &self.details));
+        }
+        for (label, runs) in self.labels.iter().zip(&self.runs) {
+            let Some(conditions) = &runs.conditions else { continue };
+            let _ = writeln!(text, "- {}: {conditions}", caveat::marked(label, &runs.caveats));
+            if runs.on_another_cluster > 0 {
+                let (other, all) = (runs.on_another_cluster, runs.all);
+                let _ =
+                    writeln!(text, "  - Not counted: {other} of {all} runs, with other replicas or brokers.");
+            }
+        }
+        let replicas = self.runs.iter().filter_map(|it| it.conditions.as_ref()?.replicas);
+        if replicas.clone().min() != replicas.max() {
+            text += "\nWARNING: the targets differ in replicas; pass --set topics.replication_factor=N.\n";
+        }
         text
     }
 
@@ -69,18 +99,29 @@ impl Table {
     }
 }
 
-/// Whether a run counts towards the medians. Other runs are only listed.
-fn is_counted(result: &RunResult) -> bool {
+/// The runs of one target that count towards its medians. Other runs are only listed.
+fn counted<'r>(runs: &[&'r RunResult]) -> Vec<&'r RunResult> {
+    let valid = || runs.iter().copied().filter(|it| is_valid(it));
+    let Some(first) = valid().next().map(Conditions::of) else { return Vec::new() };
+    valid().filter(|it| Conditions::of(it).is_same_setup(&first)).collect()
+}
+
+fn is_valid(result: &RunResult) -> bool {
     result.outcome == Outcome::Valid && result.records.lost == 0 && result.records.corrupted == 0
 }
 
 impl RunCounts {
-    fn of(target: usize, results: &[(usize, &RunResult)]) -> Self {
-        let mut runs = Self::default();
-        for (_, result) in results.iter().filter(|(of, _)| *of == target) {
-            let records = &result.records;
-            runs.all += 1;
-            runs.counted += usize::from(is_counted(result));
+    fn of(all: &[&RunResult], counted: &[&RunResult]) -> Self {
+        let described = if counted.is_empty() { all } else { counted };
+        let mut runs = Self {
+            all: all.len(),
+            counted: counted.len(),
+            conditions: Conditions::of_runs(described.iter().copied()),
+            caveats: caveat::of_runs(described.iter().copied()),
+            on_another_cluster: all.iter().filter(|it| is_valid(it)).count() - counted.len(),
+            ..Self::default()
+        };
+        for RunResult { records, .. } in all {
             runs.failed += records.failed;
             runs.lost += records.lost;
             runs.duplicated += records.duplicated;
@@ -91,10 +132,7 @@ impl RunCounts {
     }
 }
 
-fn row(quantity: &Quantity, targets: usize, counted: &[(usize, &RunResult)]) -> Row {
-    let figures = (0..targets).map(|target| {
-        let results = counted.iter().filter(|(of, _)| *of == target);
-        Figure::of(results.filter_map(|(_, result)| (quantity.of)(result)))
-    });
+fn row(quantity: &Quantity, counted: &[Vec<&RunResult>]) -> Row {
+    let figures = counted.iter().map(|runs| Figure::of_runs(runs.iter().copied(), quantity.of));
     Row::new(quantity.name, quantity.unit, quantity.lower_is_better, figures.collect())
 }

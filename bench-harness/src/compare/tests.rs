@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::load::Observer;
-use crate::result::{Generator, Latencies, Outcome, Percentiles, RecordCounts};
+use crate::result::{ClusterFacts, Latencies, Outcome, Percentiles, RecordCounts, Traffic};
 use crate::stop::Stop;
 use crate::target::RunningBroker;
 use crate::target::tests::{SERVE, fake, scratch};
@@ -17,15 +17,6 @@ fn percentiles(p99_us: f64) -> Percentiles {
 
 fn result(p99_us: f64) -> RunResult {
     RunResult {
-        format: crate::result::FORMAT,
-        harness: "0".into(),
-        command: vec![],
-        session: None,
-        began_ms: 0,
-        outcome: Outcome::Valid,
-        target: TargetFacts::default(),
-        workload: workload(),
-        machine: serde_json::Value::Null,
         records: RecordCounts {
             sent: 100,
             acked: 100,
@@ -34,10 +25,7 @@ fn result(p99_us: f64) -> RunResult {
             ..RecordCounts::default()
         },
         latency: Some(Latencies { ack: percentiles(p99_us), end_to_end: Some(percentiles(p99_us * 2.0)) }),
-        seconds: vec![],
-        generator: Generator::default(),
-        all_cpus: None,
-        broker: None,
+        ..crate::result::tests::result()
     }
 }
 
@@ -64,6 +52,34 @@ fn medians_and_ratios_use_only_valid_runs() {
     assert!(text.contains("| lost | records, all runs | 0 | 7 | |"), "{text}");
     // Metrics that were not measured have no row.
     assert!(!text.contains("memory"), "{text}");
+}
+
+#[test]
+fn target_with_a_caveat_is_marked_and_has_no_ratio() {
+    let traffic = Traffic { batches: 2, records: 160, throttled_ms: 9, ..Traffic::default() };
+    let cluster = Some(ClusterFacts { brokers: 5, replicas: 3 });
+    let mut slow = RunResult { traffic: Some(traffic), cluster, ..result(9000.0) };
+    slow.records.acked_per_s = 1.0;
+    let table = Table::of(&labels(), &[(0, &result(1000.0)), (1, &slow)]);
+    let text = table.markdown() + &table.details_markdown();
+    assert!(text.contains("| ack p99 | µs | 1,000 | 9,000 | no ratio |") && !text.contains('×'), "{text}");
+    let stated = "no keys, round_robin, 80.0 records per batch, 3 replicas, 5 brokers, fsync: unknown";
+    assert!(text.contains(&format!("- b (throttled, missed its rate): {stated}")), "{text}");
+}
+
+#[test]
+fn rounds_on_different_clusters_share_no_median() {
+    let on = |brokers, p99_us| RunResult {
+        cluster: Some(ClusterFacts { brokers, replicas: brokers }),
+        ..result(p99_us)
+    };
+    let table = Table::of(&labels(), &[(0, &on(3, 100.0)), (1, &on(1, 200.0)), (0, &on(2, 900.0))]);
+    let text = table.markdown() + &table.details_markdown();
+    for expected in
+        ["| ack p99 | µs | 100 | 200 |", "Not counted: 1 of 2 runs", "the targets differ in replicas"]
+    {
+        assert!(text.contains(expected), "{text}");
+    }
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! The parts of a table that sets targets side by side.
 
 use super::table::{Column, Row};
-use crate::figure::{Figure, ROUNDS_MIN};
+use crate::figure::{Figure, NO_RATIO, ROUNDS_MIN};
 
 /// The columns of a comparison table: one per target, then one per ratio.
 pub(super) fn side_by_side(targets: &[&String]) -> Vec<Column> {
@@ -20,7 +20,7 @@ pub(super) fn comparison_row(name: &str, unit: &str, figures: &[Option<Figure>])
     let none = || "–".to_owned();
     cells.extend(figures.iter().map(|it| it.as_ref().map_or_else(none, Figure::format)));
     cells.extend(figures.iter().skip(1).map(|it| match (it, &figures[0]) {
-        (Some(it), Some(first)) => it.ratio_to(first).format(),
+        (Some(it), Some(first)) => it.ratio_to(first).map_or_else(|| NO_RATIO.to_owned(), |it| it.format()),
         _ => none(),
     }));
     Some(Row { cells, is_invalid: false })

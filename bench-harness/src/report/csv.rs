@@ -2,23 +2,27 @@
 //! those of ordinary runs.
 
 use super::Report;
-use super::cores::CoreSweep;
 use super::groups::GroupsRun;
-use super::partitions::PartitionSweep;
 use super::queue::QueueComparison;
 use super::run::{Run, Validity};
-use crate::cores::findings::Sample as CoresSample;
+use super::sweep::SweepChapter;
+use crate::caveat::{self, Caveat};
+use crate::conditions::Conditions;
 use crate::figure::Figure;
 use crate::groups::findings;
 use crate::machine::HostFacts;
-use crate::partitions::findings::{Measurement, Pace, Sample};
-use crate::quantity::QUANTITIES;
+use crate::quantity::{DETAILS, QUANTITIES};
 use crate::queue;
-use crate::result::TargetFacts;
+use crate::result::{ClusterFacts, TargetFacts};
+use crate::sweep::findings::{METRICS, Sample};
 
 /// A column name and its formatted value.
 type Cell = (&'static str, String);
 type Text<T> = fn(&T) -> String;
+
+/// From this cell on, a line's columns follow the leading columns of all kinds of line. Scripts rely on the
+/// positions of those, so new cells go after it.
+const FIRST_TRAILING: &str = "keys";
 
 const OF_RUNS: &[(&str, Text<Run>)] = &[
     ("asked_per_s", |run| run.rate().map(|rate| rate.to_string()).unwrap_or_default()),
@@ -43,11 +47,11 @@ const OF_GROUPS: &[(&str, Text<GroupsRun>)] = &[
 
 pub(super) fn table(report: &Report) -> String {
     let mut lines: Vec<Vec<Cell>> = report.runs().map(of_run).chain(report.groups().map(of_groups)).collect();
-    lines.extend(report.machines.iter().flat_map(|machine| &machine.partition_sweeps).flat_map(of_sweep));
-    lines.extend(report.machines.iter().flat_map(|machine| &machine.core_sweeps).flat_map(of_core_sweep));
+    lines.extend(report.machines.iter().flat_map(|machine| &machine.sweeps).flat_map(of_sweep));
     lines.extend(report.machines.iter().flat_map(|machine| &machine.queues).flat_map(of_queue));
     let mut names: Vec<&str> = Vec::new();
-    for (name, _) in lines.iter().flatten() {
+    let leading = lines.iter().flat_map(|line| line.iter().take_while(|(name, _)| *name != FIRST_TRAILING));
+    for (name, _) in leading.chain(lines.iter().flatten()) {
         if !names.contains(name) {
             names.push(name);
         }
@@ -73,7 +77,32 @@ fn of_run(run: &Run) -> Vec<Cell> {
     let mut cells = line.head(result.workload.name.clone());
     cells.extend(OF_RUNS.iter().map(|(name, of)| (*name, of(run))));
     cells.extend(QUANTITIES.iter().map(|it| (it.column, figure((it.of)(result)))));
+    cells.extend(of_conditions(&Conditions::of(result), &result.caveats()));
+    cells.extend(DETAILS.iter().map(|it| (it.column, figure((it.of)(result)))));
     cells
+}
+
+fn of_conditions(conditions: &Conditions, caveats: &[Caveat]) -> Vec<Cell> {
+    vec![
+        (FIRST_TRAILING, quoted(&conditions.describe_keys())),
+        ("partitioner", conditions.partitioner_name().to_owned()),
+        ("records_per_batch", figure(conditions.records_per_batch.as_ref().map(|it| it.median))),
+        ("replicas", figure(conditions.replicas.map(f64::from))),
+        ("brokers", figure(conditions.brokers.map(f64::from))),
+        ("fsync", quoted(conditions.fsync.as_deref().unwrap_or_default())),
+        ("generators", conditions.generators.unwrap_or(1).to_string()),
+        ("caveats", quoted(&caveat::list(caveats))),
+    ]
+}
+
+/// The conditions of a command without a workload file.
+fn of_fixed_load(records_per_batch: Option<f64>, cluster: Option<ClusterFacts>) -> Vec<Cell> {
+    vec![
+        (FIRST_TRAILING, records_per_batch.map_or("no records", |_| "no keys").to_owned()),
+        ("records_per_batch", figure(records_per_batch)),
+        ("replicas", figure(cluster.map(|it| it.replicas.into()))),
+        ("brokers", figure(cluster.map(|it| it.brokers.into()))),
+    ]
 }
 
 fn of_groups(groups: &GroupsRun) -> Vec<Cell> {
@@ -89,6 +118,7 @@ fn of_groups(groups: &GroupsRun) -> Vec<Cell> {
     cells.extend(OF_GROUPS.iter().map(|(name, of)| (*name, of(groups))));
     let median = |of: fn(&findings::GroupsResult) -> Vec<f64>| Figure::of(of(found)).map(|it| it.median);
     cells.extend(findings::QUANTITIES.iter().map(|it| (it.column, figure(median(it.of)))));
+    cells.extend(of_fixed_load(None, found.cluster));
     cells
 }
 
@@ -111,6 +141,7 @@ fn of_queue(comparison: &QueueComparison) -> Vec<Vec<Cell>> {
             let quantities = queue::findings::QUANTITIES.iter();
             cells.extend(quantities.map(|it| (it.column, figure((it.of)(run, &findings.load)))));
             cells.push(("remarks", quoted(&run.remarks.join("; "))));
+            cells.extend(of_fixed_load(Some(findings.load.records_per_batch()), run.cluster));
             lines.push(cells);
         }
         lines.extend(it.failures.iter().map(|why| head(&Validity::Valid.invalidate("INVALID", why.clone()))));
@@ -118,78 +149,34 @@ fn of_queue(comparison: &QueueComparison) -> Vec<Vec<Cell>> {
     lines
 }
 
-fn of_sweep(sweep: &PartitionSweep) -> Vec<Vec<Cell>> {
+fn of_sweep(SweepChapter { machine, findings, .. }: &SweepChapter) -> Vec<Vec<Cell>> {
     let line = |sample: &Sample| {
-        let line = SweepLine {
-            file: sample.file.as_deref(),
-            target: &sample.target,
-            pace: sample.pace,
-            count: ("partitions", sample.partitions),
-            trouble: sample.trouble.as_deref(),
-            measurement: sample.measurement,
-        };
-        line.cells(&sweep.machine, &sweep.findings.workload.name)
-    };
-    sweep.findings.samples.iter().map(line).collect()
-}
-
-fn of_core_sweep(sweep: &CoreSweep) -> Vec<Vec<Cell>> {
-    let line = |sample: &CoresSample| {
-        let line = SweepLine {
-            file: sample.file.as_deref(),
-            target: &sample.target,
-            pace: Pace::of(sample.rate),
-            count: ("cores", sample.cores),
-            trouble: sample.trouble.as_deref(),
-            measurement: sample.measurement,
-        };
-        let mut placements = sweep.findings.placements.iter();
-        let is_oversubscribed = placements.any(|it| it.cores == sample.cores && it.is_oversubscribed);
-        let mut cells = line.cells(&sweep.machine, &sweep.findings.workload.name);
-        cells.extend([
-            ("asked_per_s", figure(sample.rate)),
-            ("is_oversubscribed", is_oversubscribed.to_string()),
-            ("is_generator_limited", sample.is_generator_limited.to_string()),
-        ]);
-        cells
-    };
-    sweep.findings.samples.iter().map(line).collect()
-}
-
-/// One run of a sweep over partition counts or core counts.
-struct SweepLine<'s> {
-    file: Option<&'s str>,
-    target: &'s str,
-    pace: Pace,
-    /// The column and the value of what the sweep varies.
-    count: (&'static str, u32),
-    trouble: Option<&'s str>,
-    measurement: Option<Measurement>,
-}
-
-impl SweepLine<'_> {
-    fn cells(&self, machine: &HostFacts, workload: &str) -> Vec<Cell> {
-        let measured = self.measurement;
-        let validity = match (self.trouble, measured) {
+        let validity = match (&sample.trouble, sample.measurement) {
             (None, _) => "VALID",
             (Some(_), Some(_)) => "LATE",
             (Some(_), None) => "INVALID",
         };
-        vec![
-            ("file", quoted(self.file.unwrap_or_default())),
+        let mut cells = vec![
+            ("file", quoted(sample.file.as_deref().unwrap_or_default())),
             ("machine", quoted(&machine.title())),
-            ("workload", quoted(&format!("{workload}, {}", self.pace.name()))),
-            ("target", quoted(self.target)),
+            ("workload", quoted(&format!("{}, {}", findings.workload.name, sample.pace.name()))),
+            ("target", quoted(&sample.target)),
             ("standing", validity.to_owned()),
-            ("why", quoted(self.trouble.unwrap_or_default())),
-            (self.count.0, self.count.1.to_string()),
-            ("acked_per_s", figure(measured.map(|it| it.acked_per_s))),
-            ("ack_p50_us", figure(measured.and_then(|it| it.ack_p50_us))),
-            ("ack_p99_us", figure(measured.and_then(|it| it.ack_p99_us))),
-            ("cpu_us_per_record", figure(measured.and_then(|it| it.cpu_us_per_record))),
-            ("resident_mib", figure(measured.and_then(|it| it.resident_mib))),
-        ]
-    }
+            ("why", quoted(sample.trouble.as_deref().unwrap_or_default())),
+            (findings.dimension.name(), sample.count.value().to_string()),
+        ];
+        cells.extend(METRICS.map(|(name, metric)| (name, figure(metric(sample)))));
+        if let Some(placement) = findings.placement(sample.count) {
+            cells.extend([
+                ("asked_per_s", figure(sample.rate)),
+                ("is_oversubscribed", placement.is_oversubscribed.to_string()),
+                ("is_generator_limited", sample.is_generator_limited.to_string()),
+            ]);
+        }
+        cells.extend(sample.conditions.iter().flat_map(|it| of_conditions(it, &sample.caveats)));
+        cells
+    };
+    findings.samples.iter().map(line).collect()
 }
 
 /// The fields that all kinds of run have.

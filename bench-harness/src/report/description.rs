@@ -6,6 +6,18 @@ use crate::workload::{Arrivals, Keys, StartPosition, Workload};
 /// Describes a workload in one sentence, including what its arrival mode means for the results.
 pub(super) fn describe_workload(workload: &Workload) -> String {
     let (topics, records, produce) = (&workload.topics, &workload.records, &workload.produce);
+    let from = if workload.consume.from == StartPosition::Beginning { " from the beginning" } else { "" };
+    let consumers = number::with_noun(workload.consume.consumers, "consumer");
+    let common = format!(
+        "{} of {}; {consumers}{from}; {} s measured after {} s of warm-up.",
+        number::with_noun(topics.count, if topics.existing.is_empty() { "topic" } else { "existing topic" }),
+        number::with_noun(topics.partitions, "partition"),
+        workload.duration_s,
+        workload.warm_up_s
+    );
+    if produce.producers == 0 {
+        return format!("consumers only; {common}");
+    }
     let arrivals = match produce.arrivals {
         Arrivals::Fixed => "open loop at a fixed rate",
         Arrivals::Poisson => "open loop with random (Poisson) arrivals",
@@ -19,7 +31,6 @@ pub(super) fn describe_workload(workload: &Workload) -> String {
         Keys::Uniform { count } => format!("{count} keys"),
         Keys::Zipf { count, exponent } => format!("{count} keys, zipf {exponent}"),
     };
-    let from = if workload.consume.from == StartPosition::Beginning { " from the beginning" } else { "" };
     let burst = produce.burst.map_or_else(String::new, |burst| {
         format!(", in bursts of {} s every {} s", burst.lasts_s, burst.every_s)
     });
@@ -27,16 +38,11 @@ pub(super) fn describe_workload(workload: &Workload) -> String {
     let idempotent = if produce.idempotent { ", idempotent" } else { "" };
     format!(
         "{arrivals}{burst}; {}, acks {acks}, linger {} ms, batches of up to {} bytes, codec {}{idempotent}; values of \
-         {} bytes, {keys}; {} of {}; {}{from}; {} s measured after {} s of warm-up.",
+         {} bytes, {keys}; {common}",
         number::with_noun(produce.producers, "producer"),
         produce.linger_ms,
         number::integer(produce.batch_bytes.into()),
         produce.codec,
         number::integer(records.bytes.into()),
-        number::with_noun(topics.count, "topic"),
-        number::with_noun(topics.partitions, "partition"),
-        number::with_noun(workload.consume.consumers, "consumer"),
-        workload.duration_s,
-        workload.warm_up_s
     )
 }

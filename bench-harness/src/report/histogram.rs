@@ -1,10 +1,8 @@
 //! Decodes the latency histograms in result files into curves for plotting.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use hdrhistogram::Histogram;
-use hdrhistogram::serialization::Deserializer;
 
+use crate::latency;
 use crate::result::Percentiles;
 
 /// Points per decade ("nine") of the percentile axis.
@@ -12,7 +10,7 @@ const STEPS: f64 = 10.0;
 const NS_PER_US: f64 = 1000.0;
 /// Stored percentiles and their histogram come from the same samples, so they may differ only by the bucket
 /// width.
-const TOLERANCE: f64 = 0.01;
+pub(super) const TOLERANCE: f64 = 0.01;
 
 /// Latency by percentile, as (number of nines, microseconds). The last point is the maximum.
 #[derive(Clone, Debug, PartialEq)]
@@ -23,7 +21,7 @@ pub(super) fn curve(percentiles: &Percentiles) -> Result<Option<Curve>, String> 
     if percentiles.count == 0 {
         return Ok(None);
     }
-    let histogram = decode(&percentiles.histogram)?;
+    let histogram = latency::decode(&percentiles.histogram)?;
     check_percentiles(percentiles, &histogram)?;
     let end = (histogram.len() as f64).log10();
     let steps = (end * STEPS + 1e-9).floor() as u32;
@@ -37,15 +35,6 @@ pub(super) fn curve(percentiles: &Percentiles) -> Result<Option<Curve>, String> 
         _ => points.push(last),
     }
     Ok(Some(Curve(points)))
-}
-
-fn decode(text: &str) -> Result<Histogram<u64>, String> {
-    let bytes =
-        STANDARD.decode(text.trim()).map_err(|error| format!("its histogram is not base64: {error}"))?;
-    let histogram: Histogram<u64> = Deserializer::new()
-        .deserialize(&mut bytes.as_slice())
-        .map_err(|error| format!("its histogram cannot be read: {error}"))?;
-    if histogram.is_empty() { Err("its histogram is empty".to_owned()) } else { Ok(histogram) }
 }
 
 /// Checks the stored percentiles against the histogram. A mismatch means that the file was edited or written

@@ -5,15 +5,14 @@ use std::fmt::Write as _;
 use super::chapter::Chapter;
 use super::description::describe_workload;
 use super::loads::{self, GroupsLoad};
-use super::run::Validity;
 use super::section::{Machine, Section};
 use super::sentences::{host_problems, machine_title, warnings};
-use super::table::escaped;
+use super::table::{escaped, html_notes};
 use super::{Report, overview, plots, recovery, summary};
 use crate::cost::CPU_SCOPE;
 use crate::number;
 
-const STYLE: &str = include_str!("style.css");
+pub(super) const STYLE: &str = include_str!("style.css");
 
 pub(super) fn page(report: &Report) -> String {
     let mut out = format!(
@@ -30,7 +29,7 @@ pub(super) fn page(report: &Report) -> String {
     let _ = writeln!(
         out,
         "</main>\n<footer>Made by millstream-bench {}. {CPU_SCOPE} \
-         Method and limits: docs/reference/harness.md.</footer>\n\
+         Method and limits: docs/concepts/benchmarks.md.</footer>\n\
          </body>\n</html>",
         env!("CARGO_PKG_VERSION")
     );
@@ -45,7 +44,8 @@ pub(super) fn picture(report: &Report) -> Option<String> {
         chapters
             .chain(machine.sections.iter().flat_map(|section| plots::of(section, &machine.targets, "plot")))
     });
-    plots.next().map(|plot| plot.file(STYLE))
+    let picture = report.machines.iter().flat_map(Machine::chapters).find_map(|it| it.picture(STYLE));
+    picture.or_else(|| plots.next().map(|plot| plot.file(STYLE)))
 }
 
 fn intro(report: &Report, out: &mut String) {
@@ -65,6 +65,7 @@ fn write_machine(machine: &Machine, at: usize, out: &mut String) {
     let _ = writeln!(out, "<section class=\"machine\">\n<h2>{}</h2>", escaped(&machine_title(machine)));
     if let Some(overview) = overview::table(machine) {
         out.push_str(&overview.html());
+        out.push_str(&html_notes(&overview::notes(machine)));
     }
     out.push_str(
         "<p>Latency is measured from each record's scheduled send time, which avoids coordinated \
@@ -108,15 +109,15 @@ fn write_machine(machine: &Machine, at: usize, out: &mut String) {
     out.push_str("</section>\n");
 }
 
-/// Writes a warning if the run is invalid.
-fn warn(validity: &Validity, target: &str, file: &str, out: &mut String) {
-    if let Validity::Invalid { mark, why } = validity {
+/// Writes a run's mark and its reason, if it has one.
+fn warn(warning: Option<(&str, String)>, target: &str, file: &str, out: &mut String) {
+    if let Some((mark, why)) = warning {
         let _ = writeln!(
             out,
             "<p class=\"warning\"><strong class=\"mark\">{mark}</strong> {} ({}): {}</p>",
             escaped(target),
             escaped(file),
-            escaped(why)
+            escaped(&why)
         );
     }
 }
@@ -131,6 +132,7 @@ fn write_chapter(chapter: &dyn Chapter, machine: &Machine, id: &str, out: &mut S
     for warning in chapter.warnings() {
         let _ = writeln!(out, "<p class=\"warning\">{}</p>", escaped(&warning));
     }
+    out.extend(chapter.picture("").map(|svg| format!("<figure class=\"plot\">\n{svg}</figure>\n")));
     for plot in chapter.plots(&machine.targets, id) {
         out.push_str(&plot.svg());
     }
@@ -151,8 +153,9 @@ fn write_section(section: &Section, machine: &Machine, id: &str, out: &mut Strin
         escaped(&workload.about),
         escaped(&describe_workload(workload))
     );
-    for run in section.invalid() {
-        warn(&run.validity, &run.target(), &run.file, out);
+    out.push_str(&html_notes(&section.conditions(targets)));
+    for run in &section.runs {
+        warn(run.warning(), &run.target(), &run.file, out);
     }
     for table in summary::tables(section, machine) {
         out.push_str(&table.html());
@@ -189,7 +192,7 @@ fn write_groups_load(load: &GroupsLoad<'_>, out: &mut String) {
         escaped(&load.description())
     );
     for run in &load.runs {
-        warn(&run.validity, &run.target(), &run.file, out);
+        warn(run.validity.warning(), &run.target(), &run.file, out);
     }
     let _ = writeln!(
         out,

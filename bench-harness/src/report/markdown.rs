@@ -4,9 +4,9 @@ use std::fmt::Write as _;
 
 use super::description::describe_workload;
 use super::loads::{self, GroupsLoad};
-use super::run::Validity;
 use super::section::{Machine, Section};
 use super::sentences::{host_problems, machine_title, warnings};
+use super::table::markdown_notes;
 use super::{Report, overview, recovery, summary};
 use crate::cost::CPU_SCOPE;
 
@@ -22,6 +22,7 @@ pub(super) fn page(report: &Report) -> String {
         let _ = writeln!(out, "## {}\n", machine_title(machine));
         if let Some(overview) = overview::table(machine) {
             out.push_str(&overview.markdown());
+            out.push_str(&markdown_notes(&overview::notes(machine)));
         }
         if let Some(facts) = &machine.facts {
             for (name, value) in facts.lines() {
@@ -64,10 +65,11 @@ fn format_section(section: &Section, machine: &Machine) -> String {
         first.result.workload.name,
         describe_workload(&first.result.workload)
     );
-    for run in section.invalid() {
-        warn(&run.validity, &run.target(), &run.file, &mut out);
+    out.push_str(&markdown_notes(&section.conditions(&machine.targets)));
+    for run in &section.runs {
+        warn(run.warning(), &run.target(), &run.file, &mut out);
     }
-    if section.invalid().next().is_some() {
+    if section.runs.iter().any(|run| run.warning().is_some()) {
         out.push('\n');
     }
     for table in summary::tables(section, machine) {
@@ -83,7 +85,7 @@ fn format_section(section: &Section, machine: &Machine) -> String {
 fn format_groups_load(load: &GroupsLoad<'_>) -> String {
     let mut out = format!("### {}\n\n{}\n\n", load.title(), load.description());
     for run in &load.runs {
-        warn(&run.validity, &run.target(), &run.file, &mut out);
+        warn(run.validity.warning(), &run.target(), &run.file, &mut out);
     }
     if load.runs.iter().any(|run| !run.is_valid()) {
         out.push('\n');
@@ -91,9 +93,9 @@ fn format_groups_load(load: &GroupsLoad<'_>) -> String {
     out + &load.comparison().markdown() + &load.all_runs().markdown()
 }
 
-/// Writes a warning if the run is invalid.
-fn warn(validity: &Validity, target: &str, file: &str, out: &mut String) {
-    if let Validity::Invalid { mark, why } = validity {
+/// Writes a run's mark and its reason, if it has one.
+fn warn(warning: Option<(&str, String)>, target: &str, file: &str, out: &mut String) {
+    if let Some((mark, why)) = warning {
         let _ = writeln!(out, "- **{mark}**: {target} ({file}): {why}");
     }
 }

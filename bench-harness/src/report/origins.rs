@@ -8,12 +8,12 @@ use super::groups::GroupsRun;
 use super::run::Run;
 use super::section;
 use crate::machine::HostFacts;
-use crate::result::{Limit, TargetFacts};
+use crate::result::{ClusterFacts, Limit, TargetFacts};
 
 /// The first result of every origin so far, under its original name.
 #[derive(Default)]
 pub(super) struct Origins {
-    runs: Vec<(Run, Origin)>,
+    runs: Vec<(Run, (Origin, Option<ClusterFacts>))>,
     groups: Vec<(GroupsRun, Origin)>,
     notes: Vec<String>,
 }
@@ -37,6 +37,7 @@ impl Origins {
             (None, None | Some("run")) => Origin::of_single_run(path, &result.target),
             (None, Some(_)) => Origin::Command(result.command.clone(), Path::new(path).with_file_name("")),
         };
+        let origin = (origin, result.cluster);
         let key = |it: &Run| (it.target(), section::work(it), it.facts.as_ref().map(HostFacts::identity));
         let (index, is_new) = register(&mut self.runs, &run, origin, |it| key(it) == key(&run));
         self.rename(&mut run.result.target, index, is_new.then_some(path));
@@ -75,13 +76,13 @@ impl Origin {
 }
 
 /// Returns the index of `origin` among those that `result` collides with, and whether it is new.
-fn register<T: Clone>(
-    known: &mut Vec<(T, Origin)>,
+fn register<T: Clone, O: PartialEq>(
+    known: &mut Vec<(T, O)>,
     result: &T,
-    origin: Origin,
+    origin: O,
     collides: impl Fn(&T) -> bool,
 ) -> (usize, bool) {
-    let others: Vec<&Origin> = known.iter().filter(|(it, _)| collides(it)).map(|(_, it)| it).collect();
+    let others: Vec<&O> = known.iter().filter(|(it, _)| collides(it)).map(|(_, it)| it).collect();
     if let Some(index) = others.iter().position(|it| **it == origin) {
         return (index, false);
     }

@@ -2,9 +2,11 @@
 
 use super::section::{Machine, Section};
 use super::table::{Column, Row, Table};
-use crate::figure::Figure;
+use crate::caveat;
+use crate::conditions::Conditions;
+use crate::figure::{Figure, NO_RATIO};
 use crate::number;
-use crate::quantity::{QUANTITIES, Quantity};
+use crate::quantity::{self, Quantity};
 use crate::workload::{Arrivals, StartPosition, Workload};
 
 /// Returns `None` if fewer than two targets ran.
@@ -24,9 +26,34 @@ pub(super) fn table(machine: &Machine) -> Option<Table> {
     (!rows.is_empty()).then_some(Table { caption, columns, rows })
 }
 
+/// The conditions of each load in the table: one line if its targets had the same cluster, or else one each.
+pub(super) fn notes(machine: &Machine) -> Vec<String> {
+    let mut notes = Vec::new();
+    for section in machine.sections.iter().filter(|it| !rows(it, &machine.targets).is_empty()) {
+        let rate = section.comparison_rate().rate().flatten();
+        let all =
+            || section.valid_at(rate).map(|run| Conditions { fsync: None, ..Conditions::of(&run.result) });
+        let lines = match Conditions::combined(all()) {
+            Some(common) if all().all(|it| it.is_same_setup(&common)) => vec![common.without_fsync()],
+            _ => section.conditions_at(&machine.targets, rate),
+        };
+        let load = load_name(&section.runs[0].result.workload, rate);
+        notes.extend(lines.iter().map(|line| format!("{load}: {line}")));
+    }
+    notes
+}
+
+fn load_name(workload: &Workload, rate: Option<f64>) -> String {
+    match rate {
+        Some(rate) => format!("{}, {} records/s", workload.name, number::count(rate)),
+        None => workload.name.clone(),
+    }
+}
+
 /// The headline metrics for a workload of this kind.
 fn headline_metrics(workload: &Workload) -> &'static [&'static str] {
     match workload.produce.arrivals {
+        _ if workload.produce.producers == 0 => &["delivered_per_s"],
         _ if workload.consume.backlog_records > 0 => &["caught_up_per_s", "ack_p99_us"],
         _ if workload.consume.from == StartPosition::Beginning => &["delivered_per_s", "ack_p99_us"],
         Arrivals::Max => &["acked_per_s", "cpu_us_per_record"],
@@ -40,27 +67,18 @@ fn rows(section: &Section, targets: &[String]) -> Vec<Row> {
         return Vec::new();
     };
     let workload = &first.result.workload;
-    let load = match rate {
-        Some(rate) => format!("{}, {} records/s", workload.name, number::count(rate)),
-        None => workload.name.clone(),
-    };
-    let quantities = headline_metrics(workload)
-        .iter()
-        .filter_map(|column| QUANTITIES.iter().find(|it| it.column == *column));
+    let load = load_name(workload, rate);
+    let quantities = headline_metrics(workload).iter().filter_map(|column| quantity::by_column(column));
     let row = |quantity: &Quantity| {
-        let of = |target: &String| {
-            let runs = section.valid_at(rate).filter(|run| run.target() == *target);
-            Figure::of(runs.filter_map(|run| (quantity.of)(&run.result)))
-        };
+        let of = |target: &String| section.figure(target, rate, quantity.of);
         let figures: Vec<Option<Figure>> = targets.iter().map(of).collect();
         if figures.iter().flatten().count() < 2 {
             return None;
         }
         let (name, shown) = label_and_formatter(quantity);
         let mut cells = vec![load.clone(), name];
-        cells.extend(
-            figures.iter().map(|it| it.as_ref().map_or_else(|| "–".to_owned(), |it| shown(it.median))),
-        );
+        let marked = |it: &Figure| caveat::marked(&shown(it.median), &it.caveats);
+        cells.extend(figures.iter().map(|it| it.as_ref().map_or_else(|| "–".to_owned(), marked)));
         cells.push(best_target(targets, &figures, quantity.lower_is_better == Some(true)));
         Some(Row { cells, is_invalid: false })
     };
@@ -85,7 +103,8 @@ fn best_target(targets: &[String], figures: &[Option<Figure>], lower_is_better: 
     }
     let [(best, first), (_, next), ..] = all[..] else { return "–".to_owned() };
     let (more, less) = if lower_is_better { (next, first) } else { (first, next) };
-    format!("{}, {}", short(best, targets), more.ratio_to(less).format())
+    let Some(ratio) = more.ratio_to(less) else { return NO_RATIO.to_owned() };
+    format!("{}, {}", short(best, targets), ratio.format())
 }
 
 /// Shortens a target's title to its name if that is unique, so that a row fits on one line.

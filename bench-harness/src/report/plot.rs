@@ -3,7 +3,7 @@
 
 use std::fmt::Write as _;
 
-use super::table::escaped;
+use super::table::{escaped, html_notes};
 use crate::number;
 
 /// A line plot.
@@ -13,6 +13,8 @@ pub(super) struct Plot {
     pub(super) title: String,
     /// The description for screen readers.
     pub(super) about: String,
+    /// The lines below the legend, which state each target's conditions.
+    pub(super) notes: Vec<String>,
     pub(super) x: Axis,
     pub(super) y: Axis,
     pub(super) series: Vec<Series>,
@@ -49,7 +51,7 @@ pub(super) enum Kind {
     Dotted,
     /// A thin reference line that is not a measurement.
     Guide,
-    /// Crosses without a line, for invalid runs.
+    /// Crosses without a line, for invalid or marked runs.
     Invalid,
 }
 
@@ -62,6 +64,9 @@ const BOTTOM: f64 = 310.0;
 /// In a standalone SVG, the height of the title and of each legend row.
 const HEAD: f64 = 36.0;
 const NAME_ROW: f64 = 22.0;
+const NOTE_ROW: f64 = 17.0;
+/// The longest line of a note that fits, even in a wide font.
+const NOTE_CHARS_MAX: usize = 96;
 /// The longest label that fits in a legend with two columns.
 const HALF_ROW_CHARS_MAX: usize = 36;
 /// More markers would hide the line.
@@ -154,6 +159,7 @@ impl Plot {
         self.draw(&mut out);
         out.push_str("</svg>\n");
         self.legend(&mut out);
+        out.push_str(&html_notes(&self.notes));
         out.push_str("</figure>\n");
         out
     }
@@ -164,7 +170,9 @@ impl Plot {
         let columns =
             if named.iter().all(|it| it.label.chars().count() <= HALF_ROW_CHARS_MAX) { 2 } else { 1 };
         let rows = named.len().div_ceil(columns) as f64;
-        let height = HEAD + HEIGHT + rows * NAME_ROW;
+        let notes: Vec<String> = self.notes.iter().flat_map(|note| wrapped(note)).collect();
+        let notes_top = HEIGHT + rows * NAME_ROW + 10.0;
+        let height = HEAD + notes_top + notes.len() as f64 * NOTE_ROW;
         let mut out = format!(
             "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 -{HEAD} {WIDTH} {height}\" width=\"{WIDTH}\" \
              height=\"{height}\" role=\"img\" font-family=\"system-ui, sans-serif\">\n<title>{}</title><desc>{}</desc>\n\
@@ -188,16 +196,19 @@ impl Plot {
                 escaped(&series.label)
             );
         }
+        for (at, line) in notes.iter().enumerate() {
+            let y = notes_top + NOTE_ROW * at as f64;
+            let _ = writeln!(out, "<text class=\"tick\" x=\"{LEFT}\" y=\"{y:.1}\">{}</text>", escaped(line));
+        }
         out.push_str("</svg>\n");
         out
     }
 
     fn draw(&self, out: &mut String) {
         self.grid(out);
-        for series in self.series.iter().filter(|it| it.kind != Kind::Main) {
-            self.draw_series(series, out);
-        }
-        for series in self.series.iter().filter(|it| it.kind == Kind::Main) {
+        let mut layers: Vec<&Series> = self.series.iter().collect();
+        layers.sort_by_key(|it| (it.kind == Kind::Invalid, it.kind == Kind::Main));
+        for series in layers {
             self.draw_series(series, out);
         }
     }
@@ -309,6 +320,20 @@ impl Plot {
     }
 }
 
+/// Breaks a note into lines, which SVG does not do.
+pub(super) fn wrapped(note: &str) -> Vec<String> {
+    let mut lines: Vec<String> = Vec::new();
+    for word in note.split(' ') {
+        match lines.last_mut() {
+            Some(line) if line.chars().count() + word.chars().count() < NOTE_CHARS_MAX => {
+                line.extend([" ", word])
+            }
+            _ => lines.push(word.to_owned()),
+        }
+    }
+    lines
+}
+
 /// The CSS classes of a series' legend entry.
 fn class_of(series: &Series) -> String {
     let class = match series.kind {
@@ -354,7 +379,7 @@ pub(super) struct Bar {
     pub(super) range: (f64, f64),
 }
 
-pub(super) fn bars(id: &str, title: &str, about: &str, unit: &str, bars: &[Bar]) -> String {
+pub(super) fn bars(id: &str, title: &str, about: &str, unit: &str, bars: &[Bar], notes: &[String]) -> String {
     const ROW: f64 = 54.0;
     let greatest =
         bars.iter().map(|bar| bar.range.1.max(bar.parts[0].1 + bar.parts[1].1)).fold(0.0, f64::max);
@@ -383,10 +408,11 @@ pub(super) fn bars(id: &str, title: &str, about: &str, unit: &str, bars: &[Bar])
     }
     let _ = writeln!(
         out,
-        "<text class=\"label\" x=\"{:.1}\" y=\"{:.1}\" text-anchor=\"middle\">{}</text>\n</svg>\n</figure>",
+        "<text class=\"label\" x=\"{:.1}\" y=\"{:.1}\" text-anchor=\"middle\">{}</text>\n</svg>\n{}</figure>",
         f64::midpoint(LEFT, RIGHT),
         height - 8.0,
-        escaped(unit)
+        escaped(unit),
+        html_notes(notes)
     );
     out
 }
@@ -468,9 +494,10 @@ mod tests {
         let second_entry = |label: &str| {
             let series = || Series { label: label.into(), color: 0, kind: Kind::Main, parts: Vec::new() };
             let axis = || Axis::linear("n", 1.0, number::plain);
-            let (id, title, about) = Default::default();
+            let (id, title, about, notes) = Default::default();
             let file =
-                Plot { id, title, about, x: axis(), y: axis(), series: vec![series(), series()] }.file("");
+                Plot { id, title, about, notes, x: axis(), y: axis(), series: vec![series(), series()] }
+                    .file("");
             file.rsplit("translate(").next().unwrap().split(')').next().unwrap().to_owned()
         };
         assert_eq!(second_entry("bare disk: p50"), "380.0 360.0");
@@ -485,6 +512,7 @@ mod tests {
             id: "p".into(),
             title: "t & u".into(),
             about: "d".into(),
+            notes: Vec::new(),
             x: Axis::linear("x", 3.0, number::plain),
             y: Axis::log("y", [10.0, 100.0].into_iter(), number::time),
             series: vec![series],

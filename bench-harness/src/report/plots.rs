@@ -4,9 +4,11 @@ use super::histogram::Curve;
 use super::plot::{Axis, Bar, Kind, Plot, Series, bars};
 use super::run::Run;
 use super::section::Section;
+use super::timeline::{self, Timeline};
+use crate::caveat;
 use crate::figure::Figure;
 use crate::number;
-use crate::result::Second;
+use crate::result::CostSource;
 
 /// Returns all of a section's plots that have data.
 pub(super) fn of(section: &Section, targets: &[String], id: &str) -> Vec<Plot> {
@@ -15,11 +17,23 @@ pub(super) fn of(section: &Section, targets: &[String], id: &str) -> Vec<Plot> {
         plots.extend(percentiles(section, targets, rate, id, "ack", "acknowledgement", |run| {
             run.ack.as_ref()
         }));
-        plots.extend(percentiles(section, targets, rate, id, "e2e", "delivery", |run| {
-            run.end_to_end.as_ref()
-        }));
-        plots.extend(over_time(section, targets, rate, id));
-        plots.extend(rate_over_time(section, targets, rate, id));
+        let mut delivery =
+            percentiles(section, targets, rate, id, "e2e", "delivery", |run| run.end_to_end.as_ref());
+        let clock_error_us =
+            section.valid_at(rate).filter_map(|run| run.result.clock_error_us).reduce(f64::max);
+        if let (Some(plot), Some(us)) = (&mut delivery, clock_error_us) {
+            plot.notes.push(format!(
+                "Measured across hosts, with a clock error of up to {} µs.",
+                number::plain(us)
+            ));
+        }
+        plots.extend(delivery);
+    }
+    let only_rate = || Some(section.rates()).filter(|it| it.len() == 1).map(|it| Some(it[0]));
+    if let Some(rate) = section.comparison_rate().rate().or_else(only_rate) {
+        let timelines = timelines(section, targets, rate);
+        plots.extend(timeline::latency(&timelines, &at_rate(rate), id));
+        plots.extend(timeline::throughput(&timelines, &at_rate(rate), id));
     }
     if section.rates().len() > 1 {
         plots.extend(latency_by_rate(section, targets, id));
@@ -47,7 +61,12 @@ fn percentiles(
         for run in section.valid_at(rate).filter(|run| run.target() == *target) {
             let Some(points) = curve(run) else { continue };
             let kind = if std::ptr::eq(run, median_run) { Kind::Main } else { Kind::Faint };
-            series.push(Series { label: target.clone(), color, kind, parts: vec![points.0.clone()] });
+            series.push(Series {
+                label: section.label(target, rate),
+                color,
+                kind,
+                parts: vec![points.0.clone()],
+            });
         }
     }
     if series.is_empty() {
@@ -61,92 +80,22 @@ fn percentiles(
         about: "Bold lines are the runs with the median p99, thin lines the other runs. The last point is \
              the maximum. See the tables for exact values."
             .to_owned(),
+        notes: section.conditions_at(targets, rate),
         x: Axis::nines(end),
         y: Axis::log("latency", values().map(|(_, y)| *y), number::time),
         series,
     })
 }
 
-/// The maximum number of points in a time series; longer runs are downsampled.
-const SPANS: usize = 600;
-
-fn spans(seconds: &[Second]) -> impl Iterator<Item = &[Second]> {
-    seconds.chunks(seconds.len().div_ceil(SPANS).max(1))
-}
-
-fn span_note(seconds: usize, what: &str) -> String {
-    match seconds.div_ceil(SPANS) {
-        0 | 1 => String::new(),
-        each => format!(" Each point is the {what} of {each} seconds."),
-    }
-}
-
-fn over_time(section: &Section, targets: &[String], rate: Option<f64>, id: &str) -> Option<Plot> {
-    let mut series = Vec::new();
-    let mut seconds = 0;
-    for (color, target) in targets.iter().enumerate() {
-        let Some(run) = section.median_run(target, rate) else { continue };
-        seconds = seconds.max(run.result.seconds.len());
-        let worst = |of: fn(&Second) -> f64| parts(&run.result.seconds, of);
-        let label = |what: &str| format!("{target}: {what}");
-        let line = |what: &str, kind, parts| Series { label: label(what), color, kind, parts };
-        series.push(line("p99", Kind::Main, worst(|it| it.ack_p99_us)));
-        series.push(line("max", Kind::Dotted, worst(|it| it.ack_max_us)));
-    }
-    let values = || series.iter().flat_map(|it| it.parts.iter().flatten());
-    values().next()?;
-    Some(Plot {
-        id: format!("{id}-time"),
-        title: format!("Latency to acknowledgement over time{}", at_rate(rate)),
-        about: format!(
-            "For each target, the run with the median p99. Seconds without an acknowledgement have no \
-             point.{}",
-            span_note(seconds, "worst")
-        ),
-        x: Axis::linear("seconds", values().map(|(x, _)| *x).fold(0.0, f64::max), number::count),
-        y: Axis::log("latency within each second", values().map(|(_, y)| *y), number::time),
-        series,
-    })
-}
-
-/// Returns the maximum of each span as line segments. A span without an acknowledged record leaves a gap.
-fn parts(seconds: &[Second], of: fn(&Second) -> f64) -> Vec<Vec<(f64, f64)>> {
-    let mut parts = vec![Vec::new()];
-    for span in spans(seconds) {
-        let worst = span.iter().filter(|it| it.acked > 0).map(of).fold(0.0, f64::max);
-        match parts.last_mut() {
-            Some(part) if worst > 0.0 => part.push((span[0].at_s, worst)),
-            Some(part) if !part.is_empty() => parts.push(Vec::new()),
-            _ => {}
-        }
-    }
-    parts.retain(|part| !part.is_empty());
-    parts
-}
-
-fn rate_over_time(section: &Section, targets: &[String], rate: Option<f64>, id: &str) -> Option<Plot> {
-    let mut series = Vec::new();
-    let mut seconds = 0;
-    for (color, target) in targets.iter().enumerate() {
-        let Some(run) = section.median_run(target, rate) else { continue };
-        seconds = seconds.max(run.result.seconds.len());
-        let points: Vec<(f64, f64)> = spans(&run.result.seconds)
-            .map(|span| (span[0].at_s, span.iter().map(|it| it.acked as f64).fold(f64::INFINITY, f64::min)))
-            .collect();
-        if !points.is_empty() {
-            series.push(Series { label: target.clone(), color, kind: Kind::Main, parts: vec![points] });
-        }
-    }
-    let values = || series.iter().flat_map(|it| it.parts.iter().flatten());
-    values().next()?;
-    Some(Plot {
-        id: format!("{id}-rate"),
-        title: format!("Records acknowledged over time{}", at_rate(rate)),
-        about: format!("For each target, the run with the median p99.{}", span_note(seconds, "minimum")),
-        x: Axis::linear("seconds", values().map(|(x, _)| *x).fold(0.0, f64::max), number::count),
-        y: Axis::linear("records per second", values().map(|(_, y)| *y).fold(0.0, f64::max), number::count),
-        series,
-    })
+/// A target without a valid run is shown with an invalid one, because the plot tells when it went wrong.
+fn timelines<'s>(section: &'s Section, targets: &[String], rate: Option<f64>) -> Vec<Timeline<'s>> {
+    let timeline = |(color, target): (usize, &String)| {
+        let runs = || section.runs.iter().filter(|run| run.target() == *target && run.rate() == rate);
+        let main = section.median_run(target, rate).or_else(|| runs().find(|run| run.ack.is_some()))?;
+        let others = runs().filter(|run| run.is_valid() && !std::ptr::eq(*run, main)).collect();
+        Some(Timeline { color, main, others })
+    };
+    targets.iter().enumerate().filter_map(timeline).collect()
 }
 
 fn latency_by_rate(section: &Section, targets: &[String], id: &str) -> Option<Plot> {
@@ -157,6 +106,7 @@ fn latency_by_rate(section: &Section, targets: &[String], id: &str) -> Option<Pl
         id: format!("{id}-knee"),
         title: "p99 acknowledgement latency by offered rate".to_owned(),
         about: "Medians of the valid runs. A rate without a valid run leaves a gap in the line.".to_owned(),
+        notes: section.conditions(targets),
         x: Axis::linear(
             "offered records per second",
             section.rates().into_iter().fold(0.0, f64::max),
@@ -192,24 +142,32 @@ fn throughput_by_rate(section: &Section, targets: &[String], id: &str) -> Option
     Some(Plot {
         id: format!("{id}-throughput"),
         title: "Throughput by offered rate".to_owned(),
-        about: "Medians of the valid runs; crosses are invalid runs.".to_owned(),
+        about: "Medians of the valid runs; crosses are invalid or marked runs.".to_owned(),
+        notes: section.conditions(targets),
         x: Axis::linear("offered records per second", greatest, number::count),
         y: Axis::linear("acknowledged records per second", top, number::count),
         series,
     })
 }
 
-/// Builds one series per target. A rate at which a target has only invalid runs leaves a gap.
+/// Builds one series per target. A rate at which a target has only invalid runs leaves a gap, and a
+/// median with a caveat is crossed out.
 fn by_rate(section: &Section, targets: &[String], of: fn(&Run) -> Option<f64>) -> Vec<Series> {
     let mut series = Vec::new();
     for (color, target) in targets.iter().enumerate() {
         let mut parts = vec![Vec::new()];
+        let (mut crosses, mut caveats) = (Vec::new(), Vec::new());
         let was_run =
             |rate: f64| section.runs.iter().any(|run| run.target() == *target && run.rate() == Some(rate));
         for rate in section.rates() {
             let runs = section.valid_at(Some(rate)).filter(|run| run.target() == *target);
             match (Figure::of(runs.filter_map(of)), parts.last_mut()) {
-                (Some(spread), Some(part)) => part.push((rate, spread.median)),
+                (Some(spread), Some(part)) => {
+                    part.push((rate, spread.median));
+                    let own = caveat::of_runs(section.counted(target, Some(rate)));
+                    crosses.extend((!own.is_empty()).then_some((rate, spread.median)));
+                    caveats.extend(own);
+                }
                 (None, Some(part)) if was_run(rate) && !part.is_empty() => parts.push(Vec::new()),
                 _ => {}
             }
@@ -217,6 +175,10 @@ fn by_rate(section: &Section, targets: &[String], of: fn(&Run) -> Option<f64>) -
         parts.retain(|part| !part.is_empty());
         if !parts.is_empty() {
             series.push(Series { label: target.clone(), color, kind: Kind::Main, parts });
+        }
+        if !crosses.is_empty() {
+            let label = caveat::marked(target, &caveat::distinct(caveats));
+            series.push(Series { label, color, kind: Kind::Invalid, parts: vec![crosses] });
         }
     }
     series
@@ -229,18 +191,20 @@ pub(super) fn cpu_bars(section: &Section, targets: &[String], rate: Option<f64>,
         let spread =
             Figure::of(runs().filter_map(|run| run.result.broker.as_ref().map(|it| it.cpu_us_per_record)));
         let user = Figure::of(runs().filter_map(|run| {
-            let cost = run.result.broker.as_ref()?;
+            let cost = run.result.broker.as_ref().filter(|it| it.source == CostSource::Proc)?;
             let total = cost.user_s + cost.system_s;
             (total > 0.0).then(|| cost.user_s / total)
         }));
-        let (Some(spread), Some(user)) = (spread, user) else { continue };
-        let parts = [("user", spread.median * user.median), ("system", spread.median * (1.0 - user.median))];
-        all.push(Bar { label: target.clone(), color, parts, range: (spread.min, spread.max) });
+        let Some(spread) = spread.filter(|it| it.median > 0.0) else { continue };
+        let (name, share) = user.map_or(("user and system", 1.0), |it| ("user", it.median));
+        let parts = [(name, spread.median * share), ("system", spread.median * (1.0 - share))];
+        all.push(Bar { label: section.label(target, rate), color, parts, range: (spread.min, spread.max) });
     }
     if !all.is_empty() {
         let title = format!("Broker CPU time per record{}", at_rate(rate));
         let about =
             "Dark: user time; light: system time. Bars are medians, whiskers the minimum and maximum.";
-        out.push_str(&bars(&format!("{id}-cpu"), &title, about, "µs of CPU time per record", &all));
+        let notes = section.conditions_at(targets, rate);
+        out.push_str(&bars(&format!("{id}-cpu"), &title, about, "µs of CPU time per record", &all, &notes));
     }
 }

@@ -82,6 +82,7 @@ impl Chapter for QueueComparison {
             id: format!("{id}-fetch"),
             title: "Latency to acknowledge and fetch by percentile".to_owned(),
             about: "Bold lines are the runs with the median p99, thin lines the other runs.".to_owned(),
+            notes: [vec![self.findings.load.to_string()], self.findings.conditions()].concat(),
             x: Axis { label: "percentile of fetches".to_owned(), ..Axis::nines(end) },
             y: Axis::log("latency", points().map(|(_, y)| *y), number::time),
             series,
@@ -92,7 +93,11 @@ impl Chapter for QueueComparison {
         let titles: Vec<String> = self.findings.targets.iter().map(|it| it.target.title()).collect();
         let row = |it: &Quantity| comparison::comparison_row(it.name, it.unit, &self.findings.figures(it));
         vec![Table {
-            caption: format!("Medians, {}", comparison::how_to_read("runs")),
+            caption: format!(
+                "Medians, {} {}.",
+                comparison::how_to_read("runs"),
+                self.findings.conditions().join(". ")
+            ),
             columns: comparison::side_by_side(&Vec::from_iter(&titles)),
             rows: QUANTITIES.iter().filter_map(row).collect(),
         }]

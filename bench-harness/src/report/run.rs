@@ -1,6 +1,7 @@
 //! One run in a report: its result, latency curves and validity.
 
 use super::histogram::{self, Curve};
+use crate::caveat;
 use crate::machine::{CpuUtilization, HostFacts};
 use crate::result::{FORMAT, Outcome, RunResult, TargetFacts};
 
@@ -10,6 +11,8 @@ pub(super) struct Run {
     pub(super) file: String,
     pub(super) result: RunResult,
     pub(super) validity: Validity,
+    /// The run's target was the baseline of its `compare`.
+    pub(super) is_baseline: bool,
     /// `None` if the result has no host facts.
     pub(super) facts: Option<HostFacts>,
     pub(super) ack: Option<Curve>,
@@ -23,13 +26,11 @@ pub(super) enum Validity {
     Invalid { mark: &'static str, why: String },
 }
 
-/// The share of the offered rate below which a run did not keep up. The margin allows for random arrivals.
-const KEPT_UP_MIN: f64 = 0.97;
 /// The share of stolen CPU time from which it would affect a p99.
 const STEAL_REMARK_MIN: f64 = 0.01;
 
 impl Run {
-    pub(super) fn read(file: &str, value: serde_json::Value) -> Result<Self, String> {
+    pub(super) fn parse(value: serde_json::Value) -> Result<RunResult, String> {
         if value.get("records").is_none() || value.get("workload").is_none() {
             return Err("not the result of a run".to_owned());
         }
@@ -38,9 +39,7 @@ impl Run {
             Some(format) => return Err(format!("unsupported format {format}; this program reads {FORMAT}")),
             None => return Err("the `format` field is missing".to_owned()),
         }
-        let result: RunResult =
-            serde_json::from_value(value).map_err(|error| format!("not the result of a run: {error}"))?;
-        Ok(Self::of(file, result))
+        serde_json::from_value(value).map_err(|error| format!("not the result of a run: {error}"))
     }
 
     pub(super) fn of(file: &str, result: RunResult) -> Self {
@@ -54,7 +53,7 @@ impl Run {
             }
         }
         let facts = serde_json::from_value(result.machine.clone()).ok().filter(HostFacts::is_known);
-        Self { file: file.to_owned(), result, validity, facts, ack, end_to_end }
+        Self { file: file.to_owned(), result, validity, is_baseline: false, facts, ack, end_to_end }
     }
 
     pub(super) fn is_valid(&self) -> bool {
@@ -66,6 +65,21 @@ impl Run {
         let client = Some(self.result.generator.client.as_str()).filter(|it| it.starts_with("librdkafka"));
         let by = client.map(|client| format!(", by {client}")).unwrap_or_default();
         self.result.target.title() + &by
+    }
+
+    /// The target's title with this run's marks.
+    pub(super) fn label(&self) -> String {
+        let title = match &self.validity {
+            Validity::Valid => self.target(),
+            Validity::Invalid { mark, .. } => format!("{}, {mark}", self.target()),
+        };
+        caveat::marked(&title, &self.result.caveats())
+    }
+
+    /// The mark and its reason, if the run is invalid or has a caveat.
+    pub(super) fn warning(&self) -> Option<(&'static str, String)> {
+        let caveats = self.result.explained_caveats();
+        self.validity.warning().or_else(|| (!caveats.is_empty()).then(|| ("NO RATIO", caveats.join("; "))))
     }
 
     pub(super) fn rate(&self) -> Option<f64> {
@@ -88,11 +102,7 @@ impl Run {
             (records.reordered, out_of_order.as_str()),
         ];
         remarks.extend(counts.iter().filter(|(n, _)| *n > 0).map(|(n, what)| format!("{n} records {what}")));
-        if let Some(rate) = self.rate().filter(|rate| records.acked_per_s < KEPT_UP_MIN * rate) {
-            let share = 100.0 * records.acked_per_s / rate;
-            remarks
-                .push(format!("did not keep up: {share:.0} % of the offered rate was acknowledged in time"));
-        }
+        remarks.extend(self.result.explained_caveats());
         let overrun_s = self.result.generator.overrun_s;
         if overrun_s > 0 {
             remarks.push(format!(
@@ -140,13 +150,20 @@ fn validity(result: &RunResult) -> Validity {
     if forbids_duplicates && records.duplicated > 0 && validity == Validity::Valid {
         return validity.invalidate("INVALID", "records of idempotent producers were duplicated".to_owned());
     }
-    if result.latency.is_none() {
+    if result.latency.is_none() && result.workload.produce.producers > 0 {
         return validity.invalidate("NO LATENCY", "no latency was measured".to_owned());
     }
     validity
 }
 
 impl Validity {
+    pub(super) fn warning(&self) -> Option<(&'static str, String)> {
+        match self {
+            Self::Valid => None,
+            Self::Invalid { mark, why } => Some((mark, why.clone())),
+        }
+    }
+
     /// Marks the run as invalid. The first mark is kept, and the reasons are concatenated.
     pub(super) fn invalidate(self, mark: &'static str, why: String) -> Self {
         match self {

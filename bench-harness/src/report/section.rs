@@ -3,28 +3,33 @@
 use std::collections::BTreeSet;
 
 use super::chapter::Chapter;
-use super::cores::CoreSweep;
 use super::groups::GroupsRun;
-use super::partitions::PartitionSweep;
 use super::probe::Probe;
 use super::queue::QueueComparison;
 use super::recovery::Recovery;
 use super::run::Run;
+use super::sweep::SweepChapter;
+use crate::caveat;
+use crate::conditions::Conditions;
+use crate::figure::Figure;
 use crate::machine::HostFacts;
+use crate::result::RunResult;
+use crate::suite::findings::Findings as Suite;
 
 /// All results from one host.
 #[derive(Debug, Default)]
 pub(super) struct Machine {
     pub(super) facts: Option<HostFacts>,
     pub(super) sections: Vec<Section>,
-    /// In the order of their first runs. A target has the same color in all of a host's plots.
+    /// The baseline first, then in the order of their first runs.
+    /// A target has the same color in all of a host's plots.
     pub(super) targets: Vec<String>,
     /// The host's hardware baselines.
     pub(super) probes: Vec<Probe>,
     pub(super) recoveries: Vec<Recovery>,
     pub(super) groups: Vec<GroupsRun>,
-    pub(super) partition_sweeps: Vec<PartitionSweep>,
-    pub(super) core_sweeps: Vec<CoreSweep>,
+    pub(super) sweeps: Vec<SweepChapter>,
+    pub(super) suites: Vec<Suite>,
     pub(super) queues: Vec<QueueComparison>,
 }
 
@@ -54,6 +59,10 @@ pub(super) fn group(runs: Vec<Run>) -> Vec<Machine> {
             machines.len() - 1
         });
         machines[at].1.add(run);
+    }
+    for (_, machine) in &mut machines {
+        let baseline = machine.sections.iter().find_map(Section::baseline);
+        machine.targets.sort_by_key(|it| Some(it) != baseline.as_ref());
     }
     machines.into_iter().map(|(_, machine)| machine).collect()
 }
@@ -94,9 +103,9 @@ pub(super) fn place_groups(mut loads: Vec<GroupsRun>, machines: &mut Vec<Machine
 
 impl Machine {
     pub(super) fn chapters(&self) -> impl Iterator<Item = &dyn Chapter> {
-        let partitions = self.partition_sweeps.iter().map(|sweep| sweep as &dyn Chapter);
-        let cores = self.core_sweeps.iter().map(|sweep| sweep as &dyn Chapter);
-        partitions.chain(cores).chain(self.queues.iter().map(|queue| queue as &dyn Chapter))
+        let sweeps = self.sweeps.iter().map(|sweep| sweep as &dyn Chapter);
+        let suites = self.suites.iter().map(|suite| suite as &dyn Chapter);
+        suites.chain(sweeps).chain(self.queues.iter().map(|queue| queue as &dyn Chapter))
     }
 
     fn add(&mut self, run: Run) {
@@ -128,6 +137,53 @@ impl ComparisonRate {
 }
 
 impl Section {
+    fn baseline(&self) -> Option<String> {
+        self.runs.iter().find(|run| run.is_baseline).map(Run::target)
+    }
+
+    /// Those of the host's targets that ran this workload, the baseline first.
+    pub(super) fn targets<'t>(&self, all: &'t [String]) -> Vec<&'t String> {
+        let mut targets: Vec<&String> = all.iter().filter(|it| self.runs_of(it).next().is_some()).collect();
+        let baseline = self.baseline();
+        targets.sort_by_key(|it| Some(*it) != baseline.as_ref());
+        targets
+    }
+
+    pub(super) fn runs_of(&self, target: &str) -> impl Iterator<Item = &Run> {
+        self.runs.iter().filter(move |run| run.target() == target)
+    }
+
+    /// The results behind a target's medians at `rate`.
+    pub(super) fn counted(&self, target: &str, rate: Option<f64>) -> impl Iterator<Item = &RunResult> {
+        self.valid_at(rate).filter(move |run| run.target() == target).map(|run| &run.result)
+    }
+
+    pub(super) fn figure(
+        &self,
+        target: &str,
+        rate: Option<f64>,
+        of: fn(&RunResult) -> Option<f64>,
+    ) -> Option<Figure> {
+        Figure::of_runs(self.counted(target, rate), of)
+    }
+
+    /// A target's title, with the caveats of its medians at `rate`.
+    pub(super) fn label(&self, target: &str, rate: Option<f64>) -> String {
+        caveat::marked(target, &caveat::of_runs(self.counted(target, rate)))
+    }
+
+    /// A line for each target, with the conditions of all its runs.
+    pub(super) fn conditions(&self, targets: &[String]) -> Vec<String> {
+        let line = |target: &String| conditions_line(target, self.runs_of(target).map(|run| &run.result));
+        self.targets(targets).into_iter().filter_map(line).collect()
+    }
+
+    /// A line for each target, with the conditions of its medians at `rate`.
+    pub(super) fn conditions_at(&self, targets: &[String], rate: Option<f64>) -> Vec<String> {
+        let line = |target: &String| conditions_line(&self.label(target, rate), self.counted(target, rate));
+        self.targets(targets).into_iter().filter_map(line).collect()
+    }
+
     /// The offered rates, in ascending order.
     pub(super) fn rates(&self) -> Vec<f64> {
         let mut rates: Vec<f64> = self.runs.iter().filter_map(Run::rate).collect();
@@ -136,13 +192,16 @@ impl Section {
         rates
     }
 
-    /// Selects the highest of the rates at which the most targets have valid runs.
+    /// Selects the highest of the rates at which the most targets have valid runs, preferably without caveats.
     pub(super) fn comparison_rate(&self) -> ComparisonRate {
         let targets = |runs: &mut dyn Iterator<Item = &Run>| -> usize {
             runs.map(Run::target).collect::<BTreeSet<String>>().len()
         };
         let at = |rate: f64| targets(&mut self.valid_at(Some(rate)));
-        let Some(rate) = self.rates().into_iter().max_by_key(|rate| (at(*rate), rate.to_bits())) else {
+        let is_unmarked = |rate: f64| self.valid_at(Some(rate)).all(|run| run.result.caveats().is_empty());
+        let Some(rate) =
+            self.rates().into_iter().max_by_key(|rate| (at(*rate), is_unmarked(*rate), rate.to_bits()))
+        else {
             return ComparisonRate::Unpaced;
         };
         let is_shared = at(rate) > 1 || targets(&mut self.runs.iter()) == 1;
@@ -165,6 +224,10 @@ impl Section {
         });
         runs.get(runs.len().saturating_sub(1) / 2).copied()
     }
+}
+
+fn conditions_line<'r>(title: &str, results: impl Iterator<Item = &'r RunResult>) -> Option<String> {
+    Some(format!("{title}: {}", Conditions::of_runs(results)?.without_fsync()))
 }
 
 /// Returns the run's workload without its rate, seed and description, for grouping.

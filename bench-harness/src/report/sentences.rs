@@ -3,6 +3,7 @@
 use super::Report;
 use super::run::Validity;
 use super::section::Machine;
+use crate::caveat;
 use crate::doctor;
 use crate::machine::HostFacts;
 
@@ -32,8 +33,14 @@ pub(super) fn warnings(report: &Report) -> Vec<String> {
     let (bad, all) = (validities().filter(|it| **it != Validity::Valid).count(), validities().count());
     if bad > 0 {
         warnings.push(format!(
-            "{bad} of {all} runs are invalid. They are marked, and excluded from all medians and plots."
+            "{bad} of {all} runs are invalid. They are marked, and excluded from all medians."
         ));
+    }
+    let marked = || report.runs().filter(|run| run.is_valid() && !run.result.caveats().is_empty());
+    let caveats = caveat::of_runs(marked().map(|run| &run.result));
+    if !caveats.is_empty() {
+        let (count, list) = (marked().count(), caveat::list(&caveats));
+        warnings.push(format!("{count} of {all} runs are marked, and yield no ratio: {list}."));
     }
     warnings
 }

@@ -5,9 +5,10 @@ use super::probe::Baseline;
 use super::run::{Run, Validity};
 use super::section::{Machine, Section};
 use super::table::{Column, Row, Table};
-use crate::figure::Figure;
+use crate::caveat;
+use crate::figure::{Figure, NO_RATIO};
 use crate::number;
-use crate::quantity::{QUANTITIES, Quantity};
+use crate::quantity::{self, Quantity};
 use crate::result::Percentiles;
 
 fn ack(run: &Run) -> Option<&Percentiles> {
@@ -37,11 +38,11 @@ const BY_RATE: &[&str] = &[
     "ack_max_us",
     "end_to_end_p99_us",
     "cpu_us_per_record",
+    "records_per_batch",
 ];
 
 fn by_rate(section: &Section, targets: &[String]) -> Table {
-    let quantities =
-        || BY_RATE.iter().filter_map(|column| QUANTITIES.iter().find(|quantity| quantity.column == *column));
+    let quantities = || BY_RATE.iter().filter_map(|column| quantity::by_column(column));
     let mut columns =
         vec![Column::text("target"), Column::number("offered", "records/s"), Column::number("runs", "")];
     columns.extend(quantities().map(|quantity| Column::number(quantity.name, quantity.unit)));
@@ -55,9 +56,9 @@ fn by_rate(section: &Section, targets: &[String]) -> Table {
                 continue;
             }
             let count = if good.len() == all { all.to_string() } else { format!("{} of {all}", good.len()) };
-            let mut cells = vec![target.clone(), number::plain(rate), count];
+            let mut cells = vec![section.label(target, Some(rate)), number::plain(rate), count];
             cells.extend(quantities().map(|quantity| {
-                let figure = Figure::of(good.iter().filter_map(|run| (quantity.of)(&run.result)));
+                let figure = section.figure(target, Some(rate), quantity.of);
                 figure.map_or_else(|| "–".to_owned(), |figure| number::plain(figure.median))
             }));
             rows.push(Row { cells, is_invalid: good.is_empty() });
@@ -69,27 +70,26 @@ fn by_rate(section: &Section, targets: &[String]) -> Table {
 
 /// Builds a table with a row per metric and a column per target. The first target is the baseline.
 pub(super) fn comparison(section: &Section, machine: &Machine, rate: Option<f64>) -> Table {
-    let has_runs = |target: &&String| section.runs.iter().any(|run| run.target() == **target);
-    let present: Vec<&String> = machine.targets.iter().filter(has_runs).collect();
-    let columns = side_by_side(&present);
+    let present = section.targets(&machine.targets);
+    let labels: Vec<String> = present.iter().map(|target| section.label(target, rate)).collect();
+    let columns = side_by_side(&Vec::from_iter(&labels));
     let figures = |quantity: &Quantity| -> Vec<Option<Figure>> {
-        let of = |target: &&String| {
-            let runs = section.valid_at(rate).filter(|run| run.target() == **target);
-            Figure::of(runs.filter_map(|run| (quantity.of)(&run.result)))
-        };
-        present.iter().map(of).collect()
+        present.iter().map(|target| section.figure(target, rate, quantity.of)).collect()
     };
     let mut rows = Vec::new();
-    for quantity in QUANTITIES {
+    for quantity in quantity::all() {
         rows.extend(comparison_row(quantity.name, quantity.unit, &figures(quantity)));
     }
     let record_bytes = section.runs.first().map_or(0, |run| run.result.workload.records.bytes);
     let limits = machine.probes.iter().flat_map(|probe| probe.baselines(u64::from(record_bytes)));
     for Baseline { name, unit, of, divisor } in limits {
-        let Some(quantity) = QUANTITIES.iter().find(|quantity| quantity.column == of) else { continue };
+        let Some(quantity) = quantity::by_column(of) else { continue };
         let mut cells = vec![name, unit.to_owned()];
-        let shown =
-            |it: Option<Figure>| it.map_or_else(|| "–".to_owned(), |it| number::plain(it.median / divisor));
+        let ratio = |it: Figure| it.ratio_to(&Figure::of([divisor])?)?.ratio;
+        let shown = |it: Option<Figure>| match it {
+            Some(it) => ratio(it).map_or_else(|| NO_RATIO.to_owned(), number::plain),
+            None => "–".to_owned(),
+        };
         cells.extend(figures(quantity).into_iter().map(shown));
         cells.resize(columns.len(), String::new());
         rows.push(Row { cells, is_invalid: false });
@@ -123,11 +123,13 @@ pub(super) fn all_runs(section: &Section) -> Table {
     columns.push(Column::number("reading lag p99", "µs"));
     columns.push(Column::number("all CPUs busy", "%"));
     columns.push(Column::number("stolen", "%"));
+    columns.push(Column::number("batch size", "records"));
+    columns.push(Column::number("longest pause", "ms"));
     columns.push(Column::text("remarks"));
     let rows = section.runs.iter().map(run_row).collect();
     let caption =
-        "Every run. Latency is measured from a record's scheduled send time. Marked runs are invalid, \
-         and excluded from all medians and plots."
+        "Every run. Latency is measured from a record's scheduled send time. Invalid runs are excluded \
+         from all medians."
             .to_owned();
     Table { caption, columns, rows }
 }
@@ -144,7 +146,7 @@ fn run_row(run: &Run) -> Row {
     let mut cells = vec![
         run.file.clone(),
         run.target(),
-        status,
+        caveat::marked(&status, &run.result.caveats()),
         shown(run.rate()),
         shown(Some(records.acked_per_s)),
         of(ack(run), |it| it.p50_us),
@@ -171,6 +173,8 @@ fn run_row(run: &Run) -> Row {
     cells.push(shown(run.result.generator.reading_lag.as_ref().map(|it| it.p99_us)));
     cells.push(shown(run.result.all_cpus.map(|it| it.busy * 100.0)));
     cells.push(shown(run.result.all_cpus.map(|it| it.steal * 100.0)));
+    cells.push(shown(run.result.records_per_batch()));
+    cells.push(shown(run.result.traffic.map(|it| it.longest_pause_ms)));
     cells.push(remarks.join("; "));
     Row { cells, is_invalid: !run.is_valid() }
 }

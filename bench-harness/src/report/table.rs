@@ -86,6 +86,15 @@ impl Table {
     }
 }
 
+/// The small print of a table or plot.
+pub(super) fn html_notes(notes: &[String]) -> String {
+    notes.iter().map(|note| format!("<p class=\"note\">{}</p>\n", escaped(note))).collect()
+}
+
+pub(super) fn markdown_notes(notes: &[String]) -> String {
+    notes.iter().map(|note| markdown_escaped(note) + "\n\n").collect()
+}
+
 /// Escapes arbitrary text for HTML or SVG.
 pub(super) fn escaped(text: &str) -> String {
     let mut out = String::with_capacity(text.len());

@@ -5,6 +5,7 @@ use hdrhistogram::serialization::{Serializer as _, V2DeflateSerializer};
 
 use super::*;
 
+mod conditions;
 mod loads;
 mod queue;
 
@@ -13,6 +14,8 @@ use crate::result::{
     BrokerCost, FORMAT, Latencies, Outcome, PartitionCounts, Percentiles, RecordCounts, RunResult, Second,
     TargetFacts,
 };
+
+const HOUR_MS: i64 = 3_600_000;
 
 /// Percentiles of `count` records, of which the n-th took n times `step_us`.
 fn percentiles(count: u64, step_us: u64) -> Percentiles {
@@ -70,21 +73,22 @@ fn result(target: &str, rate: f64, step_us: u64) -> RunResult {
         records: RecordCounts { sent: 1000, acked: 1000, acked_per_s: rate, ..RecordCounts::default() },
         latency: Some(Latencies { ack: percentiles(1000, step_us), end_to_end: None }),
         seconds: (0..10).map(second).collect(),
-        generator: Default::default(),
-        all_cpus: None,
         broker: Some(BrokerCost {
             user_s: 3.0,
             system_s: 1.0,
             cpu_us_per_record: 4.0,
             ..BrokerCost::default()
         }),
+        ..crate::result::tests::result()
     }
 }
 
+/// Builds the report of runs that took place one after another.
 fn report(results: Vec<RunResult>) -> Report {
     let texts: Vec<(String, String)> = results
         .into_iter()
         .enumerate()
+        .map(|(at, result)| (at, RunResult { began_ms: at as i64 * HOUR_MS, ..result }))
         .map(|(at, result)| (format!("directory/{at}.json"), serde_json::to_string(&result).unwrap()))
         .collect();
     let report = Report::of(&texts);
@@ -424,6 +428,7 @@ fn brokers_are_compared_with_their_hosts_baseline() {
         .enumerate()
         .map(|(at, mut result)| {
             result.records.acked_mib_per_s = 25.0;
+            result.began_ms += at as i64 * HOUR_MS;
             (format!("{at}.json"), serde_json::to_string(&result).unwrap())
         })
         .collect();

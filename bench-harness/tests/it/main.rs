@@ -73,6 +73,35 @@ fn report_without_usable_results_is_rejected() {
     assert!(!directory.0.join("r.html").exists());
 }
 
+/// `released` has a shortened result file of each kind, and the CSV header that 0.2.0 wrote for them.
+#[test]
+fn results_of_released_versions_give_a_report() {
+    let directory = TempDir::new("released", &[]);
+    let [old, new] =
+        ["0.1.0", "0.2.0"].map(|it| format!("{}/tests/released/{it}", env!("CARGO_MANIFEST_DIR")));
+    let [html, markdown, svg, csv] = ["r.html", "r.md", "r.svg", "r.csv"].map(|name| {
+        let (code, _, err) = bench(&["report", &old, &new, "-o", &directory.at(name)]);
+        assert_eq!((code, err.as_str()), (0, ""));
+        fs::read_to_string(directory.at(name)).unwrap()
+    });
+    for expected in [
+        "By partition count",
+        "By core count",
+        "Queue",
+        "Groups without records: commits",
+        "Start-up and recovery",
+        "Disk performance",
+        "no keys, round_robin, records per batch unknown, 1 replica, brokers unknown",
+        "millstream-caching 0.2.0, fsync: os / baseline",
+    ] {
+        assert!(html.contains(expected) && markdown.contains(expected), "{expected}");
+    }
+    assert!(!markdown.contains("millstream 0.2.0, fsync: every-ack / baseline"), "it is the baseline");
+    assert!(!html.contains("sticky") && svg.contains("round_robin"));
+    assert!(csv.starts_with(include_str!("../released/columns.csv").trim_end()), "{csv}");
+    assert_eq!(csv.lines().count(), 16);
+}
+
 #[test]
 fn groups_requires_exactly_one_broker() {
     let check = |arguments: &[&str], expected: &str| {

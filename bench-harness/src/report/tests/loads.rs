@@ -12,6 +12,7 @@ const MIB: u64 = 1 << 20;
 fn findings(target: &str, load: Kind, cpu_us: f64) -> GroupsResult {
     let rate = |lag| RequestStats { count: 1000, per_s: 50.0, latency: percentiles(1000, 2), lag };
     GroupsResult {
+        cluster: None,
         target: TargetFacts { name: target.into(), fsync: Some("os".into()), ..TargetFacts::default() },
         load,
         protocol: Protocol::Consumer,
@@ -215,9 +216,14 @@ fn csv_appends_groups_columns_after_run_columns() {
     // The machine's name has three commas.
     assert_eq!((lines[0].len() + 3, lines.len()), (lines[1].len(), 3));
     assert_eq!(lines[1].len(), lines[2].len());
+    let (leading, trailing) = alone.lines().next().unwrap().split_once(",keys,").unwrap();
     assert!(
-        text.starts_with(alone.lines().next().unwrap()),
+        text.starts_with(&format!("{leading},protocol,")),
         "the columns of ordinary runs come first: {text}"
+    );
+    assert!(
+        text.contains(&format!(",keys,{trailing}\n")),
+        "conditions must not move released columns: {text}"
     );
     let cell = |line: usize, name: &str| {
         let at = lines[0].iter().position(|it| *it == name).unwrap_or_else(|| panic!("no {name} in {text}"));

@@ -1,0 +1,153 @@
+//! Decides whether a run measured the broker under the load that it names. If not, the run is marked wherever
+//! it appears, and yields no ratio.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::number;
+use crate::result::RunResult;
+use crate::workload::{Arrivals, Workload};
+
+/// The fraction of the scheduled records that must be acknowledged in the measurement window.
+pub(crate) const KEPT_UP_MIN: f64 = 0.97;
+/// How long after its linger a record counts as in flight, not as backlog.
+const IN_FLIGHT_S: f64 = 0.25;
+/// The standard deviations by which random arrivals may exceed their mean.
+const DEVIATIONS_MAX: f64 = 3.0;
+/// The utilization from which a thread or a set of CPUs is saturated.
+const BUSY_MAX: f64 = 0.9;
+/// The same share of seconds with saturated consumers invalidates a fixed-rate run.
+const OVERRUN_SHARE_MAX: f64 = 0.1;
+
+/// Why a run's figures cannot be compared.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Caveat {
+    Throttled,
+    MissedRate,
+    LateGenerator,
+    SaturatedGenerator,
+}
+
+impl fmt::Display for Caveat {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Throttled => "throttled",
+            Self::MissedRate => "missed its rate",
+            Self::LateGenerator => "late generator",
+            Self::SaturatedGenerator => "saturated generator",
+        })
+    }
+}
+
+impl Caveat {
+    /// What happened in `result`, which has this caveat.
+    pub(crate) fn explain(self, result: &RunResult) -> String {
+        match self {
+            Self::Throttled => format!(
+                "throttled by a quota: the broker asked for {} ms of delay in all",
+                number::integer(result.throttled_ms())
+            ),
+            Self::MissedRate => format!(
+                "did not keep up: {:.0} % of the offered rate was acknowledged in time",
+                100.0 * result.missed_rate().unwrap_or(1.0)
+            ),
+            Self::LateGenerator => "the load generator was late, and latency includes its delay".to_owned(),
+            Self::SaturatedGenerator => {
+                "the load generator was saturated, so the broker may be faster; add threads or generators"
+                    .to_owned()
+            }
+        }
+    }
+}
+
+/// Each caveat once, in a fixed order.
+pub(crate) fn distinct(caveats: impl IntoIterator<Item = Caveat>) -> Vec<Caveat> {
+    BTreeSet::from_iter(caveats).into_iter().collect()
+}
+
+/// The caveats that any of the runs has.
+pub(crate) fn of_runs<'r>(runs: impl IntoIterator<Item = &'r RunResult>) -> Vec<Caveat> {
+    distinct(runs.into_iter().flat_map(RunResult::caveats))
+}
+
+/// As in `throttled, missed its rate`.
+pub(crate) fn list(caveats: &[Caveat]) -> String {
+    caveats.iter().map(Caveat::to_string).collect::<Vec<_>>().join(", ")
+}
+
+/// Appends the caveats, if any, to a label or figure, as in `kafka (throttled)`.
+pub(crate) fn marked(text: &str, caveats: &[Caveat]) -> String {
+    if caveats.is_empty() { text.to_owned() } else { format!("{text} ({})", list(caveats)) }
+}
+
+impl RunResult {
+    pub(crate) fn caveats(&self) -> Vec<Caveat> {
+        let all = [
+            (Caveat::Throttled, self.throttled_ms() > 0),
+            (Caveat::MissedRate, self.missed_rate().is_some()),
+            (Caveat::LateGenerator, self.generator.is_only_late),
+            (Caveat::SaturatedGenerator, self.is_generator_saturated()),
+        ];
+        all.into_iter().filter_map(|(caveat, applies)| applies.then_some(caveat)).collect()
+    }
+
+    pub(crate) fn explained_caveats(&self) -> Vec<String> {
+        self.caveats().into_iter().map(|it| it.explain(self)).collect()
+    }
+
+    fn throttled_ms(&self) -> u64 {
+        self.traffic.map_or(0, |traffic| traffic.throttled_ms)
+    }
+
+    /// The fraction of the scheduled records that was acknowledged, if the rest built up a backlog.
+    fn missed_rate(&self) -> Option<f64> {
+        let workload = &self.workload;
+        let rate = workload.produce.rate.filter(|_| workload.produce.producers > 0)?;
+        let rate =
+            rate * self.share.as_ref().map_or(1.0, |it| it.part.fraction_of(workload.produce.producers));
+        // With random arrivals or bursts, a window's schedule differs from the mean rate. The lag has one
+        // sample for each scheduled record.
+        let due = self.generator.lag.as_ref().map_or(rate * workload.duration_s, |lag| lag.count as f64);
+        // The count is missing in the oldest results, and the rate is diluted if generators started apart.
+        let acked = (self.records.measured_acked as f64).max(self.records.acked_per_s * workload.duration_s);
+        (acked < KEPT_UP_MIN * due && due - acked > in_flight_max(workload, rate)).then(|| acked / due)
+    }
+
+    /// Without a schedule to fall behind, the generator's limit shows only in how busy it is: one producer
+    /// thread, all threads together, or the consumers.
+    fn is_generator_saturated(&self) -> bool {
+        let (generator, produce) = (&self.generator, &self.workload.produce);
+        let duration_s = self.workload.duration_s;
+        let is_overrun = generator.overrun_s as f64 > OVERRUN_SHARE_MAX * duration_s;
+        let is_sender_busy = generator.sender_busy.is_some_and(|busy| busy >= BUSY_MAX);
+        let fills =
+            |cpus: u32| generator.user_s + generator.system_s >= BUSY_MAX * duration_s * f64::from(cpus);
+        match produce.arrivals {
+            _ if produce.producers == 0 => is_overrun,
+            Arrivals::Fixed | Arrivals::Poisson => false,
+            // A single caller never queues behind another. A sender also seems busy while a broker on the same
+            // CPU answers it, so CPU time must confirm it.
+            Arrivals::Closed => is_overrun || (produce.producers > 1 && is_sender_busy && fills(1)),
+            Arrivals::Max => is_overrun || is_sender_busy || generator.cpus.is_some_and(fills),
+        }
+    }
+}
+
+/// The most records that a broker which keeps up leaves unacknowledged when the measurement window ends.
+fn in_flight_max(workload: &Workload, rate: f64) -> f64 {
+    let produce = &workload.produce;
+    // A burst may queue until its period ends.
+    let burst_s = produce.burst.map_or(0.0, |burst| {
+        let into_period_s = (workload.warm_up_s + workload.duration_s) % burst.every_s;
+        burst.every_s * (into_period_s / burst.lasts_s).min(1.0)
+    });
+    let mean = rate * (produce.linger_ms / 1e3 + IN_FLIGHT_S + burst_s);
+    let spread = if produce.arrivals == Arrivals::Poisson { DEVIATIONS_MAX * mean.sqrt() } else { 0.0 };
+    mean + spread + 1.0
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,121 @@
+//! The conditions without which a figure says little. Every summary, table and plot states them.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::figure::Figure;
+use crate::number;
+use crate::result::{RunResult, TargetFacts};
+use crate::workload::{Keys, Partitioner, Workload};
+
+pub(crate) mod fixed;
+
+/// `None` means unknown, as in older result files.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Conditions {
+    /// `None` if the run only consumed.
+    pub(crate) keys: Option<Keys>,
+    pub(crate) partitioner: Partitioner,
+    /// The mean of each run.
+    pub(crate) records_per_batch: Option<Figure>,
+    pub(crate) replicas: Option<u32>,
+    pub(crate) brokers: Option<u32>,
+    pub(crate) fsync: Option<String>,
+    /// `None` for a single one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) generators: Option<u32>,
+}
+
+impl Conditions {
+    pub(crate) fn of(result: &RunResult) -> Self {
+        let planned = Self::planned(&result.workload, &result.target);
+        Self {
+            records_per_batch: Figure::of(result.records_per_batch()),
+            replicas: result.cluster.map(|it| it.replicas).or(planned.replicas),
+            brokers: result.cluster.map(|it| it.brokers),
+            generators: result.generator.count.filter(|count| *count > 1),
+            ..planned
+        }
+    }
+
+    /// What is known without a run's result.
+    pub(crate) fn planned(workload: &Workload, target: &TargetFacts) -> Self {
+        Self {
+            keys: (workload.produce.producers > 0).then(|| workload.records.keys.clone()),
+            partitioner: workload.produce.partitioner,
+            records_per_batch: None,
+            replicas: u32::try_from(workload.topics.replication_factor).ok(),
+            brokers: None,
+            fsync: target.fsync.clone(),
+            generators: None,
+        }
+    }
+
+    /// The conditions of several runs of one target and workload; `None` without a run.
+    pub(crate) fn of_runs<'r>(runs: impl IntoIterator<Item = &'r RunResult>) -> Option<Self> {
+        Self::combined(runs.into_iter().map(Self::of))
+    }
+
+    /// The first conditions, with the batch sizes of all.
+    pub(crate) fn combined(all: impl IntoIterator<Item = Self>) -> Option<Self> {
+        let all: Vec<Self> = all.into_iter().collect();
+        let sizes = all.iter().flat_map(|it| &it.records_per_batch).flat_map(|it| &it.values);
+        Some(Self { records_per_batch: Figure::of(sizes.copied()), ..all.into_iter().next()? })
+    }
+
+    /// Whether two runs may share a median. The batch size is a measurement, so it may differ.
+    pub(crate) fn is_same_setup(&self, other: &Self) -> bool {
+        let setup = |it: &Self| Self { records_per_batch: None, ..it.clone() };
+        setup(self) == setup(other)
+    }
+
+    /// For use next to a target's title, which has the fsync policy.
+    pub(crate) fn without_fsync(&self) -> String {
+        let counted = |count: Option<u32>, noun: &str| {
+            count.map_or_else(|| format!("{noun}s unknown"), |count| number::with_noun(count, noun))
+        };
+        let mut parts = vec![self.describe_keys()];
+        if self.keys.is_some() {
+            parts.extend([self.partitioner_name().to_owned(), self.describe_batches()]);
+        }
+        parts.extend(self.generators.map(|count| number::with_noun(count, "generator")));
+        parts.extend([counted(self.replicas, "replica"), counted(self.brokers, "broker")]);
+        parts.join(", ")
+    }
+
+    pub(crate) fn describe_keys(&self) -> String {
+        match self.keys {
+            None => "consumers only".to_owned(),
+            Some(Keys::None) => "no keys".to_owned(),
+            Some(Keys::Uniform { count }) => format!("{} keys", number::integer(count)),
+            Some(Keys::Zipf { count, exponent }) => {
+                format!("{} keys (zipf {exponent})", number::integer(count))
+            }
+        }
+    }
+
+    /// The partitioner, as a workload file names it.
+    pub(crate) fn partitioner_name(&self) -> &'static str {
+        match self.partitioner {
+            Partitioner::Sticky => "sticky",
+            Partitioner::RoundRobin => "round_robin",
+        }
+    }
+
+    fn describe_batches(&self) -> String {
+        let Some(sizes) = &self.records_per_batch else { return "records per batch unknown".to_owned() };
+        let (min, max) = (number::plain(sizes.min), number::plain(sizes.max));
+        if min == max {
+            format!("{min} records per batch")
+        } else {
+            format!("{min} to {max} records per batch")
+        }
+    }
+}
+
+impl fmt::Display for Conditions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}, fsync: {}", self.without_fsync(), self.fsync.as_deref().unwrap_or("unknown"))
+    }
+}
