@@ -7,10 +7,11 @@
 
 mod accounts;
 mod broker;
+mod caveat;
 mod client;
 mod clock;
 mod compare;
-mod cores;
+mod conditions;
 mod cost;
 mod doctor;
 mod failure;
@@ -23,9 +24,9 @@ mod live;
 mod load;
 mod lookups;
 mod machine;
+mod merge;
 mod number;
 mod omb;
-mod partitions;
 mod payload;
 mod properties;
 mod quantity;
@@ -38,8 +39,10 @@ mod result;
 mod run;
 mod schedule;
 mod session;
+mod share;
 mod start;
 mod stop;
+mod suite;
 mod sweep;
 mod target;
 mod toml_file;
@@ -63,14 +66,19 @@ struct CommandLine {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
+    /// Run the whole comparison of two targets, and write one report
+    Suite(suite::Args),
+    /// Rewrite this project's published figures from a suite
+    #[command(hide = true)]
+    Publish(report::suite::publish::Args),
     /// Run a workload on several targets, interleaved, and report medians, ranges and ratios
     Compare(compare::Args),
     /// Measure latency at increasing rates, up to a target's peak throughput
-    Sweep(sweep::Args),
+    Sweep(sweep::rate::Args),
     /// Measure latency and peak throughput by partition count, with the bare disk as a baseline
-    Partitions(partitions::Args),
+    Partitions(sweep::partitions::Args),
     /// Measure peak throughput and latency by the broker's core count
-    Cores(cores::Args),
+    Cores(sweep::cores::Args),
     /// Start a target and keep it running, so that several commands share one warm broker
     Start(start::Args),
     /// Benchmark the group coordinator: heartbeats, offset commits and rebalances
@@ -94,6 +102,8 @@ enum Command {
     Doctor(doctor::Args),
     /// Run a workload against a running broker and account for every record
     Run(run::Args),
+    /// Combine the results of several generators that ran with `run --share` into one
+    Merge(merge::Args),
 }
 
 fn main() -> ExitCode {
@@ -110,6 +120,7 @@ fn run(command: Command) -> Result<(), Failure> {
     if matches!(
         command,
         Command::Compare(_)
+            | Command::Suite(_)
             | Command::Sweep(_)
             | Command::Partitions(_)
             | Command::Cores(_)
@@ -124,10 +135,12 @@ fn run(command: Command) -> Result<(), Failure> {
             .map_err(|error| Failure::failed(format!("failed to install signal handlers: {error}")))?;
     }
     match command {
+        Command::Suite(args) => suite::main(&args),
+        Command::Publish(args) => report::suite::publish::main(&args),
         Command::Compare(args) => compare::main(&args),
-        Command::Sweep(args) => sweep::main(&args),
-        Command::Partitions(args) => partitions::main(&args),
-        Command::Cores(args) => cores::main(&args),
+        Command::Sweep(args) => sweep::rate::main(&args),
+        Command::Partitions(args) => sweep::partitions::main(&args),
+        Command::Cores(args) => sweep::cores::main(&args),
         Command::Start(args) => start::main(&args),
         Command::Groups(args) => groups::main(args),
         Command::Transactions(args) => transactions::main(&args),
@@ -142,5 +155,6 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Machine(args) => machine::main(args),
         Command::Doctor(args) => doctor::main(args),
         Command::Run(args) => run::main(args),
+        Command::Merge(args) => merge::main(&args),
     }
 }

@@ -1,0 +1,280 @@
+//! The chapter of a suite: a summary of all cases, their conditions, and then each case in full.
+
+use super::chapter::Chapter;
+use super::plot::{Axis, Kind, Plot, Series};
+use super::table::{Column, Row, Table};
+use crate::conditions::Conditions;
+use crate::figure::ROUNDS_MIN;
+use crate::suite::agenda::CAPACITY_SHARE;
+use crate::suite::findings::Findings;
+use crate::suite::plan::Case;
+use crate::suite::sample::{METRICS, P99_LIMIT_MS, Phase, Sample};
+use crate::{caveat, number};
+use line::Line;
+
+mod headline;
+mod line;
+pub(crate) mod publish;
+
+const TARGETS: [usize; 2] = [0, 1];
+
+impl Chapter for Findings {
+    fn title(&self) -> &'static str {
+        "Suite"
+    }
+
+    fn description(&self) -> String {
+        format!("{} Command: {}", method(self), self.command())
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        if !self.complete {
+            warnings.push("Incomplete: the same command resumes the suite.".to_owned());
+        }
+        for target in &self.targets {
+            warnings.extend(target.facts.build_warning());
+            if !target.is_local {
+                let name = target.facts.name();
+                warnings.push(format!(
+                    "The write-back of {name} was not measured, so its rates may rest on its page cache."
+                ));
+            }
+        }
+        warnings.extend(self.samples.iter().filter_map(|sample| {
+            Some(format!(
+                "Failed: {}, {}: {}",
+                sample.slot,
+                self.name(sample.slot.target),
+                sample.failure.as_ref()?
+            ))
+        }));
+        warnings
+    }
+
+    fn picture(&self, style: &str) -> Option<String> {
+        Some(headline::svg(self, style))
+    }
+
+    fn plots(&self, _palette: &[String], id: &str) -> Vec<Plot> {
+        let plots =
+            self.plan.cases.iter().flat_map(|case| [by_rate(self, case, id), over_time(self, case, id)]);
+        plots.flatten().collect()
+    }
+
+    fn tables(&self) -> Vec<Table> {
+        let details = self.plan.cases.iter().map(|case| detail_table(self, case));
+        let all =
+            [summary_table(self), load_table(self)].into_iter().chain(details).chain([marked_table(self)]);
+        all.filter(|table| !table.rows.is_empty()).collect()
+    }
+}
+
+/// The main figures and their conditions, as Markdown.
+pub(crate) fn summary(findings: &Findings) -> String {
+    summary_table(findings).markdown() + &load_table(findings).markdown()
+}
+
+fn method(findings: &Findings) -> String {
+    let [first, second] = &findings.targets;
+    format!(
+        "The targets take turns, after a warm-up of {} s for {} and {} s for {}. The load has the defaults of Java's \
+         clients unless stated, so latency includes up to 5 ms of linger. Capacity is the lowest of the rates at which \
+         records are acknowledged, consumed, and written back from the page cache. Fixed rates are at most {:.0}% of the \
+         slower target's capacity. Runs with a late generator are left out if {ROUNDS_MIN} others remain, and are \
+         otherwise counted and marked.",
+        first.run_in_s,
+        first.facts.name(),
+        second.run_in_s,
+        second.facts.name(),
+        100.0 * CAPACITY_SHARE
+    )
+}
+
+fn summary_lines(findings: &Findings, case: &Case) -> Vec<Line> {
+    let mut lines: Vec<Line> =
+        case.shows.iter().filter_map(|key| Line::metric(findings, case, key)).collect();
+    if case.is_headline() {
+        lines.extend(Line::highest_rate(findings, case).into_iter().chain(Line::capacity(findings, case)));
+    }
+    lines
+}
+
+fn summary_table(findings: &Findings) -> Table {
+    let caption = format!(
+        "Median [min … max]. A difference within the spread is level, and ? means fewer than {ROUNDS_MIN} rounds. A marked \
+         figure yields no ratio."
+    );
+    let cases = findings.plan.cases.iter();
+    comparison(findings, caption, cases.flat_map(|case| summary_lines(findings, case)).collect())
+}
+
+fn detail_table(findings: &Findings, case: &Case) -> Table {
+    let metrics = METRICS.iter().map(|key| Line::metric(findings, case, key));
+    let lines = metrics.chain([Line::highest_rate(findings, case), Line::capacity(findings, case)]);
+    let conditions = notes(findings, |target| findings.counted(case, target)).join("; ");
+    comparison(findings, format!("{}. {conditions}.", load(findings, case)), lines.flatten().collect())
+}
+
+fn comparison(findings: &Findings, caption: String, lines: Vec<Line>) -> Table {
+    let names = TARGETS.map(|target| findings.name(target));
+    let mut columns = vec![Column::text("case"), Column::text("figure")];
+    columns.extend(names.map(|name| Column::number(name, "")));
+    columns.push(Column::text(names.join(" / ")));
+    let mut rows = Vec::new();
+    for (at, line) in lines.iter().enumerate() {
+        let case = if at > 0 && lines[at - 1].case == line.case { "" } else { &line.case };
+        rows.push(row(vec![
+            case.to_owned(),
+            line.heading(),
+            line.cell(0),
+            line.cell(1),
+            line.verdict(names),
+        ]));
+    }
+    Table { caption, columns, rows }
+}
+
+fn load_table(findings: &Findings) -> Table {
+    let of_case = |case: &Case| {
+        let of_target = |target| {
+            let (counted, all) =
+                (findings.counted(case, target), findings.runs_in(case, target, Phase::Main));
+            let stated = |conditions| format!("{} of {} runs; {conditions}", counted.len(), all.len());
+            conditions(&counted).map_or_else(|| "not measured".to_owned(), stated)
+        };
+        row(vec![case.name().to_owned(), load(findings, case), of_target(0), of_target(1)])
+    };
+    Table {
+        caption: "The loads, and the runs that count.".to_owned(),
+        columns: ["case", "load", findings.name(0), findings.name(1)].map(Column::text).into(),
+        rows: findings.plan.cases.iter().map(of_case).collect(),
+    }
+}
+
+fn marked_table(findings: &Findings) -> Table {
+    let of_run = |sample: &Sample| {
+        let time = |key| number::rounded_time(sample.get(key).unwrap_or(0.0));
+        let run = format!("{}: {}", sample.slot, findings.name(sample.slot.target));
+        row(vec![run, time("ack_p50_us"), time("ack_p99_us"), caveat::list(&sample.caveats)])
+    };
+    Table {
+        caption: "Every marked run, including those that were left out.".to_owned(),
+        columns: vec![
+            Column::text("run"),
+            Column::number("ack p50", ""),
+            Column::number("ack p99", ""),
+            Column::text("marks"),
+        ],
+        rows: findings.samples.iter().filter(|sample| !sample.caveats.is_empty()).map(of_run).collect(),
+    }
+}
+
+fn row(cells: Vec<String>) -> Row {
+    Row { cells, is_invalid: false }
+}
+
+fn load(findings: &Findings, case: &Case) -> String {
+    let workload = &case.workload;
+    format!(
+        "{}: {}, {}, {}, runs of {} s",
+        workload.about,
+        traffic(findings, case),
+        number::with_noun(workload.produce.producers, "producer"),
+        number::with_noun(workload.consume.consumers, "consumer"),
+        case.timings.main.duration_s
+    )
+}
+
+/// As in `4,000 records/s of 1,024 bytes, 64 partitions`.
+fn traffic(findings: &Findings, case: &Case) -> String {
+    let rate = TARGETS.into_iter().flat_map(|target| findings.counted(case, target)).find_map(|it| it.rate);
+    let rate = rate.map(|rate| format!("{} records/s of ", number::integer(rate as u64))).unwrap_or_default();
+    let (topics, bytes) = (&case.workload.topics, case.workload.records.bytes);
+    format!(
+        "{rate}{}, {}",
+        number::with_noun(bytes, "byte"),
+        number::with_noun(topics.count * topics.partitions, "partition")
+    )
+}
+
+fn conditions(samples: &[&Sample]) -> Option<Conditions> {
+    Conditions::combined(samples.iter().filter_map(|it| it.conditions.clone()))
+}
+
+/// A line for each target, with the marks and the conditions of its runs.
+fn notes<'f>(findings: &Findings, runs_of: impl Fn(usize) -> Vec<&'f Sample>) -> Vec<String> {
+    let note = |target| {
+        let runs = runs_of(target);
+        let caveats = caveat::distinct(runs.iter().flat_map(|it| it.caveats.clone()));
+        Some(format!("{}: {}", caveat::marked(findings.name(target), &caveats), conditions(&runs)?))
+    };
+    TARGETS.into_iter().filter_map(note).collect()
+}
+
+fn by_rate(findings: &Findings, case: &Case, id: &str) -> Option<Plot> {
+    let runs_of = |target| [findings.counted(case, target), findings.probes(case, target)].concat();
+    let point = |it: &&Sample| it.rate.zip(it.get("ack_p99_us"));
+    let greatest = TARGETS
+        .into_iter()
+        .flat_map(|it| findings.probes(case, it))
+        .filter_map(|it| it.rate)
+        .reduce(f64::max)?;
+    let mut series = Vec::from(TARGETS.map(|target| {
+        let mut points: Vec<(f64, f64)> = runs_of(target).iter().filter_map(point).collect();
+        points.sort_by(|a, b| a.0.total_cmp(&b.0));
+        Series {
+            label: findings.name(target).to_owned(),
+            color: target,
+            kind: Kind::Main,
+            parts: vec![points],
+        }
+    }));
+    let marked =
+        TARGETS.map(runs_of).concat().iter().filter(|it| !it.caveats.is_empty()).filter_map(point).collect();
+    let limit = vec![(0.0, P99_LIMIT_MS * 1e3), (greatest, P99_LIMIT_MS * 1e3)];
+    for (label, kind, points) in [("limit", Kind::Guide, limit), ("marked run", Kind::Invalid, marked)] {
+        series.extend((!points.is_empty()).then(|| Series {
+            label: label.to_owned(),
+            color: 0,
+            kind,
+            parts: vec![points],
+        }));
+    }
+    Some(Plot {
+        id: format!("{id}-{}-rate", case.name()),
+        title: format!("{}: ack p99 by offered rate", case.name()),
+        about: "Each point is one run.".to_owned(),
+        notes: notes(findings, runs_of),
+        x: Axis::linear("offered records per second", greatest, number::count),
+        y: p99_axis(&series),
+        series,
+    })
+}
+
+fn over_time(findings: &Findings, case: &Case, id: &str) -> Option<Plot> {
+    let series = TARGETS.map(|target| {
+        let runs = findings.counted(case, target);
+        // A span without an acknowledgement leaves a gap.
+        let parts =
+            runs.iter().flat_map(|it| it.timeline.split(|(_, us)| *us == 0.0)).map(<[_]>::to_vec).collect();
+        Series { label: findings.name(target).to_owned(), color: target, kind: Kind::Main, parts }
+    });
+    series.iter().flat_map(|it| &it.parts).flatten().next()?;
+    Some(Plot {
+        id: format!("{id}-{}-time", case.name()),
+        title: format!("{}: ack p99 over time, at {}", case.name(), traffic(findings, case)),
+        about: "Each point is the worst second until the next point.".to_owned(),
+        notes: notes(findings, |target| findings.counted(case, target)),
+        x: Axis::linear("seconds", case.timings.main.duration_s, number::count),
+        y: p99_axis(&series),
+        series: series.into(),
+    })
+}
+
+fn p99_axis(series: &[Series]) -> Axis {
+    Axis::log("ack p99", series.iter().flat_map(|it| &it.parts).flatten().map(|(_, us)| *us), number::time)
+}
+
+#[cfg(test)]
+mod tests;

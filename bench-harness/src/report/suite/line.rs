@@ -1,0 +1,111 @@
+//! One figure of both targets, and what their difference means.
+
+use super::TARGETS;
+use crate::caveat;
+use crate::figure::{Figure, NO_RATIO, ROUNDS_MIN};
+use crate::suite::findings::{Findings, figure};
+use crate::suite::plan::Case;
+use crate::suite::sample::{P99_LIMIT_MS, Phase, Sample, quantity};
+
+pub(super) struct Line {
+    pub(super) case: String,
+    pub(super) name: String,
+    unit: &'static str,
+    lower_is_better: Option<bool>,
+    pub(super) figures: [Option<Figure>; 2],
+    /// For a figure that a search found: the bound below which the true value lies.
+    ceilings: [Option<f64>; 2],
+    /// The records per batch, if the runs are not those of the case's other figures.
+    batches: [Option<f64>; 2],
+}
+
+impl Line {
+    /// A metric of the main runs; `None` if neither target has it.
+    pub(super) fn metric(findings: &Findings, case: &Case, key: &str) -> Option<Self> {
+        let quantity = quantity(key)?;
+        let (unit, divisor) = if quantity.unit == "µs" { ("ms", 1e3) } else { (quantity.unit, 1.0) };
+        let figures = TARGETS.map(|target| {
+            let figure = figure(&findings.counted(case, target), key)?;
+            Some(Figure::of(figure.values.iter().map(|value| value / divisor))?.with_caveats(figure.caveats))
+        });
+        Some(Self {
+            unit,
+            lower_is_better: quantity.lower_is_better,
+            ..Self::rate(case, quantity.name, figures)?
+        })
+    }
+
+    pub(super) fn capacity(findings: &Findings, case: &Case) -> Option<Self> {
+        let figures = TARGETS.map(|target| findings.capacity(case, target));
+        let batches = TARGETS.map(|target| batch(&findings.runs_in(case, target, Phase::Capacity)));
+        Some(Self { batches, ..Self::rate(case, "capacity", figures)? })
+    }
+
+    pub(super) fn highest_rate(findings: &Findings, case: &Case) -> Option<Self> {
+        let figures = TARGETS.map(|target| findings.highest_rate(case, target));
+        let passed = |target| {
+            Vec::from_iter(findings.probes(case, target).into_iter().filter(|it| it.is_within_limit()))
+        };
+        Some(Self {
+            ceilings: TARGETS.map(|target| findings.ceiling(case, target)),
+            batches: TARGETS.map(|target| batch(&passed(target))),
+            ..Self::rate(case, &format!("highest rate with p99 ≤ {P99_LIMIT_MS} ms"), figures)?
+        })
+    }
+
+    fn rate(case: &Case, name: &str, figures: [Option<Figure>; 2]) -> Option<Self> {
+        figures.iter().any(Option::is_some).then(|| Self {
+            case: case.name().to_owned(),
+            name: name.to_owned(),
+            unit: "records/s",
+            lower_is_better: Some(false),
+            figures,
+            ceilings: [None; 2],
+            batches: [None; 2],
+        })
+    }
+
+    pub(super) fn heading(&self) -> String {
+        format!("{}, {}", self.name, self.unit)
+    }
+
+    pub(super) fn cell(&self, target: usize) -> String {
+        let Some(figure) = &self.figures[target] else { return "–".to_owned() };
+        let batch =
+            self.batches[target].map(|records| format!(" at {records:.1} per batch")).unwrap_or_default();
+        caveat::marked(&(figure.format() + &batch), &figure.caveats)
+    }
+
+    /// The target whose whole range is better than the other's, whatever the marks and the number of rounds.
+    pub(super) fn leader(&self) -> Option<usize> {
+        let [Some(first), Some(second)] = &self.figures else { return None };
+        let top = |figure: &Figure, target: usize| figure.max.max(self.ceilings[target].unwrap_or(0.0));
+        let lower =
+            [top(first, 0) < second.min, top(second, 1) < first.min].iter().position(|is_lower| *is_lower)?;
+        Some(if self.lower_is_better? { lower } else { 1 - lower })
+    }
+
+    /// Whether both figures are from enough runs, none of them marked.
+    pub(super) fn is_firm(&self) -> bool {
+        let is_firm = |figure: &Figure| figure.values.len() >= ROUNDS_MIN && figure.caveats.is_empty();
+        self.figures.iter().all(|figure| figure.as_ref().is_some_and(is_firm))
+    }
+
+    pub(super) fn verdict(&self, names: [&str; 2]) -> String {
+        let ([Some(first), Some(second)], Some(_)) = (&self.figures, self.lower_is_better) else {
+            return String::new();
+        };
+        let Some(ratio) = first.ratio_to(second) else { return NO_RATIO.to_owned() };
+        match (self.leader(), self.is_firm()) {
+            (None, true) => "level".to_owned(),
+            (None, false) => "level ?".to_owned(),
+            (Some(_), false) => ratio.format(),
+            (Some(leader), true) if ratio.ratio.is_none() => format!("{} wins", names[leader]),
+            (Some(leader), true) => format!("{}, {} wins", ratio.format(), names[leader]),
+        }
+    }
+}
+
+fn batch(samples: &[&Sample]) -> Option<f64> {
+    Some(super::conditions(samples)?.records_per_batch?.median)
+}

@@ -1,0 +1,85 @@
+use std::fs;
+use std::path::Path;
+
+use super::*;
+use crate::report::{Report, html, markdown};
+use crate::suite::folder;
+use crate::suite::tests::{finish, make_late, short};
+
+/// A suite whose p50 in ms is the round's number, plus `handicap_ms` for the first target.
+fn keyless(handicap_ms: f64, late_rounds: u32) -> Findings {
+    finish(short(&["keyless"]), |slot, result| {
+        let added_ms = if slot.target == 0 { handicap_ms } else { 0.0 };
+        result.latency.as_mut().unwrap().ack.p50_us = 1e3 * (f64::from(slot.round) + added_ms);
+        if (slot.phase, slot.target) == (Phase::Main, 0) && slot.round <= late_rounds {
+            make_late(result);
+        }
+    })
+}
+
+fn p50_cells(findings: &Findings) -> Vec<String> {
+    summary_table(findings).rows[0].cells[2..].to_vec()
+}
+
+#[test]
+fn a_difference_within_the_spread_is_level() {
+    assert_eq!(p50_cells(&keyless(3.0, 0)), ["6.00 [4.00 … 8.00]", "3.00 [1.00 … 5.00]", "level"]);
+    assert!(!publish::readme(&keyless(3.0, 0)).contains("wins"));
+    assert_eq!(p50_cells(&keyless(6.0, 0))[2], "3.00×, b wins");
+    assert!(publish::readme(&keyless(6.0, 0)).contains("**Where b wins:**\n`keyless` (ack p50)."));
+}
+
+#[test]
+fn highest_rates_within_one_rung_are_level() {
+    let verdict = |capacity: f64| {
+        let findings = finish(short(&["keyless"]), |slot, result| {
+            if (slot.phase, slot.target) == (Phase::Capacity, 0) {
+                result.records.acked_per_s = capacity;
+            }
+        });
+        Line::highest_rate(&findings, &findings.plan.cases[0]).unwrap().verdict(["a", "b"])
+    };
+    assert_eq!([verdict(18_000.0), verdict(100_000.0)], ["level ?", "5.00× ?"]);
+}
+
+#[test]
+fn every_page_states_conditions_and_marks() {
+    let findings = keyless(6.0, 5);
+    assert_eq!(p50_cells(&findings)[2], "no ratio");
+    assert!(publish::readme(&findings).contains("`keyless` (ack p50 ?)"));
+    let report = Report::of(&[("suite.json".to_owned(), serde_json::to_string(&findings).unwrap())]);
+    for page in
+        [html::page(&report), markdown::page(&report), html::picture(&report).unwrap(), summary(&findings)]
+    {
+        for words in
+            ["(late generator)", "no keys", "15.0 records per batch", "1 replica", "1 broker", "fsync: os"]
+        {
+            assert!(page.contains(words), "{words}: {page}");
+        }
+    }
+}
+
+#[test]
+fn a_run_that_was_left_out_is_still_listed() {
+    let findings = keyless(6.0, 1);
+    assert!(summary(&findings).contains("| 4 of 5 runs;"));
+    assert_eq!(
+        marked_table(&findings).rows[0].cells,
+        ["keyless, round 1: a", "7 ms", "9 ms", "late generator"]
+    );
+}
+
+#[test]
+fn published_pages_match_the_stored_results() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let findings = folder::read(&root.join(publish::RESULTS)).unwrap();
+    for (path, expected) in publish::pages(&findings, &root).unwrap() {
+        let is_current = fs::read_to_string(&path).is_ok_and(|text| text == expected);
+        assert!(
+            is_current,
+            "{} is stale: run `millstream-bench publish {}`",
+            path.display(),
+            publish::RESULTS
+        );
+    }
+}

@@ -1,0 +1,228 @@
+//! What a suite measures: the cases of `suite.toml`, in the form that the command line chooses.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::failure::Failure;
+use crate::number;
+use crate::workload::Workload;
+
+const DEFINITION: &str = include_str!("../../suite.toml");
+/// The topic setting by which a case has its old records deleted.
+pub(super) const RETENTION: &str = "retention.bytes";
+const CPUS_PER_COPY: u32 = 4;
+const GIB: f64 = (1 << 30) as f64;
+
+#[derive(Debug, Default, clap::Args)]
+pub(crate) struct Choice {
+    /// Take about 12 minutes instead of three hours
+    #[arg(long)]
+    pub(crate) short: bool,
+    /// Run only these cases
+    #[arg(long, value_name = "CASE,...", value_delimiter = ',', value_parser = case_name)]
+    pub(crate) only: Vec<String>,
+    /// Number of rounds of every measurement; overrides the suite
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100))]
+    pub(crate) rounds: Option<u32>,
+    /// How long to measure each run; overrides the suite
+    #[arg(long, value_name = "TIME", value_parser = number::seconds)]
+    pub(crate) duration: Option<f64>,
+    /// Warm-up time before each measurement; overrides the suite
+    #[arg(long, value_name = "TIME", value_parser = number::seconds)]
+    pub(crate) warm_up: Option<f64>,
+    /// Copies of a case's topic, clients and rate; by default one for every four CPUs of this host
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1000))]
+    pub(crate) scale: Option<u32>,
+    /// Percentage of each case's fixed rate; lower it if the generator is late
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    pub(crate) rate_percent: Option<u32>,
+    /// The most that one run stores, per replica; by default 24, or 6 with --short
+    #[arg(long, value_name = "GIB", value_parser = number::gibibytes)]
+    pub(crate) disk_gib: Option<f64>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Plan {
+    /// The options that chose this plan.
+    pub(crate) options: Vec<String>,
+    pub(crate) run_in_s: f64,
+    pub(crate) disk_bytes: u64,
+    /// The time for all runs. Rounds that would exceed it are skipped, except in the headline cases.
+    pub(crate) time_limit_s: Option<f64>,
+    /// The fractions of a target's capacity that are tried against the p99 limit, in descending order.
+    pub(crate) ladder: Vec<f64>,
+    pub(crate) cases: Vec<Case>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Case {
+    /// Its rate is an upper bound.
+    pub(crate) workload: Workload,
+    pub(crate) timings: Timings,
+    /// The keys of the metrics in the summary.
+    pub(crate) shows: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Timings {
+    pub(crate) capacity: Timing,
+    pub(crate) main: Timing,
+    pub(crate) limit: Option<Timing>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Timing {
+    pub(crate) rounds: u32,
+    pub(crate) warm_up_s: f64,
+    pub(crate) duration_s: f64,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Definition {
+    defaults: toml::Table,
+    short: Form,
+    full: Form,
+    case: Vec<CaseDefinition>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Form {
+    run_in_s: f64,
+    disk_gib: f64,
+    time_limit_s: Option<f64>,
+    ladder: Vec<f64>,
+    timings: BTreeMap<String, Timings>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct CaseDefinition {
+    timing: String,
+    shows: Vec<String>,
+    #[serde(default)]
+    warms_up: bool,
+    scales: Option<bool>,
+    workload: toml::Table,
+}
+
+impl Plan {
+    pub(crate) fn new(choice: &Choice, cpus: u32) -> Result<Self, Failure> {
+        if choice.duration.is_some_and(|seconds| seconds < 1.0) {
+            return Err(Failure::usage("suite: --duration must be at least 1 second"));
+        }
+        if choice.disk_gib.is_some_and(|gib| gib < 1.0) {
+            return Err(Failure::usage("suite: --disk-gib must be at least 1"));
+        }
+        let definition = Definition::built_in();
+        let form = if choice.short { &definition.short } else { &definition.full };
+        let disk_bytes = (choice.disk_gib.unwrap_or(form.disk_gib) * GIB) as u64;
+        let scale = choice.scale.unwrap_or((cpus / CPUS_PER_COPY).max(1));
+        let case = |case: &CaseDefinition| {
+            let copies = if case.scales == Some(false) { 1 } else { scale };
+            let mut workload = scaled(definition.workload(case), copies, disk_bytes);
+            let percent = f64::from(choice.rate_percent.unwrap_or(100));
+            workload.produce.rate = workload.produce.rate.map(|rate| rate * percent / 100.0).map(f64::ceil);
+            Case { workload, timings: choice.adjust(form.timings[&case.timing]), shows: case.shows.clone() }
+        };
+        let is_chosen = |case: &Case| choice.only.is_empty() || choice.only.contains(&case.workload.name);
+        let is_adjusted = choice.rounds.is_some() || choice.duration.or(choice.warm_up).is_some();
+        Ok(Self {
+            options: choice.options(),
+            run_in_s: form.run_in_s,
+            disk_bytes,
+            time_limit_s: form.time_limit_s.filter(|_| !is_adjusted),
+            ladder: form.ladder.clone(),
+            cases: definition.case.iter().map(case).filter(is_chosen).collect(),
+        })
+    }
+}
+
+impl Case {
+    pub(crate) fn name(&self) -> &str {
+        &self.workload.name
+    }
+
+    pub(crate) fn is_headline(&self) -> bool {
+        self.timings.limit.is_some()
+    }
+}
+
+impl Choice {
+    fn adjust(&self, timings: Timings) -> Timings {
+        let adjust = |timing: Timing| Timing {
+            rounds: self.rounds.unwrap_or(timing.rounds),
+            warm_up_s: self.warm_up.unwrap_or(timing.warm_up_s),
+            duration_s: self.duration.unwrap_or(timing.duration_s),
+        };
+        Timings {
+            capacity: adjust(timings.capacity),
+            main: adjust(timings.main),
+            limit: timings.limit.map(adjust),
+        }
+    }
+
+    fn options(&self) -> Vec<String> {
+        let options = [
+            self.short.then(|| "--short".to_owned()),
+            (!self.only.is_empty()).then(|| format!("--only {}", self.only.join(","))),
+            self.rounds.map(|rounds| format!("--rounds {rounds}")),
+            self.duration.map(|seconds| format!("--duration {seconds}s")),
+            self.warm_up.map(|seconds| format!("--warm-up {seconds}s")),
+            self.scale.map(|scale| format!("--scale {scale}")),
+            self.rate_percent.map(|percent| format!("--rate-percent {percent}")),
+            self.disk_gib.map(|gib| format!("--disk-gib {gib}")),
+        ];
+        options.into_iter().flatten().collect()
+    }
+}
+
+impl Definition {
+    fn built_in() -> Self {
+        toml::from_str(DEFINITION).expect("suite.toml is valid")
+    }
+
+    fn workload(&self, case: &CaseDefinition) -> Workload {
+        let mut merged = self.defaults.clone();
+        for (key, value) in case.workload.clone() {
+            match (merged.get_mut(&key), value) {
+                (Some(toml::Value::Table(section)), toml::Value::Table(changes)) => section.extend(changes),
+                (_, value) => drop(merged.insert(key, value)),
+            }
+        }
+        merged.try_into().expect("the workloads of suite.toml are valid")
+    }
+}
+
+/// The loads that warm a broker up. They do not depend on the chosen cases, so neither do the results.
+pub(super) fn run_in_loads() -> Vec<Workload> {
+    let definition = Definition::built_in();
+    definition.case.iter().filter(|case| case.warms_up).map(|case| definition.workload(case)).collect()
+}
+
+fn case_name(name: &str) -> Result<String, String> {
+    let definition = Definition::built_in();
+    let names: Vec<String> = definition.case.iter().map(|case| definition.workload(case).name).collect();
+    names
+        .iter()
+        .find(|known| *known == name)
+        .cloned()
+        .ok_or_else(|| format!("the cases are {}", names.join(", ")))
+}
+
+/// Each copy has its own topic and clients, so batches are the same at any scale.
+fn scaled(mut workload: Workload, copies: u32, disk_bytes: u64) -> Workload {
+    let Workload { topics, records, produce, consume, .. } = &mut workload;
+    topics.count = copies;
+    (produce.per_topic, consume.per_topic) = (copies > 1, copies > 1);
+    produce.producers *= copies;
+    produce.rate = produce.rate.map(|rate| rate * f64::from(copies));
+    consume.consumers *= copies;
+    let backlog_max = disk_bytes / 2 / u64::from(records.bytes);
+    consume.backlog_records = (consume.backlog_records * u64::from(copies)).min(backlog_max);
+    workload
+}
