@@ -6,8 +6,14 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
+use std::ops::Range;
 
-use crate::payload::Stamp;
+use serde::{Deserialize, Serialize};
+
+pub(crate) use self::statement::Statement;
+use crate::payload::{ANY_SLOT, Stamp};
+
+mod statement;
 
 /// A set of sequence numbers, stored as ranges that neither overlap nor touch.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -125,13 +131,14 @@ pub(crate) struct Stream {
     pub(crate) producer: u32,
 }
 
-/// The sequence numbers of acknowledged records, by stream.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Acknowledged {
+/// A set of records, as sequence numbers by stream.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(into = "String", try_from = "String")]
+pub(crate) struct RecordSet {
     streams: BTreeMap<Stream, SequenceSet>,
 }
 
-impl Acknowledged {
+impl RecordSet {
     pub(crate) fn add(&mut self, stream: Stream, numbers: &SequenceSet) {
         if !numbers.is_empty() {
             self.streams.entry(stream).or_default().extend(numbers);
@@ -152,6 +159,8 @@ pub(crate) struct Ledger {
     offsets: Vec<SequenceSet>,
     /// Their number, with repetitions.
     offsets_read: u64,
+    /// The slots that the consumer has to read.
+    assigned_slots: SequenceSet,
     /// Slots in which retention deleted unread records. Records missing there do not count as lost.
     ignored_slots: BTreeSet<u32>,
     pub(crate) delivered: u64,
@@ -182,10 +191,21 @@ impl Ledger {
             seen: Vec::new(),
             offsets: vec![SequenceSet::default(); slots.len()],
             offsets_read: 0,
+            assigned_slots: SequenceSet { spans: vec![(0, slots.len() as u64)] },
             slots,
             ignored_slots: BTreeSet::new(),
             delivered: 0,
         }
+    }
+
+    /// Expects records only from `slots`.
+    pub(crate) fn limited_to(self, slots: &Range<u32>) -> Self {
+        Self { assigned_slots: SequenceSet { spans: vec![(slots.start.into(), slots.end.into())] }, ..self }
+    }
+
+    /// Whether a record of `slot` that this ledger lacks is lost.
+    fn checks(&self, slot: u32) -> bool {
+        self.assigned_slots.contains(slot.into()) && !self.ignored_slots.contains(&slot)
     }
 
     /// Records a value consumed from `slot`. `stamp` is `None` if the value is not one that a producer sent.
@@ -194,7 +214,9 @@ impl Ledger {
         let counts = &mut self.slots[slot as usize];
         // Kafka: each partition is a separate log, so a record found in another partition than it was sent to
         // is corrupt.
-        let Some(stamp) = stamp.filter(|stamp| stamp.run == self.run && stamp.slot == slot) else {
+        let Some(stamp) =
+            stamp.filter(|stamp| stamp.run == self.run && [slot, ANY_SLOT].contains(&stamp.slot))
+        else {
             counts.corrupted += 1;
             return Delivery::Corrupted;
         };
@@ -273,6 +295,7 @@ impl Ledger {
         }
         self.offsets.iter_mut().zip(&other.offsets).for_each(|(ours, theirs)| ours.extend(theirs));
         self.offsets_read += other.offsets_read;
+        self.assigned_slots.extend(&other.assigned_slots);
         self.ignored_slots.extend(other.ignored_slots);
         self.delivered += other.delivered - duplicates;
         duplicates
@@ -323,7 +346,7 @@ impl PartitionFaults {
 /// because that record did arrive. Duplicates and reorderings are counted for `consumers` only; `others` are
 /// only checked for completeness.
 pub(crate) fn find_faults(
-    acknowledged: &Acknowledged,
+    acknowledged: &RecordSet,
     consumers: &[Ledger],
     others: &[Ledger],
 ) -> BTreeMap<u32, PartitionFaults> {
@@ -332,7 +355,7 @@ pub(crate) fn find_faults(
     for (stream, numbers) in &acknowledged.streams {
         let missing = |ledgers: &[Ledger]| {
             let mut missing = SequenceSet::default();
-            for ledger in ledgers.iter().filter(|ledger| !ledger.ignored_slots.contains(&stream.slot)) {
+            for ledger in ledgers.iter().filter(|ledger| ledger.checks(stream.slot)) {
                 missing.extend(&numbers.difference(ledger.seen(*stream).unwrap_or(&none)));
             }
             missing

@@ -1,8 +1,10 @@
 //! Monotonic time, wall-clock time and CPU time.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use chrono::DateTime;
 use rustix::time::{ClockId, Timespec, clock_gettime};
+use serde::{Deserialize, Serialize};
 
 pub(crate) const NS_PER_S: i64 = 1_000_000_000;
 pub(crate) const NS_PER_MS: i64 = 1_000_000;
@@ -15,6 +17,31 @@ pub(crate) fn now_ns() -> i64 {
 
 pub(crate) fn wall_ms() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
+}
+
+/// Converts a wall-clock time to `CLOCK_MONOTONIC`. NTP adjusts the speed of both clocks alike, so the result
+/// changes only if the wall clock is set.
+pub(crate) fn from_wall_ms(wall_ms: i64) -> i64 {
+    // A preemption between the two readings can only increase their difference.
+    let offsets = (0..8).map(|_| {
+        let wall_ns = nanoseconds(clock_gettime(ClockId::Realtime));
+        now_ns() - wall_ns
+    });
+    wall_ms * NS_PER_MS + offsets.fold(i64::MAX, i64::min)
+}
+
+/// Parses Unix seconds or an RFC 3339 time into milliseconds since the Unix epoch.
+pub(crate) fn parse_wall_ms(text: &str) -> Result<i64, String> {
+    match (text.parse::<f64>(), DateTime::parse_from_rfc3339(text)) {
+        (Ok(seconds), _) if seconds >= 0.0 => Ok((seconds * 1e3).round() as i64),
+        (_, Ok(time)) => Ok(time.timestamp_millis()),
+        _ => Err("expected Unix seconds, as from `date +%s`, or a time like 2030-01-31T12:00:00Z".to_owned()),
+    }
+}
+
+/// The time left until a deadline, or zero.
+pub(crate) fn until(deadline_ns: i64) -> Duration {
+    Duration::from_nanos((deadline_ns - now_ns()).max(0) as u64)
 }
 
 pub(crate) fn seconds(ns: i64) -> f64 {
@@ -42,6 +69,39 @@ pub(crate) fn format_duration(ns: i64) -> String {
 
 fn nanoseconds(time: Timespec) -> i64 {
     time.tv_sec * NS_PER_S + time.tv_nsec
+}
+
+/// How far a host's timestamps can be compared with those of other hosts.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct HostClock {
+    /// Processes with the same boot ID read the same clock.
+    pub(crate) boot_id: Option<String>,
+    /// The estimated error against UTC; `None` if the clock is not synchronized.
+    pub(crate) error_us: Option<f64>,
+}
+
+impl HostClock {
+    pub(crate) fn read() -> Self {
+        let boot_id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok();
+        Self { boot_id: boot_id.map(|it| it.trim().to_owned()), error_us: kernel_error_us() }
+    }
+
+    /// Extends this reading to the present. The wall clock was set by `step_ns` in the meantime.
+    pub(crate) fn until_now(self, step_ns: i64) -> Self {
+        let worse = self.error_us.zip(kernel_error_us()).map(|(before, now)| before.max(now));
+        Self { error_us: worse.map(|us| us + (step_ns.abs() / 1_000) as f64), ..self }
+    }
+}
+
+#[allow(unsafe_code, reason = "rustix has no adjtimex")]
+fn kernel_error_us() -> Option<f64> {
+    // SAFETY: `timex` consists of integers, so zeros are a valid value.
+    let mut timex: libc::timex = unsafe { std::mem::zeroed() };
+    // SAFETY: the pointer is valid during the call, which changes no clock because `modes` is 0.
+    let state = unsafe { libc::adjtimex(&raw mut timex) };
+    // Some time daemons leave the estimate at 0. The kernel maintains the maximum itself.
+    let error_us = if timex.esterror > 0 { timex.esterror.min(timex.maxerror) } else { timex.maxerror };
+    (state >= 0 && state != libc::TIME_ERROR).then_some(error_us as f64)
 }
 
 /// The CPU time used by all threads of this process.
@@ -82,6 +142,16 @@ fn ticks() -> Option<(u64, u64)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn start_times_are_absolute() {
+        for text in ["1800000000.25", "2027-01-15T08:00:00.25Z", "2027-01-15T09:00:00.25+01:00"] {
+            assert_eq!(parse_wall_ms(text), Ok(1_800_000_000_250), "{text}");
+        }
+        for text in ["30s", "12:00", "2027-01-15T08:00:00", "-1", "NaN"] {
+            assert!(parse_wall_ms(text).is_err(), "{text}");
+        }
+    }
 
     #[test]
     fn processor_time_grows_with_work() {

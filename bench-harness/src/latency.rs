@@ -5,7 +5,7 @@ use std::io::{self, Write};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use hdrhistogram::serialization::{Serializer, V2DeflateSerializer};
+use hdrhistogram::serialization::{Deserializer, Serializer, V2DeflateSerializer};
 
 use crate::clock::{self, NS_PER_MS, NS_PER_S};
 use crate::result::Percentiles;
@@ -56,6 +56,14 @@ pub(crate) fn encode(histogram: &Histogram) -> String {
     STANDARD.encode(bytes)
 }
 
+/// Decodes a histogram from a result file.
+pub(crate) fn decode(text: &str) -> Result<Histogram, String> {
+    let bytes =
+        STANDARD.decode(text.trim()).map_err(|error| format!("its histogram is not base64: {error}"))?;
+    let histogram = Deserializer::new().deserialize(&mut bytes.as_slice());
+    histogram.map_err(|error| format!("its histogram cannot be read: {error}"))
+}
+
 /// An HdrHistogram interval log, as read by `HistogramLogProcessor` and `HistogramLogAnalyzer`.
 #[derive(Debug)]
 pub(crate) struct IntervalLog<W: Write> {
@@ -97,7 +105,6 @@ impl<W: Write> IntervalLog<W> {
 
 #[cfg(test)]
 mod tests {
-    use hdrhistogram::serialization::Deserializer;
     use hdrhistogram::serialization::interval_log::{IntervalLogIterator, LogEntry};
 
     use super::*;

@@ -10,6 +10,8 @@ use protocol::crc32c::crc32c;
 use crate::random::Random;
 
 pub(crate) const HEAD_BYTES: usize = 36;
+/// The slot of a record whose partition the client library chooses. Its sequence number counts per topic.
+pub(crate) const ANY_SLOT: u32 = u32::MAX;
 const MAGIC: u32 = 0x6d73_6231;
 const CHECKSUM_AT: usize = 32;
 
@@ -23,7 +25,7 @@ pub(crate) struct Stamp {
     pub(crate) slot: u32,
     /// Counts from 0 without gaps, per producer and slot.
     pub(crate) sequence: u64,
-    /// The scheduled send time, in `CLOCK_MONOTONIC`.
+    /// The scheduled send time, in `CLOCK_MONOTONIC`, or since the start time if generators share one.
     pub(crate) intended_ns: i64,
 }
 

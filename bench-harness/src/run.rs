@@ -1,21 +1,22 @@
 //! The `run` command: runs one workload against a running broker.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::client::build_profile;
 use crate::client::security::SecurityArgs;
-use crate::cost::{CPU_SCOPE, ProcessMonitor};
+use crate::cost::{CPU_SCOPE, MetricsUrl, Monitor, Sources};
 use crate::failure::Failure;
 use crate::live::Progress;
 use crate::load::{self, Client, LoadError, Options};
-use crate::machine;
-use crate::number::seconds;
-use crate::result::{Outcome, Percentiles, RunResult, TargetFacts};
+use crate::number::{self, seconds};
+use crate::result::{BrokerCost, CostSource, Outcome, Percentiles, RunResult, TargetFacts};
 use crate::session::{prepare_output, write_json};
+use crate::share::Part;
 use crate::stop::Stop;
 use crate::trial::MonitoringObserver;
-use crate::workload::{self, Workload};
+use crate::workload::{self, Overrides, Workload};
+use crate::{clock, machine, report};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -30,6 +31,9 @@ pub(crate) struct Args {
     /// the same label and address
     #[arg(long, value_name = "NAME")]
     label: Option<String>,
+    /// Whether the brokers fsync before they acknowledge. It is only recorded, because a client cannot tell
+    #[arg(long, value_name = "POLICY", value_parser = ["every-ack", "os"])]
+    fsync: Option<String>,
     /// Records per second; overrides the workload
     #[arg(long, value_name = "N")]
     rate: Option<f64>,
@@ -42,7 +46,16 @@ pub(crate) struct Args {
     /// Random seed for arrivals, keys and payloads; overrides the workload
     #[arg(long, value_name = "N")]
     seed: Option<u64>,
-    /// Number of producer threads, and of consumer threads
+    #[command(flatten)]
+    overrides: Overrides,
+    /// Run share I of a workload that N generators run together; `merge` combines their results
+    #[arg(long, value_name = "I/N", requires_all = ["start_at", "output"])]
+    share: Option<Part>,
+    /// When the warm-up starts, in Unix seconds or as in 2030-01-31T12:00:00Z; the same for all shares
+    #[arg(long, value_name = "TIME", value_parser = clock::parse_wall_ms)]
+    start_at: Option<i64>,
+    /// Number of producer threads, and of consumer threads. A producer uses one thread, and a consumer
+    /// without a group up to one per partition [default: up to half of the CPUs]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     threads: Option<u16>,
     /// Busy-wait between records. Each producer thread uses a full CPU and keeps its schedule to within
@@ -65,7 +78,10 @@ pub(crate) struct Args {
     /// Process IDs of the brokers on this host, to record their CPU and memory usage
     #[arg(long, value_name = "N,...", value_delimiter = ',')]
     pid: Vec<u32>,
-    /// The broker's data directory on this host, to describe its disk and count the bytes written to it
+    /// Prometheus endpoints of the brokers on other hosts, one each, to record their CPU and memory usage
+    #[arg(long, value_name = "URL,...", value_delimiter = ',', conflicts_with = "pid")]
+    metrics: Vec<MetricsUrl>,
+    /// The broker's data directory on this host, to describe its disk and measure its I/O and page cache
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
     /// Write per-second latency histograms to this file, as an HdrHistogram log
@@ -76,28 +92,33 @@ pub(crate) struct Args {
 pub(crate) fn main(args: Args) -> Result<(), Failure> {
     let workload = load_with_overrides(&args)?;
     prepare_output(args.output.as_deref())?;
-    let watch = match &args.pid[..] {
-        [] => None,
-        pids => Some(start_monitor(pids, args.data_dir.as_deref())?),
-    };
+    let watch = start_monitor(&args)?;
     let stop = Stop::default();
     let options = Options {
         bootstrap: args.bootstrap,
         security: args.security.load()?,
         client: args.client,
+        part: args.share,
+        start_at_ms: args.start_at,
         verify: args.verify,
         outage_timeout: args.outage_timeout.map(Duration::from_secs_f64),
         threads: args.threads.map(usize::from),
         spin: args.spin,
         hlog: args.hlog,
         command: std::env::args().collect(),
-        stop: stop.clone(),
+        // The monitor stops the load when a process exits, but a cluster outlives one of its nodes.
+        stop: if args.pid.len() > 1 { Stop::default() } else { stop.clone() },
         target: TargetFacts {
             name: args.label.unwrap_or_default(),
             pid: args.pid.first().copied(),
+            fsync: args.fsync,
             ..TargetFacts::default()
-        },
+        }
+        .with_topic_config(&workload.topics.config),
     };
+    if let Some(start_ms) = args.start_at {
+        eprintln!("start time: {}", number::date(start_ms));
+    }
     let mut progress = Progress::new(&workload, &workload.name);
     let mut observer = MonitoringObserver { watch, progress: &mut progress, stop };
     let mut result = load::run(&workload, &options, &mut observer).map_err(|error| match error {
@@ -113,25 +134,30 @@ pub(crate) fn main(args: Args) -> Result<(), Failure> {
     if let Some(path) = &args.output {
         write_json(path, &result)?;
     }
-    print!("{}", summary(&result));
+    conclude(&result)
+}
+
+/// Prints the summary, and fails unless the run is valid.
+pub(crate) fn conclude(result: &RunResult) -> Result<(), Failure> {
+    print!("{}{}{}", summary(result), report::closing_lines(result), share_note(result).unwrap_or_default());
     if let Some(warning) = result.target.build_warning() {
         eprintln!("warning: {warning}");
     }
-    match result.outcome {
+    match &result.outcome {
         Outcome::Valid => Ok(()),
         Outcome::Invalid { why } => Err(Failure::failed(format!("the run is invalid: {why}"))),
         Outcome::Incomplete { why } => Err(Failure::failed(format!("the run is incomplete: {why}"))),
     }
 }
 
-fn start_monitor(pids: &[u32], data_dir: Option<&Path>) -> Result<ProcessMonitor, Failure> {
-    let watch = ProcessMonitor::start(pids, data_dir);
-    match watch.has_exited() {
-        true => {
-            Err(Failure::usage(format!("--pid {}: there is no such process on this machine", listed(pids))))
-        }
-        false => Ok(watch),
+fn start_monitor(args: &Args) -> Result<Option<Monitor>, Failure> {
+    let (pids, metrics, directory) = (args.pid.clone(), args.metrics.clone(), args.data_dir.clone());
+    let watch = Monitor::start(Sources { pids, metrics, directory });
+    if watch.as_ref().is_some_and(Monitor::has_exited) {
+        let pids = listed(&args.pid);
+        return Err(Failure::usage(format!("--pid {pids}: there is no such process on this machine")));
     }
+    Ok(watch)
 }
 
 fn listed(pids: &[u32]) -> String {
@@ -144,7 +170,7 @@ fn load_with_overrides(args: &Args) -> Result<Workload, Failure> {
     workload.warm_up_s = args.warm_up.unwrap_or(workload.warm_up_s);
     workload.seed = args.seed.unwrap_or(workload.seed);
     workload.produce.rate = args.rate.or(workload.produce.rate);
-    Ok(workload)
+    args.overrides.apply(workload)
 }
 
 fn summary(result: &RunResult) -> String {
@@ -172,7 +198,9 @@ fn summary(result: &RunResult) -> String {
     }
     if let Some(latency) = &result.latency {
         text += &row("ack", &latency.ack);
-        text += &latency.end_to_end.as_ref().map(|it| row("end to end", it)).unwrap_or_default();
+        // Only the merge knows the error of the other shares' clocks.
+        let end_to_end = latency.end_to_end.as_ref().filter(|_| result.share.is_none());
+        text += &end_to_end.map(|it| row("end to end", it)).unwrap_or_default();
     }
     text += &generator.lag.as_ref().map(|lag| row("own lag", lag)).unwrap_or_default();
     text += &generator.reading_lag.as_ref().map(|lag| row("own reading", lag)).unwrap_or_default();
@@ -181,6 +209,7 @@ fn summary(result: &RunResult) -> String {
         generator.threads, generator.user_s, generator.system_s, generator.records_per_cpu_s
     );
     text += &match &result.broker {
+        Some(cost) if cost.source == CostSource::Metrics => scraped_cost(cost),
         Some(cost) => format!(
             "broker      {:.2} s user, {:.2} s system, {:.2} µs per record, {:.0} MiB peak resident\n",
             cost.user_s,
@@ -195,6 +224,26 @@ fn summary(result: &RunResult) -> String {
     });
     text.extend(result.broker.as_ref().map(|_| format!("{CPU_SCOPE}\n")));
     text
+}
+
+fn scraped_cost(cost: &BrokerCost) -> String {
+    format!(
+        "broker      {:.2} s of CPU, {:.2} µs per record, {:.0} MiB resident, from the metrics of {}{}\n",
+        cost.user_s,
+        cost.cpu_us_per_record,
+        cost.resident_bytes as f64 / f64::from(1 << 20),
+        number::with_noun(cost.scraped_brokers.unwrap_or(0), "broker"),
+        cost.cores.map(|cores| format!(" with {}", number::with_noun(cores, "core"))).unwrap_or_default()
+    )
+}
+
+fn share_note(result: &RunResult) -> Option<String> {
+    if let Some(share) = &result.share {
+        return Some(format!("This is share {}. Only `merge` accounts for every record.\n", share.part));
+    }
+    let is_left_out = result.workload.consume.consumers > 0 && result.latency.as_ref()?.end_to_end.is_none();
+    is_left_out
+        .then(|| "End-to-end latency is left out: the error of a generator's clock is unknown.\n".into())
 }
 
 fn row(name: &str, it: &Percentiles) -> String {

@@ -62,7 +62,7 @@ fn deliver_with_faults(
     random: &mut Random,
     ledger: &mut Ledger,
     slot: u32,
-    acknowledged: &mut Acknowledged,
+    acknowledged: &mut RecordSet,
 ) -> InjectedFaults {
     let mut injected = InjectedFaults::default();
     // The records to deliver, stream after stream.
@@ -109,7 +109,7 @@ fn injected_faults_are_counted_exactly() {
     const SLOTS: u32 = 4;
     for seed in 0..100 {
         let mut random = Random::new(seed);
-        let mut acknowledged = Acknowledged::default();
+        let mut acknowledged = RecordSet::default();
         let mut ledger = Ledger::new(RUN, SLOTS);
         let faults: Vec<InjectedFaults> = (0..SLOTS - 1)
             .map(|slot| deliver_with_faults(&mut random, &mut ledger, slot, &mut acknowledged))
@@ -140,7 +140,7 @@ fn injected_faults_are_counted_exactly() {
 
 #[test]
 fn a_record_is_lost_once_however_many_lack_it() {
-    let mut acknowledged = Acknowledged::default();
+    let mut acknowledged = RecordSet::default();
     acknowledged.add(Stream { slot: 0, producer: 1 }, &numbers(0..10));
     let reads = |missing: &[u64]| {
         let mut ledger = Ledger::new(RUN, 1);
@@ -172,7 +172,7 @@ fn foreign_records_count_as_corrupt() {
         assert_eq!(ledger.deliver(0, stranger.as_ref()), Delivery::Corrupted);
     }
     assert_eq!(ledger.delivered, 0);
-    assert_eq!(find_faults(&Acknowledged::default(), &[ledger], &[])[&0].corrupted, 3);
+    assert_eq!(find_faults(&RecordSet::default(), &[ledger], &[])[&0].corrupted, 3);
 }
 
 #[test]
@@ -181,7 +181,7 @@ fn unacknowledged_deliveries_are_not_faults() {
     (0..5).for_each(|sequence| {
         ledger.deliver(0, Some(&stamp(0, 0, sequence)));
     });
-    let mut acknowledged = Acknowledged::default();
+    let mut acknowledged = RecordSet::default();
     acknowledged.add(Stream { slot: 0, producer: 0 }, &numbers(0..3));
     assert!(find_faults(&acknowledged, &[ledger], &[]).is_empty());
 }
@@ -202,7 +202,7 @@ fn records_seen_by_two_group_members_are_duplicates() {
     assert_eq!((ledgers.len(), again), (2, 10));
     let group = &ledgers[1];
     assert_eq!((group.delivered, group.slots[0].duplicated, group.slots[1].duplicated), (110, 10, 0));
-    let mut acknowledged = Acknowledged::default();
+    let mut acknowledged = RecordSet::default();
     let mut sent = SequenceSet::default();
     sent.insert_range(0, 101);
     acknowledged.add(Stream { slot: 0, producer: 0 }, &sent);

@@ -1,7 +1,7 @@
 //! Blocking requests sent before and after the load: topics, leaders, offsets and producer IDs, with retries
 //! until a deadline.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -9,12 +9,14 @@ use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::messages::delete_topics_request::DeleteTopicState;
+use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::metadata_request::MetadataRequestTopic;
 use protocol::messages::{
     CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
-    FindCoordinatorRequest, FindCoordinatorResponse, InitProducerIdRequest, InitProducerIdResponse,
-    ListOffsetsRequest, ListOffsetsResponse, Message, MetadataRequest, MetadataResponse,
+    DescribeConfigsRequest, DescribeConfigsResponse, FindCoordinatorRequest, FindCoordinatorResponse,
+    InitProducerIdRequest, InitProducerIdResponse, ListOffsetsRequest, ListOffsetsResponse, Message,
+    MetadataRequest, MetadataResponse,
 };
 
 use super::connection::{Connection, SupportedVersions};
@@ -26,6 +28,8 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 const NEWEST: i16 = i16::MAX;
 /// The FindCoordinator key type for groups.
 const GROUP_KEY_TYPE: i8 = 0;
+/// The DescribeConfigs resource type for topics.
+const TOPIC_RESOURCE_TYPE: i8 = 2;
 /// From version 6 on, topics may be identified by ID alone, and their names move to another field.
 const DELETE_TOPICS_MAX: i16 = 5;
 /// Maximum partitions per CreateTopics request. Kafka rejects a request that creates over 10,000 metadata
@@ -41,6 +45,8 @@ pub(crate) struct Admin {
     nodes: BTreeMap<i32, String>,
     controller: i32,
     connections: BTreeMap<String, Connection>,
+    /// The addresses whose latest connection failed.
+    unresponsive: BTreeSet<String>,
 }
 
 /// The broker to send a request to.
@@ -82,6 +88,13 @@ impl TopicSet {
     }
 }
 
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TopicShape {
+    pub(crate) partitions: u32,
+    /// The lowest number of replicas of any partition.
+    pub(crate) replicas: u32,
+}
+
 /// Which offset of a partition to look up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Bound {
@@ -99,6 +112,7 @@ impl Admin {
             nodes: BTreeMap::new(),
             controller: -1,
             connections: BTreeMap::new(),
+            unresponsive: BTreeSet::new(),
         }
     }
 
@@ -139,7 +153,7 @@ impl Admin {
         let connection = self.connections.get_mut(&address).expect("the connection was just opened");
         let response = connection.call(request, version_max);
         if response.as_ref().is_err_and(ClientError::closes_connection) {
-            self.connections.remove(&address);
+            self.disconnect(&address);
         }
         response
     }
@@ -155,8 +169,11 @@ impl Admin {
             (Some(address), _) => vec![address.clone()],
             (None, Destination::Node(_)) => Vec::new(),
             (None, _) => {
-                let open = self.connections.keys().next();
-                open.into_iter().chain(&self.bootstrap).chain(self.nodes.values()).cloned().collect()
+                let known = self.connections.keys().take(1).chain(&self.bootstrap).chain(self.nodes.values());
+                let mut all: Vec<String> = known.cloned().collect();
+                // A host that is switched off takes the entire timeout to fail, so it is tried last.
+                all.sort_by_key(|it| self.unresponsive.contains(it));
+                all
             }
         };
         let mut failed = None;
@@ -166,16 +183,30 @@ impl Admin {
             }
             match Connection::open(&address, &self.security, self.timeout) {
                 Ok(connection) => {
+                    self.unresponsive.remove(&address);
                     self.connections.insert(address.clone(), connection);
                     return Ok(address);
                 }
-                Err(error) => failed = failed.or(Some(error)),
+                Err(error) => {
+                    self.disconnect(&address);
+                    failed = failed.or(Some(error));
+                }
             }
         }
         Err(failed.unwrap_or_else(|| ClientError::Unreachable {
             address: format!("{to:?}"),
             source: std::io::Error::other("the broker is not in the cluster metadata"),
         }))
+    }
+
+    /// The known addresses, by node ID.
+    pub(crate) fn nodes(&self) -> &BTreeMap<i32, String> {
+        &self.nodes
+    }
+
+    /// Adds addresses that were learned elsewhere.
+    pub(crate) fn add_nodes(&mut self, nodes: BTreeMap<i32, String>) {
+        self.nodes.extend(nodes);
     }
 
     /// Returns a node's address and supported API versions.
@@ -188,6 +219,7 @@ impl Admin {
     /// Drops the connection to an unresponsive address.
     pub(crate) fn disconnect(&mut self, address: &str) {
         self.connections.remove(address);
+        self.unresponsive.insert(address.to_owned());
     }
 
     pub(crate) fn create(
@@ -220,8 +252,8 @@ impl Admin {
             CreateTopicsRequest { topics, timeout_ms: self.timeout.as_millis() as i32, validate_only: false };
         let response: CreateTopicsResponse = self.call(Destination::Controller, &request, NEWEST)?;
         for topic in response.topics {
-            // Topic names are unique to this run, so an existing topic comes from an earlier attempt whose
-            // response was lost.
+            // Topic names are unique to this run, so an existing topic comes from another of its generators,
+            // or from an earlier attempt whose response was lost.
             if ErrorCode(topic.error_code) != ErrorCode::TOPIC_ALREADY_EXISTS {
                 let context = || format!("cannot create topic {}", topic.name);
                 ClientError::check(topic.error_code, topic.error_message, context)?;
@@ -231,6 +263,8 @@ impl Admin {
     }
 
     pub(crate) fn delete(&mut self, topics: &TopicSet) -> Result<(), ClientError> {
+        // The controller may have changed since the topics were created.
+        self.metadata(&[])?;
         let by_name = DeleteTopicsRequest {
             topics: Vec::new(),
             topic_names: topics.names.clone(),
@@ -268,6 +302,45 @@ impl Admin {
         self.nodes = nodes.map(|node| (node.node_id, address_of(&node.host, node.port))).collect();
         self.controller = response.controller_id;
         Ok(response)
+    }
+
+    /// The number of live brokers in the latest Metadata response.
+    pub(crate) fn brokers(&self) -> u32 {
+        self.nodes.len() as u32
+    }
+
+    /// Describes those of the topics that exist.
+    pub(crate) fn describe(&mut self, names: &[String]) -> Result<BTreeMap<String, TopicShape>, ClientError> {
+        let mut found = BTreeMap::new();
+        for topic in self.metadata(names)?.topics {
+            if ErrorCode(topic.error_code) != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
+                let name = topic.name.unwrap_or_default();
+                ClientError::check(topic.error_code, None, || format!("cannot describe topic {name}"))?;
+                let replicas =
+                    topic.partitions.iter().map(|it| it.replica_nodes.len() as u32).min().unwrap_or(0);
+                found.insert(name, TopicShape { partitions: topic.partitions.len() as u32, replicas });
+            }
+        }
+        Ok(found)
+    }
+
+    /// Whether any of the topics is compacted.
+    pub(crate) fn is_any_compacted(&mut self, names: &[String]) -> Result<bool, ClientError> {
+        let resource = |name: &String| DescribeConfigsResource {
+            resource_type: TOPIC_RESOURCE_TYPE,
+            resource_name: name.clone(),
+            configuration_keys: Some(vec!["cleanup.policy".to_owned()]),
+        };
+        let request =
+            DescribeConfigsRequest { resources: names.iter().map(resource).collect(), ..Default::default() };
+        let response: DescribeConfigsResponse = self.call(Destination::Any, &request, NEWEST)?;
+        let mut is_compacted = false;
+        for topic in response.results {
+            let context = || format!("cannot read the settings of topic {}", topic.resource_name);
+            ClientError::check(topic.error_code, topic.error_message, context)?;
+            is_compacted |= topic.configs.iter().flat_map(|it| &it.value).any(|it| it.contains("compact"));
+        }
+        Ok(is_compacted)
     }
 
     /// Returns the leader of each slot, or `None` for a partition without a leader.

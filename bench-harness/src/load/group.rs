@@ -7,8 +7,8 @@ use crate::client::group::GroupConfig;
 
 #[derive(Debug)]
 pub(crate) struct Group {
-    /// The group's index within the run.
-    pub(crate) number: usize,
+    /// The first slot of the group's topics. `config` and the members count their slots from here.
+    pub(crate) first_slot: u32,
     pub(crate) config: Arc<GroupConfig>,
     /// The expected number of members.
     pub(crate) size: usize,
@@ -19,16 +19,18 @@ pub(crate) struct Group {
 }
 
 impl Group {
-    pub(crate) fn new(number: usize, config: GroupConfig, size: usize) -> Self {
-        let read = (0..config.topics.slots()).map(|_| AtomicI64::new(0)).collect();
-        Self { number, config: Arc::new(config), size, read, owned_slots: AtomicUsize::new(0) }
+    pub(crate) fn new(config: GroupConfig, size: usize, first_slot: u32, start_offsets: &[i64]) -> Self {
+        let offsets = &start_offsets[first_slot as usize..][..config.topics.slots() as usize];
+        let read = offsets.iter().copied().map(AtomicI64::new).collect();
+        Self { first_slot, config: Arc::new(config), size, read, owned_slots: AtomicUsize::new(0) }
     }
 
     pub(crate) fn advance_position(&self, slot: u32, next_offset: i64) {
-        self.read[slot as usize].fetch_max(next_offset, Ordering::Relaxed);
+        self.read[(slot - self.first_slot) as usize].fetch_max(next_offset, Ordering::Relaxed);
     }
 
     pub(crate) fn has_read_up_to(&self, ends: &[i64]) -> bool {
+        let ends = &ends[self.first_slot as usize..];
         self.read.iter().zip(ends).all(|(read, end)| read.load(Ordering::Relaxed) >= *end)
     }
 

@@ -3,24 +3,27 @@
 use std::fs::File;
 use std::io::BufWriter;
 use std::sync::Arc;
-use std::sync::mpsc::{self, Receiver, channel};
-use std::thread::{self, JoinHandle};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
+use std::thread;
 use std::time::Duration;
 
-use super::group::Group;
 use super::outcome::{self, Measurements};
 use super::plan::Plan;
-use super::reader::{FetchStart, Reader, ReaderReport};
-use super::sender::{Sender, SenderReport};
+use super::reader::ReaderReport;
+use super::rendezvous::Rendezvous;
+use super::sender::SenderReport;
 use super::signals::{PhaseTimes, Signals};
 use super::tally::{Counts, Interval, IntervalMerger, Tick, WindowCounts};
+use super::threads::{Threads, join, start_audit, start_readers, start_senders};
 use super::{LoadError, Observer, Options};
-use crate::accounts::{self, Acknowledged, Ledger};
+use crate::accounts::{self, Ledger, RecordSet, Statement};
 use crate::client::admin::{Admin, Bound};
 use crate::clock::{self, CpuTime, NS_PER_MS, NS_PER_S};
-use crate::latency::IntervalLog;
+use crate::latency::{self, IntervalLog};
 use crate::machine::{CpuTimes, CpuUtilization, Root, drop_page_cache};
+use crate::merge;
 use crate::result::{RunResult, Second};
+use crate::share::{SecondHistograms, Share};
 use crate::workload::StartPosition;
 
 /// The delay before the first record, which lets every thread see the start signal.
@@ -28,9 +31,6 @@ const START_NS: i64 = 50 * NS_PER_MS;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How long to wait for requests in flight when a run is aborted.
 const ABORT_DRAIN_NS: i64 = 2 * NS_PER_S;
-
-/// A thread returns `None` if it failed to initialize.
-type Threads<R> = Vec<JoinHandle<Option<R>>>;
 
 /// The orchestrating thread's state during a run.
 struct Orchestrator<'a> {
@@ -42,6 +42,8 @@ struct Orchestrator<'a> {
     assembly: IntervalMerger,
     total: Interval,
     seconds: Vec<Second>,
+    /// Kept only by a share, for the merge.
+    histograms: Vec<SecondHistograms>,
     /// The number of seconds in which the readers were saturated.
     overrun_s: u64,
     hlog: Option<IntervalLog<BufWriter<File>>>,
@@ -51,6 +53,7 @@ struct Orchestrator<'a> {
 pub(super) fn orchestrate(
     plan: Plan,
     admin: &mut Admin,
+    rendezvous: Option<&mut Rendezvous>,
     options: &Options,
     observer: &mut dyn Observer,
 ) -> Result<RunResult, LoadError> {
@@ -72,27 +75,29 @@ pub(super) fn orchestrate(
         assembly: IntervalMerger::new(threads),
         total: Interval::new(),
         seconds: Vec::new(),
+        histograms: Vec::new(),
         overrun_s: 0,
         hlog: None,
         incomplete: None,
     };
     orchestrator.wait_until_ready(threads)?;
     let is_cold = orchestrator.plan.workload.consume.cold.then(drop_page_cache);
-    let times = orchestrator.start();
-    let started_ms = clock::wall_ms() + START_NS / NS_PER_MS;
+    let times = orchestrator.start(admin).inspect_err(|_| orchestrator.signals.abort(0, 0))?;
+    let started_ms = options.start_at_ms.unwrap_or_else(|| clock::wall_ms() + START_NS / NS_PER_MS);
     let begin = |file| IntervalLog::start(BufWriter::new(file), started_ms);
     orchestrator.hlog = hlog.map(begin).transpose().map_err(file)?;
     let (cpu, all_cpus) = orchestrator.supervise(times);
     let sent = join(senders)?;
-    let read = orchestrator.drain(admin, readers)?;
+    let read = orchestrator.drain(admin, rendezvous, readers)?;
+    orchestrator.observer.drained();
     let measured_ns = (orchestrator.signals.until_ns() - times.measure_ns).max(0);
-    orchestrator.finish(admin, Collected { started_ms, measured_ns, is_cold, cpu, all_cpus, sent, read })
+    Ok(orchestrator.finish(admin, Collected { started_ms, measured_ns, is_cold, cpu, all_cpus, sent, read }))
 }
 
 /// The combined reports of all sender threads.
 #[derive(Default)]
 struct SenderTotals {
-    acknowledged: Acknowledged,
+    acknowledged: RecordSet,
     totals: Counts,
     measured: WindowCounts,
     failed: u64,
@@ -121,6 +126,26 @@ impl SenderTotals {
     }
 }
 
+/// The combined reports of reader threads.
+struct ReaderTotals {
+    /// One per group or consumer.
+    ledgers: Vec<Ledger>,
+    delivered: u64,
+    measured: u64,
+    is_complete: bool,
+}
+
+impl ReaderTotals {
+    fn of(reports: Vec<ReaderReport>) -> Self {
+        let delivered: u64 = reports.iter().map(|it| it.totals.delivered).sum();
+        let measured = reports.iter().map(|it| it.measured.delivered).sum();
+        let is_complete = reports.iter().all(|it| it.is_complete);
+        let (ledgers, duplicates) =
+            accounts::by_group(reports.into_iter().flat_map(|it| it.ledgers).collect());
+        Self { ledgers, delivered: delivered - duplicates, measured, is_complete }
+    }
+}
+
 /// The data collected once all threads have exited.
 struct Collected {
     started_ms: i64,
@@ -133,99 +158,12 @@ struct Collected {
     read: Vec<ReaderReport>,
 }
 
-fn start_senders(
-    plan: &Arc<Plan>,
-    signals: &Arc<Signals>,
-    out: &mpsc::Sender<Tick>,
-) -> Result<Threads<SenderReport>, LoadError> {
-    let start = |index: u32| {
-        let (plan, signals, out) = (Arc::clone(plan), Arc::clone(signals), out.clone());
-        spawn(format!("sender-{index}"), signals, move |signals| send(plan, signals, index, out))
-    };
-    (0..plan.sender_threads).map(start).collect()
-}
-
-fn start_readers(
-    plan: &Arc<Plan>,
-    signals: &Arc<Signals>,
-    out: &mpsc::Sender<Tick>,
-) -> Result<Threads<ReaderReport>, LoadError> {
-    let consume = &plan.workload.consume;
-    let begin = match consume.from {
-        StartPosition::End => FetchStart::AtOnce,
-        StartPosition::Beginning => FetchStart::WhenMeasuring,
-    };
-    let start = |index: u32| {
-        let (plan, signals, out) = (Arc::clone(plan), Arc::clone(signals), out.clone());
-        let ids = (0..consume.consumers).filter(|id| id % plan.reader_threads == index);
-        let consumers = ids.map(|id| plan.group_of(id)).collect();
-        let thread = (plan.sender_threads + index) as usize;
-        spawn(format!("reader-{index}"), signals, move |signals| {
-            read(plan, signals, consumers, begin, thread, out)
-        })
-    };
-    (0..plan.reader_threads).map(start).collect()
-}
-
-fn send(
-    plan: Arc<Plan>,
-    signals: Arc<Signals>,
-    index: u32,
-    out: mpsc::Sender<Tick>,
-) -> std::io::Result<SenderReport> {
-    #[cfg(feature = "librdkafka")]
-    if plan.client == super::Client::Librdkafka {
-        let backlog = plan.backlog_of(index);
-        let sender = super::librdkafka::sender::Sender::new(plan, signals, index, out)?;
-        return Ok(sender.run(backlog));
-    }
-    Sender::new(plan, signals, index, out).map(Sender::run)
-}
-
-fn read(
-    plan: Arc<Plan>,
-    signals: Arc<Signals>,
-    consumers: Vec<Option<Arc<Group>>>,
-    begin: FetchStart,
-    thread: usize,
-    out: mpsc::Sender<Tick>,
-) -> std::io::Result<ReaderReport> {
-    #[cfg(feature = "librdkafka")]
-    if plan.client == super::Client::Librdkafka {
-        let reader = super::librdkafka::reader::Reader::new(plan, signals, begin, thread, out)?;
-        return Ok(reader.run());
-    }
-    Reader::new(plan, signals, consumers, begin, thread, Some(out)).map(Reader::run)
-}
-
-/// Spawns a thread that creates its own state, because timer slack and pollers are per thread.
-fn spawn<R: Send + 'static>(
-    name: String,
-    signals: Arc<Signals>,
-    work: impl FnOnce(Arc<Signals>) -> std::io::Result<R> + Send + 'static,
-) -> Result<JoinHandle<Option<R>>, LoadError> {
-    let thread_name = name.clone();
-    let run = move || match work(Arc::clone(&signals)) {
-        Ok(done) => Some(done),
-        Err(error) => {
-            signals.fail(|| format!("{thread_name}: {error}"));
-            None
-        }
-    };
-    let started = thread::Builder::new().name(name.clone()).spawn(run);
-    started.map_err(|error| LoadError::Failed(format!("cannot start thread {name}: {error}")))
-}
-
-fn join<R>(threads: Threads<R>) -> Result<Vec<R>, LoadError> {
-    let failed = || LoadError::Failed("a load generator thread exited unexpectedly".to_owned());
-    threads.into_iter().map(|thread| thread.join().ok().flatten().ok_or_else(failed)).collect()
-}
-
 impl Orchestrator<'_> {
     fn wait_until_ready(&mut self, threads: usize) -> Result<(), LoadError> {
         while self.signals.ready() < threads {
             let failure = self.signals.failure();
             let why = failure
+                .or_else(|| self.missed_start())
                 .or_else(|| self.options.stop.is_set().then(|| "stopped before the run started".to_owned()));
             if let Some(why) = why {
                 self.signals.abort(0, 0);
@@ -236,14 +174,31 @@ impl Orchestrator<'_> {
         Ok(())
     }
 
-    fn start(&mut self) -> PhaseTimes {
-        let workload = &self.plan.workload;
-        let start_ns = clock::now_ns() + START_NS;
+    fn missed_start(&self) -> Option<String> {
+        let is_missed = self.options.start_at_ms.is_some_and(|start_ms| clock::wall_ms() >= start_ms);
+        is_missed
+            .then(|| "the clients were not ready by the start time: choose a later --start-at".to_owned())
+    }
+
+    fn start(&self, admin: &mut Admin) -> Result<PhaseTimes, LoadError> {
+        let Plan { workload, topics, outage_timeout, .. } = &*self.plan;
+        if !self.plan.has_producers() && workload.consume.from == StartPosition::Beginning {
+            let ends = admin.retry(*outage_timeout, |admin| admin.offsets(topics, Bound::Latest))?;
+            self.signals.set_end_offsets(ends);
+        }
+        if let Some(why) = self.missed_start() {
+            return Err(LoadError::Failed(why));
+        }
+        let start_ns = match self.options.start_at_ms {
+            Some(_) if self.options.part.is_some() => self.plan.epoch_ns,
+            Some(start_ms) => clock::from_wall_ms(start_ms),
+            None => clock::now_ns() + START_NS,
+        };
         let measure_ns = start_ns + clock::from_seconds(workload.warm_up_s);
         let until_ns = measure_ns + clock::from_seconds(workload.duration_s);
         let times = PhaseTimes { start_ns, measure_ns };
         self.signals.start(times, until_ns, until_ns + self.plan.drain.as_nanos() as i64);
-        times
+        Ok(times)
     }
 
     /// Supervises the run until sending stops. Returns the generator's CPU time and the host's CPU
@@ -268,9 +223,11 @@ impl Orchestrator<'_> {
                 return;
             }
             self.abort_on_failure(now_ns);
-            if let Ok(tick) = self.ticks.recv_timeout(POLL_INTERVAL.min(Duration::from_nanos(left_ns as u64)))
-            {
-                self.add_tick(&tick);
+            match self.ticks.recv_timeout(POLL_INTERVAL.min(Duration::from_nanos(left_ns as u64))) {
+                Ok(tick) => self.add_tick(&tick),
+                Err(RecvTimeoutError::Timeout) => {}
+                // Consumers without producers have read everything, which ends the measurement.
+                Err(RecvTimeoutError::Disconnected) => self.signals.abort(clock::now_ns(), i64::MAX),
             }
         }
     }
@@ -299,6 +256,10 @@ impl Orchestrator<'_> {
             let second = interval.second(at);
             self.observer.second(&second);
             self.seconds.push(second);
+            self.histograms.extend(self.options.part.map(|_| SecondHistograms {
+                ack: latency::encode(&interval.ack),
+                end_to_end: latency::encode(&interval.end_to_end),
+            }));
             self.overrun_s += u64::from(interval.is_overrun);
         }
         let mut written = Ok(());
@@ -324,17 +285,23 @@ impl Orchestrator<'_> {
     fn drain(
         &mut self,
         admin: &mut Admin,
+        rendezvous: Option<&mut Rendezvous>,
         readers: Threads<ReaderReport>,
     ) -> Result<Vec<ReaderReport>, LoadError> {
         if let Some(why) = self.signals.failure() {
             self.incomplete.get_or_insert(why);
         }
-        if !readers.is_empty() {
+        if let Some(rendezvous) = rendezvous
+            && self.incomplete.is_none()
+        {
+            self.incomplete =
+                rendezvous.finish_sending(admin, self.signals.deadline_ns(), &self.options.stop).err();
+        }
+        if !readers.is_empty() && self.plan.has_producers() {
             let topics = self.plan.topics.clone();
-            let left_ns = self.signals.deadline_ns() - clock::now_ns();
             // Request the offsets at least once even after the deadline, because consumers have usually
             // caught up by then.
-            let timeout = Duration::from_nanos(left_ns.max(0) as u64);
+            let timeout = clock::until(self.signals.deadline_ns());
             match admin.retry(timeout, |admin| admin.offsets(&topics, Bound::Latest)) {
                 Ok(ends) => self.signals.set_end_offsets(ends),
                 Err(error) => {
@@ -354,38 +321,26 @@ impl Orchestrator<'_> {
         Ok(read)
     }
 
-    fn finish(mut self, admin: &mut Admin, facts: Collected) -> Result<RunResult, LoadError> {
-        let SenderTotals { mut acknowledged, mut totals, mut measured, failed, unsent, retried, nice } =
+    fn finish(mut self, admin: &mut Admin, facts: Collected) -> RunResult {
+        let SenderTotals { acknowledged, mut totals, mut measured, failed, unsent, retried, nice } =
             SenderTotals::of(&facts.sent);
-        let mut is_read = true;
-        let mut ledgers = Vec::new();
-        for report in facts.read {
-            totals.delivered += report.totals.delivered;
-            measured.delivered += report.measured.delivered;
-            is_read &= report.is_complete;
-            ledgers.extend(report.ledgers);
-        }
-        let (ledgers, duplicates) = accounts::by_group(ledgers);
-        totals.delivered -= duplicates;
-        let overtaken = ledgers.iter().map(Ledger::ignored_slots).sum();
-        let mut others = Vec::new();
-        if self.plan.verify && !self.options.stop.is_set() {
-            match self.verify_log(admin) {
-                Ok((audit, is_complete)) => {
-                    is_read &= is_complete;
-                    others.extend(audit);
-                }
-                Err(error) => {
-                    self.incomplete.get_or_insert(format!("verification failed to run: {error}"));
-                }
-            }
-        }
-        if self.plan.is_compacted() || self.incomplete.is_some() && !is_read {
-            // Missing records do not count as lost if they were compacted away or could not be read back.
-            acknowledged = Acknowledged::default();
-        }
-        let (consumers, others) = if ledgers.is_empty() { (others, Vec::new()) } else { (ledgers, others) };
-        let verdicts = accounts::find_faults(&acknowledged, &consumers, &others);
+        let read = ReaderTotals::of(facts.read);
+        (totals.delivered, measured.delivered) = (read.delivered, read.measured);
+        let overtaken = read.ledgers.iter().map(Ledger::ignored_slots).sum();
+        let audit = ReaderTotals::of(self.verify_log(admin).unwrap_or_else(|error| {
+            self.incomplete.get_or_insert(format!("verification failed to run: {error}"));
+            Vec::new()
+        }));
+        let is_read = read.is_complete && audit.is_complete || !self.plan.has_producers();
+        let (consumers, others) = match self.plan.workload.consume.consumers {
+            0 => (audit.ledgers, Vec::new()),
+            _ => (read.ledgers, audit.ledgers),
+        };
+        let ledgers = || consumers.iter().chain(&others);
+        // Missing records do not count as lost if they were compacted away or could not be read back.
+        let is_excused = self.plan.is_compacted || self.incomplete.is_some() && !is_read;
+        let expected = if is_excused { &RecordSet::default() } else { &acknowledged };
+        let verdicts = accounts::find_faults(expected, &consumers, &others);
         if self.plan.verify {
             print_lost_records(&self.plan, &verdicts);
         }
@@ -395,6 +350,8 @@ impl Orchestrator<'_> {
             self.incomplete.get_or_insert(format!("failed to write the .hlog file: {error}"));
         }
         let findings = Measurements {
+            share: self.share(acknowledged, ledgers()),
+            traffic: facts.sent.iter().map(|report| report.traffic).reduce(merge::add_traffic),
             began_ms: facts.started_ms,
             measured_ns: facts.measured_ns,
             is_cold: facts.is_cold,
@@ -409,12 +366,7 @@ impl Orchestrator<'_> {
             incomplete: self.incomplete,
             is_read,
             overtaken,
-            stored_duplicates: consumers
-                .iter()
-                .chain(&others)
-                .map(Ledger::stored_duplicates)
-                .max()
-                .unwrap_or(0),
+            stored_duplicates: ledgers().map(Ledger::stored_duplicates).max().unwrap_or(0),
             verdicts,
             total: self.total,
             seconds: self.seconds,
@@ -422,11 +374,32 @@ impl Orchestrator<'_> {
             all_cpus: facts.all_cpus,
             overrun_s: self.overrun_s,
         };
-        Ok(outcome::result(&self.plan, self.options, findings))
+        outcome::result(&self.plan, self.options, findings)
+    }
+
+    fn share<'l>(
+        &mut self,
+        acknowledged: RecordSet,
+        ledgers: impl Iterator<Item = &'l Ledger>,
+    ) -> Option<Share> {
+        let step_ns = clock::from_wall_ms(self.options.start_at_ms?) - self.plan.epoch_ns;
+        // A share that ended early has not waited for the others' records.
+        let expects_all = self.incomplete.is_none() && !self.plan.is_compacted;
+        Some(Share {
+            part: self.options.part?,
+            run: self.plan.run,
+            topics: self.plan.topics.names.clone(),
+            clock: self.plan.clock.clone()?.until_now(step_ns),
+            accounts: Statement::new(acknowledged, ledgers.filter(|_| expects_all)),
+            seconds: std::mem::take(&mut self.histograms),
+        })
     }
 
     /// Reads all records back from the beginning, because a record may have been lost after it was consumed.
-    fn verify_log(&self, admin: &mut Admin) -> Result<(Vec<Ledger>, bool), LoadError> {
+    fn verify_log(&self, admin: &mut Admin) -> Result<Vec<ReaderReport>, LoadError> {
+        if !self.plan.verify || self.options.stop.is_set() {
+            return Ok(Vec::new());
+        }
         let topics = self.plan.topics.clone();
         let ends = admin.retry(self.plan.outage_timeout, |admin| admin.offsets(&topics, Bound::Latest))?;
         let signals = Arc::new(Signals::new());
@@ -434,12 +407,7 @@ impl Orchestrator<'_> {
         let now_ns = clock::now_ns();
         let deadline_ns = now_ns + self.plan.drain.as_nanos() as i64;
         signals.start(PhaseTimes { start_ns: now_ns, measure_ns: i64::MAX - 1 }, now_ns, deadline_ns);
-        let plan = Arc::clone(&self.plan);
-        let verify_log = spawn("audit".to_owned(), signals, move |signals| {
-            Reader::new(plan, signals, vec![None], FetchStart::AtOnce, 0, None).map(Reader::run)
-        })?;
-        let report = join(vec![verify_log])?.remove(0);
-        Ok((accounts::by_group(report.ledgers).0, report.is_complete))
+        join(start_audit(&self.plan, &signals)?)
     }
 }
 

@@ -10,8 +10,9 @@ use crate::clock::{self, CpuTime, NS_PER_MS};
 use crate::latency::{self, Histogram};
 use crate::machine::CpuUtilization;
 use crate::result::{
-    FORMAT, Generator, Latencies, Outcome, PartitionCounts, RecordCounts, RunResult, Second,
+    FORMAT, Generator, Latencies, Outcome, PartitionCounts, RecordCounts, RunResult, Second, Traffic,
 };
+use crate::share::Share;
 
 /// A higher p99 generator lag invalidates the run, unless it is a small share of the measured latency.
 const LAG_P99_MAX_NS: u64 = NS_PER_MS as u64;
@@ -27,6 +28,8 @@ pub(super) struct Measurements {
     pub(super) measured_ns: i64,
     pub(super) is_cold: Option<bool>,
     pub(super) totals: Counts,
+    pub(super) share: Option<Share>,
+    pub(super) traffic: Option<Traffic>,
     pub(super) measured: WindowCounts,
     /// Records that were rejected, never acknowledged, or never sent.
     pub(super) failed: u64,
@@ -62,13 +65,13 @@ pub(super) fn result(plan: &Plan, options: &Options, run: Measurements) -> RunRe
     let has_no_other_faults = faults.len() == usize::from(run.unsent > 0) && run.incomplete.is_none();
     let outcome = validate(plan, &run, faults);
     let is_only_late = has_no_other_faults && outcome != Outcome::Valid;
-    let has_latency = records.lost == 0 && records.corrupted == 0;
-    let consumes = plan.workload.consume.consumers > 0;
+    let has_latency = plan.has_producers() && records.lost == 0 && records.corrupted == 0;
+    let consumes = !plan.readers.is_empty();
     let latency = has_latency.then(|| Latencies {
         ack: latency::percentiles(&run.total.ack),
         end_to_end: consumes.then(|| latency::percentiles(&run.total.end_to_end)),
     });
-    let is_scheduled = plan.workload.produce.rate.is_some();
+    let is_scheduled = plan.has_producers() && plan.workload.produce.rate.is_some();
     let handled = run.measured.acked + run.measured.delivered;
     let cpu = run.cpu;
     let mut target = options.target.clone();
@@ -89,12 +92,14 @@ pub(super) fn result(plan: &Plan, options: &Options, run: Measurements) -> RunRe
         seconds: run.seconds,
         generator: Generator {
             client: client_name(plan.client),
-            threads: plan.sender_threads + plan.reader_threads,
+            count: None,
+            cpus: std::thread::available_parallelism().ok().map(|it| it.get() as u32),
+            threads: plan.sender_threads + plan.readers.len() as u32,
             user_s: cpu.user_s,
             system_s: cpu.system_s,
             records_per_cpu_s: if cpu.total_s() > 0.0 { handled as f64 / cpu.total_s() } else { 0.0 },
             lag: is_scheduled.then(|| latency::percentiles(&run.total.lag)),
-            reading_lag: (consumes && plan.client == Client::Own)
+            reading_lag: (consumes && plan.has_producers() && plan.client == Client::Own)
                 .then(|| latency::percentiles(&run.total.reading_lag)),
             overrun_s: run.overrun_s,
             nice: run.nice,
@@ -105,6 +110,10 @@ pub(super) fn result(plan: &Plan, options: &Options, run: Measurements) -> RunRe
         },
         all_cpus: run.all_cpus,
         broker: None,
+        traffic: run.traffic,
+        cluster: plan.cluster,
+        share: run.share,
+        clock_error_us: None,
     }
 }
 
@@ -175,7 +184,9 @@ fn faults(plan: &Plan, run: &Measurements, records: &RecordCounts) -> Vec<String
                 first_error()
             )
         }),
-        (records.measured_acked == 0).then(|| "nothing was acknowledged".to_owned()),
+        (!plan.has_producers() && records.measured_delivered == 0)
+            .then(|| "nothing was delivered".to_owned()),
+        (plan.has_producers() && records.measured_acked == 0).then(|| "nothing was acknowledged".to_owned()),
         (run.overtaken > 0).then(|| {
             format!("records of {} partitions were deleted before consumers had read them", run.overtaken)
         }),
@@ -188,7 +199,7 @@ fn validate(plan: &Plan, run: &Measurements, faults: Vec<String>) -> Outcome {
         return Outcome::Incomplete { why: why.clone() };
     }
     // Without a schedule the generator cannot lag; such a run measures the generator and the broker together.
-    let own = if plan.workload.produce.rate.is_some() {
+    let own = if plan.has_producers() && plan.workload.produce.rate.is_some() {
         generator_faults(&run.total, run.overrun_s, run.seconds.len() as u64)
     } else {
         Vec::new()

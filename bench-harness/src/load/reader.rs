@@ -5,6 +5,7 @@
 //! handles consumer groups.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::mpsc;
 
@@ -13,8 +14,8 @@ use protocol::records::compression::Decompressor;
 
 use self::connections::FetchConnection;
 use self::membership::Membership;
+use super::assignment::Assignment;
 use super::cluster_view::{ClusterEvent, ClusterView};
-use super::group::Group;
 use super::plan::Plan;
 use super::signals::Signals;
 use super::socket::split_token;
@@ -60,8 +61,11 @@ pub(crate) struct Reader {
 }
 
 struct Consumer {
+    subscriber: u32,
+    /// The slots that this consumer or its group reads.
+    slots: Range<u32>,
     ledger: Ledger,
-    /// `None` for a consumer without a group, which reads all partitions.
+    /// `None` for a consumer without a group, which reads all of `slots`.
     membership: Option<Membership>,
     /// The next offset to fetch, by slot.
     offsets: Vec<i64>,
@@ -73,7 +77,7 @@ struct Consumer {
 
 #[derive(Debug)]
 pub(crate) struct ReaderReport {
-    /// One ledger per consumer, with the group's index if it is a group member.
+    /// One ledger per consumer, with a number that the members of a group or the parts of a consumer share.
     pub(crate) ledgers: Vec<(Option<usize>, Ledger)>,
     pub(crate) totals: Counts,
     pub(crate) measured: WindowCounts,
@@ -86,17 +90,19 @@ impl Reader {
     pub(crate) fn new(
         plan: Arc<Plan>,
         signals: Arc<Signals>,
-        consumers: Vec<Option<Arc<Group>>>,
+        consumers: Vec<Assignment>,
         start: FetchStart,
         thread: usize,
         ticks: Option<mpsc::Sender<Tick>>,
     ) -> std::io::Result<Self> {
         let slots = plan.topics.slots();
         let now_ns = clock::now_ns();
-        let consumer = |group: Option<Arc<Group>>| Consumer {
-            ledger: Ledger::new(plan.run, slots),
-            membership: group.map(|group| Membership::new(group, now_ns)),
-            offsets: vec![0; slots as usize],
+        let consumer = |it: Assignment| Consumer {
+            subscriber: it.subscriber,
+            ledger: Ledger::new(plan.run, slots).limited_to(&it.slots),
+            slots: it.slots,
+            membership: it.group.map(|group| Membership::new(group, now_ns)),
+            offsets: plan.start_offsets.clone(),
             lag: vec![0; slots as usize],
             connections: Vec::new(),
             is_done: false,
@@ -244,11 +250,11 @@ impl Consumer {
     fn has_read_up_to(&self, ends: &[i64]) -> bool {
         match &self.membership {
             Some(membership) => membership.group.has_read_up_to(ends),
-            None => self.offsets.iter().zip(ends).all(|(offset, end)| offset >= end),
+            None => self.slots.clone().all(|slot| self.offsets[slot as usize] >= ends[slot as usize]),
         }
     }
 
     fn into_ledger(self) -> (Option<usize>, Ledger) {
-        (self.membership.map(|membership| membership.group.number), self.ledger)
+        (Some(self.subscriber as usize), self.ledger)
     }
 }

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Compares Millstream with Apache Kafka for half a minute, and checks that the results are complete and no
-# record was lost. Speed is not checked, because the host may be busy. Then runs `queue`, and the harness
-# against a broker with TLS and SASL.
+# record was lost. Speed is not checked, because the host may be busy. Then runs `queue`, and checks TLS and
+# SASL, existing topics, several generators on a cluster, and the batching against Java's producer.
 #
 # BENCH_BIN and MILLSTREAM_BIN name the binaries, by default the release builds. Needs Java 17, and Maven or
 # curl the first time.
@@ -25,3 +25,6 @@ python3 "$here/check.py" "$output" millstream kafka
 "$bench" queue --target millstream --rounds 1 --records 200000 --max-records 30 --record-limit --releases 5 --live \
   --settle 0s --output "$output/queue"
 python3 "$here/secured.py" "$MILLSTREAM_BIN" "$bench" "$output/secured"
+python3 "$here/existing.py" "$MILLSTREAM_BIN" "$bench" "$output/existing"
+python3 "$here/generators.py" "$MILLSTREAM_BIN" "$bench" "$output/generators"
+python3 "$here/calibrate.py" "$MILLSTREAM_BIN" "$bench" "$output/calibration"

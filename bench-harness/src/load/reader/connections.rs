@@ -13,11 +13,14 @@ use super::{Consumer, Reader};
 use crate::client::connector::{ConnectorTask, OpenConnection};
 use crate::client::error::ClientError;
 use crate::client::fetch::{self, FetchParams, Session};
-use crate::clock::{self, NS_PER_S};
+use crate::clock::{self, NS_PER_MS, NS_PER_S};
 use crate::load::cluster_view::RETRY_BACKOFF_NS;
 use crate::load::socket::{BrokerSocket, split_token, token};
 
 const RESPONSE_TIMEOUT_NS: i64 = 30 * NS_PER_S;
+/// Leaders are looked up at this interval while a response is overdue, because a broker that hangs or loses
+/// power does not close its connections.
+const OVERDUE_NS: i64 = NS_PER_S;
 const FETCH_BYTES: i32 = 8 << 20;
 const PARTITION_BYTES: i32 = 1 << 20;
 
@@ -33,6 +36,8 @@ pub(super) struct FetchConnection {
     changed: Vec<u32>,
     /// The correlation ID and send time of the Fetch in flight.
     in_flight: Option<(i32, i64)>,
+    /// When to look up the leaders if that Fetch is still in flight.
+    overdue_ns: i64,
     /// When the previous response arrived, or [`NO_READER_DELAY`] if the gap since then is not the reader's
     /// fault.
     previous_response_ns: i64,
@@ -49,7 +54,7 @@ impl Reader {
     /// later reports the skipped records.
     pub(super) fn reset_offsets(&mut self, ticket: u64, bounds: Option<(Vec<i64>, Vec<i64>)>) {
         let (at, conn) = split_token(ticket);
-        let Consumer { ledger, offsets, connections, .. } = &mut self.consumers[at];
+        let Consumer { ledger, membership, offsets, connections, .. } = &mut self.consumers[at];
         let it = &mut connections[conn];
         it.resumes_ns = if bounds.is_some() { self.now_ns } else { self.now_ns + RETRY_BACKOFF_NS };
         let out_of_range = mem::take(&mut it.out_of_range);
@@ -60,6 +65,9 @@ impl Reader {
                 ledger.ignore_missing(slot);
             }
             *offset = (*offset).clamp(earliest, latest[slot as usize].max(earliest));
+            if let Some(membership) = membership {
+                membership.group.advance_position(slot, *offset);
+            }
         }
     }
 
@@ -70,13 +78,13 @@ impl Reader {
 
     /// Assigns each of a consumer's slots to the connection to its leader.
     pub(super) fn assign_connections(&mut self, at: usize) {
-        let Consumer { membership, connections, .. } = &mut self.consumers[at];
+        let Consumer { slots, membership, connections, .. } = &mut self.consumers[at];
         for conn in &mut *connections {
             conn.clear_slots(self.now_ns);
         }
-        for (slot, leader) in self.cluster.leaders.iter().enumerate() {
-            let Some(node) = *leader else { continue };
-            if membership.as_ref().is_some_and(|it| !it.reads(slot as u32)) {
+        for slot in slots.clone() {
+            let Some(node) = self.cluster.leaders[slot as usize] else { continue };
+            if membership.as_ref().is_some_and(|it| !it.reads(slot)) {
                 continue;
             }
             let known = connections.iter().position(|conn| conn.node == node);
@@ -84,7 +92,7 @@ impl Reader {
                 connections.push(FetchConnection::new(node));
                 connections.len() - 1
             });
-            connections[conn].slots.push(slot as u32);
+            connections[conn].slots.push(slot);
         }
         for (index, conn) in connections.iter().enumerate() {
             if conn.socket.is_down() {
@@ -136,6 +144,9 @@ impl Reader {
         if let Some((_, since_ns)) = it.in_flight {
             if self.now_ns - since_ns > RESPONSE_TIMEOUT_NS {
                 self.on_disconnect(at, conn);
+            } else if self.now_ns > it.overdue_ns && !it.slots.is_empty() {
+                it.overdue_ns = self.now_ns + OVERDUE_NS;
+                self.cluster.invalidate_leaders(self.now_ns);
             }
             return;
         }
@@ -167,6 +178,7 @@ impl Reader {
         );
         it.changed.clear();
         it.start_fetch(clock::now_ns());
+        it.overdue_ns = self.now_ns + i64::from(consume.max_wait_ms) * NS_PER_MS + OVERDUE_NS;
         if sent.and_then(|()| it.socket.watch_writes(&self.poller, token(at, conn))).is_err() {
             self.on_disconnect(at, conn);
         }
@@ -249,7 +261,8 @@ impl Reader {
                 }
                 let offset = &mut offsets[slot as usize];
                 let before = *offset;
-                let mut intake = Intake { ledger, tally: &mut self.tally, slot, offset, times };
+                let (plan, tally) = (&*self.plan, &mut self.tally);
+                let mut intake = Intake { plan, ledger, tally, slot, offset, times };
                 intake.process(partition.records.unwrap_or_default(), &mut self.decompressor);
                 if *offset != before {
                     it.changed.push(slot);
@@ -303,6 +316,7 @@ impl FetchConnection {
             slots: Vec::new(),
             changed: Vec::new(),
             in_flight: None,
+            overdue_ns: i64::MAX,
             previous_response_ns: NO_READER_DELAY,
             resumes_ns: 0,
             out_of_range: Vec::new(),

@@ -6,6 +6,7 @@ use protocol::records::compression::Decompressor;
 use protocol::records::record::records;
 
 use crate::accounts::{Delivery, Ledger};
+use crate::load::plan::Plan;
 use crate::load::tally::Tally;
 use crate::payload::Stamp;
 
@@ -37,6 +38,7 @@ impl FetchTimes {
 
 /// Processes the fetched records of one partition.
 pub(super) struct Intake<'a> {
+    pub(super) plan: &'a Plan,
     pub(super) ledger: &'a mut Ledger,
     pub(super) tally: &'a mut Tally,
     pub(super) slot: u32,
@@ -81,16 +83,24 @@ impl Intake<'_> {
             match record {
                 // A broker returns complete batches, which may start before the fetch offset.
                 Ok(record) if base + i64::from(record.offset_delta) < from => {}
-                Ok(record) => {
-                    let stamp = record.value.and_then(Stamp::read);
-                    let delivery = self.ledger.deliver(self.slot, stamp.as_ref());
-                    if let (Delivery::First, Some(stamp)) = (delivery, stamp) {
-                        let reader_delay_ns = self.times.reader_delay_ns(stamp.intended_ns);
-                        self.tally.delivered(stamp.intended_ns, self.times.now_ns, Some(reader_delay_ns));
-                    }
-                }
+                Ok(record) => self.process_record(record.value.and_then(Stamp::read)),
                 Err(_) => self.ledger.corrupted(self.slot, 1),
             }
+        }
+    }
+
+    fn process_record(&mut self, stamp: Option<Stamp>) {
+        if !self.plan.owns_topics() && stamp.is_none_or(|stamp| stamp.run != self.plan.run) {
+            // Another producer's record has no known send time, so it counts only towards the rate.
+            return self.tally.delivered(i64::MIN, self.times.now_ns, None);
+        }
+        if let (Delivery::First, Some(stamp)) = (self.ledger.deliver(self.slot, stamp.as_ref()), stamp) {
+            let intended_ns = self.plan.epoch_ns + stamp.intended_ns;
+            self.tally.delivered(
+                intended_ns,
+                self.times.now_ns,
+                Some(self.times.reader_delay_ns(intended_ns)),
+            );
         }
     }
 }

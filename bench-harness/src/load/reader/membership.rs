@@ -61,7 +61,7 @@ impl Membership {
     }
 
     pub(super) fn reads(&self, slot: u32) -> bool {
-        self.slots.binary_search(&slot).is_ok()
+        slot.checked_sub(self.group.first_slot).is_some_and(|slot| self.slots.binary_search(&slot).is_ok())
     }
 
     pub(super) fn is_up(&self) -> bool {
@@ -93,6 +93,10 @@ impl Membership {
     fn set_slots(&mut self, slots: Vec<u32>) {
         self.group.update_owned(slots.len(), self.slots.len());
         self.slots = slots;
+    }
+
+    fn commit(&self, slots: &[u32], offsets: &[i64]) -> GroupRequest {
+        self.member.commit(slots, &offsets[self.group.first_slot as usize..])
     }
 
     fn send(&mut self, request: &GroupRequest) -> io::Result<()> {
@@ -153,7 +157,11 @@ impl Reader {
         let mut sent = Ok(());
         if it.commits_at_ns <= self.now_ns {
             it.commits_at_ns = self.now_ns + self.plan.commit_interval_ns;
-            sent = it.send(&it.member.commit(&it.slots, &consumer.offsets));
+            sent = it.send(&it.commit(&it.slots, &consumer.offsets));
+            // An OffsetFetch is lost or rejected if the coordinator fails.
+            if it.slots != it.assigned {
+                sent = sent.and_then(|()| it.send(&it.member.offset_fetch_request(&it.assigned)));
+            }
         }
         if let Some(request) = it.member.next_request(self.now_ns) {
             sent = sent.and_then(|()| it.send(&request));
@@ -261,7 +269,7 @@ impl Reader {
             assigned.iter().copied().filter(|slot| kept.binary_search(slot).is_err()).collect();
         let mut sent = Ok(());
         if !revoked.is_empty() {
-            sent = it.send(&it.member.commit(&revoked, &consumer.offsets));
+            sent = it.send(&it.commit(&revoked, &consumer.offsets));
         }
         if !new.is_empty() {
             sent = sent.and_then(|()| it.send(&it.member.offset_fetch_request(&new)));
@@ -274,7 +282,7 @@ impl Reader {
         self.assign_connections(at);
     }
 
-    /// Starts consuming slots at their committed offsets, or at offset 0.
+    /// Starts consuming slots at their committed offsets, or where the run starts.
     fn start_at(&mut self, at: usize, committed: &[(u32, i64)]) {
         let consumer = &mut self.consumers[at];
         let Some(it) = &mut consumer.membership else { return };
@@ -282,7 +290,8 @@ impl Reader {
         for (slot, offset) in committed {
             // The slot may have been revoked since the OffsetFetch was sent.
             if it.assigned.binary_search(slot).is_ok() && !slots.contains(slot) {
-                consumer.offsets[*slot as usize] = (*offset).max(0);
+                let index = (it.group.first_slot + slot) as usize;
+                consumer.offsets[index] = (*offset).max(self.plan.start_offsets[index]);
                 slots.push(*slot);
             }
         }
@@ -296,7 +305,7 @@ impl Reader {
         for at in 0..self.consumers.len() {
             let consumer = &mut self.consumers[at];
             let Some(it) = &mut consumer.membership else { continue };
-            let _ = it.send(&it.member.commit(&it.slots, &consumer.offsets));
+            let _ = it.send(&it.commit(&it.slots, &consumer.offsets));
             it.member.disconnect();
             it.member.leave(self.now_ns);
             if let Some(request) = it.member.next_request(self.now_ns) {
