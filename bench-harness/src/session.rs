@@ -4,7 +4,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -112,7 +112,7 @@ impl Session {
     ) -> Result<RunningBroker, Failure> {
         self.settle();
         let place =
-            BrokerPaths { scratch: self.scratch.clone(), log: self.output.join(format!("{name}.log")) };
+            BrokerPaths { scratch: self.scratch.clone(), log: self.path_for(&format!("{name}.log"))? };
         RunningBroker::start(target, limits, &place)
     }
 
@@ -131,19 +131,21 @@ impl Session {
         self.kept.borrow_mut().remove(&target.label)
     }
 
-    /// Waits until the kept and the external brokers are idle, because deleting thousands of partitions
-    /// continues long after the response.
+    /// Waits until the kept and the external brokers are idle and free no more disk space, because deleting
+    /// topics continues long after the response.
     pub(crate) fn wait_until_idle(&self, targets: &[Target]) {
         let mut pids: Vec<u32> = self.kept.borrow().values().flat_map(RunningBroker::pids).collect();
         pids.extend(targets.iter().flat_map(|target| &target.pids));
         pids.sort_unstable();
         pids.dedup();
         let cpu_s = || pids.iter().copied().filter_map(cost::cpu_seconds).sum::<f64>();
+        let free_bytes = || rustix::fs::statvfs(&self.scratch).map_or(0, |it| it.f_bfree * it.f_frsize);
         let deadline = Instant::now() + IDLE_TIMEOUT;
         while !pids.is_empty() && !stop::is_requested() {
-            let before_s = cpu_s();
+            let (before_s, before_bytes) = (cpu_s(), free_bytes());
             thread::sleep(IDLE_WINDOW);
-            if cpu_s() - before_s <= IDLE_CPU_SHARE * IDLE_WINDOW.as_secs_f64() {
+            let is_deleting = free_bytes().saturating_sub(before_bytes) > IDLE_FREED_BYTES;
+            if !is_deleting && cpu_s() - before_s <= IDLE_CPU_SHARE * IDLE_WINDOW.as_secs_f64() {
                 return;
             }
             if Instant::now() >= deadline {
@@ -162,8 +164,16 @@ impl Session {
 
     /// Atomically writes a JSON document to the result directory.
     pub(crate) fn write<T: Serialize>(&self, name: &str, document: &T) -> Result<PathBuf, Failure> {
-        let path = self.output.join(name);
+        let path = self.path_for(name)?;
         write_json(&path, document).map(|()| path)
+    }
+
+    /// The path of a file in the result directory. Creates its subdirectory, if it has one.
+    fn path_for(&self, name: &str) -> Result<PathBuf, Failure> {
+        let path = self.output.join(name);
+        let created = path.parent().map_or(Ok(()), fs::create_dir_all);
+        created.map_err(|error| Failure::failed(format!("{}: {error}", path.display())))?;
+        Ok(path)
     }
 
     /// Kills the kept brokers, and removes the scratch directory if it is inside the result directory and
@@ -193,9 +203,10 @@ pub(crate) fn prepare_output(path: Option<&Path>) -> Result<(), Failure> {
 /// Writes JSON atomically by renaming a temporary file. Pipes and terminals are written directly.
 pub(crate) fn write_json<T: Serialize>(path: &Path, document: &T) -> Result<(), Failure> {
     let part = temporary_file(path);
-    let written = File::create(part.as_deref().unwrap_or(path)).and_then(|mut file| {
+    let written = File::create(part.as_deref().unwrap_or(path)).map(BufWriter::new).and_then(|mut file| {
         serde_json::to_writer_pretty(&mut file, document)?;
         file.write_all(b"\n")?;
+        file.flush()?;
         part.map_or(Ok(()), |part| fs::rename(part, path))
     });
     written.map_err(|error| Failure::failed(format!("{}: {error}", path.display())))
@@ -244,6 +255,8 @@ fn is_in_memory(directory: &Path) -> bool {
 /// Longer than the built-in targets' delay before they delete a topic's files.
 const IDLE_WINDOW: Duration = Duration::from_millis(600);
 const IDLE_CPU_SHARE: f64 = 0.1;
+/// Deleting large files keeps the disk busy, but takes little CPU time.
+const IDLE_FREED_BYTES: u64 = 16 << 20;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[cfg(test)]

@@ -3,7 +3,9 @@
 
 use std::path::PathBuf;
 
-use crate::cost::ProcessMonitor;
+use crate::caveat;
+use crate::conditions::Conditions;
+use crate::cost::Monitor;
 use crate::failure::Failure;
 use crate::live::Progress;
 use crate::load::{self, Client, Observer};
@@ -12,7 +14,7 @@ use crate::result::{Outcome, RunResult, Second};
 use crate::session::{Session, SessionArgs};
 use crate::stop::{self, Stop};
 use crate::target::{Limits, RunningBroker, Target};
-use crate::workload::{self, Workload};
+use crate::workload::{self, Overrides, Workload};
 
 /// Arguments shared by the commands that run a workload on targets.
 #[derive(Debug, clap::Args)]
@@ -26,6 +28,17 @@ pub(crate) struct Options {
     /// Warm-up time before each measurement; overrides the workload
     #[arg(long, value_parser = seconds, value_name = "TIME")]
     pub(crate) warm_up: Option<f64>,
+    #[command(flatten)]
+    overrides: Overrides,
+    #[command(flatten)]
+    pub(crate) generator: GeneratorArgs,
+    #[command(flatten)]
+    pub(crate) grounds: SessionArgs,
+}
+
+/// Arguments of the load generator.
+#[derive(Debug, Default, clap::Args)]
+pub(crate) struct GeneratorArgs {
     /// Number of producer threads, and of consumer threads
     #[arg(long, value_name = "N")]
     pub(crate) threads: Option<usize>,
@@ -36,8 +49,6 @@ pub(crate) struct Options {
     /// Kafka client that generates the load; results should not depend on it
     #[arg(long, value_enum, default_value = "own")]
     pub(crate) client: Client,
-    #[command(flatten)]
-    pub(crate) grounds: SessionArgs,
 }
 
 /// A function that runs a workload against a ready broker. Tests substitute their own.
@@ -48,7 +59,7 @@ pub(crate) type LoadResult = Result<RunResult, String>;
 
 /// Returns the real load generator, configured by `options`.
 pub(crate) fn generator(
-    options: &Options,
+    options: &GeneratorArgs,
 ) -> impl FnMut(&Workload, &RunningBroker, &Stop, &mut dyn Observer) -> LoadResult + use<> {
     let (threads, spin, client) = (options.threads, options.spin, options.client);
     move |workload, broker, stop, observer| {
@@ -77,33 +88,39 @@ pub(crate) struct Trial {
 }
 
 impl Trial {
-    /// A one-line summary of the run.
+    /// The run's figures or its trouble, with its caveats and conditions.
     pub(crate) fn summary(&self) -> String {
-        if let Some(trouble) = &self.trouble {
-            return trouble.clone();
-        }
-        let Some(result) = &self.result else { return "no result".into() };
+        let Some(result) = &self.result else { return self.trouble.as_deref().unwrap_or("no result").into() };
         let latency = result.latency.as_ref().map_or_else(String::new, |latency| {
             let (p50, p99) = (latency.ack.p50_us / 1e3, latency.ack.p99_us / 1e3);
             format!(", acknowledged after {p50:.2} ms (p50), {p99:.2} ms (p99)")
         });
-        format!("{:.0} records/s{latency}", result.records.acked_per_s)
+        let outcome = match &self.trouble {
+            Some(trouble) => trouble.clone(),
+            None if result.workload.produce.producers == 0 => {
+                format!("{:.0} records/s delivered", result.records.delivered_per_s)
+            }
+            None => format!("{:.0} records/s{latency}", result.records.acked_per_s),
+        };
+        format!("{}; {}", caveat::marked(&outcome, &result.caveats()), Conditions::of(result))
     }
 }
 
 impl Options {
-    /// Loads the workload and applies the command-line overrides.
-    pub(crate) fn workload(&self) -> Result<Workload, Failure> {
+    /// Loads the workload and applies the command-line overrides, with `--set` last.
+    pub(crate) fn workload(&self, rate: Option<f64>) -> Result<Workload, Failure> {
         let mut workload =
             workload::load(&self.workload).map_err(|error| Failure::usage(error.to_string()))?;
         workload.duration_s = self.duration.unwrap_or(workload.duration_s);
         workload.warm_up_s = self.warm_up.unwrap_or(workload.warm_up_s);
-        Ok(workload)
+        workload.produce.rate = rate.or(workload.produce.rate);
+        self.overrides.apply(workload)
     }
 }
 
 impl Session {
-    /// Runs the workload once. `name` is the base name of the result and log files.
+    /// Runs the workload once. `name` is the path of the result and log files within the output, without an
+    /// extension.
     pub(crate) fn run(
         &self,
         target: &Target,
@@ -123,8 +140,7 @@ impl Session {
             Ok(running) => running,
             Err(failure) => return Trial { file: None, result: None, trouble: Some(failure.to_string()) },
         };
-        let pids = running.pids();
-        let watch = (!pids.is_empty()).then(|| ProcessMonitor::start(&pids, running.directory()));
+        let watch = Monitor::start(running.sources());
         let mut progress = Progress::new(workload, &target.label);
         let stop = Stop::default();
         let mut observer = MonitoringObserver { watch, progress: &mut progress, stop: stop.clone() };
@@ -205,10 +221,10 @@ pub(crate) fn invalid_reason(result: &RunResult) -> Option<String> {
     }
 }
 
-/// An observer that forwards to the progress display, marks the measurement window for the process monitor,
+/// An observer that forwards to the progress display, marks the measurement window for the cost monitor,
 /// and stops the load if the broker exits.
 pub(crate) struct MonitoringObserver<'o> {
-    pub(crate) watch: Option<ProcessMonitor>,
+    pub(crate) watch: Option<Monitor>,
     pub(crate) progress: &'o mut dyn Observer,
     pub(crate) stop: Stop,
 }
@@ -222,7 +238,7 @@ impl Observer for MonitoringObserver<'_> {
     }
 
     fn second(&mut self, second: &Second) {
-        if self.watch.as_ref().is_some_and(ProcessMonitor::has_exited) {
+        if self.watch.as_ref().is_some_and(Monitor::has_exited) {
             self.stop.set();
         }
         self.progress.second(second);
@@ -233,5 +249,11 @@ impl Observer for MonitoringObserver<'_> {
             watch.stop_measuring();
         }
         self.progress.measured();
+    }
+
+    fn drained(&mut self) {
+        if let Some(watch) = &mut self.watch {
+            watch.collect();
+        }
     }
 }

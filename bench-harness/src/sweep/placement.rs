@@ -162,7 +162,7 @@ mod tests {
 
     /// A host whose topology is unknown, so that each CPU counts as a physical core.
     fn flat(cpus: usize, pool: Option<Vec<usize>>, capacity: usize) -> Result<Host, Failure> {
-        Host::new(&Root("/nonexistent".into()), &Vec::from_iter(0..cpus), pool, capacity)
+        Host::new(&Root::new("/nonexistent"), &Vec::from_iter(0..cpus), pool, capacity)
     }
 
     fn check(host: &Host, counts: &[u32], expected: &[&str]) {
