@@ -1,11 +1,12 @@
-//! The `import-omb` command: converts an OpenMessaging Benchmark (OMB) workload and its Kafka driver file
-//! into a workload file.
+//! The `import-omb` command: converts an OpenMessaging Benchmark (OMB) workload and its Kafka or Redpanda
+//! driver file into a workload file.
 //!
 //! Settings without an equivalent are reported, both in the output file and on standard error.
 
 mod driver;
 mod yaml;
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::fs;
 use std::path::PathBuf;
@@ -13,19 +14,18 @@ use std::path::PathBuf;
 use crate::client::group::Protocol;
 use crate::failure::Failure;
 use crate::toml_file::{self, Problem};
-use crate::workload::check::VALUE_BYTES_MIN;
+use crate::workload::check::{CLIENTS_MAX, VALUE_BYTES_MIN};
 use crate::workload::{Arrivals, Consume, Keys, Produce, Records, StartPosition, Topics, Workload};
 use yaml::Entry;
 
 /// Convert an OpenMessaging Benchmark workload into a workload file.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "Settings that cannot be converted are reported. The values of the driver's unknown
-settings are left out, because they may be secrets. A subscription with several consumers
-becomes a group.")]
+settings are left out, because they may be secrets. Each subscription becomes a group.")]
 pub(crate) struct Args {
     /// The workload's YAML file.
     file: PathBuf,
-    /// The Kafka driver's YAML file: acks, linger, batch size, codec, topic settings.
+    /// The Kafka or Redpanda driver's YAML file: acks, linger, batch size, codec, topic settings.
     #[arg(long)]
     driver: Option<PathBuf>,
     /// Output file; defaults to standard output.
@@ -39,6 +39,7 @@ struct Converted {
     workload: Workload,
     /// Messages about settings that were dropped or changed.
     notes: Vec<String>,
+    has_default_warm_up: bool,
 }
 
 /// OMB settings that are ignored, each with the reason.
@@ -53,11 +54,14 @@ const IGNORED: &[(&str, &str)] = &[
     ("producerPauseDuringDrain", "producers do not pause"),
     ("backlogDrainRatio", "a run has a fixed duration"),
     ("logHistograms", "histograms are always kept"),
+    ("sampleRateMillis", "statistics are kept for every second"),
 ];
 
 /// The number of distinct keys that OMB generates.
 const KEYS: u64 = 10_000;
 const WARM_UP_MINUTES: f64 = 1.0;
+/// The rate with which OMB's own workloads ask for the maximum.
+const UNLIMITED_RATE: f64 = 1e7;
 
 pub(crate) fn main(args: Args) -> Result<(), Failure> {
     let read = |path: &PathBuf| {
@@ -112,11 +116,7 @@ fn convert(path: &str, text: &str) -> Result<Converted, Problem> {
         }
     }
     let name = fields.required("name")?.value.clone();
-    let topics = Topics {
-        count: fields.number("topics")?.unwrap_or(1),
-        partitions: fields.number("partitionsPerTopic")?.unwrap_or(1),
-        ..Topics::default()
-    };
+    let topics = topics(&fields, &mut notes)?;
     let records = records(&fields, &mut notes)?;
     let produce = produce(&fields, topics.count, &mut notes)?;
     let consume = consume(&fields, topics.count, records.bytes, &mut notes)?;
@@ -131,7 +131,42 @@ fn convert(path: &str, text: &str) -> Result<Converted, Problem> {
         produce,
         consume,
     };
-    Ok(Converted { workload, notes })
+    Ok(Converted { workload, notes, has_default_warm_up: fields.find("warmupDurationMinutes").is_none() })
+}
+
+fn topics(fields: &Fields<'_>, notes: &mut Vec<String>) -> Result<Topics, Problem> {
+    let names = |key: &str| -> BTreeSet<String> {
+        let lists = ["existingTopicList", key].into_iter().filter_map(|key| fields.find(key));
+        lists.flat_map(|list| list.value.lines()).map(str::to_owned).collect()
+    };
+    let (written, read) = (names("existingProduceTopicList"), names("existingConsumeTopicList"));
+    let has_producers = fields.number("producersPerTopic")? != Some(0_u32);
+    if has_producers && written != read {
+        notes.push(
+            "existingConsumeTopicList is ignored: consumers read the topics that producers write".into(),
+        );
+    }
+    let existing = Vec::from_iter(if has_producers { written } else { read });
+    if !existing.is_empty() {
+        return Ok(Topics { count: existing.len() as u32, existing, ..Topics::default() });
+    }
+    Ok(Topics {
+        count: fields.number("topics")?.unwrap_or(1),
+        partitions: fields.number("partitionsPerTopic")?.unwrap_or(1),
+        ..Topics::default()
+    })
+}
+
+/// Returns how many sets of `each` clients there are: one per topic, unless that is too many clients.
+fn client_sets(kind: &str, each: u32, topics: u32, notes: &mut Vec<String>) -> u32 {
+    let all = u64::from(each) * u64::from(topics);
+    if all <= u64::from(CLIENTS_MAX) {
+        return topics;
+    }
+    notes.push(format!(
+        "{all} {kind} exceed the limit of {CLIENTS_MAX}: {each} use all {topics} topics instead"
+    ));
+    1
 }
 
 fn file_name(path: &str) -> &str {
@@ -149,7 +184,7 @@ fn records(fields: &Fields<'_>, notes: &mut Vec<String>) -> Result<Records, Prob
     }
     let mut randomness = 1.0;
     if fields.boolean("useRandomizedPayloads")? {
-        randomness = fields.number("randomBytesRatio")?.unwrap_or(1.0);
+        randomness = fields.number("randomBytesRatio")?.unwrap_or(0.0);
     } else if let Some(file) = fields.find("payloadFile") {
         notes.push(format!("payloadFile {} is not read: values are random bytes", file.value));
     }
@@ -158,7 +193,10 @@ fn records(fields: &Fields<'_>, notes: &mut Vec<String>) -> Result<Records, Prob
         Some(entry) => match entry.value.as_str() {
             "NO_KEY" => Keys::None,
             "KEY_ROUND_ROBIN" | "RANDOM_NANO" => {
-                notes.push(format!("keyDistributor {}: {KEYS} uniformly distributed keys", entry.value));
+                notes.push(format!(
+                    "keyDistributor {}: each record gets one of {KEYS} keys at random",
+                    entry.value
+                ));
                 Keys::Uniform { count: KEYS }
             }
             other => return Err(fields.problem(entry, format!("unknown keyDistributor `{other}`"))),
@@ -169,6 +207,10 @@ fn records(fields: &Fields<'_>, notes: &mut Vec<String>) -> Result<Records, Prob
 
 fn produce(fields: &Fields<'_>, topics: u32, notes: &mut Vec<String>) -> Result<Produce, Problem> {
     let each: u32 = fields.number("producersPerTopic")?.unwrap_or(1);
+    if each == 0 {
+        return Ok(Produce { producers: 0, arrivals: Arrivals::Max, ..Produce::default() });
+    }
+    let sets = client_sets("producers", each, topics, notes);
     let rate: f64 = fields.required_number("producerRate")?;
     let arrivals = if rate > 0.0 { Arrivals::Fixed } else { Arrivals::Max };
     if arrivals == Arrivals::Max {
@@ -177,9 +219,15 @@ fn produce(fields: &Fields<'_>, topics: u32, notes: &mut Vec<String>) -> Result<
              `sweep` to find the highest sustainable rate"
                 .into(),
         );
+    } else if rate >= UNLIMITED_RATE {
+        notes.push(format!(
+            "producerRate {rate}: a run that falls behind is marked or invalid; for the peak, set arrivals = \
+             \"max\" and remove the rate"
+        ));
     }
     Ok(Produce {
-        producers: topics.saturating_mul(each),
+        producers: sets * each,
+        per_topic: sets > 1,
         arrivals,
         rate: (arrivals == Arrivals::Fixed).then_some(rate),
         ..Produce::default()
@@ -194,16 +242,15 @@ fn consume(
 ) -> Result<Consume, Problem> {
     let subscriptions: u32 = fields.number("subscriptionsPerTopic")?.unwrap_or(1);
     let members: u32 = fields.number("consumerPerSubscription")?.unwrap_or(1);
-    let consumers = subscriptions.saturating_mul(members);
-    let group = (members > 1 && subscriptions > 0).then_some(Protocol::Classic);
-    let groups = if group.is_some() { subscriptions } else { 1 };
-    if group.is_some() && topics > 1 {
-        notes.push(format!(
-            "consumerPerSubscription {members}: each group subscribes to all {topics} topics, not to one"
-        ));
+    let each = subscriptions.saturating_mul(members);
+    if each == 0 {
+        return Ok(Consume { consumers: 0, ..Consume::default() });
     }
+    let sets = client_sets("consumers", each, topics, notes);
     let backlog_gib: u64 = fields.number("consumerBacklogSizeGB")?.unwrap_or(0);
-    let backlog_records = backlog_gib.saturating_mul(1 << 30) / u64::from(record_bytes.max(1));
+    // OMB counts an unread record once for each subscription.
+    let backlog_records =
+        backlog_gib.saturating_mul(1 << 30) / u64::from(record_bytes) / u64::from(subscriptions);
     if backlog_records > 0 {
         notes.push(format!(
             "consumerBacklogSizeGB {backlog_gib}: {backlog_records} records are written in advance; the \
@@ -211,7 +258,15 @@ fn consume(
         ));
     }
     let from = if backlog_records > 0 { StartPosition::Beginning } else { StartPosition::End };
-    Ok(Consume { consumers, group, groups, from, backlog_records, ..Consume::default() })
+    Ok(Consume {
+        consumers: sets * each,
+        group: Some(Protocol::Classic),
+        groups: sets * subscriptions,
+        per_topic: sets > 1,
+        from,
+        backlog_records,
+        ..Consume::default()
+    })
 }
 
 /// The settings of one OMB workload file.
@@ -223,6 +278,9 @@ struct Fields<'a> {
 const KNOWN: &[&str] = &[
     "name",
     "topics",
+    "existingTopicList",
+    "existingProduceTopicList",
+    "existingConsumeTopicList",
     "partitionsPerTopic",
     "messageSize",
     "useRandomizedPayloads",

@@ -20,13 +20,15 @@ fn error_of(text: &str) -> String {
 
 #[test]
 fn a_workload_keeps_its_meaning() {
-    let Converted { workload, notes } = converted(WORKLOAD);
+    let Converted { workload, notes, .. } = converted(WORKLOAD);
     assert_eq!(workload.name, "1 topic / 16 partitions");
     assert_eq!((workload.topics.count, workload.topics.partitions), (2, 16));
     assert_eq!((workload.duration_s, workload.warm_up_s), (900.0, 60.0));
     assert_eq!((workload.produce.producers, workload.produce.rate), (8, Some(50_000.0)));
     assert_eq!(workload.produce.arrivals, Arrivals::Fixed);
-    assert_eq!((workload.consume.consumers, workload.consume.from), (3, StartPosition::End));
+    assert_eq!((workload.consume.consumers, workload.consume.from), (6, StartPosition::End));
+    assert_eq!((workload.consume.group, workload.consume.groups), (Some(Protocol::Classic), 6));
+    assert!(workload.produce.per_topic && workload.consume.per_topic);
     assert_eq!(workload.records, Records { bytes: 1024, keys: Keys::None, randomness: 1.0 });
     assert_eq!(notes, ["payloadFile payload/payload-1Kb.data is not read: values are random bytes"]);
     assert_eq!(workload.check(), []);
@@ -37,13 +39,13 @@ fn lossy_conversions_are_reported() {
     let text = WORKLOAD
         .replace("producerRate: 50000", "producerRate: 0")
         .replace("messageSize: 1024", "messageSize: 20\nkeyDistributor: KEY_ROUND_ROBIN\nlogHistograms: true")
-        .replace("GB: 0", "GB: 1")
+        .replace("GB: 0", "GB: 1\nsampleRateMillis: 500")
         .replace("consumerPerSubscription: 1", "consumerPerSubscription: 4")
         .replace(
             "payloadFile: \"payload/payload-1Kb.data\"",
             "useRandomizedPayloads: true\nrandomBytesRatio: 0.25",
         );
-    let Converted { workload, notes } = converted(&text);
+    let Converted { workload, notes, .. } = converted(&text);
     assert_eq!((workload.produce.arrivals, workload.produce.rate), (Arrivals::Max, None));
     assert_eq!(
         workload.records,
@@ -51,7 +53,7 @@ fn lossy_conversions_are_reported() {
     );
     assert_eq!(
         (workload.consume.from, workload.consume.backlog_records),
-        (StartPosition::Beginning, (1 << 30) / 36)
+        (StartPosition::Beginning, (1 << 30) / 36 / 3)
     );
     assert_eq!(workload.check(), []);
     let has_note = |words: &str| notes.iter().any(|note| note.contains(words));
@@ -60,7 +62,7 @@ fn lossy_conversions_are_reported() {
         "messageSize 20",
         "KEY_ROUND_ROBIN",
         "\"max\"",
-        "consumerPerSubscription 4",
+        "sampleRateMillis",
         "BacklogSizeGB 1",
     ] {
         assert!(has_note(words), "{words}: {notes:?}");
@@ -71,7 +73,7 @@ fn lossy_conversions_are_reported() {
 fn driver_settings_are_applied() {
     let mut both = converted(WORKLOAD);
     driver::apply("d.yaml", DRIVER, &mut both).unwrap();
-    let Converted { workload, notes } = &both;
+    let Converted { workload, notes, .. } = &both;
     let produce = &workload.produce;
     assert_eq!((produce.acks, produce.linger_ms, produce.batch_bytes), (-1, 1.0, 131_072));
     assert_eq!((produce.codec.as_str(), produce.idempotent, produce.in_flight), ("lz4", true, 5));
@@ -146,9 +148,9 @@ fn flat_yaml_is_parsed() {
 fn subscriptions_keep_their_consumers() {
     let mut both = converted(&WORKLOAD.replace("PerSubscription: 1", "PerSubscription: 16"));
     let shape = |it: &Consume| (it.consumers, it.groups, it.group);
-    assert_eq!(shape(&both.workload.consume), (48, 3, Some(Protocol::Classic)));
+    assert_eq!(shape(&both.workload.consume), (96, 6, Some(Protocol::Classic)));
     driver::apply("d.yaml", "consumerConfig: |\n  group.protocol=consumer\n", &mut both).unwrap();
-    assert_eq!(shape(&both.workload.consume), (48, 3, Some(Protocol::Consumer)));
+    assert_eq!(shape(&both.workload.consume), (96, 6, Some(Protocol::Consumer)));
 }
 
 #[test]
@@ -173,4 +175,75 @@ fn secrets_of_a_driver_are_never_quoted() {
         let shown = format!("{applied:?} {}", to_toml(&both).unwrap());
         assert!(!shown.contains("secret"), "{shown}");
     }
+}
+
+fn with_driver(workload: &str, driver: &str) -> (Workload, String) {
+    let mut both = converted(workload);
+    driver::apply("d.yaml", driver, &mut both).unwrap();
+    (crate::workload::file::parse("w.toml", &to_toml(&both).unwrap()).unwrap(), both.notes.join("\n"))
+}
+
+#[test]
+fn each_driver_class_has_its_defaults_and_notes() {
+    for (class, linger_ms, expected) in [
+        ("kafka.Kafka", 0.0, [true, false, false, false]),
+        ("redpanda.Redpanda", 5.0, [false, true, false, false]),
+        ("redpanda.swarm.Redpanda", 5.0, [true, true, true, false]),
+        ("redpanda.tx.Redpanda", 5.0, [false, true, false, true]),
+    ] {
+        let (workload, notes) = with_driver(WORKLOAD, &format!("driverClass: driver.{class}BenchmarkDriver"));
+        let produce = workload.produce;
+        assert_eq!((produce.linger_ms, produce.batch_bytes, produce.idempotent), (linger_ms, 16_384, true));
+        let words = ["every poll", "warmupDuration", "every worker", "WITHOUT transactions"];
+        assert_eq!(words.map(|it| notes.contains(it)), expected, "{class}: {notes}");
+    }
+}
+
+#[test]
+fn client_blocks_override_the_common_one() {
+    let driver = "producerConfig: |\n  acks=0\nconsumerConfig: |\n  enable.auto.commit=true\n\
+                  commonConfig: |\n  acks=all\n  auto.commit.interval.ms=200\n";
+    let (Workload { produce, consume, .. }, notes) = with_driver(WORKLOAD, driver);
+    assert_eq!((produce.acks, produce.idempotent, consume.commit_interval_ms), (1, false, 200.0));
+    assert!(notes.contains("acks=0 became acks=1") && !notes.contains("every poll"), "{notes}");
+}
+
+#[test]
+fn topic_lists_become_existing_topics() {
+    let listing = |list: &str| WORKLOAD.replace("topics: 2", &format!("existingTopicList:{list}"));
+    for list in [" [a, 'b', c] # x", "\n- a\n- b\n- c", "\n  - a # x\n\n  - \"b\"\n  - c", " [a,\n  b, c,\n]"]
+    {
+        let (workload, _) = with_driver(&listing(list), DRIVER);
+        assert_eq!(workload.topics.existing, ["a", "b", "c"], "{list}");
+        assert_eq!((workload.produce.producers, workload.consume.groups), (12, 9));
+        assert_eq!(workload.consume.from, StartPosition::Beginning);
+    }
+    for list in [" a", " [a", "\n  a: b"] {
+        assert_eq!(error_of(&listing(list)), "w.yaml:7:1: expected a list of topic names");
+    }
+}
+
+#[test]
+fn topics_to_consume_are_never_written() {
+    let text =
+        WORKLOAD.replace("topics: 2", "existingProduceTopicList: [in]\nexistingConsumeTopicList: [out]");
+    let (workload, notes) = with_driver(&text, DRIVER);
+    assert_eq!(workload.topics.existing, ["in"]);
+    assert!(notes.contains("existingConsumeTopicList is ignored"), "{notes}");
+    let (workload, _) = with_driver(&text.replace("producersPerTopic: 4", "producersPerTopic: 0"), DRIVER);
+    assert_eq!((workload.topics.existing, workload.produce.producers), (vec!["out".to_owned()], 0));
+}
+
+#[test]
+fn too_many_clients_share_the_topics() {
+    let (Workload { produce, consume, .. }, notes) =
+        with_driver(&WORKLOAD.replace("topics: 2", "topics: 50000"), DRIVER);
+    assert_eq!(
+        (produce.producers, produce.per_topic, consume.groups, consume.per_topic),
+        (4, false, 3, false)
+    );
+    assert!(
+        notes.contains("200000 producers exceed") && notes.contains("150000 consumers exceed"),
+        "{notes}"
+    );
 }

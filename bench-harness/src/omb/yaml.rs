@@ -1,10 +1,10 @@
-//! Parses the YAML subset that OMB files use: one flat mapping of scalars and block scalars.
+//! Parses the YAML subset that OMB files use: one flat mapping of scalars, block scalars and topic lists.
 //!
 //! Anything else is rejected with its line number, because guessing could silently change the workload.
 
 use crate::toml_file::Problem;
 
-/// One `key: value`.
+/// One `key: value`. The value of a list has one item per line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Entry {
     pub(super) key: String,
@@ -42,7 +42,11 @@ pub(super) fn parse(path: &str, text: &str) -> Result<Vec<Entry>, Problem> {
         if entries.iter().any(|entry| entry.key == key) {
             return Err(problem(number, format!("`{key}` is given twice")));
         }
-        let value = if rest.starts_with(['|', '>']) {
+        let value = if key.ends_with("TopicList") {
+            let (items, used) = list(rest, &lines[at..]).map_err(|message| problem(number, message))?;
+            at += used;
+            items.join("\n")
+        } else if rest.starts_with(['|', '>']) {
             let (value, used) = block(rest, &lines[at..]).map_err(|message| problem(number, message))?;
             at += used;
             value
@@ -85,6 +89,25 @@ fn scalar(text: &str) -> Result<String, String> {
             Ok(if matches!(plain, "null" | "~") { String::new() } else { plain.to_owned() })
         }
     }
+}
+
+/// Parses topic names, as `[a, b]` or as lines of `- a`. Returns them and the number of lines consumed.
+fn list(rest: &str, lines: &[&str]) -> Result<(Vec<String>, usize), String> {
+    // A topic's name has no `#` or comma, even in quotes.
+    fn uncommented(line: &str) -> &str {
+        line.split('#').next().unwrap_or_default().trim()
+    }
+    let is_inside =
+        |line: &str| line.is_empty() || line.starts_with([' ', '#', ']']) || line.starts_with("- ");
+    let used = lines.iter().take_while(|line| is_inside(line)).count();
+    let all = std::iter::once(rest).chain(lines[..used].iter().copied());
+    let text = all.map(uncommented).filter(|line| !line.is_empty()).collect::<Vec<_>>().join("\n");
+    let items: Option<Vec<&str>> = match text.strip_prefix('[') {
+        Some(inner) => inner.strip_suffix(']').map(|inner| inner.split(',').collect()),
+        None => text.lines().map(|line| line.strip_prefix("- ")).collect(),
+    };
+    let items = items.ok_or("expected a list of topic names")?.into_iter().map(str::trim);
+    Ok((items.filter(|item| !item.is_empty()).map(scalar).collect::<Result<_, _>>()?, used))
 }
 
 /// Parses a block scalar. Returns its text without the indentation, and the number of lines consumed.
