@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::client::build_profile;
 use crate::client::security::{Security, SecurityArgs};
-use crate::cost::{self, ProcessMonitor};
+use crate::cost::{Monitor, Sources};
 use crate::failure::Failure;
 use crate::machine;
 use crate::result::{BrokerCost, RecordCounts, TargetFacts};
@@ -45,7 +45,7 @@ pub(crate) struct Broker {
 /// Measures a broker's resource usage from before a load until after it.
 pub(crate) struct UsageMeter {
     resident_before_bytes: u64,
-    pub(crate) watch: ProcessMonitor,
+    pub(crate) watch: Monitor,
 }
 
 /// A broker's resource usage during a load.
@@ -103,12 +103,22 @@ impl BrokerArgs {
 }
 
 impl Broker {
-    /// Starts measuring resource usage. Returns `None` if the broker's process ID is unknown.
+    /// Starts measuring resource usage. Returns `None` if there is no way to.
     pub(crate) fn meter(&self) -> Result<Option<UsageMeter>, Failure> {
-        let Some(pid) = self.facts.pid else { return Ok(None) };
-        let resident = cost::resident_bytes(pid)
-            .ok_or_else(|| Failure::usage(format!("--pid {pid}: there is no such process on this machine")));
-        Ok(Some(UsageMeter { resident_before_bytes: resident?, watch: ProcessMonitor::start(&[pid], None) }))
+        let sources = match &self.started {
+            Some((running, _)) => Sources { directory: None, ..running.sources() },
+            None => Sources { pids: Vec::from_iter(self.facts.pid), ..Sources::default() },
+        };
+        match (sources.resident_bytes(), self.facts.pid) {
+            (Some(resident_before_bytes), _) => {
+                Ok(Monitor::start(sources).map(|watch| UsageMeter { resident_before_bytes, watch }))
+            }
+            (None, Some(_)) => {
+                let pids = Vec::from_iter(sources.pids.iter().map(u32::to_string)).join(",");
+                Err(Failure::usage(format!("--pid {pids}: there is no such process on this machine")))
+            }
+            (None, None) => Ok(None),
+        }
     }
 
     /// Stops a broker that was started here and deletes its data. Returns the reason if it had already

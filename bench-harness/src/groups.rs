@@ -174,6 +174,7 @@ fn steady(load: &SteadyArgs, kind: Kind, broker: &Broker) -> Result<GroupsResult
     })();
     findings.why_incomplete =
         found.err().or_else(|| stop::is_requested().then(|| "stopped early".to_owned()));
+    findings.cluster = driver.cluster();
     driver.close();
     Ok(findings)
 }
@@ -243,6 +244,7 @@ fn rebalance(changes: &RebalanceArgs, broker: &Broker) -> Result<GroupsResult, F
         meter.watch.stop_measuring();
     }
     findings.broker = meter.and_then(|meter| meter.finish(3 * findings.rounds.len() as u64));
+    findings.cluster = driver.cluster();
     driver.close();
     Ok(findings)
 }
@@ -277,6 +279,7 @@ impl CommonArgs {
             generator: GeneratorCpu::default(),
             all_cpus: None,
             broker: None,
+            cluster: None,
         }
     }
 }

@@ -22,11 +22,12 @@ use crate::client::connection::{self, Connection, RESPONSE_BYTES_MAX};
 use crate::client::error::ClientError;
 use crate::client::security::Security;
 use crate::clock;
+use crate::conditions::fixed;
 use crate::cost::CPU_SCOPE;
 use crate::failure::Failure;
 use crate::heading::FileHeader;
 use crate::number;
-use crate::result::TargetFacts;
+use crate::result::{ClusterFacts, CostSource, TargetFacts};
 use crate::session::write_json;
 use crate::stop;
 
@@ -78,6 +79,7 @@ struct Document {
     #[serde(rename = "answer_bytes")]
     response_bytes: u64,
     broker: Option<Usage>,
+    cluster: Option<ClusterFacts>,
 }
 
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -112,6 +114,7 @@ fn measure(args: &Args, broker: &Broker, heading: FileHeader) -> Result<Document
         admin.retry(TIMEOUT, |admin| admin.create(&some, 1, &BTreeMap::new())).map_err(failed)?;
     }
     admin.wait_for_leaders(&topics, TIMEOUT).map_err(failed)?;
+    let cluster = fixed::cluster_of(&mut admin, &topics.names[0]);
     let first = broker.facts.bootstrap.split(',').next().unwrap_or_default();
     let frame = request(args.what, first, &broker.security, &topics).map_err(failed)?;
     let mut meter = broker.meter()?;
@@ -128,6 +131,7 @@ fn measure(args: &Args, broker: &Broker, heading: FileHeader) -> Result<Document
         ns += took_ns;
     }
     meter.iter_mut().for_each(|meter| meter.watch.stop_measuring());
+    let usage = meter.and_then(|meter| meter.finish(responses));
     for names in topics.names.chunks(500) {
         let some = TopicSet { names: names.to_vec(), partitions: 1 };
         if let Err(error) = admin.delete(&some) {
@@ -144,7 +148,8 @@ fn measure(args: &Args, broker: &Broker, heading: FileHeader) -> Result<Document
         seconds: clock::seconds(ns),
         responses,
         response_bytes,
-        broker: meter.and_then(|meter| meter.finish(responses)),
+        broker: usage,
+        cluster,
     })
 }
 
@@ -247,8 +252,10 @@ fn markdown(it: &Document) -> String {
         row("broker CPU", "µs/response", cpu_us);
         row("responses per broker CPU second", "", 1e6 / cpu_us);
         row("broker memory before", "MiB", broker.resident_before_bytes as f64 / 1_048_576.0);
-        row("broker memory, peak", "MiB", broker.cost.peak_resident_bytes as f64 / 1_048_576.0);
+        if broker.cost.source == CostSource::Proc {
+            row("broker memory, peak", "MiB", broker.cost.peak_resident_bytes as f64 / 1_048_576.0);
+        }
         let _ = write!(text, "\n{CPU_SCOPE}");
     }
-    text + "\n"
+    format!("{text}\n\nConditions: {}.\n", fixed::describe(None, it.cluster, &it.target))
 }

@@ -132,6 +132,7 @@ impl Findings {
         for warning in self.warnings() {
             let _ = writeln!(text, "\n{warning}");
         }
+        text.extend(self.conditions().iter().map(|it| format!("\nConditions of {it}.\n")));
         text
     }
 

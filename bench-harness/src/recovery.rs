@@ -17,13 +17,15 @@ use protocol::records::batch::BatchHeader;
 use protocol::records::builder::BatchBuilder;
 use serde::Serialize;
 
+use crate::client::admin::Admin;
 use crate::clock;
+use crate::conditions::fixed;
 use crate::failure::Failure;
 use crate::figure::Figure;
 use crate::heading::FileHeader;
 use crate::number;
 use crate::random::Random;
-use crate::result::TargetFacts;
+use crate::result::{ClusterFacts, TargetFacts};
 use crate::session::{Session, SessionArgs};
 use crate::target::{Limits, RunningBroker, Target};
 
@@ -124,6 +126,7 @@ struct RoundResult {
     killed_all_ack_ms: f64,
     /// Acknowledged records that are missing after the restart.
     lost: u64,
+    cluster: Option<ClusterFacts>,
 }
 
 impl Document {
@@ -157,6 +160,7 @@ fn measure(
     first_acks(&running, 1, |_, _| {}).map_err(failed)?;
     times.empty_first_ack_ms = times.empty_response_ms + ready_at.elapsed().as_secs_f64() * 1e3;
     first_acks(&running, args.partitions, |_, _| {}).map_err(failed)?;
+    times.cluster = fixed::cluster_of(&mut Admin::new(&facts.bootstrap, running.security(), TIMEOUT), TOPIC);
 
     let load = Filler::start(&running, args.partitions).map_err(failed)?;
     let started = Instant::now();
@@ -344,7 +348,15 @@ fn markdown(documents: &[Document]) -> String {
             let _ = write!(text, "\nNot counted: {}, {trouble}\n", document.target.name);
         }
     }
+    for Document { target, rounds, .. } in documents {
+        let cluster = rounds.iter().find_map(|round| round.cluster);
+        let _ = writeln!(text, "\nConditions of {}: {}.", target.name, conditions(cluster, target));
+    }
     text
+}
+
+pub(crate) fn conditions(cluster: Option<ClusterFacts>, target: &TargetFacts) -> String {
+    fixed::describe(Some(BATCH_RECORDS.into()), cluster, target)
 }
 
 fn check_results(documents: &[Document]) -> Result<(), Failure> {
@@ -390,6 +402,14 @@ mod tests {
         assert!(bytes.len() < 1 << 20);
         let view = BatchView::parse(&bytes).unwrap();
         assert!(view.verify_crc().is_ok() && view.count() == BATCH_RECORDS);
+    }
+
+    #[test]
+    fn summary_states_its_conditions() {
+        let cluster = Some(ClusterFacts { brokers: 3, replicas: 2 });
+        let text = markdown(&[document(vec![RoundResult { cluster, ..RoundResult::default() }], vec![])]);
+        let expected = "a: no keys, 512 records per batch, 2 replicas, 3 brokers, fsync: unknown";
+        assert!(text.contains(expected), "{text}");
     }
 
     #[test]

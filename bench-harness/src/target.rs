@@ -10,6 +10,7 @@ pub(crate) use process::RunningBroker;
 
 use crate::client::build_profile;
 use crate::client::security::Security;
+use crate::cost::MetricsUrl;
 use crate::failure::Failure;
 use crate::number::seconds;
 use crate::result::TargetFacts;
@@ -77,8 +78,8 @@ pub(crate) fn main(args: Args) -> Result<(), Failure> {
 
 /// A target as specified on the command line:
 /// `NAME-OR-PATH[,fsync=...][,label=...][,run-in=TIME][,topic.KEY=VALUE][,command-config=FILE]`. An external
-/// broker also accepts `bootstrap=HOST:PORT`, `pid=N` (`pid=N+N+N` for a cluster), `data=DIR`,
-/// `version=V` and `profile=NAME`.
+/// broker also accepts `bootstrap=HOST:PORT`, `pid=N` or `metrics=URL`, `data=DIR`, `version=V` and
+/// `profile=NAME`. For a cluster, the first three take several values, as in `pid=N+N+N`.
 #[derive(Clone, Debug)]
 pub(crate) struct Target {
     pub(crate) label: String,
@@ -97,6 +98,7 @@ pub(crate) struct Target {
     bootstrap: Option<String>,
     /// The process IDs of an external broker or cluster.
     pub(crate) pids: Vec<u32>,
+    metrics: Vec<MetricsUrl>,
     data: Option<PathBuf>,
 }
 
@@ -123,42 +125,15 @@ impl Target {
             security: Security::default(),
             bootstrap: None,
             pids: Vec::new(),
+            metrics: Vec::new(),
             data: None,
             file,
         };
-        for part in parts {
-            let invalid = |why: &str| Failure::usage(format!("target `{text}`: `{part}`: {why}"));
-            let (key, value) = part.split_once('=').ok_or_else(|| invalid("expected KEY=VALUE"))?;
-            let is_started = target.file.start.is_some();
-            if let Some(setting) = key.strip_prefix("topic.") {
-                target.topic_config.insert(setting.to_owned(), value.to_owned());
-                continue;
-            }
-            match key {
-                "fsync" => {
-                    target.fsync =
-                        Fsync::parse(value).ok_or_else(|| invalid("expected every-ack, os or unknown"))?
-                }
-                "label" if is_name(value) => value.clone_into(&mut target.label),
-                "label" => return Err(invalid("a label may contain only letters, digits, `-`, `_` and `.`")),
-                "run-in" => target.run_in_s = Some(seconds(value).map_err(|why| invalid(&why))?),
-                "command-config" => {
-                    target.security = Security::load(value.as_ref())?;
-                    target.command_config = Some(value.to_owned());
-                }
-                "bootstrap" | "pid" | "data" | "version" | "profile" if is_started => {
-                    return Err(invalid("this key is only valid for an external broker"));
-                }
-                "bootstrap" => target.bootstrap = Some(value.to_owned()),
-                "pid" => {
-                    let pids = value.split('+').map(str::parse).collect::<Result<_, _>>();
-                    target.pids = pids.map_err(|_| invalid("expected a process ID, or several as 1+2+3"))?;
-                }
-                "data" => target.data = Some(PathBuf::from(value)),
-                "version" => target.version = Some(value.to_owned()),
-                "profile" => target.build_profile = Some(value.to_owned()),
-                _ => return Err(invalid(KNOWN_KEYS)),
-            }
+        for part in join_addresses(parts) {
+            target.set(&part, |why| Failure::usage(format!("target `{text}`: `{part}`: {why}")))?;
+        }
+        if !target.pids.is_empty() && !target.metrics.is_empty() {
+            return Err(Failure::usage(format!("target `{text}`: use either pid or metrics")));
         }
         let durability = target.file.durability_value(target.fsync);
         durability.map_err(|why| Failure::usage(format!("target `{text}`: {why}")))?;
@@ -172,6 +147,45 @@ impl Target {
             eprintln!("warning: {warning}");
         }
         Ok(target)
+    }
+
+    /// Applies one `KEY=VALUE`.
+    fn set(&mut self, part: &str, invalid: impl Fn(&str) -> Failure) -> Result<(), Failure> {
+        let (key, value) = part.split_once('=').ok_or_else(|| invalid("expected KEY=VALUE"))?;
+        if let Some(setting) = key.strip_prefix("topic.") {
+            self.topic_config.insert(setting.to_owned(), value.to_owned());
+            return Ok(());
+        }
+        match key {
+            "fsync" => {
+                self.fsync =
+                    Fsync::parse(value).ok_or_else(|| invalid("expected every-ack, os or unknown"))?;
+            }
+            "label" if is_name(value) => value.clone_into(&mut self.label),
+            "label" => return Err(invalid("a label may contain only letters, digits, `-`, `_` and `.`")),
+            "run-in" => self.run_in_s = Some(seconds(value).map_err(|why| invalid(&why))?),
+            "command-config" => {
+                self.security = Security::load(value.as_ref())?;
+                self.command_config = Some(value.to_owned());
+            }
+            "bootstrap" | "pid" | "metrics" | "data" | "version" | "profile" if self.file.start.is_some() => {
+                return Err(invalid("this key is only valid for an external broker"));
+            }
+            "bootstrap" => self.bootstrap = Some(value.replace('+', ",")),
+            "pid" => {
+                let pids = value.split('+').map(str::parse).collect::<Result<_, _>>();
+                self.pids = pids.map_err(|_| invalid("expected a process ID, or several as 1+2+3"))?;
+            }
+            "metrics" => {
+                let urls = value.split('+').map(str::parse::<MetricsUrl>).collect::<Result<_, _>>();
+                self.metrics = urls.map_err(invalid)?;
+            }
+            "data" => self.data = Some(PathBuf::from(value)),
+            "version" => self.version = Some(value.to_owned()),
+            "profile" => self.build_profile = Some(value.to_owned()),
+            _ => return Err(invalid(KNOWN_KEYS)),
+        }
+        Ok(())
     }
 
     /// The facts that are known before the broker is started.
@@ -268,6 +282,21 @@ impl Target {
     }
 }
 
+/// Turns the parts `bootstrap=a:1` and `b:2` into `bootstrap=a:1+b:2`, so that Kafka's notation works too.
+fn join_addresses<'t>(parts: impl Iterator<Item = &'t str>) -> Vec<String> {
+    let mut joined: Vec<String> = Vec::new();
+    for part in parts {
+        let is_address = part.split_once(':').is_some_and(|(head, _)| !head.contains('='));
+        match joined.last_mut() {
+            Some(last) if is_address && (last.starts_with("bootstrap=") || last.starts_with("metrics=")) => {
+                last.extend(["+", part]);
+            }
+            _ => joined.push(part.to_owned()),
+        }
+    }
+    joined
+}
+
 /// Runs a target's command with `arguments` and returns its standard output.
 fn command_output(start: &Start, arguments: &[String]) -> Result<String, Failure> {
     let path = process::find_command(start)?;
@@ -295,7 +324,7 @@ pub(crate) fn same_limits(targets: &[Target], overrides: &Limits) -> Result<Limi
 }
 
 const KNOWN_KEYS: &str = "known keys are fsync, label, run-in, topic.KEY, command-config, bootstrap, pid, \
-                          data, version and profile";
+                          metrics, data, version and profile";
 
 fn is_name(text: &str) -> bool {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);

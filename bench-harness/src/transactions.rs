@@ -11,23 +11,28 @@ use std::time::Duration;
 use serde::Serialize;
 
 use self::producer::{Producer, ProducerStats};
-use crate::broker::{Broker, BrokerArgs, Usage};
+use self::routes::Routes;
+use crate::broker::{Broker, BrokerArgs, Usage, UsageMeter};
+use crate::caveat::{self, Caveat, KEPT_UP_MIN};
 use crate::client::admin::{Admin, TopicSet};
 use crate::client::error::ClientError;
 use crate::clock;
+use crate::conditions::fixed::{self, DEFAULT_REPLICATION};
 use crate::cost::CPU_SCOPE;
 use crate::failure::Failure;
 use crate::heading::FileHeader;
 use crate::latency::{self, Histogram};
+use crate::load::raise_open_file_limit;
 use crate::machine::{CpuTimes, CpuUtilization, Root};
 use crate::number;
 use crate::number::seconds;
-use crate::result::{Percentiles, TargetFacts};
+use crate::result::{ClusterFacts, Percentiles, TargetFacts};
 use crate::session::write_json;
 use crate::stop;
 
 mod producer;
 mod read_back;
+mod routes;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
@@ -53,7 +58,7 @@ pub(crate) struct Args {
 /// The producers' workload.
 #[derive(Clone, Debug, clap::Args, Serialize)]
 pub(crate) struct Load {
-    /// Number of producers, each with its own transactional ID and connection
+    /// Number of producers, each with its own transactional ID and connections
     #[arg(long, default_value_t = 50, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     producers: u32,
     /// Records per transaction
@@ -111,9 +116,13 @@ struct Document {
     broker: Option<Usage>,
     /// Why the run is invalid: committed records were missing, or unexpected ones were visible.
     wrong: Option<String>,
+    cluster: Option<ClusterFacts>,
+    caveats: Vec<Caveat>,
 }
 
 const TIMEOUT: Duration = Duration::from_secs(30);
+/// Connections per broker that are not a producer's, with room for the other open files.
+const SPARE_CONNECTIONS: u32 = 16;
 
 pub(crate) fn main(args: &Args) -> Result<(), Failure> {
     let broker = args.which.start_or_attach(args.output.as_deref())?;
@@ -143,40 +152,22 @@ fn measure(args: &Args, broker: &Broker, heading: FileHeader) -> Result<Document
     if load.consume {
         topics.names.push(format!("transactions-{run}-input"));
     }
-    admin.retry(TIMEOUT, |admin| admin.create(&topics, 1, &BTreeMap::new())).map_err(failed)?;
-    admin.wait_for_leaders(&topics, TIMEOUT).map_err(failed)?;
+    admin
+        .retry(TIMEOUT, |admin| admin.create(&topics, DEFAULT_REPLICATION, &BTreeMap::new()))
+        .map_err(failed)?;
+    let mut routes = Routes::find(&mut admin, &topics).map_err(failed)?;
+    let cluster = fixed::cluster_of(&mut admin, &topics.names[0]);
+    raise_open_file_limit(u64::from(load.producers + SPARE_CONNECTIONS) * u64::from(admin.brokers()))
+        .map_err(|error| Failure::failed(error.to_string()))?;
     if let Some(input) = topics.names.get(1) {
-        producer::fill(bootstrap, security, input, load).map_err(failed)?;
+        producer::fill(&mut routes.connect().map_err(failed)?, input, load).map_err(failed)?;
     }
     let producers =
-        (0..load.producers).map(|number| Producer::init(bootstrap, security, number, &topics, load));
+        (0..load.producers).map(|number| Producer::init(routes.connect()?, number, &topics, load));
     let producers = producers.collect::<Result<Vec<_>, _>>().map_err(failed)?;
     let mut meter = broker.meter()?;
-    eprintln!(
-        "{}; {} s of warm-up, then {} s",
-        number::with_noun(load.producers, "producer"),
-        args.warm_up,
-        args.duration
-    );
-
-    let start_ns = clock::now_ns();
-    let measured_ns = start_ns + clock::from_seconds(args.warm_up);
-    let times =
-        PhaseTimes { start_ns, measured_ns, until_ns: measured_ns + clock::from_seconds(args.duration) };
-    let machine = Root::of_this_machine();
-    let (stats, all_cpus) = thread::scope(|scope| {
-        let running: Vec<_> = producers.into_iter().map(|it| scope.spawn(move || it.run(times))).collect();
-        wait_until(times.measured_ns);
-        let before = CpuTimes::read(&machine);
-        meter.iter_mut().for_each(|meter| meter.watch.start_measuring());
-        wait_until(times.until_ns);
-        meter.iter_mut().for_each(|meter| meter.watch.stop_measuring());
-        let all_cpus = CpuTimes::read(&machine).zip(before).and_then(|(now, before)| now.since(&before));
-        let stats = running.into_iter().map(|it| it.join().expect("a producer does not panic"));
-        (stats.collect::<Result<Vec<_>, _>>(), all_cpus)
-    });
-    let stats = stats.map_err(failed)?;
-    let wrong = read_back::check(bootstrap, security, &topics.names[0], load, &stats).map_err(failed)?;
+    let (stats, all_cpus) = run_producers(args, producers, &mut meter).map_err(failed)?;
+    let wrong = read_back::check(&mut routes, &topics.names[0], load, &stats).map_err(failed)?;
     if let Err(error) = admin.delete(&topics) {
         eprintln!("warning: {error}");
     }
@@ -205,7 +196,42 @@ fn measure(args: &Args, broker: &Broker, heading: FileHeader) -> Result<Document
         all_cpus,
         broker: meter.and_then(|meter| meter.finish(committed + aborted)),
         wrong,
+        cluster,
+        caveats: caveats(args, &stats),
     })
+}
+
+fn run_producers(
+    args: &Args,
+    producers: Vec<Producer>,
+    meter: &mut Option<UsageMeter>,
+) -> Result<(Vec<ProducerStats>, Option<CpuUtilization>), ClientError> {
+    let count = number::with_noun(args.load.producers, "producer");
+    eprintln!("{count}; {} s of warm-up, then {} s", args.warm_up, args.duration);
+    let start_ns = clock::now_ns();
+    let measured_ns = start_ns + clock::from_seconds(args.warm_up);
+    let times =
+        PhaseTimes { start_ns, measured_ns, until_ns: measured_ns + clock::from_seconds(args.duration) };
+    let machine = Root::of_this_machine();
+    thread::scope(|scope| {
+        let running: Vec<_> = producers.into_iter().map(|it| scope.spawn(move || it.run(times))).collect();
+        wait_until(times.measured_ns);
+        let before = CpuTimes::read(&machine);
+        meter.iter_mut().for_each(|meter| meter.watch.start_measuring());
+        wait_until(times.until_ns);
+        meter.iter_mut().for_each(|meter| meter.watch.stop_measuring());
+        let all_cpus = CpuTimes::read(&machine).zip(before).and_then(|(now, before)| now.since(&before));
+        let stats = running.into_iter().map(|it| it.join().expect("a producer does not panic"));
+        Ok((stats.collect::<Result<Vec<_>, ClientError>>()?, all_cpus))
+    })
+}
+
+fn caveats(args: &Args, stats: &[ProducerStats]) -> Vec<Caveat> {
+    // Each producer may have one transaction in flight when the window ends.
+    let begun: u64 = stats.iter().map(|it| it.committed + it.aborted + 1).sum();
+    let is_behind = args.load.rate.is_some_and(|rate| (begun as f64) < KEPT_UP_MIN * rate * args.duration);
+    let throttled = stats.iter().any(|it| it.is_throttled).then_some(Caveat::Throttled);
+    throttled.into_iter().chain(is_behind.then_some(Caveat::MissedRate)).collect()
 }
 
 /// Sleeps until `ns`, or until a stop is requested.
@@ -259,5 +285,11 @@ fn markdown(it: &Document) -> String {
         "Verified: every committed record was read exactly once, and no other record.".to_owned(),
         |why| format!("Invalid run: {why}."),
     );
-    text + "\n" + &verdict + "\n"
+    let records_per_batch = f64::from(load.records) / f64::from(load.records.min(load.partitions));
+    let conditions = fixed::describe(Some(records_per_batch), it.cluster, &it.target);
+    let _ = writeln!(text, "\n{verdict}\n\nConditions: {conditions}.");
+    if !it.caveats.is_empty() {
+        let _ = writeln!(text, "\nMARKED: {}.", caveat::list(&it.caveats));
+    }
+    text
 }

@@ -12,9 +12,11 @@ use crate::client::admin::{Admin, TopicSet};
 use crate::client::error::ClientError;
 use crate::client::group::{GroupConfig, Member, Protocol};
 use crate::clock::{self, NS_PER_S};
+use crate::conditions::fixed::{self, DEFAULT_REPLICATION};
 use crate::failure::Failure;
 use crate::load::raise_open_file_limit;
 use crate::random::Random;
+use crate::result::ClusterFacts;
 use crate::stop;
 
 pub(super) struct GroupDriver {
@@ -54,14 +56,18 @@ impl GroupDriver {
         let topics = TopicSet { names: vec![format!("bench-groups-{:08x}", run as u32)], partitions };
         let mut admin = Admin::new(&broker.facts.bootstrap, &broker.security, admin_timeout());
         let failed = |error: ClientError| Failure::failed(error.to_string());
-        let broker_default = -1;
-        let create = |admin: &mut Admin| admin.create(&topics, broker_default, &Default::default());
+        let create = |admin: &mut Admin| admin.create(&topics, DEFAULT_REPLICATION, &Default::default());
         admin.retry(CREATE_TOPIC_TIMEOUT, create).map_err(failed)?;
         admin.wait_for_leaders(&topics, admin_timeout()).map_err(failed)?;
         let topic_ids = admin.topic_ids(&topics).map_err(failed)?;
         let config = GroupConfig { group: String::new(), protocol, topics, topic_ids, session_timeout_ms };
         let pool = MemberPool::new().map_err(|error| Failure::failed(error.to_string()))?;
         Ok(Self { pool, admin, config, run: run as u32, groups: Vec::new(), sets: Vec::new() })
+    }
+
+    /// Known once a group has formed, which creates the topic.
+    pub(super) fn cluster(&mut self) -> Option<ClusterFacts> {
+        fixed::cluster_of(&mut self.admin, "__consumer_offsets")
     }
 
     /// Creates and connects the members of `groups` groups, split into `sets` sets. They do not join yet.

@@ -6,9 +6,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::broker::Usage;
 use crate::client::group::Protocol;
+use crate::conditions::fixed;
 use crate::machine::CpuUtilization;
 use crate::number;
-use crate::result::{Percentiles, TargetFacts};
+use crate::result::{ClusterFacts, Percentiles, TargetFacts};
 
 /// The parameters and results of one `groups` run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -39,6 +40,8 @@ pub(crate) struct GroupsResult {
     pub(crate) generator: GeneratorCpu,
     pub(crate) all_cpus: Option<CpuUtilization>,
     pub(crate) broker: Option<Usage>,
+    /// Its replicas are those of `__consumer_offsets`, the only topic that is written to.
+    pub(crate) cluster: Option<ClusterFacts>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -192,13 +195,19 @@ impl GroupsResult {
         text
     }
 
+    pub(crate) fn conditions(&self) -> String {
+        fixed::describe(None, self.cluster, &self.target)
+    }
+
     /// Whether `other` ran the same load, so that the results are comparable.
     pub(crate) fn has_same_load(&self, other: &Self) -> bool {
         let work = |it: &Self| {
             let shape = (it.groups, it.members, it.partitions, it.connections);
             (it.load, it.protocol, shape, it.leavers)
         };
-        work(self) == work(other)
+        // Runs of one target share a median, so they need the same cluster too.
+        let is_other_target = self.target.title() != other.target.title();
+        work(self) == work(other) && (is_other_target || self.cluster == other.cluster)
     }
 
     pub(crate) fn lag_p99_us(&self) -> Option<f64> {

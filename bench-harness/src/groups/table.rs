@@ -31,5 +31,5 @@ pub(super) fn markdown(findings: &GroupsResult) -> String {
     if let Some(why) = &findings.why_incomplete {
         let _ = write!(text, "\n\nIncomplete: {why}.");
     }
-    text + "\n"
+    format!("{text}\n\nConditions: {}.\n", findings.conditions())
 }

@@ -3,9 +3,10 @@
 use serde::{Deserialize, Serialize};
 
 use super::load::Load;
+use crate::conditions::fixed;
 use crate::figure::Figure;
 use crate::machine::CpuUtilization;
-use crate::result::{BrokerCost, Percentiles, TargetFacts};
+use crate::result::{BrokerCost, ClusterFacts, Percentiles, TargetFacts};
 
 pub(crate) const KIND: &str = "queue";
 
@@ -38,6 +39,7 @@ pub(crate) struct Measurement {
     /// Why a backlog that should be cold may not have been.
     #[serde(default)]
     pub(crate) remarks: Vec<String>,
+    pub(crate) cluster: Option<ClusterFacts>,
 }
 
 /// One metric of a run.
@@ -81,6 +83,19 @@ impl Findings {
     pub(crate) fn figures(&self, quantity: &Quantity) -> Vec<Option<Figure>> {
         let of = |run| (quantity.of)(run, &self.load);
         self.targets.iter().map(|it| Figure::of(it.runs.iter().filter_map(of))).collect()
+    }
+
+    /// One line per target.
+    pub(crate) fn conditions(&self) -> Vec<String> {
+        let line = |TargetRuns { target, runs, .. }: &TargetRuns| {
+            let cluster = runs.iter().find_map(|run| run.cluster);
+            format!(
+                "{}: {}",
+                target.name,
+                fixed::describe(Some(self.load.records_per_batch()), cluster, target)
+            )
+        };
+        self.targets.iter().map(line).collect()
     }
 
     /// The remarks of the counted runs, each only once, and the failures of the others.

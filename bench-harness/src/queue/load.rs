@@ -12,6 +12,9 @@ use crate::payload::HEAD_BYTES;
 /// The longest wait for a response or for progress.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) const NEWEST: i16 = i16::MAX;
+pub(super) const BATCH_BYTES_MAX: usize = 1_000_000;
+/// The approximate size of a record without its value.
+const RECORD_OVERHEAD_BYTES: usize = 10;
 
 #[derive(Clone, Debug, clap::Args, Serialize, Deserialize)]
 pub(crate) struct Load {
@@ -54,6 +57,11 @@ pub(crate) struct Load {
 impl Load {
     pub(super) fn records_per_partition(&self) -> u64 {
         self.records.div_ceil(self.partitions).into()
+    }
+
+    pub(crate) fn records_per_batch(&self) -> f64 {
+        let fitting = (BATCH_BYTES_MAX / (self.size + RECORD_OVERHEAD_BYTES)).max(1);
+        f64::from(self.batch).min(fitting as f64).min(f64::from(self.records) / f64::from(self.partitions))
     }
 
     /// Whether the record is released at its first delivery. The factor scatters these records.

@@ -5,7 +5,7 @@ use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData
 use protocol::messages::{ProduceRequest, ProduceResponse};
 use protocol::records::compression::Codec;
 
-use super::load::{Load, TIMEOUT};
+use super::load::{BATCH_BYTES_MAX, Load, TIMEOUT};
 use crate::client::batch::{BatchPool, ProducerIdentity};
 use crate::client::connection::Connection;
 use crate::client::error::ClientError;
@@ -17,7 +17,6 @@ use crate::stop::Stop;
 
 /// The newest version that identifies topics by name.
 const PRODUCE_MAX: i16 = 12;
-const BATCH_BYTES_MAX: usize = 1_000_000;
 
 pub(super) fn fill(
     leader: &str,

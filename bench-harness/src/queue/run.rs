@@ -15,7 +15,8 @@ use super::{cold, producer};
 use crate::client::admin::{Admin, Bound, TopicSet};
 use crate::client::error::ClientError;
 use crate::client::security::Security;
-use crate::cost::{ProcessMonitor, disk_read_bytes};
+use crate::conditions::fixed::{self, DEFAULT_REPLICATION};
+use crate::cost::{Monitor, Sources, disk_read_bytes};
 use crate::failure::Failure;
 use crate::machine::{CpuTimes, Root};
 use crate::result::RecordCounts;
@@ -47,7 +48,7 @@ pub(super) fn measure(
     let mut admin = connect(broker);
     let topics = TopicSet { names: vec![format!("queue-{}", clock::wall_ms())], partitions: load.partitions };
     let warn = |error: ClientError| eprintln!("warning: {error}");
-    admin.retry(TIMEOUT, |admin| admin.create(&topics, 1, &target.topic_config))?;
+    admin.retry(TIMEOUT, |admin| admin.create(&topics, DEFAULT_REPLICATION, &target.topic_config))?;
     let measured = Run::new(&mut admin, &topics, load).and_then(|run| {
         if !load.live {
             run.produce()?;
@@ -66,10 +67,10 @@ pub(super) fn measure(
         }
         let measured = match load.cold {
             true => run.execute_cold(&mut group, broker, why_not_restarted),
-            false => run.execute(&mut group, &broker.pids()),
+            false => run.execute(&mut group, &broker.sources()),
         };
         group.delete().unwrap_or_else(warn);
-        measured
+        measured.map(|it| Measurement { cluster: fixed::cluster_of(&mut admin, run.name), ..it })
     });
     admin.delete(&topics).unwrap_or_else(warn);
     measured
@@ -98,23 +99,23 @@ impl<'a> Run<'a> {
         why_not_restarted: Option<String>,
     ) -> Result<Measurement, Failure> {
         let why_not_evicted = cold::evict(broker.directory()).err();
-        let measured = self.execute(group, &broker.pids())?;
+        let measured = self.execute(group, &broker.sources())?;
         let backlog_bytes = self.ledger.total() * self.load.size as u64;
         let why_unconfirmed = cold::why_unconfirmed(measured.disk_read_bytes, backlog_bytes);
         let remarks = [why_not_restarted, why_not_evicted, why_unconfirmed].into_iter().flatten().collect();
         Ok(Measurement { remarks, ..measured })
     }
 
-    fn execute(&self, group: &mut Group, pids: &[u32]) -> Result<Measurement, Failure> {
+    fn execute(&self, group: &mut Group, sources: &Sources) -> Result<Measurement, Failure> {
         // Reads are counted over the whole run, because read-ahead moves them out of any shorter window.
-        let read_before = disk_read_bytes(pids);
+        let read_before = disk_read_bytes(&sources.pids);
         group.join(self.load)?;
         let workers = self.connect_workers(group)?;
         let (stats, measured) = thread::scope(|scope| {
             let work = |it: Worker<'_>| it.run(&self.ledger, &self.stop).inspect_err(|_| self.stop.set());
             let workers = workers.into_iter().map(|it| scope.spawn(move || work(it))).collect();
             let producers = Vec::from_iter(self.load.live.then(|| scope.spawn(|| self.produce())));
-            let measured = self.observe(group, pids);
+            let measured = self.observe(group, sources);
             self.stop.set();
             (join(producers).and(join(workers)), measured)
         });
@@ -126,7 +127,9 @@ impl<'a> Run<'a> {
             delivered: stats.iter().map(|it| it.delivered).sum(),
             redelivered: stats.iter().map(|it| it.redelivered).sum(),
             acknowledge: latency::percentiles(&acknowledge),
-            disk_read_bytes: disk_read_bytes(pids).zip(read_before).and_then(|(now, it)| now.checked_sub(it)),
+            disk_read_bytes: disk_read_bytes(&sources.pids)
+                .zip(read_before)
+                .and_then(|(now, it)| now.checked_sub(it)),
             ..measured
         })
     }
@@ -162,14 +165,14 @@ impl<'a> Run<'a> {
     }
 
     /// Measures the rate and the costs, and returns once all records are accepted.
-    fn observe(&self, group: &mut Group, pids: &[u32]) -> Result<Measurement, Failure> {
+    fn observe(&self, group: &mut Group, sources: &Sources) -> Result<Measurement, Failure> {
         let (total, machine) = (self.ledger.total(), Root::of_this_machine());
-        let mut monitor = ProcessMonitor::start(pids, None);
+        let mut monitor = Monitor::start(Sources { directory: None, ..sources.clone() });
         let (started, before) = self.wait_for(total / 10, group)?;
-        monitor.start_measuring();
+        monitor.iter_mut().for_each(Monitor::start_measuring);
         let cpus_before = CpuTimes::read(&machine);
         let (ended, after) = self.wait_for(total - total / 10, group)?;
-        monitor.stop_measuring();
+        monitor.iter_mut().for_each(Monitor::stop_measuring);
         let all_cpus = CpuTimes::read(&machine).zip(cpus_before).and_then(|(now, before)| now.since(&before));
         self.wait_for(total, group)?;
         let measured_acked = after - before;
@@ -180,7 +183,7 @@ impl<'a> Run<'a> {
         let counts = RecordCounts { measured_acked, measured_acked_bytes, ..RecordCounts::default() };
         Ok(Measurement {
             settled_per_s: measured_acked as f64 / (ended - started).as_secs_f64(),
-            broker: monitor.finish(&counts).filter(|_| !pids.is_empty()),
+            broker: monitor.and_then(|it| it.finish(&counts)),
             all_cpus,
             ..Measurement::default()
         })

@@ -19,7 +19,7 @@ pub(super) struct GroupsLoad<'m> {
 pub(super) fn of(machine: &Machine) -> Vec<GroupsLoad<'_>> {
     let mut loads: Vec<GroupsLoad<'_>> = Vec::new();
     for run in &machine.groups {
-        match loads.iter_mut().find(|load| load.runs[0].found.has_same_load(&run.found)) {
+        match loads.iter_mut().find(|load| load.runs.iter().all(|it| it.found.has_same_load(&run.found))) {
             Some(load) => load.runs.push(run),
             None => loads.push(GroupsLoad { runs: vec![run], targets: Vec::new() }),
         }
@@ -41,8 +41,10 @@ impl GroupsLoad<'_> {
     }
 
     pub(super) fn description(&self) -> String {
-        let found = &self.runs[0].found;
-        format!("{}.", found.text())
+        let of_each = self.targets.iter().filter_map(|it| self.runs.iter().find(|run| run.target() == *it));
+        let mut text = format!("{}.", self.runs[0].found.text());
+        text.extend(of_each.map(|run| format!(" {}: {}.", run.found.target.name(), run.found.conditions())));
+        text
     }
 
     /// Builds a table with a row per metric and a column per target. The first target is the baseline.

@@ -6,7 +6,8 @@ use super::table::{Column, Row, Table};
 use crate::figure::Figure;
 use crate::machine::HostFacts;
 use crate::number;
-use crate::result::{FORMAT, TargetFacts};
+use crate::recovery::conditions;
+use crate::result::{ClusterFacts, FORMAT, TargetFacts};
 
 pub(super) const KIND: &str = "recovery";
 
@@ -36,6 +37,7 @@ struct Round {
     killed_first_ack_ms: f64,
     killed_all_ack_ms: f64,
     lost: u64,
+    cluster: Option<ClusterFacts>,
 }
 
 type Time = fn(&Round) -> f64;
@@ -92,11 +94,15 @@ pub(super) fn table(all: &[Recovery]) -> Option<Table> {
     ]);
     columns.extend(TIMES.iter().map(|(name, _)| Column::number(*name, "ms")));
     columns.extend([Column::number("lost", "records"), Column::text("remarks")]);
-    let caption =
+    let mut caption =
         "Startup with an empty data directory, and recovery after the process (not the host) was killed. \
          Times count from the start of the process; medians with [min … max]. Acknowledged records that \
          were missing afterwards count as lost."
             .to_owned();
+    for Recovery { target, rounds, .. } in all {
+        let cluster = rounds.iter().find_map(|round| round.cluster);
+        caption += &format!(" {}: {}.", target.name(), conditions(cluster, target));
+    }
     let rows: Vec<Row> = all.iter().map(Recovery::row).collect();
     (!rows.is_empty()).then_some(Table { caption, columns, rows })
 }

@@ -17,6 +17,7 @@ use protocol::primitives::Reader;
 use crate::client::connection;
 use crate::client::security::Security;
 use crate::client::stream::Stream;
+use crate::conditions::fixed::DEFAULT_REPLICATION;
 
 /// A connection to one broker.
 pub(crate) struct BlockingClient {
@@ -69,7 +70,7 @@ impl BlockingClient {
         let topic = CreatableTopic {
             name: name.to_owned(),
             num_partitions: partitions,
-            replication_factor: 1,
+            replication_factor: DEFAULT_REPLICATION,
             ..CreatableTopic::default()
         };
         let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..Default::default() };

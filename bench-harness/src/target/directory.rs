@@ -47,6 +47,14 @@ impl ScratchDir {
     }
 }
 
+/// Deletes a directory that a killed harness left behind, if it is still there and has a marker file.
+pub(crate) fn wipe_abandoned(path: &Path) -> io::Result<()> {
+    match fs::read_to_string(path.join(MARKER_FILE)) {
+        Ok(marker) if marker.starts_with(MARKER_TEXT) => ScratchDir { path: path.to_owned(), marker }.wipe(),
+        _ => Ok(()),
+    }
+}
+
 const MARKER_FILE: &str = ".millstream-bench";
 const MARKER_TEXT: &str =
     "Made by millstream-bench for a broker under test, and deleted with all in it after the run.";

@@ -19,6 +19,7 @@ use super::file::{Start, expanded};
 use super::limits::{Applied, Limits, spawn_under};
 use super::{BrokerPaths, Target, jars};
 use crate::client::security::Security;
+use crate::cost::Sources;
 use crate::failure::Failure;
 use crate::random;
 use crate::result::TargetFacts;
@@ -65,10 +66,22 @@ impl RunningBroker {
         };
         self.facts.bootstrap.clone_from(bootstrap);
         self.facts.pid = self.target.pids.first().copied();
-        let probe = self.connect(EXTERNAL_TIMEOUT).and_then(|mut client| client.api_versions());
-        probe.map_err(|error| {
+        self.probe().map_err(|error| {
             Failure::failed(format!("{}: no response from {bootstrap}: {error}", self.facts.name))
         })
+    }
+
+    /// Checks that any of the bootstrap addresses responds.
+    fn probe(&self) -> io::Result<()> {
+        let mut outcome = Ok(());
+        for address in self.facts.bootstrap.split(',') {
+            let client = BlockingClient::connect(address, self.security(), EXTERNAL_TIMEOUT);
+            outcome = client.and_then(|mut client| client.api_versions());
+            if outcome.is_ok() {
+                break;
+            }
+        }
+        outcome
     }
 
     /// Creates the directory and the configuration files, and runs the `prepare` commands.
@@ -143,6 +156,7 @@ impl RunningBroker {
         &self.target.security
     }
 
+    /// Connects to a broker that the harness started.
     pub(crate) fn connect(&self, timeout: Duration) -> io::Result<BlockingClient> {
         BlockingClient::connect(&self.facts.bootstrap, self.security(), timeout)
     }
@@ -161,13 +175,17 @@ impl RunningBroker {
         self.process.as_ref().map(|process| process.directory.path()).or(self.target.data.as_deref())
     }
 
+    pub(crate) fn sources(&self) -> Sources {
+        let directory = self.directory().map(Path::to_owned);
+        Sources { pids: self.pids(), metrics: self.target.metrics.clone(), directory }
+    }
+
     /// Why the broker is no longer running; `None` while it runs.
     pub(crate) fn exit_reason(&mut self) -> Option<String> {
         match &mut self.process {
             Some(process) => process.exit_reason().map(|why| format!("{} {why}", self.facts.name)),
             None => {
-                let probe = self.connect(EXTERNAL_TIMEOUT).and_then(|mut client| client.api_versions());
-                probe.err().map(|error| format!("{} no longer responds: {error}", self.facts.name))
+                self.probe().err().map(|error| format!("{} no longer responds: {error}", self.facts.name))
             }
         }
     }

@@ -197,3 +197,25 @@ fn write_caching_is_never_labeled_as_fsyncing() {
     let titles = Vec::from_iter(Target::parse_all(&texts).unwrap().iter().map(|it| it.facts().title()));
     assert_eq!(titles, ["external-every-ack, fsync: every-ack", "external-os, fsync: os"]);
 }
+
+#[test]
+fn external_target_needs_only_one_of_its_addresses() {
+    let scratch = scratch("addresses");
+    let start = |target: &Target| RunningBroker::start(target, &Limits::default(), &paths(&scratch)).unwrap();
+    let (alive, mut dead) = (start(&fake(SERVE, "")), start(&fake(SERVE, "")));
+    dead.kill().unwrap();
+    let (a, b) = (dead.facts().bootstrap.clone(), alive.facts().bootstrap.clone());
+    for and in [',', '+'] {
+        let text =
+            format!("external,bootstrap={a}{and}{b},metrics=http://{a}/m{and}http://{b}/m?x=y,profile=dist");
+        let mut external = start(&Target::parse(&text).unwrap());
+        assert_eq!(external.facts().bootstrap, format!("{a},{b}"));
+        assert_eq!((external.sources().metrics.len(), external.exit_reason()), (2, None));
+    }
+    for wrong in [format!("bootstrap={b},fsync"), format!("metrics={b}"), format!("pid=1,metrics=http://{b}")]
+    {
+        assert!(matches!(Target::parse(&format!("external,{wrong}")), Err(Failure::Usage(_))), "{wrong}");
+    }
+    drop((alive, dead));
+    fs::remove_dir_all(scratch).unwrap();
+}

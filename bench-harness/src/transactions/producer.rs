@@ -1,5 +1,5 @@
 //! A transactional producer on its own thread, using the KIP-890 protocol, which bumps the epoch for each
-//! transaction. It sends one request at a time, like a client that commits right after writing.
+//! transaction. It waits for each step, like a client that commits right after writing.
 
 use std::collections::BTreeMap;
 use std::thread;
@@ -16,17 +16,15 @@ use protocol::messages::*;
 use protocol::records::batch::BatchHeader;
 use protocol::records::builder::BatchBuilder;
 
+use super::routes::{PRODUCE_MAX, Routes};
 use super::{Load, PhaseTimes, TIMEOUT};
 use crate::client::admin::TopicSet;
-use crate::client::connection::Connection;
 use crate::client::error::ClientError;
-use crate::client::security::Security;
 use crate::clock;
 use crate::latency::{self, Histogram};
 use crate::stop;
 
 /// The newest versions that identify topics by name.
-const PRODUCE_MAX: i16 = 12;
 pub(super) const FETCH_MAX: i16 = 12;
 const OFFSETS_MAX: i16 = 5;
 /// The newest FindCoordinator version with a single key.
@@ -41,7 +39,9 @@ const INPUT_RECORDS: i64 = 10_000;
 const TIMEOUT_MS: i32 = 60_000;
 
 pub(super) struct Producer {
-    connection: Connection,
+    routes: Routes,
+    /// Node IDs by key type.
+    coordinators: BTreeMap<i8, i32>,
     load: Load,
     topics: Vec<String>,
     number: u32,
@@ -62,6 +62,7 @@ pub(super) struct ProducerStats {
     pub(super) retries: BTreeMap<&'static str, u64>,
     /// Whether each transaction was committed, including those outside the measurement window.
     pub(super) is_committed: Vec<bool>,
+    pub(super) is_throttled: bool,
 }
 
 /// Builds a record value that holds the producer, the transaction and the record's index in it.
@@ -76,15 +77,14 @@ pub(super) fn stamp(producer: u32, transaction: u32, at: u32, size: u32) -> Vec<
 
 impl Producer {
     pub(super) fn init(
-        bootstrap: &str,
-        security: &Security,
+        routes: Routes,
         number: u32,
         topics: &TopicSet,
         load: &Load,
     ) -> Result<Self, ClientError> {
-        let first = bootstrap.split(',').next().unwrap_or_default();
         let mut it = Self {
-            connection: Connection::open(first, security, TIMEOUT)?,
+            routes,
+            coordinators: BTreeMap::new(),
             load: load.clone(),
             topics: topics.names.clone(),
             number,
@@ -100,12 +100,14 @@ impl Producer {
                 commit: latency::histogram(),
                 retries: BTreeMap::new(),
                 is_committed: Vec::new(),
+                is_throttled: false,
             },
         };
         for (key, key_type) in [(it.id.clone(), TRANSACTION), (it.topics[0].clone(), GROUP)] {
             it.retry("failed to find the coordinator", |it| {
                 let request = FindCoordinatorRequest { key: key.clone(), key_type, ..Default::default() };
-                let response: FindCoordinatorResponse = it.connection.call(&request, FIND_MAX)?;
+                let response: FindCoordinatorResponse = it.routes.leader(0)?.call(&request, FIND_MAX)?;
+                it.coordinators.insert(key_type, response.node_id);
                 Ok(response.error_code)
             })?;
         }
@@ -116,7 +118,8 @@ impl Producer {
                 transaction_timeout_ms: TIMEOUT_MS,
                 ..Default::default()
             };
-            let response: InitProducerIdResponse = it.connection.call(&request, PRODUCE_MAX)?;
+            let response: InitProducerIdResponse =
+                it.routes.node(it.coordinators[&TRANSACTION])?.call(&request, PRODUCE_MAX)?;
             (it.producer_id, it.epoch) = (response.producer_id, response.producer_epoch);
             Ok(response.error_code)
         })?;
@@ -191,7 +194,8 @@ impl Producer {
             topics: vec![topic],
             ..Default::default()
         };
-        let response: FetchResponse = self.connection.call(&request, FETCH_MAX)?;
+        let leader = self.routes.leader(self.load.partitions as i32 + index)?;
+        let response: FetchResponse = leader.call(&request, FETCH_MAX)?;
         let code = response
             .responses
             .first()
@@ -228,26 +232,31 @@ impl Producer {
             left.push(PartitionProduceData { index: *index, records: Some(batch(header, values)) });
         }
         self.retry("failed to produce records", |it| {
-            let topic = TopicProduceData {
-                name: it.topics[0].clone(),
-                partition_data: left.clone(),
-                ..Default::default()
-            };
-            let transactional_id = Some(it.id.clone());
-            let request = ProduceRequest {
-                transactional_id,
-                acks: -1,
-                timeout_ms: TIMEOUT_MS,
-                topic_data: vec![topic],
-            };
-            let response: ProduceResponse = it.connection.call(&request, PRODUCE_MAX)?;
-            let error_codes: BTreeMap<i32, i16> = (response.responses.iter())
+            let requests = it.requests_by_leader(&left);
+            let responses = it.routes.produce(&requests)?;
+            it.stats.is_throttled |= responses.iter().any(|response| response.throttle_time_ms > 0);
+            let error_codes: BTreeMap<i32, i16> = (responses.iter().flat_map(|response| &response.responses))
                 .flat_map(|topic| &topic.partition_responses)
                 .map(|partition| (partition.index, partition.error_code))
                 .collect();
             left.retain(|partition| error_codes.get(&partition.index) != Some(&0));
             Ok(left.first().map_or(0, |first| error_codes.get(&first.index).copied().unwrap_or(-1)))
         })
+    }
+
+    fn requests_by_leader(&self, partitions: &[PartitionProduceData]) -> BTreeMap<i32, ProduceRequest> {
+        let empty = || ProduceRequest {
+            transactional_id: Some(self.id.clone()),
+            acks: -1,
+            timeout_ms: TIMEOUT_MS,
+            topic_data: vec![TopicProduceData { name: self.topics[0].clone(), ..Default::default() }],
+        };
+        let mut requests = BTreeMap::new();
+        for partition in partitions {
+            let request = requests.entry(self.routes.leader_id(partition.index)).or_insert_with(empty);
+            request.topic_data[0].partition_data.push(partition.clone());
+        }
+        requests
     }
 
     fn commit_offset(&mut self) -> Result<(), ClientError> {
@@ -271,7 +280,8 @@ impl Producer {
             ..Default::default()
         };
         self.retry("failed to commit the offset", |it| {
-            let response: TxnOffsetCommitResponse = it.connection.call(&request, OFFSETS_MAX)?;
+            let response: TxnOffsetCommitResponse =
+                it.routes.node(it.coordinators[&GROUP])?.call(&request, OFFSETS_MAX)?;
             Ok(response
                 .topics
                 .first()
@@ -288,7 +298,8 @@ impl Producer {
             committed,
         };
         self.retry("EndTxn failed", |it| {
-            let response: EndTxnResponse = it.connection.call(&request, PRODUCE_MAX)?;
+            let response: EndTxnResponse =
+                it.routes.node(it.coordinators[&TRANSACTION])?.call(&request, PRODUCE_MAX)?;
             if response.error_code == 0
                 && (response.producer_id, response.producer_epoch) != (it.producer_id, it.epoch)
             {
@@ -332,18 +343,12 @@ fn batch(header: BatchHeader, values: &[Vec<u8>]) -> Bytes {
 }
 
 /// Fills the input topic.
-pub(super) fn fill(
-    bootstrap: &str,
-    security: &Security,
-    topic: &str,
-    load: &Load,
-) -> Result<(), ClientError> {
+pub(super) fn fill(routes: &mut Routes, topic: &str, load: &Load) -> Result<(), ClientError> {
     const BATCH: i64 = 500;
-    let first = bootstrap.split(',').next().unwrap_or_default();
-    let mut connection = Connection::open(first, security, TIMEOUT)?;
     let values = vec![stamp(0, 0, 0, load.size); BATCH as usize];
     let records = batch(BatchHeader::default(), &values);
     for index in 0..load.partitions as i32 {
+        let connection = routes.leader(load.partitions as i32 + index)?;
         for _ in 0..INPUT_RECORDS / BATCH {
             let partition_data = vec![PartitionProduceData { index, records: Some(records.clone()) }];
             let topic = TopicProduceData { name: topic.to_owned(), partition_data, ..Default::default() };

@@ -12,26 +12,23 @@ use protocol::records::batch::batches;
 use protocol::records::compression::Decompressor;
 
 use super::producer::{FETCH_MAX, ProducerStats};
+use super::routes::Routes;
 use super::{Load, TIMEOUT};
 use crate::client::connection::Connection;
 use crate::client::error::ClientError;
-use crate::client::security::Security;
 
 const FETCH_BYTES: i32 = 16 << 20;
 
 /// Returns a description of the first discrepancy, if any.
 pub(super) fn check(
-    bootstrap: &str,
-    security: &Security,
+    routes: &mut Routes,
     topic: &str,
     load: &Load,
     stats: &[ProducerStats],
 ) -> Result<Option<String>, ClientError> {
-    let first = bootstrap.split(',').next().unwrap_or_default();
-    let mut connection = Connection::open(first, security, TIMEOUT)?;
     let mut found: BTreeMap<(u32, u32), u32> = BTreeMap::new();
     for index in 0..load.partitions as i32 {
-        read(&mut connection, topic, index, &mut found)?;
+        read(routes.leader(index)?, topic, index, &mut found)?;
     }
     Ok(compare(load, stats, found))
 }
@@ -128,6 +125,7 @@ mod tests {
             commit,
             retries: BTreeMap::new(),
             is_committed: ledger.to_vec(),
+            is_throttled: false,
         }
     }
 

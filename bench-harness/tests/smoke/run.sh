@@ -26,5 +26,6 @@ python3 "$here/check.py" "$output" millstream kafka
   --settle 0s --output "$output/queue"
 python3 "$here/secured.py" "$MILLSTREAM_BIN" "$bench" "$output/secured"
 python3 "$here/existing.py" "$MILLSTREAM_BIN" "$bench" "$output/existing"
+python3 "$here/cluster.py" "$MILLSTREAM_BIN" "$bench" "$output/cluster"
 python3 "$here/generators.py" "$MILLSTREAM_BIN" "$bench" "$output/generators"
 python3 "$here/calibrate.py" "$MILLSTREAM_BIN" "$bench" "$output/calibration"
