@@ -17,8 +17,8 @@ use super::stream::Stream;
 
 /// The timeout of a lookup or a connection attempt, after which the caller retries.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// The timeout of a lookup while there are other brokers to ask. It adds to the measured length of a failover.
-const SHORT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The initial timeout of a lookup, after which the next broker is asked. It can add to a measured pause.
+const SHORT_TIMEOUT: Duration = Duration::from_millis(400);
 /// A broker that is cut off from its cluster keeps naming the old leaders, so none is asked for long.
 const LOOKUPS_PER_BROKER: u32 = 8;
 /// After a slow failure, further attempts to reach the node fail at once for this long, instead of each holding
@@ -162,7 +162,7 @@ impl LeaderFinder {
             }
             if errors.len() == self.addresses.len() {
                 // The brokers may just be slow.
-                self.timeout = TIMEOUT;
+                self.timeout = TIMEOUT.min(2 * self.timeout);
             }
             self.move_on();
         }

@@ -43,7 +43,7 @@ const COALESCE_NS: i64 = 40_000;
 /// The longest time that the thread sleeps.
 const POLL_INTERVAL_NS: i64 = 100 * NS_PER_MS;
 /// How often to look for connections that do not respond.
-const SILENCE_CHECK_NS: i64 = 250 * NS_PER_MS;
+const SILENCE_CHECK_NS: i64 = 100 * NS_PER_MS;
 /// The memory limit for a thread's batches. Beyond it, only the due times of records are queued.
 const BUFFER_BYTES_MAX: usize = 256 << 20;
 

@@ -367,7 +367,7 @@ impl State {
         let partition = |index: usize| MetadataResponsePartition {
             partition_index: index as i32,
             leader_id,
-            replica_nodes: vec![1],
+            replica_nodes: if self.failover.is_some() { vec![1, 2] } else { vec![1] },
             isr_nodes: vec![1],
             ..Default::default()
         };

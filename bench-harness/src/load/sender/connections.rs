@@ -13,13 +13,13 @@ use crate::client::batch::Batch;
 use crate::client::connector::OpenConnection;
 use crate::client::error::ClientError;
 use crate::client::produce::{self, PartitionBatch, ProduceParams};
-use crate::clock::{NS_PER_MS, NS_PER_S};
+use crate::clock::NS_PER_MS;
 use crate::load::cluster_view::{ClusterEvent, RETRY_BACKOFF_NS};
 use crate::load::socket::{split_token, token};
 
 const REQUEST_TIMEOUT_MS: i32 = 30_000;
 /// A broker that owes a response for this long may be frozen or cut off, and have lost its partitions.
-const SILENCE_NS: i64 = NS_PER_S;
+const SILENCE_NS: i64 = 400 * NS_PER_MS;
 
 struct Response {
     request: Request,
@@ -323,6 +323,8 @@ impl Sender {
     /// Looks for new leaders while a broker is silent. Closes the connection to it once a partition in flight has
     /// one, or the oldest request has timed out.
     pub(super) fn check_silent_connections(&mut self) {
+        // Without replicas, lookups would only add to the load of a slow broker.
+        let can_fail_over = self.plan.workload.topics.replication_factor != 1;
         for at in 0..self.producers.len() {
             for conn in 0..self.producers[at].connections.len() {
                 let it = &self.producers[at].connections[conn];
@@ -334,7 +336,7 @@ impl Sender {
                 };
                 if is_expired || (is_silent && it.batches().any(has_moved)) {
                     self.on_disconnect(at, conn);
-                } else if is_silent {
+                } else if is_silent && can_fail_over {
                     self.cluster.invalidate_leaders(self.now_ns);
                 }
             }
