@@ -95,7 +95,7 @@ parts=(. @(long|recovery|replicated-single))
 "$BENCH_BIN" report "${parts[@]}" -o report.html && "$BENCH_BIN" report "${parts[@]}" -o report.md \
   && "$BENCH_BIN" report "${parts[@]}" runs -o figures.csv && rm -rf "$results"/{runs,recovery,replicated-single} \
   && cp -r . "$results" || fail "failed to write $results; the new results are in $staging"
-rm -rf "$staging"
+cd "$results" && rm -rf "$staging"
 if $publishes; then "$BENCH_BIN" publish "$results" --root "$root" || exit 1; fi
 echo "$((SECONDS / 60)) min $((SECONDS % 60)) s, $failures parts failed; the page is $results/report.html"
 [ "$failures" = 0 ] || exit 1

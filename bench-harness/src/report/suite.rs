@@ -81,8 +81,8 @@ fn method(findings: &Findings) -> String {
         "The targets take turns, after a warm-up of {} s for {} and {} s for {}. The load has the defaults of Java's \
          clients unless stated, so latency includes up to 5 ms of linger. Capacity is the lowest of the rates at which \
          records are acknowledged, consumed, and written back from the page cache. Fixed rates are at most {:.0}% of the \
-         slower target's capacity. Runs with a late generator are left out if {ROUNDS_MIN} others remain, and are \
-         otherwise counted and marked.",
+         slower target's capacity. The suite leaves out runs with a late generator only if {ROUNDS_MIN} others remain, \
+         and otherwise counts and marks them.",
         first.run_in_s,
         first.facts.name(),
         second.run_in_s,
@@ -119,7 +119,8 @@ fn detail_table(findings: &Findings, case: &Case) -> Table {
 fn comparison(findings: &Findings, caption: String, lines: Vec<Line>) -> Table {
     let names = TARGETS.map(|target| findings.name(target));
     let mut columns = vec![Column::text("case"), Column::text("figure")];
-    columns.extend(names.map(|name| Column::number(name, "")));
+    // As text, so that a figure with its marks can wrap.
+    columns.extend(names.map(Column::text));
     columns.push(Column::text(names.join(" / ")));
     let mut rows = Vec::new();
     for (at, line) in lines.iter().enumerate() {

@@ -1,11 +1,11 @@
 //! One figure of both targets, and what their difference means.
 
 use super::TARGETS;
-use crate::caveat;
 use crate::figure::{Figure, NO_RATIO, ROUNDS_MIN};
 use crate::suite::findings::{Findings, figure};
 use crate::suite::plan::Case;
 use crate::suite::sample::{P99_LIMIT_MS, Phase, Sample, quantity};
+use crate::{caveat, number};
 
 pub(super) struct Line {
     pub(super) case: String,
@@ -73,7 +73,8 @@ impl Line {
         let Some(figure) = &self.figures[target] else { return "–".to_owned() };
         let batch =
             self.batches[target].map(|records| format!(" at {records:.1} per batch")).unwrap_or_default();
-        caveat::marked(&(figure.format() + &batch), &figure.caveats)
+        let ceiling = self.ceilings[target].map(|rate| format!(", below {}", number::plain(rate)));
+        caveat::marked(&(figure.format() + &batch + &ceiling.unwrap_or_default()), &figure.caveats)
     }
 
     /// The target whose whole range is better than the other's, whatever the marks and the number of rounds.
