@@ -90,8 +90,8 @@ group_loads kafka-default kafka,fsync=os "$RUN_IN"
 part recovery --target millstream --target kafka --gib "$RECOVERY_GIB" --rounds 1 --output recovery
 replicated
 
-shopt -s nullglob extglob
-parts=(. @(long|recovery|replicated-single))
+parts=(.)
+for name in long recovery replicated-single; do [ ! -d $name ] || parts+=($name); done
 "$BENCH_BIN" report "${parts[@]}" -o report.html && "$BENCH_BIN" report "${parts[@]}" -o report.md \
   && "$BENCH_BIN" report "${parts[@]}" runs -o figures.csv && rm -rf "$results"/{runs,recovery,replicated-single} \
   && cp -r . "$results" || fail "failed to write $results; the new results are in $staging"
