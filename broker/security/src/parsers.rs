@@ -49,7 +49,7 @@ pub fn sasl(bytes: &[u8]) -> bool {
         }
     }
     let mut client = scram::Client::new(Hash::Sha256, "u", Secret::default(), false, "c".to_owned());
-    for next in messages().map_while(|message| client.step(message).ok()) {
+    for next in messages().map_while(|message| client.step(message, &scram::salted_password).ok()) {
         assert!(next.is_some(), "the client accepted a server that does not know the password");
     }
     has_response

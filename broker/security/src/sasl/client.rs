@@ -2,7 +2,7 @@
 
 use super::credentials::ClientCredentials;
 use super::mechanism::Mechanism;
-use super::scram::{self, Hash};
+use super::scram::{self, Hash, PasswordHasher};
 use super::{oauthbearer, plain};
 
 /// The state of a client's SASL exchange.
@@ -37,12 +37,21 @@ impl Client {
 
     /// Returns the response to a server challenge, or `None` when the exchange is complete.
     pub fn step(&mut self, challenge: &[u8]) -> Result<Option<Vec<u8>>, String> {
+        self.step_with(challenge, &scram::salted_password)
+    }
+
+    /// Like [`Self::step`], for a caller with too many connections to hash SCRAM's password for each.
+    pub fn step_with(
+        &mut self,
+        challenge: &[u8],
+        hasher: &PasswordHasher<'_>,
+    ) -> Result<Option<Vec<u8>>, String> {
         match self {
             Self::SingleStep if challenge.is_empty() => Ok(None),
             Self::SingleStep => {
                 Err(format!("the server rejected the credentials: {}", String::from_utf8_lossy(challenge)))
             }
-            Self::Scram(client) => client.step(challenge).map_err(str::to_owned),
+            Self::Scram(client) => client.step(challenge, hasher).map_err(str::to_owned),
         }
     }
 }

@@ -6,6 +6,7 @@ mod server;
 
 pub use super::scram_credential::{Credential, Hash, ITERATIONS_MIN, salt, salted_password};
 pub(crate) use client::Client;
+pub use client::PasswordHasher;
 pub(super) use server::Server;
 
 #[cfg(test)]

@@ -7,11 +7,14 @@ use base64::engine::general_purpose::STANDARD;
 use subtle::ConstantTimeEq;
 
 use super::message::{TOKEN_EXTENSION, escaped};
-use crate::sasl::scram_credential::{Hash, ITERATIONS_MIN, salted_password};
+use crate::sasl::scram_credential::{Hash, ITERATIONS_MIN};
 use crate::secret::Secret;
 
 /// More iterations would keep the client busy for minutes.
 const ITERATIONS_MAX: u32 = 1 << 20;
+
+/// [`super::salted_password`], or a cache in front of it.
+pub type PasswordHasher<'a> = dyn Fn(Hash, &str, &[u8], NonZeroU32) -> Vec<u8> + 'a;
 
 #[derive(Debug)]
 pub struct Client {
@@ -45,10 +48,14 @@ impl Client {
     }
 
     /// Returns the next message, or `None` once the server's signature has been verified.
-    pub(crate) fn step(&mut self, challenge: &[u8]) -> Result<Option<Vec<u8>>, &'static str> {
+    pub(crate) fn step(
+        &mut self,
+        challenge: &[u8],
+        hasher: &PasswordHasher<'_>,
+    ) -> Result<Option<Vec<u8>>, &'static str> {
         let text = std::str::from_utf8(challenge).map_err(|_| MALFORMED)?;
         match self.expected.take() {
-            None => self.prove(text).map(Some),
+            None => self.prove(text, hasher).map(Some),
             Some(Signature(expected)) => {
                 let signature = text.strip_prefix("v=").and_then(|it| STANDARD.decode(it).ok());
                 let is_valid = signature.is_some_and(|it| bool::from(it.ct_eq(&expected)));
@@ -57,7 +64,7 @@ impl Client {
         }
     }
 
-    fn prove(&mut self, text: &str) -> Result<Vec<u8>, &'static str> {
+    fn prove(&mut self, text: &str, hasher: &PasswordHasher<'_>) -> Result<Vec<u8>, &'static str> {
         let mut parts = text.split(',');
         let mut part = |prefix| parts.next().and_then(|it| it.strip_prefix(prefix)).ok_or(MALFORMED);
         let (nonce, salt, iterations) = (part("r=")?, part("s=")?, part("i=")?);
@@ -70,7 +77,7 @@ impl Client {
             return Err("the server's SCRAM iteration count is too low to be safe or unreasonably high");
         }
         let password = self.password.0.as_deref().unwrap_or_default();
-        let salted = salted_password(self.hash, password, &salt, iterations);
+        let salted = hasher(self.hash, password, &salt, iterations);
         let without_proof = format!("c={},r={nonce}", STANDARD.encode("n,,"));
         let auth_message = format!("{},{text},{without_proof}", self.bare);
         let client_key = self.hash.hmac(&salted, b"Client Key");

@@ -52,10 +52,14 @@ fn authenticate(hash: Hash, security: &Security, user: &str, password: &str) -> 
     let Ok(Step::Continue(challenge)) = step(&mut server, &client.first(), security, "3rfcNHYJY1Z") else {
         panic!("the first step never fails");
     };
-    let proof = client.step(&challenge).unwrap().unwrap();
+    let proof = client.step(&challenge, &salted_password).unwrap().unwrap();
     match step(&mut server, &proof, security, "") {
         Ok(Step::Done(signature, identity)) => {
-            assert_eq!(client.step(&signature), Ok(None), "the server's signature is valid");
+            assert_eq!(
+                client.step(&signature, &salted_password),
+                Ok(None),
+                "the server's signature is valid"
+            );
             Some(identity)
         }
         failure => {
@@ -77,8 +81,8 @@ fn both_sides_match_the_rfc_example() {
     let password = Secret(Some("pencil".to_owned()));
     let mut client = Client::new(Hash::Sha256, "user", password, false, "rOprNGfwEbeRWgbNEkqO".to_owned());
     assert_eq!(client.first(), first.as_bytes());
-    assert_eq!(client.step(challenge.as_bytes()).unwrap().unwrap(), proof.as_bytes());
-    assert_eq!(client.step(signature.as_bytes()), Ok(None));
+    assert_eq!(client.step(challenge.as_bytes(), &salted_password).unwrap().unwrap(), proof.as_bytes());
+    assert_eq!(client.step(signature.as_bytes(), &salted_password), Ok(None));
 
     let security = security(&[("user", Hash::Sha256, "pencil")]);
     let mut server = Server::new(Hash::Sha256);
@@ -143,9 +147,9 @@ fn hostile_messages_are_rejected() {
         "r=mine1,s=?,i=4096",
         "e=other-error",
     ] {
-        assert!(client().step(bad.as_bytes()).is_err(), "{bad}");
+        assert!(client().step(bad.as_bytes(), &salted_password).is_err(), "{bad}");
     }
     let mut client = client();
-    client.step(b"r=mine1,s=AAAA,i=4096").unwrap();
-    assert!(client.step(b"v=AAAA").is_err(), "the server's signature is invalid");
+    client.step(b"r=mine1,s=AAAA,i=4096", &salted_password).unwrap();
+    assert!(client.step(b"v=AAAA", &salted_password).is_err(), "the server's signature is invalid");
 }
