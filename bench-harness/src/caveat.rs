@@ -13,7 +13,7 @@ use crate::workload::{Arrivals, Workload};
 /// The fraction of the scheduled records that must be acknowledged in the measurement window.
 pub(crate) const KEPT_UP_MIN: f64 = 0.97;
 /// How long after its linger a record counts as in flight, not as backlog.
-const IN_FLIGHT_S: f64 = 0.25;
+const IN_FLIGHT_S: f64 = 0.1;
 /// The standard deviations by which random arrivals may exceed their mean.
 const DEVIATIONS_MAX: f64 = 3.0;
 /// The utilization from which a thread or a set of CPUs is saturated.

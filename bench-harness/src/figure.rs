@@ -12,7 +12,7 @@ use crate::result::RunResult;
 /// The minimum number of runs needed to estimate noise.
 pub(crate) const ROUNDS_MIN: usize = 3;
 
-/// Stands in for the ratio of figures with a caveat.
+/// Stands in for the ratio of figures that cannot be compared.
 pub(crate) const NO_RATIO: &str = "no ratio";
 
 /// The values of one metric over several runs.
@@ -25,6 +25,9 @@ pub(crate) struct Figure {
     /// The caveats of the runs behind the values.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) caveats: Vec<Caveat>,
+    /// The replication factor of those runs, if known.
+    #[serde(skip)]
+    replicas: Option<u32>,
 }
 
 /// The ratio of a target's median to the baseline's.
@@ -67,7 +70,7 @@ impl Figure {
         let (min, max) = (*sorted.first()?, *sorted.last()?);
         let (half, is_odd) = (sorted.len() / 2, sorted.len() % 2 == 1);
         let median = if is_odd { sorted[half] } else { f64::midpoint(sorted[half - 1], sorted[half]) };
-        Some(Self { median, min, max, values, caveats: Vec::new() })
+        Some(Self { median, min, max, values, caveats: Vec::new(), replicas: None })
     }
 
     /// One metric of these runs, with their caveats.
@@ -77,7 +80,12 @@ impl Figure {
     ) -> Option<Self> {
         let (values, runs): (Vec<f64>, Vec<&RunResult>) =
             runs.into_iter().filter_map(|run| Some((metric(run)?, run))).unzip();
-        Some(Self::of(values)?.with_caveats(caveat::of_runs(runs)))
+        let replicas = runs.first()?.cluster.map(|it| it.replicas);
+        Some(Self::of(values)?.with_caveats(caveat::of_runs(runs)).with_replicas(replicas))
+    }
+
+    pub(crate) fn with_replicas(self, replicas: Option<u32>) -> Self {
+        Self { replicas, ..self }
     }
 
     pub(crate) fn with_caveats(self, caveats: impl IntoIterator<Item = Caveat>) -> Self {
@@ -96,9 +104,10 @@ impl Figure {
         }
     }
 
-    /// The only way to compare two figures. Returns `None` if either has a caveat.
+    /// The only way to compare two figures. Returns `None` if either has a caveat, or their replicas differ.
     pub(crate) fn ratio_to(&self, baseline: &Self) -> Option<Ratio> {
-        if !self.caveats.is_empty() || !baseline.caveats.is_empty() {
+        let is_unequal = self.replicas.zip(baseline.replicas).is_some_and(|(own, other)| own != other);
+        if is_unequal || !self.caveats.is_empty() || !baseline.caveats.is_empty() {
             return None;
         }
         let verdict = if self.values.len().min(baseline.values.len()) < ROUNDS_MIN {

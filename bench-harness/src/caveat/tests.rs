@@ -63,7 +63,7 @@ fn broker_that_builds_a_backlog_missed_its_rate() {
             assert_eq!(run.caveats(), [Caveat::MissedRate], "{load} at {capacity}");
         }
     }
-    let short = simulate(workload(1.0, 1.0, LOADS[0]), 0.5, 0);
+    let short = simulate(workload(1.0, 1.0, LOADS[0]), 0.85, 0);
     assert_eq!(short.caveats(), [Caveat::MissedRate]);
 }
 

@@ -75,9 +75,11 @@ fn rounds_on_different_clusters_share_no_median() {
     };
     let table = Table::of(&labels(), &[(0, &on(3, 100.0)), (1, &on(1, 200.0)), (0, &on(2, 900.0))]);
     let text = table.markdown() + &table.details_markdown();
-    for expected in
-        ["| ack p99 | µs | 100 | 200 |", "Not counted: 1 of 2 runs", "the targets differ in replicas"]
-    {
+    for expected in [
+        "| ack p99 | µs | 100 | 200 | no ratio |",
+        "Not counted: 1 of 2 runs",
+        "the targets differ in replicas",
+    ] {
         assert!(text.contains(expected), "{text}");
     }
 }

@@ -81,8 +81,14 @@ pub(crate) const QUANTITIES: &[Quantity] = &[
 impl Findings {
     /// One figure per target.
     pub(crate) fn figures(&self, quantity: &Quantity) -> Vec<Option<Figure>> {
-        let of = |run| (quantity.of)(run, &self.load);
-        self.targets.iter().map(|it| Figure::of(it.runs.iter().filter_map(of))).collect()
+        let figure = |TargetRuns { runs, .. }: &TargetRuns| {
+            let replicas = runs.iter().find_map(|run| run.cluster).map(|it| it.replicas);
+            Some(
+                Figure::of(runs.iter().filter_map(|run| (quantity.of)(run, &self.load)))?
+                    .with_replicas(replicas),
+            )
+        };
+        self.targets.iter().map(figure).collect()
     }
 
     /// One line per target.

@@ -8,6 +8,8 @@ use crate::trial::invalid_reason;
 /// The search stops when the gap between the passing and the failing rate is at most this fraction of the
 /// passing one.
 const TOLERANCE: f64 = 0.03;
+/// The fraction of the offered rate that must be acknowledged in the measurement window.
+const HELD_MIN: f64 = 0.99;
 /// The maximum number of runs in the search.
 const TRIES: u32 = 8;
 
@@ -52,7 +54,10 @@ impl Search {
 /// Explains why a run does not show that its rate meets the limit; `None` if it does.
 pub(super) fn why_missed(result: &RunResult, limit_p99_ms: f64) -> Option<String> {
     let p99_ms = result.latency.as_ref().map(|latency| latency.ack.p99_us / 1e3);
-    invalid_reason(result).or_else(|| match (p99_ms, result.caveats().first()) {
+    let is_short =
+        result.workload.produce.rate.is_some_and(|rate| result.records.acked_per_s < HELD_MIN * rate);
+    let caveat = result.caveats().first().copied().or(is_short.then_some(Caveat::MissedRate));
+    invalid_reason(result).or_else(|| match (p99_ms, caveat) {
         (Some(p99_ms), _) if p99_ms > limit_p99_ms => Some(format!("p99 is {} ms", number::plain(p99_ms))),
         (None, _) | (_, Some(Caveat::MissedRate)) => {
             Some(format!("{} records/s acknowledged", number::plain(result.records.acked_per_s)))

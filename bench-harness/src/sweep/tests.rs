@@ -213,6 +213,16 @@ fn a_throttled_rate_is_marked_and_does_not_meet_the_limit() {
 }
 
 #[test]
+fn a_held_rate_needs_99_percent_acknowledged() {
+    let missed = |acked_per_s| {
+        let mut result = result(&workload().at_rate(Some(1000.0)), 2000.0);
+        result.records.acked_per_s = acked_per_s;
+        search::why_missed(&result, 5.0)
+    };
+    assert_eq!([missed(991.0), missed(980.0)], [None, Some("980 records/s acknowledged".to_owned())]);
+}
+
+#[test]
 fn a_kept_broker_serves_different_workloads() {
     let (output, mut target, mut pids) =
         (Output(Session::of_test(&scratch("kept"))), fake(SERVE, ""), vec![]);
