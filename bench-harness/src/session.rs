@@ -139,12 +139,11 @@ impl Session {
         pids.sort_unstable();
         pids.dedup();
         let cpu_s = || pids.iter().copied().filter_map(cost::cpu_seconds).sum::<f64>();
-        let free_bytes = || rustix::fs::statvfs(&self.scratch).map_or(0, |it| it.f_bfree * it.f_frsize);
         let deadline = Instant::now() + IDLE_TIMEOUT;
         while !pids.is_empty() && !stop::is_requested() {
-            let (before_s, before_bytes) = (cpu_s(), free_bytes());
+            let (before_s, before) = (cpu_s(), DiskUsage::of(&self.scratch));
             thread::sleep(IDLE_WINDOW);
-            let is_deleting = free_bytes().saturating_sub(before_bytes) > IDLE_FREED_BYTES;
+            let is_deleting = DiskUsage::of(&self.scratch).has_shrunk_from(&before);
             if !is_deleting && cpu_s() - before_s <= IDLE_CPU_SHARE * IDLE_WINDOW.as_secs_f64() {
                 return;
             }
@@ -184,6 +183,28 @@ impl Session {
             // This fails if some data could not be deleted, which was already reported.
             let _ = fs::remove_dir(&self.scratch);
         }
+    }
+}
+
+/// What a file system holds.
+#[derive(Default)]
+struct DiskUsage {
+    bytes: u64,
+    files: u64,
+}
+
+impl DiskUsage {
+    fn of(directory: &Path) -> Self {
+        let Ok(facts) = rustix::fs::statvfs(directory) else { return Self::default() };
+        Self {
+            bytes: facts.f_blocks.saturating_sub(facts.f_bfree) * facts.f_frsize,
+            files: facts.f_files.saturating_sub(facts.f_ffree),
+        }
+    }
+
+    fn has_shrunk_from(&self, before: &Self) -> bool {
+        before.bytes.saturating_sub(self.bytes) > IDLE_FREED_BYTES
+            || before.files.saturating_sub(self.files) > IDLE_FREED_FILES
     }
 }
 
@@ -255,8 +276,9 @@ fn is_in_memory(directory: &Path) -> bool {
 /// Longer than the built-in targets' delay before they delete a topic's files.
 const IDLE_WINDOW: Duration = Duration::from_millis(600);
 const IDLE_CPU_SHARE: f64 = 0.1;
-/// Deleting large files keeps the disk busy, but takes little CPU time.
+/// Deleting large or many files keeps the disk busy, but takes little CPU time.
 const IDLE_FREED_BYTES: u64 = 16 << 20;
+const IDLE_FREED_FILES: u64 = 32;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[cfg(test)]

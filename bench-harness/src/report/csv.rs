@@ -14,6 +14,8 @@ use crate::machine::HostFacts;
 use crate::quantity::{DETAILS, QUANTITIES};
 use crate::queue;
 use crate::result::{ClusterFacts, TargetFacts};
+use crate::suite::findings::Findings as Suite;
+use crate::suite::{folder, sample};
 use crate::sweep::findings::{METRICS, Sample};
 
 /// A column name and its formatted value.
@@ -49,6 +51,7 @@ pub(super) fn table(report: &Report) -> String {
     let mut lines: Vec<Vec<Cell>> = report.runs().map(of_run).chain(report.groups().map(of_groups)).collect();
     lines.extend(report.machines.iter().flat_map(|machine| &machine.sweeps).flat_map(of_sweep));
     lines.extend(report.machines.iter().flat_map(|machine| &machine.queues).flat_map(of_queue));
+    lines.extend(report.machines.iter().flat_map(|machine| &machine.suites).flat_map(of_suite));
     let mut names: Vec<&str> = Vec::new();
     let leading = lines.iter().flat_map(|line| line.iter().take_while(|(name, _)| *name != FIRST_TRAILING));
     for (name, _) in leading.chain(lines.iter().flatten()) {
@@ -177,6 +180,35 @@ fn of_sweep(SweepChapter { machine, findings, .. }: &SweepChapter) -> Vec<Vec<Ce
         cells
     };
     findings.samples.iter().map(line).collect()
+}
+
+fn of_suite(suite: &Suite) -> Vec<Vec<Cell>> {
+    let line = |run: &sample::Sample| {
+        let validity = match &run.failure {
+            Some(why) => Validity::Valid.invalidate("INVALID", why.clone()),
+            None if run.caveats.contains(&Caveat::LateGenerator) => {
+                Validity::Valid.invalidate("LATE", String::new())
+            }
+            None => Validity::Valid,
+        };
+        let line = Line {
+            file: folder::FINDINGS,
+            began_ms: suite.began_ms,
+            machine: Some(&suite.machine),
+            target: &suite.targets[run.slot.target].facts,
+            validity: &validity,
+        };
+        let mut cells = line.head(run.slot.to_string());
+        if let Some(conditions) = &run.conditions {
+            cells.extend(of_conditions(conditions, &run.caveats));
+            cells.push(("asked_per_s", figure(run.rate)));
+            cells.extend(
+                sample::METRICS.iter().chain(&[sample::SUSTAINED]).map(|key| (*key, figure(run.get(key)))),
+            );
+        }
+        cells
+    };
+    suite.samples.iter().map(line).collect()
 }
 
 /// The fields that all kinds of run have.

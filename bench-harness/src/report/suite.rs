@@ -32,6 +32,10 @@ impl Chapter for Findings {
         if !self.complete {
             warnings.push("Incomplete: the same command resumes the suite.".to_owned());
         }
+        if self.replicas(0).zip(self.replicas(1)).is_some_and(|(first, second)| first != second) {
+            warnings
+                .push("The targets differ in default.replication.factor, so there are no ratios.".to_owned());
+        }
         for target in &self.targets {
             warnings.extend(target.facts.build_warning());
             if !target.is_local {
@@ -82,7 +86,8 @@ fn method(findings: &Findings) -> String {
          clients unless stated, so latency includes up to 5 ms of linger. Capacity is the lowest of the rates at which \
          records are acknowledged, consumed, and written back from the page cache. Fixed rates are at most {:.0}% of the \
          slower target's capacity. The suite leaves out runs with a late generator only if {ROUNDS_MIN} others remain, \
-         and otherwise counts and marks them.",
+         and otherwise counts and marks them. Disk writes omit what a broker still buffers when a run ends, which \
+         favors Millstream in short runs.",
         first.run_in_s,
         first.facts.name(),
         second.run_in_s,
@@ -141,7 +146,11 @@ fn load_table(findings: &Findings) -> Table {
         let of_target = |target| {
             let (counted, all) =
                 (findings.counted(case, target), findings.runs_in(case, target, Phase::Main));
-            let stated = |conditions| format!("{} of {} runs; {conditions}", counted.len(), all.len());
+            let others = left_out_p99(findings, case, target)
+                .map(|p99| format!(" (the others: p99 up to {p99})"))
+                .unwrap_or_default();
+            let stated =
+                |conditions| format!("{} of {} runs{others}; {conditions}", counted.len(), all.len());
             conditions(&counted).map_or_else(|| "not measured".to_owned(), stated)
         };
         row(vec![case.name().to_owned(), load(findings, case), of_target(0), of_target(1)])
@@ -151,6 +160,14 @@ fn load_table(findings: &Findings) -> Table {
         columns: ["case", "load", findings.name(0), findings.name(1)].map(Column::text).into(),
         rows: findings.plan.cases.iter().map(of_case).collect(),
     }
+}
+
+/// The worst ack p99 of the runs that were left out. A broker on the generator's host can itself make the
+/// generator late, so omitting this would hide its worst runs.
+fn left_out_p99(findings: &Findings, case: &Case, target: usize) -> Option<String> {
+    let counted = findings.counted(case, target);
+    let others = findings.runs_in(case, target, Phase::Main).into_iter().filter(|it| !counted.contains(it));
+    others.filter_map(|it| it.get("ack_p99_us")).reduce(f64::max).map(number::rounded_time)
 }
 
 fn marked_table(findings: &Findings) -> Table {

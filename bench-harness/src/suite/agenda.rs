@@ -25,15 +25,16 @@ pub(super) struct Step {
     pub(super) expected_s: f64,
 }
 
-/// The headline cases come first. The others follow round by round, so that running out of time costs each
-/// a round, rather than some all of theirs.
+/// The capacity runs that only choose a rate come first, so that a JVM has seen every load at its peak before
+/// anything is compared. Then come the headline cases. The others follow round by round, so that running out of
+/// time costs each a round, rather than some all of theirs.
 pub(super) fn remaining(findings: &Findings) -> Vec<Step> {
     let mut steps = Vec::new();
     for case in &findings.plan.cases {
         let pass = |step: &Step| match step.slot.phase {
-            _ if case.is_headline() => 0,
-            Phase::Main => step.slot.round,
-            Phase::Capacity | Phase::Limit(_) => 1,
+            _ if case.is_headline() => Pass::Headline,
+            Phase::Main => Pass::Round(step.slot.round),
+            Phase::Capacity | Phase::Limit(_) => Pass::Preparation,
         };
         steps.extend(CaseAgenda { findings, case }.steps().into_iter().map(|step| (pass(&step), step)));
     }
@@ -47,12 +48,19 @@ pub(super) fn remaining(findings: &Findings) -> Vec<Step> {
         let is_same_round = |slot: &Slot| Slot { target: step.slot.target, ..slot.clone() } == step.slot;
         let mut earlier = findings.samples.iter().map(|it| &it.slot).chain(kept.last().map(|it| &it.slot));
         has_time &= spent_s + 2.0 * step.expected_s <= limit_s;
-        if pass == 0 || has_time || earlier.any(is_same_round) {
+        if pass == Pass::Headline || has_time || earlier.any(is_same_round) {
             spent_s += step.expected_s;
             kept.push(step);
         }
     }
     kept
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Pass {
+    Preparation,
+    Headline,
+    Round(u32),
 }
 
 struct CaseAgenda<'f> {

@@ -109,6 +109,14 @@ impl Findings {
         self.targets[target].facts.name()
     }
 
+    /// The replication factor of a target's topics, which is its cluster's default.
+    pub(crate) fn replicas(&self, target: usize) -> Option<u32> {
+        self.samples
+            .iter()
+            .filter(|it| it.slot.target == target)
+            .find_map(|it| it.conditions.as_ref()?.replicas)
+    }
+
     /// A target's runs of a case, except those that failed.
     pub(crate) fn runs(&self, case: &Case, target: usize) -> Vec<&Sample> {
         let is_wanted =
@@ -120,8 +128,8 @@ impl Findings {
         self.runs(case, target).into_iter().filter(|it| it.slot.phase == phase).collect()
     }
 
-    /// The main runs behind the figures. Those with a late generator are left out if enough others remain. A
-    /// run that the broker spoiled always counts.
+    /// The main runs behind the figures. Those whose only mark is a late generator are left out if enough others
+    /// remain.
     pub(crate) fn counted(&self, case: &Case, target: usize) -> Vec<&Sample> {
         let all = self.runs_in(case, target, Phase::Main);
         let punctual: Vec<&Sample> = all.iter().copied().filter(|it| !it.is_only_late()).collect();

@@ -119,7 +119,6 @@ impl Sample {
         self.metrics.get(key).copied()
     }
 
-    /// Whether the run is marked through no fault of the broker.
     pub(crate) fn is_only_late(&self) -> bool {
         self.caveats == [Caveat::LateGenerator]
     }
@@ -156,15 +155,16 @@ fn readers_per_record(result: &RunResult) -> u32 {
 }
 
 /// The delivery rate in the whole seconds before the consumers caught up. The second in which they did would
-/// distort a short run.
+/// distort a short run, so it counts only if it is the first, as a lower bound.
 fn backlog_read_per_s(result: &RunResult) -> Option<f64> {
     let backlog = result.workload.consume.backlog_records * u64::from(readers_per_record(result));
     let totals = result.seconds.iter().scan(0, |total, second| {
         *total += second.delivered;
         Some(*total)
     });
-    let (total, seconds) = totals.take_while(|total| *total < backlog).zip(1..).last()?;
-    Some(total as f64 / f64::from(seconds))
+    let (total, seconds) =
+        totals.take_while(|total| *total < backlog).zip(1..).last().unwrap_or((backlog, 1));
+    (backlog > 0).then(|| total as f64 / f64::from(seconds))
 }
 
 fn timeline(seconds: &[Second]) -> Vec<(f64, f64)> {

@@ -242,3 +242,20 @@ fn a_run_at_capacity_ends_before_it_exceeds_the_disk_budget() {
         assert_eq!((stopped, result.outcome == Outcome::Valid), ([false, true], is_valid));
     }
 }
+
+#[test]
+fn every_load_has_run_at_its_peak_before_the_first_comparison() {
+    let findings = finish(short(&["keyless", "large", "fan-out"]), |_, _| {});
+    let first = findings.samples.iter().step_by(2).take_while(|it| it.slot.phase == Phase::Capacity);
+    assert_eq!(Vec::from_iter(first.map(|it| it.slot.case.as_str())), ["large", "fan-out", "keyless"]);
+}
+
+#[test]
+fn a_backlog_that_is_read_within_a_second_still_has_a_rate() {
+    let step = remaining(&short(&["behind"])).pop().unwrap();
+    let rate = |delivered: [u64; 2]| {
+        let seconds = delivered.map(|delivered| Second { delivered, ..Second::default() }).into();
+        sample(&step, RunResult { seconds, ..modelled(&step) }, None).get("backlog_read_per_s")
+    };
+    assert_eq!([rate([1_000_000, 616_000]), rate([1_608_000, 8_000])], [Some(1e6), Some(1.6e6)]);
+}

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use super::line::Line;
-use super::{TARGETS, notes, traffic};
+use super::{TARGETS, left_out_p99, notes, traffic};
 use crate::number;
 use crate::report::plot::wrapped;
 use crate::report::table::escaped;
@@ -75,9 +75,9 @@ impl Canvas {
         for target in TARGETS {
             let all = findings.runs_in(case, target, Phase::Main).len();
             let late = all - findings.counted(case, target).len();
-            if late > 0 {
+            if let Some(p99) = left_out_p99(findings, case, target) {
                 self.note(&format!(
-                    "Left out for a late generator: {late} of {all} runs of {}.",
+                    "Left out for a late generator: {late} of {all} runs of {}, with a p99 of up to {p99}.",
                     findings.name(target)
                 ));
             }

@@ -31,14 +31,16 @@ impl Line {
         Some(Self {
             unit,
             lower_is_better: quantity.lower_is_better,
-            ..Self::rate(case, quantity.name, figures)?
+            ..Self::rate(findings, case, quantity.name, figures)?
         })
     }
 
     pub(super) fn capacity(findings: &Findings, case: &Case) -> Option<Self> {
         let figures = TARGETS.map(|target| findings.capacity(case, target));
         let batches = TARGETS.map(|target| batch(&findings.runs_in(case, target, Phase::Capacity)));
-        Some(Self { batches, ..Self::rate(case, "capacity", figures)? })
+        // In the other cases it only chooses the rate, and comes from a broker's first runs.
+        let lower_is_better = case.is_headline().then_some(false);
+        Some(Self { lower_is_better, batches, ..Self::rate(findings, case, "capacity", figures)? })
     }
 
     pub(super) fn highest_rate(findings: &Findings, case: &Case) -> Option<Self> {
@@ -49,11 +51,13 @@ impl Line {
         Some(Self {
             ceilings: TARGETS.map(|target| findings.ceiling(case, target)),
             batches: TARGETS.map(|target| batch(&passed(target))),
-            ..Self::rate(case, &format!("highest rate with p99 ≤ {P99_LIMIT_MS} ms"), figures)?
+            ..Self::rate(findings, case, &format!("highest rate with p99 ≤ {P99_LIMIT_MS} ms"), figures)?
         })
     }
 
-    fn rate(case: &Case, name: &str, figures: [Option<Figure>; 2]) -> Option<Self> {
+    fn rate(findings: &Findings, case: &Case, name: &str, mut figures: [Option<Figure>; 2]) -> Option<Self> {
+        let figures =
+            TARGETS.map(|target| Some(figures[target].take()?.with_replicas(findings.replicas(target))));
         figures.iter().any(Option::is_some).then(|| Self {
             case: case.name().to_owned(),
             name: name.to_owned(),

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use super::line::Line;
 use super::{comparison, headline, method, notes, summary, summary_lines};
+use crate::cost::CPU_SCOPE;
 use crate::failure::Failure;
 use crate::number;
 use crate::report::chapter::Chapter;
@@ -116,7 +117,7 @@ fn introduction(findings: &Findings) -> String {
     let failed = findings.samples.iter().filter(|sample| sample.failure.is_some());
     let failed = failed.map(|it| format!("- Failed run: {}, {}\n", it.slot, findings.name(it.slot.target)));
     format!(
-        "- Command: `{}`\n- Targets: {first}; {second}\n- Machine: {}\n- Date: {}\n{}\n{}{}\n\n",
+        "- Command: `{}`\n- Targets: {first}; {second}\n- Machine: {}\n- Date: {}\n{}\n{}{}\n{CPU_SCOPE}\n\n",
         findings.command(),
         findings.machine.title(),
         number::date(findings.began_ms),

@@ -2,7 +2,7 @@ use std::fs;
 use std::path::Path;
 
 use super::*;
-use crate::report::{Report, html, markdown};
+use crate::report::{Report, csv, html, markdown};
 use crate::suite::folder;
 use crate::suite::tests::{finish, make_late, short};
 
@@ -62,11 +62,33 @@ fn every_page_states_conditions_and_marks() {
 #[test]
 fn a_run_that_was_left_out_is_still_listed() {
     let findings = keyless(6.0, 1);
-    assert!(summary(&findings).contains("| 4 of 5 runs;"));
+    assert!(summary(&findings).contains("| 4 of 5 runs (the others: p99 up to 9 ms);"));
+    assert!(headline::svg(&findings, "").contains("1 of 5 runs of a, with a p99 of up to 9 ms."));
     assert_eq!(
         marked_table(&findings).rows[0].cells,
         ["keyless, round 1: a", "7 ms", "9 ms", "late generator"]
     );
+}
+
+#[test]
+fn targets_with_different_replicas_have_no_ratio() {
+    let findings = finish(short(&["keyless"]), |slot, result| {
+        result.cluster.as_mut().unwrap().replicas = [1, 3][slot.target];
+    });
+    assert_eq!(p50_cells(&findings)[2], "no ratio");
+    assert!(findings.warnings()[0].contains("default.replication.factor"));
+}
+
+#[test]
+fn csv_has_a_line_for_each_run() {
+    let findings = keyless(6.0, 1);
+    let text =
+        csv::table(&Report::of(&[("suite.json".to_owned(), serde_json::to_string(&findings).unwrap())]));
+    assert_eq!(text.lines().count(), 1 + findings.samples.len());
+    let late = text.lines().nth(3).unwrap();
+    for cells in ["\"keyless, round 1\",a,", ",LATE,", ",late generator,", ",7000,9000,"] {
+        assert!(late.contains(cells), "{cells}: {late}");
+    }
 }
 
 #[test]
