@@ -5,34 +5,38 @@
 #   bench-harness/publish.sh --quick [RESULTS [SCRATCH]]    with the short suite: about 20 minutes, 10 GiB of disk
 #   bench-harness/publish.sh [RESULTS [SCRATCH]]            with the full suite: about four hours, 30 GiB
 #
-# RESULTS is replaced only at the end. By default it is target/results, and the suite is also published: in
-# bench-harness/results, README.md and docs/concepts/results.md.
+# RESULTS is replaced only at the end. By default it is bench-harness/results, in which case the suite's figures in
+# README.md and docs/concepts/results.md are rewritten too.
 #
 # BENCH_BIN, MILLSTREAM_BIN      prebuilt binaries; by default built with `cargo build --profile dist`
 # BUILD                          how the given MILLSTREAM_BIN was built, for the record
 # ROUNDS, SECONDS_EACH, WARM_UP  the suite's --rounds, --duration and --warm-up
-# RUN_IN                         seconds of load that warm up Apache Kafka's JVM: 180; with --quick 60
+# RUN_IN                         seconds of load that warm up Apache Kafka's JVM: 180; with --quick 90
 # CLUSTER_RUN_IN                 the same for its three nodes: 180; with --quick 90
 # RECOVERY_GIB                   on disk when a broker is killed: 1
+#
+# Setting any variable of a line adds a part:
+#
+# PARTITIONS, PEAK_ROUNDS, LARGE_ROUNDS  "partitions": its --counts, --peak-rounds and --large-rounds
+# RATE, PACED_CPUS                       "paced": records a second (10000), and CPUs for brokers and load, as in 0-3,6
+# CLUSTER_RATE                           "replicated": records a second with three replicas
 set -uo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
-short='' failures=0
-if [ "${1:-}" = --quick ]; then short=--short; : "${RUN_IN:=60}" "${CLUSTER_RUN_IN:=90}"; shift; fi
+short='' cpus='' failures=0
+if [ "${1:-}" = --quick ]; then short=--short; : "${RUN_IN:=90}" "${CLUSTER_RUN_IN:=90}"; shift; fi
 if [ $# -gt 2 ] || [[ " $*" = *" -"* ]]; then echo "usage: $0 [--quick] [RESULTS [SCRATCH]]" >&2; exit 2; fi
 : "${RUN_IN:=180}" "${CLUSTER_RUN_IN:=180}" "${RECOVERY_GIB:=1}"
 results=$(realpath -m "${1:-$root/bench-harness/results}") scratch=$(realpath -m "${2:-$root/target/publish}")
-publishes=false
-if [ "$results" = "$(realpath "$root/bench-harness/results")" ]; then publishes=true results=$root/target/results; fi
-for name in PEAK_ROUNDS LARGE_ROUNDS CLUSTER_RATE PARTITIONS RATE PACED_CPUS; do
-  [ -z "${!name:-}" ] || echo "publish.sh: $name has no effect, because the suite chooses its own loads" >&2
-done
+timed=(--rounds "${ROUNDS:-3}" --duration "${SECONDS_EACH:-3}")
+names=(recovery replicated-single replicated paced partitions)
 
 fail() { echo "publish.sh: $*" >&2; exit 1; }
 
 # part COMMAND ...    Reports a failure and continues, since an invalid run is a result too.
 part() {
   echo "== $*"
-  "$BENCH_BIN" "$@" --scratch "$scratch" || { echo "== $1 ended with exit code $?"; failures=$((failures + 1)); }
+  ${cpus:+taskset --cpu-list "$cpus"} "$BENCH_BIN" "$@" ${cpus:+--cpus "$cpus"} --scratch "$scratch" \
+    || { echo "== $1 ended with exit code $?"; failures=$((failures + 1)); }
 }
 
 build() {
@@ -54,15 +58,25 @@ group_loads() {
     --duration 20s --output "long/groups-steady-$1.json"
 }
 
+optional_parts() {
+  local both=(--target millstream,run-in=1s --target "kafka,fsync=os,label=kafka-default,run-in=${RUN_IN}s"
+    "${timed[@]}" --warm-up "${WARM_UP:-2}")
+  [ -z "${RATE:-}${PACED_CPUS:-}" ] \
+    || cpus=${PACED_CPUS:-} part compare "${both[@]}" --workload paced-1k --rate "${RATE:-10000}" --output paced
+  [ -z "${PARTITIONS:-}${PEAK_ROUNDS:-}${LARGE_ROUNDS:-}" ] || part partitions "${both[@]}" ${PARTITIONS:+--counts "$PARTITIONS"} \
+    --peak-rounds "${PEAK_ROUNDS:-1}" --large-rounds "${LARGE_ROUNDS:-1}" --output partitions
+}
+
 replicated() {
-  local millstream kafka
+  local millstream kafka all
   exec {printed}< <(exec "$root/bench-harness/cluster.sh" --start "$scratch")
   clusters=$!
   trap 'kill $clusters 2> /dev/null; wait $clusters' EXIT
   if read -r -t 600 -u "$printed" millstream && read -r -t 600 -u "$printed" kafka; then
-    part compare --target "$millstream,label=millstream" --target "$millstream,label=millstream-caching,topic.write.caching=true" \
-      --target "$kafka,label=kafka-default,run-in=$CLUSTER_RUN_IN" --workload replicated-single --rounds "${ROUNDS:-3}" \
-      --duration "${SECONDS_EACH:-3}" --warm-up 3s --output replicated-single
+    all=(--target "$millstream,label=millstream" --target "$millstream,label=millstream-caching,topic.write.caching=true"
+      --target "$kafka,label=kafka-default,run-in=$CLUSTER_RUN_IN" "${timed[@]}" --warm-up 3s)
+    part compare "${all[@]}" --workload replicated-single --output replicated-single
+    [ -z "${CLUSTER_RATE:-}" ] || part compare "${all[@]}" --workload replicated --rate "$CLUSTER_RATE" --output replicated
   else
     echo "== the clusters did not start"
     failures=$((failures + 1))
@@ -88,14 +102,26 @@ printf 'built by: %s\nsha256:   %s\n' "${BUILD:-not recorded (prebuilt)}" "$sha2
 group_loads millstream millstream "${WARM_UP:-5}"
 group_loads kafka-default kafka,fsync=os "$RUN_IN"
 part recovery --target millstream --target kafka --gib "$RECOVERY_GIB" --rounds 1 --output recovery
+optional_parts
 replicated
 
+# Published files name no paths of this machine.
+while read -r file; do
+  text=$(< "$file") && text=${text//"$BENCH_BIN"/millstream-bench} && printf '%s\n' "${text//"$scratch"/SCRATCH}" > "$file"
+done < <(find . -name '*.json')
 parts=(.)
-for name in long recovery replicated-single; do [ ! -d $name ] || parts+=($name); done
-"$BENCH_BIN" report "${parts[@]}" -o report.html && "$BENCH_BIN" report "${parts[@]}" -o report.md \
-  && "$BENCH_BIN" report "${parts[@]}" runs -o figures.csv && rm -rf "$results"/{runs,recovery,replicated-single} \
-  && cp -r . "$results" || fail "failed to write $results; the new results are in $staging"
-cd "$results" && rm -rf "$staging"
-if $publishes; then "$BENCH_BIN" publish "$results" --root "$root" || exit 1; fi
+for name in long "${names[@]}"; do [ ! -d "$name" ] || parts+=("$name"); done
+for page in report.html report.md figures.csv; do
+  "$BENCH_BIN" report "${parts[@]}" -o $page || fail "$results is unchanged, and the new results are in $staging"
+done
+(cd "$results" && rm -rf runs "${names[@]}")
+tar --exclude='*.log' --exclude=suite.lock -cf - . | tar -C "$results" --no-overwrite-dir -xf - \
+  || fail "failed to copy $staging to $results"
+if [ "$results" = "$(realpath "$root/bench-harness/results")" ]; then
+  "$BENCH_BIN" publish "$results" --root "$root" || exit 1
+  echo "update the other tables of docs/concepts/results.md from the page"
+fi
 echo "$((SECONDS / 60)) min $((SECONDS % 60)) s, $failures parts failed; the page is $results/report.html"
-[ "$failures" = 0 ] || exit 1
+# Moved, so that the next call measures again instead of resuming.
+[ "$failures" = 0 ] || { mv "$staging" "$staging.$$"; fail "the brokers' logs are in $staging.$$"; }
+rm -rf "$staging"

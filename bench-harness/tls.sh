@@ -49,7 +49,9 @@ group.initial.rebalance.delay.ms=0
 PROPERTIES
   if [ "$1" = kafka ]; then
     java -cp "$jars/*" kafka.tools.StorageTool format --standalone -t "$(java -cp "$jars/*" kafka.tools.StorageTool random-uuid)" -c "$dir/$1/server.properties" > "$dir/$1/format.log"
-    java -Xmx1g -server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -cp "$jars/*" kafka.Kafka "$dir/$1/server.properties" > "$dir/$1/log" 2>&1 < /dev/null &
+    java -Xmx1g -Xms1g -server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35 \
+      -XX:+ExplicitGCInvokesConcurrent -XX:MaxInlineLevel=15 -Djava.awt.headless=true \
+      -cp "$jars/*" kafka.Kafka "$dir/$1/server.properties" > "$dir/$1/log" 2>&1 < /dev/null &
   else
     "$millstream" start --config "$dir/$1/server.properties" > "$dir/$1/log" 2>&1 < /dev/null &
   fi
