@@ -14,6 +14,7 @@ use crate::properties;
 use sasl::Sasl;
 use settings::Settings;
 
+mod jaas;
 mod sasl;
 mod settings;
 mod tls;
@@ -132,6 +133,20 @@ mod tests {
                 "{stores}"
             );
         }
+    }
+
+    #[test]
+    fn certificates_that_are_commented_out_are_skipped() {
+        let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/../broker/tests/fixtures/tls/server.pem");
+        let (pem, directory) = (fs::read_to_string(fixture).unwrap(), crate::target::tests::scratch("pem"));
+        let path = directory.join("store.pem");
+        fs::write(&path, format!("# {}\n{pem}", pem.replace('\n', "\n# "))).unwrap();
+        for key in ["", "ssl.key.location=@"] {
+            let text = format!("security.protocol=SSL\nssl.ca.location=@\nssl.certificate.location=@\n{key}");
+            Security::from_settings(&mut Settings::parse(&text.replace('@', path.to_str().unwrap())))
+                .unwrap();
+        }
+        fs::remove_dir_all(directory).unwrap();
     }
 
     #[test]

@@ -1,6 +1,8 @@
 //! The SASL settings, and the exchange that authenticates a connection.
 
 use std::fs;
+use std::num::NonZeroU32;
+use std::sync::{Mutex, PoisonError};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -10,14 +12,23 @@ use security::jaas::JaasEntry;
 use security::sasl::Mechanism;
 use security::sasl::client::Client;
 use security::sasl::credentials::ClientCredentials;
+use security::sasl::scram::{Hash, salted_password};
 
+use super::jaas;
 use super::settings::Settings;
 use crate::client::error::ClientError;
 
 pub(crate) enum Sasl {
-    Password(ClientCredentials),
+    Password(ClientCredentials, Mutex<Option<SaltedPassword>>),
     /// Read for each connection, because a comparison may outlast a token.
     TokenFile(String),
+}
+
+/// SCRAM's last hash of the password. It takes milliseconds, and a load may have thousands of connections.
+pub(crate) struct SaltedPassword {
+    salt: Vec<u8>,
+    iterations: NonZeroU32,
+    bytes: Vec<u8>,
 }
 
 impl Sasl {
@@ -28,13 +39,13 @@ impl Sasl {
                 Err("set sasl.mechanism to PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER".into())
             }
             Some(Mechanism::OauthBearer) => token_file(settings).map(Self::TokenFile),
-            Some(mechanism) => Ok(Self::Password(credentials(mechanism, settings)?)),
+            Some(mechanism) => Ok(Self::Password(credentials(mechanism, settings)?, Mutex::default())),
         }
     }
 
     pub(crate) fn mechanism(&self) -> &'static str {
         match self {
-            Self::Password(credentials) => credentials.mechanism.name(),
+            Self::Password(credentials, _) => credentials.mechanism.name(),
             Self::TokenFile(_) => Mechanism::OauthBearer.name(),
         }
     }
@@ -46,16 +57,27 @@ impl Sasl {
         mut exchange: impl FnMut(Vec<u8>) -> Result<Vec<u8>, ClientError>,
     ) -> Result<(), ClientError> {
         let failed = |why: String| ClientError::Authentication { address: address.into(), why };
-        let credentials = match self {
-            Self::Password(credentials) => credentials,
-            Self::TokenFile(path) => &ClientCredentials::bearer(read_token(path).map_err(failed)?),
+        let (credentials, cache) = match self {
+            Self::Password(credentials, cache) => (credentials, cache),
+            Self::TokenFile(path) => {
+                (&ClientCredentials::bearer(read_token(path).map_err(failed)?), &Mutex::default())
+            }
+        };
+        let hasher = |hash: Hash, password: &str, salt: &[u8], iterations: NonZeroU32| {
+            let mut last = cache.lock().unwrap_or_else(PoisonError::into_inner);
+            last.take_if(|it| it.salt != salt || it.iterations != iterations);
+            let salted = last.get_or_insert_with(|| {
+                let bytes = salted_password(hash, password, salt, iterations);
+                SaltedPassword { salt: salt.to_vec(), iterations, bytes }
+            });
+            salted.bytes.clone()
         };
         let mut nonce = [0_u8; 24];
         getrandom(&mut nonce, GetRandomFlags::empty())
             .map_err(|error| failed(format!("cannot generate a nonce: {error}")))?;
         let (mut client, mut message) = Client::new(credentials, STANDARD.encode(nonce));
         loop {
-            message = match (client.step(&exchange(message)?), credentials.mechanism) {
+            message = match (client.step_with(&exchange(message)?, &hasher), credentials.mechanism) {
                 (Ok(Some(next)), _) => next,
                 // PLAIN fails with an error code, so the content of its reply means nothing.
                 (Ok(None), _) | (Err(_), Mechanism::Plain) => return Ok(()),
@@ -75,28 +97,21 @@ fn credentials(mechanism: Mechanism, settings: &mut Settings) -> Result<ClientCr
             .ok_or("sasl.jaas.config must have the form MODULE required username=\"...\" password=\"...\";");
     }
     let both = settings.take(&["sasl.username"]).zip(settings.take(&["sasl.password"]));
-    let (user, password) = both.ok_or("set sasl.jaas.config, or sasl.username and sasl.password")?;
-    Ok(ClientCredentials { mechanism, user, password: Secret(Some(password)), is_delegation_token: false })
+    both.map(|it| of_user(mechanism, it)).ok_or("set sasl.jaas.config, or sasl.username and sasl.password")
 }
 
-/// Unlike Java, accepts any module and flag, and punctuation in a value without quotes.
+fn of_user(mechanism: Mechanism, (user, password): (String, String)) -> ClientCredentials {
+    ClientCredentials { mechanism, user, password: Secret(Some(password)), is_delegation_token: false }
+}
+
+/// An entry with comments or further options must follow Java's rules.
 fn jaas_credentials(mechanism: Mechanism, text: &str) -> Option<ClientCredentials> {
-    let mut entry = JaasEntry::parse(text).ok().or_else(|| JaasEntry::parse(&normalized(text)?).ok())?;
+    if let Some(both) = jaas::credentials(text) {
+        return Some(of_user(mechanism, both));
+    }
+    let mut entry = JaasEntry::parse(text).ok()?;
     entry.module = mechanism.module().to_owned();
     ClientCredentials::from_entry(mechanism, Some(entry)).ok()
-}
-
-/// Rewrites an entry with a valid module and flag, and with its credentials in quotes.
-fn normalized(entry: &str) -> Option<String> {
-    let (_module, rest) = entry.strip_suffix(';')?.split_once(char::is_whitespace)?;
-    let (_flag, options) = rest.trim_start().split_once(char::is_whitespace)?;
-    let quoted = options.split(' ').map(|word| match word.split_once('=') {
-        Some((name @ ("username" | "password"), value)) if value.starts_with(|c| c != '"' && c != '\'') => {
-            format!("{name}={value:?}")
-        }
-        _ => word.to_owned(),
-    });
-    Some(format!("Module required {};", Vec::from_iter(quoted).join(" ")))
 }
 
 fn token_file(settings: &mut Settings) -> Result<String, String> {
@@ -123,6 +138,10 @@ mod tests {
             (r#"required username="u" password="a \" username=b;";"#, Some("a \" username=b;")),
             ("required password = 'p'  username=u ;", Some("p")),
             ("required username='u' password=a//b;c==;", Some("a//b;c==")),
+            ("required username = u\tpassword = #a;b=;", Some("#a;b=")),
+            ("required username=u password=a/*b*/;", Some("a/*b*/")),
+            (r"required username=u password='a\b';", Some("ab")),
+            ("required /* c */ username=u password=p;", Some("p")),
             ("needed username=u password='a  b';", Some("a  b")),
             ("required username=u;", None),
         ] {
@@ -133,6 +152,21 @@ mod tests {
         let token =
             jaas_credentials(Mechanism::ScramSha256, "M required username=u password=p tokenauth=true;");
         assert!(token.unwrap().is_delegation_token);
+    }
+
+    #[test]
+    fn scram_hashes_again_only_for_another_salt_or_iteration_count() {
+        let mut settings = Settings::parse("sasl.mechanism=SCRAM-SHA-256\nsasl.username=u\nsasl.password=p");
+        let sasl = Sasl::from_settings(&mut settings).unwrap();
+        let Sasl::Password(_, cache) = &sasl else { unreachable!() };
+        let has_hashed = ["s=AAAA,i=4096", "s=AAAA,i=4096", "s=BBBB,i=4096", "s=BBBB,i=4097"].map(|rest| {
+            let broker =
+                |message: Vec<u8>| Ok([&message["n,,n=u,".len()..], b"x,", rest.as_bytes()].concat());
+            sasl.authenticate("b:1", broker).unwrap_err();
+            // Only hashing fills the emptied entry again.
+            !std::mem::take(&mut cache.lock().unwrap().as_mut().unwrap().bytes).is_empty()
+        });
+        assert_eq!(has_hashed, [true, false, true, true]);
     }
 
     #[test]

@@ -16,8 +16,8 @@ pub(super) fn config(settings: &mut Settings) -> Result<ClientConfig, String> {
     let identification = settings.take(&["ssl.endpoint.identification.algorithm"]);
     let suites = settings.take(&["ssl.cipher.suites"]).unwrap_or_default();
     let ssl = SslSettings {
-        trust_store: trust_store(settings)?,
-        key_store: key_store(settings)?,
+        trust_store: without_comments(trust_store(settings)?),
+        key_store: without_comments(key_store(settings)?),
         key_password: secret(settings, "ssl.key.password"),
         protocols: protocols(settings)?,
         cipher_suites: suites.split_terminator(',').map(|suite| suite.trim().to_owned()).collect(),
@@ -73,7 +73,23 @@ fn existing(path: String, what: &str) -> Result<PathBuf, String> {
 
 fn read_pem(path: &str, what: &str) -> Result<Secret, String> {
     let bytes = fs::read(path).map_err(|error| format!("cannot read {what}: {error}"))?;
-    Ok(Secret(Some(String::from_utf8_lossy(&bytes).into_owned())))
+    Ok(uncommented(&String::from_utf8_lossy(&bytes)))
+}
+
+/// OpenSSL, and so librdkafka, skips a PEM section that is commented out. `security` would reject the file.
+fn without_comments(store: Store) -> Store {
+    // A pipe can be read only once.
+    let file = store.location.as_deref().filter(|path| path.is_file());
+    let bytes = file.and_then(|path| fs::read(path).ok()).unwrap_or_default();
+    let text = String::from_utf8_lossy(&bytes);
+    if !text.lines().any(|line| line.starts_with('#') && line.contains("-----BEGIN ")) {
+        return store;
+    }
+    Store { location: None, key: uncommented(&text), certificates: uncommented(&text), ..store }
+}
+
+fn uncommented(pem: &str) -> Secret {
+    Secret(Some(pem.split_inclusive('\n').filter(|line| !line.starts_with('#')).collect()))
 }
 
 fn protocols(settings: &mut Settings) -> Result<Vec<String>, &'static str> {
