@@ -48,6 +48,7 @@ pub(crate) struct Finding {
     pub(crate) remedy: String,
 }
 
+const CPU_LIMIT: &str = "CPU limit";
 const SAMPLE: Duration = Duration::from_secs(1);
 const BUSY_MAX: f64 = 0.10;
 const STEAL_BAD: f64 = 0.01;
@@ -67,13 +68,26 @@ pub(crate) fn main(args: Args) -> Result<(), Failure> {
     let before = CpuTimes::read(&root);
     thread::sleep(SAMPLE);
     let busy = before.and_then(|before| CpuTimes::read(&root)?.since(&before));
-    let findings = examine(&HostFacts::read(&root, Some(&args.data_dir)), busy.as_ref(), &args.cores.0);
+    let mut findings = examine(&HostFacts::read(&root, Some(&args.data_dir)), busy.as_ref(), &args.cores.0);
+    tolerate_v1_quota(&root, &mut findings);
     print!("{}", format_findings(&findings));
     let bad = findings.iter().filter(|finding| finding.level == Level::Bad).count();
     match bad {
         0 => Ok(()),
         1 => Err(Failure::failed("1 problem makes benchmarks on this host unreliable")),
         _ => Err(Failure::failed(format!("{bad} problems make benchmarks on this host unreliable"))),
+    }
+}
+
+/// Version 0.2.0 passes a host with a cgroup v1 quota, and scripts depend on the exit code.
+fn tolerate_v1_quota(root: &Root, findings: &mut [Finding]) {
+    let groups = root.read("proc/self/cgroup").unwrap_or_default();
+    let mut controllers =
+        groups.lines().filter_map(|line| line.split(':').nth(1)).flat_map(|it| it.split(','));
+    if controllers.any(|it| it == "cpu")
+        && let Some(quota) = findings.iter_mut().find(|it| it.check == CPU_LIMIT)
+    {
+        quota.level = Level::Doubtful;
     }
 }
 
@@ -165,7 +179,7 @@ fn cpus(facts: &HostFacts) -> Finding {
 
 fn cpu_limit(cpus: f64) -> Finding {
     let remedy = "A CPU quota throttles a process for milliseconds at a time; pin it to CPUs instead.";
-    finding(Level::Bad, "CPU limit", format!("a control group allows {cpus} CPUs"), remedy)
+    finding(Level::Bad, CPU_LIMIT, format!("a control group allows {cpus} CPUs"), remedy)
 }
 
 fn clock(name: &str) -> Finding {

@@ -108,3 +108,20 @@ fn lists_of_cpus_are_read_as_the_kernel_writes_them() {
         assert!(cpu_list(wrong).is_err(), "{wrong}");
     }
 }
+
+#[test]
+fn only_a_cgroup_v2_quota_fails() {
+    for (group, fails) in [("2:cpu,cpuacct:/\n0::/", false), ("2:cpuset:/\n0::/", true)] {
+        let files = [
+            ("proc/self/cgroup", group),
+            ("sys/fs/cgroup/cgroup.procs", ""),
+            ("sys/fs/cgroup/cpu.max", "100000 100000"),
+            ("sys/fs/cgroup/cpu,cpuacct/cgroup.procs", ""),
+            ("sys/fs/cgroup/cpu,cpuacct/cpu.cfs_quota_us", "100000"),
+            ("sys/fs/cgroup/cpu,cpuacct/cpu.cfs_period_us", "100000"),
+        ];
+        let fixture = Fixture::new("quota", &files);
+        let args = Args { data_dir: ".".into(), cores: CpuList::default(), root: fixture.0.path("") };
+        assert_eq!(main(args).is_err(), fails, "{group}");
+    }
+}
