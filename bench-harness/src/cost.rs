@@ -66,6 +66,7 @@ impl Monitor {
         if sources.pids.is_empty() && sources.metrics.is_empty() {
             return None;
         }
+        remote::prepare(&sources.metrics);
         let disk = sources.directory.as_deref().and_then(Disk::start);
         Some(Self { sources, disk, from: None, until: None, cost: None })
     }

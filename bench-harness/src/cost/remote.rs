@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::io::BufReader;
 use std::str::FromStr;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
@@ -20,6 +20,8 @@ const PAGE_BYTES_MAX: u64 = 256 << 20;
 /// A broker reads its CPU time at an unknown moment of a scrape. This share of the measurement window limits
 /// a scrape's duration, and thus the error.
 const DELAY_SHARE_MAX: f64 = 0.1;
+
+static SYSTEM_TRUST: LazyLock<TlsConfig> = LazyLock::new(system_trust);
 
 /// The address of one broker's Prometheus metrics.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,6 +39,15 @@ impl FromStr for MetricsUrl {
             }
             Some(_) => Ok(Self(text.to_owned())),
         }
+    }
+}
+
+/// Reads the system's CAs and seeds the random generator, which would otherwise delay the first HTTPS scrape.
+pub(super) fn prepare(urls: &[MetricsUrl]) {
+    if urls.iter().any(|MetricsUrl(url)| security::web::is_https(url)) {
+        LazyLock::force(&SYSTEM_TRUST);
+        // The handshake reports a failure.
+        let _ = rustls::crypto::aws_lc_rs::default_provider().secure_random.fill(&mut [0]);
     }
 }
 
@@ -115,7 +126,7 @@ fn warn(url: &str, why: &str) {
 fn fetch(url: &str, timeout: Duration) -> Result<Sample, String> {
     let mut config = Agent::config_builder().timeout_global(Some(timeout)).proxy(None).max_redirects(0);
     if security::web::is_https(url) {
-        config = config.tls_config(system_trust());
+        config = config.tls_config(SYSTEM_TRUST.clone());
     }
     let request = config.build().new_agent().get(url).header("Accept", "text/plain");
     let response = request.call().map_err(|error| error.to_string())?;
