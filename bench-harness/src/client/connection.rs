@@ -49,6 +49,12 @@ pub(crate) struct Connection {
     correlation_id: i32,
 }
 
+/// A request whose response has not been read yet.
+pub(crate) struct Sent {
+    api: ApiKey,
+    version: i16,
+}
+
 impl Connection {
     /// Connects, authenticates and sends ApiVersions.
     pub(crate) fn open(address: &str, security: &Security, timeout: Duration) -> Result<Self, ClientError> {
@@ -144,10 +150,21 @@ impl Connection {
         request: &Q,
         version_max: i16,
     ) -> Result<A, ClientError> {
+        let sent = self.send(request, version_max)?;
+        self.receive(sent)
+    }
+
+    /// The first half of [`Self::call`]. Its response must be received before the next request is sent.
+    pub(crate) fn send<Q: Message>(&mut self, request: &Q, version_max: i16) -> Result<Sent, ClientError> {
         let api = Q::KEY.and_then(ApiKey::from_i16).expect("only requests are sent");
         let unsupported = || ClientError::UnsupportedApi { address: self.address.clone(), api: api.name() };
         let version = self.versions.version(api, version_max).ok_or_else(unsupported)?;
-        let response = self.exchange(api, version, request)?;
+        self.write_request(api, version, request)?;
+        Ok(Sent { api, version })
+    }
+
+    pub(crate) fn receive<A: Message>(&mut self, Sent { api, version }: Sent) -> Result<A, ClientError> {
+        let response = self.read_response(api, version)?;
         self.decode(api, version, &response)
     }
 
@@ -158,11 +175,25 @@ impl Connection {
         version: i16,
         request: &Q,
     ) -> Result<Vec<u8>, ClientError> {
+        self.write_request(api, version, request)?;
+        self.read_response(api, version)
+    }
+
+    fn write_request<Q: Message>(
+        &mut self,
+        api: ApiKey,
+        version: i16,
+        request: &Q,
+    ) -> Result<(), ClientError> {
         self.correlation_id = self.correlation_id.wrapping_add(1);
         let correlation_id = self.correlation_id;
         let head = RequestHead { key: api, version, correlation_id, client_id: Some(Cow::from(CLIENT_ID)) };
         let frame = head.frame(request).map_err(|error| self.malformed(api, &error))?;
-        self.stream.write_all(&frame).map_err(|error| self.io_error(error))?;
+        self.stream.write_all(&frame).map_err(|error| self.io_error(error))
+    }
+
+    fn read_response(&mut self, api: ApiKey, version: i16) -> Result<Vec<u8>, ClientError> {
+        let correlation_id = self.correlation_id;
         let mut prefix = [0; frame::LENGTH_BYTES];
         self.stream.read_exact(&mut prefix).map_err(|error| self.io_error(error))?;
         let bytes =

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::{io, thread};
+use std::io;
 
 use protocol::messages::{ProduceRequest, ProduceResponse};
 
@@ -68,20 +68,15 @@ impl Routes {
         }
     }
 
-    /// Sends each connected leader its request, all at once, as Kafka's producer does.
+    /// Sends each leader its request, all at once, as Kafka's producer does.
     pub(super) fn produce(
         &mut self,
         requests: &BTreeMap<i32, ProduceRequest>,
     ) -> Result<Vec<ProduceResponse>, ClientError> {
-        let call = |(connection, request): (&mut Connection, &ProduceRequest)| {
-            connection.call::<_, ProduceResponse>(request, PRODUCE_MAX)
-        };
-        let mut calls = self.connections.iter_mut().filter_map(|(node, it)| Some((it, requests.get(node)?)));
-        let first = calls.next();
-        thread::scope(|scope| {
-            let others: Vec<_> = calls.map(|it| scope.spawn(move || call(it))).collect();
-            let others = others.into_iter().map(|it| it.join().expect("a request does not panic"));
-            first.map(call).into_iter().chain(others).collect()
-        })
+        let mut pending = Vec::new();
+        for (node, request) in requests {
+            pending.push((*node, self.node(*node)?.send(request, PRODUCE_MAX)?));
+        }
+        pending.into_iter().map(|(node, sent)| self.node(node)?.receive(sent)).collect()
     }
 }
