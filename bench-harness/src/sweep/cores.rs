@@ -1,12 +1,9 @@
 //! The `cores` command: measures peak throughput and latency at increasing numbers of broker cores. At each
 //! count, all targets are started on the same CPUs, and the load generator runs on others.
 
-use serde_json::{Value, json};
-
 use super::Sweep;
-use super::findings::{ACKED, BUSY, CORES, Count, Dimension, Findings, P99, Point};
+use super::findings::{ACKED, CORES, Count, Dimension, Findings};
 use super::placement::Host;
-use crate::caveat::Caveat;
 use crate::failure::Failure;
 use crate::target::{Target, same_limits};
 use crate::trial::Options;
@@ -94,23 +91,4 @@ pub(super) fn run(sweep: &mut Sweep<'_>, findings: &mut Findings, args: &Args) -
     }
     findings.complete = !stop::is_requested();
     sweep.save(findings)
-}
-
-/// An entry of `points` in `cores.json`.
-pub(super) fn to_json(findings: &Findings, peak: &Point<'_>, paced: &Point<'_>) -> Value {
-    json!({
-        "target": peak.target,
-        "cores": peak.count.value(),
-        "runs": peak.samples.len() + paced.samples.len(),
-        "counted": peak.counted().count() + paced.counted().count(),
-        "peak_per_s": peak.figure(ACKED),
-        "efficiency": findings.efficiency(peak),
-        "broker_busy": peak.figure(BUSY),
-        "saturated": peak.runs_with(Caveat::SaturatedGenerator),
-        "undelivered": peak.undelivered(),
-        "rate": paced.rate(),
-        "acked_per_s": paced.figure(ACKED),
-        "ack_p99_us": paced.figure(P99),
-        "late": paced.runs_with(Caveat::LateGenerator),
-    })
 }

@@ -14,6 +14,8 @@ use crate::number;
 use crate::result::{Outcome, RunResult, TargetFacts};
 use crate::workload::{Keys, Partitioner, Workload};
 
+mod points;
+
 pub(crate) const PARTITIONS: &str = "partitions";
 pub(crate) const CORES: &str = "cores";
 /// The label of the baseline. It cannot clash with a target's label, which has no spaces.
@@ -267,9 +269,9 @@ impl Findings {
     pub(super) fn with_points(&self) -> Value {
         let mut body = json!(self);
         body["points"] = match self.dimension {
-            Dimension::Partitions => self.points().map(|point| super::partitions::to_json(&point)).collect(),
+            Dimension::Partitions => self.points().map(|point| points::of_partitions(&point)).collect(),
             Dimension::Cores => {
-                self.pairs().map(|(peak, paced)| super::cores::to_json(self, &peak, &paced)).collect()
+                self.pairs().map(|(peak, paced)| points::of_cores(self, &peak, &paced)).collect()
             }
         };
         body

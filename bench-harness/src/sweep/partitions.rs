@@ -4,13 +4,8 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use serde_json::{Value, json};
-
 use super::Sweep;
-use super::findings::{
-    ACKED, BARE_DISK, CPU, Count, Dimension, Findings, METRICS, Measurement, P50, P99, PARTITIONS, Point,
-};
-use crate::caveat::Caveat;
+use super::findings::{ACKED, BARE_DISK, CPU, Count, Dimension, Findings, Measurement, P50, P99, PARTITIONS};
 use crate::client::admin::CREATE_PARTITIONS_MAX;
 use crate::failure::Failure;
 use crate::raw::floor::{self, Appends};
@@ -143,22 +138,6 @@ fn measure_floor(sweep: &Sweep<'_>, findings: &mut Findings, count: Count, workl
             findings.floor_error = Some(failure.to_string());
         }
     }
-}
-
-/// An entry of `points` in `partitions.json`.
-pub(super) fn to_json(point: &Point<'_>) -> Value {
-    let mut entry = json!({
-        "target": point.target,
-        "partitions": point.count.value(),
-        "pace": point.pace,
-        "runs": point.samples.len(),
-        "counted": point.counted().count(),
-        "late": point.runs_with(Caveat::LateGenerator),
-    });
-    for (name, metric) in METRICS {
-        entry[name] = json!(point.figure(metric));
-    }
-    entry
 }
 
 /// Formats the medians as a plain-text table, followed by the conditions of its rows.
