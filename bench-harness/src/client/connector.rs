@@ -24,6 +24,9 @@ const LOOKUPS_PER_BROKER: u32 = 8;
 /// After a slow failure, further attempts to reach the node fail at once for this long, instead of each holding
 /// up the connections to other nodes.
 const SHUN_TIME: Duration = Duration::from_secs(1);
+/// One connection in this many waits for a response. A broker's listen queue holds 50 by default, and each
+/// overflow costs a second.
+const CONNECTIONS_PER_ROUND_TRIP: u32 = 16;
 
 #[derive(Debug)]
 pub(crate) enum ConnectorTask {
@@ -202,6 +205,7 @@ struct Dialer {
 struct Node {
     /// Cached, instead of requested on each of thousands of connections.
     versions: Option<SupportedVersions>,
+    attempts: u32,
     shunned_until: Option<Instant>,
 }
 
@@ -252,7 +256,8 @@ impl Dialer {
             return Err(unreachable("the previous attempt has just failed"));
         }
         let security = self.admin.security();
-        let opened = match node.versions.take() {
+        node.attempts = (node.attempts + 1) % CONNECTIONS_PER_ROUND_TRIP;
+        let opened = match node.versions.take().filter(|_| node.attempts > 0) {
             Some(versions) => {
                 connection::connect(address, security, TIMEOUT).map(|stream| (stream, versions))
             }
