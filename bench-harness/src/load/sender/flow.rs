@@ -129,6 +129,9 @@ impl Sender {
     /// Returns where a producer's next record for `topic` goes.
     fn sticky_partition(&mut self, at: usize, topic: u32) -> Sticky {
         if let Some(sticky) = self.producers[at].sticky[topic as usize] {
+            if sticky.bytes < self.batch_limit.bytes() {
+                return sticky;
+            }
             self.seal_if_full(at, sticky.slot);
             let is_between_batches = self.producers[at].queue(sticky.slot).open.is_none();
             if !sticky.is_spent(self.batch_limit.bytes(), is_between_batches) {

@@ -35,7 +35,10 @@ impl Rotation {
 
     #[inline]
     pub(crate) fn next_topic(&mut self) -> u32 {
-        self.topics.start + self.advance() % self.topics.len() as u32
+        match self.topics.end - self.topics.start {
+            1 => self.topics.start,
+            count => self.topics.start + self.advance() % count,
+        }
     }
 
     /// Returns the key's partition of the next topic, or without a key the next slot.

@@ -12,6 +12,8 @@ const QUEUED_BYTES_MAX: usize = 32 << 20;
 const ALL_QUEUED_BYTES_MAX: usize = 128 << 20;
 /// Without keys, this many queued requests per broker keep the requests full.
 const QUEUED_REQUESTS: usize = 4;
+/// Sticky partitions fill unevenly, so queues must be this much longer for none to run empty.
+const UNEVENNESS: usize = 8;
 /// What a producer submits between attempts to send, unless a batch is larger.
 const TURN_BYTES: usize = 128 << 10;
 /// With keys, a round-robin fill creates at most this many batches' worth.
@@ -65,8 +67,8 @@ impl Sender {
         let mut needed = 2 * producer.rotation.slots() as usize * batch_bytes;
         if workload.records.keys == Keys::None {
             let open_bytes = (producer.rotation.slots() / self.plan.topics.partitions) as usize * batch_bytes;
-            needed =
-                needed.min(2 * open_bytes + QUEUED_REQUESTS * REQUEST_BYTES_MAX * producer.connections.len());
+            needed = (UNEVENNESS * needed)
+                .min(2 * open_bytes + QUEUED_REQUESTS * REQUEST_BYTES_MAX * producer.connections.len());
         }
         let allowed = QUEUED_BYTES_MAX.min(ALL_QUEUED_BYTES_MAX / workload.produce.producers as usize);
         (needed.min(allowed).div_ceil(self.plan.record_bytes()) as u64).saturating_sub(producer.queued)
