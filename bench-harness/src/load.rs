@@ -45,6 +45,8 @@ pub(crate) struct Options {
     pub(crate) bootstrap: String,
     pub(crate) security: Security,
     pub(crate) target: TargetFacts,
+    /// Reads the fsync policy from the brokers' settings, if `target` has none.
+    pub(crate) detects_fsync: bool,
     pub(crate) client: Client,
     /// This generator's share of the workload, which requires `start_at_ms`.
     pub(crate) part: Option<Part>,
@@ -121,6 +123,7 @@ pub(crate) fn run(
 ) -> Result<RunResult, LoadError> {
     let mut plan = Plan::new(workload, options)?;
     let mut admin = Admin::new(&plan.bootstrap, &plan.security, ADMIN_TIMEOUT);
+    admin.probe();
     let mut rendezvous = Rendezvous::join(&plan, &mut admin)?;
     let mut created = None;
     let opened = if plan.owns_topics() {
@@ -206,6 +209,9 @@ fn prepare(plan: &mut Plan, admin: &mut Admin, options: &Options) -> Result<(), 
     }
     nodes.sort_unstable();
     nodes.dedup();
+    if options.detects_fsync && options.target.fsync.is_none() {
+        plan.fsync = admin.fsync_policy(&plan.topics.names, &nodes);
+    }
     let consumers = plan.readers.iter().flatten();
     let fetching: usize = consumers.map(|it| nodes.len() + usize::from(it.group.is_some())).sum();
     // Each thread also has a poller, a timer and a connector.

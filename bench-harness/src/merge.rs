@@ -163,7 +163,7 @@ fn merge(mut parts: Vec<RunResult>) -> Result<RunResult, String> {
             .filter_map(|it| it.all_cpus)
             .max_by(|one, other| one.busy.total_cmp(&other.busy)),
         broker: broker_cost(&parts, &records),
-        traffic: parts.iter().filter_map(|it| it.traffic).reduce(add_traffic),
+        traffic: parts.iter().filter_map(|it| it.traffic).reduce(Traffic::merge),
         records,
         share: None,
         ..parts[0].clone()
@@ -232,17 +232,6 @@ fn records(parts: &[RunResult]) -> RecordCounts {
         measured_delivered: sum(|it| it.measured_delivered),
         is_cold: parts.iter().filter_map(|it| it.records.is_cold).min(),
         by_partition: parts.iter().flat_map(|it| it.records.by_partition.clone()).collect(),
-    }
-}
-
-/// Adds up the traffic of threads or generators that ran at the same time.
-pub(crate) fn add_traffic(sum: Traffic, it: Traffic) -> Traffic {
-    Traffic {
-        requests: sum.requests + it.requests,
-        batches: sum.batches + it.batches,
-        records: sum.records + it.records,
-        throttled_ms: sum.throttled_ms + it.throttled_ms,
-        longest_pause_ms: sum.longest_pause_ms.max(it.longest_pause_ms),
     }
 }
 

@@ -63,6 +63,19 @@ pub(crate) struct Traffic {
     pub(crate) longest_pause_ms: f64,
 }
 
+impl Traffic {
+    /// Adds up the traffic of threads or generators that ran at the same time.
+    pub(crate) fn merge(self, other: Self) -> Self {
+        Self {
+            requests: self.requests + other.requests,
+            batches: self.batches + other.batches,
+            records: self.records + other.records,
+            throttled_ms: self.throttled_ms + other.throttled_ms,
+            longest_pause_ms: self.longest_pause_ms.max(other.longest_pause_ms),
+        }
+    }
+}
+
 /// The cluster at the start of the run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ClusterFacts {

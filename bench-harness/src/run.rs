@@ -10,13 +10,14 @@ use crate::failure::Failure;
 use crate::live::Progress;
 use crate::load::{self, Client, LoadError, Options};
 use crate::number::{self, seconds};
+use crate::report::closing::closing_lines;
 use crate::result::{BrokerCost, CostSource, Outcome, Percentiles, RunResult, TargetFacts};
 use crate::session::{prepare_output, write_json};
 use crate::share::Part;
 use crate::stop::Stop;
 use crate::trial::MonitoringObserver;
 use crate::workload::{self, Overrides, Workload};
-use crate::{clock, machine, report};
+use crate::{clock, machine};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -31,7 +32,8 @@ pub(crate) struct Args {
     /// the same label and address
     #[arg(long, value_name = "NAME")]
     label: Option<String>,
-    /// Whether the brokers fsync before they acknowledge. It is only recorded, because a client cannot tell
+    /// Whether the brokers fsync before they acknowledge. It is only recorded [default: from the settings of
+    /// Millstream or Apache Kafka]
     #[arg(long, value_name = "POLICY", value_parser = ["every-ack", "os"])]
     fsync: Option<String>,
     /// Records per second; overrides the workload
@@ -97,6 +99,7 @@ pub(crate) fn main(args: Args) -> Result<(), Failure> {
     let options = Options {
         bootstrap: args.bootstrap,
         security: args.security.load()?,
+        detects_fsync: true,
         client: args.client,
         part: args.share,
         start_at_ms: args.start_at,
@@ -139,7 +142,7 @@ pub(crate) fn main(args: Args) -> Result<(), Failure> {
 
 /// Prints the summary, and fails unless the run is valid.
 pub(crate) fn conclude(result: &RunResult) -> Result<(), Failure> {
-    print!("{}{}{}", summary(result), report::closing_lines(result), share_note(result).unwrap_or_default());
+    print!("{}{}{}", summary(result), closing_lines(result), share_note(result).unwrap_or_default());
     if let Some(warning) = result.target.build_warning() {
         eprintln!("warning: {warning}");
     }
@@ -208,17 +211,7 @@ fn summary(result: &RunResult) -> String {
         "generator   {} threads, {:.2} s user, {:.2} s system, {:.0} records per CPU second\n",
         generator.threads, generator.user_s, generator.system_s, generator.records_per_cpu_s
     );
-    text += &match &result.broker {
-        Some(cost) if cost.source == CostSource::Metrics => scraped_cost(cost),
-        Some(cost) => format!(
-            "broker      {:.2} s user, {:.2} s system, {:.2} µs per record, {:.0} MiB peak resident\n",
-            cost.user_s,
-            cost.system_s,
-            cost.cpu_us_per_record,
-            cost.peak_resident_bytes as f64 / f64::from(1 << 20)
-        ),
-        None => "broker      resource usage not measured; pass --pid to measure it\n".to_owned(),
-    };
+    text += &broker_line(result);
     text += &result.all_cpus.map_or_else(String::new, |cpus| {
         format!("all CPUs    {:.0} % busy, {:.1} % stolen\n", cpus.busy * 100.0, cpus.steal * 100.0)
     });
@@ -226,11 +219,35 @@ fn summary(result: &RunResult) -> String {
     text
 }
 
-fn scraped_cost(cost: &BrokerCost) -> String {
+fn broker_line(result: &RunResult) -> String {
+    let per_record = |cost: &BrokerCost| match result.workload.produce.producers {
+        0 => {
+            let us = (cost.user_s + cost.system_s) * 1e6 / result.records.measured_delivered.max(1) as f64;
+            format!("{us:.2} µs per delivered record")
+        }
+        _ => format!("{:.2} µs per record", cost.cpu_us_per_record),
+    };
+    let is_watch = |word: &String| word.starts_with("--pid") || word.starts_with("--metrics");
+    match &result.broker {
+        Some(cost) if cost.source == CostSource::Metrics => scraped_cost(cost, &per_record(cost)),
+        Some(cost) => format!(
+            "broker      {:.2} s user, {:.2} s system, {}, {:.0} MiB peak resident\n",
+            cost.user_s,
+            cost.system_s,
+            per_record(cost),
+            cost.peak_resident_bytes as f64 / f64::from(1 << 20)
+        ),
+        None if result.command.iter().any(is_watch) => {
+            "broker      resource usage not measured; the attempt failed\n".to_owned()
+        }
+        None => "broker      resource usage not measured; pass --pid to measure it\n".to_owned(),
+    }
+}
+
+fn scraped_cost(cost: &BrokerCost, per_record: &str) -> String {
     format!(
-        "broker      {:.2} s of CPU, {:.2} µs per record, {:.0} MiB resident, from the metrics of {}{}\n",
+        "broker      {:.2} s of CPU, {per_record}, {:.0} MiB resident, from the metrics of {}{}\n",
         cost.user_s,
-        cost.cpu_us_per_record,
         cost.resident_bytes as f64 / f64::from(1 << 20),
         number::with_noun(cost.scraped_brokers.unwrap_or(0), "broker"),
         cost.cores.map(|cores| format!(" with {}", number::with_noun(cores, "core"))).unwrap_or_default()
@@ -247,6 +264,10 @@ fn share_note(result: &RunResult) -> Option<String> {
 }
 
 fn row(name: &str, it: &Percentiles) -> String {
+    // At the peak, a slow broker may get no further than the records that were queued in the warm-up.
+    if it.count == 0 {
+        return format!("{name:<11} no samples\n");
+    }
     let ms = |us: f64| us / 1e3;
     format!(
         "{name:<11} p50 {:.3}  p90 {:.3}  p99 {:.3}  p99.9 {:.3}  p99.99 {:.3}  max {:.3} ms\n",
@@ -257,4 +278,21 @@ fn row(name: &str, it: &Percentiles) -> String {
         ms(it.p99_99_us),
         ms(it.max_us)
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_was_not_measured_is_not_shown_as_zero() {
+        let mut result = RunResult { broker: None, ..crate::result::tests::result() };
+        assert!(broker_line(&result).contains("pass --pid"));
+        result.command.push("--metrics".into());
+        assert!(!broker_line(&result).contains("pass --pid"));
+        result.broker = Some(BrokerCost { user_s: 2.0, ..BrokerCost::default() });
+        (result.workload.produce.producers, result.records.measured_delivered) = (0, 1_000_000);
+        assert!(broker_line(&result).contains("2.00 µs per delivered record"));
+        assert!(!row("ack", &crate::latency::percentiles(&crate::latency::histogram())).contains("p50"));
+    }
 }

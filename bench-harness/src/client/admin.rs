@@ -7,31 +7,27 @@ use std::time::{Duration, Instant};
 
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
-use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use protocol::messages::delete_topics_request::DeleteTopicState;
-use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::metadata_request::MetadataRequestTopic;
 use protocol::messages::{
-    CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
-    DescribeConfigsRequest, DescribeConfigsResponse, FindCoordinatorRequest, FindCoordinatorResponse,
-    InitProducerIdRequest, InitProducerIdResponse, ListOffsetsRequest, ListOffsetsResponse, Message,
-    MetadataRequest, MetadataResponse,
+    FindCoordinatorRequest, FindCoordinatorResponse, InitProducerIdRequest, InitProducerIdResponse,
+    ListOffsetsRequest, ListOffsetsResponse, Message, MetadataRequest, MetadataResponse,
 };
 
 use super::connection::{Connection, SupportedVersions};
 use super::error::ClientError;
 use super::security::Security;
 
+mod settings;
+mod topics;
+
 const KAFKA_PORT: u16 = 9092;
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 const NEWEST: i16 = i16::MAX;
 /// The FindCoordinator key type for groups.
 const GROUP_KEY_TYPE: i8 = 0;
-/// The DescribeConfigs resource type for topics.
-const TOPIC_RESOURCE_TYPE: i8 = 2;
-/// From version 6 on, topics may be identified by ID alone, and their names move to another field.
-const DELETE_TOPICS_MAX: i16 = 5;
+/// How long [`Admin::probe`] waits for each broker.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum partitions per CreateTopics request. Kafka rejects a request that creates over 10,000 metadata
 /// records.
 pub(crate) const CREATE_PARTITIONS_MAX: u32 = 5_000;
@@ -170,7 +166,8 @@ impl Admin {
             (None, Destination::Node(_)) => Vec::new(),
             (None, _) => {
                 let known = self.connections.keys().take(1).chain(&self.bootstrap).chain(self.nodes.values());
-                let mut all: Vec<String> = known.cloned().collect();
+                let mut seen = BTreeSet::new();
+                let mut all: Vec<String> = known.filter(|it| seen.insert(*it)).cloned().collect();
                 // A host that is switched off takes the entire timeout to fail, so it is tried last.
                 all.sort_by_key(|it| self.unresponsive.contains(it));
                 all
@@ -222,72 +219,17 @@ impl Admin {
         self.unresponsive.insert(address.to_owned());
     }
 
-    pub(crate) fn create(
-        &mut self,
-        topics: &TopicSet,
-        replication_factor: i16,
-        config: &BTreeMap<String, String>,
-    ) -> Result<(), ClientError> {
-        self.metadata(&[])?;
-        let configs = config
-            .iter()
-            .map(|(name, value)| CreatableTopicConfig { name: name.clone(), value: Some(value.clone()) })
-            .collect::<Vec<_>>();
-        let topic = |name: &String| CreatableTopic {
-            name: name.clone(),
-            num_partitions: topics.partitions as i32,
-            replication_factor,
-            assignments: Vec::new(),
-            configs: configs.clone(),
-        };
-        let topics_per_request = (CREATE_PARTITIONS_MAX / (topics.partitions + 1)).max(1) as usize;
-        for names in topics.names.chunks(topics_per_request) {
-            self.create_all(names.iter().map(topic).collect())?;
+    /// Finds a broker that responds, so that the next request does not wait out its timeout at a frozen one.
+    pub(crate) fn probe(&mut self) {
+        if self.bootstrap.len().max(self.nodes.len()) > 1 {
+            let timeout = std::mem::replace(&mut self.timeout, PROBE_TIMEOUT);
+            self.connections.clear();
+            // If none responds, the next request reports why.
+            let _ = self.ensure_connected(Destination::Any);
+            // The new connection has the short timeout.
+            self.connections.clear();
+            self.timeout = timeout;
         }
-        Ok(())
-    }
-
-    fn create_all(&mut self, topics: Vec<CreatableTopic>) -> Result<(), ClientError> {
-        let request =
-            CreateTopicsRequest { topics, timeout_ms: self.timeout.as_millis() as i32, validate_only: false };
-        let response: CreateTopicsResponse = self.call(Destination::Controller, &request, NEWEST)?;
-        for topic in response.topics {
-            // Topic names are unique to this run, so an existing topic comes from another of its generators,
-            // or from an earlier attempt whose response was lost.
-            if ErrorCode(topic.error_code) != ErrorCode::TOPIC_ALREADY_EXISTS {
-                let context = || format!("cannot create topic {}", topic.name);
-                ClientError::check(topic.error_code, topic.error_message, context)?;
-            }
-        }
-        Ok(())
-    }
-
-    pub(crate) fn delete(&mut self, topics: &TopicSet) -> Result<(), ClientError> {
-        // The controller may have changed since the topics were created.
-        self.metadata(&[])?;
-        let by_name = DeleteTopicsRequest {
-            topics: Vec::new(),
-            topic_names: topics.names.clone(),
-            timeout_ms: self.timeout.as_millis() as i32,
-        };
-        let response: DeleteTopicsResponse =
-            match self.call(Destination::Controller, &by_name, DELETE_TOPICS_MAX) {
-                Err(ClientError::UnsupportedApi { .. }) => {
-                    let named =
-                        |name: &String| DeleteTopicState { name: Some(name.clone()), ..Default::default() };
-                    let topics = topics.names.iter().map(named).collect();
-                    let request = DeleteTopicsRequest { topics, topic_names: Vec::new(), ..by_name };
-                    self.call(Destination::Controller, &request, NEWEST)?
-                }
-                response => response?,
-            };
-        for topic in response.responses {
-            if ErrorCode(topic.error_code) != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
-                let context = || format!("cannot delete topic {}", topic.name.unwrap_or_default());
-                ClientError::check(topic.error_code, topic.error_message, context)?;
-            }
-        }
-        Ok(())
     }
 
     fn metadata(&mut self, names: &[String]) -> Result<MetadataResponse, ClientError> {
@@ -322,25 +264,6 @@ impl Admin {
             }
         }
         Ok(found)
-    }
-
-    /// Whether any of the topics is compacted.
-    pub(crate) fn is_any_compacted(&mut self, names: &[String]) -> Result<bool, ClientError> {
-        let resource = |name: &String| DescribeConfigsResource {
-            resource_type: TOPIC_RESOURCE_TYPE,
-            resource_name: name.clone(),
-            configuration_keys: Some(vec!["cleanup.policy".to_owned()]),
-        };
-        let request =
-            DescribeConfigsRequest { resources: names.iter().map(resource).collect(), ..Default::default() };
-        let response: DescribeConfigsResponse = self.call(Destination::Any, &request, NEWEST)?;
-        let mut is_compacted = false;
-        for topic in response.results {
-            let context = || format!("cannot read the settings of topic {}", topic.resource_name);
-            ClientError::check(topic.error_code, topic.error_message, context)?;
-            is_compacted |= topic.configs.iter().flat_map(|it| &it.value).any(|it| it.contains("compact"));
-        }
-        Ok(is_compacted)
     }
 
     /// Returns the leader of each slot, or `None` for a partition without a leader.

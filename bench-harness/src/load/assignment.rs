@@ -10,7 +10,7 @@ use protocol::ids::Uuid;
 
 use super::Client;
 use super::group::Group;
-use super::plan::Plan;
+use super::plan::{Assignment, Plan};
 use crate::client::admin::TopicSet;
 use crate::client::group::{GroupConfig, Protocol, SESSION_TIMEOUT_MS};
 use crate::workload::{Arrivals, StartPosition};
@@ -18,15 +18,6 @@ use crate::workload::{Arrivals, StartPosition};
 /// The load that one reader thread handles with time to spare.
 const READER_RECORDS_PER_S: f64 = 200_000.0;
 const READER_BYTES_PER_S: f64 = 100e6;
-
-/// A group member, a consumer, or a part of a consumer.
-#[derive(Clone, Debug)]
-pub(crate) struct Assignment {
-    /// The number of the group or the consumer. Assignments with the same number read each record once.
-    pub(crate) subscriber: u32,
-    pub(crate) slots: Range<u32>,
-    pub(crate) group: Option<Arc<Group>>,
-}
 
 /// Returns this generator's consumers by thread, for a workload without groups. `threads` is `--threads`.
 pub(super) fn of_consumers(plan: &Plan, threads: Option<usize>) -> Vec<Vec<Assignment>> {

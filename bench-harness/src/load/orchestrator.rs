@@ -21,8 +21,7 @@ use crate::client::admin::{Admin, Bound};
 use crate::clock::{self, CpuTime, NS_PER_MS, NS_PER_S};
 use crate::latency::{self, IntervalLog};
 use crate::machine::{CpuTimes, CpuUtilization, Root, drop_page_cache};
-use crate::merge;
-use crate::result::{RunResult, Second};
+use crate::result::{RunResult, Second, Traffic};
 use crate::share::{SecondHistograms, Share};
 use crate::workload::StartPosition;
 
@@ -291,6 +290,7 @@ impl Orchestrator<'_> {
         if let Some(why) = self.signals.failure() {
             self.incomplete.get_or_insert(why);
         }
+        admin.probe();
         if let Some(rendezvous) = rendezvous
             && self.incomplete.is_none()
         {
@@ -351,7 +351,7 @@ impl Orchestrator<'_> {
         }
         let findings = Measurements {
             share: self.share(acknowledged, ledgers()),
-            traffic: facts.sent.iter().map(|report| report.traffic).reduce(merge::add_traffic),
+            traffic: facts.sent.iter().map(|report| report.traffic).reduce(Traffic::merge),
             began_ms: facts.started_ms,
             measured_ns: facts.measured_ns,
             is_cold: facts.is_cold,

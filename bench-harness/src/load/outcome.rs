@@ -76,6 +76,7 @@ pub(super) fn result(plan: &Plan, options: &Options, run: Measurements) -> RunRe
     let cpu = run.cpu;
     let mut target = options.target.clone();
     target.bootstrap.clone_from(&plan.bootstrap);
+    target.fsync = target.fsync.or_else(|| plan.fsync.map(String::from));
     target.security = plan.security.name();
     RunResult {
         format: FORMAT,

@@ -1,10 +1,12 @@
 //! Validates a workload and its options, and derives the plan that all threads follow.
 
+use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::records::compression::Codec;
 
-use super::assignment::Assignment;
+use super::group::Group;
 use super::{Client, LoadError, Options};
 use crate::client::admin::TopicSet;
 use crate::client::batch::ProducerIdentity;
@@ -46,6 +48,8 @@ pub(crate) struct Plan {
     /// Where consumers start, by slot.
     pub(crate) start_offsets: Vec<i64>,
     pub(crate) cluster: Option<ClusterFacts>,
+    /// The fsync policy according to the brokers' settings.
+    pub(crate) fsync: Option<&'static str>,
     /// The limit on sender threads, and on reader threads.
     pub(crate) threads: u32,
     pub(crate) codec: Codec,
@@ -60,6 +64,15 @@ pub(crate) struct Plan {
     pub(crate) outage_timeout: Duration,
     pub(crate) drain: Duration,
     pub(crate) verify: bool,
+}
+
+/// A group member, a consumer, or a part of a consumer.
+#[derive(Clone, Debug)]
+pub(crate) struct Assignment {
+    /// The number of the group or the consumer. Assignments with the same number read each record once.
+    pub(crate) subscriber: u32,
+    pub(crate) slots: Range<u32>,
+    pub(crate) group: Option<Arc<Group>>,
 }
 
 impl Plan {
@@ -94,6 +107,7 @@ impl Plan {
             start_offsets: vec![0; topics.slots() as usize],
             topics,
             cluster: None,
+            fsync: None,
             threads,
             codec,
             linger_ns: clock::from_seconds(workload.produce.linger_ms / 1e3),

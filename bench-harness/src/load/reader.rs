@@ -14,9 +14,8 @@ use protocol::records::compression::Decompressor;
 
 use self::connections::FetchConnection;
 use self::membership::Membership;
-use super::assignment::Assignment;
 use super::cluster_view::{ClusterEvent, ClusterView};
-use super::plan::Plan;
+use super::plan::{Assignment, Plan};
 use super::signals::Signals;
 use super::socket::split_token;
 use super::tally::{Counts, Side, Tally, Tick, WindowCounts};

@@ -44,6 +44,8 @@ const COALESCE_NS: i64 = 40_000;
 const POLL_INTERVAL_NS: i64 = 100 * NS_PER_MS;
 /// How often to look for connections that do not respond.
 const SILENCE_CHECK_NS: i64 = 100 * NS_PER_MS;
+/// The check visits every connection, which delays records. With more producers than this, it is less frequent.
+const PRODUCERS_PER_CHECK: usize = 1_000;
 /// The memory limit for a thread's batches. Beyond it, only the due times of records are queued.
 const BUFFER_BYTES_MAX: usize = 256 << 20;
 
@@ -254,6 +256,10 @@ impl Sender {
                 self.wall_ms = clock::wall_ms();
                 let left = left - self.fill(left);
                 self.phase = Phase::Backlog { left };
+                if left > 0 && self.producers.iter().all(|it| it.is_broken) {
+                    let why = self.signals.first_error().unwrap_or_default();
+                    self.signals.fail(|| format!("failed to write the backlog: {why}"));
+                }
                 if left == 0 && self.outstanding == 0 && self.is_connected() {
                     self.signals.report_ready();
                     self.phase = Phase::Ready;
@@ -321,7 +327,8 @@ impl Sender {
             self.handle_event(event);
         }
         if self.now_ns >= self.timeout_check_at_ns {
-            self.timeout_check_at_ns = self.now_ns + SILENCE_CHECK_NS;
+            let intervals = (self.producers.len() / PRODUCERS_PER_CHECK).clamp(1, 10) as i64;
+            self.timeout_check_at_ns = self.now_ns + intervals * SILENCE_CHECK_NS;
             self.check_silent_connections();
             let is_connected = self.is_connected();
             self.cluster.check_outage_timeout(is_connected, self.now_ns);

@@ -4,8 +4,8 @@ use std::sync::{Arc, mpsc};
 use std::thread::{self, JoinHandle};
 
 use super::LoadError;
-use super::assignment::{self, Assignment};
-use super::plan::Plan;
+use super::assignment;
+use super::plan::{Assignment, Plan};
 use super::reader::{FetchStart, Reader, ReaderReport};
 use super::sender::{Sender, SenderReport};
 use super::signals::Signals;

@@ -51,6 +51,7 @@ records = {{ bytes = {case.bytes}, keys = {{ {keys} }} }}
 produce = {{ rate = {case.rate}, linger_ms = {case.linger_ms}, batch_bytes = {case.batch_bytes}, idempotent = true }}
 consume = {{ consumers = 0 }}
 """)
+    Path(f"{name}.json").unlink(missing_ok=True)
     command = [bench, "run", f"{name}.toml", "--bootstrap", address, "--output", f"{name}.json", *options]
     return subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
 

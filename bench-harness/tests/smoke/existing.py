@@ -29,6 +29,7 @@ def run(settings, *options):
     result = json.loads(Path("result.json").read_text())
     # A busy host may make the generator late, or delay all acknowledgements beyond the one second.
     assert done.returncode == 0 or result["generator"]["is_only_late"] or "nothing was acknowledged" in done.stderr, done
+    assert result["target"]["fsync"] == "every-ack", done
     records = result["records"]
     assert [records[it] for it in ("lost", "duplicated", "corrupted")] == [0] * 3, done
     return records["acked"], records["delivered"]
@@ -52,6 +53,9 @@ def check_all():
 
     done = call(bench, "run", "workload.toml", "--set", 'topics.existing=["absent"]')
     assert done.returncode == 2 and "there is no topic absent" in done.stderr, done
+    rejected = ["--set", "produce.idempotent=true", "--set", "topics.config.max.message.bytes=100"]
+    done = call(bench, "run", "catch-up", *rejected)
+    assert done.returncode == 1 and "failed to write the backlog" in done.stderr, done
     rows = call(millstream, "topic", "list").stdout.splitlines()[1:]
     assert [row.split()[0] for row in rows] == list(FOREIGN), rows
 

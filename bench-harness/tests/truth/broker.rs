@@ -222,7 +222,7 @@ fn serve(state: &Arc<State>, mut stream: TcpStream) {
         let (mut due, mut intended_ns) = (arrived, Vec::new());
         if head.key == ApiKey::Produce {
             if let Some(failover) = &state.failover {
-                failover.count_request(stream.local_addr().unwrap());
+                failover.count_request();
             }
             due = state.due(arrived, &mut delay);
             if state.behavior.records_latency {
@@ -593,7 +593,7 @@ fn gather(
 }
 
 fn versions() -> ApiVersionsResponse {
-    let rows = ApiKey::all().map(|key| {
+    let rows = ApiKey::all().filter(|key| *key != ApiKey::DescribeConfigs).map(|key| {
         let (min_version, max_version) = key.versions();
         ApiVersion { api_key: key.as_i16(), min_version, max_version }
     });
