@@ -4,7 +4,7 @@
 //! workloads never share a plot.
 
 mod chapter;
-mod closing;
+pub(crate) mod closing;
 mod comparison;
 mod csv;
 mod description;
@@ -38,7 +38,6 @@ use crate::result::RunResult;
 use crate::suite::findings::{Findings as Suite, KIND as SUITE};
 use crate::sweep::findings::{CORES, PARTITIONS};
 use crate::{compare, merge};
-pub(crate) use closing::closing_lines;
 use groups::GroupsRun;
 use manifest::Manifest;
 use origins::Origins;

@@ -98,7 +98,7 @@ fn costs_pause_and_clock_error_are_shown() {
     let cost = run.broker.as_mut().unwrap();
     (cost.disk_read_bytes, cost.disk_reads, cost.disk_writes) = (Some(1 << 20), Some(6), Some(80));
     (cost.resident_bytes, cost.page_cache_bytes) = (100 << 20, Some(200 << 20));
-    let (summary, report) = (closing_lines(&run), report(vec![run]));
+    let (summary, report) = (closing::closing_lines(&run), report(vec![run]));
     let table = comparison(&report);
     for (name, value, unit) in [
         ("longest pause", "2,500", "ms"),
