@@ -461,7 +461,7 @@ failover() {
 cluster_times() {
   local measurement
   [ -n "${MILLSTREAM_BIN:-}" ] && [ -n "${BENCH_BIN:-}" ] || { echo "skip cluster-times: it needs MILLSTREAM_BIN and BENCH_BIN"; return; }
-  for measurement in 'failover 1' 'catch-up 0.01' 'scale 30' 'steady 1'; do
+  for measurement in 'failover 1' 'catch-up 0.01' 'scale 30' 'steady 3'; do
     MILLSTREAM_ARGS="${MILLSTREAM_ARGS:-} --set cores=1 --set commit_log_bytes=8388608" JVM_OPTIONS= \
       limited "$cache/python/bin/python" "$here/cluster_times.py" "$scratch/cluster-times" "$here/kafka.sh" "$here/broker.sh" $measurement ours || return
     echo "ok cluster-times: $measurement"
