@@ -10,13 +10,14 @@ bare=$scratch/bare
 mkdir -p "$bare/bin" "$bare"/target/{dist,release}
 tools=(bash cc chmod cp date dirname env gzip install ldd ln mkdir mktemp mv readlink realpath rm sed sort tar uname)
 for name in "${tools[@]}"; do ln -s "$(type -P "$name")" "$bare/bin/"; done
+ln -sr "$MILLSTREAM_BIN" "$bare/millstream" && ln -sr "$bench" "$bare/millstream-bench"
 cat > "$bare/bin/cargo" << CARGO
 #!/bin/bash
 [ "\$1" != tree ] || { echo 'bytes v1.0.0: MIT'; exit; }
 echo "\$CARGO_ENCODED_RUSTFLAGS \$*" >> $bare/builds
 case \$* in
-  *bench-harness*) cp $bench $bare/target/release/millstream-bench ;;
-  *) cp $MILLSTREAM_BIN $bare/target/dist/millstream ;;
+  *bench-harness*) cp $bare/millstream-bench $bare/target/release/millstream-bench ;;
+  *) cp $bare/millstream $bare/target/dist/millstream ;;
 esac
 CARGO
 chmod +x "$bare/bin/cargo"
@@ -87,7 +88,6 @@ uses_the_given_profile() {
     grep -q "^-Cprofile-use=$profile rustc " "$bare/builds"
 }
 
-# Only the layout matters here, and small programs compress quickly.
 packages_given_binaries() {
   local given=$bare/given/millstream
   install -D "$(type -P true)" "$given" && package && reports millstream-bench && [ ! -s "$bare/builds" ] &&
@@ -106,6 +106,8 @@ check "it has the benchmark harness" has_harness "$scratch/local"
 check "the Debian package's binary runs its tutorial outside the checkout" deb_runs_tutorial
 check "it has the manual, too" has_manual "$scratch/deb/usr"
 check "it has the benchmark harness, too" has_harness "$scratch/deb/usr"
+# The remaining checks do not run what they package, and small programs compress quickly.
+for name in millstream millstream-bench; do ln -sf "$(type -P true)" "$bare/$name"; done
 if without_mozilla true 2> /dev/null; then
   check "without Debian's CA directory, the machine's bundle is used" uses_the_bundle
 else
