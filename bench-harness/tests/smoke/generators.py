@@ -53,7 +53,7 @@ def enter_namespace():
     unshare = ["unshare", "--net", *(["--map-root-user"] if os.geteuid() else [])]
     probe = run("env", *unshare, "sh", "-ec", "ip link add type bridge; ip link add type veth; nsenter -t $$ -n true")
     if probe.returncode:
-        print(f"several generators: skipped, because network namespaces are unavailable: {probe.stderr.strip()}")
+        print(f"skip several generators: network namespaces are unavailable: {probe.stderr.strip()}")
         sys.exit()
     os.execvp("unshare", [*unshare, sys.executable, *sys.argv, "--inside"])
 
