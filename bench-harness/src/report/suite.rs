@@ -172,7 +172,7 @@ fn left_out_p99(findings: &Findings, case: &Case, target: usize) -> Option<Strin
 
 fn marked_table(findings: &Findings) -> Table {
     let of_run = |sample: &Sample| {
-        let time = |key| number::rounded_time(sample.get(key).unwrap_or(0.0));
+        let time = |key| sample.get(key).map_or_else(|| "–".to_owned(), number::rounded_time);
         let run = format!("{}: {}", sample.slot, findings.name(sample.slot.target));
         row(vec![run, time("ack_p50_us"), time("ack_p99_us"), caveat::list(&sample.caveats)])
     };
