@@ -64,6 +64,7 @@ fn check_each_record_is_stored_once(name: &str, behavior: Behavior) {
     let why = run.result["outcome"]["why"].as_str();
     assert!(why.is_none_or(|why| why.split("; ").all(is_harmless)), "{why:?}");
     assert_eq!(run.count("acked") + run.count("failed"), 300);
+    assert!(run.count("acked") >= 150, "the senders gave up: {}", run.result["records"]);
     assert_eq!(broker.end_offsets().iter().sum::<i64>() as u64, run.count("acked"));
     assert!(!run.errors().contains("failed to delete"), "{}", run.errors());
     assert!(run.count("retried") > 0);
