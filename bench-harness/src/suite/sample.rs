@@ -37,7 +37,7 @@ pub(crate) const METRICS: &[&str] = &[
 ];
 
 const BACKLOG_READ: Quantity = Quantity {
-    name: "backlog read, up to all of it per second",
+    name: "lower bound of the replay rate",
     unit: "records/s",
     column: "backlog_read_per_s",
     lower_is_better: Some(false),

@@ -96,11 +96,19 @@ impl Line {
         self.figures.iter().all(|figure| figure.as_ref().is_some_and(is_firm))
     }
 
+    /// Whether a search left a figure uncertain by more than a factor of two.
+    fn is_coarse(&self) -> bool {
+        let mut bounds = self.figures.iter().zip(self.ceilings);
+        bounds.any(|it| matches!(it, (Some(figure), Some(ceiling)) if ceiling > 2.0 * figure.max))
+    }
+
     pub(super) fn verdict(&self, names: [&str; 2]) -> String {
         let ([Some(first), Some(second)], Some(_)) = (&self.figures, self.lower_is_better) else {
             return String::new();
         };
-        let Some(ratio) = first.ratio_to(second) else { return NO_RATIO.to_owned() };
+        let Some(ratio) = first.ratio_to(second).filter(|_| !self.is_coarse()) else {
+            return NO_RATIO.to_owned();
+        };
         match (self.leader(), self.is_firm()) {
             (None, true) => "level".to_owned(),
             (None, false) => "level ?".to_owned(),

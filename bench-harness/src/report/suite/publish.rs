@@ -16,9 +16,9 @@ use crate::suite::folder;
 pub(super) const RESULTS: &str = "bench-harness/results";
 const BEGIN: &str = "<!-- suite:begin -->\n";
 const END: &str = "<!-- suite:end -->";
-/// The README's figures beside the highest rates and those of the picture, by case and metric.
+/// The README's figures beside the capacities and those of the picture, by case and metric. Memory is left
+/// out, because a short run fills neither broker's cache.
 const README_FIGURES: &[(&str, &str)] = &[
-    ("keyless", "resident_mib"),
     ("keyless", "disk_write_amplification"),
     ("lone-record", "ack_p50_us"),
     ("one-producer", "acked_per_s"),
@@ -77,7 +77,7 @@ fn with_block(path: PathBuf, block: &str) -> Result<(PathBuf, String), Failure> 
 pub(super) fn readme(findings: &Findings) -> String {
     let (mut lines, mut others) = (Vec::new(), Vec::new());
     for case in &findings.plan.cases {
-        lines.extend(Line::highest_rate(findings, case));
+        lines.extend(Line::capacity(findings, case).filter(|_| case.is_headline()));
         for (_, key) in README_FIGURES.iter().filter(|(name, _)| *name == case.name()) {
             lines.extend(Line::metric(findings, case, key));
             if !case.is_headline() {

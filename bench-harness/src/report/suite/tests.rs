@@ -43,6 +43,17 @@ fn highest_rates_within_one_rung_are_level() {
 }
 
 #[test]
+fn a_rate_far_below_the_lowest_rung_has_no_ratio() {
+    let findings = finish(short(&["keyless"]), |slot, result| match (slot.phase, slot.target) {
+        (Phase::Capacity, 1) => (result.records.acked_per_s, result.records.delivered_per_s) = (2e5, 2e5),
+        (Phase::Limit(_), 1) => result.latency.as_mut().unwrap().ack.p99_us = 60_000.0,
+        _ => {}
+    });
+    let line = Line::highest_rate(&findings, &findings.plan.cases[0]).unwrap();
+    assert_eq!([line.cell(1), line.verdict(["a", "b"])], ["10,000, below 30,000", "no ratio"]);
+}
+
+#[test]
 fn every_page_states_conditions_and_marks() {
     let findings = keyless(6.0, 5);
     assert_eq!(p50_cells(&findings)[2], "no ratio");
