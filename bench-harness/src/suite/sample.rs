@@ -40,7 +40,7 @@ const BACKLOG_READ: Quantity = Quantity {
     name: "lower bound of the replay rate",
     unit: "records/s",
     column: "backlog_read_per_s",
-    lower_is_better: Some(false),
+    lower_is_better: None,
     of: backlog_read_per_s,
 };
 const TIMELINE_POINTS_MAX: usize = 120;
