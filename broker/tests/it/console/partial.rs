@@ -42,7 +42,10 @@ fn with_a_broker_down_results_are_partial_and_the_worst_comes_first() {
     }
     until(&api, "/v1/topics", |it| it["total"] == 3 && it["omissions"] == json!([]));
     servers[2].kill();
-    let is_settled = |it: &Value| it["counts"]["without_leader"] == 1 && it["quorum"].is_object();
+    // One response may combine the brokers from before the fencing with the partitions from after it.
+    let is_settled = |it: &Value| {
+        it["counts"]["without_leader"] == 1 && it["quorum"].is_object() && it["brokers"][2]["state"] == "down"
+    };
     let cluster = until(&api, "/v1/cluster", is_settled);
     assert_eq!(column(&cluster["unhealthy_partitions"], "topic"), json!(["c", "b", "a"]));
     let codes = column(&cluster["problems"], "code");
