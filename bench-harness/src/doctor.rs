@@ -1,8 +1,12 @@
 //! The `doctor` command: finds host settings that distort benchmarks, and suggests fixes.
+//!
+//! Unlike `millstream doctor`, it judges whether figures are repeatable, and also from the facts in a result.
 
 use std::path::PathBuf;
 use std::thread;
 use std::time::Duration;
+
+use tuning::system::{FAST_CLOCKS, parse_cpu_list};
 
 use crate::failure::Failure;
 use crate::machine::{CpuTimes, CpuUtilization, Disk, HostFacts, Interrupt, Root};
@@ -44,6 +48,7 @@ pub(crate) struct Finding {
     pub(crate) remedy: String,
 }
 
+const CPU_LIMIT: &str = "CPU limit";
 const SAMPLE: Duration = Duration::from_secs(1);
 const BUSY_MAX: f64 = 0.10;
 const STEAL_BAD: f64 = 0.01;
@@ -54,24 +59,35 @@ const OPEN_FILES_MIN: u64 = 20_000;
 const SWAPPINESS_MAX: u32 = 10;
 /// The broker and the load generator need separate CPUs.
 const CPUS_MIN: usize = 4;
-/// Clock sources that can be read without a system call.
-const FAST_CLOCKS: &[&str] = &["tsc", "arch_sys_counter", "kvm-clock", "hyperv_clocksource_tsc_page"];
 const MEMORY_FILESYSTEMS: &[&str] = &["tmpfs", "ramfs", "devtmpfs"];
 const NETWORK_FILESYSTEMS: &[&str] =
     &["nfs", "nfs4", "cifs", "smb3", "9p", "virtiofs", "ceph", "fuse.sshfs", "fuse"];
 
 pub(crate) fn main(args: Args) -> Result<(), Failure> {
-    let root = Root(args.root);
+    let root = Root::new(args.root);
     let before = CpuTimes::read(&root);
     thread::sleep(SAMPLE);
     let busy = before.and_then(|before| CpuTimes::read(&root)?.since(&before));
-    let findings = examine(&HostFacts::read(&root, Some(&args.data_dir)), busy.as_ref(), &args.cores.0);
+    let mut findings = examine(&HostFacts::read(&root, Some(&args.data_dir)), busy.as_ref(), &args.cores.0);
+    tolerate_v1_quota(&root, &mut findings);
     print!("{}", format_findings(&findings));
     let bad = findings.iter().filter(|finding| finding.level == Level::Bad).count();
     match bad {
         0 => Ok(()),
         1 => Err(Failure::failed("1 problem makes benchmarks on this host unreliable")),
         _ => Err(Failure::failed(format!("{bad} problems make benchmarks on this host unreliable"))),
+    }
+}
+
+/// Version 0.2.0 passes a host with a cgroup v1 quota, and scripts depend on the exit code.
+fn tolerate_v1_quota(root: &Root, findings: &mut [Finding]) {
+    let groups = root.read("proc/self/cgroup").unwrap_or_default();
+    let mut controllers =
+        groups.lines().filter_map(|line| line.split(':').nth(1)).flat_map(|it| it.split(','));
+    if controllers.any(|it| it == "cpu")
+        && let Some(quota) = findings.iter_mut().find(|it| it.check == CPU_LIMIT)
+    {
+        quota.level = Level::Doubtful;
     }
 }
 
@@ -163,7 +179,7 @@ fn cpus(facts: &HostFacts) -> Finding {
 
 fn cpu_limit(cpus: f64) -> Finding {
     let remedy = "A CPU quota throttles a process for milliseconds at a time; pin it to CPUs instead.";
-    finding(Level::Bad, "CPU limit", format!("a control group allows {cpus} CPUs"), remedy)
+    finding(Level::Bad, CPU_LIMIT, format!("a control group allows {cpus} CPUs"), remedy)
 }
 
 fn clock(name: &str) -> Finding {
@@ -274,15 +290,9 @@ fn interrupts(all: &[Interrupt], cores: &[usize]) -> Option<Finding> {
 
 /// Parses a CPU list in the format of the kernel and taskset, such as `0-3,8`.
 fn cpu_list(text: &str) -> Result<CpuList, String> {
-    const CPU_MAX: usize = 65_536;
     let mut cpus = Vec::new();
-    for part in text.split(',').map(str::trim).filter(|it| !it.is_empty()) {
-        let (first, last) = part.split_once('-').unwrap_or((part, part));
-        let number = |it: &str| it.parse::<usize>().ok().filter(|it| *it < CPU_MAX);
-        match (number(first), number(last)) {
-            (Some(first), Some(last)) if first <= last => cpus.extend(first..=last),
-            _ => return Err(format!("`{part}` is not a CPU number or range")),
-        }
+    for part in text.split(',').map(str::trim) {
+        cpus.extend(parse_cpu_list(part).ok_or_else(|| format!("`{part}` is not a CPU number or range"))?);
     }
     Ok(CpuList(cpus))
 }

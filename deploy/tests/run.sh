@@ -5,6 +5,7 @@
 #   run.sh --install [NAME ...]    only installs their tools
 #
 #  MILLSTREAM_BIN  the binary to install (target/release/millstream)
+#  BENCH_BIN       the millstream-bench to install (the one beside MILLSTREAM_BIN)
 #  REQUIRE=1       a check whose tools cannot be installed fails instead of being skipped. Checks that the
 #                  host does not allow are always skipped.
 #  DEPLOY_CACHE    where tools, and what the examples download and build, are kept between runs (target/deploy)
@@ -67,7 +68,8 @@ has_built() {
   [ ! -d "$scratch/package" ] || return 0
   has_packages debhelper dpkg-dev || return
   [ -z "$is_install_only" ] || return 0
-  "$root/deploy/package.sh" "$scratch/package" > "$scratch/build" 2>&1 || { tail -3 "$scratch/build"; return 1; }
+  # At xz's default level, the large unoptimized binaries take more than a minute.
+  DPKG_DEB_COMPRESSOR_LEVEL=0 "$root/deploy/package.sh" "$scratch/package" > "$scratch/build" 2>&1 || { tail -3 "$scratch/build"; return 1; }
 }
 
 needs() {

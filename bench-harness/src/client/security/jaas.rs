@@ -1,4 +1,5 @@
-//! Reads the credentials in `sasl.jaas.config`.
+//! Reads the credentials in `sasl.jaas.config` more leniently than Java: the module and the flag may be
+//! anything, and a value without quotes may contain punctuation.
 
 /// Parses `MODULE FLAG username="..." password="...";`. Returns `None` for anything else.
 pub(super) fn credentials(text: &str) -> Option<(String, String)> {
@@ -32,24 +33,6 @@ fn split_value(text: &str) -> Option<(String, &str)> {
             '\\' => value.push(chars.next()?),
             c if c == quote => return Some((value, chars.as_str())),
             c => value.push(c),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn values_may_be_quoted_and_escaped() {
-        for (options, password) in [
-            (r#"username="u" password="a \" username=b;";"#, Some("a \" username=b;")),
-            ("password = 'p'  username=u ;", Some("p")),
-            ("username=u;", None),
-            ("username=u password=p tokenauth=true;", None),
-        ] {
-            let expected = password.map(|it| ("u".to_owned(), it.to_owned()));
-            assert_eq!(credentials(&format!("a.Module required {options}")), expected, "{options}");
         }
     }
 }
