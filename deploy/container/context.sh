@@ -42,16 +42,24 @@ certificates() {
 
 # A new volume takes its owner and mode from the image. The mode lets a container run as any other user.
 directories() {
+  local options=(-C directories --no-recursion --numeric-owner --mode=1777 --mtime="@$SOURCE_DATE_EPOCH")
   mkdir -p "${data_directories[@]/#/directories/}"
-  tar -C directories --no-recursion --owner=65532 --group=65532 --numeric-owner --mode=1777 \
-    --mtime="@$SOURCE_DATE_EPOCH" -cf directories.tar "${data_directories[@]}"
+  # Testcontainers for Rust writes its start script here. Root owns it, so no other user can replace `bin`.
+  tar -cf directories.tar "${options[@]}" --owner=0 --group=0 opt/kafka
+  tar -rf directories.tar "${options[@]}" --owner=65532 --group=65532 "${data_directories[@]}"
   rm -r directories
 }
 
 scripts() {
   local name confluent=scripts/etc/confluent/docker
   install -D -t scripts/opt/kafka/bin "$here/scripts/"{kafka-tool,nc}
-  for name in "${kafka_scripts[@]}"; do ln -s kafka-tool "scripts/opt/kafka/bin/kafka-$name.sh"; done
+  # The tools' paths in Apache Kafka's, Confluent's and Bitnami's images.
+  mkdir -p scripts/usr/bin scripts/opt/bitnami/kafka
+  for name in "${kafka_scripts[@]}"; do
+    ln -s kafka-tool "scripts/opt/kafka/bin/kafka-$name.sh"
+    ln -s ../../opt/kafka/bin/kafka-tool "scripts/usr/bin/kafka-$name"
+  done
+  ln -s ../../kafka/bin scripts/opt/bitnami/kafka/bin
   install -D -t scripts/etc/kafka/docker "$here/scripts/run"
   # Testcontainers' modules for Confluent's image run these.
   install -D /dev/null "$confluent/bash-config"

@@ -72,6 +72,16 @@ orders" "$(inside "$bin/kafka-broker-api-versions.sh --bootstrap-server localhos
     $bin/kafka-topics.sh --bootstrap-server localhost:9092 --list | grep orders" < /dev/null)"
 }
 
+# tools_are_found PREFIX SUFFIX
+tools_are_found() {
+  is $'localhost:9092 (id: 1 rack: null)\nCluster ID: MkU3OEVBNTcwNTJENDM2Qk\norders' "$(inside "
+    $1kafka-broker-api-versions$2 --bootstrap-server localhost:9092
+    $1kafka-cluster$2 cluster-id --bootstrap-server localhost:9092
+    $1kafka-topics$2 --bootstrap-server localhost:9092 --list" < /dev/null)"
+}
+
+confluent_tools_are_found() { tools_are_found '' '' && tools_are_found /usr/bin/ ''; }
+
 console_tools_work() {
   is hello "$(echo hello | inside "$bin/kafka-console-producer.sh --bootstrap-server :9092 --topic demo
     $bin/kafka-console-consumer.sh --bootstrap-server :9092 --topic demo --from-beginning --max-messages 1
@@ -110,6 +120,7 @@ failures_are_reported() {
     fails 2 pattern "$topics --delete --topic 'order.*'" &&
     fails 2 'other than a topic' "$bin/kafka-configs.sh --bootstrap-server :9092 --alter --add-config a=b" &&
     fails 2 'millstream acl' "$bin/kafka-acls.sh --list" &&
+    fails 2 'millstream acl' 'kafka-acls --list' &&
     fails 2 'only .nc -z' 'nc -l 9099' &&
     ! inside 'nc -z localhost 9099' < /dev/null &&
     ! inside "timeout 1 $bin/kafka-topics.sh --bootstrap-server :9099 --list" < /dev/null
@@ -179,10 +190,29 @@ go_module() {
     --entrypoint sh millstream -c "while [ ! -f $script ]; do sleep 0.1; done; bash $script"
 }
 
+# This module writes the script as the container's user, sets no node.id, and reads only standard output.
+rust_module() {
+  local script=/opt/kafka/testcontainers_start.sh variables=(
+    CLUSTER_ID=5L6g3nShT-eMCtK--X86sw KAFKA_BROKER_ID=1 KAFKA_PROCESS_ROLES=broker,controller
+    KAFKA_LISTENERS=PLAINTEXT://0.0.0.0:9092,BROKER://0.0.0.0:9093,CONTROLLER://0.0.0.0:9094
+    KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=BROKER:PLAINTEXT,PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT
+    KAFKA_INTER_BROKER_LISTENER_NAME=BROKER KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER
+    KAFKA_CONTROLLER_QUORUM_VOTERS=1@localhost:9094 KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=1
+  )
+  podman "${run[@]}" -d --name kafka "${variables[@]/#/--env=}" --entrypoint bash millstream \
+    -ec "until test -f $script; do sleep 0.1; done; chmod +x $script; $script" &&
+    inside "cat > $script.part; mv $script.part $script" <<< '#!/usr/bin/env bash
+      KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092,BROKER://localhost:9093 /etc/kafka/docker/run' &&
+    logged 'Kafka Server started' && podman logs kafka 2> /dev/null | grep 'Kafka Server started' &&
+    produces && consumes && fails 1 'not permitted' "mv $bin $bin.old"
+}
+
 check "one variable makes it reachable from the host" finally_remove needs_one_variable
 check "without variables, it advertises its host name" finally_remove advertises_its_name
 check "an init container creates topics on a broker in combined mode" init_container_creates_topics
 check "the usual health checks pass" health_checks_pass
+check "they pass with Confluent's names" confluent_tools_are_found
+check "they pass with Bitnami's paths" tools_are_found /opt/bitnami/kafka/bin/ .sh
 check "the console producer and consumer work" console_tools_work
 check "they take keys and a group" keys_and_groups_work
 check "an init container alters a topic" topics_are_altered
@@ -195,4 +225,5 @@ check "data stays on the image's own volume, and is recovered after a kill" fina
 check "keys are read from /etc/kafka/secrets" finally_remove reads_secrets
 check "it starts as Testcontainers for Java starts it" finally_remove java_module
 check "it starts as Testcontainers for Go starts it" finally_remove go_module
+check "it starts as Testcontainers for Rust starts it" finally_remove rust_module
 exit $((failed > 0))
