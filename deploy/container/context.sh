@@ -107,13 +107,22 @@ shell() {
   [ ${#missing[@]} = 0 ] || echo "skipped in the image's shell, because they are not installed: ${missing[*]}"
 }
 
+# Sets `owners` to the Debian package of each copied file. One query, because each reads the whole database.
+find_owners() {
+  local line path
+  declare -gA owners=()
+  # dpkg may know a file by its path from before /bin and /lib moved into /usr.
+  while read -r line; do
+    path=${line##*: }
+    owners[${path#/usr}]=${line%%[:,]*}
+  done < <(LC_ALL=C dpkg-query -S "${copied[@]#/usr}" "${copied[@]}" 2> /dev/null | sed '/diversion /d')
+}
+
 # Prints the package that installed a file, its source package and that one's version.
 package_of() {
-  local owner
-  # dpkg may know the file by its path from before /bin and /lib moved into /usr.
-  if owner=$(dpkg-query -S "$1" 2> /dev/null || dpkg-query -S "${1#/usr}" 2> /dev/null); then
-    owner=${owner##*$'\n'}
-    dpkg-query -Wf '${Package} ${source:Package} ${source:Version}\n' "${owner%%[:,]*}" | sed q
+  local owner=${owners[${1#/usr}]:-}
+  if [ -n "$owner" ]; then
+    dpkg-query -Wf '${Package} ${source:Package} ${source:Version}\n' "$owner" | sed q
   else
     owner=$(rpm -qf --qf '%{NAME} %{SOURCERPM} %{VERSION}-%{RELEASE}' "$1" 2> /dev/null) && echo "$owner"
   fi
@@ -123,6 +132,7 @@ package_of() {
 licenses() {
   local list=shell/usr/share/doc/millstream/shell-packages file name unknown=()
   mkdir -p "${list%/*}"
+  find_owners
   for file in "${copied[@]}"; do package_of "$file" || unknown+=("$file"); done > "$list"
   sort -u -o "$list" "$list"
   while read -r name _; do

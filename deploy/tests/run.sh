@@ -68,8 +68,8 @@ has_built() {
   [ ! -d "$scratch/package" ] || return 0
   has_packages debhelper dpkg-dev || return
   [ -z "$is_install_only" ] || return 0
-  # At xz's default level, the large unoptimized binaries take more than a minute.
-  DPKG_DEB_COMPRESSOR_LEVEL=0 "$root/deploy/package.sh" "$scratch/package" > "$scratch/build" 2>&1 || { tail -3 "$scratch/build"; return 1; }
+  # Compressing the large unoptimized binaries would take most of the time.
+  DPKG_DEB_COMPRESSOR_TYPE=none "$root/deploy/package.sh" "$scratch/package" > "$scratch/build" 2>&1 || { tail -3 "$scratch/build"; return 1; }
 }
 
 needs() {
