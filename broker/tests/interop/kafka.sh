@@ -50,7 +50,9 @@ aiven() {
 
 # Archives the classes that a broker, a tool and the clients load, which saves over a third of a JVM's startup CPU time.
 archive_classes() (
-  [ -z "${KAFKA_LIB:-}" ] && [ ! -f "$lib/classes.jsa" ] || exit 0
+  [ -z "${KAFKA_LIB:-}" ] || exit 0
+  # An update of Java, or a change to a jar or its modification time, invalidates the archive.
+  ! java -Xshare:on "${quick[@]}" -cp "$lib/*" -version || exit 0
   dir=$(mktemp -d "$lib/archive.XXXXXX") port=$("$here/free_port.sh") pid=
   trap '[ -z "$pid" ] || kill -9 "$pid"; rm -rf "$dir"' EXIT
   pid=$(JVM_OPTIONS="-Xmx512m ${short_lived[*]} -XX:DumpLoadedClassList=$dir/broker" start "$dir/node" "$port")
