@@ -83,6 +83,11 @@ pub trait Host {
     }
     /// Monotonic nanoseconds.
     fn now_ns(&self) -> u64;
+    /// [`Host::now_ns`] at the start of the running poll or message. The event loops read no clock for it.
+    #[doc(hidden)]
+    fn recent_ns(&self) -> u64 {
+        self.now_ns()
+    }
     /// Milliseconds since the epoch.
     fn wall_ms(&self) -> i64;
     fn random(&self) -> u64;

@@ -251,6 +251,10 @@ impl Host for RingHost {
         self.ctx.shared.clock.now_ns()
     }
 
+    fn recent_ns(&self) -> u64 {
+        self.ctx.stalls.slice_started_ns()
+    }
+
     fn wall_ms(&self) -> i64 {
         clock::wall_ms()
     }

@@ -27,6 +27,7 @@ use storage::disk::LocalFuture;
 use crate::auto_creation::AutoCreation;
 use crate::broker_connections::BrokerConnections;
 use crate::context::CoreContext;
+use crate::flight_recorder::trace::Traced;
 use crate::metrics::coordinators::UnloadedTallies;
 use crate::pacer::Pacer;
 use crate::partition::partitions::Partitions;
@@ -44,7 +45,7 @@ mod txn_watches;
 use command::{Command, CommandResult};
 use lag::LagTracker;
 use producer_ids::ProducerIds;
-use runtime::{CommandBuilder, Coordinator, CoordinatorResult};
+use runtime::{CommandBuilder, Coordinator, PendingResult, Tracer};
 use share_state::ShareStateClient;
 use transactions::MarkerHealth;
 use txn_watches::TxnEndWatches;
@@ -181,20 +182,23 @@ impl Coordinators {
         &self,
         name: &str,
         command: C,
-    ) -> impl Future<Output = CommandResult<C>> + use<C> {
+    ) -> impl Future<Output = Traced<CommandResult<C>>> + use<C> {
         let pending = self.submit_untyped::<C::Machine>(name, command.into_builder());
-        async move { pending.await.map(C::typed_reply) }
+        async move {
+            let Traced { result, trace } = pending.await;
+            Traced { result: result.map(C::typed_reply), trace }
+        }
     }
 
     fn submit_untyped<M: Coordinated>(
         &self,
         name: &str,
         build_command: CommandBuilder<M>,
-    ) -> LocalFuture<'static, CoordinatorResult<M>> {
+    ) -> PendingResult<M> {
         let Some(id) = self.coordinator_partition::<M>(name) else {
-            return Box::pin(ready(Err(ErrorCode::NOT_COORDINATOR)));
+            return Box::pin(ready(Traced::without_trace(Err(ErrorCode::NOT_COORDINATOR))));
         };
-        submit_on_owner::<M>(&self.context, id, build_command)
+        submit_on_owner::<M>(&self.context, id, build_command, Tracer::start(&self.context))
     }
 
     /// Submits the same command to all coordinators of its kind on all cores.
@@ -210,12 +214,12 @@ impl Coordinators {
                 Box::pin(async move {
                     let mut pending = Vec::with_capacity(own.len());
                     for coordinator in own {
-                        pending.push(coordinator.submit(command.clone().into_builder()));
+                        pending.push(coordinator.submit(command.clone().into_builder(), Tracer::OFF));
                         budget::yield_if_spent().await;
                     }
                     let mut responses = Vec::with_capacity(pending.len());
                     for response in pending {
-                        responses.push(response.await);
+                        responses.push(response.await.result);
                     }
                     responses
                 })
@@ -241,9 +245,9 @@ impl Coordinators {
         let partition = self.partitions.get(id).ok().filter(|partition| partition.check_leader().is_ok())?;
         let (settings, replication_timeout) =
             (coordinators.settings.clone(), M::replication_timeout(&self.context.config));
-        let (metrics, image) = (self.context.metrics.clone(), self.context.image.clone());
+        let (metrics, context) = (self.context.metrics.clone(), self.context.clone());
         let on_unload = Rc::new(move |machine: &M| machine.save_tally(&metrics.coordinators.unloaded));
-        let coordinator = Coordinator::new(partition, settings, replication_timeout, image, on_unload);
+        let coordinator = Coordinator::new(partition, settings, replication_timeout, context, on_unload);
         coordinators.running.borrow_mut().insert(id, coordinator.clone());
         M::on_created(self, id, &coordinator);
         Some(coordinator)
@@ -301,9 +305,10 @@ fn submit_on_owner<M: Coordinated>(
     context: &CoreContext,
     id: PartitionId,
     build_command: CommandBuilder<M>,
-) -> LocalFuture<'static, CoordinatorResult<M>> {
+    tracer: Tracer,
+) -> PendingResult<M> {
     context.mailbox.on(context.owner(id), move |owner: &Rc<Coordinators>| match owner.coordinator::<M>(id) {
-        Some(coordinator) => coordinator.submit(build_command),
-        None => Box::pin(ready(Err(ErrorCode::NOT_COORDINATOR))),
+        Some(coordinator) => coordinator.submit(build_command, tracer),
+        None => Box::pin(ready(Traced::without_trace(Err(ErrorCode::NOT_COORDINATOR)))),
     })
 }

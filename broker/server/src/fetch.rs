@@ -34,6 +34,7 @@ pub(crate) mod partitions;
 mod pipeline;
 mod read_pass;
 pub(crate) mod sessions;
+mod tracer;
 mod watch;
 
 pub(crate) use connection::ConnectionFetchState;

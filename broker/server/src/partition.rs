@@ -41,6 +41,7 @@ pub(crate) mod settings;
 pub(crate) mod subscribers;
 mod sweep;
 mod tiered;
+pub(crate) mod trace;
 pub(crate) mod transactions;
 pub(crate) mod truncation;
 pub(crate) mod validation;

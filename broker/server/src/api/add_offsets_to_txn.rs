@@ -32,6 +32,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<AddOff
     if body.transactional_id.is_empty() {
         return header.reply(&response(ErrorCode::INVALID_REQUEST));
     }
+    let meter = caller.meter.clone();
     Reply::Later(Box::pin(async move {
         let find = || shard.coordinators.coordinator_partition::<GroupCoordinator>(&body.group_id);
         if find().is_none() {
@@ -47,7 +48,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<AddOff
             partitions: vec![(OFFSETS_TOPIC.to_owned(), partition.index)],
             client_version: ClientVersion::KeepsEpoch,
         };
-        let error = shard.coordinators.add_partitions(request).await;
+        let error = shard.coordinators.add_partitions(request, &meter.trace).await;
         header.reply(&response(map_fenced_error(error, header.version >= FENCED_FROM)))
     }))
 }

@@ -22,6 +22,7 @@ use protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 
 use crate::auth::authorization::Permissions;
 use crate::connections::Caller;
+use crate::flight_recorder::trace::TraceSlot;
 use crate::request::{Reply, Request, check_partition_count, map_fenced_error};
 use crate::shard::Shard;
 
@@ -63,10 +64,11 @@ pub(crate) fn handle(
         return header
             .reply(&AddPartitionsToTxnResponse { results_by_topic_v3_and_below, ..Default::default() });
     }
+    let meter = caller.meter.clone();
     Reply::Later(Box::pin(async move {
         let mut results = Vec::with_capacity(transactions.len());
         for transaction in transactions {
-            results.push(add(&shard, transaction, header.version).await);
+            results.push(add(&shard, transaction, header.version, &meter.trace).await);
         }
         let mut response = AddPartitionsToTxnResponse::default();
         match is_from_client {
@@ -109,6 +111,7 @@ async fn add(
     shard: &Rc<Shard>,
     transaction: AddPartitionsToTxnTransaction,
     version: i16,
+    trace: &TraceSlot,
 ) -> AddPartitionsToTxnResult {
     let AddPartitionsToTxnTransaction { transactional_id, producer_id, producer_epoch, verify_only, topics } =
         transaction;
@@ -135,9 +138,9 @@ async fn add(
         };
         match () {
             () if request.id.is_empty() => vec![ErrorCode::INVALID_REQUEST; count],
-            () if verify_only => shard.coordinators.verify_partitions(request).await,
+            () if verify_only => shard.coordinators.verify_partitions(request, trace).await,
             () => {
-                let error = shard.coordinators.add_partitions(request).await;
+                let error = shard.coordinators.add_partitions(request, trace).await;
                 vec![map_fenced_error(error, version >= FENCED_FROM); count]
             }
         }

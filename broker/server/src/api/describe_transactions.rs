@@ -35,7 +35,7 @@ pub(crate) fn handle(
             return (id, error_response);
         }
         let pending = shard.coordinators.submit(&id, DescribeTransaction(id.clone()));
-        (id, Box::pin(pending))
+        (id, Box::pin(async move { pending.await.result }))
     });
     let pending: Vec<_> = pending.collect();
     let (shard, caller) = (shard.clone(), caller.clone());

@@ -30,6 +30,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<EndTxn
     if body.transactional_id.is_empty() {
         return header.reply(&error_response(ErrorCode::INVALID_REQUEST));
     }
+    let meter = caller.meter.clone();
     Reply::Later(Box::pin(async move {
         let request = EndTxn {
             id: body.transactional_id,
@@ -41,7 +42,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<EndTxn
             },
             fresh_producer_id: None,
         };
-        header.reply(&match shard.coordinators.end_txn(request).await {
+        header.reply(&match shard.coordinators.end_txn(request, &meter.trace).await {
             Ok(next) => EndTxnResponse {
                 producer_id: next.producer_id,
                 producer_epoch: next.epoch,

@@ -56,7 +56,8 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
     Reply::Later(Box::pin(async move {
         // Behind other fetches, this one has been waiting for records too.
         if let Some(since_ns) = queued_ns {
-            caller.fetch_state.record_wait(since_ns);
+            caller.fetch_state.tracer.start_wait(since_ns);
+            caller.fetch_state.tracer.end_wait(host().recent_ns());
         }
         let admitted = match admission {
             Admission::Local(admitted) => admitted,
@@ -199,6 +200,7 @@ impl Fetch<'_> {
         let (throttles, replica_id) = (&self.shard.replication.throttles, self.request.replica_id);
         if self.is_follower() {
             for (id, bytes) in partitions.bytes_by_partition() {
+                self.shard.context.metrics.follower_fetched_bytes.add(bytes as u64);
                 throttles.count_throttled(ThrottleSide::Leader, id, replica_id, bytes);
             }
         } else if replica_id != DEBUGGING_REPLICA_ID {

@@ -57,8 +57,13 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<InitPr
                 expected: Some(previous).filter(|previous| previous.producer_id != -1),
                 fresh_producer_id: None,
             };
+            let meter = caller.meter.clone();
             return Reply::Later(Box::pin(async move {
-                header.reply(&match shard.coordinators.init_transactional_producer(request).await {
+                header.reply(&match shard
+                    .coordinators
+                    .init_transactional_producer(request, &meter.trace)
+                    .await
+                {
                     Ok(producer) => InitProducerIdResponse {
                         producer_id: producer.producer_id,
                         producer_epoch: producer.epoch,

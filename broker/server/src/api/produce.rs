@@ -88,7 +88,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
     Reply::Later(Box::pin(async move {
         let outcomes = appends.outcomes(&timer).await;
         let reply = build_reply(&shard, &listener, &header, acks, &body, outcomes);
-        meter.set_append_trace(appends.take_trace());
+        meter.trace.set(appends.take_trace());
         reply
     }))
 }

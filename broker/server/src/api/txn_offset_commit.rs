@@ -20,12 +20,15 @@ use protocol::messages::txn_offset_commit_response::{
 use protocol::messages::{
     OffsetCommitRequest, OffsetCommitResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
+use storage::disk::LocalFuture;
 
 use crate::connections::Caller;
+use crate::coordinator::command::GroupCommand;
+use crate::flight_recorder::trace::{TraceSlot, Traced};
 use crate::placement::PartitionId;
 use crate::request::group::Requester;
 use crate::request::offset_commit::{error_response as refused_topic, merge, validate_topic};
-use crate::request::{Reply, Request, check_partition_count};
+use crate::request::{Reply, Request, check_partition_count, random_ids};
 use crate::shard::Shard;
 
 const ABORTABLE_FROM: i16 = 4;
@@ -38,7 +41,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<TxnOff
         return rejected;
     }
     let requester = Requester::new(caller, &request);
-    let (header, body, shard) = (request.header, request.body, shard.clone());
+    let (header, body) = (request.header, request.body);
     let producer = ProducerEpoch { producer_id: body.producer_id, epoch: body.producer_epoch };
     let id = body.transactional_id.clone();
     let mut offsets = to_offset_commit(body);
@@ -86,14 +89,11 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<TxnOff
             return header.reply(&build_response(rejected));
         }
     };
-    let failed = offsets.topics.clone();
-    let commit = Commit { id, producer, version: header.version, requester, offsets };
-    let committing = shard.context.mailbox.on(shard.context.owner(partition), move |shard: &Rc<Shard>| {
-        let shard = shard.clone();
-        Box::pin(async move { commit.execute(&shard, partition).await })
-    });
+    let (failed, meter) = (offsets.topics.clone(), caller.meter.clone());
+    let command = requester.command(random_ids(1)[0], TransactionalCommit { producer, offsets });
+    let committing = Commit { id, command }.send(shard, partition);
     Reply::Later(Box::pin(async move {
-        let topics = match committing.await {
+        let topics = match committing.await.record_in(&meter.trace) {
             Ok(committed) => committed.topics,
             Err(error) => failed.into_iter().map(|topic| refused_topic(topic, error)).collect(),
         };
@@ -105,31 +105,42 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<TxnOff
 struct Commit {
     /// The transactional id.
     id: String,
-    producer: ProducerEpoch,
-    version: i16,
-    requester: Requester,
-    offsets: OffsetCommitRequest,
+    command: GroupCommand<TransactionalCommit>,
 }
 
 impl Commit {
+    fn send(
+        self,
+        shard: &Shard,
+        partition: PartitionId,
+    ) -> LocalFuture<'static, Traced<Result<OffsetCommitResponse, ErrorCode>>> {
+        shard.context.mailbox.on(shard.context.owner(partition), move |shard: &Rc<Shard>| {
+            let (shard, slot) = (shard.clone(), TraceSlot::default());
+            Box::pin(async move {
+                let result = self.execute(&shard, partition, &slot).await;
+                Traced { result, trace: slot.take() }
+            })
+        })
+    }
+
     /// Commits the offsets. Runs on the group's core, where transaction markers for its partition are written
     /// too.
     async fn execute(
         self,
         shard: &Rc<Shard>,
         partition: PartitionId,
+        trace: &TraceSlot,
     ) -> Result<OffsetCommitResponse, ErrorCode> {
-        let Self { id, producer, version, requester, offsets } = self;
+        let Self { id, command } = self;
+        let (producer, version) = (command.request.producer, command.version);
         loop {
             let end_watch = shard.coordinators.txn_watches.watch(vec![partition], producer);
-            verify_or_add_partition(shard, id.clone(), producer, partition, version).await?;
+            verify_or_add_partition(shard, id.clone(), producer, partition, version, trace).await?;
             // If a transaction ended meanwhile, the verification applied to that one, and offsets committed
             // now would stay pending forever. Verify again.
             if !end_watch.has_ended() {
-                let group = offsets.group_id.clone();
-                return requester
-                    .send(&shard.coordinators, &group, TransactionalCommit { producer, offsets })
-                    .await;
+                let group = command.request.offsets.group_id.clone();
+                return shard.coordinators.submit(&group, command).await.record_in(trace);
             }
         }
     }
@@ -142,6 +153,7 @@ async fn verify_or_add_partition(
     producer: ProducerEpoch,
     partition: PartitionId,
     version: i16,
+    trace: &TraceSlot,
 ) -> Result<(), ErrorCode> {
     let adds = version >= ADDS_FROM;
     let request = AddPartitions {
@@ -151,7 +163,7 @@ async fn verify_or_add_partition(
         client_version: if adds { ClientVersion::RaisesEpoch } else { ClientVersion::KeepsEpoch },
     };
     let error = match adds || shard.context.live.get().verifies_transactions {
-        true => shard.coordinators.add_or_verify_partitions(request, !adds).await[0],
+        true => shard.coordinators.add_or_verify_partitions(request, !adds, trace).await[0],
         false => ErrorCode::NONE,
     };
     match error {

@@ -22,8 +22,10 @@ use protocol::error_code::ErrorCode;
 use storage::disk::{Class, LocalFuture};
 use storage::log::Log;
 
-use crate::context::CurrentImage;
+use crate::context::CoreContext;
+use crate::flight_recorder::trace::Traced;
 use crate::partition::Partition;
+use crate::partition::append::InLog;
 use crate::partition::transactions::{MARKER_TIMEOUT, Marker};
 use crate::promise::{Promise, promise};
 use reactor::log_limit::LogLimit;
@@ -33,10 +35,12 @@ mod loading;
 mod member_clock;
 mod paused;
 mod ready;
+mod tracer;
 
 use member_clock::MemberClock;
 use paused::Paused;
 use ready::{Ready, UnloadHook, WriteError};
+pub(super) use tracer::Tracer;
 
 /// Builds a request's command from the ticket assigned to the request.
 pub(crate) type CommandBuilder<M> = Box<dyn FnOnce(Ticket) -> <M as Machine>::Command + Send>;
@@ -44,10 +48,12 @@ pub(crate) type CommandBuilder<M> = Box<dyn FnOnce(Ticket) -> <M as Machine>::Co
 /// The state machine's reply to a request, or an error code.
 pub(crate) type CoordinatorResult<M> = Result<<M as Machine>::Reply, ErrorCode>;
 
-/// A request that a later command will complete.
+pub(crate) type PendingResult<M> = LocalFuture<'static, Traced<CoordinatorResult<M>>>;
+
+/// A request that a later command will complete. It waits by design, so it is not traced.
 struct ParkedRequest<M: Machine> {
     /// Receives a future that resolves once the response is durable.
-    promise: Promise<LocalFuture<'static, CoordinatorResult<M>>>,
+    promise: Promise<PendingResult<M>>,
     replication_timeout: Option<Duration>,
 }
 
@@ -74,7 +80,7 @@ pub(crate) struct Coordinator<M: Machine> {
     settings: Arc<M::Settings>,
     /// How long a response may wait for replication.
     replication_timeout: Option<Duration>,
-    image: CurrentImage,
+    context: Rc<CoreContext>,
     on_unload: UnloadHook<M>,
     state: RefCell<State<M>>,
     /// What had waited for the state machine, and did not fit into one time slice once that was ready.
@@ -109,14 +115,14 @@ impl<M: Machine + 'static> Coordinator<M> {
         partition: Rc<Partition>,
         settings: Arc<M::Settings>,
         replication_timeout: Option<Duration>,
-        image: CurrentImage,
+        context: Rc<CoreContext>,
         on_unload: UnloadHook<M>,
     ) -> Rc<Self> {
         let coordinator = Rc::new(Self {
             partition,
             settings,
             replication_timeout,
-            image,
+            context,
             on_unload,
             state: RefCell::new(State::Loading(Undecided::new())),
             backlog: RefCell::default(),
@@ -136,8 +142,12 @@ impl<M: Machine + 'static> Coordinator<M> {
     pub(crate) fn submit(
         self: &Rc<Self>,
         build_command: CommandBuilder<M>,
-    ) -> LocalFuture<'static, CoordinatorResult<M>> {
-        self.when_ready(LOAD_TIMEOUT, LOADING, |this| this.reply(build_command, this.replication_timeout))
+        tracer: Tracer,
+    ) -> PendingResult<M> {
+        let (timed_out, tracer) = (Traced::without_trace(Err(LOADING)), tracer.arrive());
+        self.when_ready(LOAD_TIMEOUT, timed_out, move |this| {
+            this.reply(build_command, this.replication_timeout, tracer)
+        })
     }
 
     /// Like [`Coordinator::submit`] without the replication timeout, for the broker's own requests, whose
@@ -146,21 +156,24 @@ impl<M: Machine + 'static> Coordinator<M> {
     pub(crate) fn submit_without_deadline(
         self: &Rc<Self>,
         build_command: CommandBuilder<M>,
-    ) -> LocalFuture<'static, CoordinatorResult<M>> {
-        self.when_ready(LOAD_TIMEOUT, LOADING, |this| this.reply(build_command, None))
+    ) -> impl Future<Output = CoordinatorResult<M>> + use<M> {
+        let timed_out = Traced::without_trace(Err(LOADING));
+        let pending =
+            self.when_ready(LOAD_TIMEOUT, timed_out, |this| this.reply(build_command, None, Tracer::OFF));
+        async move { pending.await.result }
     }
 
-    /// Runs `work` now, or once the state machine is loaded. After the timeout, fails with `timeout_error`
+    /// Runs `work` now, or once the state machine is loaded. After the timeout, resolves to `timed_out`
     /// and never runs `work`.
     fn when_ready<T: 'static>(
         self: &Rc<Self>,
         timeout: Duration,
-        timeout_error: ErrorCode,
-        work: impl FnOnce(&Rc<Self>) -> LocalFuture<'static, Result<T, ErrorCode>> + 'static,
-    ) -> LocalFuture<'static, Result<T, ErrorCode>> {
+        timed_out: T,
+        work: impl FnOnce(&Rc<Self>) -> LocalFuture<'static, T> + 'static,
+    ) -> LocalFuture<'static, T> {
         let Some(mut waiting) = self.waiting() else { return work(self) };
         if waiting.len() >= WAITING_MAX {
-            return Box::pin(ready_now(Err(timeout_error)));
+            return Box::pin(ready_now(timed_out));
         }
         let (this, (promise, promised)) = (self.clone(), promise());
         let deadline_ns = host().now_ns() + timeout.as_nanos() as u64;
@@ -172,7 +185,7 @@ impl<M: Machine + 'static> Coordinator<M> {
             let Some(started) = with_deadline(deadline_ns, promised).await.flatten() else {
                 this.partition.log_dir().metrics.coordinators.timeouts.add(1);
                 this.warn("the partition is still being loaded");
-                return Err(timeout_error);
+                return timed_out;
             };
             started.await
         })
@@ -201,7 +214,9 @@ impl<M: Machine + 'static> Coordinator<M> {
         self: &Rc<Self>,
         marker: Marker,
     ) -> LocalFuture<'static, Result<(), ErrorCode>> {
-        self.when_ready(MARKER_TIMEOUT, ErrorCode::REQUEST_TIMED_OUT, move |this| this.append_marker(marker))
+        self.when_ready(MARKER_TIMEOUT, Err(ErrorCode::REQUEST_TIMED_OUT), move |this| {
+            this.append_marker(marker)
+        })
     }
 
     fn append_marker(self: &Rc<Self>, marker: Marker) -> LocalFuture<'static, Result<(), ErrorCode>> {
@@ -246,18 +261,19 @@ impl<M: Machine + 'static> Coordinator<M> {
         self: &Rc<Self>,
         build_command: CommandBuilder<M>,
         replication_timeout: Option<Duration>,
-    ) -> LocalFuture<'static, CoordinatorResult<M>> {
+        tracer: Tracer,
+    ) -> PendingResult<M> {
         let ticket = Ticket(self.next_ticket.get());
         self.next_ticket.set(ticket.0 + 1);
         let (mut responses, end_offset) = match self.decide(build_command(ticket)) {
             Ok(decided) => decided,
-            Err(error) => return Box::pin(ready_now(Err(error))),
+            Err(error) => return self.respond_now(Err(error), tracer),
         };
         let own =
             responses.iter().position(|reply| reply.ticket == ticket).map(|at| responses.remove(at).reply);
         self.complete_parked(responses, end_offset);
         if let Some(reply) = own {
-            return self.respond_when_durable(reply, end_offset, replication_timeout);
+            return self.respond_when_durable(reply, end_offset, replication_timeout, tracer);
         }
         let (promise, promised) = promise();
         self.parked.borrow_mut().insert(ticket, ParkedRequest { promise, replication_timeout });
@@ -287,7 +303,7 @@ impl<M: Machine + 'static> Coordinator<M> {
             return Err(ErrorCode::INVALID_PRODUCER_EPOCH);
         }
         let depends_on = ready.depends_on(&self.partition, &command);
-        let Decision { records, reply } = ready.machine.decide(command, &self.image.borrow(), now);
+        let Decision { records, reply } = ready.machine.decide(command, &self.context.image.borrow(), now);
         if let Err(error) = ready.write(&self.partition, &records, transaction, now.wall) {
             let log = ready.log.clone();
             drop(state);
@@ -307,37 +323,49 @@ impl<M: Machine + 'static> Coordinator<M> {
         }
     }
 
+    fn respond_now(&self, result: CoordinatorResult<M>, tracer: Tracer) -> PendingResult<M> {
+        let trace = tracer.finish(&self.context, &self.partition, None, false);
+        Box::pin(ready_now(Traced { result, trace }))
+    }
+
     fn respond_when_durable(
         self: &Rc<Self>,
         reply: M::Reply,
         end_offset: i64,
         replication_timeout: Option<Duration>,
-    ) -> LocalFuture<'static, CoordinatorResult<M>> {
+        tracer: Tracer,
+    ) -> PendingResult<M> {
         let log = match &*self.state.borrow() {
             State::Ready(ready) => ready.log.clone(),
             // The log is flushed before it is closed for the move.
             State::Paused(paused, _) => paused.ready.log.clone(),
-            _ => return Box::pin(ready_now(Err(COORDINATOR_LOST))),
+            _ => return self.respond_now(Err(COORDINATOR_LOST), tracer),
         };
         if end_offset <= self.partition.high_watermark(&log) {
-            return Box::pin(ready_now(Ok(reply)));
+            return self.respond_now(Ok(reply), tracer);
         }
         // Order: register the wait before yielding after the append; later the offsets could belong to
         // another batch.
         let (this, durable) = (self.clone(), self.partition.wait_committed(&log, end_offset));
+        let (since_ns, awaits_flush) = (host().now_ns(), end_offset > log.durable_offset());
+        let appended = InLog { offset: end_offset - 1, since_ns, awaits_flush };
         let wait_guard = M::PAUSES_IN_STALLS.then(|| WaitGuard {
             coordinator: self.clone(),
-            wait_id: self.clock.start_wait(end_offset, now_ms()),
+            wait_id: self.clock.start_wait(end_offset, (since_ns / 1_000_000) as i64),
         });
         let replication_timeout = replication_timeout.filter(|_| !self.partition.is_sole_replica());
         Box::pin(async move {
+            let has_waited = end_offset > this.partition.high_watermark(&log);
             let durable = match replication_timeout {
                 Some(replication_timeout) => with_timeout(replication_timeout, durable).await,
                 None => Some(durable.await),
             };
-            this.uptime(&log);
-            drop(wait_guard);
-            match durable {
+            if let Some(wait_guard) = wait_guard {
+                this.uptime(&log);
+                drop(wait_guard);
+            }
+            let trace = tracer.finish(&this.context, &this.partition, Some(appended), has_waited);
+            let result = match durable {
                 Some(Ok(())) => Ok(reply),
                 // Kafka: another broker may have become the leader unnoticed, so make clients look up the
                 // coordinator.
@@ -350,7 +378,8 @@ impl<M: Machine + 'static> Coordinator<M> {
                     this.handle_write_failure(&log, &error.into());
                     Err(COORDINATOR_LOST)
                 }
-            }
+            };
+            Traced { result, trace }
         })
     }
 
@@ -399,7 +428,7 @@ impl<M: Machine + 'static> Coordinator<M> {
         self.generation.set(self.generation.get() + 1);
         self.next_tick.set(None);
         for (_, ParkedRequest { promise, .. }) in self.parked.take() {
-            promise.fulfil(Box::pin(ready_now(Err(COORDINATOR_LOST))));
+            promise.fulfil(self.respond_now(Err(COORDINATOR_LOST), Tracer::OFF));
         }
     }
 
@@ -458,7 +487,12 @@ impl<M: Machine + 'static> Coordinator<M> {
                 // Order: register the wait before yielding after the append. By the time the parked task
                 // runs, a full disk may have rolled the records back, and the task would wait for other
                 // records at their offsets.
-                promise.fulfil(self.respond_when_durable(reply, end_offset, replication_timeout));
+                promise.fulfil(self.respond_when_durable(
+                    reply,
+                    end_offset,
+                    replication_timeout,
+                    Tracer::OFF,
+                ));
             }
         }
     }

@@ -14,6 +14,7 @@ use storage::disk::{Class, LocalFuture};
 
 use super::runtime::Coordinator;
 use super::{Coordinated, CoordinatorSet, Coordinators};
+use crate::flight_recorder::trace::Traced;
 use crate::metrics::groups::{CommittedOffset, EXPORTED_MAX, Position};
 use crate::placement::PartitionId;
 
@@ -50,7 +51,7 @@ impl Coordinators {
         &self,
         key: ShareKey,
         operation: Operation,
-    ) -> LocalFuture<'static, Result<Reply, ErrorCode>> {
+    ) -> LocalFuture<'static, Traced<Result<Reply, ErrorCode>>> {
         let name = key.to_string();
         self.submit_untyped::<ShareStates>(&name, Box::new(|ticket| Command::Operate(ticket, key, operation)))
     }

@@ -19,6 +19,7 @@ use storage::disk::{Class, LocalFuture};
 use super::command::{ProducerReply, VerifyPartitions};
 use super::runtime::Coordinator;
 use super::{Coordinated, CoordinatorSet, Coordinators};
+use crate::flight_recorder::trace::TraceSlot;
 use crate::metrics::coordinators::UnloadedTallies;
 use crate::metrics::state::TransactionMetrics;
 use crate::partition::transactions::Marker;
@@ -123,9 +124,10 @@ impl Coordinators {
     pub(crate) async fn init_transactional_producer(
         self: &Rc<Self>,
         mut request: InitProducerId,
+        trace: &TraceSlot,
     ) -> Result<ProducerEpoch, ErrorCode> {
         loop {
-            match self.submit(&request.id, request.clone()).await? {
+            match self.submit(&request.id, request.clone()).await.record_in(trace)? {
                 ProducerReply::Decided(outcome) => return outcome,
                 ProducerReply::NeedsProducerId => {
                     request.fresh_producer_id = Some(self.fresh_producer_id().await?)
@@ -135,9 +137,13 @@ impl Coordinators {
     }
 
     /// Handles EndTxn. Returns the producer id and epoch that the producer continues with.
-    pub(crate) async fn end_txn(self: &Rc<Self>, mut request: EndTxn) -> Result<ProducerEpoch, ErrorCode> {
+    pub(crate) async fn end_txn(
+        self: &Rc<Self>,
+        mut request: EndTxn,
+        trace: &TraceSlot,
+    ) -> Result<ProducerEpoch, ErrorCode> {
         loop {
-            match self.submit(&request.id, request.clone()).await? {
+            match self.submit(&request.id, request.clone()).await.record_in(trace)? {
                 ProducerReply::Decided(outcome) => return outcome,
                 ProducerReply::NeedsProducerId => {
                     request.fresh_producer_id = Some(self.fresh_producer_id().await?)
@@ -153,14 +159,25 @@ impl Coordinators {
         })
     }
 
-    pub(crate) async fn add_partitions(self: &Rc<Self>, request: AddPartitions) -> ErrorCode {
+    pub(crate) async fn add_partitions(
+        self: &Rc<Self>,
+        request: AddPartitions,
+        trace: &TraceSlot,
+    ) -> ErrorCode {
         let id = request.id.clone();
-        self.submit(&id, request).await.unwrap_or_else(|error| error)
+        self.submit(&id, request).await.record_in(trace).unwrap_or_else(|error| error)
     }
 
     /// Verifies that partitions are part of the producer's transaction. Returns one error code per partition.
-    pub(crate) async fn verify_partitions(self: &Rc<Self>, request: AddPartitions) -> Vec<ErrorCode> {
+    pub(crate) async fn verify_partitions(
+        self: &Rc<Self>,
+        request: AddPartitions,
+        trace: &TraceSlot,
+    ) -> Vec<ErrorCode> {
         let (id, count) = (request.id.clone(), request.partitions.len());
-        self.submit(&id, VerifyPartitions(request)).await.unwrap_or_else(|error| vec![error; count])
+        self.submit(&id, VerifyPartitions(request))
+            .await
+            .record_in(trace)
+            .unwrap_or_else(|error| vec![error; count])
     }
 }

@@ -12,6 +12,7 @@ use reactor::host;
 
 use super::allowance::Allowance;
 use super::pipeline::Pipeline;
+use super::tracer::Tracer;
 use super::{FetchService, FetcherLease};
 
 /// A client that is still consuming fetches again within this time.
@@ -21,13 +22,12 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct ConnectionFetchState {
     pub(crate) allowance: Allowance,
     pub(crate) pipeline: Pipeline,
+    pub(crate) tracer: Tracer,
     /// The fetcher of the last fetch outside a session, and when that fetch ended.
     cached: RefCell<Option<(FetcherLease, u64)>>,
     is_disconnected: Cell<bool>,
     is_follower: Cell<bool>,
     share_fetches: Cell<usize>,
-    /// When the current fetch first waited for records.
-    wait_start_ns: Cell<Option<u64>>,
     /// The waker of the waiting fetch. There is at most one, because a connection's responses are processed
     /// in order.
     waker: RefCell<Option<Waker>>,
@@ -55,14 +55,6 @@ impl ConnectionFetchState {
     /// Whether the last fetch came from a registered broker that may replicate.
     pub(crate) fn is_follower(&self) -> bool {
         self.is_follower.get()
-    }
-
-    pub(crate) fn record_wait(&self, now_ns: u64) {
-        self.wait_start_ns.set(self.wait_start_ns.get().or(Some(now_ns)));
-    }
-
-    pub(crate) fn take_wait_start_ns(&self) -> Option<u64> {
-        self.wait_start_ns.take()
     }
 
     /// Records that the client has stopped sending, and ends the wait of its fetch, whose length the client

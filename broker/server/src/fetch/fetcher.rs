@@ -17,6 +17,10 @@ use super::{ConnectionFetchState, FetchService, Inbox, send_command};
 use crate::memory::Charge;
 use reactor::timeout::Timer;
 
+mod delays;
+
+use delays::Wakeup;
+
 /// A set of subscribed partitions. It moves between cores with its session's fetches.
 #[derive(Debug)]
 pub(crate) struct Fetcher {
@@ -95,6 +99,7 @@ impl Fetcher {
         let mut fetch = ActiveFetch {
             fetcher: self,
             service,
+            connection,
             inbox,
             limits,
             is_follower,
@@ -105,6 +110,7 @@ impl Fetcher {
             spent_ns: 0,
             load_rounds: 0,
             loading_cores: 0,
+            wakeup: None,
         };
         fetch.start(reads_all);
         let mut is_over = false;
@@ -123,7 +129,7 @@ impl Fetcher {
             let bytes_min = limits.bytes_min.saturating_sub(counted_bytes);
             let may_miss_records = partitions.bytes() == 0 && !is_follower;
             if !is_over && (awaits_download || !partitions.has_enough(bytes_min)) {
-                is_over = !fetch.wait(fetch.deadline_ns(awaits_download), connection, timer).await;
+                is_over = !fetch.wait(fetch.deadline_ns(awaits_download), timer).await;
             } else if !fetch.read_outdated(may_miss_records) {
                 break;
             }
@@ -135,6 +141,7 @@ impl Fetcher {
 struct ActiveFetch<'a> {
     fetcher: &'a mut Fetcher,
     service: &'a Rc<FetchService>,
+    connection: &'a ConnectionFetchState,
     inbox: Rc<Inbox>,
     limits: FetchLimits,
     is_follower: bool,
@@ -145,6 +152,8 @@ struct ActiveFetch<'a> {
     /// The rounds of loads since the last wait.
     load_rounds: usize,
     loading_cores: usize,
+    /// `None` until the fetch has waited.
+    wakeup: Option<Wakeup>,
 }
 
 impl ActiveFetch<'_> {
@@ -182,6 +191,7 @@ impl ActiveFetch<'_> {
         let bytes_max = share(self.limits.bytes_max, link.bytes_wanted, all);
         (link.sequence, link.bytes_max, link.state) = (link.sequence + 1, bytes_max, LinkState::Reading);
         (link.sent_ns, link.counts_bytes) = (self.started_ns, self.counts_bytes);
+        link.asked_ns = host().recent_ns();
         let command = ReadCommand {
             sequence: link.sequence,
             reply_to: self.service.context.core,
@@ -233,6 +243,7 @@ impl ActiveFetch<'_> {
         for (core, link) in self.fetcher.partitions.links.0.iter_mut().enumerate() {
             if !link.loads.is_empty() {
                 self.loading_cores += 1;
+                link.asked_ns = host().recent_ns();
                 send_command(
                     self.service,
                     core,
@@ -265,29 +276,37 @@ impl ActiveFetch<'_> {
     }
 
     /// Waits for a push. Returns false if the fetch has to end instead.
-    async fn wait(&mut self, deadline_ns: u64, connection: &ConnectionFetchState, timer: &Timer) -> bool {
-        let now_ns = host().now_ns();
+    async fn wait(&mut self, deadline_ns: u64, timer: &Timer) -> bool {
+        let (connection, now_ns) = (self.connection, host().now_ns());
         if now_ns >= deadline_ns {
+            if self.wakeup.is_some() {
+                self.trace_wakeup(Wakeup::Other, deadline_ns);
+            }
             return false;
         }
         self.load_rounds = 0;
         self.fetcher.has_waited = true;
-        connection.record_wait(now_ns);
+        connection.tracer.start_wait(now_ns);
         self.arm();
-        poll_fn(|context| {
+        let next_report = poll_fn(|context| {
             if connection.poll_disconnected(context) || self.service.context.is_closing() {
-                return Poll::Ready(false);
+                return Poll::Ready(None);
             }
             if let Poll::Ready(report) = self.inbox.reports.poll_pop(context) {
-                self.receive(report);
-                return Poll::Ready(true);
+                return Poll::Ready(Some(report));
             }
             if connection.pipeline.interrupts() {
-                return Poll::Ready(false);
+                return Poll::Ready(None);
             }
-            timer.poll_until(deadline_ns, context).map(|()| false)
-        })
-        .await
+            timer.poll_until(deadline_ns, context).map(|()| None)
+        });
+        let Some(report) = next_report.await else {
+            self.trace_wakeup(Wakeup::Other, deadline_ns);
+            return false;
+        };
+        self.trace_wakeup(Wakeup::Report, deadline_ns);
+        self.receive(report);
+        true
     }
 
     fn arm(&mut self) {
@@ -322,6 +341,7 @@ impl ActiveFetch<'_> {
 
     fn receive(&mut self, report: Report) {
         self.spent_ns += report.spent_ns;
+        self.trace_report(&report);
         let link = &mut self.fetcher.partitions.links.0[report.core];
         let (state, is_fresh) = match report.kind {
             ReportKind::Loaded => {

@@ -17,8 +17,10 @@ pub(super) struct Link {
     pub(super) sequence: u64,
     /// The byte budget of the last command.
     pub(super) bytes_max: usize,
-    /// When the last command was sent.
+    /// When the fetch started that sent the last read command.
     pub(super) sent_ns: u64,
+    /// When the last command that has a reply was sent.
+    pub(super) asked_ns: u64,
     pub(super) state: LinkState,
     /// The core has read its partitions since the current fetch started.
     pub(super) is_fresh: bool,

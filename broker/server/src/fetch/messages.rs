@@ -111,6 +111,33 @@ pub(super) struct Report {
     pub(super) has_advanced: bool,
     /// The CPU time for request quotas; 0 if no quotas are set.
     pub(super) spent_ns: u64,
+    pub(super) timing: Timing,
+    pub(super) sent_ns: u64,
+}
+
+/// How a report came about, for the flight recorder.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Timing {
+    /// When its records became available, if the watch was notified of them.
+    pub(super) available_ns: Option<u64>,
+    pub(super) started_ns: u64,
+    /// The partition whose disk read ended last.
+    pub(super) awaited: Option<Slot>,
+}
+
+impl Report {
+    /// Whether it brings a waiting fetch closer to its response.
+    pub(super) fn is_progress(&self) -> bool {
+        let mut results = self.results.iter().flatten();
+        matches!(self.kind, ReportKind::Counted { bytes: 1.. })
+            || results.any(|(_, it)| it.bytes > 0 || it.deferred.is_some() || it.is_urgent())
+    }
+
+    /// The partition to name if the report is late.
+    pub(super) fn main_slot(&self) -> Option<Slot> {
+        let largest = self.results.iter().flatten().max_by_key(|(_, it)| it.bytes);
+        self.timing.awaited.or(largest.map(|(slot, _)| *slot))
+    }
 }
 
 #[derive(Clone, Copy)]

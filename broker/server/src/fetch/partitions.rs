@@ -331,6 +331,10 @@ impl CachedPartitions {
         }
     }
 
+    pub(super) fn id_of(&self, slot: Slot) -> Option<PartitionId> {
+        Some(self.entries.get(slot as usize)?.read?.id)
+    }
+
     /// Notes that the watch on `core` has advanced past `results`.
     pub(super) fn record_advance(&mut self, core: usize, results: &[(Slot, FetchedData)]) {
         let next_read = |(slot, result): &(Slot, FetchedData)| {

@@ -6,7 +6,7 @@ use std::task::Poll;
 use protocol::error_code::ErrorCode;
 use storage::disk::LocalFuture;
 
-use super::messages::{Load, Slot};
+use super::messages::{Load, Slot, Timing};
 use crate::partition::read::{FetchedData, PartitionFetch, ReadResult};
 use crate::partition::subscribers::Subscription;
 
@@ -20,6 +20,7 @@ pub(super) struct ReadPass {
     bytes_left: usize,
     /// Needed because a budget of 0 appears unused no matter what was read.
     has_records: bool,
+    awaited: Option<Slot>,
 }
 
 struct RunningRead {
@@ -32,7 +33,14 @@ struct RunningRead {
 impl ReadPass {
     pub(super) fn new(bytes_max: usize, partitions: usize) -> Self {
         let results = Vec::with_capacity(partitions);
-        Self { results, running: Vec::new(), bytes_max, bytes_left: bytes_max, has_records: false }
+        Self {
+            results,
+            running: Vec::new(),
+            bytes_max,
+            bytes_left: bytes_max,
+            has_records: false,
+            awaited: None,
+        }
     }
 
     pub(super) fn reject(&mut self, slot: Slot, error: ErrorCode) {
@@ -98,6 +106,7 @@ impl ReadPass {
                 self.bytes_left = (self.bytes_left + *reserved).saturating_sub(results.bytes);
                 self.has_records |= results.bytes > 0;
                 self.results[*index].1 = results;
+                self.awaited = Some(self.results[*index].0);
                 false
             });
             if self.running.len() < count { Poll::Ready(()) } else { Poll::Pending }
@@ -106,8 +115,9 @@ impl ReadPass {
     }
 
     /// Waits for all reads and returns their results in call order.
-    pub(super) async fn finish(mut self) -> Vec<(Slot, FetchedData)> {
+    pub(super) async fn finish(mut self, timing: &mut Timing) -> Vec<(Slot, FetchedData)> {
         self.until_fewer_than(1).await;
+        timing.awaited = self.awaited.or(timing.awaited);
         self.results
     }
 }

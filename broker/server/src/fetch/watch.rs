@@ -14,7 +14,8 @@ use foldhash::fast::FixedState;
 use protocol::error_code::ErrorCode;
 
 use super::messages::{
-    Changes, Command, FetcherId, Load, PartitionRead, Queue, ReadCommand, Report, ReportKind, Slot, Threshold,
+    Changes, Command, FetcherId, Load, PartitionRead, Queue, ReadCommand, Report, ReportKind, Slot,
+    Threshold, Timing,
 };
 use super::read_pass::{CONCURRENT_READS_MAX, ReadPass};
 use super::{FetchService, send_report};
@@ -38,6 +39,8 @@ struct Watch {
     threshold: Option<Threshold>,
     /// The slots that have an assumed offset.
     advanced: Vec<Slot>,
+    /// Of the next report.
+    timing: Timing,
 }
 
 struct WatchedPartition {
@@ -51,15 +54,28 @@ struct WatchedPartition {
 
 /// Runs until [`Command::Close`]. The first command is a [`Command::Read`].
 pub(super) async fn run(service: Rc<FetchService>, id: FetcherId, commands: Rc<Queue<Command>>) {
-    let (watched, ready, pending, named, command, threshold, advanced) = Default::default();
-    let mut watch =
-        Watch { service, id, watched, ready, pending, named, command, is_armed: false, threshold, advanced };
+    let (watched, ready, pending, named, command, threshold, advanced, timing) = Default::default();
+    let mut watch = Watch {
+        service,
+        id,
+        watched,
+        ready,
+        pending,
+        named,
+        command,
+        is_armed: false,
+        threshold,
+        advanced,
+        timing,
+    };
     loop {
         let next = poll_fn(|context| match commands.poll_pop(context) {
             Poll::Pending if watch.is_armed => watch.ready.poll_ready(context).map(|()| None),
             command => command.map(Some),
         });
-        match next.await {
+        let command = next.await;
+        watch.start_timing();
+        match command {
             Some(Command::Read(command)) => watch.reply(command).await,
             Some(Command::Arm { sequence, threshold }) if sequence == watch.command.sequence => {
                 watch.is_armed = true;
@@ -81,6 +97,16 @@ pub(super) async fn run(service: Rc<FetchService>, id: FetcherId, commands: Rc<Q
 }
 
 impl Watch {
+    fn start_timing(&mut self) {
+        // Only the last of many records may have reached `min_bytes`.
+        let available_ns = if self.command.counts_bytes {
+            self.ready.last_change_ns()
+        } else {
+            self.ready.first_change_ns()
+        };
+        self.timing = Timing { available_ns, started_ns: host().recent_ns(), awaited: None };
+    }
+
     async fn reply(&mut self, mut command: ReadCommand) {
         self.apply(std::mem::take(&mut command.changes));
         // Order: after the changes, because this fetch proves nothing about a position that it replaces.
@@ -164,7 +190,8 @@ impl Watch {
         spent_ns: u64,
     ) -> Report {
         let (core, sequence) = (self.service.context.core, self.command.sequence);
-        Report { core, sequence, kind, results, has_advanced: false, spent_ns }
+        let (timing, sent_ns) = (self.timing, host().recent_ns());
+        Report { core, sequence, kind, results, has_advanced: false, spent_ns, timing, sent_ns }
     }
 
     fn apply(&mut self, changes: Changes) {
@@ -210,7 +237,7 @@ impl Watch {
         for at in 0..self.pending.len() {
             self.read(&mut pass, self.pending[at].1, None).await;
         }
-        let mut fetched = pass.finish().await;
+        let mut fetched = pass.finish(&mut self.timing).await;
         let whole = |(slot, it): &(Slot, FetchedData)| {
             let bytes_max = (it.deferred?.bytes_max as usize).min(self.watched[slot].read.bytes_max?);
             (bytes_max > 0).then_some(Load { slot: *slot, bytes_max, is_first: false })
@@ -236,7 +263,7 @@ impl Watch {
         for load in loads {
             self.read(&mut pass, load.slot, Some(load)).await;
         }
-        let mut fetched = pass.finish().await;
+        let mut fetched = pass.finish(&mut self.timing).await;
         fetched.iter_mut().for_each(|(_, it)| it.is_loaded = true);
         fetched
     }

@@ -1,8 +1,10 @@
 //! Names the cause of a slow request: an event that explains most of its longest stage, or else that stage.
+//! What was not measured is `unknown`.
 
 use std::cmp::Reverse;
 
 use protocol::api_key::ApiKey;
+use reactor::stalls::UNSEEN_PAUSE_NS;
 
 use super::events::{Event, EventKind};
 use super::request::{FollowerTime, SlowRequest, Stage};
@@ -11,31 +13,31 @@ use super::request::{FollowerTime, SlowRequest, Stage};
 /// directory, which is never the cause.
 const RELEVANT_ONE_IN: u64 = 10;
 const EVENTS_MAX: usize = 8;
+const UNKNOWN: &str = "unknown";
 
 pub(crate) struct Finding {
-    /// A stable name: that of a stage or of a kind of event.
+    /// A stable name: that of a stage or of a kind of event, or `unknown`.
     pub(crate) kind: &'static str,
     pub(crate) text: String,
 }
 
 pub(crate) fn cause(request: &SlowRequest, events: &[Event]) -> Finding {
     let (stage, stage_ns) = request.timeline.longest_stage();
-    let covered_ns = |event: &Event| request.timeline.overlap_ns(&event.time, |it| it == stage);
+    let stalls = coverage(request, stage, events, &[EventKind::Stall, EventKind::Descheduled]);
+    let rolls = coverage(request, stage, events, &[EventKind::SegmentRoll]);
     // A stall looks like a slow write too, because the core does not notice the write's completion.
-    for kinds in [&[EventKind::Stall, EventKind::Descheduled][..], &[EventKind::SegmentRoll]] {
-        let on_core = |core: usize| {
-            events.iter().filter(move |it| {
-                it.core == core && kinds.contains(&it.kind) && can_delay(it, request, stage)
-            })
-        };
-        let by_core = request.cores().map(|core| (on_core(core).map(covered_ns).sum::<u64>(), core));
-        if let Some((_, core)) = by_core.max().filter(|(sum_ns, _)| *sum_ns > stage_ns / 2)
-            && let Some(event) = on_core(core).max_by_key(|it| covered_ns(it))
-        {
-            return describe(event);
-        }
+    if let Some((_, event)) = stalls.into_iter().chain(rolls).find(|(sum_ns, _)| *sum_ns > stage_ns / 2) {
+        return describe(event);
     }
-    explain_stage(request, stage, stage_ns)
+    let text = explain_stage(request, stage, stage_ns);
+    let paused_ns_max = stalls.map_or(0, |(sum_ns, _)| sum_ns) + UNSEEN_PAUSE_NS;
+    match stage {
+        Stage::Handler => Finding { kind: UNKNOWN, text: format!("unknown: {text}") },
+        Stage::CommitLog | Stage::Device | Stage::DiskRead if paused_ns_max > stage_ns / 2 => {
+            Finding { kind: UNKNOWN, text: format!("the disk or a short pause: {text}") }
+        }
+        _ => Finding { kind: stage.name(), text },
+    }
 }
 
 /// What else happened on the request's cores, most relevant first.
@@ -65,9 +67,27 @@ pub(crate) fn describe(event: &Event) -> Finding {
     Finding { kind, text }
 }
 
+/// The most nanoseconds of `stage` that one core's events of these kinds cover, and the main one of them.
+fn coverage<'a>(
+    request: &SlowRequest,
+    stage: Stage,
+    events: &'a [Event],
+    kinds: &[EventKind],
+) -> Option<(u64, &'a Event)> {
+    let covered_ns = |event: &Event| request.timeline.overlap_ns(&event.time, |it| it == stage);
+    let on_core = |core: usize| {
+        events
+            .iter()
+            .filter(move |it| it.core == core && kinds.contains(&it.kind) && can_delay(it, request, stage))
+    };
+    let (sum_ns, core) =
+        request.cores().map(|core| (on_core(core).map(covered_ns).sum::<u64>(), core)).max()?;
+    Some((sum_ns, on_core(core).max_by_key(|it| covered_ns(it))?))
+}
+
 fn can_delay(event: &Event, request: &SlowRequest, stage: Stage) -> bool {
     let append = request.append.as_deref();
-    let is_on_owner = append.is_some_and(|it| it.core == event.core);
+    let is_on_owner = request.partition_core == Some(event.core);
     match stage {
         Stage::CommitLog | Stage::Device if event.kind == EventKind::SegmentRoll => {
             is_on_owner && append.is_some_and(|it| it.follows_roll)
@@ -76,27 +96,30 @@ fn can_delay(event: &Event, request: &SlowRequest, stage: Stage) -> bool {
         Stage::CommitLog | Stage::Device => {
             is_on_owner || append.is_some_and(|it| it.commit_log_core == Some(event.core))
         }
-        Stage::Append | Stage::Replication => is_on_owner,
+        Stage::DiskRead | Stage::Append | Stage::Replication => is_on_owner,
         Stage::OtherCore => is_on_owner || event.core == request.core,
         Stage::Throttle => false,
         _ => event.core == request.core,
     }
 }
 
-fn explain_stage(request: &SlowRequest, stage: Stage, stage_ns: u64) -> Finding {
+fn explain_stage(request: &SlowRequest, stage: Stage, stage_ns: u64) -> String {
     let (time, append) = (milliseconds(stage_ns), request.append.as_deref());
-    let (owner, log_dir) =
-        append.map_or((request.core, String::new()), |it| (it.core, it.log_dir.display().to_string()));
-    let text = match stage {
+    let owner = request.partition_core.unwrap_or(request.core);
+    let log_dir = append.map_or(String::new(), |it| it.log_dir.display().to_string());
+    match stage {
         Stage::Receive => format!("the request took {time} to arrive from the client"),
         Stage::Memory => {
             format!("it waited {time} for memory within `memory_bytes` or `queued.max.request.bytes`")
         }
         Stage::Queue => format!("it waited {time} for core {}", request.core),
         Stage::EarlierRequests => format!("it waited {time} for earlier requests of its connection"),
-        Stage::Handler if request.api == ApiKey::Fetch => format!("reading the records took {time}"),
         Stage::Handler => format!("handling it took {time}"),
         Stage::OtherCore => format!("the messages to and from core {owner} took {time}"),
+        Stage::DiskRead => format!("reading the records from disk took {time}"),
+        Stage::Append if request.api != ApiKey::Produce => {
+            format!("the coordinator took {time} to load or decide")
+        }
         Stage::Append => format!("opening the log or validating the records took {time}"),
         Stage::CommitLog => format!("it waited {time} for earlier writes to {log_dir}"),
         Stage::Device => format!("the write to {log_dir} took {time}"),
@@ -105,8 +128,7 @@ fn explain_stage(request: &SlowRequest, stage: Stage, stage_ns: u64) -> Finding 
             format!("the response took {time} to send: the client, its network or `read_shares` limited it")
         }
         Stage::Throttle => format!("a quota throttled the client for {time}"),
-    };
-    Finding { kind: stage.name(), text }
+    }
 }
 
 /// A follower that lacks the records may have been outside the ISR all along, so it is blamed last.

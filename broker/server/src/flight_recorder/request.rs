@@ -21,6 +21,9 @@ pub(crate) struct SlowRequest {
     pub(crate) principal: Arc<Principal>,
     pub(crate) host: IpAddr,
     pub(crate) timeline: Timeline,
+    /// The partition that it waited for.
+    pub(crate) partition: Option<PartitionId>,
+    pub(crate) partition_core: Option<usize>,
     pub(crate) append: Option<Box<AppendTrace>>,
 }
 
@@ -34,7 +37,7 @@ pub(crate) enum Category {
     SlowClient,
 }
 
-/// The append for which a Produce request waited last, as the partition's core saw it.
+/// An append for which a Produce request or a coordinator waited, as the partition's core saw it.
 #[derive(Debug)]
 pub(crate) struct AppendTrace {
     pub(crate) id: PartitionId,
@@ -44,6 +47,8 @@ pub(crate) struct AppendTrace {
     pub(crate) log_dir: PathBuf,
     /// Whether the log started a new segment meanwhile.
     pub(crate) follows_roll: bool,
+    /// From when the request turned to that core until it had the result. Unbounded if it did nothing else.
+    pub(crate) trip: Range<u64>,
     /// The time at which each stage on that core ended.
     pub(crate) stages: [(Stage, u64); 5],
     pub(crate) followers: Vec<(i32, FollowerTime)>,
@@ -68,6 +73,7 @@ pub(crate) enum Stage {
     EarlierRequests,
     Handler,
     OtherCore,
+    DiskRead,
     Append,
     CommitLog,
     Device,
@@ -93,8 +99,8 @@ impl SlowRequest {
 
     /// The cores that worked for it, possibly with duplicates.
     pub(crate) fn cores(&self) -> impl Iterator<Item = usize> {
-        let others = self.append.iter().flat_map(|it| [Some(it.core), it.commit_log_core]);
-        others.flatten().chain([self.core])
+        let commit_log_core = self.append.as_ref().and_then(|it| it.commit_log_core);
+        [self.partition_core, commit_log_core, Some(self.core)].into_iter().flatten()
     }
 }
 
@@ -123,6 +129,7 @@ impl Stage {
             Self::EarlierRequests => "earlier_requests",
             Self::Handler => "handler",
             Self::OtherCore => "other_core",
+            Self::DiskRead => "disk_read",
             Self::Append => "append",
             Self::CommitLog => "commit_log",
             Self::Device => "device",

@@ -1,6 +1,7 @@
 //! Keeps a connection's timestamps, and turns those of a slow request into an entry of the flight recorder.
 
 use std::cell::Cell;
+use std::ops::Range;
 
 use protocol::api_key::ApiKey;
 use reactor::host;
@@ -8,6 +9,7 @@ use reactor::host;
 use crate::connections::Caller;
 use crate::flight_recorder::FlightRecorder;
 use crate::flight_recorder::request::{AppendTrace, Category, SlowRequest, Stage, Timeline};
+use crate::flight_recorder::trace::FetchTrace;
 use crate::metrics::RequestTiming;
 
 /// These wait for other clients or for records by design, so their handlers' time is not counted.
@@ -31,8 +33,7 @@ pub(super) enum Detail {
     #[default]
     None,
     Append(Box<AppendTrace>),
-    /// From this time on, a fetch waited for records.
-    WaitedSince(u64),
+    Fetch(FetchTrace),
 }
 
 /// A request whose response is ready.
@@ -57,6 +58,13 @@ pub(super) struct Departure {
 /// The arrival of a connection's next request.
 #[derive(Default)]
 pub(super) struct NextArrival(Cell<Arrival>);
+
+impl Arrival {
+    /// How long the request waited for its core, apart from a pause of its connection.
+    pub(super) fn queue_ns(&self, started_ns: u64) -> u64 {
+        self.first_byte_ns - self.earliest_ns + started_ns.saturating_sub(self.last_byte_ns.max(self.pause.1))
+    }
+}
 
 impl NextArrival {
     /// `earliest_ns` is set if the read starts a request.
@@ -87,16 +95,15 @@ impl NextArrival {
 impl Detail {
     /// Call when a waiting part has completed.
     pub(super) fn take(caller: &Caller) -> Self {
-        let waited = || caller.fetch_state.take_wait_start_ns().map(Self::WaitedSince);
-        caller.meter.take_append_trace().map(Self::Append).or_else(waited).unwrap_or_default()
+        let fetch = || caller.fetch_state.tracer.take().map(Self::Fetch);
+        caller.meter.trace.take().map(Self::Append).or_else(fetch).unwrap_or_default()
     }
 }
 
 impl Completed {
     pub(super) fn record(self, recorder: &FlightRecorder, caller: &Caller, departure: Departure) {
         let throttle_ns = caller.quota_state.muted_for().map_or(0, |it| it.as_nanos() as u64);
-        let waited_ns =
-            self.waited_since_ns().map_or(0, |since_ns| departure.ready_ns.saturating_sub(since_ns));
+        let waited_ns = self.wait().map_or(0, |it| it.end.min(departure.ready_ns).saturating_sub(it.start));
         let total_ns = departure.sent_ns - self.arrival.earliest_ns - waited_ns + throttle_ns;
         let send_ns = if departure.was_batched { 0 } else { departure.sent_ns - departure.ready_ns };
         let socket_ns = self.arrival.last_byte_ns - self.arrival.first_byte_ns + send_ns;
@@ -107,12 +114,18 @@ impl Completed {
         }
     }
 
-    fn waited_since_ns(&self) -> Option<u64> {
-        match self.detail {
-            Detail::WaitedSince(since_ns) => Some(since_ns),
-            _ => {
-                WAITING_APIS.iter().any(|it| *it as i16 == self.timing.api).then_some(self.timing.started_ns)
-            }
+    pub(super) fn waited_since_ns(&self) -> Option<u64> {
+        self.wait().map(|it| it.start)
+    }
+
+    /// The time for which the request was meant to wait.
+    fn wait(&self) -> Option<Range<u64>> {
+        match &self.detail {
+            Detail::Fetch(trace) => trace.wait.clone(),
+            _ => WAITING_APIS
+                .iter()
+                .any(|it| *it as i16 == self.timing.api)
+                .then_some(self.timing.started_ns..u64::MAX),
         }
     }
 
@@ -126,6 +139,13 @@ impl Completed {
         };
         let mut timeline = self.timeline(departure);
         timeline.extend(Stage::Throttle, departure.sent_ns + throttle_ns);
+        let (partition, partition_core, append) = match self.detail {
+            Detail::Append(trace) if !WAITING_APIS.contains(&api) => {
+                (Some(trace.id), Some(trace.core), Some(trace))
+            }
+            Detail::Fetch(FetchTrace { read: Some(read), .. }) => (read.id, Some(read.core), None),
+            _ => (None, None, None),
+        };
         let request = SlowRequest {
             api,
             core: host().core(),
@@ -134,7 +154,9 @@ impl Completed {
             principal: caller.principal(),
             host: caller.peer.ip().to_canonical(),
             timeline,
-            append: if let Detail::Append(trace) = self.detail { Some(trace) } else { None },
+            partition,
+            partition_core,
+            append,
         };
         recorder.record_request(request, self.arrival.last_byte_ns);
     }
@@ -146,16 +168,55 @@ impl Completed {
         timeline.extend(pause.0, pause.1);
         timeline.extend(Stage::Receive, last_byte_ns);
         timeline.extend(Stage::Queue, self.timing.started_ns);
-        let mut remainder = Stage::Handler;
-        if let Detail::Append(trace) = &self.detail {
-            trace.stages.iter().for_each(|(stage, end_ns)| timeline.extend(*stage, *end_ns));
-            remainder = if trace.core == host().core() { Stage::Queue } else { Stage::OtherCore };
+        let mut handling = HandlingTime { timeline: &mut timeline, departure, wait: self.wait() };
+        match &self.detail {
+            Detail::Append(trace) if handling.wait.is_none() => {
+                handling.add_trip(trace.core, &trace.trip, &trace.stages)
+            }
+            Detail::Fetch(FetchTrace { read: Some(read), .. }) => {
+                let stages = [(transit_stage(read.core), read.pass.start), (Stage::DiskRead, read.pass.end)];
+                handling.add_trip(read.core, &read.trip, &stages);
+            }
+            _ => {}
         }
-        let counted_until_ns = self.waited_since_ns().unwrap_or(departure.ready_ns);
-        timeline.extend(Stage::EarlierRequests, departure.first_in_line_ns.min(counted_until_ns));
-        timeline.extend(remainder, counted_until_ns);
-        timeline.skip_to(departure.ready_ns);
+        handling.add_unexplained(departure.ready_ns);
         timeline.extend(if departure.was_batched { Stage::Queue } else { Stage::Send }, departure.sent_ns);
         timeline
     }
+}
+
+/// Divides the time from a handler's start until its response was ready.
+struct HandlingTime<'a> {
+    timeline: &'a mut Timeline,
+    departure: Departure,
+    /// `None` once the timeline has passed it.
+    wait: Option<Range<u64>>,
+}
+
+impl HandlingTime<'_> {
+    fn add_trip(&mut self, core: usize, trip: &Range<u64>, stages: &[(Stage, u64)]) {
+        self.add_unexplained(trip.start);
+        stages.iter().for_each(|(stage, end_ns)| self.timeline.extend(*stage, *end_ns));
+        self.add_in_line(transit_stage(core), trip.end);
+    }
+
+    fn add_unexplained(&mut self, end_ns: u64) {
+        if let Some(wait) = self.wait.take_if(|it| it.start <= end_ns) {
+            self.add_in_line(Stage::Handler, wait.start);
+            self.timeline.skip_to(wait.end.min(self.departure.ready_ns));
+        }
+        self.add_in_line(Stage::Handler, end_ns);
+    }
+
+    /// For a stage that can only proceed once the connection's earlier responses are out of the way.
+    fn add_in_line(&mut self, stage: Stage, end_ns: u64) {
+        let end_ns = end_ns.min(self.departure.ready_ns);
+        self.timeline.extend(Stage::EarlierRequests, self.departure.first_in_line_ns.min(end_ns));
+        self.timeline.extend(stage, end_ns);
+    }
+}
+
+/// The stage of a request on its way to or from `core`.
+fn transit_stage(core: usize) -> Stage {
+    if core == host().core() { Stage::Queue } else { Stage::OtherCore }
 }

@@ -9,6 +9,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
 use cluster::replication::FollowerFetch;
+use reactor::host;
 
 use super::Partition;
 use super::read::Reader;
@@ -25,6 +26,8 @@ pub(crate) struct ReadyList {
     threshold_bytes: Cell<usize>,
     /// Some change is not reflected in `counted_bytes`.
     needs_visit: Cell<bool>,
+    /// The times of the first and the last change since the last drain.
+    changed_ns: Cell<Option<(u64, u64)>>,
     /// When the session last fetched. That fetch also counts for the partitions that it did not visit.
     pub(crate) fetched_ms: Cell<i64>,
 }
@@ -36,6 +39,15 @@ impl ReadyList {
         self.counted_bytes.set(0);
         self.threshold_bytes.set(0);
         self.needs_visit.set(false);
+        self.changed_ns.set(None);
+    }
+
+    pub(crate) fn first_change_ns(&self) -> Option<u64> {
+        self.changed_ns.get().map(|(first_ns, _)| first_ns)
+    }
+
+    pub(crate) fn last_change_ns(&self) -> Option<u64> {
+        self.changed_ns.get().map(|(_, last_ns)| last_ns)
     }
 
     /// Changes that are counted make the list ready only once they amount to `bytes`.
@@ -63,6 +75,8 @@ impl ReadyList {
     }
 
     fn record_change(&self, new_slot: Option<u32>, counted_bytes: Option<usize>) {
+        let now_ns = host().recent_ns();
+        self.changed_ns.set(Some((self.first_change_ns().unwrap_or(now_ns), now_ns)));
         self.slots.borrow_mut().extend(new_slot);
         match counted_bytes {
             Some(bytes) => self.counted_bytes.update(|it| it + bytes),

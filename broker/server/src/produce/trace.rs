@@ -3,8 +3,9 @@
 use reactor::host;
 
 use super::ProduceService;
-use crate::flight_recorder::request::{AppendTrace, FollowerTime, Stage};
+use crate::flight_recorder::request::AppendTrace;
 use crate::partition::append::InLog;
+use crate::partition::trace::AppendWait;
 use crate::placement::PartitionId;
 
 #[derive(Default)]
@@ -37,47 +38,9 @@ impl Tracer {
 
     pub(super) fn finish(&self, service: &ProduceService) -> Option<Box<AppendTrace>> {
         let now_ns = host().now_ns();
-        if now_ns < self.slow_from_ns { None } else { self.trace(service, now_ns) }
-    }
-
-    #[cold]
-    fn trace(&self, service: &ProduceService, now_ns: u64) -> Option<Box<AppendTrace>> {
-        let (Awaited { id, appended }, context) = (self.awaited?, &service.context);
-        let partition = service.partitions.existing(id)?;
-        let (progress, log_dir, image) = (partition.progress(), partition.log_dir(), context.image.borrow());
-        let (offset, appended_ns) = appended.map_or((i64::MAX, now_ns), |it| (it.offset, it.since_ns));
-        let awaits_flush = appended.is_some_and(|it| it.awaits_flush);
-        let flush = if awaits_flush { progress.flush_of(offset, appended_ns, now_ns) } else { 0..0 };
-        let replicas = image.topics.by_id(id.topic)?.partition(id.index)?.replicas.iter();
-        let followers =
-            replicas.filter(|it| self.acks_all && appended.is_some() && **it != context.config.node_id);
-        let followers: Vec<_> =
-            followers.map(|it| (*it, progress.follower_time(*it, offset, appended_ns))).collect();
-        // A batch that never waited was polled only after its connection's earlier responses.
-        let reached_ns = |(_, time): &(i32, FollowerTime)| match time {
-            FollowerTime::After(time_ns) => appended_ns + time_ns,
-            _ if self.has_waited => now_ns,
-            FollowerTime::Earlier | FollowerTime::Never => 0,
-        };
-        let replicated_ns = followers.iter().map(reached_ns).max().unwrap_or(0);
-        Some(Box::new(AppendTrace {
-            id,
-            core: context.core,
-            commit_log_core: log_dir
-                .commit_logs
-                .current()
-                .and_then(|it| it.shared_host())
-                .map(|it| it as usize),
-            log_dir: log_dir.location.path.clone(),
-            follows_roll: progress.has_rolled_since(appended_ns),
-            stages: [
-                (Stage::OtherCore, self.arrived_ns),
-                (Stage::Append, appended_ns),
-                (Stage::CommitLog, flush.start),
-                (Stage::Device, flush.end),
-                (Stage::Replication, replicated_ns),
-            ],
-            followers,
-        }))
+        let Awaited { id, appended } = self.awaited.filter(|_| now_ns >= self.slow_from_ns)?;
+        let Self { arrived_ns, acks_all, has_waited, .. } = *self;
+        let wait = AppendWait { arrived_ns, appended, acks_all, has_waited };
+        service.partitions.existing(id)?.trace(&service.context, wait, now_ns)
     }
 }

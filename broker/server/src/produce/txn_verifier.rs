@@ -17,6 +17,7 @@ use reactor::host;
 use storage::disk::Class;
 
 use super::ProduceService;
+use crate::flight_recorder::trace::TraceSlot;
 use crate::partition::append::{AppendFuture, ProduceOutcome, ProducedRecords};
 use crate::partition::core_move::StayGuard;
 use crate::partition::{Partition, error_code};
@@ -142,9 +143,9 @@ impl ProduceService {
             partitions,
             client_version: if is_added { ClientVersion::RaisesEpoch } else { ClientVersion::KeepsEpoch },
         };
-        for (position, error) in
-            positions.into_iter().zip(self.coordinators.add_or_verify_partitions(request, !is_added).await)
-        {
+        let outcomes =
+            self.coordinators.add_or_verify_partitions(request, !is_added, &TraceSlot::default()).await;
+        for (position, error) in positions.into_iter().zip(outcomes) {
             errors[position] = produce_error(error, produced.version);
         }
         errors

@@ -1,5 +1,6 @@
 //! Sends a client's request to its group coordinator.
 
+use std::rc::Rc;
 use std::time::Duration;
 
 use cluster::access::{Operation, Resource};
@@ -15,6 +16,7 @@ use storage::disk::LocalFuture;
 use super::{Request, random_ids};
 use crate::auth::authorization::Permissions;
 use crate::connections::Caller;
+use crate::connections::meter::ConnectionMeter;
 use crate::context::CoreContext;
 use crate::coordinator::Coordinators;
 use crate::coordinator::command::{Command, CommandResult, GroupCommand};
@@ -35,6 +37,7 @@ pub(crate) const UNAUTHORIZED_TOPICS: &str =
 pub(crate) struct Requester {
     pub(crate) version: i16,
     client: Client,
+    meter: Rc<ConnectionMeter>,
 }
 
 impl Requester {
@@ -42,7 +45,8 @@ impl Requester {
         let id = String::from_utf8_lossy(&request.client_id).into_owned();
         // Kafka: Java's `InetAddress` format, `hostname/address`, with the host name unresolved and so empty.
         let host = format!("/{}", caller.peer.ip());
-        Self { version: request.header.version, client: Client { id, host, principal: caller.principal() } }
+        let client = Client { id, host, principal: caller.principal() };
+        Self { version: request.header.version, client, meter: caller.meter.clone() }
     }
 
     pub(crate) fn command<R>(self, fresh_id: Uuid, request: R) -> GroupCommand<R> {
@@ -60,7 +64,9 @@ impl Requester {
     where
         GroupCommand<R>: Command,
     {
-        Box::pin(coordinators.submit(group, self.command(random_ids(1)[0], request)))
+        let meter = self.meter.clone();
+        let pending = coordinators.submit(group, self.command(random_ids(1)[0], request));
+        Box::pin(async move { pending.await.record_in(&meter.trace) })
     }
 
     /// Like [`Self::send`], for a request whose responses become ready for many members at once.
@@ -73,10 +79,11 @@ impl Requester {
     where
         GroupCommand<R>: Command,
     {
+        let meter = self.meter.clone();
         let pending = coordinators.submit(group, self.command(random_ids(1)[0], request));
         let pacer = coordinators.rebalance_pacer.clone();
         Box::pin(async move {
-            let result = pending.await;
+            let result = pending.await.record_in(&meter.trace);
             pacer.admit(MEMBER_COST_NS).await;
             result
         })

@@ -47,9 +47,11 @@ pub(crate) fn serve<R: StateRequest>(
         (id, coordinators.submit_share_operation(key, operation))
     });
     let (ids, pending): (Vec<_>, Vec<_>) = submitted.unzip();
+    let meter = caller.meter.clone();
     Reply::Later(Box::pin(async move {
         let mut replies = BTreeMap::new();
         for (id, reply) in ids.into_iter().zip(futures_util::future::join_all(pending).await) {
+            let reply = reply.record_in(&meter.trace);
             // A partition has one result, which must not confirm a write that failed.
             if replies.get(&id).is_none_or(Result::is_ok) {
                 replies.insert(id, reply.unwrap_or_else(|code| Err(ApiError::new(code, code.name()))));

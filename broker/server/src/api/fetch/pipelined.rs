@@ -42,12 +42,13 @@ impl Fetch<'_> {
 
     async fn pause(&self) {
         let connection = &self.caller.fetch_state;
-        connection.record_wait(host().now_ns());
+        connection.tracer.start_wait(host().recent_ns());
         poll_fn(|context| match connection.pipeline.interrupts() || connection.poll_disconnected(context) {
             true => Poll::Ready(()),
             false => self.caller.timer.poll_until(connection.pipeline.pause_end_ns(), context),
         })
         .await;
+        connection.tracer.end_wait(host().recent_ns());
     }
 
     /// Moves a pipelined session past the response that has been selected, and returns its tagged field.

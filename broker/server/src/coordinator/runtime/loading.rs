@@ -96,7 +96,7 @@ impl<M: Machine + 'static> Coordinator<M> {
     /// Activates the loaded state machine and writes the records that it produces on load.
     fn activate(&self, mut machine: M, log: Rc<Log>) -> Result<Ready<M>, LoadError<M::Damage>> {
         let now = self.now(&log);
-        let records = machine.loaded(&self.image.borrow(), now).records;
+        let records = machine.loaded(&self.context.image.borrow(), now).records;
         let mut ready = Ready::new(machine, log, self.on_unload.clone());
         ready.write(&self.partition, &records, None, now.wall)?;
         Ok(ready)

@@ -20,6 +20,7 @@ use super::remote::RemoteCoordinators;
 use crate::auto_creation::AutoCreation;
 use crate::broker_connections::BrokerConnections;
 use crate::context::CoreContext;
+use crate::coordinator::runtime::Tracer;
 use crate::coordinator::{partition_for, submit_on_owner};
 use crate::promise::{Promised, spawn_task};
 use crate::retries::Retries;
@@ -137,7 +138,10 @@ impl ShareStateClient {
             return self.remote.send((broker, id.index), key, operation, deadline_ns).await;
         }
         let command = Box::new(|ticket| Command::Operate(ticket, key, operation));
-        submit_on_owner::<ShareStates>(&self.context, id, command).await?.map_err(|error| error.code)
+        submit_on_owner::<ShareStates>(&self.context, id, command, Tracer::OFF)
+            .await
+            .result?
+            .map_err(|error| error.code)
     }
 
     fn is_final(&self, key: &ShareKey, error: ErrorCode) -> bool {

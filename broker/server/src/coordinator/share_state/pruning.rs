@@ -9,7 +9,7 @@ use protocol::error_code::ErrorCode;
 use reactor::host;
 use reactor::log_limit::FailureStreak;
 
-use crate::coordinator::runtime::Coordinator;
+use crate::coordinator::runtime::{Coordinator, Tracer};
 use crate::partition::Partition;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
@@ -52,7 +52,10 @@ async fn prune(
 ) -> Result<(), ErrorCode> {
     let (generation, mut next) = (coordinator.generation(), None);
     loop {
-        let reply = coordinator.submit(Box::new(|ticket| Command::Snapshot(ticket, next))).await?;
+        let reply = coordinator
+            .submit(Box::new(|ticket| Command::Snapshot(ticket, next)), Tracer::OFF)
+            .await
+            .result?;
         // After a reload the log may have been shorter, and the snapshots be below `end_offset`.
         if coordinator.generation() != generation {
             return Err(ErrorCode::NOT_COORDINATOR);

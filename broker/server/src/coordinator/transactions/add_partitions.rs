@@ -14,6 +14,7 @@ use reactor::host;
 
 use crate::broker_connections::{BrokerError, Lane};
 use crate::coordinator::Coordinators;
+use crate::flight_recorder::trace::TraceSlot;
 use crate::placement::PartitionId;
 
 const SLOW_RESPONSE_NS: u64 = 3_000_000_000;
@@ -25,6 +26,7 @@ impl Coordinators {
         self: &Rc<Self>,
         request: AddPartitions,
         only_verify: bool,
+        trace: &TraceSlot,
     ) -> Vec<ErrorCode> {
         let count = request.partitions.len();
         let id = self.coordinator_partition::<Transactions>(&request.id);
@@ -33,8 +35,8 @@ impl Coordinators {
             Some(coordinator) => {
                 Box::pin(self.add_or_verify_remotely(coordinator, request, only_verify)).await
             }
-            None if only_verify => self.verify_partitions(request).await,
-            None => vec![self.add_partitions(request).await; count],
+            None if only_verify => self.verify_partitions(request, trace).await,
+            None => vec![self.add_partitions(request, trace).await; count],
         }
     }
 

@@ -1,5 +1,8 @@
 //! Injects each cause of a slow request, and checks the flight recorder's diagnosis and times.
 
+mod commits;
+mod fetches;
+
 use protocol::api_key::ApiKey;
 use protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use protocol::messages::describe_slow_requests_response::DescribedSlowRequest;
@@ -111,6 +114,18 @@ fn a_slow_device_and_the_wait_for_an_earlier_write_are_distinguished() {
             );
             assert_eq!(it.events.iter().map(|it| &*it.kind).collect::<Vec<_>>(), ["slow_write"]);
         }
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_write_that_an_unseen_pause_could_explain_is_not_blamed_on_the_disk() {
+    let run = Recorded::new(&[]);
+    run.0.0.world.end_outliers();
+    for (delay_ms, kind) in [(8, "unknown"), (12, "device")] {
+        run.node(1).sync_delay.set(Duration::from_millis(delay_ms));
+        let slowest = run.slowest(ApiKey::Produce, || run.produce(request_to(TOPIC, &[0]), (1, 1)));
+        check(&slowest[0], kind, "the write to");
     }
 }
 
@@ -305,6 +320,7 @@ fn waits_for_memory_for_the_disk_and_for_a_slow_reader_are_named() {
             client.receive::<FetchResponse>(DELAY).await.unwrap();
         });
     });
-    check(&from_disk[0], "handler", "reading the records");
-    assert_near(stage_us(&from_disk[0], "handler"), DELAY_US);
+    check(&from_disk[0], "disk_read", "reading the records");
+    assert_near(stage_us(&from_disk[0], "disk_read"), DELAY_US);
+    assert_eq!((from_disk[0].topic.as_deref(), from_disk[0].partition), (Some("closed"), 0));
 }
