@@ -473,3 +473,46 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors"
           runbook: docs/operate/alerts.md#millstreamfiledescriptorslow
+
+      # A core that shares its CPU or has a quota is saturated at less busy time, and waits for the rest.
+      - alert: MillstreamCoreSaturated
+        expr: |
+          count by (instance) (
+            rate(millstream_core_busy_seconds_total[5m]) + rate(millstream_core_descheduled_seconds_sum[5m]) > 0.9
+          )
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: cores that are idle less than a tenth of the time: {{ $value }}"
+          runbook: docs/operate/alerts.md#millstreamcoresaturated
+
+      # Full caches, loans between cores and compactions that take turns are normal.
+      - alert: MillstreamMemoryPressure
+        expr: max by (instance, use) (avg_over_time(millstream_memory_contended{use!="compaction"}[10m])) > 0.5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: work keeps waiting for {{ $labels.use }} memory"
+          runbook: docs/operate/alerts.md#millstreammemorypressure
+
+      - alert: MillstreamMemoryAboveLimit
+        expr: max by (instance) (process_resident_memory_bytes / ignoring (core) millstream_memory_limit_bytes) > 1.1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of memory_bytes"
+          runbook: docs/operate/alerts.md#millstreammemoryabovelimit
+
+      # Only phases without intended waits. A fetch waits for records, and other requests may queue behind it.
+      - alert: MillstreamRequestsSlow
+        expr: |
+          max by (instance, request) (histogram_quantile(0.99,
+            rate(millstream_request_phase_seconds_bucket{request="Produce", phase="total"}[5m])
+              or rate(millstream_request_phase_seconds_bucket{request=~"TxnOffsetCommit|EndTxn", phase=~"local|remote"}[5m])
+              or rate(millstream_request_phase_seconds_bucket{request=~"FetchConsumer|FetchFollower|Metadata|OffsetCommit", phase="local"}[5m])
+          )) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: over 1 % of {{ $labels.request }} requests take more than a second"
+          runbook: docs/operate/alerts.md#millstreamrequestsslow

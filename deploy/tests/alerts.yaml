@@ -689,3 +689,88 @@ tests:
       - eval_time: 151m
         alertname: "MillstreamQueueRecordsDeleted"
         exp_alerts: []
+  # Broker a has an ordinary busy day: a burst, full caches, compactions, long polls and a throttled producer.
+  - interval: 1m
+    input_series:
+      - {series: 'millstream_core_busy_seconds_total{instance="a", core="0"}', values: 0+48x60}
+      - {series: 'millstream_core_descheduled_seconds_sum{instance="a", core="0"}', values: 0+1x60}
+      - {series: 'millstream_core_busy_seconds_total{instance="a", core="1"}', values: 0+60x10 606+6x49}
+      - {series: 'millstream_core_descheduled_seconds_sum{instance="a", core="1"}', values: 0x60}
+      - {series: 'millstream_core_busy_seconds_total{instance="b", core="0"}', values: 0+58x60}
+      - {series: 'millstream_core_descheduled_seconds_sum{instance="b", core="0"}', values: 0x60}
+      - {series: 'millstream_core_busy_seconds_total{instance="b", core="1"}', values: 0+30x60}
+      - {series: 'millstream_core_descheduled_seconds_sum{instance="b", core="1"}', values: 0+29x60}
+      - {series: 'millstream_core_busy_seconds_total{instance="b", core="2"}', values: 0+1x60}
+      - {series: 'millstream_core_descheduled_seconds_sum{instance="b", core="2"}', values: 0x60}
+      - {series: 'millstream_memory_contended{instance="a", use="compaction"}', values: 1x60}
+      - {series: 'millstream_memory_contended{instance="a", use="produce"}', values: 0x20 1x4 0x35}
+      - {series: 'millstream_memory_contended{instance="b", use="fetch"}', values: 1x24 0 1x35}
+      - {series: 'process_resident_memory_bytes{instance="a"}', values: 1020x60}
+      - {series: 'millstream_memory_limit_bytes{instance="a", core="0"}', values: 1000x60}
+      - {series: 'process_resident_memory_bytes{instance="b"}', values: 1500x60}
+      - {series: 'millstream_memory_limit_bytes{instance="b", core="0"}', values: 1000x60}
+      - {series: 'millstream_request_phase_seconds_bucket{instance="a", request="Produce", phase="total", le="1.0"}', values: 0+995x60}
+      - {series: 'millstream_request_phase_seconds_bucket{instance="a", request="Produce", phase="total", le="2.0"}', values: 0+1000x60}
+      - {series: 'millstream_request_phase_seconds_bucket{instance="a", request="Produce", phase="total", le="+Inf"}', values: 0+1000x60}
+      - {series: 'millstream_request_phase_seconds_bucket{instance="a", request="Produce", phase="throttle", le="1.0"}', values: 0x60}
+      - {series: 'millstream_request_phase_seconds_bucket{instance="a", request="Produce", phase="throttle", le="2.0"}', values: 0+1000x60}
+      - {series: 'millstream_request_phase_seconds_bucket{instance="a", request="Produce", phase="throttle", le="+Inf"}', values: 0+1000x60}
+      - {series: 'millstream_request_phase_seconds_bucket{instance="a", request="FetchConsumer", phase="remote", le="1.0"}', values: 0x60}
+      - {series: 'millstream_request_phase_seconds_bucket{instance="a", request="FetchConsumer", phase="remote", le="2.0"}', values: 0+1000x60}
+      - {series: 'millstream_request_phase_seconds_bucket{instance="a", request="FetchConsumer", phase="remote", le="+Inf"}', values: 0+1000x60}
+      - {series: 'millstream_request_phase_seconds_bucket{instance="a", request="FetchConsumer", phase="total", le="1.0"}', values: 0x60}
+      - {series: 'millstream_request_phase_seconds_bucket{instance="a", request="FetchConsumer", phase="total", le="2.0"}', values: 0+1000x60}
+      - {series: 'millstream_request_phase_seconds_bucket{instance="a", request="FetchConsumer", phase="total", le="+Inf"}', values: 0+1000x60}
+      - {series: 'millstream_request_phase_seconds_bucket{instance="a", request="OffsetCommit", phase="remote", le="1.0"}', values: 0x60}
+      - {series: 'millstream_request_phase_seconds_bucket{instance="a", request="OffsetCommit", phase="remote", le="2.0"}', values: 0+1000x60}
+      - {series: 'millstream_request_phase_seconds_bucket{instance="a", request="OffsetCommit", phase="remote", le="+Inf"}', values: 0+1000x60}
+      - {series: 'millstream_request_phase_seconds_bucket{instance="b", request="Produce", phase="total", le="1.0"}', values: 0+980x60}
+      - {series: 'millstream_request_phase_seconds_bucket{instance="b", request="Produce", phase="total", le="2.0"}', values: 0+1000x60}
+      - {series: 'millstream_request_phase_seconds_bucket{instance="b", request="Produce", phase="total", le="+Inf"}', values: 0+1000x60}
+      - {series: 'millstream_request_phase_seconds_bucket{instance="b", request="EndTxn", phase="remote", le="1.0"}', values: 0x60}
+      - {series: 'millstream_request_phase_seconds_bucket{instance="b", request="EndTxn", phase="remote", le="2.0"}', values: 0+1000x60}
+      - {series: 'millstream_request_phase_seconds_bucket{instance="b", request="EndTxn", phase="remote", le="+Inf"}', values: 0+1000x60}
+      - {series: 'millstream_request_phase_seconds_bucket{instance="b", request="FetchConsumer", phase="local", le="1.0"}', values: 0x60}
+      - {series: 'millstream_request_phase_seconds_bucket{instance="b", request="FetchConsumer", phase="local", le="2.0"}', values: 0+1000x60}
+      - {series: 'millstream_request_phase_seconds_bucket{instance="b", request="FetchConsumer", phase="local", le="+Inf"}', values: 0+1000x60}
+    alert_rule_test:
+      - {alertname: MillstreamCoreSaturated, eval_time: 9m, exp_alerts: []}
+      - alertname: MillstreamCoreSaturated
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {instance: b, severity: warning}
+            exp_annotations:
+              summary: "b: cores that are idle less than a tenth of the time: 2"
+              runbook: docs/operate/alerts.md#millstreamcoresaturated
+      - {alertname: MillstreamMemoryPressure, eval_time: 9m, exp_alerts: []}
+      - alertname: MillstreamMemoryPressure
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {instance: b, use: fetch, severity: warning}
+            exp_annotations:
+              summary: "b: work keeps waiting for fetch memory"
+              runbook: docs/operate/alerts.md#millstreammemorypressure
+      - {alertname: MillstreamMemoryAboveLimit, eval_time: 9m, exp_alerts: []}
+      - alertname: MillstreamMemoryAboveLimit
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {instance: b, severity: warning}
+            exp_annotations:
+              summary: "b uses 150% of memory_bytes"
+              runbook: docs/operate/alerts.md#millstreammemoryabovelimit
+      - {alertname: MillstreamRequestsSlow, eval_time: 9m, exp_alerts: []}
+      - alertname: MillstreamRequestsSlow
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {instance: b, request: Produce, severity: warning}
+            exp_annotations:
+              summary: "b: over 1 % of Produce requests take more than a second"
+              runbook: docs/operate/alerts.md#millstreamrequestsslow
+          - exp_labels: {instance: b, request: EndTxn, severity: warning}
+            exp_annotations:
+              summary: "b: over 1 % of EndTxn requests take more than a second"
+              runbook: docs/operate/alerts.md#millstreamrequestsslow
+          - exp_labels: {instance: b, request: FetchConsumer, severity: warning}
+            exp_annotations:
+              summary: "b: over 1 % of FetchConsumer requests take more than a second"
+              runbook: docs/operate/alerts.md#millstreamrequestsslow
