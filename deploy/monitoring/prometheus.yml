@@ -4,6 +4,8 @@ global:
   evaluation_interval: 15s
 rule_files:
   - alerts.yaml
+  # For dashboards and alerts that were written for Apache Kafka:
+  # - kafka-rules.yaml
 scrape_configs:
   - job_name: millstream
     static_configs:

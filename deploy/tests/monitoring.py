@@ -1,13 +1,15 @@
 #!/usr/bin/env python3
-"""Tests the dashboards and alerts against a real Prometheus, which scrapes a broker under light load.
+"""Tests the dashboards, alerts and recording rules against a real Prometheus, which scrapes brokers under light load.
 
   monitoring.py BIN    BIN is the directory with prometheus and promtool
 """
+import contextlib
 import itertools
 import json
 import pathlib
 import re
 import shutil
+import socket
 import subprocess
 import sys
 import tempfile
@@ -15,7 +17,7 @@ import threading
 import time
 import urllib.parse
 
-from broker import Broker, free_port, free_ports, get, until
+from broker import BINARY, ENVIRONMENT, TIMEOUT_S, Broker, free_port, free_ports, get, run, until
 from checks import check
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
@@ -26,6 +28,7 @@ DASHBOARDS = {path.stem: json.loads(path.read_text()) for path in sorted((MONITO
 # The interval is long enough for rates at one scrape a second.
 VARIABLES = {"$__rate_interval": "10s", "$instance": ".*", "$group": ".*", "$topic": ".*"}
 WARM_UP_S = 15
+KAFKA_ALERT = {"alert": "Offline", "expr": "sum(kafka_controller_kafkacontroller_offlinepartitionscount) > 0"}
 
 
 def promtool(*arguments):
@@ -41,6 +44,11 @@ def rules_are_right():
 def alerts_fire():
     """Each alert fires when it should, and only then."""
     promtool("test", "rules", str(pathlib.Path(__file__).parent / "alerts.yaml"))
+
+
+def kafka_names_are_computed():
+    """Kafka's names are right in a mixed cluster, with a stuck core, and for known latencies."""
+    promtool("test", "rules", str(pathlib.Path(__file__).parent / "kafka-rules.yaml"))
 
 
 def runbooks_are_complete():
@@ -77,14 +85,18 @@ def panels_have_places():
 
 
 class Prometheus:
-    """Scrapes a broker and itself every second, in one job with a generic name, as in Kubernetes."""
+    """Scrapes nodes and itself every second, in one job with a generic name, as in Kubernetes."""
 
-    def __init__(self, broker):
+    def __init__(self, urls, kafka_alerts=()):
         directory = pathlib.Path(tempfile.mkdtemp(prefix="prometheus-"))
         address = f"127.0.0.1:{free_port()}"
-        targets = f'{broker.http.removeprefix("http://")}", "{address}'
+        targets = '", "'.join([*(url.removeprefix("http://") for url in urls), address])
         text = (MONITORING / "prometheus.yml").read_text().replace("15s", "1s").replace("broker:9644", targets)
         text = text.replace("job_name: millstream", "job_name: pods")
+        if kafka_alerts:
+            text = text.replace("# - kafka-rules.yaml", "- kafka-rules.yaml\n  - kafka-alerts.yaml")
+            shutil.copy(MONITORING / "kafka-rules.yaml", directory)
+            (directory / "kafka-alerts.yaml").write_text(json.dumps({"groups": [{"name": "kafka", "rules": kafka_alerts}]}))
         (directory / "prometheus.yml").write_text(text)
         (directory / "alerts.yaml").write_text((MONITORING / "alerts.yaml").read_text())
         self.url = f"http://{address}/api/v1"
@@ -92,6 +104,10 @@ class Prometheus:
         self.log = directory / "log"
         with open(self.log, "w") as log:
             self.process = subprocess.Popen([TOOLS / "prometheus", *arguments], stdout=log, stderr=log)
+
+    def stop(self):
+        self.process.terminate()
+        self.process.wait()
 
     def api(self, path, **parameters):
         status, text = get(f"{self.url}/{path}?{urllib.parse.urlencode(parameters)}")
@@ -102,6 +118,15 @@ class Prometheus:
         """Returns the values of all resulting series, without NaNs."""
         values = [float(series["value"][1]) for series in self.api("query", query=query)["result"]]
         return [value for value in values if value == value]
+
+
+def named_client(port):
+    """Returns a connection that has sent ApiVersions v3 as the software `app` 1.0."""
+    request = b"\0\x12\0\3" + bytes(7) + b"\4app" + b"\x041.0" + b"\0"
+    connection = socket.create_connection(("127.0.0.1", port), TIMEOUT_S)
+    connection.sendall(len(request).to_bytes(4, "big") + request)
+    assert connection.recv(65536)
+    return connection
 
 
 def load(broker, done):
@@ -125,7 +150,7 @@ def queries_find_something():
     # The broker takes the first free port.
     _, rest, registry = itertools.islice(free_ports(), 3)
     gateways = ["--set", f"rest_listen=127.0.0.1:{rest}", "--set", f"schema_registry_listen=127.0.0.1:{registry}"]
-    with Broker("--shards", "2", *tiering, *gateways) as broker:
+    with Broker("--shards", "2", *tiering, *gateways) as broker, named_client(broker.port):
         broker.run("topic", "create", "orders", "--partitions", "4", "--config", "remote.storage.enable=true")
         broker.run("topic", "create", "users", "--partitions", "4", "--config", "cleanup.policy=compact")
         broker.run("config", "set", "group", "workers", "share.auto.offset.reset=earliest")
@@ -133,7 +158,7 @@ def queries_find_something():
         broker.run("topic", "create", "orders", "--if-not-exists")
         done = threading.Event()
         loading = threading.Thread(target=load, args=(broker, done))
-        prometheus = Prometheus(broker)
+        prometheus = Prometheus([broker.http])
         loading.start()
         try:
             until(lambda: get(f"{prometheus.url}/query?query=up")[0] == 200 and prometheus.values("up == 1"), "the broker is scraped")
@@ -147,8 +172,7 @@ def queries_find_something():
         finally:
             done.set()
             loading.join()
-            prometheus.process.terminate()
-            prometheus.process.wait()
+            prometheus.stop()
 
 
 def check_values(broker, prometheus):
@@ -191,5 +215,102 @@ def filled(query):
     return query
 
 
+class Node:
+    """A node that runs on Kafka's settings, and has its HTTP address in the environment. Node 0 is the controller."""
+
+    def __init__(self, stack, number, controller_port=None):
+        directory = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="node-")))
+        self.port, http = itertools.islice(free_ports(), 2)
+        self.http = f"http://127.0.0.1:{http}"
+        role, listener = ("broker", "PLAINTEXT") if number else ("controller", "CONTROLLER")
+        settings = {"node.id": number, "process.roles": role, "log.dirs": directory / "data",
+                    "listeners": f"{listener}://127.0.0.1:{self.port}", "controller.listener.names": "CONTROLLER",
+                    "controller.quorum.voters": f"0@127.0.0.1:{controller_port or self.port}"}
+        file = directory / "server.properties"
+        file.write_text("".join(f"{name}={value}\n" for name, value in settings.items()))
+        run("format", "--config", str(file), "--cluster-id", "MonitoringTestClusterA")
+        options = ["--shards", "2", "--set", "pinning=off", "--set", "commit_log_bytes=16M"]
+        environment = ENVIRONMENT | {"MILLSTREAM_HTTP_LISTEN": f"127.0.0.1:{http}"}
+        with open(directory / "log", "w") as log:
+            self.process = subprocess.Popen([BINARY, "start", file, *options], env=environment, stdout=log, stderr=log)
+        stack.callback(self.process.wait)
+        stack.callback(self.process.kill)
+        until(lambda: self.process.poll() is not None or get(f"{self.http}/readyz")[0] == 200, f"node {number} is ready")
+        assert self.process.poll() is None, (directory / "log").read_text()
+
+    def run(self, *arguments, stdin=""):
+        return run(*arguments, "--bootstrap", f"127.0.0.1:{self.port}", stdin=stdin)
+
+
+def kafka_names_have_true_values():
+    """Kafka's names have the true values of a cluster, and an offline partition fires an alert written for Kafka."""
+    with contextlib.ExitStack() as stack:
+        controller = Node(stack, 0)
+        first, second = Node(stack, 1, controller.port), Node(stack, 2, controller.port)
+        assert get(first.http)[0] == get(f"{first.http}/v1/topics")[0] == 404, "the exporter's port serves no console"
+        prometheus = Prometheus([controller.http, first.http, second.http], [KAFKA_ALERT])
+        stack.callback(prometheus.stop)
+        stack.enter_context(named_client(first.port))
+        until(lambda: get(f"{prometheus.url}/query?query=up")[0] == 200 and prometheus.values("sum(up) == 4"), "all are scraped")
+        first.run("topic", "create", "orders", "--partitions", "4", "--replication-factor", "2", "--config", "min.insync.replicas=2")
+        for _ in range(2):  # The second time is an error to count.
+            first.run("topic", "create", "single", "--partitions", "2", "--replication-factor", "1", "--if-not-exists")
+        first.run("produce", "orders", stdin="record\n" * 100)
+        first.run("consume", "orders", "-e", "-o", "-100")
+        expect(prometheus, HEALTHY)
+        check_kafka_names(prometheus)
+        assert not prometheus.values('ALERTS{alertname="Offline"}')
+        second.process.terminate()
+        expect(prometheus, ONE_BROKER_STOPPED)
+
+
+HEALTHY = {
+    "count(kafka_server_replicamanager_leadercount)": 2,
+    "sum(kafka_server_replicamanager_leadercount)": 6,
+    "sum(kafka_server_replicamanager_partitioncount)": 10,
+    "sum(kafka_server_replicamanager_underreplicatedpartitions)": 0,
+    "kafka_controller_kafkacontroller_activecontrollercount": 1,
+    "kafka_controller_kafkacontroller_activebrokercount": 2,
+    "kafka_controller_kafkacontroller_globaltopiccount": 2,
+    "kafka_controller_kafkacontroller_globalpartitioncount": 6,
+    "kafka_controller_kafkacontroller_offlinepartitionscount": 0,
+    'kafka_server_raftmetrics_current_state{current_state="leader"}': 1,
+    'sum(kafka_server_brokertopicmetrics_messagesin_total{topic="orders"})': 100,
+    'sum(kafka_server_brokertopicmetrics_messagesin_total{topic=""})': 100,
+    # Each byte is stored twice, and is produced, replicated and consumed once.
+    **{f'sum(kafka_log_log_size) / sum(kafka_server_brokertopicmetrics_{name}_total{{topic=""}})': 2
+       for name in ("bytesin", "bytesout", "replicationbytesin", "replicationbytesout")},
+    'kafka_server_socket_server_metrics_connections_software{clientSoftwareName="app", clientSoftwareVersion="1.0"}': 1,
+    'max(kafka_server_replicafetchermanager_maxlag{clientId="Replica"})': 0,
+    "max(kafka_network_requestmetrics_throttletimems)": 0,
+    "sum(kafka_log_logmanager_offlinelogdirectorycount)": 0,
+}
+ONE_BROKER_STOPPED = {
+    'ALERTS{alertname="Offline", alertstate="firing"}': 1,
+    "kafka_controller_kafkacontroller_offlinepartitionscount": 1,
+    "kafka_controller_kafkacontroller_fencedbrokercount": 1,
+    "kafka_server_replicamanager_leadercount": 5,
+    "kafka_server_replicamanager_underreplicatedpartitions": 4,
+    "kafka_server_replicamanager_underminisrpartitioncount": 4,
+}
+
+
+def expect(prometheus, values):
+    for query, value in values.items():
+        until(lambda: prometheus.values(query) == [value], f"{query} is {value}")
+
+
+def check_kafka_names(prometheus):
+    """Checks that each rule has a result, with the target's labels and otherwise only what the real exporter has."""
+    lines = (pathlib.Path(__file__).parent / "kafka-names.txt").read_text().splitlines()
+    exported = {name: set(labels) for name, *labels in map(str.split, lines) if name != "#"}
+    target = {"__name__", "job", "instance"}
+    for name in sorted(set(re.findall(r"record: (kafka_\w+)", (MONITORING / "kafka-rules.yaml").read_text()))):
+        for series in until(lambda: prometheus.api("query", query=name)["result"], f"{name} has a series"):
+            assert target <= series["metric"].keys() <= target | exported[name], series
+    failed = [rule for group in prometheus.api("rules")["groups"] for rule in group["rules"] if rule["health"] == "err"]
+    assert not failed, failed
+
+
 check("monitoring", rules_are_right, alerts_fire, runbooks_are_complete, dashboards_name_pages, panels_have_places,
-      queries_find_something)
+      queries_find_something, kafka_names_are_computed, kafka_names_have_true_values)
