@@ -43,7 +43,7 @@ impl FileThreads {
         T: Send + 'static,
         W: FnOnce() -> T + Send + 'static,
     {
-        self.ctx.shared.files[self.dir].run_with(self.priority, self.ctx.mailbox(), work)
+        self.ctx.blocking_with(self.priority, self.dir, work)
     }
 }
 

@@ -200,6 +200,11 @@ impl CoreContext {
         &self.shared.mailboxes[self.core]
     }
 
+    /// When a message last woke this core.
+    pub(crate) fn woken_ns(&self) -> u64 {
+        self.shared.clock.at(self.mailbox().woken_ns())
+    }
+
     /// Starts a round with the current slice.
     pub(crate) fn start_round(&self) {
         self.round_started_ns.set(self.stalls.slice_started_ns());
@@ -253,7 +258,26 @@ impl CoreContext {
         T: Send + 'static,
         W: FnOnce() -> T + Send + 'static,
     {
-        self.shared.files[dir].run(self.mailbox(), work)
+        self.blocking_with(Priority::Normal, dir, work)
+    }
+
+    /// Like [`Self::blocking`], with a priority.
+    pub(crate) fn blocking_with<T, W>(
+        &self,
+        priority: Priority,
+        dir: usize,
+        work: W,
+    ) -> impl Future<Output = T> + use<T, W>
+    where
+        T: Send + 'static,
+        W: FnOnce() -> T + Send + 'static,
+    {
+        // Urgent work is not watched, because an idle broker does it too.
+        let token = (priority == Priority::Normal).then(|| self.stalls.watch_file_operation());
+        self.shared.files[dir].run_with(priority, self.mailbox(), move || {
+            let _token = token;
+            work()
+        })
     }
 
     /// Wraps a task so that its panic stops the runtime: a shard that has lost a task is in an unknown state.

@@ -27,7 +27,7 @@ use crate::host::{Conn, Host, Job, Listener, Load, Pool, Socket, clear_host, set
 use crate::mailbox::{Mailbox, Wakeup};
 use crate::plan::{Hardware, Kind, Layout};
 use crate::socket;
-use crate::stalls::Work;
+use crate::stalls::{UNSEEN_PAUSE_NS, Work};
 
 impl Wakeup for Arc<Notify> {
     fn signal(&self) {
@@ -101,14 +101,32 @@ fn spawn_timed(ctx: Rc<CoreContext>, mut task: GuardedTask) {
         start_slice(&ctx);
         let polled = Pin::new(&mut task).poll(context);
         ctx.stalls.end_slice(work);
+        if PAUSE_CHECK_NS.get().is_none() && ctx.stalls.has_file_operations() {
+            schedule_pause_check(ctx.clone());
+        }
         polled
     }));
 }
 
+/// Ends any sleep within [`UNSEEN_PAUSE_NS`], and repeats that while the core waits for a disk.
+fn schedule_pause_check(ctx: Rc<CoreContext>) {
+    PAUSE_CHECK_NS.set(Some(ctx.stalls.slice_started_ns() + UNSEEN_PAUSE_NS));
+    let timer = tokio::time::sleep(Duration::from_nanos(UNSEEN_PAUSE_NS - TIMER_ROUNDING_NS));
+    spawn_local(async move {
+        timer.await;
+        start_slice(&ctx);
+        PAUSE_CHECK_NS.set(None);
+        if ctx.stalls.has_file_operations() {
+            schedule_pause_check(ctx);
+        }
+    });
+}
+
 /// tokio does not report its rounds. One starts after a sleep, and when a task that has yielded resumes.
 fn start_slice(ctx: &CoreContext) {
-    let (ended_ns, has_parked) = (ctx.stalls.slice_started_ns(), HAS_PARKED.take());
-    if ctx.stalls.start_slice() - ended_ns >= SLEEP_NS_MIN && has_parked {
+    if !HAS_PARKED.take() {
+        ctx.stalls.end_slice(Work::EVENT_LOOP);
+    } else if ctx.stalls.end_park(PAUSE_CHECK_NS.get(), ctx.woken_ns()) >= SLEEP_NS_MIN {
         ctx.start_round();
     }
 }
@@ -116,10 +134,14 @@ fn start_slice(ctx: &CoreContext) {
 thread_local! {
     /// Tells a sleep from a preemption.
     static HAS_PARKED: Cell<bool> = const { Cell::new(false) };
+    /// The time by which the scheduled pause check is due.
+    static PAUSE_CHECK_NS: Cell<Option<u64>> = const { Cell::new(None) };
 }
 
 /// tokio may also park for a moment while tasks are runnable.
 const SLEEP_NS_MIN: u64 = 100_000;
+/// tokio rounds a deadline up and the current time down, each to a millisecond.
+const TIMER_ROUNDING_NS: u64 = 2_000_000;
 
 struct PortableHost {
     ctx: Rc<CoreContext>,
@@ -158,6 +180,10 @@ impl Host for PortableHost {
 
     fn now_ns(&self) -> u64 {
         self.ctx.shared.clock.now_ns()
+    }
+
+    fn recent_ns(&self) -> u64 {
+        self.ctx.stalls.slice_started_ns()
     }
 
     fn wall_ms(&self) -> i64 {

@@ -10,6 +10,10 @@ pub(crate) use detector::StallDetector;
 
 /// Holding a core for longer than this is a stall.
 pub const STALL_NS: u64 = 500_000;
+/// A core that waits for a disk sleeps no longer than this, so it reports any longer pause, which would
+/// otherwise look like a slow disk. The report lacks at most this much of the pause's start.
+#[doc(hidden)]
+pub const UNSEEN_PAUSE_NS: u64 = 5_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stall {

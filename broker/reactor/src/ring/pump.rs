@@ -112,13 +112,11 @@ pub(super) async fn pump(
                 reclaimed_ns = now_ns;
             }
             now_ns = ctx.stalls.slice_started_ns();
-            let deadline_ns = timers.next_ns();
+            let deadline_ns = ctx.stalls.sleep_deadline_ns(timers.next_ns(), driver.load() != (0, 0));
             let timeout = deadline_ns.map(|at_ns| Duration::from_nanos(at_ns.saturating_sub(now_ns)));
             driver.wait(timeout).expect(RING_FAILED);
             mailbox.end_wait();
-            // A second event may have come before the message.
-            let woken_ns = (driver.posted() == 1).then(|| ctx.shared.clock.at(mailbox.woken_ns()));
-            submitted_ns = ctx.stalls.end_sleep(deadline_ns, woken_ns);
+            submitted_ns = ctx.stalls.end_sleep(deadline_ns, ctx.woken_ns(), driver.posted() == 1);
             busy_clock.add_sleep(submitted_ns - now_ns);
         }
         // Every task, message and sleep ends with a clock read.

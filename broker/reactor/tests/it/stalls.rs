@@ -1,12 +1,16 @@
 use std::cell::{Cell, RefCell};
+use std::path::PathBuf;
+use std::process::{self, Command};
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use reactor::stalls::{self, Stall, Work};
-use reactor::{budget, host};
+use reactor::{Pin, Plan, budget, host, start};
 use storage::disk::Class;
+use test_support::test_dir::TestDir;
 
-use super::{check, sleep_ms};
+use super::{check, disk, in_own_process, kinds, sleep_ms};
 
 const HELD_NS: u64 = 20_000_000;
 
@@ -53,6 +57,36 @@ fn a_stall_names_its_task_or_message_and_has_its_cpu_time() {
         let blocked = stall_of("a message from another thread").await;
         assert!(blocked.is_descheduled() && blocked.duration_ns >= HELD_NS, "{blocked:?}");
     });
+}
+
+#[test]
+fn a_pause_of_the_process_during_a_file_operation_is_reported() {
+    in_own_process(|| {
+        for kind in kinds() {
+            let dir = TestDir::new("reactor-pause");
+            let pipe = dir.path().join("pipe");
+            assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
+            let plan = Plan { kind, pin: Pin::Off, ..Plan::new(1, vec![dir.path().to_owned()]) };
+            start(plan, Arc::new(move || Box::pin(pause_while_opening(pipe.clone()))))
+                .unwrap()
+                .join()
+                .unwrap();
+        }
+    });
+}
+
+/// Opening a pipe blocks until it has a writer. The core has no timer of its own meanwhile.
+async fn pause_while_opening(pipe: PathBuf) {
+    const SCRIPT: &str = r#"sleep 0.05; kill -STOP $0; sleep 0.3; kill -CONT $0; : > "$1""#;
+    observe();
+    let mut pauser =
+        Command::new("sh").args(["-c", SCRIPT, &process::id().to_string()]).arg(pipe).spawn().unwrap();
+    disk().sync_dir("pipe").await.unwrap_err();
+    assert!(pauser.wait().unwrap().success());
+    sleep_ms(1).await;
+    let stalls = STALLS.take();
+    let paused_ns: u64 = stalls.iter().filter(|it| it.is_descheduled()).map(|it| it.duration_ns).sum();
+    assert!(paused_ns > 150_000_000, "{stalls:?}");
 }
 
 #[test]
