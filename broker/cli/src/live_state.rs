@@ -2,8 +2,9 @@
 
 use client::Client;
 use client::admin::slow_requests::{REQUESTS_MAX, SlowRequests};
-use client::admin::{Resource, ResourceKind, Setting};
+use client::admin::{Resource, ResourceKind, Setting, core_events};
 use client::error::ClientError;
+use client::omissions::Omissions;
 use protocol::messages::{DescribeActivityRequest, DescribeActivityResponse, DescribeSlowRequestsRequest};
 use serde_json::{Value, json};
 
@@ -34,6 +35,7 @@ pub struct BrokerState {
     pub settings: Result<Vec<Setting>, Missing>,
     pub activity: Result<Value, Missing>,
     pub slow_requests: Result<Value, Missing>,
+    pub core_events: Result<Value, Missing>,
 }
 
 /// How many of each core's busiest partitions and clients are included.
@@ -53,15 +55,14 @@ impl LiveState {
                 true => (Err("the broker is down".to_owned()), Err("the broker is down".to_owned())),
                 false => query(&mut client, node.id),
             };
+            let responded = || activity.as_ref().map_err(Clone::clone);
             brokers.push(BrokerState {
                 id: node.id,
                 address: node.address,
                 rack: node.rack,
                 settings,
-                slow_requests: activity
-                    .as_ref()
-                    .map_err(Clone::clone)
-                    .and_then(|_| slow_requests(&mut client, node.id)),
+                slow_requests: responded().and_then(|_| slow_requests(&mut client, node.id)),
+                core_events: responded().and_then(|_| events(&mut client, node.id)),
                 activity,
             });
         }
@@ -98,6 +99,14 @@ fn slow_requests(client: &mut Client, node: i32) -> Result<Value, Missing> {
     let response =
         response.map_err(|error| missing(&format!("the slow requests of broker {node}"), &error))?;
     Ok(json!(SlowRequests::merge(vec![response], REQUESTS_MAX)))
+}
+
+fn events(client: &mut Client, node: i32) -> Result<Value, Missing> {
+    let response = client.core_events_of(node, -1);
+    let response = response.map_err(|error| missing(&format!("the events of broker {node}"), &error))?;
+    let mut omissions = Omissions::default();
+    let events = core_events::merge(vec![response], &mut omissions);
+    Ok(json!({ "events": events, "omissions": omissions }))
 }
 
 fn missing(what: &str, error: &ClientError) -> Missing {

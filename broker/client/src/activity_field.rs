@@ -9,6 +9,7 @@ pub(crate) enum Tag {
     ShareGroups = 0,
     Memory = 1,
     Health = 2,
+    Events = 4,
 }
 
 /// Skips the untagged fields of an `M`. Returns true if the reader is then at the value of the tagged one.

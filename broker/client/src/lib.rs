@@ -27,6 +27,7 @@ pub mod connection;
 pub mod consumer;
 pub mod deserializer;
 pub mod error;
+pub mod event_activity;
 pub mod expression;
 pub mod fetch;
 pub mod group;

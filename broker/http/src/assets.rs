@@ -61,6 +61,7 @@ static FILES: &[(&str, &[u8])] = embed! {
     "pages/broker.js",
     "pages/cores.js",
     "pages/cores/causes.js",
+    "pages/cores/events.js",
     "pages/cores/load-history.js",
     "pages/cores/memory.js",
     "pages/cores/model.js",

@@ -5,6 +5,7 @@
 //! about 1 MiB.
 
 use std::cell::{Cell, RefCell};
+use std::cmp::Reverse;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -17,12 +18,16 @@ pub(crate) mod diagnosis;
 pub(crate) mod events;
 pub(crate) mod request;
 mod slowest;
+pub(crate) mod trace;
 
 use events::{Event, EventKind, Events};
 use request::{Category, SlowRequest};
 use slowest::Slowest;
 
 const REQUESTS_PER_PERIOD: usize = 3;
+const LISTED_EVENTS_PER_KIND: usize = 3;
+/// How many of a directory's longest writes are compared with the stalls.
+const COMPARED_WRITES_MAX: usize = 32;
 /// A core has caught up with its sockets this long after a stall.
 const AFTER_STALL_NS: u64 = 1_000_000;
 
@@ -92,6 +97,24 @@ impl FlightRecorder {
 
     pub(crate) fn stalls_during(&self, times: &[Range<u64>], now_ns: u64) -> Vec<Event> {
         self.stalls.during(times, now_ns)
+    }
+
+    /// The longest events of each kind, among the stalls and the data directories' `writes`. A write is left
+    /// out if it only seems slow because the core was stalled.
+    pub(crate) fn longest_events<'a>(
+        &self,
+        writes: impl Iterator<Item = &'a Events>,
+        now_ns: u64,
+        is_wanted: impl Fn(&Event) -> bool,
+    ) -> Vec<Event> {
+        let mut events: Vec<_> =
+            writes.flat_map(|it| it.longest(COMPARED_WRITES_MAX, now_ns, &is_wanted)).collect();
+        let stalls = self.stalls.during(&Vec::from_iter(events.iter().map(|it| it.time.clone())), now_ns);
+        events.retain(|it| !it.is_covered_by(&stalls));
+        events.extend(self.stalls.longest(LISTED_EVENTS_PER_KIND, now_ns, is_wanted));
+        events.sort_by_key(|it| (it.kind as usize, Reverse(it.duration_ns())));
+        let by_kind = events.chunk_by(|a, b| a.kind == b.kind);
+        by_kind.flat_map(|it| it.iter().take(LISTED_EVENTS_PER_KIND)).cloned().collect()
     }
 
     pub(crate) fn metrics(&self) -> StallMetrics {

@@ -100,6 +100,23 @@ fn a_disk_below_its_reserve_is_a_problem() {
 }
 
 #[test]
+fn events_are_filtered_by_core_and_time() {
+    let (server, http) = start("console-events", &[]);
+    let cores = |query: &str| column(&http.get(&format!("/v1/core-events?{query}")).json()["events"], "core");
+    server.stdout_of(&["topic", "create", "orders", "--partitions", "2"], "");
+    let records = format!("{:50000}\n", "").repeat(40);
+    for core in 0..2 {
+        wait_until(TIMEOUT, "a stall or a slow write", || {
+            for partition in ["0", "1"] {
+                server.stdout_of(&["produce", "orders", "--partition", partition], &records);
+            }
+            cores(&format!("core={core}&limit=1")) == json!([core])
+        });
+    }
+    assert_eq!(cores(&format!("since_ms={}", i64::MAX)), json!([]));
+}
+
+#[test]
 fn memory_has_the_limit_and_every_core() {
     let (_server, http) = start("console-memory", &["memory_bytes=300MiB"]);
     let broker = &http.get("/v1/memory").json()["brokers"][0];

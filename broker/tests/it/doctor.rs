@@ -236,6 +236,7 @@ fn assert_is_useful(bundle: &Value, num_partitions: Option<&str>) {
     assert_eq!(broker["settings"]["log.retention.bytes"]["value"], "123456789");
     assert_eq!(broker["settings"]["num.partitions"]["value"], json!(num_partitions));
     assert_eq!(broker["activity"]["cores"].as_array().unwrap().len(), 2);
+    assert!(broker["core_events"]["events"].is_array(), "{broker}");
     assert!(broker["slow_requests"]["requests"].is_array(), "{broker}");
     let entries = bundle["directories"][0]["entries"].as_array().unwrap();
     assert!(entries.iter().any(|it| it["path"] == "keys.pem" && it["bytes"] == 15), "{entries:?}");

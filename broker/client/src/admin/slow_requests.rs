@@ -40,11 +40,11 @@ pub struct SlowRequest {
     pub client_id: String,
     pub principal: String,
     pub host: String,
-    /// What a Produce request waited for last. Null if the caller may not describe the topic.
+    /// What the request waited for last. Null if the caller may not describe the topic.
     pub topic: Option<String>,
     pub partition: Option<i32>,
     pub partition_core: Option<i32>,
-    /// The name of a stage or of a kind of event.
+    /// The name of a stage or of a kind of event, or `unknown`.
     pub cause_kind: String,
     pub cause: String,
     pub stages: Vec<RequestStage>,
@@ -67,7 +67,7 @@ pub struct FollowerTime {
     pub duration_us: Option<i64>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
 pub struct CoreEvent {
     /// `stall`, `descheduled`, `slow_write` or `segment_roll`.
     pub kind: String,

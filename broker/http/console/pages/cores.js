@@ -12,6 +12,7 @@ import { retain } from '../lib/render.js';
 import { currentQuery, hrefWith } from '../lib/router.js';
 import { name } from '../lib/text.js';
 import { clientsCard, partitionsCard } from './cores/causes.js';
+import { eventsCard } from './cores/events.js';
 import { LoadHistory } from './cores/load-history.js';
 import { memoryCard } from './cores/memory.js';
 import { busiestFirst, causes, coresOf } from './cores/model.js';
@@ -48,6 +49,7 @@ function content(activity) {
     h('div.columns', loadCard(history, compared, shown.length), stagesCard(compared)),
     memoryCard(selected),
     slowRequestsCard(selected),
+    eventsCard(selected),
   ];
 }
 

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use client::event_activity::EventActivityRequest;
 use client::health_activity::HealthActivityRequest;
 use client::memory_activity::MemoryActivityRequest;
 use client::share_activity::ShareActivityRequest;
@@ -35,6 +36,7 @@ use crate::request::{Reply, Request};
 use crate::shard::Shard;
 use crate::version::VERSION;
 
+mod events;
 mod health;
 mod memory;
 mod reports;
@@ -55,9 +57,20 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
         memory::respond(shard, caller, request.header)
     } else if HealthActivityRequest::decode(&mut reader.clone(), version).is_ok() {
         health::respond(shard, caller, request.header)
+    } else if let Ok(body) = EventActivityRequest::decode(&mut reader.clone(), version) {
+        events::respond(shard, caller, request.header, body.since_ms)
     } else {
         super::decoded(shard, caller, request, respond)
     }
+}
+
+/// A controller listener reports only the node's version, which needs no permission on a broker either.
+pub(crate) fn handle_on_controller(shard: &Rc<Shard>, _: &Caller, request: Request<Bytes>) -> Reply {
+    request.header.reply(&DescribeActivityResponse {
+        node_id: shard.context.config.node_id,
+        version: VERSION.to_owned(),
+        ..DescribeActivityResponse::default()
+    })
 }
 
 fn respond(shard: &Rc<Shard>, caller: &Caller, request: Request<DescribeActivityRequest>) -> Reply {

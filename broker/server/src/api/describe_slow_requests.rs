@@ -129,7 +129,7 @@ async fn gather<T>(
 fn describe(shard: &Shard, caller: &Caller, request: &SlowRequest, events: &[Event]) -> DescribedSlowRequest {
     let permissions = shard.auth.permissions(caller, ApiKey::DescribeSlowRequests);
     let (append, cause) = (request.append.as_deref(), diagnosis::cause(request, events));
-    let partition = append.and_then(|it| Some((shard.context.topic_name(it.id.topic)?, it.id.index)));
+    let partition = request.partition.and_then(|it| Some((shard.context.topic_name(it.topic)?, it.index)));
     let partition =
         partition.filter(|(name, _)| permissions.is_visible(Operation::Describe, Resource::topic(name)));
     let stages = request.timeline.stages().into_iter();
@@ -143,7 +143,7 @@ fn describe(shard: &Shard, caller: &Caller, request: &SlowRequest, events: &[Eve
         host: request.host.to_string(),
         topic: partition.as_ref().map(|(name, _)| name.to_string()),
         partition: partition.map_or(-1, |(_, index)| index),
-        partition_core: append.map_or(-1, |it| it.core as i32),
+        partition_core: request.partition_core.map_or(-1, |it| it as i32),
         cause_kind: cause.kind.to_owned(),
         cause: cause.text,
         stages: stages
@@ -160,8 +160,7 @@ fn describe_follower(&(broker_id, time): &(i32, FollowerTime)) -> SlowRequestFol
 }
 
 fn describe_event(event: &Event) -> SlowRequestEvent {
-    let (finding, duration_us) =
-        (diagnosis::describe(event), microseconds(event.time.end - event.time.start));
+    let (finding, duration_us) = (diagnosis::describe(event), microseconds(event.duration_ns()));
     SlowRequestEvent {
         kind: finding.kind.to_owned(),
         core: event.core as i32,

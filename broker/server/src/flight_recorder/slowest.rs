@@ -1,6 +1,7 @@
 //! The few longest items of each recent period. One bad moment cannot displace the record of another.
 
 use std::cell::RefCell;
+use std::cmp::Reverse;
 use std::collections::VecDeque;
 
 use reactor::stalls::STALL_NS;
@@ -48,6 +49,15 @@ impl<T: Clone, const ITEMS_PER_PERIOD: usize> Slowest<T, ITEMS_PER_PERIOD> {
         let items = &mut periods[index].items;
         items.truncate(ITEMS_PER_PERIOD - 1);
         items.insert(items.partition_point(|(longer_ns, _)| *longer_ns >= duration_ns), (duration_ns, item));
+    }
+
+    /// Like [`Self::select`], but returns only the `count` longest items, longest first.
+    pub(super) fn longest(&self, count: usize, now_ns: u64, is_wanted: impl Fn(&T) -> bool) -> Vec<T> {
+        let periods = self.periods.borrow();
+        let recent = periods.iter().filter(|it| it.number + PERIODS > now_ns / PERIOD_NS);
+        let mut items: Vec<_> = recent.flat_map(|it| &it.items).filter(|(_, it)| is_wanted(it)).collect();
+        items.sort_by_key(|(duration_ns, _)| Reverse(*duration_ns));
+        items.into_iter().take(count).map(|(_, item)| item.clone()).collect()
     }
 
     pub(super) fn select(&self, now_ns: u64, is_wanted: impl Fn(&T) -> bool) -> Vec<T> {

@@ -91,9 +91,13 @@ fn broker_document(broker: &BrokerState, local: &Settings) -> Value {
         };
         json!(settings.iter().map(disclose).collect::<Settings>())
     });
-    let activity = or_missing(broker.activity.clone());
-    let slow = or_missing(broker.slow_requests.clone());
-    json!({ "id": broker.id, "settings": or_missing(settings), "activity": activity, "slow_requests": slow })
+    json!({
+        "id": broker.id,
+        "settings": or_missing(settings),
+        "activity": or_missing(broker.activity.clone()),
+        "slow_requests": or_missing(broker.slow_requests.clone()),
+        "core_events": or_missing(broker.core_events.clone()),
+    })
 }
 
 /// Returns the texts that may come from a broker's config providers, and may appear outside its settings.

@@ -71,6 +71,10 @@ async function cores(tab, { admin }) {
     await tab.link('Cores').click();
   });
 
+  await check('Cores lists the longest events', async () => {
+    await becomes(async () => (await tab.column('Longest events', 'Event'))[0], /(for|took) [\d.]+ ms/);
+  });
+
   await check('a core’s tile shows only that core, and has an address', async () => {
     const {
       topics: [{ partitions }],

@@ -122,6 +122,7 @@ fn acls_apply_and_denials_are_audited_under_the_name_of_the_user() {
         "/v1/history",
         "/v1/memory",
         "/v1/slow-requests",
+        "/v1/core-events",
     ] {
         admin.get(path).json();
         assert_eq!(bob.get(path).error(), "403 cluster_authorization_failed", "{path}");

@@ -64,7 +64,16 @@ fn with_a_broker_down_results_are_partial_and_the_worst_comes_first() {
 
     let topics = until(&api, "/v1/topics", |it| it["items"][2]["offline_partitions"] == 1);
     assert_eq!(column(&topics["items"], "under_min_isr_partitions"), json!([0, 1, 1]));
-    for path in ["topics", "topics/a", "activity", "history", "memory", "slow-requests", "transactions"] {
+    for path in [
+        "topics",
+        "topics/a",
+        "activity",
+        "history",
+        "memory",
+        "slow-requests",
+        "core-events",
+        "transactions",
+    ] {
         assert_omits(&api.json(&format!("/v1/{path}")), "unavailable", "broker 3");
     }
     assert_omits(&api.json("/v1/topics/c/partitions"), "unavailable", "c [0]");
