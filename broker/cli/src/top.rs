@@ -1,4 +1,4 @@
-//! `millstream top`: a live view of the cores, topics, groups and slow requests of a cluster.
+//! `millstream top`: a live view of the cores, topics, groups, slow requests and events of a cluster.
 
 use std::io::{self, IsTerminal};
 use std::time::Duration;
@@ -24,8 +24,8 @@ use snapshot::{Rows, View};
 
 #[derive(clap::Args)]
 #[command(after_help = "\
-Keys: c, t, g and s or Tab select a view, the arrow keys scroll, and q quits. LOAD is a share of one core. If \
-standard output is not a terminal, the view is printed once.
+Keys: c, t, g, s and e or Tab select a view, the arrow keys scroll, and q quits. LOAD is a share of one core. \
+If standard output is not a terminal, the view is printed once.
 
 Examples:
   millstream top
@@ -48,7 +48,7 @@ pub struct Arguments {
     /// In the view `slow`, show only this API, such as Produce
     #[arg(long, value_name = "NAME", value_parser = parse_api)]
     api: Option<i16>,
-    /// In the view `slow`, show only requests since this time, such as now-1m
+    /// In the views `slow` and `events`, show only what happened since this time, such as now-1m
     #[arg(long, value_name = "TIME", value_parser = |text: &str| parse_time(text, now_ms()))]
     since: Option<i64>,
     #[command(flatten)]

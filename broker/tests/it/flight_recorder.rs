@@ -19,7 +19,7 @@ fn slowest(broker: &Server, api: &str) -> Value {
 #[test]
 fn a_request_to_a_stopped_process_is_blamed_on_the_missing_cpu() {
     if let Err(obstacle) = reactor::probe::io_uring(1) {
-        return skip(format!("the portable reactor does not time its wakeups: {obstacle}"));
+        return skip(format!("the portable reactor misses a pause while it is idle: {obstacle}"));
     }
     let broker = Server::start("recorder-stopped", &["--shards", "1"]);
     let mut wire = Wire::connect(broker.address());
@@ -40,4 +40,9 @@ fn a_request_to_a_stopped_process_is_blamed_on_the_missing_cpu() {
     assert_eq!(slowest(&broker, "ApiVersions")["cause_kind"], "descheduled");
     assert!(broker.stdout_of(&["top", "slow", "--once"], "").contains("core 0 was off its CPU for"));
     assert_eq!(slowest(&broker, "Produce"), Value::Null);
+
+    let listed: Value = serde_json::from_str(&broker.stdout_of(&["top", "events", "--json"], "")).unwrap();
+    let is_pause = |it: &Value| it["kind"] == "descheduled" && it["duration_us"].as_i64() > Some(500_000);
+    assert!(listed["events"].as_array().unwrap().iter().any(is_pause), "{listed}");
+    assert!(broker.stdout_of(&["top", "events"], "").contains("\t0\tdescheduled\tcore 0 was off its CPU"));
 }

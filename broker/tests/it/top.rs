@@ -118,6 +118,8 @@ fn keys_select_views_and_the_terminal_is_restored() {
     assert!(!terminal.is_line_buffered());
     terminal.press("g");
     terminal.wait_for("billing  7    Empty");
+    terminal.press("e");
+    terminal.wait_for("KIND");
     terminal.press("q");
     wait_until(TIMEOUT, "top exits", || terminal.process.try_wait().unwrap().is_some());
     assert!(terminal.process.wait().unwrap().success() && terminal.is_line_buffered());

@@ -7,6 +7,7 @@ use std::{slice, thread};
 
 use client::Client;
 use client::admin::cluster::Node;
+use client::admin::core_events::{self, RecordedEvent};
 use client::admin::slow_requests::SlowRequests;
 use client::error::ClientError;
 use client::omissions::{OmissionReason, Omissions};
@@ -60,6 +61,7 @@ impl Sampler {
                 Rows::of_topics(self.activity(&request, &mut omissions)?)
             }
             View::Slow => Rows::Slow(self.slow_requests(&mut omissions)?),
+            View::Events => Rows::Events { events: self.events(&mut omissions)? },
             View::Groups => Rows::Groups { groups: self.groups(&mut omissions)? },
         };
         Ok(Snapshot::new(rows, omissions))
@@ -89,6 +91,13 @@ impl Sampler {
         let slowest = SlowRequests::merge(brokers, SLOW_REQUESTS);
         slowest.unresponsive_cores.iter().for_each(|it| add_unresponsive(it.broker, it.core, omissions));
         Ok(slowest)
+    }
+
+    fn events(&mut self, omissions: &mut Omissions) -> Result<Vec<RecordedEvent>, ClientError> {
+        let since_ms = self.slow_query.since_ms;
+        let query = |client: &mut Client, node| client.core_events_of(node, since_ms);
+        let brokers = self.query_brokers(query, |it| it.node_id, omissions)?;
+        Ok(core_events::merge(brokers, omissions))
     }
 
     /// Returns one response per broker, in the order of their IDs.

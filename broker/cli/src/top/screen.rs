@@ -2,7 +2,7 @@
 
 use unicode_width::UnicodeWidthStr;
 
-use super::sections::{CAUSE, Section};
+use super::sections::{SENTENCE_COLUMNS, Section};
 use super::snapshot::View;
 use crate::printable::printable;
 
@@ -74,9 +74,10 @@ impl Screen {
             (View::Topics, "topics"),
             (View::Groups, "groups"),
             (View::Slow, "slow"),
+            (View::Events, "events"),
         ]
         .map(tab);
-        format!("{}   c/t/g/s: view   arrows: scroll   q: quit", tabs.join(""))
+        format!("{}   c/t/g/s/e: view  arrows: scroll  q: quit", tabs.join(""))
     }
 }
 
@@ -96,7 +97,8 @@ fn share(mut lines: usize, counts: &[usize]) -> Vec<usize> {
 fn align(header: &[&str], rows: &[Vec<String>], width: usize) -> Vec<String> {
     let (mut lines, mut used) = (vec![String::new(); 1 + rows.len()], 0);
     for (column, title) in header.iter().enumerate() {
-        let width_max = if *title == CAUSE { width.saturating_sub(used) } else { width * 2 / 5 };
+        let width_max =
+            if SENTENCE_COLUMNS.contains(title) { width.saturating_sub(used) } else { width * 2 / 5 };
         let texts = [*title].into_iter().chain(rows.iter().map(|row| row[column].as_str()));
         let cells: Vec<String> = texts.map(|text| truncate(&printable(text), width_max.max(1))).collect();
         let column_width = cells.iter().map(|it| it.width()).max().unwrap_or(0);
@@ -122,7 +124,15 @@ fn truncate(text: &str, width: usize) -> String {
 
 #[cfg(test)]
 mod tests {
+    use client::admin::slow_requests::SlowRequests;
+    use client::omissions::Omissions;
+    use protocol::messages::describe_activity_response::CoreActivity;
+    use protocol::messages::describe_slow_requests_response::DescribedSlowRequest;
+    use protocol::messages::{DescribeActivityResponse, DescribeSlowRequestsResponse};
+
     use super::*;
+    use crate::top::sections;
+    use crate::top::snapshot::{Rows, Snapshot};
 
     fn screen(tables: &[&[&str]]) -> Screen {
         let section = |names: &&[&str]| Section {
@@ -134,6 +144,52 @@ mod tests {
 
     fn body(screen: &mut Screen, width: usize, height: usize) -> Vec<String> {
         screen.layout(width, height).iter().skip(1).map(|line| line.text.trim_end().to_owned()).collect()
+    }
+
+    /// The cells of each row on a terminal of 100 by 30, and the first table in a pipe.
+    fn shown_and_piped(rows: Rows) -> (Vec<Vec<String>>, Section) {
+        let snapshot = Snapshot::new(rows, Omissions::default());
+        let mut screen = Screen { sections: sections::of(&snapshot, true), ..Screen::new(View::Cores) };
+        let cells = |line: &String| {
+            line.split(COLUMN_GAP).filter(|it| !it.is_empty()).map(|it| it.trim().to_owned()).collect()
+        };
+        let shown = body(&mut screen, 100, 30)[LINES_PER_HEADER..].iter().map(cells).collect();
+        (shown, sections::of(&snapshot, false).remove(0))
+    }
+
+    #[test]
+    fn a_terminal_shows_the_stuck_and_the_busiest_of_64_cores_first() {
+        let core = |core| CoreActivity {
+            core,
+            is_responsive: core != 40,
+            load: f64::from(core) / 100.0,
+            ..Default::default()
+        };
+        let broker = DescribeActivityResponse { cores: (0..64).map(core).collect(), ..Default::default() };
+        let (shown, piped) = shown_and_piped(Rows::of_cores(vec![broker]));
+        assert_eq!([0, 1, 2].map(|row| shown[row][1].as_str()), ["40", "63", "62"]);
+        assert_eq!([0, 1, 2].map(|row| piped.rows[row][1].as_str()), ["0", "1", "2"]);
+    }
+
+    #[test]
+    fn a_long_cause_does_not_push_out_the_broker_core_and_partition() {
+        let (cause, topic) = ("slow".repeat(30), Some("orders".to_owned()));
+        let api = "Produce".to_owned();
+        let request = DescribedSlowRequest {
+            api,
+            core: 63,
+            topic,
+            partition: 7,
+            cause: cause.clone(),
+            ..Default::default()
+        };
+        let broker =
+            DescribeSlowRequestsResponse { node_id: 2, requests: vec![request], ..Default::default() };
+        let (shown, piped) = shown_and_piped(Rows::Slow(SlowRequests::merge(vec![broker], 1)));
+        assert_eq!(shown[0][3..6], ["2", "63", "orders-7"]);
+        assert!(shown[0][6].starts_with(&cause[..40]), "{shown:?}");
+        assert_eq!(piped.header[3..7], ["CAUSE", "BROKER", "CORE", "PARTITION"]);
+        assert_eq!(piped.rows[0][3..7], [cause.as_str(), "2", "63", "orders-7"]);
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! The tables of each view, as text.
 
+use client::admin::core_events::RecordedEvent;
 use client::admin::slow_requests::SlowRequest;
 use indicatif::{HumanBytes, HumanCount};
 
@@ -16,6 +17,11 @@ pub(super) struct Section {
 impl Section {
     fn new<R>(header: &'static [&'static str], rows: &[R], cells: impl Fn(&R) -> Vec<String>) -> Self {
         Self { header, rows: rows.iter().map(cells).collect() }
+    }
+
+    fn reordered(&self, header: &'static [&'static str]) -> Self {
+        let column = |title| self.header.iter().position(|it| it == title).expect("the same columns");
+        Self::new(header, &self.rows, |row| header.iter().map(|title| row[column(title)].clone()).collect())
     }
 
     pub(super) fn table(&self) -> Table {
@@ -46,14 +52,18 @@ const CLIENT_HEADER: &[&str] =
 const TOPIC_HEADER: &[&str] = &["TOPIC", "RECORDS", "IN", "OUT", "SIZE"];
 const GROUP_HEADER: &[&str] = &["GROUP", "LAG", "STATE", "MEMBERS", "TOPICS"];
 const SLOW_HEADER: &[&str] =
-    &["AGE", "TIME", "API", CAUSE, "BROKER", "CORE", "PARTITION", "CLIENT", "STAGES"];
-/// A column of sentences, which may take the rest of a line.
-pub(super) const CAUSE: &str = "CAUSE";
+    &["AGE", "TIME", "API", "BROKER", "CORE", "PARTITION", "CAUSE", "CLIENT", "STAGES"];
+/// Scripts rely on this order.
+const PIPED_SLOW_HEADER: &[&str] =
+    &["AGE", "TIME", "API", "CAUSE", "BROKER", "CORE", "PARTITION", "CLIENT", "STAGES"];
+const EVENT_HEADER: &[&str] = &["AGE", "TIME", "BROKER", "CORE", "KIND", "EVENT"];
+/// These may take the rest of a line.
+pub(super) const SENTENCE_COLUMNS: [&str; 2] = ["CAUSE", "EVENT"];
 
 pub(super) fn of(snapshot: &Snapshot, is_terminal: bool) -> Vec<Section> {
     match &snapshot.rows {
         Rows::Cores { cores, partitions, clients } => vec![
-            Section::new(CORE_HEADER, cores, core_cells),
+            core_section(cores, is_terminal),
             Section::new(PARTITION_HEADER, partitions, partition_cells),
             Section::new(CLIENT_HEADER, clients, client_cells),
         ],
@@ -61,8 +71,22 @@ pub(super) fn of(snapshot: &Snapshot, is_terminal: bool) -> Vec<Section> {
         Rows::Groups { groups } => {
             vec![Section::new(GROUP_HEADER, groups, |it| group_cells(it, is_terminal))]
         }
-        Rows::Slow(slowest) => vec![Section::new(SLOW_HEADER, &slowest.requests, slow_cells)],
+        Rows::Slow(slowest) => {
+            let section = Section::new(SLOW_HEADER, &slowest.requests, slow_cells);
+            vec![if is_terminal { section } else { section.reordered(PIPED_SLOW_HEADER) }]
+        }
+        Rows::Events { events } => vec![Section::new(EVENT_HEADER, events, event_cells)],
     }
+}
+
+/// A terminal has room for only some cores, so it gets the stuck ones first, and then the busiest.
+fn core_section(cores: &[CoreRow], is_terminal: bool) -> Section {
+    let mut cores = Vec::from_iter(cores);
+    if is_terminal {
+        let load = |core: &CoreRow| core.load.unwrap_or(f64::INFINITY);
+        cores.sort_by(|a, b| load(b).total_cmp(&load(a)));
+    }
+    Section::new(CORE_HEADER, &cores, |it| core_cells(it))
 }
 
 fn core_cells(core: &CoreRow) -> Vec<String> {
@@ -131,16 +155,31 @@ fn slow_cells(request: &SlowRequest) -> Vec<String> {
     let notable = request.stages.iter().filter(|it| it.duration_us * 20 >= request.duration_us);
     let partition = request.topic.as_ref().zip(request.partition);
     vec![
-        format!("{} s", (now_ms() - request.timestamp_ms).max(0) / 1000),
+        age(request.timestamp_ms),
         duration(request.duration_us),
         request.api.clone(),
-        request.cause.clone(),
         request.broker.to_string(),
         request.core.to_string(),
         cell(partition.map(|(topic, index)| format!("{topic}-{index}")), "-"),
+        request.cause.clone(),
         request.client_id.clone(),
         notable.map(|it| format!("{} {}", it.name, duration(it.duration_us))).collect::<Vec<_>>().join(", "),
     ]
+}
+
+fn event_cells(recorded: &RecordedEvent) -> Vec<String> {
+    vec![
+        age(recorded.timestamp_ms),
+        duration(recorded.event.duration_us),
+        recorded.broker.to_string(),
+        recorded.event.core.to_string(),
+        recorded.event.kind.clone(),
+        recorded.event.description.clone(),
+    ]
+}
+
+fn age(timestamp_ms: i64) -> String {
+    format!("{} s", (now_ms() - timestamp_ms).max(0) / 1000)
 }
 
 fn percent(load: f64) -> String {

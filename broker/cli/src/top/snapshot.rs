@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use client::admin::activity::placement_name;
+use client::admin::core_events::RecordedEvent;
 use client::admin::slow_requests::SlowRequests;
 use client::omissions::{OmissionReason, Omissions};
 use protocol::messages::DescribeActivityResponse;
@@ -22,6 +23,8 @@ pub(super) enum View {
     Groups,
     /// The slowest requests of the last ten minutes, and their causes
     Slow,
+    /// Each core's longest stalls, pauses and writes of the last ten minutes
+    Events,
 }
 
 #[derive(Serialize)]
@@ -41,6 +44,7 @@ pub(super) enum Rows {
     Topics { topics: Vec<TopicRow> },
     Groups { groups: Vec<GroupRow> },
     Slow(SlowRequests),
+    Events { events: Vec<RecordedEvent> },
 }
 
 #[derive(Serialize)]

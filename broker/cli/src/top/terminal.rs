@@ -127,10 +127,11 @@ fn action(key: KeyEvent, current: View) -> Option<Action> {
     Some(match (key.code, current) {
         (KeyCode::Char('c' | 'd'), _) if key.modifiers.contains(KeyModifiers::CONTROL) => Action::Quit,
         (KeyCode::Char('q') | KeyCode::Esc, _) => Action::Quit,
-        (KeyCode::Char('c'), _) | (KeyCode::Tab, View::Slow) => Action::Show(View::Cores),
+        (KeyCode::Char('c'), _) | (KeyCode::Tab, View::Events) => Action::Show(View::Cores),
         (KeyCode::Char('t'), _) | (KeyCode::Tab, View::Cores) => Action::Show(View::Topics),
         (KeyCode::Char('g'), _) | (KeyCode::Tab, View::Topics) => Action::Show(View::Groups),
         (KeyCode::Char('s'), _) | (KeyCode::Tab, View::Groups) => Action::Show(View::Slow),
+        (KeyCode::Char('e'), _) | (KeyCode::Tab, View::Slow) => Action::Show(View::Events),
         (KeyCode::Up | KeyCode::Char('k'), _) => Action::Scroll(-1),
         (KeyCode::Down | KeyCode::Char('j'), _) => Action::Scroll(1),
         (KeyCode::PageUp, _) => Action::Scroll(-PAGE_ROWS),
