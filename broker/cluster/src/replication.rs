@@ -41,6 +41,8 @@ struct Follower {
     start_offset: i64,
     /// When the follower was last fully caught up. All times are monotonic.
     caught_up_ms: i64,
+    /// When this leadership began to track the follower.
+    added_ms: i64,
     fetched_ms: i64,
     /// The leader's end offset at the time of the last fetch, unless the follower has been away since. With
     /// pipelining it stays while the records below it are on their way.
@@ -74,6 +76,15 @@ pub struct FollowerFetch {
     /// The fetch offset. The follower has every record below it.
     pub offset: i64,
     pub log_start_offset: i64,
+}
+
+/// How far a follower is behind its leader.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct FollowerLag {
+    pub records: u64,
+    /// The time since it was last known to be caught up, or 0 if it lacks nothing.
+    pub time_ms: u64,
 }
 
 /// The replication settings of a partition.
@@ -171,6 +182,7 @@ impl Leadership {
                     start_offset: -1,
                     // Kafka: an ISR member starts with the full lag allowance, as if it had just caught up.
                     caught_up_ms: if self.isr.contains(&id) { now_ms } else { NEVER },
+                    added_ms: now_ms,
                     fetched_ms: NEVER,
                     leader_end: None,
                     leader_end_ms: NEVER,
@@ -189,6 +201,21 @@ impl Leadership {
     pub fn last_isr_fetch_ms(&self) -> Option<i64> {
         let members = self.followers.iter().filter(|it| self.isr.contains(&it.id));
         members.map(|it| it.fetched_ms.max(it.caught_up_ms)).max()
+    }
+
+    /// Each follower's lag, if it is known. One that has not fetched in this leader epoch lacks at least the
+    /// records of the epoch.
+    #[doc(hidden)]
+    pub fn lags(&self, leader_end: i64, now_ms: i64) -> impl Iterator<Item = (i32, FollowerLag)> {
+        self.followers.iter().filter_map(move |it| {
+            let has_fetched = it.end_offset >= 0;
+            let end_offset = if has_fetched { it.end_offset } else { self.epoch_start };
+            if end_offset >= leader_end {
+                return has_fetched.then_some((it.id, FollowerLag::default()));
+            }
+            let time_ms = now_ms.abs_diff(it.caught_up_ms.max(it.added_ms));
+            Some((it.id, FollowerLag { records: leader_end.abs_diff(end_offset), time_ms }))
+        })
     }
 
     pub fn has_replica(&self, id: i32) -> bool {

@@ -47,6 +47,18 @@ fn high_watermark_is_the_minimum_over_the_isr() {
 }
 
 #[test]
+fn lag_counts_only_what_a_follower_is_known_to_lack() {
+    let mut leadership = Leadership::new(&partition(&[1, 2], 0), 1, 10, 1000);
+    fetch(&mut leadership, 2, 10, 10, 1500);
+    let lags = |leader_end| -> Vec<_> {
+        leadership.lags(leader_end, 9000).map(|(id, it)| (id, it.records, it.time_ms)).collect()
+    };
+    assert_eq!(lags(8), [(2, 0, 0)], "a follower may be ahead");
+    assert_eq!(lags(10), [(2, 0, 0)]);
+    assert_eq!(lags(14), [(2, 4, 7500), (3, 4, 8000)]);
+}
+
+#[test]
 fn high_watermark_stalls_below_min_isr() {
     let mut leadership = Leadership::new(&partition(&[1], 0), 1, 10, 1000);
     assert!(!leadership.has_min_isr(LIMITS));
