@@ -160,8 +160,8 @@ impl Caller {
     pub(crate) fn telemetry_client(&self, client_id: &[u8], instance_id: Uuid) -> Client {
         let mut client_info = self.client_info.borrow_mut();
         client_info.instance_id = instance_id;
-        let software = client_info.software.as_deref().and_then(|software| software.split_once(' '));
-        let (name, version) = software.unwrap_or(UNKNOWN_SOFTWARE);
+        let software = client_info.software.as_deref().unwrap_or(UNKNOWN_SOFTWARE);
+        let (name, version) = software.split_once(' ').unwrap_or_default();
         Client {
             instance_id,
             id: String::from_utf8_lossy(client_id).into_owned(),
@@ -174,7 +174,7 @@ impl Caller {
 }
 
 /// Kafka: the software name and version of a client that reports none.
-const UNKNOWN_SOFTWARE: (&str, &str) = ("unknown", "unknown");
+const UNKNOWN_SOFTWARE: &str = "unknown unknown";
 
 /// The open connections of this core.
 pub(crate) struct Connections {

@@ -17,9 +17,13 @@ pub(crate) mod coordinators;
 pub(crate) mod exposition;
 pub(crate) mod groups;
 pub(crate) mod histogram;
+#[cfg(test)]
+mod kafka_names;
 pub(crate) mod latencies;
 pub(crate) mod membership;
 pub(crate) mod metric;
+mod node;
+pub(crate) mod phases;
 pub(crate) mod process;
 pub mod procfs;
 pub mod prometheus;
@@ -31,9 +35,11 @@ pub(crate) mod registry;
 pub(crate) mod replication;
 pub(crate) mod schemas;
 pub mod scrape;
+pub(crate) mod software;
 pub(crate) mod state;
 pub(crate) mod tier;
 pub mod topics;
+pub(crate) mod users;
 
 use auth::AuthMetrics;
 use controller::ControllerMetrics;
@@ -41,6 +47,7 @@ use coordinators::CoordinatorMetrics;
 use histogram::{BATCHES, BYTES, Histogram, LATENCY};
 use membership::MembershipMetrics;
 use metric::{Core, Number, Source};
+use phases::{Completion, Handling, RequestPhases};
 use recent::RecentCounts;
 use replication::ReplicationMetrics;
 use schemas::SchemaMetrics;
@@ -81,6 +88,7 @@ pub(crate) struct ApiMetrics {
 #[derive(Debug, Default)]
 pub(crate) struct Metrics {
     apis: RefCell<BTreeMap<i16, ApiMetrics>>,
+    phases: RefCell<RequestPhases>,
     pub(crate) connections_refused: Counter,
     pub(crate) handshakes_failed: Counter,
     /// Connections migrated to the core that owns their partitions or groups.
@@ -97,6 +105,7 @@ pub(crate) struct Metrics {
     pub(crate) schema_rejected_batches: Counter,
     pub(crate) schema_undecided_batches: Counter,
     pub(crate) fetched_bytes: Counter,
+    pub(crate) follower_fetched_bytes: Counter,
     pub(crate) fetch_partition_visits: Counter,
     pub(crate) replicated_bytes: Counter,
     /// Segments deleted by retention.
@@ -144,6 +153,10 @@ pub(crate) struct RequestTiming {
     api_name: &'static str,
     request_bytes: u32,
     pub(crate) started_ns: u64,
+    /// How long the request waited for its core before that.
+    pub(crate) queue_ns: u64,
+    pub(crate) handling: Handling,
+    pub(crate) is_follower_fetch: bool,
 }
 
 impl RequestTiming {
@@ -160,16 +173,30 @@ impl Metrics {
         let key = frame.first_chunk::<2>().map_or(UNKNOWN_API, |key| i16::from_be_bytes(*key));
         let (api, api_name) =
             ApiKey::from_i16(key).map_or((UNKNOWN_API, "an unknown API"), |it| (key, it.name()));
-        RequestTiming { api, api_name, request_bytes: frame.len() as u32, started_ns: now_ns }
+        RequestTiming {
+            api,
+            api_name,
+            request_bytes: frame.len() as u32,
+            started_ns: now_ns,
+            queue_ns: 0,
+            handling: Handling::Waiting(now_ns),
+            is_follower_fetch: false,
+        }
     }
 
-    pub(crate) fn request_completed(&self, timing: &RequestTiming, response_bytes: usize, now_ns: u64) {
+    pub(crate) fn request_completed(
+        &self,
+        timing: &RequestTiming,
+        response_bytes: usize,
+        completion: &Completion,
+    ) {
+        self.phases.borrow_mut().record(timing, completion);
         let mut apis = self.apis.borrow_mut();
         let api = apis.entry(timing.api).or_default();
         api.requests += 1;
         api.request_bytes += u64::from(timing.request_bytes);
         api.response_bytes += response_bytes as u64;
-        let latency_ns = now_ns.saturating_sub(timing.started_ns);
+        let latency_ns = completion.sent_ns.saturating_sub(timing.started_ns);
         api.latency_ns.record(&LATENCY, latency_ns);
         if timing.api == ApiKey::Produce as i16 {
             self.recent.produce_latencies.borrow_mut().record(latency_ns / 1000);
@@ -237,6 +264,8 @@ impl Metrics {
         Snapshot {
             values,
             apis: self.apis.borrow().clone(),
+            phases: self.phases.borrow().clone(),
+            follower_fetched_bytes: self.follower_fetched_bytes.get(),
             durable_ns: self.durable_ns.borrow().clone(),
             flushes: self.flushes.borrow().clone(),
             fsync_ns: self.fsync_ns.borrow().clone(),
@@ -252,6 +281,8 @@ pub struct Snapshot {
     /// The known values of the metrics that have one series per core, by name.
     pub(crate) values: BTreeMap<&'static str, Number>,
     pub(crate) apis: BTreeMap<i16, ApiMetrics>,
+    phases: RequestPhases,
+    follower_fetched_bytes: u64,
     pub(crate) durable_ns: Histogram,
     pub(crate) flushes: FlushMetrics,
     pub(crate) fsync_ns: Histogram,

@@ -8,6 +8,7 @@ pub(crate) mod controller_listener;
 mod frames;
 mod large_write;
 pub(crate) mod listener;
+mod phases;
 mod recording;
 mod replies;
 mod standing;

@@ -150,6 +150,7 @@ fn check_requests(broker: &mut Fixture) {
     ]);
     counted.assert_absent("request_errors_total");
     counted.assert_within("request_latency_seconds_sum", counted.get("durable_seconds_sum")..=seconds);
+    counted.assert_within("request_phase_seconds_sum request=Produce phase=local", 1e-9..=seconds);
     // Each record is durable before the next is sent. Background work adds fsyncs that overlap with these.
     counted.assert_within("fsync_seconds_count", 5.0..=40.0);
     counted.assert_within("fsync_seconds_sum", 1e-6..=seconds * (counted.get("fsync_seconds_count") - 4.0));
@@ -173,6 +174,7 @@ fn check_requests_without_response(broker: &mut Fixture) {
     }
     broker.scrape().since(&before).assert_values(&[
         ("requests_total request=Produce", 3),
+        ("request_phase_seconds_count request=Produce phase=total", 3),
         ("requests_total request=unknown", 1),
         ("request_errors_total", 1),
         ("request_errors_total request=Produce error=UNKNOWN_TOPIC_OR_PARTITION", 1),
@@ -235,6 +237,11 @@ fn check_hops_and_migration(broker: &mut Fixture) {
         broker.scrape().get("connections core=1") == 2.0
     });
     broker.scrape().assert_values(&[("connections_moved_total core=0", 1), ("connections core=0", 0)]);
+    let moved = broker.scrape().since(&before);
+    moved.assert_values(&[
+        ("connections_opened_total listener=PLAINTEXT", 1),
+        ("connections_opened_total listener=OWN", 0),
+    ]);
 }
 
 fn check_waiting_fetches(broker: &mut Fixture) {

@@ -14,6 +14,7 @@ use reactor::host;
 use storage::disk::LocalFuture;
 
 use super::Connections;
+use crate::metrics::state::ListenerCounts;
 use crate::placement::has_half_share;
 use crate::promise::{Promise, Promised, promise};
 use crate::quota::now;
@@ -26,6 +27,7 @@ pub(crate) struct ConnectionBalancer {
     /// The [`load_factor`] of each core.
     load_factors: Vec<isize>,
     by_listener: BTreeMap<Arc<str>, usize>,
+    closed_by_listener: BTreeMap<Arc<str>, u64>,
     by_address: HashMap<IpAddr, usize>,
     total: usize,
     /// Connections that arrived while a limit was reached, in arrival order.
@@ -152,6 +154,19 @@ impl Connections {
     /// Core 0 only: takes a core's new [`load_factor`].
     pub(crate) fn set_load_factor(&self, core: usize, factor: isize) {
         self.balancer.borrow_mut().load_factors[core] = factor;
+    }
+
+    /// Empty except on core 0.
+    pub(crate) fn listener_counts(&self) -> BTreeMap<String, ListenerCounts> {
+        let counts = |listener: &config::Listener| {
+            let balancer =
+                if listener.is_controller { &self.controller_listener.balancer } else { &self.balancer };
+            let (balancer, name) = (balancer.borrow(), listener.name.as_str());
+            let open = balancer.by_listener.get(name).copied().unwrap_or(0);
+            let closed = balancer.closed_by_listener.get(name).copied().unwrap_or(0);
+            (name.to_owned(), ListenerCounts { opened: closed + open as u64, closed })
+        };
+        self.context.config.listeners.iter().filter(|_| self.context.core == 0).map(counts).collect()
     }
 
     fn is_controller(&self, listener: &str) -> bool {
@@ -311,6 +326,7 @@ impl ConnectionBalancer {
     fn record_close(&mut self, core: usize, listener: &Arc<str>, from: IpAddr) {
         self.by_core[core] -= 1;
         self.total -= 1;
+        *self.closed_by_listener.entry(listener.clone()).or_default() += 1;
         if let Some(count) = self.by_listener.get_mut(listener) {
             *count -= 1;
         }

@@ -1,4 +1,4 @@
-//! Counts each connection's traffic for the activity accounting, and sums it up by client.
+//! Counts each connection's traffic for the activity accounting and the metrics, and sums it up by client.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -7,11 +7,13 @@ use std::sync::Arc;
 
 use cluster::access::Principal;
 use protocol::primitives::Reader;
-use reactor::host;
+use reactor::{budget, host};
 use storage::disk::Class;
 
-use super::{Caller, Connections};
-use crate::flight_recorder::request::AppendTrace;
+use super::{Caller, Connections, UNKNOWN_SOFTWARE};
+use crate::flight_recorder::trace::TraceSlot;
+use crate::metrics::software::ClientSoftware;
+use crate::metrics::users::{UserBytes, UserTraffic};
 
 /// A longer client id is truncated to this many bytes.
 const CLIENT_ID_BYTES_MAX: usize = 255;
@@ -28,21 +30,13 @@ pub(crate) struct ConnectionMeter {
     client_id: RefCell<Option<Arc<str>>>,
     /// The client id is read once per tick, not from every request.
     is_client_id_current: Cell<bool>,
-    /// Passed from a slow Produce request to the writer of its response.
-    append_trace: Cell<Option<Box<AppendTrace>>>,
+    /// Passed from a slow request to the writer of its response.
+    pub(crate) trace: TraceSlot,
 }
 
 impl ConnectionMeter {
     pub(crate) fn client_id(&self) -> Option<Arc<str>> {
         self.client_id.borrow().clone()
-    }
-
-    pub(crate) fn set_append_trace(&self, trace: Option<Box<AppendTrace>>) {
-        self.append_trace.set(trace);
-    }
-
-    pub(crate) fn take_append_trace(&self) -> Option<Box<AppendTrace>> {
-        self.append_trace.take()
     }
 }
 
@@ -81,15 +75,27 @@ pub(crate) type CountsByClient = BTreeMap<Option<ClientKey>, ClientCounts>;
 pub(super) struct ActiveConnections {
     ids: RefCell<Vec<u64>>,
     closed: RefCell<CountsByClient>,
+    /// The sums of all counts that have been taken from connections.
+    users: RefCell<UserTraffic>,
 }
 
 impl ActiveConnections {
     /// Keeps the counts of a connection that has closed or migrated until the next tick.
     pub(super) fn record_close(&self, caller: &Caller) {
-        let Some((key, counts)) = take_counts(caller) else { return };
+        let Some((key, counts)) = self.take_counts(caller) else { return };
         let (key, mut closed) = (Some(key), self.closed.borrow_mut());
         let key = if closed.len() < CLOSED_CLIENTS_MAX || closed.contains_key(&key) { key } else { None };
         closed.entry(key).or_default().add(counts);
+    }
+
+    /// `None` if the connection has had no traffic.
+    fn take_counts(&self, caller: &Caller) -> Option<(ClientKey, ClientCounts)> {
+        let counts = Some(caller.meter.counts.take()).filter(|counts| counts.connections > 0)?;
+        caller.meter.is_client_id_current.set(false);
+        let (client_id, principal) = (caller.meter.client_id(), caller.principal());
+        let bytes = UserBytes { received: counts.received_bytes, sent: counts.sent_bytes };
+        self.users.borrow_mut().count(&principal.name, bytes, host().now_ns());
+        Some((ClientKey { host: caller.peer.ip().to_canonical(), client_id, principal }, counts))
     }
 }
 
@@ -131,23 +137,35 @@ impl Connections {
                 host().yield_as(Class::Background).await;
             }
             let open = self.open.borrow();
-            for (key, counts) in ids.iter().filter_map(|id| take_counts(&open.get(id)?.caller)) {
+            for (key, counts) in ids.iter().filter_map(|id| self.active.take_counts(&open.get(id)?.caller)) {
                 clients.entry(Some(key)).or_default().add(counts);
             }
         }
         clients
     }
-}
 
-/// `None` if the connection has had no traffic.
-fn take_counts(caller: &Caller) -> Option<(ClientKey, ClientCounts)> {
-    let counts = Some(caller.meter.counts.take()).filter(|counts| counts.connections > 0)?;
-    caller.meter.is_client_id_current.set(false);
-    let client_id = caller.meter.client_id();
-    Some((
-        ClientKey { host: caller.peer.ip().to_canonical(), client_id, principal: caller.principal() },
-        counts,
-    ))
+    pub(crate) fn user_traffic(&self) -> UserTraffic {
+        self.active.users.borrow().clone()
+    }
+
+    /// Counts the connections to broker listeners. Only an authenticated client can name a series.
+    pub(crate) async fn count_software(&self) -> ClientSoftware {
+        let mut counts = ClientSoftware::default();
+        let ids: Vec<u64> = self.open.borrow().keys().copied().collect();
+        for (step, ids) in ids.chunks(CONNECTIONS_PER_STEP).enumerate() {
+            if step > 0 {
+                budget::yield_if_spent().await;
+            }
+            let open = self.open.borrow();
+            let callers = ids.iter().filter_map(|id| Some(&open.get(id)?.caller));
+            for caller in callers.filter(|it| it.controller.is_none()) {
+                let info = caller.client_info.borrow();
+                let software = info.software.as_deref().unwrap_or(UNKNOWN_SOFTWARE);
+                counts.count(caller.identity.borrow().authentication.is_established().then_some(software), 1);
+            }
+        }
+        counts
+    }
 }
 
 fn client_id_of(frame: &[u8]) -> Option<Arc<str>> {

@@ -1,5 +1,8 @@
 //! Sanitizes client-supplied names and values for the Prometheus exposition format.
 
+/// The label value under which the series beyond a limit are summed. No topic can have this name.
+pub(crate) const OTHER: &str = "(other)";
+
 /// Escapes `text` for use as a label value.
 pub(crate) fn escape_label_value(text: &str) -> String {
     text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")

@@ -17,6 +17,16 @@ pub(super) const LATENCY: Buckets = Buckets {
     ],
     scale: 1e9,
 };
+/// 0.2 ms to 10 s. There are few buckets, because each API has a histogram for every phase. One ends just
+/// above the default wait of a fetch, so that idle consumers do not inflate the percentiles.
+#[rustfmt::skip]
+pub(super) const PHASE: Buckets = Buckets {
+    bounds: &[
+        200_000, 1_000_000, 5_000_000, 20_000_000, 50_000_000, 100_000_000, 550_000_000, 1_000_000_000,
+        2_000_000_000, 10_000_000_000,
+    ],
+    scale: 1e9,
+};
 pub(super) const BATCHES: Buckets =
     Buckets { bounds: &[1, 3, 7, 15, 31, 63, 127, 255, 511, 1023], scale: 1.0 };
 /// A 4 KiB write counts under 8191, an 8 KiB write under 16383.
@@ -35,20 +45,26 @@ const BUCKETS_MAX: usize = LATENCY.bounds.len() + 1;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Histogram {
     counts: [u64; BUCKETS_MAX],
-    sum: u64,
+    /// Ten thousand waiting fetches would fill 64 bits with nanoseconds in three weeks.
+    sum: u128,
 }
 
 impl Histogram {
     pub(super) fn record(&mut self, buckets: &Buckets, value: u64) {
         self.counts[buckets.bounds.partition_point(|bound| *bound < value)] += 1;
-        self.sum = self.sum.saturating_add(value);
+        self.sum += u128::from(value);
+    }
+
+    pub(super) fn add(&mut self, other: &Self) {
+        self.counts.iter_mut().zip(other.counts).for_each(|(own, other)| *own += other);
+        self.sum += other.sum;
     }
 
     pub(crate) fn count(&self) -> u64 {
         self.counts.iter().sum()
     }
 
-    pub(crate) fn sum(&self) -> u64 {
+    pub(crate) fn sum(&self) -> u128 {
         self.sum
     }
 
@@ -67,7 +83,7 @@ mod tests {
 
     #[test]
     fn each_bucket_counts_exactly_the_values_up_to_its_bound() {
-        for buckets in [&LATENCY, &BATCHES, &BYTES] {
+        for buckets in [&LATENCY, &PHASE, &BATCHES, &BYTES] {
             let around = buckets.bounds.iter().flat_map(|bound| [bound - 1, *bound, bound + 1]);
             let values: Vec<u64> = around.chain([0, 1 << 40]).collect();
             let mut histogram = Histogram::default();
@@ -75,7 +91,10 @@ mod tests {
             let at_most = |bound: &u64| (*bound, values.iter().filter(|it| *it <= bound).count() as u64);
             let expected: Vec<_> = buckets.bounds.iter().map(at_most).collect();
             assert_eq!(histogram.cumulative(buckets).collect::<Vec<_>>(), expected);
-            assert_eq!((histogram.count(), histogram.sum()), (values.len() as u64, values.iter().sum()));
+            assert_eq!(
+                (histogram.count(), histogram.sum()),
+                (values.len() as u64, values.iter().sum::<u64>().into())
+            );
         }
     }
 }

@@ -1,17 +1,20 @@
 //! What a row of the [registry](super::registry) consists of.
 
+use cluster::replication::FollowerLag;
 use cluster::share_partition::Tally;
 use protocol::messages::describe_tiering_response::TieredPartition;
 
 use super::controller::ControllerState;
 use super::groups::{CommittedOffset, Lag};
 use super::histogram::{Buckets, Histogram};
+use super::node::NodeMetrics;
 use super::process::ProcessMetrics;
 use super::quotas::Throttled;
 use super::scrape::GatewayMetrics;
-use super::state::{CoreState, LogDirMetrics};
+use super::state::{CoreState, ListenerCounts, LogDirMetrics};
 use super::tier::{TierGauges, TierMetrics};
 use super::topics::TopicUsage;
+use super::users::UserBytes;
 use super::{ApiMetrics, Metrics, Snapshot};
 
 /// The prefix of the broker's own metric names. Clients may not push metrics that start with it.
@@ -80,6 +83,10 @@ pub(crate) enum Source {
     Offset(fn(&CommittedOffset, Option<Lag>) -> Option<Number>),
     /// Summed over the cores, to keep the number of series small.
     Topic(fn(&TopicUsage) -> Option<u64>),
+    /// Combined over the cores.
+    Node(NodeSource),
+    /// Values that all cores know, by the value of one label.
+    AnyCore(&'static [&'static str; 1], fn(&CoreState) -> &[(&'static str, u64)]),
     LogDir(fn(&LogDirMetrics) -> Option<u64>),
     /// One number per core. Like the next four, it is absent without tiered storage.
     Tier(fn(&TierMetrics) -> u64),
@@ -100,7 +107,19 @@ pub(crate) enum Source {
     Gateway(fn(&GatewayMetrics) -> Option<u64>),
     /// Whether all cores respond and are ready.
     Readiness,
+    Build,
     Process(fn(&ProcessMetrics) -> Option<Number>),
+}
+
+/// The series of a metric in [`NodeMetrics`].
+#[derive(Clone, Copy)]
+pub(crate) enum NodeSource {
+    Single(fn(&NodeMetrics) -> u64),
+    Phases,
+    Follower(fn(FollowerLag) -> Number),
+    Listener(fn(ListenerCounts) -> u64),
+    Software,
+    User(fn(UserBytes) -> u64),
 }
 
 impl Source {
@@ -115,6 +134,13 @@ impl Source {
             Self::Quota(_) => &["core", "quota", "user", "client_id"],
             Self::Offset(_) => &["group", "topic", "partition"],
             Self::Topic(_) => &["topic"],
+            Self::Node(NodeSource::Phases) => &["request", "phase"],
+            Self::Node(NodeSource::Follower(_)) => &["follower"],
+            Self::Node(NodeSource::Listener(_)) => &["listener"],
+            Self::Node(NodeSource::Software) => &["software", "version"],
+            Self::Node(NodeSource::User(_)) => &["user"],
+            Self::AnyCore(label, _) => label.as_slice(),
+            Self::Build => &["version", "optimized"],
             Self::Gateway(_) => &["gateway"],
             Self::LogDir(_) => &["dir"],
             Self::Tier(_) | Self::TierSum(_) | Self::TierGauge(_) => &["core"],
@@ -123,7 +149,11 @@ impl Source {
             Self::QuorumRole => &["role"],
             Self::VoterLag => &["voter"],
             Self::Findings => &["node_id", "witness", "cause"],
-            Self::Controller(_) | Self::ControllerHistogram(..) | Self::Readiness | Self::Process(_) => &[],
+            Self::Node(NodeSource::Single(_))
+            | Self::Controller(_)
+            | Self::ControllerHistogram(..)
+            | Self::Readiness
+            | Self::Process(_) => &[],
         }
     }
 }

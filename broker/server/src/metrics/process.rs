@@ -6,6 +6,8 @@ pub struct ProcessMetrics {
     pub(crate) cpu_seconds: Option<f64>,
     pub(crate) resident_bytes: Option<u64>,
     pub(crate) virtual_bytes: Option<u64>,
+    pub(crate) disk_read_bytes: Option<u64>,
+    pub(crate) disk_written_bytes: Option<u64>,
     pub(crate) open_fds: Option<u64>,
     pub(crate) max_fds: Option<u64>,
     pub(crate) start_time_seconds: Option<f64>,

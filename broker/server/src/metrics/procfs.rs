@@ -23,10 +23,14 @@ pub fn read() -> ProcessMetrics {
         let kib = status.lines().find_map(|line| line.strip_prefix(field))?;
         Some(kib.trim().strip_suffix(" kB")?.parse::<u64>().ok()? * 1024)
     };
+    let io = fs::read_to_string("/proc/self/io").unwrap_or_default();
+    let io_bytes = |field: &str| io.lines().find_map(|line| line.strip_prefix(field))?.trim().parse().ok();
     ProcessMetrics {
         cpu_seconds: Some(seconds(ClockId::ProcessCPUTime)),
         resident_bytes: bytes("VmRSS:"),
         virtual_bytes: bytes("VmSize:"),
+        disk_read_bytes: io_bytes("read_bytes:"),
+        disk_written_bytes: io_bytes("write_bytes:"),
         // The listing includes its own descriptor.
         open_fds: fs::read_dir("/proc/self/fd").ok().map(|fds| fds.skip(1).count() as u64),
         max_fds: getrlimit(Resource::Nofile).current,

@@ -1,4 +1,4 @@
-//! Encodes the cores' metrics in the OpenMetrics 1.0 text format. There is one series per core, so that
+//! Encodes the cores' metrics in the OpenMetrics 1.0 text format. Most have one series per core, so that
 //! uneven load is visible; the scraper computes sums.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,10 +11,12 @@ use crate::metrics::clients::Series;
 use crate::metrics::controller::ControllerState;
 use crate::metrics::exposition::escape_label_value;
 use crate::metrics::groups::CommittedOffset;
-use crate::metrics::histogram::{Buckets, Histogram};
+use crate::metrics::histogram::{Buckets, Histogram, PHASE};
 use crate::metrics::metric::Number::{self, Float, Integer, Signed};
-use crate::metrics::metric::{Kind, Metric, Source};
+use crate::metrics::metric::{Kind, Metric, NodeSource, Source};
+use crate::metrics::node::NodeMetrics;
 use crate::metrics::{Snapshot, registry};
+use crate::version::IS_OPTIMIZED;
 
 pub fn encode(scrape: &Scrape) -> String {
     let mut out = String::new();
@@ -86,6 +88,11 @@ impl FamilyWriter<'_> {
                     self.write_sample(&[&log_dir.path], read(log_dir).map(Integer));
                 }
             }
+            Source::AnyCore(_, read) => {
+                for (label, value) in scrape.responsive_cores().take(1).flat_map(|(_, it)| read(&it.state)) {
+                    self.write_sample(&[label], Some(Integer(*value)));
+                }
+            }
             Source::Gateway(read) => {
                 scrape.gateways.iter().for_each(|it| self.write_sample(&[it.name], read(it).map(Integer)));
             }
@@ -102,9 +109,42 @@ impl FamilyWriter<'_> {
                     scrape.responsive_cores().filter_map(|(_, it)| it.state.controller.as_ref());
                 controllers.for_each(|controller| self.write_controller(controller));
             }
+            Source::Node(source) => scrape.node.iter().for_each(|node| self.write_node(source, node)),
+            Source::Build => {
+                self.write_sample(&[env!("CARGO_PKG_VERSION"), &IS_OPTIMIZED.to_string()], Some(Integer(1)));
+            }
             Source::Findings => self.write_findings(scrape),
             Source::Process(read) => self.write_sample(&[], read(&scrape.process)),
             _ => scrape.responsive_cores().for_each(|(core, it)| self.write_core(&core.to_string(), it)),
+        }
+    }
+
+    fn write_node(&mut self, source: NodeSource, node: &NodeMetrics) {
+        match source {
+            NodeSource::Single(read) => self.write_sample(&[], Some(Integer(read(node)))),
+            NodeSource::Phases => {
+                node.phases.series().for_each(|(labels, it)| self.write_histogram(&labels, &PHASE, it));
+            }
+            NodeSource::Follower(read) => {
+                for (id, lag) in &node.lags.followers {
+                    self.write_sample(&[&id.to_string()], Some(read(*lag)));
+                }
+            }
+            NodeSource::Listener(read) => {
+                for (listener, counts) in &node.listeners {
+                    self.write_sample(&[listener], Some(Integer(read(*counts))));
+                }
+            }
+            NodeSource::Software => {
+                for ((name, version), count) in node.software.series() {
+                    self.write_sample(&[name, version], Some(Integer(count)));
+                }
+            }
+            NodeSource::User(read) => {
+                for (user, bytes) in node.users.series() {
+                    self.write_sample(&[user], Some(Integer(read(bytes))));
+                }
+            }
         }
     }
 
@@ -208,11 +248,11 @@ impl FamilyWriter<'_> {
     fn write_histogram(&mut self, label_values: &[&str], buckets: &Buckets, histogram: &Histogram) {
         let labels = self.format_labels(label_values);
         let Self { out, name, .. } = self;
-        let scaled = |value: u64| format_float(value as f64 / buckets.scale);
+        let scaled = |value: u128| format_float(value as f64 / buckets.scale);
         let (separator, braced) =
             if labels.is_empty() { ("", String::new()) } else { (",", format!("{{{labels}}}")) };
         for (bound, count) in histogram.cumulative(buckets) {
-            let le = scaled(bound);
+            let le = scaled(bound.into());
             let _ = writeln!(out, "{name}_bucket{{{labels}{separator}le=\"{le}\"}} {count}");
         }
         let _ = writeln!(out, "{name}_bucket{{{labels}{separator}le=\"+Inf\"}} {}", histogram.count());

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 
 use super::exposition;
-use super::metric::{Kind, Source};
+use super::metric::{Kind, NodeSource, Source};
 use super::registry::{self, SECTIONS};
 
 const INTRODUCTION: &str = "# Metrics
@@ -17,12 +17,25 @@ push (KIP-714) follow under their own names.
 
 Most metrics have one series per core, so that uneven load is visible. Sum over the label `core` to get the
 broker's total, or take the maximum for a percentage or a 0/1 flag. A core that does not respond within five
-seconds is missing from that scrape, and so are all metrics by topic. A value that is unknown is absent, never 0.
+seconds is missing from that scrape, and so are the metrics that combine all cores, such as those by topic.
+A value that is unknown is absent, never 0.
 
 Each broker gives up to `topic_metrics_max` topics series of their own, and sums the rest under
 `topic=\"(other)\"`. It takes the topics that exist at its first scrape in the order of their names, and later
 ones up to the limit. Unlike in Apache Kafka, what coordinators write to internal topics is not counted
 as produced.
+
+`millstream_request_phase_seconds` counts every request once in each of these phases:
+
+| Phase | Time |
+|--|--|
+| `queue` | Waiting for the handler. Time in the socket counts only while the core was stalled |
+| `local` | In the handler, until it first waits. For a fetch: reading from any core or disk, until it waits for records |
+| `remote` | The rest of a request that waits: for other cores, the disk, followers, the controller, a group or new records |
+| `response_queue` | Otherwise waiting for the connection's earlier responses, or for the core to send |
+| `send` | Writing a response that is large, or that the socket does not accept at once |
+| `total` | The sum of the phases above |
+| `throttle` | The pause that a quota imposes after the response |
 
 [Monitoring](../operate/monitoring.md) covers alerts, health checks and client metrics.
 ";
@@ -56,7 +69,10 @@ fn rows_are_unique_and_need_no_escaping() {
         assert!(metric.help.ends_with('.') && !metric.help.contains(['"', '\\', '\n', '|']), "{name}");
         let has_buckets = matches!(
             metric.source,
-            Source::CoreHistogram(..) | Source::ApiHistogram(..) | Source::ControllerHistogram(..)
+            Source::CoreHistogram(..)
+                | Source::ApiHistogram(..)
+                | Source::ControllerHistogram(..)
+                | Source::Node(NodeSource::Phases)
         );
         assert_eq!(metric.kind == Kind::Histogram, has_buckets, "{name}");
     }
@@ -78,6 +94,7 @@ const TESTS: &[&str] = &[
     include_str!("../../../simulator/src/three_brokers/tests/metrics/coordinators.rs"),
     include_str!("../../../simulator/src/three_brokers/tests/metrics/flight_recorder.rs"),
     include_str!("../../../simulator/src/three_brokers/tests/metrics/logs.rs"),
+    include_str!("../../../simulator/src/three_brokers/tests/metrics/requests.rs"),
     include_str!("../../../simulator/src/three_brokers/tests/tiering/expiry.rs"),
     include_str!("../../../simulator/src/three_brokers/tests/tiering/status.rs"),
     include_str!("prometheus/tests/load.rs"),

@@ -4,11 +4,12 @@
 //! is counted as the core works, or of [`CoreState`](super::state::CoreState) if it is computed on a scrape.
 
 use super::histogram::{BATCHES, BYTES, LATENCY};
+use super::metric::NodeSource::{Follower, Listener, Phases, Single, Software, User};
 use super::metric::Number::{Float, Integer, Signed};
 use super::metric::Source::{
-    self, Api, ApiErrors, ApiHistogram, Controller, ControllerHistogram, Core, CoreHistogram, CoreIfKnown,
-    Findings, Gateway, GroupState, LogDir, MemoryUse, Offset, Process, QuorumRole, Quota, Readiness,
-    ShareGroup, Tier, TierErrors, TierGauge, TierPartition, TierSum, Topic, VoterLag,
+    self, AnyCore, Api, ApiErrors, ApiHistogram, Build, Controller, ControllerHistogram, Core, CoreHistogram,
+    CoreIfKnown, Findings, Gateway, GroupState, LogDir, MemoryUse, Node, Offset, Process, QuorumRole, Quota,
+    Readiness, ShareGroup, Tier, TierErrors, TierGauge, TierPartition, TierSum, Topic, VoterLag,
 };
 use super::metric::{Kind, Metric, PREFIX};
 
@@ -44,7 +45,8 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Metric> {
 /// Whether a metric that a client pushes under this name could be mistaken for one of the broker's.
 pub(crate) fn is_reserved(name: &str) -> bool {
     let family = name.trim_end_matches(Kind::Counter.suffix());
-    name.starts_with(PREFIX) || PROCESS.iter().any(|metric| metric.name == family)
+    name.starts_with(PREFIX)
+        || PROCESS.iter().any(|metric| metric.name == family && matches!(metric.source, Process(_)))
 }
 
 const fn counter(name: &'static str, source: Source, help: &'static str) -> Metric {
@@ -73,6 +75,8 @@ const REQUESTS: &[Metric] = &[
         "Bytes of responses, with their length prefix."),
     histogram("request_latency_seconds", ApiHistogram(&LATENCY, |api| &api.latency_ns),
         "Time from reading a complete request until its response is written."),
+    histogram("request_phase_seconds", Node(Phases),
+        "Time that requests spent in each phase. Fetch is divided into `FetchConsumer` and `FetchFollower`."),
     counter("produced_batches", Core(|it| it.metrics.produced_batches.get()),
         "Record batches appended for producers. Rejected batches and duplicates are not counted."),
     counter("produced_records", Core(|it| it.metrics.produced_records.get()),
@@ -97,6 +101,9 @@ const REQUESTS: &[Metric] = &[
         "Partitions moved to this core from another."),
     histogram("partition_move_pause_seconds", CoreHistogram(&LATENCY, |it| &it.move_pause_ns),
         "Time for which the requests of a partition were held while it moved to this core."),
+    counter("core_busy_seconds", CoreIfKnown(|it| Some(Float(it.state.busy_ns as f64 / 1e9))),
+        "CPU time in which the core worked, without polling while idle. Its rate is the load in \
+         `millstream top`, and nears 1 on a saturated core that has a CPU to itself."),
     histogram("core_stall_seconds", CoreHistogram(&LATENCY, |it| &it.state.stalls.held_ns),
         "Times above 0.5 ms for which one task or message held the core."),
     histogram("core_descheduled_seconds", CoreHistogram(&LATENCY, |it| &it.state.stalls.descheduled_ns),
@@ -123,6 +130,13 @@ const TOPICS: &[Metric] = &[
 const CONNECTIONS: &[Metric] = &[
     gauge("connections", Core(|it| it.state.connections as u64),
         "Open client connections."),
+    gauge("client_connections", Node(Software),
+        "Open client connections by the software that they report, or `unknown`. The 100 most common \
+         versions are named. The rest, and clients that have yet to authenticate, are `(other)`."),
+    counter("connections_opened", Node(Listener(|it| it.opened)),
+        "Connections admitted, including those of other nodes. Migrations between cores are not counted."),
+    counter("connections_closed", Node(Listener(|it| it.closed)),
+        "Admitted connections that either side has closed."),
     counter("connections_refused", Core(|it| it.metrics.connections_refused.get()),
         "Connections refused because of a connection limit."),
     counter("connections_moved", Core(|it| it.metrics.connections_moved.get()),
@@ -131,6 +145,11 @@ const CONNECTIONS: &[Metric] = &[
         "Bytes received on client connections."),
     counter("sent_bytes", Core(|it| it.metrics.sent_bytes.get()),
         "Bytes sent on client connections."),
+    counter("user_received_bytes", Node(User(|it| it.received)),
+        "Bytes of a user's requests to broker listeners, updated every second. Beyond the first 1,000 users, \
+         traffic is summed under `(other)`."),
+    counter("user_sent_bytes", Node(User(|it| it.sent)),
+        "Bytes of the responses to those requests."),
     counter("tls_handshakes_failed", Core(|it| it.metrics.handshakes_failed.get()),
         "TLS handshakes that failed."),
     counter("logins_refused", Core(|it| it.metrics.auth.failures.get()),
@@ -161,6 +180,8 @@ const MEMORY: &[Metric] = &[
          can share its bytes with the cache."),
     counter("memory_waits", MemoryUse(|it| &it.state.memory.waits),
         "Times that the core's own share was not enough, so that work borrowed memory or waited for it."),
+    gauge("memory_contended", AnyCore(&["use"], |it| &it.memory_contention),
+        "1 while work on any core waits for memory, because none is left to borrow."),
     counter("cache_hit_bytes", Core(|it| it.state.memory.cache_hit_bytes),
         "Record bytes that readers got from memory."),
     counter("cache_miss_bytes", Core(|it| it.state.memory.cache_miss_bytes),
@@ -251,6 +272,8 @@ const REPLICATION: &[Metric] = &[
         "Partitions without a leader (Apache Kafka's `OfflinePartitionsCount`)."),
     gauge("led_partitions", Core(|it| it.state.replicas.leaders as u64),
         "Partitions for which this broker is the leader."),
+    gauge("non_preferred_leaders", Node(Single(|it| it.non_preferred_leaders as u64)),
+        "Partitions that this broker leads although it is not their first replica."),
     gauge("followed_partitions", Core(|it| it.state.replicas.followers as u64),
         "Partitions for which this broker is a follower."),
     gauge("under_replicated_partitions", Core(|it| it.state.replicas.under_replicated as u64),
@@ -268,12 +291,23 @@ const REPLICATION: &[Metric] = &[
         "Replicas on this broker that are outside the ISR, other than those that a reassignment is adding."),
     gauge("offline_replicas", Core(|it| it.state.replicas.offline as u64),
         "Replicas on this broker whose log or data directory has failed or is missing."),
+    gauge("follower_lag_records", Node(Follower(|it| Integer(it.records))),
+        "The most offsets that a follower lacks of any partition led by this broker. Until it has fetched \
+         from this leader, only those written since the election count."),
+    gauge("follower_lag_seconds", Node(Follower(|it| Float(it.time_ms as f64 / 1000.0))),
+        "The longest time since a follower was known to be caught up, among the partitions of which it lacks \
+         records, and at most since the election. `replica.lag.time.max.ms` limits it within the ISR."),
+    gauge("replica_fetch_lag_records", Node(Single(|it| it.lags.own_records)),
+        "The most offsets by which a follower on this broker is behind the high watermark that its leader \
+         last sent (Apache Kafka's `MaxLag`). It does not grow while the leader is unreachable."),
     counter("isr_shrinks", Core(|it| it.metrics.replication.isr_shrinks.get()),
         "ISR shrinks of partitions that this broker leads."),
     counter("isr_expansions", Core(|it| it.metrics.replication.isr_expansions.get()),
         "ISR expansions of partitions that this broker leads."),
     counter("isr_update_failures", Core(|it| it.metrics.replication.isr_update_failures.get()),
         "ISR changes that the controller rejected or did not respond to."),
+    counter("follower_fetched_bytes", Node(Single(|it| it.follower_fetched_bytes)),
+        "Record bytes returned to followers (Apache Kafka's `ReplicationBytesOutPerSec`)."),
     counter("replicated_bytes", Core(|it| it.metrics.replicated_bytes.get()),
         "Record bytes fetched from leaders."),
     counter("replica_fetch_failures", Core(|it| it.metrics.replication.fetch_failures.get()),
@@ -286,6 +320,8 @@ const REPLICATION: &[Metric] = &[
 
 #[rustfmt::skip]
 const MEMBERSHIP: &[Metric] = &[
+    gauge("node_role", AnyCore(&["process_role"], |it| &it.roles),
+        "1 for each role that this node has: `broker`, `controller` or both."),
     gauge("ready", Readiness,
         "1 while `/readyz` responds with 200."),
     gauge("broker_fenced", Core(|it| it.metrics.membership.is_fenced.get().into()),
@@ -347,6 +383,15 @@ const CONTROLLER: &[Metric] = &[
     gauge("controller_fenced_brokers", Controller(|it| Some(Integer(it.fenced_brokers as u64))),
         "Registered brokers that are fenced: stopped, failed or still starting (Apache Kafka's \
          `FencedBrokerCount`)."),
+    gauge("controller_topics", Controller(|it| Some(Integer(it.topics as u64))),
+        "Topics in the cluster (Apache Kafka's `GlobalTopicCount`)."),
+    gauge("controller_partitions", Controller(|it| Some(Integer(it.partitions as u64))),
+        "Partitions in the cluster (Apache Kafka's `GlobalPartitionCount`)."),
+    gauge("controller_offline_partitions", Controller(|it| Some(Integer(it.offline_partitions as u64))),
+        "Partitions in the cluster that have no leader (Apache Kafka's `OfflinePartitionsCount`)."),
+    gauge("controller_non_preferred_leaders", Controller(|it| Some(Integer(it.non_preferred_leaders as u64))),
+        "Partitions in the cluster that are not led by their first replica (Apache Kafka's \
+         `PreferredReplicaImbalanceCount`)."),
     counter("controller_fast_failovers", Controller(|it| Some(Integer(it.fast_failovers))),
         "Brokers that this controller fenced early, because their process was gone or silent."),
     counter("controller_session_expirations", Controller(|it| Some(Integer(it.session_expirations))),
@@ -547,12 +592,18 @@ const TELEMETRY: &[Metric] = &[
 
 #[rustfmt::skip]
 const PROCESS: &[Metric] = &[
+    gauge("build_info", Build,
+        "Always 1. The labels give Millstream's version, and whether the build is optimized."),
     counter("process_cpu_seconds", Process(|it| it.cpu_seconds.map(Float)),
         "User and system CPU time of all threads."),
     gauge("process_resident_memory_bytes", Process(|it| it.resident_bytes.map(Integer)),
         "Resident set size."),
     gauge("process_virtual_memory_bytes", Process(|it| it.virtual_bytes.map(Integer)),
         "Size of the virtual address space."),
+    counter("process_disk_read_bytes", Process(|it| it.disk_read_bytes.map(Integer)),
+        "Bytes that the kernel has read from storage for this process."),
+    counter("process_disk_written_bytes", Process(|it| it.disk_written_bytes.map(Integer)),
+        "Bytes that this process has caused to be written to storage."),
     gauge("process_open_fds", Process(|it| it.open_fds.map(Integer)),
         "Open file descriptors."),
     gauge("process_max_fds", Process(|it| it.max_fds.map(Integer)),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use crate::metrics::Snapshot;
 use crate::metrics::groups::{Lag, Position};
+use crate::metrics::node::NodeMetrics;
 use crate::metrics::process::ProcessMetrics;
 use crate::metrics::topics::{TopicSeries, TopicUsage};
 
@@ -15,6 +16,8 @@ pub struct Scrape {
     pub(super) cores: Vec<Option<Snapshot>>,
     /// By the value of the label `topic`.
     pub(super) topics: BTreeMap<Arc<str>, TopicUsage>,
+    /// `None` unless all cores responded.
+    pub(super) node: Option<NodeMetrics>,
     pub lags: BTreeMap<Position, Lag>,
     pub process: ProcessMetrics,
     pub gateways: Vec<GatewayMetrics>,
@@ -40,6 +43,7 @@ impl Scrape {
         // Without one of the cores, the sums would be too low.
         if scrape.cores.iter().all(Option::is_some) {
             scrape.topics = series.update(scrape.cores.iter().flatten().flat_map(|core| &core.state.topics));
+            scrape.node = Some(NodeMetrics::combine(scrape.cores.iter().flatten()));
         }
         scrape
     }

@@ -1,9 +1,11 @@
 //! The values that a core computes from its state when it is scraped, instead of counting them as it works.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use client::memory_activity::CoreMemory;
 use cluster::health::Finding;
+use cluster::replication::FollowerLag;
 use cluster::share_partition::Tally;
 use cluster::transactions;
 use reactor::Load;
@@ -15,15 +17,22 @@ use super::controller::ControllerState;
 use super::groups::GroupMetrics;
 use super::histogram::{Histogram, LATENCY};
 use super::quotas::QuotaMetrics;
+use super::software::ClientSoftware;
 use super::tier::TierGauges;
 use super::topics::{TopicIdentity, TopicUsage};
+use super::users::UserTraffic;
 
 /// One core's state at the time of a scrape. The [registry](super::registry) explains each value.
 #[derive(Debug, Default)]
 pub(crate) struct CoreState {
     pub(crate) load: Load,
+    pub(crate) busy_ns: u64,
     pub(crate) stalls: StallMetrics,
     pub(crate) connections: usize,
+    /// Empty except on core 0.
+    pub(crate) listeners: BTreeMap<String, ListenerCounts>,
+    pub(crate) software: ClientSoftware,
+    pub(crate) users: UserTraffic,
     pub(crate) fetches_waiting: usize,
     pub(crate) offline_partitions: usize,
     pub(crate) open_logs: usize,
@@ -33,11 +42,13 @@ pub(crate) struct CoreState {
     pub(crate) log_bytes: Option<u64>,
     pub(crate) log_dirs: Vec<LogDirMetrics>,
     pub(crate) is_ready: bool,
+    pub(crate) roles: Vec<(&'static str, u64)>,
     pub(crate) transaction_open_ns_max: u64,
     pub(crate) replicas: ReplicaCounts,
     pub(crate) findings: Vec<Finding>,
     pub(crate) commit_logs: CommitLogMetrics,
     pub(crate) memory: CoreMemory,
+    pub(crate) memory_contention: Vec<(&'static str, u64)>,
     /// `None` except on core 0.
     pub(crate) memory_limit_bytes: Option<u64>,
     pub(crate) cleaner: CleanerMetrics,
@@ -52,6 +63,13 @@ pub(crate) struct CoreState {
     pub(crate) tier: Option<TierGauges>,
     /// `None` except on core 0 of a controller node.
     pub(crate) controller: Option<ControllerState>,
+}
+
+/// The connections that a listener has admitted.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ListenerCounts {
+    pub(crate) opened: u64,
+    pub(crate) closed: u64,
 }
 
 /// The times in which a core did not respond.
@@ -69,9 +87,10 @@ impl StallMetrics {
 }
 
 /// Counts of this broker's replicas by role and health.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Debug, Default)]
 pub(crate) struct ReplicaCounts {
     pub(crate) leaders: usize,
+    pub(crate) non_preferred_leaders: usize,
     pub(crate) followers: usize,
     pub(crate) under_replicated: usize,
     pub(crate) under_min_isr: usize,
@@ -79,6 +98,32 @@ pub(crate) struct ReplicaCounts {
     pub(crate) reassigning: usize,
     pub(crate) out_of_sync: usize,
     pub(crate) offline: usize,
+    pub(crate) lags: ReplicaLags,
+}
+
+/// The largest lags among some partitions.
+#[derive(Debug, Default)]
+pub(crate) struct ReplicaLags {
+    /// Of the partitions that this broker leads, by follower.
+    pub(super) followers: BTreeMap<i32, FollowerLag>,
+    /// Of the partitions that it follows.
+    pub(super) own_records: u64,
+}
+
+impl ReplicaLags {
+    pub(crate) fn include_follower(&mut self, id: i32, lag: FollowerLag) {
+        let max = self.followers.entry(id).or_default();
+        (max.records, max.time_ms) = (max.records.max(lag.records), max.time_ms.max(lag.time_ms));
+    }
+
+    pub(crate) fn include_own(&mut self, records: u64) {
+        self.own_records = self.own_records.max(records);
+    }
+
+    pub(super) fn include(&mut self, other: &Self) {
+        other.followers.iter().for_each(|(id, lag)| self.include_follower(*id, *lag));
+        self.include_own(other.own_records);
+    }
 }
 
 /// The state of a data directory.

@@ -10,9 +10,7 @@ use foldhash::fast::FixedState;
 use protocol::ids::Uuid;
 
 use super::Counter;
-
-/// The label under which topics beyond the limit are summed. No topic can have this name.
-const OTHER_TOPICS: &str = "(other)";
+use super::exposition::OTHER;
 
 /// One core's counts of a topic's client traffic. They outlive the topic's partitions on this broker.
 #[derive(Debug, Default)]
@@ -131,7 +129,7 @@ impl TopicSeries {
         });
         let mut named = self.known.values().filter(|it| it.is_named).count();
         let deleted = self.deleted.map(|traffic| TopicUsage { traffic, ..TopicUsage::ZERO });
-        let other: Arc<str> = OTHER_TOPICS.into();
+        let other: Arc<str> = OTHER.into();
         let mut series: BTreeMap<_, _> = deleted.map(|usage| (other.clone(), usage)).into_iter().collect();
         for (topic, usage) in topics {
             let known = self.known.entry(topic.clone()).or_insert_with(|| {

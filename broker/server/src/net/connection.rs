@@ -19,7 +19,7 @@ use super::frames::{FrameError, FrameReader};
 use super::recording::{Completed, Departure, NextArrival};
 use super::replies::{Batch, ResponseQueue, WriteAction};
 use super::standing::Standing;
-use super::{admission, close_log, large_write, throttle};
+use super::{admission, close_log, large_write, phases, throttle};
 use crate::api;
 use crate::connections::Connection;
 use crate::flight_recorder::request::Stage;
@@ -318,7 +318,9 @@ impl ConnectionTask {
         self.standing.update(|it| it.after_request(shard, &connection.caller, timing.api));
         let cores = shard.context.mailbox.take_cores_used();
         connection.in_flight.set(replies.len() + 1);
-        if replies.push(reply, charge, timing, self.next_arrival.take()) {
+        let arrival = self.next_arrival.take();
+        let timing = phases::after_dispatch(timing, &arrival, &connection.caller, &reply);
+        if replies.push(reply, charge, timing, arrival) {
             Ok(HandledRequest { cores, is_alone, is_small_produce, is_last: frames.held_bytes() == 0 })
         } else {
             Err(ReadError::Rejected)
@@ -395,11 +397,8 @@ impl ConnectionTask {
         shard.context.metrics.sent_bytes.add(sent_bytes);
         shard.connections.count_sent(self.number, &connection.caller, sent_bytes);
         for (request, _charge) in batch.requests.drain(..) {
-            shard.context.metrics.request_completed(
-                &request.timing,
-                request.response_bytes,
-                departure.sent_ns,
-            );
+            let completion = phases::completion(&request, &connection.caller, departure);
+            shard.context.metrics.request_completed(&request.timing, request.response_bytes, &completion);
             request.record(&shard.context.recorder, &connection.caller, departure);
             departure.first_in_line_ns = departure.ready_ns;
         }

@@ -14,6 +14,7 @@ use super::admission::{self, FREE_BYTES};
 use super::recording::{Arrival, Completed, Detail};
 use crate::connections::Caller;
 use crate::memory::{Charge, Memory, Use};
+use crate::metrics::phases::Completion;
 use crate::metrics::{Metrics, RequestTiming};
 use crate::request::response::Response;
 use crate::request::{CloseReason, Reply};
@@ -270,7 +271,7 @@ impl ResponseQueue {
     }
 
     fn count_without_response(&self, timing: &RequestTiming) {
-        self.metrics.request_completed(timing, 0, host().now_ns());
+        self.metrics.request_completed(timing, 0, &Completion::at(host().now_ns()));
     }
 
     /// Releases the memory accounted to a batch that has been written.

@@ -12,8 +12,12 @@ impl Replication {
         let node_id = self.context.config.node_id;
         let mut count = |topic: &Topic, it: &PartitionState| {
             let id = PartitionId { topic: topic.id, index: it.index };
+            let partition = self.partitions.existing(id);
+            if let Some(partition) = &partition {
+                partition.measure_lags(&mut counts.lags);
+            }
             let has_failed = self.partitions.log_dir_of(id, it).is_none()
-                || self.partitions.existing(id).is_some_and(|partition| partition.has_failed());
+                || partition.is_some_and(|partition| partition.has_failed());
             counts.offline += usize::from(has_failed);
             counts.out_of_sync +=
                 usize::from(!it.isr.contains(&node_id) && !it.adding_replicas().contains(&node_id));
@@ -29,6 +33,7 @@ impl Replication {
 
     fn count_leader(&self, counts: &mut ReplicaCounts, image: &Image, topic: &Topic, it: &PartitionState) {
         counts.leaders += 1;
+        counts.non_preferred_leaders += usize::from(it.replicas.first() != Some(&it.leader));
         counts.reassigning += usize::from(it.is_being_reassigned());
         if it.isr.len() >= it.replicas.len() {
             return;

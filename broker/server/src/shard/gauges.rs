@@ -4,8 +4,9 @@ use std::rc::Rc;
 
 use client::memory_activity::CoreMemory;
 use cluster::health::Finding;
+use cluster::metadata::NO_LEADER;
 use cluster::quorum::{Leadership, ReplicaStatus, Role};
-use reactor::host;
+use reactor::{budget, host};
 use storage::commit_log::CommitLog;
 
 use super::Shard;
@@ -16,6 +17,9 @@ use crate::metrics::Snapshot;
 use crate::metrics::controller::ControllerState;
 use crate::metrics::state::{CommitLogMetrics, CoreState, LogDirMetrics};
 use crate::partition::log_dir::LogDir;
+
+/// How many partitions a controller visits between checks of its time budget.
+const PARTITIONS_PER_STEP: usize = 1024;
 
 /// Returns a core's metrics, including the gauges that are computed on demand.
 pub(crate) async fn collect_metrics(shard: Rc<Shard>) -> Snapshot {
@@ -33,11 +37,20 @@ pub(crate) async fn collect_metrics(shard: Rc<Shard>) -> Snapshot {
         Some(tier) => Some(tier.monitor.gauges().await),
         None => None,
     };
+    let software = shard.connections.count_software().await;
+    let controller = match shard.controller.voter() {
+        Ok(voter) => Some(controller_state(voter).await),
+        Err(_) => None,
+    };
     let log_dir = |it: &Rc<LogDir>| log_dir_metrics(it, shard.context.config.reserve_bytes);
     shard.context.metrics.snapshot(CoreState {
         load: host().load(),
+        busy_ns: host().busy_ns(),
         stalls: shard.context.recorder.metrics(),
         connections: shard.connections.len(),
+        listeners: shard.connections.listener_counts(),
+        software,
+        users: shard.connections.user_traffic(),
         fetches_waiting: shard.fetch.waiting(),
         offline_partitions,
         open_logs: logs.open_logs,
@@ -45,11 +58,15 @@ pub(crate) async fn collect_metrics(shard: Rc<Shard>) -> Snapshot {
         log_bytes: sizes.map(|logs| logs.bytes()),
         log_dirs: shard.partitions.log_dirs.iter().map(log_dir).collect(),
         is_ready: shard.replication.readiness.check().is_ok(),
+        roles: roles(&shard),
         transaction_open_ns_max: logs.transaction_open_ns_max,
         replicas,
         findings: health_findings(&shard),
         commit_logs: commit_log_metrics(&shard.partitions.log_dirs),
         memory: core_memory(&shard),
+        memory_contention: Use::ALL
+            .map(|it| (use_name(it), shard.context.memory.is_contended(it).into()))
+            .into(),
         memory_limit_bytes: (shard.context.core == 0)
             .then_some(shard.context.config.memory.limit_bytes as u64),
         cleaner: shard.maintenance.log_cleaner.metrics(),
@@ -60,7 +77,7 @@ pub(crate) async fn collect_metrics(shard: Rc<Shard>) -> Snapshot {
         clients: shard.monitoring.telemetry.client_metrics(),
         quotas: shard.quotas.metrics(),
         tier,
-        controller: shard.controller.voter().ok().map(|voter| controller_state(voter)),
+        controller,
     })
 }
 
@@ -90,6 +107,12 @@ pub(crate) fn core_memory(shard: &Shard) -> CoreMemory {
     }
 }
 
+fn roles(shard: &Shard) -> Vec<(&'static str, u64)> {
+    let config = &shard.context.config;
+    let roles = [("broker", config.has_broker_role()), ("controller", config.has_controller_role())];
+    roles.into_iter().filter_map(|(name, has_role)| has_role.then_some((name, 1))).collect()
+}
+
 fn use_name(usage: Use) -> &'static str {
     match usage {
         Use::Produce => "produce",
@@ -101,12 +124,13 @@ fn use_name(usage: Use) -> &'static str {
     }
 }
 
-fn controller_state(voter: &Voter) -> ControllerState {
+async fn controller_state(voter: &Voter) -> ControllerState {
+    let non_preferred_leaders = count_non_preferred_leaders(voter).await;
     let (status, state, counted) = (voter.status(), voter.state(), &voter.feed().metrics().controller);
     let Leadership { role, epoch, leader_id } = status.leadership;
     let lag =
         |it: &ReplicaStatus| (it.key.id, (status.end_offset - it.end_offset.max(0)).max(0).unsigned_abs());
-    let brokers = &state.image().brokers;
+    let (brokers, topics) = (&state.image().brokers, &state.image().topics);
     let fenced_brokers = brokers.values().filter(|broker| broker.is_fenced).count();
     ControllerState {
         role: match role {
@@ -127,12 +151,38 @@ fn controller_state(voter: &Voter) -> ControllerState {
         is_active: voter.active_epoch().is_some(),
         active_brokers: brokers.len() - fenced_brokers,
         fenced_brokers,
+        topics: topics.len(),
+        partitions: topics.partition_count(),
+        offline_partitions: topics.led_by(NO_LEADER),
+        non_preferred_leaders,
         elections: counted.elections.get(),
         unclean_elections: counted.unclean_elections.get(),
         fast_failovers: counted.fast_failovers.get(),
         session_expirations: counted.session_expirations.get(),
         commit_ns: counted.commit_ns.borrow().clone(),
     }
+}
+
+/// Kafka: a partition without a leader counts too.
+async fn count_non_preferred_leaders(voter: &Voter) -> usize {
+    let mut count = 0;
+    let mut count_from = |name: &str| {
+        let (state, mut visited) = (voter.state(), 0);
+        for topic in state.image().topics.from(name) {
+            if visited >= PARTITIONS_PER_STEP {
+                return Some(topic.name.clone());
+            }
+            visited += topic.partitions().len();
+            count += topic.partitions().iter().filter(|it| it.replicas.first() != Some(&it.leader)).count();
+        }
+        None
+    };
+    let mut next = count_from("");
+    while let Some(name) = next {
+        budget::yield_if_spent().await;
+        next = count_from(&name);
+    }
+    count
 }
 
 fn log_dir_metrics(log_dir: &LogDir, reserve_bytes: u64) -> LogDirMetrics {

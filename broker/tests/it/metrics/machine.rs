@@ -26,6 +26,7 @@ fn the_process_and_its_directories_are_as_the_kernel_sees_them() {
     stream.read_to_string(&mut response).unwrap();
     assert!(response.contains(" 200 ") && response.ends_with("\r\n\r\nok\n"), "{response}");
     check_process(&server);
+    check_disk_traffic(&server);
     check_directories(&server, &dirs);
 }
 
@@ -53,6 +54,16 @@ fn check_process(server: &Server) {
     page.assert_values(&[("process_max_fds", proc_value(server, "limits", "Max open files", 0) as usize)]);
 }
 
+fn check_disk_traffic(server: &Server) {
+    for (selector, label) in [
+        ("process_disk_read_bytes_total", "read_bytes:"),
+        ("process_disk_written_bytes_total", "write_bytes:"),
+    ] {
+        let before = proc_value(server, "io", label, 0);
+        scrape(server).assert_within(selector, before..=proc_value(server, "io", label, 0));
+    }
+}
+
 fn check_directories(server: &Server, dirs: &[String; 2]) {
     let mut wire = Wire::connect(server.address());
     wire.create_topic("t", 4);
@@ -65,6 +76,9 @@ fn check_directories(server: &Server, dirs: &[String; 2]) {
         ("log_dir_offline", 0),
         ("offline_replicas", 0),
         ("ready", 1),
+        (&format!("build_info version={}", env!("CARGO_PKG_VERSION")), 1),
+        ("node_role process_role=broker", 1),
+        ("node_role process_role=controller", 1),
     ]);
     fs::rename(&dirs[1], format!("{}-gone", dirs[1])).unwrap();
     wait_for(server, "offline_partitions", 2);

@@ -48,6 +48,8 @@ fn refusals_are_counted_exactly() {
         }
         wait_for(&server, selector, times);
     }
+    let _unauthenticated = Wire::connect(server.listening()[2]);
+    wait_for(&server, "client_connections software=(other)", 1);
     let topic = |number| ListOffsetsTopic { name: format!("t{number}"), partitions: Vec::new() };
     let topics = (0..AUDIT_LINES_MAX + 50).map(topic).collect();
     let request = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };

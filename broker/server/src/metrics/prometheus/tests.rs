@@ -3,6 +3,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use client::memory_activity::CoreMemory;
 use cluster::health::{Cause, Finding};
 use cluster::quota::{Holder, QuotaType};
+use cluster::replication::FollowerLag;
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use protocol::messages::describe_tiering_response::TieredPartition;
@@ -12,12 +13,15 @@ use storage::log::Flushed;
 use super::*;
 use crate::metrics::Metrics;
 use crate::metrics::groups::{Lag, Position};
+use crate::metrics::phases::Completion;
 use crate::metrics::quotas::Throttled;
 use crate::metrics::scrape::GatewayMetrics;
-use crate::metrics::state::{CoreState, LogDirMetrics};
+use crate::metrics::state::{CoreState, ListenerCounts, LogDirMetrics, ReplicaCounts};
 use crate::metrics::tier::TierGauges;
 use crate::metrics::topics::{TopicSeries, TopicUsage, Traffic};
+use crate::metrics::users::UserBytes;
 
+mod limits;
 mod load;
 
 /// A parsed metric family with its samples: name suffix, labels and value.
@@ -145,9 +149,13 @@ fn busy_snapshot() -> Snapshot {
     for key in [0, 1, 1, 18, -7, 9999, 31_999] {
         let frame = i16::to_be_bytes(key);
         let timing = metrics.request_started(&frame, 1_000);
-        metrics.request_completed(&timing, 100, 1_000 + 90_000 * u64::from(key.unsigned_abs()));
+        metrics.request_completed(
+            &timing,
+            100,
+            &Completion::at(1_000 + 90_000 * u64::from(key.unsigned_abs())),
+        );
     }
-    metrics.request_completed(&metrics.request_started(&[], 5), 1, 10);
+    metrics.request_completed(&metrics.request_started(&[], 5), 1, &Completion::at(10));
     metrics.record_durable_latency(123_456);
     metrics.flushed(Flushed { batches: 3, bytes: 8192 }, 700_000);
     metrics.flushed(Flushed { batches: 1, bytes: 4096 }, 400_000);
@@ -177,8 +185,14 @@ fn busy_snapshot() -> Snapshot {
     let tier = Some(TierGauges::new(vec![tiered], vec![("copy", 1)], 0));
     let by_use = vec![("fetch".to_owned(), 6)];
     let memory = CoreMemory { used_bytes: by_use.clone(), waits: by_use, ..CoreMemory::default() };
+    let mut replicas = ReplicaCounts::default();
+    replicas.lags.include_follower(2, FollowerLag { records: 8, time_ms: 9 });
     metrics.snapshot(CoreState {
+        replicas,
+        listeners: [("SSL".to_owned(), ListenerCounts::default())].into(),
         memory,
+        memory_contention: vec![("fetch", 0)],
+        roles: vec![("broker", 1)],
         memory_limit_bytes: Some(7),
         log_bytes: Some(5),
         log_dirs,
@@ -213,12 +227,16 @@ fn complete_scrape() -> Scrape {
     with_groups.state.controller = Some(controller);
     with_groups.state.findings = vec![Finding { node: 3, witness: Some(1), cause: Cause::Slow }; 2];
     let scrape = scrape_of(vec![Some(busy_snapshot()), None, Some(with_groups)]);
-    assert!(scrape.topics.is_empty(), "a sum without one of the cores is not exported");
+    assert!(
+        scrape.topics.is_empty() && scrape.node.is_none(),
+        "a sum without one of the cores is not exported"
+    );
     let process = crate::metrics::procfs::read();
     let lags = [(position(0), Lag { records: 3, age_ms: Some(1500) })].into();
     let (consumers, partition_reads) = (Some(1), Some(2));
     let gateways = vec![GatewayMetrics { name: "rest", consumers, partition_reads, ..Default::default() }];
-    Scrape { topics: scrape_of(vec![Some(busy_snapshot())]).topics, lags, process, gateways, ..scrape }
+    let Scrape { topics, node, .. } = scrape_of(vec![Some(busy_snapshot())]);
+    Scrape { topics, node, lags, process, gateways, ..scrape }
 }
 
 #[test]

@@ -7,6 +7,7 @@ use reactor::timeout::now_ms;
 use storage::log::Log;
 
 use super::{ReplicationState, Role};
+use crate::metrics::state::ReplicaLags;
 use crate::partition::Partition;
 
 impl Partition {
@@ -57,6 +58,24 @@ impl Partition {
             && let Role::Leader(Some(leadership)) = &mut *replica.role.borrow_mut()
         {
             leadership.record_idle_fetch(fetched, fetched_ms);
+        }
+    }
+
+    /// Includes the lags of a leader's followers, or a follower's own.
+    pub(crate) fn measure_lags(&self, lags: &mut ReplicaLags) {
+        let (Some(replica), Some(log)) = (self.replica.borrow().clone(), self.log()) else { return };
+        match &*replica.role.borrow() {
+            Role::Leader(Some(leadership)) => {
+                for (id, lag) in leadership.lags(log.acknowledged_offset(), now_ms()) {
+                    lags.include_follower(id, lag);
+                }
+            }
+            Role::Leader(None) => {}
+            Role::Follower { leader_high_watermark } => {
+                lags.include_own(
+                    leader_high_watermark.saturating_sub(log.end_offset()).max(0).unsigned_abs(),
+                );
+            }
         }
     }
 

@@ -5,6 +5,7 @@ mod coordinators;
 mod flight_recorder;
 mod logs;
 mod many_cores;
+mod requests;
 
 use protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, MovePartitionToCoreResponse};
@@ -126,6 +127,7 @@ fn replication_is_not_client_traffic_and_counters_outlive_their_partitions() {
     ];
     let leader = cluster.scrape(1);
     leader.assert_values(&traffic);
+    leader.assert_values(&[("follower_fetched_bytes_total", 2 * records.len())]);
     leader.assert_values(&[("fetched_bytes_total", 3 * records.len()), ("replicated_bytes_total", 0)]);
     cluster.scrape(2).assert_values(&[
         ("replicated_bytes_total", records.len()),
@@ -138,6 +140,40 @@ fn replication_is_not_client_traffic_and_counters_outlive_their_partitions() {
     let former = cluster.scrape(1);
     former.assert_values(&traffic);
     former.assert_values(&[("topic_log_bytes topic=orders", 0), ("log_bytes", 0)]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn lag_follows_a_follower_that_is_cut_off_and_then_catches_up_slowly() {
+    let mut cluster = Cluster::new(&["replica.lag.time.max.ms=4000", "replica.fetch.max.bytes=1000"]);
+    cluster.create(TOPIC, &[&[1, 2, 3], &[1, 2, 3]], &[]);
+    let records = batch(2000, &[-1, -1]);
+    cluster.produce(1, TOPIC, &records, -1);
+    cluster.drop_packets(3, 1);
+    cluster.run_seconds(1);
+    (0..50).for_each(|_| cluster.produce(1, TOPIC, &records, 1));
+    cluster.run_seconds(8);
+    let page = cluster.scrape(1);
+    page.assert_values(&[
+        ("follower_lag_records follower=3", 100),
+        ("follower_lag_records follower=2", 0),
+        ("follower_lag_seconds follower=2", 0),
+    ]);
+    page.assert_within("follower_lag_seconds follower=3", 8.0..=10.0);
+    cluster.node(3).sync_delay.set(Duration::from_secs(1));
+    cluster.0.heal();
+    let stored = |page: &MetricsPage| page.get("replicated_bytes_total") as usize / records.len();
+    let mut scrapes = (0..60).map(|_| {
+        cluster.run_seconds(1);
+        cluster.scrape(3)
+    });
+    let page = scrapes.find(|page| stored(page) > 1).expect("the follower fetches again");
+    assert!(stored(&page) < 51);
+    page.assert_values(&[("replica_fetch_lag_records", 2 * (51 - stored(&page)))]);
+    cluster.node(3).sync_delay.take();
+    cluster.run_seconds(3);
+    cluster.scrape(1).assert_values(&[("follower_lag_records", 0), ("follower_lag_seconds", 0)]);
+    cluster.scrape(3).assert_values(&[("replica_fetch_lag_records", 0)]);
 }
 
 #[test]

@@ -137,6 +137,34 @@ fn failovers_and_unclean_elections_are_counted_by_cause() {
 }
 
 #[test]
+fn a_dedicated_controller_counts_the_clusters_partitions_by_their_leaders() {
+    let mut cluster = Cluster::stopped(Layout::Separate(1), &[]);
+    cluster.0.wait_for_all();
+    let assignment =
+        |(partition_index, broker_ids)| CreatableReplicaAssignment { partition_index, broker_ids };
+    let assignments = (0..).zip([vec![1, 3], vec![3, 1], vec![3, 1]]).map(assignment).collect();
+    let topic = CreatableTopic { assignments, ..topic("pairs", -1, -1, &[]) };
+    cluster.0.clients.wait_for("pairs", create_topic(cluster.0.nodes[0].address, topic));
+    cluster.create_on(&[3], &[]);
+    assert!(cluster.node(3).stop(TIMEOUT));
+    cluster.run_seconds(1);
+    let page = MetricsPage::parse(&cluster.0.on(&cluster.0.controllers[0], server::simulated::metrics()));
+    page.assert_values(&[
+        ("controller_topics", 2),
+        ("controller_partitions", 4),
+        ("controller_offline_partitions", 1),
+        ("controller_non_preferred_leaders", 3),
+        ("node_role process_role=controller", 1),
+        ("node_role", 1),
+    ]);
+    cluster.scrape(1).assert_values(&[
+        ("non_preferred_leaders", 2),
+        ("node_role process_role=broker", 1),
+        ("node_role", 1),
+    ]);
+}
+
+#[test]
 fn a_broken_link_is_named_until_it_is_repaired() {
     let mut cluster = Cluster::combined(&[]);
     let [active, from, to] = cluster.by_role();
