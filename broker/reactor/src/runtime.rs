@@ -19,7 +19,7 @@ pub use self::dirs::{DirInfo, DirectIo, WriteCache};
 pub use self::environment::Environment;
 pub use self::memory::Memory;
 #[doc(hidden)]
-pub use self::memory::{resident_bytes, spare_bytes, usable_bytes};
+pub use self::memory::{host_bytes, resident_bytes, spare_bytes, usable_bytes};
 use crate::affinity::{self, Affinity};
 use crate::core_context::{CoreContext, Shared};
 use crate::file_system::FileSystem;
@@ -245,7 +245,7 @@ fn assemble<B: Send + 'static>(
     };
     let dirs = environment.dirs.iter().map(dir).collect();
     let mut shared = Shared::new(mailboxes, dirs, affinity, environment.kind);
-    let memory_bytes = environment.memory.limit_bytes.unwrap_or(environment.memory.total_bytes);
+    let memory_bytes = usable_bytes().unwrap_or(0);
     shared.hardware = Hardware { memory_bytes, numa_nodes: affinity.numa_nodes().to_vec() };
     let shared = Arc::new(shared);
     let bodies = core_contexts(plan, &shared).into_iter().zip(wakeups).map(|(ctx, wakeup)| {

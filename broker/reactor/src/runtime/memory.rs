@@ -59,7 +59,8 @@ fn spare(meminfo: &str, root: &Path, groups: &str) -> Option<i64> {
     of_host.into_iter().chain(smallest(root, groups, "memory", spare_v2, spare_v1)).min()
 }
 
-fn host_bytes(meminfo: &str) -> Option<u64> {
+/// The memory without reserved huge pages, given the text of `/proc/meminfo`.
+pub fn host_bytes(meminfo: &str) -> Option<u64> {
     Some(field(meminfo, "MemTotal:")?.saturating_sub(field(meminfo, "Hugetlb:").unwrap_or(0)) << 10)
 }
 

@@ -75,7 +75,7 @@ impl System {
             swappiness: self.value("/proc/sys/vm/swappiness"),
             transparent_huge_pages: self.choice("/sys/kernel/mm/transparent_hugepage/enabled"),
             free_huge_page_bytes: free_pages.and_then(|pages| pages.checked_mul(bytes("Hugepagesize:")?)),
-            usable_bytes: bytes("MemTotal:").map(|it| it.saturating_sub(bytes("Hugetlb:").unwrap_or(0))),
+            usable_bytes: reactor::runtime::host_bytes(&meminfo),
         }
     }
 

@@ -216,6 +216,13 @@ fn a_disabled_commit_log_stays_disabled() {
 }
 
 #[test]
+fn huge_pages_are_not_usable_memory() {
+    let fixture = Fixture::virtual_machine();
+    fixture.replace("/proc/meminfo", "MemTotal:", "Hugetlb: 12582912 kB\nMemTotal:");
+    assert_eq!(read(&fixture).memory_bytes, 4 * GIB);
+}
+
+#[test]
 fn every_machine_gets_distinct_cpus_and_at_most_three_quarters_of_its_memory() {
     let tenancies = [Tenancy::Dedicated, Tenancy::Shared, Tenancy::Unknown];
     for (physical, threads, nodes) in [(1, 1, 1), (1, 2, 1), (3, 1, 1), (6, 2, 2), (72, 4, 8), (640, 2, 4)] {
