@@ -23,6 +23,8 @@
 pub mod access;
 pub mod balance;
 pub mod client_metrics;
+#[doc(hidden)]
+pub mod cluster_id;
 mod compat;
 pub mod controller;
 pub mod data_dirs;

@@ -461,7 +461,7 @@ impl Quorum {
     }
 
     fn is_own_cluster(&self, cluster_id: Option<&str>) -> bool {
-        cluster_id.is_none_or(|id| id == self.settings.cluster_id)
+        cluster_id.is_none_or(|id| crate::cluster_id::is_same(id, &self.settings.cluster_id))
     }
 
     /// Where the leader of this epoch listens. The configured address of a static voter is preferred, since

@@ -162,8 +162,11 @@ fn unfinished(dir: &Path) -> Option<PathBuf> {
 }
 
 fn check_one_node(dirs: &[Directory]) -> Result<(), Failure> {
-    let node = |dir: &Directory| (dir.identity.cluster_id.clone(), dir.identity.node_id);
-    let Some(other) = dirs.iter().find(|dir| node(dir) != node(&dirs[0])) else { return Ok(()) };
+    let is_same_node = |dir: &Directory| {
+        let (own, first) = (&dir.identity, &dirs[0].identity);
+        own.node_id == first.node_id && cluster::cluster_id::is_same(&own.cluster_id, &first.cluster_id)
+    };
+    let Some(other) = dirs.iter().find(|dir| !is_same_node(dir)) else { return Ok(()) };
     let text = format!("{} and {} belong to different brokers", dirs[0].path.display(), other.path.display());
     Err(Failure::usage(text).hint("run the command once for each broker"))
 }

@@ -9,6 +9,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
+use cluster::cluster_id;
 use cluster::data_dirs::{DataDir, MetadataLog, Owner};
 use config::Config;
 use protocol::ids::Uuid;
@@ -317,7 +318,7 @@ fn find_or_add(metadata: OpenedDir, opened: &mut Vec<OpenedDir>) -> usize {
 fn cluster_id(config: &Config, opened: &[OpenedDir]) -> Result<Option<String>, ServerError> {
     let known = opened.iter().find_map(|dir| dir.properties.as_ref());
     match (known, &config.cluster_id) {
-        (Some(known), Some(wanted)) if known.cluster_id != *wanted => {
+        (Some(known), Some(wanted)) if !cluster_id::is_same(&known.cluster_id, wanted) => {
             let text = format!("the data directory belongs to cluster {}, not {wanted}", known.cluster_id);
             Err(ServerError::DataDir(text))
         }
@@ -345,7 +346,7 @@ fn unknown_cluster(config: &Config, opened: &[OpenedDir]) -> ServerError {
 fn check(dir: &OpenedDir, cluster_id: &str, node_id: i32) -> Result<(), ServerError> {
     let Some(found) = &dir.properties else { return Ok(()) };
     let path = dir.path.display();
-    if found.cluster_id != cluster_id {
+    if !cluster_id::is_same(&found.cluster_id, cluster_id) {
         let theirs = &found.cluster_id;
         let text = format!("data directory {path} belongs to cluster {theirs}, others to {cluster_id}");
         return Err(ServerError::DataDir(text));

@@ -97,7 +97,7 @@ impl Controller {
 
     fn check_registration(&self, command: &RegisterBroker) -> Result<(), ApiError> {
         let request = &command.request;
-        if request.cluster_id != self.image.cluster_id {
+        if !crate::cluster_id::is_same(&request.cluster_id, &self.image.cluster_id) {
             let (ours, theirs) = (&self.image.cluster_id, &request.cluster_id);
             let message = format!("Expected cluster ID {ours}, but got cluster ID {theirs}");
             return Err(ApiError::new(ErrorCode::INCONSISTENT_CLUSTER_ID, message));

@@ -68,7 +68,7 @@ fn is_expected_node(shard: &Shard, caller: &Caller, request: &ApiVersionsRequest
         let cores = shard.context.core_nodes(&caller.listener);
         cores.is_some_and(|cores| (0..shard.context.cores).any(|core| cores.id(core) == request.node_id))
     };
-    *cluster_id == shard.context.image.borrow().cluster_id
+    cluster::cluster_id::is_same(cluster_id, &shard.context.image.borrow().cluster_id)
         && (request.node_id == shard.context.config.node_id || is_core())
 }
 

@@ -56,7 +56,7 @@ impl Ownership {
             Some(owner) => owner,
             None => self.claim(&own).await?,
         };
-        if owner.cluster_id != own.cluster_id {
+        if !cluster::cluster_id::is_same(&owner.cluster_id, &own.cluster_id) {
             return Err(TaskError::OtherCluster(owner.cluster_id));
         }
         if owner == own { Ok(()) } else { Err(TaskError::OtherMetadataTopic) }

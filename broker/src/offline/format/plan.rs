@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use cli::failure::Failure;
+use cluster::cluster_id;
 use config::roles::OtherControllers;
 use config::{CommandLine, Config};
 use protocol::ids::Uuid;
@@ -27,7 +28,7 @@ impl Plan {
     pub(super) fn of(arguments: &Arguments, fresh_id: Uuid) -> Result<Self, Failure> {
         let Arguments { dirs, node_id, standalone, initial_controllers, no_initial_controllers, .. } =
             arguments;
-        let cluster_id = arguments.cluster_id.map(|id| id.to_string());
+        let cluster_id = arguments.cluster_id.clone();
         let has_quorum_flag = *standalone || initial_controllers.is_some() || *no_initial_controllers;
         if arguments.config.is_none() && !has_quorum_flag {
             return Ok(Self { dirs: dirs.clone(), node_id: node_id.unwrap_or(1), cluster_id, quorum: None });
@@ -36,7 +37,7 @@ impl Plan {
         let command_line = CommandLine { settings, ..CommandLine::default() };
         let config = load_config(arguments.config.as_deref(), &command_line).map_err(Failure::usage)?;
         if let Some((flag, setting)) =
-            cluster_id.as_ref().zip(config.cluster_id.as_ref()).filter(|(a, b)| a != b)
+            cluster_id.as_ref().zip(config.cluster_id.as_ref()).filter(|(a, b)| !cluster_id::is_same(a, b))
         {
             return Err(Failure::usage(format!("--cluster-id is {flag}, but `cluster_id` is {setting}")));
         }
