@@ -18,6 +18,7 @@ pub mod keys;
 pub mod layers;
 pub mod live_settings;
 pub mod own_settings;
+pub mod plausible;
 pub mod setting;
 mod table;
 pub mod tiering_settings;

@@ -21,6 +21,14 @@ pub struct OwnSetting {
     pub per_core: bool,
     /// Whether the setting may appear only in a `[[core]]` table.
     pub only_per_core: bool,
+    /// The end of [`crate::plausible::range`].
+    pub(crate) plausible_max: i64,
+}
+
+impl OwnSetting {
+    const fn plausible_up_to(self, plausible_max: i64) -> Self {
+        Self { plausible_max, ..self }
+    }
 }
 
 table! {
@@ -71,11 +79,21 @@ table! {
          their share of replicas and leaders.") => AUTO_BALANCE: bool;
     node("auto_balance_byte_rate", Long, Text("52428800"), AtLeast(1), Low, Honoured,
         "Maximum bytes per second that a broker sends or receives for automatic balancing.") => AUTO_BALANCE_BYTE_RATE: u64;
+    node("auto_balance_load", Boolean, Text("false"), Any, Medium, Honoured,
+        "Turns on automatic balancing that also relieves hot and nearly full brokers. Set it on all brokers \
+         and controllers.") => AUTO_BALANCE_LOAD: bool;
+    node("auto_balance_load_window_ms", Int, Text("300000"), AtLeast(10_000), Low, Honoured,
+        "How long a broker must stay hot or nearly full before it is relieved. Brokers report their load ten \
+         times in this time, so use the same value on all nodes.") => AUTO_BALANCE_LOAD_WINDOW_MS: u64;
+    node("auto_balance_load_excess_rate", Long, Text("10485760"), AtLeast(1), Low, Honoured,
+        "A broker is hot only if its traffic exceeds the mean by this many bytes per second, and by a \
+         quarter.") => AUTO_BALANCE_LOAD_EXCESS_RATE: u64;
     node("shutdown_timeout_ms", Long, Text("30000"), AtLeast(1), Medium, Honoured,
         "How long a shutdown may take before the remaining work is abandoned.") => SHUTDOWN_TIMEOUT_MS: u64, shutdown_timeout_ms;
     node("open_controller_listener", String, Text("auto"), OneOf(&["auto", "on", "off"]), Medium, Honoured,
         "Whether a single node opens its controller listener, through which other nodes join it. `auto` \
-         opens it unless it would admit connections that no client listener admits.") => OPEN_CONTROLLER_LISTENER: String;
+         opens it unless it would admit connections that no client listener admits, and keeps it open once \
+         other nodes have joined.") => OPEN_CONTROLLER_LISTENER: String;
     node("fast_failover", Boolean, Text("true"), Any, Medium, Honoured,
         "Whether a node that is dead, silent or much slower than its peers is left behind at once. If false, \
          only the timeouts apply, as in Apache Kafka.") => FAST_FAILOVER: bool;
@@ -90,6 +108,9 @@ table! {
     node("topic_metrics_max", Int, Text("1000"), AtLeast(0), Low, Honoured,
         "Most topics that have metrics of their own; further ones are summed under the topic `(other)`.")
         => TOPIC_METRICS_MAX: usize, topic_metrics_max;
+    node("user_metrics_max", Int, Text("0"), AtLeast(0), Low, Honoured,
+        "Most users whose traffic has metrics of its own, which reveal their names; further ones are summed \
+         under the user `(other)`.") => USER_METRICS_MAX: usize, user_metrics_max;
     node("super.users", String, Text(""), Any, High, Honoured,
         "Principals that may do everything regardless of ACLs, as `User:alice;User:bob`. Kafka's \
          authorizer has the same setting.") => SUPER_USERS: String;
@@ -121,7 +142,8 @@ table! {
         => GATEWAY_WORKERS_MAX: usize;
     node("gateway_memory_bytes", Long, Text("268435456"), AtLeast(1_048_576), Low, Honoured,
         "Most memory for each gateway's request bodies and their records. One user gets at most half. The \
-         REST proxy's parsed schemas may take as much again. If not set, at most a quarter of `memory_bytes`.") => GATEWAY_MEMORY_BYTES: usize;
+         REST proxy's parsed schemas may take as much again. If not set, at most a quarter of `memory_bytes`.")
+        .plausible_up_to(64 << 30) => GATEWAY_MEMORY_BYTES: usize;
     node("rest_converters_max", Int, Text("8"), Between(2, 1024), Low, Honoured,
         "Most requests that convert many or large records by their schemas at once. One topic gets at most \
          half.") => REST_CONVERTERS_MAX: usize;
@@ -174,7 +196,8 @@ table! {
          such as Auth0.") => CONSOLE_OIDC_AUDIENCE: Option<String>;
     node("tier_upload_bytes", Long, Text("67108864"), AtLeast(1), Low, Honoured,
         "Memory for segments that are being copied to the object store, for all cores together. If not set, \
-         at most a sixteenth of `memory_bytes`.") => TIER_UPLOAD_BYTES: usize;
+         at most a sixteenth of `memory_bytes`.")
+        .plausible_up_to(32 << 30) => TIER_UPLOAD_BYTES: usize;
     node("tier_upload_interval_ms", Long, Text("3600000"), AtLeast(0), Medium, Honoured,
         "How long a tiered partition's active segment may hold a record before it is rolled, so that it can be \
          copied. A lower `segment.ms` applies instead. 0 disables both.") => TIER_UPLOAD_INTERVAL_MS: Duration;
@@ -192,18 +215,21 @@ table! {
     core("commit_log_bytes", Long, Text("134217728"), AtLeast(0), High, Honoured,
         "Maximum size of a core's commit log (its write-ahead log) in each data directory; 0 disables \
          it. A larger one fsyncs segments less often, and takes longer to read after a crash. Unless \
-         this or `unwritten_bytes` is set, both rise with the number of partitions in use.") => COMMIT_LOG_BYTES: usize;
+         this or `unwritten_bytes` is set, both rise with the number of partitions in use.")
+        .plausible_up_to(32 << 30) => COMMIT_LOG_BYTES: usize;
     core("unwritten_bytes", Long, Text("25165824"), AtLeast(0), Medium, Honoured,
         "Memory per core for acknowledged records that are in the commit log but not yet in their \
          segments. With many partitions, a larger value makes segment writes fewer and larger. If not set, \
-         all cores together take at most an eighth of `memory_bytes`.") => UNWRITTEN_BYTES: usize;
+         all cores together take at most an eighth of `memory_bytes`.")
+        .plausible_up_to(16 << 30) => UNWRITTEN_BYTES: usize;
     core("segment_write_bytes", Long, Text("1048576"), Between(0, 2 << 20), Medium, Honoured,
         "How much a partition buffers before it is written to its segment. With 0, records are in their \
          segment and fsynced before they are acknowledged, so Apache Kafka can start after a crash \
          without `millstream recover`; with many partitions that is much slower.") => SEGMENT_WRITE_BYTES: usize;
     core("registered_buffer_bytes", Long, Text("67108864"), AtLeast(1 << 20), Medium, Honoured,
         "Maximum memory per core that is registered with the kernel for direct I/O. If not set, all cores \
-         together take at most an eighth of `memory_bytes`.") => REGISTERED_BUFFER_BYTES: usize;
+         together take at most an eighth of `memory_bytes`.")
+        .plausible_up_to(16 << 30) => REGISTERED_BUFFER_BYTES: usize;
     core("append_shares", Int, Text("1000"), AtLeast(1), Low, Honoured,
         "Relative share of a busy core for appends and other work that clients wait for.") => APPEND_SHARES: usize;
     core("read_shares", Int, Text("400"), AtLeast(1), Low, Honoured,
@@ -244,7 +270,7 @@ const fn node(
     doc: &'static str,
 ) -> OwnSetting {
     let setting = Setting { name, kind, default, valid, importance, standing, doc };
-    OwnSetting { setting, per_core: false, only_per_core: false }
+    OwnSetting { setting, per_core: false, only_per_core: false, plausible_max: i64::MAX }
 }
 
 const fn core(
