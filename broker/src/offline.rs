@@ -15,5 +15,6 @@ pub(crate) mod recover;
 pub(crate) mod recover_quorum;
 #[cfg(test)]
 mod scratch;
+pub(crate) mod stored_nodes;
 pub(crate) mod tier;
 pub(crate) mod tune;

@@ -67,30 +67,39 @@ pub(crate) fn check_without_broker(values: &Values, clients: &[Listener]) -> Res
     Err(values.problem(LISTENERS, message))
 }
 
-/// Decides whether a single-node configuration opens its controller listeners. Whoever reaches one can change
-/// all metadata, so by default each must admit nobody that a client listener does not admit already.
-pub(crate) fn check_optional(
+/// Fails if the controller listeners are turned off, or are optional and in the way of the HTTP server.
+pub(crate) fn check_enabled(
     values: &Values,
     controllers: &[Listener],
-    clients: &[Listener],
+    is_required: bool,
 ) -> Result<(), Problem> {
     let http = values.get(HTTP_LISTEN).unwrap_or_default();
-    if controllers.iter().any(|it| it.port != 0 && http.ends_with(&format!(":{}", it.port))) {
+    if !is_required && controllers.iter().any(|it| it.port != 0 && http.ends_with(&format!(":{}", it.port))) {
         return Err(values.problem(HTTP_LISTEN, "`http_listen` has the same port"));
     }
+    let message = match values.get(OPEN_CONTROLLER_LISTENER).as_str() {
+        "off" if is_required => {
+            format!("a controller of a cluster needs its listener: remove `{OPEN_CONTROLLER_LISTENER}`")
+        }
+        "off" => format!("`{OPEN_CONTROLLER_LISTENER}` is off"),
+        _ => return Ok(()),
+    };
+    Err(values.problem(OPEN_CONTROLLER_LISTENER, message))
+}
+
+/// Why a single node keeps its controller listeners closed. Whoever reaches one can change all metadata, so
+/// by default each must admit nobody that a client listener does not admit already.
+pub(crate) fn exposure(values: &Values, controllers: &[Listener], clients: &[Listener]) -> Option<String> {
     let is_covered = |controller: &Listener| {
         let covers = |client| is_within_reach(controller, client) && is_as_strict(values, controller, client);
         clients.iter().any(covers)
     };
-    let message = match values.get(OPEN_CONTROLLER_LISTENER).as_str() {
-        "off" => format!("`{OPEN_CONTROLLER_LISTENER}` is off"),
-        "auto" if !controllers.iter().all(is_covered) => format!(
+    (values.get(OPEN_CONTROLLER_LISTENER) == "auto" && !controllers.iter().all(is_covered)).then(|| {
+        format!(
             "it would admit connections that no client listener admits. Secure it or bind it like those, or \
              set `{OPEN_CONTROLLER_LISTENER}=on`"
-        ),
-        _ => return Ok(()),
-    };
-    Err(values.problem(OPEN_CONTROLLER_LISTENER, message))
+        )
+    })
 }
 
 /// Whether every network that reaches `controller` reaches `client` too.
@@ -129,21 +138,14 @@ fn requires_certificate(values: &Values, listener: &Listener) -> bool {
         && values.narrowed_to(&listener.name).get(SSL_CLIENT_AUTH) == "required"
 }
 
-/// Rejects `open_controller_listener=off` on a controller of a cluster.
-pub(crate) fn check_required(values: &Values) -> Result<(), Problem> {
-    match values.get(OPEN_CONTROLLER_LISTENER).as_str() {
-        "off" => Err(values.problem(
-            OPEN_CONTROLLER_LISTENER,
-            format!("a controller of a cluster needs its listener: remove `{OPEN_CONTROLLER_LISTENER}`"),
-        )),
-        _ => Ok(()),
-    }
-}
-
-/// Returns a note for each controller listener in `listeners`, with the reason it is not opened.
-pub(crate) fn notes(values: &Values, why: &str) -> Vec<String> {
+/// Returns the names of the controller listeners in `listeners`.
+pub(crate) fn declared(values: &Values) -> Vec<String> {
     let all = listeners::endpoints(values, LISTENERS).unwrap_or_default();
     let names = listeners::controller_names(values);
-    let closed = all.iter().filter(|it| names.contains(&it.name));
-    closed.map(|it| format!("listener {} is not opened{why}", it.name)).collect()
+    all.into_iter().map(|it| it.name).filter(|name| names.contains(name)).collect()
+}
+
+/// Returns a note for each of those, with the reason it is not opened.
+pub(crate) fn notes(values: &Values, why: &str) -> Vec<String> {
+    declared(values).iter().map(|name| format!("listener {name} is not opened{why}")).collect()
 }

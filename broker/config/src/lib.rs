@@ -7,11 +7,13 @@
 
 mod access;
 mod bitnami;
+mod cluster_rules;
 pub mod connections;
 mod console;
 mod controller_listeners;
 mod cores;
 pub mod definition;
+pub mod deployment;
 pub mod describe;
 pub mod disclosure;
 mod dynamic;
@@ -22,6 +24,7 @@ pub mod groups;
 mod kafka_file;
 pub mod kafka_variables;
 mod layers;
+pub mod links;
 pub mod listeners;
 pub mod membership;
 mod memory;
@@ -95,6 +98,9 @@ pub struct Config {
     /// How this node's broker takes part in a cluster. `None` on a controller-only node, and on a node that
     /// must stay a single node.
     pub membership: Option<membership::Membership>,
+    pub deployment: deployment::Deployment,
+    /// Empty on a node that must stay a single node.
+    pub links: Vec<links::Link>,
     /// Why this node must stay a single node, with its controller listeners closed.
     pub growth_obstacle: Option<String>,
     pub other_controllers: roles::OtherControllers,
@@ -144,6 +150,9 @@ pub struct Config {
     pub provided: providers::Provided,
 }
 
+/// Reads the metadata log, given the directories that may hold it and this node's id.
+pub type ReadStoredNodes<'a> = &'a dyn Fn(&[PathBuf], i32) -> Option<deployment::StoredNodes>;
+
 /// One core's settings.
 #[derive(Clone, Debug)]
 pub struct Core {
@@ -179,9 +188,14 @@ const REQUEST_WEIGHT_BASE: usize = 64 << 10;
 const REQUEST_WEIGHT_MAX: usize = 16 << 20;
 
 impl Config {
+    /// Loads the configuration as for empty data directories.
     pub fn load(sources: &Sources<'_>) -> Result<Self, ConfigError> {
+        Self::load_with(sources, &|_, _| Some(deployment::StoredNodes::default()))
+    }
+
+    pub fn load_with(sources: &Sources<'_>, stored: ReadStoredNodes<'_>) -> Result<Self, ConfigError> {
         let mut layers = Layers::read(sources)?;
-        let parts = validate(&mut layers, sources);
+        let parts = validate(&mut layers, sources, stored);
         if !layers.problems.is_empty() {
             return Err(ConfigError(layers.problems));
         }
@@ -201,7 +215,7 @@ impl Config {
 
     /// Whether this node is a single node unless its metadata log shows other nodes.
     pub fn may_be_single_node(&self) -> bool {
-        !roles::is_cluster_configuration(&self.values)
+        self.deployment.kind != deployment::Kind::DeclaredCluster
     }
 
     /// Why this controller could not form a quorum with other voters, if it could not.
@@ -222,12 +236,14 @@ impl Config {
     }
 
     /// Keeps this node a single node. Returns the notes to log.
-    pub fn close_controller_listeners(&mut self, why: String) -> Vec<String> {
-        assert!(self.may_be_single_node(), "a controller of a cluster needs its listeners");
+    pub fn close_controller_listeners(&mut self, why: String, warnings: &mut Vec<String>) -> Vec<String> {
+        assert!(!self.deployment.requires_cluster(), "a controller of a cluster needs its listeners");
         for listener in self.listeners.extract_if(.., |it| it.is_controller) {
             self.sasl.remove(&listener.name);
         }
         self.membership = None;
+        self.links.clear();
+        warnings.extend(cluster_rules::isolation_warning(&self.deployment, &why));
         let notes = closed_listener_notes(&self.values, &why);
         self.growth_obstacle = Some(why);
         notes
@@ -346,6 +362,8 @@ fn build(layers: Layers, parts: Parts, sources: &Sources<'_>) -> Config {
         sasl,
         delegation_tokens: sasl::delegation_tokens(&values),
         membership,
+        deployment: parts.deployment,
+        links: parts.links,
         other_controllers: roles::other_controllers(&values, sources.host_name),
         quorum: quorum::read(&values, &mut Vec::new()),
         replication: replication::Replication::of(&values),

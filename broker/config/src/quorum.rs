@@ -33,6 +33,9 @@ pub struct QuorumConfig {
     pub fast_failover: bool,
     pub auto_balance: bool,
     pub auto_balance_byte_rate: u64,
+    pub auto_balance_load: bool,
+    pub auto_balance_load_window_ms: u64,
+    pub auto_balance_load_excess_rate: u64,
 }
 
 /// Reads the settings. A malformed address is left out, and added to `problems`.
@@ -68,6 +71,9 @@ pub(crate) fn read(values: &Values, problems: &mut Vec<Problem>) -> QuorumConfig
         fast_failover: values.get(FAST_FAILOVER),
         auto_balance: values.get(AUTO_BALANCE),
         auto_balance_byte_rate: values.get(AUTO_BALANCE_BYTE_RATE),
+        auto_balance_load: values.get(AUTO_BALANCE_LOAD),
+        auto_balance_load_window_ms: values.get(AUTO_BALANCE_LOAD_WINDOW_MS),
+        auto_balance_load_excess_rate: values.get(AUTO_BALANCE_LOAD_EXCESS_RATE),
     }
 }
 

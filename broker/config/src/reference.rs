@@ -108,6 +108,19 @@ A controller listener gives control over all metadata. A single node opens it on
 Otherwise, or if the listener or the inter-broker listener is not usable, it stays closed, a note at startup gives the reason, and no
 node can join. `open_controller_listener=on` skips the check of access.
 
+The only controller of several brokers has the same settings as a single node, so its stored metadata decides:
+
+| The metadata has | A less strict controller listener | If the node cannot serve or reach other nodes |
+|--|--|--|
+| No other broker or voter | Stays closed | A note |
+| Other voters, or brokers that are not fenced | Is opened, with a warning | An error. `open_controller_listener=off` lets a sole voter start alone |
+| Other brokers, all fenced | Is opened, with a warning | A warning |
+| Other nodes, but this one last ran alone or only as a broker | Stays closed, with a warning | A warning |
+
+A cluster id is text, and is stored as it was typed. Two spellings of one UUID, such as `MkU3OEVBNTcwNTJENDM2Qk` and
+`MkU3OEVBNTcwNTJENDM2Qg`, name the same cluster. Kafka and Millstream 0.2.0 compare the text, so give new nodes the id that
+`millstream cluster status` shows.
+
 ## Units
 
 Units work in files, variables, `--set`, `config set`, `quota set` and the flags of commands. Commands send plain numbers, so they
@@ -135,10 +148,14 @@ nothing, so it works next to a running Millstream or Kafka broker. Run it as the
 | Addresses | A listener's address is not one of this machine; an HTTP port is also another listener's | A port is in use, which a start needs to be free |
 | Data directories | One cannot be written, belongs to another node or cluster, or is listed twice; a cluster member's are not formatted and `cluster_id` is not set | One of several has failed; less free space than `reserve_bytes` |
 
-It connects to no controller or identity provider, and does not read the metadata log: [`check-data-dir`](../operate/migrate.md) does.
+It connects to no controller or identity provider, and reads only the nodes in the metadata log:
+[`check-data-dir`](../operate/migrate.md) checks the rest. In a cluster, it reports a SASL mechanism that nodes cannot use with each
+other, and warns if this node's own user or certificate is not in `super.users`. It also warns of a size or rate whose unit looks
+wrong: one below both 64 KiB and 1/1024 of its default, or a commit log or buffer of tens of GiB.
 
 `--offline` checks a file for another machine. It skips the table's checks of this machine and the values of providers, and lists
-what it skipped. `--json` prints `valid`, `cores`, `pinned`, `errors`, `warnings`, `notes` and `skipped`.
+what it skipped. If the file could be a single node's, what would matter in a cluster is a warning that starts with "if".
+`--json` prints `valid`, `cores`, `pinned`, `errors`, `warnings`, `notes` and `skipped`.
 
 ## From Apache Kafka
 

@@ -1,7 +1,7 @@
 //! `process.roles`, and which other nodes the configuration names.
 //!
-//! A combined node that names at most one controller has a *single-node configuration*. Whether it is a
-//! single node is decided by its metadata log, so whatever only a cluster needs is optional for it.
+//! A combined node that names at most one controller has a *single-node configuration*. That selects its
+//! defaults, which stay the same as it grows. [`crate::deployment`] decides whether it is a single node.
 
 use std::net::IpAddr;
 

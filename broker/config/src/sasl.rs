@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use cluster::access::KerberosNames;
 use security::Secret;
+use security::jaas::JaasEntry;
 use security::java_options::{JavaOptions, KRB5_FILE, KRB5_REALM};
 use security::sasl::Mechanism;
 use security::sasl::credentials::ClientCredentials;
@@ -19,7 +20,7 @@ use super::keys::*;
 use super::listeners::Listener;
 use super::values::{Problem, Values};
 pub(crate) use jaas_modules::JAAS_PLACEHOLDER;
-use jaas_modules::JaasModules;
+use jaas_modules::{JaasModules, has_own_entry};
 
 /// Returns this node's credentials for connecting to other nodes through `listener`. `setting` is the setting
 /// that selects the mechanism.
@@ -29,6 +30,20 @@ pub fn node_credentials(
     setting: Key<String>,
 ) -> Result<ClientCredentials, String> {
     credentials(&JaasModules { values, listener, java: &JavaOptions::of_process() }, setting)
+}
+
+/// The part of [`node_credentials`] that needs no file. Returns the user, unless a JAAS file may name it.
+pub(crate) fn configured_node_user(
+    values: &Values,
+    listener: &str,
+    setting: Key<String>,
+) -> Result<Option<String>, String> {
+    let own = values.narrowed_to(listener);
+    let mechanism = ClientCredentials::supported(&own.get(setting))?;
+    let text = own.narrowed_to(mechanism.name()).get(SASL_JAAS_CONFIG);
+    let is_final = |text: &String| has_own_entry(values, listener, mechanism) && text != JAAS_PLACEHOLDER;
+    let Some(text) = text.filter(is_final) else { return Ok(None) };
+    Ok(Some(ClientCredentials::from_entry(mechanism, Some(JaasEntry::parse(&text)?))?.user))
 }
 
 fn credentials(modules: &JaasModules<'_>, setting: Key<String>) -> Result<ClientCredentials, String> {

@@ -1,10 +1,16 @@
 //! The inputs of a configuration, and the error if they are invalid.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 
-use super::providers;
-use super::values::Problem;
+use security::java_options::JavaOptions;
+use security::sasl::settings::Sasl;
+
+use super::keys::SASL_JAAS_CONFIG;
+use super::listeners::Listener;
+use super::values::{Problem, Values};
+use super::{providers, sasl};
 
 /// The settings from the command line.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -43,6 +49,26 @@ pub struct Sources<'a> {
     /// File access for `config.providers`.
     pub read: providers::ReadFile,
     pub resolve: providers::ResolvePath,
+}
+
+impl Sources<'_> {
+    /// Reads the listeners' SASL settings. An offline configuration gets a placeholder for its JAAS file.
+    pub(crate) fn read_sasl(
+        &self,
+        values: &Values,
+        listeners: &mut Vec<Listener>,
+        warnings: &mut Vec<String>,
+    ) -> Result<BTreeMap<String, Sasl>, Vec<Problem>> {
+        let java = JavaOptions::new(&self.environment, self.read);
+        if !self.command_line.is_offline {
+            return sasl::read(values, &java, listeners, warnings);
+        }
+        let mut values = values.clone();
+        if java.property(sasl::JAAS_FILE).is_some() {
+            values.set_if_absent(SASL_JAAS_CONFIG, sasl::JAAS_PLACEHOLDER);
+        }
+        sasl::read(&values, &JavaOptions::new(&[], self.read), listeners, warnings)
+    }
 }
 
 /// The problems that make a configuration invalid.

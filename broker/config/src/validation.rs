@@ -3,19 +3,21 @@
 use std::collections::BTreeMap;
 
 use cluster::access::Authorizer;
-use security::java_options::JavaOptions;
+use settings::plausible;
 
+use super::cluster_rules::ClusterRules;
 use super::cores::{self, planned_cores};
+use super::deployment::{Deployment, Kind};
 use super::gateways::{self, Gateway};
 use super::keys::*;
 use super::layers::Layers;
+use super::links::Link;
 use super::listeners::{self, HttpListener, Listener};
 use super::tiering::TieringConfig;
 use super::values::{Origin, Problem, Values};
 use super::{
-    Core, STANDALONE_REPLICATION_FACTOR, Sources, access, broker_settings, console, controller_listeners,
-    groups, kafka_file, log_dirs, membership, or_record, pins, quorum, quorum_access, replication, roles,
-    sasl, upstream,
+    Core, ReadStoredNodes, STANDALONE_REPLICATION_FACTOR, Sources, access, broker_settings, console, groups,
+    kafka_file, log_dirs, membership, or_record, pins, replication, roles, upstream,
 };
 
 /// The parts of a configuration that depend on several settings. They are incomplete if there is a problem.
@@ -25,6 +27,8 @@ pub(crate) struct Parts {
     pub cores: Vec<Core>,
     pub pins: pins::Pins,
     pub membership: Option<membership::Membership>,
+    pub deployment: Deployment,
+    pub links: Vec<Link>,
     pub growth_obstacle: Option<String>,
     pub http: Option<HttpListener>,
     pub console: console::Console,
@@ -33,18 +37,12 @@ pub(crate) struct Parts {
     pub tiering: Option<TieringConfig>,
 }
 
-/// What a node needs only to be part of a cluster.
-#[derive(Default)]
-struct ClusterParts {
-    controller_listeners: Vec<Listener>,
-    sasl: BTreeMap<String, security::sasl::settings::Sasl>,
-    membership: Option<membership::Membership>,
-}
-
 /// Validates the combinations of settings, and adds to the problems and warnings of `layers`.
-pub(crate) fn validate(layers: &mut Layers, sources: &Sources<'_>) -> Parts {
+pub(crate) fn validate(layers: &mut Layers, sources: &Sources<'_>, stored: ReadStoredNodes<'_>) -> Parts {
     let Layers { values, cores, kafka_findings, problems, warnings, unresolved, .. } = layers;
-    warnings.extend(replication_factor_warnings(values, sources.host_name));
+    let deployment = deployment(values, sources, stored);
+    warnings.extend(replication_factor_warnings(values, &deployment, sources));
+    warnings.extend(std::iter::once(&*values).chain(&*cores).flat_map(size_warnings));
     warnings.extend(kafka_findings.iter().flat_map(kafka_file::Findings::warnings));
     warnings.extend(log_dirs(values).iter().filter_map(|dir| literal_path_warning(&dir.to_string_lossy())));
     problems.extend(roles::check(values));
@@ -54,25 +52,26 @@ pub(crate) fn validate(layers: &mut Layers, sources: &Sources<'_>) -> Parts {
     let (mut listeners, unopened) =
         or_record_all(listeners::read(values, cores, sources.host_name), problems);
     warnings.extend(unopened);
-    let mut sasl = or_record_all(sasl_settings(values, sources, &mut listeners, warnings), problems);
+    let mut sasl = or_record_all(sources.read_sasl(values, &mut listeners, warnings), problems);
     let pins = pins::Pins::read(cores, problems);
     let cores = planned_cores(values, cores, sources.cpus, &listeners, problems);
     warnings.extend(cores::warnings(&cores, cores::pinning(values)));
     // After an error, listeners that merely failed to parse would be reported as missing.
-    let cluster = problems.is_empty().then(|| cluster_parts(values, sources, &listeners));
-    let (cluster, growth_obstacle) = match cluster.transpose() {
-        Err(found) if !roles::is_cluster_configuration(values) => {
-            (ClusterParts::default(), found.into_iter().next().map(|it| it.message))
-        }
-        cluster => (or_record_all(cluster, problems).unwrap_or_default(), None),
-    };
-    listeners.extend(cluster.controller_listeners);
-    sasl.extend(cluster.sasl);
+    let are_listeners_known = problems.is_empty();
     let http = or_record(HttpListener::read(values, HTTP_LISTEN), problems);
     let authorizer = or_record(access::authorizer(values, warnings), problems);
-    if roles::names_several_controllers(values) {
-        problems.extend(quorum_access::check(values, &listeners, authorizer.as_ref()).err());
-    }
+    let rules = ClusterRules {
+        values,
+        sources,
+        deployment: &deployment,
+        clients: &listeners,
+        authorizer: authorizer.as_ref(),
+        unresolved,
+    };
+    let cluster = are_listeners_known.then(|| rules.check(warnings));
+    let cluster = or_record_all(cluster.transpose(), problems).unwrap_or_default();
+    listeners.extend(cluster.controller_listeners);
+    sasl.extend(cluster.sasl);
     let node = upstream::Node { values, listeners: &listeners, sasl: &sasl, http: http.as_ref() };
     let console = console::read(&node, problems, warnings);
     let gateways = gateways::read(&node, sources.command_line.dev, problems, warnings);
@@ -90,7 +89,9 @@ pub(crate) fn validate(layers: &mut Layers, sources: &Sources<'_>) -> Parts {
         cores,
         pins,
         membership: cluster.membership,
-        growth_obstacle,
+        deployment,
+        links: cluster.links,
+        growth_obstacle: cluster.growth_obstacle,
         http,
         console,
         gateways,
@@ -99,67 +100,45 @@ pub(crate) fn validate(layers: &mut Layers, sources: &Sources<'_>) -> Parts {
     }
 }
 
-/// `clients` are the client listeners.
-fn cluster_parts(
-    values: &Values,
-    sources: &Sources<'_>,
-    clients: &[Listener],
-) -> Result<ClusterParts, Vec<Problem>> {
-    let one = |problem| vec![problem];
-    let mut parts = ClusterParts::default();
-    if values.has_role("controller") {
-        let mut problems = Vec::new();
-        let quorum = quorum::read(values, &mut problems);
-        if !problems.is_empty() {
-            return Err(problems);
+fn deployment(values: &Values, sources: &Sources<'_>, stored: ReadStoredNodes<'_>) -> Deployment {
+    Deployment::of(values, &roles::other_controllers(values, sources.host_name), || {
+        if sources.command_line.is_offline || values.given(NODE_ID).is_none() {
+            return None;
         }
-        if !values.has_role("broker") {
-            controller_listeners::check_without_broker(values, clients).map_err(one)?;
-        }
-        let opened = controller_listeners::read(values, clients, &quorum, sources.host_name).map_err(one)?;
-        match roles::is_cluster_configuration(values) {
-            true => controller_listeners::check_required(values).map_err(one)?,
-            false => controller_listeners::check_optional(values, &opened, clients).map_err(one)?,
-        }
-        // One at a time, so that a misconfigured listener is an error rather than left out.
-        for listener in &opened {
-            parts.sasl.extend(sasl_settings(values, sources, &mut vec![listener.clone()], &mut Vec::new())?);
-        }
-        parts.controller_listeners = opened;
-    }
-    if values.has_role("broker") {
-        parts.membership = Some(membership::read(values, clients).map_err(one)?);
-    }
-    Ok(parts)
+        let dirs = values.get(METADATA_LOG_DIR).map_or_else(|| log_dirs(values), |dir| vec![dir]);
+        stored(&dirs, values.get(NODE_ID))
+    })
 }
 
-fn sasl_settings(
+fn replication_factor_warnings(
     values: &Values,
+    deployment: &Deployment,
     sources: &Sources<'_>,
-    listeners: &mut Vec<Listener>,
-    warnings: &mut Vec<String>,
-) -> Result<BTreeMap<String, security::sasl::settings::Sasl>, Vec<Problem>> {
-    let java = JavaOptions::new(&sources.environment, sources.read);
-    if !sources.command_line.is_offline {
-        return sasl::read(values, &java, listeners, warnings);
-    }
-    let mut values = values.clone();
-    if java.property(sasl::JAAS_FILE).is_some() {
-        values.set_if_absent(SASL_JAAS_CONFIG, sasl::JAAS_PLACEHOLDER);
-    }
-    sasl::read(&values, &JavaOptions::new(&[], sources.read), listeners, warnings)
-}
-
-fn replication_factor_warnings(values: &Values, host_name: &str) -> Vec<String> {
-    let is_alone = !roles::is_cluster_configuration(values)
-        && roles::other_controllers(values, host_name) == roles::OtherControllers::None;
+) -> Vec<String> {
+    let reason = match deployment.kind {
+        Kind::SingleNode => "this is a single node:",
+        Kind::Unknown if sources.command_line.is_offline => "if this is a single node,",
+        _ => return Vec::new(),
+    };
     let factors = broker_settings::REPLICATION_FACTORS.map(|name| (name, values.get(name)));
-    let unused = factors.into_iter().filter(|it| is_alone && it.1 > i32::from(STANDALONE_REPLICATION_FACTOR));
+    let unused = factors.into_iter().filter(|it| it.1 > i32::from(STANDALONE_REPLICATION_FACTOR));
     unused
-        .map(|(name, factor)| {
-            format!("`{name}` is {factor}, but this is a single node: topics get one replica")
-        })
+        .map(|(name, factor)| format!("`{name}` is {factor}, but {reason} topics get one replica"))
         .collect()
+}
+
+/// Zero and negative values are no sizes: they disable a feature or a limit.
+fn size_warnings(values: &Values) -> impl Iterator<Item = String> {
+    values.iter().filter_map(|(name, given)| {
+        let (range, origin) = (plausible::range(name)?, &given.origin);
+        let bytes = given.value.as_i64().or_else(|| given.value.as_f64().map(|it| it as i64))?;
+        if bytes > *range.end() {
+            return Some(format!("{origin}: `{name}` is {} GiB; check its unit", bytes >> 30));
+        }
+        (1..*range.start()).contains(&bytes).then(|| {
+            format!("{origin}: `{name}` is only {bytes} bytes; add a unit if one is missing, as in {bytes}M")
+        })
+    })
 }
 
 /// Like [`or_record`], for a result with several problems.

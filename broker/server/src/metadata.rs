@@ -49,7 +49,7 @@ pub(crate) use duties::start_controller;
 pub(crate) use feed::MetadataFeed;
 pub(crate) use health::{HealthChecker, Succession};
 pub(crate) use lifecycle::BrokerLifecycle;
-pub(crate) use node::Node;
+pub(crate) use node::{Node, was_registered_by_millstream};
 pub use quorum_state::{Epochs, RECOVERY_EPOCH_GAP_MIN, recovered_quorum_state};
 pub(crate) use replay::ReplayedMetadata;
 pub(crate) use service::MetadataService;

@@ -41,6 +41,7 @@ mod single_node;
 mod strays;
 
 use data_dirs::DataDirs;
+pub use growth::stored_nodes;
 use keys::AllKeys;
 pub use listeners::BoundListener;
 use strays::Obsolete;

@@ -6,9 +6,10 @@ use std::process::ExitCode;
 
 use cli::failure::Failure;
 use config::values::Origin;
-use config::{CommandLine, Config, CoreCountSource, Sources, kafka_variables, secrets};
+use config::{CommandLine, Config, ConfigError, CoreCountSource, Sources, kafka_variables, secrets};
 
 use super::logging::{self, LogFormat};
+use crate::offline::stored_nodes;
 
 #[derive(clap::Args)]
 #[command(after_help = "Examples:
@@ -97,7 +98,7 @@ impl Arguments {
 
     /// Loads the configuration. An offline one is for another machine, and cannot be started.
     pub(crate) fn load(&self, is_offline: bool) -> Result<Config, String> {
-        let mut config = load_config(self.file(), &self.command_line(is_offline))?;
+        let mut config = load_file(self.file(), &self.command_line(is_offline), load_for_start)?;
         let is_file_used = config.core_count_source != CoreCountSource::Cpus
             || config.values.iter().any(|(_, it)| matches!(it.origin, Origin::File { .. }));
         if let Some(file) = self.file().filter(|_| !is_file_used) {
@@ -120,6 +121,7 @@ impl Arguments {
             None,
             &CommandLine { data_dir: self.data_dir.clone(), ..CommandLine::default() },
             Vec::new(),
+            Config::load,
         )
     }
 
@@ -175,8 +177,19 @@ fn read_file(path: &Path) -> Result<Vec<u8>, String> {
 }
 
 /// Loads the configuration. In increasing precedence: defaults, the file, the environment, the command line.
-#[allow(clippy::disallowed_methods, reason = "before the cores start there is no reactor")]
 pub(crate) fn load_config(file: Option<&Path>, command_line: &CommandLine) -> Result<Config, String> {
+    load_file(file, command_line, Config::load)
+}
+
+type Load = fn(&Sources<'_>) -> Result<Config, ConfigError>;
+
+/// Only a start and its checks consult the stored metadata, so that it never blocks a repair tool.
+fn load_for_start(sources: &Sources<'_>) -> Result<Config, ConfigError> {
+    Config::load_with(sources, &stored_nodes::read)
+}
+
+#[allow(clippy::disallowed_methods, reason = "before the cores start there is no reactor")]
+fn load_file(file: Option<&Path>, command_line: &CommandLine, load: Load) -> Result<Config, String> {
     let file = file.or_else(|| mounted_file(&environment(), kafka_variables::MOUNTED_FILES));
     let content = match file {
         Some(path) => {
@@ -186,7 +199,7 @@ pub(crate) fn load_config(file: Option<&Path>, command_line: &CommandLine) -> Re
         None => None,
     };
     let name = file.map(|path| path.display().to_string()).unwrap_or_default();
-    load_content(content.as_deref().map(|content| (name.as_str(), content)), command_line)
+    load_from(content.as_deref().map(|content| (name.as_str(), content)), command_line, environment(), load)
 }
 
 /// Like [`load_config`], given the file's name and content.
@@ -194,7 +207,7 @@ pub(crate) fn load_content(
     file: Option<(&str, &[u8])>,
     command_line: &CommandLine,
 ) -> Result<Config, String> {
-    load_from(file, command_line, environment())
+    load_from(file, command_line, environment(), Config::load)
 }
 
 #[allow(clippy::disallowed_methods, reason = "before the cores start there is no reactor")]
@@ -202,6 +215,7 @@ fn load_from(
     file: Option<(&str, &[u8])>,
     command_line: &CommandLine,
     environment: Vec<(String, String)>,
+    load: Load,
 ) -> Result<Config, String> {
     let command_line = &super::image::with_defaults(command_line, &environment);
     let host_name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
@@ -214,7 +228,7 @@ fn load_from(
         read: read_file,
         resolve: |path| std::fs::canonicalize(path).ok(),
     };
-    let mut config = Config::load(&sources).map_err(|error| error.to_string())?;
+    let mut config = load(&sources).map_err(|error| error.to_string())?;
     config.fit_memory(reactor::runtime::usable_bytes());
     Ok(config)
 }

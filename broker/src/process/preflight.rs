@@ -95,7 +95,7 @@ fn check_listeners(config: &mut Config, findings: &mut Findings) -> Result<AllKe
         let keys = AllKeys::read(config, warnings)?;
         addresses::check(config).map(|()| keys)
     };
-    if config.may_be_single_node() && config.membership.is_some() {
+    if !config.deployment.requires_cluster() && config.membership.is_some() {
         let (mut tried, mut warnings) = (config.clone(), Vec::new());
         let why = match check(&mut tried, &mut warnings) {
             Ok(keys) => {
@@ -105,7 +105,7 @@ fn check_listeners(config: &mut Config, findings: &mut Findings) -> Result<AllKe
             }
             Err(error) => error.to_string(),
         };
-        let notes = config.close_controller_listeners(why);
+        let notes = config.close_controller_listeners(why, &mut findings.warnings);
         return check(config, &mut findings.warnings).inspect(|_| findings.notes.extend(notes));
     }
     check(config, &mut findings.warnings)

@@ -194,3 +194,49 @@ fn a_file_without_settings_or_without_a_data_directory_is_warned_of() {
         );
     }
 }
+
+#[test]
+fn sizes_with_an_unlikely_unit_are_warned_of() {
+    let directory = TestDir::new("check-sizes");
+    for (settings, expected) in [
+        ("commit_log_bytes = 128", Some("`commit_log_bytes` is only 128 bytes")),
+        ("commit_log_bytes = '128G'", Some("`commit_log_bytes` is 128 GiB")),
+        ("[[core]]\nunwritten_bytes = 24", Some("`unwritten_bytes` is only 24 bytes")),
+        ("log.retention.bytes = 500", Some("`log.retention.bytes` is only 500 bytes")),
+        ("auto_balance_byte_rate = 50", Some("`auto_balance_byte_rate` is only 50 bytes")),
+        ("log.cleaner.io.max.bytes.per.second = 50", Some("is only 50 bytes")),
+        ("commit_log_bytes = 0\nlog.retention.bytes = -1\nreplica.fetch.min.bytes = 1", None),
+        ("commit_log_bytes = '1M'\nmessage.max.bytes = 2147483647\nsocket.send.buffer.bytes = 1", None),
+    ] {
+        let (checked, report) = check(&write(&directory, settings), &["--offline"]);
+        let warnings = lines(&report, "warnings");
+        assert_eq!((checked.code, warnings.len()), (0, usize::from(expected.is_some())), "{report}");
+        assert!(expected.is_none_or(|it| warnings[0].contains(it)), "{report}");
+    }
+}
+
+#[test]
+fn credentials_for_other_nodes_are_checked() {
+    let directory = TestDir::new("check-links");
+    let settings = format!(
+        "process.roles = 'broker'\nnode.id = 4\ncluster_id = 'one'\ncontroller.quorum.voters = '1@{}'\n\
+         listeners = 'IN://127.0.0.1:0'\ninter.broker.listener.name = 'IN'\ncontroller.listener.names = 'C'\n\
+         listener.security.protocol.map = 'IN:SSL,C:SASL_SSL'\nssl.client.auth = 'required'\n\
+         ssl.keystore.location = 'KEYS/server.pem'\nssl.truststore.location = 'KEYS/ca.pem'\n\
+         ssl.principal.mapping.rules = 'RULE:^CN=([a-z]*).*$/$1/'\n\
+         sasl.jaas.config = 'PlainLoginModule required username=node password=x;'\n\
+         authorizer.class.name = 'org.apache.kafka.metadata.authorizer.StandardAuthorizer'",
+        free_address()
+    );
+    let file = write(&directory, &settings);
+    for (users, is_missing) in
+        [("super.users=User:admin", true), ("super.users=User:localhost;User:node", false)]
+    {
+        let (checked, _) =
+            check(&file, &["--set", "sasl.mechanism.controller.protocol=PLAIN", "--set", users]);
+        let named =
+            ["User:localhost on listener IN", "User:node on listener C"].map(|it| checked.out.contains(it));
+        assert_eq!((checked.code, named), (0, [is_missing; 2]), "{checked:?}");
+    }
+    fails(&check(&file, &["--offline"]).0, 1, "`GSSAPI` is not supported");
+}

@@ -16,6 +16,8 @@ use test_support::test_dir::TestDir;
 mod degraded;
 mod metadata_log;
 mod recovery;
+mod software;
+mod takeover;
 
 const CLUSTER_ID: &str = "MkU3OEVBNTcwNTJENDM2Qg";
 const COMBINED: &str = "broker,controller";

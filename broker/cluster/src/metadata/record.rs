@@ -135,6 +135,16 @@ impl MetadataRecord {
         }
     }
 
+    /// Whether an encoded record registers, changes or unregisters a broker or a controller.
+    #[doc(hidden)]
+    pub fn concerns_node(bytes: &[u8]) -> bool {
+        let mut r = Reader::new(bytes);
+        matches!(
+            (r.unsigned_varint(), r.unsigned_varint()),
+            (Ok(FRAME_VERSION), Ok(0 | 1 | 7 | 8 | 17 | 27 | 29))
+        )
+    }
+
     fn decode(r: &mut Reader<'_>, kind: u32, version: i16) -> Result<Self, RecordError> {
         Ok(match kind {
             0 => Self::RegisterBroker(Message::decode(r, version)?),

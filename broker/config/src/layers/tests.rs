@@ -204,7 +204,7 @@ fn kafka_variables_configure_the_image() {
         "KAFKA_CFG_NODE_ID=7",
         "KAFKA_NUM_PARTITIONS=2",
         "KAFKA_FETCH_MAX_BYTES=2000",
-        "MILLSTREAM_FETCH_MAX_BYTES=3000",
+        "MILLSTREAM_FETCH_MAX_BYTES=300000",
         "KAFKA_ADVERTISED_LISTENERS=MY_SASL://a:1",
         "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=MY_SASL:SASL_SSL",
         "KAFKA_SASL_ENABLED_MECHANISMS=SCRAM-SHA-256,\\\n  SCRAM-SHA-512",
@@ -214,7 +214,7 @@ fn kafka_variables_configure_the_image() {
     ];
     let config = load("num.partitions=9", &environment, &[]).unwrap();
     assert_eq!(config.warnings, [""; 0]);
-    assert_eq!((config.node_id, config.num_partitions, config.fetch_max_bytes), (7, 2, 3000));
+    assert_eq!((config.node_id, config.num_partitions, config.fetch_max_bytes), (7, 2, 300_000));
     assert_eq!(config.cluster_id.as_deref(), Some("4L6g3nShT-eMCtK--X86sw"));
     assert_eq!(config.listeners[0].to_string(), "MY_SASL://0.0.0.0:1");
     assert_eq!(config.sasl["MY_SASL"].mechanisms.len(), 2);

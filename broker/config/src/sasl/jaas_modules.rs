@@ -23,9 +23,9 @@ impl JaasModules<'_> {
     /// a setting may be for any module.
     pub(super) fn find(&self, mechanism: Mechanism) -> Result<Option<JaasEntry>, String> {
         let own = self.values.narrowed_to(self.listener);
-        let is_own = self.values.is_given_for(self.listener, SASL_JAAS_CONFIG)
-            || own.is_given_for(mechanism.name(), SASL_JAAS_CONFIG);
-        if !is_own && let Some(file) = JaasFile::read(self.java)? {
+        if !has_own_entry(self.values, self.listener, mechanism)
+            && let Some(file) = JaasFile::read(self.java)?
+        {
             let section = format!("{}.{SERVER}", self.listener.to_lowercase());
             if let Some(entry) = file.entry(&[&section, SERVER], mechanism.module()) {
                 return Ok(Some(entry));
@@ -38,6 +38,12 @@ impl JaasModules<'_> {
         }
         Ok(Some(entry))
     }
+}
+
+/// Whether a listener has its own `sasl.jaas.config`, which takes precedence over any file.
+pub(super) fn has_own_entry(values: &Values, listener: &str, mechanism: Mechanism) -> bool {
+    values.is_given_for(listener, SASL_JAAS_CONFIG)
+        || values.narrowed_to(listener).is_given_for(mechanism.name(), SASL_JAAS_CONFIG)
 }
 
 const SERVER: &str = "KafkaServer";

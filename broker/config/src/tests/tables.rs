@@ -202,7 +202,7 @@ fn another(name: &str, kind: SettingKind) -> &'static str {
         _ if name.ends_with("delivery.count.limit") => "7",
         _ if name.ends_with("record.locks") => "3000",
         _ if name.ends_with("lock.duration.ms") => "40000",
-        ("auto_balance" | "http_tls" | "http_login", _) => "true",
+        ("auto_balance" | "auto_balance_load" | "http_tls" | "http_login", _) => "true",
         ("remote.log.storage.system.enable" | "follower.fetch.last.tiered.offset.enable", _) => "true",
         ("console" | "console_writes", _) => "true",
         ("schema_registry_threads", _) => "7",

@@ -13,6 +13,7 @@ use super::certificate::{Certificate, Purpose};
 use super::chain::TrustStore;
 use super::settings::{ClientAuth, SslSettings};
 use super::stores::{StoreError, identity, trusted};
+use super::subject::subject;
 use super::trust::{ClientVerifier, ServerTrust, ServerVerifier};
 
 /// A listener's configuration. rustls picks P-384 whenever both sides have it, at several times the CPU and
@@ -89,6 +90,12 @@ pub fn trust_warnings(settings: &SslSettings) -> Result<Vec<String>, StoreError>
     }
     let trusted = trusted(settings, Purpose::Client)?.unwrap_or_default();
     Ok(trusted.iter().enumerate().filter_map(|(index, der)| trust_warning(index + 1, der)).collect())
+}
+
+/// The user that a listener with these settings sees in its own certificate. Blocks on file I/O.
+pub fn own_user(settings: &SslSettings) -> Option<String> {
+    let key = identity(settings).ok()??;
+    settings.names.map(&subject(key.cert.first()?).ok()?).ok()
 }
 
 fn trust_warning(number: usize, der: &[u8]) -> Option<String> {

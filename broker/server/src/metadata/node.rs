@@ -141,7 +141,7 @@ fn supported_range(feature: &features::Feature) -> Feature {
 
 /// Whether this broker's last registration came from Millstream. Apache Kafka either lists `kraft.version`
 /// among its features or supports fewer features.
-pub(super) fn was_registered_by_millstream(image: &Image, node_id: i32) -> bool {
+pub(crate) fn was_registered_by_millstream(image: &Image, node_id: i32) -> bool {
     let Some(broker) = image.brokers.get(&node_id) else { return false };
     broker.features.keys().eq(FEATURES.iter().map(|feature| feature.name).collect::<BTreeSet<_>>())
 }

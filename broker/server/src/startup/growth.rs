@@ -1,22 +1,41 @@
 //! Turns a running single node into a member of a cluster, as soon as its metadata shows another node. Its
 //! broker keeps its epoch and its leaderships, so clients notice nothing.
 
+use std::collections::BTreeSet;
 use std::future::ready;
 use std::rc::Rc;
 
 use cluster::machine::Decision;
 use cluster::metadata::Image;
 use cluster::metadata::features::{KRAFT_VERSION, SCHEMA_VALIDATION};
+use config::deployment::StoredNodes;
 use reactor::host;
 use storage::disk::{Class, LocalFuture};
 
 use crate::metadata::service::Subscriber;
-use crate::metadata::{BrokerLifecycle, Node, Voter};
+use crate::metadata::{BrokerLifecycle, Node, Voter, was_registered_by_millstream};
 use crate::shard::{Shard, current_shard};
 
 /// Whether a broker or a controller other than this node is registered.
 pub(super) fn has_other_nodes(image: &Image, node_id: i32) -> bool {
     image.brokers.keys().chain(image.controllers.keys()).any(|id| *id != node_id)
+}
+
+/// Evaluates the registrations and the voters of this node's metadata log.
+pub fn stored_nodes(image: &Image, mut voters: BTreeSet<i32>, node_id: i32) -> StoredNodes {
+    voters.remove(&node_id);
+    let others = || image.brokers.values().filter(|it| it.id != node_id);
+    // Once there are other brokers, a node registers as a single node only with its listener closed.
+    let newest = image.brokers.values().max_by_key(|it| it.epoch);
+    let ran_alone = newest.is_some_and(|it| it.id == node_id) && was_registered_by_millstream(image, node_id);
+    let is_copy = !image.controllers.is_empty() && !image.controllers.contains_key(&node_id);
+    StoredNodes {
+        has_registrations: !image.brokers.is_empty() || !image.controllers.is_empty(),
+        other_brokers: others().map(|it| it.id).collect(),
+        other_voters: voters,
+        has_running_broker: others().any(|it| !it.is_fenced),
+        is_detached: ran_alone || is_copy,
+    }
 }
 
 /// Returns a subscriber that changes every core's rules before it passes on records that show another node.

@@ -2,8 +2,9 @@
 //! other nodes.
 
 use client::peer::{ClientKey, Credentials};
+use cluster::access::Principal;
 use cluster::metadata::SecurityProtocol;
-use config::keys::{Key, SASL_MECHANISM_CONTROLLER_PROTOCOL, SASL_MECHANISM_INTER_BROKER_PROTOCOL};
+use config::links::{Identity, Link, Peers};
 use config::sasl::node_credentials;
 use config::values::Values;
 use config::{Config, HTTP, Listener};
@@ -43,25 +44,16 @@ impl AllKeys {
                 web::check(&settings.jwks_url, &settings.https).map_err(key_error)?;
             }
         }
-        let to_brokers = match &config.membership {
-            Some(membership) => {
-                let listener = config.listeners.iter().find(|it| it.name == membership.inter_broker_listener);
-                let Listener { name, protocol, .. } =
-                    listener.expect("the inter-broker listener is never skipped");
-                credentials(config, name, *protocol, SASL_MECHANISM_INTER_BROKER_PROTOCOL)?
+        let mut keys = Self { of_listeners, ..Self::default() };
+        for link in &config.links {
+            let credentials = credentials(&config.values, link)?;
+            warnings.extend(access_warning(config, link, &credentials));
+            match link.peers {
+                Peers::Brokers => keys.to_brokers = credentials,
+                Peers::Controllers => keys.to_controllers = credentials,
             }
-            None => Credentials::default(),
-        };
-        let own =
-            config.listeners.iter().find(|it| it.is_controller).map(|it| (it.name.clone(), it.protocol));
-        let to_controllers =
-            match own.or_else(|| Some(config.membership.as_ref()?.controller_listener.clone())) {
-                Some((name, protocol)) => {
-                    credentials(config, &name, protocol, SASL_MECHANISM_CONTROLLER_PROTOCOL)?
-                }
-                None => Credentials::default(),
-            };
-        Ok(Self { of_listeners, to_brokers, to_controllers })
+        }
+        Ok(keys)
     }
 }
 
@@ -121,19 +113,26 @@ fn load_listener_key(
     Ok(key)
 }
 
-/// Kafka: a connection to another node uses the settings of the listener that it connects to.
-fn credentials(
-    config: &Config,
-    listener: &str,
-    protocol: SecurityProtocol,
-    mechanism: Key<String>,
-) -> Result<Credentials, ServerError> {
+/// Checks an identity that was not known before the files were read.
+fn access_warning(config: &Config, link: &Link, credentials: &Credentials) -> Option<String> {
+    if link.identity != Identity::InFile || config.authorizer.is_none() {
+        return None;
+    }
+    let user = match &credentials.sasl {
+        Some(sasl) => sasl.user.clone(),
+        None => configs::own_user(&ssl_settings(&config.values, &link.listener).ok()?)?,
+    };
+    link.access_warning(&Principal::user(user), config.authorizer.as_ref(), &config.deployment)
+}
+
+fn credentials(values: &Values, link: &Link) -> Result<Credentials, ServerError> {
+    let (listener, protocol, mechanism) = (link.listener.as_str(), link.protocol, link.peers.mechanism());
     let tls = protocol.is_encrypted().then(|| {
-        let settings = ssl_settings(&config.values, listener)?;
+        let settings = ssl_settings(values, listener)?;
         ClientKey::read(listener, settings)
     });
     let key_error = |source| ServerError::Keys { listener: listener.to_owned(), source };
-    let sasl = protocol.uses_sasl().then(|| node_credentials(&config.values, listener, mechanism));
+    let sasl = protocol.uses_sasl().then(|| node_credentials(values, listener, mechanism));
     let sasl = sasl.transpose().map_err(|why| StoreError::Setting(mechanism.name, why));
     Ok(Credentials { tls: tls.transpose().map_err(key_error)?, sasl: sasl.map_err(key_error)? })
 }

@@ -29,7 +29,7 @@ pub(super) async fn bind(shard: &Rc<Shard>) -> Result<Vec<BoundListener>, Server
         });
         match opening.await.map_err(|source| ServerError::Listen { address: listener.to_string(), source }) {
             Ok(addresses) => bound.push(BoundListener { addresses, core: listener.core }),
-            Err(error) if listener.is_controller && config.may_be_single_node() => {
+            Err(error) if listener.is_controller && !config.deployment.requires_cluster() => {
                 tracing::warn!("{error}; no other node can join this one");
                 let clients = config.listeners.iter().filter(|it| !it.is_controller).count();
                 shard.connections.bound_listeners.borrow_mut().retain(|(index, _)| *index < clients);
@@ -45,7 +45,7 @@ pub(super) async fn bind(shard: &Rc<Shard>) -> Result<Vec<BoundListener>, Server
 async fn bind_here(shard: Rc<Shard>, index: usize) -> std::io::Result<Vec<SocketAddr>> {
     let config = &shard.context.config;
     let listener = &config.listeners[index];
-    let is_optional = listener.is_controller && config.may_be_single_node();
+    let is_optional = listener.is_controller && !config.deployment.requires_cluster();
     let sockets = open(listener, config.socket_listen_backlog, is_optional).await?;
     let addresses = sockets.iter().map(|socket| socket.local()).collect();
     shard.connections.bound_listeners.borrow_mut().extend(sockets.into_iter().map(|socket| (index, socket)));
