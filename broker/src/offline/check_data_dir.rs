@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use cli::failure::Failure;
 use cli::output::{JSON_VERSION, Output, Table};
+use cluster::metadata::Overrides;
 use indicatif::HumanBytes;
 use serde::Serialize;
 
@@ -14,6 +15,7 @@ use self::findings::Findings;
 use self::groups::Groups;
 use self::metadata::Metadata;
 
+mod configs;
 mod directory;
 mod findings;
 mod groups;
@@ -24,7 +26,8 @@ mod records;
 #[command(
     after_help = "Pass all data directories of one broker together, as in log.dirs, including metadata.log.dir if \
          it is set. The broker must be stopped. Nothing is written. Exits with 1 if a broker would not \
-         start or could not serve all stored data.\n\nThis command reads the commit logs, but does not check the \
+         start or could not serve all stored data. Notes name the stored configs, and the defaults of \
+         Kafka 3, that will behave differently.\n\nThis command reads the commit logs, but does not check the \
          records in the segments; use `millstream log verify` for that.\n\nExamples:\n  millstream check-data-dir \
          /var/lib/kafka\n  millstream check-data-dir /disk1/kafka /disk2/kafka --json | jq '.problems[]'"
 )]
@@ -32,6 +35,9 @@ pub(crate) struct Arguments {
     /// Data directories of Apache Kafka or Millstream
     #[arg(required = true, value_name = "DIR")]
     dirs: Vec<PathBuf>,
+    /// Kafka's server.properties, so that changed defaults that it overrides are not reported
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -75,7 +81,11 @@ struct PartitionReport<'a> {
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     check_distinct(&arguments.dirs)?;
     let dirs = arguments.dirs.iter().map(|dir| Directory::open(dir)).collect::<Result<Vec<_>, _>>()?;
-    let (metadata, findings) = findings::evaluate(&dirs);
+    let file = arguments.config.as_deref().map(read_properties).transpose()?;
+    let (metadata, mut findings) = findings::evaluate(&dirs);
+    if let Some((metadata, owner)) = metadata.as_ref().zip(dirs.iter().find_map(Directory::owner)) {
+        findings.notes.extend(configs::notes(&metadata.image, owner.node_id, file.as_ref()));
+    }
     let mut output = Output::report();
     if arguments.json {
         output.json(&report(&dirs, metadata.as_ref(), &findings))?;
@@ -103,6 +113,16 @@ fn check_distinct(dirs: &[PathBuf]) -> Result<(), Failure> {
         }
     }
     Ok(())
+}
+
+/// Unlike a broker's configuration, the result includes the settings that Kafka 4 has removed.
+#[allow(clippy::disallowed_methods, reason = "offline tools run without a reactor and read plain files")]
+fn read_properties(path: &Path) -> Result<Overrides, Failure> {
+    let name = path.display().to_string();
+    let bytes =
+        std::fs::read(path).map_err(|error| Failure::failed(format!("cannot read {name}: {error}")))?;
+    let properties = security::client_properties::read(&name, &bytes).map_err(Failure::failed)?;
+    Ok(properties.iter().map(|(name, text)| (name.as_str(), text.as_str())).collect())
 }
 
 fn report<'a>(dirs: &'a [Directory], metadata: Option<&'a Metadata>, findings: &'a Findings) -> Report<'a> {
@@ -174,7 +194,7 @@ fn print(
         output.line(&format!("problem: {problem}"))?;
     }
     for note in &findings.notes {
-        output.line(&format!("note: {note}"))?;
+        output.message(&format!("note: {note}"))?;
     }
     if findings.problems.is_empty() {
         output.line("a broker can start on these directories and serve all of their data")?;

@@ -9,6 +9,7 @@
 //! ```
 
 mod contents;
+mod kafka_3;
 mod recover;
 
 use std::path::{Path, PathBuf};

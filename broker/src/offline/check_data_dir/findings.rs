@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cluster::cluster_id;
 use cluster::data_dirs::{self, DataDir, MetadataLog, Owner};
 use cluster::metadata::features::FEATURES;
 use cluster::metadata::{Image, ResourceKind};
@@ -93,12 +94,16 @@ fn data_dir(dir: &Directory) -> DataDir {
 
 impl Findings {
     fn check_identities(&mut self, dirs: &[Directory]) {
-        let mut owners = BTreeMap::new();
+        let mut owners = BTreeMap::<(&String, i32), _>::new();
         for dir in dirs {
             let path = dir.path.display();
             match &dir.identity {
                 Identity::Formatted(owner) => {
-                    owners.entry((&owner.cluster_id, owner.node_id)).or_insert(path);
+                    let known = owners
+                        .keys()
+                        .map(|(id, _)| *id)
+                        .find(|id| cluster_id::is_same(id, &owner.cluster_id));
+                    owners.entry((known.unwrap_or(&owner.cluster_id), owner.node_id)).or_insert(path);
                 }
                 Identity::ZooKeeperMode => self.problems.push(format!(
                     "{path} was written by Kafka in ZooKeeper mode, and Millstream cannot read metadata \
@@ -310,6 +315,17 @@ mod tests {
         assert!(problems(&[unformatted]).contains("identifies their broker"));
         let (_, empty) = evaluate(&[Directory::default()]);
         assert!(empty.problems.is_empty() && empty.notes.len() == 1, "{empty:?}");
+    }
+
+    #[test]
+    fn two_spellings_of_a_cluster_id_are_one_cluster() {
+        let dirs = ["MkU3OEVBNTcwNTJENDM2Qk", "MkU3OEVBNTcwNTJENDM2Qg"].map(|id| {
+            let owner = MetaProperties { cluster_id: id.to_owned(), node_id: 1, directory_id: None };
+            Directory { identity: Identity::Formatted(owner), ..Directory::default() }
+        });
+        let mut findings = Findings::default();
+        findings.check_identities(&dirs);
+        assert!(findings.problems.is_empty(), "{findings:?}");
     }
 
     #[test]
