@@ -46,7 +46,7 @@ pub mod reassignments;
 mod registry;
 pub mod share_groups;
 pub mod slow_requests;
-pub mod software;
+mod software;
 mod streams_groups;
 pub mod survey;
 pub mod tiering;

@@ -16,7 +16,7 @@ use security::tls::configs;
 use security::tls::failure::{explain, explain_io};
 use security::tls::settings::SslSettings;
 
-use crate::connection::{Connection, Pending, ProtocolError, Received, Response, Step, api_of};
+use crate::connection::{Connection, Pending, ProtocolError, Received, Response, Software, Step, api_of};
 use crate::error::{ClientError, Mismatch};
 use crate::settings::ClientSettings;
 
@@ -176,6 +176,10 @@ impl BlockingConnection {
             }
         }
         Ok(())
+    }
+
+    pub(crate) fn software(&self) -> Option<&Software> {
+        self.connection.software()
     }
 
     pub(crate) fn socket(&self) -> BorrowedFd<'_> {

@@ -14,8 +14,10 @@ use protocol::messages::Message;
 use protocol::primitives::Reader;
 
 mod handshake;
+mod software;
 
 pub use handshake::{Challenge, ChallengeResult, Handshake, Step, api_versions_request};
+pub use software::Software;
 
 /// The client software name in ApiVersions. Brokers advertise their private APIs only to this software.
 pub const SOFTWARE_NAME: &str = "millstream";
@@ -26,6 +28,7 @@ pub struct Connection {
     response_bytes_max: usize,
     /// The lowest and highest version that the server supports, by API key.
     server_versions: BTreeMap<i16, (i16, i16)>,
+    software: Option<Software>,
     /// The correlation id of the latest request.
     correlation_id: i32,
     /// The number of requests whose responses have not been received yet.
@@ -87,6 +90,7 @@ impl Connection {
             client_id: client_id.into(),
             response_bytes_max,
             server_versions: BTreeMap::new(),
+            software: None,
             correlation_id: 0,
             in_flight: 0,
             read_buffer: BytesMut::new(),
@@ -102,6 +106,10 @@ impl Connection {
             (version >= our_min.max(server_min)).then_some(version)
         });
         version.ok_or(ProtocolError::UnsupportedApi(api))
+    }
+
+    pub(crate) fn software(&self) -> Option<&Software> {
+        self.software.as_ref()
     }
 
     /// Encodes a request as a frame, which the driver must write. Requests may be pipelined.

@@ -239,6 +239,8 @@ def describes_the_cluster(operator):
     described = operator.listing("quorum", "describe")
     assert_equal((described["leader"], {it["id"]: it["role"] for it in described["replicas"]}), (CONTROLLER, {CONTROLLER: "leader", 1: "observer", 2: "observer", 3: "observer"}), "the quorum")
     assert_equal([it["id"] for it in operator.listing("api-versions")["brokers"]], [1, 2, 3], "brokers")
+    software = {node: "Kafka" if kind == "kafka" else "Millstream" for node, kind in operator.cluster.kinds.items()}
+    eventually(lambda: {it["id"]: it["software"] for it in operator.status()["brokers"]}, software, "the brokers' software")
 
     def levels():
         return {it["name"]: it["finalized"] for it in operator.listing("features", "list")["features"]}

@@ -21,9 +21,11 @@ use crate::failure::Failure;
 use crate::output::{JSON_VERSION, Output, Table};
 use crate::time::duration_within;
 use findings::{Finding, MoveStatus};
+use software::NodeSoftware;
 
 mod disks;
 mod findings;
+mod software;
 
 /// A healthy voter fetches twice in this time.
 const DOUBTFUL_FETCH_AGE_MS: i64 = 1000;
@@ -85,6 +87,8 @@ struct Row {
     bytes: Option<u64>,
     free_bytes: Option<u64>,
     trouble: Option<String>,
+    #[serde(flatten)]
+    software: NodeSoftware,
 }
 
 #[derive(Serialize)]
@@ -102,6 +106,10 @@ struct Controller {
     behind: i64,
     /// The time since this node last fetched from the leader. Null if it never did.
     silent_ms: Option<i64>,
+    #[serde(flatten)]
+    software: NodeSoftware,
+    #[serde(skip)]
+    endpoints: Vec<String>,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
@@ -130,12 +138,17 @@ fn wait_until_healthy(arguments: &Arguments) -> Result<Listing, ClientError> {
     let mut client = None;
     loop {
         let connected = client.take().map_or_else(|| arguments.brokers.connect(), Ok);
-        let described = connected.and_then(|it| describe(client.insert(it)));
+        let mut described = connected.and_then(|it| check_health(client.insert(it)));
         let reason = match &described {
             Ok(listing) => listing.reason_to_wait().cloned(),
             Err(error) => error.is_retriable().then(|| error.to_string()),
         };
-        let Some(reason) = reason.filter(|_| retries.wait()) else { return described };
+        let Some(reason) = reason.filter(|_| retries.wait()) else {
+            if let (Some(client), Ok(listing)) = (&mut client, &mut described) {
+                software::identify(client, listing);
+            }
+            return described;
+        };
         if reason != noted {
             note(format_args!("waiting: {reason}"));
             noted = reason;
@@ -152,6 +165,12 @@ impl Listing {
 }
 
 pub(crate) fn describe(client: &mut Client) -> Result<Listing, ClientError> {
+    let mut listing = check_health(client)?;
+    software::identify(client, &mut listing);
+    Ok(listing)
+}
+
+fn check_health(client: &mut Client) -> Result<Listing, ClientError> {
     // Brokers keep running without controllers, so show them even if the quorum is unavailable.
     let (quorum, reassignments) = match client.quorum() {
         Ok(quorum) => (Ok(quorum), client.retry(Client::reassignments)?),
@@ -239,6 +258,7 @@ fn row(client: &mut Client, survey: &Survey, broker: &Broker, completeness: &mut
         bytes: broker.free_bytes.map(|_| broker.replica_bytes.values().sum()),
         free_bytes: broker.free_bytes,
         trouble,
+        software: NodeSoftware::default(),
     }
 }
 
@@ -251,8 +271,13 @@ pub(super) fn unlisted_topics<'s>(
 }
 
 fn controllers(quorum: &Quorum) -> Controllers {
-    let controller =
-        |it: &QuorumReplica| Controller { id: it.id, behind: it.lag, silent_ms: it.since_last_fetch_ms };
+    let controller = |it: &QuorumReplica| Controller {
+        id: it.id,
+        behind: it.lag,
+        silent_ms: it.since_last_fetch_ms,
+        software: NodeSoftware::default(),
+        endpoints: it.endpoints.clone(),
+    };
     Controllers {
         leader: quorum.leader,
         epoch: quorum.epoch,
@@ -276,7 +301,9 @@ fn broker_problems(listing: &Listing) -> Vec<(&'static str, String)> {
 
 fn print(output: &mut Output<'_>, listing: &Listing) -> Result<(), Failure> {
     let or_unknown = |bytes: Option<u64>| bytes.map_or_else(|| "?".to_owned(), format_size);
-    let mut table = Table::new(&["BROKER", "ADDRESS", "RACK", "STATE", "LEADS", "HOLDS", "SIZE", "FREE"]);
+    let header =
+        ["BROKER", "ADDRESS", "RACK", "STATE", "LEADS", "HOLDS", "SIZE", "FREE", "SOFTWARE", "VERSION"];
+    let mut table = Table::new(&header);
     for broker in &listing.brokers {
         let state = match (broker.is_fenced, &broker.trouble) {
             (true, _) => "fenced",
@@ -294,6 +321,8 @@ fn print(output: &mut Output<'_>, listing: &Listing) -> Result<(), Failure> {
             broker.holds.to_string(),
             or_unknown(broker.bytes),
             or_unknown(broker.free_bytes),
+            broker.software.name(),
+            broker.software.version(),
         ]);
     }
     output.table(&table)?;
@@ -324,7 +353,7 @@ fn print(output: &mut Output<'_>, listing: &Listing) -> Result<(), Failure> {
 }
 
 fn print_controllers(output: &mut Output<'_>, controllers: &Controllers) -> Result<(), Failure> {
-    let mut table = Table::new(&["METADATA", "ROLE", "BEHIND", "LAST HEARD"]);
+    let mut table = Table::new(&["METADATA", "ROLE", "BEHIND", "LAST HEARD", "SOFTWARE", "VERSION"]);
     let voters = controllers.voters.iter().map(|it| (it, "voter"));
     for (it, role) in voters.chain(controllers.observers.iter().map(|it| (it, "observer"))) {
         let format_age = |ms: i64| format!("{}.{} s ago", ms / 1000, ms % 1000 / 100);
@@ -333,6 +362,8 @@ fn print_controllers(output: &mut Output<'_>, controllers: &Controllers) -> Resu
             if it.id == controllers.leader && role == "voter" { "leader" } else { role }.to_owned(),
             it.behind.to_string(),
             it.silent_ms.map_or_else(|| "never".to_owned(), format_age),
+            it.software.name(),
+            it.software.version(),
         ]);
     }
     output.table(&table)

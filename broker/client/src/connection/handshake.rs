@@ -11,7 +11,7 @@ use protocol::messages::{
 use security::sasl::client::Client as SaslClient;
 use security::sasl::credentials::ClientCredentials;
 
-use super::{Connection, Pending, ProtocolError, Response};
+use super::{Connection, Pending, ProtocolError, Response, Software};
 
 /// What the driver must do next to complete a handshake.
 #[must_use = "the handshake is complete only after `Step::Done`"]
@@ -131,6 +131,7 @@ impl Connection {
         if response.error_code != 0 {
             return Err(ProtocolError::NegotiationRejected { code: response.error_code });
         }
+        self.software = Software::of(&response);
         let rows = response.api_keys.iter();
         self.server_versions = rows.map(|row| (row.api_key, (row.min_version, row.max_version))).collect();
         Ok(Step::Done)
