@@ -229,6 +229,7 @@ api_keys! {
     ReportLogs = 32005, 0 - 0, Some(0), Controller;
     DescribeSlowRequests = 32006, 0 - 0, Some(0), Broker;
     PeerHealth = 32007, 0 - 0, Some(0), Both;
+    ReportLoad = 32008, 0 - 0, Some(0), Controller;
 }
 
 #[cfg(test)]

@@ -217,6 +217,8 @@ pub const MESSAGES: &[Codec] = &[
     codec::<RemoveUserScramCredentialRecord>(),
     codec::<RenewDelegationTokenRequest>(),
     codec::<RenewDelegationTokenResponse>(),
+    codec::<ReportLoadRequest>(),
+    codec::<ReportLoadResponse>(),
     codec::<ReportLogsRequest>(),
     codec::<ReportLogsResponse>(),
     codec::<RequestHeader>(),
