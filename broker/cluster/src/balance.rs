@@ -1,7 +1,8 @@
 //! Balancing of replicas and leaders across brokers.
 //!
 //! [`plan`] computes assignments, for the commands and for the [`Balancer`]. The balancer runs on the active
-//! controller and carries out a plan in small, throttled batches.
+//! controller and carries out a plan in small, throttled batches. It goes by counts, unless `load` chooses
+//! its plans.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -13,6 +14,8 @@ use crate::machine::{Decision, Uptime};
 use crate::metadata::{Broker, Image, MetadataRecord, NO_LEADER, Partition, ResourceKind};
 
 mod batch;
+#[doc(hidden)]
+pub mod load;
 pub mod plan;
 #[cfg(test)]
 mod tests;
@@ -90,32 +93,47 @@ impl Balancer {
     /// Call about once a second. Takes constant time unless the metadata has changed. If the records cannot
     /// be committed, continue with a new balancer.
     pub fn decide(&mut self, controller: &Controller, now: Uptime) -> Decision<MetadataRecord, Step> {
+        if let Some(decision) = self.continue_plan(controller, now) {
+            return decision;
+        }
+        if self.throttle.is_none() || now < self.next_examination || !self.take_change(controller) {
+            return Decision::reply_only(Step::Idle);
+        }
+        self.next_examination = Uptime(now.0 + SETTLING_TIME_MS);
+        Decision::reply_only(examine(controller.image()))
+    }
+
+    pub fn accept(&mut self, plan: Vec<Move>) {
+        self.planned = plan.into();
+    }
+
+    /// Returns `None` if there is neither a batch nor a plan.
+    fn continue_plan(
+        &mut self,
+        controller: &Controller,
+        now: Uptime,
+    ) -> Option<Decision<MetadataRecord, Step>> {
         let (image, activity) = (controller.image(), controller.activity());
         let is_disturbed =
             std::mem::replace(&mut self.seen_disturbance, activity.disturbed_at) != activity.disturbed_at;
         if let Some(batch) = Batch::in_progress(image) {
-            return match batch.finish(controller) {
+            return Some(match batch.finish(controller) {
                 Some(records) => Decision { records, reply: Step::Finished },
                 None => Decision::reply_only(Step::Waiting),
-            };
+            });
         }
         if is_disturbed {
             self.planned.clear();
             self.next_examination = Uptime(now.0 + SETTLING_TIME_MS);
         }
-        match self.throttle {
-            Some(throttle) if !self.planned.is_empty() => self.start_batch(controller, throttle),
-            Some(_) if now >= self.next_examination && self.examined_change != Some(activity.changed_at) => {
-                self.examined_change = Some(activity.changed_at);
-                self.next_examination = Uptime(now.0 + SETTLING_TIME_MS);
-                Decision::reply_only(examine(image))
-            }
-            _ => Decision::reply_only(Step::Idle),
-        }
+        let throttle = self.throttle.filter(|_| !self.planned.is_empty())?;
+        Some(self.start_batch(controller, throttle))
     }
 
-    pub fn accept(&mut self, plan: Vec<Move>) {
-        self.planned = plan.into();
+    /// Whether the metadata has changed since the last call.
+    fn take_change(&mut self, controller: &Controller) -> bool {
+        let changed_at = controller.activity().changed_at;
+        self.examined_change.replace(changed_at) != Some(changed_at)
     }
 
     fn start_batch(&mut self, controller: &Controller, throttle: u64) -> Decision<MetadataRecord, Step> {
@@ -144,19 +162,19 @@ impl Balancer {
 }
 
 impl Imbalance {
-    /// May take a second for 100,000 partitions. The controller knows no sizes, so only counts are evened
-    /// out.
+    /// May take a second for 100,000 partitions. Only counts are evened out.
     pub fn plan(self) -> Vec<Move> {
         let targets = plan::plan(&self.brokers, &self.partitions).unwrap_or_default();
-        let all = self.partitions.into_iter().zip(self.indexes).zip(targets);
-        let changed = all.filter(|((it, _), after)| it.replicas != *after);
-        let to_move = |((it, partition), after): ((plan::Partition, i32), Vec<i32>)| Move {
-            topic: self.topics[it.topic].clone(),
-            partition,
-            before: it.replicas,
-            after,
-        };
-        changed.map(to_move).collect()
+        self.moves_to(targets).map(|(it, _)| it).collect()
+    }
+
+    /// Returns each move with the size of its partition.
+    fn moves_to(&self, targets: Vec<Vec<i32>>) -> impl Iterator<Item = (Move, u64)> {
+        let all = self.partitions.iter().zip(&self.indexes).zip(targets);
+        all.filter(|((it, _), after)| it.replicas != *after).map(|((it, &partition), after)| {
+            let topic = self.topics[it.topic].clone();
+            (Move { topic, partition, before: it.replicas.clone(), after }, it.bytes)
+        })
     }
 
     fn of(image: &Image, brokers: &[&Broker]) -> Self {
@@ -178,7 +196,19 @@ fn examine(image: &Image) -> Step {
     if let Some(obstacle) = find_obstacle(image) {
         return Step::Paused(obstacle);
     }
-    let brokers: Vec<&Broker> = image.brokers.values().filter(|it| !is_cordoned(image, it)).collect();
+    let brokers = usable_brokers(image);
+    if has_even_counts(image, &brokers) {
+        Step::Balanced
+    } else {
+        Step::Unbalanced(Imbalance::of(image, &brokers))
+    }
+}
+
+fn usable_brokers(image: &Image) -> Vec<&Broker> {
+    image.brokers.values().filter(|it| !is_cordoned(image, it)).collect()
+}
+
+fn has_even_counts(image: &Image, brokers: &[&Broker]) -> bool {
     let mut counts: BTreeMap<i32, [usize; 2]> = brokers.iter().map(|it| (it.id, [0; 2])).collect();
     for partition in image.topics.iter().flat_map(|topic| topic.partitions()) {
         for (position, id) in partition.replicas.iter().enumerate() {
@@ -194,7 +224,7 @@ fn examine(image: &Image) -> Step {
         let tolerance = (total / TOLERANCE_DIVISOR).max(brokers.len());
         counts.values().all(|it| (it[kind] * brokers.len()).abs_diff(total) < tolerance)
     };
-    if is_even(0) && is_even(1) { Step::Balanced } else { Step::Unbalanced(Imbalance::of(image, &brokers)) }
+    is_even(0) && is_even(1)
 }
 
 fn find_obstacle(image: &Image) -> Option<Obstacle> {

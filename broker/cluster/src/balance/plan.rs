@@ -23,6 +23,7 @@ mod exchanges;
 mod flow;
 mod layout;
 mod leaders;
+
 /// A broker that may host replicas.
 #[derive(Clone, Debug)]
 pub struct Broker {
@@ -51,28 +52,68 @@ pub struct TooFewBrokers {
     pub partition: usize,
 }
 
+/// What a broker's disks allow, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Room {
+    /// How much more they hold than if all brokers were equally full.
+    pub(super) excess: i64,
+    /// By how much the broker may have grown after the plan.
+    pub(super) growth_max: u64,
+    /// How much it may receive. The replicas that it gives up may be deleted only afterwards.
+    pub(super) received_max: u64,
+}
+
+/// What a plan is for. It copies nothing for another purpose.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// All goals, but only if counts can be improved.
+    Counts,
+    Leaders,
+    Traffic,
+    Bytes,
+}
+
 /// Returns the target replicas of each partition.
 pub fn plan(brokers: &[Broker], partitions: &[Partition]) -> Result<Vec<Vec<i32>>, TooFewBrokers> {
     check_broker_count(brokers, partitions)?;
-    let workload = Workload::of(partitions, brokers.len());
-    let mut replicas = place_replicas(&workload, brokers, partitions, |layout| {
-        counts::even_out(layout)
-            || exchanges::even_out(layout, Dimension::Traffic)
-            || exchanges::even_out(layout, Dimension::Bytes)
-    });
-    let leaders = choose_leaders(&workload, &replicas);
-    for (on, leader) in replicas.iter_mut().zip(leaders) {
-        let position = on.iter().position(|broker| *broker == leader[0]);
-        on.swap(0, position.expect("a leader is one of the partition's replicas"));
-    }
+    let workload = Workload::of(partitions, brokers.len(), TRAFFIC_MIN);
+    let mut replicas = place_replicas(&workload, brokers, partitions, balance_replicas);
+    choose_leaders(&workload, &mut replicas, true);
     Ok(to_ids(brokers, &replicas))
+}
+
+/// Like [`plan`], within each broker's room. All replicas must be on `brokers`. Traffic counts from a total of
+/// `traffic_min`.
+pub(super) fn plan_for(
+    purpose: Purpose,
+    brokers: &[Broker],
+    rooms: &[Room],
+    partitions: &[Partition],
+    traffic_min: u64,
+) -> Vec<Vec<i32>> {
+    let workload = Workload::of(partitions, brokers.len(), traffic_min);
+    let mut has_moved = false;
+    let mut replicas = place_replicas(&workload, brokers, partitions, |layout| {
+        layout.limit_to(rooms);
+        has_moved = match purpose {
+            Purpose::Counts => counts::even_out(layout),
+            Purpose::Leaders => false,
+            Purpose::Traffic => exchanges::even_out(layout, Dimension::Traffic),
+            Purpose::Bytes => exchanges::even_out(layout, Dimension::Bytes),
+        };
+        if has_moved && purpose == Purpose::Counts {
+            balance_replicas(layout);
+        }
+    });
+    choose_leaders(&workload, &mut replicas, has_moved || purpose == Purpose::Leaders);
+    to_ids(brokers, &replicas)
 }
 
 /// Like [`plan`], but only replaces the replicas that are unassigned or on other brokers than `brokers`.
 pub fn drain(brokers: &[Broker], partitions: &[Partition]) -> Result<Vec<Vec<i32>>, TooFewBrokers> {
     check_broker_count(brokers, partitions)?;
-    let workload = Workload::of(partitions, brokers.len());
-    Ok(to_ids(brokers, &place_replicas(&workload, brokers, partitions, |_| false)))
+    let workload = Workload::of(partitions, brokers.len(), TRAFFIC_MIN);
+    Ok(to_ids(brokers, &place_replicas(&workload, brokers, partitions, |_| {})))
 }
 
 fn check_broker_count(brokers: &[Broker], partitions: &[Partition]) -> Result<(), TooFewBrokers> {
@@ -84,12 +125,12 @@ fn to_ids(brokers: &[Broker], replicas: &[Vec<usize>]) -> Vec<Vec<i32>> {
     replicas.iter().map(|on| on.iter().map(|broker| brokers[*broker].id).collect()).collect()
 }
 
-/// Gives every replica a broker, and then repeats `improve` until it returns false.
+/// Gives every replica a broker, and then calls `improve`.
 fn place_replicas(
     workload: &Workload,
     brokers: &[Broker],
     partitions: &[Partition],
-    improve: fn(&mut Layout<'_>) -> bool,
+    improve: impl FnOnce(&mut Layout<'_>),
 ) -> Vec<Vec<usize>> {
     let indexes: BTreeMap<i32, usize> = brokers.iter().enumerate().map(|(at, it)| (it.id, at)).collect();
     let index = |id: &i32| indexes.get(id).copied().unwrap_or(EXCLUDED);
@@ -98,7 +139,7 @@ fn place_replicas(
     let racks: Vec<usize> = brokers.iter().map(|it| racks[&it.rack]).collect();
     let mut layout = Layout::new(workload, current, Rule::KeepRacks(&racks));
     drain_excluded_brokers(&mut layout);
-    repeat(|| improve(&mut layout));
+    improve(&mut layout);
     layout.into_assignment()
 }
 
@@ -117,14 +158,28 @@ fn drain_excluded_brokers(layout: &mut Layout<'_>) {
     }
 }
 
-/// Returns each partition's leader as a list of one.
-fn choose_leaders(workload: &Workload, replicas: &[Vec<usize>]) -> Vec<Vec<usize>> {
+fn balance_replicas(layout: &mut Layout<'_>) {
+    repeat(|| {
+        counts::even_out(layout)
+            || exchanges::even_out(layout, Dimension::Traffic)
+            || exchanges::even_out(layout, Dimension::Bytes)
+    });
+}
+
+/// Puts each partition's leader first. Without `is_for_traffic`, leaders stay unless their counts can be improved.
+fn choose_leaders(workload: &Workload, replicas: &mut [Vec<usize>], is_for_traffic: bool) {
     let current = replicas.iter().map(|on| vec![on[0]]).collect();
     let mut layout = Layout::new(workload, current, Rule::Among(replicas));
-    repeat(|| {
-        leaders::even_out(&mut layout, replicas) || exchanges::even_out(&mut layout, Dimension::Traffic)
-    });
-    layout.into_assignment()
+    if is_for_traffic || leaders::even_out(&mut layout, replicas) {
+        repeat(|| {
+            leaders::even_out(&mut layout, replicas) || exchanges::even_out(&mut layout, Dimension::Traffic)
+        });
+    }
+    let leaders = layout.into_assignment();
+    for (on, leader) in replicas.iter_mut().zip(leaders) {
+        let position = on.iter().position(|broker| *broker == leader[0]);
+        on.swap(0, position.expect("a leader is one of the partition's replicas"));
+    }
 }
 
 /// Repeats `step` until it changes nothing. Returns whether it changed anything.
@@ -134,3 +189,5 @@ fn repeat(mut step: impl FnMut() -> bool) -> bool {
 
 /// A round makes every change that it finds, so the steps converge much earlier.
 const ROUNDS_MAX: usize = 1000;
+/// In bytes per second. Below this total write rate, traffic is not worth moving data for.
+const TRAFFIC_MIN: u64 = 1 << 20;

@@ -10,6 +10,8 @@ use crate::controller::Settings;
 use crate::metadata::Overrides;
 use crate::metadata::topics::directory;
 
+mod load;
+
 const RATE: u64 = 5_000_000;
 
 struct Cluster {

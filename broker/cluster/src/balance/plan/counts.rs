@@ -43,7 +43,7 @@ fn even_out_group(layout: &mut Layout<'_>, group: usize) -> bool {
         };
         while let Some(&at) = offers.get(cursors[to]) {
             cursors[to] += 1;
-            if layout.may_transfer(at, level, *from, to) {
+            if layout.may_transfer(at, level, *from, to) && layout.has_room(at, to, 0) {
                 layout.transfer(at, *from, to);
                 has_moved = true;
                 break;

@@ -161,7 +161,7 @@ impl Pair {
             let shift = i128::from(offer.weight - returned.map_or(0, |it| it.weight));
             let cost = cost(offer) + returned.map_or(0, cost);
             let is_allowed =
-                cost <= shift * self.goal.pass.cost_max && self.keeps_traffic(layout, offer, returned);
+                cost <= shift * self.goal.pass.cost_max && self.is_harmless(layout, offer, returned);
             is_allowed.then_some((cost * 100 / shift, Reverse(shift), returned))
         });
         rated.min().map(|(_, _, returned)| returned)
@@ -178,13 +178,18 @@ impl Pair {
         loop {
             let is_outdated = |it: &Offer| !layout.may_transfer(it.at, level, self.to, self.from);
             let mut nearest = self.returns[level].range(first..=last).take(RETURNS_TRIED_MAX);
-            let found =
-                *nearest.find(|it| is_outdated(it) || self.keeps_traffic(layout, offer, Some(**it)))?;
+            let found = *nearest.find(|it| is_outdated(it) || self.is_harmless(layout, offer, Some(**it)))?;
             if !is_outdated(&found) {
                 return Some(found);
             }
             self.returns[level].remove(&found);
         }
+    }
+
+    fn is_harmless(&self, layout: &Layout<'_>, offer: Offer, returned: Option<Offer>) -> bool {
+        layout.has_room(offer.at, self.to, returned.map_or(0, |it| it.bytes))
+            && returned.is_none_or(|it| layout.has_room(it.at, self.from, offer.bytes))
+            && self.keeps_traffic(layout, offer, returned)
     }
 
     /// Whether the exchange leaves the pair's traffic no further outside of the tolerated range.
@@ -222,5 +227,5 @@ const SLACK_DIVISOR: u64 = 10;
 /// Partitions whose weights differ by less than this fraction (1/N) are not exchanged.
 const SHIFT_MIN_DIVISOR: u64 = 10;
 const BYTES_GAP_MIN: u64 = 1 << 20;
-/// How many partitions are tried in return for one, if they would upset the balance of traffic.
+/// How many partitions are tried in return for one, if they would upset the balance of traffic or not fit.
 const RETURNS_TRIED_MAX: usize = 8;

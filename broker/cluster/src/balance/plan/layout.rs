@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Partition;
+use super::{Partition, Room};
 
 /// The broker index of a replica that is unassigned or on an excluded broker.
 pub(super) const EXCLUDED: usize = usize::MAX;
@@ -49,6 +49,15 @@ pub(super) struct Layout<'a> {
     loads: Vec<[u64; 2]>,
     /// By group, then by broker.
     counts: Vec<u32>,
+    /// By broker.
+    limits: Vec<Limit>,
+}
+
+#[derive(Clone, Copy)]
+struct Limit {
+    bytes_max: u64,
+    /// How many more bytes the plan may copy to the broker.
+    receivable: u64,
 }
 
 /// The brokers that a partition may be transferred to.
@@ -61,11 +70,11 @@ pub(super) enum Rule<'a> {
 }
 
 impl Workload {
-    pub(super) fn of(partitions: &[Partition], brokers: usize) -> Self {
+    pub(super) fn of(partitions: &[Partition], brokers: usize, traffic_min: u64) -> Self {
         let total: u64 = partitions.iter().map(|it| it.traffic).sum();
         let idle = total / brokers.max(1) as u64 / IDLE_TRAFFIC_DIVISOR;
         let item = |it: &Partition| {
-            let traffic = if total >= TRAFFIC_MIN && it.traffic > idle { it.traffic } else { 0 };
+            let traffic = if total >= traffic_min && it.traffic > idle { it.traffic } else { 0 };
             Item { groups: [0; LEVELS], weights: [traffic, it.bytes] }
         };
         let mut items: Vec<Item> = partitions.iter().map(item).collect();
@@ -101,11 +110,36 @@ impl<'a> Layout<'a> {
             held: vec![BTreeSet::new(); workload.brokers],
             loads: vec![[0; 2]; workload.brokers],
             counts: vec![0; workload.groups.len() * workload.brokers],
+            limits: vec![Limit { bytes_max: u64::MAX, receivable: u64::MAX }; workload.brokers],
         };
         for (at, on) in original.iter().enumerate() {
             on.iter().filter(|broker| **broker != EXCLUDED).for_each(|broker| layout.add(at, *broker));
         }
         Self { original, ..layout }
+    }
+
+    /// Also pads each broker's bytes, so that they are even when the disks are equally full.
+    pub(super) fn limit_to(&mut self, rooms: &[Room]) {
+        let share = |(broker, room): (usize, &Room)| {
+            self.load(broker, Dimension::Bytes).saturating_add_signed(-room.excess)
+        };
+        let level = rooms.iter().enumerate().map(share).max().unwrap_or(0);
+        for (broker, room) in rooms.iter().enumerate() {
+            let bytes = level.saturating_add_signed(room.excess);
+            self.loads[broker][Dimension::Bytes as usize] = bytes;
+            self.limits[broker] = Limit { bytes_max: bytes + room.growth_max, receivable: room.received_max };
+        }
+    }
+
+    /// Whether the broker has room for the partition if it gives up `freed_bytes` in return.
+    pub(super) fn has_room(&self, at: usize, broker: usize, freed_bytes: u64) -> bool {
+        let (bytes, limit) = (self.workload.items[at].weight(Dimension::Bytes), self.limits[broker]);
+        self.load(broker, Dimension::Bytes) + bytes <= limit.bytes_max.saturating_add(freed_bytes)
+            && self.copied_bytes(at, broker) <= limit.receivable
+    }
+
+    fn copied_bytes(&self, at: usize, broker: usize) -> u64 {
+        if self.is_new_on(at, broker) { self.workload.items[at].weight(Dimension::Bytes) } else { 0 }
     }
 
     /// Returns each partition's brokers. Those that it had originally keep their positions.
@@ -186,8 +220,10 @@ impl<'a> Layout<'a> {
         *place.expect("the partition is on the source broker") = to;
         if from != EXCLUDED {
             self.remove(at, from);
+            self.limits[from].receivable += self.copied_bytes(at, from);
         }
         self.add(at, to);
+        self.limits[to].receivable -= self.copied_bytes(at, to);
     }
 
     fn add(&mut self, at: usize, broker: usize) {
@@ -205,7 +241,5 @@ impl<'a> Layout<'a> {
     }
 }
 
-/// In bytes per second. Below this total write rate, traffic is not worth moving data for.
-const TRAFFIC_MIN: u64 = 1 << 20;
 /// A partition with less than this fraction (1/N) of a broker's share of the traffic counts as idle.
 const IDLE_TRAFFIC_DIVISOR: u64 = 10_000;
