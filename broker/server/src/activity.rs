@@ -17,6 +17,7 @@ use crate::connections::balancer::load_factor;
 use crate::context::CoreContext;
 use crate::mailbox;
 use crate::maintenance::Maintenance;
+use crate::metrics::recent::ByPartition;
 use crate::partition::partitions::Partitions;
 use crate::placement::PartitionId;
 
@@ -46,6 +47,8 @@ pub(crate) struct Activity {
     interval: RefCell<Interval>,
     /// Empty except on core 0.
     history: RefCell<History>,
+    /// Since the last load report. Empty unless this broker sends them.
+    written_bytes: RefCell<ByPartition<u64>>,
 }
 
 /// A core's load in the last second, as a fraction of one CPU.
@@ -79,6 +82,7 @@ impl Activity {
             last_reading: Cell::default(),
             window: RefCell::default(),
             interval: RefCell::default(),
+            written_bytes: RefCell::default(),
             context,
             partitions,
             connections,
@@ -111,6 +115,10 @@ impl Activity {
         let window = self.window();
         let is_here = |(id, _): &(PartitionId, f64)| self.partitions.existing(*id).is_some();
         CoreLoad { load: window.load(), partitions: window.busiest_partitions().filter(is_here).collect() }
+    }
+
+    pub(crate) fn take_written_bytes(&self) -> ByPartition<u64> {
+        self.written_bytes.take()
     }
 
     pub(crate) fn uptime_ms(&self) -> u64 {
@@ -150,7 +158,11 @@ impl Activity {
         let (active, consumed) = (recent.partitions.borrow_mut().take(), recent.take_consumed_bytes());
         window.partitions.reserve(active.len());
         let mut steps = Steps::default();
+        let reports_load = self.context.config.quorum.auto_balance_load && self.context.is_cluster_member();
         for (id, counts) in active {
+            if reports_load {
+                *self.written_bytes.borrow_mut().entry(id).or_default() += counts.written_bytes;
+            }
             window.add_partition(id, counts);
             steps.advance(1).await;
         }

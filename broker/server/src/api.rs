@@ -93,6 +93,7 @@ mod read_share_group_state;
 mod read_share_group_state_summary;
 mod remove_raft_voter;
 mod renew_delegation_token;
+mod report_load;
 mod report_logs;
 mod rest_consumer;
 mod sasl_authenticate;
@@ -347,6 +348,8 @@ const CONTROLLER_APIS: &[Api] = &[
     },
     Api { key: ApiKey::ReportLogs, handle: |s, c, r| decoded(s, c, r, report_logs::handle) },
     Api { key: ApiKey::PeerHealth, handle: |s, c, r| decoded(s, c, r, peer_health::handle) },
+    Api { key: ApiKey::ReportLoad, handle: |s, c, r| decoded(s, c, r, report_load::handle) },
+    Api { key: ApiKey::DescribeActivity, handle: describe_activity::handle_on_controller },
     Api { key: ApiKey::Envelope, handle: |s, c, r| decoded(s, c, r, envelope::handle) },
 ];
 
@@ -514,6 +517,10 @@ mod tests {
             (
                 ApiKey::PeerHealth,
                 "Lets nodes [check each other](../operate/controllers.md#failover), outside all quotas",
+            ),
+            (
+                ApiKey::ReportLoad,
+                "Lets the controller [balance by load](../operate/cluster.md#balancing-by-load)",
             ),
         ] {
             let (min, max) = key.versions();

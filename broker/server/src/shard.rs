@@ -39,6 +39,7 @@ mod apply;
 mod core_balancer;
 pub(crate) mod gauges;
 mod images;
+mod load_reporter;
 pub(crate) mod periodic;
 pub(crate) mod publisher;
 

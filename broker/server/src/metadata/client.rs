@@ -4,6 +4,7 @@ use std::cell::{Cell, OnceCell, RefCell};
 use std::future::ready;
 use std::rc::Rc;
 
+use cluster::balance::load::Reports;
 use cluster::controller::{Command as UntypedCommand, Reply};
 use cluster::quorum;
 use cluster::replication::{IsrProposal, ProposalOutcome};
@@ -11,6 +12,7 @@ use protocol::ids::Uuid;
 use reactor::host;
 use storage::disk::LocalFuture;
 
+use super::active::ControllerChannel;
 use super::command::{Command, CommandResult};
 use super::local::LocalController;
 use super::monitor::BrokerMonitor;
@@ -23,6 +25,7 @@ use crate::promise::spawn_task;
 
 mod brokers;
 pub(crate) mod forward;
+mod load;
 mod restart;
 
 /// One core's handle to the active controller.
@@ -37,6 +40,10 @@ pub(crate) struct ControllerClient {
     /// Core 0 only, once this broker has registered with remote controllers.
     remote: OnceCell<Rc<RemoteController>>,
     is_registered: Cell<bool>,
+    /// Core 0 only. A report can be large, so no other request shares its connection.
+    load_channel: Cell<Option<ControllerChannel>>,
+    /// Core 0 of a controller node only.
+    load_reports: RefCell<Reports>,
 }
 
 /// Which controller decides a command.
@@ -47,8 +54,8 @@ enum Route {
 
 impl ControllerClient {
     pub(crate) fn new(context: Rc<CoreContext>) -> Self {
-        let (service, local, monitor, remote, is_registered) = Default::default();
-        Self { context, service, local, monitor, remote, is_registered }
+        let (service, local, monitor, remote, is_registered, load_channel, load_reports) = Default::default();
+        Self { context, service, local, monitor, remote, is_registered, load_channel, load_reports }
     }
 
     /// Core 0 only: routes local commands and KRaft requests to `voter`. They work before this node's broker

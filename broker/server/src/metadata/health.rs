@@ -116,6 +116,11 @@ impl HealthChecker {
         PeerHealthResponse { is_voter_stalled, ..response }
     }
 
+    /// A broker that this node, as the active controller, finds sick.
+    pub(super) fn demoted_broker(&self) -> Option<i32> {
+        self.supervisor.get()?.demoted_broker()
+    }
+
     fn has_voter_stalled_for(&self, duration: Duration) -> bool {
         self.context.config.failover.leaves_stalled_disk
             && self.client.voter().is_ok_and(|it| it.stalled_for() >= duration + self.tolerance())

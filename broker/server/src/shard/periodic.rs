@@ -7,7 +7,7 @@ use cluster::metadata::Image;
 use reactor::host;
 use storage::disk::Class;
 
-use super::{Shard, core_balancer};
+use super::{Shard, core_balancer, load_reporter};
 use crate::context::CoreContext;
 use crate::mailbox;
 use crate::memory::MemoryArbiter;
@@ -64,6 +64,7 @@ pub(crate) async fn start(shard: &Rc<Shard>) {
         warn_of_weakened_settings(context);
         shard.replication.warn_of_tiered_topics();
         core_balancer::start(context);
+        load_reporter::start(shard);
         shard.schemas.preload();
         every(shard, DISK_CHECK_INTERVAL, async |it| it.replication.report_cordoned_dirs().await);
     }

@@ -2,6 +2,7 @@
 
 mod activity;
 mod availability;
+mod balancing;
 mod controller_requests;
 mod coordinators;
 mod core_moves;

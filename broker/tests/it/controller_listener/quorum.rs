@@ -130,6 +130,7 @@ fn check_standby(wire: &mut Wire, id: usize) {
         probe::<_, m::AllocateProducerIdsResponse>(m::AllocateProducerIdsRequest::default()),
         probe::<_, m::AssignReplicasToDirsResponse>(m::AssignReplicasToDirsRequest::default()),
         probe::<_, m::ReportLogsResponse>(m::ReportLogsRequest::default()),
+        probe::<_, m::ReportLoadResponse>(m::ReportLoadRequest::default()),
         probe::<_, m::PeerHealthResponse>(m::PeerHealthRequest::default()),
     ] {
         assert_eq!(

@@ -56,6 +56,10 @@ impl Supervisor {
         }
     }
 
+    pub(super) fn demoted_broker(&self) -> Option<i32> {
+        self.with_judge(|judge| judge.findings().iter().find(|it| it.witness.is_none()).map(|it| it.node))?
+    }
+
     fn with_judge<T>(&self, work: impl FnOnce(&mut Judge) -> T) -> Option<T> {
         let epoch = self.voter.active_epoch().filter(|_| self.context.config.failover.judges_nodes)?;
         let mut judge = self.judge.borrow_mut();
