@@ -211,7 +211,7 @@ impl Connections {
             controller_listener: ControllerListener::new(),
             next_id: Cell::new(0),
             open: RefCell::default(),
-            active: ActiveConnections::default(),
+            active: ActiveConnections::new(context.config.user_metrics_max),
             throttled: Rc::default(),
             handshakes: context
                 .config

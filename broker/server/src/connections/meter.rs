@@ -80,6 +80,10 @@ pub(super) struct ActiveConnections {
 }
 
 impl ActiveConnections {
+    pub(super) fn new(named_users_max: usize) -> Self {
+        Self { users: UserTraffic::new(named_users_max).into(), ..Self::default() }
+    }
+
     /// Keeps the counts of a connection that has closed or migrated until the next tick.
     pub(super) fn record_close(&self, caller: &Caller) {
         let Some((key, counts)) = self.take_counts(caller) else { return };

@@ -207,3 +207,12 @@ fn every_successor_exists() {
     let unknown: Vec<_> = own_names(&text).filter(|name| find_metric(name).is_none()).collect();
     assert!(unknown.is_empty(), "{unknown:?} are not in the registry");
 }
+
+#[test]
+fn clients_cannot_push_what_the_rules_record_or_read() {
+    let recorded = SECTIONS.iter().flat_map(|it| it.rows.iter().map(|row| it.exported_name(row)));
+    for name in recorded.chain(["scrape_duration_seconds", "up"].map(String::from)) {
+        assert!(registry::is_reserved(&name), "{name}");
+    }
+    assert!(!["kafka_producer_errors", "uptime"].into_iter().any(registry::is_reserved));
+}

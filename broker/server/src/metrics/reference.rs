@@ -29,7 +29,7 @@ as produced.
 
 | Phase | Time |
 |--|--|
-| `queue` | Waiting for the handler. Time in the socket counts only while the core was stalled |
+| `queue` | Waiting for the core. Time in the socket counts only during a stall, and a pause of the connection, as for memory, not at all |
 | `local` | In the handler, until it first waits. For a fetch: reading from any core or disk, until it waits for records |
 | `remote` | The rest of a request that waits: for other cores, the disk, followers, the controller, a group or new records |
 | `response_queue` | Otherwise waiting for the connection's earlier responses, or for the core to send |

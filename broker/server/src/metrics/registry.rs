@@ -42,10 +42,22 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Metric> {
     SECTIONS.iter().flat_map(|(_, metrics)| *metrics)
 }
 
+/// Ours, Kafka's in the recording rules, and those that Prometheus adds to each scrape.
+const RESERVED_PREFIXES: &[&str] = &[
+    PREFIX,
+    "kafka_cluster_",
+    "kafka_controller_",
+    "kafka_log_",
+    "kafka_network_",
+    "kafka_server_",
+    "scrape_",
+];
+
 /// Whether a metric that a client pushes under this name could be mistaken for one of the broker's.
 pub(crate) fn is_reserved(name: &str) -> bool {
     let family = name.trim_end_matches(Kind::Counter.suffix());
-    name.starts_with(PREFIX)
+    name == "up"
+        || RESERVED_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
         || PROCESS.iter().any(|metric| metric.name == family && matches!(metric.source, Process(_)))
 }
 
@@ -146,8 +158,8 @@ const CONNECTIONS: &[Metric] = &[
     counter("sent_bytes", Core(|it| it.metrics.sent_bytes.get()),
         "Bytes sent on client connections."),
     counter("user_received_bytes", Node(User(|it| it.received)),
-        "Bytes of a user's requests to broker listeners, updated every second. Beyond the first 1,000 users, \
-         traffic is summed under `(other)`."),
+        "Bytes of a user's requests to broker listeners, updated every second. Only the first \
+         `user_metrics_max` users are named, by default none. The rest are summed under `(other)`."),
     counter("user_sent_bytes", Node(User(|it| it.sent)),
         "Bytes of the responses to those requests."),
     counter("tls_handshakes_failed", Core(|it| it.metrics.handshakes_failed.get()),
@@ -296,7 +308,8 @@ const REPLICATION: &[Metric] = &[
          from this leader, only those written since the election count."),
     gauge("follower_lag_seconds", Node(Follower(|it| Float(it.time_ms as f64 / 1000.0))),
         "The longest time since a follower was known to be caught up, among the partitions of which it lacks \
-         records, and at most since the election. `replica.lag.time.max.ms` limits it within the ISR."),
+         records, and at most since the election. `replica.lag.time.max.ms` limits it within the ISR. \
+         After a partition was idle, it can be too high by a tenth of that setting."),
     gauge("replica_fetch_lag_records", Node(Single(|it| it.lags.own_records)),
         "The most offsets by which a follower on this broker is behind the high watermark that its leader \
          last sent (Apache Kafka's `MaxLag`). It does not grow while the leader is unreachable."),

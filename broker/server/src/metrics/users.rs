@@ -5,12 +5,11 @@ use std::sync::Arc;
 
 use super::exposition::OTHER;
 
-const NAMED_MAX: usize = 1000;
-
 #[derive(Clone, Debug, Default)]
 pub(crate) struct UserTraffic {
     /// With the time at which each user first appeared.
     named: BTreeMap<Arc<str>, (u64, UserBytes)>,
+    named_max: usize,
     others: UserBytes,
 }
 
@@ -28,10 +27,14 @@ impl UserBytes {
 }
 
 impl UserTraffic {
+    pub(crate) fn new(named_max: usize) -> Self {
+        Self { named_max, ..Self::default() }
+    }
+
     pub(crate) fn count(&mut self, user: &str, bytes: UserBytes, now_ns: u64) {
         if let Some((_, total)) = self.named.get_mut(user) {
             total.add(bytes);
-        } else if self.named.len() < NAMED_MAX && user != OTHER {
+        } else if self.named.len() < self.named_max && user != OTHER {
             self.named.insert(user.into(), (now_ns, bytes));
         } else {
             self.others.add(bytes);
@@ -42,6 +45,7 @@ impl UserTraffic {
         let (mut sum, mut users) = (Self::default(), Vec::new());
         for core in cores {
             users.extend(&core.named);
+            sum.named_max = core.named_max;
             sum.others.add(core.others);
         }
         users.sort_by_key(|(_, (since_ns, _))| *since_ns);

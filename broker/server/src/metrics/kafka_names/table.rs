@@ -187,7 +187,7 @@ pub(super) const OTHERS: &[(&str, &str)] = &[
     ("`broker-metadata-metrics`", "`millstream_metadata_fetch_failing`"),
     ("`Produce`, `Fetch` and `Request`, by user",
         "`millstream_user_received_bytes_total`, `millstream_user_sent_bytes_total` and \
-        `millstream_throttled_seconds_total`"),
+        `millstream_throttled_seconds_total`. Set `user_metrics_max` for the first two."),
     ("`GroupMetadataManager` and `group-coordinator-metrics`",
         "`millstream_groups`, `millstream_group_offsets` and `millstream_group_rebalances_total`"),
     ("`TransactionMarkerChannelManager`", "`millstream_transactions_ending`"),

@@ -19,7 +19,7 @@ use crate::metrics::scrape::GatewayMetrics;
 use crate::metrics::state::{CoreState, ListenerCounts, LogDirMetrics, ReplicaCounts};
 use crate::metrics::tier::TierGauges;
 use crate::metrics::topics::{TopicSeries, TopicUsage, Traffic};
-use crate::metrics::users::UserBytes;
+use crate::metrics::users::{UserBytes, UserTraffic};
 
 mod limits;
 mod load;

@@ -23,7 +23,8 @@ fn a_nodes_series_do_not_multiply_with_its_cores() {
 #[test]
 fn the_most_common_software_and_the_first_users_are_named() {
     let snapshot = |core| {
-        let (mut state, bytes) = (CoreState::default(), UserBytes { received: 1, sent: 2 });
+        let mut state = CoreState { users: UserTraffic::new(1000), ..CoreState::default() };
+        let bytes = UserBytes { received: 1, sent: 2 };
         state.software.count(Some("sarama 1.0"), 1);
         state.software.count(Some(&"long".repeat(100)), 10);
         state.users.count("zoe", bytes, 1);

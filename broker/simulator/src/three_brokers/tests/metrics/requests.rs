@@ -128,7 +128,7 @@ fn busy_time_grows_at_the_rate_of_each_cores_load() {
 
 #[test]
 fn connections_are_counted_by_listener_software_and_user() {
-    let cluster = Cluster::new(&[]);
+    let cluster = Cluster::new(&["user_metrics_max=1"]);
     cluster.run_seconds(3);
     let (before, address) = (cluster.scrape(1), cluster.0.nodes[0].address);
     let mut clients =
@@ -159,6 +159,28 @@ fn connections_are_counted_by_listener_software_and_user() {
         ("client_connections software=unknown version=unknown", 1),
         ("user_received_bytes_total user=ANONYMOUS", counted.get("request_bytes_total") as usize),
         ("user_sent_bytes_total user=ANONYMOUS", counted.get("response_bytes_total") as usize),
+    ]);
+    cluster.0.clients.wait_for("the disconnections", async move { drop(clients) });
+}
+
+#[test]
+fn many_connections_are_all_counted_and_no_user_is_named_by_default() {
+    const CLIENTS: usize = 300;
+    let cluster = Cluster::with_cores([1; 3], &[]);
+    cluster.run_seconds(3);
+    let (before, address) = (cluster.scrape(1), cluster.0.nodes[0].address);
+    let connect = move || async move {
+        let mut client = Client::connect(address, "client").await.unwrap();
+        client.call::<_, ApiVersionsResponse>(0, &ApiVersionsRequest::default()).await.unwrap();
+        client
+    };
+    let clients: Vec<_> = (0..CLIENTS).map(|_| cluster.0.clients.wait_for("a client", connect())).collect();
+    cluster.run_seconds(2);
+    let counted = cluster.scrape(1).since(&before);
+    counted.assert_absent("user_sent_bytes_total user=ANONYMOUS");
+    counted.assert_values(&[
+        ("client_connections software=unknown", CLIENTS),
+        ("user_sent_bytes_total user=(other)", counted.get("response_bytes_total") as usize),
     ]);
     cluster.0.clients.wait_for("the disconnections", async move { drop(clients) });
 }
