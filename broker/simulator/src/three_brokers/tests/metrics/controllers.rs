@@ -165,6 +165,22 @@ fn a_dedicated_controller_counts_the_clusters_partitions_by_their_leaders() {
 }
 
 #[test]
+fn a_controller_counts_each_partition_once_in_a_scan_of_several_steps() {
+    let mut cluster = Cluster::stopped(Layout::Separate(1), &[]);
+    cluster.0.wait_for_all();
+    assert!(cluster.node(3).stop(TIMEOUT));
+    for (name, partitions) in [("a", 1030), ("b", 2), ("c", 1)] {
+        let assignment =
+            |partition_index| CreatableReplicaAssignment { partition_index, broker_ids: vec![3, 1] };
+        let assignments = (0..partitions).map(assignment).collect();
+        let topic = CreatableTopic { assignments, ..topic(name, -1, -1, &[]) };
+        cluster.0.clients.wait_for(name, create_topic(cluster.0.nodes[0].address, topic));
+    }
+    let page = MetricsPage::parse(&cluster.0.on(&cluster.0.controllers[0], server::simulated::metrics()));
+    page.assert_values(&[("controller_partitions", 1033), ("controller_non_preferred_leaders", 1033)]);
+}
+
+#[test]
 fn a_broken_link_is_named_until_it_is_repaired() {
     let mut cluster = Cluster::combined(&[]);
     let [active, from, to] = cluster.by_role();
