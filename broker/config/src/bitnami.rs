@@ -340,7 +340,6 @@ mod tests {
                          KAFKA_CFG_CONTROLLER_QUORUM_VOTERS=0@a:1,1@b:1 \
                          KAFKA_CFG_CONTROLLER_LISTENER_NAMES=CONTROLLER \
                          KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=CONTROLLER:SASL_PLAINTEXT \
-                         KAFKA_CFG_SASL_MECHANISM_CONTROLLER_PROTOCOL=PLAIN \
                          KAFKA_CONTROLLER_USER=node KAFKA_CONTROLLER_PASSWORD=p";
         let config = load(variables, NO_FILES).unwrap();
         assert_eq!(users(&config, "CONTROLLER"), "node:p");

@@ -21,6 +21,13 @@ pub(crate) struct ClusterParts {
     pub links: Vec<Link>,
     /// Why the node must run alone. It then has none of the other parts.
     pub growth_obstacle: Option<String>,
+    pub start_obstacle: Option<Problem>,
+}
+
+impl ClusterParts {
+    fn alone(why: String) -> Self {
+        Self { growth_obstacle: Some(why), ..Self::default() }
+    }
 }
 
 pub(crate) struct ClusterRules<'a> {
@@ -35,43 +42,51 @@ pub(crate) struct ClusterRules<'a> {
 
 impl ClusterRules<'_> {
     pub(crate) fn check(&self, warnings: &mut Vec<String>) -> Result<ClusterParts, Vec<Problem>> {
-        let Self { values, deployment, authorizer, .. } = *self;
-        let alone = |why| ClusterParts { growth_obstacle: Some(why), ..ClusterParts::default() };
+        let Self { deployment, authorizer, .. } = *self;
         let parts = match self.read() {
             Ok(parts) => parts,
-            Err(problems) if deployment.requires_cluster() => return Err(self.explain(problems)),
+            Err(problems) if deployment.kind == Kind::DeclaredCluster => return Err(problems),
             Err(mut problems) => {
-                let why = problems.remove(0).message;
-                warnings.extend(isolation_warning(deployment, &why));
-                return Ok(alone(why));
+                return Ok(self.obstruct(ClusterParts::default(), problems.remove(0), warnings));
             }
         };
         self.check_quorum(&parts.controller_listeners, warnings).map_err(|problem| vec![problem])?;
+        // `format` needs a new node's controller listeners. A start closes them when it reads the credentials.
+        let may_be_new = matches!(deployment.kind, Kind::SingleNode | Kind::Unknown)
+            && !self.sources.command_line.is_offline;
+        if !may_be_new && let Some(problem) = parts.links.iter().find_map(Link::problem) {
+            return Ok(self.obstruct(parts, problem, warnings));
+        }
         for link in &parts.links {
             if let Identity::Known(principal) = &link.identity {
                 warnings.extend(link.access_warning(principal, authorizer, deployment));
             }
         }
-        let Some(why) = controller_listeners::exposure(values, &parts.controller_listeners, self.clients)
-        else {
-            return Ok(parts);
+        Ok(self.check_exposure(parts, warnings))
+    }
+
+    fn check_exposure(&self, parts: ClusterParts, warnings: &mut Vec<String>) -> ClusterParts {
+        let Self { values, deployment, clients, .. } = *self;
+        let Some(why) = controller_listeners::exposure(values, &parts.controller_listeners, clients) else {
+            return parts;
         };
         match deployment.kind {
-            Kind::DeclaredCluster => Ok(parts),
+            Kind::DeclaredCluster => parts,
             Kind::RunningCluster | Kind::StoppedCluster => {
                 warnings.push(format!(
                     "the controller listener is opened for the nodes {:?}, although it admits connections that \
-                     no client listener admits. Secure it, or confirm with `{OPEN_CONTROLLER_LISTENER}=on`",
+                     no client listener admits. Secure it, or confirm with `{OPEN_CONTROLLER_LISTENER}=on`. If \
+                     those nodes are gone, set it to `off`",
                     Vec::from_iter(&deployment.other_nodes)
                 ));
-                Ok(parts)
+                parts
             }
-            Kind::Unknown if self.sources.command_line.is_offline => {
-                Ok(alone(format!("{why}. It is opened if this node already is the controller of others")))
-            }
+            Kind::Unknown if self.sources.command_line.is_offline => ClusterParts::alone(format!(
+                "{why}. It is opened if this node already is the controller of others"
+            )),
             Kind::SingleNode | Kind::Unknown | Kind::Detached => {
                 warnings.extend(isolation_warning(deployment, &why));
-                Ok(alone(why))
+                ClusterParts::alone(why)
             }
         }
     }
@@ -94,7 +109,7 @@ impl ClusterRules<'_> {
         if values.has_role("broker") {
             parts.membership = Some(membership::read(values, clients).map_err(one)?);
         }
-        parts.links = self.links(&parts).map_err(one)?;
+        parts.links = self.links(&parts);
         Ok(parts)
     }
 
@@ -115,7 +130,7 @@ impl ClusterRules<'_> {
         Ok(listeners)
     }
 
-    fn links(&self, parts: &ClusterParts) -> Result<Vec<Link>, Problem> {
+    fn links(&self, parts: &ClusterParts) -> Vec<Link> {
         let (membership, target) =
             (parts.membership.as_ref(), |it: &Listener| (it.name.clone(), it.protocol));
         let is_between_brokers =
@@ -132,15 +147,23 @@ impl ClusterRules<'_> {
             .collect()
     }
 
-    /// Adds why settings that would do for a single node are rejected.
-    fn explain(&self, mut problems: Vec<Problem>) -> Vec<Problem> {
+    /// A node that cannot be part of a cluster runs alone if it may, and otherwise does not start.
+    fn obstruct(
+        &self,
+        parts: ClusterParts,
+        mut problem: Problem,
+        warnings: &mut Vec<String>,
+    ) -> ClusterParts {
+        if !self.deployment.requires_cluster() {
+            warnings.extend(isolation_warning(self.deployment, &problem.message));
+            return ClusterParts::alone(problem.message);
+        }
         if self.deployment.kind == Kind::RunningCluster {
             let nodes = Vec::from_iter(&self.deployment.other_nodes);
-            for Problem { message, .. } in &mut problems {
-                *message = format!("this node is a controller of the nodes {nodes:?}: {message}");
-            }
+            problem.message =
+                format!("this node is a controller of the nodes {nodes:?}: {}", problem.message);
         }
-        problems
+        ClusterParts { start_obstacle: Some(problem), ..parts }
     }
 
     /// Voters that only the metadata shows are no reason to refuse, because `recover-quorum` may drop them.

@@ -103,6 +103,8 @@ pub struct Config {
     pub links: Vec<links::Link>,
     /// Why this node must stay a single node, with its controller listeners closed.
     pub growth_obstacle: Option<String>,
+    /// Why this node cannot join its cluster, and must not start. Offline tools still accept the settings.
+    pub start_obstacle: Option<ConfigError>,
     pub other_controllers: roles::OtherControllers,
     pub quorum: quorum::QuorumConfig,
     pub replication: replication::Replication,
@@ -364,6 +366,7 @@ fn build(layers: Layers, parts: Parts, sources: &Sources<'_>) -> Config {
         membership,
         deployment: parts.deployment,
         links: parts.links,
+        start_obstacle: parts.start_obstacle.map(|problem| ConfigError(vec![problem])),
         other_controllers: roles::other_controllers(&values, sources.host_name),
         quorum: quorum::read(&values, &mut Vec::new()),
         replication: replication::Replication::of(&values),

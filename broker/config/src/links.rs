@@ -31,17 +31,18 @@ pub enum Identity {
     InFile,
     /// It depends on a provider that was not read, or on settings that only the controllers have.
     Unknown,
+    /// The settings alone show that this node cannot authenticate.
+    Invalid(Problem),
 }
 
 impl Link {
-    /// Fails if the settings alone show that this node cannot authenticate. `unresolved` are the settings
-    /// whose providers were not read.
+    /// `unresolved` are the settings whose providers were not read.
     pub(crate) fn read(
         values: &Values,
         peers: Peers,
         (listener, protocol): (String, SecurityProtocol),
         unresolved: &[String],
-    ) -> Result<Self, Problem> {
+    ) -> Self {
         let (own, mechanism) = (values.narrowed_to(&listener), peers.mechanism());
         let is_unresolved = |name: &str| unresolved.iter().any(|it| it.ends_with(name));
         let identity = match protocol {
@@ -52,22 +53,27 @@ impl Link {
             }
             SecurityProtocol::Ssl => Identity::Known(Principal::anonymous()),
             _ if is_unresolved(mechanism.name) => Identity::Unknown,
-            _ => {
-                let at_fault = if own.given(mechanism).is_some() { mechanism.name } else { LISTENERS.name };
-                let user = sasl::configured_node_user(values, &listener, mechanism).map_err(|why| {
-                    own.problem(at_fault, format!("listener {listener}: `{mechanism}`: {why}"))
-                })?;
-                user.map_or(Identity::InFile, |user| Identity::Known(Principal::user(user)))
-            }
+            _ => match sasl::configured_node_user(values, &listener, mechanism) {
+                Ok(user) => user.map_or(Identity::InFile, |user| Identity::Known(Principal::user(user))),
+                Err(why) => {
+                    let at_fault =
+                        if own.given(mechanism).is_some() { mechanism.name } else { LISTENERS.name };
+                    Identity::Invalid(
+                        own.problem(at_fault, format!("listener {listener}: `{mechanism}`: {why}")),
+                    )
+                }
+            },
         };
-        let is_uncertain =
-            [SUPER_USERS.name, SASL_JAAS_CONFIG.name, SSL_CLIENT_AUTH.name].into_iter().any(is_unresolved);
-        Ok(Self {
-            peers,
-            listener,
-            protocol,
-            identity: if is_uncertain { Identity::Unknown } else { identity },
-        })
+        let is_uncertain = matches!(identity, Identity::Known(_))
+            && [SUPER_USERS.name, SASL_JAAS_CONFIG.name, SSL_CLIENT_AUTH.name].into_iter().any(is_unresolved);
+        Self { peers, listener, protocol, identity: if is_uncertain { Identity::Unknown } else { identity } }
+    }
+
+    pub(crate) fn problem(&self) -> Option<Problem> {
+        match &self.identity {
+            Identity::Invalid(problem) => Some(problem.clone()),
+            _ => None,
+        }
     }
 
     /// Warns unless `principal`, which this node has on this link, is a super user.

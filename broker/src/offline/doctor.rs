@@ -67,7 +67,7 @@ struct Report {
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     arguments.start.reject_split_secret()?;
     // A bundle is most needed when the broker does not start.
-    let (config, problems) = match arguments.start.load(false) {
+    let (config, problems) = match arguments.start.load_without_metadata() {
         Ok(config) => (config, None),
         Err(problems) => match arguments.start.load_data_dir_only() {
             Ok(defaults) if arguments.bundle.is_some() => (defaults, Some(problems)),

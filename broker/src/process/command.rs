@@ -98,7 +98,16 @@ impl Arguments {
 
     /// Loads the configuration. An offline one is for another machine, and cannot be started.
     pub(crate) fn load(&self, is_offline: bool) -> Result<Config, String> {
-        let mut config = load_file(self.file(), &self.command_line(is_offline), load_for_start)?;
+        self.load_with(is_offline, load_for_start)
+    }
+
+    /// Loads the configuration without reading the metadata log, whose disk may hang.
+    pub(crate) fn load_without_metadata(&self) -> Result<Config, String> {
+        self.load_with(false, Config::load)
+    }
+
+    fn load_with(&self, is_offline: bool, load: Load) -> Result<Config, String> {
+        let mut config = load_file(self.file(), &self.command_line(is_offline), load)?;
         let is_file_used = config.core_count_source != CoreCountSource::Cpus
             || config.values.iter().any(|(_, it)| matches!(it.origin, Origin::File { .. }));
         if let Some(file) = self.file().filter(|_| !is_file_used) {
@@ -155,6 +164,9 @@ pub(crate) fn run(arguments: &Arguments) -> ExitCode {
     }
     for warning in &config.warnings {
         tracing::warn!("{warning}");
+    }
+    if let Some(error) = &config.start_obstacle {
+        return Failure::failed(error.to_string()).report();
     }
     match super::run(config) {
         Ok(()) => ExitCode::SUCCESS,

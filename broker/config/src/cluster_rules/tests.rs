@@ -29,11 +29,11 @@ fn check(settings: &str, stored: Option<&StoredNodes>, verdict: &str, warnings: 
         resolve: |_| None,
     };
     let (outcome, found) = match Config::load_with(&sources, &|_, _| stored.cloned()) {
+        Ok(Config { start_obstacle: Some(error), .. }) | Err(error) => (error.to_string(), Vec::new()),
         Ok(config) if config.listeners.iter().any(|it| it.is_controller) => {
             ("OPEN".to_owned(), config.warnings)
         }
         Ok(config) => ("CLOSED".to_owned(), config.warnings),
-        Err(error) => (error.to_string(), Vec::new()),
     };
     assert!(outcome.contains(verdict), "{outcome} {found:?}");
     assert!(

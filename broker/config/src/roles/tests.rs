@@ -28,7 +28,6 @@ fn controller_endpoints(config: &Config) -> Vec<String> {
 const BOTH: &str = "listeners=PLAINTEXT://:9092,CONTROLLER://:9093";
 const VOTERS: &str = "node.id=2 controller.quorum.voters=1@a:9093,2@b:19093,3@c:9093";
 const SASL_CLIENTS: &str = "sasl.enabled.mechanisms=SCRAM-SHA-256 inter.broker.listener.name=IN \
-    sasl.mechanism.inter.broker.protocol=SCRAM-SHA-256 \
     listener.security.protocol.map=IN:SASL_PLAINTEXT,OPEN:PLAINTEXT,CONTROLLER:PLAINTEXT";
 
 #[test]
@@ -140,8 +139,7 @@ fn single_node_keeps_a_controller_listener_closed_that_takes_other_credentials()
         let properties = format!(
             "listeners=IN://:1,CONTROLLER://:2 inter.broker.listener.name=IN ssl.client.auth=required \
              listener.security.protocol.map=IN:{client},CONTROLLER:{controller} ssl.keystore.location=/k.pem \
-             ssl.truststore.location=/ca.pem sasl.enabled.mechanisms=SCRAM-SHA-256 {more} \
-             sasl.mechanism.inter.broker.protocol=SCRAM-SHA-256 sasl.mechanism.controller.protocol=SCRAM-SHA-256"
+             ssl.truststore.location=/ca.pem sasl.enabled.mechanisms=SCRAM-SHA-256 {more}"
         );
         let obstacle = load(&properties).growth_obstacle;
         assert_eq!(obstacle.is_none(), is_open, "{properties}: {obstacle:?}");

@@ -63,6 +63,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let file = arguments.start.file().map(|path| path.display().to_string());
     let mut report = Report { version: JSON_VERSION, file, ..Report::default() };
     match arguments.start.load(arguments.offline) {
+        Ok(Config { start_obstacle: Some(error), warnings, notes, .. }) => {
+            (report.errors, report.warnings, report.notes) = (vec![error.to_string()], warnings, notes);
+        }
         Ok(config) if arguments.offline => report.add_offline(&config),
         Ok(config) => report.add_preflight(config),
         Err(errors) => report.errors.extend(errors.lines().map(str::to_owned)),

@@ -66,3 +66,27 @@ fn cluster_id_is_stored_as_typed_and_matches_in_any_spelling() {
         assert!(fs::read_to_string(node.directory.data().join("meta.properties")).unwrap().contains(id));
     }
 }
+
+#[test]
+fn kerberos_between_nodes_stops_only_a_start_in_a_cluster() {
+    let node = Node::new("kerberos", 1);
+    let settings = format!(
+        "{}\nopen_controller_listener=on\ncluster_id=no-uuid\ncontroller.quorum.bootstrap.servers={}",
+        SASL_CLIENTS.replace("protocol=PLAIN", "protocol=GSSAPI"),
+        node.controller
+    );
+    let mut single = node.configure(COMBINED, &settings);
+    let formatted = node.format(&["--standalone"]);
+    assert!(formatted.code == 0 && formatted.out.contains("cluster no-uuid"), "{formatted:?}");
+    single.start_again();
+    assert!(!single.listening().contains(&node.controller));
+    single.stop();
+
+    node.configure(COMBINED, &format!("{settings},{}", free_address()));
+    let run = |command| commands::run(&[command, "--config", &node.file()], b"");
+    for outcome in [run("recover"), node.format(&["--ignore-formatted", "--no-initial-controllers"])] {
+        assert_eq!(outcome.code, 0, "{outcome:?}");
+    }
+    let started = run("start");
+    assert!(started.code == 1 && started.err.contains("`GSSAPI` is not supported"), "{started:?}");
+}
