@@ -175,16 +175,14 @@ pub(crate) fn random_id() -> Result<Uuid, Failure> {
     Ok(Uuid::from_random(bytes))
 }
 
-/// Kafka: an ID need not be a UUID, and is stored as it was typed.
+/// Kafka: an ID is stored as it was typed. One that is no UUID is more likely mistyped than intended.
 fn cluster_id(text: &str) -> Result<String, String> {
-    // With an empty shell variable, the next flag takes the place of the ID.
-    let is_word = !text.is_empty() && !text.starts_with('-') && text.bytes().all(|it| it.is_ascii_graphic());
     match text.parse::<Uuid>() {
         Ok(id) if id.is_zero() => Err("the all-zero ID is not a valid cluster ID".to_owned()),
-        Err(_) if !is_word => {
-            Err("expected a UUID, or ASCII text without spaces or a leading hyphen".to_owned())
+        Err(error) => {
+            Err(format!("{error}. For an ID that is no UUID, set `cluster_id` in the --config file instead"))
         }
-        _ => Ok(text.to_owned()),
+        Ok(_) => Ok(text.to_owned()),
     }
 }
 
@@ -319,10 +317,10 @@ mod tests {
 
     #[test]
     fn cluster_ids_are_kept_as_typed() {
-        for id in [CLUSTER, "MkU3OEVBNTcwNTJENDM2Qk", "-kU3OEVBNTcwNTJENDM2Qg", "my-cluster"] {
+        for id in [CLUSTER, "MkU3OEVBNTcwNTJENDM2Qk", "-kU3OEVBNTcwNTJENDM2Qg"] {
             assert_eq!(cluster_id(id).as_deref(), Ok(id));
         }
-        for id in ["", "--standalone", "a\nb", "AAAAAAAAAAAAAAAAAAAAAA"] {
+        for id in ["", "--standalone", "my-cluster", &CLUSTER[1..], "AAAAAAAAAAAAAAAAAAAAAA"] {
             assert!(cluster_id(id).is_err(), "{id}");
         }
     }

@@ -297,7 +297,7 @@ fn exit_codes_identify_the_kind_of_failure() {
         &["produce", "orders", "--acks", "2"],
         &["produce", "orders", "-z", "rar"],
         &["topic", "create", "orders", "--config", "novalue"],
-        &["format", "somewhere", "--cluster-id", "two words"],
+        &["format", "somewhere", "--cluster-id", "short"],
     ] {
         assert_eq!(run(wrong, b"").code, 2, "{wrong:?}");
     }
