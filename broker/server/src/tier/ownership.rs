@@ -59,7 +59,11 @@ impl Ownership {
         if !cluster::cluster_id::is_same(&owner.cluster_id, &own.cluster_id) {
             return Err(TaskError::OtherCluster(owner.cluster_id));
         }
-        if owner == own { Ok(()) } else { Err(TaskError::OtherMetadataTopic) }
+        if owner.metadata_topic_id == own.metadata_topic_id {
+            Ok(())
+        } else {
+            Err(TaskError::OtherMetadataTopic)
+        }
     }
 
     /// A broker with a wrong bucket or prefix must not start a second tier that no other broker can read.

@@ -67,6 +67,9 @@ fn v3_reports_times_and_the_entries_of_a_batch() {
     assert_eq!(column(&body["failures"], "error_code"), json!([40402, 400]));
     assert_eq!(code(batch(json!([{"id": "a"}, {"id": "a"}]))), 400);
     assert_eq!(code(it.rest.post("/v3/clusters/other/topics/t/records", &record)), 404);
+    let with_padded_id = records_path(&it.server, "t").replace("/topics", "==/topics");
+    assert_eq!(it.rest.post(&with_padded_id, &record).json()["error_code"], 200);
+    assert_eq!(it.rest.get(with_padded_id.trim_end_matches("/records")).status, 200);
 }
 
 #[test]

@@ -50,7 +50,8 @@ impl<'r, 'c> Request<'r, 'c> {
         body: Bytes,
     ) -> Result<Self, RestError> {
         let (cluster_id, nodes) = caller.client.retry(Client::nodes)?;
-        if let Some(other) = path.cluster.as_ref().filter(|it| **it != cluster_id) {
+        if let Some(other) = path.cluster.as_ref().filter(|it| !cluster::cluster_id::is_same(it, &cluster_id))
+        {
             return Err(RestError::new(404, format!("there is no cluster {other}; this is {cluster_id}")));
         }
         if let Some(id) = path.broker.filter(|id| nodes.iter().all(|it| it.id != *id)) {

@@ -132,7 +132,7 @@ fn with_reporter<T>(
     push: impl FnOnce(Reporter<'_>) -> Finish<T>,
 ) -> Result<Progress<T>, RestError> {
     let id = caller.cached("cluster id", CLUSTER_ID_LIFETIME, |it| Ok(it.client.retry(Client::nodes)?.0))?;
-    if *id != cluster {
+    if !cluster::cluster_id::is_same(&id, cluster) {
         return Err(RestError::new(404, format!("there is no cluster {cluster}; this is {id}")));
     }
     let reports = Reports::new(cluster, records, call.reservation())?;

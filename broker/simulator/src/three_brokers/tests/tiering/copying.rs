@@ -173,6 +173,20 @@ fn nothing_is_written_to_the_prefix_of_another_owner_or_to_a_wrong_one() {
 }
 
 #[test]
+fn an_owner_with_another_spelling_of_the_cluster_id_is_this_cluster() {
+    let cluster = Cluster::of_one(&[]);
+    cluster.create(TOPIC, &[&[1]], &[]);
+    cluster.produce(ORDERS, 9);
+    cluster.check_tier();
+    let own = String::from_utf8(cluster.bucket.objects.contents(OWNER_KEY).unwrap().into()).unwrap();
+    let respelled = own.replace("cluster-0001", "cluster-0002");
+    assert_ne!(respelled, own);
+    cluster.bucket.objects.insert(OWNER_KEY, respelled);
+    cluster.produce(ORDERS, 9);
+    cluster.check_tier();
+}
+
+#[test]
 fn a_hanging_upload_delays_neither_a_move_to_another_core_nor_a_shutdown() {
     let mut cluster = Cluster::of_one(&[]);
     cluster.bucket.fail_with(|it| it.key.ends_with(".log").then_some(StoreFault::Hold));
