@@ -103,8 +103,7 @@ impl Detail {
 impl Completed {
     pub(super) fn record(self, recorder: &FlightRecorder, caller: &Caller, departure: Departure) {
         let throttle_ns = caller.quota_state.muted_for().map_or(0, |it| it.as_nanos() as u64);
-        let waited_ns = self.wait().map_or(0, |it| it.end.min(departure.ready_ns).saturating_sub(it.start));
-        let total_ns = departure.sent_ns - self.arrival.earliest_ns - waited_ns + throttle_ns;
+        let total_ns = self.counted_ns(departure) + throttle_ns;
         let send_ns = if departure.was_batched { 0 } else { departure.sent_ns - departure.ready_ns };
         let socket_ns = self.arrival.last_byte_ns - self.arrival.first_byte_ns + send_ns;
         let is_client_slow = socket_ns + throttle_ns > total_ns / 2;
@@ -114,6 +113,12 @@ impl Completed {
         }
     }
 
+    /// The request's time without its intended wait.
+    fn counted_ns(&self, departure: Departure) -> u64 {
+        let waited_ns = self.wait().map_or(0, |it| it.end.min(departure.ready_ns).saturating_sub(it.start));
+        departure.sent_ns - self.arrival.earliest_ns - waited_ns
+    }
+
     pub(super) fn waited_since_ns(&self) -> Option<u64> {
         self.wait().map(|it| it.start)
     }
@@ -121,7 +126,10 @@ impl Completed {
     /// The time for which the request was meant to wait.
     fn wait(&self) -> Option<Range<u64>> {
         match &self.detail {
-            Detail::Fetch(trace) => trace.wait.clone(),
+            // The trace may have the start of the poll that read the request.
+            Detail::Fetch(trace) => {
+                trace.wait.as_ref().map(|it| it.start.max(self.timing.started_ns)..it.end)
+            }
             _ => WAITING_APIS
                 .iter()
                 .any(|it| *it as i16 == self.timing.api)
@@ -219,4 +227,27 @@ impl HandlingTime<'_> {
 /// The stage of a request on its way to or from `core`.
 fn transit_stage(core: usize) -> Stage {
     if core == host().core() { Stage::Queue } else { Stage::OtherCore }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metrics::Metrics;
+
+    #[test]
+    fn only_the_part_of_a_wait_within_the_handler_is_subtracted() {
+        let arrival = NextArrival::default();
+        arrival.record_read(Some(100), 100);
+        let departure = Departure { first_in_line_ns: 0, ready_ns: 200, sent_ns: 205, was_batched: false };
+        for (wait, expected_ns) in [(120..190, 35), (10..190, 25), (10..10, 105), (120..900, 25)] {
+            let request = Completed {
+                timing: Metrics::default().request_started(&[], 110),
+                arrival: arrival.take(),
+                detail: Detail::Fetch(FetchTrace { wait: Some(wait), read: None }),
+                response_bytes: 0,
+            };
+            assert_eq!(request.counted_ns(departure), expected_ns);
+            assert_eq!(request.timeline(departure).total_ns(), expected_ns);
+        }
+    }
 }
