@@ -44,7 +44,7 @@ pub struct SlowRequest {
     pub topic: Option<String>,
     pub partition: Option<i32>,
     pub partition_core: Option<i32>,
-    /// The name of a stage or of a kind of event, or `unknown`.
+    /// The name of a stage or of a kind of event.
     pub cause_kind: String,
     pub cause: String,
     pub stages: Vec<RequestStage>,

@@ -1,5 +1,5 @@
 //! Names the cause of a slow request: an event that explains most of its longest stage, or else that stage.
-//! What was not measured is `unknown`.
+//! If the stage does not prove a cause, the text says so.
 
 use std::cmp::Reverse;
 
@@ -13,10 +13,9 @@ use super::request::{FollowerTime, SlowRequest, Stage};
 /// directory, which is never the cause.
 const RELEVANT_ONE_IN: u64 = 10;
 const EVENTS_MAX: usize = 8;
-const UNKNOWN: &str = "unknown";
 
 pub(crate) struct Finding {
-    /// A stable name: that of a stage or of a kind of event, or `unknown`.
+    /// A stable name: that of a stage or of a kind of event.
     pub(crate) kind: &'static str,
     pub(crate) text: String,
 }
@@ -31,13 +30,14 @@ pub(crate) fn cause(request: &SlowRequest, events: &[Event]) -> Finding {
     }
     let text = explain_stage(request, stage, stage_ns);
     let paused_ns_max = stalls.map_or(0, |(sum_ns, _)| sum_ns) + UNSEEN_PAUSE_NS;
-    match stage {
-        Stage::Handler => Finding { kind: UNKNOWN, text: format!("unknown: {text}") },
+    let text = match stage {
+        Stage::Handler => format!("unknown: {text}"),
         Stage::CommitLog | Stage::Device | Stage::DiskRead if paused_ns_max > stage_ns / 2 => {
-            Finding { kind: UNKNOWN, text: format!("the disk or a short pause: {text}") }
+            format!("the disk or a short pause: {text}")
         }
-        _ => Finding { kind: stage.name(), text },
-    }
+        _ => text,
+    };
+    Finding { kind: stage.name(), text }
 }
 
 /// What else happened on the request's cores, most relevant first.

@@ -122,10 +122,11 @@ fn a_slow_device_and_the_wait_for_an_earlier_write_are_distinguished() {
 fn a_write_that_an_unseen_pause_could_explain_is_not_blamed_on_the_disk() {
     let run = Recorded::new(&[]);
     run.0.0.world.end_outliers();
-    for (delay_ms, kind) in [(8, "unknown"), (12, "device")] {
+    for (delay_ms, start) in [(8, "the disk or a short pause"), (12, "the write to")] {
         run.node(1).sync_delay.set(Duration::from_millis(delay_ms));
         let slowest = run.slowest(ApiKey::Produce, || run.produce(request_to(TOPIC, &[0]), (1, 1)));
-        check(&slowest[0], kind, "the write to");
+        check(&slowest[0], "device", "the write to");
+        assert!(slowest[0].cause.starts_with(start), "{slowest:?}");
     }
 }
 

@@ -100,7 +100,7 @@ fn a_fetch_below_its_minimum_counts_from_its_deadline() {
         run.pause_core_1(DELAY * 4 / 3);
     });
     // No event explains the pause.
-    check(slowest.first().expect("a slow fetch"), "unknown", "handling it took");
+    check(slowest.first().expect("a slow fetch"), "handler", "unknown: handling it took");
     assert_near(slowest[0].duration_us as f64, DELAY_US);
     assert!(slowest.iter().all(|it| it.core == 1 || it.duration_us < 10_000), "{slowest:#?}");
 }
