@@ -38,6 +38,8 @@ const CHARACTERS_PER_COLUMN_MAX: usize = 4;
 const COLUMN_GAP: &str = "  ";
 /// A blank line and the header.
 const LINES_PER_HEADER: usize = 2;
+/// A sentence gets its own line rather than being cut to less than this.
+const SENTENCE_WIDTH_MIN: usize = 40;
 
 impl Screen {
     pub(super) fn new(view: View) -> Self {
@@ -53,15 +55,22 @@ impl Screen {
         let problems = overdue.iter().chain(&self.problems).take(PROBLEMS_SHOWN);
         lines.extend(problems.map(|it| line(Style::Warning, it)));
         let counts: Vec<usize> = self.sections.iter().map(|it| it.rows.len()).collect();
-        let shown = share(height.saturating_sub(lines.len() + counts.len() * LINES_PER_HEADER), &counts);
+        let wrapped: Vec<_> = self.sections.iter().map(|it| wrapped_column(it, width)).collect();
+        let lines_per_row = if wrapped.iter().any(Option::is_some) { 2 } else { 1 };
+        let free_lines = height.saturating_sub(lines.len() + counts.len() * LINES_PER_HEADER);
+        let shown = share(free_lines / lines_per_row, &counts);
         let hidden = counts.iter().zip(&shown).map(|(count, shown)| count - shown);
         self.scroll = self.scroll.min(hidden.max().unwrap_or(0));
-        for (section, shown) in self.sections.iter().zip(shown) {
+        for ((section, shown), wrapped) in self.sections.iter().zip(shown).zip(wrapped) {
             let first = self.scroll.min(section.rows.len() - shown);
-            let mut table = align(section.header, &section.rows[first..first + shown], width).into_iter();
+            let rows = &section.rows[first..first + shown];
+            let mut table = align(section.header, rows, wrapped, width).into_iter();
             lines.push(line(Style::Plain, ""));
             lines.extend(table.next().map(|header| line(Style::Header, &format!("{header:width$}"))));
-            lines.extend(table.map(|row| line(Style::Plain, &row)));
+            for (text, row) in table.zip(rows) {
+                lines.push(line(Style::Plain, &text));
+                lines.extend(wrapped.map(|at| line(Style::Plain, &format!("{COLUMN_GAP}{}", row[at]))));
+            }
         }
         lines.truncate(height);
         lines
@@ -93,10 +102,19 @@ fn share(mut lines: usize, counts: &[usize]) -> Vec<usize> {
     shares
 }
 
+/// The column of sentences, if the columns before it leave too little room.
+fn wrapped_column(section: &Section, width: usize) -> Option<usize> {
+    let column = section.header.iter().position(|it| SENTENCE_COLUMNS.contains(it))?;
+    let width_of =
+        |at: usize| section.rows.iter().map(|row| row[at].width()).fold(section.header[at].len(), usize::max);
+    let used: usize = (0..column).map(|at| width_of(at) + COLUMN_GAP.len()).sum();
+    (used + width_of(column).min(SENTENCE_WIDTH_MIN) > width).then_some(column)
+}
+
 /// Aligns the header and the rows in those columns that fit. A long name must not push out the figures.
-fn align(header: &[&str], rows: &[Vec<String>], width: usize) -> Vec<String> {
+fn align(header: &[&str], rows: &[Vec<String>], skipped: Option<usize>, width: usize) -> Vec<String> {
     let (mut lines, mut used) = (vec![String::new(); 1 + rows.len()], 0);
-    for (column, title) in header.iter().enumerate() {
+    for (column, title) in header.iter().enumerate().filter(|(at, _)| Some(*at) != skipped) {
         let width_max =
             if SENTENCE_COLUMNS.contains(title) { width.saturating_sub(used) } else { width * 2 / 5 };
         let texts = [*title].into_iter().chain(rows.iter().map(|row| row[column].as_str()));
@@ -190,6 +208,23 @@ mod tests {
         assert!(shown[0][6].starts_with(&cause[..40]), "{shown:?}");
         assert_eq!(piped.header[3..7], ["CAUSE", "BROKER", "CORE", "PARTITION"]);
         assert_eq!(piped.rows[0][3..7], [cause.as_str(), "2", "63", "orders-7"]);
+    }
+
+    #[test]
+    fn long_names_move_the_cause_to_its_own_line() {
+        let cause = "follower 3 took 900.0 ms to replicate the records";
+        let request = DescribedSlowRequest {
+            api: "ConsumerGroupHeartbeat".to_owned(),
+            topic: Some("__consumer_offsets".to_owned()),
+            partition: 49,
+            cause: cause.to_owned(),
+            ..Default::default()
+        };
+        let broker = DescribeSlowRequestsResponse { requests: vec![request; 20], ..Default::default() };
+        let (shown, _) = shown_and_piped(Rows::Slow(SlowRequests::merge(vec![broker], 20)));
+        assert_eq!(shown.len(), 26);
+        assert_eq!(shown[24][5], "__consumer_offsets-49");
+        assert_eq!(shown[25], [cause]);
     }
 
     #[test]
