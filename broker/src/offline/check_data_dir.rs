@@ -35,7 +35,7 @@ pub(crate) struct Arguments {
     /// Data directories of Apache Kafka or Millstream
     #[arg(required = true, value_name = "DIR")]
     dirs: Vec<PathBuf>,
-    /// Kafka's server.properties, so that changed defaults that it overrides are not reported
+    /// Kafka's server.properties, to compare it with the stored configs and the changed defaults
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// Print JSON
@@ -85,6 +85,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let (metadata, mut findings) = findings::evaluate(&dirs);
     if let Some((metadata, owner)) = metadata.as_ref().zip(dirs.iter().find_map(Directory::owner)) {
         findings.notes.extend(configs::notes(&metadata.image, owner.node_id, file.as_ref()));
+        if let Some(file) = &file {
+            findings.problems.extend(configs::problems(&metadata.image, owner.node_id, file));
+        }
     }
     let mut output = Output::report();
     if arguments.json {

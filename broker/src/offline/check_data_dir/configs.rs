@@ -26,6 +26,26 @@ pub(super) fn notes(image: &Image, node_id: i32, file: Option<&Overrides>) -> Ve
     notes
 }
 
+/// The stored configs of this node that require client certificates, where its `file` does not.
+pub(super) fn problems(image: &Image, node_id: i32, file: &Overrides) -> Vec<String> {
+    let stored = image.configs.of(ResourceKind::Broker, &node_id.to_string());
+    stored.map_or_else(Vec::new, |stored| lost_client_auth(stored, file))
+}
+
+fn lost_client_auth(stored: &Overrides, file: &Overrides) -> Vec<String> {
+    let is_required = |text: &str| text.trim().eq_ignore_ascii_case("required");
+    let lost = stored.iter().filter(|(name, text)| {
+        name.ends_with("ssl.client.auth") && is_required(text) && !file.get(name).is_some_and(is_required)
+    });
+    lost.map(|(name, _)| {
+        format!(
+            "`{name}=required` is not applied as a dynamic config, so clients may get in without a \
+             certificate; {USE_THE_FILE}"
+        )
+    })
+    .collect()
+}
+
 /// Resources with the same finding share a note, which names them all, because each needs a change.
 fn stored_configs(image: &Image) -> Vec<String> {
     let mut found = BTreeMap::<_, Vec<String>>::new();
@@ -176,6 +196,17 @@ mod tests {
             let setting = broker_settings::find(name).unwrap().setting;
             assert_eq!(setting.standing, SupportLevel::Honoured, "{name}");
             assert_ne!(setting.parse(old).unwrap(), setting.default_value().unwrap(), "{name}");
+        }
+    }
+
+    #[test]
+    fn a_requirement_for_certificates_must_be_in_the_file() {
+        let set = |text| [("listener.name.a.ssl.client.auth", text)].into_iter().collect::<Overrides>();
+        assert_eq!(lost_client_auth(&set("required"), &Overrides::default()).len(), 1);
+        for (stored, file, count) in
+            [("required", "none", 1), ("required", "required", 0), ("none", "none", 0)]
+        {
+            assert_eq!(lost_client_auth(&set(stored), &set(file)).len(), count, "{stored}, {file}");
         }
     }
 
