@@ -93,7 +93,7 @@ impl Balancer {
     /// Call about once a second. Takes constant time unless the metadata has changed. If the records cannot
     /// be committed, continue with a new balancer.
     pub fn decide(&mut self, controller: &Controller, now: Uptime) -> Decision<MetadataRecord, Step> {
-        if let Some(decision) = self.continue_plan(controller, now) {
+        if let Some(decision) = self.continue_plan(controller, 0, now) {
             return decision;
         }
         if self.throttle.is_none() || now < self.next_examination || !self.take_change(controller) {
@@ -107,10 +107,11 @@ impl Balancer {
         self.planned = plan.into();
     }
 
-    /// Returns `None` if there is neither a batch nor a plan.
+    /// Returns `None` if there is neither a batch nor a plan. A new batch adds `extra_rate` to the throttle.
     fn continue_plan(
         &mut self,
         controller: &Controller,
+        extra_rate: u64,
         now: Uptime,
     ) -> Option<Decision<MetadataRecord, Step>> {
         let (image, activity) = (controller.image(), controller.activity());
@@ -127,7 +128,7 @@ impl Balancer {
             self.next_examination = Uptime(now.0 + SETTLING_TIME_MS);
         }
         let throttle = self.throttle.filter(|_| !self.planned.is_empty())?;
-        Some(self.start_batch(controller, throttle))
+        Some(self.start_batch(controller, throttle.saturating_add(extra_rate).min(i64::MAX.unsigned_abs())))
     }
 
     /// Whether the metadata has changed since the last call.
@@ -168,12 +169,12 @@ impl Imbalance {
         self.moves_to(targets).map(|(it, _)| it).collect()
     }
 
-    /// Returns each move with the size of its partition.
-    fn moves_to(&self, targets: Vec<Vec<i32>>) -> impl Iterator<Item = (Move, u64)> {
+    /// Returns each move with its partition.
+    fn moves_to(&self, targets: Vec<Vec<i32>>) -> impl Iterator<Item = (Move, &plan::Partition)> {
         let all = self.partitions.iter().zip(&self.indexes).zip(targets);
         all.filter(|((it, _), after)| it.replicas != *after).map(|((it, &partition), after)| {
             let topic = self.topics[it.topic].clone();
-            (Move { topic, partition, before: it.replicas.clone(), after }, it.bytes)
+            (Move { topic, partition, before: it.replicas.clone(), after }, it)
         })
     }
 

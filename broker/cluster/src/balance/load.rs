@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::sync::Arc;
 
+use super::batch::COPIES_MAX;
 use super::{Balancer, Batch, Move, Step, find_obstacle, has_even_counts, usable_brokers};
 use crate::controller::Controller;
 use crate::machine::{Decision, Uptime};
@@ -17,7 +18,7 @@ mod survey;
 
 pub use reports::{PARTITIONS_MAX, Reports};
 use survey::Overload;
-pub use survey::{Plan, Reason, Survey};
+pub use survey::{Plan, Reason, Survey, Weight};
 
 /// How often a broker reports, and the controller examines the reports.
 pub const REPORTS_PER_WINDOW: u64 = 10;
@@ -30,10 +31,12 @@ pub struct LoadWatch {
     /// In bytes per second: how far above the mean a broker's traffic must be to matter.
     excess_min: u64,
     next_examination: Uptime,
+    /// When counts are examined even if the metadata is unchanged, because a broker may have gained room.
+    next_recount: Uptime,
     /// Since when every examination has found the overload.
     overloads: BTreeMap<Overload, Uptime>,
-    /// The moves of the last plan that have not been started, each with the size of its partition.
-    unstarted: VecDeque<(Move, u64)>,
+    /// The moves of the last plan that have not been started.
+    unstarted: VecDeque<(Move, Weight)>,
     reason: Reason,
 }
 
@@ -61,7 +64,15 @@ impl LoadWatch {
     pub fn new(window_ms: u64, excess_min: u64, now: Uptime) -> Self {
         let (overloads, unstarted) = Default::default();
         let (window_ms, reason) = (window_ms as i64, Reason::Counts);
-        let mut watch = Self { window_ms, excess_min, next_examination: now, overloads, unstarted, reason };
+        let mut watch = Self {
+            window_ms,
+            excess_min,
+            next_examination: now,
+            next_recount: now,
+            overloads,
+            unstarted,
+            reason,
+        };
         watch.start_over(now);
         watch
     }
@@ -89,7 +100,10 @@ impl LoadWatch {
         if balancer.seen_disturbance != controller.activity().disturbed_at {
             self.start_over(now);
         }
-        if let Some(decision) = balancer.continue_plan(controller, now) {
+        if balancer.planned.is_empty() {
+            self.unstarted.clear();
+        }
+        if let Some(decision) = balancer.continue_plan(controller, self.rate_to_keep_up(), now) {
             self.start_over(now);
             return decision.map(|step| self.explain(step));
         }
@@ -116,13 +130,30 @@ impl LoadWatch {
         self.next_examination = Uptime(now.0 + REPORT_LIFETIME * self.interval_ms());
     }
 
-    /// A plan can take hours, in which producers use up the space that it has counted on.
+    /// The most that a broker sends or receives of new records for the next batch's copies. That counts against
+    /// the throttle, and a relief picks the busiest partitions, so their copies might never catch up.
+    fn rate_to_keep_up(&self) -> u64 {
+        let mut rates: BTreeMap<i32, [u64; 2]> = BTreeMap::new();
+        let copies = self.unstarted.iter().filter(|(it, _)| it.added_brokers().next().is_some());
+        for (it, weight) in copies.take(COPIES_MAX) {
+            let followers = (it.before.len() - 1 + it.added_brokers().count()) as u64;
+            // Any of the replicas may be the leader.
+            for id in &it.before {
+                rates.entry(*id).or_default()[0] += weight.write_rate * followers;
+            }
+            it.added_brokers().for_each(|id| rates.entry(id).or_default()[1] += weight.write_rate);
+        }
+        rates.into_values().flatten().max().unwrap_or(0)
+    }
+
+    /// A plan can take hours, in which producers use up the space that it has counted on. It starts with at most
+    /// half of the free space, and stops when its rest would take more than two thirds.
     fn check_room(&self, reports: &Reports) -> Result<(), LoadObstacle> {
         let mut received: BTreeMap<i32, u64> = BTreeMap::new();
-        for (it, bytes) in &self.unstarted {
-            it.added_brokers().for_each(|id| *received.entry(id).or_default() += bytes);
+        for (it, weight) in &self.unstarted {
+            it.added_brokers().for_each(|id| *received.entry(id).or_default() += weight.bytes);
         }
-        let short = received.into_iter().find(|(id, bytes)| *bytes > reports.storage(*id).least_free);
+        let short = received.into_iter().find(|(id, bytes)| *bytes > reports.storage(*id).least_free * 2 / 3);
         short.map_or(Ok(()), |(id, _)| Err(LoadObstacle::NoRoom(id)))
     }
 
@@ -156,7 +187,11 @@ impl LoadWatch {
                 self.overloads.insert(overload, since);
             }
         }
-        let has_uneven_counts = balancer.take_change(controller) && !has_even_counts(image, &brokers);
+        let should_count = balancer.take_change(controller) || now >= self.next_recount;
+        if should_count {
+            self.next_recount = Uptime(now.0 + self.window_ms);
+        }
+        let has_uneven_counts = should_count && !has_even_counts(image, &brokers);
         Ok(if has_uneven_counts || !sustained.is_empty() {
             LoadStep::Unbalanced(survey.with_goals(has_uneven_counts, sustained))
         } else if self.overloads.is_empty() {

@@ -33,9 +33,15 @@ pub struct Survey {
 /// No moves mean that nothing would help.
 #[derive(Debug)]
 pub struct Plan {
-    /// Each with the size of its partition.
-    pub moves: Vec<(Move, u64)>,
+    pub moves: Vec<(Move, Weight)>,
     pub reason: Reason,
+}
+
+/// Of one replica.
+#[derive(Clone, Copy, Debug)]
+pub struct Weight {
+    pub(super) bytes: u64,
+    pub(super) write_rate: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -105,7 +111,7 @@ impl Survey {
     /// Returns the first plan that helps. May take seconds for 100,000 partitions.
     pub fn plan(self) -> Plan {
         if self.has_uneven_counts {
-            let moves: Vec<_> = self.input.moves_to(self.targets(Purpose::Counts)).collect();
+            let moves = self.moves_to(self.targets(Purpose::Counts));
             if !moves.is_empty() {
                 return Plan { moves, reason: Reason::Counts };
             }
@@ -126,7 +132,12 @@ impl Survey {
         let targets = self.targets(purpose);
         let after = loads_with(&self.input, targets.iter());
         let relieved = overloads.find(|it| self.is_relieved(*it, &after))?;
-        Some(Plan { moves: self.input.moves_to(targets).collect(), reason: self.reason(relieved) })
+        Some(Plan { moves: self.moves_to(targets), reason: self.reason(relieved) })
+    }
+
+    fn moves_to(&self, targets: Vec<Vec<i32>>) -> Vec<(Move, Weight)> {
+        let weigh = |it: &plan::Partition| Weight { bytes: it.bytes, write_rate: it.traffic };
+        self.input.moves_to(targets).map(|(it, partition)| (it, weigh(partition))).collect()
     }
 
     fn targets(&self, purpose: Purpose) -> Vec<Vec<i32>> {

@@ -200,6 +200,41 @@ fn a_new_broker_gets_no_more_than_fits() {
 }
 
 #[test]
+fn a_broker_that_gains_room_gets_the_rest_of_its_share() {
+    let mut it = Loaded::new(Cluster::grown(24));
+    it.capacities[3] = 100;
+    it.settle();
+    it.capacities[3] = 100_000;
+    it.settle();
+    assert_eq!(it.cluster.counts()[0][3], 12);
+}
+
+#[test]
+fn the_throttle_lets_the_copies_of_busy_partitions_catch_up() {
+    let mut it = Loaded::new(Cluster::grown(24));
+    it.rates.fill(10);
+    let written = copies(&it.next_batch()) as u64 * (10 << 20);
+    assert!(written > RATE);
+    let configs = it.cluster.controller.image().configs.of(ResourceKind::Broker, "").unwrap();
+    for name in THROTTLED_RATES {
+        let rate: u64 = configs.get(name).unwrap().parse().unwrap();
+        assert!((RATE + written..=RATE + 2 * written).contains(&rate), "{rate}");
+    }
+    it.settle();
+    assert_eq!(it.cluster.configs(), [""; 0]);
+}
+
+#[test]
+fn a_plan_does_not_take_the_last_free_space() {
+    let mut it = Loaded::new(Cluster::grown(60));
+    it.next_batch();
+    let rest = it.cluster.balancer.planned.iter().filter(|it| it.added_brokers().any(|id| id == 4)).count();
+    it.capacities[3] = it.used(4) + 10 * rest as i64;
+    assert_eq!(it.run(5), []);
+    assert_eq!(it.obstacle, Some(LoadObstacle::NoRoom(4)));
+}
+
+#[test]
 fn nothing_moves_while_a_report_is_stale_or_a_broker_is_demoted() {
     for (silent, demoted, expected) in
         [(Some(3), None, LoadObstacle::NoReport(3)), (None, Some(3), LoadObstacle::Demoted(3))]
