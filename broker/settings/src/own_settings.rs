@@ -78,7 +78,8 @@ table! {
         "Whether this node, while it is the active controller, reassigns partitions so that all brokers have \
          their share of replicas and leaders.") => AUTO_BALANCE: bool;
     node("auto_balance_byte_rate", Long, Text("52428800"), AtLeast(1), Low, Honoured,
-        "Maximum bytes per second that a broker sends or receives for automatic balancing.") => AUTO_BALANCE_BYTE_RATE: u64;
+        "Maximum bytes per second that a broker sends or receives for automatic balancing. Balancing by load \
+         adds the write rate of the moving partitions.") => AUTO_BALANCE_BYTE_RATE: u64;
     node("auto_balance_load", Boolean, Text("false"), Any, Medium, Honoured,
         "Turns on automatic balancing that also relieves hot and nearly full brokers. Set it on all brokers \
          and controllers.") => AUTO_BALANCE_LOAD: bool;
