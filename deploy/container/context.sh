@@ -42,16 +42,24 @@ certificates() {
 
 # A new volume takes its owner and mode from the image. The mode lets a container run as any other user.
 directories() {
+  local options=(-C directories --no-recursion --numeric-owner --mode=1777 --mtime="@$SOURCE_DATE_EPOCH")
   mkdir -p "${data_directories[@]/#/directories/}"
-  tar -C directories --no-recursion --owner=65532 --group=65532 --numeric-owner --mode=1777 \
-    --mtime="@$SOURCE_DATE_EPOCH" -cf directories.tar "${data_directories[@]}"
+  # Testcontainers for Rust writes its start script here. Root owns it, so no other user can replace `bin`.
+  tar -cf directories.tar "${options[@]}" --owner=0 --group=0 opt/kafka
+  tar -rf directories.tar "${options[@]}" --owner=65532 --group=65532 "${data_directories[@]}"
   rm -r directories
 }
 
 scripts() {
   local name confluent=scripts/etc/confluent/docker
   install -D -t scripts/opt/kafka/bin "$here/scripts/"{kafka-tool,nc}
-  for name in "${kafka_scripts[@]}"; do ln -s kafka-tool "scripts/opt/kafka/bin/kafka-$name.sh"; done
+  # The tools' paths in Apache Kafka's, Confluent's and Bitnami's images.
+  mkdir -p scripts/usr/bin scripts/opt/bitnami/kafka
+  for name in "${kafka_scripts[@]}"; do
+    ln -s kafka-tool "scripts/opt/kafka/bin/kafka-$name.sh"
+    ln -s ../../opt/kafka/bin/kafka-tool "scripts/usr/bin/kafka-$name"
+  done
+  ln -s ../../kafka/bin scripts/opt/bitnami/kafka/bin
   install -D -t scripts/etc/kafka/docker "$here/scripts/run"
   # Testcontainers' modules for Confluent's image run these.
   install -D /dev/null "$confluent/bash-config"
@@ -99,13 +107,22 @@ shell() {
   [ ${#missing[@]} = 0 ] || echo "skipped in the image's shell, because they are not installed: ${missing[*]}"
 }
 
+# Sets `owners` to the Debian package of each copied file. One query, because each reads the whole database.
+find_owners() {
+  local line path
+  declare -gA owners=()
+  # dpkg may know a file by its path from before /bin and /lib moved into /usr.
+  while read -r line; do
+    path=${line##*: }
+    owners[${path#/usr}]=${line%%[:,]*}
+  done < <(LC_ALL=C dpkg-query -S "${copied[@]#/usr}" "${copied[@]}" 2> /dev/null | sed '/diversion /d')
+}
+
 # Prints the package that installed a file, its source package and that one's version.
 package_of() {
-  local owner
-  # dpkg may know the file by its path from before /bin and /lib moved into /usr.
-  if owner=$(dpkg-query -S "$1" 2> /dev/null || dpkg-query -S "${1#/usr}" 2> /dev/null); then
-    owner=${owner##*$'\n'}
-    dpkg-query -Wf '${Package} ${source:Package} ${source:Version}\n' "${owner%%[:,]*}" | sed q
+  local owner=${owners[${1#/usr}]:-}
+  if [ -n "$owner" ]; then
+    dpkg-query -Wf '${Package} ${source:Package} ${source:Version}\n' "$owner" | sed q
   else
     owner=$(rpm -qf --qf '%{NAME} %{SOURCERPM} %{VERSION}-%{RELEASE}' "$1" 2> /dev/null) && echo "$owner"
   fi
@@ -115,6 +132,7 @@ package_of() {
 licenses() {
   local list=shell/usr/share/doc/millstream/shell-packages file name unknown=()
   mkdir -p "${list%/*}"
+  find_owners
   for file in "${copied[@]}"; do package_of "$file" || unknown+=("$file"); done > "$list"
   sort -u -o "$list" "$list"
   while read -r name _; do
