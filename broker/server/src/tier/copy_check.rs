@@ -1,56 +1,152 @@
-//! Checks that the store in use has a copy, before a replica deletes its own segments. The store may be an
-//! incomplete copy of another, or a directory that the brokers do not share.
+//! Confirms that the store in use has a copy, so that a replica may delete its own segments. The store may be
+//! an incomplete copy of another, or a directory that the brokers do not share.
+//!
+//! A confirmation outlasts outages and restarts. Only the store's answer that the copy is missing revokes it.
 
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
 use futures_util::{StreamExt, stream};
-use tiering::segment::RemoteSegment;
+use storage::checkpoint::{read_small_file, write_atomically};
+use tiering::metadata::RemoteLog;
+use tiering::segment::{RemoteSegment, SegmentState};
+use tiering::store::StoreError;
 use tiering::verify::{check_presence, is_verdict};
 use tokio::sync::Semaphore;
 
 use super::remote_storage::RemoteStorage;
 use super::status::Operation;
 use crate::partition::Partition;
+use crate::placement::PartitionId;
+
+mod confirmations;
+
+use confirmations::{Confirmations, FILE, FILE_BYTES_MAX};
 
 /// Per core. The checks share their connections with consumers.
 const CONCURRENT_CHECKS_MAX: usize = 8;
 
 pub(super) struct CopyCheck {
     remote: Rc<RemoteStorage>,
+    /// The location and the key prefix.
+    store_identity: String,
+    /// The replicas whose files have been read.
+    confirmed: RefCell<BTreeMap<PartitionId, Confirmations>>,
+    /// Each replica has one check at a time, so that none pile up while the store hangs.
+    in_progress: RefCell<BTreeSet<PartitionId>>,
     turns: Semaphore,
 }
 
 impl CopyCheck {
     pub(super) fn new(remote: &Rc<RemoteStorage>) -> Self {
-        Self { remote: remote.clone(), turns: Semaphore::new(CONCURRENT_CHECKS_MAX) }
+        let store = &remote.config().store;
+        Self {
+            remote: remote.clone(),
+            store_identity: format!("{}/{}", store.location, store.key_prefix),
+            confirmed: RefCell::default(),
+            in_progress: RefCell::default(),
+            turns: Semaphore::new(CONCURRENT_CHECKS_MAX),
+        }
     }
 
-    /// Returns the end of the leading `copies` that are present. A leader copies a missing one again.
-    pub(super) async fn present_end(&self, partition: &Partition, copies: &[Arc<RemoteSegment>]) -> i64 {
-        let RemoteStorage { context, store, status, missing, .. } = &*self.remote;
-        let (id, name, mut end_offset) = (partition.id(), &partition.remote_id(), 0);
+    pub(super) fn is_confirmed(&self, id: PartitionId, copy: &RemoteSegment) -> bool {
+        self.confirmed.borrow().get(&id).is_some_and(|it| it.contains(copy.id))
+    }
+
+    pub(super) fn is_saved(&self, id: PartitionId) -> bool {
+        self.confirmed.borrow().get(&id).is_none_or(Confirmations::is_saved)
+    }
+
+    pub(super) fn retain_replicas(&self, replicas: &BTreeSet<PartitionId>) {
+        self.confirmed.borrow_mut().retain(|id, _| replicas.contains(id));
+    }
+
+    /// Forgets the copies that have no local record, and revokes those that a leader's listing lacked.
+    pub(super) fn prune(&self, id: PartitionId, listed: &RemoteLog, local_start_offset: i64) {
+        self.change(id, |confirmed| {
+            confirmed.retain(|copy| listed.get(*copy).is_some_and(|it| it.last_offset >= local_start_offset));
+            self.remote.missing.of(id).into_iter().for_each(|copy| confirmed.revoke(copy));
+        });
+    }
+
+    /// Reads the replica's file, the first time. Without one, the copies are only checked again.
+    pub(super) async fn load(&self, partition: &Partition) {
+        if self.confirmed.borrow().contains_key(&partition.id()) {
+            return;
+        }
+        let read = read_small_file(&*partition.log_dir().disk, &path(partition), FILE_BYTES_MAX).await;
+        let confirmed = Confirmations::decode(&read.ok().flatten().unwrap_or_default(), &self.store_identity);
+        let earlier = self.confirmed.borrow_mut().insert(partition.id(), confirmed);
+        assert!(earlier.is_none(), "the loads of a replica do not overlap");
+    }
+
+    /// Calls must not overlap. After a failure, as on a full disk, the confirmations count until a restart.
+    pub(super) async fn save(&self, partition: &Partition) {
+        let (id, log_dir, path) = (partition.id(), partition.log_dir(), path(partition));
+        let Some(confirmed) = self.confirmed.borrow().get(&id).cloned() else { return };
+        let Err(error) =
+            write_atomically(&*log_dir.disk, &path, confirmed.encode(&self.store_identity)).await
+        else {
+            return self.change(id, |it| it.set_saved(confirmed));
+        };
+        tracing::debug!(partition = %partition.dir(), %error, "cannot save which copies are confirmed");
+        if confirmed.is_revocation_unsaved() && log_dir.disk.remove(&path).await.is_ok() {
+            self.change(id, |it| it.set_saved(Confirmations::default()));
+        }
+    }
+
+    /// Asks the store for `copies`, up to the first failure. A leader copies a missing one again.
+    pub(super) async fn check(&self, partition: &Partition, copies: &[Arc<RemoteSegment>]) {
+        let id = partition.id();
+        if !copies.is_empty() && self.in_progress.borrow_mut().insert(id) {
+            self.check_in_order(partition, copies).await;
+            self.in_progress.borrow_mut().remove(&id);
+        }
+    }
+
+    async fn check_in_order(&self, partition: &Partition, copies: &[Arc<RemoteSegment>]) {
+        let (id, name) = (partition.id(), &partition.remote_id());
         let checks = stream::iter(copies).map(|copy| async move {
             let _turn = self.turns.acquire().await;
-            (copy, check_presence(&**store, name, copy).await)
+            (copy, check_presence(&*self.remote.store, name, copy).await)
         });
         let mut checks = checks.buffered(CONCURRENT_CHECKS_MAX);
         while let Some((copy, result)) = checks.next().await {
-            if let Err(error) = result {
-                // Retention may have deleted it meanwhile.
-                if partition.log().is_some_and(|log| log.start_offset() <= copy.last_offset) {
-                    missing.add(id, (is_verdict(&error) && context.leads(id)).then_some(copy.id));
-                    let error =
-                        format!("local segments are kept, because their copy cannot be confirmed: {error}");
-                    status.failed(name, Operation::Follow, &error);
-                }
-                return end_offset;
+            match result {
+                Ok(()) => self.change(id, |it| it.confirm(copy.id)),
+                Err(error) => return self.record_failure(partition, copy, &error),
             }
-            end_offset = copy.last_offset + 1;
         }
-        if !copies.is_empty() {
-            status.succeeded(id, Operation::Follow);
-        }
-        end_offset
+        self.remote.status.succeeded(id, Operation::Follow);
     }
+
+    fn record_failure(&self, partition: &Partition, copy: &RemoteSegment, error: &StoreError) {
+        let RemoteStorage { context, metadata, status, missing, .. } = &*self.remote;
+        let id = partition.id();
+        if is_verdict(error) {
+            self.change(id, |it| it.revoke(copy.id));
+        }
+        // Retention may have deleted the copy meanwhile, or the local records.
+        let state = metadata.get(id).and_then(|listed| Some(listed.get(copy.id)?.state));
+        let is_needed = state == Some(SegmentState::CopyFinished)
+            && partition.log().is_none_or(|log| log.local_start_offset() <= copy.last_offset);
+        if is_needed && !self.is_confirmed(id, copy) {
+            missing.add(id, (is_verdict(error) && context.leads(id)).then_some(copy.id));
+            let error = format!("local segments are kept, because their copy cannot be confirmed: {error}");
+            status.failed(&partition.remote_id(), Operation::Follow, &error);
+        }
+    }
+
+    /// Has no effect if the replica has left this core.
+    fn change(&self, id: PartitionId, change: impl FnOnce(&mut Confirmations)) {
+        if let Some(confirmed) = self.confirmed.borrow_mut().get_mut(&id) {
+            change(confirmed);
+        }
+    }
+}
+
+fn path(partition: &Partition) -> String {
+    format!("{}/{FILE}", partition.dir().directory())
 }

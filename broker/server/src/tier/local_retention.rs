@@ -1,5 +1,5 @@
 //! Local retention: every replica deletes the segments that are past `local.retention.*`, as far as the
-//! metadata lists copies of its own records, and the store has them. A closed log is opened only if it has
+//! metadata lists copies of its own records, and it has confirmed them. A closed log is opened only if it has
 //! something to do.
 
 use std::cell::{Cell, RefCell};
@@ -11,11 +11,10 @@ use std::time::Duration;
 use cluster::metadata::ResourceKind;
 use cluster::tiering_settings::is_tiered;
 use reactor::host;
+use reactor::timeout::with_timeout;
 use storage::Error;
 use storage::disk::Class;
-use storage::leader_epochs::LeaderEpochs;
-use storage::log::{Log, SegmentInfo};
-use storage::retention::{DeletableSegments, deletable_segments};
+use storage::retention::deletable_segments;
 use tiering::segment::RemoteSegment;
 use tokio::sync::Mutex;
 
@@ -30,9 +29,16 @@ use crate::partition::Partition;
 use crate::partition::partitions::Partitions;
 use crate::partition::settings::TopicSettings;
 use crate::placement::PartitionId;
+use crate::promise::spawn_task;
+
+mod replica_log;
+
+use replica_log::ReplicaLog;
 
 /// For one partition in one round.
 const CHECKED_COPIES_MAX: usize = 1000;
+/// How long the store has to object to a deletion, in case it has lost a copy since the confirmation.
+const OBJECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) struct LocalRetention {
     context: Rc<CoreContext>,
@@ -45,8 +51,15 @@ pub(super) struct LocalRetention {
     is_restoring_epochs: Cell<bool>,
     /// The partitions that have a task, so that an unavailable metadata partition delays no other.
     in_progress: RefCell<BTreeSet<PartitionId>>,
-    /// Held while a task opens or changes its log.
+    /// Held while a task opens or changes its log, or uses the file of its confirmations.
     disk_access: Mutex<()>,
+}
+
+/// What one round may delete of a replica.
+struct Deletion {
+    /// From before the catch-up with the metadata, which does not cover a later disabling.
+    settings: Rc<TopicSettings>,
+    copies: Vec<Arc<RemoteSegment>>,
 }
 
 impl LocalRetention {
@@ -83,10 +96,11 @@ impl LocalRetention {
         let interval = Duration::from_millis(config.log_retention_check_interval_ms);
         let interval = config.tiering.as_ref().map_or(interval, |it| it.task_interval.min(interval));
         while !self.context.is_closing() {
-            let mut without_epochs = Vec::new();
-            for id in self.tiered_replicas().into_iter().take_while(|_| !self.context.is_closing()) {
+            let (replicas, mut without_epochs) = (self.tiered_replicas(), Vec::new());
+            self.copy_check.retain_replicas(&replicas);
+            for id in replicas.into_iter().take_while(|_| !self.context.is_closing()) {
                 let Ok(partition) = self.partitions.get(id) else { continue };
-                if self.is_overdue(id, &partition) && self.in_progress.borrow_mut().insert(id) {
+                if self.has_work(id, &partition) && self.in_progress.borrow_mut().insert(id) {
                     host().spawn(Class::Background, Box::pin(self.clone().enforce(id, partition.clone())));
                 }
                 if !self.context.leads(id) {
@@ -106,7 +120,7 @@ impl LocalRetention {
         }
     }
 
-    fn tiered_replicas(&self) -> Vec<PartitionId> {
+    fn tiered_replicas(&self) -> BTreeSet<PartitionId> {
         let (image, node_id) = (self.context.image.borrow(), self.context.config.node_id);
         let tiered = image
             .configs
@@ -119,37 +133,109 @@ impl LocalRetention {
         replicas.filter(|id| self.context.owner(*id) == self.context.core).collect()
     }
 
+    fn has_work(&self, id: PartitionId, partition: &Partition) -> bool {
+        self.prune_confirmations(id, partition).is_some_and(|log| {
+            log.is_overdue(host().wall_ms())
+                || log.copies().any(|it| !self.copy_check.is_confirmed(id, it))
+                || !self.copy_check.is_saved(id)
+        })
+    }
+
+    /// Returns the log by which they were pruned.
+    fn prune_confirmations(&self, id: PartitionId, partition: &Partition) -> Option<ReplicaLog> {
+        let log = self.peek(id, partition)?;
+        if let Some(listed) = self.metadata.get(id) {
+            self.copy_check.prune(id, &listed, log.local_start_offset());
+        }
+        Some(log)
+    }
+
+    fn peek(&self, id: PartitionId, partition: &Partition) -> Option<ReplicaLog> {
+        ReplicaLog::peek(partition, self.metadata.get(id).unwrap_or_default())
+    }
+
     async fn enforce(self: Rc<Self>, id: PartitionId, partition: Rc<Partition>) {
+        self.with_disk(id, &partition, self.copy_check.load(&partition)).await;
+        let deletion = self.plan_deletion(id, &partition).await;
+        let copies = self.copies_to_check(id, &partition, deletion.as_ref());
+        let (this, checked) = (self.clone(), partition.clone());
+        let mut checking = spawn_task(async move { this.copy_check.check(&checked, &copies).await });
+        let is_checked = with_timeout(OBJECTION_TIMEOUT, &mut checking).await.is_some();
+        self.apply_confirmations(id, &partition, deletion.as_ref()).await;
+        // Order: the next rounds do not wait for this check.
+        assert!(self.in_progress.borrow_mut().remove(&id), "a partition has one round at a time");
+        if !is_checked {
+            checking.await;
+            self.apply_confirmations(id, &partition, deletion.as_ref()).await;
+        }
+    }
+
+    async fn plan_deletion(&self, id: PartitionId, partition: &Rc<Partition>) -> Option<Deletion> {
+        if !self.peek(id, partition)?.is_overdue(host().wall_ms()) {
+            return None;
+        }
         let settings = partition.settings.borrow().clone();
         let log = partition.log().filter(|_| settings.tiering.is_enabled);
         let offset = log.map_or(i64::MAX, |log| log.local_start_offset());
-        match self.metadata.cancel_deletions(&partition.remote_id(), offset).await {
-            Ok(_) => {
-                let due = self.due_copies(id, &partition).await;
-                let present_end = self.copy_check.present_end(&partition, &due).await;
-                self.delete_segments(id, &partition, &settings, present_end).await;
+        if let Err(error) = self.metadata.cancel_deletions(&partition.remote_id(), offset).await {
+            if !self.context.is_closing() {
+                self.status.failed(&partition.remote_id(), Operation::Delete, &error);
             }
-            Err(_) if self.context.is_closing() => {}
-            Err(error) => self.status.failed(&partition.remote_id(), Operation::Delete, &error),
+            return None;
         }
-        self.in_progress.borrow_mut().remove(&id);
+        self.with_disk(id, partition, async { partition.opened().await }).await?.ok()?;
+        let log = self.peek(id, partition)?;
+        let copies = log.due_copies(host().wall_ms()).take(CHECKED_COPIES_MAX).cloned().collect();
+        Some(Deletion { settings, copies })
     }
 
-    /// The copies on whose strength segments are about to be deleted.
-    async fn due_copies(&self, id: PartitionId, partition: &Rc<Partition>) -> Vec<Arc<RemoteSegment>> {
+    /// Those that a deletion is about to rely on, and then the unconfirmed ones.
+    fn copies_to_check(
+        &self,
+        id: PartitionId,
+        partition: &Partition,
+        deletion: Option<&Deletion>,
+    ) -> Vec<Arc<RemoteSegment>> {
+        let Some(log) = self.prune_confirmations(id, partition) else { return Vec::new() };
+        let due = deletion.map_or(&[][..], |it| &it.copies);
+        let due_end = deletion.map_or(0, Deletion::end_offset);
+        let later =
+            log.copies().filter(|it| it.last_offset >= due_end && !self.copy_check.is_confirmed(id, it));
+        due.iter().chain(later).take(CHECKED_COPIES_MAX).cloned().collect()
+    }
+
+    async fn apply_confirmations(
+        &self,
+        id: PartitionId,
+        partition: &Rc<Partition>,
+        deletion: Option<&Deletion>,
+    ) {
+        let applying = async {
+            if let Some(deletion) = deletion {
+                self.delete_segments(id, partition, deletion).await;
+            }
+            // Order: a confirmation that the deletion has used up is never written.
+            self.prune_confirmations(id, partition);
+            if !self.copy_check.is_saved(id) && self.is_hosted(id, partition) {
+                self.copy_check.save(partition).await;
+            }
+        };
+        self.with_disk(id, partition, applying).await;
+    }
+
+    /// Runs `work` in its turn, unless the replica has left this core by then.
+    async fn with_disk<T>(
+        &self,
+        id: PartitionId,
+        partition: &Rc<Partition>,
+        work: impl Future<Output = T>,
+    ) -> Option<T> {
         let _access = self.disk_access.lock().await;
         if !self.is_hosted(id, partition) {
-            return Vec::new();
+            return None;
         }
         let _guard = partition.stay();
-        let Ok(log) = partition.opened().await else { return Vec::new() };
-        let due_end =
-            due_segments(partition, log.segments(), self.copied_offset(id, partition, &log)).start_offset;
-        let (remote, epochs) = (self.metadata.get(id).unwrap_or_default(), log.leader_epochs());
-        let mut offset = log.local_start_offset();
-        let copies = restart_segments(&remote, offset, &epochs);
-        let needed = copies.take_while(|it| std::mem::replace(&mut offset, it.last_offset + 1) < due_end);
-        needed.take(CHECKED_COPIES_MAX).cloned().collect()
+        Some(work.await)
     }
 
     fn is_hosted(&self, id: PartitionId, partition: &Rc<Partition>) -> bool {
@@ -157,21 +243,9 @@ impl LocalRetention {
             && self.partitions.existing(id).is_some_and(|it| Rc::ptr_eq(&it, partition))
     }
 
-    /// `settings` are those from before the catch-up, which does not cover a later disabling.
-    async fn delete_segments(
-        &self,
-        id: PartitionId,
-        partition: &Rc<Partition>,
-        settings: &Rc<TopicSettings>,
-        present_end: i64,
-    ) {
-        let _access = self.disk_access.lock().await;
-        if !self.is_hosted(id, partition) {
-            return;
-        }
-        let _guard = partition.stay();
+    async fn delete_segments(&self, id: PartitionId, partition: &Rc<Partition>, deletion: &Deletion) {
         let Ok(log) = partition.opened().await else { return };
-        let is_unchanged = Rc::ptr_eq(settings, &partition.settings.borrow());
+        let is_unchanged = Rc::ptr_eq(&deletion.settings, &partition.settings.borrow());
         if partition.history.generation().is_none() || !partition.is_tiered() || !is_unchanged {
             return;
         }
@@ -180,8 +254,15 @@ impl LocalRetention {
             // The log was closed a moment ago, or the intent is new. The next round cancels it.
             return;
         }
-        let copied_offset = self.copied_offset(id, partition, &log).min(present_end);
-        match partition.enforce_local_retention(&log, copied_offset).await {
+        let Some(replica) = ReplicaLog::peek(partition, remote) else { return };
+        let confirmed_end = replica.covered_end(|it| self.copy_check.is_confirmed(id, it));
+        let mut result =
+            partition.enforce_local_retention(&log, confirmed_end.min(deletion.end_offset())).await;
+        if result.is_ok() && self.peek(id, partition).is_some_and(|it| it.has_missed_roll()) {
+            result = log.roll_soon(host().wall_ms()).await;
+            partition.maintain(&log);
+        }
+        match result {
             // On a leader, the expiry task reports for the same operation.
             Ok(()) if !self.context.leads(id) => self.status.succeeded(id, Operation::Delete),
             // The log is closing, or its failure has been logged.
@@ -204,51 +285,6 @@ impl LocalRetention {
         if partition.has_caught_up() && remote.readable(offset, &epochs).any(|it| it.is_whole()) && is_due() {
             self.status.failed(&partition.remote_id(), Operation::Delete, &TaskError::Uncopied(offset));
         }
-    }
-
-    /// Whether a segment may have to be deleted or rolled.
-    fn is_overdue(&self, id: PartitionId, partition: &Partition) -> bool {
-        let check = |segments: Vec<SegmentInfo>, copied_offset: &dyn Fn() -> i64| {
-            let due = due_segments(partition, segments.clone(), i64::MAX).segments;
-            due > 0 && (due == segments.len() || segments[0].next_offset <= copied_offset())
-        };
-        if let Some(log) = partition.log() {
-            return check(log.segments(), &|| self.copied_offset(id, partition, &log));
-        }
-        let log_dir = partition.log_dir();
-        let entries = log_dir.catalogue.entries();
-        let Some(entry) = entries.get(&partition.dir().directory()) else { return false };
-        let copied_offset = || {
-            let start_offset = entry.log_start_offset.max(entry.segments[0].base_offset);
-            self.copied_end(id, start_offset, entry.recovery.offset, &LeaderEpochs::new(entry.epochs()))
-        };
-        // After a crash, the log may have segments that the entry lacks.
-        !entry.is_clean || check(entry.segment_infos().collect(), &copied_offset)
-    }
-
-    fn copied_offset(&self, id: PartitionId, partition: &Partition, log: &Log) -> i64 {
-        self.copied_end(
-            id,
-            log.local_start_offset(),
-            partition.durable_high_watermark(log),
-            &log.leader_epochs(),
-        )
-    }
-
-    /// How far the records from `start_offset` on may be deleted. A copy that reaches beyond the replica's
-    /// high watermark does not count: if the replica were elected now, no follower could restart after it.
-    fn copied_end(
-        &self,
-        id: PartitionId,
-        start_offset: i64,
-        high_watermark: i64,
-        epochs: &LeaderEpochs,
-    ) -> i64 {
-        let remote = self.metadata.get(id).unwrap_or_default();
-        restart_segments(&remote, start_offset, epochs)
-            .take_while(|it| it.last_offset < high_watermark)
-            .last()
-            .map_or(start_offset, |it| it.last_offset + 1)
     }
 
     async fn restore_all_epochs(self: Rc<Self>, partitions: Vec<(PartitionId, Rc<Partition>)>) {
@@ -288,10 +324,8 @@ impl LocalRetention {
     }
 }
 
-/// The most that local retention may delete below `end_offset`.
-fn due_segments(partition: &Partition, mut segments: Vec<SegmentInfo>, end_offset: i64) -> DeletableSegments {
-    let (limits, now_ms) = (partition.settings.borrow().local_retention_limits(), host().wall_ms());
-    // Only their files show the age of segments with future timestamps.
-    segments.iter_mut().filter(|it| it.max_timestamp > now_ms).for_each(|it| it.max_timestamp = -1);
-    deletable_segments(&segments, 0, end_offset, &limits, now_ms)
+impl Deletion {
+    fn end_offset(&self) -> i64 {
+        self.copies.last().map_or(0, |it| it.last_offset + 1)
+    }
 }
