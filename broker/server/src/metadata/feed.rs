@@ -50,6 +50,8 @@ pub(crate) struct MetadataFeed {
     applied_end_offset: Cell<i64>,
     /// Applied records have removed replicas whose directories are not renamed yet.
     is_deleting: Cell<bool>,
+    /// Applied records have removed topics, and the tier has not saved that yet.
+    is_saving_removals: Cell<bool>,
     kraft_version: Cell<i16>,
     /// When records or a part of a snapshot last arrived.
     progress_ns: Cell<u64>,
@@ -165,6 +167,12 @@ impl MetadataFeed {
         }
     }
 
+    pub(crate) fn set_saving_removals(&self, is_saving: bool) {
+        if self.is_saving_removals.replace(is_saving) && !is_saving {
+            self.changes.notify_all();
+        }
+    }
+
     /// Waits up to `timeout` until the directories of all removed replicas are renamed.
     pub(crate) async fn deletions_finished(&self, timeout: Duration) {
         let deadline_ns = host().now_ns().saturating_add(timeout.as_nanos() as u64);
@@ -175,7 +183,9 @@ impl MetadataFeed {
     /// deletions that come after its snapshot, and keeps other directories as strays.
     pub(super) async fn carried_out(&self, end_offset: i64) {
         self.applied(end_offset).await;
-        self.deletions_finished(SNAPSHOT_DELAY_MAX).await;
+        let deadline_ns = host().now_ns() + SNAPSHOT_DELAY_MAX.as_nanos() as u64;
+        let is_done = || !self.is_deleting.get() && !self.is_saving_removals.get();
+        with_deadline(deadline_ns, self.changes.until(|| is_done().then_some(()))).await;
     }
 
     /// Resolves when more records are committed or applied.
@@ -216,6 +226,7 @@ impl MetadataFeed {
             changes: Notifier::default(),
             applied_end_offset: Cell::new(0),
             is_deleting: Cell::new(false),
+            is_saving_removals: Cell::new(false),
             kraft_version: Cell::new(0),
             progress_ns: Cell::new(0),
         })

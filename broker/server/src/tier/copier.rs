@@ -135,6 +135,7 @@ impl Copier {
     ) -> Result<RemoteLog, TaskError> {
         let turn = self.turns.acquire().await;
         copy_lag(led)?;
+        led.require_checked()?;
         self.remote.ownership.confirm().await?;
         let (partition, log) = led.open().await?;
         let check = || {

@@ -1,8 +1,9 @@
 //! Applies total retention on a leader, and deletes the remote segments that its log no longer needs. The
 //! rules are in `tiering::retention`.
 //!
-//! The log start offset moves first: on the whole ISR's disks, and then in the store, for a restore. The
-//! controller confirms the leadership and the settings before each step that cannot be undone.
+//! The log start offset moves first, on the whole ISR's disks. The store gets it too, for a restore, but a
+//! full one only once the deletion has made room. The controller confirms the leadership and the settings
+//! before each step that cannot be undone.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -77,20 +78,25 @@ impl Expiry {
     async fn expire(&self, led: &LedPartition) -> Result<(), TaskError> {
         let RemoteStorage { status, metadata, .. } = &*self.remote;
         loop {
+            led.require_checked()?;
             let remote_log = match metadata.get(led.id) {
                 Some(remote_log) => remote_log,
                 None => metadata.catch_up(led.id).await?,
             };
             if remote_log.is_empty() {
                 status.set_delete_backlog(led.id, 0);
-                return Ok(());
+                // The last segments may have gone before the store took the log start offset.
+                let is_tiered = led.settings()?.tiering.is_enabled;
+                return match led.peek(remote_log).filter(|log| is_tiered && log.start_offset > 0) {
+                    Some(log) => self.save_state(led, &log).await,
+                    None => Ok(()),
+                };
             }
             if let Some(log) = led.peek(remote_log)
                 && !has_pending_deletions(&log)
                 && self.plan(led, &log, policy(led)?).await.is_none()
             {
-                let _turn = self.turns.acquire().await;
-                return led.save_state(&log, &self.remote).await;
+                return self.save_state(led, &log).await;
             }
             let (log, policy) = (led.describe(metadata.catch_up(led.id).await?).await?, policy(led)?);
             if policy != Policy::DeleteAll && has_pending_deletions(&log) {
@@ -101,6 +107,11 @@ impl Expiry {
             let Some(plan) = self.plan(led, &log, policy).await else { return Ok(()) };
             self.execute(led, log, policy, plan).await?;
         }
+    }
+
+    async fn save_state(&self, led: &LedPartition, log: &LeaderLog) -> Result<(), TaskError> {
+        let _turn = self.turns.acquire().await;
+        led.save_state(log, &self.remote).await
     }
 
     /// Returns `None` if there is nothing to do.
@@ -131,6 +142,7 @@ impl Expiry {
         planned_by: Policy,
         mut plan: Plan,
     ) -> Result<(), TaskError> {
+        assert!(plan.start_offset >= log.start_offset, "the log start offset never moves back");
         if plan.start_offset > log.start_offset {
             confirm_policy(led, planned_by).await?;
             led.open().await?.0.delete_records(plan.start_offset).await?;
@@ -142,14 +154,23 @@ impl Expiry {
         };
         led.await_durable_start(start_offset).await?;
         let _turn = self.turns.acquire().await;
-        led.save_state(&led.describe(log.remote).await?, &self.remote).await?;
+        let is_marked = match led.save_state(&led.describe(log.remote).await?, &self.remote).await {
+            Ok(()) => true,
+            // It is tried again, and reported, once nothing is left to delete.
+            Err(TaskError::Store(_)) => false,
+            Err(error) => return Err(error),
+        };
         self.remote.ownership.confirm().await?;
         plan.obsolete.truncate(DELETION_SEGMENTS_MAX);
         match planned_by {
             Policy::Retain(_) => confirm_policy(led, planned_by).await?,
             Policy::DeleteAll => plan.obsolete = self.unlist(led, &plan.obsolete).await?,
         }
-        self.remote.delete(&led.name, &plan.obsolete).await
+        if is_marked {
+            self.remote.delete(&led.name, &plan.obsolete).await
+        } else {
+            self.remote.delete_in_order(&led.name, &plan.obsolete).await
+        }
     }
 
     /// Starts to delete the copies of a disabled topic. Returns those for which no replica has cancelled it.
@@ -177,6 +198,7 @@ fn has_pending_deletions(log: &LeaderLog) -> bool {
 
 async fn confirm_policy(led: &LedPartition, expected: Policy) -> Result<(), TaskError> {
     led.confirm().await?;
+    led.require_checked()?;
     if policy(led)? == expected { Ok(()) } else { Err(TaskError::Interrupted) }
 }
 

@@ -7,7 +7,7 @@ use config::tiering::TieringConfig;
 use futures_util::future::join_all;
 use reactor::host;
 use storage::disk::Class;
-use tiering::layout::delete_segment;
+use tiering::layout::{ObjectKind, delete_segment, object_key};
 use tiering::metadata::{Event, RemoteLog};
 use tiering::segment::{RemotePartition, RemoteSegment, SegmentState};
 use tiering::store::{Object, Store};
@@ -85,6 +85,28 @@ impl RemoteStorage {
         let changed = segments.iter().filter(|it| it.state != state);
         let events = changed.map(|it| Event::update(it, state, broker_id, now_ms)).collect();
         Ok(self.metadata.append(partition, events).await?)
+    }
+
+    /// Like [`Self::delete`], while the store lacks the marker that keeps a restore from using the segments.
+    /// Their manifests go one by one, so that at any moment the rest is a log without a gap.
+    pub(super) async fn delete_in_order(
+        &self,
+        partition: &RemotePartition,
+        segments: &[Arc<RemoteSegment>],
+    ) -> Result<(), TaskError> {
+        assert!(segments.is_sorted_by_key(|it| it.last_offset), "the oldest segment goes first");
+        let segments: Vec<&RemoteSegment> = segments.iter().map(Arc::as_ref).collect();
+        let listed = self.update(partition, &segments, SegmentState::DeleteStarted).await?;
+        let (mut incomplete, mut outcome) = (Vec::new(), Ok(()));
+        for segment in segments.into_iter().take_while(|_| !self.context.is_closing()) {
+            outcome = self.store.delete(&object_key(partition, segment, ObjectKind::Manifest)).await;
+            if outcome.is_err() {
+                break;
+            }
+            incomplete.extend(listed.get(segment.id).cloned());
+        }
+        self.delete(partition, &incomplete).await?;
+        Ok(outcome?)
     }
 
     /// Unlists segments, deletes their objects, and then forgets them. Any broker can resume after any step.

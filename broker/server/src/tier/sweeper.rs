@@ -60,6 +60,7 @@ impl Sweeper {
         let settings = led.settings()?.tiering;
         for orphan in orphans {
             led.check()?;
+            led.require_checked()?;
             if !settings.is_enabled && settings.deletes_on_disable
                 || !self.is_needed(&orphan, &log, &abandoned).await?
             {
