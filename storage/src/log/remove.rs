@@ -73,7 +73,9 @@ impl Log {
     ) -> Result<BTreeMap<i64, i64>, Error> {
         let lacks_timestamps = {
             let state = self.state.borrow();
-            state.segments.iter().any(|segment| segment.bytes > 0 && !is_usable(segment.latest.timestamp))
+            // A sealed segment is empty if its first batch was corrupt, and the operator truncated it.
+            let dated = state.segments.len() - usize::from(state.active().bytes == 0);
+            state.segments.iter().take(dated).any(|segment| !is_usable(segment.latest.timestamp))
         };
         if limits.ms.is_none() || !lacks_timestamps {
             return Ok(BTreeMap::new());
