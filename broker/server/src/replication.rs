@@ -30,6 +30,7 @@ mod isr;
 mod log_dir_failures;
 mod log_dir_moves;
 pub(crate) mod log_reports;
+pub(crate) mod lost_partitions;
 mod new_replicas;
 pub(crate) mod readiness;
 mod release;
@@ -139,7 +140,14 @@ impl ClusterHooks for Replication {
     /// A broker that catches up may apply a disabling long after tiering was enabled again.
     fn confirm_end_of_tiering(&self, partition: Rc<Partition>) {
         let (context, settings) = (self.context.clone(), partition.settings.borrow().clone());
+        // Without that consent, the metadata may be a backup from before the topic was tiered.
+        let witness = self.tier.clone().filter(|_| !settings.tiering.deletes_on_disable);
         let confirming = async move {
+            if let Some(tier) = witness
+                && tier.prefixes.has_segments(&partition.remote_id()).await.unwrap_or(true)
+            {
+                return partition.report_kept_remote_records();
+            }
             // After a timeout, the next retention check tries again.
             let is_current = await_current_image(&context).await.is_ok();
             let is_unchanged = Rc::ptr_eq(&settings, &partition.settings.borrow());

@@ -20,6 +20,7 @@ pub mod cluster_backup;
 mod cluster_check;
 mod copier;
 mod copy_check;
+mod elections;
 mod error;
 mod expiry;
 mod gaps;
@@ -53,6 +54,7 @@ use reader::TierReader;
 use remote_prefix::PrefixLoader;
 use remote_storage::RemoteStorage;
 use status::TierStatus;
+use topic_deletion::TopicDeletion;
 pub(crate) use waiting::await_current_image;
 
 /// Exists only on a broker that has tiered storage enabled.
@@ -94,6 +96,7 @@ impl Tier {
 
     /// Call this before the image changes.
     pub(crate) fn on_metadata_record(&self, record: &MetadataRecord) {
+        self.leader_tasks.elections.on_metadata_record(record);
         if let (MetadataRecord::RemoveTopic(removal), Some(deletion)) =
             (record, &self.leader_tasks.topic_deletion)
         {
@@ -104,6 +107,7 @@ impl Tier {
     /// The image has the records of earlier runs, and none of this one.
     pub(crate) fn on_replayed_metadata(&self) {
         self.leader_tasks.cluster_check.on_replayed_metadata();
+        self.backup.on_replayed_metadata();
     }
 
     pub(crate) fn register_components(self: &Rc<Self>) {
@@ -117,6 +121,7 @@ impl Tier {
     pub(crate) fn start(&self) {
         self.metadata.start();
         self.local_retention.start();
+        self.leader_tasks.topic_deletion.iter().for_each(TopicDeletion::start);
         self.leader_tasks.start();
         self.backup.start();
         self.monitor.start();

@@ -3,6 +3,8 @@
 //! Either side may know less. The metadata topic may have lost records, the store may be an incomplete copy,
 //! and the whole node may be a backup from before the store's newest segments.
 
+use std::collections::BTreeSet;
+
 use protocol::ids::Uuid;
 use storage::leader_epochs::LeaderEpochs;
 
@@ -15,10 +17,56 @@ use crate::verify::check_sizes;
 
 #[derive(Debug, Default)]
 pub struct Comparison {
-    /// Complete segments of this log that the metadata has lost.
+    /// Complete segments that the metadata has lost, and is to list again.
     pub unlisted: Vec<RemoteSegment>,
     /// Complete segments that show that this leader knows less than their writer.
     pub ahead: Vec<RemoteSegment>,
+}
+
+/// What the cluster's metadata has recorded about a partition.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct UncleanElections {
+    /// The leader epoch that its last one started.
+    pub last_epoch: Option<i32>,
+    /// The metadata topic has had one.
+    pub has_shortened_metadata: bool,
+}
+
+/// What stops changing the store while segments are ahead of a leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reach {
+    Partition,
+    /// The whole node may be a backup.
+    Node,
+}
+
+impl Reach {
+    /// Nobody vouches for a single node. A member's quorum does, if it has just confirmed `leader_epoch` and
+    /// the store has no later one.
+    pub fn of(ahead: &[RemoteSegment], leader_epoch: i32, is_single_node: bool) -> Self {
+        let is_metadata_outdated = ahead.iter().any(|it| it.last_epoch() > leader_epoch);
+        if is_single_node || is_metadata_outdated { Self::Node } else { Self::Partition }
+    }
+}
+
+impl Comparison {
+    /// Accepts the losses that `elections` explain. The segments of a replaced branch are listed again, so
+    /// that they expire as after any unclean election.
+    #[must_use]
+    pub fn after(mut self, elections: UncleanElections, log: &LeaderLog) -> Self {
+        let relisted: BTreeSet<_> = self.unlisted.iter().map(|it| it.id).collect();
+        self.ahead.retain(|it| {
+            if is_own(log, it) {
+                return !elections.has_shortened_metadata;
+            }
+            let is_replaced = elections.last_epoch.is_some_and(|epoch| it.last_epoch() < epoch);
+            if is_replaced && !relisted.contains(&it.id) {
+                self.unlisted.push(it.clone());
+            }
+            !is_replaced
+        });
+        self
+    }
 }
 
 /// Sorts out the `stored` segments, which are complete, for the leader `broker_id`.
@@ -45,14 +93,14 @@ pub fn compare(
     let mut repaired = log.clone();
     unlisted.iter().for_each(|it| _ = repaired.remote.insert(it.clone()));
     let last_listed_ms = repaired.remote.segments().map(|it| it.event_ms).max().unwrap_or(i64::MAX);
-    let is_own = |it: &RemoteSegment| own_end(log, it).is_some_and(|end| end > it.last_offset);
     // A backup issues the same epochs again, so they do not show that these are the same records.
     let is_doubtful = |it: &RemoteSegment| {
         (it.event_ms > last_listed_ms || it.broker_id == broker_id) && !is_local(log, it)
     };
-    let unknown = stored().filter(|it| log.remote.get(it.id).is_none() && (!is_own(it) || is_doubtful(it)));
+    let unknown =
+        stored().filter(|it| log.remote.get(it.id).is_none() && (!is_own(log, it) || is_doubtful(it)));
     let listed = expected.into_iter().flat_map(|history| log.remote.readable(log.start_offset, history));
-    let lost = listed.filter(|it| it.is_whole() && !is_own(it.segment)).map(|it| &**it.segment);
+    let lost = listed.filter(|it| it.is_whole() && !is_own(log, it.segment)).map(|it| &**it.segment);
     Comparison {
         ahead: unknown.chain(lost).filter(|it| !is_redundant(&repaired, it)).cloned().collect(),
         unlisted,
@@ -83,6 +131,10 @@ fn is_local(log: &LeaderLog, copy: &RemoteSegment) -> bool {
         (it.next_offset - 1, it.bytes.into(), it.max_timestamp)
             == (copy.last_offset, copy.bytes, copy.max_timestamp_ms)
     })
+}
+
+fn is_own(log: &LeaderLog, segment: &RemoteSegment) -> bool {
+    own_end(log, segment).is_some_and(|end| end > segment.last_offset)
 }
 
 /// How far a segment has records of this log, if it has any.
@@ -134,6 +186,29 @@ mod tests {
         }
         assert_eq!(check(&log(&[], &[0, 15, 20]), &[(0, 10, 0)], false), [NONE, vec![0]]);
         assert_eq!(check(&log(&[], &[0, 5]), &[(0, 10, 3)], false), [NONE, vec![0]]);
+    }
+
+    #[test]
+    fn a_conflict_stops_the_node_only_if_that_may_be_a_backup() {
+        let ahead = [segment(0..10, 3, SegmentState::CopyFinished)];
+        let reaches = [(4, false), (3, false), (2, false), (4, true)].map(|it| Reach::of(&ahead, it.0, it.1));
+        assert_eq!(reaches, [Reach::Partition, Reach::Partition, Reach::Node, Reach::Node]);
+    }
+
+    #[test]
+    fn an_election_explains_only_the_segments_from_before_it() {
+        let elected =
+            LeaderLog { leader_epoch: 4, history: history(&[(0, 0), (4, 10)]), ..log(&[], &[0, 12]) };
+        let check = |last_epoch, has_shortened_metadata| {
+            let ahead = [(0..10, 0), (10..20, 2)].map(|it| segment(it.0, it.1, SegmentState::CopyFinished));
+            let found = Comparison { unlisted: Vec::new(), ahead: ahead.into() }
+                .after(UncleanElections { last_epoch, has_shortened_metadata }, &elected);
+            [found.unlisted, found.ahead]
+                .map(|segments| Vec::from_iter(segments.iter().map(|it| it.start_offset)))
+        };
+        assert_eq!(check(None, false), [NONE, vec![0, 10]]);
+        assert_eq!(check(Some(2), true), [NONE, vec![10]]);
+        assert_eq!(check(Some(4), true), [vec![10], NONE]);
     }
 
     #[test]

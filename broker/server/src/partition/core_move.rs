@@ -91,6 +91,7 @@ impl Partition {
             && self.core_move.guards.get() == 0
             && self.queued_appends.is_empty()
             && !self.history.is_truncating()
+            && !self.history.is_awaiting_store()
     }
 
     /// Closes the log of a drained partition, and returns whether it was open. On success, whatever needs the

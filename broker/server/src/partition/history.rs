@@ -8,6 +8,7 @@ pub(crate) struct LogHistory {
     generation: Cell<u64>,
     is_truncating: Cell<bool>,
     is_awaiting_repair: Cell<bool>,
+    is_awaiting_store: Cell<bool>,
     has_stale_checkpoints: Cell<bool>,
 }
 
@@ -46,6 +47,20 @@ impl LogHistory {
     /// The log is corrupt and about to be recreated; nothing is fetched for it.
     pub(crate) fn is_awaiting_repair(&self) -> bool {
         self.is_awaiting_repair.get()
+    }
+
+    /// Returns false if the wait has started already.
+    pub(super) fn start_awaiting_store(&self) -> bool {
+        !self.is_awaiting_store.replace(true)
+    }
+
+    pub(super) fn finish_awaiting_store(&self) {
+        assert!(self.is_awaiting_store.replace(false), "a wait finishes after its start");
+    }
+
+    /// The log is empty, and may be about to continue after its remote segments.
+    pub(super) fn is_awaiting_store(&self) -> bool {
+        self.is_awaiting_store.get()
     }
 
     pub(super) fn invalidate_checkpoints(&self) {

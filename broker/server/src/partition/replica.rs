@@ -110,6 +110,9 @@ impl Partition {
             if self.settings.borrow().tiering.deletes_on_disable {
                 self.end_tiering(&log);
             }
+            if !was_leader && metadata.isr.len() == 1 {
+                self.await_store_if_empty(log);
+            }
         }
         let Some(replica) = replica else { return };
         if was_leader && (!is_leader || is_new_epoch) {
@@ -277,7 +280,7 @@ impl Partition {
 
     /// Fails with NOT_LEADER_OR_FOLLOWER unless this broker is the leader.
     pub(crate) fn check_leader(&self) -> Result<(), ErrorCode> {
-        if self.is_leader() && !self.history.is_truncating() {
+        if self.is_leader() && !self.history.is_truncating() && !self.history.is_awaiting_store() {
             Ok(())
         } else {
             Err(ErrorCode::NOT_LEADER_OR_FOLLOWER)

@@ -4,13 +4,16 @@
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use reactor::host;
 use storage::Error;
+use storage::disk::Class;
 use storage::log::{Log, RemotePrefix};
 use storage::retention::{Limits, deletable_segments};
 use tiering::segment::RemotePartition;
 
+use super::truncation::Truncation;
 use super::{Partition, leftovers};
 
 impl Partition {
@@ -65,6 +68,10 @@ impl Partition {
         }
     }
 
+    pub(crate) fn report_kept_remote_records(&self) {
+        tracing::warn!(partition = %self.dir, "the topic is not tiered, but has remote records; set remote.storage.enable=true, or remote.log.delete.on.disable=true to delete them");
+    }
+
     /// The log start offset that a follower reports. Once tiering is disabled, its remote records are being
     /// deleted, and the leader must not redirect consumers to it for them.
     pub(super) fn reported_start_offset(&self, log: &Log) -> i64 {
@@ -72,11 +79,11 @@ impl Partition {
         if is_ending { log.local_start_offset() } else { log.saved_start_offset() }
     }
 
-    /// A leader without tiered storage cannot date its remote records. They expire with the first local
-    /// segment, so that they do not suspend retention forever.
+    /// Unless both broker and topic are tiered, nothing dates the remote records. They expire with the first
+    /// local segment, so that they do not suspend retention forever.
     pub(super) fn expire_unreachable_records(&self, log: &Log, limits: &Limits) {
         if !log.is_remote(log.start_offset())
-            || self.log_dir().tier().is_some()
+            || (self.log_dir().tier().is_some() && self.is_tiered())
             || self.check_leader().is_err()
         {
             return;
@@ -122,15 +129,61 @@ impl Partition {
         Ok(found)
     }
 
+    /// Like [`Self::find_stored_prefix`], for an open log that is elected without another in-sync replica.
+    /// Requests get a retriable error meanwhile.
+    pub(super) fn await_store_if_empty(self: &Rc<Self>, log: Rc<Log>) {
+        let Some(tier) = self.log_dir().tier() else { return };
+        if !self.is_tiered() || log.end_offset() > 0 || !self.history.start_awaiting_store() {
+            return;
+        }
+        let this = self.clone();
+        let continuing = async move {
+            let is_due = || {
+                let is_open = !this.is_log_replaced(&log) && !this.log_dir().catalogue.is_closing();
+                is_open && this.is_leader() && this.is_tiered()
+            };
+            let mut found = tier.stored_prefix(&this).await;
+            if let Err(error) = &found {
+                tracing::error!(partition = %this.dir, %error, "the log is lost, and its remote segments cannot be read; retrying");
+            }
+            while found.is_err() && is_due() {
+                host().sleep(STORE_RETRY_DELAY).await;
+                found = tier.stored_prefix(&this).await;
+            }
+            // Order: no await before the truncation starts, or an append could come first.
+            this.history.finish_awaiting_store();
+            if let Some(prefix) = found.ok().flatten().filter(|_| is_due())
+                && let Err(error) = this.continue_if_empty(&log, prefix).await
+            {
+                tracing::error!(partition = %this.dir, %error, "failed to continue after the remote segments");
+            }
+            this.notify_all();
+        };
+        host().spawn(Class::Append, Box::pin(continuing));
+    }
+
+    pub(crate) async fn continue_if_empty(
+        self: &Rc<Self>,
+        log: &Rc<Log>,
+        prefix: RemotePrefix,
+    ) -> Result<(), Error> {
+        if log.end_offset() > 0 || !self.can_continue_after(log, &prefix) {
+            return Ok(());
+        }
+        let _guard = self.stay();
+        self.report_continuation(&prefix);
+        self.truncate(log, Truncation::RestartAfter(prefix)).await
+    }
+
     /// Whether the log would lose no record by that, and issue no leader epoch again.
-    pub(crate) fn can_continue_after(&self, log: &Log, prefix: &RemotePrefix) -> bool {
+    pub(super) fn can_continue_after(&self, log: &Log, prefix: &RemotePrefix) -> bool {
         self.check_leader().is_ok()
             && log.local_start_offset() == log.end_offset()
             && log.end_offset() < prefix.offsets.end
             && last_epoch(prefix) < Some(self.leader_epoch.get())
     }
 
-    pub(crate) fn report_continuation(&self, prefix: &RemotePrefix) {
+    pub(super) fn report_continuation(&self, prefix: &RemotePrefix) {
         tracing::error!(partition = %self.dir, first_offset = prefix.offsets.end, "acknowledged records may be lost: the log has no files, and continues after its remote segments");
         self.log_dir().metrics.log_losses.add(1);
     }
@@ -166,5 +219,6 @@ fn last_epoch(prefix: &RemotePrefix) -> Option<i32> {
     prefix.epochs.epoch_at(prefix.offsets.end - 1)
 }
 
+const STORE_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// For one attempt to open a log.
 const SKIPPED_EPOCHS_MAX: usize = 100;

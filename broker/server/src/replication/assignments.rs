@@ -15,14 +15,15 @@ use cluster::data_dirs::Assignment;
 use cluster::data_dirs::member::{
     Candidate, ReplicaLocation, choose, denotes, next_assignment, replacement, suspended,
 };
-use cluster::metadata::Partition as PartitionState;
 use cluster::metadata::topics::directory;
+use cluster::metadata::{NO_LEADER, Partition as PartitionState};
 use protocol::ids::Uuid;
 use protocol::messages::AssignReplicasToDirsRequest;
 use protocol::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
 use storage::disk::Class;
 
 use super::Replication;
+use super::lost_partitions::{empty_replica, is_last_resort};
 use crate::metadata::ControllerError;
 use crate::placement::PartitionId;
 use reactor::log_limit::{FailureStreak, LogLimit};
@@ -47,6 +48,8 @@ pub(super) struct DirectoryAssignments {
     next_leave_ns: Cell<u64>,
     /// Whether a disk was full or hung at the last check, in which case some replicas may be suspended.
     was_unwritable: Cell<bool>,
+    /// This run has started with a new disk in place of the missing ones.
+    has_replacement_disk: Cell<bool>,
     failures: FailureStreak,
     replaced_log_limit: LogLimit,
     suspended_log_limit: LogLimit,
@@ -56,13 +59,18 @@ pub(super) struct DirectoryAssignments {
 enum Action {
     Keep,
     Assign(Uuid),
-    /// The replica's log directory is gone, and there is a leader to replicate from.
+    /// The replica's log directory is gone, and a leader or the object store has its records.
     Replace,
     /// The replica is moving between log directories right now; check again in the next round.
     Recheck,
 }
 
 impl Replication {
+    /// Call before the replication starts.
+    pub(crate) fn record_replacement_disk(&self) {
+        self.assignments.has_replacement_disk.set(true);
+    }
+
     /// Chooses a log directory for a new replica that the controller left unassigned.
     pub(super) fn place_new_replica(&self, id: PartitionId, partition_state: &PartitionState) {
         let is_new = partition_state.directory_of(self.context.config.node_id) == Some(directory::UNASSIGNED)
@@ -162,8 +170,8 @@ impl Replication {
         let Some(log_dir) =
             partition.map(|it| it.log_dir()).or_else(|| self.partitions.log_dir_of(id, partition_state))
         else {
-            let can_replicate = replacement(partition_state, node_id, Uuid::ZERO).is_some();
-            return if can_replicate && self.is_directory_gone(assigned) {
+            let can_recreate = self.recreation(id, partition_state, Uuid::ZERO).is_some();
+            return if can_recreate && self.is_directory_gone(assigned) {
                 Action::Replace
             } else {
                 Action::Keep
@@ -177,8 +185,25 @@ impl Replication {
             refuses_records: health.hangs() || self.assignments.out_of_space.borrow().contains(&id),
         };
         let next = next_assignment(&image, partition_state, node_id, stored)
+            .or_else(|| {
+                (is_last_resort(&image, partition_state, node_id) && self.is_in_store(id))
+                    .then(|| log_dir.id())
+            })
             .filter(|_| !log_dir.health.is_offline());
         next.map_or(Action::Keep, Action::Assign)
+    }
+
+    /// The assignment that recreates a lost replica in `directory`, unless it has to wait for its disk.
+    fn recreation(&self, id: PartitionId, state: &PartitionState, directory: Uuid) -> Option<Uuid> {
+        let is_given_up = self.assignments.has_replacement_disk.get() && self.is_in_store(id);
+        replacement(state, self.context.config.node_id, directory)
+            .or_else(|| empty_replica(state, directory).filter(|_| is_given_up))
+    }
+
+    /// Whether the object store outlives a partition's replicas. Leaders rebuild the tier's metadata from it.
+    fn is_in_store(&self, id: PartitionId) -> bool {
+        let settings = self.tier.as_ref().and_then(|_| self.partitions.topic_settings(id.topic));
+        settings.is_some_and(|it| it.tiering.is_enabled || it.is_tier_metadata)
     }
 
     fn may_use_reserve(&self, id: PartitionId) -> bool {
@@ -274,12 +299,14 @@ impl Replication {
     /// the assignment; otherwise a startup could find a partial log and mistake it for the complete replica,
     /// moved here by hand.
     fn replacement_directory(&self, id: PartitionId) -> Option<Uuid> {
-        let partition = self.context.log_identity(id)?;
+        let (partition, state) = (self.context.log_identity(id)?, self.context.partition_state(id)?);
         self.partitions.leftovers().drop_frames(id);
-        if let Some(others) = self.assignments.replaced_log_limit.admit(host().now_ns()) {
+        if state.leader == NO_LEADER {
+            tracing::error!(%partition, "the replica's disk is replaced; the records that neither another replica nor the object store has are lost");
+        } else if let Some(others) = self.assignments.replaced_log_limit.admit(host().now_ns()) {
             tracing::info!(%partition, others, "the replica's data directory is gone; copying it from its leader");
         }
-        replacement(&self.context.partition_state(id)?, self.context.config.node_id, self.choose_directory()?)
+        self.recreation(id, &state, self.choose_directory()?)
     }
 
     /// Records the replicas' log directories in the metadata. If the metadata version is too old for that,

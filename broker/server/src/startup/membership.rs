@@ -29,6 +29,7 @@ use crate::metadata::{
 };
 use crate::replication::integrity;
 use crate::replication::log_reports::LogReporter;
+use crate::replication::lost_partitions::has_replacement_disk;
 use crate::shard::{Shard, publisher};
 use crate::{ServerError, mailbox};
 
@@ -69,6 +70,14 @@ pub(super) async fn locate_replicas(startup: &mut Startup<'_>) -> Result<DirLayo
     let (shard, log_dirs) = (startup.shard, startup.log_dir_count());
     let (dirs, image) = (&mut startup.dirs, shard.context.image.borrow().clone());
     tracing::info!(topics = image.topics.len(), "loaded the metadata");
+    let registration = image.brokers.get(&shard.context.config.node_id);
+    if registration.is_some_and(|it| has_replacement_disk(&dirs[..log_dirs], &it.log_dirs)) {
+        let record = |shard: &Rc<Shard>| -> LocalFuture<'static, ()> {
+            shard.replication.record_replacement_disk();
+            Box::pin(ready(()))
+        };
+        shard.context.mailbox.on_every_core(record).await;
+    }
     strays::recognize_reformatted(shard, &mut dirs[..log_dirs], &image).await?;
     let layout = placement::evaluate(shard, &mut dirs[..log_dirs], &image).await?;
     // Order: before the registration, after which nothing shows that these replicas' disk was absent.

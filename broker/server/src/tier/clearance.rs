@@ -1,5 +1,5 @@
 //! Whether this broker may change the store. It may not before it has compared itself with the store once,
-//! nor while any comparison shows that it knows less, as a backup of its disks does.
+//! nor while a comparison shows that it may be a backup. Any other conflict stops only its partition.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,6 +7,7 @@ use std::future::ready;
 use std::rc::Rc;
 
 use protocol::ids::Uuid;
+use tiering::comparison::Reach;
 
 use super::error::TaskError;
 use super::waiting::poll;
@@ -33,7 +34,17 @@ pub(super) struct Conflict {
     pub(super) segments: Vec<Uuid>,
     /// When the newest of those objects was written.
     pub(super) modified_ms: i64,
-    pub(super) is_overruled: bool,
+    /// Once an operator has overruled a partition's conflict, it no longer stops the others.
+    pub(super) reach: Reach,
+}
+
+impl From<Conflict> for TaskError {
+    fn from(conflict: Conflict) -> Self {
+        match conflict.reach {
+            Reach::Partition => Self::PartitionBehind(conflict.description),
+            Reach::Node => Self::Behind(conflict.description),
+        }
+    }
 }
 
 impl Clearance {
@@ -75,15 +86,17 @@ impl Clearance {
     }
 
     pub(super) fn set_conflict(&self, scope: Scope, conflict: Option<Conflict>) {
+        let is_partial = conflict.as_ref().is_some_and(|it| it.reach == Reach::Partition);
+        assert!(scope.is_some() || !is_partial, "outdated cluster metadata stops the whole node");
         match conflict {
             Some(conflict) => self.conflicts.borrow_mut().insert(scope, conflict),
             None => self.conflicts.borrow_mut().remove(&scope),
         };
     }
 
-    /// Whether all of this core's scopes are compared, or else the description of a conflict.
+    /// Whether all of this core's scopes are compared, or else the description of a conflict that stops the node.
     fn own_verdict(&self) -> Result<bool, String> {
-        match self.conflicts.borrow().values().find(|it| !it.is_overruled) {
+        match self.conflicts.borrow().values().find(|it| it.reach == Reach::Node) {
             Some(conflict) => Err(conflict.description.clone()),
             None => Ok(self.has_scanned.get() && self.unchecked.borrow().is_empty()),
         }

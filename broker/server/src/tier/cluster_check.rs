@@ -9,6 +9,7 @@ use std::rc::Rc;
 use storage::disk::Disk;
 use storage::format::METADATA_LOG;
 use tiering::backup::{Subject, is_overruled};
+use tiering::comparison::Reach;
 use tiering::store::ErrorKind;
 
 use super::clearance::{Clearance, Conflict};
@@ -119,5 +120,5 @@ impl ClusterCheck {
 }
 
 fn conflict(description: String, modified_ms: i64) -> Conflict {
-    Conflict { description, segments: Vec::new(), modified_ms, is_overruled: false }
+    Conflict { description, segments: Vec::new(), modified_ms, reach: Reach::Node }
 }

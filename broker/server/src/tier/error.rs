@@ -35,6 +35,11 @@ pub(crate) enum TaskError {
     )]
     Behind(String),
     #[error(
+        "the object store is ahead of this partition, whose copies and deletions therefore stop: it has {0}; see \
+         docs/operate/tiering.md to get that back, or run `millstream tier resume` to give it up"
+    )]
+    PartitionBehind(String),
+    #[error(
         "the cluster does not know the topic {0}, and has not seen its deletion; its remote segments are deleted in \
          {1} hours, unless the metadata is restored"
     )]

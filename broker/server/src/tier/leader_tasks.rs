@@ -13,6 +13,7 @@ use storage::disk::Class;
 use super::clearance::Clearance;
 use super::cluster_check::ClusterCheck;
 use super::copier::Copier;
+use super::elections::ElectionHistory;
 use super::error::TaskError;
 use super::expiry::Expiry;
 use super::gaps::GapChecker;
@@ -41,6 +42,7 @@ pub(super) struct LeaderTasks {
     gaps: Rc<GapChecker>,
     clearance: Rc<Clearance>,
     pub(super) cluster_check: ClusterCheck,
+    pub(super) elections: Rc<ElectionHistory>,
     store_check: StoreCheck,
     /// Only on core 0.
     pub(super) topic_deletion: Option<TopicDeletion>,
@@ -60,8 +62,9 @@ impl LeaderTasks {
         Self {
             clearance: clearance.clone(),
             cluster_check: ClusterCheck::new(&remote, partitions, clearance),
+            elections: ElectionHistory::new(&remote.context),
             store_check: StoreCheck::new(&remote, prefixes, clearance),
-            topic_deletion: (remote.context.core == 0).then(|| TopicDeletion::new(&remote)),
+            topic_deletion: (remote.context.core == 0).then(|| TopicDeletion::new(&remote, partitions)),
             gaps: gaps.clone(),
             copier: Copier::new(&remote, remote.config()),
             expiry: Expiry::new(&remote),
@@ -74,6 +77,7 @@ impl LeaderTasks {
     pub(super) fn register_components(&self) {
         self.copier.register_components();
         mailbox::register(&self.clearance);
+        mailbox::register(&self.elections);
     }
 
     pub(super) fn start(self: &Rc<Self>) {

@@ -86,7 +86,6 @@ impl PrefixLoader {
         partition: &RemotePartition,
     ) -> Result<Option<RemotePrefix>, StoreError> {
         let id = PartitionId { topic: partition.topic_id, index: partition.index };
-        let timed_out = || StoreError::new(ErrorKind::Unavailable, "the object store does not respond");
         let state = Subject::Partition(partition.topic_id, partition.index);
         let probing =
             try_join(self.store.list(&partition_prefix(partition), None), state.newest(&*self.store));
@@ -111,6 +110,13 @@ impl PrefixLoader {
             RestoredPartition::read(store, &inventory, partition.clone(), &known, Branch::Latest).await
         };
         Ok(Some(with_timeout(STORED_TIMEOUT, reading).await.ok_or_else(timed_out)??.prefix))
+    }
+
+    /// Whether the store has a complete segment of a partition, listed or not.
+    pub(crate) async fn has_segments(&self, partition: &RemotePartition) -> Result<bool, StoreError> {
+        let listing = with_timeout(STORED_TIMEOUT, Inventory::of_partition(&*self.store, partition));
+        let inventory = listing.await.ok_or_else(timed_out)??;
+        Ok(inventory.segments(partition).any(|(_, it)| it.size(ObjectKind::Manifest).is_some()))
     }
 
     /// Loads the epochs below `end_offset`, for a replica that has lost them. After an unclean election the
@@ -164,6 +170,10 @@ pub(super) fn restart_segments<'a>(
     let extents =
         std::iter::successors(remote.find(offset, history), |it| remote.find(it.end_offset, history));
     extents.filter(|it| it.is_whole()).map(|it| it.segment)
+}
+
+fn timed_out() -> StoreError {
+    StoreError::new(ErrorKind::Unavailable, "the object store does not respond")
 }
 
 #[cfg(test)]

@@ -2,7 +2,8 @@
 //! `tiering::comparison`.
 //!
 //! What the metadata topic has lost is listed again, and what the store has lost is copied again. If the
-//! store is ahead, only an operator can know whether this is a test of a backup, or all that is left.
+//! store is ahead and no election explains it, only an operator can know whether this is a test of a backup,
+//! or all that is left.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use std::sync::Arc;
 use reactor::offload::offload_to;
 use reactor::{Pool, host};
 use tiering::backup::{AbandonedSegments, PartitionState, is_overruled};
-use tiering::comparison::{self, Comparison};
+use tiering::comparison::{self, Comparison, Reach};
 use tiering::inventory::Inventory;
 use tiering::layout::partition_prefix;
 use tiering::leader_log::LeaderLog;
@@ -21,11 +22,11 @@ use tiering::store::ErrorKind;
 use tokio::sync::Semaphore;
 
 use super::clearance::{Clearance, Conflict};
+use super::elections::ElectionHistory;
 use super::error::TaskError;
 use super::led_partition::LedPartition;
 use super::remote_prefix::PrefixLoader;
 use super::remote_storage::{DELETION_SEGMENTS_MAX, RemoteStorage};
-use crate::partition::truncation::Truncation;
 
 /// Per core.
 const CONCURRENT_READS_MAX: usize = 8;
@@ -97,9 +98,10 @@ impl StoreCheck {
         }
         if let Some(conflict) = self.clearance.conflict(scope) {
             if !is_overruled(store, conflict.modified_ms, host().wall_ms() - DECISION_VALID_MS).await? {
-                return Err(TaskError::Behind(conflict.description));
+                return Err(conflict.into());
             }
-            self.clearance.set_conflict(scope, Some(Conflict { is_overruled: true, ..conflict.clone() }));
+            self.clearance
+                .set_conflict(scope, Some(Conflict { reach: Reach::Partition, ..conflict.clone() }));
             self.clearance.set_checked(scope);
             // Order: after every other conflict is decided too. This may be a backup that an old decision
             // fits.
@@ -146,17 +148,19 @@ impl StoreCheck {
             false => None,
         };
         drop(turn);
-        let node_id = context.config.node_id;
-        let Comparison { unlisted, mut ahead } =
-            offload_to(Pool::Worker, move || comparison::compare(&log, node_id, &stored, expected.as_ref()))
-                .await;
+        let (node_id, leader_epoch) = (context.config.node_id, log.leader_epoch);
+        let elections = ElectionHistory::query(context, led.id).await;
+        let Comparison { unlisted, mut ahead } = offload_to(Pool::Worker, move || {
+            comparison::compare(&log, node_id, &stored, expected.as_ref()).after(elections, &log)
+        })
+        .await;
         ahead.retain(|it| !abandoned.contains(&it.id));
         if !unlisted.is_empty() || !ahead.is_empty() {
             ownership.verify().await?;
             led.confirm().await?;
             self.list_again(led, unlisted).await?;
         }
-        Ok(conflict_of(led, &ahead, &inventory))
+        Ok(conflict_of(led, &ahead, &inventory, Reach::of(&ahead, leader_epoch, context.is_single_node())))
     }
 
     /// Records the copies that the listing lacks. Also returns its segments that are not listed as finished.
@@ -190,8 +194,8 @@ impl StoreCheck {
         (inventory, unfinished)
     }
 
-    /// A lost log first continues after the stored segments. It does so on opening, unless it was a
-    /// follower then, or the store was down.
+    /// A lost log first continues after the stored segments. It has done so when it was opened or
+    /// elected, unless the store was down.
     async fn describe(
         &self,
         led: &LedPartition,
@@ -212,11 +216,7 @@ impl StoreCheck {
             && let Some(prefix) = self.prefixes.load_stored(&led.name).await?
         {
             let (partition, log) = led.open().await?;
-            let _guard = partition.stay();
-            if log.end_offset() == 0 && partition.can_continue_after(&log, &prefix) {
-                partition.report_continuation(&prefix);
-                partition.truncate(&log, Truncation::RestartAfter(prefix)).await?;
-            }
+            partition.continue_if_empty(&log, prefix).await?;
         }
         led.describe(remote).await
     }
@@ -238,7 +238,12 @@ impl StoreCheck {
     }
 }
 
-fn conflict_of(led: &LedPartition, ahead: &[RemoteSegment], inventory: &Inventory) -> Option<Conflict> {
+fn conflict_of(
+    led: &LedPartition,
+    ahead: &[RemoteSegment],
+    inventory: &Inventory,
+    reach: Reach,
+) -> Option<Conflict> {
     let (first, last) =
         (ahead.iter().map(|it| it.start_offset).min()?, ahead.iter().map(|it| it.last_offset).max()?);
     Some(Conflict {
@@ -248,6 +253,6 @@ fn conflict_of(led: &LedPartition, ahead: &[RemoteSegment], inventory: &Inventor
         ),
         segments: ahead.iter().map(|it| it.id).collect(),
         modified_ms: ahead.iter().map(|it| inventory.segment(&led.name, it.id).modified_ms).max()?,
-        is_overruled: false,
+        reach,
     })
 }

@@ -4,10 +4,12 @@ mod backups;
 mod copying;
 mod crashes;
 mod expiry;
+mod freeing_space;
 mod gaps;
 mod metadata_topic;
 mod outdated;
 mod reads;
+mod recoveries;
 mod replicas;
 mod status;
 

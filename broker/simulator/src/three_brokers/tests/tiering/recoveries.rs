@@ -1,0 +1,202 @@
+//! The recoveries of the manual, with tiered topics.
+
+use ::tiering::metadata::METADATA_TOPIC;
+use cluster::metadata::NO_LEADER;
+use protocol::ids::Uuid;
+use protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
+use storage::checkpoint::{parse_meta_properties, print_meta_properties};
+use storage::format::{META_PROPERTIES, METADATA_LOG};
+
+use super::*;
+use crate::three_brokers::tests::followers::logged;
+
+const OTHER: TopicPartition = ("other", 0);
+const UNTIERED: [(&str, &str); 2] = [("remote.storage.enable", "false"), ("local.retention.bytes", "-2")];
+const ONE_IN_SYNC: (&str, &str) = ("min.insync.replicas", "1");
+
+/// Nine records, of which the last is not copied.
+fn filled(replicas: &[i32], metadata_replicas: &[i32]) -> Cluster {
+    let cluster = Cluster::of_three(&[]);
+    cluster.create(METADATA_TOPIC, &[metadata_replicas; 2], &[UNTIERED[0], UNTIERED[1], ONE_IN_SYNC]);
+    cluster.create(TOPIC, &[replicas], &[ONE_IN_SYNC]);
+    cluster.produce(ORDERS, 9);
+    replicas.iter().for_each(|broker| cluster.wait_for_local_start(*broker, ORDERS, 8));
+    cluster
+}
+
+/// What `millstream format` does, and a start.
+fn start_on_new_disk(cluster: &mut Cluster, broker: i32) {
+    let node = cluster.node(broker);
+    let mut properties = parse_meta_properties(&node.disk.contents(META_PROPERTIES).unwrap()).unwrap();
+    properties.directory_id = Some(Uuid::from_u64_pair(7, broker as u64));
+    node.replace_disk();
+    node.disk.put(META_PROPERTIES, &print_meta_properties(&properties));
+    cluster.start(broker);
+    cluster.run_seconds(3);
+}
+
+fn elect_all_uncleanly(cluster: &Cluster) {
+    let request = ElectLeadersRequest { election_type: 1, topic_partitions: None, timeout_ms: 5000 };
+    let _: ElectLeadersResponse = cluster.call(cluster.any_broker().id, 2, request);
+}
+
+/// Checks that the next record gets `offset`, and that copies continue.
+#[track_caller]
+fn check_continues_at(cluster: &Cluster, offset: i64) {
+    cluster.wait_until("the partition has a leader", || cluster.leader(ORDERS) != NO_LEADER);
+    cluster.wait_until("a record is accepted", || {
+        let produced =
+            cluster.produce_batch(ORDERS, BatchHeader::default(), None, cluster.run.world.wall_ms());
+        produced.inspect(|found| assert_eq!(*found, offset)).is_ok()
+    });
+    cluster.produce(ORDERS, 4);
+    cluster.wait_for_local_start(cluster.leader(ORDERS), ORDERS, offset + 1);
+    cluster.check_records(cluster.leader(ORDERS), ORDERS, 0..offset + 5);
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_only_replica_continues_on_a_new_disk() {
+    let mut cluster = filled(&[1], &[1]);
+    cluster.create(OTHER.0, &[&[1]], &UNTIERED);
+    cluster.node(1).crash(Crash::Killed);
+    let lines = logged(|| {
+        start_on_new_disk(&mut cluster, 1);
+        check_continues_at(&cluster, 8);
+    });
+    assert!(lines.contains("acknowledged records may be lost") && !lines.contains("tier resume"), "{lines}");
+    assert_eq!(cluster.leader(OTHER), NO_LEADER);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_partition_waits_for_a_disk_that_is_not_mounted() {
+    for replicas in [&[1][..], &[1, 2]] {
+        let mut cluster = filled(replicas, &[3]);
+        [1, 2].into_iter().for_each(|broker| assert!(cluster.node(broker).stop(TIMEOUT)));
+        let disk = cluster.node(1).back_up();
+        cluster.node(1).replace_disk();
+        cluster.start(1);
+        start_on_new_disk(&mut cluster, 2);
+        elect_all_uncleanly(&cluster);
+        assert_eq!(cluster.leader(ORDERS), NO_LEADER);
+        assert!(cluster.node(1).stop(TIMEOUT));
+        cluster.node(1).restore(&disk);
+        cluster.start(1);
+        elect_all_uncleanly(&cluster);
+        check_continues_at(&cluster, 9);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn replicas_continue_once_all_their_disks_are_replaced() {
+    let mut cluster = filled(&[1, 2], &[1, 2]);
+    [1, 2].into_iter().for_each(|broker| cluster.node(broker).crash(Crash::Killed));
+    start_on_new_disk(&mut cluster, 1);
+    assert!(cluster.node(1).stop(TIMEOUT));
+    cluster.start(1);
+    start_on_new_disk(&mut cluster, 2);
+    elect_all_uncleanly(&cluster);
+    check_continues_at(&cluster, 8);
+    cluster.run.wait_for_full_isr();
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_empty_follower_that_is_elected_reuses_no_copied_offset() {
+    let mut cluster = filled(&[1, 2], &[3]);
+    cluster.node(2).crash(Crash::Killed);
+    cluster.stop_store();
+    start_on_new_disk(&mut cluster, 2);
+    assert!(cluster.node(1).stop(TIMEOUT));
+    elect_all_uncleanly(&cluster);
+    cluster.run_seconds(1);
+    let produced = cluster.produce_batch(ORDERS, BatchHeader::default(), None, 0);
+    assert_eq!(produced, Err(ErrorCode::NOT_LEADER_OR_FOLLOWER));
+    cluster.bucket.heal();
+    check_continues_at(&cluster, 8);
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_unclean_election_that_also_shortens_the_metadata_needs_no_operator() {
+    let mut cluster = filled(&[1, 2], &[1, 2]);
+    assert!(cluster.node(2).stop(TIMEOUT));
+    cluster.produce(ORDERS, 8);
+    cluster.wait_for_local_start(1, ORDERS, 16);
+    assert!(cluster.node(1).stop(TIMEOUT));
+    let lines = logged(|| {
+        // The first comparison comes only after a restart.
+        cluster.stop_store();
+        cluster.start(2);
+        elect_all_uncleanly(&cluster);
+        cluster.run_seconds(2);
+        assert!(cluster.node(2).stop(TIMEOUT));
+        cluster.bucket.heal();
+        cluster.start(2);
+        check_continues_at(&cluster, 9);
+    });
+    assert!(!lines.contains("tier resume"), "{lines}");
+    assert_eq!((cluster.remote_segments(ORDERS).len(), cluster.keys(TOPIC, ".log").len()), (5, 5));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_restored_member_stops_only_the_partition_that_is_behind() {
+    let mut cluster = filled(&[1], &[3]);
+    let backup = cluster.node(1).back_up();
+    cluster.produce(ORDERS, 8);
+    cluster.wait_for_local_start(1, ORDERS, 16);
+    cluster.node(1).crash(Crash::Killed);
+    cluster.node(1).restore(&backup);
+    let before = cluster.keys(TOPIC, "");
+    let lines = logged(|| {
+        cluster.start(1);
+        cluster.create(OTHER.0, &[&[1]], &[]);
+        [ORDERS, OTHER].into_iter().for_each(|partition| cluster.produce(partition, 5));
+        cluster.wait_for_local_start(1, OTHER, 4);
+        cluster.run_seconds(3);
+    });
+    assert!(lines.contains("ahead of this partition"), "{lines}");
+    assert_eq!(cluster.keys(TOPIC, ""), before);
+}
+
+#[test]
+fn metadata_from_before_a_topic_was_tiered_keeps_its_records_until_they_expire() {
+    let mut cluster = Cluster::of_one(&[]);
+    cluster.create(OTHER.0, &[&[1]], &[]);
+    cluster.create(TOPIC, &[&[1]], &UNTIERED);
+    cluster.produce(ORDERS, 9);
+    let disk = cluster.node(1).disk.clone();
+    let paths = disk.paths().into_iter().filter(|it| it.starts_with(METADATA_LOG));
+    let files: Vec<_> = paths.filter_map(|path| Some((disk.contents(&path)?, path))).collect();
+    cluster.configure(TOPIC, &[("remote.storage.enable", "true"), ("local.retention.bytes", "1")]);
+    cluster.wait_for_local_start(1, ORDERS, 8);
+    assert!(cluster.node(1).stop(TIMEOUT));
+    cluster.node(1).remove_directory(METADATA_LOG);
+    files.iter().for_each(|(bytes, path)| cluster.node(1).disk.put(path, bytes));
+    cluster.start(1);
+    cluster.produce(ORDERS, 1);
+    cluster.run_seconds(5);
+    assert_eq!(cluster.list_offset(ORDERS, EARLIEST), Ok(0));
+    cluster.check_records(1, ORDERS, 0..10);
+    cluster.configure(TOPIC, &[("retention.ms", "1000")]);
+    cluster.wait_until("all records have expired", || cluster.list_offset(ORDERS, EARLIEST) == Ok(10));
+}
+
+#[test]
+fn a_segment_that_is_truncated_to_nothing_does_not_stop_local_retention() {
+    let mut cluster = Cluster::of_one(&[]);
+    cluster.create(TOPIC, &[&[1]], &[("local.retention.bytes", "-2")]);
+    cluster.produce(ORDERS, 9);
+    cluster.check_tier();
+    assert!(cluster.node(1).stop(TIMEOUT));
+    cluster.node(1).keep_only(|path| !path.contains("catalogue"));
+    cluster.node(1).disk.put(FIRST_SEGMENT, b"");
+    cluster.start(1);
+    cluster.produce(ORDERS, 1);
+    cluster.configure(TOPIC, &[("local.retention.ms", "1000")]);
+    cluster.wait_for_local_start(1, ORDERS, 8);
+    cluster.check_records(1, ORDERS, 0..10);
+}
