@@ -10,6 +10,7 @@ const ENTRIES_MAX: usize = 256;
 #[derive(Default)]
 pub(crate) struct Cache(Mutex<HashMap<String, Entry>>);
 
+#[derive(Clone)]
 struct Entry {
     value: Arc<dyn Any + Send + Sync>,
     expires: Instant,
@@ -50,6 +51,13 @@ impl Cache {
 
     pub(crate) fn invalidate_after_write(&self) {
         self.entries().retain(|_, entry| entry.survives_writes);
+    }
+
+    /// A copy with only the entries of [`Self::keep`].
+    pub(crate) fn observations(&self) -> Self {
+        let copy = Self(Mutex::new(self.entries().clone()));
+        copy.invalidate_after_write();
+        copy
     }
 
     fn entries(&self) -> MutexGuard<'_, HashMap<String, Entry>> {

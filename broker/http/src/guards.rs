@@ -114,10 +114,14 @@ pub fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
 
 /// The value of the cookie that starts with `prefix`, which is its name and `=`.
 pub fn cookie<'a>(headers: &'a HeaderMap, prefix: &str) -> Option<&'a str> {
+    cookies(headers).find_map(|it| it.strip_prefix(prefix))
+}
+
+/// Each cookie as `name=value`.
+pub(crate) fn cookies(headers: &HeaderMap) -> impl Iterator<Item = &str> {
     // Another application's cookie may contain any bytes.
-    let mut cookies =
-        headers.get_all(header::COOKIE).iter().flat_map(|it| it.as_bytes().split(|it| *it == b';'));
-    str::from_utf8(cookies.find_map(|it| it.trim_ascii().strip_prefix(prefix.as_bytes()))?).ok()
+    let cookies = headers.get_all(header::COOKIE).iter().flat_map(|it| it.as_bytes().split(|it| *it == b';'));
+    cookies.filter_map(|it| str::from_utf8(it.trim_ascii()).ok())
 }
 
 /// Removes the port, and the brackets of an IPv6 address.

@@ -25,6 +25,7 @@ mod page;
 mod params;
 pub mod port;
 mod provider;
+mod renewal;
 pub mod rest;
 mod route;
 mod routes;

@@ -49,6 +49,7 @@ pub struct Settings {
     pub own_hosts: Vec<String>,
     /// Further names. These may be a reverse proxy's, and so appear in `Origin` but not in `Host`.
     pub public_hosts: Vec<String>,
+    pub has_authorizer: bool,
     pub uses_tls: bool,
     pub single_sign_on: Option<SingleSignOn>,
     /// The memory for unsent responses.
@@ -168,7 +169,7 @@ impl Server {
             Action::ShowSession => self.show_session(backend, &parts.headers).await,
             Action::StartSingleSignOn => self.start_single_sign_on(&parts.headers).await,
             Action::SignIn => self.sign_in(backend, &parts.headers, body).await,
-            Action::SignOut => Ok(self.sign_out(backend, &parts.headers)),
+            Action::SignOut => Ok(self.sign_out(backend, &parts.headers).await),
         };
         result.unwrap_or_else(|error| {
             let is_failed_sign_in = error.code == INVALID_CREDENTIALS;

@@ -11,10 +11,13 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use rustix::rand::{GetRandomFlags, getrandom};
 use sha2::{Digest, Sha256};
 
+use crate::renewal::Renewal;
 use crate::user::User;
 
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 const LIFETIME: Duration = Duration::from_secs(12 * 60 * 60);
+/// Longer, because the provider confirms the user with every token.
+const RENEWED_LIFETIME: Duration = Duration::from_secs(24 * 60 * 60);
 const SESSIONS_MAX: usize = 256;
 const SESSIONS_PER_USER_MAX: usize = 16;
 
@@ -29,8 +32,15 @@ pub(crate) struct Sessions {
     per_user_max: usize,
 }
 
+#[derive(Clone)]
+pub(crate) enum Identity {
+    Fixed(Arc<User>),
+    /// From single sign-on with a refresh token.
+    Renewed(Arc<Renewal>),
+}
+
 struct Session {
-    user: Arc<User>,
+    identity: Identity,
     started: Instant,
     last_used: Instant,
 }
@@ -67,15 +77,16 @@ impl Sessions {
         Self { by_key: HashMap::new(), total_max, per_user_max }
     }
 
-    pub(crate) fn find(&mut self, key: Key, now: Instant) -> Option<Arc<User>> {
+    pub(crate) fn find(&mut self, key: Key, now: Instant) -> Option<Identity> {
         let session = self.by_key.get_mut(&key).filter(|session| session.is_valid(now))?;
         session.last_used = now;
-        Some(session.user.clone())
+        Some(session.identity.clone())
     }
 
     /// At a limit, the session that was used least recently ends.
-    pub(crate) fn start(&mut self, key: Key, user: Arc<User>, now: Instant) {
-        let is_own = |session: &Session| session.user.name == user.name;
+    pub(crate) fn start(&mut self, key: Key, identity: Identity, now: Instant) {
+        let user = identity.last_user();
+        let is_own = |session: &Session| session.identity.last_user().name == user.name;
         let has_too_many = self.by_key.values().filter(|it| is_own(it)).count() >= self.per_user_max;
         if has_too_many || self.by_key.len() >= self.total_max {
             let candidates = self.by_key.iter().filter(|(_, session)| !has_too_many || is_own(session));
@@ -84,25 +95,37 @@ impl Sessions {
                 self.by_key.remove(&oldest);
             }
         }
-        self.by_key.insert(key, Session { user, started: now, last_used: now });
+        self.by_key.insert(key, Session { identity, started: now, last_used: now });
     }
 
-    pub(crate) fn end(&mut self, key: Key) {
-        self.by_key.remove(&key);
+    pub(crate) fn end(&mut self, key: Key) -> Option<Identity> {
+        self.by_key.remove(&key).map(|session| session.identity)
     }
 
     /// Ends the expired sessions, and returns the users of the others.
     pub(crate) fn expire(&mut self, now: Instant) -> Vec<Arc<User>> {
         self.by_key.retain(|_, session| session.is_valid(now));
-        self.by_key.values().map(|session| session.user.clone()).collect()
+        self.by_key.values().map(|session| session.identity.last_user()).collect()
+    }
+}
+
+impl Identity {
+    /// The token of a renewed identity may have expired.
+    pub(crate) fn last_user(&self) -> Arc<User> {
+        match self {
+            Self::Fixed(user) => user.clone(),
+            Self::Renewed(renewal) => renewal.last_user(),
+        }
     }
 }
 
 impl Session {
     fn is_valid(&self, now: Instant) -> bool {
-        now - self.last_used < IDLE_TIMEOUT
-            && now - self.started < LIFETIME
-            && self.user.expires.is_none_or(|expires| now < expires)
+        let is_current = match &self.identity {
+            Identity::Fixed(user) => now - self.started < LIFETIME && !user.has_expired(now),
+            Identity::Renewed(_) => now - self.started < RENEWED_LIFETIME,
+        };
+        is_current && now - self.last_used < IDLE_TIMEOUT
     }
 }
 
@@ -112,8 +135,8 @@ mod tests {
 
     use super::*;
 
-    fn user(name: &str) -> Arc<User> {
-        Arc::new(User::new(Some(name.to_owned()), ClientSettings::default()))
+    fn user(name: &str) -> Identity {
+        Identity::Fixed(Arc::new(User::new(Some(name.to_owned()), ClientSettings::default())))
     }
 
     fn key(number: usize) -> Key {
@@ -130,6 +153,20 @@ mod tests {
         assert!(sessions.find(key(1), after(30)).is_none());
         assert_eq!(sessions.expire(after(30)).len(), 1);
         assert_eq!((30..1000).find(|minutes| sessions.find(key(2), after(*minutes)).is_none()), Some(720));
+    }
+
+    #[test]
+    fn a_session_outlasts_its_token_only_if_it_is_renewed_and_for_at_most_a_day() {
+        let (mut sessions, start) = (Sessions::default(), Instant::now());
+        let after = |minutes: u64| start + Duration::from_secs(minutes * 60);
+        let mut user = User::new(None, ClientSettings::default());
+        user.expires = Some(after(5));
+        let user = Arc::new(user);
+        let renewal = Arc::new(Renewal::new(user.clone(), String::new(), start));
+        for (identity, end) in [(Identity::Fixed(user), 5), (Identity::Renewed(renewal), 1440)] {
+            sessions.start(key(1), identity, start);
+            assert_eq!((0..2000).find(|minutes| sessions.find(key(1), after(*minutes)).is_none()), Some(end));
+        }
     }
 
     #[test]

@@ -18,8 +18,8 @@ const KAFKA_TIMEOUT: Duration = Duration::from_secs(10);
 /// A Kafka connection outlives its user's password, so connections are replaced after this time.
 const CONNECTION_LIFETIME: Duration = Duration::from_secs(15);
 
-/// Decides whether the named user may use the API. `None` is a user whose name is unknown.
-type Admission = Box<dyn Fn(Option<&str>) -> Result<(), Refusal> + Send + Sync>;
+/// Decides whether a user may use the API, by its name, if that is known, and its verified credentials.
+type Admission = Box<dyn Fn(Option<&str>, &ClientSettings) -> Result<(), Refusal> + Send + Sync>;
 
 /// Why an authenticated user is not admitted.
 pub enum Refusal {
@@ -84,7 +84,7 @@ impl Connector {
         let bootstrap = std::slice::from_ref(&self.upstream.address);
         let mut client = Client::connect(bootstrap, KAFKA_TIMEOUT, user.settings.clone())?;
         // Order: only an authenticated user learns of its ACLs.
-        (self.upstream.admit)(user.name.as_deref()).map_err(|refusal| match refusal {
+        (self.upstream.admit)(user.name.as_deref(), &user.settings).map_err(|refusal| match refusal {
             Refusal::Denied(why) => ApiError::forbidden("not_admitted", why),
             Refusal::Unavailable(why) => ApiError::unavailable(why),
         })?;
@@ -104,6 +104,17 @@ impl User {
             idle: Mutex::default(),
             verified: Mutex::new(Instant::now()),
         }
+    }
+
+    /// Keeps what the same user observed with an earlier token, such as the samples of a group's trend. Other
+    /// results are dropped, because this token may grant less.
+    pub(crate) fn with_history_of(self, earlier: &Self) -> Self {
+        assert_eq!(self.name, earlier.name, "users never share a cache");
+        Self { cache: earlier.cache.observations(), ..self }
+    }
+
+    pub(crate) fn has_expired(&self, now: Instant) -> bool {
+        self.expires.is_some_and(|expires| now >= expires)
     }
 
     pub(crate) fn is_recently_verified(&self) -> bool {

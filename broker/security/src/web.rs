@@ -40,7 +40,7 @@ pub fn check(url: &str, https: &SslSettings) -> Result<(), String> {
     Ok(())
 }
 
-/// Why an OAuth token endpoint returned no token.
+/// Why a request to an OAuth endpoint failed.
 #[derive(Debug, thiserror::Error)]
 pub enum TokenRequestError {
     /// It rejects the grant or the client (RFC 6749, 5.2).
@@ -50,38 +50,67 @@ pub enum TokenRequestError {
     Failed(String),
 }
 
-/// Posts a form to an OAuth token endpoint, and returns the access token. `basic` is a name and a password
-/// for HTTP Basic authentication.
-pub fn request_token(
-    url: &str,
-    https: &SslSettings,
-    basic: Option<(&str, &str)>,
-    form: &[(&str, &str)],
-    timeout: Duration,
-) -> Result<String, TokenRequestError> {
-    let mut request = agent(url, https, timeout).post(url).config().http_status_as_error(false).build();
-    if let Some((name, password)) = basic {
-        let credentials = STANDARD.encode(format!("{name}:{password}"));
-        request = request.header("Authorization", format!("Basic {credentials}"));
+/// The response of an OAuth token endpoint.
+pub struct Tokens {
+    pub access: String,
+    pub refresh: Option<String>,
+}
+
+/// A form for an OAuth endpoint.
+pub struct TokenRequest<'a> {
+    pub url: &'a str,
+    pub https: &'a SslSettings,
+    /// A name and a password for HTTP Basic authentication.
+    pub basic: Option<(String, String)>,
+    pub form: Vec<(&'a str, &'a str)>,
+    pub timeout: Duration,
+}
+
+impl TokenRequest<'_> {
+    /// Posts the form to a token endpoint.
+    pub fn tokens(&self) -> Result<Tokens, TokenRequestError> {
+        let content = json::value(&self.post()?).unwrap_or_default();
+        let text = |name| content.get(name)?.as_str().filter(|it| !it.is_empty()).map(str::to_owned);
+        let access = text("access_token").ok_or_else(|| {
+            let url = without_secrets(self.url);
+            TokenRequestError::Failed(format!("{url}: the response contains no access_token"))
+        })?;
+        Ok(Tokens { access, refresh: text("refresh_token") })
     }
-    let response = request.header("Accept", "application/json").send_form(form.iter().copied());
-    let status = response.as_ref().map_or(0, |it| it.status().as_u16());
-    let content = json::value(&body(url, response).map_err(TokenRequestError::Failed)?).unwrap_or_default();
-    let (url, text) = (without_secrets(url), |name| content.get(name)?.as_str());
-    if status < 300 {
-        let missing = || TokenRequestError::Failed(format!("{url}: the response contains no access_token"));
-        return text("access_token").map(str::to_owned).ok_or_else(missing);
+
+    /// Returns the body of a successful response.
+    pub fn post(&self) -> Result<Vec<u8>, TokenRequestError> {
+        let agent = agent(self.url, self.https, self.timeout);
+        let mut request = agent.post(self.url).config().http_status_as_error(false).build();
+        if let Some((name, password)) = &self.basic {
+            let credentials = STANDARD.encode(format!("{name}:{password}"));
+            request = request.header("Authorization", format!("Basic {credentials}"));
+        }
+        let response = request.header("Accept", "application/json").send_form(self.form.iter().copied());
+        let status = response.as_ref().map_or(0, |it| it.status().as_u16());
+        let body = body(self.url, response).map_err(TokenRequestError::Failed)?;
+        if status < 300 { Ok(body) } else { Err(self.error(status, &body)) }
     }
-    let mut reason: String =
-        ["error", "error_description"].into_iter().filter_map(text).flat_map(|it| [": ", it]).collect();
-    // A provider may quote the request.
-    let posted = form.iter().filter(|(name, _)| *name == "client_secret").copied();
-    for (_, secret) in basic.into_iter().chain(posted).filter(|(_, secret)| !secret.is_empty()) {
-        reason = reason.replace(secret, "[hidden]");
+
+    fn error(&self, status: u16, body: &[u8]) -> TokenRequestError {
+        let content = json::value(body).unwrap_or_default();
+        let text = |name| content.get(name)?.as_str();
+        // A provider may quote the request, and a long token only in part.
+        let has_token = self.form.iter().any(|(name, _)| name.ends_with("token"));
+        let parts = [text("error"), text("error_description").filter(|_| !has_token)];
+        let mut reason: String = parts.into_iter().flatten().flat_map(|it| [": ", it]).collect();
+        let posted = self.form.iter().filter(|(name, _)| name.ends_with("secret") || name.ends_with("token"));
+        let secrets = posted.map(|(_, it)| *it).chain(self.basic.as_ref().map(|(_, it)| it.as_str()));
+        for secret in secrets.filter(|it| !it.is_empty()) {
+            reason = reason.replace(secret, "[hidden]");
+        }
+        let reason: String = reason.replace(char::is_control, " ").chars().take(REASON_CHARS_MAX).collect();
+        let message = format!("cannot read {}: http status: {status}{reason}", without_secrets(self.url));
+        // A rate limit or a proxy's error page is no verdict on the grant.
+        let is_refusal = matches!(status, 400 | 401 | 403)
+            && text("error").is_some_and(|it| !matches!(it, "temporarily_unavailable" | "server_error"));
+        if is_refusal { TokenRequestError::Refused(message) } else { TokenRequestError::Failed(message) }
     }
-    let reason: String = reason.replace(char::is_control, " ").chars().take(REASON_CHARS_MAX).collect();
-    let message = format!("cannot read {url}: http status: {status}{reason}");
-    Err(if status < 500 { TokenRequestError::Refused(message) } else { TokenRequestError::Failed(message) })
 }
 
 fn agent(url: &str, https: &SslSettings, timeout: Duration) -> Agent {

@@ -30,6 +30,7 @@ pub(super) fn create(config: &Config) -> Option<HttpApi> {
         own_hosts: config.console.own_hosts.clone(),
         public_hosts: config.console.hosts.clone(),
         response_bytes: config.memory.http_response_bytes,
+        has_authorizer: config.authorizer.is_some(),
         uses_tls: config.http_tls,
         single_sign_on: config.console.single_sign_on.clone(),
     };

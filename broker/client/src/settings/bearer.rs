@@ -41,6 +41,7 @@ pub(super) fn token(properties: &ClientProperties) -> Result<String, String> {
     let scope = find("scope", "scope");
     let mut form = vec![("grant_type", "client_credentials")];
     form.extend(scope.as_deref().map(|scope| ("scope", scope)));
-    web::request_token(url, &entry.https_settings(&java)?, Some((&id, &secret)), &form, TIMEOUT)
-        .map_err(|error| error.to_string())
+    let https = entry.https_settings(&java)?;
+    let request = web::TokenRequest { url, https: &https, basic: Some((id, secret)), form, timeout: TIMEOUT };
+    request.tokens().map(|it| it.access).map_err(|error| error.to_string())
 }

@@ -13,7 +13,7 @@ use crate::authentication::{self, Credentials};
 use crate::delivery::{Delivery, response_budget};
 use crate::error::ApiError;
 use crate::guards;
-use crate::sessions::{Key, Sessions};
+use crate::sessions::{Identity, Key, Sessions};
 use crate::user::{Connector, Upstream, User};
 use crate::workers::Workers;
 
@@ -176,12 +176,12 @@ impl Gateway {
     fn verify(&self, key: Key, credentials: &Credentials) -> Result<Arc<User>, ApiError> {
         if let Some(user) = self.session(key) {
             match user.read(&self.connector, |_| Ok(())) {
-                Err(error) if error.status.is_client_error() => self.sessions().end(key),
+                Err(error) if error.status.is_client_error() => drop(self.sessions().end(key)),
                 verified => return verified.map(|()| user),
             }
         }
         let user = Arc::new(credentials.verify(&self.connector)?);
-        self.sessions().start(key, user.clone(), Instant::now());
+        self.sessions().start(key, Identity::Fixed(user.clone()), Instant::now());
         Ok(user)
     }
 
@@ -194,7 +194,7 @@ impl Gateway {
     }
 
     fn session(&self, key: Key) -> Option<Arc<User>> {
-        self.sessions().find(key, Instant::now())
+        self.sessions().find(key, Instant::now()).map(|identity| identity.last_user())
     }
 
     fn sessions(&self) -> MutexGuard<'_, Sessions> {

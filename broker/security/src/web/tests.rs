@@ -53,3 +53,23 @@ fn redirect_to_plain_http_is_rejected() {
     let error = fetch(&[("keystore", "alice.pem"), ("truststore", "ca.pem")], redirect).unwrap_err();
     assert!(error.contains("redirects to plain HTTP"), "{error}");
 }
+
+#[test]
+fn only_a_verdict_is_a_refusal_and_no_error_quotes_a_token() {
+    let (https, form) = (SslSettings::default(), vec![("refresh_token", "geheim-token")]);
+    let request =
+        TokenRequest { url: "https://idp.example", https: &https, basic: None, form, timeout: TIMEOUT };
+    for (status, body, is_refusal) in [
+        (400, r#"{"error":"invalid_grant","error_description":"geheim-t... has expired"}"#, true),
+        (401, r#"{"error":"invalid_client"}"#, true),
+        (403, r#"{"error":"unknown: geheim-token"}"#, true),
+        (400, r#"{"error":"temporarily_unavailable"}"#, false),
+        (403, "<h1>Forbidden</h1>", false),
+        (429, r#"{"error":"too_many_requests"}"#, false),
+        (503, "", false),
+    ] {
+        let error = request.error(status, body.as_bytes());
+        assert_eq!(matches!(error, TokenRequestError::Refused(_)), is_refusal, "{error}");
+        assert!(!error.to_string().contains("geheim"), "{error}");
+    }
+}
