@@ -12,9 +12,10 @@ mod mapping_tests;
 mod patterns;
 mod principal;
 mod rules;
+mod user_groups;
 
 pub use crate::compat::access::*;
-pub use acls::Acls;
+pub use acls::{Acls, ClientIdentity};
 pub use authorizer::{Authorizer, RequestIdentity, Rule};
 pub use certificate_names::CertificateNames;
 pub use codes::{
@@ -25,3 +26,4 @@ pub use java_regex::{BacktrackLimitExceeded, JavaRegex};
 pub use kerberos_names::KerberosNames;
 pub use principal::Principal;
 pub use rules::Network;
+pub use user_groups::{UserGroups, UserGroupsError};

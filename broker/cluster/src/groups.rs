@@ -47,6 +47,7 @@ use protocol::messages::{
 };
 use protocol::primitives::EncodeError;
 
+use crate::access::UserGroups;
 pub use crate::compat::groups::*;
 use crate::machine::{KeyValue, Machine, Moment, ProducerEpoch, Uptime, Write};
 use crate::metadata::Image;
@@ -117,6 +118,7 @@ macro_rules! context {
             settings: &$machine.settings.groups,
             defaults: &$machine.settings.defaults,
             image: $image,
+            user_groups: UserGroups::None,
             now: $now.uptime,
             wall: $now.wall,
             timers: &mut $machine.timers,
@@ -160,7 +162,12 @@ impl Machine for GroupCoordinator {
         let released = if is_tick { self.deletions.release() } else { None };
         let mut ctx = context!(self, image, now);
         match released.or_else(|| self.deletions.hold(command)) {
-            Some(CoordinatorCommand::Group(command)) => return self.decide_group(command, image, now),
+            Some(CoordinatorCommand::Group(command)) => {
+                return self.decide_group(command, UserGroups::None, image, now);
+            }
+            Some(CoordinatorCommand::WithUserGroups(command, user_groups)) => {
+                return self.decide_group(command, user_groups, image, now);
+            }
             Some(CoordinatorCommand::Share(command)) => {
                 share::dispatch::decide(&self.groups, &mut self.state_changes, command, &mut ctx);
             }
@@ -215,7 +222,9 @@ impl Machine for GroupCoordinator {
 
     fn needs_replicas(command: &CoordinatorCommand) -> bool {
         match command {
-            CoordinatorCommand::Group(command) => command.needs_replicas(),
+            CoordinatorCommand::Group(command) | CoordinatorCommand::WithUserGroups(command, _) => {
+                command.needs_replicas()
+            }
             CoordinatorCommand::Share(command) => command.needs_replicas(),
             CoordinatorCommand::Streams(command) => command.needs_replicas(),
         }
@@ -249,7 +258,9 @@ impl Machine for GroupCoordinator {
 
     fn may_write(command: &CoordinatorCommand) -> bool {
         match command {
-            CoordinatorCommand::Group(command) => command.may_write(),
+            CoordinatorCommand::Group(command) | CoordinatorCommand::WithUserGroups(command, _) => {
+                command.may_write()
+            }
             CoordinatorCommand::Share(command) => command.may_write(),
             CoordinatorCommand::Streams(command) => command.may_write(),
         }
@@ -257,7 +268,9 @@ impl Machine for GroupCoordinator {
 
     fn transaction_of(command: &CoordinatorCommand) -> Option<ProducerEpoch> {
         match command {
-            CoordinatorCommand::Group(command) => command.transaction(),
+            CoordinatorCommand::Group(command) | CoordinatorCommand::WithUserGroups(command, _) => {
+                command.transaction()
+            }
             _ => None,
         }
     }
@@ -272,9 +285,15 @@ impl Machine for GroupCoordinator {
 }
 
 impl GroupCoordinator {
-    fn decide_group(&mut self, command: Command, image: &Image, now: Moment) -> CoordinatorDecision {
+    fn decide_group(
+        &mut self,
+        command: Command,
+        user_groups: UserGroups,
+        image: &Image,
+        now: Moment,
+    ) -> CoordinatorDecision {
         let Self { groups, sweep, deletions, state_changes, .. } = self;
-        let mut ctx = context!(self, image, now);
+        let mut ctx = DecisionContext { user_groups, ..context!(self, image, now) };
         if string_limits::reject_long_strings(&command, &mut ctx) {
             return ctx.finish();
         }

@@ -13,11 +13,21 @@ const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.Standard
 /// error, because the plug-in's rules would be lost.
 pub(crate) fn authorizer(values: &Values, warnings: &mut Vec<String>) -> Result<Option<Authorizer>, Problem> {
     let class = values.get(AUTHORIZER_CLASS_NAME);
+    let has_groups = !values.get(OAUTH_GROUPS_CLAIM).is_empty();
     if class.is_empty() {
+        if has_groups {
+            warnings.push(format!(
+                "`{OAUTH_GROUPS_CLAIM}` restricts nobody, because `{AUTHORIZER_CLASS_NAME}` is not set"
+            ));
+        }
         return Ok(None);
     }
     let super_users = Authorizer::super_users(&values.get(SUPER_USERS));
     let super_users = super_users.map_err(|message| values.problem(SUPER_USERS, message))?;
+    // Any order: only whether there is one matters.
+    if has_groups && super_users.iter().any(Principal::is_group) {
+        warnings.push(format!("the groups in `{SUPER_USERS}` are ignored; give them ACLs instead"));
+    }
     if class != STANDARD_AUTHORIZER {
         if !super_users.contains(&Principal::anonymous()) {
             let message = format!(
@@ -49,6 +59,20 @@ mod tests {
             values.set(name, text, Origin::CommandLine((*name).to_owned())).unwrap();
         }
         authorizer(&values, &mut Vec::new())
+    }
+
+    #[test]
+    fn groups_without_an_effect_are_warned_of() {
+        let standard = format!("authorizer.class.name={STANDARD_AUTHORIZER}");
+        for (settings, expected) in [
+            ("oauth_groups_claim=g".to_owned(), 1),
+            (format!("{standard} oauth_groups_claim=g super.users=Group:a"), 1),
+            (format!("{standard} oauth_groups_claim=g super.users=User:a"), 0),
+            (format!("{standard} super.users=Group:a"), 0),
+        ] {
+            let warnings = crate::console::tests::load(false, &settings).unwrap().warnings;
+            assert_eq!(warnings.iter().filter(|it| it.contains("groups")).count(), expected, "{settings}");
+        }
     }
 
     #[test]

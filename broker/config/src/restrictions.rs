@@ -67,6 +67,7 @@ const RESTRICTING: &[(&str, Subject, Strictness)] = &[
     (SASL_OAUTHBEARER_EXPECTED_AUDIENCE.name, Subject::Mechanism("OAUTHBEARER"), Strictness::Unknown),
     (SASL_OAUTHBEARER_EXPECTED_ISSUER.name, Subject::Mechanism("OAUTHBEARER"), Strictness::Unknown),
     (SASL_OAUTHBEARER_JWT_VALIDATOR_CLASS.name, Subject::Mechanism("OAUTHBEARER"), Strictness::Unknown),
+    (OAUTH_GROUPS_CLAIM.name, Subject::Mechanism("OAUTHBEARER"), Strictness::Unknown),
     (SASL_SERVER_CALLBACK_HANDLER_CLASS.name, Subject::Sasl, Strictness::Unknown),
 ];
 

@@ -249,6 +249,7 @@ fn oauthbearer(values: &Values, modules: &JaasModules<'_>) -> Result<OauthBearer
         allows_any_issuer,
         audience,
         user_claim: values.get(SASL_OAUTHBEARER_SUB_CLAIM_NAME),
+        groups_claim: Some(values.get(OAUTH_GROUPS_CLAIM)).filter(|name| !name.is_empty()),
         clock_skew_ms: values.get(SASL_OAUTHBEARER_CLOCK_SKEW_SECONDS).max(0) * 1000,
     })
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use reactor::{Conn, Listener, Socket, host};
 
-use cluster::access::Principal;
+use cluster::access::{ClientIdentity, Principal, UserGroups};
 use cluster::client_metrics::Client;
 use cluster::metadata::Image;
 use config::connections::ConnectionLimits;
@@ -92,6 +92,8 @@ pub(crate) struct Identity {
     pub(crate) principal: Arc<Principal>,
     /// The principal, as shared threads know it.
     pub(crate) user: Option<Name>,
+    /// A re-authentication may change them, unlike the principal.
+    pub(crate) groups: UserGroups,
     /// The client authenticated with a delegation token, and so may not request further tokens.
     pub(crate) by_token: bool,
     pub(crate) authentication: AuthState,
@@ -103,9 +105,15 @@ impl Identity {
         Self {
             principal: Arc::new(Principal::anonymous()),
             user: None,
+            groups: UserGroups::None,
             by_token: false,
             authentication: AuthState::NotRequired,
         }
+    }
+
+    /// What ACLs are matched against, if the client connects from `peer`.
+    pub(crate) fn at(&self, peer: SocketAddr) -> ClientIdentity<'_> {
+        ClientIdentity { principal: &self.principal, groups: &self.groups, address: peer.ip().to_canonical() }
     }
 }
 
@@ -124,6 +132,10 @@ impl Caller {
     /// The principal to which ACLs and quotas apply.
     pub(crate) fn principal(&self) -> Arc<Principal> {
         self.identity.borrow().principal.clone()
+    }
+
+    pub(crate) fn user_groups(&self) -> UserGroups {
+        self.identity.borrow().groups.clone()
     }
 
     /// The metadata by which the caller is authenticated, authorized and served. On a controller listener it
@@ -146,7 +158,12 @@ impl Caller {
 
     pub(crate) fn forwarded_client(&self) -> ForwardedClient {
         let by_token = self.identity.borrow().by_token;
-        ForwardedClient { address: self.peer.ip(), principal: self.principal(), by_token }
+        ForwardedClient {
+            address: self.peer.ip(),
+            principal: self.principal(),
+            groups: self.user_groups(),
+            by_token,
+        }
     }
 
     /// Returns a check of whether the client has stopped sending.

@@ -4,7 +4,9 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use cluster::access::{Acls, Authorizer, Operation, Principal, RequestIdentity, Resource, WILDCARD};
+use cluster::access::{
+    Acls, Authorizer, ClientIdentity, Operation, Principal, Resource, UserGroups, WILDCARD,
+};
 use config::values::Values;
 use reactor::host;
 use security::sasl::scram::{Credential, Hash};
@@ -77,10 +79,14 @@ pub fn may_describe_cluster(user: &str, address: SocketAddr) -> bool {
     let shard = current_shard();
     let Some(authorizer) = &shard.context.config.authorizer else { return true };
     let principal = Principal::user(user);
-    let requester = RequestIdentity { principal: &principal, address: address.ip().to_canonical() };
+    let requester = ClientIdentity {
+        principal: &principal,
+        groups: &UserGroups::None,
+        address: address.ip().to_canonical(),
+    };
     let (operation, resource) = (Operation::Describe, Resource::CLUSTER);
     let decision =
-        authorizer.decide(&shard.context.image.borrow().security.acls, requester, operation, resource);
+        authorizer.authorize(&shard.context.image.borrow().security.acls, requester, operation, resource);
     if shard.context.config.audit_log.logs(decision.allows(), true) {
         audit::record(&shard.auth, requester, "/metrics", operation, resource, decision);
     }
@@ -89,16 +95,27 @@ pub fn may_describe_cluster(user: &str, address: SocketAddr) -> bool {
 
 /// Whether the user's permissions depend on its address. Over HTTP it would have the broker's
 /// address, and so evade a denial or gain what is allowed only from there.
-pub fn has_host_acls(user: Option<&Principal>) -> bool {
+pub fn has_host_acls(user: Option<&Principal>, groups: &UserGroups) -> bool {
     let shard = current_shard();
     let (config, image) = (&shard.context.config, shard.context.image.borrow());
-    config.authorizer.as_ref().is_some_and(|it| depends_on_host(it, &image.security.acls, user))
+    config.authorizer.as_ref().is_some_and(|it| depends_on_host(it, &image.security.acls, user, groups))
 }
 
-fn depends_on_host(authorizer: &Authorizer, acls: &Acls, user: Option<&Principal>) -> bool {
+fn depends_on_host(
+    authorizer: &Authorizer,
+    acls: &Acls,
+    user: Option<&Principal>,
+    groups: &UserGroups,
+) -> bool {
     if user.is_some_and(|user| authorizer.super_users.contains(user)) {
         return false;
     }
     let is_user = |name: &str| name == WILDCARD || user.is_none_or(|user| *user.name == *name);
-    acls.iter().any(|acl| acl.host != WILDCARD && acl.principal.strip_prefix("User:").is_some_and(is_user))
+    acls.iter().filter(|acl| acl.host != WILDCARD).any(|acl| match acl.principal.split_once(':') {
+        Some(("User", name)) => is_user(name),
+        Some(("Group", name)) => {
+            *groups == UserGroups::Unknown || groups.listed().any(|it| *it.name == *name)
+        }
+        _ => false,
+    })
 }

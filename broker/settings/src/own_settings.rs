@@ -118,6 +118,10 @@ table! {
     node("allow.everyone.if.no.acl.found", Boolean, Text("false"), Any, High, Honoured,
         "Whether all operations are allowed on a resource that has no ACL. Kafka's authorizer has the \
          same setting.") => ALLOW_EVERYONE_IF_NO_ACL_FOUND: bool;
+    node("oauth_groups_claim", String, Text(""), Any, Medium, Honoured,
+        "The claim of an OAUTHBEARER token that lists the user's groups, such as `groups` or \
+         `realm_access.roles`. If it is empty, ACLs for `Group:` principals match nobody.")
+        => OAUTH_GROUPS_CLAIM: String, oauth_groups_claim;
     node("audit_log", String, Text("denied"), OneOf(&["off", "denied", "all"]), Medium, Honoured,
         "Which authorization decisions are logged.") => AUDIT_LOG: AuditLog, audit_log;
     node("schema_registry_listen", String, Null, Any, Medium, Honoured,

@@ -10,6 +10,7 @@ mod share_delivery;
 mod share_groups;
 mod share_state;
 mod streams;
+mod user_groups;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;

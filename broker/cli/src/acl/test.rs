@@ -1,7 +1,7 @@
 //! `millstream acl test`: runs the broker's authorizer locally on the ACLs fetched from the cluster.
 
 use client::admin::acls::any_acl;
-use cluster::access::{Acls, Authorizer, Operation, Principal, RequestIdentity, Resource, Rule};
+use cluster::access::{Acls, Authorizer, ClientIdentity, Operation, Principal, Resource, Rule, UserGroups};
 use core::net::IpAddr;
 use protocol::ids::Uuid;
 use protocol::messages::AccessControlEntryRecord;
@@ -24,6 +24,9 @@ pub(crate) struct Arguments {
     /// The principal to check, such as User:alice
     #[arg(long)]
     principal: Principal,
+    /// A group that the user's token lists, such as ops for the ACLs of Group:ops; may be repeated
+    #[arg(long, value_name = "NAME")]
+    member_of: Vec<String>,
     /// The IP address that the principal connects from
     #[arg(long, default_value = "127.0.0.1")]
     host: IpAddr,
@@ -60,16 +63,18 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         return Err(Failure::usage("no resource was specified")
             .hint("specify one with --topic, --group, --cluster or --transactional-id"));
     }
+    let groups = UserGroups::from_names(&arguments.member_of)
+        .map_err(|error| Failure::usage(format!("invalid --member-of: {error}")))?;
     let mut client = arguments.brokers.connect()?;
     let acls = client.retry(|client| client.acls(&any_acl()))?;
     let numbered = |(at, acl)| AccessControlEntryRecord { id: Uuid::from_u64_pair(0, at), ..acl };
     let acls: Acls = (1..).zip(acls).map(numbered).collect();
-    let caller = RequestIdentity { principal: &arguments.principal, address: arguments.host };
+    let caller = ClientIdentity { principal: &arguments.principal, groups: &groups, address: arguments.host };
     let mut output = Output::report();
     let (mut decisions, mut denied) = (Vec::new(), Vec::new());
     for (kind, name) in resources {
         let resource = Resource { kind, name };
-        let decision = Authorizer::default().decide(&acls, caller, arguments.operation, resource);
+        let decision = Authorizer::default().authorize(&acls, caller, arguments.operation, resource);
         let access =
             format!("{} {} on {}:{name}", arguments.principal, arguments.operation.name(), kind.name());
         let acl = match decision {

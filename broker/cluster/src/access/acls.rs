@@ -7,10 +7,10 @@ use std::fmt;
 use protocol::ids::Uuid;
 use protocol::messages::AccessControlEntryRecord;
 
-use super::Principal;
 use super::codes::{Operation, PatternType, PermissionType, Resource, ResourceType};
 use super::patterns::{Content, Pattern, Patterns};
 use super::rules::{AclEntry, Host, HostEntries};
+use super::{Principal, UserGroups};
 
 #[derive(Clone, Default)]
 pub struct Acls {
@@ -18,8 +18,19 @@ pub struct Acls {
     by_principal: HashMap<Principal, Patterns<HostEntries>>,
     /// ACLs for the wildcard principal `User:*`.
     for_wildcard_principal: Patterns<HostEntries>,
+    /// A copy of the DENY ACLs of all groups, for [`UserGroups::Unknown`].
+    group_denials: Patterns<HostEntries>,
     /// Number of ACLs on each resource pattern, over all principals.
     counts: Patterns<Count>,
+}
+
+/// Everything about a client that an ACL can name.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct ClientIdentity<'a> {
+    pub principal: &'a Principal,
+    pub groups: &'a UserGroups,
+    pub address: IpAddr,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -30,8 +41,8 @@ struct Count(usize);
 pub(super) struct Matches {
     pub(super) denied_by: Option<Uuid>,
     pub(super) allowed_by: Option<Uuid>,
-    /// This principal or `User:*` has an ACL on the resource, for any operation. Other principals' ACLs are
-    /// not considered.
+    /// This principal, one of its groups or `User:*` has an ACL on the resource, for any operation. Other
+    /// principals' ACLs are not considered.
     pub(super) has_acl: bool,
 }
 
@@ -79,6 +90,9 @@ impl Acls {
         if let Some(ParsedAcl { principal, pattern, host, rule }) = ParsedAcl::of(&record) {
             self.counts.change(pattern, |count| count.0 += 1);
             if let Some(host) = host {
+                if principal.is_group() && rule.permission == PermissionType::Deny {
+                    self.group_denials.change(pattern, |rules| rules.add(host, rule));
+                }
                 let patterns = match principal.is_wildcard() {
                     true => &mut self.for_wildcard_principal,
                     false => self.by_principal.entry(principal).or_default(),
@@ -92,9 +106,12 @@ impl Acls {
     /// Returns false if there is no such ACL.
     pub(crate) fn remove(&mut self, id: Uuid) -> bool {
         let Some(record) = self.by_id.remove(&id) else { return false };
-        let Some(ParsedAcl { principal, pattern, host, .. }) = ParsedAcl::of(&record) else { return true };
+        let Some(ParsedAcl { principal, pattern, host, rule }) = ParsedAcl::of(&record) else { return true };
         self.counts.change(pattern, |count| count.0 -= 1);
         let Some(host) = host else { return true };
+        if principal.is_group() && rule.permission == PermissionType::Deny {
+            self.group_denials.change(pattern, |rules| rules.remove(host, id));
+        }
         if principal.is_wildcard() {
             self.for_wildcard_principal.change(pattern, |rules| rules.remove(host, id));
         } else if let Some(patterns) = self.by_principal.get_mut(&principal) {
@@ -114,24 +131,33 @@ impl Acls {
         }
     }
 
-    /// The ACLs that apply to a principal: its own and those of `User:*`.
-    fn patterns_of(&self, principal: &Principal) -> impl Iterator<Item = &Patterns<HostEntries>> {
-        self.by_principal.get(principal).into_iter().chain([&self.for_wildcard_principal])
+    /// Visits the ACLs that apply to a client: those of its principal, of `User:*` and of its groups.
+    fn visit_patterns(&self, client: ClientIdentity<'_>, mut visit: impl FnMut(&Patterns<HostEntries>)) {
+        if let Some(own) = self.by_principal.get(client.principal) {
+            visit(own);
+        }
+        visit(&self.for_wildcard_principal);
+        match client.groups {
+            UserGroups::None => {}
+            UserGroups::Listed(groups) => {
+                groups.iter().filter_map(|it| self.by_principal.get(it)).for_each(visit)
+            }
+            UserGroups::Unknown => visit(&self.group_denials),
+        }
     }
 
-    /// Finds the ACLs that allow or deny an operation on a resource for a principal at an address.
+    /// Finds the ACLs that allow or deny an operation on a resource for a client.
     pub(super) fn find_matches(
         &self,
-        principal: &Principal,
-        address: IpAddr,
+        client: ClientIdentity<'_>,
         operation: Operation,
         resource: Resource<'_>,
     ) -> Matches {
         let mut matches = Matches::default();
-        for patterns in self.patterns_of(principal) {
+        self.visit_patterns(client, |patterns| {
             patterns.visit(resource.kind, (resource.name.as_bytes(), PatternType::Literal), |rules| {
                 matches.has_acl |= !rules.is_empty();
-                rules.visit(address, |rule| match rule.permission {
+                rules.visit(client.address, |rule| match rule.permission {
                     PermissionType::Deny if rule.covers(operation) => matches.denied_by = Some(rule.id),
                     PermissionType::Allow if rule.operation.implies(operation) => {
                         matches.allowed_by = Some(rule.id)
@@ -139,7 +165,7 @@ impl Acls {
                     _ => {}
                 });
             });
-        }
+        });
         matches
     }
 
@@ -151,30 +177,35 @@ impl Acls {
         count > 0
     }
 
-    /// Whether the principal may perform the operation on at least one possible resource of this type. Kafka:
+    /// Whether the client may perform the operation on at least one possible resource of this type. Kafka:
     /// implied operations do not count here.
     pub(super) fn allow_any(
         &self,
-        principal: &Principal,
-        address: IpAddr,
+        client: ClientIdentity<'_>,
         operation: Operation,
         kind: ResourceType,
     ) -> bool {
         let have = |rules: &HostEntries, permission| {
             let mut found = false;
-            rules.visit(address, |rule| found |= rule.permission == permission && rule.covers(operation));
+            rules.visit(client.address, |rule| {
+                found |= rule.permission == permission && rule.covers(operation)
+            });
             found
         };
         let is_denied = |pattern: (&[u8], PatternType)| {
             let mut denied = false;
-            for patterns in self.patterns_of(principal) {
+            self.visit_patterns(client, |patterns| {
                 patterns.visit(kind, pattern, |rules| denied |= have(rules, PermissionType::Deny));
-            }
+            });
             denied
         };
-        self.patterns_of(principal).any(|patterns| {
-            patterns.any(kind, |pattern, rules| have(rules, PermissionType::Allow) && !is_denied(pattern))
-        })
+        let mut is_allowed = false;
+        self.visit_patterns(client, |patterns| {
+            is_allowed = is_allowed
+                || patterns
+                    .any(kind, |pattern, rules| have(rules, PermissionType::Allow) && !is_denied(pattern));
+        });
+        is_allowed
     }
 }
 

@@ -6,9 +6,9 @@ use std::fmt;
 
 use protocol::ids::Uuid;
 
-use super::Principal;
-use super::acls::Acls;
+use super::acls::{Acls, ClientIdentity};
 use super::codes::{Operation, PatternType, PermissionType, Resource, ResourceType};
+use super::{Principal, UserGroups};
 
 /// The authorizer's static configuration.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -59,10 +59,22 @@ impl Authorizer {
         operation: Operation,
         resource: Resource<'_>,
     ) -> Rule {
+        self.authorize(acls, caller.without_groups(), operation, resource)
+    }
+
+    /// Like [`Self::decide`], for a caller that may be in groups.
+    #[doc(hidden)]
+    pub fn authorize(
+        &self,
+        acls: &Acls,
+        caller: ClientIdentity<'_>,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Rule {
         if self.super_users.contains(caller.principal) {
             return Rule::SuperUser;
         }
-        let matches = acls.find_matches(caller.principal, caller.address, operation, resource);
+        let matches = acls.find_matches(caller, operation, resource);
         match (matches.denied_by, matches.allowed_by) {
             (Some(by), _) => Rule::Denied { by },
             (None, Some(by)) => Rule::Allowed { by },
@@ -85,11 +97,28 @@ impl Authorizer {
         operation: Operation,
         kind: ResourceType,
     ) -> bool {
+        self.authorize_any(acls, caller.without_groups(), operation, kind)
+    }
+
+    /// Like [`Self::allows_any`], for a caller that may be in groups.
+    #[doc(hidden)]
+    pub fn authorize_any(
+        &self,
+        acls: &Acls,
+        caller: ClientIdentity<'_>,
+        operation: Operation,
+        kind: ResourceType,
+    ) -> bool {
         // Kafka: first checks an arbitrary name, which covers super users and
         // `allow.everyone.if.no.acl.found`.
         let any = Resource { kind, name: "hardcode" };
-        self.decide(acls, caller, operation, any).allows()
-            || acls.allow_any(caller.principal, caller.address, operation, kind)
+        self.authorize(acls, caller, operation, any).allows() || acls.allow_any(caller, operation, kind)
+    }
+}
+
+impl<'a> RequestIdentity<'a> {
+    fn without_groups(self) -> ClientIdentity<'a> {
+        ClientIdentity { principal: self.principal, groups: &UserGroups::None, address: self.address }
     }
 }
 

@@ -6,16 +6,21 @@ use std::str::FromStr;
 /// `User:alice`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Principal {
-    /// Always `User`, unless a plug-in defines another type.
+    /// A connection's is always `User`, unless a plug-in defines another type.
     pub kind: Box<str>,
     pub name: Box<str>,
 }
 
 const USER: &str = "User";
+const GROUP: &str = "Group";
 
 impl Principal {
     pub fn user(name: impl Into<Box<str>>) -> Self {
         Self { kind: USER.into(), name: name.into() }
+    }
+
+    pub(super) fn group(name: &str) -> Self {
+        Self { kind: GROUP.into(), name: name.into() }
     }
 
     /// The principal of an unauthenticated connection.
@@ -31,6 +36,11 @@ impl Principal {
     /// Whether the type is `User` rather than one defined by a plug-in.
     pub fn is_user(&self) -> bool {
         *self.kind == *USER
+    }
+
+    #[doc(hidden)]
+    pub fn is_group(&self) -> bool {
+        *self.kind == *GROUP
     }
 
     pub fn is_anonymous(&self) -> bool {

@@ -14,7 +14,7 @@ use protocol::messages::*;
 
 use super::assignment::Assignment;
 use super::streams::status::StreamsHeartbeatReply;
-use crate::access::Principal;
+use crate::access::{Principal, UserGroups};
 use crate::machine::{ProducerEpoch, Ticket};
 
 /// The client that sent a request, as a group stores it for its members.
@@ -47,13 +47,28 @@ pub enum CoordinatorCommand {
     Group(Command),
     Share(ShareCommand),
     Streams(StreamsCommand),
+    /// Like `Group`, with the groups of the client's user. [`Client`] is released, and cannot gain a field.
+    #[doc(hidden)]
+    WithUserGroups(Command, UserGroups),
 }
 
 impl CoordinatorCommand {
+    /// Adds the groups of the client's user if the coordinator may need them, to authorize a regex's topics.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_user_groups(self, user_groups: UserGroups) -> Self {
+        match self {
+            Self::Group(command @ Command::ConsumerGroupHeartbeat(_)) => {
+                Self::WithUserGroups(command, user_groups)
+            }
+            other => other,
+        }
+    }
+
     /// The group that a client's request addresses, if it addresses exactly one.
     pub(super) fn group(&self) -> Option<&str> {
         match self {
-            Self::Group(command) => command.group(),
+            Self::Group(command) | Self::WithUserGroups(command, _) => command.group(),
             Self::Share(command) => command.group(),
             Self::Streams(command) => Some(command.group()),
         }

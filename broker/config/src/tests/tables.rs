@@ -180,6 +180,7 @@ fn another(name: &str, kind: SettingKind) -> &'static str {
     match (name, kind) {
         ("authorizer.class.name", _) => "'org.apache.kafka.metadata.authorizer.StandardAuthorizer'",
         ("audit_log", _) => "'all'",
+        ("oauth_groups_claim", _) => "'groups'",
         ("reactor", _) => "'portable'",
         ("pinning", _) => "'on'",
         ("durability", _) => "'written'",

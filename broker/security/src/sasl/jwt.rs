@@ -12,6 +12,7 @@ mod object;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use cluster::access::{UserGroups, UserGroupsError};
 use serde_json::Value;
 
 use super::settings::OauthBearer;
@@ -19,10 +20,11 @@ pub use keys::Jwks;
 use keys::Selector;
 use object::{Object, WrongType};
 
-/// The user and expiry time of a valid token.
+/// The user, groups and expiry time of a valid token.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Bearer {
     pub(crate) user: String,
+    pub(super) groups: UserGroups,
     pub(super) expires_ms: i64,
 }
 
@@ -58,6 +60,12 @@ pub enum TokenError {
     Audience,
     #[error("the token has no user name in the configured claim")]
     NoUser,
+    #[error("the token's groups claim is neither a string nor a list of strings")]
+    MalformedGroups,
+    #[error("the identity provider left the groups out of the token, as it does if there are too many")]
+    OmittedGroups,
+    #[error("the token's groups cannot be used: {0}")]
+    UnusableGroups(UserGroupsError),
 }
 
 impl From<WrongType> for TokenError {
@@ -89,7 +97,16 @@ pub(crate) fn validate(
     let user = claims.get(&config.user_claim).and_then(Value::as_str).unwrap_or_default();
     // Kafka: Java trims only ASCII, so `admin` followed by a no-break space is a different user from `admin`.
     let user = user.trim_matches(|char| char <= ' ');
-    if user.is_empty() { Err(TokenError::NoUser) } else { Ok(Bearer { user: user.to_owned(), expires_ms }) }
+    if user.is_empty() {
+        return Err(TokenError::NoUser);
+    }
+    let groups = config.groups_claim.as_ref().map_or(Ok(UserGroups::None), |name| groups(&claims, name))?;
+    Ok(Bearer { user: user.to_owned(), groups, expires_ms })
+}
+
+/// Reads the groups of a token that a listener has already accepted.
+pub fn unverified_groups(token: &str, claim: &str) -> Result<UserGroups, TokenError> {
+    groups(&decode(token.split('.').nth(1).ok_or(TokenError::Malformed)?)?, claim)
 }
 
 /// Verifies the token's signature with one of the keys and returns its claims (RFC 7515, 5.2).
@@ -140,6 +157,33 @@ fn audience(claims: &Object) -> Result<Vec<&str>, TokenError> {
         one => Vec::from_iter(one),
     };
     all.into_iter().map(|one| one.as_str().ok_or(TokenError::Invalid("aud"))).collect()
+}
+
+/// Providers omit the claim for a user without groups, and some write a single group as a string.
+fn groups(claims: &Object, name: &str) -> Result<UserGroups, TokenError> {
+    // A distributed claim (OpenID Connect Core, 5.6.2), and Entra ID's short form of it.
+    if claims.get("_claim_names").is_some_and(|names| names.get(name).is_some())
+        || (name == "groups" && claims.get("hasgroups").is_some_and(|it| it.as_bool() != Some(false)))
+    {
+        return Err(TokenError::OmittedGroups);
+    }
+    let names: Option<Vec<&str>> = match groups_claim(claims, name)? {
+        Some(Value::Array(all)) => all.iter().map(Value::as_str).collect(),
+        one => one.into_iter().map(Value::as_str).collect(),
+    };
+    UserGroups::from_names(&names.ok_or(TokenError::MalformedGroups)?).map_err(TokenError::UnusableGroups)
+}
+
+/// Dots separate the names of nested claims, unless a claim has the whole name, which may be a URL.
+fn groups_claim<'a>(claims: &'a Object, name: &str) -> Result<Option<&'a Value>, TokenError> {
+    let (None, Some((outermost, path))) = (claims.get(name), name.split_once('.')) else {
+        return Ok(claims.get(name));
+    };
+    path.split('.').try_fold(claims.get(outermost), |parent, member| match parent {
+        Some(Value::Object(members)) => Ok(members.get(member).filter(|it| !it.is_null())),
+        Some(_) => Err(TokenError::MalformedGroups),
+        None => Ok(None),
+    })
 }
 
 #[cfg(test)]

@@ -47,7 +47,12 @@ impl Server {
         }
         Ok(Step::Done(
             Vec::new(),
-            Authenticated { user: bearer.user, by_token: false, expires_ms: Some(bearer.expires_ms) },
+            Authenticated {
+                user: bearer.user,
+                groups: bearer.groups,
+                by_token: false,
+                expires_ms: Some(bearer.expires_ms),
+            },
         ))
     }
 }

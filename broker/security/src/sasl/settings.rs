@@ -63,13 +63,18 @@ pub struct OauthBearer {
     pub audience: Vec<String>,
     /// The claim that contains the user name.
     pub user_claim: String,
+    /// The claim that lists the user's groups.
+    pub groups_claim: Option<String>,
     pub clock_skew_ms: i64,
 }
 
 /// The console as a client of the OpenID Connect provider whose tokens a listener accepts.
 #[derive(Clone, Debug)]
 pub struct SingleSignOn {
+    /// The URL at which the broker reaches the provider.
     pub issuer: String,
+    /// The issuer that the listener expects, or empty.
+    pub token_issuer: String,
     /// The TLS settings for the provider's `https:` URLs.
     pub https: SslSettings,
     pub client_id: String,

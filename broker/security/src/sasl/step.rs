@@ -1,5 +1,6 @@
 //! The input and the outcome of one step of a server-side mechanism.
 
+use cluster::access::UserGroups;
 use cluster::metadata::Security;
 
 use super::jwt::{Jwks, TokenError};
@@ -28,6 +29,7 @@ pub struct AuthContext<'a> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Authenticated {
     pub user: String,
+    pub groups: UserGroups,
     pub by_token: bool,
     /// When the credential expires.
     pub expires_ms: Option<i64>,
@@ -35,7 +37,7 @@ pub struct Authenticated {
 
 impl Authenticated {
     pub fn user(name: &str) -> Self {
-        Self { user: name.to_owned(), by_token: false, expires_ms: None }
+        Self { user: name.to_owned(), groups: UserGroups::None, by_token: false, expires_ms: None }
     }
 }
 

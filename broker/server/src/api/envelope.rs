@@ -1,24 +1,22 @@
 //! Envelope (58), version 0.
 //!
 //! Carries a client's request that a broker has forwarded (KIP-590). The broker needs CLUSTER_ACTION. The
-//! request inside is authorized and charged to quotas under the client's principal, address and client id.
+//! request inside is authorized and charged to quotas under the client's identity, address and client id.
 //!
 //! Kafka: NOT_CONTROLLER is an error of the envelope, so that the broker, and not the client, retries.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::rc::Rc;
-use std::sync::Arc;
 
 use bytes::Bytes;
-use cluster::access::{Operation, Principal, Resource};
+use cluster::access::{Operation, Resource};
 use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
 use protocol::frame::LENGTH_BYTES;
-use protocol::messages::{DefaultPrincipalData, EnvelopeRequest, EnvelopeResponse, Message};
-use protocol::primitives::Reader;
+use protocol::messages::{EnvelopeRequest, EnvelopeResponse};
 
 use crate::connections::{Caller, Identity};
-use crate::metadata::client::forward::is_forwarded;
+use crate::metadata::client::forward::{ForwardedClient, is_forwarded};
 use crate::request::{CloseReason, Header, Reply, Request, parse};
 use crate::shard::Shard;
 
@@ -46,9 +44,9 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Envelo
 
 /// Returns the forwarded request and the client that sent it.
 fn unwrap(broker: &Caller, envelope: EnvelopeRequest) -> Result<(Caller, Request<Bytes>), ErrorCode> {
-    let identity = envelope.request_principal.as_deref().and_then(identity);
-    let identity = identity.ok_or(ErrorCode::PRINCIPAL_DESERIALIZATION_FAILURE)?;
-    let address = address(&envelope.client_host_address).ok_or(ErrorCode::INVALID_REQUEST)?;
+    let ForwardedClient { address, principal, groups, by_token } = ForwardedClient::of(&envelope)?;
+    let user = crate::fair_work::user_of(&principal);
+    let identity = Identity { principal, user, groups, by_token, ..Identity::anonymous() };
     // The broker counts the response's errors. Here they go to metrics of their own, which `wrap` reads.
     let request = parse(envelope.request_data, &Rc::default()).map_err(|_| ErrorCode::UNSUPPORTED_VERSION)?;
     if !is_forwardable(request.header.key) {
@@ -64,25 +62,6 @@ fn unwrap(broker: &Caller, envelope: EnvelopeRequest) -> Result<(Caller, Request
         connection.is_forwarded = true;
     }
     Ok((client, request))
-}
-
-/// Decodes a principal, which is a version followed by the message.
-fn identity(bytes: &[u8]) -> Option<Identity> {
-    let mut reader = Reader::new(bytes);
-    let version = reader.i16().ok()?;
-    let data = DefaultPrincipalData::decode(&mut reader, version).ok()?;
-    let principal = Principal { kind: data.r#type.into(), name: data.name.into() };
-    Some(Identity {
-        user: crate::fair_work::user_of(&principal),
-        principal: Arc::new(principal),
-        by_token: data.token_authenticated,
-        ..Identity::anonymous()
-    })
-}
-
-fn address(bytes: &[u8]) -> Option<IpAddr> {
-    let ipv4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
-    ipv4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()
 }
 
 /// Whether an envelope may carry this API. A broker forwards config changes after its own validation.
@@ -134,14 +113,5 @@ mod tests {
         let response = wrapped(ErrorCode::INVALID_PARTITIONS);
         let expected = b"\0\0\0\x07\0\0\0\0\0\0\0\x01\0\x01t\0\x25\xff\xff";
         assert_eq!((response.error_code, response.response_data.as_deref()), (0, Some(&expected[..])));
-    }
-
-    #[test]
-    fn a_principal_keeps_its_token_flag() {
-        let decoded = identity(b"\0\0\x05User\x04bob\x01\0").unwrap();
-        assert_eq!((decoded.principal.to_string().as_str(), decoded.by_token), ("User:bob", true));
-        for malformed in [&b""[..], b"\xff\xff", b"\0\x01\x05User\x04bob\x01\0", b"\0\0\x05Us"] {
-            assert!(identity(malformed).is_none(), "{malformed:?}");
-        }
     }
 }

@@ -271,6 +271,7 @@ impl Fetch<'_> {
             needs_leader,
             rack: rack.as_deref().map(str::to_owned),
             principal: caller.principal(),
+            user_groups: caller.user_groups(),
             address: caller.peer.ip(),
             core: shard.context.core,
             metadata_version: match needs_leader || rack.is_some() {

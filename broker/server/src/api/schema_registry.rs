@@ -7,7 +7,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::access::{RequestIdentity, Resource};
+use cluster::access::{ClientIdentity, Resource};
 use cluster::controller::ApiError;
 use config::schema_registry::SCHEMAS_TOPIC;
 use protocol::api_key::ApiKey;
@@ -74,11 +74,13 @@ async fn execute(
     };
     let deadline_ns =
         host().now_ns() + u64::from(timeout_ms.clamp(0, TIMEOUT_MS_MAX).unsigned_abs()) * 1_000_000;
-    let (principal, address) = (caller.principal(), caller.peer.ip().to_canonical());
+    let (principal, groups, address) =
+        (caller.principal(), caller.user_groups(), caller.peer.ip().to_canonical());
     let call = Call {
         request,
         body,
         principal: principal.clone(),
+        groups: groups.clone(),
         address,
         deadline_ns,
         abandoned: StopFlag::default(),
@@ -87,7 +89,7 @@ async fn execute(
     caller.quota_state.add_cpu_time(trace.helper_time_ns + shard.context.mailbox.take_spent_ns());
 
     let (requester, api) =
-        (RequestIdentity { principal: &principal, address }, ApiKey::SchemaRegistry.name());
+        (ClientIdentity { principal: &principal, groups: &groups, address }, ApiKey::SchemaRegistry.name());
     for it in trace.authorizations.iter().filter(|it| config.audit_log.logs(it.rule.allows(), true)) {
         audit::record(&shard.auth, requester, api, it.operation, Resource::topic(&it.resource), it.rule);
     }

@@ -1,7 +1,7 @@
 //! Authorization. Request handlers check here before they act or reveal anything. Without an authorizer
 //! everything is allowed, and a check costs almost nothing.
 
-use cluster::access::{Operation, RequestIdentity, Resource, ResourceType, Rule};
+use cluster::access::{Operation, Resource, ResourceType, Rule};
 use cluster::metadata::ResourceKind;
 use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
@@ -112,9 +112,8 @@ impl Permissions<'_> {
             return Rule::DefaultDeny;
         }
         let identity = self.caller.identity.borrow();
-        let requester =
-            RequestIdentity { principal: &identity.principal, address: self.caller.peer.ip().to_canonical() };
-        authorizer.decide(
+        let requester = identity.at(self.caller.peer);
+        authorizer.authorize(
             &self.caller.image(&self.auth.context).security.acls,
             requester,
             operation,
@@ -126,9 +125,8 @@ impl Permissions<'_> {
     pub(crate) fn allow_any(&self, operation: Operation, kind: ResourceType) -> bool {
         let Some(authorizer) = &self.auth.context.config.authorizer else { return true };
         let identity = self.caller.identity.borrow();
-        let requester =
-            RequestIdentity { principal: &identity.principal, address: self.caller.peer.ip().to_canonical() };
-        authorizer.allows_any(&self.auth.context.image.borrow().security.acls, requester, operation, kind)
+        let requester = identity.at(self.caller.peer);
+        authorizer.authorize_any(&self.auth.context.image.borrow().security.acls, requester, operation, kind)
     }
 
     /// Whether the caller may do everything: it is a super user, or there is no authorizer.

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use reactor::host;
 
 use bytes::Bytes;
-use cluster::access::Principal;
+use cluster::access::{Principal, UserGroups};
 use config::sasl::DelegationTokens;
 use protocol::error_code::ErrorCode;
 use protocol::messages::DelegationTokenRecord;
@@ -66,8 +66,15 @@ impl Auth {
             cache.retain(|(id, _), _| image.security.tokens.contains_key(id));
             cache.insert(key.clone(), credential(hash, &config.secret, id));
         }
-        let identity =
-            Authenticated { user: owner.name.into(), by_token: true, expires_ms: Some(expiry_ms(token)) };
+        // A token stores no groups. Its owner may have joined one since, or another user may have created it.
+        let has_groups = !self.context.config.oauth_groups_claim.is_empty();
+        let groups = if has_groups { UserGroups::Unknown } else { UserGroups::None };
+        let identity = Authenticated {
+            user: owner.name.into(),
+            groups,
+            by_token: true,
+            expires_ms: Some(expiry_ms(token)),
+        };
         Some((identity, cache[&key].clone()))
     }
 

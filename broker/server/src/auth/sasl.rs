@@ -204,6 +204,7 @@ impl Auth {
         *identity = Identity {
             user: crate::fair_work::user_of(&principal),
             principal: Arc::new(principal),
+            groups: authenticated.groups,
             by_token: authenticated.by_token,
             authentication: AuthState::Done(session),
         };

@@ -8,7 +8,7 @@ use std::task::Poll;
 
 use reactor::host;
 
-use cluster::access::Principal;
+use cluster::access::{Principal, UserGroups};
 
 use super::links::{LinkState, load_share, share};
 use super::messages::{Command, FetcherId, ReadCommand, Report, ReportKind};
@@ -39,6 +39,7 @@ pub(crate) struct RoutingContext {
     pub(crate) needs_leader: bool,
     pub(crate) rack: Option<String>,
     pub(crate) principal: Arc<Principal>,
+    pub(crate) user_groups: UserGroups,
     pub(crate) address: IpAddr,
     /// Needed because each core counts its own metadata versions.
     pub(crate) core: usize,

@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
-use cluster::access::{Acls, Authorizer, Operation, RequestIdentity, Resource, ResourceType, Rule};
+use cluster::access::{Acls, Authorizer, ClientIdentity, Operation, Resource, ResourceType, Rule};
 use cluster::metadata::{Image, MetadataRecord};
 use config::schema_registry::SCHEMAS_TOPIC;
 use registry::Permission;
@@ -41,7 +41,7 @@ impl RegistryAcls {
 
     pub(super) fn authorize(
         &self,
-        requester: RequestIdentity<'_>,
+        requester: ClientIdentity<'_>,
         permission: Permission<'_>,
     ) -> Authorization {
         let operation = match permission.operation {
@@ -52,7 +52,7 @@ impl RegistryAcls {
             registry::Operation::AlterConfig => Operation::AlterConfigs,
         };
         let decide =
-            |name: &str| self.authorizer.decide(&self.acls, requester, operation, Resource::topic(name));
+            |name: &str| self.authorizer.authorize(&self.acls, requester, operation, Resource::topic(name));
         let resource = match permission.subject {
             Some(subject) => format!("{SCHEMAS_TOPIC}/{subject}"),
             None => SCHEMAS_TOPIC.to_owned(),

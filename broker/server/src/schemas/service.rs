@@ -11,7 +11,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cluster::access::{Principal, RequestIdentity};
+use cluster::access::{ClientIdentity, Principal, UserGroups};
 use cluster::controller::ApiError;
 use config::schema_registry::SCHEMAS_TOPIC;
 use fairness::{Budget, Name, Owner, Scheduler};
@@ -51,6 +51,7 @@ pub(crate) struct Call {
     pub(crate) request: Request,
     pub(crate) body: Bytes,
     pub(crate) principal: Arc<Principal>,
+    pub(crate) groups: UserGroups,
     pub(crate) address: IpAddr,
     pub(crate) deadline_ns: u64,
     /// Set once the sender has disconnected.
@@ -280,7 +281,8 @@ impl Call {
         cluster_id: &str,
         stop: &StopFlag,
     ) -> Option<(Decision, Vec<Authorization>)> {
-        let requester = RequestIdentity { principal: &self.principal, address: self.address };
+        let requester =
+            ClientIdentity { principal: &self.principal, groups: &self.groups, address: self.address };
         let authorizations = RefCell::new(Vec::new());
         let permits = |permission: Permission<'_>, check: Check| {
             let Some(acls) = acls else { return true };

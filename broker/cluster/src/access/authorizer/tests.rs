@@ -107,6 +107,44 @@ fn allows_any_needs_one_resource_that_is_not_denied() {
 }
 
 #[test]
+fn a_denial_for_the_user_or_any_of_its_groups_wins() {
+    let mut acls = acls(&[
+        "DENY Group:guests WRITE TOPIC:PREFIXED:o *",
+        "ALLOW Group:ops WRITE TOPIC:LITERAL:orders *",
+        "ALLOW User:alice WRITE TOPIC:LITERAL:orders *",
+        "DENY User:eve ALL TOPIC:LITERAL:* *",
+        "DENY Group:ops WRITE TOPIC:LITERAL:orders 5.6.7.8",
+    ]);
+    let may_write = |acls: &Acls, user: &str, groups: &UserGroups| {
+        let (authorizer, address) = (Authorizer::default(), "1.2.3.4".parse().unwrap());
+        let client = ClientIdentity { principal: &Principal::user(user), groups, address };
+        let rule = authorizer.authorize(acls, client, Operation::Write, Resource::topic("orders"));
+        assert_eq!(
+            authorizer.authorize_any(acls, client, Operation::Write, ResourceType::Topic),
+            rule.allows()
+        );
+        rule.allows()
+    };
+    let listed = |names: &[&str]| UserGroups::from_names(names).unwrap();
+    for (user, groups, expected) in [
+        ("bob", listed(&["other", "ops"]), true),
+        ("bob", listed(&["guests", "ops"]), false),
+        ("bob", listed(&["alice", "*", "Ops"]), false),
+        ("ops", UserGroups::None, false),
+        ("eve", listed(&["ops"]), false),
+        ("alice", UserGroups::None, true),
+        ("alice", listed(&["guests"]), false),
+        ("alice", UserGroups::Unknown, false),
+    ] {
+        assert_eq!(may_write(&acls, user, &groups), expected, "{user} {groups:?}");
+    }
+    assert!(acls.remove(Uuid::from_u64_pair(0, 0)));
+    assert!(
+        may_write(&acls, "alice", &UserGroups::Unknown) && !may_write(&acls, "bob", &UserGroups::Unknown)
+    );
+}
+
+#[test]
 fn cidr_parsing_gives_kafkas_errors() {
     for good in ["10.0.0.0/8", "010.0.0.0/08", "10.1.2.3/8", "0.0.0.0/0", "::/0", "fe80::/10"] {
         assert!(Network::parse(good).is_ok(), "{good}");

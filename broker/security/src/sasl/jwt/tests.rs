@@ -34,7 +34,11 @@ fn fixture_tokens_have_the_expected_results() {
     for (name, token) in TOKENS.lines().map(|line| line.split_once('\t').unwrap()) {
         let validated = validated(token, 1500);
         if name.starts_with("good") {
-            assert_eq!(validated, Ok(Bearer { user: "alice".to_owned(), expires_ms: 2_000_000 }), "{name}");
+            assert_eq!(
+                validated,
+                Ok(Bearer { user: "alice".to_owned(), groups: UserGroups::None, expires_ms: 2_000_000 }),
+                "{name}"
+            );
         } else {
             assert_eq!(format!("{:?}", validated.unwrap_err()), name);
         }
@@ -148,5 +152,33 @@ fn numbers_of_keys_may_have_leading_zeros_and_padding() {
     let keys = Jwks::parse(set.to_string().as_bytes()).unwrap();
     for line in TOKENS.lines().filter(|line| line.starts_with("good")) {
         assert!(validate(line.split_once('\t').unwrap().1, &keys, &config(), 1_500_000).is_ok(), "{line}");
+    }
+}
+
+#[test]
+fn groups_are_read_completely_or_the_token_is_rejected() {
+    use TokenError::{MalformedGroups, OmittedGroups, UnusableGroups};
+    let numbered = |count: usize| (0..count).map(|it| it.to_string()).collect::<Vec<_>>();
+    for (claim, claims, expected) in [
+        ("groups", json!({"groups": ["a", "/b c", "a"]}), Ok(2)),
+        ("groups", json!({"groups": "Domain Users"}), Ok(1)),
+        ("groups", json!({"groups": []}), Ok(0)),
+        ("groups", json!({"groups": null, "roles": 1}), Ok(0)),
+        ("groups", json!({"groups": numbered(256)}), Ok(256)),
+        ("a.b.roles", json!({"a": {"b": {"roles": ["x"]}}}), Ok(1)),
+        ("a.b.roles", json!({"a": {}}), Ok(0)),
+        ("https://a.example/groups", json!({"https://a.example/groups": ["x"]}), Ok(1)),
+        ("roles", json!({"roles": ["x"], "hasgroups": true, "_claim_names": {"groups": "src1"}}), Ok(1)),
+        ("groups", json!({"groups": numbered(257)}), Err(UnusableGroups(UserGroupsError::TooMany))),
+        ("groups", json!({"groups": ["a", ""]}), Err(UnusableGroups(UserGroupsError::InvalidName))),
+        ("groups", json!({"groups": ["a".repeat(513)]}), Err(UnusableGroups(UserGroupsError::InvalidName))),
+        ("groups", json!({"groups": ["a", 7]}), Err(MalformedGroups)),
+        ("groups", json!({"groups": {"a": true}}), Err(MalformedGroups)),
+        ("a.roles", json!({"a": [{"roles": ["x"]}]}), Err(MalformedGroups)),
+        ("groups", json!({"_claim_names": {"groups": "src1"}}), Err(OmittedGroups)),
+        ("groups", json!({"hasgroups": true}), Err(OmittedGroups)),
+    ] {
+        let token = format!("e30.{}.c2ln", URL_SAFE_NO_PAD.encode(claims.to_string()));
+        assert_eq!(unverified_groups(&token, claim).map(|it| it.listed().count()), expected, "{claims}");
     }
 }

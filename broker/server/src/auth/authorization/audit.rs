@@ -6,7 +6,7 @@ use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
 use std::rc::Rc;
 
-use cluster::access::{Acls, Operation, RequestIdentity, Resource, ResourceType, Rule};
+use cluster::access::{Acls, ClientIdentity, Operation, Resource, ResourceType, Rule};
 use config::AuditLog;
 use reactor::{Pool, host};
 use storage::disk::Class;
@@ -28,8 +28,7 @@ pub(crate) struct Audit {
 impl Permissions<'_> {
     pub(super) fn audit(&self, operation: Operation, resource: Resource<'_>, rule: Rule) {
         let identity = self.caller.identity.borrow();
-        let requester =
-            RequestIdentity { principal: &identity.principal, address: self.caller.peer.ip().to_canonical() };
+        let requester = identity.at(self.caller.peer);
         let acls = &self.caller.image(&self.auth.context).security.acls;
         enqueue(self.auth, || line(requester, self.api.name(), operation, resource, rule, acls));
     }
@@ -50,7 +49,7 @@ pub(crate) fn record_http_failure(auth: &Auth, peer: SocketAddr) {
 /// Adds a decision to the audit log. `request` names the API, or the HTTP path.
 pub(crate) fn record(
     auth: &Auth,
-    requester: RequestIdentity<'_>,
+    requester: ClientIdentity<'_>,
     request: &str,
     operation: Operation,
     resource: Resource<'_>,
@@ -63,12 +62,12 @@ pub(crate) fn record(
 /// Adds a change of the schema registry. One that is not known to be committed may still take effect.
 pub(crate) fn record_registry_change(
     auth: &Auth,
-    requester: RequestIdentity<'_>,
+    requester: ClientIdentity<'_>,
     request: &str,
     is_committed: bool,
 ) {
     if auth.context.config.audit_log != AuditLog::Off {
-        let RequestIdentity { principal, address } = requester;
+        let ClientIdentity { principal, address, .. } = requester;
         let verb = if is_committed { "changed" } else { "may have changed" };
         enqueue(auth, || {
             format!("Principal = {principal} {verb} the schema registry from host = {address} by {request}")
@@ -84,7 +83,7 @@ fn enqueue(auth: &Auth, line: impl FnOnce() -> String) {
 }
 
 fn line(
-    requester: RequestIdentity<'_>,
+    requester: ClientIdentity<'_>,
     request: &str,
     operation: Operation,
     resource: Resource<'_>,

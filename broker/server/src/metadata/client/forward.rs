@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use reactor::host;
 
-use bytes::{BufMut, Bytes, BytesMut};
-use cluster::access::Principal;
+use bytes::Bytes;
+use cluster::access::{Principal, UserGroups};
 use cluster::controller::{AlterConfigs, ApiError, Outcomes};
 use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
@@ -21,7 +21,7 @@ use protocol::messages::{
     AlterConfigsRequest, AlterConfigsResponse, CreateTopicsRequest, CreateTopicsResponse,
     DefaultPrincipalData, EnvelopeRequest, IncrementalAlterConfigsRequest, Message,
 };
-use protocol::primitives::Reader;
+use protocol::primitives::{EncodeError, Reader, Writer};
 use storage::disk::LocalFuture;
 
 use crate::metadata::ControllerClient;
@@ -66,8 +66,49 @@ pub(crate) fn is_forwarded(key: ApiKey) -> bool {
 pub(crate) struct ForwardedClient {
     pub(crate) address: IpAddr,
     pub(crate) principal: Arc<Principal>,
+    pub(crate) groups: UserGroups,
     /// The client authenticated with a delegation token.
     pub(crate) by_token: bool,
+}
+
+/// Kafka's encoding of a principal: this version, then the message.
+const PRINCIPAL_VERSION: i16 = 0;
+/// Millstream's own: the same message, then the groups' names, or null if they are unknown. A controller
+/// without support for groups rejects this version, whereas it would skip a tagged field, and so a DENY.
+const PRINCIPAL_WITH_GROUPS_VERSION: i16 = 32_000;
+
+impl ForwardedClient {
+    pub(crate) fn of(envelope: &EnvelopeRequest) -> Result<Self, ErrorCode> {
+        let decoded = envelope.request_principal.as_deref().and_then(decode_principal);
+        let (data, groups) = decoded.ok_or(ErrorCode::PRINCIPAL_DESERIALIZATION_FAILURE)?;
+        let address = decode_address(&envelope.client_host_address).ok_or(ErrorCode::INVALID_REQUEST)?;
+        let principal = Arc::new(Principal { kind: data.r#type.into(), name: data.name.into() });
+        Ok(Self { address, principal, groups, by_token: data.token_authenticated })
+    }
+
+    fn encode_principal(&self) -> Result<Bytes, EncodeError> {
+        let data = DefaultPrincipalData {
+            r#type: self.principal.kind.to_string(),
+            name: self.principal.name.to_string(),
+            token_authenticated: self.by_token,
+        };
+        let mut writer = Writer::new();
+        writer.i16(if self.groups == UserGroups::None {
+            PRINCIPAL_VERSION
+        } else {
+            PRINCIPAL_WITH_GROUPS_VERSION
+        });
+        data.encode(&mut writer, PRINCIPAL_VERSION)?;
+        match &self.groups {
+            UserGroups::None => {}
+            UserGroups::Listed(groups) => {
+                writer.array_len(Some(groups.len()), true)?;
+                groups.iter().try_for_each(|group| writer.string(&group.name, true))?;
+            }
+            UserGroups::Unknown => writer.array_len(None, true)?,
+        }
+        Ok(writer.into_bytes())
+    }
 }
 
 impl ControllerClient {
@@ -224,21 +265,55 @@ fn envelope(request_data: Bytes, caller: &ForwardedClient) -> EnvelopeRequest {
         IpAddr::V4(address) => Bytes::copy_from_slice(&address.octets()),
         IpAddr::V6(address) => Bytes::copy_from_slice(&address.octets()),
     };
-    let request_principal = Some(principal(caller));
+    // The controller rejects an envelope whose principal was too long to encode.
+    let request_principal = caller.encode_principal().ok();
     EnvelopeRequest { request_data, request_principal, client_host_address }
 }
 
-/// Encodes the principal that the controller authorizes: a version, then the message. A name too long to
-/// encode matches no principal there.
-fn principal(caller: &ForwardedClient) -> Bytes {
-    const VERSION: i16 = 0;
-    let principal = DefaultPrincipalData {
-        r#type: caller.principal.kind.to_string(),
-        name: caller.principal.name.to_string(),
-        token_authenticated: caller.by_token,
+fn decode_principal(bytes: &[u8]) -> Option<(DefaultPrincipalData, UserGroups)> {
+    let mut reader = Reader::new(bytes);
+    let version = reader.i16().ok()?;
+    let data = DefaultPrincipalData::decode(&mut reader, PRINCIPAL_VERSION).ok()?;
+    let groups = match version {
+        PRINCIPAL_VERSION => UserGroups::None,
+        PRINCIPAL_WITH_GROUPS_VERSION => match reader.nullable_array(true, 1, |it| it.string(true)).ok()? {
+            Some(names) => UserGroups::from_names(&names).ok()?,
+            None => UserGroups::Unknown,
+        },
+        _ => return None,
     };
-    let mut bytes = BytesMut::new();
-    bytes.put_i16(VERSION);
-    bytes.put_slice(&principal.to_bytes(VERSION).unwrap_or_default());
-    bytes.freeze()
+    Some((data, groups))
+}
+
+fn decode_address(bytes: &[u8]) -> Option<IpAddr> {
+    let ipv4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
+    ipv4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_principal_keeps_its_token_flag_and_its_groups() {
+        for (bytes, groups) in [
+            (&b"\0\0\x05User\x04bob\x01\0"[..], UserGroups::None),
+            (b"\x7d\0\x05User\x04bob\x01\0\x03\x02x\x02y", UserGroups::from_names(&["x", "y"]).unwrap()),
+            (b"\x7d\0\x05User\x04bob\x01\0\0", UserGroups::Unknown),
+        ] {
+            let sent = EnvelopeRequest {
+                request_data: Bytes::new(),
+                request_principal: Some(bytes.into()),
+                client_host_address: vec![127, 0, 0, 1].into(),
+            };
+            let client = ForwardedClient::of(&sent).unwrap();
+            assert_eq!((client.principal.to_string().as_str(), client.by_token), ("User:bob", true));
+            assert_eq!(client.groups, groups);
+            assert_eq!(envelope(Bytes::new(), &client), sent);
+            assert!((0..bytes.len()).all(|end| decode_principal(&bytes[..end]).is_none()), "{bytes:?}");
+        }
+        for other_version in [&b"\xff\xff"[..], b"\0\x01\x05User\x04bob\x01\0"] {
+            assert!(decode_principal(other_version).is_none(), "{other_version:?}");
+        }
+    }
 }

@@ -53,6 +53,9 @@ impl Forwarder {
         let advice = match code {
             ErrorCode::NONE => return response.response_data.ok_or(ErrorCode::UNKNOWN_SERVER_ERROR),
             ErrorCode::CLUSTER_AUTHORIZATION_FAILED => "; allow this broker CLUSTER_ACTION on the cluster",
+            ErrorCode::PRINCIPAL_DESERIALIZATION_FAILURE => {
+                "; if `oauth_groups_claim` is set, upgrade the controllers to a Millstream that has it"
+            }
             _ => "",
         };
         self.queue.report(api, &format_args!("the envelope was rejected with {code}{advice}"));
