@@ -38,6 +38,7 @@ pub(super) fn read(
     let settings = SingleSignOn {
         // It may differ from the tokens' issuer, as that of Entra ID does from its version 1 tokens.
         issuer: text(CONSOLE_OIDC_ISSUER).unwrap_or_else(|| bearer.issuer.clone()),
+        token_issuer: bearer.issuer.clone(),
         https: bearer.https.clone(),
         client_id,
         client_secret: Secret(text(CONSOLE_OIDC_CLIENT_SECRET)),
@@ -46,6 +47,13 @@ pub(super) fn read(
         audience: text(CONSOLE_OIDC_AUDIENCE),
     };
     check(&settings, node.values.get(HTTP_TLS), warnings)?;
+    if node.values.get(AUTHORIZER_CLASS_NAME).is_empty() {
+        let changes = if node.values.get(CONSOLE_WRITES) { " and delete topics" } else { "" };
+        warnings.push(format!(
+            "the console has single sign-on but no authorizer, so everybody who can sign in at the provider \
+             can read all records{changes}; set `{AUTHORIZER_CLASS_NAME}` and add ACLs"
+        ));
+    }
     Ok(Some(settings))
 }
 
@@ -119,6 +127,18 @@ mod tests {
             assert_eq!(config.console.single_sign_on.unwrap().issuer, issuer);
             assert_eq!(config.warnings.iter().any(|it| it.contains("is not encrypted")), is_warned);
         }
+    }
+
+    #[test]
+    fn a_missing_authorizer_is_a_warning() {
+        let warning =
+            |change| changed(change).unwrap().warnings.into_iter().find(|it| it.contains("no authorizer"));
+        assert!(warning("console_writes=false").unwrap().contains("can read all records;"));
+        assert!(warning("console_writes=true").unwrap().contains("and delete topics"));
+        assert_eq!(
+            warning("authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+            None
+        );
     }
 
     #[test]
