@@ -94,7 +94,7 @@ impl Clearance {
         };
     }
 
-    /// Whether all of this core's scopes are compared, or else the description of a conflict that stops the node.
+    /// Whether all of this core's scopes are compared, or else the conflict that stops the node.
     fn own_verdict(&self) -> Result<bool, String> {
         match self.conflicts.borrow().values().find(|it| it.reach == Reach::Node) {
             Some(conflict) => Err(conflict.description.clone()),
