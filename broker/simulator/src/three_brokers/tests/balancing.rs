@@ -151,9 +151,17 @@ fn a_nearly_full_broker_is_relieved_and_then_nothing_moves() {
         }
         trial.run.world.run_for(WINDOW);
         let used = |node: &Node| node.disk.space().map(|it| it.total_bytes - it.free_bytes).unwrap();
-        let capacity = used(&trial.run.nodes[0]) * 100 / 85;
-        trial.run.nodes.iter().for_each(|node| node.disk.set_capacity(capacity));
-        // How many partitions have to go depends on the space that the logs have preallocated.
+        let before = trial.assignment();
+        // Logs release preallocated space, so the capacity follows the usage until a partition moves.
+        trial.wait_until(|_| {
+            let has_moved = trial.assignment() != before;
+            if !has_moved {
+                let capacity = used(&trial.run.nodes[0]) * 100 / 85;
+                trial.run.nodes.iter().for_each(|node| node.disk.set_capacity(capacity));
+            }
+            has_moved
+        });
+        let capacity = trial.run.nodes[0].disk.space().unwrap().total_bytes;
         trial.wait_until(|all| {
             used(&trial.run.nodes[0]) < capacity * 3 / 4 && !all.iter().any(Partition::is_being_reassigned)
         });
