@@ -1,5 +1,6 @@
 //! Deserializes records that are built in memory.
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use cluster::groups::{CoordinatorRecord, KeyedRecord};
 use cluster::machine::KeyValue;
 use cluster::share_state::{ShareKey, ShareStateRecord};
@@ -92,6 +93,24 @@ fn the_internal_topics_are_json() {
         ShareStateRecord::Tombstone(ShareKey { group: "g".into(), topic: Uuid::ONE, partition: 1 });
     let [key, value] = read(SHARE_STATE_TOPIC, tombstone.to_bytes().unwrap());
     assert_eq!([&key["group"], &value], [&json!("g"), &Value::Null]);
+}
+
+/// Each row has a deserializer, a key and a value in base64, and the JSON that 0.2.0 prints for them.
+#[test]
+fn every_internal_record_type_keeps_its_released_json() {
+    for row in include_str!("internal/released.tsv").lines() {
+        let [name, key, value, key_json, value_json] = Vec::from_iter(row.split('\t'))[..] else {
+            panic!("expected five columns in {row}")
+        };
+        let deserializer: Deserializer = name.parse().unwrap();
+        let [key, value] = [key, value].map(|it| BASE64_STANDARD.decode(it).unwrap());
+        with_record(Some(&key), Some(&value), &[], |record| {
+            for (part, expected) in [(Part::Key, key_json), (Part::Value, value_json)] {
+                let decoding = deserializer.decode("t", record, part, &mut |_| None).unwrap();
+                assert_eq!(decoding.content.unwrap().as_str(), expected);
+            }
+        });
+    }
 }
 
 #[test]
