@@ -163,6 +163,7 @@ fn a_dead_letter_returns_to_the_topic_that_was_named() {
     write(&api, "jobs", Some("job"), &[("trace", b"1")]);
     let (own, to_jobs) = (("own", &b"2"[..]), json!({"origin": "jobs"}));
     let connect = [own, ("__connect.errors.topic", b"jobs"), ("__connect.errors.partition", b"1")];
+    let streams = [own, ("__streams.errors.topic", b"jobs"), ("__streams.errors.partition", b"1")];
     let spring = [
         ("kafka_dlt-original-topic", &b"jobs"[..]),
         ("kafka_dlt-original-partition", b"\0\0\0\x01"),
@@ -175,6 +176,7 @@ fn a_dead_letter_returns_to_the_topic_that_was_named() {
         (Some("other"), &from_queue("jobs", "0"), "0 other ", true),
         (Some("gone"), &from_queue("jobs", "99"), "0 gone ", true),
         (Some("connect"), &connect, "1 connect own=2", false),
+        (Some("streams"), &streams, "1 streams own=2", false),
         (Some("spring"), &spring, "1 spring own=2", false),
     ] {
         let resent = api.ok("POST", &write(&api, "dlq", value, headers), &to_jobs);

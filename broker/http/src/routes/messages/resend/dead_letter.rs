@@ -58,8 +58,8 @@ impl Convention {
     }
 }
 
-/// Share groups, Kafka Connect, Spring, and Spring's retry topics.
-static CONVENTIONS: [Convention; 4] = [
+/// Share groups, Kafka Connect, Kafka Streams, Spring, and Spring's retry topics.
+static CONVENTIONS: [Convention; 5] = [
     Convention {
         origin_prefix: "__dlq.errors.",
         prefixes: &["__dlq.errors."],
@@ -69,6 +69,12 @@ static CONVENTIONS: [Convention; 4] = [
     Convention {
         origin_prefix: "__connect.errors.",
         prefixes: &["__connect.errors."],
+        is_binary: false,
+        keeps_headers: true,
+    },
+    Convention {
+        origin_prefix: "__streams.errors.",
+        prefixes: &["__streams.errors."],
         is_binary: false,
         keeps_headers: true,
     },
