@@ -6,6 +6,7 @@ use std::str::FromStr;
 use cluster::share_state::SHARE_STATE_TOPIC;
 use cluster::transactions::TRANSACTIONS_TOPIC;
 use protocol::records::record::Record;
+use schema::Navigator;
 use schema::framing::{Frame, Guid, Part, SchemaId};
 use schema::json_text::Document;
 use schema::limits::PAYLOAD_DEPTH_MAX;
@@ -43,6 +44,7 @@ pub struct Decoding {
     pub schema_id: Option<SchemaId>,
     /// The error is why the bytes do not fit.
     pub content: Result<Content, String>,
+    pub navigator: Navigator,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -60,8 +62,14 @@ pub struct Framed<'a> {
     pub header: Option<&'a [u8]>,
 }
 
+/// A key or a value as its schema decodes it.
+pub struct TypedJson {
+    pub json: String,
+    pub navigator: Navigator,
+}
+
 /// Converts to JSON by the named schema. Returns `None` if there is no registry.
-pub type Registry<'a> = &'a mut dyn FnMut(&Framed<'_>) -> Option<Result<String, String>>;
+pub type Registry<'a> = &'a mut dyn FnMut(&Framed<'_>) -> Option<Result<TypedJson, String>>;
 
 /// Returns the [`Deserializer::decode`] of a record's part.
 pub type Decode<'a> = &'a mut dyn FnMut(&Record<'_>, Part) -> Option<Decoding>;
@@ -104,7 +112,7 @@ impl Deserializer {
             (Self::Uuid, _) => uuid(bytes).map(|it| Content::Text(it.to_string())),
             (Self::Hex, _) => Ok(Content::Text(hex(bytes))),
         };
-        Some(Decoding { schema_id: None, content })
+        Some(Decoding::without_schema(content))
     }
 }
 
@@ -113,6 +121,12 @@ impl FromStr for Deserializer {
 
     fn from_str(name: &str) -> Result<Self, Self::Err> {
         Self::deserialize(name.into_deserializer())
+    }
+}
+
+impl Decoding {
+    pub fn without_schema(content: Result<Content, String>) -> Self {
+        Self { schema_id: None, content, navigator: Navigator::default() }
     }
 }
 
@@ -144,7 +158,11 @@ impl<'a> Framed<'a> {
     }
 
     fn decode(&self, registry: Registry<'_>) -> Option<Decoding> {
-        Some(Decoding { schema_id: Some(self.id), content: registry(self)?.map(Content::Json) })
+        let (content, navigator) = match registry(self)? {
+            Ok(TypedJson { json, navigator }) => (Ok(Content::Json(json)), navigator),
+            Err(why) => (Err(why), Navigator::default()),
+        };
+        Some(Decoding { schema_id: Some(self.id), content, navigator })
     }
 }
 

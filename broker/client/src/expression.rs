@@ -5,15 +5,16 @@
 use std::borrow::Cow;
 use std::cmp::Ordering;
 
-use chrono::{DateTime, FixedOffset};
 use protocol::records::record::Record;
+use schema::Navigator;
 use schema::framing::Part;
 use schema::json_text::{Document, Item, Kind};
 use schema::limits::PAYLOAD_DEPTH_MAX;
 
 use crate::deserializer::{Content, Decode, Decoding, bytes_of, decode_header, last_header};
+use crate::time::{CalendarTime, now_ms, parse_time, parse_time_without_zone};
 use number::Number;
-use syntax::{Condition, Literal, Operand, Operator, Step};
+use syntax::{Condition, Literal, Operand, Operator, Step, Syntax};
 
 mod number;
 mod parser;
@@ -21,9 +22,9 @@ mod syntax;
 
 #[derive(Clone, Debug)]
 pub struct Expression {
-    condition: Condition,
-    /// Whether the key and the value are used.
-    uses: [bool; 2],
+    syntax: Syntax,
+    /// Whether a tested record had each of the named fields. `None` until one could have had it.
+    presence: Vec<Option<bool>>,
 }
 
 /// A record with its position.
@@ -35,30 +36,55 @@ pub struct Candidate<'a> {
 }
 
 impl Expression {
-    /// An error names the position, counted in characters from 1.
+    /// An error names the position, counted in characters from 1. A time that is compared with `timestamp`
+    /// needs an offset.
     pub fn parse(text: &str) -> Result<Self, String> {
-        parser::parse(text).map(|(condition, uses)| Self { condition, uses })
+        parser::parse(text, &|time| parse_time_without_zone(time, now_ms())).map(Self::new)
+    }
+
+    /// Like [`Self::parse`], for a user in this machine's time zone.
+    pub fn parse_local(text: &str) -> Result<Self, String> {
+        parser::parse(text, &|time| parse_time(time, now_ms())).map(Self::new)
+    }
+
+    fn new(syntax: Syntax) -> Self {
+        Self { presence: vec![None; syntax.fields.len()], syntax }
+    }
+
+    /// The named fields and headers, and whether any record so far had them. One that none had is probably
+    /// misspelled. Null and undecodable keys and values do not count.
+    pub fn field_presence(&self) -> impl Iterator<Item = (&str, bool)> {
+        let fields = self.syntax.fields.iter().zip(&self.presence);
+        fields.filter_map(|(field, presence)| Some((field.name.as_str(), (*presence)?)))
     }
 
     /// Fails with the reason if the result depends on something that cannot be decoded. `decode` must use the
     /// readable notation.
-    pub fn test(&self, candidate: &Candidate<'_>, decode: Decode<'_>) -> Result<bool, String> {
+    pub fn test(&mut self, candidate: &Candidate<'_>, decode: Decode<'_>) -> Result<bool, String> {
         self.test_until(candidate, decode, &|| false)
     }
 
     /// Like [`Self::test`], but starts no comparison once `is_late`.
     pub(crate) fn test_until(
-        &self,
+        &mut self,
         candidate: &Candidate<'_>,
         decode: Decode<'_>,
         is_late: &dyn Fn() -> bool,
     ) -> Result<bool, String> {
+        let Syntax { condition, uses, fields: named } = &self.syntax;
         let [key, value] = [Part::Key, Part::Value]
-            .map(|part| self.uses[part as usize].then(|| decode(candidate.record, part)).flatten());
+            .map(|part| uses[part as usize].then(|| decode(candidate.record, part)).flatten());
         let parts = [(Part::Key, &key), (Part::Value, &value)].map(|(part, decoding)| {
-            Source::of(bytes_of(candidate.record, part), decoding.as_ref(), self.uses[part as usize])
+            Source::of(bytes_of(candidate.record, part), decoding.as_ref(), uses[part as usize])
         });
-        Fields { candidate, parts, is_late }.test(&self.condition)
+        let fields = Fields { candidate, parts, is_late };
+        // `and` and `or` skip comparisons, so the test itself would overlook fields.
+        for (field, presence) in named.iter().zip(&mut self.presence) {
+            if *presence != Some(true) && !is_late() {
+                *presence = fields.has(&field.operand).or(*presence);
+            }
+        }
+        fields.test(condition)
     }
 }
 
@@ -71,7 +97,7 @@ struct Fields<'a> {
 /// A key or a value.
 enum Source<'a> {
     Null,
-    Json(Document<'a>),
+    Json(Document<'a>, Navigator),
     /// Its fields are those of the JSON that it may hold.
     Text(&'a str, Result<Document<'a>, String>),
     Undecodable(String),
@@ -84,7 +110,7 @@ enum Value<'a> {
     Number(Cow<'a, str>),
     Text(Cow<'a, str>),
     /// An array or an object.
-    Container(Item<'a>),
+    Container(Item<'a>, Navigator),
     /// It is present and not null. Holds why nothing else is known.
     Undecodable(String),
 }
@@ -94,7 +120,10 @@ impl<'a> Source<'a> {
         let parse = |text| Document::parse(text, PAYLOAD_DEPTH_MAX);
         match (bytes.filter(|_| is_used).map(plain_text), decoding.map(|it| &it.content)) {
             (None, _) => Self::Null,
-            (_, Some(Ok(Content::Json(json)))) => parse(json).map_or_else(Self::Undecodable, Self::Json),
+            (_, Some(Ok(Content::Json(json)))) => {
+                let navigator = decoding.map(|it| it.navigator.clone()).unwrap_or_default();
+                parse(json).map_or_else(Self::Undecodable, |document| Self::Json(document, navigator))
+            }
             (_, Some(Ok(Content::Text(text)))) => Self::Text(text, Err("it is read as text".to_owned())),
             (_, Some(Err(why))) => Self::Undecodable(why.clone()),
             (Some(Some(text)), None) => Self::Text(text, parse(text)),
@@ -117,7 +146,10 @@ impl Fields<'_> {
                     Ok(Value::Missing) if has_null => Ok(Value::Null),
                     value => value,
                 };
-                compare(&value(left)?, *operator, &value(right)?)
+                let (left_value, right_value) = (value(left)?, value(right)?);
+                let left_value = relative_time(left, &right_value).unwrap_or(left_value);
+                let right_value = relative_time(right, &left_value).unwrap_or(right_value);
+                compare(&left_value, *operator, &right_value)
             }
         }
     }
@@ -134,6 +166,13 @@ impl Fields<'_> {
         result
     }
 
+    fn has(&self, operand: &Operand) -> Option<bool> {
+        match operand {
+            Operand::Field(part, _) if matches!(self.parts[*part as usize], Source::Null) => None,
+            _ => self.value(operand).ok().map(|it| !matches!(it, Value::Missing)),
+        }
+    }
+
     fn value<'v>(&'v self, operand: &'v Operand) -> Result<Value<'v>, String> {
         let number = |it: i64| Value::Number(it.to_string().into());
         Ok(match operand {
@@ -141,7 +180,9 @@ impl Fields<'_> {
             Operand::Literal(Literal::Null) => Value::Null,
             Operand::Literal(Literal::Boolean(it)) => Value::Boolean(*it),
             Operand::Literal(Literal::Number(it)) => Value::Number(it.into()),
-            Operand::Literal(Literal::Text(it)) => Value::Text(it.into()),
+            Operand::Literal(Literal::Text(it) | Literal::RelativeTime { text: it, .. }) => {
+                Value::Text(it.into())
+            }
             Operand::Partition => number(self.candidate.partition.into()),
             Operand::Offset => number(self.candidate.offset),
             Operand::Timestamp if self.candidate.timestamp < 0 => Value::Null,
@@ -164,33 +205,35 @@ impl Fields<'_> {
 
     fn field(&self, part: Part, steps: &[Step]) -> Result<Value<'_>, String> {
         let explain = |why: &str| format!("cannot decode the {}: {why}", part.name());
-        let document = match (&self.parts[part as usize], steps) {
+        let root = match (&self.parts[part as usize], steps) {
             (Source::Null, []) => return Ok(Value::Null),
             (Source::Null, _) => return Ok(Value::Missing),
             (Source::Text(text, _), []) => return Ok(Value::Text((*text).into())),
             (Source::Undecodable(why), []) => return Ok(Value::Undecodable(explain(why))),
             (Source::Undecodable(why) | Source::Text(_, Err(why)), _) => return Err(explain(why)),
-            (Source::Json(document) | Source::Text(_, Ok(document)), _) => document,
+            (Source::Json(document, navigator), _) => (document.root(), navigator.clone()),
+            (Source::Text(_, Ok(document)), _) => (document.root(), Navigator::default()),
         };
-        let found = steps.iter().try_fold(document.root(), |item, step| match (step, item.kind()) {
-            (Step::Index(index), Kind::Array) => item.children().nth(*index),
-            (Step::Name(name), Kind::Object) => {
-                item.members().filter(|(key, _)| key.string() == *name).last().map(|(_, value)| value)
+        let found = steps.iter().try_fold(root, |(item, navigator), step| match step {
+            Step::Name(name) => navigator.member(item, name),
+            Step::Index(index) => {
+                let array = Some(navigator.content(item)).filter(|it| it.kind() == Kind::Array)?;
+                Some((array.children().nth(*index)?, navigator))
             }
-            _ => None,
         });
-        Ok(found.map_or(Value::Missing, Value::of))
+        Ok(found.map_or(Value::Missing, |(item, navigator)| Value::of(item, &navigator)))
     }
 }
 
 impl<'a> Value<'a> {
-    fn of(item: Item<'a>) -> Self {
+    fn of(item: Item<'a>, navigator: &Navigator) -> Self {
+        let item = navigator.content(item);
         match item.kind() {
             Kind::Null => Self::Null,
             Kind::Boolean => Self::Boolean(item.text() == "true"),
             Kind::Number => Self::Number(item.text().into()),
             Kind::String => Self::Text(item.string()),
-            Kind::Array | Kind::Object => Self::Container(item),
+            Kind::Array | Kind::Object => Self::Container(item, navigator.clone()),
         }
     }
 }
@@ -198,6 +241,12 @@ impl<'a> Value<'a> {
 /// The lowest control characters show that valid UTF-8 is really a number or another binary format.
 fn plain_text(bytes: &[u8]) -> Option<&str> {
     str::from_utf8(bytes).ok().filter(|_| bytes.iter().all(|it| *it >= b'\t'))
+}
+
+fn relative_time<'a>(operand: &Operand, other: &Value<'_>) -> Option<Value<'a>> {
+    let Operand::Literal(Literal::RelativeTime { time_ms, .. }) = operand else { return None };
+    let (Value::Number(other) | Value::Text(other)) = other else { return None };
+    Number::parse(&numeral(other)).is_some().then(|| Value::Number(time_ms.to_string().into()))
 }
 
 fn compare(left: &Value<'_>, operator: Operator, right: &Value<'_>) -> Result<bool, String> {
@@ -225,7 +274,10 @@ fn is_equal(left: &Value<'_>, right: &Value<'_>) -> bool {
         (Value::Boolean(it), Value::Text(text)) | (Value::Text(text), Value::Boolean(it)) => {
             text.parse() == Ok(*it)
         }
-        (Value::Container(left), Value::Container(right)) => left.to_string() == right.to_string(),
+        (Value::Container(left, _), Value::Container(right, _)) => left.to_string() == right.to_string(),
+        (Value::Container(it, _), Value::Text(text)) | (Value::Text(text), Value::Container(it, _)) => {
+            it.text() == *text || it.to_string() == *text
+        }
         _ => order(left, right) == Some(Ordering::Equal),
     }
 }
@@ -234,8 +286,7 @@ fn is_equal(left: &Value<'_>, right: &Value<'_>) -> bool {
 fn order(left: &Value<'_>, right: &Value<'_>) -> Option<Ordering> {
     match (left, right) {
         (Value::Text(left), Value::Text(right)) => {
-            let times = time(left).and_then(|left| Some(left.cmp(&time(right)?)));
-            Some(times.unwrap_or_else(|| left.cmp(right)))
+            Some(order_times(left, right).unwrap_or_else(|| left.cmp(right)))
         }
         (Value::Number(left) | Value::Text(left), Value::Number(right) | Value::Text(right)) => {
             Some(Number::parse(&numeral(left))?.compare(&Number::parse(&numeral(right))?))
@@ -244,23 +295,31 @@ fn order(left: &Value<'_>, right: &Value<'_>) -> Option<Ordering> {
     }
 }
 
-fn time(text: &str) -> Option<DateTime<FixedOffset>> {
-    (text.as_bytes().get(10) == Some(&b'T')).then(|| DateTime::parse_from_rfc3339(text).ok())?
+/// A time without an offset is in the zone of the other, so that the result agrees with what is shown. Dates
+/// remain text, which sorts before the times of its day.
+fn order_times(left: &str, right: &str) -> Option<Ordering> {
+    match (CalendarTime::parse(left)?, CalendarTime::parse(right)?) {
+        (CalendarTime::Date(_), _) | (_, CalendarTime::Date(_)) => None,
+        (CalendarTime::WithOffset(left), CalendarTime::WithOffset(right)) => Some(left.cmp(&right)),
+        (left, right) => Some(left.wall_clock().cmp(&right.wall_clock())),
+    }
 }
 
-/// A time counts as its milliseconds since 1970.
+/// A time counts as its milliseconds since 1970, and is in UTC unless it has an offset.
 fn numeral(text: &str) -> Cow<'_, str> {
-    time(text).map_or(text.trim_ascii().into(), |time| time.timestamp_millis().to_string().into())
+    let Some(time) = CalendarTime::parse(text) else { return text.trim_ascii().into() };
+    let utc = time.instant().map_or_else(|| time.wall_clock(), |it| it.naive_utc());
+    utc.and_utc().timestamp_millis().to_string().into()
 }
 
 /// An array contains its items. Anything else contains the parts of its text.
 fn contains(whole: &Value<'_>, part: &Value<'_>) -> bool {
     match (whole, part) {
         // Comparing each item with a large field would take quadratic time, so the parser requires a literal.
-        (Value::Container(array), _) if array.kind() == Kind::Array => {
+        (Value::Container(array, navigator), _) if array.kind() == Kind::Array => {
             let text = if let Value::Number(it) | Value::Text(it) = part { numeral(it) } else { "".into() };
             let number = Number::parse(&text);
-            array.children().any(|item| match (Value::of(item), part) {
+            array.children().any(|item| match (Value::of(item, navigator), part) {
                 (Value::Number(it), Value::Number(_) | Value::Text(_))
                 | (Value::Text(it), Value::Number(_)) => number
                     .as_ref()
@@ -269,7 +328,7 @@ fn contains(whole: &Value<'_>, part: &Value<'_>) -> bool {
                 (item, _) => is_equal(&item, part),
             })
         }
-        (Value::Container(object), Value::Text(part) | Value::Number(part)) => {
+        (Value::Container(object, _), Value::Text(part) | Value::Number(part)) => {
             object.to_string().contains(&**part)
         }
         (Value::Text(text) | Value::Number(text), Value::Text(part) | Value::Number(part)) => {

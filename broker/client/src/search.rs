@@ -1,7 +1,8 @@
 //! Finds the records of a batch that match a search.
 #![allow(clippy::disallowed_methods, reason = "runs without a reactor, so it may read the clock")]
 
-use std::collections::VecDeque;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
@@ -19,7 +20,7 @@ pub struct Filter {
     text: Option<String>,
     scope: Scope,
     matches_case: bool,
-    expression: Option<Expression>,
+    expression: Option<RefCell<Expression>>,
 }
 
 /// Where a text is searched for.
@@ -59,7 +60,13 @@ impl Filter {
     }
 
     pub fn with_expression(self, expression: Option<Expression>) -> Self {
-        Self { expression, ..self }
+        Self { expression: expression.map(RefCell::new), ..self }
+    }
+
+    /// See [`Expression::field_presence`].
+    pub fn field_presence(&self) -> BTreeMap<String, bool> {
+        let Some(expression) = &self.expression else { return BTreeMap::new() };
+        expression.borrow().field_presence().map(|(name, is_present)| (name.to_owned(), is_present)).collect()
     }
 
     pub fn key(&self) -> Option<&[u8]> {
@@ -99,7 +106,7 @@ impl Filter {
             match self
                 .expression
                 .as_ref()
-                .map_or(Ok(true), |it| it.test_until(&candidate, &mut decode, &is_late))
+                .map_or(Ok(true), |it| it.borrow_mut().test_until(&candidate, &mut decode, &is_late))
             {
                 Err(_) if is_late() => {
                     return Err(format!("the filter takes more than {} s", BATCH_TIME_MAX.as_secs()));

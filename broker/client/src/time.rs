@@ -4,13 +4,15 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use chrono::{DateTime, Datelike, NaiveDate, NaiveDateTime, NaiveTime, Timelike};
+use chrono::{DateTime, Datelike, FixedOffset, NaiveDate, NaiveDateTime, NaiveTime, Timelike};
 use cluster::units::parse_duration;
 use tz::TimeZone;
 
 const EXPECTED: &str = "expected a time such as 2026-12-26, \"2026-12-26 10:00\", 2026-12-26T10:00:00Z, \
                         \"10m ago\", now, or milliseconds since 1970";
 const DATE_TIME_FORMATS: [&str; 2] = ["%Y-%m-%d %H:%M:%S%.f", "%Y-%m-%d %H:%M"];
+/// A filter tries to parse texts of any length.
+const CALENDAR_TIME_BYTES_MAX: usize = 64;
 /// How far the clock that a time was taken from may be ahead of this one.
 const CLOCK_SKEW_MS_MAX: i64 = 60_000;
 /// 1980. Seconds since 1970, years and dates such as 202612261000 are below it.
@@ -19,6 +21,11 @@ const PLAUSIBLE_MS_MIN: i64 = 315_532_800_000;
 /// Returns the milliseconds since 1970 that `text` stands for. A time without an offset is local time.
 pub fn parse_time(text: &str, now_ms: i64) -> Result<i64, String> {
     parse_in_zone(text, now_ms, local_zone)
+}
+
+/// Like [`parse_time`], but refuses a local time, because a server's zone is not its caller's.
+pub(crate) fn parse_time_without_zone(text: &str, now_ms: i64) -> Result<i64, String> {
+    parse_in_zone(text, now_ms, || Err("write a time with an offset, such as 2026-12-26T10:00Z".to_owned()))
 }
 
 /// Like [`parse_time`], for a change that cannot be undone: refuses what [`check_past`] does. An early time
@@ -45,11 +52,52 @@ pub fn check_past(time_ms: i64, now_ms: i64) -> Result<(), String> {
 /// Parses a date and a time with an offset from UTC, as in RFC 3339. A server accepts no other, because its
 /// zone is not its caller's.
 pub fn parse_time_with_offset(text: &str) -> Option<i64> {
-    let other_form = || {
-        let text = normalize_calendar_time(text)?;
-        DATE_TIME_FORMATS.iter().find_map(|it| DateTime::parse_from_str(&text, &format!("{it} %#z")).ok())
-    };
-    DateTime::parse_from_rfc3339(text).ok().or_else(other_form).map(|time| time.timestamp_millis())
+    Some(CalendarTime::parse(text)?.instant()?.timestamp_millis())
+}
+
+/// A time as it was written.
+#[derive(Clone, Copy)]
+pub(crate) enum CalendarTime {
+    Date(NaiveDate),
+    Local(NaiveDateTime),
+    WithOffset(DateTime<FixedOffset>),
+}
+
+impl CalendarTime {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        // The parser would read 26-12-01 as a day of the year 26.
+        if text.bytes().take(5).position(|it| it == b'-') != Some(4) {
+            return None;
+        }
+        if let Ok(time) = DateTime::parse_from_rfc3339(text) {
+            return Some(Self::WithOffset(time));
+        }
+        if text.len() > CALENDAR_TIME_BYTES_MAX {
+            return None;
+        }
+        let text = text.to_ascii_lowercase().replace("utc", "z").replace('t', " ");
+        if !text.contains(':') {
+            return NaiveDate::parse_from_str(&text, "%Y-%m-%d").ok().map(Self::Date);
+        }
+        DATE_TIME_FORMATS.iter().find_map(|format| {
+            let with_offset =
+                |_| DateTime::parse_from_str(&text, &format!("{format} %#z")).map(Self::WithOffset);
+            NaiveDateTime::parse_from_str(&text, format).map(Self::Local).or_else(with_offset).ok()
+        })
+    }
+
+    pub(crate) fn instant(self) -> Option<DateTime<FixedOffset>> {
+        if let Self::WithOffset(time) = self { Some(time) } else { None }
+    }
+
+    /// Drops the offset. A date stands for its midnight.
+    pub(crate) fn wall_clock(self) -> NaiveDateTime {
+        match self {
+            Self::Date(date) => date.and_time(NaiveTime::MIN),
+            Self::Local(time) => time,
+            Self::WithOffset(time) => time.naive_local(),
+        }
+    }
 }
 
 /// Whether the digits are a year of this century, alone or followed by a month, a day and so on.
@@ -118,18 +166,10 @@ fn since_epoch(digits: &str, now_ms: i64) -> Result<i64, String> {
 }
 
 fn calendar_time(text: &str, zone: fn() -> Result<TimeZone, String>) -> Result<i64, String> {
-    if let Some(time_ms) = parse_time_with_offset(text) {
-        return Ok(time_ms);
+    match CalendarTime::parse(text).ok_or(EXPECTED)? {
+        CalendarTime::WithOffset(time) => Ok(time.timestamp_millis()),
+        time => local_time(time.wall_clock(), &zone()?),
     }
-    let text = normalize_calendar_time(text).ok_or(EXPECTED)?;
-    let time = DATE_TIME_FORMATS.iter().find_map(|format| NaiveDateTime::parse_from_str(&text, format).ok());
-    let midnight = || Some(NaiveDate::parse_from_str(&text, "%Y-%m-%d").ok()?.and_time(NaiveTime::MIN));
-    local_time(time.or_else(midnight).ok_or(EXPECTED)?, &zone()?)
-}
-
-fn normalize_calendar_time(text: &str) -> Option<String> {
-    // The parser would read 26-12-01 as a day of the year 26.
-    (text.find('-') == Some(4)).then(|| text.to_ascii_lowercase().replace("utc", "z").replace('t', " "))
 }
 
 fn local_time(time: NaiveDateTime, zone: &TimeZone) -> Result<i64, String> {

@@ -69,6 +69,7 @@ impl Consumer {
             // The records before a failed fetch are valid. The first failure is the one to report.
             let _ = self.drain();
         }
+        self.settings.decoder.report_absent_fields();
         let is_drained = !(self.has_count() || self.interrupt.is_raised() || self.printer.is_closed());
         let mut omissions = reader.into_omissions(&mut self.client, is_drained);
         omissions.extend(&self.settings.decoder.omissions());
@@ -106,6 +107,10 @@ impl Consumer {
                     print_notice(&notice);
                 }
                 return Ok(());
+            }
+            // Without a stop position, there is no end at which to report them.
+            if reader.offsets_left().is_none() {
+                self.settings.decoder.report_absent_fields();
             }
             if shows_wait_notice && printed == 0 {
                 // Shown only on a terminal, where a user might wonder why nothing happens.

@@ -1,7 +1,9 @@
 //! Tests records against the filter, and decodes the keys and values that are printed.
 
+use std::collections::BTreeSet;
+
 use client::Client;
-use client::deserializer::{Decoding, Deserializer, Framed};
+use client::deserializer::{Decoding, Deserializer, Framed, TypedJson};
 use client::error::ClientError;
 use client::expression::{Candidate, Expression};
 use client::omissions::{OmissionReason, Omissions};
@@ -34,6 +36,7 @@ pub(super) struct Decoder {
     untested: u64,
     /// The keys and values that were printed as bytes.
     undecoded: u64,
+    reported_fields: BTreeSet<String>,
 }
 
 /// The text that replaces a record's bytes.
@@ -54,7 +57,13 @@ impl Replacements {
 
 impl Decoder {
     pub(super) fn new(settings: DecoderSettings) -> Self {
-        Self { settings, codec: Codec::default(), untested: 0, undecoded: 0 }
+        Self {
+            settings,
+            codec: Codec::default(),
+            untested: 0,
+            undecoded: 0,
+            reported_fields: BTreeSet::new(),
+        }
     }
 
     /// Returns `None` for a record to skip.
@@ -95,6 +104,15 @@ impl Decoder {
         Ok(Some(replacements))
     }
 
+    /// Names each of the filter's fields that no record has had, once.
+    pub(super) fn report_absent_fields(&mut self) {
+        for (name, is_present) in self.settings.filter.iter().flat_map(Expression::field_presence) {
+            if !is_present && self.reported_fields.insert(name.to_owned()) {
+                remark(&format!("warning: no record read so far has the filter's field {name}"));
+            }
+        }
+    }
+
     pub(super) fn omissions(&self) -> Omissions {
         let mut omissions = Omissions::default();
         if self.untested > 0 {
@@ -114,7 +132,7 @@ impl Decoder {
         topic: &str,
         consumed: &Consumed<'_>,
     ) -> Result<bool, Failure> {
-        let Some(filter) = &self.settings.filter else { return Ok(true) };
+        let Some(filter) = &mut self.settings.filter else { return Ok(true) };
         let Consumed { partition, offset, timestamp, record, .. } = *consumed;
         let mut schemas = Schemas::new(&mut self.codec, client, topic, Notation::Readable);
         let tested = filter.test(&Candidate { partition, offset, timestamp, record }, &mut |record, part| {
@@ -154,7 +172,7 @@ impl<'a> Schemas<'a> {
         deserializer.decode(self.topic, record, part, &mut |framed| Some(self.convert(framed)))
     }
 
-    fn convert(&mut self, framed: &Framed<'_>) -> Result<String, String> {
+    fn convert(&mut self, framed: &Framed<'_>) -> Result<TypedJson, String> {
         self.codec.decode_framed(self.client, self.topic, framed, self.notation).map_err(|error| {
             let why = error.to_string();
             match error {

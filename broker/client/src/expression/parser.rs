@@ -3,14 +3,17 @@
 use schema::framing::Part;
 
 use super::number::Number;
-use super::syntax::{Condition, Literal, Operand, Operator, Step};
+use super::syntax::{Condition, Literal, NamedField, Operand, Operator, Step, Syntax};
+use crate::time::CalendarTime;
 
-/// Also returns whether the key and the value are used.
-pub(super) fn parse(text: &str) -> Result<(Condition, [bool; 2]), String> {
+/// Returns milliseconds since 1970.
+type TimeParser<'a> = &'a dyn Fn(&str) -> Result<i64, String>;
+
+pub(super) fn parse(text: &str, parse_time: TimeParser<'_>) -> Result<Syntax, String> {
     if text.len() > BYTES_MAX {
         return Err(format!("an expression has at most {BYTES_MAX} bytes"));
     }
-    let mut parser = Parser { rest: text, uses: [false; 2] };
+    let mut parser = Parser { rest: text, uses: [false; 2], fields: Vec::new(), parse_time };
     let parsed = parser.any(0).and_then(|condition| match parser.skip_space() {
         "" => Ok(condition),
         _ => Err(parser.error("expected `and`, `or` or the end")),
@@ -18,12 +21,14 @@ pub(super) fn parse(text: &str) -> Result<(Condition, [bool; 2]), String> {
     let condition = parsed.map_err(|Error { bytes_left, why }| {
         format!("at character {}: {why}", text[..text.len() - bytes_left].chars().count() + 1)
     })?;
-    Ok((condition, parser.uses))
+    Ok(Syntax { condition, uses: parser.uses, fields: parser.fields })
 }
 
 struct Parser<'a> {
     rest: &'a str,
     uses: [bool; 2],
+    fields: Vec<NamedField>,
+    parse_time: TimeParser<'a>,
 }
 
 struct Error {
@@ -63,24 +68,43 @@ impl<'a> Parser<'a> {
     }
 
     fn comparison(&mut self) -> Result<Condition, Error> {
-        let left = self.operand()?;
+        let (left_at, left) = (self.skip_space().len(), self.operand()?);
         let operator = match OPERATORS.iter().find(|(symbol, _)| self.symbol(symbol)) {
             Some((_, operator)) => *operator,
             None if self.keyword("contains") => Operator::Contains,
             None => return Err(self.error("expected ==, !=, <, <=, >, >= or `contains`")),
         };
-        let (bytes_left, right) = (self.skip_space().len(), self.operand()?);
-        let is_number =
-            |it: &Operand| matches!(it, Operand::Partition | Operand::Offset | Operand::Timestamp);
-        let is_text = |it: &Operand| matches!(it, Operand::Literal(Literal::Text(_)));
-        let why = if operator == Operator::Contains && !matches!(right, Operand::Literal(_)) {
-            "`contains` takes a text or a number, not a field"
-        } else if (is_number(&left) && is_text(&right)) || (is_text(&left) && is_number(&right)) {
-            "partition, offset and timestamp (in milliseconds) are numbers, not text"
-        } else {
-            return Ok(Condition::Comparison(left, operator, right));
-        };
-        Err(Error { bytes_left, why: why.to_owned() })
+        let (right_at, right) = (self.skip_space().len(), self.operand()?);
+        if operator == Operator::Contains && !matches!(right, Operand::Literal(_)) {
+            let why = "`contains` takes a text or a number, not a field".to_owned();
+            return Err(Error { bytes_left: right_at, why });
+        }
+        let left =
+            self.interpret(left, operator, &right).map_err(|why| Error { bytes_left: left_at, why })?;
+        let right =
+            self.interpret(right, operator, &left).map_err(|why| Error { bytes_left: right_at, why })?;
+        Ok(Condition::Comparison(left, operator, right))
+    }
+
+    /// Resolves the times that depend on the caller's clock or zone.
+    fn interpret(&self, operand: Operand, operator: Operator, other: &Operand) -> Result<Operand, String> {
+        let Operand::Literal(Literal::Text(text)) = operand else { return Ok(operand) };
+        let may_be_time = operator != Operator::Contains && Number::parse(text.trim()).is_none();
+        Ok(Operand::Literal(match other {
+            Operand::Timestamp if may_be_time => Literal::Number((self.parse_time)(&text)?.to_string()),
+            Operand::Partition | Operand::Offset | Operand::Timestamp => {
+                return Err(
+                    "partition, offset and timestamp (in milliseconds) are numbers, not text".to_owned()
+                );
+            }
+            _ if may_be_time && CalendarTime::parse(text.trim()).is_none() => {
+                match (self.parse_time)(&text) {
+                    Ok(time_ms) => Literal::RelativeTime { text, time_ms },
+                    Err(_) => Literal::Text(text),
+                }
+            }
+            _ => Literal::Text(text),
+        }))
     }
 
     fn operand(&mut self) -> Result<Operand, Error> {
@@ -94,7 +118,7 @@ impl<'a> Parser<'a> {
             Number::parse(text).ok_or_else(|| error("invalid number; text needs quotes"))?;
             return Ok(Operand::Literal(Literal::Number(text.to_owned())));
         }
-        Ok(match self.take(is_in_name) {
+        let operand = match self.take(is_in_name) {
             "key" => self.field(Part::Key)?,
             "value" => self.field(Part::Value)?,
             "headers" => match &self.steps()?[..] {
@@ -112,7 +136,12 @@ impl<'a> Parser<'a> {
                     "expected key, value, headers, partition, offset, timestamp, a number or quoted text",
                 ));
             }
-        })
+        };
+        let name = start[..start.len() - self.rest.len()].trim_end();
+        if name.contains(['.', '[']) && self.fields.iter().all(|it| it.name != name) {
+            self.fields.push(NamedField { name: name.to_owned(), operand: operand.clone() });
+        }
+        Ok(operand)
     }
 
     fn field(&mut self, part: Part) -> Result<Operand, Error> {

@@ -1,6 +1,7 @@
 //! Tests expressions on records that are built in memory.
 
 use protocol::records::record::Header;
+use schema::{Cancellation, Format, Notation, Origin, Schema};
 
 use super::*;
 use crate::deserializer::tests::with_record;
@@ -16,7 +17,7 @@ fn test(text: &str, key: &[u8], value: Option<&[u8]>) -> Result<bool, String> {
         header("kafka_dlt-original-partition", b"\0\0\0\x07"),
         header("raw", b"\xff"),
     ];
-    let expression = Expression::parse(text)?;
+    let mut expression = Expression::parse(text)?;
     with_record(Some(key), value, &headers, |record| {
         expression.test(&Candidate { partition: 2, offset: 17, timestamp: 1_000, record }, &mut |_, _| None)
     })
@@ -55,8 +56,102 @@ fn fields_are_compared_exactly() {
 }
 
 #[test]
+fn times_are_compared_as_they_are_shown() {
+    let value =
+        br#"{"utc": "2020-01-02T09:00:00.000001Z", "zoned": "2020-01-02T10:00:00+01:00", "word": "now",
+        "local": "2020-01-02T09:00:00.000", "ms": 1577955600000, "old": "1960-01-01T00:00:00Z"}"#;
+    for text in [
+        "value.utc > '2020-01-02 09:00:00' and value.utc < '2020-01-02 09:00:00.000002'",
+        "value.zoned == '2020-01-02 10:00' and value.zoned == '2020-01-02 09:00 UTC'",
+        "value.local == '2020-01-02 09:00' and value.local == '2020-01-02T09:00:00Z'",
+        "value.ms == '2020-01-02 09:00' and value.ms == '2020-01-02 04:00 -0500' and value.ms > '2020-01-02'",
+        "value.old < '1960-01-01 00:01' and value.old > '1960-01-01' and value.old != '1960-01-01'",
+        "value.utc < '10m ago' and '1h ago' > value.ms and value.word == 'now' and value.word > '10m ago'",
+        "timestamp == '1970-01-01 01:00:01+01:00' and timestamp < '10m ago'",
+    ] {
+        assert_eq!(test(text, b"", Some(value)), Ok(true), "{text}");
+    }
+}
+
+#[test]
+fn a_field_is_absent_until_any_record_has_it() {
+    let text = "offset < 0 and value.a == 1 and value.a == value['b'] and headers.h == key";
+    let mut expression = Expression::parse(text).unwrap();
+    for (value, expected) in [
+        (None, "headers.h"),
+        (Some("plain"), "headers.h"),
+        (Some("{}"), "value.a value['b'] headers.h"),
+        (Some(r#"{"a": null}"#), "value['b'] headers.h"),
+        (Some(r#"{"b": 1}"#), "headers.h"),
+    ] {
+        with_record(None, value.map(str::as_bytes), &[], |record| {
+            let candidate = Candidate { partition: 0, offset: 0, timestamp: 0, record };
+            assert_eq!(expression.test(&candidate, &mut |_, _| None), Ok(false));
+        });
+        let absent = expression.field_presence().filter(|(_, is_present)| !is_present);
+        assert_eq!(Vec::from_iter(absent.map(|(name, _)| name)).join(" "), expected, "{value:?}");
+    }
+}
+
+fn check_typed(format: Format, text: &str, json: &str, filters: &[&str]) {
+    let source = schema::Source { format, text, dependencies: &[], origin: Origin::New };
+    let (schema, mut payload) = (Schema::parse(&source).unwrap(), Vec::new());
+    schema.encode(&[0], json, &mut payload).unwrap();
+    let shown = schema.decode_as(Notation::Readable, &[0], &payload, &Cancellation::never()).unwrap();
+    let mut decode = |_: &Record<'_>, _| {
+        let content = Ok(Content::Json(shown.clone()));
+        Some(Decoding { schema_id: None, content, navigator: schema.navigator(&[0], &payload) })
+    };
+    with_record(None, Some(&payload), &[], |record| {
+        let candidate = Candidate { partition: 0, offset: 0, timestamp: 0, record };
+        for filter in [filters, &[&format!("value == '{shown}'")]].concat() {
+            let tested = Expression::parse(filter).unwrap().test(&candidate, &mut decode);
+            assert_eq!(tested, Ok(true), "{filter} on {shown}");
+        }
+    });
+}
+
+#[test]
+fn a_protobuf_field_has_both_of_its_names() {
+    let schema = r#"syntax = "proto3"; import "google/protobuf/any.proto";
+        message Order {
+            string order_id = 1 [json_name = "ID"];
+            repeated Line all_lines = 2;
+            map<string, Line> by_sku = 3;
+            google.protobuf.Any extra = 4;
+        }
+        message Line { int64 unit_price = 1; }"#;
+    let json = r#"{"ID": "A1", "allLines": [{"unitPrice": 1}], "bySku": {"unitPrice": {"unitPrice": 2}},
+        "extra": {"@type": "type.googleapis.com/Line", "unitPrice": 3}}"#;
+    let filters = [
+        "value.order_id == 'A1' and value.ID == 'A1' and value.orderId == missing",
+        "value.all_lines[0].unitPrice == 1 and value.allLines[0].unit_price == 1",
+        "value.by_sku.unitPrice.unit_price == 2 and value.by_sku.unit_price == missing",
+        "value.extra.unit_price == 3",
+    ];
+    check_typed(Format::Protobuf, schema, json, &filters);
+}
+
+#[test]
+fn the_label_of_an_avro_union_is_optional() {
+    let schema = r#"{"type": "array", "items": ["int", "long",
+        {"type": "record", "name": "A", "fields": [{"name": "id", "type": "int"}]},
+        {"type": "record", "name": "B", "fields": [{"name": "id", "type": "int"}]}]}"#;
+    let filters = [
+        "value[0] == 5 and value contains 5 and value[1].id == 7",
+        "value[0]['@long'] == 5 and value[1]['@B'].id == 7 and value[1]['@A'] == missing",
+    ];
+    check_typed(Format::Avro, schema, r#"[{"long": 5}, {"B": {"id": 7}}]"#, &filters);
+}
+
+#[test]
+fn json_has_neither_labels_nor_second_names() {
+    check_typed(Format::Json, "{}", r#"{"aB": {"@long": 5}}"#, &["value.aB != 5 and value.a_b == missing"]);
+}
+
+#[test]
 fn no_comparison_starts_after_the_deadline() {
-    let (expression, calls) =
+    let (mut expression, calls) =
         (Expression::parse("offset == 1 or offset == 2").unwrap(), std::cell::Cell::new(0));
     let tested = with_record(None, None, &[], |record| {
         let candidate = Candidate { partition: 0, offset: 2, timestamp: 0, record };
@@ -108,7 +203,10 @@ fn errors_name_their_position() {
         ("key == 1 key", "at character 10: expected `and`, `or` or the end"),
         ("value[-1] == 1", "at character 7: expected an index"),
         ("headers == 1", "at character 1: expected one name"),
-        ("timestamp > '2026-01-01'", "at character 13: partition, offset and timestamp"),
+        ("timestamp > '2026-01-01'", "at character 13: write a time with an offset"),
+        ("'soon' > timestamp", "at character 1: expected a time"),
+        ("timestamp > '2026'", "at character 13: partition, offset and timestamp"),
+        ("offset > 'now'", "at character 10: partition, offset and timestamp"),
         ("value contains key", "at character 16: `contains` takes"),
         (&"(".repeat(2_000), "at character 34: nested more than 32"),
         (&"not ".repeat(600), "an expression has at most 2048 bytes"),

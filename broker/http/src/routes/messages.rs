@@ -103,6 +103,7 @@ fn browse(caller: &mut Caller<'_>, params: Browse) -> Result<Messages, ApiError>
             cursor.split(&selected).1.len()
         },
         retry_after_ms: pager.brokers.throttle_delay().map(|delay| delay.as_millis() as u64 + 1),
+        filter_fields: filter.field_presence(),
         completeness: pager.brokers.into_completeness(),
         rows: None,
     };

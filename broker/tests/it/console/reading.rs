@@ -28,6 +28,32 @@ fn records_are_deserialized_filtered_and_exported() {
     what_a_filter_cannot_test_is_an_omission(&broker, &api);
 }
 
+#[test]
+#[ignore = "slow"]
+fn filters_take_declared_names_and_shown_times_and_report_absent_fields() {
+    let (broker, api) = writable("console-filters", &["schema_registry=true"]);
+    let schema = r#"syntax = "proto3"; message Order { string order_id = 1; string at = 2; }"#;
+    broker.stdout_of(&["schema", "register", "orders-value", "-", "--type", "protobuf"], schema);
+    let order = r#"{"orderId":"A1","at":"2026-01-02T09:30:00Z"}"#;
+    broker.stdout_of(&["produce", "orders", "--schema", "latest"], &format!("{order}\n{{}}\n"));
+    let outcome = |filter| {
+        let run = broker.run(&["consume", "orders", "-e", "-f", "%o", "--filter", filter], b"");
+        let page = api.json(&format!("/v1/topics/orders/messages?filter={}", escape(filter)));
+        json!([run.code, run.out, run.err, items(&page, "offset"), page["filter_fields"]])
+    };
+    let warning = "millstream: warning: no record read so far has the filter's field value.id\n";
+    assert_eq!(
+        ["value.order_id == 'A1'", "value.at == '2026-01-02 09:30'", "value.id == 'A1'"].map(outcome),
+        [
+            json!([0, "0", "", [0], {"value.order_id": true}]),
+            json!([0, "0", "", [0], {"value.at": true}]),
+            json!([0, "", warning, [], {"value.id": false}]),
+        ]
+    );
+    let since = ["consume", "orders", "-e", "-f", "%o", "--filter", "timestamp > '2020-01-02 09:00'"];
+    assert_eq!(broker.stdout_of(&since, ""), "01");
+}
+
 fn escaped_text_is_found(broker: &Server, api: &Http) {
     let values =
         [r#"{"a": "M\u00fcller \ud83d\ude00"}"#, r#"{"a": "{\"b\": \"M\\u00FCller\"}"}"#, r"a\/b \u12 \"];

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use client::deserializer::{Decoding, Deserializer, Framed, bytes_of};
+use client::deserializer::{Decoding, Deserializer, Framed, TypedJson, bytes_of};
 use client::omissions::OmissionReason;
 use client::schemas::{Codec, RegistryError};
 use protocol::records::record::Record;
@@ -76,7 +76,7 @@ impl<'t> Decoder<'t> {
         if !matches!(deserializer, Deserializer::Auto | Deserializer::Registry)
             && let Err(why) = check_size(bytes_of(record, part)?)
         {
-            return Some(Decoding { schema_id: None, content: Err(why) });
+            return Some(Decoding::without_schema(Err(why)));
         }
         deserializer.decode(self.topic, record, part, &mut |framed| {
             let json = self.has_registry.then(|| self.convert(brokers, framed, notation));
@@ -89,7 +89,7 @@ impl<'t> Decoder<'t> {
         brokers: &mut Brokers<'_, '_>,
         framed: &Framed<'_>,
         notation: Notation,
-    ) -> Result<String, String> {
+    ) -> Result<TypedJson, String> {
         if self.failure.is_none() && Instant::now() >= self.deadline {
             self.fail(brokers, OmissionReason::Limit, "decoding took too long".to_owned());
         }

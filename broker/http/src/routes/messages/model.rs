@@ -1,5 +1,7 @@
 //! The parameters and responses of the routes that read and produce messages.
 
+use std::collections::BTreeMap;
+
 use client::deserializer::Deserializer;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -57,7 +59,7 @@ pub(super) struct Reading {
     /// Decodes what names a schema, the internal topics, and well-known binary headers.
     #[serde(default)]
     pub(super) decode: bool,
-    /// Like `decode`, but Avro's logical types are values, and its unions have no labels.
+    /// Like `decode`, but Avro's logical types are values, and its unions have labels only if ambiguous.
     #[serde(default)]
     pub(super) readable: bool,
     /// Any but `auto` implies `readable`.
@@ -111,6 +113,9 @@ pub(super) struct Messages {
     pub(super) remaining_partitions: usize,
     /// How long to wait before the next call, if a quota has stopped this one.
     pub(super) retry_after_ms: Option<u64>,
+    /// The fields and headers that `filter` names, and whether any record that this call tested has them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) filter_fields: BTreeMap<String, bool>,
     #[serde(flatten)]
     pub(super) completeness: Completeness,
     /// Replaces `items` for CSV.

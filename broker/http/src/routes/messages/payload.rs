@@ -52,7 +52,7 @@ impl Payload {
 }
 
 impl DecodedPayload {
-    fn of(Decoding { schema_id, content }: Decoding, bytes_max: usize) -> Self {
+    fn of(Decoding { schema_id, content, .. }: Decoding, bytes_max: usize) -> Self {
         let payload = |text: String| Some(Payload::of(text.as_bytes(), bytes_max));
         let (json, text, error) = match content {
             Ok(Content::Json(json)) => (payload(json), None, None),
