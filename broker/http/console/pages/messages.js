@@ -12,7 +12,7 @@ import { bytes, count, percent, plural, timestamp } from '../lib/format.js';
 import { retain } from '../lib/render.js';
 import { currentQuery, setQuery } from '../lib/router.js';
 import { inline } from '../lib/text.js';
-import { readingQuery, recallDeserializers } from './messages/deserializers.js';
+import { deserializerOffer, readingQuery, recallDeserializers } from './messages/deserializers.js';
 import { messageDetail } from './messages/detail.js';
 import { decodedPayload, preview } from './messages/payload.js';
 import { resendButton } from './messages/resend.js';
@@ -39,7 +39,11 @@ export function messagesTab(topic) {
       h('div.scan-status', 'A quota limits reading. The scan waits and continues.'),
     scan.laterPartitions > 0 &&
       h('div.scan-status', `Not read yet: ${plural(scan.laterPartitions, 'partition')}, which follow these.`),
+    ['key', 'value'].map((part) => deserializerOffer(topic, scan.items, part)),
     warnings([...scan.warnings]),
+    scan.absentFields.map((name) =>
+      notice('warning', 'No record that the filter has tested has the field ', h('code', inline(name)), '.'),
+    ),
     scan.error && scan.items.length > 0 && notice('warning', inline(scan.error.message)),
     scan.items.length > 0 ? messageTable(topic, scan.items, open) : withoutMessages(scan, tail),
     scan.items.length > 0 && footer(scan),
@@ -106,11 +110,7 @@ function messageTable(topic, items, open) {
         { label: 'Partition', kind: 'number', cell: (message) => message.partition },
         { label: 'Offset', kind: 'number', cell: (message) => message.offset },
         { label: 'Key', kind: 'key optional', cell: (it) => cell(it, 'key', 'null') },
-        {
-          label: 'Value',
-          kind: 'wide',
-          cell: (it) => cell(it, 'value', 'tombstone'),
-        },
+        { label: 'Value', kind: 'wide', cell: (it) => cell(it, 'value', 'tombstone') },
         {
           label: 'Size',
           kind: 'number optional',
@@ -132,7 +132,8 @@ function messageTable(topic, items, open) {
 
 function cell(message, part, whenNull) {
   const decoded = message[`decoded_${part}`];
-  const shown = preview(decodedPayload(decoded) ?? message[part], whenNull);
+  const payload = decodedPayload(decoded);
+  const shown = preview(payload ?? message[part], whenNull, { isDecoded: payload != null });
   if (!decoded?.error || !currentQuery()[`${part}_as`]) return shown;
   return [h('span.badge.warning', { title: decoded.error }, 'not decoded'), ' ', shown];
 }

@@ -29,6 +29,7 @@ export default async function () {
   const tab = await openAs('admin', '/topics/payments?from=oldest&open=0:0', { expectsRefusals: true });
   await deserializers(tab);
   await filters(tab);
+  await typing(client, run);
   await restricted(run);
 }
 
@@ -85,6 +86,54 @@ async function filters(tab) {
     await becomes(() => tab.text('.placeholder p'), /^Invalid filter: at character 13/);
     await tab.screenshot('narrow-filter');
     assert.deepEqual(await tab.overflowing(), []);
+  });
+}
+
+async function typing(client, run) {
+  await run(['topic', 'create', 'counts', '--partitions', '1', '--config', 'retention.ms=-1']);
+  const timestamp = Date.parse('2020-07-02T09:00:00.120Z');
+  const messages = [1, 2].map((n) => ({
+    key: long(BigInt(n)),
+    value: `{"n":${n}}`,
+    timestamp: timestamp + n,
+  }));
+  await (await connected(client('shop').producer())).send({ topic: 'counts', messages });
+  const tab = await openAs('admin', '/topics/counts', { expectsRefusals: true, timezoneId: 'Europe/Berlin' });
+  const keys = () => tab.column('Messages', 'Key');
+  const search = (filter) => tab.go(`/topics/counts?filter=${encodeURIComponent(filter)}`);
+
+  await check('small Long keys are hex, and one click reads them as numbers', async () => {
+    await becomes(keys, ['0x0000000000000002', '0x0000000000000001']);
+    await tab.screenshot('long-keys');
+    await tab.button('Read keys as Long').click();
+    await becomes(keys, ['2', '1']);
+  });
+
+  await check('a timestamp is found as the table shows it', async () => {
+    await search('timestamp == "2020-07-02 11:00:00.121"');
+    await becomes(() => tab.column('Messages', 'Timestamp'), ['2020-07-02 11:00:00.121']);
+  });
+
+  await check('a field that no record has is named', async () => {
+    await search('value.n > 0 and value.cuont > 0');
+    await becomes(
+      () => tab.page.locator('.card .notice').allInnerTexts(),
+      ['No record that the filter has tested has the field value.cuont.'],
+    );
+    await tab.screenshot('absent-field');
+  });
+
+  await check('a message is produced as it is shown', async () => {
+    await tab.go('/topics/payments?from=oldest&key_as=hex');
+    await becomes(() => tab.column('Messages', 'Value'), [...PAYMENTS, 'plain']);
+    await tab.button('Produce').click();
+    await tab.fill({ 'Key format': 'Long', 'Value format': 'JSON, encoded by a schema' });
+    await tab.fill({ Key: '1.5', Value: PAYMENTS[0] });
+    await tab.button('Produce').click();
+    await becomes(() => tab.text('dialog .notice'), /^Invalid key: expected an integer/);
+    await tab.screenshot('produce-long');
+    await tab.submit('Produce', { Key: '9007199254740993' });
+    await becomes(() => tab.rows('Messages', 'Key', 'Value'), [['0x0020000000000001', PAYMENTS[0]]]);
   });
 }
 

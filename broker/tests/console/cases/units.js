@@ -81,6 +81,27 @@ export default async function () {
     },
   );
 
+  await check('each shown format is serialized exactly, or refused', async () => {
+    const { serialize } = await load('../pages/messages/serializers');
+    const uuid = '00112233-4455-6677-8899-aabbccddeeff';
+    for (const [name, text, expected, ...refused] of [
+      ['json', '1.0', '312e30', '{'],
+      ['short', '-2', 'fffe', '32768', ''],
+      ['integer', '256\n', '00000100', '0x10', '1.5'],
+      ['long', '-9223372036854775808', '8000000000000000', '-9223372036854775809'],
+      ['float', '0.1', '3dcccccd', '1e39', ''],
+      ['float', '-inf', 'ff800000'],
+      ['double', '-0.0', '8000000000000000', '1,5'],
+      ['double', 'NaN', '7ff8000000000000'],
+      ['uuid', uuid, Buffer.from(uuid).toString('hex'), '1'],
+      ['binary_uuid', uuid, uuid.replaceAll('-', ''), '0011'],
+      ['hex', '0x00 FE', '00fe', '0', 'zz'],
+    ]) {
+      assert.equal(Buffer.from(serialize(name, text, 'key'), 'base64').toString('hex'), expected);
+      for (const other of refused) assert.throws(() => serialize(name, other, 'key'), /Invalid key/);
+    }
+  });
+
   await check('only objects and arrays count as JSON', () => {
     const texts = [['{"a":1}'], [' [1]'], ['12'], ['{a}'], ['{"a":', true], ['[INFO] started', true]];
     assert.deepEqual(

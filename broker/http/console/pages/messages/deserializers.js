@@ -1,8 +1,11 @@
 // The choice of how keys and values are read. It is in the address, and the browser remembers it per topic.
 
 import { select } from '../../components/fields.js';
+import { button } from '../../components/panels.js';
+import { h } from '../../lib/dom.js';
 import { currentQuery, setQuery } from '../../lib/router.js';
 import { withStorage } from '../../lib/theme.js';
+import { decodedPayload, isBinary } from './payload.js';
 
 const PARAMETERS = { key_as: 'Key as', value_as: 'Value as' };
 const CHOICES = Object.entries({
@@ -21,6 +24,7 @@ const CHOICES = Object.entries({
   transaction_state: 'Transaction state',
   share_group_state: 'Share group state',
 });
+const LIKELY_BY_SIZE = { 2: 'short', 4: 'integer', 8: 'long', 16: 'uuid' };
 
 /** The API's parameters for the current choice. */
 export function readingQuery() {
@@ -37,16 +41,34 @@ export function recallDeserializers(topic) {
 }
 
 export function deserializerFields(topic) {
-  const onchange = ({ target }) => {
-    const chosen = Object.keys(PARAMETERS).map((name) => [name, target.form.elements[name].value]);
-    const text = new URLSearchParams(chosen.filter(([, value]) => value !== 'auto')).toString();
-    const key = storageKey(topic);
-    withStorage((storage) => (text ? storage.setItem(key, text) : storage.removeItem(key)));
-    setQuery(Object.fromEntries(chosen.map(([name, value]) => [name, value === 'auto' ? null : value])));
-  };
+  const onchange = ({ target }) => choose(topic, target.name, target.value);
   return Object.entries(PARAMETERS).map(([name, label]) =>
     select(label, name, CHOICES, { value: currentQuery()[name] ?? 'auto', onchange }),
   );
+}
+
+/** Offers the likely deserializer for binary keys or values of one size. Eight bytes may also be a Double. */
+export function deserializerOffer(topic, messages, part) {
+  const present = messages.filter((it) => it[part]);
+  const size = present[0]?.[part].size;
+  const fits = (it) => it[part].size === size && isBinary(it[part]) && !decodedPayload(it[`decoded_${part}`]);
+  const likely = LIKELY_BY_SIZE[size];
+  if (currentQuery()[`${part}_as`] || !likely || !present.every(fits)) return null;
+  const label = `Read ${part}s as ${new Map(CHOICES).get(likely)}`;
+  return h(
+    'div.scan-status',
+    `These ${part}s are binary, with ${size} bytes each.`,
+    button(label, () => choose(topic, `${part}_as`, likely), { kind: 'small' }),
+  );
+}
+
+function choose(topic, name, choice) {
+  const { key_as, value_as } = currentQuery();
+  const chosen = { key_as, value_as, [name]: choice === 'auto' ? null : choice };
+  const text = new URLSearchParams(Object.entries(chosen).filter(([, value]) => value)).toString();
+  const key = storageKey(topic);
+  withStorage((storage) => (text ? storage.setItem(key, text) : storage.removeItem(key)));
+  setQuery(chosen);
 }
 
 function storageKey(topic) {

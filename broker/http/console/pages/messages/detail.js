@@ -120,7 +120,7 @@ function metadata(topic, message) {
 }
 
 function headers({ headers: shown, header_count }) {
-  const whole = (payload) => [preview(payload, 'null', Infinity), payload?.is_truncated && '…'];
+  const whole = (payload) => [preview(payload, 'null', { length: Infinity }), payload?.is_truncated && '…'];
   const value = (it) => (it.decoded_value ? h('bdi.mono', it.decoded_value) : whole(it.value));
   return (
     header_count > 0 && [

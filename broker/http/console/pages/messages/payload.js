@@ -8,10 +8,17 @@ const PREVIEW_CHARACTERS = 200;
 // Beyond this size, an element for each token or escape would make the page slow.
 const MARKED_CHARACTERS_MAX = 65_536;
 const HEX_ROW_BYTES = 16;
+const NUMBER_SIZES = [2, 4, 8, 16];
+
+/** A small number or a UUID can be valid UTF-8, but its lowest control characters show that it is not text. */
+export function isBinary({ encoding, data, size }) {
+  return encoding !== 'text' || (NUMBER_SIZES.includes(size) && /[\0-\x08]/.test(data));
+}
 
 /** The formats that suit a payload, the best first. */
-export function formatsOf({ encoding, data, is_truncated }) {
-  if (encoding !== 'text') return ['hex', 'text'];
+export function formatsOf(payload) {
+  const { data, is_truncated } = payload;
+  if (isBinary(payload)) return ['hex', 'text'];
   if (!isJson(data, is_truncated)) return ['text', 'hex'];
   // Indented, a large document has so many lines that the browser takes seconds to lay it out.
   return data.length > MARKED_CHARACTERS_MAX ? ['text', 'json', 'hex'] : ['json', 'text', 'hex'];
@@ -22,9 +29,9 @@ export function decodedPayload(decoded) {
   return decoded?.json ?? decoded?.text;
 }
 
-export function preview(payload, whenNull, length = PREVIEW_CHARACTERS) {
+export function preview(payload, whenNull, { length = PREVIEW_CHARACTERS, isDecoded } = {}) {
   if (payload == null || payload.size === 0) return h('span.absent', payload ? 'empty' : whenNull);
-  if (payload.encoding === 'text') return h('bdi.mono', inline(payload.data.slice(0, length)));
+  if (isDecoded || !isBinary(payload)) return h('bdi.mono', inline(payload.data.slice(0, length)));
   return h('span.mono.muted', `0x${hex(bytesOf(payload).subarray(0, length / 2)).join('')}`);
 }
 

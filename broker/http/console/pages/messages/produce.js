@@ -7,9 +7,11 @@ import { h } from '../../lib/dom.js';
 import { capitalized } from '../../lib/format.js';
 import { navigate, subjectHref, topicHref } from '../../lib/router.js';
 import { messageId } from './scan.js';
+import { SERIALIZERS, serialize } from './serializers.js';
 
 const FORMATS = [
   ['text', 'Text'],
+  ...Object.entries(SERIALIZERS).map(([name, [label]]) => [name, label]),
   ['base64', 'Base64'],
   ['schema', 'JSON, encoded by a schema'],
 ];
@@ -19,6 +21,7 @@ export function openProduce(topic) {
   openDialog({
     title: 'Produce a message',
     isWide: true,
+    draft: { kind: 'message', subject: topic },
     body: (values) => [
       h(
         'div.field-row',
@@ -39,11 +42,10 @@ export function openProduce(topic) {
     submit: async (values) => {
       const body = {
         partition: optionalNumber(values.partition),
-        key: values.key || null,
-        value: values.tombstone ? null : values.value,
+        readable: true,
         headers: assignments(values.headers).map(([key, value]) => ({ key, value })),
-        ...format('key', values),
-        ...format('value', values),
+        ...content('key', values.key || null, values),
+        ...content('value', values.tombstone ? null : values.value, values),
       };
       const produced = await request('POST', topicPath(topic.name, '/messages'), { body });
       const { partition: partitions, offset } = produced;
@@ -67,9 +69,13 @@ function schemaFields(topic, part, values) {
   );
 }
 
-function format(part, values) {
+function content(part, text, values) {
+  if (text == null) return {};
   const of = (name) => values[`${part}_${name}`] || null;
-  if (of('format') !== 'schema') return { [`${part}_encoding`]: of('format') };
+  if (of('format') in SERIALIZERS) {
+    return { [part]: serialize(of('format'), text, part), [`${part}_encoding`]: 'base64' };
+  }
+  if (of('format') !== 'schema') return { [part]: text, [`${part}_encoding`]: of('format') };
   const schema = { subject: of('subject'), version: optionalNumber(of('version')), message: of('message') };
-  return { [`${part}_schema`]: schema };
+  return { [part]: text, [`${part}_schema`]: schema };
 }

@@ -21,6 +21,7 @@ export class Scan {
   #reading;
   #tailing;
   #resumesAt = 0;
+  #fieldPresence = new Map();
 
   constructor(topic, query) {
     Object.assign(this, { path: topicPath(topic, '/messages'), query });
@@ -47,8 +48,14 @@ export class Scan {
     return !this.isRunning && !this.isFull && this.#cursor !== null;
   }
 
+  /** The filter's fields that no record of any call has had. */
+  get absentFields() {
+    return [...this.#fieldPresence].filter(([, isPresent]) => !isPresent).map(([name]) => name);
+  }
+
   restart() {
     this.close();
+    this.#fieldPresence.clear();
     Object.assign(this, {
       items: [],
       scanned: 0,
@@ -157,6 +164,9 @@ export class Scan {
     this.#resumesAt = Date.now() + page.retry_after_ms;
     for (const { reason, message } of page.omissions) {
       if (!SHOWN_AS_STATUS.has(reason) && this.warnings.size < WARNINGS_MAX) this.warnings.add(message);
+    }
+    for (const [name, isPresent] of Object.entries(page.filter_fields ?? {})) {
+      if (!this.#fieldPresence.get(name)) this.#fieldPresence.set(name, isPresent);
     }
     return page;
   }

@@ -22,6 +22,9 @@ const SCOPES = [
   ['exact_key', 'Exact key'],
 ];
 const HOUR_MS = 3_600_000;
+// Every quoted text of a filter, with the comparison to `timestamp` before it if there is one.
+const QUOTED = /((?<![^\s(])timestamp\s*[<>=!]+\s*)?("(?:[^"\\]|\\.)*"|'[^']*')/g;
+const LOCAL_TIME = /^(\d{4}-\d\d-\d\d)(?:[ T](\d\d:\d\d[\d:.]*))?$/;
 
 export function scanQuery() {
   const {
@@ -42,7 +45,7 @@ export function scanQuery() {
     time_ms: from === 'time' ? time : null,
     partitions,
     ...(isExactKey ? { key: q } : q && { q, search_in: scope, match_case: match_case && true }),
-    filter,
+    filter: filter && resolveLocalTimes(filter),
     uncommitted: uncommitted && true,
   };
 }
@@ -118,6 +121,18 @@ function apply(form) {
     open: null,
   });
   return JSON.stringify(scanQuery()) !== before;
+}
+
+/** The table shows timestamps in the browser's zone, which the broker does not know. */
+function resolveLocalTimes(filter) {
+  return filter.replace(QUOTED, (whole, comparison, quoted) => {
+    const [, date, clock = '00:00'] = quoted.slice(1, -1).match(LOCAL_TIME) ?? [];
+    if (!comparison || !date) return whole;
+    const ms = Date.parse(`${date}T${clock}`);
+    const exists = timestamp(ms).startsWith(`${date} ${clock}`);
+    // The padding keeps the positions in the broker's errors.
+    return exists ? `${comparison}${ms} `.padEnd(whole.length) : whole;
+  });
 }
 
 function localTime(ms) {
