@@ -241,8 +241,10 @@ fn disk_cache(values: &Values, warnings: &mut Vec<String>) -> Option<DiskCacheCo
     let (class, path) = (RSM_CONFIG_FETCH_CHUNK_CACHE_CLASS, RSM_CONFIG_FETCH_CHUNK_CACHE_PATH);
     let size = RSM_CONFIG_FETCH_CHUNK_CACHE_SIZE;
     let bytes = u64::try_from(values.get(size)).unwrap_or_else(|_| size.default_value() as u64);
+    let retention_ms = u64::try_from(values.get(RSM_CONFIG_FETCH_CHUNK_CACHE_RETENTION_MS)).ok();
+    let retention = retention_ms.map(Duration::from_millis);
     match (has_disk_cache(values), values.get(path).filter(|it| !it.is_empty())) {
-        (true, Some(path)) => return Some(DiskCacheConfig { path: path.into(), bytes }),
+        (true, Some(path)) => return Some(DiskCacheConfig { path: path.into(), bytes, retention }),
         (true, None) => warnings.push(format!("ignored, `{path}` is not set: {class}")),
         (false, Some(_)) => warnings.push(format!("ignored, `{class}` is not DiskChunkCache: {path}")),
         (false, None) => {}

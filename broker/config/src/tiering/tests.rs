@@ -68,7 +68,8 @@ fn the_size_of_a_disk_cache_is_not_taken_from_memory() {
                 rsm.config.fetch.chunk.cache.path=/cache";
     assert_eq!(tiering_of(size).chunk_cache_bytes, 16 << 30);
     assert_eq!(tiering_of(&format!("{size} {disk}")).chunk_cache_bytes, tiering_of("").chunk_cache_bytes);
-    let expected = DiskCacheConfig { path: "/cache".into(), bytes: 16 << 30 };
+    let retention = Some(Duration::from_secs(600));
+    let expected = DiskCacheConfig { path: "/cache".into(), bytes: 16 << 30, retention };
     assert_eq!(tiering_of(&format!("{size} {disk}")).store.disk_cache, Some(expected));
 }
 

@@ -64,6 +64,9 @@ table! {
          that, and the memory has the default size.") => RSM_CONFIG_FETCH_CHUNK_CACHE_CLASS: Option<String>;
     plugin("rsm.config.fetch.chunk.cache.path", String, Null, Any,
         "The directory of a `DiskChunkCache`, for this broker alone.") => RSM_CONFIG_FETCH_CHUNK_CACHE_PATH: Option<String>;
+    plugin("rsm.config.fetch.chunk.cache.retention.ms", Long, Text("600000"), AtLeast(-1),
+        "How long a `DiskChunkCache` keeps a chunk after its last use. -1 is no limit.")
+        => RSM_CONFIG_FETCH_CHUNK_CACHE_RETENTION_MS: i64;
     plugin("rsm.config.fetch.chunk.cache.size", Long, Text("268435456"), AtLeast(-1),
         "Memory for downloaded records, divided among the cores. If not set or -1, at most an eighth of \
          `memory_bytes`.") => RSM_CONFIG_FETCH_CHUNK_CACHE_SIZE: i64;

@@ -30,6 +30,8 @@ pub struct StoreConfig {
 pub struct DiskCacheConfig {
     pub path: PathBuf,
     pub bytes: u64,
+    /// How long a chunk stays after its last use.
+    pub retention: Option<Duration>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -43,7 +43,7 @@ impl StoreService {
         let [for_downloads, for_background] = backends(config, state_dir)?;
         let (downloads, download_threads) = Lane::start(config, for_downloads, Priority::Normal)?;
         let (background, background_threads) = Lane::start(config, for_background, Priority::Low)?;
-        let disk_cache = config.disk_cache.as_ref().map(DiskCache::new);
+        let disk_cache = config.disk_cache.as_ref().map(|it| DiskCache::start(it, &background.runtime));
         Ok(Self {
             downloads,
             background,

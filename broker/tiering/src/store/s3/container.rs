@@ -1,5 +1,8 @@
 //! The credentials that ECS and EKS Pod Identity serve to a container. `object_store` has providers for both,
 //! but none for a token in the environment, or for a full URL without a token.
+//!
+//! Credentials last for hours, so they stay in use while the agent is down. The store decides when they have
+//! expired.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -12,18 +15,24 @@ use object_store::client::{HttpClient, HttpRequest, HttpRequestBody};
 use serde::Deserialize;
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
+use super::errors::root_cause;
 use crate::store::config::ContainerToken;
 
 /// The agent renews the credentials much longer before they expire.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
+/// How long the one request that renews the credentials waits for the agent.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(5);
+
+type FetchError = Box<dyn Error + Send + Sync>;
 
 #[derive(Debug)]
 pub(super) struct ContainerCredentials {
     client: HttpClient,
     url: String,
     token: Option<ContainerToken>,
+    /// With the time at which the agent was last contacted.
     cached: Mutex<Option<(Instant, Arc<AwsCredential>)>>,
 }
 
@@ -40,7 +49,28 @@ impl ContainerCredentials {
         Self { client, url, token, cached: Mutex::default() }
     }
 
-    async fn fetch(&self) -> Result<AwsCredential, Box<dyn Error + Send + Sync>> {
+    pub(super) async fn get(&self, now: Instant) -> Result<Arc<AwsCredential>, FetchError> {
+        let mut cached = self.cached.lock().await;
+        let Some((contacted, known)) = cached.clone() else {
+            return Ok(cached.insert((now, Arc::new(self.fetch().await?))).1.clone());
+        };
+        if now.duration_since(contacted) < REFRESH_INTERVAL {
+            return Ok(known);
+        }
+        // Order: before the request, so that no other waits for an agent that hangs.
+        *cached = Some((now, known.clone()));
+        drop(cached);
+        match timeout(REFRESH_TIMEOUT, self.fetch()).await.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+            Ok(renewed) => Ok(self.cached.lock().await.insert((now, Arc::new(renewed))).1.clone()),
+            Err(error) => {
+                let error = root_cause(&*error).to_string();
+                tracing::warn!(error, "cannot renew the container's credentials; using the previous ones");
+                Ok(known)
+            }
+        }
+    }
+
+    async fn fetch(&self) -> Result<AwsCredential, FetchError> {
         let mut request = HttpRequest::new(HttpRequestBody::empty());
         *request.uri_mut() = self.url.parse()?;
         if let Some(token) = self.token.clone() {
@@ -67,12 +97,6 @@ impl CredentialProvider for ContainerCredentials {
     type Credential = AwsCredential;
 
     async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
-        let mut cached = self.cached.lock().await;
-        if let Some((_, credential)) = cached.as_ref().filter(|(time, _)| time.elapsed() < REFRESH_INTERVAL) {
-            return Ok(credential.clone());
-        }
-        let fetched =
-            self.fetch().await.map_err(|source| object_store::Error::Generic { store: "S3", source });
-        Ok(cached.insert((Instant::now(), Arc::new(fetched?))).1.clone())
+        self.get(Instant::now()).await.map_err(|source| object_store::Error::Generic { store: "S3", source })
     }
 }

@@ -17,9 +17,12 @@ pub(super) fn rejection(status: StatusCode, body: &str) -> Failure {
         // The 404 of a missing bucket or of a proxy does not show that the object is gone.
         (404, "NoSuchKey") => Failure::permanent(ErrorKind::NotFound, reason),
         (304 | 412, _) => Failure::permanent(ErrorKind::AlreadyExists, reason),
-        (401 | 403, _) | (400, "ExpiredToken" | "InvalidToken") => {
-            Failure::permanent(ErrorKind::AccessDenied, reason)
+        // Each attempt is signed anew, with credentials that may have been renewed.
+        (400 | 403, "ExpiredToken" | "TokenRefreshRequired") => {
+            Failure::transient(ErrorKind::AccessDenied, reason)
         }
+        (400 | 403, code) if is_throttling(code) => Failure::transient(ErrorKind::Unavailable, reason),
+        (401 | 403, _) | (400, "InvalidToken") => Failure::permanent(ErrorKind::AccessDenied, reason),
         (416, _) => Failure::permanent(ErrorKind::Corrupt, reason),
         (501, _) | (400, "NotImplemented") => Failure::permanent(ErrorKind::Unsupported, reason),
         (408 | 409 | 429 | 500.., _) | (400, "BadDigest" | "IncompleteBody" | "RequestTimeout") => {
@@ -30,6 +33,12 @@ pub(super) fn rejection(status: StatusCode, body: &str) -> Failure {
         }
         _ => Failure::permanent(ErrorKind::Unavailable, reason),
     }
+}
+
+/// S3 passes on the codes of other services, such as `KMS.ThrottlingException`.
+fn is_throttling(code: &str) -> bool {
+    code.contains("Throttl")
+        || matches!(code, "SlowDown" | "RequestLimitExceeded" | "TooManyRequestsException")
 }
 
 /// The text of the first XML element with this name.

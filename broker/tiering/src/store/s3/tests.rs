@@ -1,6 +1,8 @@
 //! The S3 store against scripted servers on loopback. Operations start when called, so a test makes the call,
 //! plays the server, and then takes the result.
 
+mod outages;
+
 use std::fs;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -112,7 +114,8 @@ fn rejections_are_classified_and_lead_to_no_other_server() {
     assert!(s3.is_idle());
     for (head, code, attempts, kind) in [
         ("403", "SignatureDoesNotMatch", 1, ErrorKind::AccessDenied),
-        ("400", "ExpiredToken", 1, ErrorKind::AccessDenied),
+        ("400", "InvalidToken", 1, ErrorKind::AccessDenied),
+        ("400", "ExpiredToken", 4, ErrorKind::AccessDenied),
         ("404", "NoSuchKey", 1, ErrorKind::NotFound),
         ("404", "NoSuchBucket", 1, ErrorKind::Unavailable),
         ("416", "InvalidRange", 1, ErrorKind::Corrupt),
@@ -353,7 +356,7 @@ fn the_revisions_of_a_backup_are_found_behind_an_empty_page() {
 fn the_disk_cache_serves_intact_chunks_within_its_size() {
     let (s3, dir) = (Mock::new(), TestDir::new("store-cache"));
     let config = parse(&format!("s3.bucket.name=b s3.endpoint.url={} {KEYS}", s3.url())).unwrap();
-    let disk_cache = Some(DiskCacheConfig { path: dir.path().to_owned(), bytes: 4096 });
+    let disk_cache = Some(DiskCacheConfig { path: dir.path().to_owned(), bytes: 4096, retention: None });
     let store = StoreService::start(&StoreConfig { disk_cache, ..config }, None).unwrap().store();
     let files = || {
         Vec::from_iter(
