@@ -1,5 +1,7 @@
 //! `millstream tier restore` and `tier verify`, on the directory store.
 
+mod branches;
+
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -145,6 +147,17 @@ fn bucket_of_kafka() -> TestDir {
         bucket.path(),
     );
     bucket
+}
+
+/// Adds the state of `orders-0` to [`bucket_of_kafka`].
+fn store_state(bucket: &TestDir, state: &PartitionState) {
+    let topic_id = "I83y81ajTqa6GTtLHfcobA".parse().unwrap();
+    let (store, partition) =
+        (MemoryStore::new(), RemotePartition { topic_id, index: 0, topic: "orders".into() });
+    block_on(state.write(&store, &partition, None)).unwrap();
+    let key = store.keys().remove(0);
+    fs::create_dir_all(bucket.join(&key).parent().unwrap()).unwrap();
+    fs::write(bucket.join(&key), store.contents(&key).unwrap()).unwrap();
 }
 
 /// An object of the segment of `orders-0` that starts at `offset`.
@@ -334,19 +347,24 @@ fn what_a_restore_ignores_as_too_late_does_not_count_afterwards() {
 }
 
 #[test]
+fn a_leading_gap_is_named_and_needs_no_force() {
+    let bucket = bucket_of_kafka();
+    let history = LeaderEpochs::new([EpochStart { epoch: 0, start_offset: 0 }]);
+    store_state(&bucket, &PartitionState { leader_epoch: 9, start_offset: 0, history });
+    fs::remove_file(object(&bucket, 0, "rsm-manifest")).unwrap();
+    let report = Node::new(1, &bucket, "").restore("");
+    for text in ["orders\t0\t10\t30\t", "WARNING: orders-0: the offsets 0 to 9 have expired or are LOST"] {
+        assert!(report.contains(text), "{report}");
+    }
+}
+
+#[test]
 fn a_branch_that_the_last_leader_lacked_needs_a_choice() {
     let bucket = bucket_of_kafka();
     let node = Node::new(1, &bucket, "");
     // As an earlier version stored it for a partition that had lost its disk.
     let history = LeaderEpochs::new([EpochStart { epoch: 9, start_offset: 0 }]);
-    let topic_id = "I83y81ajTqa6GTtLHfcobA".parse().unwrap();
-    let state = PartitionState { leader_epoch: 9, start_offset: 0, history };
-    let (store, partition) =
-        (MemoryStore::new(), RemotePartition { topic_id, index: 0, topic: "orders".into() });
-    block_on(state.write(&store, &partition, None)).unwrap();
-    let key = store.keys().remove(0);
-    fs::create_dir_all(bucket.join(&key).parent().unwrap()).unwrap();
-    fs::write(bucket.join(&key), store.contents(&key).unwrap()).unwrap();
+    store_state(&bucket, &PartitionState { leader_epoch: 9, start_offset: 0, history });
 
     let refused = node.tier("restore --yes --force");
     assert!(

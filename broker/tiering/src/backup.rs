@@ -3,6 +3,7 @@
 //!
 //! Each subject has a directory of objects that are named by their revision, and the highest one counts. So a
 //! deposed leader or a delayed request cannot replace a newer backup, and no write has to be conditional.
+//! [`Lineage`] covers writers whose logs have diverged.
 
 use std::time::Duration;
 
@@ -10,17 +11,20 @@ use bytes::Bytes;
 use protocol::ids::Uuid;
 
 use crate::segment::RemotePartition;
-use crate::store::{ErrorKind, Object, Store, StoreError, list_all};
+use crate::store::{ErrorKind, Store, StoreError};
 
 mod abandoned;
 mod compacted_log;
 mod format;
+mod lineage;
 mod partition_state;
 mod pruning;
 
 pub use abandoned::AbandonedSegments;
 pub use compacted_log::CompactedLog;
 pub use format::{Backup, Revision};
+pub(crate) use lineage::Marker;
+pub use lineage::{Descent, Lineage};
 pub use partition_state::PartitionState;
 
 pub const PREFIX: &str = "_millstream/backup/";
@@ -76,6 +80,11 @@ impl Subject {
         (subject.key(revision) == key).then_some((subject, revision))
     }
 
+    /// Whether its writers mark the branches of its [`Lineage`].
+    pub fn can_branch(self) -> bool {
+        matches!(self, Self::Cluster | Self::Log(..))
+    }
+
     /// Stores an encoded [`Backup`], and thins out the revisions of the last `kept_for`. Without that, all
     /// stay.
     pub async fn write(
@@ -114,7 +123,7 @@ impl Subject {
 
     /// The highest revision.
     pub async fn newest(self, store: &dyn Store) -> Result<Option<StoredRevision>, StoreError> {
-        Ok(self.revisions(store).await?.pop())
+        Ok(Lineage::list(store, self).await?.revisions().next_back())
     }
 
     /// Deletes all revisions.
@@ -122,24 +131,15 @@ impl Subject {
         self.delete(store, |stored| stored.iter().map(|it| it.revision).collect()).await
     }
 
-    /// In ascending order.
-    async fn revisions(self, store: &dyn Store) -> Result<Vec<StoredRevision>, StoreError> {
-        let mut revisions = Vec::new();
-        let add = |Object { key, modified_ms, .. }| {
-            revisions
-                .extend(Self::parse_key(&key).map(|(_, revision)| StoredRevision { revision, modified_ms }));
-        };
-        list_all(store, &self.directory(), add).await?;
-        revisions.sort_unstable();
-        Ok(revisions)
-    }
-
+    /// Spares the ends of other branches.
     async fn delete(
         self,
         store: &dyn Store,
         select: impl FnOnce(&[StoredRevision]) -> Vec<Revision>,
     ) -> Result<(), StoreError> {
-        for revision in select(&self.revisions(store).await?) {
+        let lineage = Lineage::list(store, self).await?;
+        let selected = select(&Vec::from_iter(lineage.revisions()));
+        for revision in selected.into_iter().filter(|it| !lineage.is_marked(*it)) {
             store.delete(&self.key(revision)).await?;
         }
         Ok(())

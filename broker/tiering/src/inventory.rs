@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use protocol::ids::Uuid;
 
-use crate::backup::{Backup, PartitionState, Revision, Subject};
+use crate::backup::{Backup, Lineage, Marker, PartitionState, Revision, Subject};
 use crate::layout::{ObjectKind, SegmentKey, partition_prefix};
 use crate::segment::RemotePartition;
 use crate::store::{ErrorKind, Object, Store, StoreError, list_all};
@@ -15,6 +15,8 @@ pub struct Inventory {
     pub partitions: BTreeMap<RemotePartition, BTreeMap<Uuid, ListedSegment>>,
     /// The newest revision of each subject.
     pub backups: BTreeMap<Subject, Revision>,
+    /// Of the subjects that can branch.
+    pub lineages: BTreeMap<Subject, Lineage>,
     /// When the first backup of the cluster was written that is ignored as too late.
     pub later_backup_ms: Option<i64>,
     /// When any object was last written, by the store's clock.
@@ -114,6 +116,9 @@ impl Inventory {
                 self.later_backup_ms = Some(self.later_backup_ms.unwrap_or(i64::MAX).min(object.modified_ms));
             }
             return;
+        }
+        if let Some((subject, ..)) = Marker::parse_key(&object.key).filter(|(it, ..)| it.can_branch()) {
+            self.lineages.entry(subject).or_insert_with(|| Lineage::new(subject)).add(object);
         }
         if let Some(key) = SegmentKey::parse(&object.key) {
             let listed = self.partitions.entry(key.partition).or_default().entry(key.segment_id).or_default();

@@ -108,6 +108,11 @@ impl RestoredPartition {
         self.other_branches.iter().any(|it| it.last_offset >= self.prefix.offsets.end)
     }
 
+    /// The gap before the first segment. Retention leaves one while a full store refuses the log start offset.
+    pub fn leading_gap(&self) -> Option<&Range<i64>> {
+        self.gaps.first().filter(|gap| gap.end <= self.prefix.offsets.start)
+    }
+
     /// The producers whose transactions end in records that were not copied.
     pub fn open_transactions(&self) -> impl Iterator<Item = &SnapshotEntry> {
         self.prefix.producers.iter().filter(|producer| producer.transaction_start >= 0)

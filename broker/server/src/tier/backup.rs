@@ -1,8 +1,10 @@
 //! The periodic backups from which `millstream tier restore` takes everything but records.
 //!
 //! Each has one writer, the leader of an internal partition, whose leader epoch orders it after those of
-//! earlier writers. Nothing is written before the first topic is tiered.
+//! earlier writers. It supersedes only a backup that it descends from: see [`Lineage`]. Nothing is written
+//! before the first topic is tiered.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -16,9 +18,9 @@ use config::schema_registry::SCHEMAS_TOPIC;
 use reactor::offload::offload_to;
 use reactor::{Pool, host};
 use storage::disk::Class;
-use tiering::backup::{Revision, StoredRevision, Subject, is_overruled};
+use tiering::backup::{Descent, Lineage, Revision, Subject};
 use tiering::metadata::METADATA_TOPIC;
-use tiering::store::{Store, StoreError};
+use tiering::store::{ErrorKind, Store, StoreError};
 
 use super::cluster_backup::{self, Header};
 use super::error::TaskError;
@@ -29,8 +31,10 @@ use crate::context::CoreContext;
 use crate::placement::PartitionId;
 use crate::topic_client::local_log::{Leader, LocalLog};
 
+mod descent;
 mod log_follower;
 
+use descent::MetadataPoint;
 use log_follower::LogFollower;
 
 /// Writes the backups of the internal partitions that this core leads.
@@ -39,6 +43,8 @@ pub(crate) struct BackupWriter {
     store: Rc<dyn Store>,
     ownership: Rc<Ownership>,
     status: Rc<TierStatus>,
+    /// The end of the metadata that this run found on its disk.
+    replayed: RefCell<MetadataPoint>,
 }
 
 /// What the task remembers between rounds.
@@ -46,6 +52,8 @@ pub(crate) struct BackupWriter {
 struct Progress {
     /// The metadata offset that the last backup of the cluster is valid for, and the hash of its records.
     cluster: Option<(i64, u64)>,
+    /// The last revision of the cluster that was written to the store.
+    stored: Option<Revision>,
     logs: BTreeMap<PartitionId, LogFollower>,
 }
 
@@ -57,7 +65,17 @@ impl BackupWriter {
         status: &Rc<TierStatus>,
     ) -> Rc<Self> {
         let (context, store) = (context.clone(), store.clone());
-        Rc::new(Self { context, store, ownership: ownership.clone(), status: status.clone() })
+        Rc::new(Self {
+            context,
+            store,
+            ownership: ownership.clone(),
+            status: status.clone(),
+            replayed: RefCell::default(),
+        })
+    }
+
+    pub(super) fn on_replayed_metadata(&self) {
+        self.replayed.replace(MetadataPoint::of(&self.context.image.borrow(), self.context.config.node_id));
     }
 
     pub(super) fn start(self: &Rc<Self>) {
@@ -117,7 +135,7 @@ impl BackupWriter {
         // An unchanged backup is written again when due, so that its age shows how much a restore loses.
         let last = progress.cluster.take().filter(|_| !is_due);
         if let Some(leader) = self.led(METADATA_TOPIC).into_iter().find(|it| it.partition.index == 0) {
-            progress.cluster = self.back_up_cluster(leader, last).await?;
+            progress.cluster = self.back_up_cluster(leader, last, &mut progress.stored).await?;
         }
         let led_of = |topic| self.led(topic).into_iter().map(move |leader| (topic, leader));
         let led: Vec<_> = [SCHEMAS_TOPIC, OFFSETS_TOPIC].into_iter().flat_map(led_of).collect();
@@ -130,27 +148,7 @@ impl BackupWriter {
                 continue;
             }
             match log.catch_up(&local_log).await {
-                Ok(revision) => {
-                    let subject = Subject::Log(id.topic, id.index);
-                    // An operator may have removed a corrupt object, and an idle log has no next revision.
-                    let is_stored = log.stored == Some(revision)
-                        && (!is_due
-                            || subject
-                                .newest(&*self.store)
-                                .await?
-                                .is_some_and(|it| it.revision.offset == revision.offset));
-                    if is_stored {
-                        continue;
-                    }
-                    match self.outrank(subject, subject.newest(&*self.store).await?, leader, revision).await {
-                        Ok(ranked) => {
-                            self.write(subject, ranked, log.encode(ranked).await).await?;
-                            log.stored = Some(revision);
-                        }
-                        Err(error @ TaskError::Behind(_)) => result = Err(error.into()),
-                        Err(error) => return Err(error.into()),
-                    }
-                }
+                Ok(()) => self.back_up_log(leader, log, is_due).await?,
                 Err(error) => {
                     progress.logs.remove(&id);
                     result = Err(format!("cannot back up {topic}-{}: {error}", id.index).into());
@@ -160,10 +158,33 @@ impl BackupWriter {
         result
     }
 
+    async fn back_up_log(
+        &self,
+        leader: Leader,
+        log: &mut LogFollower,
+        is_due: bool,
+    ) -> Result<(), TaskError> {
+        let is_unchanged = log.stored.is_some_and(|it| it.offset == log.revision().offset);
+        if is_unchanged && !is_due {
+            return Ok(());
+        }
+        let subject = Subject::Log(leader.partition.topic, leader.partition.index);
+        let mut lineage = Lineage::list(&*self.store, subject).await?;
+        // Even an idle log's backup may have been displaced, or removed as corrupt.
+        if !is_unchanged || lineage.newest() != log.stored {
+            let foreign = lineage.newest().filter(|it| Some(*it) != log.stored);
+            let descent = foreign.map_or(Descent::Proven, |it| log.descent_from(it));
+            let revision = self.outrank(&mut lineage, descent, leader, log.revision()).await?;
+            self.write(&lineage, revision, log.encode(revision).await, &mut log.stored).await?;
+        }
+        self.settle(&lineage).await
+    }
+
     async fn back_up_cluster(
         &self,
         leader: Leader,
         last: Option<(i64, u64)>,
+        stored: &mut Option<Revision>,
     ) -> Result<Option<(i64, u64)>, TaskError> {
         if last.is_some_and(|(offset, _)| offset == self.context.image.borrow().offset) {
             return Ok(last);
@@ -175,53 +196,106 @@ impl BackupWriter {
             (BuildHasherDefault::<DefaultHasher>::default().hash_one(&records), records)
         })
         .await;
-        if last.is_none_or(|(_, last_hash)| last_hash != hash) {
-            let stored = Subject::Cluster.newest(&*self.store).await?;
-            if let Some(stored) = stored.filter(|it| it.revision.offset > offset) {
+        if last.is_some_and(|(_, last_hash)| last_hash == hash) {
+            return Ok(Some((offset, hash)));
+        }
+        let mut lineage = Lineage::list(&*self.store, Subject::Cluster).await?;
+        let mut descent = Descent::Proven;
+        if let Some(foreign) = lineage.newest().filter(|it| Some(*it) != *stored) {
+            if foreign.offset > offset && !self.context.is_single_node() {
                 // The previous leader's image may merely have been more recent. The next round has caught up.
                 await_current_image(&self.context).await?;
-                if !self.context.is_single_node()
-                    && stored.revision.offset <= self.context.image.borrow().offset
-                {
+                if foreign.offset <= self.context.image.borrow().offset {
                     return Ok(None);
                 }
             }
-            let revision = self
-                .outrank(Subject::Cluster, stored, leader, Revision { epoch: leader.epoch, offset })
-                .await?;
-            let bytes =
-                offload_to(Pool::Worker, move || cluster_backup::encode(revision, &header, records)).await;
-            self.write(Subject::Cluster, revision, bytes).await?;
+            descent =
+                self.descent(&MetadataPoint { offset, brokers: header.brokers.clone() }, foreign).await?;
         }
+        let revision =
+            self.outrank(&mut lineage, descent, leader, Revision { epoch: leader.epoch, offset }).await?;
+        let bytes =
+            offload_to(Pool::Worker, move || cluster_backup::encode(revision, &header, records)).await;
+        self.write(&lineage, revision, bytes, stored).await?;
+        self.settle(&lineage).await?;
         Ok(Some((offset, hash)))
     }
 
-    /// Returns the revision under which a restore prefers `own` to `stored`. Fails if that knows more.
+    /// Compares the metadata with one of its backups. Of an unreadable one, only the offset counts.
+    async fn descent(&self, own: &MetadataPoint, revision: Revision) -> Result<Descent, StoreError> {
+        let header = match Subject::Cluster.read(&*self.store, revision).await {
+            Err(error) if matches!(error.kind, ErrorKind::Corrupt | ErrorKind::Unsupported) => None,
+            read => Header::decode(&read?).ok(),
+        };
+        let brokers = header.map(|it| it.brokers).unwrap_or_default();
+        let stored = MetadataPoint { offset: revision.offset, brokers };
+        Ok(match own.descent_from(&stored) {
+            // What a single node has not written in this run, it must have had at startup.
+            Descent::Plausible if self.context.is_single_node() => {
+                self.replayed.borrow().descent_from(&stored)
+            }
+            descent => descent,
+        })
+    }
+
+    /// Returns the revision under which `own` is the newest. First marks the backup that it displaces, unless
+    /// it descends from that.
     async fn outrank(
         &self,
-        subject: Subject,
-        stored: Option<StoredRevision>,
+        lineage: &mut Lineage,
+        descent: Descent,
         leader: Leader,
         own: Revision,
     ) -> Result<Revision, TaskError> {
         self.ownership.confirm().await?;
-        let Some(StoredRevision { revision, modified_ms }) = stored else { return Ok(own) };
-        if own.above(revision) != own {
+        let is_fork = lineage.is_forked_by(descent);
+        if is_fork || lineage.rank(own) != own {
+            // To a deposed leader, its successor's backup looks like another branch.
             await_current_image(&self.context).await?;
             let state = self.context.partition_state(leader.partition);
             state.filter(|it| it.leader_epoch == leader.epoch).ok_or(TaskError::Interrupted)?;
         }
-        if revision.offset > own.offset && !is_overruled(&*self.store, modified_ms, 0).await? {
-            return Err(TaskError::Behind(format!("the later backup {}", subject.key(revision))));
+        if is_fork && let Some(key) = lineage.fork(&*self.store, host().wall_ms()).await? {
+            tracing::warn!(
+                key,
+                "the object store has a backup of another branch, as after a lost disk or a test of a backup; it is \
+                 kept for grace_period_ms, during which `millstream tier restore` needs --backup"
+            );
         }
-        Ok(own.above(revision))
+        Ok(lineage.rank(own))
     }
 
-    async fn write(&self, subject: Subject, revision: Revision, bytes: Bytes) -> Result<(), StoreError> {
-        let kept_for = self.context.config.tiering.as_ref().map(|it| it.grace_period);
-        subject.write(&*self.store, revision, bytes, kept_for).await?;
+    /// Updates `stored`, this writer's last revision.
+    async fn write(
+        &self,
+        lineage: &Lineage,
+        revision: Revision,
+        bytes: Bytes,
+        stored: &mut Option<Revision>,
+    ) -> Result<(), StoreError> {
+        lineage.subject().write(&*self.store, revision, bytes, Some(self.grace_period())).await?;
         self.context.metrics.tier.backups.add(1);
+        match stored.replace(revision) {
+            Some(superseded) => lineage.release(&*self.store, superseded).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn settle(&self, lineage: &Lineage) -> Result<(), TaskError> {
+        if lineage.has_markers() {
+            self.ownership.confirm().await?;
+            lineage.settle(&*self.store, host().wall_ms(), self.grace_period()).await?;
+        }
         Ok(())
+    }
+
+    fn grace_period(&self) -> Duration {
+        self.context
+            .config
+            .tiering
+            .as_ref()
+            .expect("only a broker with tiered storage has a tier")
+            .grace_period
     }
 
     /// The partitions of a topic that this broker leads on this core.

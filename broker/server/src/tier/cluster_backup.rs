@@ -1,7 +1,7 @@
 //! The backup of a cluster's metadata. The first entry's value is a header in JSON, and the others are KRaft
 //! records. Keys are empty.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::iter::once;
 
 use bytes::Bytes;
@@ -28,6 +28,20 @@ pub struct Header {
     pub retention_bytes: i64,
     pub authorization: Authorization,
     pub super_users: BTreeSet<String>,
+    /// Without it, the ACLs that deny a group match nobody.
+    #[serde(default)]
+    pub oauth_groups_claim: String,
+    /// They identify the branch of the metadata log. Backups of 0.2.0 have none.
+    #[serde(default)]
+    pub brokers: BTreeMap<i32, Registration>,
+}
+
+/// One run of a broker.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Registration {
+    /// Its offset in the metadata log.
+    pub epoch: i64,
+    pub incarnation_id: String,
 }
 
 /// Ordered by strictness.
@@ -49,15 +63,32 @@ impl Header {
             retention_bytes: defaults.retention_bytes,
             authorization: Authorization::of(config),
             super_users: super_users(config),
+            oauth_groups_claim: config.oauth_groups_claim.clone(),
+            brokers: registrations(image, config.node_id),
         }
+    }
+
+    pub(super) fn decode(backup: &Backup) -> Result<Self, Box<dyn std::error::Error>> {
+        let (_, header) = backup.entries.first().ok_or("it has no header")?;
+        Ok(json::from_slice(header)?)
     }
 
     /// Whether a node with `config` would allow requests that this cluster denied.
     pub fn is_stricter_than(&self, config: &Config) -> bool {
+        let has_other_groups =
+            !self.oauth_groups_claim.is_empty() && self.oauth_groups_claim != config.oauth_groups_claim;
         self.authorization > Authorization::of(config)
             || (self.authorization != Authorization::Disabled
-                && !super_users(config).is_subset(&self.super_users))
+                && (has_other_groups || !super_users(config).is_subset(&self.super_users)))
     }
+}
+
+/// Omits the other brokers that are down, whose registrations all copies of the log share.
+pub(super) fn registrations(image: &Image, node_id: i32) -> BTreeMap<i32, Registration> {
+    let running = image.brokers.values().filter(|it| !it.is_fenced || it.id == node_id);
+    running
+        .map(|it| (it.id, Registration { epoch: it.epoch, incarnation_id: it.incarnation_id.to_string() }))
+        .collect()
 }
 
 fn super_users(config: &Config) -> BTreeSet<String> {
@@ -76,10 +107,9 @@ impl Authorization {
 
 impl ClusterBackup {
     pub fn decode(backup: &Backup) -> Result<Self, Box<dyn std::error::Error>> {
-        let ((_, header), records) = backup.entries.split_first().ok_or("it has no header")?;
-        let header: Header = json::from_slice(header)?;
+        let header = Header::decode(backup)?;
         let mut image = Image::new(&header.cluster_id);
-        for (_, record) in records {
+        for (_, record) in &backup.entries[1..] {
             image.apply(&MetadataRecord::from_bytes(record)?, backup.revision.offset)?;
         }
         Ok(Self { header, image })

@@ -17,6 +17,7 @@ use tiering::store::service::block_on;
 use super::{NodeFlags, name_of, store_failure};
 use crate::offline::format::random_id;
 
+mod branches;
 mod bucket;
 mod directories;
 mod logs;
@@ -24,6 +25,7 @@ mod plan;
 mod report;
 mod takeover;
 
+use branches::Choice;
 use bucket::Bucket;
 use directories::Directories;
 use plan::{Plan, Target};
@@ -37,7 +39,7 @@ command again.
 
 Topics keep their IDs, and records their offsets. Topic, group and cluster-wide configs are restored. A \
 partition ends before its newest segments if they lack their manifests; `millstream tier verify` finds that \
-while the old cluster runs. With --force, a log starts after a leading gap. --as-of fails if no backup is \
+while the old cluster runs. A log starts after a leading gap, with a warning. --as-of fails if no backup is \
 that old.
 
 Examples:
@@ -56,6 +58,10 @@ pub(super) struct Arguments {
     /// Which branch to restore of a log whose last leader lacked segments of an earlier one
     #[arg(long, value_enum)]
     branch: Option<BranchFlag>,
+    /// Which branch to restore of a backup that has several: a key that the command lists, or, for all offsets
+    /// and schemas, "latest" or "previous". Can be repeated
+    #[arg(long, value_name = "KEY")]
+    backup: Vec<Choice>,
     /// Restore although segments are missing or corrupt
     #[arg(long)]
     force: bool,
@@ -85,7 +91,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let until_ms = until_ms.map_err(|why| Failure::usage(format!("--as-of: {why}")))?;
     let branch =
         if let Some(BranchFlag::Longest) = arguments.branch { Branch::Longest } else { Branch::Latest };
-    let bucket = block_on(Bucket::read(&*store, until_ms, branch))?;
+    let bucket = block_on(Bucket::read(&*store, until_ms, branch, &arguments.backup))?;
     let last_write_ms = bucket.inventory.last_write_ms;
     let target = Target {
         config: &config,

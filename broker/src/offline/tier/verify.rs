@@ -300,6 +300,17 @@ impl Verification<'_> {
                 format!("a restore would use {key}, although a lower revision is newer"),
             );
         }
+        // Branches of offsets are no problem of the store: an unclean election leaves one.
+        let lineage =
+            self.inventory.lineages.get(&Subject::Cluster).filter(|_| self.arguments.topics.is_empty());
+        if let Some(other) = lineage.and_then(|it| it.contested().next_back()) {
+            let message = format!(
+                "{} is of another branch, so a restore needs --backup; once only the real cluster runs, \
+                 `millstream tier resume` gives the others up",
+                Subject::Cluster.key(other.revision)
+            );
+            self.report.add("restore", None, message);
+        }
         let subjects = self.inventory.backups.keys().filter(|_| self.arguments.topics.is_empty());
         let mut reads = stream::iter(subjects)
             .map(|it| self.inventory.backup(self.store, *it))

@@ -11,8 +11,9 @@ use protocol::records::compression::Decompressor;
 use protocol::records::legacy::entries;
 use reactor::offload::offload_to;
 use reactor::{Pool, host};
-use tiering::backup::{BYTES_MAX, Backup, CompactedLog, Revision};
+use tiering::backup::{BYTES_MAX, Backup, CompactedLog, Descent, Revision};
 
+use super::descent::LogPoint;
 use crate::partition::records::{LogItem, ReadError, StoredRecord, for_each_in_batch};
 use crate::topic_client::local_log::{Leader, LocalLog, Position};
 
@@ -24,7 +25,7 @@ pub(super) struct LogFollower {
     topic: &'static str,
     leader: Leader,
     contents: CompactedLog,
-    next_offset: i64,
+    point: LogPoint,
     read_ns: u64,
     /// The last revision that was written to the store.
     pub(super) stored: Option<Revision>,
@@ -43,7 +44,7 @@ pub(super) enum FollowError {
 impl LogFollower {
     pub(super) fn new(topic: &'static str, leader: Leader) -> Self {
         let (contents, read_ns) = (CompactedLog::default(), host().now_ns());
-        Self { topic, leader, contents, next_offset: 0, read_ns, stored: None }
+        Self { topic, leader, contents, point: LogPoint::default(), read_ns, stored: None }
     }
 
     pub(super) fn follows(&self, leader: Leader) -> bool {
@@ -51,27 +52,28 @@ impl LogFollower {
     }
 
     /// Reads up to the high watermark. After an error, the follower must be dropped.
-    pub(super) async fn catch_up(&mut self, log: &LocalLog) -> Result<Revision, FollowError> {
+    pub(super) async fn catch_up(&mut self, log: &LocalLog) -> Result<(), FollowError> {
         if Duration::from_nanos(host().now_ns() - self.read_ns) > PAUSE_MAX {
-            (self.contents, self.next_offset) = Default::default();
+            (self.contents, self.point) = Default::default();
         }
         self.read_ns = host().now_ns();
         let end_offset = log.high_watermark(self.leader).await.map_err(FollowError::Log)?;
         let start_offset = log.start_offset(self.leader).await.map_err(FollowError::Log)?;
-        self.next_offset = self.next_offset.max(start_offset);
-        while self.next_offset < end_offset {
-            let (topic, offset) = (self.topic, self.next_offset);
+        self.point.skip_to(start_offset);
+        while self.point.next_offset() < end_offset {
+            let (topic, offset) = (self.topic, self.point.next_offset());
             let fetched = log.fetch(self.leader, Position { offset, last_epoch: None }).await;
-            let (parts, mut contents) = (fetched.map_err(FollowError::Log)?, take(&mut self.contents));
+            let parts = fetched.map_err(FollowError::Log)?;
+            let (mut contents, mut point) = (take(&mut self.contents), take(&mut self.point));
             let work = move || {
-                apply_batches(&mut contents, topic, offset, &parts.concat()).map(|next| (contents, next))
+                apply_batches(&mut contents, &mut point, topic, &parts.concat()).map(|()| (contents, point))
             };
-            (self.contents, self.next_offset) = offload_to(Pool::Worker, work).await?;
+            (self.contents, self.point) = offload_to(Pool::Worker, work).await?;
             if self.contents.bytes() > BYTES_MAX {
                 return Err(FollowError::TooLarge);
             }
         }
-        Ok(self.revision())
+        Ok(())
     }
 
     pub(super) async fn encode(&mut self, revision: Revision) -> Bytes {
@@ -84,19 +86,23 @@ impl LogFollower {
         bytes
     }
 
-    fn revision(&self) -> Revision {
-        Revision { epoch: self.leader.epoch, offset: self.next_offset }
+    pub(super) fn descent_from(&self, stored: Revision) -> Descent {
+        self.point.descent_from(stored, self.leader.epoch)
+    }
+
+    pub(super) fn revision(&self) -> Revision {
+        Revision { epoch: self.leader.epoch, offset: self.point.next_offset() }
     }
 }
 
-/// Applies the result of a fetch at `offset`, and returns the next offset.
+/// Applies the result of a fetch at `point`, and advances that.
 fn apply_batches(
     contents: &mut CompactedLog,
+    point: &mut LogPoint,
     topic: &str,
-    offset: i64,
     batches: &[u8],
-) -> Result<i64, ReadError> {
-    let (mut decompressor, mut next_offset) = (Decompressor::new(), None);
+) -> Result<(), ReadError> {
+    let (mut decompressor, offset) = (Decompressor::new(), point.next_offset());
     for entry in entries(batches) {
         let entry = entry.map_err(|error| ReadError::Batch { offset, why: error.to_string() })?;
         for_each_in_batch::<ReadError>(&entry.batch(), &mut decompressor, &mut |item| {
@@ -108,9 +114,13 @@ fn apply_batches(
             }
             Ok(())
         })?;
-        next_offset = Some(entry.batch().next_offset());
+        let batch = entry.batch();
+        point.add_batch(batch.leader_epoch(), batch.base_offset(), batch.next_offset());
     }
-    next_offset.ok_or_else(|| ReadError::Batch { offset, why: "the log ends early".to_owned() })
+    if point.next_offset() == offset {
+        return Err(ReadError::Batch { offset, why: "the log ends early".to_owned() });
+    }
+    Ok(())
 }
 
 /// Of a group, only the committed offsets outlive its cluster. Their keys have the type 1, or 0 in old logs.

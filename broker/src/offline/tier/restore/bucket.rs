@@ -19,9 +19,13 @@ use tiering::restore::{Branch, RestoredPartition};
 use tiering::segment::RemotePartition;
 use tiering::store::{ErrorKind, Store, StoreError};
 
-use crate::offline::tier::store_failure;
+use super::branches::{Choice, ChosenBackups};
+use crate::offline::tier::{name_of, store_failure};
 
 const CONCURRENT_PARTITIONS: usize = 8;
+
+/// The keys and values of the internal partitions that have a backup, by topic id and index.
+type Logs = BTreeMap<(Uuid, i32), Vec<(Bytes, Bytes)>>;
 
 #[derive(Default)]
 pub(super) struct Bucket {
@@ -30,8 +34,7 @@ pub(super) struct Bucket {
     pub(super) backup: Option<ClusterBackup>,
     /// Those with objects, except of deleted topics. Sorted by topic id and index.
     pub(super) partitions: Vec<RestoredPartition>,
-    /// The keys and values of the internal partitions that have a backup, by topic id and index.
-    pub(super) logs: BTreeMap<(Uuid, i32), Vec<(Bytes, Bytes)>>,
+    pub(super) logs: Logs,
 }
 
 impl Bucket {
@@ -39,9 +42,12 @@ impl Bucket {
         store: &dyn Store,
         until_ms: Option<i64>,
         branch: Branch,
+        choices: &[Choice],
     ) -> Result<Self, Failure> {
         let inventory = Inventory::list(store, until_ms).await.map_err(store_failure)?;
-        let backup = inventory.backup(store, Subject::Cluster).await.map_err(read_failure)?;
+        let chosen = ChosenBackups::new(&inventory, choices)?;
+        chosen.check(store, &[(Subject::Cluster, "the cluster's metadata".to_owned())]).await?;
+        let backup = chosen.read(store, Subject::Cluster).await.map_err(read_failure)?;
         let backup = backup.as_ref().map(ClusterBackup::decode).transpose();
         let backup =
             backup.map_err(|why| Failure::failed(format!("cannot read the cluster's backup: {why}")))?;
@@ -59,17 +65,13 @@ impl Bucket {
             ));
         }
         let mut partitions: BTreeSet<_> = inventory.partitions.keys().cloned().collect();
-        let mut logs = BTreeMap::new();
-        for partition in backup.iter().flat_map(|it| it.image.topics.iter()).flat_map(partitions_of) {
-            let (topic_id, index) = (partition.topic_id, partition.index);
-            if [OFFSETS_TOPIC, SCHEMAS_TOPIC].contains(&&*partition.topic) {
-                let log =
-                    inventory.backup(store, Subject::Log(topic_id, index)).await.map_err(read_failure)?;
-                logs.extend(log.map(|log| ((topic_id, index), log.entries)));
-            } else if inventory.backups.contains_key(&Subject::Partition(topic_id, index)) {
-                partitions.insert(partition);
-            }
-        }
+        let all = backup.iter().flat_map(|it| it.image.topics.iter()).flat_map(partitions_of);
+        let (internal, others): (Vec<_>, Vec<_>) =
+            all.partition(|it| [OFFSETS_TOPIC, SCHEMAS_TOPIC].contains(&&*it.topic));
+        let logs = read_logs(store, &chosen, &internal).await?;
+        let has_state =
+            |it: &RemotePartition| inventory.backups.contains_key(&Subject::Partition(it.topic_id, it.index));
+        partitions.extend(others.into_iter().filter(has_state));
         partitions.retain(|it| !inventory.is_deleted(it.topic_id));
         let known = RemoteLog::default();
         let reads =
@@ -101,6 +103,21 @@ impl Bucket {
             .max()
             .unwrap_or(0)
     }
+}
+
+async fn read_logs(
+    store: &dyn Store,
+    chosen: &ChosenBackups<'_>,
+    partitions: &[RemotePartition],
+) -> Result<Logs, Failure> {
+    let subject = |it: &RemotePartition| Subject::Log(it.topic_id, it.index);
+    chosen.check(store, &Vec::from_iter(partitions.iter().map(|it| (subject(it), name_of(it))))).await?;
+    let mut logs = Logs::new();
+    for partition in partitions {
+        let log = chosen.read(store, subject(partition)).await.map_err(read_failure)?;
+        logs.extend(log.map(|log| ((partition.topic_id, partition.index), log.entries)));
+    }
+    Ok(logs)
 }
 
 fn partitions_of(topic: &Topic) -> impl Iterator<Item = RemotePartition> {

@@ -46,8 +46,8 @@ fn errors(plan: &Plan, target: &Target<'_>) -> Vec<String> {
     let mut errors = Vec::new();
     if weakens_authorization(plan, target) {
         errors.push(
-            "this node would allow what the old cluster denied; set authorizer.class.name, super.users and \
-             allow.everyone.if.no.acl.found as they were"
+            "this node would allow what the old cluster denied; set authorizer.class.name, super.users, \
+             oauth_groups_claim and allow.everyone.if.no.acl.found as they were"
                 .to_owned(),
         );
     }
@@ -68,6 +68,7 @@ pub(super) fn segment_errors(plan: &Plan) -> Vec<String> {
             restored
                 .gaps
                 .iter()
+                .filter(|gap| Some(*gap) != restored.leading_gap())
                 .map(|gap| format!("{name}: no segment has the offsets {} to {}", gap.start, gap.end - 1)),
         );
     }
@@ -167,6 +168,10 @@ fn warnings(plan: &Plan, target: &Target<'_>) -> Vec<String> {
             _ => "there are NO ACLs: every client that can connect will have full access".to_owned(),
         });
     }
+    lines.extend(plan.partitions.values().filter_map(|it| {
+        let (name, gap) = (name_of(&it.partition), it.leading_gap()?);
+        Some(format!("{name}: the offsets {} to {} have expired or are LOST", gap.start, gap.end - 1))
+    }));
     for topic in [OFFSETS_TOPIC, SCHEMAS_TOPIC] {
         let lacking = record_counts(plan, topic).filter(Option::is_none).count() as u64;
         if lacking > 0 {

@@ -30,6 +30,9 @@ pub(super) async fn run(store: &dyn Store, plan: &Plan, now_ms: i64) -> Result<(
     let writes = stream::iter(partitions)
         .map(|(name, epoch)| take_partition(store, &inventory, plan, now_ms, name, epoch));
     writes.buffer_unordered(CONCURRENT_PARTITIONS).try_collect::<()>().await?;
+    for lineage in inventory.lineages.values() {
+        lineage.abandon_newest(store).await?;
+    }
     // The new node's logs are shorter than the old cluster's backups.
     Subject::Resumption.mark(store).await
 }

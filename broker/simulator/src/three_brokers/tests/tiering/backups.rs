@@ -1,8 +1,11 @@
 //! The periodic backup of the cluster's metadata.
 
-use ::tiering::backup::{PREFIX, Revision, Subject};
+use std::net::{IpAddr, Ipv4Addr};
+
+use ::tiering::backup::{Backup, PREFIX, Revision, Subject};
 use ::tiering::metadata::METADATA_TOPIC;
 use ::tiering::owner::OWNER_KEY;
+use storage::format::METADATA_LOG;
 
 use super::*;
 
@@ -16,6 +19,17 @@ impl Cluster {
     fn has_backup_of(&self, topic: &str) -> bool {
         let newest = self.backup_keys().iter().max().and_then(|key| self.bucket.objects.contents(key));
         newest.is_some_and(|bytes| String::from_utf8_lossy(&bytes).contains(topic))
+    }
+
+    fn contested_backups(&self) -> Vec<String> {
+        let keys = self.bucket.objects.keys();
+        keys.iter().filter_map(|key| key.strip_suffix(".contested")).map(str::to_owned).collect()
+    }
+
+    fn restart_only_node(&mut self) {
+        self.node(1).crash(Crash::Killed);
+        self.start(1);
+        self.run_seconds(3);
     }
 
     fn await_first_backup(&self) {
@@ -57,16 +71,72 @@ fn a_cluster_that_has_lost_the_prefix_writes_no_backup() {
 }
 
 #[test]
-fn a_stored_backup_is_outranked_only_if_it_knows_no_more() {
+fn a_stored_backup_is_superseded_only_if_it_knows_no_more() {
     let cluster = Cluster::of_one(&["tier_backup_interval_ms=1000"]);
     cluster.await_first_backup();
-    for (offset, topic, is_outranked) in [(0, "second", true), (1 << 40, "third", false)] {
-        let before = cluster.metrics(1);
-        cluster.bucket.objects.insert(&Subject::Cluster.key(Revision { epoch: 99, offset }), "of a twin");
+    let newest = cluster.backup_keys().pop().unwrap();
+    let (_, own) = Subject::parse_key(&newest).unwrap();
+    let backup = Backup::decode(cluster.bucket.objects.contents(&newest).unwrap()).unwrap();
+    for (offset, topic, contested) in [(own.offset, "second", 0), (1 << 40, "third", 1)] {
+        let revision = Revision { epoch: 99, offset };
+        cluster
+            .bucket
+            .objects
+            .insert(&Subject::Cluster.key(revision), Backup { revision, ..backup.clone() }.encode());
         cluster.create(topic, &[&[1]], &[]);
         cluster.run_seconds(3);
-        let errors = cluster.metrics(1).since(&before).get("tier_errors_total operation=backup");
-        assert_eq!([cluster.has_backup_of(topic), errors == 0.0], [is_outranked; 2]);
+        assert_eq!((cluster.has_backup_of(topic), cluster.contested_backups().len()), (true, contested));
+    }
+}
+
+#[test]
+fn a_test_of_a_disk_backup_is_another_branch_and_a_restart_is_none() {
+    let mut cluster = Cluster::of_one(&["tier_backup_interval_ms=1000"]);
+    cluster.await_first_backup();
+    cluster.restart_only_node();
+    assert_eq!(cluster.contested_backups().len(), 0);
+
+    let host = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 200));
+    let (from, to) = (format!("://{}:", cluster.node(1).address.ip()), format!("://{host}:"));
+    let settings: Vec<_> = cluster.node(1).settings.iter().map(|it| it.replace(&from, &to)).collect();
+    let mut twin = Node::on_host(&cluster.run.world, 1, host, &settings);
+    twin.restore(&cluster.node(1).back_up());
+    twin.bucket = Some(cluster.bucket.clone());
+    twin.start(1);
+    cluster.run_seconds(8);
+    twin.crash(Crash::Killed);
+    cluster.configure(TOPIC, &[("retention.ms", "987654321")]);
+    cluster.run_seconds(3);
+    // The twin's first backup and its last.
+    let contested = cluster.contested_backups();
+    assert_eq!((cluster.has_backup_of("987654321"), contested.len()), (true, 2));
+    cluster.restart_only_node();
+    assert_eq!(cluster.contested_backups(), contested);
+}
+
+#[test]
+fn the_backup_of_a_lost_log_stays_for_the_grace_period() {
+    const SCHEMAS: TopicPartition = ("_schemas", 0);
+    let mut cluster = Cluster::of_one(&["tier_backup_interval_ms=1000", "grace_period_ms=15000"]);
+    cluster.await_first_backup();
+    cluster.create(SCHEMAS.0, &[&[1]], &[("remote.storage.enable", "false")]);
+    cluster.produce(SCHEMAS, 1);
+    cluster.restart_only_node();
+    let last_good = cluster.bucket.objects.keys().into_iter().rfind(|it| it.contains("/logs/")).unwrap();
+    assert!(cluster.node(1).stop(TIMEOUT));
+    cluster.node(1).keep_only(|path| path.starts_with(METADATA_LOG) || path == "meta.properties");
+    // The new log overtakes the backup before it is first compared.
+    cluster.stop_store();
+    cluster.start(1);
+    cluster.produce(SCHEMAS, 2);
+    cluster.bucket.heal();
+    for is_kept in [true, false] {
+        for _ in 0..4 {
+            cluster.produce(SCHEMAS, 1);
+            cluster.run_seconds(3);
+        }
+        assert_eq!(cluster.bucket.objects.contents(&last_good).is_some(), is_kept);
+        assert_eq!(cluster.contested_backups(), Vec::from_iter(is_kept.then(|| last_good.clone())));
     }
 }
 

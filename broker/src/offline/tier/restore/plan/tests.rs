@@ -51,6 +51,8 @@ fn backup(topics: &[(&str, u64, &str)]) -> Option<ClusterBackup> {
         retention_bytes: -1,
         authorization,
         super_users: Default::default(),
+        oauth_groups_claim: String::new(),
+        brokers: BTreeMap::new(),
     };
     Some(ClusterBackup { header, image })
 }
@@ -154,4 +156,14 @@ fn a_backup_that_is_much_older_than_the_segments_is_reported() {
         let plan = plan(Bucket { backup, partitions, ..Bucket::default() }, false);
         assert_eq!(activity_warnings(&plan, 0).concat().contains("OUTDATED"), is_outdated);
     }
+}
+
+#[test]
+fn a_node_without_the_groups_claim_has_weaker_authorization() {
+    let overrides =
+        vec!["authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer".to_owned()];
+    let config = load_config(None, &CommandLine { dev: true, overrides, ..CommandLine::default() }).unwrap();
+    let header = Header::new(&Image::new("old"), &config, 0);
+    assert!(!header.is_stricter_than(&config));
+    assert!(Header { oauth_groups_claim: "groups".to_owned(), ..header }.is_stricter_than(&config));
 }
