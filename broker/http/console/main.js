@@ -2,21 +2,24 @@
 
 import { card, pageHeader } from './components/panels.js';
 import { shell } from './components/shell.js';
-import { empty, failure } from './components/states.js';
+import { empty, failure, notice } from './components/states.js';
 import { h } from './lib/dom.js';
+import { resumeDraft } from './lib/draft.js';
 import { mount, redraw } from './lib/render.js';
 import { currentPath, currentQuery, href } from './lib/router.js';
-import { loadSession, needsSignIn, session } from './lib/session.js';
+import { loadSession, needsSignIn, session, sessionEvents } from './lib/session.js';
 import { printable } from './lib/text.js';
 import { themeEvents } from './lib/theme.js';
 import { brokerPage } from './pages/broker.js';
 import { coresPage } from './pages/cores.js';
 import { groupPage } from './pages/group.js';
 import { groupsPage } from './pages/groups.js';
+import { openProduce } from './pages/messages/produce.js';
 import { overviewPage } from './pages/overview.js';
 import { securityPage } from './pages/security.js';
 import { signInPage } from './pages/sign-in.js';
 import { schemaPage, subjectPage } from './pages/subject.js';
+import { openSchemaEditor } from './pages/subject/editor.js';
 import { subjectsPage } from './pages/subjects.js';
 import { topicPage } from './pages/topic.js';
 import { topicsPage } from './pages/topics.js';
@@ -44,9 +47,12 @@ const ROUTES = [
   [/^/, 'Not found', notFoundPage],
 ];
 
+const DRAFT_OPENERS = { message: openProduce, schema: openSchemaEditor };
+
 let shownTitle;
 
 themeEvents.addEventListener('change', redraw);
+sessionEvents.addEventListener('signedin', () => resumeDraft(session.data.user, DRAFT_OPENERS));
 mount(document.getElementById('console'), view);
 loadSession();
 
@@ -60,7 +66,19 @@ function view() {
   const parameters = currentPath().match(pattern).slice(1);
   const title = subject ? `${subject(...parameters)} · ${section}` : section;
   enter(title);
-  return shell(section, h('main', { key: title }, page(...parameters)));
+  return shell(section, h('main', { key: title }, authorizerWarning(), page(...parameters)));
+}
+
+function authorizerWarning() {
+  if (!session.data.lacks_authorizer) return null;
+  return notice(
+    'warning',
+    'Everybody who can sign in at the provider can read all records',
+    session.data.allows_writes && ' and delete topics',
+    ', because the broker has no authorizer. Set ',
+    h('code', 'authorizer.class.name'),
+    ' and add ACLs.',
+  );
 }
 
 // A new page starts at its top, and takes the focus there, as if it had been loaded.

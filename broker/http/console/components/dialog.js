@@ -1,6 +1,7 @@
 // Modal forms. The browser's dialog element confines the focus, closes on Escape and restores the focus.
 
 import { h, patch } from '../lib/dom.js';
+import { trackDraft } from '../lib/draft.js';
 import { refresh } from '../lib/poll.js';
 import { inline, name, printable } from '../lib/text.js';
 import { formValues, input } from './fields.js';
@@ -11,9 +12,10 @@ import { toast } from './toast.js';
 /**
  * `body(values)` renders the fields. `submit(values)` returns the message that reports success, or nothing to
  * keep the dialog open. `action(values)` returns the submit button's `{ label, isDangerous, isDisabled }`.
+ * With `draft` (see `trackDraft`), the fields survive a new sign-in.
  * Returns a function that draws the dialog again.
  */
-export function openDialog({ title, body, action, submit, isWide }) {
+export function openDialog({ title, body, action, submit, isWide, draft }) {
   const dialog = document.body.appendChild(document.createElement('dialog'));
   const state = { values: {}, error: null, isBusy: false };
   const close = () => dialog.close();
@@ -57,6 +59,7 @@ export function openDialog({ title, body, action, submit, isWide }) {
   dialog.classList.toggle('wide', Boolean(isWide));
   dialog.setAttribute('aria-labelledby', 'dialog-title');
   dialog.addEventListener('close', () => dialog.remove());
+  trackDraft(dialog, draft);
   draw();
   draw({ values: formValues(dialog.firstChild) });
   dialog.showModal();

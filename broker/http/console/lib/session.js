@@ -1,6 +1,7 @@
 // Who the user is, and what this broker's console allows.
 
 import { apiEvents, request } from './api.js';
+import { saveDraft } from './draft.js';
 import { redraw } from './render.js';
 
 // Where the tab keeps its view while it is at the provider of single sign-on.
@@ -8,7 +9,11 @@ const RETURN_KEY = 'millstream.return';
 
 export const session = { data: null, error: null, hasExpired: false, signInError: null };
 
+/** Dispatches `signedin` when the page has learned who its user is. */
+export const sessionEvents = new EventTarget();
+
 apiEvents.addEventListener('unauthenticated', () => {
+  saveDraft(session.data.user);
   document.querySelector('dialog')?.close();
   update({ ...session.data, user: null, needs_sign_in: true }, true);
 });
@@ -67,6 +72,8 @@ export function canWrite() {
 
 function update(data, hasExpired = false) {
   Object.assign(session, { data, error: null, hasExpired });
-  if (!data.needs_sign_in) session.signInError = null;
   redraw();
+  if (data.needs_sign_in) return;
+  session.signInError = null;
+  sessionEvents.dispatchEvent(new Event('signedin'));
 }

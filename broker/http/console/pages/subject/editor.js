@@ -20,6 +20,7 @@ export function openSchemaEditor(edited) {
   const redraw = openDialog({
     title: edited ? ['Edit ', name(edited.subject)] : 'Register schema',
     isWide: true,
+    draft: { kind: 'schema', subject: edited },
     body: (values) => [
       fields(edited, initial, reviewOf(values)),
       reviewOf(values) && review(reviewed, edited),
