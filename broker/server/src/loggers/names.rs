@@ -10,6 +10,7 @@ use tracing_subscriber::filter::Targets;
 /// module with its public path, and covers the modules below it. The first match applies.
 const PUBLIC_PATHS: &[(&str, &str)] = &[
     ("http_api::port", "millstream::admin::gateways::port"),
+    ("http_api::provider", "millstream::admin::console"),
     ("millstream::commands", "millstream::cli"),
     ("millstream::control", "millstream::admin"),
     ("millstream::offline", "millstream::cli"),
