@@ -158,8 +158,8 @@ struct DecodeOptions {
     #[arg(long, alias = "use-schema-registry", value_name = "PART", value_parser = ["key", "value"])]
     #[arg(num_args = 0..=1, require_equals = true, value_delimiter = ',', default_missing_value = "key,value")]
     decode: Vec<String>,
-    /// Like --decode, but print Avro's decimals, dates and times as values, and its unions without their
-    /// type. `produce` cannot read this form
+    /// Like --decode, but print Avro's decimals, dates and times as values, a union's type only where it is
+    /// needed, and an unknown Protobuf Any as bytes. `produce --readable` reads this form
     #[arg(long)]
     readable: bool,
     /// How to read keys: auto, text, json, short, integer, long, float, double, uuid, hex, registry,
@@ -171,7 +171,7 @@ struct DecodeOptions {
     value_deserializer: Option<Deserializer>,
     /// Print only the records that satisfy this, such as 'value.total > 100 and key != "a"'; a group also
     /// commits the others
-    #[arg(long, value_name = "EXPRESSION", value_parser = Expression::parse, conflicts_with = "share")]
+    #[arg(long, value_name = "EXPRESSION", value_parser = Expression::parse_local, conflicts_with = "share")]
     filter: Option<Expression>,
     /// Report and skip a record that cannot be decoded, instead of stopping
     #[arg(long, alias = "skip-message-on-error", requires = "decoding")]

@@ -126,7 +126,8 @@ pub fn run(arguments: &Arguments) -> Result<(), Failure> {
     // Order: opening the sender may create the topic, which a missing file or schema must not do.
     let mut inputs = Input::all(&arguments.files, arguments.whole_file)?;
     let mut client = arguments.brokers.connect()?;
-    format.encoders = arguments.schemas.encoders(&mut client, topic)?;
+    format.encoders =
+        arguments.schemas.encoders(&mut client, topic, inputs.iter().any(Input::is_terminal))?;
     let settings = ProducerSettings {
         codec: arguments.compression,
         acks: arguments.acks,

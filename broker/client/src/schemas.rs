@@ -5,6 +5,8 @@ mod calls;
 mod codec;
 mod error;
 mod references;
+#[cfg(test)]
+mod round_trips;
 
 pub use calls::{Reference, RegisteredSchema, SchemaText, Version};
 pub use codec::{Codec, Decoded, Decoder, Encoder, SchemaChoice};

@@ -1,6 +1,6 @@
 //! What the fuzz targets of the three schema formats check.
 
-use schema::{Dependency, Direction, Format, Origin, Policy, Schema, Source};
+use schema::{Cancellation, Dependency, Direction, Format, Notation, Origin, Policy, Schema, Source};
 
 /// The input has up to four parts between lines of `---`: a schema, an older one that it may also refer to as
 /// `old`, a value in JSON, and a payload.
@@ -42,14 +42,17 @@ fn check_texts(schema: &Schema, source: Source<'_>) {
 }
 
 fn check_payloads(schema: &Schema, json: &str, payload: &[u8]) {
+    let never = Cancellation::never();
     for message in [&[][..], &[0, 0], &[1]] {
         let mut encoded = Vec::new();
-        _ = schema.encode(message, json, &mut encoded);
+        _ = schema.encode_as(None, message, json, &mut encoded, &never);
         for bytes in [payload, &encoded] {
             _ = schema.validate(message, bytes);
-            if let Ok(json) = schema.decode(message, bytes) {
-                assert!(!json.contains('\n'), "a decoded value is one line");
-                _ = schema.encode(message, &json, &mut Vec::new());
+            for notation in [Notation::Standard, Notation::Readable] {
+                if let Ok(json) = schema.decode_as(notation, message, bytes, &never) {
+                    assert!(!json.contains('\n'), "a decoded value is one line");
+                    _ = schema.encode_as(Some(notation), message, &json, &mut Vec::new(), &never);
+                }
             }
         }
     }

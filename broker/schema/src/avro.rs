@@ -2,6 +2,7 @@
 //! existing registries store.
 
 mod binary;
+mod decimal;
 mod decoder;
 mod defaults;
 mod encoder;
@@ -13,6 +14,8 @@ mod parser;
 mod printer;
 mod readable;
 mod resolution;
+mod scalar;
+mod union;
 mod validator;
 
 use self::graph::{Graph, Kind};
@@ -23,7 +26,7 @@ use crate::compatibility::{Direction, Incompatibility};
 use crate::error::{PayloadError, SchemaError};
 use crate::json_text::Document;
 use crate::limits::{SCHEMA_DEPTH_MAX, expansion_max};
-use crate::notation::Notation;
+use crate::notation::{Ambiguity, Notation};
 use crate::source::Source;
 
 #[derive(Debug)]
@@ -83,10 +86,11 @@ impl AvroSchema {
     pub(crate) fn encode(
         &self,
         json: &str,
+        notation: Option<Notation>,
         out: &mut Vec<u8>,
         cancellation: &Cancellation<'_>,
-    ) -> Result<(), PayloadError> {
-        encoder::encode(&self.graph, json, expansion_max(json.len()), out, cancellation)
+    ) -> Result<Option<Ambiguity>, PayloadError> {
+        encoder::encode(&self.graph, json, notation, expansion_max(json.len()), out, cancellation)
     }
 
     pub(crate) fn decode(

@@ -1,9 +1,45 @@
 //! The two ways to write a payload as JSON.
 
+use std::fmt;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Notation {
-    /// The format's JSON encoding, which can be encoded again.
+    /// The JSON encoding of the format's specification.
     Standard,
-    /// For people and filters: Avro's unions have no labels, and its logical types are values.
+    /// For people and filters. Avro's logical types are values, and its unions have labels only where they
+    /// need them. Protobuf gains forms for values that its JSON mapping lacks.
     Readable,
 }
+
+/// A string for an Avro decimal that spells a number. In the standard notation, its characters are the bytes
+/// of another number.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Ambiguity {
+    pub(crate) text: String,
+    pub(crate) standard_value: String,
+    pub(crate) resembles_output: bool,
+}
+
+impl Ambiguity {
+    /// Whether all such strings of the input have only digits, which is common in the standard notation:
+    /// with a scale of 2, `"1"` is 0.49.
+    pub fn has_only_digits(&self) -> bool {
+        self.text.bytes().all(|it| it.is_ascii_digit())
+    }
+
+    /// Whether the input is compact and labels all its unions, as decoded payloads in the standard notation
+    /// do. It may omit fields, because it may come from an older schema.
+    pub fn resembles_output(&self) -> bool {
+        self.resembles_output
+    }
+}
+
+impl fmt::Display for Ambiguity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { text, standard_value, .. } = self;
+        write!(f, "the decimal \"{text}\" could be {text}, or {standard_value} in Avro's standard JSON")
+    }
+}
+
+/// Precedes a union's label in the readable notation, where a plain label would look like a field.
+pub(crate) const LABEL_MARK: char = '@';

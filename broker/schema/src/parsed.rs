@@ -6,14 +6,15 @@ use crate::compatibility::{Direction, Incompatibility, Policy};
 use crate::error::{PayloadError, SchemaError};
 use crate::json_schema::JsonSchema;
 use crate::limits::SCHEMA_BYTES_MAX;
-use crate::notation::Notation;
+use crate::navigator::Navigator;
+use crate::notation::{Ambiguity, Notation};
 use crate::protobuf::ProtobufSchema;
 use crate::source::{Format, Origin, Source};
 
 /// A schema with its references resolved. A parameter `message` holds the indexes that select a Protobuf
 /// message; empty means the first one. The other formats ignore it.
 ///
-/// The result of a function whose name ends in `_until` means nothing if its work was cancelled.
+/// The result of a function that takes a [`Cancellation`] means nothing if its work was cancelled.
 #[derive(Debug)]
 pub struct Schema(Kind);
 
@@ -108,6 +109,15 @@ impl Schema {
         }
     }
 
+    /// For the JSON that `payload` decodes to.
+    pub fn navigator(&self, message: &[u32], payload: &[u8]) -> Navigator {
+        match &self.0 {
+            Kind::Avro(_) => Navigator::avro(),
+            Kind::Protobuf(it) => Navigator::protobuf(it.payload_descriptor(message, payload)),
+            Kind::Json(_) => Navigator::default(),
+        }
+    }
+
     /// The indexes of the Protobuf message with this name.
     pub fn message_indexes(&self, name: &str) -> Option<Vec<u32>> {
         match &self.0 {
@@ -171,20 +181,23 @@ impl Schema {
 
     /// Appends the payload for a value in the format's JSON encoding.
     pub fn encode(&self, message: &[u32], json: &str, out: &mut Vec<u8>) -> Result<(), PayloadError> {
-        self.encode_until(message, json, out, &Cancellation::never())
+        self.encode_as(Some(Notation::Standard), message, json, out, &Cancellation::never()).map(drop)
     }
 
-    pub fn encode_until(
+    /// Without a notation, it uses the standard one if the input fits that, and else the readable one. The
+    /// caller must then decide whether to keep a payload that has an [`Ambiguity`].
+    pub fn encode_as(
         &self,
+        notation: Option<Notation>,
         message: &[u32],
         json: &str,
         out: &mut Vec<u8>,
         cancellation: &Cancellation<'_>,
-    ) -> Result<(), PayloadError> {
+    ) -> Result<Option<Ambiguity>, PayloadError> {
         match &self.0 {
-            Kind::Avro(it) => it.encode(json, out, cancellation),
-            Kind::Protobuf(it) => it.encode(message, json, out, cancellation),
-            Kind::Json(it) => it.encode(json, out, cancellation),
+            Kind::Avro(it) => it.encode(json, notation, out, cancellation),
+            Kind::Protobuf(it) => it.encode(message, json, notation, out, cancellation).map(|()| None),
+            Kind::Json(it) => it.encode(json, out, cancellation).map(|()| None),
         }
     }
 
@@ -211,7 +224,7 @@ impl Schema {
     ) -> Result<String, PayloadError> {
         match &self.0 {
             Kind::Avro(it) => it.decode(payload, notation, cancellation),
-            Kind::Protobuf(it) => it.decode(message, payload, cancellation),
+            Kind::Protobuf(it) => it.decode(message, payload, notation, cancellation),
             Kind::Json(it) => it.decode(payload, cancellation),
         }
     }

@@ -16,6 +16,9 @@ mod model;
 mod normalizer;
 mod parser;
 mod printer;
+mod readable;
+mod readable_parser;
+mod readable_printer;
 mod resolver;
 mod rules;
 mod validator;
@@ -25,6 +28,7 @@ use std::sync::OnceLock;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use prost::Message as _;
 use prost_reflect::{DescriptorPool, MessageDescriptor};
 
 use self::ast::File;
@@ -35,6 +39,7 @@ use crate::cancellation::Cancellation;
 use crate::compatibility::{Direction, Incompatibility};
 use crate::error::{PayloadError, SchemaError};
 use crate::limits::JSON_VALUES_MAX;
+use crate::notation::Notation;
 use crate::source::{Origin, Source};
 
 #[derive(Debug)]
@@ -118,12 +123,21 @@ impl ProtobufSchema {
         &self,
         indexes: &[u32],
         json: &str,
+        notation: Option<Notation>,
         out: &mut Vec<u8>,
         cancellation: &Cancellation<'_>,
     ) -> Result<(), PayloadError> {
         cancellation.spend(json.len())?;
         let message = self.model.select(indexes).next().ok_or_else(|| unknown_message(indexes))?;
-        let payload = json::encode(self.descriptor(message)?, json)?;
+        let descriptor = self.descriptor(message)?;
+        // The readable notation only adds forms, so no input has two meanings.
+        let parsed = match json::parse(&descriptor, json) {
+            Err(_) if notation != Some(Notation::Standard) => {
+                readable_parser::parse(&descriptor, json, cancellation)
+            }
+            parsed => parsed,
+        };
+        let payload = parsed?.encode_to_vec();
         // The library does not check required fields.
         validator::validate(&self.model, message, &payload)?;
         wire::sort_maps(&self.model, message, &payload, 0, out);
@@ -134,6 +148,7 @@ impl ProtobufSchema {
         &self,
         indexes: &[u32],
         payload: &[u8],
+        notation: Notation,
         cancellation: &Cancellation<'_>,
     ) -> Result<String, PayloadError> {
         cancellation.spend(payload.len())?;
@@ -145,7 +160,17 @@ impl ProtobufSchema {
                 "too large for JSON, which is limited to {JSON_VALUES_MAX} values"
             )));
         }
-        json::decode(&self.descriptor(message)?, payload, cancellation)
+        json::decode(&self.descriptor(message)?, payload, notation, cancellation)
+    }
+
+    /// Reads the payload only if the indexes can mean several messages.
+    pub(crate) fn payload_descriptor(&self, indexes: &[u32], payload: &[u8]) -> Option<MessageDescriptor> {
+        let mut candidates = self.model.select(indexes);
+        let message = match (candidates.next()?, candidates.next()) {
+            (only, None) => only,
+            _ => self.matching_message(indexes, payload).ok()?,
+        };
+        self.descriptor(message).ok()
     }
 
     fn link(mut file: File, source: &Source<'_>) -> Result<Self, SchemaError> {

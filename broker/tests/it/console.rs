@@ -7,6 +7,7 @@ mod exports;
 mod groups;
 mod guards;
 mod messages;
+mod notations;
 mod outage;
 mod partial;
 mod reading;

@@ -1,14 +1,19 @@
 //! Encodes keys and values from JSON by the registered schemas that the flags choose.
 
+use std::cell::Cell;
+
 use client::Client;
 use client::schemas::{Codec, Encoder, SchemaChoice, Version};
 use schema::framing::Part;
+use schema::{Ambiguity, Cancellation, Notation};
 
 use crate::envelope::ProducerRecord;
 use crate::failure::Failure;
+use crate::output::remark;
 use crate::subjects::subject_and_version;
 
 #[derive(clap::Args)]
+#[command(group = clap::ArgGroup::new("schemas").args(["schema", "key_schema"]).multiple(true))]
 pub(super) struct SchemaOptions {
     /// Encode payloads from JSON by this schema: `latest` for that of the subject TOPIC-value,
     /// SUBJECT[@VERSION], or an id
@@ -23,6 +28,13 @@ pub(super) struct SchemaOptions {
     /// The same for keys
     #[arg(long, value_name = "NAME", requires = "key_schema")]
     key_message_type: Option<String>,
+    /// The JSON is as `consume --readable` and the console show it, so the Avro decimal "12.50" is 12.50. By
+    /// default, each key and payload may be readable or standard
+    #[arg(long, requires = "schemas")]
+    readable: bool,
+    /// The JSON is as `consume --decode` prints it, so the string of an Avro decimal holds its bytes
+    #[arg(long, requires = "schemas", conflicts_with = "readable")]
+    standard_json: bool,
 }
 
 #[derive(Clone)]
@@ -33,7 +45,12 @@ struct Selector {
 }
 
 impl SchemaOptions {
-    pub(super) fn encoders(&self, client: &mut Client, topic: &str) -> Result<Encoders, Failure> {
+    pub(super) fn encoders(
+        &self,
+        client: &mut Client,
+        topic: &str,
+        is_interactive: bool,
+    ) -> Result<Encoders, Failure> {
         let mut encoders = Vec::new();
         for (part, selector, message) in [
             (Part::Key, &self.key_schema, &self.key_message_type),
@@ -48,29 +65,54 @@ impl SchemaOptions {
             }
             encoders.push((part, encoder));
         }
-        Ok(Encoders(encoders))
+        let notation =
+            self.readable.then_some(Notation::Readable).or(self.standard_json.then_some(Notation::Standard));
+        Ok(Encoders { parts: encoders, notation, is_interactive, has_warned: Cell::new(false) })
     }
 }
 
 #[derive(Default)]
-pub(super) struct Encoders(Vec<(Part, Encoder)>);
+pub(super) struct Encoders {
+    parts: Vec<(Part, Encoder)>,
+    notation: Option<Notation>,
+    is_interactive: bool,
+    has_warned: Cell<bool>,
+}
 
 impl Encoders {
     pub(super) fn has_value(&self) -> bool {
-        self.0.iter().any(|(part, _)| *part == Part::Value)
+        self.parts.iter().any(|(part, _)| *part == Part::Value)
     }
 
     pub(super) fn encode(&self, record: &mut ProducerRecord) -> Result<(), String> {
-        for (part, encoder) in &self.0 {
+        for (part, encoder) in &self.parts {
             let bytes = if *part == Part::Key { &mut record.key } else { &mut record.payload };
             let Some(bytes) = bytes else { continue };
             let (name, id) = (part.name(), encoder.registered().id);
             let json = str::from_utf8(bytes).map_err(|_| format!("the {name} is not valid UTF-8"))?;
-            *bytes = encoder
-                .encode(json)
+            let (encoded, ambiguity) = encoder
+                .encode_as(self.notation, json, &Cancellation::never())
                 .map_err(|why| format!("the {name} does not match schema {id}: {why}"))?;
+            if let Some(ambiguity) = ambiguity {
+                self.check_ambiguity(name, &ambiguity)?;
+            }
+            *bytes = encoded;
             // Readers would prefer the header of a copied record to the new prefix.
             record.headers.retain(|(name, _)| name != part.header_name().as_bytes());
+        }
+        Ok(())
+    }
+
+    /// Scripts pipe standard JSON without naming it, so what a program may have written keeps that meaning.
+    fn check_ambiguity(&self, part: &str, ambiguity: &Ambiguity) -> Result<(), String> {
+        let advice = "choose the first with --readable, or the second with --standard-json";
+        if self.is_interactive || !(ambiguity.has_only_digits() || ambiguity.resembles_output()) {
+            return Err(format!("in the {part}, {ambiguity}; {advice}"));
+        }
+        if !self.has_warned.replace(true) {
+            remark(&format!(
+                "warning: {ambiguity}. It is sent as the second, as are others like it; {advice}"
+            ));
         }
         Ok(())
     }

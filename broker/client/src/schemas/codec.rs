@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 
 use json::Literal;
 use schema::framing::{self, Frame, SchemaId};
-use schema::{Cancellation, Format, Notation, Origin, PayloadError, Schema, SchemaError};
+use schema::{Ambiguity, Cancellation, Format, Notation, Origin, PayloadError, Schema, SchemaError};
 
 use super::calls::{RegisteredSchema, SchemaText, Version};
 use super::error::RegistryError;
 use super::references::{self, Gate};
 use crate::Client;
-use crate::deserializer::Framed;
+use crate::deserializer::{Framed, TypedJson};
 
 /// Caches the schemas that one user may read, so users must not share it.
 #[derive(Debug, Default)]
@@ -114,11 +114,12 @@ impl Codec {
         topic: &str,
         framed: &Framed<'_>,
         notation: Notation,
-    ) -> Result<String, RegistryError> {
+    ) -> Result<TypedJson, RegistryError> {
         let subject = format!("{topic}-{}", framed.part.name());
         let Decoder { schema, message, payload, .. } =
             self.decoder(client, &subject, framed.bytes, framed.header, &mut || Ok(()))?;
-        Ok(schema.decode_as(notation, &message, payload, &Cancellation::never())?)
+        let json = schema.decode_as(notation, &message, payload, &Cancellation::never())?;
+        Ok(TypedJson { json, navigator: schema.navigator(&message, payload) })
     }
 
     /// The first half of [`Self::decode`].
@@ -241,15 +242,21 @@ impl Encoder {
     }
 
     /// Returns the id prefix and the payload for a value in the format's JSON encoding.
-    pub fn encode(&self, json: &str) -> Result<Vec<u8>, PayloadError> {
-        self.encode_until(json, &Cancellation::never())
+    pub fn encode_until(&self, json: &str, cancellation: &Cancellation<'_>) -> Result<Vec<u8>, PayloadError> {
+        self.encode_as(Some(Notation::Standard), json, cancellation).map(|(bytes, _)| bytes)
     }
 
-    pub fn encode_until(&self, json: &str, cancellation: &Cancellation<'_>) -> Result<Vec<u8>, PayloadError> {
+    /// Like [`Schema::encode_as`], with the id prefix.
+    pub fn encode_as(
+        &self,
+        notation: Option<Notation>,
+        json: &str,
+        cancellation: &Cancellation<'_>,
+    ) -> Result<(Vec<u8>, Option<Ambiguity>), PayloadError> {
         let mut bytes = Vec::with_capacity(json.len());
         framing::write_prefix(self.registered.id, self.schema.format(), &self.message, &mut bytes);
-        self.schema.encode_until(&self.message, json, &mut bytes, cancellation)?;
-        Ok(bytes)
+        let ambiguity = self.schema.encode_as(notation, &self.message, json, &mut bytes, cancellation)?;
+        Ok((bytes, ambiguity))
     }
 }
 

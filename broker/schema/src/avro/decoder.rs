@@ -3,12 +3,13 @@
 use std::fmt::{Display, Write};
 
 use super::binary::{ReadResult, Reader, invalid, utf8};
-use super::graph::{Graph, Kind, Logical, Node, NodeId, Record};
+use super::graph::{Graph, Kind, Node, NodeId, Record};
+use super::union::Union;
 use super::validator::{Checks, validate};
 use super::{numbers, readable};
 use crate::cancellation::Cancellation;
-use crate::json_text::Quoted;
-use crate::notation::Notation;
+use crate::json_text::{Json, Quoted};
+use crate::notation::{LABEL_MARK, Notation};
 
 pub(super) fn decode(
     graph: &Graph,
@@ -19,7 +20,8 @@ pub(super) fn decode(
 ) -> ReadResult<String> {
     // Order: validation names the bad field, and bounds the depth and the number of values.
     validate(graph, payload, Checks::Encoding, cancellation)?;
-    let mut decoder = Decoder { graph, notation, json: String::new(), bytes_max, cancellation };
+    let mut decoder =
+        Decoder { graph, notation, json: String::new(), bytes_max, label_steps: 0, cancellation };
     if graph.is_raw() {
         decoder.bytes(&graph[graph.root], payload)?;
     } else {
@@ -37,6 +39,8 @@ struct Decoder<'a> {
     notation: Notation,
     json: String,
     bytes_max: usize,
+    /// The work spent on deciding whether values need labels.
+    label_steps: usize,
     cancellation: &'a Cancellation<'a>,
 }
 
@@ -73,13 +77,45 @@ impl Decoder<'_> {
 
     fn union(&mut self, branches: &[NodeId], reader: &mut Reader<'_>) -> ReadResult<()> {
         let id = *reader.one_of(branches, "union branch")?;
-        if self.notation == Notation::Readable || matches!(self.graph[id].kind, Kind::Null) {
-            return self.value(id, reader);
-        }
+        let union = Union { graph: self.graph, branches, notation: self.notation };
+        let node = &self.graph[id];
+        let label = match union.notation {
+            Notation::Standard if !matches!(node.kind, Kind::Null) => node.to_string(),
+            Notation::Readable if self.needs_label(union, id, *reader)? => format!("{LABEL_MARK}{node}"),
+            _ => return self.value(id, reader),
+        };
         self.write('{')?;
-        self.begin_item(Some(&self.graph[id].to_string()))?;
+        self.begin_item(Some(&label))?;
         self.value(id, reader)?;
         self.write('}')
+    }
+
+    /// Whether the encoder could take the next value for another branch than `id`.
+    fn needs_label(&mut self, union: Union<'_>, id: NodeId, mut ahead: Reader<'_>) -> ReadResult<bool> {
+        let (needs_label, steps) = match &self.graph[id].kind {
+            Kind::Null | Kind::Boolean | Kind::Array(_) => (false, 0),
+            // A label is always correct, so it also bounds the work for many values of a wide union.
+            _ if self.label_steps > self.bytes_max => (true, 0),
+            Kind::Record(record) => {
+                (union.record_needs_label(record), union.branches.len() * (1 + record.fields.len()))
+            }
+            Kind::Map(_) => {
+                let first_key = ahead.block()?.map(|_| utf8(ahead.bytes()?)).transpose()?;
+                (union.map_needs_label(first_key), union.branches.len())
+            }
+            _ if union.only_type().is_some() => (false, 0),
+            _ => {
+                let start = self.json.len();
+                self.scalar(&self.graph[id], &mut ahead)?;
+                let value = Json::parse(&self.json[start..], 1).map_err(invalid)?;
+                self.json.truncate(start);
+                let steps = union.cost(&value);
+                (steps > self.bytes_max || union.scalar_needs_label(id, &value), steps)
+            }
+        };
+        self.label_steps += steps;
+        self.cancellation.spend(steps)?;
+        Ok(needs_label)
     }
 
     fn scalar(&mut self, node: &Node, reader: &mut Reader<'_>) -> ReadResult<()> {
@@ -97,21 +133,17 @@ impl Decoder<'_> {
     }
 
     fn integer(&mut self, node: &Node, value: i64) -> ReadResult<()> {
-        match self.logical(node).and_then(|it| readable::integer(it, value)) {
+        match node.logical_in(self.notation).and_then(|it| readable::print_integer(it, value)) {
             Some(json) => self.write(json),
             None => self.write(value),
         }
     }
 
     fn bytes(&mut self, node: &Node, bytes: &[u8]) -> ReadResult<()> {
-        match self.logical(node).and_then(|it| readable::bytes(it, bytes)) {
+        match node.logical_in(self.notation).and_then(|it| readable::print_bytes(it, bytes)) {
             Some(json) => self.write(json),
             None => self.write(Quoted(&latin1(bytes))),
         }
-    }
-
-    fn logical(&self, node: &Node) -> Option<Logical> {
-        node.logical.filter(|_| self.notation == Notation::Readable)
     }
 
     fn begin_item(&mut self, key: Option<&str>) -> ReadResult<()> {

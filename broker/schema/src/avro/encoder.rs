@@ -1,35 +1,56 @@
-//! Converts the JSON encoding to the binary encoding. Beyond the specification, a field with a default may
-//! be left out, and a union's value needs no label if it suits only one branch.
+//! Converts JSON to the binary encoding. Beyond the specification, a field with a default may be left out,
+//! and a union's value needs no label if it suits only one branch.
 
 use super::binary::{write_bytes, write_long};
-use super::graph::{Graph, Kind, Node, NodeId, Record};
+use super::decimal::Numeral;
+use super::graph::{Graph, Kind, Logical, Node, NodeId, Record};
+use super::union::Union;
 use super::validator::{check_depth, key_segment};
-use super::{defaults, numbers};
+use super::{defaults, readable, scalar};
 use crate::cancellation::Cancellation;
 use crate::error::PayloadError;
 use crate::json_text::Json;
 use crate::limits::PAYLOAD_DEPTH_MAX;
+use crate::notation::{Ambiguity, LABEL_MARK, Notation};
 
-/// `cost_max` bounds the sum of the bytes written and the values visited.
+/// `cost_max` bounds the sum of the bytes written and the values visited, for each notation that is tried.
 pub(super) fn encode(
     graph: &Graph,
     json: &str,
+    notation: Option<Notation>,
     cost_max: usize,
     out: &mut Vec<u8>,
     cancellation: &Cancellation<'_>,
-) -> Result<(), PayloadError> {
+) -> Result<Option<Ambiguity>, PayloadError> {
     cancellation.spend(json.len() / 4)?;
     // A union's label can add a level to each value.
     let value = Json::parse(json, 2 * PAYLOAD_DEPTH_MAX + 1).map_err(PayloadError::new)?;
-    if graph.is_raw()
-        && let Json::String(text) = &value
-        && let Some(bytes) = latin1(text)
-    {
-        out.extend(bytes);
-        return Ok(());
+    let start = out.len();
+    let mut attempt = |notation| {
+        out.truncate(start);
+        let (cost_max, findings) = (start + cost_max, Findings::default());
+        let mut encoder = Encoder { graph, out, steps: 0, cost_max, findings, cancellation };
+        let result = encoder.value(graph.root, &value, Scope { depth: 0, notation, is_default: false });
+        (result, encoder.findings)
+    };
+    if let Some(notation) = notation {
+        return attempt(notation).0.map(|()| None);
     }
-    let mut encoder = Encoder { graph, cost_max: out.len() + cost_max, out, steps: 0, cancellation };
-    encoder.value(graph.root, &value, Scope { depth: 0, is_default: false })
+    let (result, standard) = attempt(Notation::Standard);
+    let Err(standard_error) = result else {
+        if let Some(key) = standard.marked_label {
+            return Err(PayloadError::new(format!(
+                "{key} could be a type or a map's key; name the notation, or write the type without {LABEL_MARK}"
+            )));
+        }
+        let resembles_output = || !standard.lacks_label && value.to_string() == json.trim_ascii();
+        return Ok(standard.ambiguity.map(|it| Ambiguity { resembles_output: resembles_output(), ..it }));
+    };
+    // The notation that gets further is probably the one that was meant.
+    match attempt(Notation::Readable) {
+        (Err(_), readable) if readable.values < standard.values => Err(standard_error),
+        (result, _) => result.map(|()| None),
+    }
 }
 
 struct Encoder<'a> {
@@ -37,12 +58,25 @@ struct Encoder<'a> {
     out: &'a mut Vec<u8>,
     steps: usize,
     cost_max: usize,
+    findings: Findings,
     cancellation: &'a Cancellation<'a>,
+}
+
+/// What the input reveals of its notation.
+#[derive(Default)]
+struct Findings {
+    values: usize,
+    lacks_label: bool,
+    /// A key that is a label only in the readable notation.
+    marked_label: Option<String>,
+    /// The first that has more than digits, or else the first.
+    ambiguity: Option<Ambiguity>,
 }
 
 #[derive(Clone, Copy)]
 struct Scope {
     depth: usize,
+    notation: Notation,
     /// In a default, a union takes its first suitable branch, and a record ignores unknown keys.
     is_default: bool,
 }
@@ -52,11 +86,16 @@ impl Scope {
         check_depth(self.depth).map_err(|error| *error)?;
         Ok(Self { depth: self.depth + 1, ..self })
     }
+
+    fn for_default(self) -> Self {
+        Self { notation: Notation::Standard, is_default: true, ..self }
+    }
 }
 
 impl Encoder<'_> {
     fn value(&mut self, id: NodeId, value: &Json, scope: Scope) -> Result<(), PayloadError> {
         self.spend(defaults::cost(value))?;
+        self.findings.values += 1;
         let node = &self.graph[id];
         match (&node.kind, value) {
             (Kind::Record(record), Json::Object(members)) => self.record(record, members, scope.inner()?),
@@ -71,7 +110,7 @@ impl Encoder<'_> {
                 write_long(index as i64, self.out);
                 self.value(branches[index], value, scope)
             }
-            (kind, _) => scalar(kind, value, self.out).ok_or_else(|| mismatch(&expectation(node), value)),
+            _ => self.scalar(node, value, scope),
         }
     }
 
@@ -94,7 +133,7 @@ impl Encoder<'_> {
         for (field, given) in record.fields.iter().zip(given) {
             let result = match (given, &field.default) {
                 (Some(value), _) => self.value(field.node, value, scope),
-                (None, Some(value)) => self.value(field.node, value, Scope { is_default: true, ..scope }),
+                (None, Some(value)) => self.value(field.node, value, scope.for_default()),
                 (None, None) => Err(PayloadError::new("it is missing, and has no default")),
             };
             result.map_err(|error| error.within(&field.name))?;
@@ -129,29 +168,43 @@ impl Encoder<'_> {
         value: &'j Json,
         scope: Scope,
     ) -> Result<(usize, &'j Json), PayloadError> {
-        self.spend(branches.len() * defaults::cost(value))?;
-        let nodes = || branches.iter().map(|id| &self.graph[*id]).enumerate();
-        if let Some([(label, inner)]) = value.as_object().filter(|_| !scope.is_default)
-            && let Some((index, _)) = nodes().find(|(_, node)| node.has_label(label))
-        {
-            return Ok((index, inner));
+        let union = Union { graph: self.graph, branches, notation: scope.notation };
+        self.spend(union.cost(value))?;
+        if let Some([(key, inner)]) = value.as_object().filter(|_| !scope.is_default) {
+            if let Some(index) = union.labeled(key) {
+                return Ok((index, inner));
+            }
+            if key.strip_prefix(LABEL_MARK).is_some_and(|label| union.labeled(label).is_some()) {
+                self.findings.marked_label = Some(key.clone());
+            }
         }
-        let mut suitable = nodes().filter(|(_, node)| suits(&node.kind, value, scope));
-        if let Some((index, first)) = suitable.next() {
-            let Some((_, second)) = suitable.next().filter(|_| !scope.is_default) else {
-                return Ok((index, value));
-            };
-            let reason =
-                format!("it could be {first} or {second}; name the type, as in {{\"{first}\": ...}}");
-            return Err(PayloadError::new(reason));
-        }
-        let others: Vec<_> = nodes().filter(|(_, node)| !matches!(node.kind, Kind::Null)).collect();
-        if let [(index, _)] = others[..] {
+        self.findings.lacks_label |= !scope.is_default && *value != Json::Null;
+        match (&union.candidates(value, scope.is_default)[..], union.only_type()) {
+            ([(_, first), (_, second), ..], _) if !scope.is_default => Err(PayloadError::new(format!(
+                "it could be {first} or {second}; name the type, as in {{\"{first}\": ...}}"
+            ))),
             // The only type of an optional value gives a more precise error.
-            return Ok((index, value));
+            (&[(index, _), ..], _) | ([], Some(index)) => Ok((index, value)),
+            ([], None) => {
+                let labels: Vec<_> = union.nodes().map(Node::to_string).collect();
+                Err(mismatch(&format!("one of [{:.500}]", labels.join(", ")), value))
+            }
         }
-        let labels: Vec<_> = nodes().map(|(_, node)| node.to_string()).collect();
-        Err(mismatch(&format!("one of [{:.500}]", labels.join(", ")), value))
+    }
+
+    fn scalar(&mut self, node: &Node, value: &Json, scope: Scope) -> Result<(), PayloadError> {
+        self.spend(scalar::cost(node, scope.notation))?;
+        let written = if self.graph.is_raw() {
+            scalar::bytes(node, value, scope.notation).map(|bytes| self.out.extend(bytes))
+        } else {
+            scalar::write(node, value, scope.notation, self.out)
+        };
+        if let (Some(logical @ Logical::Decimal { .. }), Json::String(text)) = (node.logical, value)
+            && !scope.is_default
+        {
+            self.findings.note_decimal(logical, text);
+        }
+        written.ok_or_else(|| mismatch(&scalar::expectation(node, scope.notation), value))
     }
 
     fn spend(&mut self, steps: usize) -> Result<(), PayloadError> {
@@ -164,47 +217,16 @@ impl Encoder<'_> {
     }
 }
 
-/// Looks at one level only, so that nested unions need no backtracking.
-fn suits(kind: &Kind, value: &Json, scope: Scope) -> bool {
-    match (kind, value) {
-        (Kind::Array(_), Json::Array(_))
-        | (Kind::Map(_), Json::Object(_))
-        | (Kind::String, Json::String(_)) => true,
-        (Kind::Record(record), Json::Object(members)) => {
-            record.has_required(members)
-                && (scope.is_default || members.iter().all(|(key, _)| record.field(key).is_some()))
+impl Findings {
+    fn note_decimal(&mut self, logical: Logical, text: &str) {
+        let has_only_digits = text.bytes().all(|it| it.is_ascii_digit());
+        if self.ambiguity.as_ref().is_none_or(|known| known.has_only_digits() && !has_only_digits)
+            && Numeral::parse(text).is_some()
+            && let Some(standard_value) = readable::print_bytes(logical, text.as_bytes())
+        {
+            self.ambiguity =
+                Some(Ambiguity { text: text.to_owned(), standard_value, resembles_output: false });
         }
-        _ => scalar(kind, value, &mut Vec::new()).is_some(),
-    }
-}
-
-fn scalar(kind: &Kind, value: &Json, out: &mut Vec<u8>) -> Option<()> {
-    match (kind, value) {
-        (Kind::Null, Json::Null) => {}
-        (Kind::Boolean, Json::Bool(value)) => out.push((*value).into()),
-        (Kind::Int, _) => write_long(numbers::integer::<i32>(value)?.into(), out),
-        (Kind::Long, _) => write_long(numbers::integer(value)?, out),
-        (Kind::Float, _) => out.extend(numbers::real::<f32>(value)?.to_le_bytes()),
-        (Kind::Double, _) => out.extend(numbers::real::<f64>(value)?.to_le_bytes()),
-        (Kind::String, Json::String(text)) => write_bytes(text.as_bytes(), out),
-        (Kind::Bytes, Json::String(text)) => write_bytes(&latin1(text)?, out),
-        (Kind::Fixed(size), Json::String(text)) => out.extend(latin1(text).filter(|it| it.len() == *size)?),
-        (Kind::Enum(it), Json::String(symbol)) => write_long(*it.positions.get(symbol)? as i64, out),
-        _ => return None,
-    }
-    Some(())
-}
-
-fn latin1(text: &str) -> Option<Vec<u8>> {
-    text.chars().map(|it| u8::try_from(it).ok()).collect()
-}
-
-fn expectation(node: &Node) -> String {
-    match &node.kind {
-        Kind::Bytes => "bytes, as a string of characters up to U+00FF".to_owned(),
-        Kind::Fixed(size) => format!("{size} bytes, as a string of characters up to U+00FF"),
-        Kind::Enum(_) => format!("a symbol of {node}"),
-        _ => node.to_string(),
     }
 }
 

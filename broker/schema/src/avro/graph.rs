@@ -6,6 +6,7 @@ use std::ops::Index;
 
 use super::name::Name;
 use crate::json_text::Json;
+use crate::notation::Notation;
 
 #[derive(Debug, Default)]
 pub(super) struct Graph {
@@ -65,6 +66,11 @@ impl Node {
 
     pub(super) fn name(&self) -> Option<&Name> {
         self.declaration.as_ref().map(|it| &it.name)
+    }
+
+    /// The standard notation ignores logical types.
+    pub(super) fn logical_in(&self, notation: Notation) -> Option<Logical> {
+        self.logical.filter(|_| notation == Notation::Readable)
     }
 
     pub(super) fn has_label(&self, label: &str) -> bool {

@@ -3,22 +3,27 @@
 use std::fmt::Write as _;
 use std::io;
 
-use prost::Message as _;
 use prost_reflect::{DynamicMessage, Kind, MessageDescriptor, SerializeOptions};
+use serde::Serialize as _;
 use serde_json::ser::{CharEscape, CompactFormatter, Formatter, Serializer};
 
+use super::readable_printer::Readable;
 use crate::cancellation::Cancellation;
 use crate::error::PayloadError;
 use crate::json_text::{Document, Item, Kind as JsonKind};
 use crate::limits::{JSON_VALUES_MAX, expansion_max};
+use crate::notation::Notation;
 
-pub(super) fn encode(descriptor: MessageDescriptor, json: &str) -> Result<Vec<u8>, PayloadError> {
-    let text = normalize(&descriptor, json)?;
+pub(super) fn parse(descriptor: &MessageDescriptor, json: &str) -> Result<DynamicMessage, PayloadError> {
+    let text = normalize(descriptor, json)?;
     let mut track = serde_path_to_error::Track::new();
     let message = json::from_str_with(&text, |parser| {
-        DynamicMessage::deserialize(descriptor, serde_path_to_error::Deserializer::new(parser, &mut track))
+        DynamicMessage::deserialize(
+            descriptor.clone(),
+            serde_path_to_error::Deserializer::new(parser, &mut track),
+        )
     });
-    message.map(|message| message.encode_to_vec()).map_err(|error| {
+    message.map_err(|error| {
         // The root is printed as a dot.
         let (path, reason) = (track.path().to_string(), error.to_string());
         // The position is not one in the caller's text.
@@ -31,6 +36,7 @@ pub(super) fn encode(descriptor: MessageDescriptor, json: &str) -> Result<Vec<u8
 pub(super) fn decode(
     descriptor: &MessageDescriptor,
     payload: &[u8],
+    notation: Notation,
     cancellation: &Cancellation<'_>,
 ) -> Result<String, PayloadError> {
     let message = DynamicMessage::decode(descriptor.clone(), payload);
@@ -38,8 +44,11 @@ pub(super) fn decode(
     let bytes_max = expansion_max(payload.len()).min(STRING_BYTES_MAX);
     let formatter = BoundedFormatter { depth: 0, values: 0, string_bytes: 0, bytes_max, cancellation };
     let mut serializer = Serializer::with_formatter(Vec::new(), formatter);
-    let serialized =
-        message.serialize_with_options(&mut serializer, &SerializeOptions::new().skip_default_fields(false));
+    let serialized = match notation {
+        Notation::Standard => message
+            .serialize_with_options(&mut serializer, &SerializeOptions::new().skip_default_fields(false)),
+        Notation::Readable => Readable(&message).serialize(&mut serializer),
+    };
     serialized.map_err(|error| PayloadError::new(excerpt(&error.to_string())))?;
     drop(message);
     normalize(descriptor, str::from_utf8(&serializer.into_inner()).expect("JSON is UTF-8"))
@@ -128,7 +137,7 @@ fn copy(json: Item<'_>, out: &mut String) {
 }
 
 /// The library's errors quote the input in full.
-fn excerpt(text: &str) -> String {
+pub(super) fn excerpt(text: &str) -> String {
     text.chars().take(300).map(|it| if it.is_control() { char::REPLACEMENT_CHARACTER } else { it }).collect()
 }
 
@@ -197,5 +206,5 @@ impl Formatter for BoundedFormatter<'_> {
 }
 
 /// The nesting of arrays and objects. The library needs up to 20 KiB of stack for each level.
-const DEPTH_MAX: usize = 50;
+pub(super) const DEPTH_MAX: usize = 50;
 const STRING_BYTES_MAX: usize = 64 << 20;

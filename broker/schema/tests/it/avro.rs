@@ -1,6 +1,7 @@
 //! Avro schemas: parsing, printing and compatibility.
 
 mod limits;
+mod notations;
 mod payloads;
 mod properties;
 

@@ -1,6 +1,7 @@
 //! Protobuf. The package `conformance` compares generated schemas with another compiler.
 
 mod payloads;
+mod readable;
 mod texts;
 
 use base64::Engine as _;

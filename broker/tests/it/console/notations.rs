@@ -1,0 +1,90 @@
+//! How `/v1` and `produce` choose the notation of typed records.
+
+use std::fs::File;
+use std::io::Write;
+
+use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
+use serde_json::json;
+use test_broker::commands::fails;
+use test_broker::http::Http;
+use test_broker::server::Server;
+
+use super::calls::writable;
+
+const AMOUNT: &str = r#"{"type": "record", "name": "Amount", "fields": [
+    {"name": "n", "type": {"type": "bytes", "logicalType": "decimal", "precision": 18, "scale": 2}}]}"#;
+const MESSAGES: &str = "/v1/topics/t/messages";
+
+fn start(name: &str, schema: &str) -> (Server, Http) {
+    let (broker, api) = writable(name, &["schema_registry=true"]);
+    broker.stdout_of(&["topic", "create", "t"], "");
+    broker.stdout_of(&["schema", "register", "t-value", "-"], schema);
+    (broker, api)
+}
+
+fn amounts(broker: &Server) -> Vec<String> {
+    let shown = broker.stdout_of(&["consume", "t", "-e", "--readable"], "");
+    shown.lines().map(|it| it.trim_start_matches(r#"{"n":"#).trim_end_matches('}').to_owned()).collect()
+}
+
+#[test]
+fn the_api_refuses_a_decimal_with_two_meanings() {
+    let (broker, api) = start("notation-api", AMOUNT);
+    let body = |amount: &str, readable: Option<bool>| {
+        let mut body = json!({"value": format!(r#"{{"n":{amount}}}"#), "value_schema": {}});
+        if let Some(readable) = readable {
+            body["readable"] = readable.into();
+        }
+        body
+    };
+    api.fails("POST", MESSAGES, &body(r#""12.50""#, None), 400, "set `readable`");
+    api.fails("POST", MESSAGES, &body("12.50", Some(false)), 400, "expected bytes");
+    for (amount, readable, warns) in [
+        ("12.50", None, false),
+        (r#""12.50""#, Some(true), false),
+        (r#""12.50""#, Some(false), false),
+        (r#""1""#, None, true),
+    ] {
+        assert_eq!(api.ok("POST", MESSAGES, &body(amount, readable))["warning"].is_string(), warns);
+    }
+    assert_eq!(amounts(&broker), ["12.50", "12.50", "2112952865.76", "0.49"]);
+}
+
+#[test]
+fn produce_keeps_the_standard_meaning_only_for_what_a_program_may_have_piped() {
+    let (broker, _) = start("notation-command", AMOUNT);
+    let produce = |flags: &[&str], input: &str| {
+        broker.run(&[&["produce", "t", "--schema", "latest"], flags].concat(), input.as_bytes())
+    };
+    fails(&produce(&[], r#"{"n": "12.50"}"#), 1, "could be 12.50, or 2112952865.76");
+
+    let master = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC).unwrap();
+    grantpt(&master).and_then(|()| unlockpt(&master)).unwrap();
+    let terminal = ptsname(&master, Vec::new()).unwrap().into_string().unwrap();
+    let mut keyboard = File::from(master);
+    keyboard.write_all(b"{\"n\":\"1\"}\n\x04").unwrap();
+    fails(&produce(&["--file", &terminal], ""), 1, "--readable");
+
+    for (flags, input, warnings) in [
+        (&[][..], r#"{"n":12.50}"#, 0),
+        (&[], "{\"n\":\"-5\"}\n{\"n\": \"1\"}", 1),
+        (&["--readable"], r#"{"n":"-5"}"#, 0),
+        (&["--standard-json"], r#"{"n": "-5"}"#, 0),
+    ] {
+        let outcome = produce(flags, input);
+        assert_eq!((outcome.code, outcome.err.matches("warning").count()), (0, warnings), "{outcome:?}");
+    }
+    assert_eq!(amounts(&broker), ["12.50", "115.73", "0.49", "-5.00", "115.73"]);
+}
+
+#[test]
+fn an_unknown_any_is_shown_and_produced_again() {
+    let schema =
+        r#"syntax = "proto3"; import "google/protobuf/any.proto"; message M { google.protobuf.Any a = 1; }"#;
+    let (broker, api) = start("notation-any", schema);
+    let stored = "\0\0\0\0\x01\0\x0a\x08\x0a\x03a/B\x12\x01x";
+    api.ok("POST", MESSAGES, &json!({"value": stored}));
+    let shown = broker.stdout_of(&["consume", "t", "-e", "--readable"], "");
+    api.ok("POST", MESSAGES, &json!({"value": shown, "value_schema": {}, "readable": true}));
+    assert_eq!(api.bytes("/v1/topics/t/partitions/0/messages/1/value"), stored.as_bytes());
+}
