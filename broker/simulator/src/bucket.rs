@@ -67,6 +67,29 @@ impl Bucket {
         self.rule.replace(Some(Box::new(rule)));
     }
 
+    /// Fails every request until [`Self::heal`].
+    pub(crate) fn stop(&self) {
+        self.fail_with(|_| Some(StoreFault::Refuse(ErrorKind::Unavailable)));
+    }
+
+    /// Answers no request until [`Self::heal`].
+    pub(crate) fn hang(&self) {
+        self.fail_with(|_| Some(StoreFault::Hold));
+    }
+
+    /// Until [`Self::heal`], refuses writes while it holds at least `bytes`, with the error of SeaweedFS.
+    pub(crate) fn set_quota(&self, bytes: usize) {
+        let objects = self.objects.clone();
+        self.fail_with(move |request| {
+            let is_refused = request.operation == Operation::Put && total_bytes(&objects) >= bytes;
+            is_refused.then_some(StoreFault::Refuse(ErrorKind::AccessDenied))
+        });
+    }
+
+    pub(crate) fn stored_bytes(&self) -> usize {
+        total_bytes(&self.objects)
+    }
+
     /// Removes the rule, and lets the held requests proceed.
     pub(crate) fn heal(&self) {
         self.rule.take();
@@ -102,6 +125,10 @@ impl Bucket {
         });
         (Box::new(respond), Box::pin(response))
     }
+}
+
+fn total_bytes(objects: &MemoryStore) -> usize {
+    objects.keys().iter().filter_map(|key| objects.contents(key)).map(|it| it.len()).sum()
 }
 
 type Responder<T> = Box<dyn FnOnce(Result<T, StoreError>)>;

@@ -167,17 +167,22 @@ pub(crate) async fn stable_offset(
     Ok(partition.committed_offset)
 }
 
-pub(crate) async fn log_start_offset(
+pub(crate) async fn log_start_offset(client: &mut Client, partition: (&str, i32)) -> io::Result<i64> {
+    list_offset(client, LIST_OFFSETS, partition, EARLIEST).await
+}
+
+pub(crate) async fn list_offset(
     client: &mut Client,
+    version: i16,
     (topic, partition_index): (&str, i32),
+    timestamp: i64,
 ) -> io::Result<i64> {
-    let partitions =
-        vec![ListOffsetsPartition { partition_index, timestamp: EARLIEST, ..Default::default() }];
+    let partitions = vec![ListOffsetsPartition { partition_index, timestamp, ..Default::default() }];
     let topics = vec![ListOffsetsTopic { name: topic.to_owned(), partitions }];
     let request = ListOffsetsRequest { replica_id: -1, topics, ..ListOffsetsRequest::default() };
-    let response: ListOffsetsResponse = client.call(LIST_OFFSETS, &request).await?;
-    let earliest = &response.topics[0].partitions[0];
-    check_error_code(earliest.error_code).map(|()| earliest.offset)
+    let response: ListOffsetsResponse = client.call(version, &request).await?;
+    let found = &response.topics[0].partitions[0];
+    check_error_code(found.error_code).map(|()| found.offset)
 }
 
 /// Fetches the records at and after offset `from`, and checks that they have no gap.

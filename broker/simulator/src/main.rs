@@ -12,10 +12,11 @@ use simulator::{quorum, recovery, single_broker, three_brokers};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const USAGE: &str =
-    "usage: simulator single[-queue|-tier]|three[-queue|-tier]|gray|[tier-]mistakes|recovery|sharing|caching|quorum COUNT [FIRST_SEED]
+    "usage: simulator single[-queue|-tier]|three[-queue|-tier]|tier-events|gray|[tier-]mistakes|recovery|sharing|caching|quorum COUNT [FIRST_SEED]
   cargo simulate single 1000     # a thousand runs of a single broker
   cargo simulate three-queue 50  # three brokers, with a share group among the clients
   cargo simulate three-tier 50   # three brokers, with tiered topics and a faulty object store
+  cargo simulate tier-events 50  # a tiered topic through restarts, elections, new disks and outages
   cargo simulate gray 5000       # short runs of three or five brokers with slow links, slow disks and pauses
   cargo simulate mistakes 200    # three brokers, and an operator who formats or restores wrongly
   cargo simulate recovery 1000   # restarts of one broker, with failing disks and corrupted files
@@ -63,6 +64,7 @@ fn run_seeds(arguments: &[String]) -> ExitCode {
         Some("tier-mistakes") => {
             &mut |seed, is_traced| _ = three_brokers::tier_mistakes::run(seed, is_traced)
         }
+        Some("tier-events") => &mut |seed, is_traced| _ = three_brokers::tier_events::run(seed, is_traced),
         Some("three-tier") => &mut |seed, is_traced| _ = three_brokers::run_with_tier(seed, is_traced),
         Some("gray") => &mut |seed, is_traced| _ = gray::run(seed, is_traced),
         Some("mistakes") => &mut |seed, is_traced| _ = three_brokers::mistakes::run(seed, is_traced),

@@ -19,6 +19,7 @@ const SINGLE_BROKER_QUEUE_SEEDS: u64 = 20;
 const THREE_BROKERS_QUEUE_SEEDS: u64 = 6;
 const SINGLE_BROKER_TIER_SEEDS: u64 = 12;
 const THREE_BROKERS_TIER_SEEDS: u64 = 4;
+const TIER_EVENTS_SEEDS: u64 = 4;
 const GRAY_SEEDS: u64 = 40;
 const MISTAKES_SEEDS: u64 = 32;
 const TIER_MISTAKES_SEEDS: u64 = 60;
@@ -99,6 +100,11 @@ fn tiering_invariants_hold_on_one_broker() {
 #[test]
 fn tiering_invariants_hold_on_three_brokers() {
     (0..2).for_each(|half| run_seeds(three_brokers::run_with_tier, THREE_BROKERS_TIER_SEEDS, half));
+}
+
+#[test]
+fn the_tier_needs_no_operator_after_ordinary_events() {
+    (0..2).for_each(|half| run_seeds(three_brokers::tier_events::run, TIER_EVENTS_SEEDS, half));
 }
 
 #[test]

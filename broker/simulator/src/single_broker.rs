@@ -187,6 +187,7 @@ impl Run {
         }
         self.start();
         self.check();
+        self.tier.iter_mut().for_each(|tier| tier.finish(&self.clients, slice::from_mut(&mut self.node)));
         self.clients.process.kill(Teardown::Closed);
         self.node.crash(Crash::Killed);
     }

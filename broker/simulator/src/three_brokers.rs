@@ -15,6 +15,7 @@ mod gray_faults;
 mod liveness;
 pub mod mistakes;
 mod operations;
+pub mod tier_events;
 pub mod tier_mistakes;
 pub mod write_caching;
 

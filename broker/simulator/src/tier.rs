@@ -1,11 +1,14 @@
 //! Tiered storage in a run: its settings, and random faults of the bucket and changes of tiered topics.
 //!
-//! The bucket refuses, delays and corrupts requests. One topic is deleted, created again, and has its tiering
-//! disabled and enabled. The bucket must hold only committed records, and all that a replica has deleted.
-//! Once the faults stop, it must hold exactly what the metadata lists, with nothing left to copy or delete.
+//! The bucket fills up, and refuses, delays and corrupts requests. One topic is deleted, created again, and
+//! has its tiering disabled and enabled. The bucket must hold only committed records, and all that a replica
+//! has deleted, and no broker may need `tier resume`. Once the faults stop, the bucket must hold exactly what
+//! the metadata lists, with nothing left to copy or delete.
 
+pub(crate) mod emergencies;
 pub(crate) mod invariants;
 mod objects;
+pub(crate) mod probe;
 
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -22,8 +25,10 @@ use storage::disk::memory::Random;
 use tiering::store::ErrorKind;
 use tiering::store::memory::Operation;
 
-use self::invariants::{TierState, await_settled};
+use self::emergencies::Emergency;
+use self::invariants::{TierState, await_settled, check_no_conflict};
 use self::objects::{StoredSegment, contiguous_end};
+use self::probe::Probe;
 use crate::bucket::{Bucket, StoreFault};
 use crate::clients::{Clients, TOPIC, topic};
 use crate::events::EVENTS;
@@ -54,6 +59,8 @@ pub(crate) const TIERED_TOPICS: [&str; 4] = [TOPIC, LEDGER, EVENTS, SCRATCH];
 const ENABLE: (&str, &str) = ("remote.storage.enable", "true");
 pub(crate) const DISABLE: [(&str, &str); 2] =
     [("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")];
+const MINIMAL_RETENTIONS: [(&str, &str); 2] =
+    [("local.retention.bytes", "1"), ("local.retention.ms", "1500")];
 const TIMEOUT_MS: i32 = 2000;
 
 pub(crate) struct Tier {
@@ -88,20 +95,17 @@ impl Tier {
         let topics = [(TOPIC, "65536"), (LEDGER, "2000"), (EVENTS, "2000")];
         // A single broker has no `events`.
         for (name, segment_bytes) in topics.into_iter().take(if clients.brokers.len() > 1 { 3 } else { 2 }) {
-            let retention = [("local.retention.bytes", "1"), ("local.retention.ms", "1500")];
             let small = [
                 ("internal.segment.bytes", segment_bytes),
                 ("segment.ms", ["1000", "4000"][self.random.below(2) as usize]),
                 ("file.delete.delay.ms", "0"),
-                retention[self.random.below(2) as usize],
+                MINIMAL_RETENTIONS[self.random.below(2) as usize],
             ];
             let delay_ms = if self.random.one_in(4) { self.random.below(8000) } else { 0 };
             let broker = clients.brokers[0];
             clients.spawn(async move {
                 for settings in [&small[..], &[ENABLE]] {
-                    while !configure(broker, name, settings).await {
-                        host().sleep(Duration::from_millis(300)).await;
-                    }
+                    configure_until_ok(broker, name, settings).await;
                     host().sleep(Duration::from_millis(delay_ms)).await;
                 }
             });
@@ -112,8 +116,8 @@ impl Tier {
     pub(crate) fn inject_random_fault(&mut self, clients: &Clients) {
         let (mut random, node) =
             (self.random.fork(), 1 + self.random.below(clients.brokers.len() as u64) as i32);
-        match self.random.below(12) {
-            0 => self.bucket.fail_with(|_| Some(StoreFault::Refuse(ErrorKind::Unavailable))),
+        match self.random.below(15) {
+            0 => self.bucket.stop(),
             1 => self.bucket.fail_with(move |it| {
                 (it.node == node).then_some(StoreFault::Refuse(ErrorKind::AccessDenied))
             }),
@@ -122,6 +126,8 @@ impl Tier {
                 .fail_with(move |it| (it.node == node && random.one_in(3)).then_some(StoreFault::Hold)),
             4..7 => self.bucket.fail_with(move |_| any_fault(&mut random)),
             7..10 => clients.spawn(change_scratch_topic(clients.brokers.clone(), random)),
+            10 => self.bucket.hang(),
+            11 => self.bucket.set_quota(self.bucket.stored_bytes()),
             _ => self.bucket.heal(),
         }
         self.world.run_for(Duration::from_millis(self.random.below(2000)));
@@ -165,6 +171,17 @@ impl Tier {
     pub(crate) fn check(&self, clients: &Clients, brokers: &[Node]) {
         await_settled(&self.world, || TierState::read(clients, brokers, &self.bucket));
         self.check_objects(clients, brokers);
+        check_no_conflict(&self.bucket);
+    }
+
+    /// Ends half of the runs with an emergency, which comes after all checks of the records.
+    pub(crate) fn finish(&mut self, clients: &Clients, brokers: &mut [Node]) {
+        if self.random.one_in(2) {
+            let probe = Probe { world: &self.world, clients, bucket: &self.bucket };
+            // A cluster's restart is far cheaper in `tier_events.rs`.
+            let has_restart = brokers.len() == 1 && self.random.one_in(2);
+            Emergency { probe, brokers, random: self.random.fork(), has_restart }.run();
+        }
     }
 }
 
@@ -199,6 +216,12 @@ async fn change_scratch_topic(brokers: Rc<[SocketAddr]>, mut random: Random) {
     } else if configure(broker, SCRATCH, &DISABLE).await && random.one_in(2) {
         host().sleep(Duration::from_millis(random.below(1500))).await;
         configure(broker, SCRATCH, &[ENABLE]).await;
+    }
+}
+
+async fn configure_until_ok(broker: SocketAddr, topic: &str, settings: &[(&str, &str)]) {
+    while !configure(broker, topic, settings).await {
+        host().sleep(Duration::from_millis(300)).await;
     }
 }
 

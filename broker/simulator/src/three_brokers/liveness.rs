@@ -52,6 +52,7 @@ impl Run {
             self.controllers.iter_mut().for_each(|node| node.crash(crash));
         }
         self.check();
+        self.tier.iter_mut().for_each(|tier| tier.finish(&self.clients, &mut self.nodes));
         self.clients.process.kill(Teardown::Closed);
         self.operator.process.kill(Teardown::Closed);
         self.all_nodes_mut().for_each(|node| node.crash(Crash::Killed));

@@ -24,7 +24,7 @@ use crate::users::USERS;
 
 const TIMEOUT_MS: i32 = 2000;
 const PREFERRED: i8 = 0;
-const UNCLEAN: i8 = 1;
+pub(super) const UNCLEAN: i8 = 1;
 pub(super) const UPGRADE: i8 = 1;
 const SAFE_DOWNGRADE: i8 = 2;
 
@@ -198,7 +198,7 @@ impl Run {
         });
     }
 
-    fn call_controller<Q, A>(&self, version: i16, request: Q) -> Option<A>
+    pub(super) fn call_controller<Q, A>(&self, version: i16, request: Q) -> Option<A>
     where
         Q: Message + Debug + 'static,
         A: Message + Debug + 'static,

@@ -15,11 +15,10 @@ use storage::format::METADATA_LOG;
 use tiering::inventory::Inventory;
 use tiering::metadata::{METADATA_TOPIC, RemoteLog};
 use tiering::restore::{Branch, RestoredPartition};
-use tiering::store::ErrorKind;
 
 use super::Run;
 use super::mistakes::{read_numbers, write};
-use crate::bucket::{Bucket, StoreFault, result_of};
+use crate::bucket::{Bucket, result_of};
 use crate::clients::{TOPIC, create_topic, retry_until_ok, topic};
 use crate::network::Teardown;
 use crate::node::{Backup, Crash, Node};
@@ -183,7 +182,7 @@ impl Scenario {
     /// The store may be unavailable for a moment.
     fn start_and_check(&mut self) {
         if self.run.random.one_in(3) {
-            self.bucket.fail_with(|_| Some(StoreFault::Refuse(ErrorKind::Unavailable)));
+            self.bucket.stop();
         }
         self.run.wait_for_all();
         self.run.world.run_for(Duration::from_millis(self.run.random.below(3000)));

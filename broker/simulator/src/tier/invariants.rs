@@ -13,6 +13,7 @@ use storage::data_dir::partition_dir_name;
 use tiering::metadata::{METADATA_TOPIC, Record, RemoteMetadata};
 use tiering::segment::{RemotePartition, RemoteSegment, SegmentState};
 
+use super::MINIMAL_RETENTIONS;
 use super::objects::{StoredSegment, contiguous_end, stem_of};
 use crate::bucket::Bucket;
 use crate::client::{Client, check_error_code};
@@ -35,7 +36,7 @@ struct TieredPartition {
     leader: i32,
     /// The base offsets of the local segments of each running replica.
     replicas: BTreeMap<i32, Vec<i64>>,
-    /// Whether local retention allows no segment but the last that has records.
+    /// Whether local retention soon allows no segment but the last that has records.
     has_minimal_retention: bool,
 }
 
@@ -60,7 +61,9 @@ impl TierState {
                     replicas: replicas.map(|node| (node.id, base_offsets(&node.disk, &directory))).collect(),
                     log_start_offset: read_log_start_offset(clients, id.clone()),
                     leader: partition.leader,
-                    has_minimal_retention: has_setting(&image, topic, "local.retention.bytes", "1"),
+                    has_minimal_retention: MINIMAL_RETENTIONS
+                        .iter()
+                        .any(|(name, value)| has_setting(&image, topic, name, value)),
                     id,
                 });
             }
@@ -144,10 +147,28 @@ impl TierState {
 /// Fails if the tier still has a problem after two minutes.
 #[track_caller]
 pub(crate) fn await_settled(world: &World, read: impl Fn() -> TierState) {
+    eventually(world, || read().problem());
+}
+
+/// Runs the simulation until `problem` returns `None`. Fails after two minutes.
+#[track_caller]
+pub(super) fn eventually(world: &World, problem: impl Fn() -> Option<String>) {
     let until_ms = world.wall_ms() + 120_000;
-    while let Some(problem) = read().problem() {
+    while let Some(problem) = problem() {
         assert!(world.wall_ms() < until_ms, "{problem}");
         world.run_for(Duration::from_secs(1));
+    }
+}
+
+/// Fails if a broker has ever found a second branch of backups, or looked for the marker of `tier resume`. A
+/// backlog would not show a conflict that the next election has cleared.
+pub(super) fn check_no_conflict(bucket: &Bucket) {
+    let requests = bucket.requests.borrow();
+    if let Some(request) = requests.iter().find(|it| it.key.ends_with(".contested")) {
+        panic!("a restore would have to choose between backups: {request:?}");
+    }
+    if let Some(request) = requests.iter().find(|it| it.key.starts_with("_millstream/backup/resumed/")) {
+        panic!("broker {} has waited for `tier resume`", request.node);
     }
 }
 
@@ -193,7 +214,7 @@ fn read_log_start_offset(clients: &Clients, id: RemotePartition) -> i64 {
     clients.wait_for(&what, retry_until_ok(attempt))
 }
 
-fn latest_image(brokers: &[Node]) -> Image {
+pub(super) fn latest_image(brokers: &[Node]) -> Image {
     let images = brokers.iter().filter_map(|node| node.inspect(|| with_image(Image::clone)));
     images.max_by_key(|image| image.offset).expect("a broker is running")
 }
