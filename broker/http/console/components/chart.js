@@ -73,7 +73,7 @@ class TimeChart extends HTMLElement {
     return {
       ...this.#size(),
       ms: 1,
-      padding: [10, 12, 0, 0],
+      padding: [10, 26, 0, 0],
       cursor: { y: false, drag: { x: false, y: false } },
       scales: {
         x: { range: () => this.#timeRange() },
