@@ -30,7 +30,7 @@ mod isr;
 mod log_dir_failures;
 mod log_dir_moves;
 pub(crate) mod log_reports;
-pub(crate) mod lost_partitions;
+mod lost_partitions;
 mod new_replicas;
 pub(crate) mod readiness;
 mod release;

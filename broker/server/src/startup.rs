@@ -36,6 +36,7 @@ pub mod keys;
 mod listeners;
 mod logs;
 mod membership;
+mod missing_disks;
 mod placement;
 mod single_node;
 mod strays;

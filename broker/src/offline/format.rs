@@ -12,6 +12,7 @@ use cli::output::Output;
 use cluster::cluster_id;
 use cluster::metadata::topics::directory;
 use protocol::ids::Uuid;
+use server::startup::data_dirs::NEW_DISK_MARKER;
 use server::startup::initial_quorum::InitialQuorum;
 use storage::checkpoint::{MetaProperties, parse_meta_properties, print_meta_properties};
 use storage::format::{META_PROPERTIES, TEMP_SUFFIX};
@@ -114,7 +115,9 @@ fn format(arguments: &Arguments, output: &mut Output<'_>) -> Result<(), Failure>
         let directory_id = of_voter.or(arguments.directory_id).map_or_else(random_id, Ok)?;
         let properties =
             MetaProperties { cluster_id: cluster_id.clone(), node_id, directory_id: Some(directory_id) };
+        // A script that formats before every start does so on an empty mount point too.
         write(dir, &print_meta_properties(&properties))
+            .and_then(|()| if arguments.ignore_formatted { Ok(()) } else { mark_as_new_disk(dir) })
             .map_err(|error| Failure::failed(format!("cannot format {}: {error}", dir.display())))?;
         output.line(&format!(
             "{}: cluster {cluster_id}, node {node_id}, directory {directory_id}",
@@ -165,6 +168,11 @@ pub(crate) fn write(dir: &Path, content: &[u8]) -> io::Result<()> {
     file.write_all(content)?;
     file.sync_all()?;
     fs::rename(&temp_path, &path)?;
+    File::open(dir)?.sync_all()
+}
+
+fn mark_as_new_disk(dir: &Path) -> io::Result<()> {
+    File::create(dir.join(NEW_DISK_MARKER))?.sync_all()?;
     File::open(dir)?.sync_all()
 }
 
@@ -224,6 +232,7 @@ mod tests {
         let dirs = [temp_dir.path().join("a/b"), temp_dir.path().join("c")];
         let id = "MkU3OEVBNTcwNTJENDM2Qg";
         formatted(&arguments(&[&dirs[0], &dirs[1]], Some(id))).unwrap();
+        assert!(dirs.iter().all(|dir| dir.join(NEW_DISK_MARKER).exists()));
         let properties =
             dirs.map(|dir| parse_meta_properties(&fs::read(dir.join(META_PROPERTIES)).unwrap()).unwrap());
         for properties in &properties {
@@ -295,6 +304,7 @@ mod tests {
         fs::remove_dir_all(&metadata).unwrap();
         assert!(formatted(&arguments).unwrap().contains("data: formatted already"));
         assert!(!snapshot.exists() && directory_id_in(&metadata) != DIRECTORY);
+        assert!(!metadata.join(NEW_DISK_MARKER).exists());
     }
 
     #[test]

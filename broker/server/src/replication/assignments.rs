@@ -48,8 +48,8 @@ pub(super) struct DirectoryAssignments {
     next_leave_ns: Cell<u64>,
     /// Whether a disk was full or hung at the last check, in which case some replicas may be suspended.
     was_unwritable: Cell<bool>,
-    /// This run has started with a new disk in place of the missing ones.
-    has_replacement_disk: Cell<bool>,
+    /// The assignments to missing disks that the operator has given up.
+    replaced_disks: RefCell<BTreeSet<Uuid>>,
     failures: FailureStreak,
     replaced_log_limit: LogLimit,
     suspended_log_limit: LogLimit,
@@ -67,8 +67,8 @@ enum Action {
 
 impl Replication {
     /// Call before the replication starts.
-    pub(crate) fn record_replacement_disk(&self) {
-        self.assignments.has_replacement_disk.set(true);
+    pub(crate) fn set_replaced_disks(&self, assigned: BTreeSet<Uuid>) {
+        self.assignments.replaced_disks.replace(assigned);
     }
 
     /// Chooses a log directory for a new replica that the controller left unassigned.
@@ -195,7 +195,9 @@ impl Replication {
 
     /// The assignment that recreates a lost replica in `directory`, unless it has to wait for its disk.
     fn recreation(&self, id: PartitionId, state: &PartitionState, directory: Uuid) -> Option<Uuid> {
-        let is_given_up = self.assignments.has_replacement_disk.get() && self.is_in_store(id);
+        let assigned = state.directory_of(self.context.config.node_id)?;
+        let is_given_up =
+            self.assignments.replaced_disks.borrow().contains(&assigned) && self.is_in_store(id);
         replacement(state, self.context.config.node_id, directory)
             .or_else(|| empty_replica(state, directory).filter(|_| is_given_up))
     }

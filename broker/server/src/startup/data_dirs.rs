@@ -10,6 +10,9 @@ use storage::format::{HIGH_WATERMARKS, LOG_STARTS, METADATA_LOG, RECOVERY_POINTS
 
 use crate::partition::log_dir::DirLocation;
 
+/// An empty file by which the operator declares that a directory is no mere mount point.
+pub const NEW_DISK_MARKER: &str = ".millstream_new_disk";
+
 /// The data directories as found at startup.
 #[derive(Debug)]
 pub struct DataDirs {

@@ -17,7 +17,7 @@ use reactor::host;
 use storage::disk::LocalFuture;
 
 use super::strays::{self, Obsolete};
-use super::{Controller, History, Source, Startup, exit_on_failure, logs, placement};
+use super::{Controller, History, Source, Startup, exit_on_failure, logs, missing_disks, placement};
 use crate::context::CoreContext;
 use crate::maintenance::catalogues::LastShutdown;
 use crate::maintenance::unsynced;
@@ -29,7 +29,6 @@ use crate::metadata::{
 };
 use crate::replication::integrity;
 use crate::replication::log_reports::LogReporter;
-use crate::replication::lost_partitions::has_replacement_disk;
 use crate::shard::{Shard, publisher};
 use crate::{ServerError, mailbox};
 
@@ -70,20 +69,18 @@ pub(super) async fn locate_replicas(startup: &mut Startup<'_>) -> Result<DirLayo
     let (shard, log_dirs) = (startup.shard, startup.log_dir_count());
     let (dirs, image) = (&mut startup.dirs, shard.context.image.borrow().clone());
     tracing::info!(topics = image.topics.len(), "loaded the metadata");
-    let registration = image.brokers.get(&shard.context.config.node_id);
-    if registration.is_some_and(|it| has_replacement_disk(&dirs[..log_dirs], &it.log_dirs)) {
-        let record = |shard: &Rc<Shard>| -> LocalFuture<'static, ()> {
-            shard.replication.record_replacement_disk();
-            Box::pin(ready(()))
-        };
-        shard.context.mailbox.on_every_core(record).await;
-    }
     strays::recognize_reformatted(shard, &mut dirs[..log_dirs], &image).await?;
     let layout = placement::evaluate(shard, &mut dirs[..log_dirs], &image).await?;
     // Order: before the registration, after which nothing shows that these replicas' disk was absent.
     let superseded = superseded(&dirs[..log_dirs], &image, shard.context.config.node_id);
     strays::rename_superseded(shard, dirs, superseded).await?;
     placement::apply(shard, dirs, &layout).await?;
+    let replaced = missing_disks::find_replaced(shard, &image).await?;
+    let record = move |shard: &Rc<Shard>| -> LocalFuture<'static, ()> {
+        shard.replication.set_replaced_disks(replaced.clone());
+        Box::pin(ready(()))
+    };
+    shard.context.mailbox.on_every_core(record).await;
     Ok(layout)
 }
 
