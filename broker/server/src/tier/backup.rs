@@ -20,7 +20,7 @@ use reactor::{Pool, host};
 use storage::disk::Class;
 use tiering::backup::{Descent, Lineage, Revision, Subject};
 use tiering::metadata::METADATA_TOPIC;
-use tiering::store::{ErrorKind, Store, StoreError};
+use tiering::store::{Store, StoreError};
 
 use super::cluster_backup::{self, Header};
 use super::error::TaskError;
@@ -31,7 +31,7 @@ use crate::context::CoreContext;
 use crate::placement::PartitionId;
 use crate::topic_client::local_log::{Leader, LocalLog};
 
-mod descent;
+pub(super) mod descent;
 mod log_follower;
 
 use descent::MetadataPoint;
@@ -221,14 +221,9 @@ impl BackupWriter {
         Ok(Some((offset, hash)))
     }
 
-    /// Compares the metadata with one of its backups. Of an unreadable one, only the offset counts.
+    /// Compares the metadata with one of its backups.
     async fn descent(&self, own: &MetadataPoint, revision: Revision) -> Result<Descent, StoreError> {
-        let header = match Subject::Cluster.read(&*self.store, revision).await {
-            Err(error) if matches!(error.kind, ErrorKind::Corrupt | ErrorKind::Unsupported) => None,
-            read => Header::decode(&read?).ok(),
-        };
-        let brokers = header.map(|it| it.brokers).unwrap_or_default();
-        let stored = MetadataPoint { offset: revision.offset, brokers };
+        let stored = MetadataPoint::read(&*self.store, revision).await?;
         Ok(match own.descent_from(&stored) {
             // What a single node has not written in this run, it must have had at startup.
             Descent::Plausible if self.context.is_single_node() => {
@@ -259,7 +254,7 @@ impl BackupWriter {
             tracing::warn!(
                 key,
                 "the object store has a backup of another branch, as after a lost disk or a test of a backup; it is \
-                 kept for grace_period_ms, during which `millstream tier restore` needs --backup"
+                 kept, and `millstream tier restore` needs --backup until `millstream tier resume` gives it up"
             );
         }
         Ok(lineage.rank(own))

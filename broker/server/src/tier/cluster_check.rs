@@ -5,13 +5,17 @@
 
 use std::cell::Cell;
 use std::rc::Rc;
+use std::time::Duration;
 
+use reactor::host;
 use storage::disk::Disk;
 use storage::format::METADATA_LOG;
-use tiering::backup::{Subject, is_overruled};
+use tiering::backup::{Descent, Lineage, Revision, Subject, is_overruled};
 use tiering::comparison::Reach;
-use tiering::store::ErrorKind;
+use tiering::store::{ErrorKind, StoreError};
+use tokio::sync::Mutex;
 
+use super::backup::descent::MetadataPoint;
 use super::clearance::{Clearance, Conflict};
 use super::error::TaskError;
 use super::ownership::metadata_topic_in;
@@ -29,6 +33,10 @@ pub(super) struct ClusterCheck {
     clearance: Rc<Clearance>,
     /// The last offset of the metadata that this run found on its disk.
     replayed_offset: Cell<i64>,
+    /// By then, the quorum has fenced the brokers that were running only in a backup of its log.
+    settled_ns: Cell<u64>,
+    /// Many partitions may need the same backup at once.
+    last_read: Mutex<Option<(Revision, Rc<MetadataPoint>)>>,
 }
 
 impl ClusterCheck {
@@ -36,13 +44,26 @@ impl ClusterCheck {
         remote: &Rc<RemoteStorage>,
         partitions: &Rc<Partitions>,
         clearance: &Rc<Clearance>,
-    ) -> Self {
+    ) -> Rc<Self> {
         let (remote, partitions, clearance) = (remote.clone(), partitions.clone(), clearance.clone());
-        Self { remote, partitions, clearance, replayed_offset: Cell::new(0) }
+        let (replayed_offset, settled_ns, last_read) = Default::default();
+        Rc::new(Self { remote, partitions, clearance, replayed_offset, settled_ns, last_read })
     }
 
     pub(super) fn on_replayed_metadata(&self) {
         self.replayed_offset.set(self.remote.context.image.borrow().offset);
+        let session_ms = self.remote.context.config.membership.as_ref().map_or(0, |it| it.session_timeout_ms);
+        self.settled_ns.set(host().now_ns() + 2 * session_ms * 1_000_000);
+    }
+
+    /// Whether a broker has been running since the backup that was current at `time_ms`, or since the oldest.
+    /// None has, in a cluster that was started from backups of its disks later.
+    pub(super) async fn has_run_since(&self, time_ms: i64) -> Result<bool, StoreError> {
+        let lineage = Lineage::list(&*self.remote.store, Subject::Cluster).await?;
+        let current = lineage.revisions().rfind(|it| it.modified_ms <= time_ms);
+        let Some(stored) = current.or_else(|| lineage.revisions().next()) else { return Ok(false) };
+        let stored = self.read(stored.revision).await?;
+        Ok(self.settled_descent(&stored).await == Descent::Proven)
     }
 
     /// Fails until the broker is known not to be behind, or an operator has overruled the store.
@@ -97,16 +118,45 @@ impl ClusterCheck {
             await_current_image(context).await?;
         }
         let (offset, known) = (stored.revision.offset, known());
-        if offset <= known {
+        let description = if offset > known {
+            format!("the cluster's metadata up to offset {offset}, and this broker had it up to {known}")
+        } else if !context.is_single_node() && self.has_diverged_from(stored.revision).await? {
+            format!("another branch of the cluster's metadata, up to offset {offset}")
+        } else {
             return Ok(None);
-        }
+        };
         let is_own = match metadata_topic_in(&**store, stored.revision).await {
             Err(error) if error.kind == ErrorKind::Corrupt => false,
             found => found? == Some(topic_id),
         };
-        let description =
-            format!("the cluster's metadata up to offset {offset}, and this broker had it up to {known}");
         Ok(is_own.then(|| conflict(description, stored.modified_ms)))
+    }
+
+    /// A quorum's log grows by itself, so that of a backup soon passes the stored offset.
+    async fn has_diverged_from(&self, revision: Revision) -> Result<bool, StoreError> {
+        let stored = self.read(revision).await?;
+        Ok(self.own_point().contradicts(&stored) && self.settled_descent(&stored).await != Descent::Proven)
+    }
+
+    async fn settled_descent(&self, stored: &MetadataPoint) -> Descent {
+        if self.own_point().descent_from(stored) == Descent::Proven {
+            host().sleep(Duration::from_nanos(self.settled_ns.get().saturating_sub(host().now_ns()))).await;
+        }
+        self.own_point().descent_from(stored)
+    }
+
+    fn own_point(&self) -> MetadataPoint {
+        MetadataPoint::of(&self.remote.context.image.borrow(), self.remote.context.config.node_id)
+    }
+
+    async fn read(&self, revision: Revision) -> Result<Rc<MetadataPoint>, StoreError> {
+        let mut last_read = self.last_read.lock().await;
+        if let Some((_, point)) = last_read.as_ref().filter(|(it, _)| *it == revision) {
+            return Ok(point.clone());
+        }
+        let point = Rc::new(MetadataPoint::read(&*self.remote.store, revision).await?);
+        *last_read = Some((revision, point.clone()));
+        Ok(point)
     }
 
     async fn metadata_disk(&self) -> Option<Rc<dyn Disk>> {

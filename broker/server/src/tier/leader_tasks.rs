@@ -41,7 +41,7 @@ pub(super) struct LeaderTasks {
     partitions: Rc<Partitions>,
     gaps: Rc<GapChecker>,
     clearance: Rc<Clearance>,
-    pub(super) cluster_check: ClusterCheck,
+    pub(super) cluster_check: Rc<ClusterCheck>,
     pub(super) elections: Rc<ElectionHistory>,
     store_check: StoreCheck,
     /// Only on core 0.
@@ -59,11 +59,12 @@ impl LeaderTasks {
         clearance: &Rc<Clearance>,
         prefixes: &Rc<PrefixLoader>,
     ) -> Self {
+        let cluster_check = ClusterCheck::new(&remote, partitions, clearance);
         Self {
             clearance: clearance.clone(),
-            cluster_check: ClusterCheck::new(&remote, partitions, clearance),
             elections: ElectionHistory::new(&remote.context),
-            store_check: StoreCheck::new(&remote, prefixes, clearance),
+            store_check: StoreCheck::new(&remote, prefixes, clearance, cluster_check.clone()),
+            cluster_check,
             topic_deletion: (remote.context.core == 0).then(|| TopicDeletion::new(&remote, partitions)),
             gaps: gaps.clone(),
             copier: Copier::new(&remote, remote.config()),

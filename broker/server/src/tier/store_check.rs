@@ -22,6 +22,7 @@ use tiering::store::ErrorKind;
 use tokio::sync::Semaphore;
 
 use super::clearance::{Clearance, Conflict};
+use super::cluster_check::ClusterCheck;
 use super::elections::ElectionHistory;
 use super::error::TaskError;
 use super::led_partition::LedPartition;
@@ -38,6 +39,7 @@ pub(super) struct StoreCheck {
     remote: Rc<RemoteStorage>,
     prefixes: Rc<PrefixLoader>,
     clearance: Rc<Clearance>,
+    cluster_check: Rc<ClusterCheck>,
     turns: Semaphore,
 }
 
@@ -46,10 +48,11 @@ impl StoreCheck {
         remote: &Rc<RemoteStorage>,
         prefixes: &Rc<PrefixLoader>,
         clearance: &Rc<Clearance>,
+        cluster_check: Rc<ClusterCheck>,
     ) -> Self {
         let (remote, prefixes, clearance) = (remote.clone(), prefixes.clone(), clearance.clone());
         let turns = Semaphore::new(CONCURRENT_READS_MAX);
-        Self { remote, prefixes, clearance, turns }
+        Self { remote, prefixes, clearance, cluster_check, turns }
     }
 
     pub(super) async fn check_partition(&self, led: &LedPartition) -> Result<(), TaskError> {
@@ -91,10 +94,10 @@ impl StoreCheck {
     async fn check_tiered(&self, led: &LedPartition) -> Result<(), TaskError> {
         let (scope, store) = (Some(led.id), &*self.remote.store);
         if self.clearance.conflict(scope).is_none()
-            && let conflict @ Some(_) = self.compare_partition(led).await?
+            && let Some(conflict) = self.compare_partition(led).await?
         {
             led.set_checked(false);
-            self.clearance.set_conflict(scope, conflict);
+            self.record(led, conflict).await?;
         }
         if let Some(conflict) = self.clearance.conflict(scope) {
             if !is_overruled(store, conflict.modified_ms, host().wall_ms() - DECISION_VALID_MS).await? {
@@ -118,6 +121,19 @@ impl StoreCheck {
             self.clearance.set_conflict(scope, None);
         }
         led.set_checked(true);
+        Ok(())
+    }
+
+    /// The whole node stops until it is known that its quorum is no backup either.
+    async fn record(&self, led: &LedPartition, conflict: Conflict) -> Result<(), TaskError> {
+        let scope = Some(led.id);
+        self.clearance.set_conflict(scope, Some(Conflict { reach: Reach::Node, ..conflict.clone() }));
+        if conflict.reach == Reach::Partition
+            && self.cluster_check.has_run_since(conflict.modified_ms).await?
+            && self.clearance.conflict(scope).is_some_and(|it| it.segments == conflict.segments)
+        {
+            self.clearance.set_conflict(scope, Some(conflict));
+        }
         Ok(())
     }
 

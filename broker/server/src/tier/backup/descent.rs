@@ -4,13 +4,14 @@
 use std::collections::BTreeMap;
 
 use cluster::metadata::Image;
-use tiering::backup::{Descent, Revision};
+use tiering::backup::{Descent, Revision, Subject};
+use tiering::store::{ErrorKind, Store, StoreError};
 
-use crate::tier::cluster_backup::{Registration, registrations};
+use crate::tier::cluster_backup::{Header, Registration, registrations};
 
 /// A point in a metadata log. Each start of a broker adds a random id, in which copies of the log differ.
 #[derive(Default)]
-pub(super) struct MetadataPoint {
+pub(crate) struct MetadataPoint {
     pub(super) offset: i64,
     pub(super) brokers: BTreeMap<i32, Registration>,
 }
@@ -24,19 +25,35 @@ pub(super) struct LogPoint {
 }
 
 impl MetadataPoint {
-    pub(super) fn of(image: &Image, node_id: i32) -> Self {
+    pub(crate) fn of(image: &Image, node_id: i32) -> Self {
         Self { offset: image.offset, brokers: registrations(image, node_id) }
     }
 
-    pub(super) fn descent_from(&self, stored: &Self) -> Descent {
+    /// Of a backup that cannot be decoded, only the offset counts.
+    pub(crate) async fn read(store: &dyn Store, revision: Revision) -> Result<Self, StoreError> {
+        let header = match Subject::Cluster.read(store, revision).await {
+            Err(error) if matches!(error.kind, ErrorKind::Corrupt | ErrorKind::Unsupported) => None,
+            read => Header::decode(&read?).ok(),
+        };
+        Ok(Self { offset: revision.offset, brokers: header.map(|it| it.brokers).unwrap_or_default() })
+    }
+
+    /// Whether `stored` lacks a registration that is older than itself. Within one log, that takes a backup
+    /// from between a registration's epoch and its record.
+    pub(crate) fn contradicts(&self, stored: &Self) -> bool {
+        self.brokers
+            .iter()
+            .any(|(id, own)| own.epoch <= stored.offset && stored.brokers.get(id).is_some_and(|it| it != own))
+    }
+
+    pub(crate) fn descent_from(&self, stored: &Self) -> Descent {
         let pairs = || self.brokers.iter().filter_map(|(id, own)| Some((own, stored.brokers.get(id)?)));
         if stored.offset > self.offset || pairs().any(|(own, other)| own != other && own.epoch <= other.epoch)
         {
             Descent::Disproven
         } else if pairs().any(|(own, other)| own == other) {
             Descent::Proven
-        } else if pairs().any(|(own, _)| own.epoch <= stored.offset) {
-            // The backup lacks a registration that is older than itself.
+        } else if self.contradicts(stored) {
             Descent::Disproven
         } else {
             Descent::Plausible

@@ -4,8 +4,9 @@ use ::tiering::metadata::METADATA_TOPIC;
 use cluster::metadata::NO_LEADER;
 use protocol::ids::Uuid;
 use protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
+use server::startup::data_dirs::NEW_DISK_MARKER;
 use storage::checkpoint::{parse_meta_properties, print_meta_properties};
-use storage::format::{META_PROPERTIES, METADATA_LOG};
+use storage::format::{HIGH_WATERMARKS, META_PROPERTIES, METADATA_LOG};
 
 use super::*;
 use crate::three_brokers::tests::followers::logged;
@@ -24,13 +25,19 @@ fn filled(replicas: &[i32], metadata_replicas: &[i32]) -> Cluster {
     cluster
 }
 
-/// What `millstream format` does, and a start.
-fn start_on_new_disk(cluster: &mut Cluster, broker: i32) {
+/// What a broker does to an empty directory, even if its start then fails.
+fn format_automatically(cluster: &mut Cluster, broker: i32) {
     let node = cluster.node(broker);
     let mut properties = parse_meta_properties(&node.disk.contents(META_PROPERTIES).unwrap()).unwrap();
     properties.directory_id = Some(Uuid::from_u64_pair(7, broker as u64));
     node.replace_disk();
     node.disk.put(META_PROPERTIES, &print_meta_properties(&properties));
+}
+
+/// What `millstream format` does, and a start.
+fn start_on_new_disk(cluster: &mut Cluster, broker: i32) {
+    format_automatically(cluster, broker);
+    cluster.node(broker).disk.put(NEW_DISK_MARKER, b"");
     cluster.start(broker);
     cluster.run_seconds(3);
 }
@@ -75,7 +82,7 @@ fn a_partition_waits_for_a_disk_that_is_not_mounted() {
         let mut cluster = filled(replicas, &[3]);
         [1, 2].into_iter().for_each(|broker| assert!(cluster.node(broker).stop(TIMEOUT)));
         let disk = cluster.node(1).back_up();
-        cluster.node(1).replace_disk();
+        format_automatically(&mut cluster, 1);
         cluster.start(1);
         start_on_new_disk(&mut cluster, 2);
         elect_all_uncleanly(&cluster);
@@ -86,6 +93,78 @@ fn a_partition_waits_for_a_disk_that_is_not_mounted() {
         elect_all_uncleanly(&cluster);
         check_continues_at(&cluster, 9);
     }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_replacement_outlasts_a_crash_during_its_first_start() {
+    let mut cluster = filled(&[1], &[3]);
+    cluster.node(1).crash(Crash::Killed);
+    format_automatically(&mut cluster, 1);
+    let disk = cluster.node(1).disk.clone();
+    disk.put(NEW_DISK_MARKER, b"");
+    cluster.node(1).start(2);
+    let has_started = (0..60_000).any(|_| {
+        cluster.run.world.run_for(Duration::from_millis(1));
+        disk.paths().iter().any(|it| it.contains("catalogue") || it.contains("commit-"))
+    });
+    assert!(has_started);
+    cluster.node(1).crash(Crash::Killed);
+    cluster.node(1).disk.put(HIGH_WATERMARKS, b"0\n0\n");
+    cluster.start(1);
+    check_continues_at(&cluster, 8);
+}
+
+/// Starts all nodes on backups of their disks, which lack eight copied records. The store is down meanwhile.
+fn restored_cluster(replicas: &[i32]) -> Cluster {
+    let settings = [tier::SETTINGS, &["tier_backup_interval_ms=1000"]].concat();
+    let topology = Topology::new(Layout::Combined, Voters::Dynamic);
+    let mut cluster = Cluster::started(Run::of(Cluster::world(), topology, &settings));
+    cluster.create(TOPIC, &[replicas], &[ONE_IN_SYNC]);
+    cluster.produce(ORDERS, 9);
+    cluster.wait_for_local_start(1, ORDERS, 8);
+    let backups = [1, 2, 3].map(|broker| (broker, cluster.node(broker).back_up()));
+    cluster.produce(ORDERS, 8);
+    cluster.run_seconds(20);
+    cluster.stop_store();
+    for (broker, backup) in &backups {
+        cluster.node(*broker).crash(Crash::Killed);
+        cluster.node(*broker).restore(backup);
+    }
+    cluster.run.wait_for_all();
+    // The metadata log passes the offset of the store's backup.
+    cluster.run_seconds(20);
+    cluster
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_restored_cluster_that_has_passed_the_stored_offset_changes_no_object() {
+    let cluster = restored_cluster(&[1, 2, 3]);
+    let before = cluster.bucket.objects.keys();
+    cluster.bucket.heal();
+    cluster.produce(ORDERS, 5);
+    cluster.run_seconds(8);
+    assert_eq!(cluster.bucket.objects.keys(), before);
+    for node in &cluster.run.nodes {
+        let note = node.disk.contents(&format!("{METADATA_LOG}/millstream-store-check")).unwrap();
+        assert!(String::from_utf8_lossy(&note).contains("another branch"));
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_conflict_stops_the_node_if_no_broker_has_kept_running() {
+    let mut cluster = restored_cluster(&[1]);
+    // Later registrations hide the branch.
+    cluster.run.nodes.iter_mut().for_each(|node| node.crash(Crash::Killed));
+    cluster.run.wait_for_all();
+    cluster.bucket.heal();
+    cluster.create(OTHER.0, &[&[1]], &[ONE_IN_SYNC]);
+    cluster.run_seconds(5);
+    cluster.produce(OTHER, 5);
+    let lines = logged(|| cluster.run_seconds(25));
+    assert!(cluster.keys(OTHER.0, "").is_empty(), "{lines}");
 }
 
 #[test]
