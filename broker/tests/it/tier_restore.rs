@@ -347,13 +347,15 @@ fn what_a_restore_ignores_as_too_late_does_not_count_afterwards() {
 }
 
 #[test]
-fn a_leading_gap_is_named_and_needs_no_force() {
+fn a_leading_gap_is_explained_and_needs_force() {
     let bucket = bucket_of_kafka();
     let history = LeaderEpochs::new([EpochStart { epoch: 0, start_offset: 0 }]);
     store_state(&bucket, &PartitionState { leader_epoch: 9, start_offset: 0, history });
     fs::remove_file(object(&bucket, 0, "rsm-manifest")).unwrap();
-    let report = Node::new(1, &bucket, "").restore("");
-    for text in ["orders\t0\t10\t30\t", "WARNING: orders-0: the offsets 0 to 9 have expired or are LOST"] {
+    let node = Node::new(1, &bucket, "");
+    assert_eq!(node.tier("restore --yes").code, 1);
+    let report = node.restore("--force");
+    for text in ["orders\t0\t10\t30\t", "0 to 9; they are lost, or have expired while the bucket was full"] {
         assert!(report.contains(text), "{report}");
     }
 }

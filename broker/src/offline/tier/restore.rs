@@ -39,7 +39,7 @@ command again.
 
 Topics keep their IDs, and records their offsets. Topic, group and cluster-wide configs are restored. A \
 partition ends before its newest segments if they lack their manifests; `millstream tier verify` finds that \
-while the old cluster runs. A log starts after a leading gap, with a warning. --as-of fails if no backup is \
+while the old cluster runs. With --force, a log starts after a leading gap. --as-of fails if no backup is \
 that old.
 
 Examples:

@@ -25,7 +25,7 @@ fn a_test_of_a_disk_backup_revives_no_revoked_acl() {
     let mut real = real.started();
     real.ok(&format!("topic create orders {TIERED}"));
     real.ok(&format!("acl add {ACL}"));
-    new.await_plan(&["1 ACL"]);
+    new.await_plan(&["1 ACL", "review the users and ACLs"]);
     real.server.while_frozen(|| {
         ["a", "b"].iter().for_each(|dir| copy_dir(&real.path(dir), &trial.path(dir)));
         let trial = trial.started();

@@ -2,7 +2,8 @@
 //!
 //! A new backup always gets the highest revision, but supersedes the previous one only if it descends from
 //! it. If not, as after a lost disk or beside a test of a disk backup, its writer first puts a marker next to
-//! that revision. A marked revision is not pruned, and markers last for the grace period.
+//! that revision. A marked revision is not pruned, and markers last for the grace period. A branch of the
+//! metadata also awaits an operator's decision, because it may be the one that has revoked an ACL.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -147,7 +148,8 @@ impl Lineage {
         }
         let grace_ms = i64::try_from(grace.as_millis()).unwrap_or(i64::MAX);
         for (&(revision, marker), marked_ms) in &self.markers {
-            if now_ms.saturating_sub(*marked_ms) > grace_ms {
+            let is_undecided = self.subject == Subject::Cluster && !self.has(revision, Marker::Abandoned);
+            if !is_undecided && now_ms.saturating_sub(*marked_ms) > grace_ms {
                 store.delete(&self.key(revision, marker)).await?;
             }
         }

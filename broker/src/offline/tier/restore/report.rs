@@ -64,13 +64,13 @@ pub(super) fn segment_errors(plan: &Plan) -> Vec<String> {
     for restored in plan.partitions.values() {
         let name = name_of(&restored.partition);
         errors.extend(restored.errors.iter().map(ToString::to_string));
-        errors.extend(
-            restored
-                .gaps
-                .iter()
-                .filter(|gap| Some(*gap) != restored.leading_gap())
-                .map(|gap| format!("{name}: no segment has the offsets {} to {}", gap.start, gap.end - 1)),
-        );
+        errors.extend(restored.gaps.iter().map(|gap| {
+            let cause = match Some(gap) == restored.leading_gap() {
+                true => "; they are lost, or have expired while the bucket was full",
+                false => "",
+            };
+            format!("{name}: no segment has the offsets {} to {}{cause}", gap.start, gap.end - 1)
+        }));
     }
     errors
 }
@@ -168,10 +168,14 @@ fn warnings(plan: &Plan, target: &Target<'_>) -> Vec<String> {
             _ => "there are NO ACLs: every client that can connect will have full access".to_owned(),
         });
     }
-    lines.extend(plan.partitions.values().filter_map(|it| {
-        let (name, gap) = (name_of(&it.partition), it.leading_gap()?);
-        Some(format!("{name}: the offsets {} to {} have expired or are LOST", gap.start, gap.end - 1))
-    }));
+    if plan.image.security.acls.iter().next().is_some() || plan.image.security.scram.iter().next().is_some() {
+        // Such a broker writes nothing, so the store cannot show that there was one.
+        lines.push(
+            "review the users and ACLs: the backup lacks later changes, and those made while the object store \
+             was ahead of the brokers"
+                .to_owned(),
+        );
+    }
     for topic in [OFFSETS_TOPIC, SCHEMAS_TOPIC] {
         let lacking = record_counts(plan, topic).filter(Option::is_none).count() as u64;
         if lacking > 0 {

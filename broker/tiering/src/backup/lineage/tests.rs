@@ -35,12 +35,16 @@ fn check(store: &MemoryStore, stored: &[i64], contested: &[i64]) {
 }
 
 #[test]
-fn the_grace_period_of_a_branch_starts_when_it_is_displaced() {
+fn the_grace_period_of_a_branch_of_the_metadata_starts_with_the_decision() {
     let store = MemoryStore::new();
     write(&store, 0, 50, Proven);
-    write(&store, 100, 0, Disproven);
+    write(&store, 1, 0, Disproven);
+    write(&store, 99, 0, Proven);
+    check(&store, &[50, 0], &[50]);
+    decide(&store, 100);
+    write(&store, 100, 0, Proven);
     (1..=7).for_each(|day| _ = write(&store, 100 + day, day, Proven));
-    check(&store, &[50, 6, 7], &[50]);
+    check(&store, &[50, 6, 7], &[]);
     (8..=9).for_each(|day| _ = write(&store, 100 + day, day, Proven));
     check(&store, &[8, 9], &[]);
     assert_eq!(store.keys().len(), 2);
