@@ -120,6 +120,10 @@ impl State {
             Ok(_) => self.failure = Some(ApiError::unauthenticated("the new token names another user")),
             Err(error) => self.failure = Some(error),
         }
+        if let Some(refusal) = self.refusal() {
+            let (user, why) = (self.user.name.as_deref(), refusal.message.as_str());
+            tracing::info!(user, why, "ended a session of single sign-on that cannot be renewed");
+        }
         self.attempted = Some(now);
     }
 

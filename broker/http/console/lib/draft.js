@@ -22,8 +22,7 @@ export function saveDraft(user) {
 
 /** `openers` has a function for each kind. Another user's draft is discarded. */
 export function resumeDraft(user, openers) {
-  const draft = JSON.parse(sessionStorage.getItem(KEY));
-  sessionStorage.removeItem(KEY);
+  const draft = takeDraft();
   if (!draft || draft.user !== user) return;
   history.replaceState(null, '', Object.assign(new URL(location), { hash: draft.hash }));
   openers[draft.kind](draft.subject);
@@ -32,6 +31,17 @@ export function resumeDraft(user, openers) {
   for (const { name, ...state } of draft.fields) {
     const control = elements.namedItem(name);
     if (control) Object.assign(control, state).dispatchEvent(new Event('input', { bubbles: true }));
+  }
+}
+
+// A browser that blocks storage throws on any access.
+function takeDraft() {
+  try {
+    const text = sessionStorage.getItem(KEY);
+    sessionStorage.removeItem(KEY);
+    return JSON.parse(text);
+  } catch {
+    return null;
   }
 }
 

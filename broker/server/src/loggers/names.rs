@@ -11,6 +11,7 @@ use tracing_subscriber::filter::Targets;
 const PUBLIC_PATHS: &[(&str, &str)] = &[
     ("http_api::port", "millstream::admin::gateways::port"),
     ("http_api::provider", "millstream::admin::console"),
+    ("http_api::renewal", "millstream::admin::console"),
     ("millstream::commands", "millstream::cli"),
     ("millstream::control", "millstream::admin"),
     ("millstream::offline", "millstream::cli"),

@@ -59,7 +59,7 @@ export default async function () {
 
   await check('neither the log nor the settings show a token or the secret', async () => {
     const settings = await fetch(`${broker.url}v1/brokers/1/configs?q=oidc`, { headers: admin() });
-    const shown = (await settings.text()) + fs.readFileSync(scratchPath('confidential-1.properties.log'));
+    const shown = (await settings.text()) + brokerLog();
     assert.match(shown, /console_oidc_client_secret/);
     for (const secret of ['geheim', ...provider.tokens]) assert.ok(!shown.includes(secret));
   });
@@ -80,6 +80,10 @@ async function startBroker(provider, client, more) {
     ...more,
   };
   return (await startCluster(client, [settings], { protocol: 'SASL_PLAINTEXT' }))[0];
+}
+
+function brokerLog() {
+  return fs.readFileSync(scratchPath('confidential-1.properties.log'), 'utf8');
 }
 
 async function signOn(tab, user) {
@@ -206,6 +210,7 @@ async function renewals(broker, provider) {
     await becomes(() => read('topics'), '401 unauthenticated');
     provider.users.add('alice');
     assert.equal(await read('topics'), '401 unauthenticated');
+    await becomes(brokerLog, /cannot be renewed.*alice.*invalid_grant/);
   });
   provider.users.add('alice');
   provider.lifetimesS = [];
@@ -243,6 +248,21 @@ async function drafts(signedOn) {
       await tab.page.close();
     });
   }
+
+  await check('a browser that blocks storage gets no script error', async () => {
+    const tab = await signedOn('/topics');
+    await tab.page.addInitScript(() =>
+      Object.defineProperty(window, 'sessionStorage', {
+        get() {
+          throw new DOMException('Access is denied', 'SecurityError');
+        },
+      }),
+    );
+    await tab.page.reload();
+    await becomes(() => tab.column('Topics', 'Topic'), ['orders']);
+    assert.deepEqual(tab.faults, []);
+    await tab.page.close();
+  });
 }
 
 async function keyRotation(broker, provider) {
