@@ -53,10 +53,6 @@ impl ClientSettings {
         Self { credentials: Some(credentials), ..self }
     }
 
-    pub fn bearer_token(&self) -> Option<&str> {
-        self.credentials.as_ref().filter(|it| it.mechanism == Mechanism::OauthBearer)?.password.0.as_deref()
-    }
-
     /// The address and the TLS configuration with which the broker that advertises `address` is reached.
     pub(crate) fn route<'a>(&'a self, address: &'a str) -> (&'a str, Option<&'a Arc<ClientConfig>>) {
         match &self.local_broker {

@@ -6,9 +6,11 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use axum::http::{HeaderMap, StatusCode, header};
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use cluster::access::UserGroups;
 use security::Secret;
 use security::sasl::Mechanism;
 use security::sasl::credentials::ClientCredentials;
+use security::sasl::jwt::unverified_groups;
 
 use crate::error::ApiError;
 use crate::user::{Connector, User};
@@ -71,6 +73,7 @@ impl Credentials {
         let name = self.user_name(&upstream.user_claim);
         for credentials in attempts {
             let mut user = User::new(name.clone(), upstream.settings.clone().with_credentials(credentials));
+            user.groups = self.groups(upstream.groups_claim.as_deref());
             user.expires = self.expiry();
             match user.read(connector, |_| Ok(())) {
                 Err(error) if error.status == StatusCode::UNAUTHORIZED => {}
@@ -78,6 +81,11 @@ impl Credentials {
             }
         }
         Err(ApiError::new(StatusCode::UNAUTHORIZED, INVALID_CREDENTIALS, format!("invalid {kind}")))
+    }
+
+    fn groups(&self, claim: Option<&str>) -> UserGroups {
+        let (Self::Token(token), Some(claim)) = (self, claim) else { return UserGroups::None };
+        unverified_groups(token, claim).unwrap_or(UserGroups::Unknown)
     }
 
     /// Within its clock skew, the listener accepts an expired token but closes the connection, which would

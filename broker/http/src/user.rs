@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use axum::http::StatusCode;
 use client::Client;
 use client::settings::ClientSettings;
+use cluster::access::UserGroups;
 use security::sasl::Mechanism;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -18,8 +19,8 @@ const KAFKA_TIMEOUT: Duration = Duration::from_secs(10);
 /// A Kafka connection outlives its user's password, so connections are replaced after this time.
 const CONNECTION_LIFETIME: Duration = Duration::from_secs(15);
 
-/// Decides whether a user may use the API, by its name, if that is known, and its verified credentials.
-type Admission = Box<dyn Fn(Option<&str>, &ClientSettings) -> Result<(), Refusal> + Send + Sync>;
+/// Decides whether a user may use the API, by its name, if that is known, and its groups.
+type Admission = Box<dyn Fn(Option<&str>, &UserGroups) -> Result<(), Refusal> + Send + Sync>;
 
 /// Why an authenticated user is not admitted.
 pub enum Refusal {
@@ -37,6 +38,8 @@ pub struct Upstream {
     pub mechanisms: Vec<Mechanism>,
     /// The claim of a bearer token that holds the user's name.
     pub user_claim: String,
+    /// The claim that lists the user's groups.
+    pub groups_claim: Option<String>,
     /// Called on a worker whenever a user's connections are opened. It may block.
     pub admit: Admission,
 }
@@ -50,6 +53,7 @@ pub(crate) struct Connector {
 pub(crate) struct User {
     /// `None` for a token that names no user.
     pub(crate) name: Option<String>,
+    pub(crate) groups: UserGroups,
     /// When the user's token expires.
     pub(crate) expires: Option<Instant>,
     settings: ClientSettings,
@@ -84,7 +88,7 @@ impl Connector {
         let bootstrap = std::slice::from_ref(&self.upstream.address);
         let mut client = Client::connect(bootstrap, KAFKA_TIMEOUT, user.settings.clone())?;
         // Order: only an authenticated user learns of its ACLs.
-        (self.upstream.admit)(user.name.as_deref(), &user.settings).map_err(|refusal| match refusal {
+        (self.upstream.admit)(user.name.as_deref(), &user.groups).map_err(|refusal| match refusal {
             Refusal::Denied(why) => ApiError::forbidden("not_admitted", why),
             Refusal::Unavailable(why) => ApiError::unavailable(why),
         })?;
@@ -98,6 +102,7 @@ impl User {
     pub(crate) fn new(name: Option<String>, settings: ClientSettings) -> Self {
         Self {
             name,
+            groups: UserGroups::None,
             expires: None,
             settings,
             cache: Cache::default(),

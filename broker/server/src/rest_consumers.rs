@@ -4,7 +4,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use cluster::access::Principal;
+use cluster::access::{Principal, UserGroups};
 use futures_util::future::BoxFuture;
 use protocol::messages::{RestConsumerRequest, RestConsumerResponse};
 use reactor::Handle;
@@ -14,7 +14,9 @@ use crate::mailbox::{self, Mailbox};
 
 /// Serves a user's request with the proxy's consumer instances.
 pub type Instances = Arc<
-    dyn Fn(String, RestConsumerRequest) -> BoxFuture<'static, Option<RestConsumerResponse>> + Send + Sync,
+    dyn Fn(String, UserGroups, RestConsumerRequest) -> BoxFuture<'static, Option<RestConsumerResponse>>
+        + Send
+        + Sync,
 >;
 
 /// Registers the component on every core. Runs on the gateways' runtime.
@@ -43,6 +45,7 @@ impl RestConsumers {
         &self,
         listener: &str,
         user: &Principal,
+        groups: UserGroups,
         request: RestConsumerRequest,
     ) -> Option<RestConsumerResponse> {
         if listener != self.listener {
@@ -53,7 +56,7 @@ impl RestConsumers {
         let (instances, user) = (self.instances.clone(), user.name.to_string());
         self.gateway.spawn(async move {
             deliver(tokio::select! {
-                response = instances(user, request) => response,
+                response = instances(user, groups, request) => response,
                 _ = cancelled => None,
             });
         });

@@ -170,7 +170,7 @@ async fn open(
 }
 
 fn forward_to(consumers: Arc<ConsumerInstances>) -> rest_consumers::Instances {
-    Arc::new(move |user, request| consumers.clone().serve_forwarded(user, request))
+    Arc::new(move |user, groups, request| consumers.clone().serve_forwarded(user, groups, request))
 }
 
 fn report_to(handle: Handle) -> FailureReport {

@@ -10,7 +10,6 @@ use client::settings::{ClientSettings, LocalBroker};
 use cluster::access::{Principal, UserGroups};
 use config::{Config, Listener};
 use http_api::user::{Refusal, Upstream};
-use security::sasl::jwt::unverified_groups;
 use security::tls::configs;
 use security::tls::settings::{SslSettings, Store};
 use security::tls::stores::StoreError;
@@ -46,22 +45,17 @@ pub(super) fn describe(
     let sasl = config.sasl.get(&listener.name).filter(|_| listener.protocol.uses_sasl());
     let oauthbearer = sasl.and_then(|sasl| sasl.oauthbearer.as_ref());
     let has_authorizer = config.authorizer.is_some();
-    let groups_claim = oauthbearer.and_then(|it| it.groups_claim.clone());
     Ok(Upstream {
         address,
         settings: ClientSettings::in_broker(client_id, local_broker, tls),
         mechanisms: sasl.map(|sasl| sasl.mechanisms.clone()).unwrap_or_default(),
         user_claim: oauthbearer.map(|it| it.user_claim.clone()).unwrap_or_default(),
-        admit: Box::new(move |user, settings| match has_authorizer {
-            true => admit(&handle, user, groups(settings, groups_claim.as_deref())),
+        groups_claim: oauthbearer.and_then(|it| it.groups_claim.clone()),
+        admit: Box::new(move |user, groups| match has_authorizer {
+            true => admit(&handle, user, groups.clone()),
             false => Ok(()),
         }),
     })
-}
-
-fn groups(settings: &ClientSettings, claim: Option<&str>) -> UserGroups {
-    let Some((token, claim)) = settings.bearer_token().zip(claim) else { return UserGroups::None };
-    unverified_groups(token, claim).unwrap_or(UserGroups::Unknown)
 }
 
 /// Runs on an HTTP worker, and blocks until core 0 responds.

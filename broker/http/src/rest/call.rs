@@ -13,6 +13,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use cluster::access::UserGroups;
 use fairness::{Holder, Owner};
 use futures_util::StreamExt;
 use percent_encoding::percent_decode_str;
@@ -95,6 +96,10 @@ impl Call {
     /// `ANONYMOUS` if the listener has no authentication, and `None` for a token that names no user.
     pub(super) fn user_name(&self) -> Option<&str> {
         self.user.name.as_deref()
+    }
+
+    pub(super) fn user_groups(&self) -> &UserGroups {
+        &self.user.groups
     }
 
     /// Whether both requests use the same verified credentials.

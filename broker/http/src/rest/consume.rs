@@ -21,7 +21,7 @@ use super::error::RestError;
 use super::media::{self, percent_encode};
 use crate::guards;
 use command::BODY_BYTES_MAX;
-use consumer::Consumer;
+use consumer::{Consumer, Origin};
 use forwarding::Forwarder;
 pub use instances::ConsumerInstances;
 use instances::Key;
@@ -110,7 +110,7 @@ async fn use_instance(
         body: call.read_at_most(body, BODY_BYTES_MAX).await?,
         ..key.request(method.as_str())
     };
-    let response = match service.instances.execute(&key, &request, Some(call.clone())).await {
+    let response = match service.instances.execute(&key, &request, Origin::Direct(call.clone())).await {
         Some(response) => response,
         None => service.forwarder.forward(call, key, request).await?,
     };

@@ -14,7 +14,7 @@ use crate::json_response::json_response;
 
 const KAFKA_REFUSED: u32 = 40002;
 const UNAUTHENTICATED: u32 = 40101;
-const UNAUTHORIZED: u32 = 40301;
+pub(super) const UNAUTHORIZED: u32 = 40301;
 const NO_SUCH_PARTITION: u32 = 40402;
 pub(super) const NOT_FOUND: u32 = 40403;
 pub(super) const KAFKA_FAILED: u32 = 50002;

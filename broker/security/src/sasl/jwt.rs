@@ -104,7 +104,7 @@ pub(crate) fn validate(
     Ok(Bearer { user: user.to_owned(), groups, expires_ms })
 }
 
-/// Reads the groups of a token that a listener has already accepted.
+/// Reads the groups of a token. They count only once a listener has accepted it.
 pub fn unverified_groups(token: &str, claim: &str) -> Result<UserGroups, TokenError> {
     groups(&decode(token.split('.').nth(1).ok_or(TokenError::Malformed)?)?, claim)
 }

@@ -33,10 +33,10 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<RestCo
     let Some(consumers) = mailbox::find_local::<RestConsumers>() else {
         return header.reply(&error(ErrorCode::RESOURCE_NOT_FOUND));
     };
-    let (listener, user) = (caller.listener.clone(), caller.identity.borrow().principal.clone());
+    let (listener, user, groups) = (caller.listener.clone(), caller.principal(), caller.user_groups());
     let (connection, core) = (caller.fetch_state.clone(), shard.context.clone());
     Reply::Later(Box::pin(async move {
-        let mut serving = pin!(consumers.serve(&listener, &user, body));
+        let mut serving = pin!(consumers.serve(&listener, &user, groups, body));
         // An abandoned poll must end at once, or it would take records that nobody receives.
         let mut served = pin!(poll_fn(|context| match connection.poll_disconnected(context) {
             true => Poll::Ready(None),

@@ -194,6 +194,33 @@ fn the_http_ports_and_the_registry_apply_groups() {
     }
 }
 
+#[test]
+fn a_forwarded_poll_cannot_use_the_groups_of_its_consumer_instance() {
+    let mut setup =
+        Setup::single_node("user-groups-instance", &format!("{CLAIM}rest_listen = '127.0.0.1:0'"));
+    setup.broker.stdout_of(&["produce", "payments"], "secret\n");
+    let authorization = format!("Bearer {}", setup.token(&["ops", "other"]));
+    let http = Http::at(&mut setup.broker, "rest").with("Authorization", &authorization);
+    http.ok("POST", "/consumers/g", &json!({"name": "one", "auto.offset.reset": "earliest"}));
+    let partitions = json!({"partitions": [{"topic": "payments", "partition": 0}]});
+    assert_eq!(http.post("/consumers/g/instances/one/assignments", &partitions).status, 204);
+    for (group, method, target, status) in [
+        ("guests", "GET", "/records?", 403),
+        ("other", "GET", "/records?", 200),
+        ("guests", "DELETE", "/?", 204),
+    ] {
+        let request = m::RestConsumerRequest {
+            group_id: "g".to_owned(),
+            instance_id: "one".to_owned(),
+            method: method.to_owned(),
+            target: target.to_owned(),
+            ..Default::default()
+        };
+        let response: m::RestConsumerResponse = setup.connect(&[group, "ops"]).call(0, &request);
+        assert_eq!(response.status, status, "{response:?}");
+    }
+}
+
 fn start_member(directory: &TestDir, id: &str, settings: &str) -> Server {
     let (data, file) = (directory.data().display().to_string(), directory.join("node.toml"));
     fs::write(&file, format!("{settings}\n'node.id' = {id}\n'log.dirs' = '{data}'")).unwrap();

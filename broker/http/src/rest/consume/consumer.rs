@@ -19,6 +19,7 @@ use client::admin::cluster::TopicPartition;
 use client::consumer::{self, RETRY_BACKOFF};
 use client::error::ClientError;
 use client::group::is_fenced;
+use cluster::access::UserGroups;
 use cluster::groups::subscription::TopicPattern;
 use protocol::messages::{OffsetCommitRequest, RestConsumerResponse};
 use serde_json::{Value, json};
@@ -36,7 +37,7 @@ use super::reader::Reader;
 use crate::brokers::find_topic;
 use crate::caller::Caller;
 use crate::rest::call::Call;
-use crate::rest::error::{NOT_FOUND, RestError};
+use crate::rest::error::{NOT_FOUND, RestError, UNAUTHORIZED};
 use crate::rest::metadata::find_partition;
 
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
@@ -44,9 +45,14 @@ const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct Job {
     pub(super) command: Command,
-    /// Absent if the request was forwarded.
-    pub(super) call: Option<Call>,
+    pub(super) origin: Origin,
     pub(super) reply: Reply,
+}
+
+pub(super) enum Origin {
+    Direct(Call),
+    /// From another node, without the caller's credentials.
+    Forwarded(UserGroups),
 }
 
 type Reply = oneshot::Sender<RestConsumerResponse>;
@@ -106,7 +112,7 @@ impl Consumer {
         let _ = self.unsubscribe();
     }
 
-    fn serve(&mut self, Job { command, call, reply }: Job) {
+    fn serve(&mut self, Job { command, origin, reply }: Job) {
         // Order: a retry counts even if it timed out in the queue, since its client got an empty page.
         if matches!(command, Command::Poll(poll) if poll.is_retry) {
             self.source.positions.rewind();
@@ -115,13 +121,29 @@ impl Consumer {
             return;
         }
         let is_poll = matches!(command, Command::Poll(_));
-        if let Err(error) = call.map_or(Ok(()), |call| self.renew_credentials(call)) {
+        if let Err(error) = self.admit(origin, &command) {
             let _ = reply.send(error_response(error));
             return;
         }
         let response = self.execute(command, &reply).unwrap_or_else(error_response);
         if reply.send(response).is_err() && is_poll {
             self.source.positions.rewind();
+        }
+    }
+
+    /// A forwarded request runs with the instance's credentials, which must not grant more than its own.
+    fn admit(&mut self, origin: Origin, command: &Command) -> Result<(), RestError> {
+        match origin {
+            Origin::Direct(call) => self.renew_credentials(call),
+            Origin::Forwarded(groups)
+                if groups == *self.call.user_groups() || matches!(command, Command::Delete) =>
+            {
+                Ok(())
+            }
+            Origin::Forwarded(_) => Err(RestError::new(
+                UNAUTHORIZED,
+                "the user's groups have changed; delete the instance, and create it again",
+            )),
         }
     }
 

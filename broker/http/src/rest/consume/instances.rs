@@ -9,12 +9,13 @@ use std::thread;
 use std::time::Duration;
 
 use axum::http::{Method, StatusCode};
+use cluster::access::UserGroups;
 use futures_util::future::BoxFuture;
 use protocol::messages::{RestConsumerRequest, RestConsumerResponse};
 use tokio::sync::oneshot;
 
 use super::command::{Command, empty_response, error_response, response};
-use super::consumer::{Consumer, Job};
+use super::consumer::{Consumer, Job, Origin};
 use super::options::{Settings, WAIT_MAX};
 use crate::error::ApiError;
 use crate::rest::call::Call;
@@ -63,6 +64,7 @@ impl ConsumerInstances {
     pub fn serve_forwarded(
         self: Arc<Self>,
         user: String,
+        groups: UserGroups,
         request: RestConsumerRequest,
     ) -> BoxFuture<'static, Option<RestConsumerResponse>> {
         Box::pin(async move {
@@ -71,7 +73,7 @@ impl ConsumerInstances {
                 let is_running = self.slots().get(&key)?.is_some();
                 return Some(empty_response(if is_running { StatusCode::OK } else { StatusCode::ACCEPTED }));
             }
-            self.execute(&key, &request, None).await
+            self.execute(&key, &request, Origin::Forwarded(groups)).await
         })
     }
 
@@ -80,10 +82,10 @@ impl ConsumerInstances {
         &self,
         key: &Key,
         request: &RestConsumerRequest,
-        call: Option<Call>,
+        origin: Origin,
     ) -> Option<RestConsumerResponse> {
         let instance = self.slots().get(key)?.clone()?;
-        Some(self.submit(key, instance, request, call).await.unwrap_or_else(error_response))
+        Some(self.submit(key, instance, request, origin).await.unwrap_or_else(error_response))
     }
 
     pub(super) fn reserve(
@@ -104,12 +106,12 @@ impl ConsumerInstances {
         key: &Key,
         Instance { jobs, settings, is_deleted, ended }: Instance,
         request: &RestConsumerRequest,
-        call: Option<Call>,
+        origin: Origin,
     ) -> Result<RestConsumerResponse, RestError> {
         let (command, (reply, mut replied)) = (Command::parse(request, &settings)?, oneshot::channel());
         let poll = if let Command::Poll(poll) = command { Some(poll) } else { None };
         let is_deletion = matches!(command, Command::Delete);
-        jobs.try_send(Job { command, call, reply }).map_err(|error| match error {
+        jobs.try_send(Job { command, origin, reply }).map_err(|error| match error {
             TrySendError::Full(_) => ApiError::busy().into(),
             TrySendError::Disconnected(_) => key.not_found(),
         })?;
