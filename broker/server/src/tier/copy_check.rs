@@ -3,12 +3,15 @@
 //!
 //! A confirmation outlasts outages and restarts. Only the store's answer that the copy is missing revokes it.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
+use reactor::host;
+use reactor::timeout::with_timeout;
 use storage::checkpoint::{read_small_file, write_atomically};
 use tiering::metadata::RemoteLog;
 use tiering::segment::{RemoteSegment, SegmentState};
@@ -25,8 +28,10 @@ mod confirmations;
 
 use confirmations::{Confirmations, FILE, FILE_BYTES_MAX};
 
-/// Per core. The checks share their connections with consumers.
+/// Per core and queue. The checks share their connections with consumers.
 const CONCURRENT_CHECKS_MAX: usize = 8;
+/// A store that has answered none of a core's checks for this long counts as down.
+const SILENCE_MAX: Duration = Duration::from_secs(5);
 
 pub(super) struct CopyCheck {
     remote: Rc<RemoteStorage>,
@@ -34,6 +39,14 @@ pub(super) struct CopyCheck {
     store_identity: String,
     /// The replicas whose files have been read.
     confirmed: RefCell<BTreeMap<PartitionId, Confirmations>>,
+    /// For the copies that a deletion is about to rely on.
+    due: Queue,
+    /// For the others. After an upgrade these are all local segments, and no deletion must wait for them.
+    early: Queue,
+    last_answer_ns: Cell<u64>,
+}
+
+struct Queue {
     /// Each replica has one check at a time, so that none pile up while the store hangs.
     in_progress: RefCell<BTreeSet<PartitionId>>,
     turns: Semaphore,
@@ -46,8 +59,9 @@ impl CopyCheck {
             remote: remote.clone(),
             store_identity: format!("{}/{}", store.location, store.key_prefix),
             confirmed: RefCell::default(),
-            in_progress: RefCell::default(),
-            turns: Semaphore::new(CONCURRENT_CHECKS_MAX),
+            due: Queue::new(),
+            early: Queue::new(),
+            last_answer_ns: Cell::new(0),
         }
     }
 
@@ -97,37 +111,78 @@ impl CopyCheck {
         }
     }
 
-    /// Asks the store for `copies`, up to the first failure. A leader copies a missing one again.
-    pub(super) async fn check(&self, partition: &Partition, copies: &[Arc<RemoteSegment>]) {
-        let id = partition.id();
-        if !copies.is_empty() && self.in_progress.borrow_mut().insert(id) {
-            self.check_in_order(partition, copies).await;
-            self.in_progress.borrow_mut().remove(&id);
+    /// Asks the store for `copies`, up to the first failure, and returns whether it has all of them. A leader
+    /// copies a missing one again.
+    pub(super) async fn check_due(&self, partition: &Partition, copies: &[Arc<RemoteSegment>]) -> bool {
+        self.check(&self.due, partition, copies).await
+    }
+
+    pub(super) async fn check_early(&self, partition: &Partition, copies: &[Arc<RemoteSegment>]) {
+        self.check(&self.early, partition, copies).await;
+    }
+
+    /// Waits for a check, however long its queue is. Returns `None` once the store counts as down.
+    pub(super) async fn unless_silent<T>(&self, mut checking: impl Future<Output = T> + Unpin) -> Option<T> {
+        loop {
+            let outcome = with_timeout(SILENCE_MAX, &mut checking).await;
+            if outcome.is_some() || self.is_silent() {
+                return outcome;
+            }
         }
     }
 
-    async fn check_in_order(&self, partition: &Partition, copies: &[Arc<RemoteSegment>]) {
+    /// Whether the store is back, but a check from the outage still prevents the replica's next one.
+    pub(super) fn is_recovering(&self, id: PartitionId) -> bool {
+        self.due.in_progress.borrow().contains(&id) && !self.is_silent()
+    }
+
+    fn is_silent(&self) -> bool {
+        Duration::from_nanos(host().now_ns().saturating_sub(self.last_answer_ns.get())) >= SILENCE_MAX
+    }
+
+    async fn check(&self, queue: &Queue, partition: &Partition, copies: &[Arc<RemoteSegment>]) -> bool {
+        if copies.is_empty() || !queue.in_progress.borrow_mut().insert(partition.id()) {
+            return copies.is_empty();
+        }
+        let are_present = self.check_in_order(&queue.turns, partition, copies).await;
+        queue.in_progress.borrow_mut().remove(&partition.id());
+        are_present
+    }
+
+    async fn check_in_order(
+        &self,
+        turns: &Semaphore,
+        partition: &Partition,
+        copies: &[Arc<RemoteSegment>],
+    ) -> bool {
         let (id, name) = (partition.id(), &partition.remote_id());
         let checks = stream::iter(copies).map(|copy| async move {
-            let _turn = self.turns.acquire().await;
-            (copy, check_presence(&*self.remote.store, name, copy).await)
+            let _turn = turns.acquire().await;
+            let result = check_presence(&*self.remote.store, name, copy).await;
+            if result.as_ref().err().is_none_or(is_verdict) {
+                self.last_answer_ns.set(host().now_ns());
+            }
+            // Order: at once, because the check of an earlier copy may fail or hang.
+            if result.as_ref().is_err_and(is_verdict) {
+                self.change(id, |it| it.revoke(copy.id));
+            }
+            (copy, result)
         });
         let mut checks = checks.buffered(CONCURRENT_CHECKS_MAX);
         while let Some((copy, result)) = checks.next().await {
-            match result {
-                Ok(()) => self.change(id, |it| it.confirm(copy.id)),
-                Err(error) => return self.record_failure(partition, copy, &error),
+            if let Err(error) = result {
+                self.record_failure(partition, copy, &error);
+                return false;
             }
+            self.change(id, |it| it.confirm(copy.id));
         }
         self.remote.status.succeeded(id, Operation::Follow);
+        true
     }
 
     fn record_failure(&self, partition: &Partition, copy: &RemoteSegment, error: &StoreError) {
         let RemoteStorage { context, metadata, status, missing, .. } = &*self.remote;
         let id = partition.id();
-        if is_verdict(error) {
-            self.change(id, |it| it.revoke(copy.id));
-        }
         // Retention may have deleted the copy meanwhile, or the local records.
         let state = metadata.get(id).and_then(|listed| Some(listed.get(copy.id)?.state));
         let is_needed = state == Some(SegmentState::CopyFinished)
@@ -144,6 +199,12 @@ impl CopyCheck {
         if let Some(confirmed) = self.confirmed.borrow_mut().get_mut(&id) {
             change(confirmed);
         }
+    }
+}
+
+impl Queue {
+    fn new() -> Self {
+        Self { in_progress: RefCell::default(), turns: Semaphore::new(CONCURRENT_CHECKS_MAX) }
     }
 }
 

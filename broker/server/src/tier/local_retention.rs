@@ -11,7 +11,6 @@ use std::time::Duration;
 use cluster::metadata::ResourceKind;
 use cluster::tiering_settings::is_tiered;
 use reactor::host;
-use reactor::timeout::with_timeout;
 use storage::Error;
 use storage::disk::Class;
 use storage::retention::deletable_segments;
@@ -29,7 +28,7 @@ use crate::partition::Partition;
 use crate::partition::partitions::Partitions;
 use crate::partition::settings::TopicSettings;
 use crate::placement::PartitionId;
-use crate::promise::spawn_task;
+use crate::promise::{Promised, promise};
 
 mod replica_log;
 
@@ -37,8 +36,6 @@ use replica_log::ReplicaLog;
 
 /// For one partition in one round.
 const CHECKED_COPIES_MAX: usize = 1000;
-/// How long the store has to object to a deletion, in case it has lost a copy since the confirmation.
-const OBJECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) struct LocalRetention {
     context: Rc<CoreContext>,
@@ -156,18 +153,34 @@ impl LocalRetention {
 
     async fn enforce(self: Rc<Self>, id: PartitionId, partition: Rc<Partition>) {
         self.with_disk(id, &partition, self.copy_check.load(&partition)).await;
-        let deletion = self.plan_deletion(id, &partition).await;
-        let copies = self.copies_to_check(id, &partition, deletion.as_ref());
-        let (this, checked) = (self.clone(), partition.clone());
-        let mut checking = spawn_task(async move { this.copy_check.check(&checked, &copies).await });
-        let is_checked = with_timeout(OBJECTION_TIMEOUT, &mut checking).await.is_some();
+        let deletion =
+            self.plan_deletion(id, &partition).await.filter(|_| !self.copy_check.is_recovering(id));
+        self.prune_confirmations(id, &partition);
+        let mut checking = self.start_check(&partition, deletion.as_ref());
+        let mut are_present = self.copy_check.unless_silent(&mut checking).await;
         self.apply_confirmations(id, &partition, deletion.as_ref()).await;
-        // Order: the next rounds do not wait for this check.
+        // Order: the next rounds wait for neither of the following checks.
         assert!(self.in_progress.borrow_mut().remove(&id), "a partition has one round at a time");
-        if !is_checked {
-            checking.await;
+        if are_present.is_none() {
+            are_present = Some(checking.await);
             self.apply_confirmations(id, &partition, deletion.as_ref()).await;
         }
+        if are_present == Some(true) {
+            self.confirm_early(id, &partition).await;
+        }
+    }
+
+    /// Asks for confirmed copies too, because the store may have lost them since.
+    fn start_check(
+        self: &Rc<Self>,
+        partition: &Rc<Partition>,
+        deletion: Option<&Deletion>,
+    ) -> Promised<bool> {
+        let copies = deletion.map(|it| it.copies.clone()).unwrap_or_default();
+        let (this, partition, (outcome, promised)) = (self.clone(), partition.clone(), promise());
+        let checking = async move { outcome.fulfil(this.copy_check.check_due(&partition, &copies).await) };
+        host().spawn(Class::Background, Box::pin(checking));
+        promised
     }
 
     async fn plan_deletion(&self, id: PartitionId, partition: &Rc<Partition>) -> Option<Deletion> {
@@ -189,19 +202,14 @@ impl LocalRetention {
         Some(Deletion { settings, copies })
     }
 
-    /// Those that a deletion is about to rely on, and then the unconfirmed ones.
-    fn copies_to_check(
-        &self,
-        id: PartitionId,
-        partition: &Partition,
-        deletion: Option<&Deletion>,
-    ) -> Vec<Arc<RemoteSegment>> {
-        let Some(log) = self.prune_confirmations(id, partition) else { return Vec::new() };
-        let due = deletion.map_or(&[][..], |it| &it.copies);
-        let due_end = deletion.map_or(0, Deletion::end_offset);
-        let later =
-            log.copies().filter(|it| it.last_offset >= due_end && !self.copy_check.is_confirmed(id, it));
-        due.iter().chain(later).take(CHECKED_COPIES_MAX).cloned().collect()
+    /// Confirms the copies that are not due yet, in case the store is down when they are.
+    async fn confirm_early(&self, id: PartitionId, partition: &Rc<Partition>) {
+        let Some(log) = self.peek(id, partition).filter(|_| self.is_hosted(id, partition)) else { return };
+        let unconfirmed = log.copies().filter(|it| !self.copy_check.is_confirmed(id, it));
+        let copies: Vec<_> = unconfirmed.take(CHECKED_COPIES_MAX).cloned().collect();
+        drop(log);
+        self.copy_check.check_early(partition, &copies).await;
+        self.apply_confirmations(id, partition, None).await;
     }
 
     async fn apply_confirmations(

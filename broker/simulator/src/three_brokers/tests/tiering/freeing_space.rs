@@ -119,6 +119,43 @@ fn a_missing_copy_stays_revoked_in_an_outage_and_after_a_restart() {
 }
 
 #[test]
+fn a_deletion_waits_for_a_busy_store_that_has_lost_a_confirmed_copy() {
+    let cluster = Cluster::of_one(&[]);
+    cluster.create(TOPIC, &[&[1]], &[KEEP_LOCALLY, ("internal.segment.bytes", "1500")]);
+    cluster.produce(ORDERS, 20);
+    cluster.check_tier();
+    cluster.run_seconds(3);
+    cluster.bucket.objects.remove(&cluster.keys(TOPIC, ".log")[17]);
+    // Eight checks take three seconds. No listing reveals the loss, and no upload repairs it.
+    cluster.bucket.fail_with(|it| match it.operation {
+        Operation::Get => Some(StoreFault::Delay(Duration::from_millis(1500))),
+        _ => Some(StoreFault::Hold),
+    });
+    cluster.configure(TOPIC, &[DRAIN]);
+    cluster.wait_for_local_start(1, ORDERS, 17);
+    cluster.run_seconds(1);
+    assert_eq!(cluster.local_start_offset(1, ORDERS), 17);
+    cluster.bucket.heal();
+    cluster.wait_for_local_start(1, ORDERS, 19);
+    cluster.check_records(1, ORDERS, 0..20);
+}
+
+#[test]
+fn a_missing_copy_is_revoked_while_the_check_of_an_earlier_one_hangs() {
+    let cluster = Cluster::of_one(&[]);
+    fill(&cluster, &[1]);
+    let keys = cluster.keys(TOPIC, ".log");
+    cluster.bucket.objects.remove(&keys[1]);
+    cluster.bucket.fail_with(move |it| {
+        (it.operation != Operation::Get || it.key == keys[0]).then_some(StoreFault::Hold)
+    });
+    cluster.configure(TOPIC, &[DRAIN]);
+    cluster.wait_for_local_start(1, ORDERS, 4);
+    assert_eq!(drain(&cluster), 4);
+    cluster.bucket.heal();
+}
+
+#[test]
 fn a_full_bucket_shrinks_without_a_gap_and_gets_the_log_start_later() {
     let mut cluster = Cluster::of_one(&[]);
     let partition = fill(&cluster, &[1]);
