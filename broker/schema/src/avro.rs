@@ -18,6 +18,9 @@ mod scalar;
 mod union;
 mod validator;
 
+use std::collections::BTreeSet;
+use std::sync::{Arc, OnceLock};
+
 use self::graph::{Graph, Kind};
 use self::printer::Style;
 use self::validator::Checks;
@@ -33,6 +36,7 @@ use crate::source::Source;
 pub(crate) struct AvroSchema {
     graph: Graph,
     canonical: String,
+    branch_names: OnceLock<Arc<BTreeSet<String>>>,
 }
 
 impl AvroSchema {
@@ -42,7 +46,24 @@ impl AvroSchema {
         let canonical = printer::print(&graph, Style::Canonical)
             .filter(|text| Document::parse(text, SCHEMA_DEPTH_MAX).is_ok())
             .ok_or_else(|| SchemaError(format!("nested more than {SCHEMA_DEPTH_MAX} levels deep")))?;
-        Ok(Self { graph, canonical })
+        Ok(Self { graph, canonical, branch_names: OnceLock::new() })
+    }
+
+    /// The labels of all unions, without their namespaces.
+    pub(crate) fn branch_names(&self) -> Arc<BTreeSet<String>> {
+        let collect = || {
+            let mut names = BTreeSet::new();
+            for node in &self.graph.nodes {
+                let Kind::Union(branches) = &node.kind else { continue };
+                for branch in branches.iter().map(|id| &self.graph[*id]) {
+                    names.insert(
+                        branch.name().map_or(branch.kind.keyword(), |it| it.simple.as_str()).to_owned(),
+                    );
+                }
+            }
+            Arc::new(names)
+        };
+        Arc::clone(self.branch_names.get_or_init(collect))
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {

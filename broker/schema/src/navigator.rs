@@ -1,8 +1,12 @@
 //! Finds the fields of a decoded payload by the names that its schema gives them.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use prost_reflect::MessageDescriptor;
 
 use crate::json_text::{Item, Kind};
+use crate::notation::LABEL_MARK;
 
 /// What a schema knows about one value of the readable notation, or about each item of an array. The default
 /// is for plain JSON.
@@ -13,14 +17,15 @@ pub struct Navigator(Shape);
 enum Shape {
     #[default]
     Plain,
-    Avro,
+    /// The names of all unions' branches, which tell a label from a map's key such as `@id`.
+    Avro(Arc<BTreeSet<String>>),
     /// A message, or the entry of a map.
     Protobuf(MessageDescriptor),
 }
 
 impl Navigator {
-    pub(crate) fn avro() -> Self {
-        Self(Shape::Avro)
+    pub(crate) fn avro(branch_names: Arc<BTreeSet<String>>) -> Self {
+        Self(Shape::Avro(branch_names))
     }
 
     pub(crate) fn protobuf(message: Option<MessageDescriptor>) -> Self {
@@ -44,7 +49,15 @@ impl Navigator {
 
     /// The value without the label of its union.
     pub fn content<'a>(&self, item: Item<'a>) -> Item<'a> {
-        if self.0 == Shape::Avro { item.without_label() } else { item }
+        let Shape::Avro(branch_names) = &self.0 else { return item };
+        if item.kind() != Kind::Object || item.child_count() != 1 {
+            return item;
+        }
+        let is_label = |key: &str| {
+            let name = key.strip_prefix(LABEL_MARK).and_then(|it| it.rsplit('.').next());
+            name.is_some_and(|it| branch_names.contains(it))
+        };
+        item.members().find(|(key, _)| is_label(&key.string())).map_or(item, |(_, value)| value)
     }
 }
 

@@ -112,7 +112,7 @@ impl Schema {
     /// For the JSON that `payload` decodes to.
     pub fn navigator(&self, message: &[u32], payload: &[u8]) -> Navigator {
         match &self.0 {
-            Kind::Avro(_) => Navigator::avro(),
+            Kind::Avro(it) => Navigator::avro(it.branch_names()),
             Kind::Protobuf(it) => Navigator::protobuf(it.payload_descriptor(message, payload)),
             Kind::Json(_) => Navigator::default(),
         }

@@ -145,6 +145,12 @@ fn the_label_of_an_avro_union_is_optional() {
 }
 
 #[test]
+fn a_key_that_names_no_branch_is_not_a_label() {
+    let schema = r#"{"type": "map", "values": ["null", "string"]}"#;
+    check_typed(Format::Avro, schema, r#"{"@id": "x"}"#, &["value contains '@id' and value != 'x'"]);
+}
+
+#[test]
 fn json_has_neither_labels_nor_second_names() {
     check_typed(Format::Json, "{}", r#"{"aB": {"@long": 5}}"#, &["value.aB != 5 and value.a_b == missing"]);
 }

@@ -8,7 +8,6 @@ use std::iter::successors;
 
 use super::parser::{Parser, Token, describe_error};
 use super::strings::{Quoted, unescape};
-use crate::notation::LABEL_MARK;
 
 pub struct Document<'a> {
     text: &'a str,
@@ -116,14 +115,6 @@ impl<'a> Item<'a> {
     pub fn members(self) -> impl Iterator<Item = (Self, Self)> {
         debug_assert_eq!(self.kind(), Kind::Object);
         self.children().map(|value| (Self { index: value.index - 1, ..value }, value))
-    }
-
-    /// The value inside a union's label in the readable notation, or else the item itself.
-    pub(crate) fn without_label(self) -> Self {
-        if self.kind() != Kind::Object || self.child_count() != 1 {
-            return self;
-        }
-        self.members().find(|(key, _)| key.string().starts_with(LABEL_MARK)).map_or(self, |(_, value)| value)
     }
 
     /// Like [`Self::members`], but a repeated key has its first position and its last value.
