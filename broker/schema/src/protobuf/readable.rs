@@ -12,6 +12,8 @@ pub(super) enum Form {
     Any,
     /// A timestamp or a duration: text, or its fields if it is out of range.
     Time,
+    /// Text, or its field `paths` if one has no JSON name, such as `line_1`.
+    FieldMask,
     /// The library prints these two as null if they are not finite, and refuses the largest float.
     Float,
     Double,
@@ -24,12 +26,11 @@ impl Form {
         match message.full_name().strip_prefix("google.protobuf.").unwrap_or_default() {
             "Any" => Self::Any,
             "Timestamp" | "Duration" => Self::Time,
+            "FieldMask" => Self::FieldMask,
             "FloatValue" => Self::Float,
             "DoubleValue" => Self::Double,
-            "BoolValue" | "BytesValue" | "Empty" | "FieldMask" | "Int32Value" | "Int64Value"
-            | "ListValue" | "StringValue" | "Struct" | "UInt32Value" | "UInt64Value" | "Value" => {
-                Self::Standard
-            }
+            "BoolValue" | "BytesValue" | "Empty" | "Int32Value" | "Int64Value" | "ListValue"
+            | "StringValue" | "Struct" | "UInt32Value" | "UInt64Value" | "Value" => Self::Standard,
             _ => Self::Fields,
         }
     }

@@ -5,7 +5,7 @@ use std::str::FromStr;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use prost::Message;
-use prost_reflect::prost_types::{Any, Duration};
+use prost_reflect::prost_types::{Any, Duration, FieldMask};
 use prost_reflect::{DynamicMessage, Kind, MapKey, MessageDescriptor, Value};
 
 use super::json::{self, DEPTH_MAX, excerpt};
@@ -30,6 +30,7 @@ fn message(descriptor: &MessageDescriptor, item: Item<'_>) -> Parsed<DynamicMess
         (Form::Fields, JsonKind::Object) => return fields(descriptor, &item.unique_members()),
         (Form::Any, JsonKind::Object) => any(descriptor, item)?.encode_to_vec(),
         (Form::Time, JsonKind::Object) => time(item)?.encode_to_vec(),
+        (Form::FieldMask, JsonKind::Object) => field_mask(item)?.encode_to_vec(),
         (Form::Float, _) => float(item)?.encode_to_vec(),
         _ => return json::parse(descriptor, item.text()),
     };
@@ -161,6 +162,15 @@ fn time(item: Item<'_>) -> Parsed<Duration> {
         }
     }
     Ok(time)
+}
+
+fn field_mask(item: Item<'_>) -> Parsed<FieldMask> {
+    match item.unique_members()[..] {
+        [(key, paths)] if key.string() == "paths" && paths.kind() == JsonKind::Array => {
+            Ok(FieldMask { paths: paths.children().map(string).collect::<Parsed<_>>()? })
+        }
+        _ => Err(mismatch("text, or a list in paths", item)),
+    }
 }
 
 fn float(item: Item<'_>) -> Parsed<f32> {

@@ -4,7 +4,7 @@ use std::io;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use prost_reflect::prost_types::Any;
+use prost_reflect::prost_types::{Any, Duration};
 use prost_reflect::{DynamicMessage, Kind, MapKey, ReflectMessage, Value};
 use serde::ser::{Error, Serialize, SerializeMap, Serializer};
 
@@ -17,10 +17,10 @@ impl Serialize for Readable<'_> {
         let message = self.0;
         match Form::of(&message.descriptor()) {
             Form::Standard => message.serialize(serializer),
-            Form::Time if serde_json::to_writer(io::sink(), message).is_ok() => message.serialize(serializer),
+            Form::Time | Form::FieldMask if has_text(message) => message.serialize(serializer),
             Form::Float => float::<f32, S>(message.transcode_to().map_err(Error::custom)?, serializer),
             Form::Double => float::<f64, S>(message.transcode_to().map_err(Error::custom)?, serializer),
-            form @ (Form::Any | Form::Fields | Form::Time) => {
+            form @ (Form::Any | Form::Fields | Form::Time | Form::FieldMask) => {
                 let mut map = serializer.serialize_map(None)?;
                 let write = if form == Form::Any { write_any } else { write_fields };
                 write(message, &mut map)?;
@@ -28,6 +28,13 @@ impl Serialize for Readable<'_> {
             }
         }
     }
+}
+
+fn has_text(message: &DynamicMessage) -> bool {
+    // The library would print such a duration as a negative one.
+    let has_mixed_signs = message.descriptor().name() == "Duration"
+        && message.transcode_to::<Duration>().is_ok_and(|it| it.seconds > 0 && it.nanos < 0);
+    !has_mixed_signs && serde_json::to_writer(io::sink(), message).is_ok()
 }
 
 fn write_any<M: SerializeMap>(message: &DynamicMessage, map: &mut M) -> Result<(), M::Error> {

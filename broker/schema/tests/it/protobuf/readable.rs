@@ -7,10 +7,13 @@ use super::*;
 fn envelope() -> Schema {
     parse(
         "import 'google/protobuf/any.proto'; import 'google/protobuf/timestamp.proto';
-         import 'google/protobuf/wrappers.proto';
+         import 'google/protobuf/wrappers.proto'; import 'google/protobuf/duration.proto';
+         import 'google/protobuf/field_mask.proto';
          message M { oneof data { google.protobuf.Any any = 1; string text = 2; }
                      optional google.protobuf.Timestamp at = 3; optional google.protobuf.DoubleValue d = 4;
-                     optional float f = 5; optional M m = 6; extensions 7; }
+                     optional float f = 5; optional M m = 6; extensions 7;
+                     optional google.protobuf.Duration took = 8;
+                     optional google.protobuf.FieldMask mask = 9; }
          extend M { repeated google.protobuf.Any more = 7; }",
     )
 }
@@ -40,6 +43,11 @@ fn values_without_a_standard_form_are_shown_and_produced() {
         (delimited(7, b""), r#"{"[more]":[{"@type":"","@bytes":""}]}"#),
         (delimited(3, b"\x08\x80\x80\x80\x80\x80\x20"), r#"{"at":{"seconds":"1099511627776","nanos":0}}"#),
         (delimited(4, b"\x09\0\0\0\0\0\0\xf8\x7f"), r#"{"d":"NaN"}"#),
+        (
+            delimited(8, b"\x08\x01\x10\xfb\xff\xff\xff\xff\xff\xff\xff\xff\x01"),
+            r#"{"took":{"seconds":"1","nanos":-5}}"#,
+        ),
+        (delimited(9, &delimited(1, b"line_1")), r#"{"mask":{"paths":["line_1"]}}"#),
     ] {
         assert_eq!(show(&schema, &payload).unwrap(), json);
         assert_eq!(produce(&schema, json).unwrap(), payload);
