@@ -1,5 +1,6 @@
 //! `millstream consume`: prints the records of topics, alone or as a member of a consumer or share group.
 
+use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 use client::admin::Isolation;
@@ -158,10 +159,14 @@ struct DecodeOptions {
     #[arg(long, alias = "use-schema-registry", value_name = "PART", value_parser = ["key", "value"])]
     #[arg(num_args = 0..=1, require_equals = true, value_delimiter = ',', default_missing_value = "key,value")]
     decode: Vec<String>,
-    /// Like --decode, but print Avro's decimals, dates and times as values, a union's type only where it is
-    /// needed, and an unknown Protobuf Any as bytes. `produce --readable` reads this form
+    /// Like --decode, but print Avro's decimals, dates and times as values, and its unions without their
+    /// type
     #[arg(long)]
     readable: bool,
+    /// With --readable, print a union's type where another could be meant, which `produce --readable` needs.
+    /// This is the default on a terminal
+    #[arg(long, requires = "readable")]
+    union_labels: bool,
     /// How to read keys: auto, text, json, short, integer, long, float, double, uuid, hex, registry,
     /// consumer_offsets, transaction_state or share_group_state
     #[arg(long, value_name = "NAME")]
@@ -273,10 +278,12 @@ fn decoder(options: &DecodeOptions, prints_key: bool, commits: bool) -> Decoder 
             || options.decode.iter().any(|it| it == part.name())
             || (options.readable && options.decode.is_empty())
     };
+    let has_labels = options.union_labels || io::stdout().is_terminal();
+    let readable = if has_labels { Notation::Readable } else { Notation::Unlabeled };
     Decoder::new(DecoderSettings {
         parts: printed.filter(is_decoded).collect(),
         deserializers,
-        notation: if options.readable { Notation::Readable } else { Notation::Standard },
+        notation: if options.readable { readable } else { Notation::Standard },
         filter: options.filter.clone(),
         skips_undecodable: options.skip_undecodable,
         commits,

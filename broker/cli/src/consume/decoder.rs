@@ -134,7 +134,11 @@ impl Decoder {
     ) -> Result<bool, Failure> {
         let Some(filter) = &mut self.settings.filter else { return Ok(true) };
         let Consumed { partition, offset, timestamp, record, .. } = *consumed;
-        let mut schemas = Schemas::new(&mut self.codec, client, topic, Notation::Readable);
+        let notation = match self.settings.notation {
+            Notation::Standard => Notation::Unlabeled,
+            shown => shown,
+        };
+        let mut schemas = Schemas::new(&mut self.codec, client, topic, notation);
         let tested = filter.test(&Candidate { partition, offset, timestamp, record }, &mut |record, part| {
             schemas.decode(self.settings.deserializers[part as usize].unwrap_or_default(), record, part)
         });

@@ -106,7 +106,7 @@ impl Encoders {
     /// Scripts pipe standard JSON without naming it, so what a program may have written keeps that meaning.
     fn check_ambiguity(&self, part: &str, ambiguity: &Ambiguity) -> Result<(), String> {
         let advice = "choose the first with --readable, or the second with --standard-json";
-        if self.is_interactive || !(ambiguity.has_only_digits() || ambiguity.resembles_output()) {
+        if self.is_interactive || (ambiguity.has_fraction() && !ambiguity.resembles_output()) {
             return Err(format!("in the {part}, {ambiguity}; {advice}"));
         }
         if !self.has_warned.replace(true) {

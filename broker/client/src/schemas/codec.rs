@@ -118,7 +118,8 @@ impl Codec {
         let subject = format!("{topic}-{}", framed.part.name());
         let Decoder { schema, message, payload, .. } =
             self.decoder(client, &subject, framed.bytes, framed.header, &mut || Ok(()))?;
-        let json = schema.decode_as(notation, &message, payload, &Cancellation::never())?;
+        let json =
+            schema.decode_as(lossless(notation, &schema), &message, payload, &Cancellation::never())?;
         Ok(TypedJson { json, navigator: schema.navigator(&message, payload) })
     }
 
@@ -243,21 +244,34 @@ impl Encoder {
 
     /// Returns the id prefix and the payload for a value in the format's JSON encoding.
     pub fn encode_until(&self, json: &str, cancellation: &Cancellation<'_>) -> Result<Vec<u8>, PayloadError> {
-        self.encode_as(Some(Notation::Standard), json, cancellation).map(|(bytes, _)| bytes)
+        let mut bytes = self.prefix(json.len());
+        self.schema.encode_as(Some(Notation::Standard), &self.message, json, &mut bytes, cancellation)?;
+        Ok(bytes)
     }
 
-    /// Like [`Schema::encode_as`], with the id prefix.
+    /// Like [`Schema::encode_as`], with the id prefix. It accepts what [`Codec::decode_framed`] returns.
     pub fn encode_as(
         &self,
         notation: Option<Notation>,
         json: &str,
         cancellation: &Cancellation<'_>,
     ) -> Result<(Vec<u8>, Option<Ambiguity>), PayloadError> {
-        let mut bytes = Vec::with_capacity(json.len());
-        framing::write_prefix(self.registered.id, self.schema.format(), &self.message, &mut bytes);
+        let notation = notation.map(|it| lossless(it, &self.schema));
+        let mut bytes = self.prefix(json.len());
         let ambiguity = self.schema.encode_as(notation, &self.message, json, &mut bytes, cancellation)?;
         Ok((bytes, ambiguity))
     }
+
+    fn prefix(&self, capacity: usize) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(capacity);
+        framing::write_prefix(self.registered.id, self.schema.format(), &self.message, &mut bytes);
+        bytes
+    }
+}
+
+/// Protobuf's readable notation differs only where the standard one fails or loses a value.
+fn lossless(notation: Notation, schema: &Schema) -> Notation {
+    if schema.format() == Format::Protobuf { Notation::Readable } else { notation }
 }
 
 fn fetch(client: &mut Client, subject: &str, id: SchemaId) -> Result<RegisteredSchema, RegistryError> {

@@ -11,7 +11,7 @@ use crate::cancellation::Cancellation;
 use crate::error::PayloadError;
 use crate::json_text::Json;
 use crate::limits::PAYLOAD_DEPTH_MAX;
-use crate::notation::{Ambiguity, LABEL_MARK, Notation};
+use crate::notation::{Ambiguity, LABEL_MARK, Notation, has_fraction};
 
 /// `cost_max` bounds the sum of the bytes written and the values visited, for each notation that is tried.
 pub(super) fn encode(
@@ -69,7 +69,7 @@ struct Findings {
     lacks_label: bool,
     /// A key that is a label only in the readable notation.
     marked_label: Option<String>,
-    /// The first that has more than digits, or else the first.
+    /// The first that has a fraction, or else the first.
     ambiguity: Option<Ambiguity>,
 }
 
@@ -219,8 +219,7 @@ impl Encoder<'_> {
 
 impl Findings {
     fn note_decimal(&mut self, logical: Logical, text: &str) {
-        let has_only_digits = text.bytes().all(|it| it.is_ascii_digit());
-        if self.ambiguity.as_ref().is_none_or(|known| known.has_only_digits() && !has_only_digits)
+        if self.ambiguity.as_ref().is_none_or(|known| !known.has_fraction() && has_fraction(text))
             && Numeral::parse(text).is_some()
             && let Some(standard_value) = readable::print_bytes(logical, text.as_bytes())
         {

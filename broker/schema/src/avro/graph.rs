@@ -70,7 +70,7 @@ impl Node {
 
     /// The standard notation ignores logical types.
     pub(super) fn logical_in(&self, notation: Notation) -> Option<Logical> {
-        self.logical.filter(|_| notation == Notation::Readable)
+        self.logical.filter(|_| notation != Notation::Standard)
     }
 
     pub(super) fn has_label(&self, label: &str) -> bool {

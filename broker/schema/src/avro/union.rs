@@ -20,7 +20,7 @@ impl<'a> Union<'a> {
     /// The index of the branch that an object with only this key selects.
     pub(super) fn labeled(self, key: &str) -> Option<usize> {
         let label =
-            key.strip_prefix(LABEL_MARK).filter(|_| self.notation == Notation::Readable).unwrap_or(key);
+            key.strip_prefix(LABEL_MARK).filter(|_| self.notation != Notation::Standard).unwrap_or(key);
         self.nodes().position(|node| node.has_label(label))
     }
 

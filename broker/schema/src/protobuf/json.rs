@@ -47,7 +47,7 @@ pub(super) fn decode(
     let serialized = match notation {
         Notation::Standard => message
             .serialize_with_options(&mut serializer, &SerializeOptions::new().skip_default_fields(false)),
-        Notation::Readable => Readable(&message).serialize(&mut serializer),
+        Notation::Readable | Notation::Unlabeled => Readable(&message).serialize(&mut serializer),
     };
     serialized.map_err(|error| PayloadError::new(excerpt(&error.to_string())))?;
     drop(message);

@@ -44,10 +44,12 @@ fn the_api_refuses_a_decimal_with_two_meanings() {
         (r#""12.50""#, Some(true), false),
         (r#""12.50""#, Some(false), false),
         (r#""1""#, None, true),
+        (r#""-5""#, None, true),
+        (r#"".5""#, None, true),
     ] {
         assert_eq!(api.ok("POST", MESSAGES, &body(amount, readable))["warning"].is_string(), warns);
     }
-    assert_eq!(amounts(&broker), ["12.50", "12.50", "2112952865.76", "0.49"]);
+    assert_eq!(amounts(&broker), ["12.50", "12.50", "2112952865.76", "0.49", "115.73", "118.29"]);
 }
 
 #[test]
@@ -68,13 +70,14 @@ fn produce_keeps_the_standard_meaning_only_for_what_a_program_may_have_piped() {
     for (flags, input, warnings) in [
         (&[][..], r#"{"n":12.50}"#, 0),
         (&[], "{\"n\":\"-5\"}\n{\"n\": \"1\"}", 1),
+        (&[], "{\"n\": \".5\"}\n{\"n\":\"1.5\"}", 1),
         (&["--readable"], r#"{"n":"-5"}"#, 0),
         (&["--standard-json"], r#"{"n": "-5"}"#, 0),
     ] {
         let outcome = produce(flags, input);
         assert_eq!((outcome.code, outcome.err.matches("warning").count()), (0, warnings), "{outcome:?}");
     }
-    assert_eq!(amounts(&broker), ["12.50", "115.73", "0.49", "-5.00", "115.73"]);
+    assert_eq!(amounts(&broker), ["12.50", "115.73", "0.49", "118.29", "32230.93", "-5.00", "115.73"]);
 }
 
 #[test]
@@ -84,7 +87,28 @@ fn an_unknown_any_is_shown_and_produced_again() {
     let (broker, api) = start("notation-any", schema);
     let stored = "\0\0\0\0\x01\0\x0a\x08\x0a\x03a/B\x12\x01x";
     api.ok("POST", MESSAGES, &json!({"value": stored}));
-    let shown = broker.stdout_of(&["consume", "t", "-e", "--readable"], "");
-    api.ok("POST", MESSAGES, &json!({"value": shown, "value_schema": {}, "readable": true}));
-    assert_eq!(api.bytes("/v1/topics/t/partitions/0/messages/1/value"), stored.as_bytes());
+    for (offset, flag, readable) in [(1, "--readable", true), (2, "--decode", false)] {
+        let shown = broker.stdout_of(&["consume", "t", "-e", "-n", "1", flag], "");
+        api.ok("POST", MESSAGES, &json!({"value": shown, "value_schema": {}, "readable": readable}));
+        let copy = api.bytes(&format!("/v1/topics/t/partitions/0/messages/{offset}/value"));
+        assert_eq!(copy, stored.as_bytes());
+    }
+}
+
+#[test]
+fn scripts_get_the_labels_of_readable_unions_only_on_request() {
+    let schema = r#"{"type": "record", "name": "R", "fields": [{"name": "n", "type": ["int", "long"]}]}"#;
+    let (broker, api) = start("notation-labels", schema);
+    let (plain, labeled) = (r#"{"n":5}"#, r#"{"n":{"@long":5}}"#);
+    let produce = ["produce", "t", "--schema", "latest", "--readable"];
+    fails(&broker.run(&produce, plain.as_bytes()), 1, "it could be int or long");
+    broker.stdout_of(&produce, labeled);
+    for (flags, query, expected) in
+        [(&[][..], "", plain), (&["--union-labels"], "&union_labels=true", labeled)]
+    {
+        let consume = [&["consume", "t", "-e", "--readable", "--filter", "value.n == 5"], flags].concat();
+        assert_eq!(broker.stdout_of(&consume, "").trim_end(), expected);
+        let page = api.json(&format!("{MESSAGES}?filter=value.n%3D%3D5{query}"));
+        assert_eq!(page["items"][0]["decoded_value"]["json"]["data"], expected);
+    }
 }

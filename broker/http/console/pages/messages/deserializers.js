@@ -29,7 +29,7 @@ const LIKELY_BY_SIZE = { 2: 'short', 4: 'integer', 8: 'long', 16: 'uuid' };
 /** The API's parameters for the current choice. */
 export function readingQuery() {
   const { key_as, value_as } = currentQuery();
-  return { readable: true, key_deserializer: key_as, value_deserializer: value_as };
+  return { readable: true, union_labels: true, key_deserializer: key_as, value_deserializer: value_as };
 }
 
 /** Puts the remembered choice into an address that has none. */

@@ -51,7 +51,7 @@ impl<'t> Decoder<'t> {
             deserializers,
             lookups: Default::default(),
             notation: is_readable
-                .then_some(Notation::Readable)
+                .then_some(if reading.union_labels { Notation::Readable } else { Notation::Unlabeled })
                 .or(reading.decode.then_some(Notation::Standard)),
             is_searching,
             codec: Codec::default(),

@@ -59,9 +59,12 @@ pub(super) struct Reading {
     /// Decodes what names a schema, the internal topics, and well-known binary headers.
     #[serde(default)]
     pub(super) decode: bool,
-    /// Like `decode`, but Avro's logical types are values, and its unions have labels only if ambiguous.
+    /// Like `decode`, but Avro's logical types are values, and its unions have no labels.
     #[serde(default)]
     pub(super) readable: bool,
+    /// Adds the labels that `readable` needs to identify a branch, so that the JSON can be produced again.
+    #[serde(default)]
+    pub(super) union_labels: bool,
     /// Any but `auto` implies `readable`.
     #[serde(default)]
     pub(super) key_deserializer: Deserializer,

@@ -73,7 +73,7 @@ pub(super) struct Produced {
     partition: i32,
     offset: i64,
     timestamp_ms: i64,
-    /// Present if `readable` was absent, and a string of digits was taken as the bytes of an Avro decimal.
+    /// Present if `readable` was absent, and a string such as `"12"` was taken as an Avro decimal's bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     warning: Option<String>,
 }
@@ -178,7 +178,7 @@ impl ChosenSchema {
 /// Programs send standard JSON without naming it, so what is common there keeps its meaning.
 fn warn_or_refuse(part: &str, ambiguity: &Ambiguity) -> Result<String, ApiError> {
     let advice = "set `readable` to true for the first, or to false for the second";
-    if !ambiguity.has_only_digits() {
+    if ambiguity.has_fraction() {
         return Err(ApiError::bad_request(format!("in the {part}, {ambiguity}; {advice}")));
     }
     Ok(format!("in the {part}, {ambiguity}. It was stored as the second; {advice}"))

@@ -107,13 +107,13 @@ fn without_a_notation_a_decimal_in_quotes_is_ambiguous() {
         ("{}", None),
         (r#"{"d":[12.50]}"#, None),
         (r#"{"d":["\u0004â"]}"#, None),
-        (r#"{"d":["1"]}"#, Some((true, false))),
-        (r#"{"d":["1","12.505","2"]}"#, Some((false, false))),
+        (r#"{"d":["1",".5","1e5"]}"#, Some((false, false))),
+        (r#"{"d":["1","12.505","2"]}"#, Some((true, false))),
         (r#"{"d":[null,{"bytes":"-5"}]}"#, Some((false, true))),
         (r#"{"d": [{"bytes":"-5"}]}"#, Some((false, false))),
     ] {
         let (_, ambiguity) = produce(&schema, None, json).unwrap();
-        assert_eq!(ambiguity.map(|it| (it.has_only_digits(), it.resembles_output())), expected, "{json}");
+        assert_eq!(ambiguity.map(|it| (it.has_fraction(), it.resembles_output())), expected, "{json}");
     }
     for (json, why) in [
         (r#"{"d":[1,1.001]}"#, "field d[1]: expected a number"),
