@@ -36,6 +36,8 @@ pub(super) struct Conflict {
     pub(super) modified_ms: i64,
     /// Once an operator has overruled a partition's conflict, it no longer stops the others.
     pub(super) reach: Reach,
+    /// It stops only its partition if the quorum is no backup, which the store has yet to show.
+    pub(super) may_narrow: bool,
 }
 
 impl From<Conflict> for TaskError {

@@ -170,5 +170,5 @@ impl ClusterCheck {
 }
 
 fn conflict(description: String, modified_ms: i64) -> Conflict {
-    Conflict { description, segments: Vec::new(), modified_ms, reach: Reach::Node }
+    Conflict { description, segments: Vec::new(), modified_ms, reach: Reach::Node, may_narrow: false }
 }

@@ -97,11 +97,12 @@ impl StoreCheck {
             && let Some(conflict) = self.compare_partition(led).await?
         {
             led.set_checked(false);
-            self.record(led, conflict).await?;
+            self.clearance.set_conflict(scope, Some(conflict));
         }
         if let Some(conflict) = self.clearance.conflict(scope) {
             if !is_overruled(store, conflict.modified_ms, host().wall_ms() - DECISION_VALID_MS).await? {
-                return Err(conflict.into());
+                self.narrow_reach(led).await?;
+                return Err(self.clearance.conflict(scope).unwrap_or(conflict).into());
             }
             self.clearance
                 .set_conflict(scope, Some(Conflict { reach: Reach::Partition, ..conflict.clone() }));
@@ -125,14 +126,13 @@ impl StoreCheck {
     }
 
     /// The whole node stops until it is known that its quorum is no backup either.
-    async fn record(&self, led: &LedPartition, conflict: Conflict) -> Result<(), TaskError> {
+    async fn narrow_reach(&self, led: &LedPartition) -> Result<(), TaskError> {
         let scope = Some(led.id);
-        self.clearance.set_conflict(scope, Some(Conflict { reach: Reach::Node, ..conflict.clone() }));
-        if conflict.reach == Reach::Partition
-            && self.cluster_check.has_run_since(conflict.modified_ms).await?
-            && self.clearance.conflict(scope).is_some_and(|it| it.segments == conflict.segments)
-        {
-            self.clearance.set_conflict(scope, Some(conflict));
+        let Some(conflict) = self.clearance.conflict(scope).filter(|it| it.may_narrow) else { return Ok(()) };
+        let has_run = self.cluster_check.has_run_since(conflict.modified_ms).await?;
+        if self.clearance.conflict(scope).is_some_and(|it| it.segments == conflict.segments) {
+            let reach = if has_run { Reach::Partition } else { Reach::Node };
+            self.clearance.set_conflict(scope, Some(Conflict { reach, may_narrow: false, ..conflict }));
         }
         Ok(())
     }
@@ -269,6 +269,7 @@ fn conflict_of(
         ),
         segments: ahead.iter().map(|it| it.id).collect(),
         modified_ms: ahead.iter().map(|it| inventory.segment(&led.name, it.id).modified_ms).max()?,
-        reach,
+        reach: Reach::Node,
+        may_narrow: reach == Reach::Partition,
     })
 }
