@@ -231,7 +231,12 @@ fn a_restored_member_stops_only_the_partition_that_is_behind() {
     cluster.node(1).restore(&backup);
     let before = cluster.keys(TOPIC, "");
     let lines = logged(|| {
+        // At first, the store cannot show that the quorum is no backup.
+        let refusal = StoreFault::Refuse(ErrorKind::Unavailable);
+        cluster.bucket.fail_with(move |it| it.key.contains("backup/cluster").then_some(refusal));
         cluster.start(1);
+        cluster.run_seconds(5);
+        cluster.bucket.heal();
         cluster.create(OTHER.0, &[&[1]], &[]);
         [ORDERS, OTHER].into_iter().for_each(|partition| cluster.produce(partition, 5));
         cluster.wait_for_local_start(1, OTHER, 4);
