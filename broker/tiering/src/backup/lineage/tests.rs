@@ -47,7 +47,7 @@ fn the_grace_period_of_a_branch_of_the_metadata_starts_with_the_decision() {
     check(&store, &[50, 6, 7], &[]);
     (8..=9).for_each(|day| _ = write(&store, 100 + day, day, Proven));
     check(&store, &[8, 9], &[]);
-    assert_eq!(store.keys().len(), 2);
+    assert!(!list(&store).has_markers());
 }
 
 #[test]

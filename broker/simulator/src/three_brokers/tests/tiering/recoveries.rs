@@ -223,6 +223,24 @@ fn an_unclean_election_that_also_shortens_the_metadata_needs_no_operator() {
 #[test]
 #[ignore = "slow"]
 fn a_restored_member_stops_only_the_partition_that_is_behind() {
+    let lines = check_restored_member(|cluster| cluster.start(1));
+    assert!(lines.contains("ahead of this partition"), "{lines}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_failed_request_does_not_widen_a_conflict_for_good() {
+    check_restored_member(|cluster| {
+        let refusal = StoreFault::Refuse(ErrorKind::Unavailable);
+        cluster.bucket.fail_with(move |it| it.key.contains("backup/cluster").then_some(refusal));
+        cluster.start(1);
+        cluster.run_seconds(5);
+        cluster.bucket.heal();
+    });
+}
+
+/// Checks that a broker on a backup copies a new topic, but not the old one. Returns the log.
+fn check_restored_member(start: fn(&mut Cluster)) -> String {
     let mut cluster = filled(&[1], &[3]);
     let backup = cluster.node(1).back_up();
     cluster.produce(ORDERS, 8);
@@ -231,19 +249,14 @@ fn a_restored_member_stops_only_the_partition_that_is_behind() {
     cluster.node(1).restore(&backup);
     let before = cluster.keys(TOPIC, "");
     let lines = logged(|| {
-        // At first, the store cannot show that the quorum is no backup.
-        let refusal = StoreFault::Refuse(ErrorKind::Unavailable);
-        cluster.bucket.fail_with(move |it| it.key.contains("backup/cluster").then_some(refusal));
-        cluster.start(1);
-        cluster.run_seconds(5);
-        cluster.bucket.heal();
+        start(&mut cluster);
         cluster.create(OTHER.0, &[&[1]], &[]);
         [ORDERS, OTHER].into_iter().for_each(|partition| cluster.produce(partition, 5));
         cluster.wait_for_local_start(1, OTHER, 4);
         cluster.run_seconds(3);
     });
-    assert!(lines.contains("ahead of this partition"), "{lines}");
     assert_eq!(cluster.keys(TOPIC, ""), before);
+    lines
 }
 
 #[test]
