@@ -2,7 +2,8 @@
 //!
 //! A directory that appears while disks are missing records their ids, so its role outlasts a restart, and
 //! never extends to a disk that is lost later. Nothing shows which of them it stands for, so none is given up
-//! while one such directory may be an empty mount point.
+//! while one such directory may be an empty mount point. The remaining directories likewise record a disk
+//! that has left `log.dirs`.
 
 use std::collections::BTreeSet;
 
@@ -74,7 +75,7 @@ pub(super) async fn find_replaced(shard: &Shard, image: &Image) -> Result<BTreeS
 async fn update(disk: &dyn Disk, arrival: Arrival, missing: &BTreeSet<Uuid>) -> Result<Note, Error> {
     let stored = read_small_file(disk, NAME, BYTES_MAX).await?.map(|bytes| Note::parse(&bytes));
     let (stored, is_new_disk) = (stored.unwrap_or_default(), is_marked(disk, NEW_DISK_MARKER).await?);
-    let note = if is_new_disk || arrival.is_unknown && !stored.are_replaced {
+    let note = if is_new_disk || (arrival.is_unknown || arrival.has_fewer_dirs) && !stored.are_replaced {
         Note { are_replaced: is_new_disk && !arrival.has_fewer_dirs, missing: missing.clone() }
     } else {
         Note { missing: &stored.missing & missing, ..stored }
@@ -122,6 +123,16 @@ mod tests {
             notes.push(update(*disk, arrival, &missing).await.unwrap());
         }
         given_up(&notes).iter().map(|id| id.0[0]).collect()
+    }
+
+    #[test]
+    fn a_new_disk_does_not_replace_one_that_was_removed_earlier() {
+        Executor::new(1).block_on(async {
+            let (kept, new) = (MemoryDisk::new(1), MemoryDisk::new(2));
+            assert!(start(&[&kept], Arrival { has_fewer_dirs: true, ..KNOWN }, &[1]).await.is_empty());
+            mark(&new, NEW_DISK_MARKER, true).await.unwrap();
+            assert_eq!(start(&[&kept, &new], KNOWN, &[1, 2]).await, [2]);
+        });
     }
 
     #[test]
