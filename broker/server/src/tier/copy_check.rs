@@ -111,8 +111,7 @@ impl CopyCheck {
         }
     }
 
-    /// Asks the store for `copies`, up to the first failure, and returns whether it has all of them. A leader
-    /// copies a missing one again.
+    /// Asks the store for `copies`, and returns whether it has all of them. A leader copies a missing one again.
     pub(super) async fn check_due(&self, partition: &Partition, copies: &[Arc<RemoteSegment>]) -> bool {
         self.check(&self.due, partition, copies).await
     }
@@ -169,15 +168,23 @@ impl CopyCheck {
             (copy, result)
         });
         let mut checks = checks.buffered(CONCURRENT_CHECKS_MAX);
+        let mut failures = 0;
         while let Some((copy, result)) = checks.next().await {
-            if let Err(error) = result {
-                self.record_failure(partition, copy, &error);
-                return false;
+            let Err(error) = result else {
+                self.change(id, |it| it.confirm(copy.id));
+                continue;
+            };
+            self.record_failure(partition, copy, &error);
+            failures += 1;
+            // A deletion goes past a confirmed copy, so the later ones are checked unless the store is down.
+            if !self.is_confirmed(id, copy) || failures >= CONCURRENT_CHECKS_MAX && self.is_silent() {
+                break;
             }
-            self.change(id, |it| it.confirm(copy.id));
         }
-        self.remote.status.succeeded(id, Operation::Follow);
-        true
+        if failures == 0 {
+            self.remote.status.succeeded(id, Operation::Follow);
+        }
+        failures == 0
     }
 
     fn record_failure(&self, partition: &Partition, copy: &RemoteSegment, error: &StoreError) {

@@ -141,6 +141,23 @@ fn a_deletion_waits_for_a_busy_store_that_has_lost_a_confirmed_copy() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn one_failed_check_does_not_waive_the_later_ones() {
+    let cluster = Cluster::of_one(&[]);
+    cluster.create(TOPIC, &[&[1]], &[KEEP_LOCALLY, ("internal.segment.bytes", "1500")]);
+    cluster.produce(ORDERS, 20);
+    cluster.check_tier();
+    cluster.run_seconds(3);
+    let keys = cluster.keys(TOPIC, ".log");
+    cluster.bucket.objects.remove(&keys[17]);
+    cluster.bucket.fail_with(move |it| match it.operation {
+        Operation::Get => (it.key == keys[0]).then_some(StoreFault::Refuse(ErrorKind::Unavailable)),
+        _ => Some(StoreFault::Hold),
+    });
+    assert_eq!(drain(&cluster), 17);
+}
+
+#[test]
 fn a_missing_copy_is_revoked_while_the_check_of_an_earlier_one_hangs() {
     let cluster = Cluster::of_one(&[]);
     fill(&cluster, &[1]);
