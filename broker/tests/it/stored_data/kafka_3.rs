@@ -18,6 +18,7 @@ use test_support::test_dir::TestDir;
 use super::extract_as;
 
 const FIXTURE: &str = "kafka-3.9-configs";
+const CLIENT_AUTH: &str = "listener.name.plaintext.ssl.client.auth=required";
 
 /// Asserts the start and a further part of each note.
 #[track_caller]
@@ -53,11 +54,15 @@ fn configs_and_defaults_that_behave_differently_are_named() {
 
     // With this limit, the old default of its successor would not keep the old behavior.
     let file = directory.join("server.properties").display().to_string();
-    fs::write(&file, "log.message.timestamp.difference.max.ms=5\nlog.message.timestamp.before.max.ms=9")
-        .unwrap();
+    let limits = "log.message.timestamp.difference.max.ms=5\nlog.message.timestamp.before.max.ms=9";
+    fs::write(&file, format!("{limits}\n{CLIENT_AUTH}")).unwrap();
     let limit = ("the configuration file:", "set `log.message.timestamp.after.max.ms=5`");
     let expected = [&expected[..7], &[limit, expected[7]], &expected[9..]].concat();
     assert_notes(&directory, &["--config", &file], &expected);
+
+    fs::write(&file, limits).unwrap();
+    let checked = offline(&["check-data-dir", "--config", &file], &directory.data());
+    assert!(checked.code == 1 && checked.out.contains(&format!("problem: `{CLIENT_AUTH}`")), "{checked:?}");
 }
 
 #[test]
