@@ -2,6 +2,7 @@
 //! existing registries store.
 
 mod binary;
+mod decimal;
 mod decoder;
 mod defaults;
 mod encoder;
@@ -13,7 +14,12 @@ mod parser;
 mod printer;
 mod readable;
 mod resolution;
+mod scalar;
+mod union;
 mod validator;
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, OnceLock};
 
 use self::graph::{Graph, Kind};
 use self::printer::Style;
@@ -23,13 +29,14 @@ use crate::compatibility::{Direction, Incompatibility};
 use crate::error::{PayloadError, SchemaError};
 use crate::json_text::Document;
 use crate::limits::{SCHEMA_DEPTH_MAX, expansion_max};
-use crate::notation::Notation;
+use crate::notation::{Ambiguity, Notation};
 use crate::source::Source;
 
 #[derive(Debug)]
 pub(crate) struct AvroSchema {
     graph: Graph,
     canonical: String,
+    branch_names: OnceLock<Arc<BTreeSet<String>>>,
 }
 
 impl AvroSchema {
@@ -39,7 +46,24 @@ impl AvroSchema {
         let canonical = printer::print(&graph, Style::Canonical)
             .filter(|text| Document::parse(text, SCHEMA_DEPTH_MAX).is_ok())
             .ok_or_else(|| SchemaError(format!("nested more than {SCHEMA_DEPTH_MAX} levels deep")))?;
-        Ok(Self { graph, canonical })
+        Ok(Self { graph, canonical, branch_names: OnceLock::new() })
+    }
+
+    /// The labels of all unions, without their namespaces.
+    pub(crate) fn branch_names(&self) -> Arc<BTreeSet<String>> {
+        let collect = || {
+            let mut names = BTreeSet::new();
+            for node in &self.graph.nodes {
+                let Kind::Union(branches) = &node.kind else { continue };
+                for branch in branches.iter().map(|id| &self.graph[*id]) {
+                    names.insert(
+                        branch.name().map_or(branch.kind.keyword(), |it| it.simple.as_str()).to_owned(),
+                    );
+                }
+            }
+            Arc::new(names)
+        };
+        Arc::clone(self.branch_names.get_or_init(collect))
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
@@ -83,10 +107,11 @@ impl AvroSchema {
     pub(crate) fn encode(
         &self,
         json: &str,
+        notation: Option<Notation>,
         out: &mut Vec<u8>,
         cancellation: &Cancellation<'_>,
-    ) -> Result<(), PayloadError> {
-        encoder::encode(&self.graph, json, expansion_max(json.len()), out, cancellation)
+    ) -> Result<Option<Ambiguity>, PayloadError> {
+        encoder::encode(&self.graph, json, notation, expansion_max(json.len()), out, cancellation)
     }
 
     pub(crate) fn decode(

@@ -7,7 +7,7 @@ use reactor::Handle;
 
 use client::admin::address_of;
 use client::settings::{ClientSettings, LocalBroker};
-use cluster::access::Principal;
+use cluster::access::{Principal, UserGroups};
 use config::{Config, Listener};
 use http_api::user::{Refusal, Upstream};
 use security::tls::configs;
@@ -50,14 +50,18 @@ pub(super) fn describe(
         settings: ClientSettings::in_broker(client_id, local_broker, tls),
         mechanisms: sasl.map(|sasl| sasl.mechanisms.clone()).unwrap_or_default(),
         user_claim: oauthbearer.map(|it| it.user_claim.clone()).unwrap_or_default(),
-        admit: Box::new(move |user| if has_authorizer { admit(&handle, user) } else { Ok(()) }),
+        groups_claim: oauthbearer.and_then(|it| it.groups_claim.clone()),
+        admit: Box::new(move |user, groups| match has_authorizer {
+            true => admit(&handle, user, groups.clone()),
+            false => Ok(()),
+        }),
     })
 }
 
 /// Runs on an HTTP worker, and blocks until core 0 responds.
-fn admit(handle: &Handle, user: Option<&str>) -> Result<(), Refusal> {
+fn admit(handle: &Handle, user: Option<&str>, groups: UserGroups) -> Result<(), Refusal> {
     let (principal, (sender, receiver)) = (user.map(Principal::user), mpsc::channel());
-    handle.send(0, Box::new(move || _ = sender.send(queries::has_host_acls(principal.as_ref()))));
+    handle.send(0, Box::new(move || _ = sender.send(queries::has_host_acls(principal.as_ref(), &groups))));
     match receiver.recv_timeout(CORE_TIMEOUT) {
         Ok(false) => Ok(()),
         Ok(true) => {

@@ -17,7 +17,7 @@ use reactor::host;
 use storage::disk::LocalFuture;
 
 use super::strays::{self, Obsolete};
-use super::{Controller, History, Source, Startup, exit_on_failure, logs, placement};
+use super::{Controller, History, Source, Startup, exit_on_failure, logs, missing_disks, placement};
 use crate::context::CoreContext;
 use crate::maintenance::catalogues::LastShutdown;
 use crate::maintenance::unsynced;
@@ -75,6 +75,12 @@ pub(super) async fn locate_replicas(startup: &mut Startup<'_>) -> Result<DirLayo
     let superseded = superseded(&dirs[..log_dirs], &image, shard.context.config.node_id);
     strays::rename_superseded(shard, dirs, superseded).await?;
     placement::apply(shard, dirs, &layout).await?;
+    let replaced = missing_disks::find_replaced(shard, &image).await?;
+    let record = move |shard: &Rc<Shard>| -> LocalFuture<'static, ()> {
+        shard.replication.set_replaced_disks(replaced.clone());
+        Box::pin(ready(()))
+    };
+    shard.context.mailbox.on_every_core(record).await;
     Ok(layout)
 }
 

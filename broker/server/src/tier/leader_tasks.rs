@@ -13,6 +13,7 @@ use storage::disk::Class;
 use super::clearance::Clearance;
 use super::cluster_check::ClusterCheck;
 use super::copier::Copier;
+use super::elections::ElectionHistory;
 use super::error::TaskError;
 use super::expiry::Expiry;
 use super::gaps::GapChecker;
@@ -40,7 +41,8 @@ pub(super) struct LeaderTasks {
     partitions: Rc<Partitions>,
     gaps: Rc<GapChecker>,
     clearance: Rc<Clearance>,
-    pub(super) cluster_check: ClusterCheck,
+    pub(super) cluster_check: Rc<ClusterCheck>,
+    pub(super) elections: Rc<ElectionHistory>,
     store_check: StoreCheck,
     /// Only on core 0.
     pub(super) topic_deletion: Option<TopicDeletion>,
@@ -57,11 +59,13 @@ impl LeaderTasks {
         clearance: &Rc<Clearance>,
         prefixes: &Rc<PrefixLoader>,
     ) -> Self {
+        let cluster_check = ClusterCheck::new(&remote, partitions, clearance);
         Self {
             clearance: clearance.clone(),
-            cluster_check: ClusterCheck::new(&remote, partitions, clearance),
-            store_check: StoreCheck::new(&remote, prefixes, clearance),
-            topic_deletion: (remote.context.core == 0).then(|| TopicDeletion::new(&remote)),
+            elections: ElectionHistory::new(&remote.context),
+            store_check: StoreCheck::new(&remote, prefixes, clearance, cluster_check.clone()),
+            cluster_check,
+            topic_deletion: (remote.context.core == 0).then(|| TopicDeletion::new(&remote, partitions)),
             gaps: gaps.clone(),
             copier: Copier::new(&remote, remote.config()),
             expiry: Expiry::new(&remote),
@@ -74,6 +78,7 @@ impl LeaderTasks {
     pub(super) fn register_components(&self) {
         self.copier.register_components();
         mailbox::register(&self.clearance);
+        mailbox::register(&self.elections);
     }
 
     pub(super) fn start(self: &Rc<Self>) {

@@ -2,7 +2,8 @@
 //! `tiering::comparison`.
 //!
 //! What the metadata topic has lost is listed again, and what the store has lost is copied again. If the
-//! store is ahead, only an operator can know whether this is a test of a backup, or all that is left.
+//! store is ahead and no election explains it, only an operator can know whether this is a test of a backup,
+//! or all that is left.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use std::sync::Arc;
 use reactor::offload::offload_to;
 use reactor::{Pool, host};
 use tiering::backup::{AbandonedSegments, PartitionState, is_overruled};
-use tiering::comparison::{self, Comparison};
+use tiering::comparison::{self, Comparison, Reach};
 use tiering::inventory::Inventory;
 use tiering::layout::partition_prefix;
 use tiering::leader_log::LeaderLog;
@@ -21,11 +22,12 @@ use tiering::store::ErrorKind;
 use tokio::sync::Semaphore;
 
 use super::clearance::{Clearance, Conflict};
+use super::cluster_check::ClusterCheck;
+use super::elections::ElectionHistory;
 use super::error::TaskError;
 use super::led_partition::LedPartition;
 use super::remote_prefix::PrefixLoader;
 use super::remote_storage::{DELETION_SEGMENTS_MAX, RemoteStorage};
-use crate::partition::truncation::Truncation;
 
 /// Per core.
 const CONCURRENT_READS_MAX: usize = 8;
@@ -37,6 +39,7 @@ pub(super) struct StoreCheck {
     remote: Rc<RemoteStorage>,
     prefixes: Rc<PrefixLoader>,
     clearance: Rc<Clearance>,
+    cluster_check: Rc<ClusterCheck>,
     turns: Semaphore,
 }
 
@@ -45,10 +48,11 @@ impl StoreCheck {
         remote: &Rc<RemoteStorage>,
         prefixes: &Rc<PrefixLoader>,
         clearance: &Rc<Clearance>,
+        cluster_check: Rc<ClusterCheck>,
     ) -> Self {
         let (remote, prefixes, clearance) = (remote.clone(), prefixes.clone(), clearance.clone());
         let turns = Semaphore::new(CONCURRENT_READS_MAX);
-        Self { remote, prefixes, clearance, turns }
+        Self { remote, prefixes, clearance, cluster_check, turns }
     }
 
     pub(super) async fn check_partition(&self, led: &LedPartition) -> Result<(), TaskError> {
@@ -90,16 +94,18 @@ impl StoreCheck {
     async fn check_tiered(&self, led: &LedPartition) -> Result<(), TaskError> {
         let (scope, store) = (Some(led.id), &*self.remote.store);
         if self.clearance.conflict(scope).is_none()
-            && let conflict @ Some(_) = self.compare_partition(led).await?
+            && let Some(conflict) = self.compare_partition(led).await?
         {
             led.set_checked(false);
-            self.clearance.set_conflict(scope, conflict);
+            self.clearance.set_conflict(scope, Some(conflict));
         }
         if let Some(conflict) = self.clearance.conflict(scope) {
             if !is_overruled(store, conflict.modified_ms, host().wall_ms() - DECISION_VALID_MS).await? {
-                return Err(TaskError::Behind(conflict.description));
+                self.narrow_reach(led).await?;
+                return Err(self.clearance.conflict(scope).unwrap_or(conflict).into());
             }
-            self.clearance.set_conflict(scope, Some(Conflict { is_overruled: true, ..conflict.clone() }));
+            self.clearance
+                .set_conflict(scope, Some(Conflict { reach: Reach::Partition, ..conflict.clone() }));
             self.clearance.set_checked(scope);
             // Order: after every other conflict is decided too. This may be a backup that an old decision
             // fits.
@@ -116,6 +122,18 @@ impl StoreCheck {
             self.clearance.set_conflict(scope, None);
         }
         led.set_checked(true);
+        Ok(())
+    }
+
+    /// The whole node stops until it is known that its quorum is no backup either.
+    async fn narrow_reach(&self, led: &LedPartition) -> Result<(), TaskError> {
+        let scope = Some(led.id);
+        let Some(conflict) = self.clearance.conflict(scope).filter(|it| it.may_narrow) else { return Ok(()) };
+        let has_run = self.cluster_check.has_run_since(conflict.modified_ms).await?;
+        if self.clearance.conflict(scope).is_some_and(|it| it.segments == conflict.segments) {
+            let reach = if has_run { Reach::Partition } else { Reach::Node };
+            self.clearance.set_conflict(scope, Some(Conflict { reach, may_narrow: false, ..conflict }));
+        }
         Ok(())
     }
 
@@ -146,17 +164,19 @@ impl StoreCheck {
             false => None,
         };
         drop(turn);
-        let node_id = context.config.node_id;
-        let Comparison { unlisted, mut ahead } =
-            offload_to(Pool::Worker, move || comparison::compare(&log, node_id, &stored, expected.as_ref()))
-                .await;
+        let (node_id, leader_epoch) = (context.config.node_id, log.leader_epoch);
+        let elections = ElectionHistory::query(context, led.id).await;
+        let Comparison { unlisted, mut ahead } = offload_to(Pool::Worker, move || {
+            comparison::compare(&log, node_id, &stored, expected.as_ref()).after(elections, &log)
+        })
+        .await;
         ahead.retain(|it| !abandoned.contains(&it.id));
         if !unlisted.is_empty() || !ahead.is_empty() {
             ownership.verify().await?;
             led.confirm().await?;
             self.list_again(led, unlisted).await?;
         }
-        Ok(conflict_of(led, &ahead, &inventory))
+        Ok(conflict_of(led, &ahead, &inventory, Reach::of(&ahead, leader_epoch, context.is_single_node())))
     }
 
     /// Records the copies that the listing lacks. Also returns its segments that are not listed as finished.
@@ -190,8 +210,8 @@ impl StoreCheck {
         (inventory, unfinished)
     }
 
-    /// A lost log first continues after the stored segments. It does so on opening, unless it was a
-    /// follower then, or the store was down.
+    /// A lost log first continues after the stored segments. It has done so when it was opened or
+    /// elected, unless the store was down.
     async fn describe(
         &self,
         led: &LedPartition,
@@ -212,11 +232,7 @@ impl StoreCheck {
             && let Some(prefix) = self.prefixes.load_stored(&led.name).await?
         {
             let (partition, log) = led.open().await?;
-            let _guard = partition.stay();
-            if log.end_offset() == 0 && partition.can_continue_after(&log, &prefix) {
-                partition.report_continuation(&prefix);
-                partition.truncate(&log, Truncation::RestartAfter(prefix)).await?;
-            }
+            partition.continue_if_empty(&log, prefix).await?;
         }
         led.describe(remote).await
     }
@@ -238,7 +254,12 @@ impl StoreCheck {
     }
 }
 
-fn conflict_of(led: &LedPartition, ahead: &[RemoteSegment], inventory: &Inventory) -> Option<Conflict> {
+fn conflict_of(
+    led: &LedPartition,
+    ahead: &[RemoteSegment],
+    inventory: &Inventory,
+    reach: Reach,
+) -> Option<Conflict> {
     let (first, last) =
         (ahead.iter().map(|it| it.start_offset).min()?, ahead.iter().map(|it| it.last_offset).max()?);
     Some(Conflict {
@@ -248,6 +269,7 @@ fn conflict_of(led: &LedPartition, ahead: &[RemoteSegment], inventory: &Inventor
         ),
         segments: ahead.iter().map(|it| it.id).collect(),
         modified_ms: ahead.iter().map(|it| inventory.segment(&led.name, it.id).modified_ms).max()?,
-        is_overruled: false,
+        reach: Reach::Node,
+        may_narrow: reach == Reach::Partition,
     })
 }

@@ -1,5 +1,7 @@
 //! The parameters and responses of the routes that read and produce messages.
 
+use std::collections::BTreeMap;
+
 use client::deserializer::Deserializer;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -60,6 +62,9 @@ pub(super) struct Reading {
     /// Like `decode`, but Avro's logical types are values, and its unions have no labels.
     #[serde(default)]
     pub(super) readable: bool,
+    /// Adds the labels that `readable` needs to identify a branch, so that the JSON can be produced again.
+    #[serde(default)]
+    pub(super) union_labels: bool,
     /// Any but `auto` implies `readable`.
     #[serde(default)]
     pub(super) key_deserializer: Deserializer,
@@ -111,6 +116,9 @@ pub(super) struct Messages {
     pub(super) remaining_partitions: usize,
     /// How long to wait before the next call, if a quota has stopped this one.
     pub(super) retry_after_ms: Option<u64>,
+    /// The fields and headers that `filter` names, and whether any record that this call tested has them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) filter_fields: BTreeMap<String, bool>,
     #[serde(flatten)]
     pub(super) completeness: Completeness,
     /// Replaces `items` for CSV.

@@ -46,8 +46,8 @@ fn errors(plan: &Plan, target: &Target<'_>) -> Vec<String> {
     let mut errors = Vec::new();
     if weakens_authorization(plan, target) {
         errors.push(
-            "this node would allow what the old cluster denied; set authorizer.class.name, super.users and \
-             allow.everyone.if.no.acl.found as they were"
+            "this node would allow what the old cluster denied; set authorizer.class.name, super.users, \
+             oauth_groups_claim and allow.everyone.if.no.acl.found as they were"
                 .to_owned(),
         );
     }
@@ -64,12 +64,13 @@ pub(super) fn segment_errors(plan: &Plan) -> Vec<String> {
     for restored in plan.partitions.values() {
         let name = name_of(&restored.partition);
         errors.extend(restored.errors.iter().map(ToString::to_string));
-        errors.extend(
-            restored
-                .gaps
-                .iter()
-                .map(|gap| format!("{name}: no segment has the offsets {} to {}", gap.start, gap.end - 1)),
-        );
+        errors.extend(restored.gaps.iter().map(|gap| {
+            let cause = match Some(gap) == restored.leading_gap() {
+                true => "; they are lost, or have expired while the bucket was full",
+                false => "",
+            };
+            format!("{name}: no segment has the offsets {} to {}{cause}", gap.start, gap.end - 1)
+        }));
     }
     errors
 }
@@ -166,6 +167,14 @@ fn warnings(plan: &Plan, target: &Target<'_>) -> Vec<String> {
             }
             _ => "there are NO ACLs: every client that can connect will have full access".to_owned(),
         });
+    }
+    if plan.image.security.acls.iter().next().is_some() || plan.image.security.scram.iter().next().is_some() {
+        // Such a broker writes nothing, so the store cannot show that there was one.
+        lines.push(
+            "review the users and ACLs: the backup lacks later changes, and those made while the object store \
+             was ahead of the brokers"
+                .to_owned(),
+        );
     }
     for topic in [OFFSETS_TOPIC, SCHEMAS_TOPIC] {
         let lacking = record_counts(plan, topic).filter(Option::is_none).count() as u64;
