@@ -1,4 +1,4 @@
-//! Open connections by the software that their clients report (KIP-511). Each scrape counts them anew, so a
+//! Open connections by the software that their clients report (KIP-511). Each scrape recounts them, so a
 //! name has a series only while it is among the most common.
 
 use std::cmp::Reverse;

@@ -17,7 +17,7 @@ pub(super) fn rejection(status: StatusCode, body: &str) -> Failure {
         // The 404 of a missing bucket or of a proxy does not show that the object is gone.
         (404, "NoSuchKey") => Failure::permanent(ErrorKind::NotFound, reason),
         (304 | 412, _) => Failure::permanent(ErrorKind::AlreadyExists, reason),
-        // Each attempt is signed anew, with credentials that may have been renewed.
+        // Each attempt is signed again, with credentials that may have been renewed.
         (400 | 403, "ExpiredToken" | "TokenRefreshRequired") => {
             Failure::transient(ErrorKind::AccessDenied, reason)
         }
