@@ -131,7 +131,9 @@ def versions_agree():
         "deploy/kubernetes/millstream.yaml", "deploy/kubernetes/cluster.yaml", "deploy/container/Containerfile",
         "docs/operate/containers.md",
     ):
-        found = re.findall(r'(?:millstream:|image\.version=")(\d+\.[\d.]+)', (root / name).read_text())
+        # Testcontainers reads a tag as a version of Confluent's image, so the manual has an alias for it.
+        text = (root / name).read_text().replace("millstream:8.0.0", "")
+        found = re.findall(r'(?:millstream:|image\.version=")(\d+\.[\d.]+)', text)
         assert set(found) == {version}, (name, found)
 
 
