@@ -3,6 +3,7 @@
 use std::io;
 
 use security::tls::stores::StoreError;
+use storage::format::{METADATA_LOG, QUORUM_STATE};
 
 use crate::metadata::ControllerError;
 
@@ -28,6 +29,22 @@ pub enum ServerError {
 impl ServerError {
     pub(crate) fn membership(error: impl std::fmt::Display) -> Self {
         Self::Membership(error.to_string())
+    }
+
+    /// Adds the next step if a segment of a controller's metadata log is corrupt.
+    pub(crate) fn reading_metadata(error: ControllerError) -> Self {
+        match &error {
+            ControllerError::Log(storage::Error::Corrupt { path, .. })
+                if path.starts_with(METADATA_LOG) && !path.ends_with(QUORUM_STATE) =>
+            {
+                Self::Metadata(format!(
+                    "{error}. If other controllers have a leader, move {METADATA_LOG} out of the data \
+                     directory and start again. Otherwise keep it, because it may be the only copy, and \
+                     see docs/operate/controllers.md"
+                ))
+            }
+            _ => error.into(),
+        }
     }
 }
 

@@ -156,6 +156,11 @@ impl Partition {
         }
     }
 
+    /// Whether the log is offline because of its files, and not because of a deletion, a move or the shutdown.
+    pub(crate) fn is_unreadable(&self) -> bool {
+        matches!(&*self.state.borrow(), State::Offline(Error::Corrupt { .. } | Error::Io { .. }))
+    }
+
     /// Starts the log's background maintenance if any is due: preallocation, sealing and removing segments.
     pub(crate) fn maintain(self: &Rc<Self>, log: &Rc<Log>) {
         if !log.needs_maintenance() && !self.sweep.is_needed(log) {

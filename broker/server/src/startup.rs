@@ -209,7 +209,8 @@ impl<'a> Startup<'a> {
         if !config.has_controller_role() {
             return membership::observe(self).await.map(Some);
         }
-        let found = ReplayedMetadata::read(self.metadata_dir(), &self.node).await?;
+        let found = ReplayedMetadata::read(self.metadata_dir(), &self.node).await;
+        let found = found.map_err(ServerError::reading_metadata)?;
         // Without a controller listener, the other registered nodes can never return.
         let is_alone = self.node.controller_endpoints.is_empty()
             || !growth::has_other_nodes(found.image(), config.node_id);

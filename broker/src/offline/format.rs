@@ -151,7 +151,15 @@ fn survey(plan: &Plan, ignores_formatted: bool) -> Result<(Vec<&PathBuf>, Option
                 format!("it belongs to node {} of cluster {}", found.node_id, found.cluster_id)
             }
         };
-        return Err(Failure::failed(format!("{} is formatted already: {detail}", dir.display())).hint(
+        let failure = Failure::failed(format!("{} is formatted already: {detail}", dir.display()));
+        if let Some(new) = plan.dirs.iter().find(|it| !it.join(META_PROPERTIES).exists()) {
+            return Err(failure.hint(format!(
+                "if {} is a new disk of that node, keep the other directories and format only the new one, \
+                 as in docs/operate/disks.md",
+                new.display()
+            )));
+        }
+        return Err(failure.hint(
             "start the broker on the directory as it is, or remove the directory if its data is no longer \
              needed",
         ));

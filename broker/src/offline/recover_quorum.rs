@@ -111,6 +111,12 @@ fn read_metadata(dir: &Path, node_id: i32) -> Result<Metadata, Failure> {
         return Err(Failure::usage(text).hint("pass that node's configuration"));
     }
     let metadata = Metadata::read(dir, false, &identity.cluster_id).map_err(Failure::failed)?;
+    // Only a warning, because a crash can leave a torn write, which the next start removes.
+    if let Err(why) = Metadata::read(dir, true, &identity.cluster_id) {
+        let hint = "the rest of that file is not counted. Unless this is a last write that a crash tore, the \
+                    node cannot start with this log: choose another";
+        Failure::failed(format!("warning: {why}")).hint(hint).report();
+    }
     if metadata.image.offset < 0 {
         let text = format!("the metadata log in {} is empty", dir.display());
         return Err(Failure::failed(text).hint("copy it from another node or from a backup"));

@@ -256,6 +256,8 @@ fn many_records_survive_every_codec_and_a_stop() {
     assert_eq!(dumped.code, 0, "{}", dumped.err);
     assert_eq!(dumped.out.matches(" payload: record number 4999\n").count(), 5);
     fails(&offline(&["format"], &directory.data()), 1, "formatted already: it belongs to node");
+    let new = directory.join("new").display().to_string();
+    fails(&offline(&["format", &new], &directory.data()), 1, "keep the other directories");
 }
 
 #[test]

@@ -97,6 +97,26 @@ fn the_partitions_of_an_offline_directory_are_reported() {
     assert_rows(&table, &[&format!("1\t{lost}\t?\t?\t?\t?\t?\tKAFKA_STORAGE_ERROR")]);
 }
 
+#[test]
+fn a_sole_replica_that_cannot_be_opened_is_reported() {
+    let mut broker = Server::start("status-unreadable", &["--shards", "1"]);
+    broker.stdout_of(&["produce", "orders"], "a\n");
+    assert!(broker.stop().success());
+    let segment = broker.data().join("orders-0/00000000000000000000.log");
+    let mut bytes = fs::read(&segment).unwrap();
+    *bytes.last_mut().unwrap() ^= 1;
+    fs::write(&segment, bytes).unwrap();
+    // Without the catalogue, opening the log reads the segment.
+    fs::remove_file(broker.data().join("millstream-catalogue-0")).unwrap();
+    broker.start_again();
+    let batch = batch_of(Codec::None, b"b");
+    assert_ne!(Wire::connect(broker.address()).produce("orders", 0, &batch).error_code, 0);
+    fails(&broker.run(&["cluster", "status"], b""), 1, "broker 1: partition orders-0 is offline");
+    broker.stdout_of(&["topic", "delete", "orders", "--yes"], "");
+    broker.stdout_of(&["topic", "create", "orders"], "");
+    broker.stdout_of(&["cluster", "status"], "");
+}
+
 fn check_topics(broker: &Server) {
     let (table, listing) = show(broker, &["topic", "list"]);
     assert_rows(&table, &["orders\t3\t1"]);

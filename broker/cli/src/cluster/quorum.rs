@@ -2,6 +2,7 @@
 
 use client::Client;
 use client::admin::cluster::{Quorum, QuorumReplica};
+use client::error::ClientError;
 use protocol::ids::Uuid;
 use protocol::messages::add_raft_voter_request::Listener;
 use serde::Serialize;
@@ -117,7 +118,14 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 fn describe(arguments: &Describe) -> Result<(), Failure> {
-    let quorum = arguments.brokers.connect()?.retry(Client::quorum)?;
+    let quorum = arguments.brokers.connect()?.retry(Client::quorum).map_err(|error| match error {
+        // The broker has just responded to another request, and forwards this one to the quorum's leader.
+        ClientError::TimedOut { .. } => Failure::from(error).hint(
+            "the quorum may have no leader: check that a majority of the controllers is running and \
+             reachable, or increase --timeout",
+        ),
+        _ => Failure::from(error),
+    })?;
     let Quorum { leader, epoch, high_watermark, .. } = quorum;
     let voters = quorum.voters.iter().map(|it| row(it, if it.id == leader { "leader" } else { "follower" }));
     let replicas: Vec<Row<'_>> =

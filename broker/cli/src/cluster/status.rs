@@ -241,7 +241,7 @@ fn row(client: &mut Client, survey: &Survey, broker: &Broker, completeness: &mut
     let id = broker.node.id;
     let partitions = survey.partitions.values();
     let trouble = broker.trouble.clone().or_else(|| {
-        disks::find_full(client, broker).unwrap_or_else(|error| {
+        disks::find_trouble(client, survey, broker).unwrap_or_else(|error| {
             let message = format!("cannot check whether broker {id} has a full disk: {error}");
             completeness.omissions.add(OmissionReason::of(&error), message);
             None

@@ -27,6 +27,8 @@ use crate::workload::Workload;
 
 /// How often the replicas are collected again because one has moved between cores meanwhile.
 const REPEATS_MAX: usize = 2;
+/// Kafka: the offset lag of a replica that is offline. `millstream cluster status` relies on it.
+const OFFLINE_LAG: i64 = -1;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<DescribeLogDirsRequest>) -> Reply {
     let (header, body) = (request.header, request.body);
@@ -118,7 +120,7 @@ fn describe_replica(replica: &StoredReplica) -> DescribeLogDirsPartition {
     DescribeLogDirsPartition {
         partition_index: replica.index,
         partition_size: i64::try_from(replica.bytes).unwrap_or(i64::MAX),
-        offset_lag: replica.future_lag.unwrap_or(0),
+        offset_lag: if replica.is_offline { OFFLINE_LAG } else { replica.future_lag.unwrap_or(0) },
         is_future_key: replica.future_lag.is_some(),
     }
 }
@@ -137,6 +139,9 @@ fn wanted(request: DescribeLogDirsRequest) -> PartitionFilter {
 }
 
 fn describe_log_dir(shard: &Shard, log_dir: &LogDir) -> DescribeLogDirsResult {
+    if log_dir.health.is_offline() {
+        return offline_result(&log_dir.location.path);
+    }
     let Ok(space) = log_dir.disk.space() else { return offline_result(&log_dir.location.path) };
     let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
     let image = shard.context.image.borrow();

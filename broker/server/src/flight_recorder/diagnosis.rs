@@ -123,7 +123,11 @@ fn explain_stage(request: &SlowRequest, stage: Stage, stage_ns: u64) -> String {
         Stage::Append => format!("opening the log or validating the records took {time}"),
         Stage::CommitLog => format!("it waited {time} for earlier writes to {log_dir}"),
         Stage::Device => format!("the write to {log_dir} took {time}"),
-        Stage::Replication => explain_replication(append.map_or(&[], |it| &it.followers), stage_ns),
+        Stage::Replication => explain_replication(
+            append.map_or(&[], |it| &it.followers),
+            append.map_or(&[], |it| &it.outside_isr),
+            stage_ns,
+        ),
         Stage::Send => {
             format!("the response took {time} to send: the client, its network or `read_shares` limited it")
         }
@@ -131,10 +135,12 @@ fn explain_stage(request: &SlowRequest, stage: Stage, stage_ns: u64) -> String {
     }
 }
 
-/// A follower that lacks the records may have been outside the ISR all along, so it is blamed last.
-fn explain_replication(followers: &[(i32, FollowerTime)], stage_ns: u64) -> String {
-    let (missing, reached): (Vec<(i32, _)>, Vec<_>) =
-        followers.iter().partition(|it| it.1 == FollowerTime::Never);
+/// A follower that lacks the records may have left the ISR before another did, so it is blamed last.
+fn explain_replication(followers: &[(i32, FollowerTime)], outside_isr: &[i32], stage_ns: u64) -> String {
+    let (missing, reached): (Vec<(i32, _)>, Vec<_>) = followers
+        .iter()
+        .filter(|it| !outside_isr.contains(&it.0))
+        .partition(|it| it.1 == FollowerTime::Never);
     let missing: Vec<_> = missing.iter().map(|(id, _)| id.to_string()).collect();
     match reached.into_iter().max_by_key(|(_, time)| *time) {
         Some((id, FollowerTime::After(time_ns))) if time_ns > stage_ns / 2 => {
@@ -151,4 +157,16 @@ fn explain_replication(followers: &[(i32, FollowerTime)], stage_ns: u64) -> Stri
 
 fn milliseconds(time_ns: u64) -> String {
     format!("{:.1} ms", time_ns as f64 / 1e6)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_follower_outside_the_isr_is_not_blamed() {
+        let followers = [(2, FollowerTime::Never), (3, FollowerTime::Earlier)];
+        assert!(explain_replication(&followers, &[], 9_000_000).starts_with("follower 2 did not"));
+        assert_eq!(explain_replication(&followers, &[2], 9_000_000), "replication took 9.0 ms");
+    }
 }

@@ -52,6 +52,8 @@ pub(crate) struct AppendTrace {
     /// The time at which each stage on that core ended.
     pub(crate) stages: [(Stage, u64); 5],
     pub(crate) followers: Vec<(i32, FollowerTime)>,
+    /// The followers that were outside the ISR all along, and so delayed nothing.
+    pub(crate) outside_isr: Vec<i32>,
 }
 
 /// When a follower had the records.

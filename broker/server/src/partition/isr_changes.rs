@@ -28,10 +28,12 @@ impl Partition {
             return;
         }
         metrics.isr_shrinks.add(1);
-        let Some(suppressed) = metrics.isr_lines.admit(host().now_ns()) else { return };
+        let now_ns = host().now_ns();
+        self.progress().record_isr_shrink(now_ns);
+        let Some(suppressed) = metrics.isr_lines.admit(now_ns) else { return };
         if proposed.is_some_and(|proposed| removed.iter().all(|id| !proposed.contains(id))) {
             let reason = cause.map_or("has not caught up within replica.lag.time.max.ms", describe);
-            tracing::warn!(%partition, ?removed, ?isr, suppressed, "ISR shrank: the replica {reason}; see the log of its broker");
+            tracing::warn!(%partition, ?removed, ?isr, suppressed, "ISR shrank: the replica {reason}; check its broker's disk, CPU and network, as in docs/operate/latency.md");
         } else {
             tracing::info!(%partition, ?removed, ?isr, suppressed, "ISR shrank: the controller removed the replica, which is offline, is unhealthy or was reassigned");
         }

@@ -18,6 +18,7 @@ pub(crate) struct Progress {
     /// Remembered for as long again as it took, because fast flushes may follow before its requests complete.
     slow_flush: Cell<Flush>,
     rolled_ns: Cell<u64>,
+    isr_shrunk_ns: Cell<u64>,
     followers: RefCell<Vec<Follower>>,
 }
 
@@ -83,6 +84,14 @@ impl Progress {
 
     pub(crate) fn has_rolled_since(&self, time_ns: u64) -> bool {
         self.rolled_ns.get() > time_ns
+    }
+
+    pub(super) fn record_isr_shrink(&self, now_ns: u64) {
+        self.isr_shrunk_ns.set(now_ns);
+    }
+
+    pub(super) fn has_isr_shrunk_since(&self, time_ns: u64) -> bool {
+        self.isr_shrunk_ns.get() >= time_ns
     }
 
     /// The time of the flush that wrote `offset`, which was appended at `appended_ns`.

@@ -30,11 +30,16 @@ impl Partition {
         let (offset, appended_ns) = appended.map_or((i64::MAX, now_ns), |it| (it.offset, it.since_ns));
         let awaits_flush = appended.is_some_and(|it| it.awaits_flush);
         let flush = if awaits_flush { progress.flush_of(offset, appended_ns, now_ns) } else { 0..0 };
-        let replicas = image.topics.by_id(id.topic)?.partition(id.index)?.replicas.iter();
-        let followers =
-            replicas.filter(|it| acks_all && appended.is_some() && **it != context.config.node_id);
+        let state = image.topics.by_id(id.topic)?.partition(id.index)?;
+        let followers = state
+            .replicas
+            .iter()
+            .filter(|it| acks_all && appended.is_some() && **it != context.config.node_id);
         let followers: Vec<_> =
             followers.map(|it| (*it, progress.follower_time(*it, offset, appended_ns))).collect();
+        // A follower that has left the ISR since the append may be the one that delayed it.
+        let was_outside = |id: &i32| !state.isr.contains(id) && !progress.has_isr_shrunk_since(appended_ns);
+        let outside_isr = followers.iter().map(|it| it.0).filter(was_outside).collect();
         let reached_ns = |(_, time): &(i32, FollowerTime)| match time {
             FollowerTime::After(time_ns) => appended_ns + time_ns,
             _ if has_waited => now_ns,
@@ -60,6 +65,7 @@ impl Partition {
                 (Stage::Replication, replicated_ns),
             ],
             followers,
+            outside_isr,
         }))
     }
 }

@@ -24,6 +24,28 @@ fn until_voters(server: &Server, count: usize) {
 }
 
 #[test]
+fn a_corrupt_metadata_log_is_named_with_the_next_step() {
+    let nodes = [Node::new("corrupt-metadata", 1)];
+    let mut server = nodes[0].configure(COMBINED, &bootstrap_servers(&nodes));
+    assert_eq!(nodes[0].format(&["--cluster-id", CLUSTER_ID, "--standalone"]).code, 0);
+    server.start_again();
+    server.stdout_of(&["topic", "create", "orders"], "");
+    server.stdout_of(&["topic", "create", "later"], "");
+    assert!(server.stop().success());
+    assert!(!nodes[0].recover_quorum(&["--dry-run"]).err.contains("corrupt at"));
+    let segment = nodes[0].metadata_log().join("00000000000000000000.log");
+    let mut bytes = fs::read(&segment).unwrap();
+    let position = bytes.windows(6).position(|it| it == b"orders").unwrap();
+    bytes[position] ^= 1;
+    fs::write(&segment, bytes).unwrap();
+    let outcome = nodes[0].recover_quorum(&["--dry-run"]);
+    assert!(outcome.code == 0 && outcome.err.contains("is corrupt at byte"), "{outcome:?}");
+    server.spawn();
+    assert!(!server.until_exit().success());
+    assert!(server.log().contains("If other controllers have a leader"), "{}", server.log());
+}
+
+#[test]
 #[ignore = "slow"]
 fn quorum_is_rebuilt_from_one_survivor_and_from_a_backup() {
     let nodes = [1, 2, 3].map(|id| Node::new("rebuilt", id));

@@ -23,6 +23,8 @@ pub(crate) struct StoredReplica {
     pub(crate) bytes: u64,
     /// `None` for the current log. For a future replica, the number of offsets by which it lags.
     pub(crate) future_lag: Option<i64>,
+    /// Whether its log was found to be corrupt or unreadable.
+    pub(crate) is_offline: bool,
 }
 
 /// The requested partitions by topic; `None` means all.
@@ -63,7 +65,15 @@ impl Partitions {
                 unknown.push((stored_replicas.len(), log_dir));
             }
             let (index, bytes) = (id.index, bytes.unwrap_or(0));
-            stored_replicas.push(StoredReplica { directory, topic, index, bytes, future_lag: None });
+            let is_offline = self.existing(id).is_some_and(|it| it.is_unreadable());
+            stored_replicas.push(StoredReplica {
+                directory,
+                topic,
+                index,
+                bytes,
+                future_lag: None,
+                is_offline,
+            });
         }
         for (position, log_dir) in unknown {
             let replica = &mut stored_replicas[position];
@@ -92,6 +102,7 @@ impl Partitions {
             index: id.index,
             bytes: moving.copied_bytes.get(),
             future_lag: Some(partition.log().map_or(0, |log| moving.lag(&log))),
+            is_offline: false,
         })
     }
 
