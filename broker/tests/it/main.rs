@@ -51,6 +51,7 @@ mod schema_registry;
 mod schema_validation;
 mod share_delivery;
 mod share_state;
+mod sizing;
 mod startup;
 mod status_outputs;
 mod stored_data;
