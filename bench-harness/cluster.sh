@@ -18,7 +18,9 @@ bench=${BENCH_BIN:-$root/target/dist/millstream-bench}
 millstream=${MILLSTREAM_BIN:-$root/target/dist/millstream}
 unset MILLSTREAM_BIN
 jars=${KAFKA_LIB:-$("$bench" target get kafka)}
-options=(-server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent -Djava.awt.headless=true)
+# The performance options of kafka-run-class.sh.
+options=(-server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent
+  -XX:MaxInlineLevel=15 -Djava.awt.headless=true)
 mkdir -p "$scratch"
 dir=$(mktemp -d "$scratch/cluster.XXXX")
 nodes=()
@@ -40,11 +42,13 @@ listeners=PLAINTEXT://127.0.0.1:$((port + $2 - 1)),CONTROLLER://127.0.0.1:$((por
 controller.quorum.voters=1@127.0.0.1:$((port + 3)),2@127.0.0.1:$((port + 4)),3@127.0.0.1:$((port + 5))
 controller.listener.names=CONTROLLER
 listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT
-log.dirs=$dir/$1-$2
+log.dirs=$dir/$1/$2
+default.replication.factor=3
 min.insync.replicas=2
 offsets.topic.replication.factor=3
 group.initial.rebalance.delay.ms=0
 log.segment.delete.delay.ms=500
+log.initial.task.delay.ms=500
 PROPERTIES
 }
 
@@ -61,12 +65,12 @@ run_kafka() {
 
 # start KIND FACTS    adds a cluster to `targets`, once it acknowledges a record on three replicas
 start() {
-  local id node pids='' deadline=$((SECONDS + 300))
+  local id node pids='' addresses='' deadline=$((SECONDS + 300))
   id=$("$millstream" format --random-id)
   for node in 1 2 3; do
     properties "$1" $node > "$dir/$1-$node.properties"
     "run_$1" "$dir/$1-$node.properties" > "$dir/$1-$node.log" 2>&1 < /dev/null &
-    nodes+=($!) pids=$pids+$!
+    nodes+=($!) pids=$pids+$! addresses=$addresses+127.0.0.1:$((port + node - 1))
   done
   until "$bench" run replicated-single --bootstrap "127.0.0.1:$port" --warm-up 0s --duration 3s > "$dir/$1-probe.log" 2>&1; do
     if [ $SECONDS -gt $deadline ] || [ "$(jobs -pr | wc -l)" -lt ${#nodes[@]} ]; then
@@ -76,7 +80,7 @@ start() {
     fi
     sleep 0.5
   done
-  targets+=("external,label=three-$1,$2,bootstrap=127.0.0.1:$port,pid=${pids#+},data=$dir")
+  targets+=("external,label=three-$1,$2,bootstrap=${addresses#+},pid=${pids#+},data=$dir/$1")
   port=$((port + 6))
 }
 

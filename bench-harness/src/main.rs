@@ -68,7 +68,7 @@ struct CommandLine {
 enum Command {
     /// Run the whole comparison of two targets, and write one report
     Suite(suite::Args),
-    /// Rewrite this project's published figures from a suite
+    /// Rewrite this project's published figures from its stored results
     #[command(hide = true)]
     Publish(report::suite::publish::Args),
     /// Run a workload on several targets, interleaved, and report medians, ranges and ratios

@@ -139,12 +139,13 @@ impl Session {
         pids.sort_unstable();
         pids.dedup();
         let cpu_s = || pids.iter().copied().filter_map(cost::cpu_seconds).sum::<f64>();
+        let idle_s = IDLE_CPU_SHARE * IDLE_WINDOW.as_secs_f64() * pids.len().max(2) as f64;
         let deadline = Instant::now() + IDLE_TIMEOUT;
         while !pids.is_empty() && !stop::is_requested() {
             let (before_s, before) = (cpu_s(), DiskUsage::of(&self.scratch));
             thread::sleep(IDLE_WINDOW);
             let is_deleting = DiskUsage::of(&self.scratch).has_shrunk_from(&before);
-            if !is_deleting && cpu_s() - before_s <= IDLE_CPU_SHARE * IDLE_WINDOW.as_secs_f64() {
+            if !is_deleting && cpu_s() - before_s <= idle_s {
                 return;
             }
             if Instant::now() >= deadline {
@@ -275,7 +276,8 @@ fn is_in_memory(directory: &Path) -> bool {
 
 /// Longer than the built-in targets' delay before they delete a topic's files.
 const IDLE_WINDOW: Duration = Duration::from_millis(600);
-const IDLE_CPU_SHARE: f64 = 0.1;
+/// Per process, because the nodes of an idle cluster still exchange heartbeats.
+const IDLE_CPU_SHARE: f64 = 0.05;
 /// Deleting large or many files keeps the disk busy, but takes little CPU time.
 const IDLE_FREED_BYTES: u64 = 16 << 20;
 const IDLE_FREED_FILES: u64 = 32;

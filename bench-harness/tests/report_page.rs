@@ -48,7 +48,7 @@ fn published_overview_needs_no_scrolling() {
     let Some(browser) = browser_or_skip() else { return };
     let directory = TempDir::new("overview");
     let results = Path::new(env!("CARGO_MANIFEST_DIR")).join("results");
-    let page = report(&["durable", "replicated-single", "recovery"].map(|it| results.join(it)), &directory.0);
+    let page = report(&["durable", "disk", "recovery"].map(|it| results.join(it)), &directory.0);
     let found = probe(&browser, &with_probe(&page), "light", WIDTH, &directory.0);
     assert_eq!(found["overview"]["is_clipped"], false);
     assert!(found["overview"]["bottom"].as_f64().unwrap() < SCREEN_HEIGHT, "{}", found["overview"]);

@@ -57,7 +57,7 @@ impl Chapter for Findings {
     }
 
     fn picture(&self, style: &str) -> Option<String> {
-        Some(headline::svg(self, style))
+        Some(headline::svg(&[self], style))
     }
 
     fn plots(&self, _palette: &[String], id: &str) -> Vec<Plot> {
@@ -143,23 +143,43 @@ fn comparison(findings: &Findings, caption: String, lines: Vec<Line>) -> Table {
 
 fn load_table(findings: &Findings) -> Table {
     let of_case = |case: &Case| {
-        let of_target = |target| {
-            let (counted, all) =
-                (findings.counted(case, target), findings.runs_in(case, target, Phase::Main));
+        let [first, second] = TARGETS.map(|target| {
+            let all = findings.runs_in(case, target, Phase::Main).len();
             let others = left_out_p99(findings, case, target)
                 .map(|p99| format!(" (the others: p99 up to {p99})"))
                 .unwrap_or_default();
-            let stated =
-                |conditions| format!("{} of {} runs{others}; {conditions}", counted.len(), all.len());
-            conditions(&counted).map_or_else(|| "not measured".to_owned(), stated)
-        };
-        row(vec![case.name().to_owned(), load(findings, case), of_target(0), of_target(1)])
+            format!("{} of {all}{others}", findings.counted(case, target).len())
+        });
+        row(vec![
+            case.name().to_owned(),
+            load(findings, case),
+            shared_conditions(findings, case),
+            first,
+            second,
+        ])
     };
+    let mut columns = Vec::from(["case", "load", "conditions"].map(Column::text));
+    columns.extend(TARGETS.map(|target| Column::text(format!("runs of {}", findings.name(target)))));
     Table {
-        caption: "The loads, and the runs that count.".to_owned(),
-        columns: ["case", "load", findings.name(0), findings.name(1)].map(Column::text).into(),
+        caption: format!("The loads, and the runs that count. Targets: {}.", titles(findings)),
+        columns,
         rows: findings.plan.cases.iter().map(of_case).collect(),
     }
+}
+
+/// Both targets, each with its version and fsync policy.
+fn titles(findings: &Findings) -> String {
+    TARGETS.map(|target| findings.targets[target].facts.title()).join("; ")
+}
+
+/// The conditions of a case's runs, stated once unless the targets' clusters differ.
+fn shared_conditions(findings: &Findings, case: &Case) -> String {
+    let runs = TARGETS.map(|target| findings.counted(case, target));
+    let [first, second] = TARGETS.map(|target| conditions(&runs[target]).map(|it| (it.replicas, it.brokers)));
+    if first != second {
+        return notes(findings, |target| findings.counted(case, target)).join("; ");
+    }
+    conditions(&runs.concat()).map_or_else(|| "not measured".to_owned(), |it| it.without_fsync())
 }
 
 /// The worst ack p99 of the runs that were left out. A broker on the generator's host can itself make the

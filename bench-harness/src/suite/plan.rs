@@ -16,12 +16,15 @@ const GIB: f64 = (1 << 30) as f64;
 
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct Choice {
-    /// Take about 12 minutes instead of three hours
+    /// Take about 15 minutes instead of three hours
     #[arg(long)]
     pub(crate) short: bool,
     /// Run only these cases
     #[arg(long, value_name = "CASE,...", value_delimiter = ',', value_parser = case_name)]
     pub(crate) only: Vec<String>,
+    /// Skip the search for the highest rate within the p99 limit
+    #[arg(long)]
+    pub(crate) no_search: bool,
     /// Number of rounds of every measurement; overrides the suite
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100))]
     pub(crate) rounds: Option<u32>,
@@ -136,7 +139,7 @@ impl Plan {
             run_in_s: form.run_in_s,
             disk_bytes,
             time_limit_s: form.time_limit_s.filter(|_| !is_adjusted),
-            ladder: form.ladder.clone(),
+            ladder: if choice.no_search { Vec::new() } else { form.ladder.clone() },
             cases: definition.case.iter().map(case).filter(is_chosen).collect(),
         })
     }
@@ -170,6 +173,7 @@ impl Choice {
         let options = [
             self.short.then(|| "--short".to_owned()),
             (!self.only.is_empty()).then(|| format!("--only {}", self.only.join(","))),
+            self.no_search.then(|| "--no-search".to_owned()),
             self.rounds.map(|rounds| format!("--rounds {rounds}")),
             self.duration.map(|seconds| format!("--duration {seconds}s")),
             self.warm_up.map(|seconds| format!("--warm-up {seconds}s")),

@@ -138,6 +138,14 @@ fn an_unlucky_run_costs_the_search_one_rung() {
 }
 
 #[test]
+fn the_search_can_be_skipped() {
+    let findings = finish(fresh(&Choice { short: true, no_search: true, ..Choice::default() }), |_, _| {});
+    let case = &findings.plan.cases[0];
+    assert!(findings.probes(case, 0).is_empty() && findings.highest_rate(case, 0).is_none());
+    assert_eq!(findings.capacity(case, 0).unwrap().values.len(), 3);
+}
+
+#[test]
 fn a_failed_run_is_repeated_once_and_other_cases_continue() {
     let runs = |mut failures: u32| {
         let findings = finish(short(&["large", "fan-out"]), |_, result| {

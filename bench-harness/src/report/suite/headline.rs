@@ -3,13 +3,13 @@
 use std::fmt::Write as _;
 
 use super::line::Line;
-use super::{TARGETS, left_out_p99, notes, traffic};
-use crate::number;
+use super::{TARGETS, left_out_p99, shared_conditions, titles, traffic};
 use crate::report::plot::wrapped;
 use crate::report::table::escaped;
 use crate::suite::findings::Findings;
 use crate::suite::plan::Case;
 use crate::suite::sample::Phase;
+use crate::{caveat, number};
 
 const TITLE: &str = "Latency and CPU time (lower is better)";
 const PANELS: [&str; 3] = ["ack_p50_us", "ack_p99_us", "cpu_us_per_record"];
@@ -29,19 +29,21 @@ struct Canvas {
     y: f64,
 }
 
-pub(super) fn svg(findings: &Findings, style: &str) -> String {
+/// The suites must be of the same brokers and machine.
+pub(super) fn svg(suites: &[&Findings], style: &str) -> String {
     let mut canvas = Canvas { body: String::new(), y: 28.0 };
     canvas.text("title", MARGIN, canvas.y, TITLE);
-    let [first, second] = TARGETS.map(|target| findings.targets[target].facts.title());
     let about = format!(
         "Bars are medians, and whiskers the range of the rounds, on {} CPUs.",
-        findings.machine.cpu.logical
+        suites[0].machine.cpu.logical
     );
     canvas.y += 4.0;
-    canvas.note(&format!("{first}; {second}."));
+    canvas.note(&format!("{}.", titles(suites[0])));
     canvas.note(&about);
-    for case in findings.plan.cases.iter().take(CASES) {
-        canvas.case(findings, case);
+    for findings in suites {
+        for case in findings.plan.cases.iter().take(CASES) {
+            canvas.case(findings, case);
+        }
     }
     let (height, body) = (canvas.y + MARGIN, canvas.body);
     format!(
@@ -60,7 +62,15 @@ impl Canvas {
             WIDTH - MARGIN
         );
         self.y += 36.0;
-        self.text("label", MARGIN, self.y, &format!("{}: {}", case.name(), traffic(findings, case)));
+        let replicas = findings.replicas(0).filter(|count| Some(*count) == findings.replicas(1));
+        let replicas =
+            replicas.map(|count| format!(", {}", number::with_noun(count, "replica"))).unwrap_or_default();
+        self.text(
+            "label",
+            MARGIN,
+            self.y,
+            &format!("{}{replicas}: {}", case.name(), traffic(findings, case)),
+        );
         self.y += BAR_ROW;
         for target in TARGETS {
             self.text("label", MARGIN, self.bar_middle(target) + 4.0, findings.name(target));
@@ -69,12 +79,18 @@ impl Canvas {
             self.panel(&line, PANELS_LEFT + PANEL_WIDTH * at as f64);
         }
         self.y += 2.0 * BAR_ROW + 8.0;
-        for note in notes(findings, |target| findings.counted(case, target)) {
-            self.note(&note);
-        }
+        self.note(&shared_conditions(findings, case));
         for target in TARGETS {
+            let counted = findings.counted(case, target);
+            let caveats = caveat::distinct(counted.iter().flat_map(|it| it.caveats.clone()));
+            if !caveats.is_empty() {
+                self.note(&format!(
+                    "Includes marked runs of {}.",
+                    caveat::marked(findings.name(target), &caveats)
+                ));
+            }
             let all = findings.runs_in(case, target, Phase::Main).len();
-            let late = all - findings.counted(case, target).len();
+            let late = all - counted.len();
             if let Some(p99) = left_out_p99(findings, case, target) {
                 self.note(&format!(
                     "Left out for a late generator: {late} of {all} runs of {}, with a p99 of up to {p99}.",

@@ -1,153 +1,158 @@
-//! The hidden `publish` command: stores a suite in this project's checkout, and rewrites the pages from it.
+//! The hidden `publish` command: rewrites this project's pages from the results that `publish.sh` stored.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::line::Line;
-use super::{comparison, headline, method, notes, summary, summary_lines};
+use super::{headline, method, row, summary};
 use crate::cost::CPU_SCOPE;
 use crate::failure::Failure;
 use crate::number;
 use crate::report::chapter::Chapter;
 use crate::report::html::STYLE;
+use crate::report::table::{Column, Table};
+use crate::result::{Outcome, RunResult};
 use crate::suite::findings::Findings;
 use crate::suite::folder;
 
-pub(super) const RESULTS: &str = "bench-harness/results";
-const BEGIN: &str = "<!-- suite:begin -->\n";
-const END: &str = "<!-- suite:end -->";
-/// The README's figures beside the capacities and those of the picture, by case and metric. Memory is left
-/// out, because a short run fills neither broker's cache.
-const README_FIGURES: &[(&str, &str)] = &[
-    ("keyless", "disk_write_amplification"),
-    ("lone-record", "ack_p50_us"),
-    ("one-producer", "acked_per_s"),
+pub(super) mod readme;
+
+const RESULTS: &str = "bench-harness/results";
+/// The runs in `failover/`, by the start of their file names.
+const FAULTS: [(&str, &str); 4] = [
+    ("freeze-1", "SIGSTOP to a node"),
+    ("freeze-2", "SIGSTOP to another node"),
+    ("freeze-controller", "SIGSTOP to the active controller"),
+    ("kill-controller", "SIGKILL to the active controller"),
 ];
+/// How many of the first faults are freezes.
+const FREEZES: usize = 3;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// The directory of a complete suite, with Millstream as its first target
-    suite: PathBuf,
     /// The root of the checkout
     #[arg(long, default_value = ".", value_name = "DIR")]
     root: PathBuf,
-    /// What to call Millstream's build, if the name of its profile does not describe it
-    #[arg(long, value_name = "NAME")]
-    build: Option<String>,
+}
+
+/// The stored results. Millstream is the first target, and Apache Kafka the second.
+pub(super) struct Published {
+    /// On one broker, and on three.
+    pub(super) suites: [Findings; 2],
+    /// Both targets' longest pause, for each of [`FAULTS`].
+    pub(super) pauses_s: Vec<[f64; 2]>,
 }
 
 pub(crate) fn main(args: &Args) -> Result<(), Failure> {
-    let mut findings = folder::read(&args.suite)?;
-    if args.build.is_some() {
-        findings.targets[0].facts.build_profile.clone_from(&args.build);
-    }
-    if !findings.complete {
-        return Err(Failure::usage(format!(
-            "{}: the suite is incomplete; resume it first",
-            args.suite.display()
-        )));
-    }
-    let pages = pages(&findings, &args.root)?;
-    folder::write(&args.root.join(RESULTS), &findings)?;
-    pages.iter().try_for_each(|(path, text)| {
+    pages(&args.root)?.iter().try_for_each(|(path, text)| {
         fs::write(path, text).map_err(|error| Failure::failed(format!("{}: {error}", path.display())))
     })
 }
 
-/// The files that follow from the findings, each with its contents.
-pub(super) fn pages(findings: &Findings, root: &Path) -> Result<Vec<(PathBuf, String)>, Failure> {
-    let tables: String = findings.tables().iter().map(|table| table.markdown()).collect();
-    let report = format!("# The suite's results\n\n{}{}\n", introduction(findings), tables.trim_end());
+/// The files that follow from the stored results, each with its contents.
+pub(super) fn pages(root: &Path) -> Result<Vec<(PathBuf, String)>, Failure> {
+    let results = root.join(RESULTS);
+    let published = read(&results)?;
+    let [one, three] = &published.suites;
+    let blocks = [
+        ("setup", setup(one)),
+        ("one-broker", introduction(one) + &summary(one)),
+        ("three-brokers", introduction(three) + &summary(three)),
+        ("failover", failover(&published.pauses_s).markdown()),
+    ];
+    let report = format!(
+        "# The suite's results\n\n{}\n{CPU_SCOPE}\n\n## One broker\n\n{}\n## Three brokers\n\n{}",
+        setup(one),
+        details(one),
+        details(three)
+    );
     Ok(vec![
-        with_block(root.join("README.md"), &readme(findings))?,
-        with_block(root.join("docs/concepts/results.md"), &section(findings))?,
-        (root.join(RESULTS).join("latency.svg"), headline::svg(findings, STYLE)),
-        (root.join(RESULTS).join("report.md"), report),
+        with_blocks(root.join("README.md"), &[("suite", readme::block(&published))])?,
+        with_blocks(root.join("docs/concepts/results.md"), &blocks)?,
+        (results.join("latency.svg"), headline::svg(&[one, three], STYLE)),
+        (results.join("report.md"), report),
     ])
 }
 
-fn with_block(path: PathBuf, block: &str) -> Result<(PathBuf, String), Failure> {
-    let invalid = |why: &str| Failure::usage(format!("{}: {why}", path.display()));
-    let page = fs::read_to_string(&path).map_err(|error| invalid(&error.to_string()))?;
-    let parts = page.split_once(BEGIN).and_then(|(before, rest)| Some((before, rest.split_once(END)?.1)));
-    let (before, after) = parts.ok_or_else(|| invalid("the markers of the suite's block are missing"))?;
-    Ok((path, format!("{before}{BEGIN}{}\n{END}{after}", block.trim_end())))
-}
-
-pub(super) fn readme(findings: &Findings) -> String {
-    let (mut lines, mut others) = (Vec::new(), Vec::new());
-    for case in &findings.plan.cases {
-        lines.extend(Line::capacity(findings, case).filter(|_| case.is_headline()));
-        for (_, key) in README_FIGURES.iter().filter(|(name, _)| *name == case.name()) {
-            lines.extend(Line::metric(findings, case, key));
-            if !case.is_headline() {
-                others.push(format!(
-                    "`{}`: {}.",
-                    case.name(),
-                    notes(findings, |it| findings.counted(case, it)).join("; ")
-                ));
-            }
-        }
+fn read(results: &Path) -> Result<Published, Failure> {
+    let suites = [folder::read(&results.join("one-broker"))?, folder::read(&results.join("three-brokers"))?];
+    if suites.iter().any(|suite| !suite.complete) {
+        return Err(invalid(results, "a suite is incomplete; run publish.sh again"));
     }
-    let seconds = findings.plan.cases.first().map_or(0.0, |case| case.timings.main.duration_s);
-    let caption = format!(
-        "{}Figures are the median [min … max] of runs of up to {seconds} s, and ? marks one that is uncertain.",
-        build_warning(findings)
-    );
+    let mut pauses_s = Vec::new();
+    for (fault, _) in FAULTS {
+        let of = |target: &str| read_pause_s(&results.join(format!("failover/{fault}-{target}.json")));
+        pauses_s.push([of("millstream")?, of("kafka")?]);
+    }
+    Ok(Published { suites, pauses_s })
+}
+
+fn read_pause_s(path: &Path) -> Result<f64, Failure> {
+    let text = fs::read_to_string(path).map_err(|error| invalid(path, &error.to_string()))?;
+    let run: RunResult = serde_json::from_str(&text).map_err(|error| invalid(path, &error.to_string()))?;
+    // A late generator can only lengthen the pause.
+    let traffic = run.traffic.filter(|_| run.outcome == Outcome::Valid || run.generator.is_only_late);
+    traffic.map(|it| it.longest_pause_ms / 1e3).ok_or_else(|| invalid(path, "the run failed; repeat it"))
+}
+
+fn invalid(path: &Path, why: &str) -> Failure {
+    Failure::usage(format!("{}: {why}", path.display()))
+}
+
+fn with_blocks(path: PathBuf, blocks: &[(&str, String)]) -> Result<(PathBuf, String), Failure> {
+    let mut page = fs::read_to_string(&path).map_err(|error| invalid(&path, &error.to_string()))?;
+    for (name, block) in blocks {
+        let (begin, end) = (format!("<!-- {name}:begin -->\n"), format!("<!-- {name}:end -->"));
+        let parts =
+            page.split_once(&begin).and_then(|(before, rest)| Some((before, rest.split_once(&end)?.1)));
+        let (before, after) =
+            parts.ok_or_else(|| invalid(&path, &format!("the block `{name}` is missing")))?;
+        page = format!("{before}{begin}{}\n\n{end}{after}", block.trim_end());
+    }
+    Ok((path, page))
+}
+
+fn setup(findings: &Findings) -> String {
+    let [first, second] =
+        findings.targets.each_ref().map(|it| it.facts.version.as_deref().unwrap_or("unknown"));
     format!(
-        "![Latency and CPU time of both brokers, with and without keys]({RESULTS}/latency.svg)\n\n{}<sub>{}</sub>\n\n{}",
-        comparison(findings, caption, lines).markdown(),
-        others.join("\n"),
-        losses(findings)
+        "- Brokers: Millstream {first} (`{}` build) and Apache Kafka {second}\n- Machine: {}\n- Date: {}\n",
+        profile(findings),
+        findings.machine.title(),
+        number::date(findings.began_ms)
     )
 }
 
-fn section(findings: &Findings) -> String {
-    format!(
-        "{}![Latency and CPU time of both brokers, with and without keys](../../{RESULTS}/latency.svg)\n\n{}{}\
-         [The report](../../{RESULTS}/report.md) has every figure, including memory, disk operations and stolen CPU time.",
-        introduction(findings),
-        losses(findings),
-        summary(findings)
-    )
+fn profile(findings: &Findings) -> &str {
+    findings.targets[0].facts.build_profile.as_deref().unwrap_or("unknown")
 }
 
 fn introduction(findings: &Findings) -> String {
-    let [first, second] = findings.targets.each_ref().map(|target| target.facts.title());
+    let mut command = findings.command();
+    // A running cluster's addresses and directories mean nothing to a reader.
+    for target in findings.targets.iter().filter(|it| it.argument.starts_with("external")) {
+        command = command.replace(&target.argument, &target.facts.name().to_uppercase());
+    }
+    let [first, second] = findings.targets.each_ref().map(|it| it.run_in_s);
     let failed = findings.samples.iter().filter(|sample| sample.failure.is_some());
     let failed = failed.map(|it| format!("- Failed run: {}, {}\n", it.slot, findings.name(it.slot.target)));
     format!(
-        "- Command: `{}`\n- Targets: {first}; {second}\n- Machine: {}\n- Date: {}\n{}\n{}{}\n{CPU_SCOPE}\n\n",
-        findings.command(),
-        findings.machine.title(),
-        number::date(findings.began_ms),
-        failed.collect::<String>(),
-        build_warning(findings),
-        method(findings).replace(". ", ".\n")
+        "- Command: `{command}`\n- Warm-up (`run-in`): {first} s for Millstream, {second} s for Kafka\n{}\n",
+        failed.collect::<String>()
     )
 }
 
-fn build_warning(findings: &Findings) -> String {
-    match findings.targets[0].facts.build_profile.as_deref() {
-        Some("dist") => String::new(),
-        Some(profile) => format!("**Millstream's build was `{profile}`, not `dist`.**\n"),
-        None => "**Millstream's build is not known to be `dist`.**\n".to_owned(),
+fn failover(pauses_s: &[[f64; 2]]) -> Table {
+    let rows = FAULTS.iter().zip(pauses_s).map(|((_, fault), [first, second])| {
+        row(vec![(*fault).to_owned(), format!("{first:.2}"), format!("{second:.2}")])
+    });
+    Table {
+        caption: "The longest pause of any partition, from one run each.".to_owned(),
+        columns: vec![Column::text("Fault"), Column::number("Millstream", "s"), Column::number("Kafka", "s")],
+        rows: rows.collect(),
     }
 }
 
-/// Names every figure of the summary in which the second target leads. Uncertain ones are included, since
-/// leaving them out would flatter the first.
-fn losses(findings: &Findings) -> String {
-    let of_case = |case| {
-        let lost = summary_lines(findings, case).into_iter().filter(|line| line.leader() == Some(1));
-        let names: Vec<String> =
-            lost.map(|line| if line.is_firm() { line.name } else { line.name + " ?" }).collect();
-        (!names.is_empty()).then(|| format!("`{}` ({})", case.name(), names.join(", ")))
-    };
-    let cases: Vec<String> = findings.plan.cases.iter().filter_map(of_case).collect();
-    if cases.is_empty() {
-        String::new()
-    } else {
-        format!("**Where {} wins:**\n{}.\n\n", findings.name(1), cases.join(",\n"))
-    }
+fn details(findings: &Findings) -> String {
+    let tables: String = findings.tables().iter().map(Table::markdown).collect();
+    format!("{}\n\n{}\n", method(findings).replace(". ", ".\n"), tables.trim_end())
 }

@@ -1,9 +1,9 @@
 use std::fs;
 use std::path::Path;
 
+use super::publish::{Published, readme};
 use super::*;
 use crate::report::{Report, csv, html, markdown};
-use crate::suite::folder;
 use crate::suite::tests::{finish, make_late, short};
 
 /// A suite whose p50 in ms is the round's number, plus `handicap_ms` for the first target.
@@ -17,6 +17,11 @@ fn keyless(handicap_ms: f64, late_rounds: u32) -> Findings {
     })
 }
 
+fn readme_of(findings: &Findings) -> String {
+    let pauses_s = [[1.0, 9.0], [1.2, 9.5], [2.0, 12.0], [0.1, 13.0]].into();
+    readme::block(&Published { suites: [findings.clone(), findings.clone()], pauses_s })
+}
+
 fn p50_cells(findings: &Findings) -> Vec<String> {
     summary_table(findings).rows[0].cells[2..].to_vec()
 }
@@ -24,9 +29,23 @@ fn p50_cells(findings: &Findings) -> Vec<String> {
 #[test]
 fn a_difference_within_the_spread_is_level() {
     assert_eq!(p50_cells(&keyless(3.0, 0)), ["6.00 [4.00 … 8.00]", "3.00 [1.00 … 5.00]", "level"]);
-    assert!(!publish::readme(&keyless(3.0, 0)).contains("wins"));
     assert_eq!(p50_cells(&keyless(6.0, 0))[2], "3.00×, b wins");
-    assert!(publish::readme(&keyless(6.0, 0)).contains("**Where b wins:**\n`keyless` (ack p50)."));
+}
+
+#[test]
+fn the_readme_names_a_winner_only_of_firm_figures() {
+    assert!(!readme_of(&keyless(3.0, 0)).contains("wins"));
+    for (handicap_ms, late_rounds, words) in [
+        (3.0, 0, "| 6.00 / 3.00, level |"),
+        (6.0, 0, "| 9.00 / **3.00** |"),
+        (6.0, 0, "- Median latency: no keys (3.00×), no keys on three brokers (3.00×)."),
+        (6.0, 5, "| 9.00 / 3.00 † |"),
+        (6.0, 5, "- Median latency: no keys †, "),
+        (6.0, 0, "|  | **1.20** / 9.50 |"),
+    ] {
+        let page = readme_of(&keyless(handicap_ms, late_rounds));
+        assert!(page.contains(words), "{words}: {page}");
+    }
 }
 
 #[test]
@@ -55,9 +74,9 @@ fn a_rate_far_below_the_lowest_rung_has_no_ratio() {
 
 #[test]
 fn every_page_states_conditions_and_marks() {
-    let findings = keyless(6.0, 5);
+    let mut findings = keyless(6.0, 5);
+    findings.targets[1].facts.fsync = Some("os".to_owned());
     assert_eq!(p50_cells(&findings)[2], "no ratio");
-    assert!(publish::readme(&findings).contains("`keyless` (ack p50 ?)"));
     let report = Report::of(&[("suite.json".to_owned(), serde_json::to_string(&findings).unwrap())]);
     for page in
         [html::page(&report), markdown::page(&report), html::picture(&report).unwrap(), summary(&findings)]
@@ -73,8 +92,8 @@ fn every_page_states_conditions_and_marks() {
 #[test]
 fn a_run_that_was_left_out_is_still_listed() {
     let findings = keyless(6.0, 1);
-    assert!(summary(&findings).contains("| 4 of 5 runs (the others: p99 up to 9 ms);"));
-    assert!(headline::svg(&findings, "").contains("1 of 5 runs of a, with a p99 of up to 9 ms."));
+    assert!(summary(&findings).contains("| 4 of 5 (the others: p99 up to 9 ms) |"));
+    assert!(headline::svg(&[&findings], "").contains("1 of 5 runs of a, with a p99 of up to 9 ms."));
     assert_eq!(
         marked_table(&findings).rows[0].cells,
         ["keyless, round 1: a", "7 ms", "9 ms", "late generator"]
@@ -87,6 +106,7 @@ fn targets_with_different_replicas_have_no_ratio() {
         result.cluster.as_mut().unwrap().replicas = [1, 3][slot.target];
     });
     assert_eq!(p50_cells(&findings)[2], "no ratio");
+    assert!(["1 replica,", "3 replicas,"].iter().all(|words| summary(&findings).contains(words)));
     assert!(findings.warnings()[0].contains("default.replication.factor"));
 }
 
@@ -105,14 +125,8 @@ fn csv_has_a_line_for_each_run() {
 #[test]
 fn published_pages_match_the_stored_results() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let findings = folder::read(&root.join(publish::RESULTS)).unwrap();
-    for (path, expected) in publish::pages(&findings, &root).unwrap() {
+    for (path, expected) in publish::pages(&root).unwrap() {
         let is_current = fs::read_to_string(&path).is_ok_and(|text| text == expected);
-        assert!(
-            is_current,
-            "{} is stale: run `millstream-bench publish {}`",
-            path.display(),
-            publish::RESULTS
-        );
+        assert!(is_current, "{} is stale: run `millstream-bench publish`", path.display());
     }
 }
