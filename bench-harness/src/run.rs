@@ -142,7 +142,7 @@ pub(crate) fn main(args: Args) -> Result<(), Failure> {
 
 /// Prints the summary, and fails unless the run is valid.
 pub(crate) fn conclude(result: &RunResult) -> Result<(), Failure> {
-    print!("{}{}{}", summary(result), closing_lines(result), share_note(result).unwrap_or_default());
+    print!("{}", printed(result));
     if let Some(warning) = result.target.build_warning() {
         eprintln!("warning: {warning}");
     }
@@ -151,6 +151,13 @@ pub(crate) fn conclude(result: &RunResult) -> Result<(), Failure> {
         Outcome::Invalid { why } => Err(Failure::failed(format!("the run is invalid: {why}"))),
         Outcome::Incomplete { why } => Err(Failure::failed(format!("the run is incomplete: {why}"))),
     }
+}
+
+pub(crate) fn printed(result: &RunResult) -> String {
+    // A share sees the brokers' cost of the entire load, but only its own records.
+    let broker = result.broker.clone().filter(|_| result.share.is_none());
+    let shown = RunResult { broker, ..result.clone() };
+    format!("{}{}{}", summary(&shown), closing_lines(&shown), share_note(&shown).unwrap_or_default())
 }
 
 fn start_monitor(args: &Args) -> Result<Option<Monitor>, Failure> {
@@ -237,10 +244,11 @@ fn broker_line(result: &RunResult) -> String {
             per_record(cost),
             cost.peak_resident_bytes as f64 / f64::from(1 << 20)
         ),
+        None if result.share.is_some() => String::new(),
         None if result.command.iter().any(is_watch) => {
             "broker      resource usage not measured; the attempt failed\n".to_owned()
         }
-        None => "broker      resource usage not measured; pass --pid to measure it\n".to_owned(),
+        None => "broker      resource usage not measured; pass --pid or --metrics to measure it\n".to_owned(),
     }
 }
 
@@ -256,7 +264,10 @@ fn scraped_cost(cost: &BrokerCost, per_record: &str) -> String {
 
 fn share_note(result: &RunResult) -> Option<String> {
     if let Some(share) = &result.share {
-        return Some(format!("This is share {}. Only `merge` accounts for every record.\n", share.part));
+        return Some(format!(
+            "This is share {}. Only `merge` accounts for every record and the brokers' cost.\n",
+            share.part
+        ));
     }
     let is_left_out = result.workload.consume.consumers > 0 && result.latency.as_ref()?.end_to_end.is_none();
     is_left_out

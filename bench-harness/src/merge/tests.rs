@@ -127,6 +127,14 @@ fn the_brokers_cost_counts_once() {
 }
 
 #[test]
+fn only_the_merge_prints_the_cost_per_record() {
+    let mut shares = two_shares();
+    shares[0].broker = Some(BrokerCost { cpu_us_per_record: 8.0, ..BrokerCost::default() });
+    assert!(!run::printed(&shares[0]).contains("µs per record"));
+    assert!(run::printed(&combined(&shares)[0]).contains("µs per record"));
+}
+
+#[test]
 fn end_to_end_latency_has_a_clock_error_or_is_left_out() {
     for (boot_id, error_us, expected) in
         [("a", None, (true, None)), ("b", Some(20.0), (true, Some(50.0))), ("b", None, (false, None))]
