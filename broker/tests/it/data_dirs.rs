@@ -488,10 +488,7 @@ fn a_failed_directory_takes_only_its_own_partitions_offline() {
     }
     let log = disks.0.output();
     assert_eq!(log.lines().filter(|line| line.contains("ERROR")).count(), 1, "{log}");
-    // A failed file system may still report its size.
-    disks.rename("gone", "b");
     let dirs = disks.0.run(&["log", "dirs"], b"");
-    disks.rename("b", "gone");
     assert!(dirs.code == 1 && dirs.out.ends_with("\tKAFKA_STORAGE_ERROR\n"), "{dirs:?}");
     let described = disks.0.run(&["topic", "describe", "new"], b"");
     assert!(described.code == 1 && described.err.contains("LEADER_NOT_AVAILABLE"), "{described:?}");
