@@ -30,6 +30,9 @@ if [ $# -gt 2 ] || [[ " $*" = *" -"* ]]; then echo "usage: $0 [--quick] [RESULTS
 : "${RUN_IN:=180}" "${CLUSTER_RUN_IN:=180}" "${RECOVERY_GIB:=1}"
 results=$(realpath -m "${1:-$root/bench-harness/results}") scratch=$(realpath -m "${2:-$root/target/publish}")
 timed=(--rounds "${ROUNDS:-3}" --duration "${SECONDS_EACH:-3}")
+# The three brokers' share of the suite's rates. On two CPUs, Kafka's nodes are saturated by 500 small requests a second.
+# The suite's limit of 40% of the capacity does not prevent that, because batches are full at the peak.
+cluster_percent=5
 # In the order of their importance. The failover kills a node, so it is the last part on the clusters.
 parts=(one-broker three-brokers ${CLUSTER_RATE:+replicated} failover transactions groups durable disk recovery)
 [ -z "${RATE:-}${PACED_CPUS:-}" ] || parts+=(paced)
@@ -95,13 +98,13 @@ field() { sed -E "s/.*,$2=([^,]*).*/\1/; s/\+/,/g" <<< "$1"; }
 
 # fault KIND NAME SIGNAL DISTANCE    signals the node that is DISTANCE after the active controller, during a run
 fault() {
-  local file=$part/$2-$1 bootstrap leader pid run
+  local file=$part/$2-$1 rate=$((4000 * cluster_percent / 100)) bootstrap leader pid run
   bootstrap=$(field "${!1}" bootstrap)
   "$MILLSTREAM_BIN" cluster status --wait 1m --bootstrap "$bootstrap" > "$file.log" || return
   leader=$("$MILLSTREAM_BIN" cluster quorum describe --json --bootstrap "$bootstrap" | grep -oP '"leader": *\K\d+') || return
   pid=$(field "${!1}" pid | cut -d, -f$(((leader - 1 + $4) % 3 + 1)))
   # The load of the three brokers' `keyed` case. The run lasts until its last record is acknowledged and consumed.
-  "$BENCH_BIN" run replicated --bootstrap "$bootstrap" --label "$1" --rate 1000 --set topics.partitions=64 \
+  "$BENCH_BIN" run replicated --bootstrap "$bootstrap" --label "$1" --rate $rate --set topics.partitions=64 \
     --set topics.prime=true --set 'records.keys={kind="uniform",count=1000000}' --set produce.producers=4 \
     --set produce.idempotent=true --set produce.linger_ms=5 --set produce.batch_bytes=16384 \
     --warm-up 2s --duration 5s --outage-timeout 1m --output "$file.json" >> "$file.log" 2>&1 &
@@ -131,10 +134,9 @@ in_turns() {
 # measure_PART    writes to the directory `part`
 measure_one_broker() { suite --target millstream --target "kafka,fsync=os,run-in=${RUN_IN}s"; }
 
-# Three nodes on one host need several times the CPU time per record, so the rates are lower.
 measure_three_brokers() {
   use_brokers 3 && suite --target "$millstream" --target "$kafka,run-in=$CLUSTER_RUN_IN" \
-    --only keyless,keyed,lone-record --no-search --scale 1 --rate-percent 25 --disk-gib 3
+    --only keyless,keyed,lone-record --no-search --scale 1 --rate-percent $cluster_percent --disk-gib 3
 }
 
 measure_failover() {
@@ -228,21 +230,22 @@ trap 'fail "interrupted; the same command continues from $staging"' INT TERM
 [ -s doctor.txt ] || "$BENCH_BIN" doctor --data-dir "$scratch" | tee doctor.txt
 printf 'built by: %s\nsha256:   %s\n' "${BUILD:-not recorded (prebuilt)}" "$sha256" > build.txt
 
-finished=() missing=()
+finished=() missing=() failed=()
 for part in "${parts[@]}"; do
   if [ ! -f "$part/finished" ] && [[ " ${PARTS:-$part} " = *" $part "* ]]; then
     echo "== $part, at $((SECONDS / 60)) min $((SECONDS % 60)) s"
     # Only a suite that starts its own brokers can resume.
     [ "$part" = one-broker ] || rm -rf "$part"
     mkdir -p "$part"
-    if "measure_${part/-/_}"; then touch "$part/finished"; else echo "== $part failed"; stop_brokers; fi
+    if "measure_${part/-/_}"; then touch "$part/finished"; else echo "== $part failed"; failed+=("$part"); stop_brokers; fi
   fi
   if [ -f "$part/finished" ]; then finished+=("$part"); else missing+=("$part"); fi
 done
 stop_brokers
 echo "== ended at $((SECONDS / 60)) min $((SECONDS % 60)) s"
 [[ ${missing[*]} =~ broker|failover ]] || store "${finished[@]}" || fail "failed to publish $staging in $results"
-[ ${#missing[@]} = 0 ] || fail "not finished: ${missing[*]}; the same command continues from $staging"
+[ ${#failed[@]} = 0 ] || fail "failed: ${failed[*]}; the same command continues from $staging"
+[ ${#missing[@]} = 0 ] || { echo "the finished parts are in $staging; to repeat one, delete its directory"; exit; }
 # Moved, so that the next call measures again.
 rm -rf "$staging.last" && mv "$staging" "$staging.last"
 echo "the results are in $results, and the logs in $staging.last"
