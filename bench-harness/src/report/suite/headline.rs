@@ -34,7 +34,7 @@ pub(super) fn svg(suites: &[&Findings], style: &str) -> String {
     let mut canvas = Canvas { body: String::new(), y: 28.0 };
     canvas.text("title", MARGIN, canvas.y, TITLE);
     let about = format!(
-        "Bars are medians, and whiskers the range of the rounds, on {} CPUs.",
+        "Bars and numbers are medians, and whiskers the range of the rounds, on {} CPUs.",
         suites[0].machine.cpu.logical
     );
     canvas.y += 4.0;
