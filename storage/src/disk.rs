@@ -3,6 +3,7 @@
 //! Paths are relative to one data directory and use `/`. All futures are local to one core.
 
 pub mod memory;
+mod write_slot;
 
 use std::future::Future;
 use std::io;
@@ -13,6 +14,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 
+use self::write_slot::BoxedWriteSlot;
+#[doc(hidden)]
+pub use self::write_slot::WriteSlot;
 pub use crate::buffer::BLOCK_BYTES;
 use crate::buffer::Buffer;
 use crate::read_gate::ReadGate;
@@ -181,6 +185,13 @@ pub trait File {
         sync: Sync,
         class: Class,
     ) -> LocalFuture<'_, io::Result<()>>;
+    #[doc(hidden)]
+    fn write_slot(self: Rc<Self>) -> Box<dyn WriteSlot>
+    where
+        Self: 'static,
+    {
+        Box::new(BoxedWriteSlot::new(self))
+    }
     /// Fsyncs the file. After an error the file's content can no longer be trusted.
     fn sync(&self) -> LocalFuture<'_, io::Result<()>>;
     /// Preallocates `[position, position + bytes)`, extending the file if needed. New space reads as zeros.

@@ -1,11 +1,11 @@
 //! A core's sources of time and random numbers.
 
 use std::cell::RefCell;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use rustix::rand::{GetRandomFlags, getrandom};
 
 use crate::sys::monotonic_ns;
+pub(crate) use crate::sys::wall_ms;
 
 /// The monotonic clock. All cores of a runtime count from the same instant.
 #[derive(Clone, Copy, Debug)]
@@ -25,14 +25,6 @@ impl Clock {
     /// Converts a reading of [`monotonic_ns`].
     pub(crate) fn at(&self, monotonic_ns: u64) -> u64 {
         monotonic_ns.saturating_sub(self.start_ns)
-    }
-}
-
-/// Milliseconds since the epoch; negative before 1970.
-pub(crate) fn wall_ms() -> i64 {
-    match SystemTime::now().duration_since(UNIX_EPOCH) {
-        Ok(since) => i64::try_from(since.as_millis()).unwrap_or(i64::MAX),
-        Err(before) => -i64::try_from(before.duration().as_millis()).unwrap_or(i64::MAX),
     }
 }
 

@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::io::{self, IoSlice};
 use std::net::{SocketAddr, TcpStream};
 use std::rc::Rc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -14,6 +15,12 @@ use crate::plan::{Hardware, Kind, Layout};
 
 /// Work sent to another core. It runs there between other tasks, in the order sent.
 pub type Job = Box<dyn FnOnce() + Send>;
+
+/// A [`Job`] that keeps its allocation, so that it can be sent back and used again.
+#[doc(hidden)]
+pub trait Message: Send {
+    fn deliver(self: Box<Self>);
+}
 
 /// The helper threads that run a job. Each kind of work has its own, so that it never waits behind another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,7 +94,7 @@ pub trait Host {
     }
     /// Monotonic nanoseconds.
     fn now_ns(&self) -> u64;
-    /// [`Host::now_ns`] at the start of the running poll or message. The event loops read no clock for it.
+    /// This core's last reading of [`Host::now_ns`], which is no older than the running poll or message.
     #[doc(hidden)]
     fn recent_ns(&self) -> u64 {
         self.now_ns()
@@ -127,6 +134,12 @@ pub trait Host {
     /// Runs a job on another core (or later on this one). Order is preserved per pair of cores. Returns true
     /// if the target core was asleep.
     fn send(&self, core: usize, job: Job) -> bool;
+    /// Like [`Host::send`], and in order with its jobs.
+    #[doc(hidden)]
+    fn send_message(&self, core: usize, message: Box<dyn Message>) -> bool {
+        self.send(core, Box::new(move || message.deliver()))
+    }
+
     /// Runs a job on a helper thread, even if the future is dropped. Resolves to the job's CPU time in
     /// nanoseconds, or to 0 if that is unknown.
     fn offload_to(&self, pool: Pool, job: Job) -> LocalFuture<'static, u64> {
@@ -240,6 +253,12 @@ pub trait Conn {
     /// runtime allocates when data arrives, so an idle connection holds no buffer. Returns 0 at end of
     /// stream. Cancel safe: dropping the future loses no data.
     fn read<'a>(&'a self, into: &'a mut BytesMut) -> LocalFuture<'a, io::Result<usize>>;
+    /// [`Conn::read`] without an allocation. The default suits reads whose wakeup outlasts their future.
+    #[doc(hidden)]
+    fn poll_read(&self, context: &mut Context<'_>, into: &mut BytesMut) -> Poll<io::Result<usize>> {
+        self.read(into).as_mut().poll(context)
+    }
+
     /// Like [`Conn::read`], for the rest of a message whose start that has returned.
     #[doc(hidden)]
     fn read_into<'a>(&'a self, into: &'a mut [u8]) -> LocalFuture<'a, io::Result<usize>> {

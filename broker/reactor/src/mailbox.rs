@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
 
 use crossbeam_queue::SegQueue;
 
-use crate::host::Job;
+use crate::host::{Job, Message};
 use crate::sys::monotonic_ns;
 
 /// Wakes the task that drains a core's mailbox. May be called from any thread.
@@ -20,8 +20,13 @@ pub(crate) trait Wakeup: Send + Sync {
     }
 }
 
+pub(crate) enum Mail {
+    Job(Job),
+    Message(Box<dyn Message>),
+}
+
 pub(crate) struct Mailbox {
-    jobs: SegQueue<Job>,
+    jobs: SegQueue<Mail>,
     waiting: AtomicBool,
     /// When a sender last claimed the wakeup, by [`monotonic_ns`].
     woken_ns: AtomicU64,
@@ -35,13 +40,13 @@ impl Mailbox {
 
     /// Enqueues a job and wakes the receiver if needed. Returns true if it was woken.
     pub(crate) fn post(&self, job: Job) -> bool {
-        self.push(job) && self.wake()
+        self.push(Mail::Job(job)) && self.wake()
     }
 
     /// Enqueues a job. Returns true if the receiver is asleep; the caller must then call [`Mailbox::wake`],
     /// now or soon.
-    pub(crate) fn push(&self, job: Job) -> bool {
-        self.jobs.push(job);
+    pub(crate) fn push(&self, mail: Mail) -> bool {
+        self.jobs.push(mail);
         // Order: publish the job before reading `waiting`; `begin_wait` does the reverse. So at least one
         // side sees the other's write.
         fence(Ordering::SeqCst);
@@ -68,8 +73,11 @@ impl Mailbox {
     /// Runs queued jobs, up to a limit. Returns true if more may be queued.
     pub(crate) fn run_some(&self, after_each: impl Fn()) -> bool {
         for _ in 0..JOBS_PER_BATCH {
-            let Some(job) = self.jobs.pop() else { return false };
-            job();
+            match self.jobs.pop() {
+                Some(Mail::Job(job)) => job(),
+                Some(Mail::Message(message)) => message.deliver(),
+                None => return false,
+            }
             after_each();
         }
         true

@@ -180,11 +180,11 @@ impl Host for PortableHost {
     }
 
     fn now_ns(&self) -> u64 {
-        self.ctx.shared.clock.now_ns()
+        self.ctx.stalls.now_ns()
     }
 
     fn recent_ns(&self) -> u64 {
-        self.ctx.stalls.slice_started_ns()
+        self.ctx.stalls.recent_ns()
     }
 
     fn wall_ms(&self) -> i64 {

@@ -1,16 +1,17 @@
 //! The io_uring runtime: each core has a glommio executor, plus our own ring for sockets and direct file I/O.
 //!
 //! glommio only schedules tasks. It does no I/O, because its rings interrupt the core for each completion and
-//! its files may end up polling a device that does not support polling. It never sleeps either; see `pump`.
+//! its files may end up polling a device that does not support polling. It never sleeps either; see `event_loop`.
 #![allow(unsafe_code)]
 
 mod conn;
 mod driver;
+mod event_loop;
 mod executor;
 mod file;
 mod inbox;
 mod lanes;
-mod pump;
+
 mod registered;
 mod sends;
 mod setup;
@@ -19,37 +20,38 @@ mod tasks;
 mod timers;
 mod transfer;
 mod wakeups;
+mod write_slot;
 mod yields;
 
 use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
-use std::pin::Pin;
+
 use std::rc::Rc;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use glommio::task::JoinHandle;
 use glommio::{Latency, LocalExecutor, Shares, TaskQueueHandle, executor, spawn_local_into};
 use storage::disk::{Class, Disk, LocalFuture};
 
 use self::conn::{RingConn, RingListener};
 use self::driver::Driver;
+use self::event_loop::EventLoop;
 use self::file::RingDisk;
 pub use self::lanes::background_transfers_max;
-use self::pump::Eventfd;
-use self::tasks::{CountedTask, RunnableCount};
-use self::timers::Timers;
-use self::wakeups::DeferredWakeups;
-use self::yields::{YieldClass, Yields};
+use self::tasks::CountedTask;
+use self::wakeups::Eventfd;
+use self::yields::YieldClass;
 use crate::affinity;
 use crate::blocking::BlockingDisk;
 use crate::buffers::BufferPool;
-use crate::busy::{BusyClock, thread_cpu_ns};
+
 use crate::clock;
-use crate::core_context::{CoreContext, GuardedTask};
-use crate::host::{Conn, Host, Job, Listener, Load, Pool, Socket, clear_host, set_host};
-use crate::mailbox::{Mailbox, Wakeup};
+use crate::core_context::CoreContext;
+use crate::host::{Conn, Host, Job, Listener, Load, Message, Pool, Socket, clear_host, set_host};
+use crate::mailbox::{Mail, Mailbox, Wakeup};
 use crate::plan::{Hardware, Kind, Layout, Options};
 use crate::socket;
 use crate::stalls::Work;
@@ -104,13 +106,9 @@ pub(crate) fn run(
     executor.run(async {
         let ring = Rc::new(RingHost::new(ctx.clone(), driver.clone(), options));
         set_host(ring.clone());
-        ring.spawn_into(ring.queues.append, ctx.main(main()));
-        let queue = ring.queues.append;
-        let pumping = async move {
-            let RingHost { ctx, driver, timers, yields, runnable, wakeups, busy_clock, .. } = &*ring;
-            pump::pump(ctx, driver, timers, yields, runnable, wakeups, busy_clock).await;
-        };
-        spawn_local_into(ctx.guard(Box::pin(pumping)), queue).expect(QUEUE).await;
+        ring.spawn(Class::Append, Box::pin(ctx.main(main())));
+        let event_loop = ring.event_loop.clone();
+        ring.spawn_task(Class::Append, Box::pin(async move { event_loop.share_core().await })).await;
     });
     // Order: drop the tasks first, since they hold the driver's futures; then wait for the transfers that
     // they left in flight.
@@ -171,11 +169,7 @@ impl Queues {
 struct RingHost {
     ctx: Rc<CoreContext>,
     driver: Rc<Driver>,
-    timers: Rc<Timers>,
-    yields: Rc<Yields>,
-    runnable: Arc<RunnableCount>,
-    wakeups: DeferredWakeups,
-    busy_clock: BusyClock,
+    event_loop: Rc<EventLoop>,
     queues: Queues,
     disks: Vec<Rc<dyn Disk>>,
 }
@@ -187,12 +181,9 @@ impl RingHost {
             let disk: Rc<dyn Disk> = Rc::new(RingDisk::new(ctx.clone(), driver.clone(), blocking));
             disk
         });
+        let polls_in_kernel = options.napi_us(ctx.core).is_some();
         Self {
-            timers: Rc::default(),
-            yields: Rc::new(Yields::new(ctx.plan.shares)),
-            runnable: RunnableCount::new(ctx.mailbox().clone()),
-            wakeups: DeferredWakeups::new(ctx.shared.mailboxes.clone(), Some(driver.clone())),
-            busy_clock: BusyClock::new(options.napi_us(ctx.core).is_some()),
+            event_loop: Rc::new(EventLoop::new(ctx.clone(), driver.clone(), polls_in_kernel)),
             queues: Queues::new(&ctx),
             disks: disks.collect(),
             ctx,
@@ -201,7 +192,7 @@ impl RingHost {
     }
 
     fn yield_in(&self, class: YieldClass) -> LocalFuture<'static, ()> {
-        let (resumed, driver) = (self.yields.wait(class), self.driver.clone());
+        let (resumed, driver) = (self.event_loop.yields.wait(class), self.driver.clone());
         Box::pin(async move {
             resumed.await;
             // The task is likely to use its whole budget again, which no response should wait for.
@@ -210,20 +201,17 @@ impl RingHost {
     }
 
     #[track_caller]
-    fn spawn_into(&self, queue: TaskQueueHandle, task: GuardedTask) {
-        let (ctx, yields, work) = (self.ctx.clone(), self.yields.clone(), Work::of_caller());
-        let driver = self.driver.clone();
-        let mut task = CountedTask::new(task, &self.runnable);
-        let timed = poll_fn(move |context| {
-            let polled = Pin::new(&mut task).poll(context);
-            let duration_ns = ctx.stalls.end_slice(work);
-            yields.charge(duration_ns);
-            if driver.end_poll(duration_ns) {
-                ctx.stalls.end_slice(Work::EVENT_LOOP);
-            }
+    fn spawn_task(&self, class: Class, task: LocalFuture<'static, ()>) -> JoinHandle<()> {
+        let work = Work::of_caller();
+        let event_loop = self.event_loop.clone();
+        let mut task = CountedTask::new(task, class, &event_loop.runnable);
+        let running = poll_fn(move |context| {
+            let _panic_guard = event_loop.ctx.panic_guard();
+            let polled = task.poll(context);
+            event_loop.end_poll(class, work);
             polled
         });
-        spawn_local_into(timed, queue).expect(QUEUE).detach();
+        spawn_local_into(running, self.queues.of(class)).expect(QUEUE).detach()
     }
 }
 
@@ -249,11 +237,11 @@ impl Host for RingHost {
     }
 
     fn now_ns(&self) -> u64 {
-        self.ctx.shared.clock.now_ns()
+        self.ctx.stalls.now_ns()
     }
 
     fn recent_ns(&self) -> u64 {
-        self.ctx.stalls.slice_started_ns()
+        self.ctx.stalls.recent_ns()
     }
 
     fn wall_ms(&self) -> i64 {
@@ -266,11 +254,11 @@ impl Host for RingHost {
 
     fn sleep(&self, duration: Duration) -> LocalFuture<'static, ()> {
         let duration_ns = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
-        Box::pin(self.timers.until(self.now_ns().saturating_add(duration_ns)))
+        Box::pin(self.event_loop.timers.until(self.now_ns().saturating_add(duration_ns)))
     }
 
     fn spawn(&self, class: Class, task: LocalFuture<'static, ()>) {
-        self.spawn_into(self.queues.of(class), self.ctx.guard(task));
+        self.spawn_task(class, task);
     }
 
     fn yield_as(&self, class: Class) -> LocalFuture<'static, ()> {
@@ -290,7 +278,11 @@ impl Host for RingHost {
     }
 
     fn send(&self, core: usize, job: Job) -> bool {
-        self.wakeups.send(core, job, || self.now_ns())
+        self.event_loop.wakeups.send(core, Mail::Job(job), || self.now_ns())
+    }
+
+    fn send_message(&self, core: usize, message: Box<dyn Message>) -> bool {
+        self.event_loop.wakeups.send(core, Mail::Message(message), || self.recent_ns())
     }
 
     fn offload_to(&self, pool: Pool, job: Job) -> LocalFuture<'static, u64> {
@@ -306,7 +298,8 @@ impl Host for RingHost {
     }
 
     fn connect(&self, address: SocketAddr) -> LocalFuture<'static, io::Result<Rc<dyn Conn>>> {
-        let (ctx, driver, runnable) = (self.ctx.clone(), self.driver.clone(), self.runnable.clone());
+        let (ctx, driver, runnable) =
+            (self.ctx.clone(), self.driver.clone(), self.event_loop.runnable.clone());
         Box::pin(async move {
             let stream = conn::connect(&driver, address).await?;
             let conn: Rc<dyn Conn> = Rc::new(RingConn::new(ctx, driver, runnable, stream)?);
@@ -316,7 +309,12 @@ impl Host for RingHost {
 
     fn adopt(&self, socket: Socket) -> io::Result<Rc<dyn Conn>> {
         let stream = socket.stream.into_tcp()?;
-        Ok(Rc::new(RingConn::new(self.ctx.clone(), self.driver.clone(), self.runnable.clone(), stream)?))
+        Ok(Rc::new(RingConn::new(
+            self.ctx.clone(),
+            self.driver.clone(),
+            self.event_loop.runnable.clone(),
+            stream,
+        )?))
     }
 
     fn connections_max(&self) -> usize {
@@ -332,7 +330,7 @@ impl Host for RingHost {
     }
 
     fn busy_ns(&self) -> u64 {
-        self.busy_clock.read(self.now_ns(), thread_cpu_ns())
+        self.event_loop.busy_ns()
     }
 
     fn load(&self) -> Load {

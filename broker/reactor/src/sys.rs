@@ -12,13 +12,26 @@ use std::thread::JoinHandle;
 use bytes::{BufMut, Bytes, BytesMut};
 use socket2::{Domain, SockRef, Socket, Type};
 
-/// A request reads the clock a dozen times. The checked arithmetic of `Instant` would double the cost, and in
+/// A request reads the clock several times. The checked arithmetic of `Instant` would double the cost, and in
 /// a static executable `rustix` does not find the vDSO, and makes a system call.
+#[inline]
 pub(crate) fn monotonic_ns() -> u64 {
-    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-    // SAFETY: `time` is writable. The call cannot fail for this clock.
-    unsafe { libc::clock_gettime(libc::CLOCK_MONOTONIC, &raw mut time) };
+    let time = read_clock(libc::CLOCK_MONOTONIC);
     time.tv_sec as u64 * 1_000_000_000 + time.tv_nsec as u64
+}
+
+/// Milliseconds since the epoch.
+pub(crate) fn wall_ms() -> i64 {
+    let time = read_clock(libc::CLOCK_REALTIME);
+    time.tv_sec * 1000 + time.tv_nsec / 1_000_000
+}
+
+#[inline]
+fn read_clock(clock: libc::clockid_t) -> libc::timespec {
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: `time` is writable. The call cannot fail for the clocks above.
+    unsafe { libc::clock_gettime(clock, &raw mut time) };
+    time
 }
 
 /// Starts to write a file's dirty pages to the device.

@@ -1,7 +1,5 @@
 //! Collects the frames of the next group in the buffer that is written.
 
-use bytes::Bytes;
-
 use super::format::{
     FRAME_HEADER_BYTES, FrameHeader, GROUP_HEADER_BYTES, GroupHeader, GroupNumber, PrefixChecksum,
 };
@@ -72,7 +70,7 @@ impl GroupBuilder {
         number: GroupNumber,
         completed: u32,
         in_flight_bytes: u32,
-    ) -> Bytes {
+    ) -> Buffer {
         let mut buffer = self.buffer.take().expect("a group has at least one frame");
         let (version, stored_bytes) = (COMMIT_LOG_VERSION, buffer.len());
         let header = GroupHeader { version, number, completed, in_flight_bytes, stored_bytes };
@@ -80,7 +78,7 @@ impl GroupBuilder {
         buffer.pad_to_block();
         sectors::stamp(buffer.as_mut(), number.sequence);
         (self.frame_bytes, self.last_bytes) = (0, buffer.len());
-        buffer.freeze()
+        buffer
     }
 }
 

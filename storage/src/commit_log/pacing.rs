@@ -19,6 +19,10 @@ impl CommitLog {
         self.clock.get().map(|clock| (clock.now_ns)())
     }
 
+    pub(crate) fn recent_ns(&self) -> Option<u64> {
+        self.clock.get().map(|clock| (clock.recent_ns)())
+    }
+
     /// Records a flush that bypassed the commit log and has just completed.
     pub(crate) fn record_direct_write(&self, start_ns: Option<u64>) {
         if let Some((start_ns, end_ns)) = start_ns.zip(self.now_ns()) {

@@ -60,6 +60,8 @@ const LONE_GROUPS_MAX: u32 = 16;
 #[derive(Clone, Copy)]
 pub struct Clock {
     pub now_ns: fn() -> u64,
+    /// Its last reading, which is no older than the running poll.
+    pub recent_ns: fn() -> u64,
     pub sleep: fn(Duration) -> LocalFuture<'static, ()>,
 }
 

@@ -2,18 +2,17 @@
 //! write. Up to two writes are in flight. They may end in any order, but their groups complete in sequence.
 
 use std::collections::VecDeque;
+use std::future::poll_fn;
 use std::rc::{Rc, Weak};
-
-use bytes::Bytes;
 
 use super::format::{FRAME_HEADER_BYTES, FrameHeader, GROUP_BYTES_MAX, GroupNumber};
 use super::group::GroupBuilder;
 use super::regions::Slot;
 use super::{CommitLog, Frames, Member, Membership, Receipt, WriteStats};
 use crate::Error;
-use crate::buffer::Piece;
+use crate::buffer::{Buffer, Piece};
 use crate::config::Durability;
-use crate::disk::{Class, LocalFuture, Sync};
+use crate::disk::{LocalFuture, Sync, WriteSlot};
 use crate::flushed::Flushed;
 use crate::lease::Lease;
 
@@ -68,6 +67,7 @@ pub(super) struct Writer {
     staged_batches: usize,
     /// Empty vectors, kept to reuse their allocations.
     spare: Vec<Vec<Weak<dyn Member>>>,
+    idle_slots: Vec<Box<dyn WriteSlot>>,
     /// The groups from `completed` to before `next`.
     in_flight: VecDeque<GroupInFlight>,
     /// All groups before this one have completed.
@@ -261,18 +261,20 @@ impl CommitLog {
     async fn write_group(&self) {
         let (mut write, position, data) = self.start_write();
         let sync = if self.options.durability == Durability::Synced { Sync::Durable } else { Sync::Later };
-        let file = self.space.borrow().file();
-        write.outcome = Some(match self.failure() {
-            Some(failure) => Err(failure),
-            None => {
-                let written = file.write_at(position, data, sync, Class::Append).await;
-                written.map_err(|error| Error::io(&self.name, error))
-            }
-        });
+        if let Some(failure) = self.failure() {
+            write.outcome = Some(Err(failure));
+            return;
+        }
+        let idle = self.writer.borrow_mut().idle_slots.pop();
+        let mut slot = idle.unwrap_or_else(|| self.space.borrow().file().write_slot());
+        slot.start(position, data, sync);
+        let written = poll_fn(|context| slot.poll(context)).await;
+        self.writer.borrow_mut().idle_slots.push(slot);
+        write.outcome = Some(written.map_err(|error| Error::io(&self.name, error)));
     }
 
     /// Returns the next group with its file position.
-    fn start_write(&self) -> (GroupWrite<'_>, u64, Bytes) {
+    fn start_write(&self) -> (GroupWrite<'_>, u64, Buffer) {
         let writer = &mut *self.writer.borrow_mut();
         let (group, slot) = (writer.next, self.regions.borrow_mut().allocate(writer.builder.bytes() as u64));
         assert!(writer.in_flight.len() < GROUPS_IN_FLIGHT_MAX, "too many groups are in flight");
@@ -309,7 +311,7 @@ impl CommitLog {
             "a write ends once"
         );
         for group in std::iter::from_fn(|| self.writer.borrow_mut().take_durable()) {
-            if let Some((start_ns, end_ns)) = group.start_ns.zip(self.now_ns()) {
+            if let Some((start_ns, end_ns)) = group.start_ns.zip(self.recent_ns()) {
                 self.policy.borrow_mut().record_group(
                     start_ns..end_ns,
                     group.slot.bytes as usize,

@@ -1,9 +1,11 @@
 //! Sockets on epoll.
 
 use std::cell::{Cell, OnceCell};
+use std::future::poll_fn;
 use std::io;
 use std::net::{self, SocketAddr};
 use std::rc::Rc;
+use std::task::{Context, Poll, ready};
 
 use bytes::{Bytes, BytesMut};
 use storage::disk::LocalFuture;
@@ -71,25 +73,6 @@ impl EpollConn {
         Ok(Self { ctx, stream: TcpStream::from_std(stream)?, released: Cell::new(false) })
     }
 
-    async fn read_some(&self, into: &mut BytesMut) -> io::Result<usize> {
-        loop {
-            self.stream.readable().await?;
-            match self.stream.try_io(Interest::READABLE, || self.ctx.receive(&self.stream, into)) {
-                Ok((n, drained)) => {
-                    if drained && n > 0 {
-                        // The socket is drained, so clear its readiness to spare the next read a useless
-                        // system call; epoll reports new data.
-                        let would_block = || Err::<(), _>(io::ErrorKind::WouldBlock.into());
-                        let _ = self.stream.try_io(Interest::READABLE, would_block);
-                    }
-                    return Ok(n);
-                }
-                Err(error) if socket::is_try_again(&error) => {}
-                Err(error) => return Err(error),
-            }
-        }
-    }
-
     async fn write_all(&self, gather: &[Bytes]) -> io::Result<()> {
         let mut cursor = Cursor::default();
         let mut bytes_since_yield = 0;
@@ -113,7 +96,26 @@ impl EpollConn {
 
 impl Conn for EpollConn {
     fn read<'a>(&'a self, into: &'a mut BytesMut) -> LocalFuture<'a, io::Result<usize>> {
-        Box::pin(self.read_some(into))
+        Box::pin(poll_fn(|context| self.poll_read(context, into)))
+    }
+
+    fn poll_read(&self, context: &mut Context<'_>, into: &mut BytesMut) -> Poll<io::Result<usize>> {
+        loop {
+            ready!(self.stream.poll_read_ready(context))?;
+            match self.stream.try_io(Interest::READABLE, || self.ctx.receive(&self.stream, into)) {
+                Ok((n, drained)) => {
+                    if drained && n > 0 {
+                        // The socket is drained, so clear its readiness to spare the next read a useless
+                        // system call; epoll reports new data.
+                        let would_block = || Err::<(), _>(io::ErrorKind::WouldBlock.into());
+                        let _ = self.stream.try_io(Interest::READABLE, would_block);
+                    }
+                    return Poll::Ready(Ok(n));
+                }
+                Err(error) if socket::is_try_again(&error) => {}
+                Err(error) => return Poll::Ready(Err(error)),
+            }
+        }
     }
 
     fn read_into<'a>(&'a self, into: &'a mut [u8]) -> LocalFuture<'a, io::Result<usize>> {

@@ -11,7 +11,7 @@ use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::{Poll, ready};
+use std::task::{Context, Poll, ready};
 
 use bytes::{Bytes, BytesMut};
 use rustix::event::epoll;
@@ -19,8 +19,7 @@ use storage::disk::LocalFuture;
 
 use super::driver::{Driver, Outcome, Pending};
 use super::inbox::{BUFFER_BYTES, Received};
-use super::pump::yield_now;
-use super::tasks::RunnableCount;
+use super::tasks::{RunnableCount, yield_now};
 use crate::core_context::CoreContext;
 use crate::host::{Conn, Listener, Socket};
 use crate::socket;
@@ -102,15 +101,20 @@ pub(super) struct RingConn {
     driver: Rc<Driver>,
     runnable: Arc<RunnableCount>,
     stream: Rc<TcpStream>,
-    /// The ring receive in flight. It outlives the future that started it, since the data it takes from the
-    /// socket would otherwise be lost.
-    receiving: RefCell<Option<Pending>>,
+    /// It outlives the future that started it, since data that it takes from the socket would be lost.
+    input: RefCell<Option<Input>>,
     /// The last read drained the socket, so wait before reading again.
     drained: Cell<bool>,
-    /// The last read returned more than fits in one of the ring's provided buffers.
-    last_read_was_large: Cell<bool>,
+    /// Of the last read with a system call.
+    last_read_bytes: Cell<usize>,
     last_write_was_batched: Cell<bool>,
     released: Cell<bool>,
+}
+
+/// A wait for a socket's next data.
+enum Input {
+    Receive(Pending),
+    Readiness(Pending),
 }
 
 impl RingConn {
@@ -126,50 +130,20 @@ impl RingConn {
             driver,
             runnable,
             stream: Rc::new(stream),
-            receiving: RefCell::default(),
+            input: RefCell::default(),
             drained: Cell::new(true),
-            last_read_was_large: Cell::new(false),
+            last_read_bytes: Cell::new(0),
             last_write_was_batched: Cell::new(false),
             released: Cell::new(false),
         })
     }
 
-    async fn read_some(&self, into: &mut BytesMut) -> io::Result<usize> {
-        loop {
-            let mut received_bytes = 0;
-            if self.drained.get() {
-                let is_quiet = into.capacity() == 0 && !self.last_read_was_large.get();
-                let use_ring = is_quiet || self.receiving.borrow().is_some();
-                match if use_ring { self.receive().await? } else { None } {
-                    Some(Received { bytes, more }) => {
-                        received_bytes = bytes.len();
-                        into.unsplit(bytes);
-                        if !more {
-                            return Ok(received_bytes);
-                        }
-                    }
-                    None => readable(&self.driver, self.stream.as_raw_fd()).await?,
-                }
-            }
-            match self.ctx.receive(&*self.stream, into) {
-                Ok((n, drained)) => {
-                    self.drained.set(drained && n > 0);
-                    self.last_read_was_large.set(received_bytes + n > BUFFER_BYTES);
-                    return Ok(received_bytes + n);
-                }
-                Err(error) if socket::is_try_again(&error) => self.drained.set(true),
-                // Return the data first; the next read gets the error again, or end of stream.
-                Err(_) if received_bytes > 0 => {}
-                Err(error) => return Err(error),
-            }
-            if received_bytes > 0 {
-                return Ok(received_bytes);
-            }
-        }
+    fn is_receiving(&self) -> bool {
+        matches!(*self.input.borrow(), Some(Input::Receive(_)))
     }
 
     async fn fill(&self, into: &mut [u8]) -> io::Result<usize> {
-        assert!(self.receiving.borrow().is_none(), "the ring receives only the start of a message");
+        assert!(!self.is_receiving(), "the ring receives only the start of a message");
         loop {
             if self.drained.get() {
                 readable(&self.driver, self.stream.as_raw_fd()).await?;
@@ -182,7 +156,7 @@ impl RingConn {
     }
 
     async fn wait_for_bytes(&self, bytes: usize) {
-        if !self.drained.get() || self.receiving.borrow().is_some() {
+        if !self.drained.get() || self.is_receiving() {
             return;
         }
         let Ok(_low_water) = LowWater::set(&self.stream, bytes) else { return };
@@ -191,24 +165,22 @@ impl RingConn {
         self.drained.set(false);
     }
 
-    /// Receives the next data through the ring. Returns `None` if provided buffers are unsupported or
-    /// exhausted.
-    async fn receive(&self) -> io::Result<Option<Received>> {
-        if self.receiving.borrow().is_none() {
-            self.receiving.replace(self.driver.receive(&self.stream));
-        }
-        let done = poll_fn(|context| {
-            let mut receiving = self.receiving.borrow_mut();
-            let Some(pending) = &mut *receiving else { return Poll::Ready(None) };
-            let done = ready!(Pin::new(pending).poll(context));
-            *receiving = None;
-            Poll::Ready(Some(done))
+    /// Waits for data, which the ring itself receives if the client `is_quiet` and a provided buffer is free.
+    fn poll_input(&self, context: &mut Context<'_>, is_quiet: bool) -> Poll<io::Result<Option<Received>>> {
+        let mut input = self.input.borrow_mut();
+        let (Input::Receive(pending) | Input::Readiness(pending)) = input.get_or_insert_with(|| {
+            let receive = if is_quiet { self.driver.receive(&self.stream) } else { None };
+            let readiness =
+                || Input::Readiness(self.driver.ready(self.stream.as_raw_fd(), libc::POLLIN as u32));
+            receive.map_or_else(readiness, Input::Receive)
         });
-        match done.await {
-            Some((0.., Outcome::Received(received))) => Ok(Some(received)),
-            Some((result, _)) if result != -libc::ENOBUFS => Err(io::Error::from_raw_os_error(-result)),
+        let done = ready!(Pin::new(pending).poll(context));
+        *input = None;
+        Poll::Ready(match done {
+            (0.., Outcome::Received(received)) => Ok(Some(received)),
+            (result @ ..0, _) if result != -libc::ENOBUFS => Err(io::Error::from_raw_os_error(-result)),
             _ => Ok(None),
-        }
+        })
     }
 
     async fn write_all(&self, gather: &[Bytes]) -> io::Result<()> {
@@ -248,7 +220,37 @@ impl RingConn {
 
 impl Conn for RingConn {
     fn read<'a>(&'a self, into: &'a mut BytesMut) -> LocalFuture<'a, io::Result<usize>> {
-        Box::pin(self.read_some(into))
+        Box::pin(poll_fn(|context| self.poll_read(context, into)))
+    }
+
+    fn poll_read(&self, context: &mut Context<'_>, into: &mut BytesMut) -> Poll<io::Result<usize>> {
+        loop {
+            let mut received_bytes = 0;
+            let is_quiet = into.capacity() == 0 && self.last_read_bytes.get() <= BUFFER_BYTES;
+            if self.drained.get()
+                && let Some(Received { bytes, more }) = ready!(self.poll_input(context, is_quiet))?
+            {
+                received_bytes = bytes.len();
+                into.unsplit(bytes);
+                if !more {
+                    return Poll::Ready(Ok(received_bytes));
+                }
+            }
+            match self.ctx.receive(&*self.stream, into) {
+                Ok((n, drained)) => {
+                    self.drained.set(drained && n > 0);
+                    self.last_read_bytes.set(received_bytes + n);
+                    return Poll::Ready(Ok(received_bytes + n));
+                }
+                Err(error) if socket::is_try_again(&error) => self.drained.set(true),
+                // Return the data first; the next read gets the error again, or end of stream.
+                Err(_) if received_bytes > 0 => {}
+                Err(error) => return Poll::Ready(Err(error)),
+            }
+            if received_bytes > 0 {
+                return Poll::Ready(Ok(received_bytes));
+            }
+        }
     }
 
     fn read_into<'a>(&'a self, into: &'a mut [u8]) -> LocalFuture<'a, io::Result<usize>> {
@@ -292,7 +294,7 @@ impl Conn for RingConn {
     }
 
     fn release(&self) -> io::Result<Socket> {
-        if self.receiving.borrow().is_some() {
+        if self.is_receiving() {
             return Err(io::Error::other(
                 "cannot release the connection: a canceled read is still in flight",
             ));

@@ -1,7 +1,7 @@
 //! A core's io_uring, for sockets and direct reads and writes. Used by that core only.
 //!
-//! Tasks queue operations. The pump submits them to the kernel, reaps completions and waits: the ring is the
-//! only place where a core sleeps.
+//! Tasks queue operations. The event loop submits them to the kernel, reaps completions and waits: the ring is
+//! the only place where a core sleeps.
 //!
 //! Soundness: memory that the kernel may access belongs to a [`Transfer`]. A transfer stays in the slab from
 //! before its entry is queued until its last completion has been reaped, even if the future waiting for it is
@@ -50,6 +50,15 @@ pub(super) struct Driver {
     wakeup: OwnedFd,
     /// Whether the ring is polling the wakeup eventfd.
     is_wakeup_armed: Cell<bool>,
+    /// The most urgent transfer that has not been submitted.
+    queued_transfer: Cell<Option<Urgency>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Urgency {
+    Batched,
+    /// A client waits for it, and so does the device.
+    Immediate,
 }
 
 #[derive(Default)]
@@ -108,6 +117,7 @@ impl Driver {
             sends: SendBatch::default(),
             wakeup,
             is_wakeup_armed: Cell::new(false),
+            queued_transfer: Cell::new(None),
         }))
     }
 
@@ -180,26 +190,28 @@ impl Driver {
         self.sends.record_direct_send();
     }
 
-    /// Must be called after each poll of a task, so that a long round does not hold back the batch. Returns
-    /// whether that was submitted.
+    /// Call after a poll that others follow. Returns whether the queued entries should not wait for those.
     pub(super) fn end_poll(&self, duration_ns: u64) -> bool {
         self.sends.add_delay(duration_ns);
-        self.sends.is_due() && self.submit_sends()
+        self.sends.is_due() || self.queued_transfer.get() == Some(Urgency::Immediate)
     }
 
-    /// Must be called after each round of tasks. Returns whether a batch was submitted.
+    /// Must be called after each round of tasks. Returns whether there are sends to submit.
     pub(super) fn end_round(&self) -> bool {
         self.sends.end_round();
-        self.submit_sends()
+        !self.sends.is_empty()
     }
 
-    /// Submits all queued entries if a send is among them, and returns whether one was.
-    pub(super) fn submit_sends(&self) -> bool {
-        let has_sends = !self.sends.is_empty();
-        if has_sends {
+    /// Whether a submission would start a transfer or post completions.
+    pub(super) fn has_pending_io(&self) -> bool {
+        self.queued_transfer.get().is_some() || self.ring.borrow_mut().submission().taskrun()
+    }
+
+    /// Submits all queued entries if a send is among them.
+    pub(super) fn submit_sends(&self) {
+        if !self.sends.is_empty() {
             self.submit().expect(RING_FAILED);
         }
-        has_sends
     }
 
     /// Whether [`Self::signal`] works (Linux 5.17). A completion for each signal would end the next wait.
@@ -234,6 +246,10 @@ impl Driver {
         }
     }
 
+    pub(super) fn has_transfers(&self) -> bool {
+        !self.state.borrow().lanes.is_empty()
+    }
+
     /// Returns the number of transfers in flight and queued.
     pub(super) fn load(&self) -> (usize, usize) {
         self.state.borrow().lanes.load()
@@ -258,7 +274,9 @@ impl Driver {
             unreachable!("only transfers are queued in a lane")
         };
         let entry = transfer.entry(|memory| self.registered(memory)).user_data(key as u64);
+        let urgency = if transfer.is_awaited_write() { Urgency::Immediate } else { Urgency::Batched };
         drop(state);
+        self.queued_transfer.update(|it| it.max(Some(urgency)));
         self.queue(entry);
     }
 
@@ -332,6 +350,7 @@ impl Driver {
         if !self.is_wakeup_armed.get() || !self.state.borrow().overflow.is_empty() {
             return self.submit();
         }
+        self.queued_transfer.set(None);
         let timespec = timeout.map(Timespec::from);
         let arguments = match &timespec {
             Some(timespec) => SubmitArgs::new().timespec(timespec),
@@ -371,6 +390,7 @@ impl Driver {
 
     fn submit(&self) -> io::Result<()> {
         self.sends.clear();
+        self.queued_transfer.set(None);
         loop {
             let mut ring = self.ring.borrow_mut();
             let queue = ring.submission();
@@ -444,7 +464,7 @@ impl Driver {
 
     /// Blocks the thread until no transfer is in flight or queued.
     pub(super) fn drain_transfers(&self) -> io::Result<()> {
-        while self.load() != (0, 0) {
+        while self.has_transfers() {
             self.refill();
             match self.ring.borrow().submit_and_wait(1) {
                 Ok(_) => {}
@@ -561,8 +581,8 @@ mod tests {
     use test_support::polling::wait_until;
     use test_support::prerequisites::skip;
 
-    use super::super::pump::Eventfd;
     use super::super::setup::SUBMISSIONS;
+    use super::super::wakeups::Eventfd;
     use super::*;
     use crate::mailbox::Wakeup;
 

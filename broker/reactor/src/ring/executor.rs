@@ -71,5 +71,5 @@ fn unregister_buffers(ring: RawFd) {
 const MEMORY_BYTES: usize = 64 << 10;
 /// The number of entries that fit in the smallest possible ring allocation.
 const RING_DEPTH: usize = 64;
-/// Effectively disables glommio's preempt timer; see `pump`.
+/// Effectively disables glommio's preempt timer; see `event_loop`.
 const PREEMPT: Duration = Duration::from_secs(3600);

@@ -10,11 +10,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use storage::buffer::Buffer;
-use storage::disk::{BLOCK_BYTES, Class, Disk, Entry, File, LocalFuture, Mode, Space, Sync, SyncTarget};
+use storage::disk::{
+    BLOCK_BYTES, Class, Disk, Entry, File, LocalFuture, Mode, Space, Sync, SyncTarget, WriteSlot,
+};
 
 use super::driver::{Driver, Outcome, Pending};
 use super::slots::Released;
-use super::transfer::Transfer;
+use super::transfer::{Source, Transfer};
+use super::write_slot::RingWriteSlot;
 use crate::blocking::BlockingDisk;
 use crate::core_context::CoreContext;
 use crate::dir_ops::{self, Span};
@@ -180,7 +183,7 @@ impl OpenFile {
         Ok(self.file().metadata()?.len())
     }
 
-    fn file(&self) -> &Arc<fs::File> {
+    pub(super) fn file(&self) -> &Arc<fs::File> {
         self.file.as_ref().expect("the file is only taken in drop")
     }
 }
@@ -209,7 +212,8 @@ impl RingFile {
     /// Submits the write immediately, since the returned future may not be polled for a long time.
     fn write_cached(&self, position: u64, data: Bytes) -> LocalFuture<'_, io::Result<()>> {
         let open = self.open.clone();
-        let transfer = Transfer::write(open, position, data.clone(), Sync::Kernel, Class::Append);
+        let transfer =
+            Transfer::write(open, position, Source::Shared(data.clone()), Sync::Kernel, Class::Append);
         let writing = self.open.driver.transfer(transfer);
         Box::pin(async move {
             match await_transfer(writing).await {
@@ -271,7 +275,7 @@ impl File for RingFile {
         let open = self.open.clone();
         let transfer = match data.is_empty() {
             true => Transfer::fsync(open),
-            false => Transfer::write(open, position, data.clone(), sync, class),
+            false => Transfer::write(open, position, Source::Shared(data.clone()), sync, class),
         };
         let writing = async move {
             match self.run(transfer).await {
@@ -282,6 +286,10 @@ impl File for RingFile {
             }
         };
         if sync == Sync::Durable { Box::pin(fsyncs::timed(writing)) } else { Box::pin(writing) }
+    }
+
+    fn write_slot(self: Rc<Self>) -> Box<dyn WriteSlot> {
+        Box::new(RingWriteSlot::new(self.ctx.clone(), self.open.driver.clone(), self.open.clone()))
     }
 
     fn sync(&self) -> LocalFuture<'_, io::Result<()>> {
@@ -323,12 +331,12 @@ async fn await_transfer(running: Pending) -> io::Result<Transfer> {
 /// Whether the kernel canceled an operation because it could not start a worker thread. Kernel workers run
 /// operations that may block, and count against this process's thread limit. The operation has not started,
 /// so it is retried on our helper pool, which always has a thread.
-fn is_worker_unavailable(error: &io::Error) -> bool {
+pub(super) fn is_worker_unavailable(error: &io::Error) -> bool {
     error.raw_os_error() == Some(libc::ECANCELED)
 }
 
 /// Checks alignment here, because some filesystems silently fall back to the page cache instead of failing.
-fn misaligned(position: u64, data: &[u8]) -> Option<io::Error> {
+pub(super) fn misaligned(position: u64, data: &[u8]) -> Option<io::Error> {
     let aligned = position.is_multiple_of(BLOCK_BYTES as u64)
         && data.len().is_multiple_of(BLOCK_BYTES)
         && (data.is_empty() || data.as_ptr().addr().is_multiple_of(BLOCK_BYTES));
@@ -341,7 +349,7 @@ mod tests {
     use io_uring::squeue::Flags;
     use test_support::prerequisites::skip;
 
-    use super::super::pump::Eventfd;
+    use super::super::wakeups::Eventfd;
     use super::*;
 
     #[test]
@@ -360,8 +368,15 @@ mod tests {
             let (dir, slot, written_end, cached, _open_tokens) = Default::default();
             let open =
                 Rc::new(OpenFile { file, dir, slot, inline, written_end, driver, cached, _open_tokens });
-            let write =
-                |at| Transfer::write(open.clone(), at, vec![0; 4096].into(), Sync::Later, Class::Append);
+            let write = |at| {
+                Transfer::write(
+                    open.clone(),
+                    at,
+                    Source::Shared(vec![0; 4096].into()),
+                    Sync::Later,
+                    Class::Append,
+                )
+            };
             let read = Transfer::read(open.clone(), 0, Buffer::heap(4096), 4096, Class::Read);
             [write(0), write(0), write(4096), read].map(is_async)
         });

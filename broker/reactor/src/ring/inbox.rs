@@ -86,7 +86,7 @@ impl Inbox {
     }
 }
 
-/// Must be a power of two. If more connections than this receive data in one pump iteration, the rest fall
+/// Must be a power of two. If more connections than this receive data in one round of the event loop, the rest fall
 /// back to a system call.
 const BUFFERS: u16 = 64;
 /// Most requests are smaller than this. All buffers together should fit in a core's cache.

@@ -26,6 +26,8 @@ pub(super) struct Lanes {
     /// This core's limits, by kind.
     depths: [usize; 4],
     bytes: [usize; 4],
+    /// In flight and queued, in all lanes.
+    transfers: usize,
 }
 
 impl Default for Lanes {
@@ -51,7 +53,7 @@ struct Waiting {
 impl Lanes {
     pub(super) fn new(cores: usize) -> Self {
         let share = |limit| share(limit, cores);
-        Self { queues: Vec::new(), depths: DEPTHS.map(share), bytes: BYTES.map(share) }
+        Self { queues: Vec::new(), depths: DEPTHS.map(share), bytes: BYTES.map(share), transfers: 0 }
     }
 
     pub(super) fn enqueue(&mut self, lane: Lane, key: usize, bytes: usize) {
@@ -59,6 +61,7 @@ impl Lanes {
             self.queues.resize_with(lane.dir + 1, Default::default);
         }
         self.queues[lane.dir][lane.kind as usize].waiting.push_back(Waiting { key, bytes });
+        self.transfers += 1;
     }
 
     /// Dequeues a lane's next transfer, if the lane's limits allow it to start.
@@ -78,6 +81,11 @@ impl Lanes {
         let queue = &mut self.queues[lane.dir][lane.kind as usize];
         queue.in_flight -= 1;
         queue.bytes -= bytes;
+        self.transfers -= 1;
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.transfers == 0
     }
 
     /// Returns the number of transfers in flight and queued.

@@ -1,13 +1,13 @@
-//! Counts runnable tasks, so that the pump knows when the core may sleep. glommio does not expose this.
+//! Counts runnable tasks, so that the event loop knows when the core may sleep. glommio does not expose this.
 
-use std::future::Future;
-use std::pin::Pin;
+use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, ThreadId};
 
-use crate::core_context::GuardedTask;
+use storage::disk::{Class, LocalFuture};
+
 use crate::mailbox::Mailbox;
 
 thread_local! {
@@ -17,7 +17,8 @@ thread_local! {
 
 /// Counts a core's tasks that have been woken and not yet polled.
 pub(super) struct RunnableCount {
-    count: AtomicUsize,
+    appends: AtomicUsize,
+    others: AtomicUsize,
     thread: ThreadId,
     mailbox: Arc<Mailbox>,
 }
@@ -25,26 +26,35 @@ pub(super) struct RunnableCount {
 impl RunnableCount {
     /// Must be called on the core's own thread.
     pub(super) fn new(mailbox: Arc<Mailbox>) -> Arc<Self> {
-        Arc::new(Self { count: AtomicUsize::new(0), thread: THREAD.with(|it| *it), mailbox })
+        let thread = THREAD.with(|it| *it);
+        Arc::new(Self { appends: AtomicUsize::new(0), others: AtomicUsize::new(0), thread, mailbox })
     }
 
     pub(super) fn any(&self) -> bool {
-        self.count.load(Ordering::Relaxed) > 0
+        self.appends() + self.others.load(Ordering::Relaxed) > 0
     }
 
-    // The count is atomic only because wakers must be `Sync`; a single thread writes it.
-    fn add(&self) {
-        self.count.store(self.count.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
+    /// The tasks of class `Append`.
+    pub(super) fn appends(&self) -> usize {
+        self.appends.load(Ordering::Relaxed)
     }
 
-    fn subtract(&self) {
-        self.count.store(self.count.load(Ordering::Relaxed) - 1, Ordering::Relaxed);
+    /// Whether tasks of both `Append` and another class are runnable.
+    pub(super) fn has_several_classes(&self) -> bool {
+        self.others.load(Ordering::Relaxed) > 0 && self.appends() > 0
+    }
+
+    // The counts are atomic only because wakers must be `Sync`; a single thread writes them.
+    fn add(&self, class: Class, tasks: isize) {
+        let count = if class == Class::Append { &self.appends } else { &self.others };
+        count.store(count.load(Ordering::Relaxed).wrapping_add_signed(tasks), Ordering::Relaxed);
     }
 }
 
 /// Wraps a task for glommio and keeps the runnable count up to date.
 pub(super) struct CountedTask {
-    task: GuardedTask,
+    /// `None` once it has completed.
+    task: Option<LocalFuture<'static, ()>>,
     state: Arc<TaskWaker>,
     waker: Waker,
 }
@@ -52,6 +62,7 @@ pub(super) struct CountedTask {
 /// A task's waker, which tracks whether the task is runnable.
 struct TaskWaker {
     runnable: Arc<RunnableCount>,
+    class: Class,
     is_runnable: AtomicBool,
     finished: AtomicBool,
     /// glommio's waker, set at the first poll.
@@ -60,28 +71,27 @@ struct TaskWaker {
 
 impl CountedTask {
     /// The task starts out runnable, so it must be spawned immediately.
-    pub(super) fn new(task: GuardedTask, runnable: &Arc<RunnableCount>) -> Self {
-        runnable.add();
+    pub(super) fn new(task: LocalFuture<'static, ()>, class: Class, runnable: &Arc<RunnableCount>) -> Self {
+        runnable.add(class, 1);
         let state = Arc::new(TaskWaker {
             runnable: runnable.clone(),
+            class,
             is_runnable: AtomicBool::new(true),
             finished: AtomicBool::new(false),
             waker: OnceLock::new(),
         });
-        Self { task, waker: Waker::from(state.clone()), state }
+        Self { task: Some(task), waker: Waker::from(state.clone()), state }
     }
-}
 
-impl Future for CountedTask {
-    type Output = ();
-
-    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        let this = self.get_mut();
-        this.state.clear_runnable();
-        this.state.waker.get_or_init(|| context.waker().clone());
-        let polled = Pin::new(&mut this.task).poll(&mut Context::from_waker(&this.waker));
+    /// A task that completes is dropped at once, because that may wake others.
+    pub(super) fn poll(&mut self, context: &Context<'_>) -> Poll<()> {
+        self.state.clear_runnable();
+        self.state.waker.get_or_init(|| context.waker().clone());
+        let task = self.task.as_mut().expect("a completed task is not polled");
+        let polled = task.as_mut().poll(&mut Context::from_waker(&self.waker));
         if polled.is_ready() {
-            this.state.finish();
+            self.state.finish();
+            self.task = None;
         }
         polled
     }
@@ -98,7 +108,7 @@ impl TaskWaker {
         // Only the core's own thread runs this, so a load and a store suffice; they are cheaper than a swap.
         if self.is_runnable.load(Ordering::Relaxed) {
             self.is_runnable.store(false, Ordering::Relaxed);
-            self.runnable.subtract();
+            self.runnable.add(self.class, -1);
         }
     }
 
@@ -124,12 +134,25 @@ impl Wake for TaskWaker {
             return;
         }
         self.is_runnable.store(true, Ordering::Relaxed);
-        self.runnable.add();
+        self.runnable.add(self.class, 1);
         // The waker is always set here: before its first poll a task is runnable, which returns early above.
         if let Some(waker) = self.waker.get() {
             waker.wake_by_ref();
         }
     }
+}
+
+/// Yields to the tasks that are currently runnable.
+pub(super) async fn yield_now() {
+    let mut has_yielded = false;
+    poll_fn(|context| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
 }
 
 #[cfg(test)]
@@ -151,7 +174,7 @@ mod tests {
     }
 
     fn poll(task: &mut CountedTask) -> Poll<()> {
-        Pin::new(task).poll(&mut Context::from_waker(Waker::noop()))
+        task.poll(&Context::from_waker(Waker::noop()))
     }
 
     #[test]
@@ -164,7 +187,7 @@ mod tests {
             *keep.borrow_mut() = Some(context.waker().clone());
             Poll::Pending
         });
-        let mut task = CountedTask::new(ctx.guard(Box::pin(waiting)), &runnable);
+        let mut task = CountedTask::new(Box::pin(waiting), Class::Append, &runnable);
         assert!(runnable.any(), "a new task is runnable");
         assert!(poll(&mut task).is_pending());
         assert!(!runnable.any());
@@ -185,7 +208,7 @@ mod tests {
     fn cross_thread_wake_goes_through_the_mailbox() {
         let ctx = test_context();
         let runnable = RunnableCount::new(ctx.mailbox().clone());
-        let mut task = CountedTask::new(ctx.guard(Box::pin(pending())), &runnable);
+        let mut task = CountedTask::new(Box::pin(pending()), Class::Read, &runnable);
         assert!(poll(&mut task).is_pending());
         let waker = task.waker.clone();
         thread::spawn(move || waker.wake()).join().unwrap();

@@ -1,5 +1,5 @@
 //! A core's timers. glommio checks its own timers only when it goes to sleep, which it never does here; see
-//! `pump`.
+//! `event_loop`.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -13,77 +13,72 @@ pub(super) struct Timers {
     /// Keyed by deadline (nanoseconds on the runtime's clock) and a unique id.
     waiting: RefCell<BTreeMap<(u64, u64), Waker>>,
     next_id: Cell<u64>,
+    /// The first deadline, so that a round without one needs no search.
+    first_ns: Cell<Option<u64>>,
+    /// No later timer has fired.
+    fired_ns: Cell<u64>,
 }
 
 impl Timers {
-    /// Returns a future that completes once the pump sees the clock reach `deadline_ns`.
+    /// Returns a future that completes once the event loop sees the clock reach `deadline_ns`.
     pub(super) fn until(self: &Rc<Self>, deadline_ns: u64) -> Sleep {
         let id = self.next_id.replace(self.next_id.get() + 1);
-        Sleep { timers: self.clone(), key: (deadline_ns, id), state: State::New }
+        Sleep { timers: self.clone(), key: (deadline_ns, id), waker: None }
     }
 
     /// The next deadline.
     pub(super) fn next_ns(&self) -> Option<u64> {
-        self.waiting.borrow().first_key_value().map(|(key, _)| key.0)
+        self.first_ns.get()
     }
 
     /// Wakes all tasks whose deadline has passed.
     pub(super) fn fire(&self, now_ns: u64) {
-        while let Some(waker) = self.take_due(now_ns) {
+        self.fired_ns.set(now_ns);
+        while self.first_ns.get().is_some_and(|first_ns| first_ns <= now_ns) {
+            let (_, waker) = self.change(BTreeMap::pop_first).expect("a timer has the first deadline");
             waker.wake();
         }
     }
 
-    fn take_due(&self, now_ns: u64) -> Option<Waker> {
+    fn has_fired(&self, key: (u64, u64)) -> bool {
+        key.0 <= self.fired_ns.get() && !self.waiting.borrow().contains_key(&key)
+    }
+
+    fn change<T>(&self, change: impl FnOnce(&mut BTreeMap<(u64, u64), Waker>) -> T) -> T {
         let mut waiting = self.waiting.borrow_mut();
-        let first = waiting.first_entry()?;
-        (first.key().0 <= now_ns).then(|| first.remove())
+        let result = change(&mut waiting);
+        self.first_ns.set(waiting.first_key_value().map(|(key, _)| key.0));
+        result
     }
 }
 
 pub(super) struct Sleep {
     timers: Rc<Timers>,
     key: (u64, u64),
-    state: State,
-}
-
-#[derive(PartialEq)]
-enum State {
-    New,
-    Waiting,
-    Expired,
+    /// That of the last poll. From the first one on, the timer is in `waiting` until it fires.
+    waker: Option<Waker>,
 }
 
 impl Future for Sleep {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        let mut waiting = self.timers.waiting.borrow_mut();
-        let known = waiting.get_mut(&self.key);
-        let state = match (&self.state, known) {
-            (State::New, _) => {
-                waiting.insert(self.key, context.waker().clone());
-                State::Waiting
-            }
-            (State::Waiting, Some(waker)) => {
-                waker.clone_from(context.waker());
-                State::Waiting
-            }
-            (State::Waiting | State::Expired, _) => State::Expired,
-        };
-        drop(waiting);
-        let polled = if state == State::Expired { Poll::Ready(()) } else { Poll::Pending };
-        self.state = state;
-        polled
+        let is_same_task = self.waker.as_ref().is_some_and(|it| it.will_wake(context.waker()));
+        if self.waker.is_some() && self.timers.has_fired(self.key) {
+            return Poll::Ready(());
+        }
+        if !is_same_task {
+            self.timers.change(|waiting| waiting.insert(self.key, context.waker().clone()));
+            self.waker = Some(context.waker().clone());
+        }
+        Poll::Pending
     }
 }
 
 impl Drop for Sleep {
     fn drop(&mut self) {
-        if self.state == State::Waiting {
-            // Order: release the borrow before dropping the waker, which may re-enter this code.
-            let waker = self.timers.waiting.borrow_mut().remove(&self.key);
-            drop(waker);
+        if self.waker.is_some() {
+            self.timers.change(|waiting| waiting.remove(&self.key));
         }
     }
 }

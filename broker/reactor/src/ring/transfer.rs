@@ -32,9 +32,24 @@ pub(super) struct Transfer {
 
 enum Memory {
     Read(Buffer),
-    Write(Bytes),
+    Write(Source),
     /// No data; the transfer is an fdatasync.
     Fsync,
+}
+
+/// What a transfer writes.
+pub(super) enum Source {
+    Shared(Bytes),
+    Owned(Buffer),
+}
+
+impl Source {
+    pub(super) fn bytes(&self) -> &[u8] {
+        match self {
+            Self::Shared(bytes) => bytes,
+            Self::Owned(buffer) => buffer.as_ref(),
+        }
+    }
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -58,8 +73,8 @@ impl Transfer {
         Self::new(file, Memory::Read(buffer), position, total, Sync::Later, class)
     }
 
-    pub(super) fn write(file: Rc<OpenFile>, position: u64, data: Bytes, sync: Sync, class: Class) -> Self {
-        let total = data.len();
+    pub(super) fn write(file: Rc<OpenFile>, position: u64, data: Source, sync: Sync, class: Class) -> Self {
+        let total = data.bytes().len();
         Self::new(file, Memory::Write(data), position, total, sync, class)
     }
 
@@ -88,6 +103,10 @@ impl Transfer {
         Lane { dir: self.file.dir(), kind }
     }
 
+    pub(super) fn is_awaited_write(&self) -> bool {
+        self.class == Class::Append && self.sync == Sync::Durable && self.total > 0
+    }
+
     /// For how long the kernel has had the current operation.
     pub(super) fn time_in_flight(&self) -> Duration {
         Duration::from_nanos(self.started_ns.map_or(0, |it| sys::monotonic_ns() - it))
@@ -107,6 +126,12 @@ impl Transfer {
             }
             Memory::Write(_) | Memory::Fsync => Err(io::Error::other("the transfer is not a read")),
         }
+    }
+
+    /// The position, data and kind of a write, in order to repeat it.
+    pub(super) fn into_write(self) -> Option<(u64, Source, Sync)> {
+        let Memory::Write(data) = self.memory else { return None };
+        Some((self.position, data, self.sync))
     }
 
     /// Builds the submission entry for the remaining work. It points to memory owned by this transfer, which
@@ -131,7 +156,7 @@ impl Transfer {
                 }
             }
             Memory::Write(data) => {
-                let piece = &data[self.done..to];
+                let piece = &data.bytes()[self.done..to];
                 let (start, len) = (piece.as_ptr(), length(piece));
                 let flags = if self.sync == Sync::Durable { libc::RWF_DSYNC } else { 0 };
                 match registered(piece) {

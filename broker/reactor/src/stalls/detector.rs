@@ -27,6 +27,7 @@ const BUSY_SLEEPS_MIN: u64 = 256;
 pub(crate) struct StallDetector {
     clock: Clock,
     slice_started_ns: Cell<u64>,
+    recent_ns: Cell<u64>,
     /// The last reading of the CPU time, and the length of all slices since.
     cpu_ns: Cell<u64>,
     awake_ns: Cell<u64>,
@@ -43,7 +44,18 @@ impl StallDetector {
     pub(crate) fn new(clock: Clock) -> Self {
         let (cpu_ns, awake_ns, polled_ns, run_queue, short_sleeps, file_token) = Default::default();
         let slice_started_ns = Cell::new(clock.now_ns());
-        Self { clock, slice_started_ns, cpu_ns, awake_ns, polled_ns, run_queue, short_sleeps, file_token }
+        let recent_ns = slice_started_ns.clone();
+        Self {
+            clock,
+            slice_started_ns,
+            recent_ns,
+            cpu_ns,
+            awake_ns,
+            polled_ns,
+            run_queue,
+            short_sleeps,
+            file_token,
+        }
     }
 
     /// Declares that the thread uses CPU time while it sleeps.
@@ -55,13 +67,23 @@ impl StallDetector {
         self.slice_started_ns.get()
     }
 
+    #[inline]
+    pub(crate) fn now_ns(&self) -> u64 {
+        self.recent_ns.set(self.clock.now_ns());
+        self.recent_ns.get()
+    }
+
+    pub(crate) fn recent_ns(&self) -> u64 {
+        self.recent_ns.get()
+    }
+
     pub(crate) fn is_budget_spent(&self) -> bool {
-        self.clock.now_ns() - self.slice_started_ns.get() >= BUDGET_NS
+        self.now_ns() - self.slice_started_ns.get() >= BUDGET_NS
     }
 
     /// Starts a slice after the core may have been idle. Returns the time.
     pub(crate) fn start_slice(&self) -> u64 {
-        self.slice_started_ns.set(self.clock.now_ns());
+        self.slice_started_ns.set(self.now_ns());
         self.slice_started_ns.get()
     }
 
@@ -110,7 +132,12 @@ impl StallDetector {
 
     /// Starts a slice after a sleep that was to end by `deadline_ns`, or at `woken_ns` if that message was sent
     /// during the sleep. Unless it `is_only_event`, another may have come earlier. Returns the time.
-    pub(crate) fn end_sleep(&self, deadline_ns: Option<u64>, woken_ns: u64, is_only_event: bool) -> u64 {
+    pub(crate) fn end_sleep(
+        &self,
+        deadline_ns: Option<u64>,
+        woken_ns: u64,
+        is_only_event: impl FnOnce() -> bool,
+    ) -> u64 {
         let (asleep_ns, now_ns) = (self.slice_started_ns.get(), self.start_slice());
         let slept_ns = now_ns - asleep_ns;
         self.exclude_polling(slept_ns);
@@ -122,7 +149,7 @@ impl StallDetector {
         self.short_sleeps.set(0);
         let sleep = asleep_ns..now_ns;
         let mut late_ns = overdue_ns(&sleep, deadline_ns, woken_ns);
-        if is_only_event && sleep.contains(&woken_ns) {
+        if sleep.contains(&woken_ns) && is_only_event() {
             self.run_queue.count_unchecked_sleep(late_ns);
         } else {
             late_ns = late_ns.max(self.run_queue.take_wait_ns());
@@ -211,7 +238,7 @@ mod tests {
         let woken_ns = detector.slice_started_ns() + 1000;
         let sleep = || {
             std::thread::sleep(Duration::from_nanos(CHECKED_SLEEP_NS + STALL_NS));
-            detector.end_sleep(None, woken_ns, true)
+            detector.end_sleep(None, woken_ns, || true)
         };
         let (now_ns, stall) = (sleep(), LAST.get().unwrap());
         assert_eq!((stall.started_ns, stall.duration_ns), (woken_ns, now_ns - woken_ns));
@@ -237,7 +264,7 @@ mod tests {
         detector.short_sleeps.set(BUSY_SLEEPS_MIN);
         assert_eq!(deadlines(false), watchful);
         std::thread::sleep(Duration::from_nanos(UNSEEN_PAUSE_NS));
-        detector.end_sleep(check_ns, 0, false);
+        detector.end_sleep(check_ns, 0, || false);
         assert_eq!(deadlines(false), idle);
     }
 
@@ -248,7 +275,7 @@ mod tests {
         detector.expect_kernel_polling();
         let until_ns = thread_cpu_ns() + 10_000_000;
         while thread_cpu_ns() < until_ns {}
-        detector.end_sleep(None, 0, false);
+        detector.end_sleep(None, 0, || false);
         std::thread::sleep(Duration::from_millis(10));
         detector.end_slice(Work::MESSAGE);
         let stall = LAST.get().unwrap();

@@ -4,9 +4,11 @@
 //! clients do not delay established ones.
 
 use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -137,22 +139,28 @@ impl Tls {
     }
 
     /// Never grows the reader's buffer, which would copy it. A reader without `capacity` gets everything.
-    async fn read_some(&self, into: impl BufMut, capacity: usize) -> io::Result<usize> {
+    fn poll_plain(
+        &self,
+        context: &mut Context<'_>,
+        into: impl BufMut,
+        capacity: usize,
+    ) -> Poll<io::Result<usize>> {
         let mut into = into.limit(if capacity > 0 { capacity } else { usize::MAX });
         let before = into.remaining_mut();
         loop {
-            let mut received = {
-                let mut session = self.session.borrow_mut();
-                let Some(session) = session.as_mut() else { return Ok(0) };
-                session.decrypt(&mut into);
-                // Data that was decrypted before an error is still valid, so return it first.
-                if into.remaining_mut() < before || session.records.has_ended().map_err(io::Error::other)? {
-                    return Ok(before - into.remaining_mut());
+            let mut session = self.session.borrow_mut();
+            let Some(session) = session.as_mut() else { return Poll::Ready(Ok(0)) };
+            session.decrypt(&mut into);
+            // Data that was decrypted before an error is still valid, so return it first.
+            if into.remaining_mut() < before || session.records.has_ended().map_err(io::Error::other)? {
+                if session.received.is_empty() {
+                    session.received = BytesMut::new();
                 }
-                BorrowedBuffer { bytes: session.take_read_buffer(capacity), from: self }
-            };
-            if self.inner.read(&mut received.bytes).await? == 0 {
-                return Ok(0);
+                return Poll::Ready(Ok(before - into.remaining_mut()));
+            }
+            session.received = session.take_read_buffer(capacity);
+            if ready!(self.inner.poll_read(context, &mut session.received))? == 0 {
+                return Poll::Ready(Ok(0));
             }
         }
     }
@@ -214,9 +222,6 @@ impl Session {
             self.plain = Bytes::copy_from_slice(rest);
             self.received.advance(record_bytes);
         }
-        if self.received.is_empty() {
-            self.received = BytesMut::new();
-        }
     }
 
     /// Takes the input buffer, sized for enough complete records to fill the reader's capacity. If the reader
@@ -234,30 +239,19 @@ impl Session {
     }
 }
 
-/// The session's input buffer, borrowed during a read. It is returned on drop, so a cancelled read loses
-/// nothing.
-struct BorrowedBuffer<'a> {
-    bytes: BytesMut,
-    from: &'a Tls,
-}
-
-impl Drop for BorrowedBuffer<'_> {
-    fn drop(&mut self) {
-        if let Some(session) = self.from.session.borrow_mut().as_mut() {
-            session.received = std::mem::take(&mut self.bytes);
-        }
-    }
-}
-
 impl Conn for Tls {
     fn read<'a>(&'a self, into: &'a mut BytesMut) -> LocalFuture<'a, io::Result<usize>> {
+        Box::pin(poll_fn(|context| self.poll_read(context, into)))
+    }
+
+    fn poll_read(&self, context: &mut Context<'_>, into: &mut BytesMut) -> Poll<io::Result<usize>> {
         let capacity = into.capacity() - into.len();
-        Box::pin(self.read_some(into, capacity))
+        self.poll_plain(context, into, capacity)
     }
 
     fn read_into<'a>(&'a self, into: &'a mut [u8]) -> LocalFuture<'a, io::Result<usize>> {
         let capacity = into.len();
-        Box::pin(self.read_some(into, capacity))
+        Box::pin(poll_fn(move |context| self.poll_plain(context, &mut *into, capacity)))
     }
 
     /// Waits for `bytes` minus those already buffered. Ciphertext is longer than plaintext, so this may

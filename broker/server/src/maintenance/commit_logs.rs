@@ -136,7 +136,11 @@ impl Maintenance {
             let options = Options { sharing, durability: log_dir.durability, ..options };
             let (disk, name) = (log_dir.disk.clone(), (core as u32, files.next_number()));
             let commit_log = CommitLog::with_options(disk, name, host().random(), limits, options);
-            commit_log.set_clock(Clock { now_ns: || host().now_ns(), sleep: |time| host().sleep(time) });
+            commit_log.set_clock(Clock {
+                now_ns: || host().now_ns(),
+                recent_ns: || host().recent_ns(),
+                sleep: |time| host().sleep(time),
+            });
             log_dir.commit_logs.start(commit_log);
         }
     }

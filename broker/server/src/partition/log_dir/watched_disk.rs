@@ -6,8 +6,8 @@
 //! read-ahead that nobody polls may have completed long ago.
 
 use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
 use std::io;
-use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -16,7 +16,7 @@ use bytes::Bytes;
 use reactor::host;
 use slab::Slab;
 use storage::buffer::Buffer;
-use storage::disk::{Class, Disk, Entry, File, LocalFuture, Mode, Space, Sync, SyncTarget};
+use storage::disk::{Class, Disk, Entry, File, LocalFuture, Mode, Space, Sync, SyncTarget, WriteSlot};
 use storage::read_gate::ReadGate;
 
 use crate::memory::DiskGate;
@@ -96,55 +96,80 @@ impl DiskWatch {
     }
 
     pub(super) fn watch<'a, T: 'a>(
-        &'a self,
+        self: &Rc<Self>,
         operation: Operation,
-        future: LocalFuture<'a, T>,
+        mut future: LocalFuture<'a, T>,
     ) -> LocalFuture<'a, T> {
-        Box::pin(Watched { watch: self, operation, future, key: None })
+        let mut registration = Registration::new(self, operation);
+        Box::pin(poll_fn(move |context| registration.observe(future.as_mut().poll(context), context)))
     }
 }
 
-struct Watched<'a, T> {
-    watch: &'a DiskWatch,
+/// Lists an operation in its watch while that is pending.
+struct Registration {
+    watch: Rc<DiskWatch>,
     operation: Operation,
-    future: LocalFuture<'a, T>,
     key: Option<usize>,
 }
 
-impl<T> Watched<'_, T> {
-    fn unregister(&mut self) {
-        let _waiting = self.key.take().map(|key| self.watch.waiting.borrow_mut().remove(key));
+impl Registration {
+    fn new(watch: &Rc<DiskWatch>, operation: Operation) -> Self {
+        Self { watch: watch.clone(), operation, key: None }
     }
-}
 
-impl<T> Future for Watched<'_, T> {
-    type Output = T;
-
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
-        if let Poll::Ready(result) = self.future.as_mut().poll(context) {
+    fn observe<T>(&mut self, polled: Poll<T>, context: &Context<'_>) -> Poll<T> {
+        if polled.is_ready() {
             self.unregister();
-            return Poll::Ready(result);
+        } else {
+            self.register(context.waker());
         }
-        let (watch, tick) = (self.watch, self.watch.tick.get());
-        let mut all = watch.waiting.borrow_mut();
+        polled
+    }
+
+    fn register(&mut self, waker: &Waker) {
+        let tick = self.watch.tick.get();
+        let mut all = self.watch.waiting.borrow_mut();
         if let Some(key) = self.key {
             let waiting = &mut all[key];
             if tick - waiting.polled_tick > UNPOLLED_TICKS_MAX {
                 waiting.since_tick = tick;
             }
             waiting.polled_tick = tick;
-            waiting.waker.clone_from(context.waker());
+            waiting.waker.clone_from(waker);
         } else {
-            let (operation, waker) = (self.operation.clone(), context.waker().clone());
-            self.key = Some(all.insert(Waiting { operation, since_tick: tick, polled_tick: tick, waker }));
+            let operation = self.operation.clone();
+            self.key = Some(all.insert(Waiting {
+                operation,
+                since_tick: tick,
+                polled_tick: tick,
+                waker: waker.clone(),
+            }));
         }
-        Poll::Pending
+    }
+
+    fn unregister(&mut self) {
+        let _waiting = self.key.take().map(|key| self.watch.waiting.borrow_mut().remove(key));
     }
 }
 
-impl<T> Drop for Watched<'_, T> {
+impl Drop for Registration {
     fn drop(&mut self) {
         self.unregister();
+    }
+}
+
+struct WatchedSlot {
+    slot: Box<dyn WriteSlot>,
+    registration: Registration,
+}
+
+impl WriteSlot for WatchedSlot {
+    fn start(&mut self, position: u64, data: Buffer, sync: Sync) {
+        self.slot.start(position, data, sync);
+    }
+
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.registration.observe(self.slot.poll(context), context)
     }
 }
 
@@ -286,6 +311,12 @@ impl File for WatchedFile {
         class: Class,
     ) -> LocalFuture<'_, io::Result<()>> {
         self.run("write", self.file.write_at(position, data, sync, class))
+    }
+
+    fn write_slot(self: Rc<Self>) -> Box<dyn WriteSlot> {
+        let operation = Operation { name: "write", path: self.path.clone(), is_urgent: self.is_urgent };
+        let registration = Registration::new(&self.watch, operation);
+        Box::new(WatchedSlot { slot: self.file.clone().write_slot(), registration })
     }
 
     fn sync(&self) -> LocalFuture<'_, io::Result<()>> {
