@@ -12,6 +12,7 @@ mod file;
 mod inbox;
 mod lanes;
 
+mod pacing;
 mod registered;
 mod sends;
 mod setup;
@@ -20,7 +21,7 @@ mod tasks;
 mod timers;
 mod transfer;
 mod wakeups;
-mod write_slot;
+
 mod yields;
 
 use std::future::poll_fn;

@@ -29,7 +29,7 @@ use slab::Slab;
 use storage::buffer::Buffer;
 
 use super::inbox::{Inbox, Received};
-use super::lanes::{Lane, Lanes};
+use super::lanes::{Kind, Lane, Lanes};
 use super::registered::RegisteredBuffers;
 use super::sends::{Message, SendBatch};
 use super::setup::{apply_options, build, explain_error, is_transient, raise_worker_limit};
@@ -37,6 +37,7 @@ use super::slots::{FileSlots, Released};
 use super::transfer::{Progress, Transfer};
 use crate::buffers::BufferPool;
 use crate::plan::Options;
+use crate::sys::monotonic_ns;
 
 pub(super) struct Driver {
     ring: RefCell<IoUring>,
@@ -214,6 +215,13 @@ impl Driver {
         }
     }
 
+    /// Submits all queued entries if a transfer is among them.
+    pub(super) fn submit_transfers(&self) {
+        if self.queued_transfer.get().is_some() {
+            self.submit().expect(RING_FAILED);
+        }
+    }
+
     /// Whether [`Self::signal`] works (Linux 5.17). A completion for each signal would end the next wait.
     pub(super) fn can_signal(&self) -> bool {
         self.ring.borrow().params().is_feature_skip_cqe_on_success()
@@ -240,7 +248,7 @@ impl Driver {
     /// Starts queued transfers while the lane's limits allow.
     fn start_waiting(&self, lane: Lane) {
         loop {
-            let next = self.state.borrow_mut().lanes.start_next(lane);
+            let next = self.state.borrow_mut().lanes.start_next(lane, monotonic_ns);
             let Some(next) = next else { return };
             self.start(next);
         }
@@ -315,6 +323,16 @@ impl Driver {
                 assert!(is_transient(&error), "{RING_FAILED}: {}", explain_error(error));
             }
         }
+        if self.pause_left() == Some(Duration::ZERO) {
+            let lanes = self.state.borrow_mut().lanes.resume();
+            lanes.for_each(|lane| self.start_waiting(lane));
+        }
+    }
+
+    /// The time until a paced write may start, if one waits for that.
+    fn pause_left(&self) -> Option<Duration> {
+        let resume_ns = self.state.borrow().lanes.resume_ns()?;
+        Some(Duration::from_nanos(resume_ns.saturating_sub(monotonic_ns())))
     }
 
     /// Returns the number of completions.
@@ -351,6 +369,7 @@ impl Driver {
             return self.submit();
         }
         self.queued_transfer.set(None);
+        let timeout = self.pause_left().map(|pause| timeout.map_or(pause, |it| it.min(pause))).or(timeout);
         let timespec = timeout.map(Timespec::from);
         let arguments = match &timespec {
             Some(timespec) => SubmitArgs::new().timespec(timespec),
@@ -425,52 +444,55 @@ impl Driver {
     }
 
     fn complete(&self, key: usize, completion: &cqueue::Entry) {
-        let result = completion.result();
         let mut state = self.state.borrow_mut();
-        let op = &mut state.ops[key];
-        let result = match &mut op.body {
-            OpState::Poll | OpState::Receive(_) | OpState::Send(_) => result,
-            OpState::Transfer(transfer) => match transfer.completed(result) {
-                Progress::Again => {
-                    drop(state);
-                    return self.start(key);
-                }
-                Progress::Done => 0,
-                Progress::Failed(errno) => -errno,
-            },
-            OpState::Finished(..) => unreachable!("an operation completed twice"),
-        };
-        let outcome = match std::mem::replace(&mut op.body, OpState::Finished(result, Outcome::Nothing)) {
-            OpState::Transfer(transfer) => Outcome::Transfer(transfer),
+        let body = &mut state.ops[key].body;
+        if matches!(body, OpState::Transfer(_)) {
+            return self.continue_transfer(state, key, completion.result());
+        }
+        let outcome = match std::mem::replace(body, OpState::Poll) {
+            OpState::Poll => Outcome::Nothing,
             OpState::Send(message) => Outcome::Sent(message),
             OpState::Receive(_) => {
                 let inbox = self.inbox.as_ref().expect("a receive is only submitted if there is an inbox");
-                Outcome::Received(inbox.borrow_mut().take(result, completion.flags()))
+                Outcome::Received(inbox.borrow_mut().take(completion.result(), completion.flags()))
             }
-            OpState::Poll | OpState::Finished(..) => Outcome::Nothing,
+            OpState::Transfer(_) | OpState::Finished(..) => unreachable!("an operation completed twice"),
         };
-        let completed = match &outcome {
-            Outcome::Transfer(transfer) => Some((transfer.lane(), transfer.bytes())),
-            _ => None,
+        state.finish(key, completion.result(), outcome);
+    }
+
+    fn continue_transfer(&self, mut state: RefMut<'_, State>, key: usize, result: i32) {
+        let State { ops, lanes, .. } = &mut *state;
+        let OpState::Transfer(transfer) = &mut ops[key].body else { unreachable!("the caller has checked") };
+        let lane = transfer.lane();
+        let bytes = transfer.bytes();
+        let started_ns = transfer.take_start_ns();
+        if lane.kind == Kind::BackgroundWrite {
+            lanes.pacing(lane.dir).record_background_write(started_ns..monotonic_ns());
+        } else if transfer.is_awaited_write() {
+            lanes.pacing(lane.dir).record_awaited_write(started_ns);
+        }
+        let result = match transfer.completed(result) {
+            Progress::Done => 0,
+            Progress::Failed(errno) => -errno,
+            Progress::Again => {
+                lanes.requeue(lane, key, bytes, transfer.bytes());
+                drop(state);
+                return self.start_waiting(lane);
+            }
         };
-        if let Some((lane, bytes)) = completed {
-            state.lanes.complete(lane, bytes);
-        }
-        state.finish(key, result, outcome);
-        if let Some((lane, _)) = completed {
-            self.start_waiting(lane);
-        }
+        lanes.complete(lane, bytes);
+        let OpState::Transfer(transfer) = std::mem::replace(&mut ops[key].body, OpState::Poll) else {
+            unreachable!("the operation is a transfer")
+        };
+        state.finish(key, result, Outcome::Transfer(transfer));
+        self.start_waiting(lane);
     }
 
     /// Blocks the thread until no transfer is in flight or queued.
     pub(super) fn drain_transfers(&self) -> io::Result<()> {
         while self.has_transfers() {
-            self.refill();
-            match self.ring.borrow().submit_and_wait(1) {
-                Ok(_) => {}
-                Err(error) if is_transient(&error) => {}
-                Err(error) => return Err(explain_error(error)),
-            }
+            self.wait(None)?;
             self.reap();
         }
         Ok(())

@@ -1,5 +1,7 @@
 //! `Disk` and `File` on the core's ring. Operations other than direct I/O run on the helper threads.
 
+mod write_slot;
+
 use std::cell::{Cell, OnceCell};
 use std::fs;
 use std::io;
@@ -14,10 +16,11 @@ use storage::disk::{
     BLOCK_BYTES, Class, Disk, Entry, File, LocalFuture, Mode, Space, Sync, SyncTarget, WriteSlot,
 };
 
+use self::write_slot::RingWriteSlot;
 use super::driver::{Driver, Outcome, Pending};
 use super::slots::Released;
 use super::transfer::{Source, Transfer};
-use super::write_slot::RingWriteSlot;
+
 use crate::blocking::BlockingDisk;
 use crate::core_context::CoreContext;
 use crate::dir_ops::{self, Span};
@@ -331,12 +334,12 @@ async fn await_transfer(running: Pending) -> io::Result<Transfer> {
 /// Whether the kernel canceled an operation because it could not start a worker thread. Kernel workers run
 /// operations that may block, and count against this process's thread limit. The operation has not started,
 /// so it is retried on our helper pool, which always has a thread.
-pub(super) fn is_worker_unavailable(error: &io::Error) -> bool {
+fn is_worker_unavailable(error: &io::Error) -> bool {
     error.raw_os_error() == Some(libc::ECANCELED)
 }
 
 /// Checks alignment here, because some filesystems silently fall back to the page cache instead of failing.
-pub(super) fn misaligned(position: u64, data: &[u8]) -> Option<io::Error> {
+fn misaligned(position: u64, data: &[u8]) -> Option<io::Error> {
     let aligned = position.is_multiple_of(BLOCK_BYTES as u64)
         && data.len().is_multiple_of(BLOCK_BYTES)
         && (data.is_empty() || data.as_ptr().addr().is_multiple_of(BLOCK_BYTES));

@@ -14,6 +14,7 @@ use storage::disk::{BLOCK_BYTES, Class, Sync};
 
 use super::file::OpenFile;
 use super::lanes::{Kind, Lane};
+use super::pacing::{PACED_BYTES_MIN, PIECE_BYTES};
 use crate::sys;
 
 pub(super) struct Transfer {
@@ -98,6 +99,7 @@ impl Transfer {
             (Memory::Fsync, _) => Kind::Fsync,
             (_, Class::Append) => Kind::Append,
             (_, Class::Read) => Kind::Read,
+            (Memory::Write(_), Class::Background) if self.total >= PACED_BYTES_MIN => Kind::BackgroundWrite,
             (_, Class::Background) => Kind::Background,
         };
         Lane { dir: self.file.dir(), kind }
@@ -112,9 +114,17 @@ impl Transfer {
         Duration::from_nanos(self.started_ns.map_or(0, |it| sys::monotonic_ns() - it))
     }
 
-    /// The total size of the transfer.
+    /// What counts towards its lane's limit: the next piece of a background write, and otherwise everything.
     pub(super) fn bytes(&self) -> usize {
-        self.total
+        match self.lane().kind {
+            Kind::BackgroundWrite => PIECE_BYTES.min(self.total - self.done),
+            _ => self.total,
+        }
+    }
+
+    /// Returns the start of the operation that has just completed.
+    pub(super) fn take_start_ns(&mut self) -> u64 {
+        self.started_ns.take().expect("an operation was submitted")
     }
 
     /// Returns the data that was read.
@@ -238,7 +248,7 @@ fn piece_bytes(class: Class) -> usize {
     match class {
         Class::Append => 1 << 30,
         Class::Read => 1 << 20,
-        Class::Background => 256 << 10,
+        Class::Background => PIECE_BYTES,
     }
 }
 

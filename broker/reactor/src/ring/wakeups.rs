@@ -59,7 +59,13 @@ impl DeferredWakeups {
     /// Must be called before this core sleeps. Returns true if the ring has got wakeups. It must then be
     /// submitted at once, because no other core will wake those.
     pub(super) fn queue(&self) -> bool {
+        if self.cores.borrow().is_empty() {
+            return false;
+        }
+        // Order: first the file I/O, whose submission may be slow. Until a wakeup is claimed, others can send it.
+        self.driver.iter().for_each(|driver| driver.submit_transfers());
         let mut has_queued = false;
+
         while let Some(core) = self.cores.borrow_mut().pop() {
             let Some(wakeup) = self.mailboxes[core].claim_wakeup() else { continue };
             match self.driver.as_ref().zip(wakeup.eventfd()) {

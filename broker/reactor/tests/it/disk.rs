@@ -1,3 +1,5 @@
+use std::cell::Cell;
+use std::future::poll_fn;
 use std::io::ErrorKind;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -5,7 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_lite::future::poll_once;
+use futures_lite::future::{poll_once, zip};
 use reactor::{Kind, Load, host};
 use storage::buffer::Buffer;
 use storage::disk::{BLOCK_BYTES, Class, File, Mode, Sync, SyncTarget};
@@ -132,6 +134,55 @@ fn large_transfers_are_intact_in_every_class() {
             assert!(read == data, "{class:?}");
         }
     });
+}
+
+#[test]
+fn background_writes_beside_commits_are_intact() {
+    check(1, || async {
+        let segment = create("segment").await;
+        let log = create("log").await;
+        let mut slot = log.clone().write_slot();
+        let data = numbered(7, 1000).freeze();
+        let positions = [0, data.len() as u64, 2 * data.len() as u64];
+        let is_written = Cell::new(false);
+        let write_segment = async {
+            let write = |at| segment.write_at(at, data.clone(), Sync::Later, Class::Background);
+            for write in positions.map(write) {
+                write.await.unwrap();
+            }
+            is_written.set(true);
+        };
+        let commit = async {
+            let mut commits = 0_u8;
+            while !is_written.get() {
+                commits = commits.wrapping_add(1);
+                slot.start(0, numbered(commits, 1), Sync::Durable);
+                poll_fn(|context| slot.poll(context)).await.unwrap();
+            }
+            commits
+        };
+        let (commits, ()) = zip(commit, write_segment).await;
+        assert_eq!(log.read_at(0, BLOCK_BYTES, Class::Read).await.unwrap(), [commits; BLOCK_BYTES][..]);
+        for at in positions {
+            assert!(segment.read_at(at, data.len(), Class::Read).await.unwrap() == data, "at {at}");
+        }
+    });
+}
+
+#[test]
+fn a_small_write_overtakes_a_paced_one() {
+    let main = || async {
+        let header = create("header").await;
+        let segment = create("segment").await;
+        header.write_at(0, numbered(1, 1).freeze(), Sync::Durable, Class::Append).await.unwrap();
+        let mut large = segment.write_at(0, numbered(2, 4096).freeze(), Sync::Later, Class::Background);
+        assert!(poll_once(&mut large).await.is_none());
+        header.write_at(0, numbered(3, 1).freeze(), Sync::Later, Class::Background).await.unwrap();
+        assert!(poll_once(&mut large).await.is_none());
+    };
+    if kinds().contains(&Kind::Ring) {
+        run(Kind::Ring, 1, Arc::new(move || Box::pin(main()))).unwrap();
+    }
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use reactor::offload::offload_to;
-use reactor::{Handle, Kind, Pin, Plan, Pool, host, start};
+use reactor::{Handle, Kind, Message, Pin, Plan, Pool, host, start};
 use storage::disk::{Class, LocalFuture};
 use test_support::test_dir::TestDir;
 
@@ -45,6 +45,52 @@ fn jobs_between_two_cores_keep_their_order() {
         while NEXT.get() < JOBS {
             sleep_ms(1).await;
         }
+    });
+}
+
+#[test]
+fn messages_and_jobs_share_one_order() {
+    thread_local! { static NEXT: Cell<usize> = const { Cell::new(0) }; }
+    struct Numbered(usize);
+    impl Message for Numbered {
+        fn deliver(self: Box<Self>) {
+            assert_eq!(NEXT.replace(self.0 + 1), self.0);
+        }
+    }
+    check(2, || async {
+        const PAIRS: usize = 1000;
+        let other = 1 - host().core();
+        for pair in 0..PAIRS {
+            host().send_message(other, Box::new(Numbered(2 * pair)));
+            host().send(other, Box::new(move || Box::new(Numbered(2 * pair + 1)).deliver()));
+        }
+        while NEXT.get() < 2 * PAIRS {
+            sleep_ms(1).await;
+        }
+    });
+}
+
+#[test]
+fn a_task_that_is_always_runnable_starves_no_class_timer_or_message() {
+    check(1, || async {
+        let is_working = Rc::new(Cell::new(true));
+        let flag = is_working.clone();
+        let work = async move {
+            while flag.get() {
+                futures_lite::future::yield_now().await;
+            }
+        };
+        host().spawn(Class::Append, Box::pin(work));
+        for class in [Class::Append, Class::Read, Class::Background] {
+            let (done_tx, done_rx) = tokio::sync::oneshot::channel();
+            let task = async move {
+                sleep_ms(1).await;
+                host().send(0, Box::new(move || done_tx.send(()).unwrap()));
+            };
+            host().spawn(class, Box::pin(task));
+            done_rx.await.unwrap();
+        }
+        is_working.set(false);
     });
 }
 

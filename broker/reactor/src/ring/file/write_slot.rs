@@ -9,10 +9,10 @@ use std::time::Duration;
 use storage::buffer::Buffer;
 use storage::disk::{Class, LocalFuture, Sync, WriteSlot};
 
-use super::driver::{Driver, Outcome, Pending};
-use super::file::{OpenFile, is_worker_unavailable, misaligned};
-use super::transfer::{Source, Transfer};
+use super::{OpenFile, is_worker_unavailable, misaligned};
 use crate::core_context::CoreContext;
+use crate::ring::driver::{Driver, Outcome, Pending};
+use crate::ring::transfer::{Source, Transfer};
 use crate::{dir_ops, fsyncs};
 
 pub(super) struct RingWriteSlot {
