@@ -65,9 +65,9 @@ pub use self::loader::FrameLoader;
 pub(crate) use self::loader::FrameReader;
 use self::members::Members;
 pub use self::options::{Limits, Options, Sharing};
-#[doc(hidden)]
-pub use self::policy::Clock;
 use self::policy::Policy;
+#[doc(hidden)]
+pub use self::policy::{Clock, CommitMode};
 pub use self::region_scan::FoundFrame;
 use self::regions::{Regions, Registration};
 pub use self::scan::{Scan, ScanOptions};

@@ -6,7 +6,8 @@ use std::time::Duration;
 use protocol::node::IDS_PER_BROKER;
 use reactor::topology::parse_cpu_list;
 use reactor::{CorePlan, Kind, Pin, Shares};
-use storage::commit_log::Limits;
+use settings::choices::CommitPolicy;
+use storage::commit_log::{CommitMode, Limits};
 
 use super::keys::*;
 use super::values::{Problem, Values};
@@ -124,6 +125,15 @@ fn check_core_nodes(values: &Values, listeners: &[Listener], cores: usize) -> Re
     Err(values.problem(CORE_NODES, message))
 }
 
+fn commit_mode(values: &Values) -> Option<CommitMode> {
+    match values.get(COMMIT_POLICY) {
+        CommitPolicy::Auto => None,
+        CommitPolicy::Serial => Some(CommitMode::Serial),
+        CommitPolicy::Overlapped => Some(CommitMode::Overlapped),
+        CommitPolicy::Spaced => Some(CommitMode::Spaced),
+    }
+}
+
 /// Builds each core's settings from its `[[core]]` table, falling back to the node-wide values.
 fn plan_cores(values: &Values, cores: &[Values], count: usize) -> Vec<Core> {
     let empty = Values::default();
@@ -157,6 +167,7 @@ fn plan_cores(values: &Values, cores: &[Values], count: usize) -> Vec<Core> {
                 tail_cache_bytes,
                 commit_log,
                 is_commit_log_elastic,
+                commit_mode: commit_mode(if own.given(COMMIT_POLICY).is_some() { own } else { values }),
                 values: own.clone(),
             }
         })

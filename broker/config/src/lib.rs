@@ -167,6 +167,8 @@ pub struct Core {
     pub commit_log: storage::commit_log::Limits,
     /// Neither `commit_log_bytes` nor `unwritten_bytes` is configured, so both rise with the number of logs.
     pub is_commit_log_elastic: bool,
+    /// `None` lets the commit log follow its device.
+    pub commit_mode: Option<storage::commit_log::CommitMode>,
     /// The values of the core's `[[core]]` table.
     pub values: Values,
 }

@@ -48,6 +48,15 @@ impl AuditLog {
     }
 }
 
+/// When a core starts its next group commit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CommitPolicy {
+    Auto,
+    Serial,
+    Overlapped,
+    Spaced,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -233,6 +233,10 @@ table! {
         "How much a partition buffers before it is written to its segment. With 0, records are in their \
          segment and fsynced before they are acknowledged, so Apache Kafka can start after a crash \
          without `millstream recover`; with many partitions that is much slower.") => SEGMENT_WRITE_BYTES: usize;
+    core("commit_policy", String, Text("auto"), OneOf(&["auto", "serial", "overlapped", "spaced"]), Low, Honoured,
+        "When a core starts its next group commit: `serial` after the previous one; `overlapped` lets a large one \
+         start beside it; `spaced` keeps small ones of several batches 1 ms apart, for a volume that limits operations. `auto` \
+         chooses by the device's write times.") => COMMIT_POLICY: CommitPolicy;
     core("registered_buffer_bytes", Long, Text("67108864"), AtLeast(1 << 20), Medium, Honoured,
         "Maximum memory per core that is registered with the kernel for direct I/O. If not set, all cores \
          together take at most 1/32 of `memory_bytes`.")

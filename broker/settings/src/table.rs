@@ -45,7 +45,7 @@ pub(crate) mod types {
     pub(crate) use std::time::Duration;
 
     pub(crate) use super::Key;
-    pub(crate) use crate::choices::{AuditLog, Durability, MigrationPolicy};
+    pub(crate) use crate::choices::{AuditLog, CommitPolicy, Durability, MigrationPolicy};
 }
 
 /// A setting whose value is a `T`. It is displayed as the setting's name.
@@ -152,6 +152,9 @@ field_types! {
     String: String | Class | Password, |it| it.as_text().map(Self::from);
     PathBuf: String, |it| it.as_text().map(Self::from);
     AuditLog: String, |it| choice(it, [("off", Self::Off), ("denied", Self::Denied), ("all", Self::All)]);
+    CommitPolicy: String, |it| choice(it, [
+        ("auto", Self::Auto), ("serial", Self::Serial), ("overlapped", Self::Overlapped), ("spaced", Self::Spaced),
+    ]);
     Durability: String, |it| choice(it, [("synced", Self::Synced), ("written", Self::Written)]);
     MigrationPolicy: String, |it| choice(it, [("disabled", Self::Disabled), ("upgrade", Self::Upgrade),
         ("downgrade", Self::Downgrade), ("bidirectional", Self::Bidirectional)]);

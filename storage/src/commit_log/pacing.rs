@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::policy::LARGE_GROUP_BYTES;
-use super::{Clock, CommitLog};
+use super::{Clock, CommitLog, CommitMode};
 use crate::config::Durability;
 use crate::disk::LocalFuture;
 
@@ -13,6 +13,20 @@ impl CommitLog {
     #[doc(hidden)]
     pub fn set_clock(&self, clock: Clock) {
         assert!(self.clock.set(clock).is_ok(), "a commit log has one clock");
+    }
+
+    /// Keeps the commit log in one mode, whatever its device does.
+    #[doc(hidden)]
+    pub fn fix_mode(&self, mode: CommitMode) {
+        self.policy.borrow_mut().fix(mode);
+    }
+
+    #[doc(hidden)]
+    pub fn mode(&self) -> CommitMode {
+        match (self.policy.borrow().mode(), self.options.durability) {
+            (CommitMode::Overlapped, Durability::Written) => CommitMode::Serial,
+            (mode, _) => mode,
+        }
     }
 
     pub(crate) fn now_ns(&self) -> Option<u64> {

@@ -55,6 +55,21 @@ const INTERVAL_GROWTH_MAX: u64 = 2;
 /// After this many groups of one batch, the only producer evidently waits for each, so delays gather nothing.
 const LONE_GROUPS_MAX: u32 = 16;
 
+/// The interval of groups in the fixed mode [`CommitMode::Spaced`].
+const FIXED_INTERVAL_NS: u64 = 1_000_000;
+
+/// When a core starts its next group commit.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CommitMode {
+    /// As soon as the previous one has completed.
+    Serial,
+    /// A large one also while another is in flight.
+    Overlapped,
+    /// A small one no sooner than an interval after the previous one.
+    Spaced,
+}
+
 /// The caller's monotonic clock.
 #[doc(hidden)]
 #[derive(Clone, Copy)]
@@ -67,6 +82,8 @@ pub struct Clock {
 
 #[derive(Default)]
 pub(super) struct Policy {
+    /// `None` follows the device.
+    fixed: Option<CommitMode>,
     overlap: OverlapTrial,
     stalls: Stalls,
     throttle: Option<Throttle>,
@@ -84,6 +101,19 @@ struct Throttle {
 }
 
 impl Policy {
+    pub(super) fn fix(&mut self, mode: CommitMode) {
+        self.fixed = Some(mode);
+    }
+
+    pub(super) fn mode(&self) -> CommitMode {
+        match self.fixed {
+            Some(mode) => mode,
+            None if self.throttle.is_some() => CommitMode::Spaced,
+            None if self.overlap.is_on => CommitMode::Overlapped,
+            None => CommitMode::Serial,
+        }
+    }
+
     /// Records a group, from its start to its acknowledgement.
     pub(super) fn record_group(&mut self, time_ns: Range<u64>, bytes: usize, batches: usize) {
         self.last_group_start_ns = time_ns.start;
@@ -109,22 +139,25 @@ impl Policy {
 
     /// Whether a large group starts while another is in flight.
     pub(super) fn overlaps(&self) -> bool {
-        self.overlap.is_on && self.throttle.is_none()
+        self.mode() == CommitMode::Overlapped
     }
 
     /// The earliest start of the next small group, if they are spaced.
     pub(super) fn next_start_ns(&self) -> Option<u64> {
-        let throttle = self.throttle.filter(|_| self.lone_groups < LONE_GROUPS_MAX)?;
-        Some(self.last_group_start_ns + throttle.interval_ns)
+        if self.mode() != CommitMode::Spaced || self.lone_groups >= LONE_GROUPS_MAX {
+            return None;
+        }
+        let measured = if self.fixed.is_some() { None } else { self.throttle };
+        Some(self.last_group_start_ns + measured.map_or(FIXED_INTERVAL_NS, |it| it.interval_ns))
     }
 
     /// A larger flush bypasses the commit log, on a core with this many pending bytes.
     pub(super) fn frame_bytes_max(&self, load_bytes: usize) -> usize {
-        match self.throttle {
+        match self.mode() {
             _ if load_bytes <= LIGHT_LOAD_BYTES => usize::MAX,
-            Some(_) => THROTTLED_DIRECT_BYTES_MIN,
-            None if load_bytes > HEAVY_LOAD_BYTES && self.is_slow != Some(true) => FAST_DIRECT_BYTES_MIN,
-            None => DIRECT_BYTES_MIN,
+            CommitMode::Spaced => THROTTLED_DIRECT_BYTES_MIN,
+            _ if load_bytes > HEAVY_LOAD_BYTES && self.is_slow != Some(true) => FAST_DIRECT_BYTES_MIN,
+            _ => DIRECT_BYTES_MIN,
         }
     }
 }

@@ -184,6 +184,7 @@ fn another(name: &str, kind: SettingKind) -> &'static str {
         ("reactor", _) => "'portable'",
         ("pinning", _) => "'on'",
         ("durability", _) => "'written'",
+        ("commit_policy", _) => "'serial'",
         ("cores" | "napi_busy_poll_us", _) => "9",
         ("helper_cpus", _) => "'2-3'",
         ("group.coordinator.rebalance.protocols", _) => "'classic'",

@@ -141,6 +141,9 @@ impl Maintenance {
                 recent_ns: || host().recent_ns(),
                 sleep: |time| host().sleep(time),
             });
+            if let Some(mode) = config.cores[core].commit_mode {
+                commit_log.fix_mode(mode);
+            }
             log_dir.commit_logs.start(commit_log);
         }
     }

@@ -50,8 +50,10 @@ pub(crate) struct Histogram {
 }
 
 impl Histogram {
+    /// Most values are in the first buckets, which a linear search reaches soonest.
+    #[inline]
     pub(super) fn record(&mut self, buckets: &Buckets, value: u64) {
-        self.counts[buckets.bounds.partition_point(|bound| *bound < value)] += 1;
+        self.counts[buckets.bounds.iter().take_while(|bound| **bound < value).count()] += 1;
         self.sum += u128::from(value);
     }
 

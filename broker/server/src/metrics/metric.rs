@@ -73,6 +73,8 @@ pub(crate) enum Source {
     ApiErrors,
     /// One series for each use of memory.
     MemoryUse(fn(&Snapshot) -> &[(String, u64)]),
+    /// One series for each mode of group commits.
+    CommitMode,
     /// The number of groups of each type and state.
     GroupState,
     /// One series for each share group that the core delivers to.
@@ -129,6 +131,7 @@ impl Source {
             Self::Api(_) | Self::ApiHistogram(..) => &["core", "request"],
             Self::ApiErrors => &["core", "request", "error"],
             Self::MemoryUse(_) => &["core", "use"],
+            Self::CommitMode => &["core", "mode"],
             Self::GroupState => &["core", "type", "state"],
             Self::ShareGroup(_) => &["core", "group"],
             Self::Quota(_) => &["core", "quota", "user", "client_id"],

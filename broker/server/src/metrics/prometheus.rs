@@ -7,6 +7,7 @@ use std::fmt::Write;
 use protocol::api_key::ApiKey;
 
 use super::scrape::Scrape;
+use super::state::COMMIT_MODES;
 use crate::metrics::clients::Series;
 use crate::metrics::controller::ControllerState;
 use crate::metrics::exposition::escape_label_value;
@@ -197,6 +198,11 @@ impl FamilyWriter<'_> {
             Source::MemoryUse(read) => {
                 for (usage, value) in read(snapshot) {
                     self.write_sample(&[core, usage], Some(Integer(*value)));
+                }
+            }
+            Source::CommitMode => {
+                for (mode, logs) in COMMIT_MODES.iter().zip(snapshot.state.commit_logs.by_mode) {
+                    self.write_sample(&[core, mode.1], Some(Integer(logs)));
                 }
             }
             Source::GroupState => {

@@ -7,9 +7,10 @@ use super::histogram::{BATCHES, BYTES, LATENCY};
 use super::metric::NodeSource::{Follower, Listener, Phases, Single, Software, User};
 use super::metric::Number::{Float, Integer, Signed};
 use super::metric::Source::{
-    self, AnyCore, Api, ApiErrors, ApiHistogram, Build, Controller, ControllerHistogram, Core, CoreHistogram,
-    CoreIfKnown, Findings, Gateway, GroupState, LogDir, MemoryUse, Node, Offset, Process, QuorumRole, Quota,
-    Readiness, ShareGroup, Tier, TierErrors, TierGauge, TierPartition, TierSum, Topic, VoterLag,
+    self, AnyCore, Api, ApiErrors, ApiHistogram, Build, CommitMode, Controller, ControllerHistogram, Core,
+    CoreHistogram, CoreIfKnown, Findings, Gateway, GroupState, LogDir, MemoryUse, Node, Offset, Process,
+    QuorumRole, Quota, Readiness, ShareGroup, Tier, TierErrors, TierGauge, TierPartition, TierSum, Topic,
+    VoterLag,
 };
 use super::metric::{Kind, Metric, PREFIX};
 
@@ -220,6 +221,8 @@ const STORAGE: &[Metric] = &[
         "Flushes of partition logs that were part of a commit log write."),
     counter("commit_log_written_bytes", Core(|it| it.state.commit_logs.written_bytes),
         "Bytes written to commit logs, in full blocks."),
+    gauge("commit_logs", CommitMode,
+        "The core's commit logs, one per data directory, by their current mode. See `commit_policy`."),
     gauge("unwritten_bytes", Core(|it| it.state.commit_logs.unwritten_bytes),
         "Memory for records that are in a commit log and not yet in their segments. Producers are slowed \
          down when it reaches the limit `unwritten_bytes`."),

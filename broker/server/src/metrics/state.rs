@@ -10,6 +10,7 @@ use cluster::share_partition::Tally;
 use cluster::transactions;
 use reactor::Load;
 use reactor::stalls::Stall;
+use storage::commit_log::CommitMode;
 use storage::disk::Space;
 
 use super::clients::ClientMetrics;
@@ -145,7 +146,13 @@ pub(crate) struct CommitLogMetrics {
     pub(crate) flushes: u64,
     pub(crate) written_bytes: u64,
     pub(crate) unwritten_bytes: u64,
+    /// In the order of [`COMMIT_MODES`].
+    pub(crate) by_mode: [u64; COMMIT_MODES.len()],
 }
+
+/// With the names that `commit_policy` has for them.
+pub(crate) const COMMIT_MODES: [(CommitMode, &str); 3] =
+    [(CommitMode::Serial, "serial"), (CommitMode::Overlapped, "overlapped"), (CommitMode::Spaced, "spaced")];
 
 /// The state of a core's deliveries to share groups.
 #[derive(Clone, Debug, Default)]

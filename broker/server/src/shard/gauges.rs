@@ -15,7 +15,7 @@ use crate::memory::Use;
 use crate::metadata::Voter;
 use crate::metrics::Snapshot;
 use crate::metrics::controller::ControllerState;
-use crate::metrics::state::{CommitLogMetrics, CoreState, LogDirMetrics};
+use crate::metrics::state::{COMMIT_MODES, CommitLogMetrics, CoreState, LogDirMetrics};
 use crate::partition::log_dir::LogDir;
 
 /// How many partitions a controller visits between checks of its time budget.
@@ -200,13 +200,14 @@ fn log_dir_metrics(log_dir: &LogDir, reserve_bytes: u64) -> LogDirMetrics {
 }
 
 fn commit_log_metrics(log_dirs: &[Rc<LogDir>]) -> CommitLogMetrics {
-    let sum = |value: fn(&CommitLog) -> u64| {
+    let sum = |value: &dyn Fn(&CommitLog) -> u64| {
         log_dirs.iter().filter_map(|log_dir| log_dir.commit_logs.current().as_deref().map(value)).sum()
     };
     CommitLogMetrics {
-        writes: sum(|it| it.written().rounds),
-        flushes: sum(|it| it.written().frames),
-        written_bytes: sum(|it| it.written().bytes),
-        unwritten_bytes: sum(|it| it.unwritten_bytes() as u64),
+        writes: sum(&|it| it.written().rounds),
+        flushes: sum(&|it| it.written().frames),
+        written_bytes: sum(&|it| it.written().bytes),
+        unwritten_bytes: sum(&|it| it.unwritten_bytes() as u64),
+        by_mode: COMMIT_MODES.map(|(mode, _)| sum(&|it| (it.mode() == mode).into())),
     }
 }

@@ -50,6 +50,22 @@ fn the_cores_together_leave_a_third_of_a_quota() {
 }
 
 #[test]
+fn a_fixed_mode_holds_on_any_device() {
+    let rate = |mode, device: &mut dyn FnMut(u64) -> u64| {
+        let mut cores = [Core::default()];
+        cores[0].policy.fix(mode);
+        let writes = run(&mut cores, 10 * SECOND, 3, device);
+        assert_eq!(cores[0].policy.mode(), mode);
+        assert_eq!(cores[0].policy.overlaps(), mode == CommitMode::Overlapped);
+        writes / 10
+    };
+    assert_eq!(rate(CommitMode::Serial, &mut quota()), 3000);
+    assert_eq!(rate(CommitMode::Overlapped, &mut quota()), 3000);
+    assert_eq!(rate(CommitMode::Spaced, &mut quota()), 1000);
+    assert_eq!(rate(CommitMode::Spaced, &mut |now_ns| now_ns + 200 * US), 1000);
+}
+
+#[test]
 fn spacing_and_the_later_bypass_end_with_the_quota() {
     let limits = |core: &Core| [100 << 10, 1 << 20].map(|load| core.policy.frame_bytes_max(load));
     let mut cores = [Core::default()];

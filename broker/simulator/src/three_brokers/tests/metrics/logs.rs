@@ -42,6 +42,21 @@ fn flushes_are_counted_and_timed() {
 
 #[test]
 #[ignore = "slow"]
+fn commit_logs_are_counted_by_the_mode_in_effect() {
+    let cases: [(&[&str], &str); 4] = [
+        (&[], "serial"),
+        (&["commit_policy=spaced"], "spaced"),
+        (&["commit_policy=overlapped"], "overlapped"),
+        (&["commit_policy=overlapped", "durability=written"], "serial"),
+    ];
+    for (settings, mode) in cases {
+        let page = Cluster::new(settings).scrape(1);
+        page.assert_values(&[(&format!("commit_logs core=0 mode={mode}"), 1), ("commit_logs core=0", 1)]);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
 fn retention_and_compaction_report_what_they_removed() {
     let settings = [
         "log.initial.task.delay.ms=100",
