@@ -26,11 +26,12 @@ static ALLOCATOR: CountingAllocator = CountingAllocator;
 const TOPIC: &str = "orders";
 const TIMEOUT: Duration = Duration::from_secs(120);
 const PARTITIONS: usize = 16;
+const ALLOCATIONS_MAX: usize = 2;
 /// Requests are counted in cycles, so that allocations that only every few requests make are noticed.
 const CYCLE: usize = 12;
 
 #[test]
-fn a_produce_request_allocates_eight_times_plus_once_per_partition() {
+fn a_produce_request_allocates_at_most_twice() {
     if let Err(obstacle) = reactor::probe::io_uring(2) {
         return skip(format!("the portable reactor allocates for its helper threads: {obstacle}"));
     }
@@ -88,17 +89,17 @@ impl Producer {
         Self { wire, header, sequences: [0; PARTITIONS] }
     }
 
-    /// A core fsyncs each log by itself until it has a commit log, and on a busy host periodic work falls
-    /// into most requests. Both only add allocations, so each place in the cycle counts with its minimum.
+    /// A core fsyncs each log by itself until it has a commit log, a short tail is on the heap, and on a busy
+    /// host periodic work falls into most requests. These only add allocations, so each place in the cycle counts with its minimum.
     fn check_budget(&mut self, partitions: Range<usize>, value_bytes: usize, acks: i16) {
-        let (budget, mut minima) = (8 + partitions.len(), [usize::MAX; CYCLE]);
-        wait_until(TIMEOUT, &format!("a request to {partitions:?} allocates at most {budget} times"), || {
+        let mut minima = [usize::MAX; CYCLE];
+        wait_until(TIMEOUT, &format!("a request to {partitions:?} stays within its allocations"), || {
             for minimum in &mut minima {
                 let count = allocations_of_others(|| self.produce(partitions.clone(), value_bytes, acks));
                 *minimum = count.min(*minimum);
             }
             println!("partitions {partitions:?}: {minima:?}");
-            (1..=budget).contains(&(minima.iter().sum::<usize>() / CYCLE))
+            (1..=ALLOCATIONS_MAX).contains(&(minima.iter().sum::<usize>() / CYCLE))
         });
     }
 

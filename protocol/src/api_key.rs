@@ -6,11 +6,6 @@ use std::fmt;
 const FIRST_PRIVATE_KEY: i16 = 32000;
 
 impl ApiKey {
-    pub fn from_i16(key: i16) -> Option<Self> {
-        // Ordered by key, with gaps where Kafka 4 removed APIs.
-        TABLE.binary_search_by_key(&key, |row| row.key as i16).ok().map(|at| TABLE[at].key)
-    }
-
     pub const fn as_i16(self) -> i16 {
         self as i16
     }
@@ -81,8 +76,7 @@ impl ApiKey {
     }
 
     fn row(self) -> &'static Row {
-        let at = TABLE.binary_search_by_key(&(self as i16), |row| row.key as i16);
-        &TABLE[at.expect("every key has a row")]
+        &TABLE[self.position()]
     }
 }
 
@@ -115,6 +109,26 @@ macro_rules! api_keys {
         #[repr(i16)]
         pub enum ApiKey {
             $($name = $key,)*
+        }
+
+        /// The order of the rows.
+        enum Position {
+            $($name,)*
+        }
+
+        impl ApiKey {
+            pub fn from_i16(key: i16) -> Option<Self> {
+                match key {
+                    $($key => Some(Self::$name),)*
+                    _ => None,
+                }
+            }
+
+            fn position(self) -> usize {
+                match self {
+                    $(Self::$name => Position::$name as usize,)*
+                }
+            }
         }
 
         const TABLE: &[Row] = &[$(Row {

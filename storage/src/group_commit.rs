@@ -11,7 +11,7 @@ use std::future::poll_fn;
 use std::rc::{Rc, Weak};
 use std::task::{Context, Poll, Waker};
 
-use futures_util::future::{Either, OptionFuture, join, join3};
+use futures_util::future::{Either, join, join3};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use crate::commit_log::{CommitLog, Destination, Round, Staging};
@@ -132,7 +132,8 @@ impl GroupCommit {
             let flush_directly = |scheduled, why| direct.borrow().push(this.flush_alone(scheduled, why));
             // Polled after the groups, which add the writes.
             let direct_writes = poll_fn(|context| {
-                while let Poll::Ready(Some(())) = direct.borrow_mut().poll_next_unpin(context) {}
+                let mut writes = direct.borrow_mut();
+                while !writes.is_empty() && writes.poll_next_unpin(context).is_ready() {}
                 Poll::<()>::Pending
             });
             join3(this.commit_groups(flush_directly), this.commit_groups(flush_directly), direct_writes)
@@ -153,11 +154,16 @@ impl GroupCommit {
             self.dispatch(&mut group, &flush_directly);
             if let Some(commit_log) = group.commit_log.take() {
                 self.commit_log.replace(Rc::downgrade(&commit_log));
-                let commit = |round: Option<Round>| OptionFuture::from(round.map(|it| commit_log.commit(it)));
-                let [own, shared] = std::mem::take(&mut group.rounds).map(commit);
-                let outcomes: [_; 2] = join(own, shared).await.into();
+                let outcomes = match std::mem::take(&mut group.rounds) {
+                    [Some(own), Some(shared)] => {
+                        Box::pin(join(commit_log.commit(own), commit_log.commit(shared))).await.into()
+                    }
+                    [own, shared] => {
+                        [commit_log.commit(own.or(shared).expect("a group has a round")).await; 2]
+                    }
+                };
                 for (scheduled, flushed, destination) in group.logs.drain(..) {
-                    let is_durable = outcomes[destination as usize] == Some(true);
+                    let is_durable = outcomes[destination as usize];
                     self.finish(scheduled, if is_durable { flushed } else { Flushed::default() });
                 }
             }

@@ -18,7 +18,7 @@ use crate::placement::Placement;
 
 pub(crate) mod core_nodes;
 pub(crate) mod health;
-mod lookups;
+pub(crate) mod lookups;
 pub(crate) mod metadata_cache;
 mod pins;
 pub(crate) mod successors;

@@ -40,11 +40,11 @@ mod shard;
 mod share;
 mod shutdown;
 pub mod simulated;
+mod spares;
 pub mod startup;
 mod telemetry;
 pub mod tier;
 mod topic_client;
-mod vec_pool;
 pub mod version;
 mod workload;
 

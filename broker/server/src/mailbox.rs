@@ -14,7 +14,7 @@ use std::rc::Rc;
 
 use foldhash::HashMap;
 use reactor::stalls::{Work, name_work};
-use reactor::{Handle, Job, host};
+use reactor::{Handle, Job, Message, host};
 use storage::disk::{Class, LocalFuture};
 
 use crate::client_queue::ClientQueue;
@@ -240,8 +240,16 @@ impl Mailbox {
 
     /// Sends a job to another core and counts the hop.
     pub(crate) fn post(&self, core: usize, job: Job) {
+        self.count_hop(core, host().send(core, job));
+    }
+
+    /// Like [`Self::post`], for a message that is used again.
+    pub(crate) fn post_message(&self, core: usize, message: Box<dyn Message>) {
+        self.count_hop(core, host().send_message(core, message));
+    }
+
+    fn count_hop(&self, core: usize, woken: bool) {
         self.metrics.hops.add(1);
-        let woken = host().send(core, job);
         self.cores_used.set(self.cores_used.get().and(core, woken));
     }
 

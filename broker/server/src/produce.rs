@@ -1,21 +1,20 @@
-//! Routes the appends of a Produce request as one batch per core: one message to each other core, and one
-//! back.
+//! Routes the appends of a Produce request as one batch per core: one message to each other core, which comes
+//! back with the outcomes.
 //!
-//! This file runs on the core that serves the connection. `batch.rs` appends on the core that owns the
+//! This file runs on the core that serves the connection. `appends.rs` appends on the core that owns the
 //! partitions, and `responders.rs` waits there on behalf of another core.
 
-use std::cell::{Cell, RefCell};
-use std::future::poll_fn;
-use std::ops::Range;
+use std::cell::RefCell;
 use std::rc::Rc;
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use foldhash::HashMap;
 use protocol::error_code::ErrorCode;
-use reactor::host;
+use protocol::topic_key::TopicKey;
 use reactor::timeout::Timer;
+use reactor::{Message, host};
+use slab::Slab;
 
 use crate::context::CoreContext;
 use crate::coordinator::Coordinators;
@@ -25,16 +24,20 @@ use crate::partition::append::sequence_gaps::{BatchId, UNKNOWN_PARTITION};
 use crate::partition::append::{AppendFuture, ProduceOutcome};
 use crate::partition::partitions::Partitions;
 use crate::placement::PartitionId;
-use crate::vec_pool::VecPool;
+use crate::spares::Spares;
 
+mod appends;
 mod batch;
+mod outline;
 mod responders;
 mod trace;
 mod txn_verifier;
 
+use appends::Appends;
 pub(crate) use batch::ProduceParams;
-use batch::{Batch, Entry, Finished};
-use responders::{Origin, Responders};
+use batch::{Batch, Entry, Origin};
+pub(crate) use outline::Outline;
+use responders::Responders;
 use txn_verifier::TxnVerifier;
 
 /// One core's state of the produce path.
@@ -43,20 +46,28 @@ pub(crate) struct ProduceService {
     partitions: Rc<Partitions>,
     coordinators: Rc<Coordinators>,
     txn_verifier: TxnVerifier,
-    /// Batches sent to other cores, by id. Each belongs to a [`Request`], which removes it.
-    remote: RefCell<HashMap<u64, RemoteBatch>>,
-    next_batch_id: Cell<u64>,
+    /// The batches that have been sent to other cores or held for a move.
+    remote: RefCell<Slab<RemoteBatch>>,
     responders: Responders,
-    outcome_pool: VecPool<ProduceOutcome>,
-    by_core_pool: VecPool<Vec<Entry>>,
-    entry_pool: VecPool<Entry>,
-    wait_pool: VecPool<AppendFuture>,
+    /// The batches of the request that is being built.
+    building: RefCell<BatchesByCore>,
+    spare_outlines: Spares<Outline>,
+    spare_batches: Spares<Box<Batch>>,
+    spare_waits: Spares<Vec<AppendFuture>>,
 }
 
 enum RemoteBatch {
-    Waiting(Waker),
-    /// With the nanoseconds that the other core spent on it if quotas are set.
-    Returned(Finished, u64),
+    Waiting(Option<Waker>),
+    Returned(Box<Batch>),
+    /// Its connection has closed.
+    Abandoned,
+}
+
+/// A request's cost depends on the cores that it uses, and not on all.
+struct BatchesByCore {
+    /// Each core's place in `batches`. One more is for a partition that is moving to another core.
+    positions: Vec<Option<usize>>,
+    batches: Vec<(usize, Box<Batch>)>,
 }
 
 impl ProduceService {
@@ -65,84 +76,101 @@ impl ProduceService {
         partitions: Rc<Partitions>,
         coordinators: Rc<Coordinators>,
     ) -> Self {
+        let building = BatchesByCore { positions: vec![None; context.cores + 1], batches: Vec::new() };
         Self {
             context,
             partitions,
             coordinators,
             txn_verifier: TxnVerifier::default(),
             remote: RefCell::default(),
-            next_batch_id: Cell::new(0),
             responders: Responders::default(),
-            outcome_pool: VecPool::default(),
-            by_core_pool: VecPool::default(),
-            entry_pool: VecPool::default(),
-            wait_pool: VecPool::default(),
+            building: RefCell::new(building),
+            spare_outlines: Spares::default(),
+            spare_batches: Spares::default(),
+            spare_waits: Spares::default(),
         }
     }
 
-    /// Stores a batch that another core has returned. If the connection has closed, the request is gone and
-    /// the batch is dropped.
-    fn deliver(&self, batch_id: u64, finished: Finished, spent_ns: u64) {
-        let returned = RemoteBatch::Returned(finished, spent_ns);
-        let previous = self.remote.borrow_mut().get_mut(&batch_id).map(|it| std::mem::replace(it, returned));
-        if let Some(RemoteBatch::Waiting(waker)) = previous {
-            waker.wake();
+    /// Whether another broker leads the partition now.
+    fn is_replaced(&self, id: PartitionId) -> bool {
+        self.context.remote_leader(id).is_some() || self.context.successor(id).is_some()
+    }
+
+    /// Stores a batch that another core has returned.
+    fn receive(&self, batch: Box<Batch>) {
+        let key = batch.origin.key;
+        let previous = std::mem::replace(&mut self.remote.borrow_mut()[key], RemoteBatch::Returned(batch));
+        match previous {
+            RemoteBatch::Waiting(waker) => waker.into_iter().for_each(Waker::wake),
+            RemoteBatch::Abandoned => _ = self.remote.borrow_mut().remove(key),
+            RemoteBatch::Returned(_) => unreachable!("a batch returns once"),
         }
     }
 
-    /// Registers a batch whose outcomes will be delivered by message.
-    fn expect_batch(&self) -> Origin {
-        let batch_id = self.next_batch_id.replace(self.next_batch_id.get() + 1);
-        self.remote.borrow_mut().insert(batch_id, RemoteBatch::Waiting(Waker::noop().clone()));
-        Origin { core: self.context.core, batch_id, is_timed: self.context.mailbox.is_timed() }
+    /// Prepares a batch whose outcomes will be delivered by message, and returns its key.
+    fn expect_back(&self, batch: &mut Batch, params: &ProduceParams) -> usize {
+        let key = self.remote.borrow_mut().insert(RemoteBatch::Waiting(None));
+        batch.origin = Origin { core: self.context.core, key, is_timed: self.context.mailbox.is_timed() };
+        batch.params = Some(params.clone());
+        key
     }
 
-    fn send_batch(self: &Rc<Self>, core: usize, origin: Origin, entries: Vec<Entry>, params: ProduceParams) {
+    fn send_batch(self: &Rc<Self>, core: usize, batch: Box<Batch>) {
         if core == self.context.core {
             // A held batch. Order: append it now, or the next request would overtake it.
-            return responders::serve(self, origin, entries, params);
+            return responders::serve(self, batch);
         }
-        let serve = move || responders::serve(&mailbox::local::<Self>(), origin, entries, params);
-        self.context.mailbox.post(core, mailbox::for_client(serve));
+        self.context.mailbox.post_message(core, batch);
     }
 
-    fn poll_remote(&self, batch_id: u64, context: &Context<'_>) -> Poll<(Finished, u64)> {
+    fn poll_remote(&self, key: usize, context: &Context<'_>) -> Poll<Box<Batch>> {
         let mut remote = self.remote.borrow_mut();
-        if let Some(RemoteBatch::Waiting(waker)) = remote.get_mut(&batch_id) {
-            waker.clone_from(context.waker());
+        if let RemoteBatch::Waiting(waker) = &mut remote[key] {
+            if !waker.as_ref().is_some_and(|it| it.will_wake(context.waker())) {
+                *waker = Some(context.waker().clone());
+            }
             return Poll::Pending;
         }
-        match remote.remove(&batch_id) {
-            Some(RemoteBatch::Returned(finished, spent_ns)) => Poll::Ready((finished, spent_ns)),
+        match remote.remove(key) {
+            RemoteBatch::Returned(batch) => Poll::Ready(batch),
             _ => unreachable!("a batch is awaited once"),
+        }
+    }
+
+    fn abandon(&self, key: usize) {
+        let mut remote = self.remote.borrow_mut();
+        if let RemoteBatch::Returned(_) = std::mem::replace(&mut remote[key], RemoteBatch::Abandoned) {
+            remote.remove(key);
         }
     }
 }
 
-/// Collects a request's partitions, in request order.
+impl Message for Batch {
+    fn deliver(self: Box<Self>) {
+        let service = mailbox::local::<ProduceService>();
+        if self.params.is_none() {
+            return service.receive(self);
+        }
+        let clients = service.context.mailbox.clients.clone();
+        clients.run(move || responders::serve(&service, self));
+    }
+}
+
+/// Collects a request's partitions, in request order. It must be started before the next one is created.
 pub(crate) struct RequestBuilder<'a> {
     service: &'a Rc<ProduceService>,
-    outcomes: Vec<ProduceOutcome>,
-    by_core: Vec<Vec<Entry>>,
-    /// The entries of a partition that is moving to another core.
-    held: Vec<Entry>,
+    outline: Outline,
     has_shared_refusal: bool,
 }
 
 impl<'a> RequestBuilder<'a> {
     pub(crate) fn new(service: &'a Rc<ProduceService>) -> Self {
-        let mut by_core = service.by_core_pool.take();
-        by_core.resize_with(service.context.cores, Vec::new);
-        Self {
-            service,
-            outcomes: service.outcome_pool.take(),
-            by_core,
-            held: Vec::new(),
-            has_shared_refusal: false,
-        }
+        assert!(service.building.borrow().batches.is_empty(), "one request is built at a time");
+        Self { service, outline: service.spare_outlines.take(), has_shared_refusal: false }
     }
 
-    pub(crate) fn reject(&mut self, error: ErrorCode, records: &Bytes) {
+    #[cold]
+    pub(crate) fn reject(&mut self, index: i32, error: ErrorCode, records: &Bytes) {
         // The partition may appear on any core before the producer's next batch, so every core gets to refuse
         // this one. Once is enough, because a request has one producer.
         let refused = &self.service.partitions.refused_batches;
@@ -152,116 +180,122 @@ impl<'a> RequestBuilder<'a> {
             && !refused.has_recent_unknown_partition(batch, Duration::from_nanos(host().now_ns()))
         {
             self.has_shared_refusal = true;
-            for entries in &mut self.by_core {
-                entries.push(Entry::new(self.outcomes.len(), UNKNOWN_PARTITION, records.clone()));
-            }
+            (0..self.service.context.cores)
+                .for_each(|core| self.add(core, UNKNOWN_PARTITION, records.clone()));
         }
-        self.outcomes.push(ProduceOutcome::rejected(error));
+        self.outline.partitions.push((index, ProduceOutcome::rejected(error)));
     }
 
     pub(crate) fn append(&mut self, id: PartitionId, records: Bytes) {
-        let entries = match self.service.context.placement.route(id) {
-            Some(core) => &mut self.by_core[core],
-            None => &mut self.held,
-        };
-        if entries.is_empty() {
-            *entries = self.service.entry_pool.take();
-        }
-        entries.push(Entry::new(self.outcomes.len(), id, records));
+        let context = &self.service.context;
+        self.add(context.placement.route(id).unwrap_or(context.cores), id, records);
         // Replaced by the entry's outcome, unless the entry is held until the deadline.
-        self.outcomes.push(ProduceOutcome::rejected(ErrorCode::REQUEST_TIMED_OUT));
+        self.outline.partitions.push((id.index, ProduceOutcome::rejected(ErrorCode::REQUEST_TIMED_OUT)));
+    }
+
+    pub(crate) fn end_topic(&mut self, key: TopicKey<'_>) {
+        self.outline.end_topic(key);
+    }
+
+    fn add(&self, core: usize, id: PartitionId, records: Bytes) {
+        let BatchesByCore { positions, batches } = &mut *self.service.building.borrow_mut();
+        let position = *positions[core].get_or_insert_with(|| {
+            batches.push((core, self.service.spare_batches.take()));
+            batches.len() - 1
+        });
+        batches[position].1.entries.push(Entry::new(self.outline.partitions.len(), id, records));
     }
 
     /// The ordered part of the request: when this returns, all records are in their logs, in their cores'
     /// mailboxes or held for a move.
     pub(crate) fn start(self, params: &ProduceParams) -> Request {
-        let Self { service, outcomes, mut by_core, held, .. } = self;
-        let own = std::mem::take(&mut by_core[service.context.core]);
-        let first = service.next_batch_id.get();
-        for (core, entries) in by_core.drain(..).enumerate().filter(|(_, entries)| !entries.is_empty()) {
-            service.send_batch(core, service.expect_batch(), entries, params.clone());
+        let Self { service, mut outline, .. } = self;
+        let CoreContext { core: own_core, cores, mailbox, .. } = &*service.context;
+        let mut own = None;
+        let mut held = None;
+        let BatchesByCore { positions, batches } = &mut *service.building.borrow_mut();
+        while let Some((core, mut batch)) = batches.pop() {
+            positions[core] = None;
+            if core == *own_core {
+                own = Some(batch);
+            } else if core == *cores {
+                let key = service.expect_back(&mut batch, params);
+                outline.remote.insert(0, key);
+                held = Some((key, params.deadline_ns));
+                let sender = service.clone();
+                mailbox.hold(move |core| sender.send_batch(core, batch));
+            } else {
+                outline.remote.push(service.expect_back(&mut batch, params));
+                service.send_batch(core, batch);
+            }
         }
-        let held = (!held.is_empty()).then(|| {
-            let (sender, origin, sent) = (service.clone(), service.expect_batch(), params.clone());
-            service.context.mailbox.hold(move |core| sender.send_batch(core, origin, held, sent));
-            (origin.batch_id, params.deadline_ns)
+        let local = own.map(|batch| {
+            mailbox.record_local_work();
+            Appends::start(service, batch, params)
         });
-        service.by_core_pool.put(by_core);
-        let local = (!own.is_empty()).then(|| {
-            service.context.mailbox.record_local_work();
-            Batch::append(service, own, params)
-        });
-        Request {
-            service: service.clone(),
-            outcomes,
-            local,
-            remote: first..service.next_batch_id.get(),
-            held,
-            trace: None,
-        }
+        Request { service: service.clone(), outline, local, held, trace: None }
     }
 }
 
 /// A Produce request whose appends have started.
 pub(crate) struct Request {
     service: Rc<ProduceService>,
-    outcomes: Vec<ProduceOutcome>,
-    local: Option<Batch>,
-    /// The ids of the remote batches that have not been collected yet.
-    remote: Range<u64>,
-    /// The id and the deadline of a batch that was held for a move. It is the last of `remote`.
-    held: Option<(u64, u64)>,
+    outline: Outline,
+    local: Option<Appends>,
+    /// The key and the deadline of a batch that was held for a move. It is awaited last.
+    held: Option<(usize, u64)>,
     /// Of the batch that finished last, if it was slow.
     trace: Option<Box<AppendTrace>>,
 }
 
 impl Request {
-    /// Waits for one outcome per partition, in request order. A connection awaits its requests in order,
-    /// which `timer` relies on. Other cores apply the deadline to their own batches.
-    pub(crate) async fn outcomes(&mut self, timer: &Timer) -> &[ProduceOutcome] {
-        if let Some(batch) = &mut self.local {
-            let finished = batch.finish(&self.service, timer).await;
-            self.collect(finished);
+    /// Waits for one outcome per partition. A connection awaits its requests in order, which `timer` relies
+    /// on. Other cores apply the deadline to their own batches.
+    pub(crate) fn poll(&mut self, timer: &Timer, context: &mut Context<'_>) -> Poll<()> {
+        if let Some(appends) = &mut self.local {
+            ready!(appends.poll(timer, &|id| self.service.is_replaced(id), context));
         }
-        while !self.remote.is_empty() {
-            let (service, batch_id) = (&self.service, self.remote.start);
-            let returning = poll_fn(|context| match (service.poll_remote(batch_id, context), self.held) {
-                (Poll::Pending, Some((held, deadline_ns))) if held == batch_id => {
-                    timer.poll_until(deadline_ns, context).map(|()| None)
-                }
-                (returned, _) => returned.map(Some),
-            });
-            let Some((finished, spent_ns)) = returning.await else { break };
-            self.remote.start += 1;
-            self.service.context.mailbox.add_spent_ns(spent_ns);
-            self.collect(finished);
+        if let Some(appends) = self.local.take() {
+            self.collect(appends.finish(&self.service));
         }
-        &self.outcomes
+        while let Some(&key) = self.outline.remote.last() {
+            let Poll::Ready(batch) = self.service.poll_remote(key, context) else {
+                return match self.held {
+                    Some((held, deadline_ns)) if held == key => timer.poll_until(deadline_ns, context),
+                    _ => Poll::Pending,
+                };
+            };
+            self.outline.remote.pop();
+            self.service.context.mailbox.add_spent_ns(batch.spent_ns);
+            self.collect(batch);
+        }
+        Poll::Ready(())
+    }
+
+    pub(crate) fn outline(&self) -> &Outline {
+        &self.outline
     }
 
     pub(crate) fn take_trace(&mut self) -> Option<Box<AppendTrace>> {
         self.trace.take()
     }
 
-    fn collect(&mut self, Finished { mut entries, trace }: Finished) {
-        if let Some(trace) =
-            trace.filter(|it| self.trace.as_ref().is_none_or(|last| it.ended_ns() > last.ended_ns()))
+    fn collect(&mut self, mut batch: Box<Batch>) {
+        if let Some(trace) = batch.trace.take()
+            && self.trace.as_ref().is_none_or(|last| trace.ended_ns() > last.ended_ns())
         {
             self.trace = Some(trace);
         }
-        for Entry { position, outcome, .. } in entries.drain(..).filter(|it| it.id != UNKNOWN_PARTITION) {
-            self.outcomes[position] = outcome;
+        for entry in batch.entries.iter_mut().filter(|it| it.id != UNKNOWN_PARTITION) {
+            std::mem::swap(&mut self.outline.partitions[entry.position].1, &mut entry.outcome);
         }
-        self.service.entry_pool.put(entries);
+        self.service.spare_batches.put(batch);
     }
 }
 
 impl Drop for Request {
     fn drop(&mut self) {
-        let service = &self.service;
-        for batch_id in self.remote.clone() {
-            service.remote.borrow_mut().remove(&batch_id);
-        }
-        service.outcome_pool.put(std::mem::take(&mut self.outcomes));
+        self.outline.remote.iter().for_each(|key| self.service.abandon(*key));
+        self.service.spare_outlines.put(std::mem::take(&mut self.outline));
     }
 }

@@ -249,6 +249,12 @@ impl Node {
         self.running.as_ref().expect("the broker runs").0.tasks_and_timers.get()
     }
 
+    /// How often the broker's tasks have been polled.
+    #[cfg(test)]
+    pub(crate) fn polls(&self) -> u64 {
+        self.running.as_ref().expect("the broker runs").0.polls.get()
+    }
+
     /// Whether any file (a segment or a commit log) contains these bytes.
     pub(crate) fn stores(&self, bytes: &[u8]) -> bool {
         let has_them = |file: Vec<u8>| file.windows(bytes.len()).any(|window| window == bytes);

@@ -43,6 +43,7 @@ pub(crate) struct Process {
     has_exited: Cell<bool>,
     /// The number of tasks and timers that the process has started.
     pub(crate) tasks_and_timers: Cell<u64>,
+    pub(crate) polls: Cell<u64>,
     /// A step takes no virtual time while it runs, so its budget is spent after this many checks.
     budget_checks: Cell<u32>,
     checks_left: Cell<u32>,
@@ -103,6 +104,7 @@ impl Process {
             returned: Cell::new(0),
             has_exited: Cell::new(false),
             tasks_and_timers: Cell::new(0),
+            polls: Cell::new(0),
             budget_checks: Cell::new(BUDGET_CHECKS[number as usize % BUDGET_CHECKS.len()]),
             checks_left: Cell::new(0),
             #[cfg(test)]
@@ -173,7 +175,7 @@ impl Process {
         let job = self.next_job(core);
         let step = || match job {
             Some(job) => job(),
-            None => _ = self.cores[core].executor.step(),
+            None => self.polls.update(|polls| polls + u64::from(self.cores[core].executor.step())),
         };
         #[cfg(test)]
         let step = || self.largest_step.update(|it| it.max_with(step));

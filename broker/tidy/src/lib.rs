@@ -46,7 +46,7 @@ const LAYERS: &[&[&str]] = &[
         "placement",
         "promise",
         "retries",
-        "vec_pool",
+        "spares",
         "version",
         "workload",
     ],

@@ -152,10 +152,14 @@ impl<'a> Iterator for FetchTopics<'a> {
         self.remaining = self.remaining.checked_sub(1)?;
         let (key, remaining) = self.layout.read_topic(&mut self.r, PARTITION_BYTES_MIN).expect(VALIDATED);
         let partitions = FetchPartitions { r: self.r.clone(), remaining, layout: self.layout };
-        for _ in 0..remaining {
-            self.layout.read_partition(&mut self.r).expect(VALIDATED);
+        // Nothing that follows the last topic is read.
+        if self.remaining > 0 {
+            for _ in 0..remaining {
+                self.layout.read_partition(&mut self.r).expect(VALIDATED);
+            }
+            self.layout.skip_tags(&mut self.r).expect(VALIDATED);
         }
-        self.layout.skip_tags(&mut self.r).expect(VALIDATED);
+
         Some(FetchTopic { key, partitions })
     }
 

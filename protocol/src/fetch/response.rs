@@ -1,6 +1,6 @@
 //! Writes a Fetch response incrementally, as a list of slices.
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 
 use super::pipelining::PipelineStatus;
 use super::{
@@ -13,6 +13,10 @@ use crate::frame::{FrameStart, begin_frame, encode_response_head, end_frame};
 use crate::leader_hint::{CurrentLeader, NodeEndpoint, write_node_endpoints};
 use crate::primitives::{EncodeError, Writer};
 use crate::topic_key::TopicKey;
+
+/// The framing of a response up to this size is copied to a buffer that it shares with others.
+const SHARED_FRAMING_BYTES_MAX: usize = 1 << 10;
+const SHARED_BUFFER_BYTES: usize = 4 << 10;
 
 /// One partition's part of the response, without the records. Fields that the version lacks are omitted.
 #[derive(Clone, Copy, Debug)]
@@ -69,8 +73,8 @@ impl FetchPartitionResponse<'_> {
 }
 
 /// A reusable writer of response frames; one per core is enough. Topics and partitions are written in call
-/// order and must match the declared counts. A response costs two allocations, regardless of its number of
-/// partitions.
+/// order and must match the declared counts. A response costs at most two allocations, regardless of its number
+/// of partitions, and a small one none.
 #[derive(Debug, Default)]
 pub struct FetchResponseWriter {
     w: Writer,
@@ -83,6 +87,7 @@ pub struct FetchResponseWriter {
     partitions_left: usize,
     /// The size of the previous response without its records, used as the initial capacity of the next.
     bytes_expected: usize,
+    shared: BytesMut,
 }
 
 impl FetchResponseWriter {
@@ -103,7 +108,10 @@ impl FetchResponseWriter {
         if !VERSIONS.contains(&version) {
             return Err(EncodeError::Version { message: "FetchResponse", version });
         }
-        let mut w = Writer::with_capacity(self.bytes_expected);
+        let mut bytes = std::mem::take(&mut self.w).into_vec();
+        bytes.clear();
+        bytes.reserve(self.bytes_expected);
+        let mut w = Writer::append_to(bytes);
         self.frame = Some(begin_frame(&mut w));
         encode_response_head(&mut w, ApiKey::Fetch, version, correlation_id);
         w.i32(throttle_time_ms);
@@ -252,7 +260,7 @@ impl FetchResponseWriter {
         let frame = self.frame.take().expect("begin must be called before finish");
         end_frame(&mut self.w, frame, self.records_bytes)?;
         self.bytes_expected = self.w.len();
-        let mut rest = std::mem::take(&mut self.w).into_bytes();
+        let mut rest = self.take_framing();
         let mut written = 0;
         for (at, records) in self.records.drain(..) {
             if at > written {
@@ -265,6 +273,17 @@ impl FetchResponseWriter {
             out.push(rest);
         }
         Ok(())
+    }
+
+    fn take_framing(&mut self) -> Bytes {
+        if self.w.len() > SHARED_FRAMING_BYTES_MAX {
+            return std::mem::take(&mut self.w).into_bytes();
+        }
+        if !self.shared.try_reclaim(self.w.len()) {
+            self.shared = BytesMut::with_capacity(SHARED_BUFFER_BYTES);
+        }
+        self.shared.extend_from_slice(self.w.written());
+        self.shared.split().freeze()
     }
 
     fn close_topic(&mut self) {

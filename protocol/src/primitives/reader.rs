@@ -123,8 +123,16 @@ impl<'a> Reader<'a> {
     /// Kafka: overflowing bits of the fifth byte are silently dropped.
     #[inline]
     pub fn unsigned_varint(&mut self) -> Result<u32> {
-        let mut value = 0;
-        for shift in [0, 7, 14, 21, 28] {
+        match self.u8()? {
+            byte @ ..0x80 => Ok(byte.into()),
+            first => self.rest_of_varint(first),
+        }
+    }
+
+    #[inline]
+    fn rest_of_varint(&mut self, first: u8) -> Result<u32> {
+        let mut value = u32::from(first & 0x7f);
+        for shift in [7, 14, 21, 28] {
             let byte = self.u8()?;
             value |= u32::from(byte & 0x7f) << shift;
             if byte < 0x80 {
@@ -296,7 +304,15 @@ impl<'a> Reader<'a> {
     /// Skips all tagged fields, for a struct that defines none.
     #[inline]
     pub fn skip_tags(&mut self) -> Result<()> {
-        for _ in 0..self.tag_count()? {
+        match self.tag_count()? {
+            0 => Ok(()),
+            count => self.skip_tagged_fields(count),
+        }
+    }
+
+    #[cold]
+    fn skip_tagged_fields(&mut self, count: u32) -> Result<()> {
+        for _ in 0..count {
             let (_, bytes) = self.tag()?;
             self.skip(bytes)?;
         }

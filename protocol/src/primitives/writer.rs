@@ -56,6 +56,7 @@ impl Writer {
         self.out.into()
     }
 
+    #[inline]
     pub fn raw(&mut self, bytes: &[u8]) {
         self.out.extend_from_slice(bytes);
     }
@@ -80,6 +81,7 @@ impl Writer {
         self.raw(&value.to_be_bytes());
     }
 
+    #[inline]
     pub fn i32(&mut self, value: i32) {
         self.raw(&value.to_be_bytes());
     }
@@ -188,6 +190,7 @@ impl Writer {
     }
 
     /// Writes an empty tagged-field section, which ends a struct in a flexible version.
+    #[inline]
     pub fn no_tags(&mut self) {
         self.out.push(0);
     }

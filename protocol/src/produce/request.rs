@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::{FLEXIBLE_FROM, TOPIC_IDS_FROM, VERSIONS};
 use crate::primitives::{DecodeError, Reader};
+use crate::records::batch::BatchView;
 use crate::topic_key::TopicKey;
 
 /// Minimum encoded sizes over all versions, used to bound array lengths before iterating.
@@ -29,6 +30,7 @@ pub struct ProduceRequestView<'a> {
     pub partition_count: usize,
     /// Total size of the records of all partitions.
     pub records_bytes: usize,
+    has_transactional_records: bool,
     topics: ProduceTopics<'a>,
 }
 
@@ -48,18 +50,34 @@ impl<'a> ProduceRequestView<'a> {
         r.charge(topic_count)?;
         let topics = ProduceTopics { r: r.clone(), remaining: topic_count, layout };
         let (mut partition_count, mut records_bytes) = (0, 0);
+        let mut has_transactional_records = false;
         for _ in 0..topic_count {
             let (_, partitions) = layout.read_topic(&mut r)?;
             r.charge(partitions)?;
             for _ in 0..partitions {
-                let partition = layout.read_partition(&mut r)?;
-                records_bytes += partition.records.map_or(0, <[u8]>::len);
+                let records = layout.read_partition(&mut r)?.records.unwrap_or_default();
+                records_bytes += records.len();
+                has_transactional_records |= BatchView::parse(records).is_ok_and(|it| it.is_transactional());
             }
             layout.skip_tags(&mut r)?;
             partition_count += partitions;
         }
         layout.skip_tags(&mut r)?;
-        Ok(Self { transactional_id, acks, timeout_ms, partition_count, records_bytes, topics })
+        Ok(Self {
+            transactional_id,
+            acks,
+            timeout_ms,
+            partition_count,
+            records_bytes,
+            has_transactional_records,
+            topics,
+        })
+    }
+
+    /// Whether the first batch of any partition is transactional.
+    #[doc(hidden)]
+    pub fn has_transactional_records(&self) -> bool {
+        self.has_transactional_records
     }
 
     pub fn topics(&self) -> ProduceTopics<'a> {
@@ -81,10 +99,14 @@ impl<'a> Iterator for ProduceTopics<'a> {
         self.remaining = self.remaining.checked_sub(1)?;
         let (key, remaining) = self.layout.read_topic(&mut self.r).expect(VALIDATED);
         let partitions = ProducePartitions { r: self.r.clone(), remaining, layout: self.layout };
-        for _ in 0..remaining {
-            self.layout.read_partition(&mut self.r).expect(VALIDATED);
+        // Nothing that follows the last topic is read.
+        if self.remaining > 0 {
+            for _ in 0..remaining {
+                self.layout.read_partition(&mut self.r).expect(VALIDATED);
+            }
+            self.layout.skip_tags(&mut self.r).expect(VALIDATED);
         }
-        self.layout.skip_tags(&mut self.r).expect(VALIDATED);
+
         Some(ProduceTopic { key, partitions })
     }
 

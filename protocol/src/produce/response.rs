@@ -82,13 +82,13 @@ impl<'w> ProduceResponseWriter<'w> {
         assert!(self.partitions_left > 0, "partitions must match the declared count");
         let (version, flexible) = (self.version, self.is_flexible());
         let w = &mut *self.w;
-        w.i32(response.index);
-        w.i16(response.error_code.0);
-        w.i64(response.base_offset);
-        w.i64(response.log_append_time_ms);
-        if version >= LOG_START_OFFSET_FROM {
-            w.i64(response.log_start_offset);
-        }
+        let mut fixed = [0; 30];
+        fixed[..4].copy_from_slice(&response.index.to_be_bytes());
+        fixed[4..6].copy_from_slice(&response.error_code.0.to_be_bytes());
+        fixed[6..14].copy_from_slice(&response.base_offset.to_be_bytes());
+        fixed[14..22].copy_from_slice(&response.log_append_time_ms.to_be_bytes());
+        fixed[22..].copy_from_slice(&response.log_start_offset.to_be_bytes());
+        w.raw(if version >= LOG_START_OFFSET_FROM { &fixed } else { &fixed[..22] });
         if version >= RECORD_ERRORS_FROM {
             w.array_len(Some(response.record_errors.len()), flexible)?;
             for error in response.record_errors {

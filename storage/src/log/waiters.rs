@@ -32,8 +32,19 @@ struct Waiter {
 }
 
 impl Inner {
+    /// Where a waiter is or belongs. It is nearly always the newest, or has been removed as the oldest.
+    fn position(&self, offset: i64, id: u64) -> usize {
+        let is_before = |waiter: &Waiter| (waiter.offset, waiter.id) < (offset, id);
+        match self.waiters.front().zip(self.waiters.back()) {
+            Some((_, last)) if is_before(last) => self.waiters.len(),
+            Some((first, _)) if is_before(first) => self.waiters.partition_point(is_before),
+            _ => 0,
+        }
+    }
+
     fn find(&self, offset: i64, id: u64) -> Option<usize> {
-        self.waiters.binary_search_by_key(&(offset, id), |waiter| (waiter.offset, waiter.id)).ok()
+        let at = self.position(offset, id);
+        self.waiters.get(at).is_some_and(|waiter| waiter.id == id).then_some(at)
     }
 
     fn pop_durable(&mut self, durable_offset: i64) -> Option<Waiter> {
@@ -49,7 +60,7 @@ impl Waiters {
         let mut inner = self.inner.borrow_mut();
         let id = inner.next_id;
         inner.next_id += 1;
-        let at = inner.waiters.partition_point(|waiter| (waiter.offset, waiter.id) < (offset, id));
+        let at = inner.position(offset, id);
         inner.waiters.insert(at, Waiter { offset, id, is_appended, waker: None });
         id
     }

@@ -4,33 +4,33 @@
 //! response (KIP-951). v11, v12: the newer transaction protocol (KIP-890). v13: topics by id (KIP-516).
 //! acks=1 waits until the batch is durable on the leader, acks=-1 until it is durable on the entire ISR.
 
-use std::collections::BTreeSet;
+use std::future::poll_fn;
 use std::rc::Rc;
+use std::task::{Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
 use cluster::access::{Operation, Resource};
+use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
 use protocol::leader_hint::NodeEndpoint;
-use protocol::primitives::EncodeError;
+use protocol::primitives::{EncodeError, Writer};
 use protocol::produce::{
     ProducePartitionResponse, ProduceRequestView, ProduceResponseWriter, RecordErrorResponse,
 };
-use protocol::records::batch::BatchView;
+use protocol::topic_key::TopicKey;
 use reactor::host;
 
 use crate::auth::authorization::Permissions;
 use crate::connections::Caller;
+use crate::context::lookups::find_topic;
 use crate::flight_recorder::request::Category;
 use crate::partition::append::ProduceOutcome;
 use crate::partition::meter::Transit;
-use crate::produce::{ProduceParams, RequestBuilder};
+use crate::placement::PartitionId;
+use crate::produce::{Outline, ProduceParams, RequestBuilder};
 use crate::request::{CloseReason, Header, Reply, Request};
 use crate::shard::Shard;
-
-mod outline;
-
-use outline::Outline;
 
 /// Kafka: a client with this id may produce to internal topics.
 const ADMIN_CLIENT: &[u8] = b"__admin_client";
@@ -47,35 +47,9 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
     };
     let acks = parsed.acks;
     let timeout = Duration::from_millis(u64::try_from(parsed.timeout_ms).unwrap_or(0)).max(TIMEOUT_MIN);
-    let started_ns = host().now_ns();
+    let started_ns = host().recent_ns();
     let deadline_ns = started_ns + timeout.as_nanos() as u64;
-    let permissions = shard.auth.permissions(caller, header.key);
-    let is_transaction_denied = is_transaction_denied(&parsed, &permissions);
-    let mut builder = RequestBuilder::new(&shard.produce);
-    let mut outline = Outline::new();
-    for topic in parsed.topics() {
-        let may_write = is_transaction_denied || permissions.allow_topic(Operation::Write, topic.key);
-        for partition in topic.partitions {
-            let found = if is_transaction_denied {
-                Err(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
-            } else if !may_write {
-                Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED)
-            } else if !matches!(acks, -1..=1) {
-                Err(ErrorCode::INVALID_REQUIRED_ACKS)
-            } else if shard.context.is_internal(topic.key) && request.client_id != ADMIN_CLIENT {
-                Err(ErrorCode::INVALID_TOPIC_EXCEPTION)
-            } else {
-                shard.context.find_partition(topic.key, partition.index)
-            };
-            let records = partition.slice_of(&body).unwrap_or_default();
-            match found {
-                Ok(id) => builder.append(id, records),
-                Err(error) => builder.reject(error, &records),
-            }
-            outline.push_partition(partition.index);
-        }
-        outline.end_topic(topic.key);
-    }
+    let builder = route(shard, caller, &request.client_id, &parsed, &body);
     let transactional_id = parsed.transactional_id.map(|id| String::from_utf8_lossy(id).into());
     let read_ns = caller.meter.read_ns.get();
     // Appends that take less than half of a slow request are not its cause.
@@ -92,50 +66,78 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
         transit: Transit { read_ns, hop_ns: 0 },
         user: caller.identity.borrow().user,
     };
-    let (mut appends, shard) = (builder.start(&params), shard.clone());
-    let (listener, timer) = (caller.listener.clone(), caller.timer.clone());
+    let mut appends = builder.start(&params);
+    let shard = shard.clone();
+    let listener = caller.listener.clone();
+    let timer = caller.timer.clone();
     let meter = caller.meter.clone();
-    Reply::Later(Box::pin(async move {
-        let outcomes = appends.outcomes(&timer).await;
-        let reply = build_reply(&shard, &listener, &header, acks, &outline, outcomes);
-        outline.recycle();
+    Reply::Later(Box::pin(poll_fn(move |context| {
+        ready!(appends.poll(&timer, context));
         meter.trace.set(appends.take_trace());
-        reply
-    }))
+        Poll::Ready(build_reply(&shard, &listener, &header, acks, appends.outline()))
+    })))
+}
+
+/// Authorizes and looks up each topic once, and groups the partitions by core.
+fn route<'a>(
+    shard: &'a Shard,
+    caller: &Caller,
+    client_id: &[u8],
+    request: &ProduceRequestView<'_>,
+    body: &Bytes,
+) -> RequestBuilder<'a> {
+    let permissions = shard.auth.permissions(caller, ApiKey::Produce);
+    let is_transaction_denied = is_transaction_denied(request, &permissions);
+    let image = shard.context.image.borrow();
+    let mut builder = RequestBuilder::new(&shard.produce);
+    for topic in request.topics() {
+        let found = if is_transaction_denied {
+            Err(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
+        } else if !permissions.allow_topic(Operation::Write, topic.key) {
+            Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED)
+        } else if !matches!(request.acks, -1..=1) {
+            Err(ErrorCode::INVALID_REQUIRED_ACKS)
+        } else if shard.context.is_internal(topic.key) && client_id != ADMIN_CLIENT {
+            Err(ErrorCode::INVALID_TOPIC_EXCEPTION)
+        } else {
+            find_topic(&image, topic.key)
+        };
+        for partition in topic.partitions {
+            let index = partition.index;
+            let records = partition.slice_of(body).unwrap_or_default();
+            match found {
+                Ok(it) if it.partition(index).is_some() => {
+                    builder.append(PartitionId { topic: it.id, index }, records)
+                }
+                Ok(_) => builder.reject(index, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, &records),
+                Err(error) => builder.reject(index, error, &records),
+            }
+        }
+        builder.end_topic(topic.key);
+    }
+    builder
 }
 
 /// Kafka: transactional records need a transactional id that the caller is authorized to write.
 fn is_transaction_denied(request: &ProduceRequestView<'_>, permissions: &Permissions<'_>) -> bool {
-    let Some(id) = request.transactional_id else { return has_transactional_records(request) };
-    let may_write =
-        || permissions.allow(Operation::Write, Resource::transactional_id(&String::from_utf8_lossy(id)));
-    !permissions.is_unrestricted() && has_transactional_records(request) && !may_write()
-}
-
-fn has_transactional_records(request: &ProduceRequestView<'_>) -> bool {
-    let mut records =
-        request.topics().flat_map(|topic| topic.partitions).filter_map(|partition| partition.records);
-    records.any(|records| BatchView::parse(records).is_ok_and(|batch| batch.is_transactional()))
+    let may_write = |id| {
+        permissions.is_unrestricted()
+            || permissions.allow(Operation::Write, Resource::transactional_id(&String::from_utf8_lossy(id)))
+    };
+    request.has_transactional_records() && !request.transactional_id.is_some_and(may_write)
 }
 
 /// Builds the reply. Kafka: with acks=0 there is no response, and an error closes the connection.
-fn build_reply(
-    shard: &Shard,
-    listener: &str,
-    header: &Header,
-    acks: i16,
-    outline: &Outline,
-    outcomes: &[ProduceOutcome],
-) -> Reply {
+fn build_reply(shard: &Shard, listener: &str, header: &Header, acks: i16, outline: &Outline) -> Reply {
     let is_failure = |error| error != ErrorCode::NONE && error != ErrorCode::REQUEST_TIMED_OUT;
-    if acks == 0 && !outcomes.iter().any(|outcome| is_failure(outcome.error)) {
+    if acks == 0 && !outline.outcomes().any(|outcome| is_failure(outcome.error)) {
         return Reply::Nothing;
     }
-    outcomes.iter().for_each(|outcome| header.count_error(outcome.error));
+    outline.outcomes().for_each(|outcome| header.count_error(outcome.error));
     if acks == 0 {
         return Reply::Close(CloseReason::ProduceFailed);
     }
-    header.reply_with(|writer| write_response(shard, listener, header, outline, outcomes, writer))
+    header.reply_with(|writer| write_response(shard, listener, header, outline, writer))
 }
 
 fn write_response(
@@ -143,31 +145,25 @@ fn write_response(
     listener: &str,
     header: &Header,
     outline: &Outline,
-    outcomes: &[ProduceOutcome],
-    writer: &mut protocol::primitives::Writer,
+    writer: &mut Writer,
 ) -> Result<(), EncodeError> {
     let mut response = ProduceResponseWriter::begin(writer, header.version, outline.topics().len())?;
-    let mut outcomes = outcomes.iter();
-    let mut leaders = BTreeSet::new();
+    let mut leaders = Vec::new();
     for (topic, partitions) in outline.topics() {
         response.topic(topic, partitions.len())?;
-        for (&index, outcome) in partitions.iter().zip(&mut outcomes) {
-            let record_errors: Vec<_> = outcome.record_errors.iter().map(record_error).collect();
-            let is_not_leader = outcome.error == ErrorCode::NOT_LEADER_OR_FOLLOWER;
-            let leader = is_not_leader.then(|| shard.context.current_leader(topic, index)).flatten();
-            leaders.extend(leader.map(|it| it.leader_id));
-            response.partition(&ProducePartitionResponse {
-                index,
-                error_code: outcome.error,
-                base_offset: outcome.base_offset,
-                log_append_time_ms: outcome.log_append_time_ms,
-                log_start_offset: outcome.log_start_offset,
-                record_errors: &record_errors,
-                error_message: outcome.message.as_deref(),
-                current_leader: leader,
-            })?;
+        for (index, outcome) in partitions {
+            if outcome.error.is_err() {
+                leaders.extend(write_failure(shard, topic, *index, outcome, &mut response)?);
+            } else {
+                response.partition(&partition_response(*index, outcome))?;
+            }
         }
     }
+    if leaders.is_empty() {
+        return response.finish(0, &[]);
+    }
+    leaders.sort_unstable();
+    leaders.dedup();
     let image = shard.context.image.borrow();
     let endpoints = leaders.into_iter().filter_map(|node_id| {
         let broker = image.brokers.get(&node_id).filter(|broker| !broker.is_fenced)?;
@@ -180,6 +176,38 @@ fn write_response(
         })
     });
     response.finish(0, &endpoints.collect::<Vec<_>>())
+}
+
+/// Returns the leader to which it refers the client, if any.
+#[cold]
+fn write_failure(
+    shard: &Shard,
+    topic: TopicKey<'_>,
+    index: i32,
+    outcome: &ProduceOutcome,
+    response: &mut ProduceResponseWriter<'_>,
+) -> Result<Option<i32>, EncodeError> {
+    let explanation = outcome.explanation.as_deref();
+    let record_errors: Vec<_> =
+        explanation.iter().flat_map(|it| &it.record_errors).map(record_error).collect();
+    let is_not_leader = outcome.error == ErrorCode::NOT_LEADER_OR_FOLLOWER;
+    let leader = is_not_leader.then(|| shard.context.current_leader(topic, index)).flatten();
+    response.partition(&ProducePartitionResponse {
+        record_errors: &record_errors,
+        error_message: explanation.and_then(|it| it.message.as_deref()),
+        current_leader: leader,
+        ..partition_response(index, outcome)
+    })?;
+    Ok(leader.map(|it| it.leader_id))
+}
+
+fn partition_response(index: i32, outcome: &ProduceOutcome) -> ProducePartitionResponse<'static> {
+    ProducePartitionResponse {
+        base_offset: outcome.base_offset,
+        log_append_time_ms: outcome.log_append_time_ms,
+        log_start_offset: outcome.log_start_offset,
+        ..ProducePartitionResponse::error(index, outcome.error)
+    }
 }
 
 fn record_error((batch_index, message): &(i32, String)) -> RecordErrorResponse<'_> {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cluster::controller::is_internal_topic;
-use cluster::metadata::{NO_LEADER, Partition as PartitionState, Topic};
+use cluster::metadata::{Image, NO_LEADER, Partition as PartitionState, Topic};
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use protocol::leader_hint::CurrentLeader;
@@ -14,6 +14,17 @@ use storage::log::LogIdentity;
 
 use super::CoreContext;
 use crate::placement::PartitionId;
+
+/// Looks up a topic as Produce and Fetch identify it.
+pub(crate) fn find_topic<'a>(image: &'a Image, key: TopicKey<'_>) -> Result<&'a Topic, ErrorCode> {
+    match key {
+        TopicKey::Name(name) => {
+            let topic = std::str::from_utf8(name).ok().and_then(|name| image.topics.by_name(name));
+            topic.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+        }
+        TopicKey::Id(id) => image.topics.by_id(id).ok_or(ErrorCode::UNKNOWN_TOPIC_ID),
+    }
+}
 
 impl CoreContext {
     /// Returns the core that owns a partition.
@@ -47,18 +58,10 @@ impl CoreContext {
 
     /// Looks up a partition as Produce and Fetch identify it, by topic name or id.
     pub(crate) fn find_partition(&self, topic: TopicKey<'_>, index: i32) -> Result<PartitionId, ErrorCode> {
-        match topic {
-            TopicKey::Name(name) => match std::str::from_utf8(name) {
-                Ok(name) => self.partition_id(name, index),
-                Err(_) => Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
-            },
-            TopicKey::Id(id) => {
-                let image = self.image.borrow();
-                let topic = image.topics.by_id(id).ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?;
-                let found = topic.partition(index).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
-                found.map(|_| PartitionId { topic: id, index })
-            }
-        }
+        let image = self.image.borrow();
+        let topic = find_topic(&image, topic)?;
+        topic.partition(index).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
+        Ok(PartitionId { topic: topic.id, index })
     }
 
     /// Whether a topic is internal, so that only brokers write to it.

@@ -183,8 +183,9 @@ impl<T> Queue<T> {
 
     pub(super) fn poll_pop(&self, context: &Context<'_>) -> Poll<T> {
         let message = self.messages.borrow_mut().pop_front();
-        if message.is_none() {
-            *self.waker.borrow_mut() = Some(context.waker().clone());
+        let mut waker = self.waker.borrow_mut();
+        if message.is_none() && !waker.as_ref().is_some_and(|it| it.will_wake(context.waker())) {
+            *waker = Some(context.waker().clone());
         }
         message.map_or(Poll::Pending, Poll::Ready)
     }

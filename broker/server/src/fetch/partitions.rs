@@ -3,6 +3,7 @@
 //!
 //! An incremental fetch touches only the partitions on the `changed` list. Nothing here does I/O.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use cluster::replication::FollowerFetch;
@@ -222,12 +223,18 @@ impl CachedPartitions {
 
     fn upsert_named(&mut self, request: &FetchRequestView<'_>) {
         for topic in request.topics() {
-            let mut key = PartitionKey { topic: TopicRef::of(topic.key), partition: 0 };
+            let mut key = PartitionKey { topic: self.topic_ref(topic.key), partition: 0 };
             for requested in topic.partitions {
                 key.partition = requested.index;
                 self.upsert(&key, requested);
             }
         }
+    }
+
+    /// A fetch mostly names the topic that the last response began with, whose name then needs no allocation.
+    fn topic_ref(&self, key: TopicKey<'_>) -> TopicRef {
+        let last = self.response_keys().next().filter(|it| it.topic.key() == key);
+        last.map_or_else(|| TopicRef::of(key), |it| it.topic.clone())
     }
 
     fn remove_forgotten(&mut self, request: &FetchRequestView<'_>) {
@@ -520,6 +527,13 @@ impl CachedPartitions {
     /// The partitions of the response, in order.
     pub(crate) fn response_keys(&self) -> impl Iterator<Item = &PartitionKey> {
         self.response.iter().map(|slot| &self.entries[*slot as usize].key)
+    }
+
+    /// The consecutive partitions of one topic that start at this index of the response.
+    pub(crate) fn topic_run(&self, first: usize) -> Option<Range<usize>> {
+        let topic_of = |slot: &Slot| &self.entries[*slot as usize].key.topic;
+        let (head, rest) = self.response[first..].split_first()?;
+        Some(first..first + 1 + rest.iter().take_while(|slot| topic_of(slot) == topic_of(head)).count())
     }
 
     /// The offset from which each partition of the response was read.

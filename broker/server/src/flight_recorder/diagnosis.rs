@@ -107,6 +107,10 @@ fn explain_stage(request: &SlowRequest, stage: Stage, stage_ns: u64) -> String {
     let (time, append) = (milliseconds(stage_ns), request.append.as_deref());
     let owner = request.partition_core.unwrap_or(request.core);
     let log_dir = append.map_or(String::new(), |it| it.log_dir.display().to_string());
+    let beside = match append {
+        Some(it) if it.has_background_writes => format!(", beside background writes of core {owner}"),
+        _ => String::new(),
+    };
     match stage {
         Stage::Receive => format!("the request took {time} to arrive from the client"),
         Stage::Memory => {
@@ -121,8 +125,8 @@ fn explain_stage(request: &SlowRequest, stage: Stage, stage_ns: u64) -> String {
             format!("the coordinator took {time} to load or decide")
         }
         Stage::Append => format!("opening the log or validating the records took {time}"),
-        Stage::CommitLog => format!("it waited {time} for earlier writes to {log_dir}"),
-        Stage::Device => format!("the write to {log_dir} took {time}"),
+        Stage::CommitLog => format!("it waited {time} for earlier writes to {log_dir}{beside}"),
+        Stage::Device => format!("the write to {log_dir} took {time}{beside}"),
         Stage::Replication => explain_replication(
             append.map_or(&[], |it| &it.followers),
             append.map_or(&[], |it| &it.outside_isr),

@@ -47,6 +47,8 @@ pub(crate) struct AppendTrace {
     pub(crate) log_dir: PathBuf,
     /// Whether the log started a new segment meanwhile.
     pub(crate) follows_roll: bool,
+    /// Whether the core also wrote to that directory in the background.
+    pub(crate) has_background_writes: bool,
     /// From when the request turned to that core until it had the result. Unbounded if it did nothing else.
     pub(crate) trip: Range<u64>,
     /// The time at which each stage on that core ended.

@@ -285,7 +285,8 @@ impl ConnectionTask {
     }
 
     fn record_read(&self, bytes: usize, starts_request: bool) {
-        let (Self { shard, connection, .. }, now_ns) = (self, host().now_ns());
+        let Self { shard, connection, .. } = self;
+        let now_ns = if bytes >= LARGE_READ_BYTES { host().now_ns() } else { host().recent_ns() };
         shard.context.metrics.received_bytes.add(bytes as u64);
         let active_ns = connection.active_ns.replace(now_ns);
         connection.caller.meter.read_ns.set(now_ns);
@@ -337,7 +338,7 @@ impl ConnectionTask {
         frames: &FrameReader,
     ) -> Result<HandledRequest, ReadError> {
         let Self { shard, connection, replies, .. } = self;
-        let timing = shard.context.metrics.request_started(&frame, host().now_ns());
+        let timing = shard.context.metrics.request_started(&frame, host().recent_ns());
         timing.name_work();
         let lane = self.charge_records(&timing, frame.len(), upload);
         shard.connections.count_request(self.number, &connection.caller, &frame);
@@ -402,18 +403,18 @@ impl ConnectionTask {
             };
             self.is_sending.set(true);
             let mut ready_ns = None;
-            let written = match write_directly(&*connection.conn, &mut batch.responses.parts) {
+            let written = match write_directly(&*connection.conn, &mut batch) {
                 Ok(()) if !batch.responses.parts.is_empty() => {
                     ready_ns = Some(host().now_ns());
-                    let usage = self.held_up_by(&batch);
+                    let usage = replies.charge_unwritten(&connection.caller);
                     large_write::write(connection, &mut batch.responses.parts, usage).await
                 }
                 written => written,
             };
             self.is_sending.set(false);
-            replies.written(&batch);
             connection.in_flight.set(replies.len());
             if let Err(error) = written {
+                replies.end_write(|_| {});
                 tracing::debug!(peer = %connection.caller.peer, %error, "failed to write responses");
                 // The client may have left records with acks=0. This is polled whenever the reader was.
                 poll_fn(|_| if self.is_yielding.get() { Poll::Pending } else { Poll::Ready(()) }).await;
@@ -422,7 +423,7 @@ impl ConnectionTask {
             let sent_ns = host().now_ns();
             let ready_ns = ready_ns.unwrap_or(sent_ns);
             // Of a larger response, only the last piece can have been batched.
-            let was_batched = batch.bytes() <= DIRECT_BYTES_MAX && connection.conn.was_batched();
+            let was_batched = batch.bytes <= DIRECT_BYTES_MAX && connection.conn.was_batched();
             self.record_sent(batch, Departure { first_in_line_ns, ready_ns, sent_ns, was_batched });
             first_in_line_ns = sent_ns;
         }
@@ -430,36 +431,34 @@ impl ConnectionTask {
         connection.conn.close();
     }
 
-    fn held_up_by(&self, batch: &Batch) -> Use {
-        let largest = batch.requests.iter().max_by_key(|(request, _)| request.response_bytes);
-        largest
-            .map_or(Use::Requests, |(it, _)| admission::response_use(&self.connection.caller, it.timing.api))
-    }
-
-    fn record_sent(&self, mut batch: Batch, mut departure: Departure) {
-        let (Self { shard, connection, .. }, sent_bytes) = (self, batch.bytes() as u64);
+    fn record_sent(&self, batch: Batch, mut departure: Departure) {
+        let Self { shard, connection, replies, .. } = self;
         connection.active_ns.set(departure.sent_ns);
-        shard.context.metrics.sent_bytes.add(sent_bytes);
-        shard.connections.count_sent(self.number, &connection.caller, sent_bytes);
-        for (request, _charge) in batch.requests.drain(..) {
-            let completion = phases::completion(&request, &connection.caller, departure);
+        shard.context.metrics.sent_bytes.add(batch.bytes as u64);
+        shard.connections.count_sent(self.number, &connection.caller, batch.bytes as u64);
+        replies.end_write(|request| {
+            let completion = phases::completion(request, &connection.caller, departure);
             shard.context.metrics.request_completed(&request.timing, request.response_bytes, &completion);
             request.record(&shard.context.recorder, &connection.caller, departure);
             departure.first_in_line_ns = departure.ready_ns;
-        }
-        batch.recycle();
+        });
+        batch.responses.recycle();
     }
 }
 
-/// Writes as much as the socket accepts without blocking, and removes that from `parts`.
-fn write_directly(conn: &dyn Conn, parts: &mut Vec<Bytes>) -> io::Result<()> {
-    let bytes: usize = parts.iter().map(Bytes::len).sum();
-    if parts.len() > DIRECT_PARTS_MAX || bytes > DIRECT_BYTES_MAX || conn.would_batch(parts) {
+/// Writes as much as the socket accepts without blocking, and removes that from the batch.
+fn write_directly(conn: &dyn Conn, batch: &mut Batch) -> io::Result<()> {
+    let parts = &mut batch.responses.parts;
+    if parts.len() > DIRECT_PARTS_MAX || batch.bytes > DIRECT_BYTES_MAX || conn.would_batch(parts) {
         return Ok(());
     }
-    let mut slices = [IoSlice::new(&[]); DIRECT_PARTS_MAX];
-    slices.iter_mut().zip(&*parts).for_each(|(slice, part)| *slice = IoSlice::new(part));
-    let written = conn.write_now(&slices[..parts.len()])?;
+    let written = if let [part] = &parts[..] {
+        conn.write_now(&[IoSlice::new(part)])?
+    } else {
+        let mut slices = [IoSlice::new(&[]); DIRECT_PARTS_MAX];
+        slices.iter_mut().zip(&*parts).for_each(|(slice, part)| *slice = IoSlice::new(part));
+        conn.write_now(&slices[..parts.len()])?
+    };
     remove_written(parts, written);
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! A connection's read buffer, and splitting it into length-prefixed request frames. A large frame continues
 //! in a buffer of the pool, as an *upload*.
 
+use std::future::poll_fn;
 use std::io;
 use std::time::Duration;
 
@@ -99,7 +100,7 @@ impl FrameReader {
         }
         self.grow();
         let spare_capacity = self.spare_capacity();
-        let read = conn.read(&mut self.buffer).await?;
+        let read = poll_fn(|context| conn.poll_read(context, &mut self.buffer)).await?;
         let read_bytes = if read == spare_capacity { self.read_bytes * 2 } else { self.read_bytes / 2 };
         self.read_bytes = read_bytes.clamp(READ_BYTES_MIN, READ_BYTES_MAX);
         Ok(read)

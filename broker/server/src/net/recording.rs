@@ -36,7 +36,7 @@ pub(super) enum Detail {
     Fetch(FetchTrace),
 }
 
-/// A request whose response is ready.
+/// A request, with what is known of it once its response is ready.
 pub(super) struct Completed {
     pub(super) timing: RequestTiming,
     pub(super) arrival: Arrival,
@@ -101,7 +101,7 @@ impl Detail {
 }
 
 impl Completed {
-    pub(super) fn record(self, recorder: &FlightRecorder, caller: &Caller, departure: Departure) {
+    pub(super) fn record(&mut self, recorder: &FlightRecorder, caller: &Caller, departure: Departure) {
         let throttle_ns = caller.quota_state.muted_for().map_or(0, |it| it.as_nanos() as u64);
         let total_ns = self.counted_ns(departure) + throttle_ns;
         let send_ns = if departure.was_batched { 0 } else { departure.sent_ns - departure.ready_ns };
@@ -138,7 +138,13 @@ impl Completed {
     }
 
     #[cold]
-    fn record_slow(self, recorder: &FlightRecorder, caller: &Caller, departure: Departure, throttle_ns: u64) {
+    fn record_slow(
+        &mut self,
+        recorder: &FlightRecorder,
+        caller: &Caller,
+        departure: Departure,
+        throttle_ns: u64,
+    ) {
         let is_client =
             caller.controller.is_none() && caller.identity.borrow().authentication.is_established();
         let Some(api) = ApiKey::from_i16(self.timing.api).filter(|it| is_client && *it != ApiKey::PeerHealth)
@@ -147,7 +153,7 @@ impl Completed {
         };
         let mut timeline = self.timeline(departure);
         timeline.extend(Stage::Throttle, departure.sent_ns + throttle_ns);
-        let (partition, partition_core, append) = match self.detail {
+        let (partition, partition_core, append) = match std::mem::take(&mut self.detail) {
             Detail::Append(trace) if !WAITING_APIS.contains(&api) => {
                 (Some(trace.id), Some(trace.core), Some(trace))
             }

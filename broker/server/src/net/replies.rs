@@ -8,17 +8,16 @@ use std::task::{Context, Poll, Waker};
 
 use protocol::api_key::ApiKey;
 use reactor::host;
-use storage::disk::LocalFuture;
 
 use super::admission::{self, FREE_BYTES};
 use super::recording::{Arrival, Completed, Detail};
-use crate::connections::Connection;
+use crate::connections::{Caller, Connection};
 use crate::memory::{Charge, Lane, Memory, Pace, Use};
 use crate::metrics::phases::Completion;
 use crate::metrics::{Metrics, RequestTiming};
 use crate::request::response::Response;
 use crate::request::{CloseReason, Reply};
-use crate::vec_pool::VecPool;
+use crate::spares::Spares;
 
 /// Most requests in flight on one connection.
 const PIPELINE_MAX: usize = 128;
@@ -33,23 +32,18 @@ const WRITE_PARTS_MAX: usize = 256;
 const WRITE_BYTES_MAX: usize = 1 << 20;
 const RESPONSES: Lane = Use::Requests.at(Pace::Unchecked);
 
-// Pools of vectors, so that idle connections, which are the majority, hold none.
 thread_local! {
-    static QUEUES: VecPool<Queued> = VecPool::default();
-    static COMPLETED: VecPool<(Completed, Charge)> = VecPool::default();
+    /// Idle connections, which are the majority, hold no queue.
+    static QUEUES: Spares<VecDeque<Queued>> = Spares::default();
 }
 
-enum Entry {
-    Ready(Response),
-    Waiting(LocalFuture<'static, Reply>),
-}
-
+/// A request stays in its place from its handler until its response is written.
 struct Queued {
-    entry: Entry,
+    /// `Nothing` once the writer has the response.
+    reply: Reply,
+    request: Completed,
     held_bytes: usize,
     charge: Charge,
-    timing: RequestTiming,
-    arrival: Arrival,
 }
 
 /// The queue between a connection's reader and writer. The writer is polled after every poll of the reader,
@@ -59,6 +53,10 @@ pub(crate) struct ResponseQueue {
     metrics: Rc<Metrics>,
     memory: Rc<Memory>,
     queue: RefCell<VecDeque<Queued>>,
+    /// The number of requests at the front whose responses are being written.
+    writing: Cell<usize>,
+    /// A final response has been passed to the writer.
+    is_finished: Cell<bool>,
     /// Bytes of requests that await their response, plus bytes of ready responses.
     held_bytes: Cell<usize>,
     /// Of the last request.
@@ -78,43 +76,42 @@ pub(crate) enum WriteAction {
 pub(crate) struct Batch {
     /// The responses, concatenated.
     pub(crate) responses: Response,
-    pub(super) requests: Vec<(Completed, Charge)>,
-    held_bytes: usize,
+    pub(crate) bytes: usize,
 }
 
 impl Batch {
-    fn new() -> Self {
-        Self { responses: Response::empty(), requests: COMPLETED.with(VecPool::take), held_bytes: 0 }
-    }
-
-    fn add(&mut self, mut response: Response, held_bytes: usize, request: (Completed, Charge)) {
-        self.held_bytes += held_bytes;
-        self.requests.push(request);
+    fn add(&mut self, mut response: Response, bytes: usize) {
+        self.bytes += bytes;
         self.responses.parts.append(&mut response.parts);
         response.recycle();
     }
 
-    pub(crate) fn recycle(self) {
-        self.responses.recycle();
-        COMPLETED.with(|spares| spares.put(self.requests));
-    }
-
-    pub(crate) fn bytes(&self) -> usize {
-        self.requests.iter().map(|(it, _)| it.response_bytes).sum()
+    fn is_full(&self) -> bool {
+        self.responses.parts.len() >= WRITE_PARTS_MAX || self.bytes >= WRITE_BYTES_MAX
     }
 }
 
 impl ResponseQueue {
     pub(crate) fn new(metrics: Rc<Metrics>, memory: Rc<Memory>) -> Self {
-        let (queue, held_bytes, ended, reader) = Default::default();
-        Self { metrics, memory, queue, held_bytes, lane: Cell::new(RESPONSES), ended, reader }
+        Self {
+            metrics,
+            memory,
+            queue: RefCell::default(),
+            writing: Cell::new(0),
+            is_finished: Cell::new(false),
+            held_bytes: Cell::new(0),
+            lane: Cell::new(RESPONSES),
+            ended: Cell::new(false),
+            reader: RefCell::default(),
+        }
     }
 
     /// Whether the connection must stop handling requests until responses are written.
     pub(crate) fn is_full(&self, now_ns: impl FnOnce() -> u64) -> bool {
         let (queue, held_bytes) = (self.queue.borrow(), self.held_bytes.get());
-        let is_late = || queue.front().is_none_or(|it| now_ns() >= it.timing.started_ns + PROMPT_RESPONSE_NS);
-        queue.len() >= PIPELINE_MAX
+        let first = queue.get(self.writing.get());
+        let is_late = || first.is_none_or(|it| now_ns() >= it.request.timing.started_ns + PROMPT_RESPONSE_NS);
+        self.len() >= PIPELINE_MAX
             || held_bytes >= QUEUED_BYTES_MAX
             || (held_bytes >= FREE_BYTES && self.memory.is_scarce(self.lane.get()) && is_late())
     }
@@ -125,7 +122,7 @@ impl ResponseQueue {
 
     /// Whether every response is written.
     fn is_drained(&self) -> bool {
-        self.queue.borrow().is_empty() && self.held_bytes.get() == 0
+        self.queue.borrow().is_empty()
     }
 
     /// Waits until another request may be handled, or the connection has ended.
@@ -143,38 +140,36 @@ impl ResponseQueue {
     /// Queues a reply. Returns false if it closes the connection, in which case no further request is
     /// handled.
     pub(super) fn push(&self, reply: Reply, lane: Lane, timing: RequestTiming, arrival: Arrival) -> bool {
-        let request_bytes = timing.request_bytes as usize;
-        let charge = match &reply {
-            Reply::Now(response) => self.memory.charge(RESPONSES, response.bytes()),
-            _ => admission::request_charge(&self.memory, timing.api, request_bytes),
-        };
         self.lane.set(lane);
-        let closes = matches!(reply, Reply::Close(_) | Reply::Last(_));
-        let (entry, held_bytes) = match reply {
+        let request_bytes = timing.request_bytes as usize;
+        let held_bytes = match &reply {
             Reply::Nothing => {
                 self.count_without_response(&timing);
                 return true;
             }
-            Reply::Now(response) => {
-                let bytes = response.bytes();
-                (Entry::Ready(response), bytes)
-            }
-            Reply::Later(waiting) => (Entry::Waiting(waiting), memory_of(timing.api, request_bytes)),
-            // Queue the close, so that earlier responses are still written.
-            last @ (Reply::Close(_) | Reply::Last(_)) => (Entry::Waiting(Box::pin(async move { last })), 0),
+            Reply::Now(response) => response.bytes(),
+            Reply::Later(_) => memory_of(timing.api, request_bytes),
+            // The close is queued, so that earlier responses are still written.
+            Reply::Close(_) | Reply::Last(_) => 0,
         };
+        let charge = match &reply {
+            Reply::Now(_) => self.memory.charge(RESPONSES, held_bytes),
+            _ => admission::request_charge(&self.memory, timing.api, request_bytes),
+        };
+        let closes = matches!(reply, Reply::Close(_) | Reply::Last(_));
         self.held_bytes.set(self.held_bytes.get() + held_bytes);
         let mut queue = self.queue.borrow_mut();
         if queue.capacity() == 0 {
-            *queue = QUEUES.with(VecPool::take).into();
+            *queue = QUEUES.with(Spares::take);
         }
-        queue.push_back(Queued { entry, held_bytes, charge, timing, arrival });
+        let request = Completed { timing, arrival, detail: Detail::None, response_bytes: 0 };
+        queue.push_back(Queued { reply, request, held_bytes, charge });
         !closes
     }
 
     /// The number of requests whose response has not been passed to the writer yet.
     pub(crate) fn len(&self) -> usize {
-        self.queue.borrow().len()
+        self.queue.borrow().len() - self.writing.get()
     }
 
     /// Marks the end of reading. The writer still finishes the queued responses.
@@ -204,83 +199,92 @@ impl ResponseQueue {
     }
 
     fn poll_next(&self, connection: &Connection, context: &mut Context<'_>) -> Poll<WriteAction> {
-        let caller = &connection.caller;
-        let mut batch: Option<Batch> = None;
-        let (mut parts, mut bytes) = (0, 0);
-        while parts < WRITE_PARTS_MAX && bytes < WRITE_BYTES_MAX {
-            // Remove the entry while polling it, because a handler's future may access this queue.
-            let Some(queued) = self.queue.borrow_mut().pop_front() else { break };
-            let Queued { entry, held_bytes, charge, timing, arrival } = queued;
-            let put_back = |waiting: LocalFuture<'static, Reply>, held_bytes| {
-                let entry = Entry::Waiting(waiting);
-                self.queue.borrow_mut().push_front(Queued { entry, held_bytes, charge, timing, arrival });
-            };
-            timing.name_work();
-            let response = match entry {
-                Entry::Ready(response) => response,
-                Entry::Waiting(mut waiting) => match waiting.as_mut().poll(context) {
-                    Poll::Pending => {
-                        put_back(waiting, held_bytes);
-                        break;
-                    }
-                    Poll::Ready(Reply::Now(response)) => response,
-                    Poll::Ready(Reply::Last(response)) => {
-                        put_back(Box::pin(async { Reply::Close(CloseReason::AuthenticationFailed) }), 0);
-                        response
-                    }
-                    Poll::Ready(Reply::Close(reason)) if batch.is_none() => {
-                        // That request has had its last response.
-                        if reason != CloseReason::AuthenticationFailed {
-                            self.count_without_response(&timing);
-                        }
-                        return Poll::Ready(WriteAction::Done(Some(reason)));
-                    }
-                    Poll::Ready(Reply::Close(reason)) => {
-                        put_back(Box::pin(async move { Reply::Close(reason) }), held_bytes);
-                        break;
-                    }
-                    Poll::Ready(Reply::Nothing) => {
-                        admission::record_completion(connection, &timing);
-                        self.count_without_response(&timing);
-                        self.release(held_bytes);
-                        continue;
-                    }
-                    Poll::Ready(Reply::Later(_)) => {
-                        unreachable!("a waiting part must not resolve to `Later`")
-                    }
-                },
-            };
-            admission::record_completion(connection, &timing);
-            parts += response.parts.len();
-            let request =
-                Completed { timing, arrival, detail: Detail::take(caller), response_bytes: response.bytes() };
-            bytes += request.response_bytes;
-            // Records are charged where their buffers are.
-            let has_records =
-                matches!(admission::response_use(caller, timing.api), Use::Fetch | Use::Replication);
-            let charge = self.memory.charge(RESPONSES, if has_records { 0 } else { request.response_bytes });
-            batch.get_or_insert_with(Batch::new).add(response, held_bytes, (request, charge));
-        }
-        if let Some(batch) = batch {
-            return Poll::Ready(WriteAction::Write(batch));
+        assert_eq!(self.writing.get(), 0, "one batch is written at a time");
+        if self.is_finished.get() {
+            return Poll::Ready(WriteAction::Done(Some(CloseReason::AuthenticationFailed)));
         }
         let mut queue = self.queue.borrow_mut();
-        if queue.is_empty() {
-            if self.ended.get() {
-                return Poll::Ready(WriteAction::Done(None));
+        let mut batch: Option<Batch> = None;
+        while let Some(Queued { reply, request, .. }) = queue.get_mut(self.writing.get())
+            && batch.as_ref().is_none_or(|it| !it.is_full() && !self.is_finished.get())
+        {
+            request.timing.name_work();
+            if let Reply::Later(waiting) = reply {
+                let Poll::Ready(resolved) = waiting.as_mut().poll(context) else { break };
+                *reply = resolved;
             }
-            QUEUES.with(|spares| spares.put(std::mem::take(&mut *queue).into()));
+            self.is_finished.set(matches!(reply, Reply::Last(_)));
+            match std::mem::replace(reply, Reply::Nothing) {
+                Reply::Now(response) | Reply::Last(response) => {
+                    admission::record_completion(connection, &request.timing);
+                    request.detail = Detail::take(&connection.caller);
+                    request.response_bytes = response.bytes();
+                    match &mut batch {
+                        Some(batch) => batch.add(response, request.response_bytes),
+                        None => batch = Some(Batch { responses: response, bytes: request.response_bytes }),
+                    }
+                    self.writing.update(|it| it + 1);
+                }
+                Reply::Nothing => {
+                    admission::record_completion(connection, &request.timing);
+                    self.count_without_response(&request.timing);
+                    self.release(queue.remove(self.writing.get()).map_or(0, |it| it.held_bytes));
+                }
+                Reply::Close(reason) if batch.is_none() => {
+                    // A bare SASL token is no request.
+                    if reason != CloseReason::AuthenticationFailed {
+                        self.count_without_response(&request.timing);
+                    }
+                    return Poll::Ready(WriteAction::Done(Some(reason)));
+                }
+                close @ Reply::Close(_) => {
+                    *reply = close;
+                    break;
+                }
+                Reply::Later(_) => unreachable!("a waiting part must not resolve to `Later`"),
+            }
         }
-        Poll::Pending
+        match batch {
+            Some(batch) => Poll::Ready(WriteAction::Write(batch)),
+            None if queue.is_empty() && self.ended.get() => Poll::Ready(WriteAction::Done(None)),
+            None => {
+                if queue.is_empty() && queue.capacity() > 0 {
+                    QUEUES.with(|spares| spares.put(std::mem::take(&mut *queue)));
+                }
+                Poll::Pending
+            }
+        }
+    }
+
+    /// Call if the socket has not accepted the batch at once. Its responses are then charged instead of their
+    /// requests. Returns what the largest one holds up.
+    pub(super) fn charge_unwritten(&self, caller: &Caller) -> Use {
+        let mut largest = (0, Use::Requests);
+        for Queued { request, charge, .. } in self.queue.borrow_mut().range_mut(..self.writing.get()) {
+            let usage = admission::response_use(caller, request.timing.api);
+            // Records are charged where their buffers are.
+            let has_records = matches!(usage, Use::Fetch | Use::Replication);
+            *charge = self.memory.charge(RESPONSES, if has_records { 0 } else { request.response_bytes });
+            if request.response_bytes >= largest.0 {
+                largest = (request.response_bytes, usage);
+            }
+        }
+        largest.1
     }
 
     fn count_without_response(&self, timing: &RequestTiming) {
         self.metrics.request_completed(timing, 0, &Completion::at(host().now_ns()));
     }
 
-    /// Releases the memory accounted to a batch that has been written.
-    pub(crate) fn written(&self, batch: &Batch) {
-        self.release(batch.held_bytes);
+    /// Removes the requests of the batch whose write has ended, after passing each to `record`.
+    pub(super) fn end_write(&self, mut record: impl FnMut(&mut Completed)) {
+        let mut queue = self.queue.borrow_mut();
+        for _ in 0..self.writing.take() {
+            let Some(first) = queue.front_mut() else { unreachable!("a batch's requests are queued") };
+            record(&mut first.request);
+            self.release(first.held_bytes);
+            queue.pop_front();
+        }
     }
 
     fn release(&self, bytes: usize) {

@@ -331,11 +331,7 @@ impl Partition {
             Failure::Records(record_errors) => {
                 self.log_dir().metrics.schema_rejected_batches.add(1);
                 let message = record_errors.first().map(|(_, reason)| reason.clone());
-                ProduceOutcome {
-                    message,
-                    record_errors,
-                    ..ProduceOutcome::rejected(ErrorCode::INVALID_RECORD)
-                }
+                ProduceOutcome::explained(ErrorCode::INVALID_RECORD, message, record_errors)
             }
             Failure::Transient(message) => {
                 self.log_dir().metrics.schema_undecided_batches.add(self.has_validation().into());

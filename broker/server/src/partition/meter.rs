@@ -95,12 +95,13 @@ impl Partition {
     }
 
     /// Starts timing an append that has just entered the log, if it belongs to the sample.
-    pub(super) fn time_append(&self, transit: Transit, next_offset: i64, awaits_replicas: bool, now_ns: u64) {
+    pub(super) fn time_append(&self, transit: Transit, next_offset: i64, awaits_replicas: bool) {
         let log_dir = self.log_dir.borrow();
         let recent = &log_dir.metrics.recent;
         if !recent.should_time_append() {
             return;
         }
+        let now_ns = host().now_ns();
         let (mut stages, mut timed) = (recent.stages.borrow_mut(), self.meter.timed.borrow_mut());
         stages.hop.record(transit.hop_ns);
         stages.queue.record(now_ns.saturating_sub(transit.read_ns + transit.hop_ns));

@@ -56,6 +56,7 @@ impl Partition {
                 .map(|it| it as usize),
             log_dir: log_dir.location.path.clone(),
             follows_roll: progress.has_rolled_since(appended_ns),
+            has_background_writes: log_dir.health.has_written_in_background_since(appended_ns),
             trip: 0..u64::MAX,
             stages: [
                 (Stage::OtherCore, arrived_ns),

@@ -1,33 +1,38 @@
-//! The partitions of a Produce request that one core owns. They are appended at once and then awaited
-//! together. At the request's deadline, completed partitions keep their results, and the rest time out.
+//! The partitions of a Produce request that one core owns. A batch is also the message that carries their
+//! records there and their outcomes back, and is then used again.
 
-use std::future::poll_fn;
-use std::pin::Pin;
-use std::rc::Rc;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use cluster::machine::ProducerEpoch;
 use fairness::Name;
 use protocol::error_code::ErrorCode;
-use protocol::records::batch::BatchView;
-use reactor::host;
-use reactor::timeout::Timer;
 
-use super::ProduceService;
-use super::trace::{Awaited, Tracer};
-use super::txn_verifier::TransactionalBatch;
 use crate::flight_recorder::request::AppendTrace;
 use crate::memory::Charge;
-use crate::partition::append::{AppendFuture, ProduceOutcome, ProducedRecords};
+use crate::partition::append::ProduceOutcome;
 use crate::partition::meter::Transit;
 use crate::placement::PartitionId;
+use crate::spares::Reusable;
 
-/// How often a waiting batch checks that this broker still leads its partitions. Nothing else ends an append
-/// that waits for a hung disk.
-const LEADER_CHECK_INTERVAL_NS: u64 = 125_000_000;
-const NO_LEADER_EPOCH: i32 = -1;
+#[derive(Default)]
+pub(super) struct Batch {
+    pub(super) entries: Vec<Entry>,
+    pub(super) origin: Origin,
+    /// Set on the way to another core, which takes them.
+    pub(super) params: Option<ProduceParams>,
+    pub(super) trace: Option<Box<AppendTrace>>,
+    /// The time that the other core has spent on it, if quotas are set.
+    pub(super) spent_ns: u64,
+}
+
+/// The core that sent a batch, and the batch's key there.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Origin {
+    pub(super) core: usize,
+    pub(super) key: usize,
+    /// Whether the time spent on the batch counts towards a request quota.
+    pub(super) is_timed: bool,
+}
 
 /// The parameters that apply to all partitions of a request.
 #[derive(Clone)]
@@ -53,7 +58,7 @@ pub(super) struct Entry {
     /// The partition's position in the request.
     pub(super) position: usize,
     pub(super) id: PartitionId,
-    records: Bytes,
+    pub(super) records: Bytes,
     pub(super) outcome: ProduceOutcome,
 }
 
@@ -66,195 +71,13 @@ impl Entry {
     }
 }
 
-pub(super) struct Batch {
-    entries: Vec<Entry>,
-    /// One pending append per entry.
-    waits: Vec<AppendFuture>,
-    /// The index of the first entry without an outcome.
-    next: usize,
-    deadline_ns: u64,
-    leader_check_ns: u64,
-    tracer: Tracer,
-}
-
-/// A batch whose entries have their outcomes.
-pub(super) struct Finished {
-    pub(super) entries: Vec<Entry>,
-    pub(super) trace: Option<Box<AppendTrace>>,
-}
-
-impl Batch {
-    pub(super) fn append(
-        service: &Rc<ProduceService>,
-        mut entries: Vec<Entry>,
-        params: &ProduceParams,
-    ) -> Self {
-        let mut waits = service.wait_pool.take();
-        waits.extend(entries.iter_mut().map(|entry| append(service, entry, params)));
-        let tracer =
-            Tracer::new(params.started_ns + params.transit.hop_ns, params.slow_from_ns, params.acks_all);
-        let checks_leader =
-            service.context.is_cluster_member() && service.context.config.quorum.fast_failover;
-        let leader_check_ns = if checks_leader { leader_check_after(params.started_ns) } else { u64::MAX };
-        let mut batch =
-            Self { entries, waits, next: 0, deadline_ns: params.deadline_ns, leader_check_ns, tracer };
-        batch.trace_next();
-        batch
+impl Reusable for Box<Batch> {
+    fn clear(&mut self) {
+        self.entries.clear();
+        self.spent_ns = 0;
     }
 
-    /// Waits for all outcomes, or until the deadline. Must be called only once.
-    pub(super) async fn finish(&mut self, service: &ProduceService, timer: &Timer) -> Finished {
-        let is_replaced =
-            |id| service.context.remote_leader(id).is_some() || service.context.successor(id).is_some();
-        poll_fn(|context| self.poll(timer, &is_replaced, context)).await;
-        service.wait_pool.put(std::mem::take(&mut self.waits));
-        Finished { entries: std::mem::take(&mut self.entries), trace: self.tracer.finish(service) }
-    }
-
-    fn trace_next(&mut self) {
-        let (id, appended) = (self.entries[self.next].id, self.waits[self.next].in_log());
-        self.tracer.set_awaited(Awaited { id, appended });
-    }
-
-    /// Only the first unfinished append is polled: the others make progress without it.
-    fn poll(
-        &mut self,
-        timer: &Timer,
-        is_replaced: &dyn Fn(PartitionId) -> bool,
-        context: &mut Context<'_>,
-    ) -> Poll<()> {
-        let mut checked_ns = 0;
-        while let Some(wait) = self.waits.get_mut(self.next) {
-            match Pin::new(wait).poll(context) {
-                Poll::Ready(outcome) => self.entries[self.next].outcome = outcome,
-                Poll::Pending if checked_ns >= self.deadline_ns => {}
-                Poll::Pending if checked_ns > 0 && is_replaced(self.entries[self.next].id) => {
-                    self.entries[self.next].outcome =
-                        ProduceOutcome::rejected(ErrorCode::NOT_LEADER_OR_FOLLOWER);
-                }
-                Poll::Pending
-                    if timer.poll_until(self.deadline_ns.min(self.leader_check_ns), context).is_ready() =>
-                {
-                    checked_ns = host().now_ns();
-                    self.leader_check_ns = leader_check_after(checked_ns);
-                    continue;
-                }
-                Poll::Pending => {
-                    self.trace_next();
-                    return Poll::Pending;
-                }
-            }
-            self.next += 1;
-        }
-        Poll::Ready(())
-    }
-}
-
-/// All batches use the same instants, so that their timers share a wakeup.
-fn leader_check_after(now_ns: u64) -> u64 {
-    (now_ns + LEADER_CHECK_INTERVAL_NS).next_multiple_of(LEADER_CHECK_INTERVAL_NS)
-}
-
-fn append(service: &Rc<ProduceService>, entry: &mut Entry, params: &ProduceParams) -> AppendFuture {
-    let id = entry.id;
-    let produced = ProducedRecords {
-        records: std::mem::take(&mut entry.records),
-        charge: params.charge.clone(),
-        version: params.version,
-        acks_all: params.acks_all,
-        has_response: params.has_response,
-        deadline_ns: params.deadline_ns,
-        transit: params.transit,
-        user: params.user,
-    };
-    let found = match service.context.successor(id) {
-        Some(_) => Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),
-        None => service.partitions.get(id),
-    };
-    let partition = match found.map_err(ProduceOutcome::rejected) {
-        Ok(partition) => partition,
-        Err(outcome) => {
-            if let Some(attempt) = produced.attempt(id, NO_LEADER_EPOCH) {
-                service.partitions.refused_batches.record(attempt, Some(&outcome));
-            }
-            return AppendFuture::rejected(outcome);
-        }
-    };
-    match transactional_batch(&produced, params) {
-        Some(batch) => service.append_in_transaction(id, partition, batch),
-        None => partition.append(produced),
-    }
-}
-
-/// Returns `None` for records that are not part of a transaction.
-fn transactional_batch(produced: &ProducedRecords, params: &ProduceParams) -> Option<TransactionalBatch> {
-    let transactional_id = params.transactional_id.as_ref()?;
-    let batch = BatchView::parse(&produced.records).ok()?;
-    (batch.is_transactional() && batch.has_producer_id()).then(|| TransactionalBatch {
-        produced: produced.clone(),
-        transactional_id: transactional_id.clone(),
-        producer: ProducerEpoch { producer_id: batch.producer_id(), epoch: batch.producer_epoch() },
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use std::future::pending;
-    use std::time::Duration;
-
-    use protocol::ids::Uuid;
-    use reactor::Plan;
-    use storage::disk::LocalFuture;
-
-    use super::*;
-    use reactor::timeout::with_timeout;
-
-    const DONE: ErrorCode = ErrorCode::INVALID_RECORD;
-    const TIMED_OUT: ErrorCode = ErrorCode::REQUEST_TIMED_OUT;
-
-    fn done() -> AppendFuture {
-        AppendFuture::rejected(ProduceOutcome::rejected(DONE))
-    }
-
-    fn hung() -> AppendFuture {
-        AppendFuture::deferred(pending())
-    }
-
-    /// An append that finishes after `time_ms` milliseconds.
-    #[allow(clippy::async_yields_async, reason = "the wait for durability follows the append")]
-    fn slow(time_ms: u64) -> AppendFuture {
-        AppendFuture::deferred(async move {
-            host().sleep(Duration::from_millis(time_ms)).await;
-            done()
-        })
-    }
-
-    async fn errors(timer: &Timer, timeout_ms: u64, waits: Vec<AppendFuture>) -> Vec<ErrorCode> {
-        let id = PartitionId { topic: Uuid([1; 16]), index: 0 };
-        let entries = (0..waits.len()).map(|position| Entry::new(position, id, Bytes::new())).collect();
-        let deadline_ns = host().now_ns() + timeout_ms * 1_000_000;
-        let mut batch =
-            Batch { entries, waits, next: 0, deadline_ns, leader_check_ns: 0, tracer: Tracer::default() };
-        let finished = poll_fn(|context| batch.poll(timer, &|_| false, context));
-        with_timeout(Duration::from_secs(60), finished).await.unwrap();
-        batch.entries.iter().map(|entry| entry.outcome.error).collect()
-    }
-
-    #[test]
-    fn only_unfinished_partitions_time_out_at_their_requests_deadline() {
-        let main = || -> LocalFuture<'static, ()> {
-            Box::pin(async {
-                let timer = Timer::default();
-                // Leaves the timer set to a later deadline than the next request's.
-                assert_eq!(errors(&timer, 3_600_000, vec![slow(1)]).await, [DONE]);
-                let mixed = vec![done(), hung(), done(), hung()];
-                assert_eq!(errors(&timer, 20, mixed).await, [DONE, TIMED_OUT, DONE, TIMED_OUT]);
-                // Leaves the timer set to an earlier deadline than the next request's.
-                errors(&timer, 20, vec![slow(1)]).await;
-                assert_eq!(errors(&timer, 3_600_000, vec![slow(50)]).await, [DONE]);
-            })
-        };
-        let plan = Plan { pin: reactor::Pin::Off, ..Plan::new(1, Vec::new()) };
-        reactor::start(plan, Arc::new(main)).unwrap().join().unwrap();
+    fn memory_bytes(&self) -> usize {
+        size_of::<Batch>() + self.entries.memory_bytes()
     }
 }

@@ -1,32 +1,21 @@
-//! Tasks that await a batch from another core and send its outcomes back. Tasks and their timers are reused,
-//! so a request spawns nothing, and a group commit wakes only the tasks whose batches it covers.
+//! Tasks that await a batch from another core and send it back. Tasks and their timers are reused, so a
+//! request spawns nothing. A task runs only when its batch can make progress, usually once.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{OnceCell, RefCell};
 use std::future::poll_fn;
 use std::rc::Rc;
-use std::task::{Poll, Waker};
+use std::task::{Context, Poll, Waker};
 
+use reactor::timeout::Timer;
 use reactor::{host, stalls};
-
 use storage::disk::Class;
 
 use super::ProduceService;
-use super::batch::{Batch, Entry, ProduceParams};
-use crate::mailbox;
-use crate::mailbox::timed::timed;
-use reactor::timeout::Timer;
+use super::appends::Appends;
+use super::batch::{Batch, Origin};
 
 /// The maximum number of idle tasks. Any further task exits when its batch is done.
 const IDLE_MAX: usize = 256;
-
-/// The core that sent a batch, and the batch's id there.
-#[derive(Clone, Copy)]
-pub(super) struct Origin {
-    pub(super) core: usize,
-    pub(super) batch_id: u64,
-    /// Whether the time spent on the batch counts towards a request quota.
-    pub(super) is_timed: bool,
-}
 
 #[derive(Default)]
 pub(super) struct Responders {
@@ -35,71 +24,64 @@ pub(super) struct Responders {
 
 #[derive(Default)]
 struct Responder {
-    work: Cell<Option<Work>>,
-    waker: Cell<Option<Waker>>,
+    work: RefCell<Option<Work>>,
+    timer: Timer,
+    /// That of its task, from the first poll on.
+    waker: OnceCell<Waker>,
 }
 
 struct Work {
+    service: Rc<ProduceService>,
+    appends: Appends,
     origin: Origin,
-    batch: Batch,
     spent_ns: u64,
 }
 
 /// Appends a batch from another core, and hands it to a responder.
-pub(super) fn serve(
-    service: &Rc<ProduceService>,
-    origin: Origin,
-    entries: Vec<Entry>,
-    mut params: ProduceParams,
-) {
+pub(super) fn serve(service: &Rc<ProduceService>, mut batch: Box<Batch>) {
     stalls::name_work(stalls::Work::Named("Produce"));
-    let started_ns = host().now_ns();
+    let mut params = batch.params.take().expect("a batch is sent with its parameters");
+    let origin = batch.origin;
+    let started_ns = if origin.is_timed { host().now_ns() } else { host().recent_ns() };
     params.transit.hop_ns = started_ns.saturating_sub(params.started_ns);
-    let batch = Batch::append(service, entries, &params);
+    let appends = Appends::start(service, batch, &params);
     let spent_ns = if origin.is_timed { host().now_ns() - started_ns } else { 0 };
-    let idle = service.responders.idle.borrow_mut().pop();
-    let responder = idle.unwrap_or_else(|| {
-        let responder = Rc::<Responder>::default();
-        host().spawn(Class::Append, Box::pin(responder.clone().run()));
-        responder
-    });
-    responder.work.set(Some(Work { origin, batch, spent_ns }));
-    if let Some(waker) = responder.waker.take() {
-        waker.wake();
+    let responder = service.responders.idle.borrow_mut().pop().unwrap_or_default();
+    responder.work.replace(Some(Work { service: service.clone(), appends, origin, spent_ns }));
+    match responder.waker.get() {
+        // This only registers the task's waker, which spares the task a poll.
+        Some(waker) => {
+            let polled = responder.poll(&mut Context::from_waker(waker));
+            assert!(polled.is_pending(), "a responder that was idle has a place to return to");
+        }
+        None => host().spawn(Class::Append, Box::pin(poll_fn(move |context| responder.poll(context)))),
     }
 }
 
 impl Responder {
-    async fn run(self: Rc<Self>) {
-        let timer = Timer::default();
-        loop {
-            let Work { origin, mut batch, spent_ns } = self.next_work().await;
-            let (service, spent_ns) = (mailbox::local::<ProduceService>(), Cell::new(spent_ns));
-            let finishing = batch.finish(&service, &timer);
-            let finished = if origin.is_timed {
-                timed(finishing, |time_ns| spent_ns.set(spent_ns.get() + time_ns)).await
-            } else {
-                finishing.await
-            };
-            let deliver =
-                move || mailbox::local::<ProduceService>().deliver(origin.batch_id, finished, spent_ns.get());
-            host().send(origin.core, Box::new(deliver));
-            let mut idle = service.responders.idle.borrow_mut();
-            if idle.len() == IDLE_MAX {
-                return;
-            }
-            idle.push(self.clone());
+    /// Ready if the task is not needed any more.
+    fn poll(self: &Rc<Self>, context: &mut Context<'_>) -> Poll<()> {
+        self.waker.get_or_init(|| context.waker().clone());
+        let done = self.work.borrow_mut().take_if(|work| work.poll(&self.timer, context).is_ready());
+        let Some(Work { service, appends, origin, spent_ns }) = done else { return Poll::Pending };
+        let mut batch = appends.finish(&service);
+        batch.spent_ns = spent_ns;
+        host().send_message(origin.core, batch);
+        let mut idle = service.responders.idle.borrow_mut();
+        if idle.len() == IDLE_MAX {
+            return Poll::Ready(());
         }
+        idle.push(self.clone());
+        Poll::Pending
     }
+}
 
-    async fn next_work(&self) -> Work {
-        poll_fn(|context| {
-            let Some(work) = self.work.take() else {
-                self.waker.set(Some(context.waker().clone()));
-                return Poll::Pending;
-            };
-            Poll::Ready(work)
-        })
-        .await
+impl Work {
+    fn poll(&mut self, timer: &Timer, context: &mut Context<'_>) -> Poll<()> {
+        let clock_ns = || if self.origin.is_timed { host().now_ns() } else { 0 };
+        let started_ns = clock_ns();
+        let polled = self.appends.poll(timer, &|id| self.service.is_replaced(id), context);
+        self.spent_ns += clock_ns() - started_ns;
+        polled
     }
 }

@@ -37,7 +37,7 @@ impl Tracer {
     }
 
     pub(super) fn finish(&self, service: &ProduceService) -> Option<Box<AppendTrace>> {
-        let now_ns = host().now_ns();
+        let now_ns = host().recent_ns();
         let Awaited { id, appended } = self.awaited.filter(|_| now_ns >= self.slow_from_ns)?;
         let Self { arrived_ns, acks_all, has_waited, .. } = *self;
         let wait = AppendWait { arrived_ns, appended, acks_all, has_waited };

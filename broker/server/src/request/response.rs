@@ -1,20 +1,25 @@
 //! A framed response, and the buffers that a core reuses for small responses.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 
 use bytes::Bytes;
 use protocol::primitives::{EncodeError, Writer};
 use reactor::BytesPool;
 
-use crate::vec_pool::VecPool;
+use crate::spares::Spares;
 
 /// Up to this size a response is copied into pooled memory, and its encoding buffer is reused.
 const POOLED_BYTES_MAX: usize = 16 << 10;
 
 thread_local! {
-    static ENCODING: VecPool<u8> = VecPool::default();
-    static FRAMES: RefCell<BytesPool> = RefCell::default();
-    static PARTS: VecPool<Bytes> = VecPool::default();
+    static BUFFERS: Buffers = Buffers::default();
+}
+
+#[derive(Default)]
+struct Buffers {
+    encoding: Cell<Vec<u8>>,
+    frames: RefCell<BytesPool>,
+    parts: Spares<Vec<Bytes>>,
 }
 
 /// A response as a list of buffers for a vectored write. Record bytes are never copied into it.
@@ -24,27 +29,19 @@ pub(crate) struct Response {
 
 impl Response {
     pub(crate) fn empty() -> Self {
-        Self { parts: PARTS.with(VecPool::take) }
+        Self { parts: BUFFERS.with(|it| it.parts.take()) }
     }
 
     /// Builds a length-prefixed frame from what `write` encodes.
     pub(crate) fn encode(
         write: impl FnOnce(&mut Writer) -> Result<(), EncodeError>,
     ) -> Result<Self, EncodeError> {
-        let mut writer = Writer::append_to(ENCODING.with(VecPool::take));
-        writer.i32(0);
-        write(&mut writer)?;
-        let mut frame = writer.into_vec();
-        let length = i32::try_from(frame.len() - 4).expect("a response is smaller than 2 GiB");
-        frame[..4].copy_from_slice(&length.to_be_bytes());
-        let mut response = Self::empty();
-        if frame.len() > POOLED_BYTES_MAX {
-            response.parts.push(frame.into());
-        } else {
-            response.parts.push(FRAMES.with_borrow_mut(|pool| pool.copy(&frame)).freeze());
-            ENCODING.with(|buffers| buffers.put(frame));
-        }
-        Ok(response)
+        BUFFERS.with(|buffers| {
+            let mut writer = Writer::append_to(buffers.encoding.take());
+            writer.i32(0);
+            write(&mut writer)?;
+            Ok(buffers.frame(writer.into_vec()))
+        })
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -53,6 +50,22 @@ impl Response {
 
     /// Returns the list to the pool for another response.
     pub(crate) fn recycle(self) {
-        PARTS.with(|buffers| buffers.put(self.parts));
+        BUFFERS.with(|it| it.parts.put(self.parts));
+    }
+}
+
+impl Buffers {
+    fn frame(&self, mut frame: Vec<u8>) -> Response {
+        let length = i32::try_from(frame.len() - 4).expect("a response is smaller than 2 GiB");
+        frame[..4].copy_from_slice(&length.to_be_bytes());
+        let mut parts = self.parts.take();
+        if frame.len() > POOLED_BYTES_MAX {
+            parts.push(frame.into());
+        } else {
+            parts.push(self.frames.borrow_mut().copy(&frame).freeze());
+            frame.clear();
+            self.encoding.set(frame);
+        }
+        Response { parts }
     }
 }

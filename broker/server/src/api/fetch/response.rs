@@ -1,7 +1,5 @@
 //! Writes Fetch responses.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use protocol::error_code::ErrorCode;
 use protocol::fetch::pipelining::PipelineStatus;
@@ -89,21 +87,22 @@ fn write(
     pipeline: Option<&PipelineStatus>,
 ) -> Result<Vec<Bytes>, EncodeError> {
     let (mut writer, image) = (shard.fetch.writer.borrow_mut(), shard.context.image.borrow());
-    let topics = topic_runs(members);
-    writer.begin(header.version, header.correlation_id, 0, ErrorCode::NONE, session_id, topics.len())?;
-    let (mut nodes, mut first) = (BTreeMap::new(), 0);
-    for count in topics {
-        for at in first..first + count {
+    let topics = std::iter::successors(members.topic_run(0), |run| members.topic_run(run.end)).count();
+    writer.begin(header.version, header.correlation_id, 0, ErrorCode::NONE, session_id, topics)?;
+    let mut nodes = Vec::new();
+    let mut first = 0;
+    while let Some(run) = members.topic_run(first) {
+        for at in run.clone() {
             let (key, fetched) = members.response_at(at);
             if at == first {
-                writer.topic(key.topic.key(), count)?;
+                writer.topic(key.topic.key(), run.len())?;
             }
             header.count_error(fetched.error);
             let known_leader = is_leadership_error(fetched.error)
                 .then(|| shard.context.current_leader(key.topic.key(), key.partition));
             let leader = known_leader.flatten().filter(|_| header.version >= LEADERS_FROM);
             if let (Some(leader), Some(caller)) = (leader, caller) {
-                nodes.extend(endpoint(&image, caller, leader.leader_id).map(|node| (node.node_id, node)));
+                nodes.extend(endpoint(&image, caller, leader.leader_id));
             }
             let parts = std::mem::take(&mut fetched.parts);
             let partition = FetchPartitionResponse {
@@ -112,28 +111,16 @@ fn write(
             };
             writer.partition(&partition, parts)?;
         }
-        first += count;
+        first = run.end;
     }
-    let nodes: Vec<_> = nodes.into_values().collect();
-    let mut parts = Vec::new();
+    nodes.sort_unstable_by_key(|node| node.node_id);
+    nodes.dedup_by_key(|node| node.node_id);
+    let mut parts = Response::empty().parts;
     match pipeline {
         Some(status) => writer.finish_pipelined(status, &mut parts)?,
         None => writer.finish(&nodes, &mut parts)?,
     }
     Ok(parts)
-}
-
-/// The length of each run of consecutive partitions of one topic.
-fn topic_runs(members: &CachedPartitions) -> Vec<usize> {
-    let (mut runs, mut last) = (Vec::new(), None);
-    for key in members.response_keys() {
-        match runs.last_mut() {
-            Some(count) if last == Some(&key.topic) => *count += 1,
-            _ => runs.push(1),
-        }
-        last = Some(&key.topic);
-    }
-    runs
 }
 
 /// The first version that reports the current leader (KIP-951).

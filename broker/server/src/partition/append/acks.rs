@@ -105,7 +105,7 @@ impl Flushing {
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Stage> {
         let durable = ready!(Pin::new(&mut self.durable).poll(context));
         if durable.is_ok() && self.awaits_flush && !self.appended.duplicate {
-            self.log_dir.metrics.record_durable_latency(host().now_ns() - self.started_ns);
+            self.log_dir.metrics.record_durable_latency(host().recent_ns() - self.started_ns);
         }
         if durable.is_ok() && self.was_sole_replica {
             match self.partition.late_replica_wait(self.appended.last_offset + 1) {
@@ -150,10 +150,10 @@ impl Partition {
         // Order: register with no await after the append, or the offsets could belong to another batch by
         // then.
         let next_offset = appended.last_offset + 1;
-        let (durable, started_ns) = (log.acknowledged(next_offset), host().now_ns());
+        let (durable, started_ns) = (log.acknowledged(next_offset), host().recent_ns());
         let replicated = acks_all.then(|| self.replica_wait(log, next_offset)).flatten();
         if !appended.duplicate {
-            self.time_append(transit, next_offset, replicated.is_some(), started_ns);
+            self.time_append(transit, next_offset, replicated.is_some());
         }
         let awaits_flush = next_offset > log.acknowledged_offset();
         if !awaits_flush {

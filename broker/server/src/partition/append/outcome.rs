@@ -13,10 +13,16 @@ pub(crate) struct ProduceOutcome {
     pub(crate) base_offset: i64,
     pub(crate) log_append_time_ms: i64,
     pub(crate) log_start_offset: i64,
-    pub(crate) message: Option<String>,
-    pub(crate) record_errors: Vec<(i32, String)>,
+    /// Only an error has one.
+    pub(crate) explanation: Option<Box<Explanation>>,
     /// Whether the batch was refused only because an earlier one is awaited.
     pub(crate) is_gap: bool,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Explanation {
+    pub(crate) message: Option<String>,
+    pub(crate) record_errors: Vec<(i32, String)>,
 }
 
 impl ProduceOutcome {
@@ -26,15 +32,22 @@ impl ProduceOutcome {
             base_offset: -1,
             log_append_time_ms: -1,
             log_start_offset: -1,
-            message: None,
-            record_errors: Vec::new(),
+            explanation: None,
             is_gap: false,
         }
     }
 
+    pub(crate) fn explained(
+        error: ErrorCode,
+        message: Option<String>,
+        record_errors: Vec<(i32, String)>,
+    ) -> Self {
+        Self { explanation: Some(Box::new(Explanation { message, record_errors })), ..Self::rejected(error) }
+    }
+
     /// Kafka: clients retry NOT_ENOUGH_REPLICAS, and know that nothing was stored.
     pub(crate) fn retriable(message: String) -> Self {
-        Self { message: Some(message), ..Self::rejected(ErrorCode::NOT_ENOUGH_REPLICAS) }
+        Self::explained(ErrorCode::NOT_ENOUGH_REPLICAS, Some(message), Vec::new())
     }
 
     pub(super) fn gap() -> Self {
@@ -59,14 +72,14 @@ impl ProduceOutcome {
 impl From<BatchRejection> for ProduceOutcome {
     fn from(refusal: BatchRejection) -> Self {
         let record_errors = refusal.records().iter().map(|one| (one.index, one.reason.to_string())).collect();
-        Self { message: Some(refusal.to_string()), record_errors, ..Self::rejected(refusal.error_code()) }
+        Self::explained(refusal.error_code(), Some(refusal.to_string()), record_errors)
     }
 }
 
 /// Converts an error of the log into a produce outcome with Kafka's error code.
 pub(super) fn rejected(error: &AppendError, log: &Log) -> ProduceOutcome {
     let code = append_error_code(error);
-    ProduceOutcome { message: Some(error.to_string()), ..ProduceOutcome::rejected(code) }.with_log_start(log)
+    ProduceOutcome::explained(code, Some(error.to_string()), Vec::new()).with_log_start(log)
 }
 
 pub(crate) fn append_error_code(error: &AppendError) -> ErrorCode {

@@ -136,6 +136,11 @@ impl DiskHealth {
         is_due
     }
 
+    /// Whether this core has written segments or prepared its commit log, which may have delayed a commit.
+    pub(crate) fn has_written_in_background_since(&self, time_ns: u64) -> bool {
+        self.watch.has_written_in_background_since(time_ns)
+    }
+
     /// See [`DiskWatch::tick`].
     pub(crate) fn tick(&self) -> Vec<Stall> {
         let stalls = self.watch.tick();

@@ -16,7 +16,9 @@ use bytes::Bytes;
 use reactor::host;
 use slab::Slab;
 use storage::buffer::Buffer;
-use storage::disk::{Class, Disk, Entry, File, LocalFuture, Mode, Space, Sync, SyncTarget, WriteSlot};
+use storage::disk::{
+    BLOCK_BYTES, Class, Disk, Entry, File, LocalFuture, Mode, Space, Sync, SyncTarget, WriteSlot,
+};
 use storage::read_gate::ReadGate;
 
 use crate::memory::DiskGate;
@@ -32,6 +34,9 @@ pub(crate) struct DiskWatch {
     waiting: RefCell<Slab<Waiting>>,
     spare_bytes: Cell<u64>,
     space: Cell<Option<Result<Space, io::ErrorKind>>>,
+    /// The background writes in progress, and when the last one ended.
+    background_writes: Cell<usize>,
+    background_end_ns: Cell<u64>,
 }
 
 struct Waiting {
@@ -73,11 +78,17 @@ impl DiskWatch {
             waiting: RefCell::default(),
             spare_bytes: Cell::new(u64::MAX),
             space: Cell::new(None),
+            background_writes: Cell::new(0),
+            background_end_ns: Cell::new(0),
         })
     }
 
     pub(super) fn set_spare_bytes(&self, bytes: u64) {
         self.spare_bytes.set(bytes);
+    }
+
+    pub(super) fn has_written_in_background_since(&self, time_ns: u64) -> bool {
+        self.background_writes.get() > 0 || self.background_end_ns.get() > time_ns
     }
 
     /// Advances the time, and returns the operations that have stalled.
@@ -102,6 +113,22 @@ impl DiskWatch {
     ) -> LocalFuture<'a, T> {
         let mut registration = Registration::new(self, operation);
         Box::pin(poll_fn(move |context| registration.observe(future.as_mut().poll(context), context)))
+    }
+}
+
+/// Counts a background write until it ends or is dropped.
+struct BackgroundWrite<'a>(&'a DiskWatch);
+
+impl<'a> BackgroundWrite<'a> {
+    fn start(watch: &'a DiskWatch) -> Self {
+        watch.background_writes.update(|it| it + 1);
+        Self(watch)
+    }
+}
+
+impl Drop for BackgroundWrite<'_> {
+    fn drop(&mut self) {
+        self.0.background_writes.update(|it| it - 1);
     }
 }
 
@@ -310,7 +337,18 @@ impl File for WatchedFile {
         sync: Sync,
         class: Class,
     ) -> LocalFuture<'_, io::Result<()>> {
-        self.run("write", self.file.write_at(position, data, sync, class))
+        let bytes = data.len();
+        let writing = self.run("write", self.file.write_at(position, data, sync, class));
+        // The commit log's header is written twice a second, and delays nothing.
+        if class != Class::Background || bytes <= BLOCK_BYTES {
+            return writing;
+        }
+        Box::pin(async move {
+            let _counted = BackgroundWrite::start(&self.watch);
+            let written = writing.await;
+            self.watch.background_end_ns.set(host().recent_ns());
+            written
+        })
     }
 
     fn write_slot(self: Rc<Self>) -> Box<dyn WriteSlot> {

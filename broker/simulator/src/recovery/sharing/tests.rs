@@ -81,6 +81,21 @@ fn a_core_writes_for_itself_if_it_is_alone_or_has_much_to_write() {
     run.verify(4);
 }
 
+/// The connection and the group commit run twice each. Another core adds the task that returns the outcome.
+#[test]
+fn a_produce_request_takes_four_polls_and_five_across_cores() {
+    let mut run = Run::warm(2, 2, &[]);
+    let mut polls_min = [u64::MAX; 2];
+    // Alternating keeps the connection from migrating. Periodic tasks and the disk add polls to some requests.
+    for index in (0..2).cycle().take(400) {
+        let before = run.node.polls();
+        run.produce(index..index + 1, 10);
+        polls_min[index as usize] = polls_min[index as usize].min(run.node.polls() - before);
+    }
+    polls_min.sort_unstable();
+    assert_eq!(polls_min, [4, 5]);
+}
+
 #[test]
 fn a_missing_shared_commit_log_is_reported_for_the_partitions_of_every_core() {
     let errors = ErrorLog::default();

@@ -132,6 +132,22 @@ fn a_write_that_an_unseen_pause_could_explain_is_not_blamed_on_the_disk() {
 
 #[test]
 #[ignore = "slow"]
+fn a_slow_write_names_the_background_writes_of_its_core() {
+    let run = Recorded::new(&[]);
+    run.0.0.world.end_outliers();
+    run.node(1).sync_delay.set(DELAY);
+    let is_named = || {
+        let slowest = run.slowest(ApiKey::Produce, || run.produce(request_to(TOPIC, &[0]), (3, 1)));
+        assert_eq!(slowest.len(), 3);
+        slowest.iter().any(|it| it.cause.contains(", beside background writes of core "))
+    };
+    assert!(!is_named());
+    // After 64 flushes, the core fills its new commit log with zeros.
+    assert!((0..64).any(|_| is_named()));
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_slow_or_lost_follower_is_named() {
     let run = Recorded::new(&[]);
     run.node(2).sync_delay.set(DELAY / 2);
@@ -271,6 +287,8 @@ fn a_slow_or_throttled_client_is_named_and_a_waiting_fetch_is_not_slow() {
 #[ignore = "slow"]
 fn waits_for_memory_for_the_disk_and_for_a_slow_reader_are_named() {
     let mut run = Recorded::on(Cluster::new(&["queued.max.request.bytes=262144"]), &[]);
+    run.0.0.world.end_outliers();
+
     let mut batch = BatchBuilder::new(BatchHeader::default());
     batch.append(-1, None, Some(&vec![b'.'; 900_000]), &[]).unwrap();
     let large = produce_request((TOPIC, 0), batch.build().unwrap().into());
