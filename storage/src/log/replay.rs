@@ -76,7 +76,7 @@ impl Log {
             loss = leftover.loss(files.lease(), earlier.files, self.end_offset())?;
             self.replay_runs(leftover, files.lease(), reader, &mut discarded, now_ms).await?;
         }
-        self.sync_replayed().await?;
+        self.sync_replayed(now_ms).await?;
         // After a loss, the caller releases the lease.
         let has_stranded_frames =
             leftover.live_runs(files.lease()).iter().any(|(_, run)| run.end_offset > self.end_offset());
@@ -119,7 +119,7 @@ impl Log {
         for frame in without_revoked(frames) {
             self.replay_batches(frame.follows, &frame.bytes, &mut discarded, now_ms).await?;
         }
-        self.sync_replayed().await?;
+        self.sync_replayed(now_ms).await?;
         self.release_earlier_lease().await.map(|()| discarded)
     }
 
@@ -211,13 +211,14 @@ impl Log {
     }
 
     /// Fsyncs even with `Durability::Written`, because the segments will be the only copy.
-    async fn sync_replayed(&self) -> Result<(), Error> {
+    async fn sync_replayed(&self, now_ms: i64) -> Result<(), Error> {
         self.flush_replayed().await?;
         self.sync_durable().await?;
         if let LeaseState::Replaying(lease) = self.commit.lease() {
             self.commit.set_lease(LeaseState::Stale(lease));
         }
-        Ok(())
+        let awaits_replay = self.state.borrow().start.awaits_replay();
+        if awaits_replay { self.restore_start(now_ms).await } else { Ok(()) }
     }
 
     fn discard(&self, batch: &BatchView<'_>, why: DiscardReason, discarded: &mut Vec<DiscardedRange>) {

@@ -9,6 +9,7 @@ use super::activity::Activity;
 use crate::Error;
 use crate::checkpoint::{parse_log_start, print_log_start, read_small_file, write_atomically};
 use crate::format::LOG_START;
+use crate::lease::LeaseFiles;
 
 /// Size limit of the file, which has one line.
 const BYTES_MAX: usize = 4096;
@@ -49,8 +50,9 @@ impl Log {
         Ok(())
     }
 
-    /// Restores the saved log start offset after recovery.
+    /// Restores the saved log start offset after recovery, and again after a replay that it had to await.
     pub(super) async fn restore_start(&self, now_ms: i64) -> Result<(), Error> {
+        let is_replayed = self.state.borrow_mut().start.take_awaits_replay();
         let Some(bytes) = read_small_file(&*self.disk, &self.start_path(), BYTES_MAX).await? else {
             return Ok(());
         };
@@ -60,10 +62,20 @@ impl Log {
                 self.state.borrow_mut().start.mark_saved();
                 Ok(())
             }
+            // A segment has been lost, and the commit log may still have the deleted records.
+            Ok(Some(_)) if !is_replayed && self.has_lease_file().await? => {
+                self.state.borrow_mut().start.await_replay();
+                Ok(())
+            }
             // The file is invalid or from a longer log. It must not hide the records that get those offsets
             // next.
             _ => self.remove_durably(LOG_START).await,
         }
+    }
+
+    async fn has_lease_file(&self) -> Result<bool, Error> {
+        let files = LeaseFiles::read(&*self.disk, &self.dir.directory()).await?;
+        Ok(files.lease().is_some_and(|lease| lease.is_held()))
     }
 
     /// The saved log start offset, if there is a valid one.

@@ -10,6 +10,8 @@ pub(super) struct StartOffsets {
     saved: i64,
     /// Maintenance has to save the log start offset.
     needs_save: bool,
+    /// The saved log start offset is beyond the recovered segments.
+    awaits_replay: bool,
     is_tiered: bool,
     /// How often `is_tiered` has changed, or local retention was cancelled.
     tiering_changes: u32,
@@ -31,6 +33,7 @@ impl StartOffsets {
             moved_ms: i64::MIN,
             saved: offset,
             needs_save: false,
+            awaits_replay: false,
             is_tiered: has_marker,
             tiering_changes: 0,
             is_marker_stale: false,
@@ -96,6 +99,18 @@ impl StartOffsets {
     /// Records that the log's files already reflect the current start offset.
     pub(super) fn mark_saved(&mut self) {
         self.record_saved(self.offset);
+    }
+
+    pub(super) fn awaits_replay(&self) -> bool {
+        self.awaits_replay
+    }
+
+    pub(super) fn await_replay(&mut self) {
+        self.awaits_replay = true;
+    }
+
+    pub(super) fn take_awaits_replay(&mut self) -> bool {
+        std::mem::take(&mut self.awaits_replay)
     }
 
     pub(super) fn forget_saved(&mut self) {

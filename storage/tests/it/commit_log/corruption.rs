@@ -239,3 +239,18 @@ fn an_unreadable_file_fails_the_replay_instead_of_losing_records() {
     }
     assert_eq!(killed.losers(&disk, "healed"), []);
 }
+
+#[test]
+fn deleted_records_stay_deleted_when_a_lost_segment_is_replayed() {
+    let mut core = Core::new(6, 1 << 20);
+    core.append(0, 300);
+    core.run_all();
+    let log = Rc::clone(&core.logs[0]);
+    log.delete_before(1, NOW_MS).unwrap();
+    core.executor.block_on(async move { log.save_start().await });
+    core.executor.kill();
+    core.disk = core.disk.kill(1);
+    core.executor.block_on(core.disk.remove("topic-0-0/00000000000000000001.log")).unwrap();
+    core.open().unwrap();
+    assert_eq!((core.logs[0].start_offset(), core.logs[0].end_offset()), (1, 1));
+}
