@@ -99,7 +99,15 @@ pub(crate) struct Recovered {
     pub(crate) truncations: Vec<TruncatedRange>,
 }
 
-/// Recovers the log in the partition's directory. Returns `None` if there is no log.
+pub(crate) enum Found {
+    Log(Box<Recovered>),
+    NoSegments {
+        /// The log start offset of segments that have been lost is left, and no tier has their records.
+        has_stale_start: bool,
+    },
+}
+
+/// Recovers the log in the partition's directory.
 pub(crate) async fn recover(
     disk: &dyn Disk,
     bulk: Option<&Rc<BulkQueue>>,
@@ -108,9 +116,12 @@ pub(crate) async fn recover(
     known: Option<&Entry>,
     is_tiered: bool,
     now_ms: i64,
-) -> Result<Option<Recovered>, Error> {
+) -> Result<Found, Error> {
     let directory = dir.directory();
-    let Some(listing) = Listing::read(disk, &directory, known, is_tiered).await? else { return Ok(None) };
+    let listing = Listing::read(disk, &directory, known, is_tiered).await?;
+    if listing.logs.is_empty() {
+        return Ok(Found::NoSegments { has_stale_start: listing.has_saved_start && !listing.is_tiered });
+    }
     check_identity(disk, dir, &directory).await?;
     let known = listing.known.as_deref();
     let mut recovery = Recovery {
@@ -138,7 +149,7 @@ pub(crate) async fn recover(
         let snapshot = recovery.load_producers(&mut snapshots, &listing).await?;
         recovery.read_segments(&listing).await?;
         if snapshot.is_none_or(|offset| offset <= recovery.end_offset()) {
-            return recovery.finish(&listing).await.map(Some);
+            return recovery.finish(&listing).await.map(|it| Found::Log(Box::new(it)));
         }
         // The snapshot is beyond the recovered end of the log, so retry with an older one.
     }

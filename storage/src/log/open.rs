@@ -21,7 +21,7 @@ use crate::disk::{BLOCK_BYTES, Disk, LocalFuture};
 use crate::format::{SegmentFile, TIERED, segment_file_name};
 use crate::leader_epochs::LeaderEpochs;
 use crate::producers::Producers;
-use crate::recovery::{Recovered, recover, truncation};
+use crate::recovery::{Found, Recovered, recover, truncation};
 use crate::segment::tail::BatchBoundary;
 use crate::segment::{Mark, MaxTimestamp, OnDisk, Segment};
 use crate::wait::Notifier;
@@ -96,6 +96,7 @@ impl Log {
                 }
                 known => known,
             };
+            let mut needs_start = false;
             let mut state = match &known {
                 Some(known) if known.is_clean => State::from_clean(known, snapshot, &config, now_ms),
                 known => {
@@ -103,8 +104,14 @@ impl Log {
                         recover(&*disk, bulk.as_ref(), &dir, &config, known.as_ref(), is_tiered, now_ms)
                             .await?;
                     match recovered {
-                        Some(recovered) => State::from_recovered(recovered),
-                        None => State::empty(known.as_ref().map_or(0, first_offset), &config, now_ms),
+                        Found::Log(recovered) => {
+                            needs_start = true;
+                            State::from_recovered(*recovered)
+                        }
+                        Found::NoSegments { has_stale_start } => {
+                            needs_start = has_stale_start;
+                            State::empty(known.as_ref().map_or(0, first_offset), &config, now_ms)
+                        }
                     }
                 }
             };
@@ -115,7 +122,7 @@ impl Log {
                 state.start.set_tiered(true);
             }
             state.producers.record_opening(now_ms);
-            let is_recovered = state.has_directory && known.is_none_or(|known| !known.is_clean);
+
             let log = Rc::new(Self {
                 disk,
                 bulk,
@@ -130,7 +137,7 @@ impl Log {
                 commit: CommitState::default(),
                 scheduling: Default::default(),
             });
-            if is_recovered {
+            if needs_start {
                 log.restore_start(now_ms).await?;
             }
             Ok(log)

@@ -20,7 +20,7 @@ use crate::disk::{LocalFuture, Mode};
 use crate::format::{Corruption, FileState, LEADER_EPOCHS, SegmentFile, parse_segment_file_name};
 use crate::leader_epochs::LeaderEpochs;
 use crate::producers::{SnapshotEntry, encode_snapshot};
-use crate::recovery::{Recovered, recover, truncation};
+use crate::recovery::{Found, Recovered, recover, truncation};
 
 /// The records of a log that are in an object store, as far as a replica must know them to continue.
 #[derive(Clone, Debug)]
@@ -272,11 +272,12 @@ impl Log {
         let recovered =
             recover(&*self.disk, None, &self.dir, &self.config(), Some(&known), self.is_tiered(), created_ms)
                 .await?;
-        let recovered =
-            recovered.ok_or_else(|| Corruption::new(0, "no segment is left").at(&self.dir.directory()))?;
+        let Found::Log(recovered) = recovered else {
+            return Err(Corruption::new(0, "no segment is left").at(&self.dir.directory()));
+        };
         let end_offset = recovered.end_offset;
         let start_offset = self.start_offset().min(end_offset);
-        self.state.borrow_mut().reset_to(recovered);
+        self.state.borrow_mut().reset_to(*recovered);
         self.cache.evict_tails();
         self.forget_reads();
         self.waiters.advance(end_offset);

@@ -9,7 +9,8 @@ use crate::Error;
 use crate::catalogue::{self, Entry};
 use crate::disk::{self, Disk};
 use crate::format::{
-    Corruption, FileState, SegmentFile, TEMP_SUFFIX, TIERED, parse_segment_file_name, segment_file_name,
+    Corruption, FileState, LOG_START, SegmentFile, TEMP_SUFFIX, TIERED, parse_segment_file_name,
+    segment_file_name,
 };
 
 pub(super) struct Listing<'a> {
@@ -22,24 +23,26 @@ pub(super) struct Listing<'a> {
     pub(super) snapshots: BTreeSet<i64>,
     /// Segments entirely below the log start offset, which are pending deletion.
     pub(super) pending_deletion: VecDeque<i64>,
+    pub(super) has_saved_start: bool,
     pub(super) has_tiered_marker: bool,
     pub(super) is_tiered: bool,
 }
 
 impl<'a> Listing<'a> {
-    /// Lists the directory. Returns `None` if it has no segment and none was expected.
+    /// Lists the directory. Fails if it lacks a segment that was expected.
     pub(super) async fn read(
         disk: &dyn Disk,
         directory: &str,
         known: Option<&'a Entry>,
         is_tiered: bool,
-    ) -> Result<Option<Self>, Error> {
+    ) -> Result<Self, Error> {
         let mut entries = list(disk, directory).await?;
         let settled = swaps::complete_swaps(disk, directory, &entries).await?;
         if settled.has_changed {
             entries = list(disk, directory).await?;
         }
         let has_tiered_marker = entries.iter().any(|entry| entry.name == TIERED);
+        let has_saved_start = entries.iter().any(|entry| entry.name == LOG_START);
         let is_tiered = is_tiered || has_tiered_marker;
         let (mut logs, mut snapshots, mut indexed) = (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
         let (mut leftovers, mut indexes) = (Vec::new(), Vec::new());
@@ -81,12 +84,13 @@ impl<'a> Listing<'a> {
             indexed,
             snapshots,
             pending_deletion: VecDeque::new(),
+            has_saved_start,
             has_tiered_marker,
             is_tiered,
         };
         listing.find_pending_deletions();
         listing.compare_with_catalogue(directory)?;
-        Ok((!listing.logs.is_empty()).then_some(listing))
+        Ok(listing)
     }
 
     /// Moves segments whose deletion a crash interrupted to `pending_deletion`.

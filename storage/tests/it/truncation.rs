@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use protocol::records::batch::BatchHeader;
+use storage::disk::Disk;
 use storage::disk::memory::{Fault, Operation};
 use storage::log::{Log, LogConfig, Offsets, Stamp};
 use test_support::seeds::seeds;
@@ -174,4 +175,19 @@ fn a_truncation_whose_fsync_failed_is_durable_after_recovery() {
         let end_offset = world.open(None).end_offset();
         assert_eq!(world.crashed(seed).open(None).end_offset(), end_offset);
     }
+}
+
+#[test]
+fn saved_start_of_lost_segments_hides_no_later_records() {
+    let world = World::with(1, LogConfig::default());
+    let (log, _) = filled(&world, 20);
+    log.delete_before(15, NOW_MS).unwrap();
+    let directory = log.dir().directory();
+    world.executor.block_on(async move { log.save_start().await });
+    let world = world.crashed(1);
+    let segment = format!("{directory}/00000000000000000000.log");
+    world.executor.block_on(world.disk.remove(&segment)).unwrap();
+    world.append(&world.open(None), &batch(30, 10, 0));
+    let log = world.crashed(1).open(None);
+    assert_eq!((log.start_offset(), log.end_offset()), (0, 30));
 }

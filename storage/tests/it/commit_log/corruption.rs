@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use storage::Error;
 use storage::cache::TailCache;
-use storage::commit_log::{Leftover, LeftoverCommitLog, Loss, LossCause, Scan, ScanOptions};
+use storage::commit_log::{Leftover, LeftoverCommitLog, Limits, Loss, LossCause, Scan, ScanOptions};
 use storage::disk::Disk;
 use storage::disk::memory::{Executor, Fault, MemoryDisk, Operation, Random};
 use storage::log::{EarlierFiles, Log, LogConfig};
@@ -242,7 +242,10 @@ fn an_unreadable_file_fails_the_replay_instead_of_losing_records() {
 
 #[test]
 fn deleted_records_stay_deleted_when_a_lost_segment_is_replayed() {
-    let mut core = Core::new(6, 1 << 20);
+    // A log that is opened in bulk takes its lease before its first flush.
+    let mut core = Core::with(6, Limits::default(), true);
+    core.is_bulk = true;
+    core.crash(false);
     core.append(0, 300);
     core.run_all();
     let log = Rc::clone(&core.logs[0]);
