@@ -251,7 +251,8 @@ impl CommitLog {
     async fn create_file(&self) -> io::Result<Rc<dyn File>> {
         let file = self.disk.open(&self.name, Mode::DirectCreate).await?;
         file.allocate(0, BLOCK_BYTES as u64).await?;
-        self.write_zeros(&*file).await?;
+        // Until the file exists, every log waits for fsyncs of its own.
+        self.write_zeros(&*file, Class::Append).await?;
         // Order: the header makes the file valid, so it is written last.
         self.write_header(&*file, 1, 1).await?;
         file.sync().await?;
@@ -262,7 +263,7 @@ impl CommitLog {
 
     async fn grow(&self) -> Result<(), Error> {
         let (file, failed) = (self.space.borrow().file(), |error| Error::io(&self.name, error));
-        self.while_marking(self.write_zeros(&*file)).await?.map_err(failed)?;
+        self.while_marking(self.write_zeros(&*file, Class::Background)).await?.map_err(failed)?;
         let (first_generation, count) = self.extent();
         // Order: the header counts a region before it is used, so that a shortened file is noticed.
         self.write_header(&*file, first_generation, count + 1).await.map_err(failed)?;
@@ -322,7 +323,7 @@ impl CommitLog {
     }
 
     /// Zero-fills a new region before use, so that group commits change no filesystem metadata.
-    async fn write_zeros(&self, file: &dyn File) -> io::Result<()> {
+    async fn write_zeros(&self, file: &dyn File, class: Class) -> io::Result<()> {
         let (start, bytes) = (self.regions.borrow().end(), self.regions.borrow().region_bytes());
         file.allocate(start, bytes).await?;
         let mut zeros = self.disk.buffer(ZEROS_BYTES);
@@ -333,7 +334,7 @@ impl CommitLog {
             let part = zeros.slice(..ZEROS_BYTES.min((bytes - from) as usize));
             // Make each write durable (`RWF_DSYNC`), or a group commit would have to wait for them to leave
             // the device's cache.
-            file.write_at(start + from, part, Sync::Durable, Class::Background)
+            file.write_at(start + from, part, Sync::Durable, class)
         };
         let writes =
             stream::iter((0..bytes).step_by(ZEROS_BYTES)).map(write).buffer_unordered(WRITES_IN_FLIGHT);
