@@ -157,6 +157,7 @@ pub(crate) struct CoreContext {
     pub(crate) cpu: Option<usize>,
     pub(crate) plan: CorePlan,
     pub(crate) shared: Arc<Shared>,
+    mailbox: Arc<Mailbox>,
     pub(crate) buffers: Rc<BufferPool>,
     pub(crate) random: Random,
     pub(crate) stalls: StallDetector,
@@ -175,6 +176,7 @@ impl CoreContext {
             core,
             cpu,
             plan,
+            mailbox: shared.mailboxes[core].clone(),
             shared,
             random: Random::default(),
             stalls,
@@ -203,7 +205,7 @@ impl CoreContext {
     }
 
     pub(crate) fn mailbox(&self) -> &Arc<Mailbox> {
-        &self.shared.mailboxes[self.core]
+        &self.mailbox
     }
 
     /// When a message last woke this core.
@@ -225,8 +227,9 @@ impl CoreContext {
     }
 
     /// Returns true if more jobs may be queued.
+    #[inline]
     pub(crate) fn run_jobs(&self) -> bool {
-        self.mailbox().run_some(|| _ = self.stalls.end_slice(Work::MESSAGE))
+        !self.mailbox.is_empty() && self.mailbox.run_some(|| _ = self.stalls.end_slice(Work::MESSAGE))
     }
 
     pub(crate) fn send(&self, core: usize, job: Job) -> bool {

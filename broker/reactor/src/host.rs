@@ -308,6 +308,7 @@ thread_local! {
 ///
 /// # Panics
 /// If the current thread is not a core of a running runtime.
+#[inline]
 pub fn host() -> Rc<dyn Host> {
     HOST.with(|host| host.borrow().clone()).expect("host() must be called on a core thread")
 }

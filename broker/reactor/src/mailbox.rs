@@ -83,6 +83,11 @@ impl Mailbox {
         true
     }
 
+    #[inline]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.jobs.is_empty()
+    }
+
     /// The number of queued jobs.
     pub(crate) fn len(&self) -> usize {
         self.jobs.len()

@@ -71,7 +71,9 @@ thread_local! {
 /// Names what the running task or message does until it next waits. The first name stays.
 #[inline]
 pub fn name_work(work: Work) {
-    WORK.set(WORK.get().or(Some(work)));
+    if WORK.get().is_none() {
+        WORK.set(Some(work));
+    }
 }
 
 /// Has `observer` called after each stall of the current core, between two tasks.

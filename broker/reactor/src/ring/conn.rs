@@ -8,7 +8,6 @@ use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
-use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -17,7 +16,7 @@ use bytes::{Bytes, BytesMut};
 use rustix::event::epoll;
 use storage::disk::LocalFuture;
 
-use super::driver::{Driver, Outcome, Pending};
+use super::driver::{Driver, Operand, Pending};
 use super::inbox::{BUFFER_BYTES, Received};
 use super::tasks::{RunnableCount, yield_now};
 use crate::core_context::CoreContext;
@@ -174,10 +173,10 @@ impl RingConn {
                 || Input::Readiness(self.driver.ready(self.stream.as_raw_fd(), libc::POLLIN as u32));
             receive.map_or_else(readiness, Input::Receive)
         });
-        let done = ready!(Pin::new(pending).poll(context));
+        let done = (ready!(pending.poll_result(context)), pending.take_operand());
         *input = None;
         Poll::Ready(match done {
-            (0.., Outcome::Received(received)) => Ok(Some(received)),
+            (0.., Operand::Received(received)) => Ok(Some(received)),
             (result @ ..0, _) if result != -libc::ENOBUFS => Err(io::Error::from_raw_os_error(-result)),
             _ => Ok(None),
         })
@@ -231,7 +230,11 @@ impl Conn for RingConn {
                 && let Some(Received { bytes, more }) = ready!(self.poll_input(context, is_quiet))?
             {
                 received_bytes = bytes.len();
-                into.unsplit(bytes);
+                if into.capacity() == 0 {
+                    *into = bytes;
+                } else {
+                    into.unsplit(bytes);
+                }
                 if !more {
                     return Poll::Ready(Ok(received_bytes));
                 }

@@ -71,27 +71,22 @@ struct State {
 }
 
 struct Op {
-    body: OpState,
+    operand: Operand,
+    /// The kernel's result code, once the operation has finished.
+    result: Option<i32>,
     waker: Option<Waker>,
     /// The future waiting for this operation has been dropped.
     dropped: bool,
 }
 
-enum OpState {
-    Poll,
+/// What an operation owns, and returns with its result.
+pub(super) enum Operand {
+    Nothing,
     /// Keeps the socket open; otherwise a new socket with the same descriptor could lose data to this
     /// operation.
     Receive(#[expect(dead_code, reason = "held")] Rc<TcpStream>),
-    Send(Message),
-    Transfer(Transfer),
-    Finished(i32, Outcome),
-}
-
-/// What a completed operation returns besides the kernel's result code.
-pub(super) enum Outcome {
-    Nothing,
     Received(Received),
-    Sent(#[expect(dead_code, reason = "dropped once the state is no longer borrowed")] Message),
+    Send(#[expect(dead_code, reason = "held")] Message),
     Transfer(Transfer),
 }
 
@@ -153,7 +148,7 @@ impl Driver {
 
     /// Waits until a descriptor is ready for `events`, once.
     pub(super) fn ready(self: &Rc<Self>, fd: RawFd, events: u32) -> Pending {
-        let key = self.insert(OpState::Poll);
+        let key = self.insert(Operand::Nothing);
         self.queue(opcode::PollAdd::new(io_uring::types::Fd(fd), events).build().user_data(key as u64));
         Pending { driver: self.clone(), key, cancel: true }
     }
@@ -162,7 +157,7 @@ impl Driver {
     /// support that.
     pub(super) fn receive(self: &Rc<Self>, socket: &Rc<TcpStream>) -> Option<Pending> {
         self.inbox.as_ref()?;
-        let key = self.insert(OpState::Receive(socket.clone()));
+        let key = self.insert(Operand::Receive(socket.clone()));
         self.queue(Inbox::entry(io_uring::types::Fd(socket.as_raw_fd())).user_data(key as u64));
         Some(Pending { driver: self.clone(), key, cancel: true })
     }
@@ -176,7 +171,7 @@ impl Driver {
     pub(super) fn send(self: &Rc<Self>, socket: &Rc<TcpStream>, gather: &[Bytes]) -> Pending {
         let message = Message::new(socket.clone(), gather);
         let entry = message.entry();
-        let key = self.insert(OpState::Send(message));
+        let key = self.insert(Operand::Send(message));
         self.queue(entry.user_data(key as u64));
         self.sends.add(gather);
         if self.sends.is_due() {
@@ -239,7 +234,7 @@ impl Driver {
     /// dropped.
     pub(super) fn transfer(self: &Rc<Self>, transfer: Transfer) -> Pending {
         let (lane, bytes) = (transfer.lane(), transfer.bytes());
-        let key = self.insert(OpState::Transfer(transfer));
+        let key = self.insert(Operand::Transfer(transfer));
         self.state.borrow_mut().lanes.enqueue(lane, key, bytes);
         self.start_waiting(lane);
         Pending { driver: self.clone(), key, cancel: false }
@@ -265,20 +260,21 @@ impl Driver {
 
     /// The age of a data directory's oldest transfer, without its time in a lane.
     pub(super) fn longest_in_flight(&self, dir: usize) -> Duration {
-        let age = |(_, op): (usize, &Op)| match &op.body {
-            OpState::Transfer(transfer) if transfer.lane().dir == dir => transfer.time_in_flight(),
+        let age = |(_, op): (usize, &Op)| match &op.operand {
+            Operand::Transfer(transfer) if transfer.lane().dir == dir => transfer.time_in_flight(),
             _ => Duration::ZERO,
         };
         self.state.borrow().ops.iter().map(age).max().unwrap_or_default()
     }
 
-    fn insert(&self, body: OpState) -> usize {
-        self.state.borrow_mut().ops.insert(Op { body, waker: None, dropped: false })
+    #[inline]
+    fn insert(&self, operand: Operand) -> usize {
+        self.state.borrow_mut().ops.insert(Op { operand, result: None, waker: None, dropped: false })
     }
 
     fn start(&self, key: usize) {
         let mut state = self.state.borrow_mut();
-        let OpState::Transfer(transfer) = &mut state.ops[key].body else {
+        let Operand::Transfer(transfer) = &mut state.ops[key].operand else {
             unreachable!("only transfers are queued in a lane")
         };
         let entry = transfer.entry(|memory| self.registered(memory)).user_data(key as u64);
@@ -302,6 +298,10 @@ impl Driver {
         unsafe { ring.submission().push(entry) }.is_ok()
     }
 
+    pub(super) fn has_released_files(&self) -> bool {
+        self.slots.has_released()
+    }
+
     /// Returns the files to close. Closing may block, so it belongs on a helper thread.
     pub(super) fn take_files_to_close(&self) -> Vec<Released> {
         self.slots.take_files_to_close()
@@ -313,9 +313,20 @@ impl Driver {
         self.submit()
     }
 
-    /// Reaps completions. Only a burst takes system calls: its last event would otherwise wait for a round of
-    /// the event loop per [`POSTED_PER_CALL`] earlier ones.
+    /// Reaps completions, and starts the writes whose pause has ended.
+    #[inline]
     pub(super) fn reap(&self) {
+        if self.posted() > 0 {
+            self.reap_all();
+        }
+        if self.state.borrow().lanes.resume_ns().is_some() {
+            self.resume_writes();
+        }
+    }
+
+    /// Only a burst takes system calls: its last event would otherwise wait for a round of the event loop per
+    /// [`POSTED_PER_CALL`] earlier ones.
+    fn reap_all(&self) {
         while self.reap_posted() >= POSTED_PER_CALL {
             let (ring, flags) = (self.ring.borrow(), EnterFlags::GETEVENTS.bits());
             // SAFETY: the call submits nothing and has no argument.
@@ -323,6 +334,9 @@ impl Driver {
                 assert!(is_transient(&error), "{RING_FAILED}: {}", explain_error(error));
             }
         }
+    }
+
+    fn resume_writes(&self) {
         if self.pause_left() == Some(Duration::ZERO) {
             let lanes = self.state.borrow_mut().lanes.resume();
             lanes.for_each(|lane| self.start_waiting(lane));
@@ -383,6 +397,7 @@ impl Driver {
     }
 
     /// The number of completions that are ready to be reaped.
+    #[inline]
     pub(super) fn posted(&self) -> usize {
         self.ring.borrow_mut().completion().len()
     }
@@ -393,7 +408,9 @@ impl Driver {
     }
 
     fn prepare(&self) {
-        self.slots.unregister_released(&self.ring.borrow().submitter());
+        if self.slots.has_released() {
+            self.slots.unregister_released(&self.ring.borrow().submitter());
+        }
         self.arm_wakeup();
     }
 
@@ -445,25 +462,23 @@ impl Driver {
 
     fn complete(&self, key: usize, completion: &cqueue::Entry) {
         let mut state = self.state.borrow_mut();
-        let body = &mut state.ops[key].body;
-        if matches!(body, OpState::Transfer(_)) {
-            return self.continue_transfer(state, key, completion.result());
-        }
-        let outcome = match std::mem::replace(body, OpState::Poll) {
-            OpState::Poll => Outcome::Nothing,
-            OpState::Send(message) => Outcome::Sent(message),
-            OpState::Receive(_) => {
+        match &mut state.ops[key].operand {
+            Operand::Transfer(_) => return self.continue_transfer(state, key, completion.result()),
+            operand @ Operand::Receive(_) => {
                 let inbox = self.inbox.as_ref().expect("a receive is only submitted if there is an inbox");
-                Outcome::Received(inbox.borrow_mut().take(completion.result(), completion.flags()))
+                *operand =
+                    Operand::Received(inbox.borrow_mut().take(completion.result(), completion.flags()));
             }
-            OpState::Transfer(_) | OpState::Finished(..) => unreachable!("an operation completed twice"),
-        };
-        state.finish(key, completion.result(), outcome);
+            Operand::Nothing | Operand::Received(_) | Operand::Send(_) => {}
+        }
+        finish(state, key, completion.result());
     }
 
     fn continue_transfer(&self, mut state: RefMut<'_, State>, key: usize, result: i32) {
         let State { ops, lanes, .. } = &mut *state;
-        let OpState::Transfer(transfer) = &mut ops[key].body else { unreachable!("the caller has checked") };
+        let Operand::Transfer(transfer) = &mut ops[key].operand else {
+            unreachable!("the caller has checked")
+        };
         let lane = transfer.lane();
         let bytes = transfer.bytes();
         let started_ns = transfer.take_start_ns();
@@ -482,10 +497,7 @@ impl Driver {
             }
         };
         lanes.complete(lane, bytes);
-        let OpState::Transfer(transfer) = std::mem::replace(&mut ops[key].body, OpState::Poll) else {
-            unreachable!("the operation is a transfer")
-        };
-        state.finish(key, result, Outcome::Transfer(transfer));
+        finish(state, key, result);
         self.start_waiting(lane);
     }
 
@@ -499,27 +511,19 @@ impl Driver {
     }
 }
 
-trait Finish {
-    fn finish(self, key: usize, result: i32, outcome: Outcome);
-}
-
-impl Finish for RefMut<'_, State> {
-    /// Stores the result and wakes the waiting task. Releases the borrow first, because waking or freeing
-    /// memory runs code that re-enters the driver.
-    fn finish(mut self, key: usize, result: i32, outcome: Outcome) {
-        if self.ops[key].dropped {
-            let op = self.ops.remove(key);
-            drop(self);
-            drop((op, outcome));
-            return;
-        }
-        let op = &mut self.ops[key];
-        op.body = OpState::Finished(result, outcome);
-        let waker = op.waker.take();
-        drop(self);
-        if let Some(waker) = waker {
-            waker.wake();
-        }
+/// Stores the result and wakes the waiting task. Releases the borrow first, because waking or freeing memory
+/// runs code that re-enters the driver.
+fn finish(mut state: RefMut<'_, State>, key: usize, result: i32) {
+    let op = &mut state.ops[key];
+    assert!(op.result.replace(result).is_none(), "an operation completes once");
+    if op.dropped {
+        let _op = state.ops.remove(key);
+        return drop(state);
+    }
+    let waker = op.waker.take();
+    drop(state);
+    if let Some(waker) = waker {
+        waker.wake();
     }
 }
 
@@ -531,7 +535,7 @@ impl Drop for Driver {
     }
 }
 
-/// A future for an operation's result code and [`Outcome`].
+/// A future for an operation's result code and [`Operand`].
 pub(super) struct Pending {
     driver: Rc<Driver>,
     key: usize,
@@ -539,24 +543,30 @@ pub(super) struct Pending {
     cancel: bool,
 }
 
+impl Pending {
+    /// The result code, without the operand. The operation stays until this is dropped.
+    #[inline]
+    pub(super) fn poll_result(&self, context: &Context<'_>) -> Poll<i32> {
+        let op = &mut self.driver.state.borrow_mut().ops[self.key];
+        if op.result.is_none() && op.waker.as_ref().is_none_or(|known| !known.will_wake(context.waker())) {
+            op.waker = Some(context.waker().clone());
+        }
+        op.result.map_or(Poll::Pending, Poll::Ready)
+    }
+
+    /// Call once, after the result is ready.
+    pub(super) fn take_operand(&mut self) -> Operand {
+        let mut state = self.driver.state.borrow_mut();
+        assert!(state.ops[self.key].result.is_some(), "the kernel has finished with the operand");
+        state.ops.remove(std::mem::replace(&mut self.key, usize::MAX)).operand
+    }
+}
+
 impl Future for Pending {
-    type Output = (i32, Outcome);
+    type Output = (i32, Operand);
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let mut state = self.driver.state.borrow_mut();
-        let op = &mut state.ops[self.key];
-        if !matches!(op.body, OpState::Finished(..)) {
-            if op.waker.as_ref().is_none_or(|known| !known.will_wake(context.waker())) {
-                op.waker = Some(context.waker().clone());
-            }
-            return Poll::Pending;
-        }
-        let OpState::Finished(result, outcome) = state.ops.remove(self.key).body else {
-            unreachable!("the operation is finished, as just checked")
-        };
-        drop(state);
-        self.key = usize::MAX;
-        Poll::Ready((result, outcome))
+        self.poll_result(context).map(|result| (result, self.take_operand()))
     }
 }
 
@@ -566,7 +576,7 @@ impl Drop for Pending {
             return;
         }
         let mut state = self.driver.state.borrow_mut();
-        if matches!(state.ops[self.key].body, OpState::Finished(..)) {
+        if state.ops[self.key].result.is_some() {
             let op = state.ops.remove(self.key);
             drop(state);
             drop(op);
@@ -621,7 +631,7 @@ mod tests {
         driver.submit_queued().unwrap();
         driver.reap();
         let state = driver.state.borrow();
-        let finished = waits.iter().filter(|it| matches!(state.ops[it.key].body, OpState::Finished(..)));
+        let finished = waits.iter().filter(|it| state.ops[it.key].result.is_some());
         assert_eq!(finished.count(), 200);
     }
 

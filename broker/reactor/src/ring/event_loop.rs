@@ -130,8 +130,8 @@ impl EventLoop {
         }
         self.driver.reap();
         self.timers.fire(self.now_ns());
-        for released in self.driver.take_files_to_close() {
-            self.ctx.shared.files[released.dir].spawn(Box::new(move || drop(released.file)));
+        if self.driver.has_released_files() {
+            self.close_files();
         }
         let is_busy = has_jobs || self.runnable.any();
         let has_resumed = self.yields.release(is_busy, self.now_ns());
@@ -142,6 +142,13 @@ impl EventLoop {
             }
         }
         self.runnable.any()
+    }
+
+    #[cold]
+    fn close_files(&self) {
+        for released in self.driver.take_files_to_close() {
+            self.ctx.shared.files[released.dir].spawn(Box::new(move || drop(released.file)));
+        }
     }
 
     /// Returns at once if there may be work.

@@ -4,7 +4,6 @@ use std::cell::{Cell, OnceCell};
 use std::fs;
 use std::io;
 use std::os::fd::{AsRawFd, RawFd};
-use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -16,7 +15,7 @@ use storage::disk::{
     BLOCK_BYTES, Class, Disk, Entry, File, LocalFuture, Mode, Space, Sync, SyncTarget, WriteSlot,
 };
 
-use super::driver::{Driver, Outcome, Pending};
+use super::driver::{Driver, Operand, Pending};
 use super::slots::Released;
 use super::transfer::{Source, Transfer};
 
@@ -325,7 +324,7 @@ async fn await_transfer(running: Pending) -> io::Result<Transfer> {
         return Err(io::Error::from_raw_os_error(-result));
     }
     match outcome {
-        Outcome::Transfer(transfer) => Ok(transfer),
+        Operand::Transfer(transfer) => Ok(transfer),
         _ => unreachable!("the driver returns the transfer on completion"),
     }
 }
@@ -366,19 +365,31 @@ impl RingWriteSlot {
     }
 
     fn poll_write(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let (result, outcome) = match self.write.as_mut().expect("a write has started") {
-            Write::InRing(pending) => ready!(Pin::new(pending).poll(context)),
+        let pending = match self.write.as_mut().expect("a write has started") {
+            Write::InRing(pending) => pending,
             Write::Elsewhere(write) => return write.as_mut().poll(context),
         };
+        let result = ready!(pending.poll_result(context));
         if result >= 0 {
             return Poll::Ready(Ok(()));
         }
-        match (io::Error::from_raw_os_error(-result), outcome) {
-            (error, Outcome::Transfer(transfer)) if is_worker_unavailable(&error) => {
+        let operand = pending.take_operand();
+        self.poll_failed(io::Error::from_raw_os_error(-result), operand, context)
+    }
+
+    #[cold]
+    fn poll_failed(
+        &mut self,
+        error: io::Error,
+        operand: Operand,
+        context: &mut Context<'_>,
+    ) -> Poll<io::Result<()>> {
+        match operand {
+            Operand::Transfer(transfer) if is_worker_unavailable(&error) => {
                 self.write = Some(self.repeat_on_helper(transfer));
                 self.poll_write(context)
             }
-            (error, _) => Poll::Ready(Err(error)),
+            _ => Poll::Ready(Err(error)),
         }
     }
 

@@ -103,6 +103,7 @@ impl Lanes {
     }
 
     /// Dequeues a lane's next transfer, if the lane's limits allow it to start.
+    #[inline]
     pub(super) fn start_next(&mut self, lane: Lane, now_ns: impl FnOnce() -> u64) -> Option<usize> {
         let queue = &mut self.queues[lane.dir][lane.kind as usize];
         let bytes = queue.bytes + queue.waiting.front()?.bytes;

@@ -65,11 +65,14 @@ impl FileSlots {
         }
     }
 
+    /// Whether any file has yet to be unregistered or closed.
+    #[inline]
+    pub(super) fn has_released(&self) -> bool {
+        !self.to_unregister.borrow().is_empty() || !self.to_close.borrow().is_empty()
+    }
+
     /// Clears the slots of released files in the kernel.
     pub(super) fn unregister_released(&self, submitter: &Submitter<'_>) {
-        if self.to_unregister.borrow().is_empty() {
-            return;
-        }
         for (slot, file) in self.to_unregister.take() {
             // A slot that cannot be cleared keeps its file open and is never reused.
             match submitter.register_files_update(slot, &[EMPTY]) {

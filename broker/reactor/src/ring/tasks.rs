@@ -84,6 +84,7 @@ impl CountedTask {
     }
 
     /// A task that completes is dropped at once, because that may wake others.
+    #[inline]
     pub(super) fn poll(&mut self, context: &Context<'_>) -> Poll<()> {
         self.state.clear_runnable();
         self.state.waker.get_or_init(|| context.waker().clone());

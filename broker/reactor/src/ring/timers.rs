@@ -32,12 +32,17 @@ impl Timers {
     }
 
     /// Wakes all tasks whose deadline has passed.
+    #[inline]
     pub(super) fn fire(&self, now_ns: u64) {
         self.fired_ns.set(now_ns);
         while self.first_ns.get().is_some_and(|first_ns| first_ns <= now_ns) {
-            let (_, waker) = self.change(BTreeMap::pop_first).expect("a timer has the first deadline");
-            waker.wake();
+            self.fire_first();
         }
+    }
+
+    fn fire_first(&self) {
+        let (_, waker) = self.change(BTreeMap::pop_first).expect("a timer has the first deadline");
+        waker.wake();
     }
 
     fn has_fired(&self, key: (u64, u64)) -> bool {

@@ -58,10 +58,13 @@ impl DeferredWakeups {
 
     /// Must be called before this core sleeps. Returns true if the ring has got wakeups. It must then be
     /// submitted at once, because no other core will wake those.
+    #[inline]
     pub(super) fn queue(&self) -> bool {
-        if self.cores.borrow().is_empty() {
-            return false;
-        }
+        let is_any = !self.cores.borrow().is_empty();
+        is_any && self.queue_all()
+    }
+
+    fn queue_all(&self) -> bool {
         // Order: first the file I/O, whose submission may be slow. Until a wakeup is claimed, others can send it.
         self.driver.iter().for_each(|driver| driver.submit_transfers());
         let mut has_queued = false;

@@ -97,11 +97,13 @@ impl Yields {
     }
 
     /// Starts a round of the event loop. Returns whether a task was resumed.
+    #[inline]
     pub(super) fn release(&self, is_busy: bool, now_ns: u64) -> bool {
         let round_ns = now_ns - self.round_started_ns.replace(now_ns);
-        if !self.any() {
-            return false;
-        }
+        self.any() && self.release_waiting(is_busy, round_ns)
+    }
+
+    fn release_waiting(&self, is_busy: bool, round_ns: u64) -> bool {
         let mut released: usize = self.classes.iter().map(|class| class.release_due(round_ns)).sum();
         if released == 0 && !is_busy {
             released = self.classes.iter().any(ClassQueue::release_next).into();
