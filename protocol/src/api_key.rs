@@ -6,6 +6,7 @@ use std::fmt;
 const FIRST_PRIVATE_KEY: i16 = 32000;
 
 impl ApiKey {
+    #[inline]
     pub const fn as_i16(self) -> i16 {
         self as i16
     }
@@ -75,6 +76,7 @@ impl ApiKey {
         TABLE[..TABLE.partition_point(|row| !row.key.is_private())].iter().map(|row| row.key)
     }
 
+    #[inline]
     fn row(self) -> &'static Row {
         &TABLE[self.position()]
     }
@@ -124,6 +126,7 @@ macro_rules! api_keys {
                 }
             }
 
+            #[inline]
             fn position(self) -> usize {
                 match self {
                     $(Self::$name => Position::$name as usize,)*

@@ -22,6 +22,7 @@ impl<'a> TopicKey<'a> {
         }
     }
 
+    #[inline]
     pub fn id(&self) -> Option<Uuid> {
         match self {
             Self::Name(_) => None,
@@ -29,6 +30,7 @@ impl<'a> TopicKey<'a> {
         }
     }
 
+    #[inline]
     pub(crate) fn read(r: &mut Reader<'a>, by_id: bool, flexible: bool) -> Result<Self, DecodeError> {
         if by_id {
             r.uuid().map(Self::Id)

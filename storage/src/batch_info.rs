@@ -35,6 +35,7 @@ impl BatchInfo {
     }
 
     /// Returns `None` if the batch's offsets are invalid.
+    #[inline]
     pub(crate) fn of(batch: &BatchView<'_>) -> Option<Self> {
         let last_offset = batch.base_offset().checked_add(i64::from(batch.last_offset_delta()))?;
         let is_valid =
@@ -87,6 +88,7 @@ impl BatchOrigin {
         matches!(self, Self::Coordinator(_) | Self::Producer(Batch { is_transactional: true, .. }))
     }
 
+    #[inline]
     fn of(batch: &BatchView<'_>) -> Self {
         if !batch.has_producer_id() {
             return Self::Anonymous;

@@ -207,6 +207,7 @@ impl Piece {
 impl Deref for Piece {
     type Target = [u8];
 
+    #[inline]
     fn deref(&self) -> &[u8] {
         match self {
             Self::Whole(bytes) => bytes,

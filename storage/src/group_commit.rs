@@ -285,15 +285,16 @@ impl GroupCommit {
     }
 
     fn finish(&self, scheduled: Scheduled, flushed: Flushed) {
-        let (log, observer) = (Rc::clone(&scheduled.log), Rc::clone(&scheduled.observer));
+        let Scheduled { log, observer } = scheduled;
+        let again = || Scheduled { log: Rc::clone(&log), observer: Rc::clone(&observer) };
         log.scheduling.end_flush();
         let has_batches =
             if log.scheduling.is_flushing() { log.needs_second_frame() } else { log.needs_flush() };
         let is_due = has_batches && !log.write_cache().defers_flush();
         if is_due && !log.scheduling.is_queued() {
-            self.enqueue(scheduled);
+            self.enqueue(again());
         } else if log.is_stalled() && !log.is_scheduled() {
-            self.stalled.borrow_mut().push(scheduled);
+            self.stalled.borrow_mut().push(again());
         }
         observer.flush_ended(&log, flushed);
     }

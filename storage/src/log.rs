@@ -177,21 +177,25 @@ struct Undo {
 
 impl Log {
     /// The log start offset. Reads start at [`Self::local_start_offset`], which is higher in a tiered log.
+    #[inline]
     pub fn start_offset(&self) -> i64 {
         self.state.borrow().start.offset()
     }
 
     /// The offset the next batch gets: Kafka's log end offset.
+    #[inline]
     pub fn end_offset(&self) -> i64 {
         self.state.borrow().end.offset()
     }
 
     /// Everything below this offset is as durable as the log's [`Durability`] requires, and may be read.
+    #[inline]
     pub fn durable_offset(&self) -> i64 {
         self.state.borrow().end.durable()
     }
 
     /// Everything below this offset is durable or in the write cache, and may be acknowledged and read.
+    #[inline]
     pub fn acknowledged_offset(&self) -> i64 {
         self.state.borrow().acknowledged_offset()
     }
@@ -267,18 +271,21 @@ impl Log {
     }
 
     /// Whether a [`GroupCommit`](crate::group_commit::GroupCommit) has yet to flush this log.
+    #[inline]
     pub fn is_scheduled(&self) -> bool {
         self.scheduling.is_queued() || self.scheduling.is_flushing()
     }
 
     /// The state of idempotent and transactional producers at the log end offset. Do not hold it across an
     /// await.
+    #[inline]
     pub fn producers(&self) -> Ref<'_, Producers> {
         Ref::map(self.state.borrow(), |state| &state.producers)
     }
 
     /// The last stable offset, which limits `read_committed` consumers. Every transaction below it is
     /// complete and has its marker below the high watermark, so its outcome cannot be lost.
+    #[inline]
     pub fn last_stable_offset(&self, high_watermark: i64) -> i64 {
         let mut state = self.state.borrow_mut();
         state.producers.replicated_up_to(high_watermark);
@@ -289,6 +296,7 @@ impl Log {
     }
 
     /// Markers below the high watermark can no longer be lost; see [`Producers::replicated_up_to`].
+    #[inline]
     pub fn replicated_up_to(&self, high_watermark: i64) {
         self.state.borrow_mut().producers.replicated_up_to(high_watermark);
     }
@@ -364,6 +372,7 @@ impl Log {
     }
 
     /// The reason why the log is fenced, if it is.
+    #[inline]
     pub fn fenced(&self) -> Option<Error> {
         self.state.borrow().fence.clone()
     }
@@ -392,6 +401,7 @@ impl Log {
     }
 
     /// As [`Self::durable`], but ready at once if the write cache has the batches.
+    #[inline]
     pub fn acknowledged(self: &Rc<Self>, next_offset: i64) -> Durable {
         if next_offset <= self.acknowledged_offset() {
             Durable::ready(Ok(()))
@@ -432,6 +442,7 @@ impl Log {
 }
 
 impl State {
+    #[inline]
     fn acknowledged_offset(&self) -> i64 {
         CacheState::of(self).and_then(CacheState::end_offset).unwrap_or(self.end.durable())
     }
@@ -440,6 +451,7 @@ impl State {
         self.acknowledged_offset() > self.end.durable()
     }
 
+    #[inline]
     fn active(&self) -> &Segment {
         self.segments.last().expect("a log has a segment")
     }

@@ -168,6 +168,15 @@ impl Producers {
     /// Records a batch stored at `base_offset`. Does not validate it, because on replay the log is
     /// authoritative.
     pub fn apply(&mut self, batch: &Batch, base_offset: i64, timestamp: i64) {
+        self.record_batch(batch, base_offset, timestamp);
+    }
+
+    /// [`Self::apply`] and [`Self::record_write`] with one lookup.
+    pub(crate) fn apply_write(&mut self, batch: &Batch, base_offset: i64, timestamp: i64, now_ms: i64) {
+        self.record_batch(batch, base_offset, timestamp).last_write_ms = now_ms;
+    }
+
+    fn record_batch(&mut self, batch: &Batch, base_offset: i64, timestamp: i64) -> &mut Producer {
         if self.entries.len() >= PRODUCERS_MAX && self.get(batch.producer_id).is_none() {
             self.evict_longest_idle();
         }
@@ -179,6 +188,7 @@ impl Producers {
             producer.transaction_start = Some(base_offset);
             self.open.insert(base_offset, batch.producer_id);
         }
+        producer
     }
 
     /// Remembers a batch that precedes its producer's last one, so that a retry of it is detected. Call
@@ -229,7 +239,11 @@ impl Producers {
 
     /// The first offset of the earliest transaction that is open or whose marker is not yet replicated.
     /// `read_committed` consumers stop here.
+    #[inline]
     pub fn first_unstable_offset(&self) -> Option<i64> {
+        if self.open.is_empty() && self.unreplicated.is_empty() {
+            return None;
+        }
         let first = |transactions: &BTreeMap<i64, i64>| transactions.keys().next().copied();
         first(&self.open).into_iter().chain(first(&self.unreplicated)).min()
     }
@@ -241,8 +255,11 @@ impl Producers {
     }
 
     /// Stops tracking transactions whose marker is below the high watermark and so can no longer be lost.
+    #[inline]
     pub fn replicated_up_to(&mut self, high_watermark: i64) {
-        self.unreplicated.retain(|_, marker| *marker >= high_watermark);
+        if !self.unreplicated.is_empty() {
+            self.unreplicated.retain(|_, marker| *marker >= high_watermark);
+        }
     }
 
     /// Records that a producer wrote at `now_ms`.
@@ -452,8 +469,9 @@ impl Producer {
     }
 
     fn find(&self, batch: &Batch) -> Option<&Sequence> {
+        let last_sequence = batch.last_sequence();
         let is_same = |held: &&Sequence| {
-            held.base_sequence() == batch.base_sequence && held.last_sequence == batch.last_sequence()
+            held.last_sequence == last_sequence && held.base_sequence() == batch.base_sequence
         };
         if batch.epoch == self.epoch { self.batches().iter().find(is_same) } else { None }
     }
@@ -483,7 +501,7 @@ impl Producer {
 impl Window {
     fn push(&mut self, batch: Sequence) {
         if usize::from(self.len) == WINDOW {
-            self.batches.rotate_left(1);
+            self.batches.copy_within(1.., 0);
         } else {
             self.len += 1;
         }

@@ -83,6 +83,7 @@ impl<'a> FetchRequestView<'a> {
         Ok(it)
     }
 
+    #[inline]
     fn check_topics(&mut self, r: &mut Reader<'a>, layout: Layout) -> Result<(), DecodeError> {
         let remaining = r.array_len(layout.is_flexible(), TOPIC_BYTES_MIN)?.ok_or(DecodeError::Null)?;
         r.charge(remaining)?;
@@ -99,6 +100,7 @@ impl<'a> FetchRequestView<'a> {
         Ok(())
     }
 
+    #[inline]
     fn check_forgotten(&mut self, r: &mut Reader<'a>, layout: Layout) -> Result<(), DecodeError> {
         let remaining = r.array_len(layout.is_flexible(), TOPIC_BYTES_MIN)?.ok_or(DecodeError::Null)?;
         r.charge(remaining)?;
@@ -111,6 +113,7 @@ impl<'a> FetchRequestView<'a> {
         Ok(())
     }
 
+    #[inline]
     fn read_tags(&mut self, r: &mut Reader<'a>, version: i16) -> Result<(), DecodeError> {
         for _ in 0..r.tag_count()? {
             match r.tag()? {
@@ -128,11 +131,13 @@ impl<'a> FetchRequestView<'a> {
         Ok(())
     }
 
+    #[inline]
     pub fn topics(&self) -> FetchTopics<'a> {
         self.topics.clone()
     }
 
     /// The partitions that an incremental fetch removes from its session.
+    #[inline]
     pub fn forgotten_topics(&self) -> ForgottenTopics<'a> {
         self.forgotten.clone()
     }
@@ -148,6 +153,7 @@ pub struct FetchTopics<'a> {
 impl<'a> Iterator for FetchTopics<'a> {
     type Item = FetchTopic<'a>;
 
+    #[inline]
     fn next(&mut self) -> Option<FetchTopic<'a>> {
         self.remaining = self.remaining.checked_sub(1)?;
         let (key, remaining) = self.layout.read_topic(&mut self.r, PARTITION_BYTES_MIN).expect(VALIDATED);
@@ -186,6 +192,7 @@ pub struct FetchPartitions<'a> {
 impl Iterator for FetchPartitions<'_> {
     type Item = FetchPartition;
 
+    #[inline]
     fn next(&mut self) -> Option<FetchPartition> {
         self.remaining = self.remaining.checked_sub(1)?;
         Some(self.layout.read_partition(&mut self.r).expect(VALIDATED))
@@ -224,6 +231,7 @@ pub struct ForgottenTopics<'a> {
 impl<'a> Iterator for ForgottenTopics<'a> {
     type Item = ForgottenTopic<'a>;
 
+    #[inline]
     fn next(&mut self) -> Option<ForgottenTopic<'a>> {
         self.remaining = self.remaining.checked_sub(1)?;
         let (key, partitions) = self.layout.read_forgotten(&mut self.r).expect(VALIDATED);
@@ -250,6 +258,7 @@ pub struct ForgottenPartitions<'a>(&'a [[u8; 4]]);
 impl Iterator for ForgottenPartitions<'_> {
     type Item = i32;
 
+    #[inline]
     fn next(&mut self) -> Option<i32> {
         let (index, rest) = self.0.split_first()?;
         self.0 = rest;

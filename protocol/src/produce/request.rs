@@ -76,10 +76,12 @@ impl<'a> ProduceRequestView<'a> {
 
     /// Whether the first batch of any partition is transactional.
     #[doc(hidden)]
+    #[inline]
     pub fn has_transactional_records(&self) -> bool {
         self.has_transactional_records
     }
 
+    #[inline]
     pub fn topics(&self) -> ProduceTopics<'a> {
         self.topics.clone()
     }
@@ -95,6 +97,7 @@ pub struct ProduceTopics<'a> {
 impl<'a> Iterator for ProduceTopics<'a> {
     type Item = ProduceTopic<'a>;
 
+    #[inline]
     fn next(&mut self) -> Option<ProduceTopic<'a>> {
         self.remaining = self.remaining.checked_sub(1)?;
         let (key, remaining) = self.layout.read_topic(&mut self.r).expect(VALIDATED);
@@ -133,6 +136,7 @@ pub struct ProducePartitions<'a> {
 impl<'a> Iterator for ProducePartitions<'a> {
     type Item = ProducePartition<'a>;
 
+    #[inline]
     fn next(&mut self) -> Option<ProducePartition<'a>> {
         self.remaining = self.remaining.checked_sub(1)?;
         Some(self.layout.read_partition(&mut self.r).expect(VALIDATED))
@@ -156,6 +160,7 @@ pub struct ProducePartition<'a> {
 impl ProducePartition<'_> {
     /// Returns the records as a zero-copy slice of `body`, which must be the buffer that the view was parsed
     /// from.
+    #[inline]
     pub fn slice_of(&self, body: &Bytes) -> Option<Bytes> {
         self.records.map(|_| body.slice(self.records_at.clone()))
     }

@@ -8,6 +8,9 @@ use crate::leader_hint::{CurrentLeader, NodeEndpoint, write_node_endpoints};
 use crate::primitives::{EncodeError, Writer};
 use crate::topic_key::TopicKey;
 
+/// An empty compact array and a null compact string.
+const NO_ERRORS: [u8; 2] = [1, 0];
+
 /// One partition's part of the response. Fields that the version lacks are omitted.
 #[derive(Clone, Copy, Debug)]
 pub struct ProducePartitionResponse<'a> {
@@ -30,6 +33,7 @@ pub struct RecordErrorResponse<'a> {
 
 impl ProducePartitionResponse<'_> {
     /// An error response, with all other fields set to Kafka's value for "unknown".
+    #[inline]
     pub fn error(index: i32, error_code: ErrorCode) -> Self {
         Self {
             index,
@@ -89,7 +93,9 @@ impl<'w> ProduceResponseWriter<'w> {
         fixed[14..22].copy_from_slice(&response.log_append_time_ms.to_be_bytes());
         fixed[22..].copy_from_slice(&response.log_start_offset.to_be_bytes());
         w.raw(if version >= LOG_START_OFFSET_FROM { &fixed } else { &fixed[..22] });
-        if version >= RECORD_ERRORS_FROM {
+        if flexible && response.record_errors.is_empty() && response.error_message.is_none() {
+            w.raw(&NO_ERRORS);
+        } else if version >= RECORD_ERRORS_FROM {
             w.array_len(Some(response.record_errors.len()), flexible)?;
             for error in response.record_errors {
                 w.i32(error.batch_index);
@@ -133,12 +139,14 @@ impl<'w> ProduceResponseWriter<'w> {
         Ok(())
     }
 
+    #[inline]
     fn close_topic(&mut self) {
         if self.partitions_left == 0 && self.is_flexible() {
             self.w.no_tags();
         }
     }
 
+    #[inline]
     fn is_flexible(&self) -> bool {
         self.version >= FLEXIBLE_FROM
     }

@@ -85,6 +85,7 @@ fn length_field(bytes: &[u8]) -> Option<i32> {
 
 /// Returns the size of the batch (of any magic) at the start of `bytes`, or `None` if it is incomplete.
 /// Kafka: the length is validated first, then the magic, then whether the batch is complete.
+#[inline]
 pub fn next_len(bytes: &[u8]) -> Result<Option<usize>, BatchError> {
     let Some(length) = length_field(bytes) else { return Ok(None) };
     if length < LENGTH_MIN {
@@ -111,6 +112,7 @@ pub struct BatchView<'a> {
 
 impl<'a> BatchView<'a> {
     /// Parses the batch at the start of `bytes`, ignoring any later bytes.
+    #[inline]
     pub fn parse(bytes: &'a [u8]) -> Result<Self, BatchError> {
         let total = next_len(bytes)?.ok_or(BatchError::TooShort)?;
         let magic = bytes[MAGIC_AT] as i8;
@@ -129,22 +131,29 @@ impl<'a> BatchView<'a> {
     }
 
     /// The bytes of exactly this batch.
+    #[inline]
     pub fn bytes(&self) -> &'a [u8] {
         self.bytes
     }
 
+    #[inline]
     pub fn batch_len(&self) -> usize {
         self.bytes.len()
     }
 
+    #[inline]
     fn field<const N: usize>(&self, at: usize) -> [u8; N] {
-        *self.bytes[at..].first_chunk().expect("a batch is at least as long as its header")
+        let header: &[u8; HEADER_BYTES] =
+            self.bytes.first_chunk().expect("a batch is at least as long as its header");
+        *header[at..].first_chunk().expect("a field is within the header")
     }
 
+    #[inline]
     pub fn base_offset(&self) -> i64 {
         i64::from_be_bytes(self.field(BASE_OFFSET_AT))
     }
 
+    #[inline]
     pub fn leader_epoch(&self) -> i32 {
         i32::from_be_bytes(self.field(LEADER_EPOCH_AT))
     }
@@ -157,27 +166,33 @@ impl<'a> BatchView<'a> {
         u32::from_be_bytes(self.field(CRC_AT))
     }
 
+    #[inline]
     pub fn attributes(&self) -> i16 {
         i16::from_be_bytes(self.field(ATTRIBUTES_AT))
     }
 
     /// The compression codec; `None` for the three undefined codec ids.
+    #[inline]
     pub fn codec(&self) -> Option<Codec> {
         Codec::from_attributes(self.attributes() & CODEC_MASK)
     }
 
+    #[inline]
     pub fn has_log_append_time(&self) -> bool {
         self.attributes() & LOG_APPEND_TIME != 0
     }
 
+    #[inline]
     pub fn is_transactional(&self) -> bool {
         self.attributes() & TRANSACTIONAL != 0
     }
 
+    #[inline]
     pub fn is_control(&self) -> bool {
         self.attributes() & CONTROL != 0
     }
 
+    #[inline]
     pub fn has_delete_horizon(&self) -> bool {
         self.attributes() & DELETE_HORIZON != 0
     }
@@ -187,6 +202,7 @@ impl<'a> BatchView<'a> {
         self.has_delete_horizon().then(|| self.base_timestamp())
     }
 
+    #[inline]
     pub fn last_offset_delta(&self) -> i32 {
         i32::from_be_bytes(self.field(LAST_OFFSET_DELTA_AT))
     }
@@ -200,26 +216,32 @@ impl<'a> BatchView<'a> {
         self.last_offset().wrapping_add(1)
     }
 
+    #[inline]
     pub fn base_timestamp(&self) -> i64 {
         i64::from_be_bytes(self.field(BASE_TIMESTAMP_AT))
     }
 
+    #[inline]
     pub fn max_timestamp(&self) -> i64 {
         i64::from_be_bytes(self.field(MAX_TIMESTAMP_AT))
     }
 
+    #[inline]
     pub fn producer_id(&self) -> i64 {
         i64::from_be_bytes(self.field(PRODUCER_ID_AT))
     }
 
+    #[inline]
     pub fn has_producer_id(&self) -> bool {
         self.producer_id() > NO_PRODUCER_ID
     }
 
+    #[inline]
     pub fn producer_epoch(&self) -> i16 {
         i16::from_be_bytes(self.field(PRODUCER_EPOCH_AT))
     }
 
+    #[inline]
     pub fn base_sequence(&self) -> i32 {
         i32::from_be_bytes(self.field(BASE_SEQUENCE_AT))
     }
@@ -231,6 +253,7 @@ impl<'a> BatchView<'a> {
         }
     }
 
+    #[inline]
     pub fn count(&self) -> i32 {
         i32::from_be_bytes(self.field(COUNT_AT))
     }
@@ -403,6 +426,7 @@ impl Default for BatchHeader {
 
 impl BatchHeader {
     /// Copies the header of `batch`. Returns `None` if its codec is unknown.
+    #[inline]
     pub fn of(batch: &BatchView<'_>) -> Option<Self> {
         Some(Self {
             base_offset: batch.base_offset(),
@@ -422,6 +446,7 @@ impl BatchHeader {
         })
     }
 
+    #[inline]
     fn attributes(&self) -> i16 {
         let flags = [
             (self.log_append_time, LOG_APPEND_TIME),

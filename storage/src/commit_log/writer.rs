@@ -111,9 +111,10 @@ impl Writer {
     /// The most severe error of the writes in flight, once all have ended. Until then, one could still
     /// overwrite the group that reuses its slot.
     fn settled_error(&self) -> Option<Error> {
-        let errors = self.in_flight.iter().filter_map(|it| it.outcome.clone()?.err());
-        let have_ended = self.in_flight.iter().all(|it| it.outcome.is_some());
-        errors.min_by_key(Error::is_transient).filter(|_| have_ended)
+        if self.in_flight.is_empty() || self.in_flight.iter().any(|it| it.outcome.is_none()) {
+            return None;
+        }
+        self.in_flight.iter().filter_map(|it| it.outcome.clone()?.err()).min_by_key(Error::is_transient)
     }
 }
 
@@ -237,20 +238,21 @@ impl CommitLog {
         let has_started = || self.writer.borrow().next > group;
         let has_bytes = |bytes| self.writer.borrow().builder.frame_bytes() >= bytes;
         let may_start = || self.writer.borrow().in_flight.is_empty() || self.may_overlap(has_bytes);
-        loop {
-            self.waiters.until_true(|| has_started() || may_start()).await;
-            if has_started() {
-                break;
-            }
-            match self.spacing(has_bytes) {
-                Some(delay) => delay.await,
-                None => self.write_group().await,
+        let has_completed = || self.writer.borrow().completed > group;
+        while !has_completed() {
+            if has_started() || !may_start() {
+                self.waiters.until_true(|| has_completed() || (!has_started() && may_start())).await;
+            } else if let Some(delay) = self.spacing(has_bytes) {
+                delay.await;
+            } else {
+                self.write_group().await;
             }
         }
-        self.waiters.until_true(|| self.writer.borrow().completed > group).await;
         // A late caller may see the failure of a later group, which errs on the safe side.
-        let failure = self.writer.borrow().last_failure.clone().filter(|(failed, _)| *failed >= group);
-        failure.map_or(Ok(()), |(_, error)| Err(error))
+        match &self.writer.borrow().last_failure {
+            Some((failed, error)) if *failed >= group => Err(error.clone()),
+            _ => Ok(()),
+        }
     }
 
     /// Whether a second group may start now. `has_bytes` tells whether it reaches a size.

@@ -75,10 +75,12 @@ impl Activities {
         self.running & activity.bit() != 0
     }
 
+    #[inline]
     pub(super) fn has_any(&self, activities: &[Activity]) -> bool {
         activities.iter().any(|activity| self.has(*activity))
     }
 
+    #[inline]
     pub(super) fn allows(&self, activity: Activity) -> bool {
         !self.has_any(activity.exclusions().blocked_by)
     }
@@ -87,6 +89,7 @@ impl Activities {
         self.swap_count.into()
     }
 
+    #[inline]
     pub(super) fn start(&mut self, activity: Activity) {
         assert!(self.allows(activity), "{activity:?} must not start during {self:?}");
         self.running |= activity.bit();

@@ -154,6 +154,7 @@ impl Log {
             .is_ok_and(|info| matches!(self.state.borrow().check(&info), Ok(Some(_))))
     }
 
+    #[inline]
     fn check_writable(&self) -> Result<(), Error> {
         if let Some(fence) = &self.state.borrow().fence {
             return Err(fence.clone());
@@ -270,9 +271,15 @@ impl State {
                 batch::stamp(copy, info.base_offset, stamp.leader_epoch, stamp.log_append_time);
             }
         });
-        info.apply(&mut self.producers, &mut open.indexes.aborted);
-        if let Some(producer_id) = info.origin.producer_id() {
-            self.producers.record_write(producer_id, now_ms);
+        match &info.origin {
+            BatchOrigin::Anonymous => {}
+            BatchOrigin::Producer(batch) => {
+                self.producers.apply_write(batch, info.base_offset, info.max_timestamp, now_ms)
+            }
+            BatchOrigin::Coordinator(marker) => {
+                info.apply(&mut self.producers, &mut open.indexes.aborted);
+                self.producers.record_write(marker.producer_id, now_ms);
+            }
         }
         self.epochs_changed |= self.epochs.assign(info.leader_epoch, info.base_offset);
         segment.record_batch(info, end.position);
@@ -287,6 +294,7 @@ impl State {
 }
 
 impl BatchInfo {
+    #[inline]
     fn of_single_batch(bytes: &[u8], offsets: Offsets) -> Result<Self, AppendError> {
         let entry = Entry::parse(bytes).map_err(|error| AppendError::NotABatch(reason(&error)))?;
         if entry.stored().len() != bytes.len() {

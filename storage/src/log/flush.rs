@@ -140,12 +140,14 @@ impl Log {
 
     /// Whether appends have been rolled back since the last call.
     #[doc(hidden)]
+    #[inline]
     pub fn take_rollback(&self) -> bool {
         std::mem::take(&mut self.state.borrow_mut().has_unreported_rollback)
     }
 
     /// Whether a flush found no space for batches that are cached, or that a follower has already fetched.
     /// They stay pending, and appends are rejected until [`Self::resume`].
+    #[inline]
     pub fn is_stalled(&self) -> bool {
         self.state.borrow().is_stalled
     }

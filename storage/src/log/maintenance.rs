@@ -81,17 +81,19 @@ impl Log {
         if state.fence.is_some() || state.activities.has_any(&[Activity::Truncate, Activity::Close]) {
             return None;
         }
-        let trim = state.active().unused_preallocation().filter(|_| self.is_disk_full());
-        let trim = trim.map(|_| MaintenanceJob::Trim(state.active().base_offset));
-        let lease = (self.needs_lease() && state.pauses.allows_writes()).then_some(MaintenanceJob::TakeLease);
-        let marker = (self.write_cache().is_marker_stale() && state.pauses.allows_writes())
-            .then_some(MaintenanceJob::SaveCacheMarker);
-        let mut urgent = trim.or(lease).into_iter().chain(marker);
-        let repair = || {
-            let job = self.readers.get()?.first_rebuilt().map(|_| MaintenanceJob::SaveRebuiltIndexes);
-            job.filter(|job| state.pauses.allows_writes() && !state.is_deferred(*job))
-        };
-        urgent.find(|job| !state.is_deferred(*job)).or_else(|| state.next_job(&self.config())).or_else(repair)
+        let job =
+            |job: MaintenanceJob, is_needed: bool| (is_needed && !state.is_deferred(job)).then_some(job);
+        let may_write = state.pauses.allows_writes();
+        let active = state.active();
+        let has_rebuilt = || self.readers.get().is_some_and(|it| it.first_rebuilt().is_some());
+        job(
+            MaintenanceJob::Trim(active.base_offset),
+            self.is_disk_full() && active.unused_preallocation().is_some(),
+        )
+        .or_else(|| job(MaintenanceJob::TakeLease, may_write && self.needs_lease()))
+        .or_else(|| job(MaintenanceJob::SaveCacheMarker, may_write && self.write_cache().is_marker_stale()))
+        .or_else(|| state.next_job(&self.config.borrow()))
+        .or_else(|| job(MaintenanceJob::SaveRebuiltIndexes, may_write && has_rebuilt()))
     }
 
     /// Runs all due maintenance jobs. Returns immediately if maintenance is already running. Spawn it at
@@ -353,14 +355,7 @@ impl State {
 
     fn next_job_needing_space(&self, config: &LogConfig) -> Option<MaintenanceJob> {
         let active = self.active();
-        let is_due = |job: &MaintenanceJob| !self.is_deferred(*job);
-        let job = |job: MaintenanceJob, is_needed: bool| Some(job).filter(|_| is_needed).filter(is_due);
-        let first = |job: fn(i64) -> MaintenanceJob, is_needed: &dyn Fn(&Segment) -> bool| {
-            let wanted = self.open_segments().filter(|segment| is_needed(segment));
-            wanted.map(|segment| job(segment.base_offset)).find(is_due)
-        };
-        let is_rolled =
-            |segment: &Segment| segment.base_offset != active.base_offset && segment.can_be_sealed();
+        let job = |job: MaintenanceJob, is_needed: bool| (is_needed && !self.is_deferred(job)).then_some(job);
         job(MaintenanceJob::Preallocate(active.base_offset), active.needs_preallocation(config))
             .or_else(|| {
                 job(MaintenanceJob::SaveTieredMarker, self.start.is_marker_stale() && self.is_on_disk())
@@ -368,20 +363,31 @@ impl State {
             .or_else(|| job(MaintenanceJob::SaveStart, self.start.needs_save()))
             .or_else(|| job(MaintenanceJob::Sync, self.unsynced_bytes() >= UNSYNCED_BYTES_MAX))
             .or_else(|| job(MaintenanceJob::SaveEpochs, self.needs_epochs_saved()))
-            .or_else(|| {
-                first(MaintenanceJob::SaveAborted, &|segment| self.needs_aborted_index_saved(segment))
-            })
-            .or_else(|| first(MaintenanceJob::SaveSnapshot, &|segment| self.needs_snapshot(segment)))
-            .or_else(|| {
-                first(MaintenanceJob::FillIndexes, &|it| {
-                    it.open.as_ref().is_some_and(|open| open.gap.is_some())
-                })
-            })
-            .or_else(|| first(MaintenanceJob::Seal, &is_rolled))
+            .or_else(|| self.next_segment_job())
             .or_else(|| {
                 job(MaintenanceJob::SaveInterimSnapshot, self.snapshots.is_due() && self.is_on_disk())
             })
             .or_else(|| job(MaintenanceJob::SaveIndexes(active.base_offset), active.needs_index_files()))
+    }
+
+    /// The first kind of job that any open segment needs, for the oldest of those.
+    fn next_segment_job(&self) -> Option<MaintenanceJob> {
+        let mut jobs = [None; 4];
+        for segment in self.open_segments() {
+            let base_offset = segment.base_offset;
+            let mut consider = |rank: usize, job: MaintenanceJob, is_needed: bool| {
+                if is_needed && jobs[rank].is_none() && !self.is_deferred(job) {
+                    jobs[rank] = Some(job);
+                }
+            };
+            let has_gap = segment.open.as_ref().is_some_and(|open| open.gap.is_some());
+            let is_rolled = base_offset != self.active().base_offset;
+            consider(0, MaintenanceJob::SaveAborted(base_offset), self.needs_aborted_index_saved(segment));
+            consider(1, MaintenanceJob::SaveSnapshot(base_offset), self.needs_snapshot(segment));
+            consider(2, MaintenanceJob::FillIndexes(base_offset), has_gap);
+            consider(3, MaintenanceJob::Seal(base_offset), is_rolled && segment.can_be_sealed());
+        }
+        jobs.into_iter().flatten().next()
     }
 
     /// A new log's first epoch needs no file until it has an index or a second segment. Until then, recovery

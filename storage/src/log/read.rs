@@ -350,11 +350,15 @@ impl State {
             }
             slices.bytes += batch.data.len();
             slices.next_offset = batch.mark.end.offset;
-            if !run.as_mut().is_some_and(|run| run.join(&batch.data)) {
-                slices.parts.extend(run.replace(batch.data.clone()).map(Piece::into_bytes));
+            if !run.as_mut().is_some_and(|run| run.join(&batch.data))
+                && let Some(ended) = run.replace(batch.data.clone())
+            {
+                slices.parts.push(ended.into_bytes());
             }
         }
-        slices.parts.extend(run.map(Piece::into_bytes));
+        if let Some(last) = run {
+            slices.parts.push(last.into_bytes());
+        }
     }
 
     fn extent_at(&self, at: usize) -> SegmentExtent {

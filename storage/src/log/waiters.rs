@@ -1,6 +1,7 @@
 //! Tasks waiting for an offset to become durable.
 
 use std::cell::RefCell;
+use std::cmp::Ordering;
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::rc::Rc;
@@ -32,19 +33,14 @@ struct Waiter {
 }
 
 impl Inner {
-    /// Where a waiter is or belongs. It is nearly always the newest, or has been removed as the oldest.
-    fn position(&self, offset: i64, id: u64) -> usize {
-        let is_before = |waiter: &Waiter| (waiter.offset, waiter.id) < (offset, id);
-        match self.waiters.front().zip(self.waiters.back()) {
-            Some((_, last)) if is_before(last) => self.waiters.len(),
-            Some((first, _)) if is_before(first) => self.waiters.partition_point(is_before),
-            _ => 0,
-        }
-    }
-
+    /// A waiter is nearly always the oldest, or has been removed as that.
     fn find(&self, offset: i64, id: u64) -> Option<usize> {
-        let at = self.position(offset, id);
-        self.waiters.get(at).is_some_and(|waiter| waiter.id == id).then_some(at)
+        let key = |waiter: &Waiter| (waiter.offset, waiter.id);
+        match key(self.waiters.front()?).cmp(&(offset, id)) {
+            Ordering::Greater => None,
+            Ordering::Equal => Some(0),
+            Ordering::Less => self.waiters.binary_search_by_key(&(offset, id), key).ok(),
+        }
     }
 
     fn pop_durable(&mut self, durable_offset: i64) -> Option<Waiter> {
@@ -60,8 +56,13 @@ impl Waiters {
         let mut inner = self.inner.borrow_mut();
         let id = inner.next_id;
         inner.next_id += 1;
-        let at = inner.position(offset, id);
-        inner.waiters.insert(at, Waiter { offset, id, is_appended, waker: None });
+        let waiter = Waiter { offset, id, is_appended, waker: None };
+        if inner.waiters.back().is_none_or(|last| last.offset <= offset) {
+            inner.waiters.push_back(waiter);
+        } else {
+            let at = inner.waiters.partition_point(|it| it.offset <= offset);
+            inner.waiters.insert(at, waiter);
+        }
         id
     }
 
@@ -120,7 +121,15 @@ pub struct Durable(Wait);
 
 enum Wait {
     Pending { log: Rc<Log>, offset: i64, id: u64 },
-    Ready(Result<(), Error>),
+    Done,
+    Failed(Box<Error>),
+}
+
+impl Wait {
+    #[cold]
+    fn failed(error: Error) -> Self {
+        Self::Failed(Box::new(error))
+    }
 }
 
 impl Durable {
@@ -129,7 +138,7 @@ impl Durable {
     }
 
     pub(super) fn ready(result: Result<(), Error>) -> Self {
-        Self(Wait::Ready(result))
+        Self(result.map_or_else(Wait::failed, |()| Wait::Done))
     }
 }
 
@@ -137,16 +146,16 @@ impl Future for Durable {
     type Output = Result<(), Error>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let result = match &self.0 {
-            Wait::Pending { log, offset, id } => ready!(log.waiters.poll(*offset, *id, context.waker())),
-            Wait::Ready(result) => result.clone(),
-        };
-        self.0 = Wait::Ready(result.clone());
-        Poll::Ready(result)
+        if let Wait::Pending { log, offset, id } = &self.0 {
+            self.0 = ready!(log.waiters.poll(*offset, *id, context.waker()))
+                .map_or_else(Wait::failed, |()| Wait::Done);
+        }
+        Poll::Ready(if let Wait::Failed(error) = &self.0 { Err(Error::clone(error)) } else { Ok(()) })
     }
 }
 
 impl Drop for Durable {
+    #[inline]
     fn drop(&mut self) {
         if let Wait::Pending { log, offset, id } = &self.0 {
             log.waiters.deregister(*offset, *id);

@@ -43,6 +43,8 @@ pub(crate) struct Tail {
     segment: i64,
     /// The end of the data in the file, where `batches` start.
     written: Mark,
+    /// The mark of the last batch, or else `written`.
+    end: Mark,
     batches: VecDeque<TailBatch>,
     shared: Option<SharedBuffer>,
     /// The file's last, partial block, which the next write rewrites. `None` until it has been read.
@@ -104,6 +106,7 @@ impl Tail {
         Self {
             segment,
             written,
+            end: written,
             batches: VecDeque::new(),
             shared: None,
             last_block: written.end.position.is_multiple_of(BLOCK).then(Bytes::new),
@@ -118,8 +121,9 @@ impl Tail {
     }
 
     /// The end of the tail, where the next batch is appended.
+    #[inline]
     pub(crate) fn end(&self) -> Mark {
-        self.batches.back().map_or(self.written, |last| last.mark)
+        self.end
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
@@ -159,7 +163,8 @@ impl Tail {
         } else {
             self.copy(disk, batch, stamp)
         };
-        self.batches.push_back(TailBatch { data, base_offset: offsets.start, mark: Mark { end, latest } });
+        self.end = Mark { end, latest };
+        self.batches.push_back(TailBatch { data, base_offset: offsets.start, mark: self.end });
     }
 
     /// Whether the next batch will probably be written from a buffer of its own: it follows at most the batch
@@ -196,13 +201,14 @@ impl Tail {
     }
 
     /// The batch that holds `offset`, or else the next one, and all later batches.
+    #[inline]
     pub(crate) fn batches_from(&self, offset: i64) -> impl ExactSizeIterator<Item = &TailBatch> {
         // The batch is nearly always among the last few, and a binary search would miss the CPU cache at
         // every step.
         let is_before = |batch: &TailBatch| batch.mark.end.offset <= offset;
-        let recent = self.batches.iter().rev().take(RECENT_BATCHES).position(is_before);
-        let first =
-            recent.map_or_else(|| self.batches.partition_point(is_before), |at| self.batches.len() - at);
+        let last = self.batches.len();
+        let recent = (last.saturating_sub(RECENT_BATCHES)..last).rfind(|at| is_before(&self.batches[*at]));
+        let first = recent.map_or_else(|| self.batches.partition_point(is_before), |at| at + 1);
         self.batches.range(first..)
     }
 
@@ -310,6 +316,7 @@ impl Tail {
     /// Drops the batches beyond `position`.
     pub(crate) fn truncate(&mut self, position: u32) {
         self.batches.truncate(self.batches.partition_point(|batch| batch.mark.end.position <= position));
+        self.end = self.batches.back().map_or(self.written, |last| last.mark);
         self.release_spare_memory();
     }
 

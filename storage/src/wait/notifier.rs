@@ -52,7 +52,15 @@ impl Notifier {
         self.until(move || condition().then_some(()))
     }
 
+    #[inline]
     pub fn notify_all(&self) {
+        let is_any = !self.0.borrow().wakers.is_empty();
+        if is_any {
+            self.wake_all();
+        }
+    }
+
+    fn wake_all(&self) {
         std::iter::from_fn(|| self.0.borrow_mut().wakers.pop_front()).for_each(|(_, waker)| waker.wake());
     }
 }
