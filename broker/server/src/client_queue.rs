@@ -190,11 +190,18 @@ impl Drop for Precedence {
 
 impl Turns<'_> {
     /// Precedes each poll of the task.
+    #[inline]
     pub(crate) fn poll_next(&mut self, position: Position, context: &Context<'_>) -> Poll<()> {
+        if self.ticket.is_none() && self.queue.tasks.borrow().is_empty() && self.queue.has_time() {
+            return Poll::Ready(());
+        }
+        self.poll_queued(position, context)
+    }
+
+    fn poll_queued(&mut self, position: Position, context: &Context<'_>) -> Poll<()> {
         let queue = self.queue;
         let mut tasks = queue.tasks.borrow_mut();
         let ticket = match self.ticket.take() {
-            None if tasks.is_empty() && queue.has_time() => return Poll::Ready(()),
             None => Ticket { position, number: queue.next_number.replace(queue.next_number.get() + 1) },
             Some(ticket) if tasks[&ticket].is_none() && queue.task_time.admit() => {
                 tasks.remove(&ticket);

@@ -15,7 +15,7 @@ use foldhash::fast::FixedState;
 use protocol::error_code::ErrorCode;
 use protocol::fetch::FetchResponseWriter;
 use reactor::host;
-use storage::disk::{Class, LocalFuture};
+use storage::disk::LocalFuture;
 
 use crate::context::CoreContext;
 use crate::mailbox;
@@ -186,8 +186,10 @@ impl FetchService {
     /// Returns a fetcher's inbox and whether it is new, in which case reports may have been lost.
     fn inbox(&self, id: FetcherId) -> (Rc<Inbox>, bool) {
         let mut inboxes = self.inboxes.borrow_mut();
-        let is_new = !inboxes.contains_key(&id);
-        (inboxes.entry(id).or_default().clone(), is_new)
+        match inboxes.get(&id) {
+            Some(inbox) => (inbox.clone(), false),
+            None => (inboxes.entry(id).or_default().clone(), true),
+        }
     }
 
     /// Removes the inbox of a fetcher that leaves this core.
@@ -216,12 +218,7 @@ impl FetchService {
         let mut watches = self.commands.borrow_mut();
         let commands = match command {
             Command::Read(_) => {
-                let start = || {
-                    let commands = Rc::<Queue<Command>>::default();
-                    host().spawn(Class::Append, Box::pin(watch::run(self.clone(), id, commands.clone())));
-                    commands
-                };
-                Some(watches.entry(id).or_insert_with(start).clone())
+                Some(watches.entry(id).or_insert_with(|| watch::spawn(self.clone(), id)).clone())
             }
             Command::Arm { .. } | Command::SetThreshold(_) | Command::Disarm { .. } | Command::Load(_) => {
                 watches.get(&id).cloned()
@@ -323,6 +320,7 @@ impl Drop for FetcherLease {
 }
 
 /// Stops the watches of a fetcher whose session was closed or evicted, which ends its subscriptions.
+#[inline]
 fn release(service: &Rc<FetchService>, fetcher: Option<Box<Fetcher>>) {
     let Some(fetcher) = fetcher else { return };
     service.detach(fetcher.id);

@@ -34,6 +34,7 @@ pub(crate) mod partitions;
 pub(crate) mod progress;
 pub(crate) mod read;
 mod read_memory;
+pub(crate) mod ready_list;
 pub(crate) mod records;
 pub(crate) mod recovery_report;
 pub(crate) mod remote;

@@ -20,8 +20,8 @@ use crate::context::CoreContext;
 use crate::coordinator::Coordinators;
 use crate::flight_recorder::request::AppendTrace;
 use crate::mailbox;
+use crate::partition::append::ProduceOutcome;
 use crate::partition::append::sequence_gaps::{BatchId, UNKNOWN_PARTITION};
-use crate::partition::append::{AppendFuture, ProduceOutcome};
 use crate::partition::partitions::Partitions;
 use crate::placement::PartitionId;
 use crate::spares::Spares;
@@ -51,9 +51,9 @@ pub(crate) struct ProduceService {
     responders: Responders,
     /// The batches of the request that is being built.
     building: RefCell<BatchesByCore>,
-    spare_outlines: Spares<Outline>,
+    spare_outlines: Spares<Box<Outline>>,
     spare_batches: Spares<Box<Batch>>,
-    spare_waits: Spares<Vec<AppendFuture>>,
+    spare_appends: Spares<Box<Appends>>,
 }
 
 enum RemoteBatch {
@@ -87,7 +87,7 @@ impl ProduceService {
             building: RefCell::new(building),
             spare_outlines: Spares::default(),
             spare_batches: Spares::default(),
-            spare_waits: Spares::default(),
+            spare_appends: Spares::default(),
         }
     }
 
@@ -159,7 +159,7 @@ impl Message for Batch {
 /// Collects a request's partitions, in request order. It must be started before the next one is created.
 pub(crate) struct RequestBuilder<'a> {
     service: &'a Rc<ProduceService>,
-    outline: Outline,
+    outline: Box<Outline>,
     has_shared_refusal: bool,
 }
 
@@ -229,19 +229,20 @@ impl<'a> RequestBuilder<'a> {
                 service.send_batch(core, batch);
             }
         }
-        let local = own.map(|batch| {
+        let local = own.map(|mut batch| {
             mailbox.record_local_work();
-            Appends::start(service, batch, params)
+            (Appends::start(service, &mut batch, params), batch)
         });
-        Request { service: service.clone(), outline, local, held, trace: None }
+        Request { service: service.clone(), outline: Some(outline), local, held, trace: None }
     }
 }
 
 /// A Produce request whose appends have started.
 pub(crate) struct Request {
     service: Rc<ProduceService>,
-    outline: Outline,
-    local: Option<Appends>,
+    /// `None` while it is being dropped.
+    outline: Option<Box<Outline>>,
+    local: Option<(Box<Appends>, Box<Batch>)>,
     /// The key and the deadline of a batch that was held for a move. It is awaited last.
     held: Option<(usize, u64)>,
     /// Of the batch that finished last, if it was slow.
@@ -252,20 +253,21 @@ impl Request {
     /// Waits for one outcome per partition. A connection awaits its requests in order, which `timer` relies
     /// on. Other cores apply the deadline to their own batches.
     pub(crate) fn poll(&mut self, timer: &Timer, context: &mut Context<'_>) -> Poll<()> {
-        if let Some(appends) = &mut self.local {
-            ready!(appends.poll(timer, &|id| self.service.is_replaced(id), context));
+        if let Some((appends, batch)) = &mut self.local {
+            ready!(appends.poll(batch, timer, &|id| self.service.is_replaced(id), context));
         }
-        if let Some(appends) = self.local.take() {
-            self.collect(appends.finish(&self.service));
+        if let Some((appends, mut batch)) = self.local.take() {
+            appends.finish(&mut batch, &self.service);
+            self.collect(batch);
         }
-        while let Some(&key) = self.outline.remote.last() {
+        while let Some(&key) = self.outline().remote.last() {
             let Poll::Ready(batch) = self.service.poll_remote(key, context) else {
                 return match self.held {
                     Some((held, deadline_ns)) if held == key => timer.poll_until(deadline_ns, context),
                     _ => Poll::Pending,
                 };
             };
-            self.outline.remote.pop();
+            self.outline_mut().remote.pop();
             self.service.context.mailbox.add_spent_ns(batch.spent_ns);
             self.collect(batch);
         }
@@ -273,7 +275,11 @@ impl Request {
     }
 
     pub(crate) fn outline(&self) -> &Outline {
-        &self.outline
+        self.outline.as_ref().expect("a request has its outline")
+    }
+
+    fn outline_mut(&mut self) -> &mut Outline {
+        self.outline.as_mut().expect("a request has its outline")
     }
 
     pub(crate) fn take_trace(&mut self) -> Option<Box<AppendTrace>> {
@@ -286,8 +292,9 @@ impl Request {
         {
             self.trace = Some(trace);
         }
+        let partitions = &mut self.outline_mut().partitions;
         for entry in batch.entries.iter_mut().filter(|it| it.id != UNKNOWN_PARTITION) {
-            std::mem::swap(&mut self.outline.partitions[entry.position].1, &mut entry.outcome);
+            std::mem::swap(&mut partitions[entry.position].1, &mut entry.outcome);
         }
         self.service.spare_batches.put(batch);
     }
@@ -295,7 +302,8 @@ impl Request {
 
 impl Drop for Request {
     fn drop(&mut self) {
-        self.outline.remote.iter().for_each(|key| self.service.abandon(*key));
-        self.service.spare_outlines.put(std::mem::take(&mut self.outline));
+        let Some(outline) = self.outline.take() else { return };
+        outline.remote.iter().for_each(|key| self.service.abandon(*key));
+        self.service.spare_outlines.put(outline);
     }
 }

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use config::Config;
 use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
@@ -184,7 +184,7 @@ impl Header {
 
 /// Parses the request header. An unsupported version closes the connection, except for ApiVersions, which
 /// responds with an error.
-pub(crate) fn parse(frame: Bytes, metrics: &Rc<Metrics>) -> Result<Request<Bytes>, Reply> {
+pub(crate) fn parse(mut frame: Bytes, metrics: &Rc<Metrics>) -> Result<Request<Bytes>, Reply> {
     let mut reader = Reader::new(&frame);
     let undecodable = |error| Reply::Close(CloseReason::Undecodable(error));
     let key = reader.i16().map_err(undecodable)?;
@@ -202,7 +202,8 @@ pub(crate) fn parse(frame: Bytes, metrics: &Rc<Metrics>) -> Result<Request<Bytes
     let start = frame.len() - reader.remaining();
     let header = Header { key, version, correlation_id, metrics: metrics.clone() };
     let client_id = client_id.map_or_else(Bytes::new, |id| frame.slice_ref(id));
-    Ok(Request { header, client_id, body: frame.slice(start..) })
+    frame.advance(start);
+    Ok(Request { header, client_id, body: frame })
 }
 
 /// Sends the final reply of a failed authentication. Kafka: the reply is delayed, to slow down password

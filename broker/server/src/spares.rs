@@ -15,15 +15,16 @@ pub(crate) trait Reusable: Default {
 /// Empty containers. One that is not returned is simply freed.
 #[derive(Default)]
 pub(crate) struct Spares<T> {
-    spares: RefCell<Vec<T>>,
+    /// With their sizes.
+    spares: RefCell<Vec<(T, usize)>>,
     bytes: Cell<usize>,
 }
 
 impl<T: Reusable> Spares<T> {
     #[inline]
     pub(crate) fn take(&self) -> T {
-        let Some(spare) = self.spares.borrow_mut().pop() else { return T::default() };
-        self.bytes.update(|it| it - spare.memory_bytes());
+        let Some((spare, bytes)) = self.spares.borrow_mut().pop() else { return T::default() };
+        self.bytes.update(|it| it - bytes);
         spare
     }
 
@@ -33,7 +34,7 @@ impl<T: Reusable> Spares<T> {
         let bytes = spare.memory_bytes();
         if (1..=SPARE_BYTES_MAX).contains(&bytes) && self.bytes.get() + bytes <= TOTAL_BYTES_MAX {
             self.bytes.update(|it| it + bytes);
-            self.spares.borrow_mut().push(spare);
+            self.spares.borrow_mut().push((spare, bytes));
         }
     }
 }

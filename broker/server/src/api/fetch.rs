@@ -6,10 +6,12 @@
 //! redirected to a replica in that rack (KIP-392). Followers may pipeline (`fetch/pipeline.rs`).
 
 use std::rc::Rc;
+use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
 use client::list_offsets::DEBUGGING_REPLICA_ID;
 use cluster::access::{Operation, Resource};
+use futures_util::pending;
 use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
 use protocol::fetch::FetchRequestView;
@@ -32,8 +34,18 @@ mod pipelined;
 mod response;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>) -> Reply {
-    let (header, client_id, body) = (request.header, request.client_id, request.body);
-    let parsed = match FetchRequestView::parse(&body, header.version) {
+    // The future has the ordered part too, because the parsed request borrows from its body.
+    let mut fetching = Box::pin(fetch(shard.clone(), caller.clone(), request));
+    match fetching.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(reply) => reply,
+        Poll::Pending => Reply::Later(fetching),
+    }
+}
+
+async fn fetch(shard: Rc<Shard>, caller: Caller, request: Request<Bytes>) -> Reply {
+    let (shard, caller) = (&shard, &caller);
+    let Request { header, client_id, body } = &request;
+    let parsed = match FetchRequestView::parse(body, header.version) {
         Ok(parsed) => parsed,
         Err(error) => return Reply::Close(CloseReason::Undecodable(error)),
     };
@@ -49,43 +61,31 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
     if is_pipelined {
         caller.fetch_state.pipeline.push(&parsed, body.clone(), header.version, host().now_ns());
     }
-    let (shard, caller) = (shard.clone(), caller.clone());
-    // The connection runs the waiting parts in order, so each fetch sees the session as the previous one left
-    // it.
-    Reply::Later(Box::pin(async move {
-        // Behind other fetches, this one has been waiting for records too.
-        if let Some(since_ns) = queued_ns {
-            caller.fetch_state.tracer.start_wait(since_ns);
-            caller.fetch_state.tracer.end_wait(host().recent_ns());
-        }
-        let admitted = match admission {
-            Admission::Local(admitted) => admitted,
-            Admission::Remote(admitted) => admitted.await,
-        };
-        let parsed = FetchRequestView::parse(&body, header.version)
-            .expect("the request was parsed successfully before");
-        let fetch = Fetch {
-            shard: &shard,
-            caller: &caller,
-            header: &header,
-            client_id: &client_id,
-            request: parsed,
-            is_from_broker,
-            is_pipelined,
-        };
-        let leased = match admitted {
-            Ok(()) => fetch.lease().await,
-            Err(error) => Err(error),
-        };
-        let reply = match leased {
-            Ok((lease, kind)) => fetch.serve(lease, kind).await,
-            Err(error) => response::empty(&shard, &header, error, 0, 0),
-        };
-        if is_pipelined {
-            caller.fetch_state.pipeline.pop();
-        }
-        reply
-    }))
+    // Order: the ordered part ends here. The connection runs the waiting parts in order, so each fetch sees the
+    // session as the previous one left it.
+    pending!();
+    // Behind other fetches, this one has been waiting for records too.
+    if let Some(since_ns) = queued_ns {
+        caller.fetch_state.tracer.start_wait(since_ns);
+        caller.fetch_state.tracer.end_wait(host().recent_ns());
+    }
+    let admitted = match admission {
+        Admission::Local(admitted) => admitted,
+        Admission::Remote(admitted) => admitted.await,
+    };
+    let fetch = Fetch { shard, caller, header, client_id, request: &parsed, is_from_broker, is_pipelined };
+    let leased = match admitted {
+        Ok(()) => fetch.lease().await,
+        Err(error) => Err(error),
+    };
+    let reply = match leased {
+        Ok((lease, kind)) => fetch.serve(lease, kind).await,
+        Err(error) => response::empty(shard, header, error, 0, 0),
+    };
+    if is_pipelined {
+        caller.fetch_state.pipeline.pop();
+    }
+    reply
 }
 
 /// Any client can send a replica id.
@@ -123,7 +123,7 @@ struct Fetch<'a> {
     caller: &'a Caller,
     header: &'a Header,
     client_id: &'a [u8],
-    request: FetchRequestView<'a>,
+    request: &'a FetchRequestView<'a>,
     is_from_broker: bool,
     is_pipelined: bool,
 }
@@ -136,7 +136,7 @@ impl Fetch<'_> {
             let mut lease = FetcherLease::take(&shard.fetch, id).await?;
             match self.is_pipelined {
                 true => self.caller.fetch_state.pipeline.apply_changes(id, &mut lease.fetcher().partitions),
-                false => lease.fetcher().partitions.update(&self.request),
+                false => lease.fetcher().partitions.update(self.request),
             }
             if !lease.fetcher().partitions.is_empty() {
                 return Ok((lease, FetchKind::Incremental));
@@ -148,7 +148,7 @@ impl Fetch<'_> {
             shard.fetch.close_session(id);
         }
         let mut lease = self.caller.fetch_state.lease(&shard.fetch);
-        lease.fetcher().partitions.replace_all(&self.request);
+        lease.fetcher().partitions.replace_all(self.request);
         Ok((lease, if epoch == INITIAL_EPOCH { FetchKind::Opening } else { FetchKind::Sessionless }))
     }
 
@@ -160,7 +160,7 @@ impl Fetch<'_> {
         let throttle_ms = if is_valid { self.throttle_time_ms(partitions) } else { 0 };
         let is_withheld = throttle_ms > 0;
         let reply = if !is_valid {
-            response::invalid_request(shard, header, &self.request)
+            response::invalid_request(shard, header, self.request)
         } else if is_withheld {
             // Kafka: a throttled fetch gets an empty response, and the session continues as if the fetch had
             // not happened.

@@ -7,7 +7,6 @@
 use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::{Poll, ready};
-use std::time::Duration;
 
 use bytes::Bytes;
 use cluster::access::{Operation, Resource};
@@ -37,7 +36,7 @@ const ADMIN_CLIENT: &[u8] = b"__admin_client";
 
 /// Kafka: with one replica a produce never waits, so even a tiny timeout succeeds. Millstream waits for an
 /// fsync, so shorter timeouts are raised to this.
-const TIMEOUT_MIN: Duration = Duration::from_secs(1);
+const TIMEOUT_MS_MIN: u64 = 1000;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>) -> Reply {
     let (header, body) = (request.header, request.body);
@@ -46,9 +45,9 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
         Err(error) => return Reply::Close(CloseReason::Undecodable(error)),
     };
     let acks = parsed.acks;
-    let timeout = Duration::from_millis(u64::try_from(parsed.timeout_ms).unwrap_or(0)).max(TIMEOUT_MIN);
+    let timeout_ms = u64::try_from(parsed.timeout_ms).unwrap_or(0).max(TIMEOUT_MS_MIN);
     let started_ns = host().recent_ns();
-    let deadline_ns = started_ns + timeout.as_nanos() as u64;
+    let deadline_ns = started_ns + timeout_ms * 1_000_000;
     let builder = route(shard, caller, &request.client_id, &parsed, &body);
     let transactional_id = parsed.transactional_id.map(|id| String::from_utf8_lossy(id).into());
     let read_ns = caller.meter.read_ns.get();

@@ -80,7 +80,9 @@ impl Fetcher {
     ) -> bool {
         let mode = context.mode;
         let is_outdated = resolves_all || mode.rejects_first || self.context.as_ref() != Some(&context);
-        self.context = Some(context);
+        if is_outdated {
+            self.context = Some(context);
+        }
         self.partitions.route(mode, is_outdated, resolve)
     }
 
@@ -119,7 +121,9 @@ impl Fetcher {
         let mut is_over = false;
         loop {
             fetch.until_replied().await;
-            if fetch.follow_moves() || fetch.load_deferred() {
+            if fetch.fetcher.partitions.may_need_more_reads()
+                && (fetch.follow_moves() || fetch.load_deferred())
+            {
                 continue;
             }
             let partitions = &mut fetch.fetcher.partitions;
@@ -272,11 +276,15 @@ impl ActiveFetch<'_> {
 
     async fn until_replied(&mut self) {
         poll_fn(|context| {
-            while let Poll::Ready(report) = self.inbox.reports.poll_pop(context) {
+            while let Some(report) = self.inbox.reports.pop() {
                 self.receive(report);
             }
             let is_due = self.fetcher.partitions.links.0.iter().any(|link| link.state == LinkState::Reading);
-            if is_due || self.loading_cores > 0 { Poll::Pending } else { Poll::Ready(()) }
+            if !is_due && self.loading_cores == 0 {
+                return Poll::Ready(());
+            }
+            self.inbox.reports.wake_on_push(context);
+            Poll::Pending
         })
         .await;
     }
@@ -292,7 +300,7 @@ impl ActiveFetch<'_> {
 
     /// Waits for a push. Returns false if the fetch has to end instead.
     async fn wait(&mut self, deadline_ns: u64, timer: &Timer) -> bool {
-        let (connection, now_ns) = (self.connection, host().now_ns());
+        let (connection, now_ns) = (self.connection, host().recent_ns());
         if now_ns >= deadline_ns {
             if self.wakeup.is_some() {
                 self.trace_wakeup(Wakeup::Other, deadline_ns);

@@ -181,13 +181,25 @@ impl<T> Queue<T> {
         self.messages.borrow().iter().any(predicate)
     }
 
+    #[inline]
+    pub(super) fn pop(&self) -> Option<T> {
+        self.messages.borrow_mut().pop_front()
+    }
+
+    #[inline]
     pub(super) fn poll_pop(&self, context: &Context<'_>) -> Poll<T> {
-        let message = self.messages.borrow_mut().pop_front();
+        if let Some(message) = self.pop() {
+            return Poll::Ready(message);
+        }
+        self.wake_on_push(context);
+        Poll::Pending
+    }
+
+    pub(super) fn wake_on_push(&self, context: &Context<'_>) {
         let mut waker = self.waker.borrow_mut();
-        if message.is_none() && !waker.as_ref().is_some_and(|it| it.will_wake(context.waker())) {
+        if !waker.as_ref().is_some_and(|it| it.will_wake(context.waker())) {
             *waker = Some(context.waker().clone());
         }
-        message.map_or(Poll::Pending, Poll::Ready)
     }
 
     pub(super) fn wake(&self) {

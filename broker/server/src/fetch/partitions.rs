@@ -238,6 +238,9 @@ impl CachedPartitions {
     }
 
     fn remove_forgotten(&mut self, request: &FetchRequestView<'_>) {
+        if request.forgotten_partition_count == 0 {
+            return;
+        }
         let mut forgotten = Vec::new();
         for topic in request.forgotten_topics() {
             let mut key = PartitionKey { topic: TopicRef::of(topic.key), partition: 0 };
@@ -297,6 +300,7 @@ impl CachedPartitions {
         self.changed.retain(|slot| self.entries[*slot as usize].is_changed);
     }
 
+    #[inline]
     fn mark_changed(&mut self, slot: Slot) {
         if !std::mem::replace(&mut self.entries[slot as usize].is_changed, true) {
             self.changed.push(slot);
@@ -311,6 +315,7 @@ impl CachedPartitions {
         self.sort_changed();
     }
 
+    #[inline]
     fn sort_changed(&mut self) {
         self.changed.sort_unstable_by_key(|slot| self.entries[*slot as usize].order);
     }
@@ -384,6 +389,12 @@ impl CachedPartitions {
             (*slot, read)
         };
         self.links.0[core].assume(results.iter().filter(|(_, it)| it.bytes > 0).map(next_read));
+    }
+
+    /// False if no partition has moved, and every result has all that it could have.
+    pub(super) fn may_need_more_reads(&self) -> bool {
+        let is_partial = |it: &FetchedData| it.deferred.is_some() || it.is_limited || it.is_refused;
+        !self.moved.is_empty() || self.changed().any(|it| is_partial(&it.result))
     }
 
     /// Queues the reads of moved partitions for their new cores. Returns whether there were any.
@@ -530,6 +541,7 @@ impl CachedPartitions {
     }
 
     /// The consecutive partitions of one topic that start at this index of the response.
+    #[inline]
     pub(crate) fn topic_run(&self, first: usize) -> Option<Range<usize>> {
         let topic_of = |slot: &Slot| &self.entries[*slot as usize].key.topic;
         let (head, rest) = self.response[first..].split_first()?;

@@ -2,6 +2,7 @@
 //! event loop has read anyway.
 
 use std::cell::{Cell, RefCell};
+use std::ops::Range;
 
 use crate::flight_recorder::trace::{FetchTrace, ReadTrace};
 
@@ -35,14 +36,21 @@ impl Tracer {
         self.latest.replace(slower(self.latest.take(), Some(read)));
     }
 
+    #[inline]
     pub(crate) fn take(&self) -> Option<FetchTrace> {
         let wait = self.wait_ns.take().map(|(start_ns, end_ns)| start_ns..end_ns);
+        if self.latest.borrow().is_none() && self.before_wait.borrow().is_none() {
+            return wait.is_some().then_some(FetchTrace { wait, read: None });
+        }
+        Some(self.take_slowest_read(wait))
+    }
+
+    fn take_slowest_read(&self, wait: Option<Range<u64>>) -> FetchTrace {
         let mut latest = self.latest.take();
         if let Some((read, wait)) = latest.as_mut().zip(wait.as_ref()) {
             read.trip.start = read.trip.start.max(wait.end);
         }
-        let read = slower(self.before_wait.take(), latest);
-        (wait.is_some() || read.is_some()).then_some(FetchTrace { wait, read })
+        FetchTrace { wait, read: slower(self.before_wait.take(), latest) }
     }
 }
 

@@ -21,7 +21,8 @@ use super::messages::{
 use super::read_pass::{CONCURRENT_READS_MAX, ReadPass};
 use super::{FetchService, send_report};
 use crate::partition::read::{FetchedData, PartitionFetch};
-use crate::partition::subscribers::{ReadyList, Subscription, Tally};
+use crate::partition::ready_list::ReadyList;
+use crate::partition::subscribers::{Subscription, Tally};
 use crate::replication::throttles::ThrottleSide;
 use reactor::timeout::now_ms;
 
@@ -53,9 +54,16 @@ struct WatchedPartition {
     subscription: Option<Subscription>,
 }
 
-/// Runs until [`Command::Close`]. The first command is a [`Command::Read`].
-pub(super) async fn run(service: Rc<FetchService>, id: FetcherId, commands: Rc<Queue<Command>>) {
-    let (watched, ready, pending, named, command, threshold, advanced, timing) = Default::default();
+/// Starts a watch that runs until [`Command::Close`]. Its first command must be a [`Command::Read`].
+pub(super) fn spawn(service: Rc<FetchService>, id: FetcherId) -> Rc<Queue<Command>> {
+    let commands = Rc::<Queue<Command>>::default();
+    let ready = Rc::<ReadyList>::default();
+    ready.spawn_reader(Box::pin(run(service, id, ready.clone(), commands.clone())));
+    commands
+}
+
+async fn run(service: Rc<FetchService>, id: FetcherId, ready: Rc<ReadyList>, commands: Rc<Queue<Command>>) {
+    let (watched, pending, named, command, threshold, advanced, timing) = Default::default();
     let mut watch = Watch {
         service,
         id,
@@ -146,7 +154,7 @@ impl Watch {
     /// fetch has ended.
     async fn push(&mut self) {
         self.is_armed = false;
-        let read_at_ns = host().now_ns();
+        let read_at_ns = host().recent_ns();
         if read_at_ns > self.command.expires_ns {
             return self.report(ReportKind::Push { read_at_ns, is_armed: false }, None, 0);
         }
@@ -224,9 +232,13 @@ impl Watch {
     async fn visit(&mut self) -> (Vec<(Slot, FetchedData)>, u64) {
         self.threshold = None;
         self.ready.drain_into(&mut self.named);
-        self.named.extend(self.pending.drain(..).map(|(_, slot)| slot));
-        let positioned = |slot| Some((self.watched.get(&slot)?.order, slot));
-        self.pending.extend(self.named.drain(..).filter_map(positioned));
+        self.named.extend(self.pending.iter().map(|(_, slot)| slot));
+        self.pending.clear();
+        while let Some(slot) = self.named.pop() {
+            if let Some(watched) = self.watched.get(&slot) {
+                self.pending.push((watched.order, slot));
+            }
+        }
         self.pending.sort_unstable();
         self.pending.dedup();
         self.service.context.metrics.fetch_partition_visits.add(self.pending.len() as u64);
@@ -239,6 +251,16 @@ impl Watch {
             self.read(&mut pass, self.pending[at].1, None).await;
         }
         let mut fetched = pass.finish(&mut self.timing).await;
+        if fetched.iter().any(|(_, it)| it.deferred.is_some()) {
+            self.load_if_all_fit(&mut fetched).await;
+        }
+        if self.command.counts_bytes {
+            fetched.iter().for_each(|(slot, it)| self.watched[slot].count_after(it));
+        }
+        fetched
+    }
+
+    async fn load_if_all_fit(&mut self, fetched: &mut [(Slot, FetchedData)]) {
         let whole = |(slot, it): &(Slot, FetchedData)| {
             let bytes_max = (it.deferred?.bytes_max as usize).min(self.watched[slot].read.bytes_max?);
             (bytes_max > 0).then_some(Load { slot: *slot, bytes_max, is_first: false, wait: Wait::Never })
@@ -253,10 +275,6 @@ impl Watch {
                 *result = loaded;
             }
         }
-        if self.command.counts_bytes {
-            fetched.iter().for_each(|(slot, it)| self.watched[slot].count_after(it));
-        }
-        fetched
     }
 
     async fn load(&mut self, loads: &[Load]) -> Vec<(Slot, FetchedData)> {

@@ -83,8 +83,12 @@ impl FrameReader {
                     self.buffer = upload.as_ref()[4 + bytes..].into();
                     return Ok(Some(upload.freeze().slice(4..4 + bytes)));
                 }
-                self.buffer.advance(4);
-                Ok(Some(self.buffer.split_to(bytes).freeze()))
+                let is_all = self.buffer.capacity() == 4 + bytes;
+                let mut frame =
+                    if is_all { std::mem::take(&mut self.buffer) } else { self.buffer.split_to(4 + bytes) }
+                        .freeze();
+                frame.advance(4);
+                Ok(Some(frame))
             }
             _ if length >> 16 == TLS_HANDSHAKE => Err(FrameError::Tls),
             _ if HTTP_METHODS.contains(&&length.to_be_bytes()) => Err(FrameError::Http),
@@ -107,6 +111,7 @@ impl FrameReader {
     }
 
     /// The API key and size of an incomplete frame that is read as an upload. Announcing it is not enough.
+    #[inline]
     pub(super) fn large_frame(&self) -> Option<(i16, usize)> {
         let api = i16::from_be_bytes(*self.received().get(4..)?.first_chunk()?);
         let bytes = self.held_bytes() + self.missing();

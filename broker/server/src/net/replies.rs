@@ -86,6 +86,7 @@ impl Batch {
         response.recycle();
     }
 
+    #[inline]
     fn is_full(&self) -> bool {
         self.responses.parts.len() >= WRITE_PARTS_MAX || self.bytes >= WRITE_BYTES_MAX
     }
@@ -107,10 +108,15 @@ impl ResponseQueue {
     }
 
     /// Whether the connection must stop handling requests until responses are written.
+    #[inline]
     pub(crate) fn is_full(&self, now_ns: impl FnOnce() -> u64) -> bool {
-        let (queue, held_bytes) = (self.queue.borrow(), self.held_bytes.get());
-        let first = queue.get(self.writing.get());
-        let is_late = || first.is_none_or(|it| now_ns() >= it.request.timing.started_ns + PROMPT_RESPONSE_NS);
+        let held_bytes = self.held_bytes.get();
+        let is_late = || {
+            let queue = self.queue.borrow();
+            queue
+                .get(self.writing.get())
+                .is_none_or(|it| now_ns() >= it.request.timing.started_ns + PROMPT_RESPONSE_NS)
+        };
         self.len() >= PIPELINE_MAX
             || held_bytes >= QUEUED_BYTES_MAX
             || (held_bytes >= FREE_BYTES && self.memory.is_scarce(self.lane.get()) && is_late())
@@ -194,8 +200,12 @@ impl ResponseQueue {
         self.ended.get()
     }
 
-    pub(crate) async fn next(&self, connection: &Connection) -> WriteAction {
-        poll_fn(|context| self.poll_next(connection, context)).await
+    pub(crate) fn next(&self, connection: &Connection) -> impl Future<Output = WriteAction> {
+        poll_fn(|context| if self.is_idle() { Poll::Pending } else { self.poll_next(connection, context) })
+    }
+
+    fn is_idle(&self) -> bool {
+        self.is_drained() && !self.ended.get() && !self.is_finished.get()
     }
 
     fn poll_next(&self, connection: &Connection, context: &mut Context<'_>) -> Poll<WriteAction> {
@@ -248,9 +258,7 @@ impl ResponseQueue {
             Some(batch) => Poll::Ready(WriteAction::Write(batch)),
             None if queue.is_empty() && self.ended.get() => Poll::Ready(WriteAction::Done(None)),
             None => {
-                if queue.is_empty() && queue.capacity() > 0 {
-                    QUEUES.with(|spares| spares.put(std::mem::take(&mut *queue)));
-                }
+                give_back_if_empty(&mut queue);
                 Poll::Pending
             }
         }
@@ -285,11 +293,18 @@ impl ResponseQueue {
             self.release(first.held_bytes);
             queue.pop_front();
         }
+        give_back_if_empty(&mut queue);
     }
 
     fn release(&self, bytes: usize) {
         self.held_bytes.set(self.held_bytes.get() - bytes);
         wake(&self.reader);
+    }
+}
+
+fn give_back_if_empty(queue: &mut VecDeque<Queued>) {
+    if queue.is_empty() {
+        QUEUES.with(|spares| spares.put(std::mem::take(queue)));
     }
 }
 

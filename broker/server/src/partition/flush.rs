@@ -24,7 +24,7 @@ impl Partition {
             }
             self.schedule_flush(log);
             self.time_replicas(log);
-            return self.notify_offsets();
+            return self.notify_append();
         };
         if !cache.defers_flush() {
             self.schedule_flush(log);

@@ -121,7 +121,7 @@ impl Partitions {
     /// kept the id across an await may find that the partition has moved, and gets NOT_LEADER_OR_FOLLOWER.
     pub(crate) fn get(&self, id: PartitionId) -> Result<Rc<Partition>, ErrorCode> {
         if let Some(partition) = self.created().get(&id) {
-            let is_offline = partition.log_dir().health.is_offline();
+            let is_offline = partition.log_dir.borrow().health.is_offline();
             return if is_offline { Err(ErrorCode::KAFKA_STORAGE_ERROR) } else { Ok(partition.clone()) };
         }
         if self.detached.contains(id) {

@@ -6,90 +6,16 @@
 use std::cell::{Cell, RefCell};
 use std::ops::Range;
 use std::rc::Rc;
-use std::task::{Context, Poll, Waker};
 
 use cluster::replication::FollowerFetch;
-use reactor::host;
 use storage::log::ReadRequest;
 
 use super::Partition;
 use super::read::Reader;
+use super::ready_list::ReadyList;
 
 /// A larger step of a partition's offsets is not counted, so that counting it cannot stall the core.
 const COUNTED_BYTES_MAX: usize = 1 << 20;
-
-/// One session's partitions on this core that changed since its last fetch.
-#[derive(Default)]
-pub(crate) struct ReadyList {
-    slots: RefCell<Vec<u32>>,
-    waker: RefCell<Option<Waker>>,
-    counted_bytes: Cell<usize>,
-    threshold_bytes: Cell<usize>,
-    /// Some change is not reflected in `counted_bytes`.
-    needs_visit: Cell<bool>,
-    /// The times of the first and the last change since the last drain.
-    changed_ns: Cell<Option<(u64, u64)>>,
-    /// When the session last fetched. That fetch also counts for the partitions that it did not visit.
-    pub(crate) fetched_ms: Cell<i64>,
-}
-
-impl ReadyList {
-    /// Moves the ready slots to the end of `slots`, and resets the count and the threshold.
-    pub(crate) fn drain_into(&self, slots: &mut Vec<u32>) {
-        slots.append(&mut self.slots.borrow_mut());
-        self.counted_bytes.set(0);
-        self.threshold_bytes.set(0);
-        self.needs_visit.set(false);
-        self.changed_ns.set(None);
-    }
-
-    pub(crate) fn first_change_ns(&self) -> Option<u64> {
-        self.changed_ns.get().map(|(first_ns, _)| first_ns)
-    }
-
-    pub(crate) fn last_change_ns(&self) -> Option<u64> {
-        self.changed_ns.get().map(|(_, last_ns)| last_ns)
-    }
-
-    /// Changes that are counted make the list ready only once they amount to `bytes`.
-    pub(crate) fn set_threshold(&self, bytes: usize) {
-        self.threshold_bytes.set(bytes);
-    }
-
-    /// The bytes that have become readable since the last call or drain. `None` if only a visit can tell.
-    pub(crate) fn take_count(&self) -> Option<usize> {
-        (!self.needs_visit.get()).then(|| self.counted_bytes.take())
-    }
-
-    /// Ready if any partition is, subject to the threshold; otherwise the task is woken when that changes.
-    pub(crate) fn poll_ready(&self, context: &Context<'_>) -> Poll<()> {
-        if self.is_ready() {
-            return Poll::Ready(());
-        }
-        *self.waker.borrow_mut() = Some(context.waker().clone());
-        Poll::Pending
-    }
-
-    fn is_ready(&self) -> bool {
-        (self.needs_visit.get() || self.counted_bytes.get() >= self.threshold_bytes.get())
-            && !self.slots.borrow().is_empty()
-    }
-
-    fn record_change(&self, new_slot: Option<u32>, counted_bytes: Option<usize>) {
-        let now_ns = host().recent_ns();
-        self.changed_ns.set(Some((self.first_change_ns().unwrap_or(now_ns), now_ns)));
-        self.slots.borrow_mut().extend(new_slot);
-        match counted_bytes {
-            Some(bytes) => self.counted_bytes.update(|it| it + bytes),
-            None => self.needs_visit.set(true),
-        }
-        if self.is_ready()
-            && let Some(waker) = self.waker.take()
-        {
-            waker.wake();
-        }
-    }
-}
 
 /// How far a consumer's records have been read or counted.
 #[derive(Clone, Copy)]
@@ -260,6 +186,15 @@ impl Partition {
             let growth = Growth { high_watermark, last_stable_offset, measured: Default::default() };
             let growth = (start_offset == before.reported[0]).then_some(growth);
             self.notify(before.reported != now.reported || before.share_end != now.share_end, growth);
+        }
+    }
+
+    /// Call after an append that is not durable yet, which only followers can see.
+    pub(super) fn notify_append(&self) {
+        self.subscribers.is_checked.set(false);
+        let has_followers = self.subscribers.list.borrow().iter().any(|it| it.is_follower);
+        if has_followers {
+            self.notify_offsets();
         }
     }
 

@@ -17,15 +17,17 @@ use super::trace::{Awaited, Tracer};
 use super::txn_verifier::TransactionalBatch;
 use crate::partition::append::{AppendFuture, ProduceOutcome, ProducedRecords};
 use crate::placement::PartitionId;
+use crate::spares::Reusable;
 
 /// How often a waiting batch checks that this broker still leads its partitions. Nothing else ends an append
 /// that waits for a hung disk.
 const LEADER_CHECK_INTERVAL_NS: u64 = 125_000_000;
 const NO_LEADER_EPOCH: i32 = -1;
 
+/// It is boxed and reused, because requests pass it around.
+#[derive(Default)]
 pub(super) struct Appends {
-    batch: Box<Batch>,
-    /// One pending append per entry.
+    /// One pending append per entry of the batch.
     waits: Vec<AppendFuture>,
     /// The index of the first entry without an outcome.
     next: usize,
@@ -34,18 +36,35 @@ pub(super) struct Appends {
     tracer: Tracer,
 }
 
+impl Reusable for Box<Appends> {
+    fn clear(&mut self) {
+        self.waits.clear();
+    }
+
+    fn memory_bytes(&self) -> usize {
+        size_of::<Appends>() + self.waits.memory_bytes()
+    }
+}
+
 impl Appends {
-    pub(super) fn start(service: &Rc<ProduceService>, mut batch: Box<Batch>, params: &ProduceParams) -> Self {
-        let mut waits = service.spare_waits.take();
-        waits.extend(batch.entries.iter_mut().map(|entry| append(service, entry, params)));
-        let tracer =
-            Tracer::new(params.started_ns + params.transit.hop_ns, params.slow_from_ns, params.acks_all);
+    pub(super) fn start(
+        service: &Rc<ProduceService>,
+        batch: &mut Batch,
+        params: &ProduceParams,
+    ) -> Box<Self> {
+        let mut appends = service.spare_appends.take();
+        for entry in &mut batch.entries {
+            appends.waits.push(append(service, entry, params));
+        }
         let checks_leader =
             service.context.is_cluster_member() && service.context.config.quorum.fast_failover;
-        let leader_check_ns = if checks_leader { leader_check_after(params.started_ns) } else { u64::MAX };
-        let mut appends =
-            Self { batch, waits, next: 0, deadline_ns: params.deadline_ns, leader_check_ns, tracer };
-        appends.trace_next();
+        appends.next = 0;
+        appends.deadline_ns = params.deadline_ns;
+        appends.leader_check_ns =
+            if checks_leader { leader_check_after(params.started_ns) } else { u64::MAX };
+        appends.tracer =
+            Tracer::new(params.started_ns + params.transit.hop_ns, params.slow_from_ns, params.acks_all);
+        appends.trace_next(batch);
         appends
     }
 
@@ -53,13 +72,14 @@ impl Appends {
     /// make progress without it.
     pub(super) fn poll(
         &mut self,
+        batch: &mut Batch,
         timer: &Timer,
         is_replaced: &dyn Fn(PartitionId) -> bool,
         context: &mut Context<'_>,
     ) -> Poll<()> {
         let mut checked_ns = 0;
         while let Some(wait) = self.waits.get_mut(self.next) {
-            let entry = &mut self.batch.entries[self.next];
+            let entry = &mut batch.entries[self.next];
             match Pin::new(wait).poll(context) {
                 Poll::Ready(outcome) => entry.outcome = outcome,
                 Poll::Pending if checked_ns >= self.deadline_ns => {}
@@ -74,7 +94,7 @@ impl Appends {
                     continue;
                 }
                 Poll::Pending => {
-                    self.trace_next();
+                    self.trace_next(batch);
                     return Poll::Pending;
                 }
             }
@@ -83,16 +103,14 @@ impl Appends {
         Poll::Ready(())
     }
 
-    /// Returns the batch with its outcomes, once [`Self::poll`] is ready.
-    pub(super) fn finish(self, service: &ProduceService) -> Box<Batch> {
-        let Self { mut batch, waits, tracer, .. } = self;
-        service.spare_waits.put(waits);
-        batch.trace = tracer.finish(service);
-        batch
+    /// Call once [`Self::poll`] is ready.
+    pub(super) fn finish(self: Box<Self>, batch: &mut Batch, service: &ProduceService) {
+        batch.trace = self.tracer.finish(service);
+        service.spare_appends.put(self);
     }
 
-    fn trace_next(&mut self) {
-        let id = self.batch.entries[self.next].id;
+    fn trace_next(&mut self, batch: &Batch) {
+        let id = batch.entries[self.next].id;
         self.tracer.set_awaited(Awaited { id, appended: self.waits[self.next].in_log() });
     }
 }
@@ -182,12 +200,11 @@ mod tests {
         let id = PartitionId { topic: Uuid([1; 16]), index: 0 };
         let entries = (0..waits.len()).map(|position| Entry::new(position, id, Bytes::new())).collect();
         let deadline_ns = host().now_ns() + timeout_ms * 1_000_000;
-        let batch = Box::new(Batch { entries, ..Batch::default() });
-        let mut appends =
-            Appends { batch, waits, next: 0, deadline_ns, leader_check_ns: 0, tracer: Tracer::default() };
-        let finished = poll_fn(|context| appends.poll(timer, &|_| false, context));
+        let mut batch = Batch { entries, ..Batch::default() };
+        let mut appends = Appends { waits, deadline_ns, ..Appends::default() };
+        let finished = poll_fn(|context| appends.poll(&mut batch, timer, &|_| false, context));
         with_timeout(Duration::from_secs(60), finished).await.unwrap();
-        appends.batch.entries.iter().map(|entry| entry.outcome.error).collect()
+        batch.entries.iter().map(|entry| entry.outcome.error).collect()
     }
 
     #[test]

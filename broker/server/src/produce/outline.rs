@@ -50,7 +50,7 @@ impl Outline {
     }
 }
 
-impl Reusable for Outline {
+impl Reusable for Box<Outline> {
     fn clear(&mut self) {
         self.topics.clear();
         self.names.clear();
@@ -59,7 +59,8 @@ impl Reusable for Outline {
     }
 
     fn memory_bytes(&self) -> usize {
-        self.topics.memory_bytes()
+        size_of::<Outline>()
+            + self.topics.memory_bytes()
             + self.names.memory_bytes()
             + self.partitions.memory_bytes()
             + self.remote.memory_bytes()

@@ -12,7 +12,7 @@ use storage::disk::Class;
 
 use super::ProduceService;
 use super::appends::Appends;
-use super::batch::{Batch, Origin};
+use super::batch::Batch;
 
 /// The maximum number of idle tasks. Any further task exits when its batch is done.
 const IDLE_MAX: usize = 256;
@@ -32,9 +32,8 @@ struct Responder {
 
 struct Work {
     service: Rc<ProduceService>,
-    appends: Appends,
-    origin: Origin,
-    spent_ns: u64,
+    batch: Box<Batch>,
+    appends: Box<Appends>,
 }
 
 /// Appends a batch from another core, and hands it to a responder.
@@ -44,10 +43,10 @@ pub(super) fn serve(service: &Rc<ProduceService>, mut batch: Box<Batch>) {
     let origin = batch.origin;
     let started_ns = if origin.is_timed { host().now_ns() } else { host().recent_ns() };
     params.transit.hop_ns = started_ns.saturating_sub(params.started_ns);
-    let appends = Appends::start(service, batch, &params);
-    let spent_ns = if origin.is_timed { host().now_ns() - started_ns } else { 0 };
+    let appends = Appends::start(service, &mut batch, &params);
+    batch.spent_ns = if origin.is_timed { host().now_ns() - started_ns } else { 0 };
     let responder = service.responders.idle.borrow_mut().pop().unwrap_or_default();
-    responder.work.replace(Some(Work { service: service.clone(), appends, origin, spent_ns }));
+    responder.work.replace(Some(Work { service: service.clone(), batch, appends }));
     match responder.waker.get() {
         // This only registers the task's waker, which spares the task a poll.
         Some(waker) => {
@@ -63,10 +62,9 @@ impl Responder {
     fn poll(self: &Rc<Self>, context: &mut Context<'_>) -> Poll<()> {
         self.waker.get_or_init(|| context.waker().clone());
         let done = self.work.borrow_mut().take_if(|work| work.poll(&self.timer, context).is_ready());
-        let Some(Work { service, appends, origin, spent_ns }) = done else { return Poll::Pending };
-        let mut batch = appends.finish(&service);
-        batch.spent_ns = spent_ns;
-        host().send_message(origin.core, batch);
+        let Some(Work { service, mut batch, appends }) = done else { return Poll::Pending };
+        appends.finish(&mut batch, &service);
+        host().send_message(batch.origin.core, batch);
         let mut idle = service.responders.idle.borrow_mut();
         if idle.len() == IDLE_MAX {
             return Poll::Ready(());
@@ -78,10 +76,11 @@ impl Responder {
 
 impl Work {
     fn poll(&mut self, timer: &Timer, context: &mut Context<'_>) -> Poll<()> {
-        let clock_ns = || if self.origin.is_timed { host().now_ns() } else { 0 };
+        let is_timed = self.batch.origin.is_timed;
+        let clock_ns = || if is_timed { host().now_ns() } else { 0 };
         let started_ns = clock_ns();
-        let polled = self.appends.poll(timer, &|id| self.service.is_replaced(id), context);
-        self.spent_ns += clock_ns() - started_ns;
+        let polled = self.appends.poll(&mut self.batch, timer, &|id| self.service.is_replaced(id), context);
+        self.batch.spent_ns += clock_ns() - started_ns;
         polled
     }
 }

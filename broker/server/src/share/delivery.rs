@@ -29,7 +29,8 @@ use crate::coordinator::share_state::ShareStateClient;
 use crate::partition::Partition;
 use crate::partition::partitions::Partitions;
 use crate::partition::read::Reader;
-use crate::partition::subscribers::{ReadyList, Subscription};
+use crate::partition::ready_list::ReadyList;
+use crate::partition::subscribers::Subscription;
 use crate::placement::PartitionId;
 use crate::promise::{Notifier, either};
 

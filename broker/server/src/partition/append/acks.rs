@@ -1,10 +1,12 @@
 //! Decides when appended records are acknowledged to their producer.
 
+use std::ops::ControlFlow;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
 use reactor::host;
+use storage::Error;
 use storage::disk::LocalFuture;
 use storage::log::{Appended, Durable, Log};
 
@@ -77,18 +79,21 @@ impl Future for AppendFuture {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<ProduceOutcome> {
         loop {
-            self.0 = match &mut self.0 {
-                Stage::Deferred(appended) => ready!(appended.as_mut().poll(context)).0,
-                Stage::Flushing(flushing) => ready!(flushing.poll(context)),
+            match &mut self.0 {
+                Stage::Deferred(appended) => *self = ready!(appended.as_mut().poll(context)),
+                Stage::Flushing(flushing) => match ready!(flushing.poll(context)) {
+                    ControlFlow::Break(outcome) => return Poll::Ready(outcome),
+                    ControlFlow::Continue(next) => self.0 = next,
+                },
                 Stage::Replicating(wait, appended, _) => {
                     let replicated = ready!(Pin::new(wait).poll(context));
-                    Stage::Done(Some(
+                    return Poll::Ready(
                         replicated.map_or_else(ProduceOutcome::rejected, |()| accepted(appended)),
-                    ))
+                    );
                 }
-                Stage::Confirming(outcome, _) => Stage::Done(Some(ready!(outcome.as_mut().poll(context)))),
+                Stage::Confirming(outcome, _) => return outcome.as_mut().poll(context),
                 Stage::Done(outcome) => return Poll::Ready(outcome.take().expect("polled after completion")),
-            };
+            }
         }
     }
 }
@@ -102,30 +107,34 @@ impl Flushing {
         }
     }
 
-    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Stage> {
-        let durable = ready!(Pin::new(&mut self.durable).poll(context));
-        if durable.is_ok() && self.awaits_flush && !self.appended.duplicate {
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<ControlFlow<ProduceOutcome, Stage>> {
+        if let Err(error) = ready!(Pin::new(&mut self.durable).poll(context)) {
+            return Poll::Ready(ControlFlow::Break(self.fail(&error)));
+        }
+        if self.awaits_flush && !self.appended.duplicate {
             self.log_dir.metrics.record_durable_latency(host().recent_ns() - self.started_ns);
         }
-        if durable.is_ok() && self.was_sole_replica {
+        if self.was_sole_replica {
             match self.partition.late_replica_wait(self.appended.last_offset + 1) {
                 Ok(wait) => self.replicated = wait,
-                Err(code) => return Poll::Ready(Stage::Done(Some(ProduceOutcome::rejected(code)))),
+                Err(code) => return Poll::Ready(ControlFlow::Break(ProduceOutcome::rejected(code))),
             }
         }
-        Poll::Ready(match (durable, self.replicated.take()) {
-            (Ok(()), Some(wait)) => Stage::Replicating(wait, self.appended, self.in_log()),
-            (Ok(()), None) if self.needs_lease && !self.partition.has_lease_since(self.started_ns) => {
-                self.confirm()
+        Poll::Ready(match self.replicated.take() {
+            Some(wait) => ControlFlow::Continue(Stage::Replicating(wait, self.appended, self.in_log())),
+            None if self.needs_lease && !self.partition.has_lease_since(self.started_ns) => {
+                ControlFlow::Continue(self.confirm())
             }
-            (Ok(()), None) => Stage::Done(Some(accepted(&self.appended))),
-            (Err(error), _) => {
-                if error.is_transient() && self.log_dir.health.should_log_shortage() {
-                    tracing::error!(partition = %self.partition.dir, %error, "records are refused for now because of a transient storage error");
-                }
-                Stage::Done(Some(ProduceOutcome::rejected(error_code(&error))))
-            }
+            None => ControlFlow::Break(accepted(&self.appended)),
         })
+    }
+
+    #[cold]
+    fn fail(&self, error: &Error) -> ProduceOutcome {
+        if error.is_transient() && self.log_dir.health.should_log_shortage() {
+            tracing::error!(partition = %self.partition.dir, %error, "records are refused for now because of a transient storage error");
+        }
+        ProduceOutcome::rejected(error_code(error))
     }
 
     #[cold]

@@ -171,6 +171,9 @@ impl RefusedBatches {
     pub(crate) fn record(&self, attempt: Attempt, failure: Option<&ProduceOutcome>) {
         let mut tables = self.0.borrow_mut();
         tables.expire(attempt.arrived);
+        if failure.is_none() && tables.oldest.is_empty() {
+            return;
+        }
         let refusal = failure.filter(|it| it.error.is_retriable());
         // Gaps must not keep their own window open.
         if refusal.is_some_and(|it| !it.is_gap) {

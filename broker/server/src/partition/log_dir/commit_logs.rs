@@ -15,6 +15,7 @@ use storage::disk::{Class, Disk};
 use storage::group_commit::GroupCommit;
 use storage::log::{EarlierFiles, Log};
 
+use crate::partition::ready_list::serving_ready_lists;
 use crate::placement::PartitionId;
 
 pub(crate) struct CommitLogs {
@@ -61,7 +62,7 @@ impl CommitLogs {
     pub(crate) fn group_commit(&self) -> &GroupCommit {
         self.group_commit.get_or_init(|| {
             let group_commit = Rc::<GroupCommit>::default();
-            host().spawn(Class::Append, group_commit.run());
+            host().spawn(Class::Append, serving_ready_lists(group_commit.run()));
             group_commit
         })
     }

@@ -18,7 +18,9 @@ impl Unflushed {
 
     pub(crate) fn release(&self, id: PartitionId, end_offset: i64) {
         let mut charges = self.0.borrow_mut();
-        while let Some((&key, _)) = charges.range((id, i64::MIN)..=(id, end_offset)).next() {
+        while !charges.is_empty()
+            && let Some((&key, _)) = charges.range((id, i64::MIN)..=(id, end_offset)).next()
+        {
             charges.remove(&key);
         }
     }
